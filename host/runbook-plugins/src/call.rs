@@ -16,6 +16,7 @@ use crate::convert;
 use crate::limits::{Breach, HANDLES, Limits, Meter, PARTS};
 use crate::output::Output;
 use crate::pool::Pool;
+use crate::slots::Slot;
 use crate::state::{State, Waiting};
 use crate::wasi;
 
@@ -42,9 +43,16 @@ pub(crate) enum Reply {
     Wrong(Vec<String>),
 }
 
+/// A plugin that can be started.
+pub(crate) struct Guest {
+    pub(crate) pre: PluginPre<State>,
+    /// Where its engine is the one with slots.
+    pub(crate) slot: Option<Slot>,
+}
+
 /// Everything that a call needs.
 pub(crate) struct Visit {
-    pub(crate) pre: PluginPre<State>,
+    pub(crate) guest: Guest,
     pub(crate) limits: Limits,
     /// What it shares with all other guests.
     pub(crate) pool: Arc<Pool>,
@@ -61,18 +69,19 @@ pub(crate) struct Visit {
 impl Visit {
     /// Runs the guest. To be polled on the threads for guests.
     pub(crate) async fn run(self) -> Result<Reply, PluginError> {
+        let Guest { pre, slot: _slot } = self.guest;
         let surroundings = wasi::surroundings(&self.road, &self.output);
         let one_call = self.limits.one_call;
         let meter = Meter::new(self.limits, self.pool);
         let state = State::new(self.road, surroundings, meter, self.home, self.deadline, self.waiting);
-        let mut store = Store::new(self.pre.engine(), state);
+        let mut store = Store::new(pre.engine(), state);
         store.limiter(|state| &mut state.meter);
         store.set_hostcall_fuel(one_call);
         store.set_max_component_handles(HANDLES);
         // The second alone does not arm the first tick.
         store.set_epoch_deadline(1);
         store.epoch_deadline_async_yield_and_update(1);
-        match ask(self.pre, store, self.question).await {
+        match ask(pre, store, self.question).await {
             Ok(reply) => reply.map_err(PluginError::Call),
             Err(error) => Err(explain(&error, &self.output, one_call)),
         }

@@ -4,7 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
-use wasmtime::{Config, Engine, WasmBacktraceDetails};
+use wasmtime::{Config, Engine, InstanceAllocationStrategy, WasmBacktraceDetails};
 
 /// How often a guest that only computes lets others run, and notices that its time is over.
 const TICK: Duration = Duration::from_millis(10);
@@ -20,15 +20,18 @@ const HOST_STACK: usize = 2 << 20;
 const MAX_THREADS: usize = 4;
 
 /// An engine with its ticking clock, which stops when the last engine is gone.
-pub(crate) fn start() -> wasmtime::Result<Engine> {
+pub(crate) fn start(allocation: InstanceAllocationStrategy) -> wasmtime::Result<Engine> {
     let mut config = Config::new();
     config
+        .allocation_strategy(allocation)
         .wasm_component_model(true)
         .epoch_interruption(true)
         .max_wasm_stack(WASM_STACK)
         .async_stack_size(HOST_STACK)
         // The environment of whoever runs us must not change what plugins compile to or report.
         .wasm_backtrace_details(WasmBacktraceDetails::Enable)
+        // Backtraces of guests don't need it, and musl's unwinder takes quadratic time to forget a plugin's functions.
+        .native_unwind_info(false)
         .wasm_memory64(false);
     let engine = Engine::new(&config)?;
     let weak = engine.weak();

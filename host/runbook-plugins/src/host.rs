@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
@@ -16,11 +17,11 @@ use tokio::runtime::Handle;
 use tokio::sync::OnceCell;
 use tokio::time::{timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
-use wasmtime::Engine;
 use wasmtime::component::Linker;
+use wasmtime::{Engine, InstanceAllocationStrategy};
 
 use crate::bindings::PluginPre;
-use crate::call::{self, Question, Reply, Visit};
+use crate::call::{self, Guest, Question, Reply, Visit};
 use crate::convert;
 use crate::engine::GuestThreads;
 use crate::limits::Limits;
@@ -29,6 +30,7 @@ use crate::output::Output;
 use crate::own::{Own, Source};
 use crate::pool::{self, Pool};
 use crate::preflight::{self, NoRoad};
+use crate::slots::{self, Slots};
 use crate::state::{State, Waiting};
 
 /// A plugin only prints a constant to describe itself; starting an interpreter takes most of it.
@@ -133,6 +135,8 @@ pub struct Host(Arc<Inner>);
 struct Inner {
     engine: Engine,
     linker: Linker<State>,
+    /// Reserved when the first plugin is worth it.
+    slots: OnceLock<wasmtime::Result<Slots>>,
     cache: Option<Cache>,
     limits: Limits,
     pool: Arc<Pool>,
@@ -149,6 +153,9 @@ struct Entry {
     source: Source,
     /// What it takes to call it.
     ready: OnceCell<PluginPre<State>>,
+    /// The same in a slot.
+    in_slots: OnceLock<PluginPre<State>>,
+    calls: AtomicUsize,
     /// Schemas of the outputs, by action; compiled when the action gives its first ones.
     outputs: BTreeMap<String, OnceLock<Result<Schema, String>>>,
 }
@@ -160,7 +167,8 @@ impl Host {
     ///
     /// When the engine does not start.
     pub fn new(options: Options) -> Result<Self, StartError> {
-        let engine = crate::engine::start().map_err(|error| StartError::Engine(format!("{error:#}")))?;
+        let engine = crate::engine::start(InstanceAllocationStrategy::OnDemand)
+            .map_err(|error| StartError::Engine(format!("{error:#}")))?;
         let linker = preflight::linker(&engine).map_err(|error| StartError::Engine(format!("{error:#}")))?;
         let cache = options.cache_dir.and_then(|dir| {
             let shown = dir.display().to_string();
@@ -170,7 +178,17 @@ impl Host {
         let plugins = RwLock::default();
         let Options { limits, compiling, .. } = options;
         let pool = Arc::new(Pool::new(options.memory_of_all.unwrap_or_else(pool::sensible)));
-        Ok(Self(Arc::new(Inner { engine, linker, cache, limits, pool, compiling, threads, plugins })))
+        Ok(Self(Arc::new(Inner {
+            engine,
+            linker,
+            slots: OnceLock::new(),
+            cache,
+            limits,
+            pool,
+            compiling,
+            threads,
+            plugins,
+        })))
     }
 
     /// Takes a component as the plugin with this name. Reads it, and compares names and versions of what it imports with what
@@ -246,6 +264,8 @@ impl Host {
                     manifest_json: component.manifest_json,
                     source,
                     ready: OnceCell::new(),
+                    in_slots: OnceLock::new(),
+                    calls: AtomicUsize::new(0),
                 };
                 plugins.insert(name, Arc::new(entry));
             }
@@ -335,7 +355,8 @@ impl Host {
         // Starting takes the same memory whatever is asked afterwards.
         let memory = entry.limits.values().map(|limits| limits.memory).max().unwrap_or(self.0.limits.memory);
         let limits = Limits { memory, ..self.0.limits.clone() };
-        let (reply, _) = self.visit(pre.clone(), limits, Arc::new(NoRoad), deadline, Question::Describe).await;
+        let guest = Guest { pre: pre.clone(), slot: None };
+        let (reply, _) = self.visit(guest, limits, Arc::new(NoRoad), deadline, Question::Describe).await;
         let Reply::Json(described) = reply? else {
             return Err(unfit("internal error: it answered another question".to_owned()));
         };
@@ -351,7 +372,7 @@ impl Host {
     /// Makes one call on the threads for guests. When this future is dropped, the guest is too.
     async fn visit(
         &self,
-        pre: PluginPre<State>,
+        guest: Guest,
         limits: Limits,
         road: Arc<dyn Road>,
         deadline: Instant,
@@ -361,7 +382,7 @@ impl Host {
         let (pool, home) = (Arc::clone(&self.0.pool), Handle::current());
         let (waiting, cancel) = (Waiting::default(), road.cancel());
         let visit = Visit {
-            pre,
+            guest,
             limits,
             pool,
             road,
@@ -384,6 +405,33 @@ impl Host {
         (reply, output)
     }
 
+    /// The plugin in a slot, if it's called often and one is free.
+    fn in_a_slot(&self, entry: &Entry) -> Option<Guest> {
+        if matches!(entry.source, Source::Own(_))
+            && entry.calls.fetch_add(1, Ordering::Relaxed) == slots::WORTH_IT
+            && let Err(error) = self.load_into_slots(entry)
+        {
+            tracing::debug!("`{}` runs without slots: {error:#}", entry.loaded.manifest.name);
+        }
+        let pre = entry.in_slots.get()?;
+        let slot = self.0.slots.get()?.as_ref().ok()?.take()?;
+        Some(Guest { pre: pre.clone(), slot: Some(slot) })
+    }
+
+    /// Maps the compiled plugin a second time, which takes some milliseconds. It's never compiled for that.
+    fn load_into_slots(&self, entry: &Entry) -> wasmtime::Result<()> {
+        let Some(cache) = &self.0.cache else { wasmtime::bail!("there is no cache") };
+        let slots = self.0.slots.get_or_init(Slots::reserve);
+        let slots = slots.as_ref().map_err(|error| wasmtime::format_err!("{error:#}"))?;
+        let Some(component) = cache.get(&slots.engine, &entry.loaded.sha256)? else {
+            wasmtime::bail!("it is not in the cache")
+        };
+        let pre = preflight::types(&slots.linker, &component, &entry.loaded.imports)?;
+        entry.in_slots.get_or_init(|| pre);
+        tracing::debug!("`{}` runs in slots", entry.loaded.manifest.name);
+        Ok(())
+    }
+
     fn limits_of<'a>(&'a self, entry: &'a Entry, action: &str) -> &'a Limits {
         entry.limits.get(action).unwrap_or(&self.0.limits)
     }
@@ -394,7 +442,8 @@ impl Host {
             limit: "time: the step's time was over while the plugin was compiled".to_owned(),
         })??;
         let limits = self.limits_of(entry, &call.action).clone();
-        let (reply, output) = self.visit(ready.clone(), limits, Arc::clone(&call.road), call.deadline, question).await;
+        let guest = self.in_a_slot(entry).unwrap_or_else(|| Guest { pre: ready.clone(), slot: None });
+        let (reply, output) = self.visit(guest, limits, Arc::clone(&call.road), call.deadline, question).await;
         // The journal has the lines also where the call failed; a journal that does not take them fails elsewhere, louder.
         let _ = timeout(LOGGING, keep_output(call.road.as_ref(), &output)).await;
         reply

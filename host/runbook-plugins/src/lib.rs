@@ -24,6 +24,7 @@ mod own;
 mod pool;
 mod preflight;
 mod run;
+mod slots;
 mod ssh;
 mod state;
 mod wasi;

@@ -67,6 +67,11 @@ impl Cache {
         self.dir.join(format!("{sha256}-{:016x}.cwasm", hasher.finish()))
     }
 
+    /// A component that was compiled earlier, if there is one.
+    pub(crate) fn get(&self, engine: &Engine, sha256: &str) -> wasmtime::Result<Option<Component>> {
+        stored(engine, &self.path(engine, sha256))
+    }
+
     fn store(&self, path: &Path, compiled: &[u8]) -> io::Result<()> {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);

@@ -10,5 +10,6 @@ mod limits;
 mod probe;
 mod road;
 mod sandbox;
+mod slots;
 mod support;
 mod unfit;

@@ -1,6 +1,7 @@
 //! One way to misbehave for each word.
 
 use std::hash::{BuildHasher, RandomState};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::outputs;
@@ -45,6 +46,8 @@ pub fn run(how: &str) -> Result<String, CallError> {
         "sleep" => std::thread::sleep(Duration::from_secs(3600)),
         "pause" => run::pause(u32::MAX)?,
         "swallow" => while run::pause(10).is_err() {},
+
+        "leftovers" => return Ok(leftovers()),
 
         // Breaks.
         "panic" => panic!("the reason of the panic"),
@@ -131,4 +134,17 @@ fn write(bytes: Vec<u8>) -> Result<(), CallError> {
 fn recurse(depth: u64) -> u64 {
     let frame = std::hint::black_box([depth; 64]);
     recurse(depth + 1) + frame[0]
+}
+
+/// Looks for what an earlier call wrote to its data and its heap, and writes there for the next one.
+fn leftovers() -> String {
+    static DATA: AtomicU32 = AtomicU32::new(7);
+    const PAGE: usize = 64 << 10;
+    const PAGES: usize = 16;
+    let start = std::arch::wasm32::memory_grow(0, PAGES) * PAGE;
+    // SAFETY: the pages are new, and the allocator does not know of them.
+    let heap = unsafe { std::slice::from_raw_parts_mut(start as *mut u8, PAGES * PAGE) };
+    let dirty = heap.iter().step_by(512).filter(|byte| **byte != 0).count();
+    std::hint::black_box(heap).fill(1);
+    outputs(&[format!("static {}", DATA.fetch_add(1, Ordering::Relaxed)), format!("dirty {dirty}")])
 }
