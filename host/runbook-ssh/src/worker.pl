@@ -7,7 +7,7 @@
 # between, and nothing is done any more. It answers as the shell would, with the same marks; see frame.rs, and files/ for what the
 # operations mean.
 use strict;
-our ($sh, $to_sh, $temp, $sha, $calls, $well);
+our ($sh, $to_sh, $temp, $sha, $calls, $well, $changing, $ended, $accounts, %accounts);
 my $umask = umask;
 my $root = (stat "/")[0];
 delete @ENV{qw(ENV BASH_ENV CDPATH)};
@@ -16,19 +16,22 @@ $ENV{LC_ALL} = "C";
 for my $d (qw(/usr/local/sbin /usr/sbin /sbin /snap/bin)) { $ENV{PATH} .= ":$d" if ":$ENV{PATH}:" !~ /:\Q$d\E:/ }
 my $home = $ENV{HOME};
 defined $home && chdir $home or chdir "/";
-$SIG{HUP} = $SIG{INT} = $SIG{TERM} = sub { exit 1 };
-$SIG{PIPE} = "IGNORE";
+$SIG{TERM} = sub { exit 1 };
+# The end of a change is noted, whatever becomes of the connection.
+$SIG{HUP} = $SIG{INT} = sub { exit 1 if !$changing };
+# Caught and not ignored, which the programs that we start would inherit.
+$SIG{PIPE} = sub { };
 # Whoever ends the shell ends us: somebody waits for its answer.
-$SIG{CHLD} = sub { local ($?, $!); if ($sh && waitpid($sh, 1) == $sh) { undef $sh; exit 1 } };
+$SIG{CHLD} = sub { $ended = 1; local ($?, $!); if ($sh && waitpid($sh, 1) == $sh) { undef $sh; exit 1 } };
 END { unlink $temp if defined $temp }
 
 sub fail { die [@_] }
 sub failed { fail("failed", @_) }
-# The numbers of setsid, fsync and getxattr on this machine. Perl has them in modules alone, and to load one takes longer than most commands run.
+# The numbers of setsid, fsync, getxattr and dup3 on this machine. Perl has them in modules alone, and to load one takes longer than most commands run.
 # Nothing where they are not known here.
 sub calls {
     if (!$calls) {
-        my ($head, %known) = ("", "2 62" => [112, 74, 191], "2 183" => [157, 82, 8]);
+        my ($head, %known) = ("", "2 62" => [112, 74, 191, 292], "2 183" => [157, 82, 8, 24]);
         if ($^O eq "linux" && open my $f, "<", "/proc/self/exe") { read $f, $head, 20 }
         $calls = $known{length $head == 20 ? join " ", unpack "x4 C x13 v", $head : ""} // [];
     }
@@ -102,8 +105,10 @@ sub sha {
     if ($size <= 8388608) {
         $sha = can_hash() if !defined $sha;
         if ($sha) {
-            open my $f, "<", $p or failed("$!");
-            return Digest::SHA->new(256)->addfile($f)->hexdigest;
+            open my $f, "<:unix", $p or failed("$!");
+            my ($hash, $piece) = Digest::SHA->new(256);
+            $hash->add($piece) while sysread($f, $piece, 32768) // failed("$!");
+            return $hash->hexdigest;
         }
     }
     for my $tool ([qw(openssl dgst -sha256 -r)], ["sha256sum"], [qw(shasum -a 256)]) {
@@ -121,7 +126,6 @@ sub output {
     my $pid = fork;
     failed("$!") if !defined $pid;
     if (!$pid) {
-        $SIG{PIPE} = "DEFAULT";
         undef $temp;
         open STDIN, "<", "/dev/null" and open STDOUT, ">&", $w and open STDERR, ">&", $w and exec { $argv[0] } @argv;
         print STDERR "$argv[0]: $!\n";
@@ -148,9 +152,19 @@ sub fixed {
     }
     return 0;
 }
+# Users and groups that were found are remembered: each search reads a file, or asks a server. They are forgotten with each new second, after
+# each command, and when one of the two files has changed.
+sub check_accounts {
+    my $now = join " ", time, map { (stat "/etc/$_")[1, 7, 10] } qw(passwd group);
+    ($accounts, %accounts) = $now if $now ne $accounts;
+}
+sub user_name { return $accounts{"user $_[0]"} //= getpwuid $_[0] }
+sub group_name { return $accounts{"group $_[0]"} //= getgrgid $_[0] }
+sub user_id { return $accounts{"uid $_[0]"} //= getpwnam $_[0] }
+sub group_id { return $accounts{"gid $_[0]"} //= getgrnam $_[0] }
 sub line {
     my @s = @_;
-    return sprintf "%x/%d/%d/%d/%s/%s", @s[2, 7, 4, 5], scalar(getpwuid $s[4]) // "UNKNOWN", scalar(getgrgid $s[5]) // "UNKNOWN";
+    return sprintf "%x/%d/%d/%d/%s/%s", @s[2, 7, 4, 5], user_name($s[4]) // "UNKNOWN", group_name($s[5]) // "UNKNOWN";
 }
 sub number {
     my ($find, $wanted, $name, $is) = @_;
@@ -176,8 +190,8 @@ sub look_at {
         failed("$!") if !$absent;
         fail("conflict", $p =~ s{/[^/]*\z}{}sr . " is no directory") if $what eq "prior" && !$sure && $! == 20;
         fail("notfound", "nothing is there") if $what eq "sha256";
-        return ("K", ("") x 3, number(sub { scalar getpwnam shift }, $user, "", ""),
-            number(sub { scalar getgrnam shift }, $group, "", ""), $sure ? $rest =~ tr{/}{} : 0, "");
+        return ("K", ("") x 3, number(\&user_id, $user, "", ""),
+            number(\&group_id, $group, "", ""), $sure ? $rest =~ tr{/}{} : 0, "");
     }
     my ($line, $t, $h, $k, $content) = (line(@s), "", "", "");
     my $fixed = $what =~ /prior|tree/ && fixed($p, $s[0]) ? "~" : "";
@@ -195,8 +209,8 @@ sub look_at {
         $k = length $content if defined $content;
     }
     my @names = (split m{/}, $line)[4, 5];
-    my @answer = ("K", "$fixed$line", $t, $h, number(sub { scalar getpwnam shift }, $user, $names[0], $s[4]),
-        number(sub { scalar getgrnam shift }, $group, $names[1], $s[5]), 0, $k);
+    my @answer = ("K", "$fixed$line", $t, $h, number(\&user_id, $user, $names[0], $s[4]),
+        number(\&group_id, $group, $names[1], $s[5]), 0, $k);
     if (defined $content) { push @answer, $content }
     elsif ($k ne "") {
         open my $f, "<", $p or failed("$!");
@@ -213,7 +227,6 @@ sub archive {
     my $pid = fork;
     failed("$!") if !defined $pid;
     if (!$pid) {
-        $SIG{PIPE} = "DEFAULT";
         open STDIN, "<", "/dev/null" and open STDOUT, ">&", $w and open STDERR, ">", "/dev/null"
             and exec { "tar" } "tar", "-C", $p, "-cf", "-", ".";
         kill "KILL", $$;
@@ -230,6 +243,7 @@ sub archive {
 }
 sub ask {
     my $said = "";
+    check_accounts();
     while (my @question = splice @_, 0, 9) {
         my @answer = eval { look_at(@question) };
         if ($@) { ref $@ or die $@; @answer = ("X", @{$@}) }
@@ -279,6 +293,7 @@ sub words_of {
 # Goes to where a change is to be made. Gives where the directory is, and what of it does not exist yet.
 sub begin {
     my ($parent, $name, $jail) = @_;
+    check_accounts();
     my ($r, $rest) = near($parent) or failed("no permission to enter $parent");
     my $path = $parent eq "/" ? "/$name" : "$parent/$name";
     $path eq $jail || jailed(below($r eq "/" ? $rest : "$r$rest", $name), $jail) or outside();
@@ -315,7 +330,7 @@ sub refused { fixed(here(), shift) or failed(shift) }
 # Owner and group, then mode (empty: as it is), of something that has these now. Gives whether anything was changed.
 sub dress {
     my ($what, $mode, $user, $group, @s) = @_;
-    my ($uid, $gid) = (id("user", sub { scalar getpwnam shift }, $user), id("group", sub { scalar getgrnam shift }, $group));
+    my ($uid, $gid) = (id("user", \&user_id, $user), id("group", \&group_id, $group));
     my $changed = 0;
     if ($uid >= 0 && $uid != $s[4] || $gid >= 0 && $gid != $s[5]) {
         chown $uid, $gid, $what or refused($s[0], "$!");
@@ -564,6 +579,7 @@ sub operate {
 binmode DATA;
 while (my ($letter, $length) = block()) {
     my $b = bytes($length);
+    %accounts = () if $letter ne "F";
     if ($letter eq "F") { operate(unpack "(N/a*)*", $b) }
     elsif ($letter eq "C") { command(unpack "(N/a*)*", $b) }
     elsif ($letter eq "L") { eval $b; die $@ if $@ }
@@ -575,7 +591,6 @@ while (my ($letter, $length) = block()) {
     }
     elsif ($letter eq "S") {
         if (!$sh) {
-            local $SIG{PIPE} = "DEFAULT";
             local $ENV{RB_L} = $locale;
             $sh = open $to_sh, "|-", "sh" or exit 1;
         }

@@ -11,20 +11,18 @@ sub command {
         return;
     }
     my ($in, $to_in, $out, $to_out, $err, $to_err, $pid);
-    if (!(($input eq "" || pipe $in, $to_in) && pipe($out, $to_out) && pipe($err, $to_err) && defined($pid = fork))) {
+    local $changing = $marks ne "";
+    if (($input eq "" ? open $in, "<:unix", "/dev/null" : pipe $in, $to_in) && pipe($out, $to_out) && pipe($err, $to_err)) {
+        # No more than any pipe holds.
+        if ($to_in) { put($to_in, $input); close $to_in }
+        $pid = spawn($nonce, $marks, $boot, $session, $cwd, $natural, \@env, \@argv, $in, $to_out, $to_err);
+    }
+    if (!defined $pid) {
         put(*STDOUT, "$!\n$nonce A 125\n") or exit 1;
-        return;
+        return back();
     }
-    if (!$pid) {
-        ($in ? open STDIN, "<&", $in : open STDIN, "<", "/dev/null") or leave(125);
-        open STDOUT, ">&", $to_out and open STDERR, ">&", $to_err or leave(125);
-        become($nonce, $marks, $boot, $session, $cwd, $natural, \@env, @argv);
-    }
-    close $to_out;
-    close $to_err;
-    # No more than any pipe holds.
-    if ($in) { close $in; put($to_in, $input); close $to_in }
-    local @SIG{qw(HUP INT)} = ("IGNORE") x 2 if $marks ne "";
+    back() if $cwd ne "";
+    close $_ for $in, $to_out, $to_err;
     my ($status, $reads, $rounds) = (undef, 0, 0);
     # What it said and was not passed on yet; whether something was; what is kept, in files where it is more than fits into a note.
     my @from = ($out, $err);
@@ -108,42 +106,70 @@ sub leave {
     exec "sh", "-c", "exit $_[0]";
     kill "KILL", $$;
 }
-# Turns the process into the command.
-sub become {
-    my ($nonce, $marks, $boot, $session, $cwd, $natural, $env, @argv) = @_;
-    my $refuse = sub { put(*STDERR, "$nonce F $_[0]\n"); leave(125) };
-    undef $temp;
-    @SIG{qw(CHLD HUP INT PIPE TERM)} = ("DEFAULT") x 5;
-    my ($setsid) = calls();
-    if ($setsid) { syscall($setsid) } else { eval { require POSIX; POSIX::setsid() } }
-    $cwd eq "" || chdir $cwd or $refuse->("cwd");
-    if ($marks ne "") {
-        jot($marks, "start $boot $nonce $$") or $refuse->("marks");
-        if ((words_of($marks =~ s{/[^/]*\z}{/session}sr, 2))[0] ne $session) {
-            jot($marks, "refused");
-            $refuse->("session");
-        }
+# Starts the command with these three streams, and gives its process. All that can be is prepared before the fork: in the child, each page
+# of perl that is touched has to be mapped or copied first.
+sub spawn {
+    my ($nonce, $marks, $boot, $session, $cwd, $natural, $env, $argv, @streams) = @_;
+    my ($setsid, undef, undef, $dup3) = calls();
+    my ($in, $out, $err) = map { fileno $_ } @streams;
+    my ($folder, $name) = $marks =~ m{\A(.*)/([^/]*)\z}s;
+    my ($notes, $in_charge);
+    my $refusal =
+          $cwd ne "" && !chdir($cwd)                     ? "cwd"
+        : $marks eq ""                                   ? ""
+        : !open($notes, ">>:unix", "$folder/marks")      ? "marks"
+        : !open($in_charge, "<:unix", "$folder/session") ? "session"
+        :                                                  "";
+    my %env = environment($natural, @$env);
+    my @set = grep { defined $env{$_} } keys %env;
+    delete local @ENV{ grep { !defined $env{$_} } keys %env };
+    local @ENV{@set} = @env{@set};
+    $ended = 0;
+    my $pid = fork // return;
+    if ($pid) {
+        # Until the child has become the command, each page that we write to is copied, too. The end of a short command ends this pause.
+        $ended or select undef, undef, undef, 0.003;
+        return $pid;
     }
-    $ENV{PWD} = readlink("/proc/self/cwd") // "";
-    delete $ENV{PWD} if $ENV{PWD} eq "";
-    if ($natural) {
-        delete $ENV{LC_ALL};
-        if ($locale ne "") {
-            delete @ENV{qw(LC_CTYPE LC_COLLATE LC_NUMERIC LC_TIME LC_MONETARY)};
-            $ENV{LANG} = $locale;
-        }
+    if ($dup3) {
+        syscall($dup3, $in, 0, 0) >= 0 && syscall($dup3, $out, 1, 0) >= 0 && syscall($dup3, $err, 2, 0) >= 0 or leave(125);
+        syscall($setsid);
     }
-    for (@$env) { my ($name, $value) = split /=/, $_, 2; $ENV{$name} = $value }
-    exec { $argv[0] } @argv;
+    else {
+        open STDIN, "<&", $in and open STDOUT, ">&", $out and open STDERR, ">&", $err or leave(125);
+        eval { require POSIX; POSIX::setsid() };
+    }
+    # The start is noted before the session is read: a newer session either sees the note, or is seen here.
+    if ($marks ne "" && $refusal eq "") {
+        my $text = "\n$name start $boot $nonce $$ .\n";
+        if (syswrite($notes, $text) != length $text) { $refusal = "marks" }
+        elsif (!sysread($in_charge, $text, 64) || index($text, "$session ") != 0) { $refusal = "session" }
+    }
+    if ($refusal ne "") {
+        jot($marks, "refused") if $refusal eq "session";
+        put(*STDERR, "$nonce F $refusal\n");
+        leave(125);
+    }
+    exec { $$argv[0] } @$argv;
     my $status = $! == 2 ? 127 : 126;
-    put(*STDERR, "$argv[0]: $!\n");
+    put(*STDERR, "$$argv[0]: $!\n");
     leave($status);
+}
+# How the environment of a command differs from ours; undefined: the command lacks it.
+sub environment {
+    my ($natural, @own) = @_;
+    my %env = (PWD => scalar readlink "/proc/self/cwd");
+    if ($natural) {
+        $env{LC_ALL} = undef;
+        @env{qw(LANG LC_CTYPE LC_COLLATE LC_NUMERIC LC_TIME LC_MONETARY)} = $locale if $locale ne "";
+    }
+    return %env, map { split /=/, $_, 2 } @own;
 }
 # Writes notes of a change, as marks.rs has them.
 sub jot {
     my ($marks, @notes) = @_;
     my ($folder, $name) = $marks =~ m{\A(.*)/([^/]*)\z}s;
-    open my $f, ">>", "$folder/marks" or return;
+    open my $f, ">>:unix", "$folder/marks" or return;
     return put($f, join "", map { "\n$name $_ .\n" } @notes);
 }
 # Reads what comes yet of streams that something holds which a command left behind: it would end when nobody did.

@@ -96,6 +96,32 @@ async fn environment_directory_files_and_stdin_reach_the_command() {
 }
 
 #[tokio::test]
+async fn a_command_inherits_nothing_from_the_one_before_it() {
+    let surroundings = sh("pwd; env | sort; ls /proc/self/fd");
+    for flavour in FLAVOURS {
+        let world = World::with_variables(flavour, "LANG=POSIX LC_ALL=C.UTF-8 LC_CTYPE=C");
+        let before = world.text(surroundings.clone()).await;
+        let env = ["S", "HOME", "LC_MESSAGES"].map(|name| (name.into(), Text::plain("C"))).to_vec();
+        for (cwd, is_there) in [("/usr/share", true), ("/no/such/folder", false)] {
+            let command = Command { cwd: Some(cwd.into()), env: env.clone(), ..argv(&["true"]) };
+            assert_eq!(world.change(vec![command]).await.is_ok(), is_there, "{flavour:?}");
+            assert_eq!(world.text(surroundings.clone()).await, before, "{flavour:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_command_ignores_no_signal_that_its_helper_survives() {
+    for flavour in FLAVOURS {
+        let world = World::new(flavour);
+        for signal in ["PIPE", "TERM"] {
+            let output = world.change(vec![sh(&format!("kill -{signal} $$; echo alive"))]).await.unwrap();
+            assert_eq!(output.stdout.lossy(), "", "{flavour:?} {signal}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn large_and_binary_stdin_is_streamed() {
     for flavour in FLAVOURS {
         let world = World::new(flavour);
