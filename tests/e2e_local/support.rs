@@ -1,10 +1,10 @@
 //! What these tests share.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use runbook_model::event::{Event, Record, StepOutcome};
 use runbook_tests::TestEnv;
+pub(crate) use runbook_tests::behind;
 
 /// A runbook with these steps for this machine, `here`.
 pub(crate) fn local(steps: &str) -> String {
@@ -56,17 +56,6 @@ pub(crate) fn reason(records: &[Record], step: &str) -> String {
         _ => None,
     });
     reason.unwrap_or_else(|| panic!("step {step} ended without a reason"))
-}
-
-/// `runbook ARGS` behind another command, such as `unshare`, in the same world.
-pub(crate) fn behind(before: &[&str], inner: &Command) -> Command {
-    let mut command = Command::new(before[0]);
-    command.args(&before[1..]).arg(inner.get_program()).args(inner.get_args()).env_clear();
-    command.envs(inner.get_envs().filter_map(|(name, value)| Some((name, value?))));
-    if let Some(dir) = inner.get_current_dir() {
-        command.current_dir(dir);
-    }
-    command
 }
 
 /// Whether a process is there and not only waiting to be reaped.

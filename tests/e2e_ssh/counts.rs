@@ -1,11 +1,10 @@
 //! What a run costs on the wire and on the disk, counted: round trips, connections, sessions, bytes, syncs. Never seconds. And that
 //! what is looked at ahead of its time, which saves most of them, is not believed after a change.
 
-use std::process::Command;
 use std::time::Duration;
 
 use runbook_model::event::{Event, StepOutcome};
-use runbook_tests::{Outcome, SshHost, SshLab, TestEnv, Traffic, Tree, Wire, every_cut, tests_dir};
+use runbook_tests::{Outcome, SshHost, SshLab, TestEnv, Traffic, Tree, Wire, behind, every_cut, tests_dir};
 
 use crate::support::{ended, runbook, text};
 
@@ -141,13 +140,9 @@ fn drift_is_silent_as_long_as_nothing_changes() {
 
 /// Runs `runbook ARGS` and counts how often it had something put on the disk.
 fn syncs(env: &TestEnv, args: &[&str], summary: &str) -> usize {
-    let (ours, log) = (env.command(args), env.dir().join("syncs"));
-    let mut traced = Command::new("strace");
-    traced.args(["-f", "-qq", "-e", "trace=fsync,fdatasync,sync,syncfs", "-e", "signal=none", "-o"]).arg(&log);
-    traced.arg(ours.get_program()).args(ours.get_args()).current_dir(env.work());
-    traced.env_clear().envs(ours.get_envs().filter_map(|(name, value)| Some((name, value?))));
-    Outcome::of(&mut traced).ok().last_line(summary);
-    let log = std::fs::read_to_string(&log).expect("strace wrote a log");
+    let strace = ["strace", "-f", "-qq", "-e", "trace=fsync,fdatasync,sync,syncfs", "-e", "signal=none", "-o", "syncs"];
+    Outcome::of(&mut behind(&strace, &env.command(args))).ok().last_line(summary);
+    let log = std::fs::read_to_string(env.work().join("syncs")).expect("strace wrote a log");
     // "812 fdatasync(9) = 0", or in two lines: "812 fdatasync(9 <unfinished ...>" and "812 <... fdatasync resumed>) = 0".
     log.lines().filter(|line| line.contains("sync(") || line.contains("syncfs(")).count()
 }

@@ -19,6 +19,7 @@ mod passwords;
 mod quorum;
 mod recover;
 mod rehearse;
+mod reuse;
 mod software;
 mod static_ip;
 mod support;

@@ -146,6 +146,17 @@ impl TestEnv {
     }
 }
 
+/// `runbook ARGS` behind another command, such as `unshare`, in the same world.
+pub fn behind(before: &[&str], inner: &Command) -> Command {
+    let mut command = Command::new(before[0]);
+    command.args(&before[1..]).arg(inner.get_program()).args(inner.get_args()).env_clear();
+    command.envs(inner.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    if let Some(dir) = inner.get_current_dir() {
+        command.current_dir(dir);
+    }
+    command
+}
+
 /// The cache that all worlds share: beside the tests in the target directory.
 ///
 /// # Panics

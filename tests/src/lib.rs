@@ -33,7 +33,7 @@ pub use cluster::Cluster;
 pub use component::component;
 pub use cuts::{cuts, every_cut};
 pub use docker::Docker;
-pub use env::{TestEnv, shared_cache};
+pub use env::{TestEnv, behind, shared_cache};
 pub use gateway::{Gateway, Mishap};
 pub use lan::{Lan, Renderer};
 pub use machine::{Machine, MachineSpec};

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::StreamExt as _;
 use runbook_engine::backend::{Backend, CallContext, Mark};
 use runbook_engine::due::Due;
 use runbook_model::call::{
@@ -19,6 +20,9 @@ use crate::shell::Feed;
 use crate::shells::Lane;
 use crate::transport::Transport;
 use crate::{behind, confirm, due, files, lease, net, outcome, source, system};
+
+/// Machines that are given back at once. Each takes memory, at the moment when a run has the most.
+const CLOSING: usize = 200;
 
 /// Machines over SSH, and the controller: one connection for each, shared by all calls, opened at first use.
 pub struct SshBackend {
@@ -360,11 +364,11 @@ impl Backend for SshBackend {
         machines.extend(self.controller.get().cloned());
         let doubtful = futures::future::join_all(machines.iter().map(|machine| machine.leases.in_doubt())).await;
         let doubtful = doubtful.concat();
-        let closing = machines.iter().map(|machine| async {
+        let closing = futures::stream::iter(&machines).for_each_concurrent(CLOSING, |machine| async {
             lease::release(machine, &doubtful).await;
             machine.disconnect().await;
         });
-        futures::future::join_all(closing).await;
+        closing.await;
     }
 }
 

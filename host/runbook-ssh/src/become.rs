@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use runbook_model::call::CallError;
 
 use crate::quote::{nonce, tail};
-use crate::shell::Shell;
+use crate::shell::{Shell, pieces};
 use crate::transport::{Output, Process, Transport};
 
 /// How commands that need root get it on a machine.
@@ -147,7 +147,9 @@ impl Opener {
         let opening = async {
             let (process, kind) = if self.root { self.start_root().await? } else { self.start_login().await? };
             if kind == Kind::Perl {
-                process.stdin.send(WORKER.first.clone().into_bytes()).await.map_err(|_| self.lost())?;
+                for piece in pieces(WORKER.first.as_bytes()) {
+                    process.stdin.send(piece).await.map_err(|_| self.lost())?;
+                }
             }
             Ok(Shell::new(self.clone(), process, kind))
         };

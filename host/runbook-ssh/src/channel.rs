@@ -29,6 +29,8 @@ const STALLED: Duration = Duration::from_secs(10);
 const OUTPUT_QUEUE: usize = 32;
 /// Pieces of input on their way.
 const INPUT_QUEUE: usize = 8;
+/// Bytes of input after which the connection gets a turn to send them. russh encrypts all that waits into one buffer, which never shrinks.
+pub(crate) const BURST: usize = 4 << 10;
 
 /// The caller's ends and ours.
 pub(crate) fn process() -> (Process, Ends) {
@@ -158,7 +160,13 @@ fn signal(signal: Sig) -> String {
 
 /// Sends input as the other side takes it, then closes it.
 async fn feed(write: Arc<ChannelWriteHalf<Msg>>, mut input: mpsc::Receiver<Vec<u8>>) {
+    let mut unflushed = 0;
     while let Some(piece) = input.recv().await {
+        if unflushed >= BURST {
+            unflushed = 0;
+            tokio::task::yield_now().await;
+        }
+        unflushed += piece.len();
         if write.data_bytes(piece).await.is_err() {
             return;
         }

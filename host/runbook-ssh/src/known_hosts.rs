@@ -241,6 +241,10 @@ fn may_speak_of(names: &[String], content: &str) -> bool {
         Some(marker) if marker.starts_with('@') => fields.next(),
         hosts => hosts,
     };
+    // Most lines that aren't hashed name their hosts without a pattern.
+    if let Some(plain) = hosts.filter(|hosts| !hosts.bytes().any(|byte| matches!(byte, b'|' | b'*' | b'?' | b'!'))) {
+        return plain.split(',').any(|host| names.iter().any(|name| name.eq_ignore_ascii_case(host)));
+    }
     match hosts.map(parse_hosts) {
         Some(Ok(hosts)) => names.iter().any(|name| hosts.has(name)),
         _ => true,

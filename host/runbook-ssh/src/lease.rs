@@ -274,7 +274,9 @@ impl Renewal {
             let ctx = CallContext { deadline: Instant::now() + SHORT, ..self.ctx.clone() };
             // Not behind a change, which may take longer than the lease.
             let what = "renewing the lease";
-            let answer = ask(&machine, self.who, Lane::Look, || script(what, RENEW, &self.arguments), &ctx).await;
+            // Boxed: each machine has such a task, and it mostly sleeps.
+            let answer =
+                Box::pin(ask(&machine, self.who, Lane::Look, || script(what, RENEW, &self.arguments), &ctx)).await;
             let renewed = match answer {
                 Ok(answer) if answer.first().is_some_and(|word| word == "K") => Some(now),
                 Ok(_) => None,

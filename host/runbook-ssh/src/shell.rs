@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::r#become::{Kind, Opener, SET_UP, WHO, WORKER};
+use crate::channel::BURST;
 use crate::command::{Item, Library, Stdin, block};
 use crate::frame::{Frame, FrameError, FrameSpec, Frames};
 use crate::looks::{Part, Waiting};
@@ -21,8 +22,6 @@ use crate::quote::{nonce, quote, tail};
 use crate::script::script;
 use crate::transport::{Output, Process};
 
-/// Bytes sent at once. The connection keeps room for as much.
-const CHUNK: usize = 8 << 10;
 /// Time for everything that stopping a command takes: a new shell, the polite signal, the rude one.
 const KILL_LIMIT: Duration = Duration::from_secs(12);
 /// Bytes that are taken of what is said when a command is stopped.
@@ -546,8 +545,8 @@ fn told(item: &Item, nonce: &str, can_change: &mut bool) -> Option<Vec<u8>> {
 }
 
 /// Text as it is sent.
-fn pieces(text: &[u8]) -> VecDeque<Vec<u8>> {
-    text.chunks(CHUNK).map(<[u8]>::to_vec).collect()
+pub(crate) fn pieces(text: &[u8]) -> VecDeque<Vec<u8>> {
+    text.chunks(BURST).map(<[u8]>::to_vec).collect()
 }
 
 async fn next_behind(behind: Option<&(Arc<Machine>, Who)>) -> Vec<Waiting> {

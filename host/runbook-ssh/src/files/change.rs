@@ -7,8 +7,8 @@ use runbook_model::call::{
     Answer as Reply, Attributes, CallError, Content, Exit, FileKind, FilePrior, FileWant, FilesAct,
 };
 use runbook_model::call::{Response, Verdict};
-use runbook_model::delta::sha256;
 
+use super::prior::wanted;
 use super::{Answer, Path, SHARED, jail};
 use crate::command::{Item, Library, inline, materialise, materialise_bytes};
 use crate::machine::{Machine, Sources, feed_of};
@@ -67,11 +67,7 @@ pub(crate) async fn act(
     let is_file = prior.stat.as_ref().is_some_and(|stat| stat.kind == FileKind::File);
     match &act.want {
         FileWant::File { content, attributes, validate } => {
-            let sha256 = match content {
-                Content::CopyOf(source) => source.sha256.clone(),
-                other => materialise(other, &ctx.secrets)?.map(|bytes| sha256(&bytes)).unwrap_or_default(),
-            };
-            if is_file && prior.sha256.as_ref() == Some(&sha256) {
+            if is_file && prior.sha256 == wanted(act, ctx)? {
                 script.attributes(attributes);
                 return script.run(SET, Some("set")).await;
             }

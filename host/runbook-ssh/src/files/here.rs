@@ -22,7 +22,7 @@ const SMALL: u64 = 1 << 20;
 /// Bytes that are read at once.
 const PIECE: usize = 256 << 10;
 /// Bytes: smaller files are read again at once.
-const LARGE: u64 = 8 << 20;
+const LARGE: u64 = 64 << 10;
 /// A change right after another one may leave the same time behind.
 const SETTLED: Duration = Duration::from_secs(2);
 
@@ -166,7 +166,7 @@ pub(crate) fn remembered(file: &File) -> Option<String> {
 }
 
 /// The SHA-256 of a file, and how many bytes it has. That of a large file is remembered as long as the file stays as it is: a
-/// step looks at its source again after the change.
+/// step looks at its source for each host, and again after the change.
 fn hash(place: &OsPath) -> io::Result<(String, u64)> {
     let mut file = File::open(place)?;
     let before = Identity::of(&file.metadata()?);

@@ -45,7 +45,7 @@ fn attributes(act: &FilesAct) -> &Attributes {
 }
 
 /// SHA-256 of the content that a file is to have.
-fn wanted(act: &FilesAct, ctx: &CallContext) -> Result<Option<String>, CallError> {
+pub(super) fn wanted(act: &FilesAct, ctx: &CallContext) -> Result<Option<String>, CallError> {
     Ok(match &act.want {
         FileWant::File { content: Content::CopyOf(source), .. } => Some(source.sha256.clone()),
         FileWant::File { content, .. } => materialise(content, &ctx.secrets)?.map(|bytes| sha256(&bytes)),
@@ -60,7 +60,8 @@ fn wanted(act: &FilesAct, ctx: &CallContext) -> Result<Option<String>, CallError
 /// Looks at what a change would meet, in one round trip; in none where that came along with the change that was made just now.
 pub(crate) async fn prior(machine: &Arc<Machine>, act: &FilesAct, ctx: &CallContext) -> Result<FilePrior, CallError> {
     let asked = question(act, ctx)?;
-    let (attributes, wanted_sha256) = (attributes(act), wanted(act, ctx)?);
+    let attributes = attributes(act);
+    let wanted_sha256 = matches!(act.want, FileWant::File { .. }).then(|| asked.wanted.clone());
     let known = if ctx.read_only { machine.behind.found(&asked).await } else { None };
     let found = match known {
         Some(found) => found,
