@@ -341,7 +341,7 @@ impl Road for Broker {
             match replay.answer(call, &request, &self.shared.redactor) {
                 Replayed::Live => {}
                 Replayed::Said => return Ok(Answer::Unit),
-                Replayed::Heard(taped) => return self.again(call, request, *taped).await,
+                Replayed::Heard(taped) => return Box::pin(self.again(call, request, *taped)).await,
                 Replayed::Diverged(why) => return Err(CallError::Failed(format!("the replay broke off: {why}"))),
             }
         }
@@ -376,10 +376,10 @@ impl Road for Broker {
             Call::Change(change) => match change.effect.timing {
                 Timing::Now => self.change(call, target, change, jail).await,
                 Timing::StepEnd | Timing::StepEndIfChanged | Timing::BlockEnd => {
-                    self.defer(call, target, change, jail).await
+                    Box::pin(self.defer(call, target, change, jail)).await
                 }
             },
-            Call::Note(note) => self.word(call, note).await,
+            Call::Note(note) => Box::pin(self.word(call, note)).await,
         }
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use runbook_model::call::{
     Act, Answer, Call, CallError, Change, Content, Exit, FilePrior, FileWant, FilesAct, Finding, KubeAct, Outcome,
     Output, PodOutput, PodUndo, Prior, Request, Response, SshAct, Target, Undo, Verdict,
@@ -76,14 +77,20 @@ impl Broker {
     }
 
     /// Carries a change out, or plans it, unless it is so already. What stands against it is said in every mode.
-    pub(crate) async fn pass(&self, passage: Passage) -> Response {
+    ///
+    /// Boxed, like its rare branches: else each future that may come here has room for all of it, and is copied with that room.
+    pub(crate) fn pass(&self, passage: Passage) -> BoxFuture<'_, Response> {
+        Box::pin(self.compare_and_pass(passage))
+    }
+
+    async fn compare_and_pass(&self, passage: Passage) -> Response {
         let started = clock::now();
         let Passage { call, target, change, .. } = &passage;
         let context = self.context(passage.jail.clone(), *call, None).of_undo(passage.undoes.is_some());
         let prior = match self.meets(target, &change.act, &context).await {
             Ok(prior) => prior,
             Err(CallError::Unknown(why)) if !matches!(self.mode, Mode::Apply) => {
-                return self.unseen(passage, why).await;
+                return Box::pin(self.unseen(passage, why)).await;
             }
             Err(error) => {
                 let error = self.shared.redactor.error(error);
@@ -119,7 +126,7 @@ impl Broker {
                 }
                 answer
             }
-            Mode::Apply => self.apply(ready).await,
+            Mode::Apply => Box::pin(self.apply(ready)).await,
         }
     }
 
@@ -199,7 +206,7 @@ impl Broker {
     async fn may_go(&self, passage: &Passage) -> Result<(), CallError> {
         let of_ask = self.passes(&passage.request())?.needs_receipt;
         self.has_receipts(of_ask.as_ref()).await?;
-        self.quorate(passage).await
+        Box::pin(self.quorate(passage)).await
     }
 
     /// Whether the receipts are there without which nothing may be changed. A plan goes by what its steps will issue, too.
@@ -222,7 +229,7 @@ impl Broker {
             if will_be {
                 continue;
             }
-            match self.receipt(needs, may_be_old).await {
+            match Box::pin(self.receipt(needs, may_be_old)).await {
                 Err(CallError::Denied(why)) if may_be => {
                     let why = format!("{why}; an earlier step may still issue one");
                     lock(&self.tally).lacks.get_or_insert(why);
@@ -341,7 +348,7 @@ impl Broker {
     }
 
     pub(crate) async fn bring_to_end(&self, passage: Passage, doubt: Doubt) -> Response {
-        match self.find_out(&passage, doubt).await? {
+        match Box::pin(self.find_out(&passage, doubt)).await? {
             Some(answer) => Ok(answer),
             None => self.pass(passage).await,
         }

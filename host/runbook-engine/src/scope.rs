@@ -82,6 +82,8 @@ pub(crate) struct Level<'a> {
     places: Arc<HashMap<String, usize>>,
     run: RunView,
     ended: Mutex<Arc<BTreeMap<String, Vec<InstanceView>>>>,
+    /// The steps whose outputs are kept there; none: all.
+    wanted: Option<BTreeSet<String>>,
     /// Blocks that did not end well, and whose `rescue` is to run.
     failed: Mutex<BTreeSet<String>>,
     /// What a person picked, by instance, and whether that was computed from outputs of steps.
@@ -96,7 +98,8 @@ impl<'a> Level<'a> {
         let ended = Mutex::new(Arc::new(BTreeMap::new()));
         let (facts, places) = (Arc::clone(&shared.facts), Arc::new(places));
         let (failed, chosen) = (Mutex::default(), Mutex::default());
-        Self { runbook, prefix, folder, inputs, facts, places, run, ended, failed, chosen }
+        let wanted = expr::wanted_steps(runbook);
+        Self { runbook, prefix, folder, inputs, facts, places, run, ended, wanted, failed, chosen }
     }
 
     /// A step's id, with those of the including steps.
@@ -152,14 +155,14 @@ impl<'a> Level<'a> {
             // What a plan cannot see may come out in any way.
             outcome: (!(unknown && outcome == StepOutcome::MayChange)).then_some(outcome),
             outputs: match outputs {
+                _ if self.wanted.as_ref().is_some_and(|wanted| !wanted.contains(id)) => expr::Outputs::None,
                 Outputs::Known(outputs) => expr::Outputs::Known(outputs),
                 Outputs::Unknown => expr::Outputs::Unknown,
                 Outputs::None => expr::Outputs::None,
             },
             secrets,
         };
-        let place =
-            |host: &Option<String>| self.runbook.hosts.iter().position(|known| Some(&known.name) == host.as_ref());
+        let place = |host: &Option<String>| host.as_ref().and_then(|host| self.places.get(host));
         let mut ended = lock(&self.ended);
         let views = Arc::make_mut(&mut ended).entry(id.to_owned()).or_default();
         // In the order of the inventory, whichever host was the first to answer.
@@ -431,6 +434,7 @@ impl<'a> Level<'a> {
             places: Arc::clone(&self.places),
             run,
             ended,
+            wanted: expr::wanted_steps(runbook),
             failed: Mutex::default(),
             chosen: Mutex::default(),
         };

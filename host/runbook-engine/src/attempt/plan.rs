@@ -79,9 +79,9 @@ impl Task<'_> {
 
     /// Finds the changes, makes none.
     pub(crate) async fn plan(&self, overlay: &Arc<Mutex<Overlay>>) -> Finished {
-        let before = lock(overlay).clone();
+        let pending = self.targets().iter().find_map(|target| lock(overlay).pending(target).map(str::to_owned));
         let world = self.foreseen().await;
-        let (finished, ends) = self.look_only(world, Mode::Plan(Arc::clone(overlay)), &before).await;
+        let (finished, ends) = self.look_only(world, Mode::Plan(Arc::clone(overlay)), pending).await;
         if !ends {
             // Nobody knows what else it will do: what it may alter is unknown until then.
             let targets = if may_change(self.action, &self.inputs) { self.targets() } else { Vec::new() };
@@ -93,11 +93,12 @@ impl Task<'_> {
     /// Whether the step would change something now, for the question to a person. Leaves no trace.
     pub(crate) async fn is_due(&self) -> Finished {
         let overlay = Arc::new(Mutex::new(Overlay::default()));
-        self.look_only(Arc::clone(&self.shared.backend), Mode::Check(overlay), &Overlay::default()).await.0
+        self.look_only(Arc::clone(&self.shared.backend), Mode::Check(overlay), None).await.0
     }
 
     /// How the step would end, and whether it asked for all that it would change: else it broke off at something that is not known yet.
-    async fn look_only(&self, world: Arc<dyn Backend>, mode: Mode, before: &Overlay) -> (Finished, bool) {
+    /// `pending`: an earlier step that has only been planned for one of its targets.
+    async fn look_only(&self, world: Arc<dyn Backend>, mode: Mode, pending: Option<String>) -> (Finished, bool) {
         let deadline = clock::now() + self.timeout();
         let road = self.broker(world, mode, deadline);
         let result = self.plugins.converge(self.call(&road, deadline)).await;
@@ -110,7 +111,6 @@ impl Task<'_> {
             Some(denied) => result.and_then(|_| Err(went_on_without(denied).into())),
             None => result,
         };
-        let pending = || self.targets().iter().find_map(|target| before.pending(target).map(str::to_owned));
         let would_change = tally.planned.iter().any(|planned| !planned.perhaps);
         match result {
             Ok(outputs) => {
@@ -143,7 +143,7 @@ impl Task<'_> {
                 let reason = Some(tally.lacks.unwrap_or(reason));
                 (Finished { reason, ..Finished::of(outcome, Outputs::Unknown) }, false)
             }
-            Err(error) => match (&error, pending()) {
+            Err(error) => match (&error, pending) {
                 // What fails on a target that is not ready yet, may be well when its time has come.
                 (PluginError::Call(call), Some(step)) if !tally.refused && may_pass(call, tally.perhaps) => {
                     let reason = format!("cannot be looked at before {step} ({error})");

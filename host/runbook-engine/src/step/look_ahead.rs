@@ -3,11 +3,14 @@
 use std::ops::Range;
 
 use runbook_model::call::Target;
-use runbook_model::plan::Uses;
+use runbook_model::plan::{On, RoleOn, Uses};
 
 use crate::run::Engine;
 use crate::step::hosts::members_with;
 use crate::step::{Spot, Used};
+
+/// A step with more hosts keeps this computer busy by itself. Looking ahead would only add work and memory.
+const MANY_HOSTS: usize = 200;
 
 impl Engine {
     /// Begins to look at what these steps will look at, for a host whose `targets` are connected anyway.
@@ -20,6 +23,9 @@ impl Engine {
         steps: Range<usize>,
         is_behind: bool,
     ) {
+        if matches!(spot.step.fan_out(), Some(RoleOn { on: On::Static(hosts), .. }) if hosts.len() > MANY_HOSTS) {
+            return;
+        }
         let all = &spot.level.runbook.steps;
         let foresight = &self.shared.foresight;
         let first = spot.lookouts.first(foresight, host, steps.start);

@@ -1,6 +1,6 @@
 //! The values that an expression sees, made from a [`Scope`]: only the ones that it uses.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use minijinja::value::Kwargs;
@@ -161,25 +161,25 @@ fn step_value(
         let rows = instances.iter().map(|instance| row(instance, importer)).collect::<Result<Vec<_>, _>>()?;
         entries.push(("all", Jinja::from(rows)));
     }
-    let mut on: Vec<(String, Jinja)> = Vec::new();
-    let mut twice: BTreeSet<&str> = BTreeSet::new();
-    for instance in instances {
-        let value = Jinja::from_pairs([
-            ("outcome", outcome_value(instance.outcome)),
-            ("outputs", outputs_value(instance, importer)?),
-        ]);
-        for name in [&instance.host, &instance.item].into_iter().flatten() {
-            if on.iter().any(|(known, _)| known == name) {
-                twice.insert(name);
-            } else {
-                on.push((name.clone(), value.clone()));
-            }
-        }
+    if references.iter().any(|r| matches!(r.key(1), Some("on") | None)) {
+        entries.push(("on", by_name(instances, importer)?));
     }
-    // A name that stands for several instances is none.
-    on.retain(|(name, _)| !twice.contains(name.as_str()));
-    entries.push(("on", Jinja::from_pairs(on)));
     Ok(Jinja::from_pairs(entries))
+}
+
+/// `steps.ID.on`: the instances by their hosts and items. A name that stands for several instances is none.
+fn by_name(instances: &[InstanceView], importer: &mut Importer) -> Result<Jinja, (String, Option<String>)> {
+    let named = || instances.iter().flat_map(|one| one.host.iter().chain(&one.item).map(move |name| (name, one)));
+    let mut counts: BTreeMap<&String, usize> = BTreeMap::new();
+    for (name, _) in named() {
+        *counts.entry(name).or_default() += 1;
+    }
+    let mut on = Vec::new();
+    for (name, one) in named().filter(|(name, _)| counts[name] == 1) {
+        let fields = [("outcome", outcome_value(one.outcome)), ("outputs", outputs_value(one, importer)?)];
+        on.push((name.clone(), Jinja::from_pairs(fields)));
+    }
+    Ok(Jinja::from_pairs(on))
 }
 
 /// An instance as a row of the table of all of them. What gave no outputs has an empty table of them.

@@ -96,7 +96,7 @@ fn of_names(names: &[Reference]) -> Needs {
     places.map(|place| if place < OF_SYSTEM { Needs::System } else { Needs::All }).max().unwrap_or_default()
 }
 
-fn each_text(value: &Value, tell: &mut dyn FnMut(&str)) {
+pub(super) fn each_text(value: &Value, tell: &mut dyn FnMut(&str)) {
     match value {
         Value::String(text) => tell(text),
         Value::Array(items) => items.iter().for_each(|item| each_text(item, tell)),

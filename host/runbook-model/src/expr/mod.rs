@@ -16,6 +16,7 @@ mod filters;
 mod scope;
 mod secret;
 pub mod syntax;
+mod wanted;
 
 pub(crate) use eval::SECRET_HELP;
 pub use eval::{ExprError, Item, Items, Rendered, Unknown, condition, items, key, on_hosts, render, text, uses_only};
@@ -25,6 +26,7 @@ pub use facts::{
 pub use filters::{filter_names, function_names, method_names, test_names};
 pub use scope::{HostView, InstanceView, Outputs, RunView, Scope};
 pub use secret::{SECRET, TEXT, is_reference, is_reserved, reference as secret_reference};
+pub use wanted::wanted_steps;
 
 #[cfg(test)]
 mod tests;

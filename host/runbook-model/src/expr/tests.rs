@@ -97,6 +97,19 @@ fn value(template: &str) -> Result<Value, String> {
 }
 
 #[test]
+fn outputs_of_other_hosts_are_read_only_where_an_expression_names_them() {
+    // Reading the second is an error.
+    let outputs = [("n1", json!({"x": 1})), ("n2", json!({"x": "\u{10F8F0}"}))];
+    let instances = outputs.map(|(host, outputs)| instance(Some(host), None, Outputs::Known(outputs)));
+    let scope = Scope { steps: Arc::new(BTreeMap::from([("fan".to_owned(), instances.to_vec())])), ..scope() };
+    assert_eq!(condition("steps.fan.outputs.x == 1", &scope), Ok(Some(true)));
+    assert!(condition("steps.fan.on.n2.outputs.x == 1", &scope).is_err());
+    for whole in ["steps.fan['o' ~ 'n']", "(steps.fan | default(0)).on", "steps.fan.get('on')"] {
+        assert_eq!(value(&format!("{{{{ {whole}.n2.outputs.x }}}}")), Ok(json!(2)), "{whole}");
+    }
+}
+
+#[test]
 fn values_keep_their_types() {
     for (template, want) in [
         ("plain", json!("plain")),

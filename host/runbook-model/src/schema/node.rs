@@ -151,6 +151,9 @@ pub fn table_to_json(entries: &[Entry]) -> Map<String, Value> {
 
 /// A JSON pointer, one key deeper.
 pub fn join_pointer(pointer: &str, key: &str) -> String {
+    if !key.contains(['~', '/']) {
+        return [pointer, "/", key].concat();
+    }
     format!("{pointer}/{}", key.replace('~', "~0").replace('/', "~1"))
 }
 
