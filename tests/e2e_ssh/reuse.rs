@@ -94,7 +94,7 @@ fn an_owner_is_who_has_the_name_at_that_step() {
     env.write("x.toml", runbook(&lab, "root", "", RENUMBERED));
     env.run(&["exec", "x.toml"]).ok();
     for uid in 4001..=4003 {
-        assert_eq!(lab.host("h1").path(&format!("/srv/{uid}")).metadata().expect("it was made").uid(), uid);
+        assert_eq!(lab.host("h1").path(format!("/srv/{uid}")).metadata().expect("it was made").uid(), uid);
     }
 }
 

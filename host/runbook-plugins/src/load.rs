@@ -201,7 +201,7 @@ mod tests {
     use super::*;
 
     fn component() -> (Engine, Vec<u8>, String) {
-        let engine = crate::engine::start().expect("starts");
+        let engine = crate::engine::start(wasmtime::InstanceAllocationStrategy::OnDemand).expect("starts");
         let bytes = wat::parse_str("(component (core module (func (export \"f\"))))").expect("is WAT");
         let sha256 = runbook_packs::digest(&bytes);
         (engine, bytes, sha256)

@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn offers_what_it_says() {
-        let engine = crate::engine::start().expect("starts");
+        let engine = crate::engine::start(wasmtime::InstanceAllocationStrategy::OnDemand).expect("starts");
         let linker = linker(&engine).expect("links");
         for offered in OFFERED {
             let bytes = wat::parse_str(format!("(component (import \"{offered}\" (instance)))")).expect("is WAT");
