@@ -64,7 +64,7 @@ on = "h1"
 with = { path = "/srv/4001", owner = "app" }
 
 [[step]]
-id = "by-command"
+id = "by_command"
 uses = "core/command"
 on = "h1"
 with.argv = ["sed", "-i", "s/:4001:/:4002:/", "/etc/passwd"]
@@ -76,7 +76,7 @@ on = "h1"
 with = { path = "/srv/4002", owner = "app" }
 
 [[step]]
-id = "by-file"
+id = "by_file"
 uses = "core/line"
 on = "h1"
 with = { path = "/etc/passwd", match = "^app:", line = "app:x:4003:1::/:/bin/false" }

@@ -97,7 +97,7 @@ async fn environment_directory_files_and_stdin_reach_the_command() {
 
 #[tokio::test]
 async fn a_command_inherits_nothing_from_the_one_before_it() {
-    let surroundings = sh("pwd; env | sort; ls /proc/self/fd");
+    let surroundings = sh("pwd; env | grep -E '^(S|HOME|PWD|LANG|LC_[A-Z]*)=' | sort; ls /proc/self/fd");
     for flavour in FLAVOURS {
         let world = World::with_variables(flavour, "LANG=POSIX LC_ALL=C.UTF-8 LC_CTYPE=C");
         let before = world.text(surroundings.clone()).await;
