@@ -11,7 +11,7 @@ use runbook_model::event::{Event, Record};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
 /// Generous: what it bounds is a command that hangs.
-const LIMIT: Duration = Duration::from_secs(300);
+const LIMIT: Duration = Duration::from_secs(600);
 
 /// How a command ended and what it wrote.
 #[derive(Debug, Clone)]
