@@ -7,7 +7,7 @@ use runbook_model::event::StepOutcome;
 use runbook_tests::{LOGIN_FREE, Renderer, SshLab, TestEnv, wait_until};
 use rustix::process::Signal;
 
-use crate::support::ended;
+use crate::support::{ended, text};
 
 /// Generous: what it bounds is a machine that never comes back.
 const SOON: Duration = Duration::from_secs(240);
@@ -136,6 +136,22 @@ fn a_primary_address_is_found_again_by_an_inventory_that_knows_it() {
     env.run(&["exec", "x.toml"]).ok().last_line("succeeded: 1 steps, 1 changed, 0 unchanged, 0 skipped, 0 failed");
     env.run(&["exec", "x.toml"]).ok().last_line("succeeded: 1 steps, 0 changed, 1 unchanged, 0 skipped, 0 failed");
     assert_eq!(has(&lab), [50]);
+}
+
+/// systemd-networkd 252 breaks on that, in some runs.
+#[test]
+fn netplan_is_never_left_to_promote_an_address() {
+    let (lab, env) = house(&[1], "with.mode = \"primary\"", "");
+    let notes = "#!/bin/sh\n[ \"$1\" != apply ] || ip -4 -o addr show dev eth0 | wc -l >> /srv/held\nexec /usr/sbin/netplan \"$@\"\n";
+    lab.host("h1").machine().put("/usr/local/sbin/netplan", notes, 0o755);
+    let second = lab.host("h1").run(&["ip", "addr", "add", &format!("{}/24", lab.lan().at(50)), "dev", "eth0"]);
+    assert!(second.status.success(), "{second:?}");
+    env.run(&["exec", "x.toml"]).ok();
+    assert_eq!(has(&lab), [50]);
+    env.run(&["undo"]).ok();
+    until_it_has(&lab, &[1]);
+    assert_eq!(text(&lab, "h1", "/srv/held"), "1\n1\n", "addresses at the change, and at its undo");
+    wait_until("it has its way out", SOON, || !lab.host("h1").run(&["ip", "route", "show", "default"]).stdout.is_empty());
 }
 
 #[test]

@@ -8,6 +8,7 @@
 #   down                  ifupdown takes the interface down, where it cannot change it as it is
 #   up                    ifupdown brings it up as its files say
 #   keep IP/PREFIX        the interface has it at once, whatever the renderer will say
+#   drop IP/PREFIX        the interface loses it at once, and keeps its others
 #   has IP/PREFIX         the interface has it by now
 #   not IP/PREFIX         the interface does not have it any more
 #   tell IP               the neighbours know who has it now
@@ -39,14 +40,17 @@ has() {
     sleep 1
   done
 }
-# Some versions of a renderer leave an address behind that they do not know.
-not() {
-  n=0
-  while there "$1" && [ "$n" -lt 3 ]; do n=$((n + 1)); sleep 1; done
+drop() {
   there "$1" || return 0
   # Else the kernel takes the others of the same network along.
   echo 1 >"/proc/sys/net/ipv4/conf/$i/promote_secondaries"
   ip addr del "$1" dev "$i" || fail "$1 cannot be taken from $i"
+}
+# Some versions of a renderer leave an address behind that they do not know.
+not() {
+  n=0
+  while there "$1" && [ "$n" -lt 3 ]; do n=$((n + 1)); sleep 1; done
+  drop "$1"
 }
 tell() {
   arping -U -c 3 -w 5 -I "$i" "$1" >/dev/null 2>&1 &
@@ -71,6 +75,7 @@ while [ $# -gt 0 ]; do
       shift
       ;;
     has) has "$2"; shift 2 ;;
+    drop) drop "$2"; shift 2 ;;
     not) not "$2"; shift 2 ;;
     tell) tell "$2"; shift 2 ;;
     keep) ip addr replace "$2" dev "$i"; shift 2 ;;

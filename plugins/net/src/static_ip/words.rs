@@ -1,4 +1,7 @@
 //! What `take.sh` is told: how the address is taken, and how that is taken back.
+//!
+//! netplan is never left to remove the first address of an interface while a later one stays. The kernel then promotes that one, and
+//! systemd-networkd 252 configures it over and over, fails, and may set no routes any more until it is restarted.
 
 use super::input::{Address, Mode};
 use super::look::Held;
@@ -75,6 +78,10 @@ impl Takeover<'_> {
         self.held.iter().any(|held| held.address == self.address)
     }
 
+    fn has_it_first(&self) -> bool {
+        self.held.first().is_some_and(|held| held.address == self.address)
+    }
+
     /// The addresses that go.
     fn others(&self) -> impl Iterator<Item = Held> + '_ {
         let go = self.mode == Mode::Primary;
@@ -93,6 +100,9 @@ impl Takeover<'_> {
             How::Netplan(changes) => {
                 for change in changes {
                     words.file(&change.path, change.mode, &change.after);
+                }
+                if self.has_it_already() && !self.has_it_first() {
+                    self.others().for_each(|other| words.say(["drop", &other.address.to_string()]));
                 }
                 words.say(["netplan"]);
             }
@@ -144,6 +154,9 @@ impl Takeover<'_> {
                     }
                 }
                 fixed.iter().for_each(|address| words.say(["keep", &address.to_string()]));
+                if !fixed.is_empty() && !self.has_it_first() {
+                    words.say(["drop", &self.address.to_string()]);
+                }
                 words.say(["netplan"]);
             }
             How::Interfaces(changes) => self.by_ifupdown(&mut words, changes, |change| change.before.as_ref()),
@@ -205,8 +218,8 @@ mod tests {
         let revert = takeover.revert();
         assert_eq!(
             revert.argv.join(" "),
-            "eth0 gone /etc/netplan/90.yaml file /etc/netplan/01.yaml 600 {f0} keep 192.168.1.6/24 netplan has 192.168.1.6/24 \
-             not 192.168.1.5/24 tell 192.168.1.6"
+            "eth0 gone /etc/netplan/90.yaml file /etc/netplan/01.yaml 600 {f0} keep 192.168.1.6/24 drop 192.168.1.5/24 netplan \
+             has 192.168.1.6/24 not 192.168.1.5/24 tell 192.168.1.6"
         );
         assert_eq!(revert.files, [("f0".to_owned(), "old".to_owned())]);
     }
@@ -217,6 +230,18 @@ mod tests {
         let takeover = takeover(&how, Mode::Additional, vec![held("192.168.1.5/24", false)]);
         assert!(!takeover.commit().argv.contains(&"free".to_owned()));
         assert!(!takeover.revert().argv.contains(&"not".to_owned()));
+    }
+
+    #[test]
+    fn what_stands_before_an_address_that_stays_goes_before_netplan_begins() {
+        let how = How::Netplan(Vec::new());
+        let (ours, other) = (held("192.168.1.5/24", false), held("192.168.1.6/24", false));
+        let second = takeover(&how, Mode::Primary, vec![other, ours]);
+        assert!(second.commit().argv.join(" ").starts_with("eth0 drop 192.168.1.6/24 netplan"));
+        assert!(second.revert().argv.join(" ").starts_with("eth0 keep 192.168.1.6/24 drop 192.168.1.5/24 netplan"));
+        let first = takeover(&how, Mode::Primary, vec![ours, other]);
+        assert!(first.commit().argv.join(" ").starts_with("eth0 netplan"));
+        assert!(first.revert().argv.join(" ").starts_with("eth0 keep 192.168.1.6/24 netplan"));
     }
 
     #[test]
