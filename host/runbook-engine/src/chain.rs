@@ -17,7 +17,7 @@ use futures::future::join_all;
 use runbook_model::call::{Act, Answer, Call, CallError, Content, FileWant, FilesAct, Look, Request, Target, Verdict};
 use runbook_model::event::{Event, Instance, Settlement};
 use runbook_model::expr;
-use runbook_model::facet::{at_or_below, plain};
+use runbook_model::facet::{ACCOUNTS, at_or_below, plain};
 use runbook_model::manifest::{Action, Power};
 use runbook_model::plan::{On, OnFailure, OnUnreachable, RoleOn, StepOnFailure, Uses};
 use runbook_model::state::may_have_changed;
@@ -149,13 +149,26 @@ impl Link {
         self.looked.iter().any(is_there)
     }
 
+    /// Whether it may alter what an earlier one finds in its check, which comes after all changes of a chain; or the earlier one what it has seen.
+    fn clashes_with(&self, earlier: &Self) -> bool {
+        at_or_below(&earlier.path(), &self.path())
+            || self.has_read(earlier)
+            || self.changes_accounts()
+            || earlier.changes_accounts()
+    }
+
+    /// Whether it may alter who the owner of any file is.
+    fn changes_accounts(&self) -> bool {
+        ACCOUNTS.contains(&self.path().as_str())
+    }
+
     /// Whether its change can travel behind these. What an undo has to know must be certain: which directories are made above its path, is not
     /// before those are made.
     fn can_follow(&self, first: &Self, others: &[Self]) -> bool {
         let before: usize = others.iter().filter_map(Self::size).sum();
         !self.ready.makes_parents()
             && self.size().is_some_and(|size| before + size <= LARGEST)
-            && [first].into_iter().chain(others).all(|other| other.path() != self.path() && !self.has_read(other))
+            && ![first].into_iter().chain(others).any(|earlier| self.clashes_with(earlier))
     }
 
     /// Begins the attempt as if it were its turn, and writes down what it will change. `durable`: that is on the disk then.

@@ -66,6 +66,9 @@ impl Facet {
     }
 }
 
+/// The files that say which number the name of a user or group stands for.
+pub const ACCOUNTS: [&str; 3] = ["/etc/passwd", "/etc/group", "/etc/nsswitch.conf"];
+
 /// An absolute path without doubled and trailing slashes, and without `.`.
 pub fn plain(path: &str) -> String {
     if !path.starts_with('/') {

@@ -332,6 +332,20 @@ async fn what_is_made_of_a_file_that_is_written_just_before_waits_for_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn what_alters_the_findings_of_another_step_does_not_travel_with_it() {
+    let file = |id: &str, path: &str| step(id, &format!("path = \"{path}\", content = \"new\""));
+    for (middle, together) in [("/etc/motd", 3), ("/etc/passwd", 1), ("/etc/group", 1)] {
+        let runbook = runbook("", &[file("a", "/srv/a"), file("b", middle), file("c", "/srv/c")].concat());
+        in_a_folder(world(), &runbook, async |run| {
+            run.world.state().machines.get_mut("n1").expect("a machine").tree.put(middle, Node::file("old", 0o644));
+            run.succeeds(Verb::Exec).await;
+            assert_eq!(most_at_once(&run.records()), together, "{middle}");
+        })
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn what_comes_after_a_step_that_is_never_content_is_not_made() {
     let steps = STEPS.replace("more = \"!\"", "more = \"!\", grows = true");
     let runbook = runbook("", &steps);

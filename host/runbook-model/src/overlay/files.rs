@@ -8,7 +8,7 @@ use crate::call::{
     Answer, Attributes, CallError, Content, Entry, FileKind, FilePrior, FileWant, FilesAct, FilesLook, Response,
     SourceRef, Stat, Target,
 };
-use crate::facet::{Facet, at_or_below, plain};
+use crate::facet::{ACCOUNTS, Facet, at_or_below, plain};
 
 /// What lies at a path once all is done that was planned.
 #[derive(Debug, Clone, PartialEq)]
@@ -232,8 +232,8 @@ impl Overlay {
         }
         if !prior.strangers.is_empty() {
             // Packages bring users along.
-            let who = ["path:/etc/passwd", "path:/etc/group", "package", "user", "group"];
-            let who = who.map(|part| Facet::part(target, part));
+            let parts = ["package", "user", "group"].map(|part| Facet::part(target, part));
+            let who = [ACCOUNTS.map(|path| Facet::part(target, &format!("path:{path}"))), parts].concat();
             if let Some(step) = self.disturbed(&who, 0) {
                 return Err(unknown_error(step));
             }
