@@ -4,29 +4,28 @@
 //! answered is kept. When such a step's time comes, it runs as it always does; where it asks the same again, the kept answer is
 //! adopted in place of another round trip. An answer is adopted only where nothing that this run did since it was
 //! asked could have altered it: no change has left or come back anywhere, no step has waited for something, and it is not old.
-//! What is not adopted leaves no trace.
+//! What is not adopted leaves no trace. A step that had nothing to do is not called a second time: see foregone.rs.
 //!
 //! While a change is on its way, and no other, the next step is looked at behind it: the target is asked at once, and answers after the
 //! change. Only that target can do so. What others answer meanwhile helps the look along and is not kept.
 //!
 //! What is known of several steps at once lets their changes travel together: see chain.rs.
 //!
-//! Not done ahead: checks over the network, whose answers change without us, and steps after one that asks a person.
+//! Not done ahead: checks over the network, whose answers change without us, steps after one that asks a person, and steps like one that had
+//! nothing to look at.
 
-use std::collections::{HashMap, VecDeque};
-use std::future::poll_fn;
+mod foregone;
+mod lookouts;
+
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use futures::StreamExt as _;
-use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
 use runbook_model::call::{
-    Act, Answer, CallError, Content, FileWant, FilesAct, FilesLook, Finding, KubeLook, Look, Prior, Response, SshLook,
-    Target, TextPart,
+    Act, Answer, CallError, Content, FileWant, FilesAct, FilesLook, Finding, KubeLook, Look, Prior, Response, SshAct,
+    SshLook, Target, TextPart,
 };
 use runbook_model::event::{Instance, StepOutcome};
 use tokio::sync::watch;
@@ -36,13 +35,13 @@ use crate::backend::{Backend, CallContext, Silent};
 use crate::chain::Chains;
 use crate::clock;
 use crate::shared::lock;
+use foregone::Foregone;
+
+pub(crate) use lookouts::Lookouts;
 
 /// Steps that are looked at ahead in the beginning, and at most.
 const FIRST: usize = 4;
 pub(crate) const MOST: usize = 32;
-
-/// Looks ahead at once: each is an instance of a plugin, of some 100 KiB.
-const AT_ONCE: usize = 64;
 
 /// What was seen longer ago is looked at again.
 const OLD: Duration = Duration::from_secs(30);
@@ -63,6 +62,8 @@ pub struct Foresight {
     underway: Mutex<Underway>,
     /// Bytes that all slots hold.
     kept: Arc<AtomicUsize>,
+    /// Kinds of steps that had nothing to look at.
+    blind: Mutex<HashSet<String>>,
     pub(crate) chains: Chains,
 }
 
@@ -83,6 +84,7 @@ impl Default for Foresight {
             slots: Mutex::default(),
             underway: Mutex::default(),
             kept: Arc::default(),
+            blind: Mutex::default(),
             chains: Chains::default(),
         }
     }
@@ -158,6 +160,7 @@ impl Foresight {
             kept: AtomicUsize::new(0),
             kept_in_all: Arc::clone(&self.kept),
             has_nothing_to_do: AtomicBool::new(false),
+            end: Mutex::default(),
             done: CancellationToken::new(),
         });
         slots.insert(instance.clone(), Arc::clone(&slot));
@@ -169,6 +172,27 @@ impl Foresight {
     pub(crate) async fn take(&self, instance: &Instance) -> Option<Arc<Slot>> {
         let slot = lock(&self.slots).remove(instance)?;
         self.whole(slot).await
+    }
+
+    /// What was seen for an instance is used up.
+    fn forget(&self, instance: &Instance) {
+        lock(&self.slots).remove(instance);
+    }
+
+    /// Whether a step of this kind had nothing to look at. If another one has, that costs it a round trip when its turn comes.
+    pub(crate) fn is_blind(&self, kind: &str) -> bool {
+        lock(&self.blind).contains(kind)
+    }
+
+    /// Learns from a look ahead that has ended whether others of its kind are worth a call.
+    pub(crate) fn learn(&self, kind: String, slot: &Slot) {
+        let is_unguarded = |(question, _): &(Question, Reply)| {
+            matches!(question.what, What::Prior(Act::Ssh(SshAct::Run { done_when: None, .. })))
+        };
+        let seen = lock(&slot.seen);
+        if !seen.is_empty() && seen.iter().all(is_unguarded) {
+            lock(&self.blind).insert(kind);
+        }
     }
 
     /// Whether an instance was looked at ahead, or is being.
@@ -243,6 +267,8 @@ pub(crate) struct Slot {
     kept_in_all: Arc<AtomicUsize>,
     /// All is as the step wants it.
     pub(crate) has_nothing_to_do: AtomicBool,
+    /// Where it is known, it takes the place of what was seen.
+    end: Mutex<Option<Box<Foregone>>>,
     /// Cancelled when nothing more comes.
     done: CancellationToken,
 }
@@ -268,11 +294,34 @@ enum Reply {
 }
 
 impl Slot {
-    fn keep(&self, question: Question, reply: Reply) {
-        let size = question.size() + reply.size();
-        if reply.is_answer() && self.kept.load(Ordering::Relaxed) + size <= KEPT {
+    /// Takes room for so many bytes, if there is any.
+    fn takes(&self, size: usize) -> bool {
+        let fits = self.kept.load(Ordering::Relaxed) + size <= KEPT;
+        if fits {
             self.kept.fetch_add(size, Ordering::Relaxed);
             self.kept_in_all.fetch_add(size, Ordering::Relaxed);
+        }
+        fits
+    }
+
+    fn answers(&self) -> usize {
+        lock(&self.seen).len()
+    }
+
+    /// Keeps the end of the step in place of its answers. `size`: bytes that it has besides them.
+    fn conclude(&self, end: Foregone, size: usize) {
+        if self.takes(size) {
+            *lock(&self.seen) = VecDeque::new();
+            *lock(&self.end) = Some(Box::new(end));
+        }
+    }
+
+    fn conclusion(&self) -> Option<Foregone> {
+        lock(&self.end).take().map(|end| *end)
+    }
+
+    fn keep(&self, question: Question, reply: Reply) {
+        if reply.is_answer() && self.takes(question.size() + reply.size()) {
             let mut seen = lock(&self.seen);
             // Most steps ask one thing or two, and there are as many slots as steps and hosts: no room for more.
             seen.reserve_exact(1);
@@ -519,58 +568,6 @@ impl Backend for Foreseen {
         ctx: &CallContext,
     ) -> Result<Finding, CallError> {
         self.world.find_outcome(target, act, prior, ctx).await
-    }
-}
-
-/// The looks ahead of one level, which run beside its steps.
-#[derive(Default)]
-pub(crate) struct Lookouts<'run> {
-    /// Those that have not ended.
-    count: Arc<AtomicUsize>,
-    begun: Mutex<Vec<BoxFuture<'run, ()>>>,
-    /// For each host, the first step that was not looked at, and the disturbances when that was so.
-    reached: Mutex<HashMap<Option<String>, (u64, usize)>>,
-}
-
-impl<'run> Lookouts<'run> {
-    pub(crate) fn add(&self, look: impl Future<Output = ()> + Send + 'run) {
-        let count = Arc::clone(&self.count);
-        count.fetch_add(1, Ordering::Relaxed);
-        lock(&self.begun).push(Box::pin(async move {
-            look.await;
-            count.fetch_sub(1, Ordering::Relaxed);
-        }));
-    }
-
-    /// Whether as many are at work as there may be.
-    pub(crate) fn is_full(&self) -> bool {
-        self.count.load(Ordering::Relaxed) >= AT_ONCE
-    }
-
-    /// The first step from `from` on that was not looked at for this host since the last disturbance.
-    pub(crate) fn first(&self, foresight: &Foresight, host: Option<&str>, from: usize) -> usize {
-        let reached = lock(&self.reached);
-        let known = reached.get(&host.map(str::to_owned)).filter(|(at, _)| *at == foresight.now());
-        known.map_or(from, |(_, next)| from.max(*next))
-    }
-
-    /// All steps before `next` were looked at for this host.
-    pub(crate) fn reach(&self, foresight: &Foresight, host: Option<&str>, next: usize) {
-        lock(&self.reached).insert(host.map(str::to_owned), (foresight.now(), next));
-    }
-
-    /// Runs what was begun. Never ends.
-    pub(crate) async fn run(&self, looking: &mut FuturesUnordered<BoxFuture<'run, ()>>) {
-        poll_fn(|context| {
-            loop {
-                looking.extend(lock(&self.begun).drain(..));
-                match looking.poll_next_unpin(context) {
-                    Poll::Ready(Some(())) => {}
-                    Poll::Ready(None) | Poll::Pending => return Poll::Pending,
-                }
-            }
-        })
-        .await
     }
 }
 

@@ -91,7 +91,8 @@ pub(crate) struct Follower {
 /// What a plugin asked for in a check.
 #[derive(Default)]
 pub(crate) struct Story {
-    pub(crate) looked: Vec<Event>,
+    /// Its looks, and its changes that are so already.
+    pub(crate) answered: Vec<Event>,
     pub(crate) changes: Vec<Ready>,
 }
 
@@ -243,7 +244,7 @@ impl Broker {
     /// In a check: what the plugin looked at, and the change that it would make, where there is one of a file or directory, and nothing that
     /// its outcome depends on besides.
     pub(crate) fn only_change(&self) -> Option<(Vec<Event>, Ready)> {
-        let Story { looked, mut changes } = std::mem::take(&mut *lock(&self.story));
+        let Story { answered: looked, mut changes } = std::mem::take(&mut *lock(&self.story));
         let ready = changes.pop().filter(|_| changes.is_empty())?;
         let Passage { call, target, change, .. } = &ready.passage;
         let Act::Files(FilesAct { path, want: FileWant::File { .. } | FileWant::Directory { .. } }) = &change.act

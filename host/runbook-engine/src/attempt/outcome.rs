@@ -45,7 +45,7 @@ impl Finished {
         Self { reason: Some(reason.into()), ..Self::of(outcome, outputs) }
     }
 
-    pub(super) fn of(outcome: StepOutcome, outputs: Outputs) -> Self {
+    pub(crate) fn of(outcome: StepOutcome, outputs: Outputs) -> Self {
         Self { outcome, outputs, secrets: BTreeSet::new(), reason: None, later: Vec::new(), kept: false, answer: None }
     }
 }

@@ -56,8 +56,8 @@ impl Task<'_> {
         }
     }
 
-    /// Looks at what the step will look at when its time has come.
-    pub(crate) async fn foresee(&self, slot: Arc<Slot>) {
+    /// Looks at what the step will look at when its time has come. `is_plan`: it will be planned then, after what others have planned.
+    pub(crate) async fn foresee(&self, slot: Arc<Slot>, is_plan: bool) {
         let foresight = Arc::clone(&self.shared.foresight);
         let world = Arc::clone(&self.shared.backend);
         let seen = Arc::clone(&slot);
@@ -74,6 +74,9 @@ impl Task<'_> {
             let road = self.broker(world, Mode::Check(Arc::default()), deadline);
             // What it finds wrong, it finds again when the step runs.
             let _ = self.plugins.verify(self.call(&road, deadline)).await;
+        }
+        if let (Ok(outputs), true) = (result, is_well && !is_plan && self.past().is_none()) {
+            self.keep_end(&seen, &road, outputs);
         }
     }
 

@@ -30,7 +30,12 @@ impl Task<'_> {
             Some(Begun { fingerprint, fate: Fate::Made(outputs) }) if fingerprint == self.fingerprint() => {
                 return self.conclude(outputs).await;
             }
-            Some(Begun { fate: Fate::Dropped, .. }) | None => false,
+            Some(Begun { fate: Fate::Dropped, .. }) => false,
+            None => match self.as_foreseen().await {
+                Ok(Some(finished)) => return finished,
+                Ok(None) => false,
+                Err(error) => return Finished::without_outputs(StepOutcome::Failed, error.to_string()),
+            },
             Some(_) => true,
         };
         let mut going = match self.set_out(is_open).await {

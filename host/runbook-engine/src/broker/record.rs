@@ -19,8 +19,8 @@ impl Broker {
     /// Writes an event. In a check, calls leave no trace.
     pub(crate) async fn note(&self, event: Event, durable: bool) -> Result<Place, CallError> {
         if matches!(self.mode, Mode::Check(_)) {
-            if let Event::Looked { .. } = event {
-                lock(&self.story).looked.push(event);
+            if let Event::Looked { .. } | Event::Unchanged { .. } = event {
+                lock(&self.story).answered.push(event);
             }
             return Ok(Place { seq: 0, at: self.now_ms() });
         }

@@ -1,9 +1,10 @@
 //! Which of the next steps are looked at while this one is at work.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use runbook_model::call::Target;
-use runbook_model::plan::{On, RoleOn, Uses};
+use runbook_model::plan::{On, RoleOn, Step, Uses};
 
 use crate::run::Engine;
 use crate::step::hosts::members_with;
@@ -11,6 +12,12 @@ use crate::step::{Spot, Used};
 
 /// A step with more hosts keeps this computer busy by itself. Looking ahead would only add work and memory.
 const MANY_HOSTS: usize = 200;
+
+/// What steps have in common that look at the same kind of thing: the action, and which of its inputs are given.
+fn kind(plugin: &str, action: &str, step: &Step) -> String {
+    let inputs = step.with.as_object().into_iter().flat_map(|inputs| inputs.keys());
+    [plugin, action].into_iter().chain(inputs.map(String::as_str)).collect::<Vec<_>>().join(" ")
+}
 
 impl Engine {
     /// Begins to look at what these steps will look at, for a host whose `targets` are connected anyway.
@@ -42,6 +49,10 @@ impl Engine {
             spot.lookouts.reach(foresight, host, index + 1);
             let spot = Spot { index, step, item: None, ..spot };
             let Some((action, consent)) = self.actions.action(plugin, action) else { continue };
+            let kind = kind(plugin, &action.name, step);
+            if step.after_change_of.is_empty() && foresight.is_blind(&kind) {
+                continue;
+            }
             let Ok(items) = spot.level.items(step) else { continue };
             if !self.selected(spot) {
                 continue;
@@ -56,8 +67,11 @@ impl Engine {
                         continue;
                     }
                     if let Some((slot, guard)) = foresight.slot(&task.instance, is_behind) {
+                        let kind = kind.clone();
                         spot.lookouts.add(async move {
-                            futures::join!(task.foresee(slot), self.foresee_duty(spot.step, &task));
+                            let foreseeing = task.foresee(Arc::clone(&slot), spot.overlay.is_some());
+                            futures::join!(foreseeing, self.foresee_duty(spot.step, &task));
+                            foresight.learn(kind, &slot);
                             drop(guard);
                         });
                     }

@@ -258,6 +258,7 @@ impl Default for Catalog {
         let machines = ["odd", "pause", "fit", "backup", "reload"].map(|name| action(name, &asks));
         let of_files = json!([
             {"call": "files.write", "on": {"path": "/srv/**"}, "reason": "r"},
+            {"call": "files.write", "on": {"path": "/etc/**"}, "reason": "r"},
             {"call": "controller.read", "on": {"path": "/srv/**"}, "reason": "r"},
         ]);
         let mut write = action("write", &of_files);

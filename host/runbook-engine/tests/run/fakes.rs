@@ -177,6 +177,8 @@ impl Backend for World {
 #[derive(Default)]
 pub(crate) struct Functions {
     pub(crate) tries: Mutex<BTreeMap<String, u32>>,
+    /// The input `path` of each call.
+    pub(crate) called: Mutex<Vec<String>>,
 }
 
 async fn look(road: &Arc<dyn Road>, target: &Target, look: Look) -> Response {
@@ -209,8 +211,12 @@ impl Plugins for Functions {
         let host = road.targets("host").first().map(|name| Target::Machine(name.clone()));
         let host = host.unwrap_or(Target::Controller);
         let (path, content) = (input("path"), input("content"));
+        self.called.lock().expect("sound").push(path.clone());
+        if call.inputs["waits"] == true {
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        }
         match call.action.as_str() {
-            "write" => {
+            "write" | "put" => {
                 change(road, &host, write(&path, &content), Effect::default()).await?;
             }
             "read" | "ask" => {
@@ -312,7 +318,7 @@ impl Plugins for Functions {
 
 impl Default for Catalog {
     fn default() -> Self {
-        let names = ["write", "read", "empty", "touch", "configure", "flaky", "restless", "trespass", "scale", "wait"];
+        let names = ["write", "empty", "touch", "configure", "flaky", "restless", "trespass", "scale", "wait"];
         let asks = json!([
             {"call": "files.write", "on": {"path": "${input.path}"}, "reason": "r"},
             {"call": "files.read", "on": {"path": "${input.path}"}, "reason": "r"},
@@ -324,6 +330,11 @@ impl Default for Catalog {
         restart["role"][0]["arity"] = json!("all");
         let mut ask = action("ask", &asks);
         ask["looks_if"] = json!({ "only_looks": true });
-        Self::of(&names.iter().map(|name| action(name, &asks)).chain([restart, ask]).collect::<Vec<_>>())
+        let [read, put] = ["read", "put"].map(|name| {
+            let mut unverified = action(name, &asks);
+            unverified["verifies"] = json!(false);
+            unverified
+        });
+        Self::of(&names.iter().map(|name| action(name, &asks)).chain([restart, ask, read, put]).collect::<Vec<_>>())
     }
 }

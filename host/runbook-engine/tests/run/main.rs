@@ -1,5 +1,6 @@
 //! Runs against a world in memory: what is done, in which order, and how the run ends.
 
+mod ahead;
 #[path = "../common/mod.rs"]
 mod common;
 mod fakes;

@@ -233,7 +233,7 @@ impl Overlay {
         if !prior.strangers.is_empty() {
             // Packages bring users along.
             let parts = ["package", "user", "group"].map(|part| Facet::part(target, part));
-            let who = [ACCOUNTS.map(|path| Facet::part(target, &format!("path:{path}"))), parts].concat();
+            let who = [ACCOUNTS.map(|path| Facet::path(target, path)), parts].concat();
             if let Some(step) = self.disturbed(&who, 0) {
                 return Err(unknown_error(step));
             }
