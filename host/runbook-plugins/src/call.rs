@@ -67,7 +67,7 @@ pub(crate) struct Visit {
 }
 
 impl Visit {
-    /// Runs the guest. To be polled on the threads for guests.
+    /// Runs the guest. One that isn't trusted is to be polled on the threads for guests.
     pub(crate) async fn run(self) -> Result<Reply, PluginError> {
         let Guest { pre, slot: _slot } = self.guest;
         let surroundings = wasi::surroundings(&self.road, &self.output);

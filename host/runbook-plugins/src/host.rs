@@ -2,12 +2,14 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use futures::FutureExt as _;
 use runbook_engine::plugin::{PluginCall, PluginError, Plugins, Road};
 use runbook_model::call::{Call, Level, Note, Request, Target};
 use runbook_model::manifest::Manifest;
@@ -142,6 +144,8 @@ struct Inner {
     pool: Arc<Pool>,
     compiling: Option<fn(&str)>,
     threads: GuestThreads,
+    /// Each guest at work holds it, too.
+    at_work: Arc<()>,
     plugins: RwLock<BTreeMap<String, Arc<Entry>>>,
 }
 
@@ -187,6 +191,7 @@ impl Host {
             pool,
             compiling,
             threads,
+            at_work: Arc::default(),
             plugins,
         })))
     }
@@ -356,7 +361,7 @@ impl Host {
         let memory = entry.limits.values().map(|limits| limits.memory).max().unwrap_or(self.0.limits.memory);
         let limits = Limits { memory, ..self.0.limits.clone() };
         let guest = Guest { pre: pre.clone(), slot: None };
-        let (reply, _) = self.visit(guest, limits, Arc::new(NoRoad), deadline, Question::Describe).await;
+        let (reply, _) = self.visit(entry, guest, limits, Arc::new(NoRoad), deadline, Question::Describe).await;
         let Reply::Json(described) = reply? else {
             return Err(unfit("internal error: it answered another question".to_owned()));
         };
@@ -370,8 +375,12 @@ impl Host {
     }
 
     /// Makes one call on the threads for guests. When this future is dropped, the guest is too.
+    ///
+    /// A plugin of the program's own stays on the caller's thread while no other guest is at work: waking another thread, and being woken by
+    /// it, takes about as long as most calls do.
     async fn visit(
         &self,
+        entry: &Entry,
         guest: Guest,
         limits: Limits,
         road: Arc<dyn Road>,
@@ -396,7 +405,16 @@ impl Host {
         let Some(threads) = self.0.threads.handle() else {
             return (Err(broke("internal error: the threads for plugins are gone".to_owned())), output);
         };
-        let guest = AbortOnDropHandle::new(threads.spawn(visit.run()));
+        let at_work = Arc::clone(&self.0.at_work);
+        let stays = matches!(entry.source, Source::Own(_)) && Arc::strong_count(&at_work) == 2;
+        let guest = async {
+            if stays {
+                let ended = AssertUnwindSafe(Box::pin(visit.run())).catch_unwind().await;
+                ended.map_err(|_| "it panicked".to_owned())
+            } else {
+                AbortOnDropHandle::new(threads.spawn(visit.run())).await.map_err(|error| error.to_string())
+            }
+        };
         let reply = tokio::select! {
             biased;
             reply = guest => reply.unwrap_or_else(|error| Err(broke(format!("internal error: {error}")))),
@@ -443,7 +461,7 @@ impl Host {
         })??;
         let limits = self.limits_of(entry, &call.action).clone();
         let guest = self.in_a_slot(entry).unwrap_or_else(|| Guest { pre: ready.clone(), slot: None });
-        let (reply, output) = self.visit(guest, limits, Arc::clone(&call.road), call.deadline, question).await;
+        let (reply, output) = self.visit(entry, guest, limits, Arc::clone(&call.road), call.deadline, question).await;
         // The journal has the lines also where the call failed; a journal that does not take them fails elsewhere, louder.
         let _ = timeout(LOGGING, keep_output(call.road.as_ref(), &output)).await;
         reply

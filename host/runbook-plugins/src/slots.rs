@@ -15,7 +15,7 @@ use crate::state::State;
 use crate::{engine, preflight};
 
 /// Calls of a plugin before it gets slots: a short run would spend more on setting them up than it saves.
-pub(crate) const WORTH_IT: usize = 64;
+pub(crate) const WORTH_IT: usize = 16;
 
 /// Enough for the hosts of a step and the looks ahead. Each reserves 4 GiB of addresses. A kernel with 39-bit addresses refuses that,
 /// which leaves all of them to the guests without a slot.

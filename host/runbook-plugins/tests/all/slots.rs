@@ -58,3 +58,17 @@ async fn no_call_waits_for_a_slot() {
     drop(waiting);
     assert_calls_start_clean(&host).await;
 }
+
+#[tokio::test]
+async fn one_that_only_computes_on_the_callers_thread_lets_others_run_and_is_ended() {
+    let host = busy_host().await;
+    let plugins = host.plugins();
+    let misbehave = |how, time| plugins.converge(call("misbehave", how, FakeRoad::new().into_arc(), time));
+    tokio::select! {
+        biased;
+        ended = misbehave("loop", SOON) => panic!("{ended:?}"),
+        other = misbehave("leftovers", SOON) => assert_eq!(results(&other.unwrap()), ["static 7", "dirty 0"]),
+    }
+    let ended = misbehave("loop", Duration::from_millis(100)).await;
+    assert!(matches!(&ended, Err(PluginError::Limit { limit }) if limit.starts_with("time")), "{ended:?}");
+}
