@@ -7,7 +7,7 @@
 # between, and nothing is done any more. It answers as the shell would, with the same marks; see frame.rs, and files/ for what the
 # operations mean.
 use strict;
-our ($sh, $to_sh, $temp, $sha, $calls, $well, $changing, $ended, $accounts, %accounts);
+our ($sh, $to_sh, $temp, $sha, $calls, $well, $changing, $accounts, %accounts);
 my $umask = umask;
 my $root = (stat "/")[0];
 delete @ENV{qw(ENV BASH_ENV CDPATH)};
@@ -22,16 +22,16 @@ $SIG{HUP} = $SIG{INT} = sub { exit 1 if !$changing };
 # Caught and not ignored, which the programs that we start would inherit.
 $SIG{PIPE} = sub { };
 # Whoever ends the shell ends us: somebody waits for its answer.
-$SIG{CHLD} = sub { $ended = 1; local ($?, $!); if ($sh && waitpid($sh, 1) == $sh) { undef $sh; exit 1 } };
+$SIG{CHLD} = sub { local ($?, $!); if ($sh && waitpid($sh, 1) == $sh) { undef $sh; exit 1 } };
 END { unlink $temp if defined $temp }
 
 sub fail { die [@_] }
 sub failed { fail("failed", @_) }
-# The numbers of setsid, fsync, getxattr and dup3 on this machine. Perl has them in modules alone, and to load one takes longer than most commands run.
+# The numbers of setsid, fsync, getxattr, dup3 and clone on this machine. Perl has them in modules alone, and to load one takes longer than most commands run.
 # Nothing where they are not known here.
 sub calls {
     if (!$calls) {
-        my ($head, %known) = ("", "2 62" => [112, 74, 191, 292], "2 183" => [157, 82, 8, 24]);
+        my ($head, %known) = ("", "2 62" => [112, 74, 191, 292, 56], "2 183" => [157, 82, 8, 24, 220]);
         if ($^O eq "linux" && open my $f, "<", "/proc/self/exe") { read $f, $head, 20 }
         $calls = $known{length $head == 20 ? join " ", unpack "x4 C x13 v", $head : ""} // [];
     }

@@ -110,7 +110,7 @@ sub leave {
 # of perl that is touched has to be mapped or copied first.
 sub spawn {
     my ($nonce, $marks, $boot, $session, $cwd, $natural, $env, $argv, @streams) = @_;
-    my ($setsid, undef, undef, $dup3) = calls();
+    my ($setsid, undef, undef, $dup3, $clone) = calls();
     my ($in, $out, $err) = map { fileno $_ } @streams;
     my ($folder, $name) = $marks =~ m{\A(.*)/([^/]*)\z}s;
     my ($notes, $in_charge);
@@ -124,13 +124,11 @@ sub spawn {
     my @set = grep { defined $env{$_} } keys %env;
     delete local @ENV{ grep { !defined $env{$_} } keys %env };
     local @ENV{@set} = @env{@set};
-    $ended = 0;
-    my $pid = fork // return;
-    if ($pid) {
-        # Until the child has become the command, each page that we write to is copied, too. The end of a short command ends this pause.
-        $ended or select undef, undef, undef, 0.003;
-        return $pid;
-    }
+    # CLONE_VFORK | SIGCHLD: a fork that waits until the child has become the command. Before that, each page that we wrote to would be copied.
+    # Older perls would not notice that the child is another process.
+    my $pid = $clone && $] >= 5.016 ? syscall($clone, 0x4011, 0, 0, 0, 0) : -1;
+    $pid = fork if $pid < 0;
+    return $pid if !defined $pid || $pid;
     if ($dup3) {
         syscall($dup3, $in, 0, 0) >= 0 && syscall($dup3, $out, 1, 0) >= 0 && syscall($dup3, $err, 2, 0) >= 0 or leave(125);
         syscall($setsid);
