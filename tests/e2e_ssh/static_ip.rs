@@ -151,7 +151,9 @@ fn netplan_is_never_left_to_promote_an_address() {
     env.run(&["undo"]).ok();
     until_it_has(&lab, &[1]);
     assert_eq!(text(&lab, "h1", "/srv/held"), "1\n1\n", "addresses at the change, and at its undo");
-    wait_until("it has its way out", SOON, || !lab.host("h1").run(&["ip", "route", "show", "default"]).stdout.is_empty());
+    wait_until("it has its way out", SOON, || {
+        !lab.host("h1").run(&["ip", "route", "show", "default"]).stdout.is_empty()
+    });
 }
 
 #[test]
