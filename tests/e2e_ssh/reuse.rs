@@ -121,3 +121,34 @@ fn a_long_run_has_slots_for_its_plugins_and_works_where_the_addresses_are_refuse
         .stderr_has("`core` runs without slots")
         .last_line("succeeded: 1 steps, 0 changed, 1 unchanged, 0 skipped, 0 failed");
 }
+
+/// `plain` is looked at ahead while nobody knows yet that what it reads is a secret.
+const LATE_SECRET: &str = r#"
+[[step]]
+id = "secret"
+uses = "core/script"
+on = "h1"
+with = { script = "for n in $(seq 100); do [ -e /srv/seen ] || sleep 0.1; done; sleep 1; cat /srv/token", changed_when = "never", secret_output = true }
+
+[[step]]
+id = "plain"
+uses = "core/script"
+on = "h1"
+with = { script = "cat /srv/token; touch /srv/seen", changed_when = "never" }
+
+[[step]]
+id = "told"
+uses = "core/command"
+on = "h1"
+when = "steps.plain.outputs.stdout[:7] == 'correct'"
+with.argv = ["touch", "/srv/told"]
+"#;
+
+#[test]
+fn what_has_become_a_secret_since_it_was_read_is_given_to_no_later_step() {
+    let (lab, env) = (SshLab::start(1), TestEnv::new());
+    lab.host("h1").machine().put("/srv/token", "correct-horse-battery\n", 0o600);
+    env.write("x.toml", runbook(&lab, "root", "", LATE_SECRET));
+    env.run(&["exec", "x.toml"]).ok();
+    assert!(!lab.host("h1").path("/srv/told").exists());
+}

@@ -3,12 +3,15 @@
 //! A plugin depends on nothing but its inputs and its answers. Where both are still the same when the step's turn comes, so are its calls and
 //! its outputs: the journal gets the records that a second call would have left.
 
+use std::sync::Arc;
+
 use runbook_model::call::{Call, Look, Request, SshLook};
 use runbook_model::event::{Event, StepOutcome};
 use serde_json::Value;
 
 use crate::ahead::Slot;
 use crate::attempt::{Finished, Outputs, Task};
+use crate::backend::Secrets;
 use crate::broker::Broker;
 use crate::journal::JournalError;
 use crate::shared::lock;
@@ -16,6 +19,8 @@ use crate::shared::lock;
 /// All that a step with nothing to do will come to.
 pub(crate) struct Foregone {
     fingerprint: String,
+    /// Those of the run when it was called. One that is made later may stand in its answers, which would be others then.
+    secrets: Arc<Secrets>,
     /// One for each of its calls.
     events: Vec<Event>,
     outputs: Value,
@@ -36,23 +41,23 @@ fn is_plain(event: &Event) -> bool {
 
 impl Task<'_> {
     /// Keeps the end of a look ahead that found nothing to do, where plain answers of its targets were all that it got.
-    pub(crate) fn keep_end(&self, slot: &Slot, road: &Broker, outputs: Value) {
+    pub(crate) fn keep_end(&self, slot: &Slot, road: &Broker, secrets: Arc<Secrets>, outputs: Value) {
         let events = std::mem::take(&mut lock(&road.story).answered);
         let is_all = usize::try_from(road.calls()) == Ok(events.len()) && slot.answers() == events.len();
         let is_known = is_all && !events.is_empty() && events.iter().all(is_plain);
         if is_known && !self.action.verifies && self.secret_outputs().is_empty() {
             let size = outputs.to_string().len();
-            slot.conclude(Foregone { fingerprint: self.fingerprint(), events, outputs }, size);
+            slot.conclude(Foregone { fingerprint: self.fingerprint(), secrets, events, outputs }, size);
         }
     }
 
     /// Ends the step as it was seen to end. None: it has to be called.
     pub(crate) async fn as_foreseen(&self) -> Result<Option<Finished>, JournalError> {
         let Some(slot) = self.shared.foresight.seen(&self.instance).await else { return Ok(None) };
-        let Some(Foregone { fingerprint, events, outputs }) = slot.conclusion() else { return Ok(None) };
+        let Some(Foregone { fingerprint, secrets, events, outputs }) = slot.conclusion() else { return Ok(None) };
         let started = self.started(1, 0, false);
         let is_same = matches!(&started, Event::StepStarted { fingerprint: now, .. } if *now == fingerprint);
-        if !is_same || self.shared.cancel.is_cancelled() {
+        if !is_same || !Arc::ptr_eq(&secrets, &self.shared.secrets.all()) || self.shared.cancel.is_cancelled() {
             return Ok(None);
         }
         self.shared.foresight.forget(&self.instance);

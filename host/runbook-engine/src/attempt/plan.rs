@@ -60,7 +60,7 @@ impl Task<'_> {
     pub(crate) async fn foresee(&self, slot: Arc<Slot>, is_plan: bool) {
         let foresight = Arc::clone(&self.shared.foresight);
         let world = Arc::clone(&self.shared.backend);
-        let seen = Arc::clone(&slot);
+        let (seen, secrets) = (Arc::clone(&slot), self.shared.secrets.all());
         let world: Arc<dyn Backend> = Arc::new(Lookout { world, foresight, slot });
         let deadline = clock::now() + self.timeout();
         let overlay = Arc::new(Mutex::new(Overlay::default()));
@@ -76,7 +76,7 @@ impl Task<'_> {
             let _ = self.plugins.verify(self.call(&road, deadline)).await;
         }
         if let (Ok(outputs), true) = (result, is_well && !is_plan && self.past().is_none()) {
-            self.keep_end(&seen, &road, outputs);
+            self.keep_end(&seen, &road, secrets, outputs);
         }
     }
 
