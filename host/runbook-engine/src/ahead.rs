@@ -174,12 +174,12 @@ impl Foresight {
         self.whole(slot).await
     }
 
-    /// What was seen for an instance is used up.
+    /// Drops the slot of an instance.
     fn forget(&self, instance: &Instance) {
         lock(&self.slots).remove(instance);
     }
 
-    /// Whether a step of this kind had nothing to look at. If another one has, that costs it a round trip when its turn comes.
+    /// Whether an earlier step of this kind read nothing. A wrong guess only costs a round trip.
     pub(crate) fn is_blind(&self, kind: &str) -> bool {
         lock(&self.blind).contains(kind)
     }
@@ -267,7 +267,7 @@ pub(crate) struct Slot {
     kept_in_all: Arc<AtomicUsize>,
     /// All is as the step wants it.
     pub(crate) has_nothing_to_do: AtomicBool,
-    /// Where it is known, it takes the place of what was seen.
+    /// The step's result, if it is known already. It replaces `seen`.
     end: Mutex<Option<Box<Foregone>>>,
     /// Cancelled when nothing more comes.
     done: CancellationToken,
@@ -308,7 +308,7 @@ impl Slot {
         lock(&self.seen).len()
     }
 
-    /// Keeps the end of the step in place of its answers. `size`: bytes that it has besides them.
+    /// Replaces the answers with the step's result. `size`: bytes of its outputs.
     fn conclude(&self, end: Foregone, size: usize) {
         if self.takes(size) {
             *lock(&self.seen) = VecDeque::new();

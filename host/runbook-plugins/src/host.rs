@@ -144,7 +144,7 @@ struct Inner {
     pool: Arc<Pool>,
     compiling: Option<fn(&str)>,
     threads: GuestThreads,
-    /// Each guest at work holds it, too.
+    /// Its count is the number of guests at work, plus this field.
     at_work: Arc<()>,
     plugins: RwLock<BTreeMap<String, Arc<Entry>>>,
 }
@@ -376,8 +376,7 @@ impl Host {
 
     /// Makes one call on the threads for guests. When this future is dropped, the guest is too.
     ///
-    /// A plugin of the program's own stays on the caller's thread while no other guest is at work: waking another thread, and being woken by
-    /// it, takes about as long as most calls do.
+    /// A plugin of the program's own stays on the caller's thread while no other guest is at work: that saves two thread switches.
     async fn visit(
         &self,
         entry: &Entry,
@@ -406,7 +405,8 @@ impl Host {
             return (Err(broke("internal error: the threads for plugins are gone".to_owned())), output);
         };
         let at_work = Arc::clone(&self.0.at_work);
-        let stays = matches!(entry.source, Source::Own(_)) && Arc::strong_count(&at_work) == 2;
+        let guests = Arc::strong_count(&at_work) - 1;
+        let stays = matches!(entry.source, Source::Own(_)) && guests == 1;
         let guest = async {
             if stays {
                 let ended = AssertUnwindSafe(Box::pin(visit.run())).catch_unwind().await;

@@ -16,10 +16,10 @@ use crate::broker::Broker;
 use crate::journal::JournalError;
 use crate::shared::lock;
 
-/// All that a step with nothing to do will come to.
+/// The result of a step with nothing to do.
 pub(crate) struct Foregone {
     fingerprint: String,
-    /// Those of the run when it was called. One that is made later may stand in its answers, which would be others then.
+    /// The run's secrets at the time of the call. A later one wasn't redacted from the answers, so the step must be called again.
     secrets: Arc<Secrets>,
     /// One for each of its calls.
     events: Vec<Event>,
@@ -40,7 +40,7 @@ fn is_plain(event: &Event) -> bool {
 }
 
 impl Task<'_> {
-    /// Keeps the end of a look ahead that found nothing to do, where plain answers of its targets were all that it got.
+    /// Keeps the result of a look ahead that found nothing to do, if all of its calls were plain reads.
     pub(crate) fn keep_end(&self, slot: &Slot, road: &Broker, secrets: Arc<Secrets>, outputs: Value) {
         let events = std::mem::take(&mut lock(&road.story).answered);
         let is_all = usize::try_from(road.calls()) == Ok(events.len()) && slot.answers() == events.len();
@@ -51,7 +51,7 @@ impl Task<'_> {
         }
     }
 
-    /// Ends the step as it was seen to end. None: it has to be called.
+    /// Ends the step with the kept result. None: its plugin has to be called.
     pub(crate) async fn as_foreseen(&self) -> Result<Option<Finished>, JournalError> {
         let Some(slot) = self.shared.foresight.seen(&self.instance).await else { return Ok(None) };
         let Some(Foregone { fingerprint, secrets, events, outputs }) = slot.conclusion() else { return Ok(None) };
