@@ -138,6 +138,18 @@ async fn one_that_ended_meanwhile_is_found_ended() {
 }
 
 #[tokio::test]
+async fn one_whose_output_is_not_kept_comes_to_its_end_however_much_it_says() {
+    let mut crash = Crash::new();
+    let (go, started, done) = (crash.path("go"), crash.path("started"), crash.path("done"));
+    let script = format!("touch {started}; until [ -e {go} ]; do sleep 0.05; done; seq 200000 && touch {done}");
+    crash.cut(true, &run(vec![sh(&script)], Undo::Harmless)).await;
+    fs::write(&go, "").unwrap();
+    let marks = crash.path("state/runbook-target/runs/r1/marks");
+    until("it ends", || fs::read_to_string(&marks).is_ok_and(|text| text.contains("\n7.1 end 0 "))).await;
+    assert!(Path::new(&done).exists());
+}
+
+#[tokio::test]
 async fn marks_stay_while_a_change_has_no_known_end() {
     let mut crash = Crash::new();
     let (go, started) = (crash.path("go"), crash.path("started"));
