@@ -125,6 +125,70 @@ fn twenty_steps_take_one_login_few_round_trips_and_no_content_that_is_there() {
     assert!(second.wire.received < 100 << 10, "an unchanged file costs a digest: {second:?}");
 }
 
+/// A step for the hosts h1 and h2.
+fn on_both(id: &str, uses: &str, with: &str) -> String {
+    format!("[[step]]\nid = \"{id}\"\nuses = \"core/{uses}\"\non = [\"h1\", \"h2\"]\nwith = {{ {with} }}\n\n")
+}
+
+#[test]
+fn a_file_takes_one_round_trip_on_each_of_several_hosts() {
+    const FILES: usize = 12;
+    let (lab, env) = (SshLab::start(2), TestEnv::new());
+    let wires: Vec<Wire> = lab.hosts().iter().map(|host| host.wire(ROUND_TRIP)).collect();
+    env.write("conf.j2", "round {{ round }}\n");
+    let trips = (0..4).map(|round| {
+        let with = |n| format!("path = \"/etc/conf{n}\", template = \"conf.j2\", vars = {{ round = {round} }}");
+        let steps: String = (0..FILES).map(|n| on_both(&format!("s{n}"), "file", &with(n))).collect();
+        let far = lab.hosts().iter().zip(&wires).fold(runbook(&lab, "root", "", &steps), |text, (host, wire)| {
+            let far = format!("port = {}\nhost_key = \"{}\"\n", wire.address().port(), host.fingerprint());
+            text.replacen(&format!("port = {}\n", host.port()), &far, 1)
+        });
+        env.write("x.toml", far);
+        env.run(&["exec", "x.toml"]).ok();
+        for host in ["h1", "h2"] {
+            assert_eq!(text(&lab, host, &format!("/etc/conf{}", FILES - 1)), format!("round {round}\n"));
+        }
+        wires.iter().map(|wire| wire.traffic().round_trips).max().unwrap_or_default()
+    });
+    // Five more open the shell, make the first look, and take and end the lease. On a busy computer some looks come later.
+    let mut seen = Vec::new();
+    let is_met = trips.inspect(|trips| seen.push(*trips)).any(|trips| (FILES..=FILES + 8).contains(&trips));
+    assert!(is_met, "{seen:?}");
+}
+
+#[test]
+fn what_was_seen_of_a_file_is_not_believed_after_it_was_changed_under_another_name() {
+    let (lab, env) = (SshLab::start(2), TestEnv::new());
+    let file = |id: &str, with: &str| on_both(id, "file", with);
+    let prepare = "mkdir /srv/real; cd /srv; ln -s real link; echo old >real/conf; echo old >real/target; ln -s real/target alias; \
+        echo same >one; ln one two";
+    env.write("prepare.toml", runbook(&lab, "root", "", &on_both("it", "script", &format!("script = \"{prepare}\""))));
+    env.run(&["exec", "prepare.toml"]).ok();
+    // In each pair, the second step has nothing to do before the first one, and something after it.
+    let pairs = [
+        [
+            file("a", "path = \"/srv/real/conf\", content = \"new\\n\""),
+            file("b", "path = \"/srv/link/conf\", content = \"old\\n\""),
+        ],
+        [
+            file("a", "path = \"/srv/real/target\", content = \"new\\n\""),
+            on_both("b", "line", "path = \"/srv/alias\", line = \"old\""),
+        ],
+        [
+            file("a", "path = \"/srv/one\", content = \"same\\n\", mode = \"0600\""),
+            file("b", "path = \"/srv/two\", content = \"same\\n\", mode = \"0644\""),
+        ],
+    ];
+    for pair in pairs {
+        let slow = on_both("slow", "command", "argv = [\"false\"], unless = [\"sleep\", \"0.5\"]");
+        env.write("x.toml", runbook(&lab, "root", "", &(slow + &pair.concat())));
+        let out = env.run(&["exec", "x.toml"]).ok();
+        for host in ["h1", "h2"] {
+            assert_eq!(ended(&env.journal(), "b", host).0, StepOutcome::Changed, "{out}");
+        }
+    }
+}
+
 #[test]
 fn drift_is_silent_as_long_as_nothing_changes() {
     let w20 = W20::new();

@@ -1,43 +1,47 @@
 //! Looking ahead: while a step is at work, what the next ones will look at is looked at already.
 //!
 //! Observations are pure, so they may be made early. The next steps are called in plan mode, and what they asked and were
-//! answered is kept. When such a step's time comes, it runs as it always does; where it asks the same again, the kept answer is
-//! adopted in place of another round trip. An answer is adopted only where nothing that this run did since it was
-//! asked could have altered it: no change has left or come back anywhere, no step has waited for something, and it is not old.
-//! What is not adopted leaves no trace. A step that had nothing to do is not called a second time: see foregone.rs.
+//! answered is kept. When such a step's time comes and it asks the same again, the kept answer is adopted in place of another round trip. An
+//! answer is adopted only where nothing that this run did since it was asked could have altered it, and it is not old. Most changes, and
+//! waiting for something, may alter anything; a new file or directory alters little: see touch.rs. What is not adopted leaves no trace.
+//! Where all that a step does follows from the kept answers, its plugin is not called a second time: see forecast.rs.
 //!
-//! While a change is on its way, and no other, the next step is looked at behind it: the target is asked at once, and answers after the
-//! change. Only that target can do so. What others answer meanwhile helps the look along and is not kept.
+//! While a change is on its way, the next steps are looked at behind it: the target is asked at once, and answers after the change. Any
+//! other answer that is given meanwhile is kept only if the changes on their way don't touch it.
 //!
 //! What is known of several steps at once lets their changes travel together: see chain.rs.
 //!
 //! Not done ahead: checks over the network, whose answers change without us, steps after one that asks a person, and steps like one that had
 //! nothing to look at.
 
-mod foregone;
+mod forecast;
 mod lookouts;
+mod slot;
+mod touch;
+mod worlds;
 
-use std::collections::{HashMap, HashSet, VecDeque};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::collections::{HashMap, HashSet};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use async_trait::async_trait;
-use runbook_model::call::{
-    Act, Answer, CallError, Content, FileWant, FilesAct, FilesLook, Finding, KubeLook, Look, Prior, Response, SshAct,
-    SshLook, Target, TextPart,
-};
+use runbook_model::call::Target;
 use runbook_model::event::{Instance, StepOutcome};
+use runbook_model::history::History;
 use tokio::sync::watch;
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::sync::DropGuard;
 
-use crate::backend::{Backend, CallContext, Silent};
 use crate::chain::Chains;
 use crate::clock;
 use crate::shared::lock;
-use foregone::Foregone;
+use slot::{Question, Standing};
+use touch::Touches;
 
+pub(crate) use forecast::{Fate, Forecast, Story};
 pub(crate) use lookouts::Lookouts;
+pub(crate) use slot::{Slot, size_of};
+pub(crate) use touch::Touch;
+pub(crate) use worlds::{Foreseen, Known, Lookout};
 
 /// Steps that are looked at ahead in the beginning, and at most.
 const FIRST: usize = 4;
@@ -46,33 +50,43 @@ pub(crate) const MOST: usize = 32;
 /// What was seen longer ago is looked at again.
 const OLD: Duration = Duration::from_secs(30);
 
-/// Bytes that are kept for one instance, and for all of them, about.
-const KEPT: usize = 256 << 10;
+/// Bytes that are kept for all instances, about.
 const KEPT_IN_ALL: usize = 64 << 20;
 
 /// What is known ahead, in one run.
 pub struct Foresight {
-    /// Counts what may have altered what was seen.
+    /// Counts what may have altered anything that was seen.
     disturbances: watch::Sender<u64>,
     /// How many steps to look ahead: none after a change, twice as many after each step that changed nothing.
     window: AtomicUsize,
     /// Instances that may still change something before they end.
     acting: AtomicUsize,
     slots: Mutex<HashMap<Instance, Arc<Slot>>>,
-    underway: Mutex<Underway>,
+    changes: Mutex<Changes>,
     /// Bytes that all slots hold.
     kept: Arc<AtomicUsize>,
     /// Kinds of steps that had nothing to look at.
     blind: Mutex<HashSet<String>>,
+    /// The journal as it was last read for a forecast that failed.
+    history: Mutex<Option<Arc<History>>>,
     pub(crate) chains: Chains,
 }
 
-/// The changes that have left and not come back.
+/// The changes that have left.
 #[derive(Default)]
-struct Underway {
-    count: usize,
-    /// The only one: the disturbances when it left, and where to, if looks can come behind it there.
+struct Changes {
+    /// How many have not come back.
+    underway: usize,
+    /// The only one of those: the disturbances when it left, and where to, if looks can come behind it there.
     alone: Option<(u64, Target)>,
+    touches: Touches,
+}
+
+/// A point in the run, as far as it matters to what was seen.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Moment {
+    disturbances: u64,
+    touches: u64,
 }
 
 impl Default for Foresight {
@@ -82,23 +96,29 @@ impl Default for Foresight {
             window: AtomicUsize::new(FIRST),
             acting: AtomicUsize::new(0),
             slots: Mutex::default(),
-            underway: Mutex::default(),
+            changes: Mutex::default(),
             kept: Arc::default(),
             blind: Mutex::default(),
+            history: Mutex::default(),
             chains: Chains::default(),
         }
     }
 }
 
 impl Foresight {
-    /// Something may have altered what was seen.
+    /// Something may have altered anything that was seen.
     pub(crate) fn disturb(&self) {
         self.disturbances.send_modify(|count| *count += 1);
         lock(&self.slots).clear();
     }
 
-    fn now(&self) -> u64 {
+    fn disturbances(&self) -> u64 {
         *self.disturbances.borrow()
+    }
+
+    fn now(&self) -> Moment {
+        let touches = lock(&self.changes).touches.count();
+        Moment { disturbances: self.disturbances(), touches }
     }
 
     pub(crate) fn window(&self) -> usize {
@@ -115,25 +135,51 @@ impl Foresight {
     pub(crate) fn is_quiet(&self) -> bool {
         match self.acting.load(Ordering::Relaxed) {
             0 => true,
-            1 => lock(&self.underway).alone.is_some(),
+            1 => lock(&self.changes).alone.is_some(),
             _ => false,
         }
     }
 
-    /// A change leaves. `keeps_order`: looks can come behind it.
-    pub(crate) fn leaves(self: &Arc<Self>, target: &Target, keeps_order: bool) -> Leaving {
-        self.disturb();
-        let mut underway = lock(&self.underway);
-        underway.count += 1;
-        underway.alone = (underway.count == 1 && keeps_order).then(|| (self.now(), target.clone()));
-        Leaving { foresight: Arc::clone(self), well: false }
+    /// How many steps that change files are worth a look while others are still changing something.
+    pub(crate) fn reach(&self) -> usize {
+        lock(&self.changes).touches.reach()
     }
 
-    /// Whether what a target is asked now holds when all changes are back that are on their way. `is_behind`: it is asked behind them.
-    fn holds(&self, target: &Target, is_behind: bool) -> bool {
-        let underway = lock(&self.underway);
-        let orders = |(at, to): &(u64, Target)| *at == self.now() && to == target;
-        underway.count == 0 || (is_behind && underway.alone.as_ref().is_some_and(orders))
+    /// A change leaves, with those that travel behind it. `keeps_order`: looks can come behind them.
+    pub(crate) fn leaves(self: &Arc<Self>, target: &Target, touch: Touch, keeps_order: bool) -> Leaving {
+        // Held throughout: whatever is asked comes before all of this, or after it.
+        let mut changes = lock(&self.changes);
+        if touch == Touch::Anything {
+            self.disturb();
+        }
+        changes.underway += 1;
+        changes.touches.begin(&touch);
+        changes.alone = (changes.underway == 1 && keeps_order).then(|| (self.disturbances(), target.clone()));
+        Leaving { foresight: Arc::clone(self), touch, well: false }
+    }
+
+    /// What the answer to a question that is asked now is worth when the changes on their way are back. `is_behind`: it is asked behind them.
+    fn standing(&self, question: &Question, is_behind: bool) -> Option<Standing> {
+        let changes = lock(&self.changes);
+        let orders = |(at, to): &(u64, Target)| *at == self.disturbances() && *to == question.target;
+        if changes.underway == 0 || (is_behind && changes.alone.as_ref().is_some_and(orders)) {
+            return Some(Standing::Holds);
+        }
+        question.path().is_some_and(|path| changes.touches.spare(path)).then_some(Standing::BesideChanges)
+    }
+
+    /// Whether nothing has altered what was seen for a slot.
+    fn is_current(&self, slot: &Slot) -> bool {
+        let changes = lock(&self.changes);
+        let untouched = |paths: &[String]| paths.iter().all(|path| changes.touches.spared(path, slot.asked.touches));
+        slot.asked.disturbances == self.disturbances()
+            && (slot.asked.touches == changes.touches.count() || slot.paths().is_some_and(untouched))
+            && clock::since(slot.since) <= OLD
+    }
+
+    /// The same, or it is too early to tell.
+    fn may_be_current(&self, slot: &Slot) -> bool {
+        !slot.done.is_cancelled() || self.is_current(slot)
     }
 
     pub(crate) fn ended(&self, outcome: StepOutcome) {
@@ -145,25 +191,14 @@ impl Foresight {
         }
     }
 
-    /// A place for what an instance will see. None where there is one, or too much is kept already.
+    /// A place for what an instance will see. None where too much is kept already.
     /// `is_behind`: the change that is on its way is of the step before, and looks come behind it.
     pub(crate) fn slot(&self, instance: &Instance, is_behind: bool) -> Option<(Arc<Slot>, DropGuard)> {
-        let mut slots = lock(&self.slots);
-        if slots.contains_key(instance) || self.kept.load(Ordering::Relaxed) > KEPT_IN_ALL {
+        if self.kept.load(Ordering::Relaxed) > KEPT_IN_ALL {
             return None;
         }
-        let slot = Arc::new(Slot {
-            asked_at: self.now(),
-            is_behind,
-            since: clock::now(),
-            seen: Mutex::default(),
-            kept: AtomicUsize::new(0),
-            kept_in_all: Arc::clone(&self.kept),
-            has_nothing_to_do: AtomicBool::new(false),
-            end: Mutex::default(),
-            done: CancellationToken::new(),
-        });
-        slots.insert(instance.clone(), Arc::clone(&slot));
+        let slot = Arc::new(Slot::new(self.now(), is_behind, Arc::clone(&self.kept)));
+        lock(&self.slots).insert(instance.clone(), Arc::clone(&slot));
         let guard = slot.done.clone().drop_guard();
         Some((slot, guard))
     }
@@ -186,43 +221,42 @@ impl Foresight {
 
     /// Learns from a look ahead that has ended whether others of its kind are worth a call.
     pub(crate) fn learn(&self, kind: String, slot: &Slot) {
-        let is_unguarded = |(question, _): &(Question, Reply)| {
-            matches!(question.what, What::Prior(Act::Ssh(SshAct::Run { done_when: None, .. })))
-        };
-        let seen = lock(&slot.seen);
-        if !seen.is_empty() && seen.iter().all(is_unguarded) {
+        if slot.is_blind() {
             lock(&self.blind).insert(kind);
         }
     }
 
-    /// Whether an instance was looked at ahead, or is being.
+    /// Whether an instance is being looked at ahead, or was and that still holds.
     pub(crate) fn has_looked(&self, instance: &Instance) -> bool {
-        lock(&self.slots).contains_key(instance)
+        let slot = lock(&self.slots).get(instance).cloned();
+        slot.is_some_and(|slot| self.may_be_current(&slot))
     }
 
     /// The same as [`Self::take`], and it can still be taken.
     pub(crate) async fn seen(&self, instance: &Instance) -> Option<Arc<Slot>> {
         let slot = lock(&self.slots).get(instance).cloned()?;
-        self.whole(slot).await.filter(|slot| clock::since(slot.since) <= OLD)
+        self.whole(slot).await
     }
 
     async fn whole(&self, slot: Arc<Slot>) -> Option<Arc<Slot>> {
         // What may wait for a change is not waited for.
-        if lock(&self.underway).count > 0 && !slot.done.is_cancelled() {
+        if lock(&self.changes).underway > 0 && !slot.done.is_cancelled() {
             return None;
         }
         let mut disturbances = self.disturbances.subscribe();
         tokio::select! {
             biased;
-            _ = disturbances.wait_for(|now| *now != slot.asked_at) => None,
-            () = slot.done.cancelled() => Some(slot),
+            _ = disturbances.wait_for(|now| *now != slot.asked.disturbances) => return None,
+            () = slot.done.cancelled() => {}
         }
+        self.is_current(&slot).then_some(slot)
     }
 }
 
 /// A change that has left.
 pub(crate) struct Leaving {
     foresight: Arc<Foresight>,
+    touch: Touch,
     well: bool,
 }
 
@@ -236,11 +270,13 @@ impl Leaving {
 impl Drop for Leaving {
     fn drop(&mut self) {
         let alone = {
-            let mut underway = lock(&self.foresight.underway);
-            underway.count -= 1;
-            underway.alone.take()
+            let mut changes = lock(&self.foresight.changes);
+            changes.underway -= 1;
+            changes.touches.end(&self.touch);
+            changes.alone.take()
         };
-        if !self.well || alone.is_none_or(|(at, _)| at != self.foresight.now()) {
+        let was_alone = alone.is_some_and(|(at, _)| at == self.foresight.disturbances());
+        if !self.well || (self.touch == Touch::Anything && !was_alone) {
             self.foresight.disturb();
         }
     }
@@ -252,339 +288,5 @@ pub(crate) struct Acting(Arc<Foresight>);
 impl Drop for Acting {
     fn drop(&mut self) {
         self.0.acting.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-/// What one instance will see.
-pub(crate) struct Slot {
-    /// The disturbances before it.
-    asked_at: u64,
-    is_behind: bool,
-    since: Instant,
-    seen: Mutex<VecDeque<(Question, Reply)>>,
-    /// Bytes that it holds.
-    kept: AtomicUsize,
-    kept_in_all: Arc<AtomicUsize>,
-    /// All is as the step wants it.
-    pub(crate) has_nothing_to_do: AtomicBool,
-    /// The step's result, if it is known already. It replaces `seen`.
-    end: Mutex<Option<Box<Foregone>>>,
-    /// Cancelled when nothing more comes.
-    done: CancellationToken,
-}
-
-/// What was asked: where, what, and within which granted path.
-#[derive(Debug, PartialEq)]
-struct Question {
-    target: Target,
-    jail: Option<String>,
-    what: What,
-}
-
-#[derive(Debug, PartialEq)]
-enum What {
-    Look(Look),
-    Prior(Act),
-}
-
-#[derive(Debug, Clone)]
-enum Reply {
-    Look(Response),
-    Prior(Box<Result<Prior, CallError>>),
-}
-
-impl Slot {
-    /// Takes room for so many bytes, if there is any.
-    fn takes(&self, size: usize) -> bool {
-        let fits = self.kept.load(Ordering::Relaxed) + size <= KEPT;
-        if fits {
-            self.kept.fetch_add(size, Ordering::Relaxed);
-            self.kept_in_all.fetch_add(size, Ordering::Relaxed);
-        }
-        fits
-    }
-
-    fn answers(&self) -> usize {
-        lock(&self.seen).len()
-    }
-
-    /// Replaces the answers with the step's result. `size`: bytes of its outputs.
-    fn conclude(&self, end: Foregone, size: usize) {
-        if self.takes(size) {
-            *lock(&self.seen) = VecDeque::new();
-            *lock(&self.end) = Some(Box::new(end));
-        }
-    }
-
-    fn conclusion(&self) -> Option<Foregone> {
-        lock(&self.end).take().map(|end| *end)
-    }
-
-    fn keep(&self, question: Question, reply: Reply) {
-        if reply.is_answer() && self.takes(question.size() + reply.size()) {
-            let mut seen = lock(&self.seen);
-            // Most steps ask one thing or two, and there are as many slots as steps and hosts: no room for more.
-            seen.reserve_exact(1);
-            seen.push_back((question, reply));
-        }
-    }
-
-    /// What was answered.
-    fn recall(&self, question: &Question) -> Option<Reply> {
-        lock(&self.seen).iter().find(|(asked, _)| asked == question).map(|(_, reply)| reply.clone())
-    }
-
-    /// Gives the answer away. Questions before it were not asked this time: those answers go.
-    fn adopt(&self, question: &Question) -> Option<Reply> {
-        let mut seen = lock(&self.seen);
-        let place = seen.iter().position(|(asked, _)| asked == question)?;
-        seen.drain(..=place).next_back().map(|(_, reply)| reply)
-    }
-}
-
-impl Drop for Slot {
-    fn drop(&mut self) {
-        self.kept_in_all.fetch_sub(self.kept.load(Ordering::Relaxed), Ordering::Relaxed);
-    }
-}
-
-impl Question {
-    /// Bytes of what may be large.
-    fn size(&self) -> usize {
-        const SMALL: usize = 512;
-        SMALL
-            + match &self.what {
-                What::Prior(Act::Files(FilesAct { want: FileWant::File { content, .. }, .. })) => size_of(content),
-                What::Prior(Act::Kube(_)) => 16 * SMALL,
-                What::Prior(_) | What::Look(_) => 0,
-            }
-    }
-}
-
-impl Reply {
-    /// Whether somebody with authority said so: all else is asked again.
-    fn is_answer(&self) -> bool {
-        match self {
-            Self::Look(response) => matches!(response, Ok(_) | Err(CallError::NotFound(_))),
-            Self::Prior(prior) => prior.is_ok(),
-        }
-    }
-
-    /// Bytes of what may be large.
-    fn size(&self) -> usize {
-        const SMALL: usize = 256;
-        SMALL
-            + match self {
-                Self::Look(Ok(Answer::Bytes(bytes))) => bytes.0.len(),
-                Self::Look(Ok(Answer::Outputs(outputs))) => {
-                    outputs.iter().map(|output| output.stdout.0.len() + output.stderr.0.len()).sum()
-                }
-                Self::Look(Ok(Answer::Entries(entries))) => entries.len() * SMALL,
-                Self::Look(Ok(Answer::Object(_))) => 16 * SMALL,
-                Self::Look(Ok(Answer::Objects(objects))) => objects.len() * 16 * SMALL,
-                Self::Look(_) => 0,
-                Self::Prior(prior) => match prior.as_ref() {
-                    Ok(Prior::File(file)) => file.content.as_ref().map_or(0, |content| content.0.len()),
-                    Ok(Prior::Object { .. }) => 32 * SMALL,
-                    Ok(Prior::PodFile { content, .. }) => content.as_ref().map_or(0, |content| content.0.len()),
-                    Ok(Prior::None | Prior::DoneWhen(_) | Prior::Process { .. }) | Err(_) => 0,
-                },
-            }
-    }
-}
-
-/// Bytes of a content, as far as it is here.
-pub(crate) fn size_of(content: &Content) -> usize {
-    match content {
-        Content::Bytes(bytes) => bytes.0.len(),
-        Content::Text(text) => text
-            .0
-            .iter()
-            .map(|part| match part {
-                TextPart::Plain(text) | TextPart::Secret(text) => text.len(),
-            })
-            .sum(),
-        Content::CopyOf(_) => 0,
-    }
-}
-
-/// Whether a look gives the same now and a little later, as long as nothing is changed.
-fn keeps(look: &Look) -> bool {
-    match look {
-        Look::Ssh(SshLook::Facts | SshLook::Observe { .. }) => true,
-        // What answers on a network comes and goes by itself.
-        Look::Ssh(SshLook::Http { .. } | SshLook::Tcp { .. } | SshLook::Resolve { .. }) => false,
-        Look::Files(
-            FilesLook::Stat { .. }
-            | FilesLook::Read { .. }
-            | FilesLook::List { .. }
-            | FilesLook::Sha256 { .. }
-            | FilesLook::Source { .. },
-        ) => true,
-        Look::Kube(KubeLook::Uid | KubeLook::Namespace { .. } | KubeLook::Get { .. } | KubeLook::List { .. }) => true,
-        // In a plan these look once, where they would wait, or not at all; the last one leaves a file.
-        Look::Kube(
-            KubeLook::Check { .. }
-            | KubeLook::Wait { .. }
-            | KubeLook::WaitNone { .. }
-            | KubeLook::Logs { .. }
-            | KubeLook::Exec { .. }
-            | KubeLook::CopyOut { .. },
-        ) => false,
-    }
-}
-
-/// The world for a step that is called ahead of its time: what is seen is kept.
-pub(crate) struct Lookout {
-    pub(crate) world: Arc<dyn Backend>,
-    pub(crate) foresight: Arc<Foresight>,
-    pub(crate) slot: Arc<Slot>,
-}
-
-impl Lookout {
-    /// Nobody is told what a step waits for that has not begun. Also says whether the answer will hold.
-    fn quietly(&self, target: &Target, ctx: &CallContext) -> (CallContext, bool) {
-        let behind_changes = self.slot.is_behind;
-        let holds = self.foresight.holds(target, behind_changes);
-        (CallContext { progress: Arc::new(Silent), behind_changes, ..ctx.clone() }, holds)
-    }
-
-    fn is_over(&self) -> Result<(), CallError> {
-        if self.foresight.now() == self.slot.asked_at {
-            return Ok(());
-        }
-        Err(CallError::Unknown("something was changed meanwhile".to_owned()))
-    }
-}
-
-#[async_trait]
-impl Backend for Lookout {
-    async fn look(&self, target: &Target, look: &Look, ctx: &CallContext) -> Response {
-        self.is_over()?;
-        if !keeps(look) {
-            return Err(CallError::Unknown("is not looked at ahead of its time".to_owned()));
-        }
-        let (quietly, holds) = self.quietly(target, ctx);
-        let response = self.world.look(target, look, &quietly).await;
-        if holds {
-            let question = Question { target: target.clone(), jail: ctx.jail.clone(), what: What::Look(look.clone()) };
-            self.slot.keep(question, Reply::Look(response.clone()));
-        }
-        response
-    }
-
-    async fn prior(&self, target: &Target, act: &Act, ctx: &CallContext) -> Result<Prior, CallError> {
-        self.is_over()?;
-        let (quietly, holds) = self.quietly(target, ctx);
-        let prior = self.world.prior(target, act, &quietly).await;
-        if holds {
-            let question = Question { target: target.clone(), jail: ctx.jail.clone(), what: What::Prior(act.clone()) };
-            self.slot.keep(question, Reply::Prior(Box::new(prior.clone())));
-        }
-        prior
-    }
-
-    async fn act(&self, _: &Target, _: &Act, _: &Prior, _: &CallContext) -> Response {
-        Err(CallError::Denied("nothing is changed ahead of its time".to_owned()))
-    }
-}
-
-/// The world as far as it was seen ahead for a step: for a plan that costs no look.
-pub(crate) struct Known(pub(crate) Arc<Slot>);
-
-impl Known {
-    fn recall(&self, target: &Target, ctx: &CallContext, what: What) -> Result<Reply, CallError> {
-        let question = Question { target: target.clone(), jail: ctx.jail.clone(), what };
-        self.0.recall(&question).ok_or_else(|| CallError::Unknown("was not looked at ahead of its time".to_owned()))
-    }
-}
-
-#[async_trait]
-impl Backend for Known {
-    async fn look(&self, target: &Target, look: &Look, ctx: &CallContext) -> Response {
-        match self.recall(target, ctx, What::Look(look.clone()))? {
-            Reply::Look(response) => response,
-            Reply::Prior(_) => Err(CallError::Unknown("was not looked at".to_owned())),
-        }
-    }
-
-    async fn prior(&self, target: &Target, act: &Act, ctx: &CallContext) -> Result<Prior, CallError> {
-        match self.recall(target, ctx, What::Prior(act.clone()))? {
-            Reply::Prior(prior) => *prior,
-            Reply::Look(_) => Err(CallError::Unknown("was not looked at".to_owned())),
-        }
-    }
-
-    async fn act(&self, _: &Target, _: &Act, _: &Prior, _: &CallContext) -> Response {
-        Err(CallError::Denied("a plan changes nothing".to_owned()))
-    }
-}
-
-/// The world for a step whose time has come: what is known already is not asked again.
-pub(crate) struct Foreseen {
-    pub(crate) world: Arc<dyn Backend>,
-    pub(crate) foresight: Arc<Foresight>,
-    pub(crate) slot: Arc<Slot>,
-}
-
-impl Foreseen {
-    fn adopt(&self, target: &Target, ctx: &CallContext, what: What) -> Option<Reply> {
-        if self.foresight.now() != self.slot.asked_at || clock::since(self.slot.since) > OLD {
-            return None;
-        }
-        self.slot.adopt(&Question { target: target.clone(), jail: ctx.jail.clone(), what })
-    }
-}
-
-#[async_trait]
-impl Backend for Foreseen {
-    async fn look(&self, target: &Target, look: &Look, ctx: &CallContext) -> Response {
-        match self.adopt(target, ctx, What::Look(look.clone())) {
-            Some(Reply::Look(response)) => response,
-            _ => self.world.look(target, look, ctx).await,
-        }
-    }
-
-    async fn prior(&self, target: &Target, act: &Act, ctx: &CallContext) -> Result<Prior, CallError> {
-        match self.adopt(target, ctx, What::Prior(act.clone())) {
-            Some(Reply::Prior(prior)) => *prior,
-            _ => self.world.prior(target, act, ctx).await,
-        }
-    }
-
-    async fn act(&self, target: &Target, act: &Act, prior: &Prior, ctx: &CallContext) -> Response {
-        self.world.act(target, act, prior, ctx).await
-    }
-
-    fn keeps_order(&self, target: &Target) -> bool {
-        self.world.keeps_order(target)
-    }
-
-    async fn find_outcome(
-        &self,
-        target: &Target,
-        act: &Act,
-        prior: &Prior,
-        ctx: &CallContext,
-    ) -> Result<Finding, CallError> {
-        self.world.find_outcome(target, act, prior, ctx).await
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_is_kept_takes_no_more_room_than_it_needs() {
-        let foresight = Foresight::default();
-        let instance = Instance { step: "s".to_owned(), host: None, item: None };
-        let (slot, _guard) = foresight.slot(&instance, false).expect("there is none yet");
-        for known in 1..=3 {
-            let what = What::Look(Look::Ssh(SshLook::Facts));
-            let question = Question { target: Target::Controller, jail: None, what };
-            slot.keep(question, Reply::Look(Ok(Answer::Flag(true))));
-            assert_eq!(lock(&slot.seen).capacity(), known);
-        }
     }
 }

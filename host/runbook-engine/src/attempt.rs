@@ -118,7 +118,7 @@ impl Task<'_> {
         Ok(Finished { secrets, ..Finished::of(outcome, Outputs::Known(outputs)) })
     }
 
-    /// Ends an attempt whose change was made before its turn.
+    /// Ends an attempt whose change was made by its forecast.
     async fn conclude(&self, outputs: Value) -> Finished {
         match self.check().await {
             Ok(()) => Finished::of(StepOutcome::Changed, Outputs::Known(outputs)),
@@ -126,14 +126,14 @@ impl Task<'_> {
         }
     }
 
-    /// Begins the first attempt of this session, or goes on with one that was begun already: in an earlier session, or before its turn.
+    /// Begins the first attempt of this session, or goes on with one that was begun already: in an earlier session, or by its forecast.
     async fn set_out(&self, is_open: bool) -> Result<Going, Finished> {
         let failed = |error: &dyn std::fmt::Display| Finished::without_outputs(StepOutcome::Failed, error.to_string());
         let now = match is_open {
-            true => Some(self.shared.history().await.map_err(|error| failed(&error))?),
+            true => Some(self.history_of_forecast().await.map_err(|error| failed(&error))?),
             false => None,
         };
-        let history = now.as_ref().unwrap_or(&self.shared.past);
+        let history = now.as_deref().unwrap_or(&self.shared.past);
         let past = history.past(&self.instance);
         let mut going = Going {
             pulse: Pulse::after(past, self.shared.now_ms()),

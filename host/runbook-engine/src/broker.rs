@@ -10,7 +10,7 @@ mod secrets;
 mod tally;
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -27,8 +27,8 @@ use runbook_model::plan::NeedsReceipt;
 use tokio::sync::{Notify, RwLock};
 use tokio_util::sync::CancellationToken;
 
+use crate::ahead::Story;
 use crate::backend::{Backend, CallContext, Mark, Origin};
-use crate::chain::Story;
 use crate::clock;
 use crate::plugin::Road;
 use crate::quorum;
@@ -73,6 +73,8 @@ pub struct Broker {
     pub(crate) tally: Mutex<Tally>,
     /// In a check: what the plugin asked for.
     pub(crate) story: Mutex<Story>,
+    /// What the plugin does may depend on the time.
+    pub(crate) has_read_clock: AtomicBool,
     /// The receipt without which nothing is changed.
     pub(crate) needs_receipt: Option<NeedsReceipt>,
     as_user: Option<String>,
@@ -140,6 +142,7 @@ impl Broker {
             replay,
             tally: Mutex::new(Tally::default()),
             story: Mutex::default(),
+            has_read_clock: AtomicBool::new(false),
             needs_receipt: setup.needs_receipt,
             as_user: setup.as_user,
             quorum_lost: setup.quorum_lost,
@@ -196,6 +199,7 @@ impl Broker {
             replay: self.replay.clone(),
             tally: Mutex::new(tally),
             story: Mutex::default(),
+            has_read_clock: AtomicBool::new(false),
             needs_receipt,
             as_user: self.as_user.clone(),
             quorum_lost: self.quorum_lost.clone(),
@@ -396,6 +400,7 @@ impl Road for Broker {
     }
 
     fn now_ms(&self) -> u64 {
+        self.has_read_clock.store(true, Ordering::Relaxed);
         self.pulse.now_ms.load(Ordering::Relaxed)
     }
 

@@ -14,16 +14,15 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::join_all;
-use runbook_model::call::{Act, Answer, Call, CallError, Content, FileWant, FilesAct, Look, Request, Target, Verdict};
-use runbook_model::event::{Event, Instance, Settlement};
+use runbook_model::call::{Act, Call, CallError, Content, FileWant, FilesAct, Look, Request, Target};
+use runbook_model::event::{Event, Instance};
 use runbook_model::expr;
 use runbook_model::facet::{ACCOUNTS, at_or_below, plain};
 use runbook_model::manifest::{Action, Power};
 use runbook_model::plan::{On, OnFailure, OnUnreachable, RoleOn, StepOnFailure, Uses};
-use runbook_model::state::may_have_changed;
 use serde_json::Value;
 
-use crate::ahead::{Known, size_of};
+use crate::ahead::{Fate, Forecast, Known, Touch, size_of};
 use crate::attempt::Task;
 use crate::broker::{Broker, Mode};
 use crate::change::{Passage, Ready, Sending};
@@ -60,25 +59,14 @@ pub(crate) struct Begun {
     pub(crate) fate: Fate,
 }
 
-/// What became of the change of such a step.
-pub(crate) enum Fate {
-    /// It was made; this is what the step gives.
-    Made(Value),
-    /// It was not.
-    Dropped,
-    /// It failed, or nobody has heard of it.
-    Open,
-}
-
 /// A step that will make one change, and nothing else.
 pub(crate) struct Link {
     /// For its attempt.
     pub(crate) road: Arc<Broker>,
     pub(crate) started: Event,
     pub(crate) fingerprint: String,
-    pub(crate) looked: Vec<Event>,
+    pub(crate) forecast: Forecast,
     pub(crate) ready: Ready,
-    pub(crate) outputs: Value,
 }
 
 /// A change that leaves behind another one.
@@ -86,14 +74,6 @@ pub(crate) struct Follower {
     road: Arc<Broker>,
     sending: Sending,
     outputs: Value,
-}
-
-/// What a plugin asked for in a check.
-#[derive(Default)]
-pub(crate) struct Story {
-    /// Its looks, and its changes that are so already.
-    pub(crate) answered: Vec<Event>,
-    pub(crate) changes: Vec<Ready>,
 }
 
 impl Chains {
@@ -147,7 +127,7 @@ impl Link {
             }
             _ => false,
         };
-        self.looked.iter().any(is_there)
+        self.forecast.answered.iter().any(is_there)
     }
 
     /// Whether it may alter what an earlier one finds in its check, which comes after all changes of a chain; or the earlier one what it has seen.
@@ -174,12 +154,11 @@ impl Link {
 
     /// Begins the attempt as if it were its turn, and writes down what it will change. `durable`: that is on the disk then.
     async fn begin(self, kept: Option<String>, durable: bool) -> Result<Follower, CallError> {
-        let Self { road, started, fingerprint, looked, ready, outputs } = self;
+        let Self { road, started, fingerprint, forecast, ready } = self;
         let begun = Begun { fingerprint, fate: Fate::Open };
         lock(&road.shared.foresight.chains.begun).insert(road.instance().clone(), begun);
-        for event in [started].into_iter().chain(looked) {
-            road.note(event, false).await?;
-        }
+        let begun = forecast.begin(started, &road.shared.journal).await;
+        let outputs = begun.map_err(|error| CallError::Failed(error.to_string()))?;
         let mut sending = road.intend(ready, kept, durable).await?;
         sending.context.behind_changes = true;
         Ok(Follower { road, sending, outputs })
@@ -209,6 +188,10 @@ pub(crate) async fn follow(followers: Vec<Follower>, is_refused: bool) {
 }
 
 impl Follower {
+    pub(crate) fn touch(&self) -> Touch {
+        self.sending.touch()
+    }
+
     async fn go(self, is_refused: &AtomicBool) {
         let started = clock::now();
         let Self { road, sending: Sending { passage: Passage { call, target, change, .. }, prior, context }, outputs } =
@@ -220,54 +203,13 @@ impl Follower {
         };
         is_refused.fetch_or(response.is_err(), Ordering::Relaxed);
         let response = road.redact(response);
-        let (written, fate) = match &response {
-            Err(error) if !may_have_changed(&response) => {
-                let why = format!("it was not carried out: {error}");
-                (road.found_as(call, Settlement::NotDone, why).await, Fate::Dropped)
-            }
-            response => {
-                let is_made = *response == Ok(Answer::Verdict(Verdict::Changed));
-                let fate = if is_made { Fate::Made(outputs) } else { Fate::Open };
-                (road.came_back(call, &change, response, started).await, fate)
-            }
-        };
+        let written = road.came_back_as_forecast(call, &change, &response, started).await;
         // Whoever writes next meets the error.
         if written.is_ok()
             && let Some(begun) = lock(&road.shared.foresight.chains.begun).get_mut(road.instance())
         {
-            begun.fate = fate;
+            begun.fate = Fate::of(&response, outputs);
         }
-    }
-}
-
-impl Broker {
-    /// In a check: what the plugin looked at, and the change that it would make, where there is one of a file or directory, and nothing that
-    /// its outcome depends on besides.
-    pub(crate) fn only_change(&self) -> Option<(Vec<Event>, Ready)> {
-        let Story { answered: looked, mut changes } = std::mem::take(&mut *lock(&self.story));
-        let ready = changes.pop().filter(|_| changes.is_empty())?;
-        let Passage { call, target, change, .. } = &ready.passage;
-        let Act::Files(FilesAct { path, want: FileWant::File { .. } | FileWant::Directory { .. } }) = &change.act
-        else {
-            return None;
-        };
-        // The machine makes sure that the file itself is still what it was.
-        let holds = |event: &Event| match event {
-            Event::Looked {
-                request: Request { target: of, call: Call::Look(Look::Files(look)) }, response, ..
-            } => {
-                let is_answer = matches!(response, Ok(_) | Err(CallError::NotFound(_)));
-                is_answer && (*of == Target::Controller || (of == target && look.path() == path))
-            }
-            _ => false,
-        };
-        let calls = u32::try_from(looked.len()).ok()? + 1;
-        let tally = self.tally();
-        let is_all = (*call, self.calls()) == (calls, calls) && tally.deferred.is_empty();
-        let is_certain = !tally.perhaps && !tally.refused && tally.denied.is_none();
-        let is_guarded = self.passes(&ready.passage.request()).ok()?.needs_receipt.is_some()
-            || self.shared.quorums.is_concerned(target, change);
-        (is_all && is_certain && !is_guarded && looked.iter().all(holds)).then_some((looked, ready))
     }
 }
 
@@ -275,16 +217,13 @@ impl Task<'_> {
     /// What the step will do after what `overlay` has, as far as that was seen ahead: none, unless it is one change of files and nothing else.
     pub(crate) async fn link(&self, overlay: &SharedOverlay) -> Option<Link> {
         let seen = self.shared.foresight.seen(&self.instance).await?;
-        let is_new = self.past().is_none() && self.shared.dues.after(&self.instance).is_empty();
-        if !is_new || !self.secret_outputs().is_empty() {
+        if !self.can_be_forecast() || !self.shared.dues.after(&self.instance).is_empty() {
             return None;
         }
         let deadline = clock::now() + self.timeout();
         let road = self.broker(Arc::new(Known(Arc::clone(&seen))), Mode::Check(Arc::clone(overlay)), deadline);
         let outputs = self.plugins.converge(self.call(&road, deadline)).await.ok()?;
-        let (looked, ready) = road.only_change()?;
-        // With those that stand in what it has read: it writes them back.
-        let secrets = road.held().0.keys().cloned().collect();
+        let (forecast, Some(ready)) = road.forecast(outputs)? else { return None };
         // A step that would change something again, once it is made, fails; and what comes after it must not be made.
         let road = self.broker(Arc::new(Known(seen)), Mode::Check(Arc::clone(overlay)), deadline);
         self.plugins.converge(self.call(&road, deadline)).await.ok()?;
@@ -293,14 +232,14 @@ impl Task<'_> {
             return None;
         }
         let road = self.broker(Arc::clone(&self.shared.backend), Mode::Apply, deadline);
-        road.hold(secrets);
+        road.hold(forecast.held.clone());
         let (started, fingerprint) = (self.started(1, 0, true), self.fingerprint());
-        Some(Link { road, started, fingerprint, looked, ready, outputs })
+        Some(Link { road, started, fingerprint, forecast, ready })
     }
 }
 
 /// Whether an action may change nothing but a file. What it does, its plan tells.
-fn is_of_files(action: &Action) -> bool {
+pub(crate) fn is_of_files(action: &Action) -> bool {
     !action.verifies && action.asks.iter().any(|ask| ask.call == Power::FilesWrite)
 }
 

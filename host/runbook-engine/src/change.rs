@@ -14,7 +14,9 @@ use runbook_model::event::{Diff, Event, Settlement};
 use runbook_model::overlay::{self, Sure};
 use runbook_model::plan::NeedsReceipt;
 use runbook_model::redact;
+use runbook_model::state::may_have_changed;
 
+use crate::ahead::Touch;
 use crate::backend::CallContext;
 use crate::broker::{Broker, Mode, Planned, already, is_process, micros};
 use crate::chain;
@@ -68,6 +70,12 @@ pub(crate) struct Sending {
     pub(crate) passage: Passage,
     pub(crate) prior: Prior,
     pub(crate) context: CallContext,
+}
+
+impl Sending {
+    pub(crate) fn touch(&self) -> Touch {
+        Touch::of(&self.passage.target, &self.passage.change, &self.prior)
+    }
 }
 
 impl Broker {
@@ -126,7 +134,7 @@ impl Broker {
                 }
                 answer
             }
-            Mode::Apply => Box::pin(self.apply(ready)).await,
+            Mode::Apply => Box::pin(self.apply(ready, false)).await,
         }
     }
 
@@ -244,7 +252,8 @@ impl Broker {
         Ok(())
     }
 
-    async fn apply(&self, ready: Ready) -> Response {
+    /// Makes a change. `is_forecast`: no plugin waits for its answer.
+    pub(crate) async fn apply(&self, ready: Ready, is_forecast: bool) -> Response {
         let started = clock::now();
         let behind = self.shared.foresight.chains.behind(&self.instance, &ready.passage);
         // Before the first intent is written: where this fails, no change leaves, and none is in doubt.
@@ -257,8 +266,9 @@ impl Broker {
         let leaving = Arc::clone(&self.in_flight).read_owned().await;
         let task = tokio::spawn(async move {
             let _leaving = leaving;
+            let touch = behind.iter().map(chain::Follower::touch).fold(sending.touch(), Touch::and);
             let Sending { passage: Passage { call, target, change, .. }, prior, context } = sending;
-            let leaving = this.shared.foresight.leaves(&target, this.world.keeps_order(&target));
+            let leaving = this.shared.foresight.leaves(&target, touch, this.world.keeps_order(&target));
             let mut acting = this.world.act(&target, &change.act, &prior, &context);
             // Once it was begun, the backend knows of it: what is asked from now on can come behind it.
             let begun = futures::poll!(&mut acting);
@@ -273,7 +283,10 @@ impl Broker {
             let is_well = response.is_ok();
             let response = this.secrets_of_act(&change.act, response).await;
             let response = this.redact(response);
-            let written = this.came_back(call, &change, &response, started).await;
+            let written = match is_forecast {
+                true => this.came_back_as_forecast(call, &change, &response, started).await,
+                false => this.came_back(call, &change, &response, started).await,
+            };
             if !has_followed {
                 following.await;
             }
@@ -336,6 +349,22 @@ impl Broker {
         };
         self.count(change, response);
         self.note(event, false).await.map(drop)
+    }
+
+    /// The same for a change that no plugin waits for. One that was refused counts as never sent: its step starts over with a fresh look.
+    pub(crate) async fn came_back_as_forecast(
+        &self,
+        call: u32,
+        change: &Change,
+        response: &Response,
+        started: Instant,
+    ) -> Result<(), CallError> {
+        match response {
+            Err(error) if !may_have_changed(response) => {
+                self.found_as(call, Settlement::NotDone, format!("it was not carried out: {error}")).await
+            }
+            response => self.came_back(call, change, response, started).await,
+        }
     }
 
     /// Finds out what became of a change whose answer was lost, and brings it to its end.

@@ -131,6 +131,7 @@ impl Journal {
             waiting,
             arrived: Condvar::new(),
             syncs: AtomicU64::new(0),
+            reads: AtomicU64::new(0),
             holds_targets: AtomicBool::new(state.holds_targets()),
         });
         let path = file.as_ref().map(|(path, _)| path.clone());
@@ -171,6 +172,7 @@ impl Journal {
         let Some(path) = &self.path else {
             return Err(JournalError { path: PathBuf::new(), why: "nothing is kept of this run".to_owned() });
         };
+        self.queue.reads.fetch_add(1, Ordering::Relaxed);
         let failed = |why: String| JournalError { path: path.clone(), why };
         let bytes = std::fs::read(path).map_err(|error| failed(error.to_string()))?;
         History::of_journal(&String::from_utf8_lossy(&bytes)).map_err(|error| failed(error.to_string()))
@@ -217,6 +219,11 @@ impl Journal {
     pub fn syncs(&self) -> u64 {
         self.queue.syncs.load(Ordering::Relaxed)
     }
+
+    /// How often it was read back so far.
+    pub fn reads(&self) -> u64 {
+        self.queue.reads.load(Ordering::Relaxed)
+    }
 }
 
 /// What waits to be written.
@@ -226,6 +233,7 @@ struct Queue {
     waiting: Mutex<Waiting>,
     arrived: Condvar,
     syncs: AtomicU64,
+    reads: AtomicU64,
     holds_targets: AtomicBool,
 }
 
@@ -238,6 +246,8 @@ struct Waiting {
     seq: u64,
     /// The writer is to begin at once.
     urgent: bool,
+    /// The writer waits without a limit. For a while after each write it doesn't, and need not be woken for what can wait.
+    asleep: bool,
     /// Nothing more comes.
     closed: bool,
     /// Nobody takes anything out any more.
@@ -287,13 +297,13 @@ impl Queue {
         waiting.weight += weight;
         let awaited = durable || event.is_none() || waiting.weight > MOST;
         let (done, result) = oneshot::channel();
-        let first = waiting.appends.is_empty();
+        let wakes = std::mem::take(&mut waiting.asleep);
         // A change whose end was not written would be in doubt after a crash.
         let urgent = awaited || matches!(event, Some(Event::Changed { .. })) || waiting.appends.len() >= MANY;
         let hurry = urgent && !std::mem::replace(&mut waiting.urgent, true);
         waiting.appends.push(Append { event, at, durable, done: awaited.then_some(done) });
         drop(waiting);
-        if first || hurry {
+        if wakes || hurry {
             self.arrived.notify_one();
         }
         (Place { seq, at }, broken, awaited.then_some(result))
@@ -301,12 +311,16 @@ impl Queue {
 
     /// Waits for appends, and gathers them. None: no more come.
     fn take(&self) -> Option<Vec<Append>> {
-        let waiting = lock(&self.waiting);
-        let nothing = |waiting: &mut Waiting| waiting.appends.is_empty() && !waiting.closed;
-        let waiting = self.arrived.wait_while(waiting, nothing).unwrap_or_else(PoisonError::into_inner);
         let gathers = |waiting: &mut Waiting| !waiting.urgent && !waiting.closed;
-        let (mut waiting, _) =
-            self.arrived.wait_timeout_while(waiting, LINGER, gathers).unwrap_or_else(PoisonError::into_inner);
+        let gather = |waiting| {
+            self.arrived.wait_timeout_while(waiting, LINGER, gathers).unwrap_or_else(PoisonError::into_inner).0
+        };
+        let nothing = |waiting: &mut Waiting| waiting.appends.is_empty() && !waiting.closed;
+        let mut waiting = gather(lock(&self.waiting));
+        if nothing(&mut waiting) {
+            waiting.asleep = true;
+            waiting = gather(self.arrived.wait_while(waiting, nothing).unwrap_or_else(PoisonError::into_inner));
+        }
         let appends = waiting.take();
         (!appends.is_empty()).then_some(appends)
     }

@@ -172,17 +172,13 @@ impl Engine {
             // What is seen before a change that is known to come is not believed after it.
             let window = if last == spot.index { foresight.window() } else { 0 };
             self.look_ahead(spot, host, &targets, next..next + window, false);
-            // While its change is on its way, and while it is checked, the next one can be looked at; not while somebody else may change something.
+            // While its change is on its way, and while it is checked, the next ones can be looked at.
             let meanwhile = || {
-                if foresight.is_quiet() {
-                    self.look_ahead(
-                        spot,
-                        host,
-                        &targets,
-                        next..self.outlook(spot, next).max(next + foresight.window().max(1)),
-                        true,
-                    );
-                }
+                let end = match foresight.is_quiet() {
+                    true => self.outlook(spot, next).max(next + foresight.window().max(1)),
+                    false => self.beside_others(spot, host, next),
+                };
+                self.look_ahead(spot, host, &targets, next..end, true);
             };
             let finished = task.apply(&meanwhile).await;
             foresight.ended(finished.outcome);

@@ -10,7 +10,7 @@ use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 
-use crate::ahead::Foresight;
+use crate::ahead::{Foresight, Moment};
 use crate::shared::lock;
 
 /// Looks ahead at once: each is an instance of a plugin, of some 100 KiB.
@@ -22,8 +22,8 @@ pub(crate) struct Lookouts<'run> {
     /// Those that have not ended.
     count: Arc<AtomicUsize>,
     begun: Mutex<Vec<BoxFuture<'run, ()>>>,
-    /// For each host, the first step that was not looked at, and the disturbances when that was so.
-    reached: Mutex<HashMap<Option<String>, (u64, usize)>>,
+    /// For each host, the first step that was not looked at, and when that was so.
+    reached: Mutex<HashMap<Option<String>, (Moment, usize)>>,
 }
 
 impl<'run> Lookouts<'run> {
@@ -41,7 +41,7 @@ impl<'run> Lookouts<'run> {
         self.count.load(Ordering::Relaxed) >= AT_ONCE
     }
 
-    /// The first step from `from` on that was not looked at for this host since the last disturbance.
+    /// The first step from `from` on that was not looked at for this host since the last change.
     pub(crate) fn first(&self, foresight: &Foresight, host: Option<&str>, from: usize) -> usize {
         let reached = lock(&self.reached);
         let known = reached.get(&host.map(str::to_owned)).filter(|(at, _)| *at == foresight.now());

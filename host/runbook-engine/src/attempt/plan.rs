@@ -75,8 +75,9 @@ impl Task<'_> {
             // What it finds wrong, it finds again when the step runs.
             let _ = self.plugins.verify(self.call(&road, deadline)).await;
         }
-        if let (Ok(outputs), true) = (result, is_well && !is_plan && self.past().is_none()) {
-            self.keep_end(&seen, &road, secrets, outputs);
+        seen.close();
+        if let (Ok(outputs), true) = (result, finished.is_ok() && !is_plan) {
+            self.keep_forecast(&seen, &road, secrets, outputs);
         }
     }
 

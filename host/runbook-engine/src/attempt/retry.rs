@@ -7,8 +7,9 @@ use runbook_model::call::CallError;
 use runbook_model::event::{Event, StepOutcome};
 use runbook_model::plan::OnUnreachable;
 
-use crate::attempt::{Broke, Finished, Task};
-use crate::chain::{Begun, Fate};
+use crate::ahead::Fate;
+use crate::attempt::{Broke, Finished, Outputs, Task};
+use crate::chain::Begun;
 use crate::clock;
 use crate::plugin::PluginError;
 
@@ -25,18 +26,19 @@ impl Task<'_> {
         let mut backoff = Duration::from_millis(self.step.retry.map_or(0, |retry| retry.backoff_ms));
         let longest = backoff.max(LONGEST_BACKOFF);
         let patience = clock::now() + self.timeout();
-        let begun = self.shared.foresight.chains.take(&self.instance);
-        let is_open = match begun {
-            Some(Begun { fingerprint, fate: Fate::Made(outputs) }) if fingerprint == self.fingerprint() => {
-                return self.conclude(outputs).await;
+        let fate = match self.shared.foresight.chains.take(&self.instance) {
+            Some(Begun { fingerprint, fate: Fate::Made(_) }) if fingerprint != self.fingerprint() => {
+                Ok(Some(Fate::Open))
             }
-            Some(Begun { fate: Fate::Dropped, .. }) => false,
-            None => match self.as_foreseen().await {
-                Ok(Some(finished)) => return finished,
-                Ok(None) => false,
-                Err(error) => return Finished::without_outputs(StepOutcome::Failed, error.to_string()),
-            },
-            Some(_) => true,
+            Some(Begun { fate, .. }) => Ok(Some(fate)),
+            None => self.as_forecast(meanwhile).await,
+        };
+        let is_open = match fate {
+            Ok(Some(Fate::Unchanged(outputs))) => return Finished::of(StepOutcome::Unchanged, Outputs::Known(outputs)),
+            Ok(Some(Fate::Made(outputs))) => return self.conclude(outputs).await,
+            Ok(Some(Fate::Open)) => true,
+            Ok(Some(Fate::Dropped) | None) => false,
+            Err(error) => return Finished::without_outputs(StepOutcome::Failed, error.to_string()),
         };
         let mut going = match self.set_out(is_open).await {
             Ok(going) => going,

@@ -12,7 +12,6 @@ use crate::backend::Progress;
 use crate::broker::{Broker, Mode};
 use crate::clock;
 use crate::journal::{Journal, JournalError, Place};
-use crate::plugin::Road as _;
 use crate::shared::lock;
 
 impl Broker {
@@ -22,7 +21,7 @@ impl Broker {
             if let Event::Looked { .. } | Event::Unchanged { .. } = event {
                 lock(&self.story).answered.push(event);
             }
-            return Ok(Place { seq: 0, at: self.now_ms() });
+            return Ok(Place { seq: 0, at: self.pulse.now_ms.load(Ordering::Relaxed) });
         }
         let is_answer = !matches!(event, Event::Log { .. } | Event::Progress { .. });
         let place = self.shared.journal.append(event, durable).await.map_err(broken)?;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use runbook_model::call::Target;
 use runbook_model::plan::{On, RoleOn, Step, Uses};
 
+use crate::chain::is_of_files;
 use crate::run::Engine;
 use crate::step::hosts::members_with;
 use crate::step::{Spot, Used};
@@ -20,6 +21,21 @@ fn kind(plugin: &str, action: &str, step: &Step) -> String {
 }
 
 impl Engine {
+    /// The place behind the last step from `from` on that is looked at while others are still changing something. Only what is seen of files can
+    /// outlive that. They are looked at many at a time, so that their questions travel together.
+    pub(crate) fn beside_others(&self, spot: Spot<'_, '_>, host: Option<&str>, from: usize) -> usize {
+        let foresight = &self.shared.foresight;
+        let steps = spot.level.runbook.steps.get(from..).unwrap_or_default();
+        if steps.first().is_none_or(|next| foresight.has_looked(&spot.level.instance(next, host, None))) {
+            return from;
+        }
+        let of_files = |step: &&Step| {
+            let Uses::Action { plugin, action } = &step.uses else { return false };
+            self.actions.action(plugin, action).is_some_and(|(action, _)| is_of_files(action))
+        };
+        from + steps.iter().take(foresight.reach()).take_while(of_files).count()
+    }
+
     /// Begins to look at what these steps will look at, for a host whose `targets` are connected anyway.
     /// `is_behind`: behind the change of this step, where that is on its way.
     pub(crate) fn look_ahead<'run>(
@@ -61,6 +77,9 @@ impl Engine {
                 let spot = Spot { item: item.as_ref(), ..spot };
                 let used = Used { plugin, action, consent };
                 for (host, roles) in members_with(spot, action, host).unwrap_or_default() {
+                    if foresight.has_looked(&spot.instance(host.as_deref())) {
+                        continue;
+                    }
                     // What its time will say of trouble is not known yet.
                     let Ok(task) = self.task(spot, used, host.as_deref(), roles) else { continue };
                     if !task.targets().iter().all(|target| targets.contains(target)) {

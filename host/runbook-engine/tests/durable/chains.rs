@@ -163,11 +163,18 @@ fn content(run: &Run<'_>, path: &str) -> String {
 }
 
 /// Somebody else writes a file when it is to be written.
-struct Meddler {
+pub(super) struct Meddler {
     world: Arc<World>,
     step: &'static str,
     path: &'static str,
     done: Mutex<bool>,
+}
+
+impl Meddler {
+    /// Writes `path` on n1 when `step` is about to change something.
+    pub(super) fn new(world: &Arc<World>, step: &'static str, path: &'static str) -> Arc<Self> {
+        Arc::new(Self { world: Arc::clone(world), step, path, done: Mutex::new(false) })
+    }
 }
 
 impl Watcher for Meddler {
@@ -188,8 +195,7 @@ async fn what_comes_after_a_change_that_is_refused_is_not_made_before_it() {
     let steps = [("app", "/srv/app"), ("note", "/srv/old/note")];
     for (step, path) in steps {
         in_a_folder(world(), &runbook, async |run| {
-            let meddler = Meddler { world: Arc::clone(&run.world), step, path, done: Mutex::new(false) };
-            let run = Run { watcher: Some(Arc::new(meddler)), ..run };
+            let run = Run { watcher: Some(Meddler::new(&run.world, step, path)), ..run };
             let ended = run.go(Verb::Exec, None).await.expect("the journal is written");
             let done = run.world.state().done.clone();
             let touched = |name: &str| {

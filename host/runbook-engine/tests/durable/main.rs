@@ -12,6 +12,7 @@ mod programs;
 mod replay;
 mod simulation;
 mod time;
+mod touches;
 mod undo;
 
 use std::collections::BTreeMap;

@@ -13,11 +13,14 @@ fn calls(bench: &Bench, path: &str) -> usize {
     bench.functions.called.lock().expect("sound").iter().filter(|called| *called == path).count()
 }
 
-/// The records of a step, without its times, and without the fingerprint, whose key each run has anew.
+/// The records of a step, without its times, and without what is made with the key, which each run has anew.
 fn records(ran: &Ran, step: &str) -> Vec<Value> {
     let events = ran.records.iter().map(|record| serde_json::to_value(&record.event).expect("JSON"));
     let timeless = |mut event: Value| {
-        event.as_object_mut().expect("a table").retain(|key, _| !key.starts_with("elapsed") && key != "fingerprint");
+        event
+            .as_object_mut()
+            .expect("a table")
+            .retain(|key, _| !key.starts_with("elapsed") && key != "fingerprint" && key != "kept");
         event
     };
     events.filter(|event| event["instance"]["step"] == step).map(timeless).collect()
@@ -81,5 +84,22 @@ async fn commands_without_a_guard_are_not_called_ahead_again_and_again() {
 async fn a_step_with_post_conditions_is_called_again() {
     let bench = bench();
     bench.exec(&(waiting("first") + &step("it", "write", "path = \"/etc/x\", content = \"old\""))).await;
+    assert_eq!(calls(&bench, "/etc/x"), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_that_writes_a_file_is_called_ahead_and_for_its_check_and_leaves_the_same_records() {
+    let steps = step("it", "put", "path = \"/etc/x\", content = \"new\"");
+    let (bench, alone) = (bench(), bench().exec(&steps).await);
+    let ahead = bench.exec(&(waiting("first") + &steps)).await;
+    assert_eq!(calls(&bench, "/etc/x"), 2);
+    assert_eq!(records(&ahead, "it"), records(&alone, "it"));
+    assert_eq!(bench.done(), ["n1: write /etc/x"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_that_reads_the_clock_is_called_at_its_turn() {
+    let bench = bench();
+    bench.exec(&(waiting("first") + &step("it", "read", "path = \"/etc/x\", reads_clock = true"))).await;
     assert_eq!(calls(&bench, "/etc/x"), 2);
 }
