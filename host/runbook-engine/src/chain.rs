@@ -20,6 +20,7 @@ use runbook_model::expr;
 use runbook_model::facet::{ACCOUNTS, at_or_below, plain};
 use runbook_model::manifest::{Action, Power};
 use runbook_model::plan::{On, OnFailure, OnUnreachable, RoleOn, StepOnFailure, Uses};
+use runbook_model::state::may_have_changed;
 use serde_json::Value;
 
 use crate::ahead::{Fate, Forecast, Known, Touch, size_of};
@@ -203,12 +204,13 @@ impl Follower {
         };
         is_refused.fetch_or(response.is_err(), Ordering::Relaxed);
         let response = road.redact(response);
-        let written = road.came_back_as_forecast(call, &change, &response, started).await;
+        let written = road.came_back_unawaited(call, &change, &response, started).await;
         // Whoever writes next meets the error.
         if written.is_ok()
             && let Some(begun) = lock(&road.shared.foresight.chains.begun).get_mut(road.instance())
         {
-            begun.fate = Fate::of(&response, outputs);
+            let is_dropped = response.is_err() && !may_have_changed(&response);
+            begun.fate = if is_dropped { Fate::Dropped } else { Fate::of(&response, outputs) };
         }
     }
 }

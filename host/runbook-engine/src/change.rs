@@ -252,7 +252,7 @@ impl Broker {
         Ok(())
     }
 
-    /// Makes a change. `is_forecast`: no plugin waits for its answer.
+    /// Makes a change. `is_forecast`: it rests on a look that was made ahead, and counts as never sent if it meets something else by now.
     pub(crate) async fn apply(&self, ready: Ready, is_forecast: bool) -> Response {
         let started = clock::now();
         let behind = self.shared.foresight.chains.behind(&self.instance, &ready.passage);
@@ -283,8 +283,13 @@ impl Broker {
             let is_well = response.is_ok();
             let response = this.secrets_of_act(&change.act, response).await;
             let response = this.redact(response);
-            let written = match is_forecast {
-                true => this.came_back_as_forecast(call, &change, &response, started).await,
+            // Any other refusal would come again: that one is for the plugin to hear.
+            let is_outdated = is_forecast
+                && response.is_err()
+                && !may_have_changed(&response)
+                && this.world.prior(&target, &change.act, &context).await.ok().as_ref() != Some(&prior);
+            let written = match is_outdated {
+                true => this.came_back_unawaited(call, &change, &response, started).await,
                 false => this.came_back(call, &change, &response, started).await,
             };
             if !has_followed {
@@ -352,7 +357,7 @@ impl Broker {
     }
 
     /// The same for a change that no plugin waits for. One that was refused counts as never sent: its step starts over with a fresh look.
-    pub(crate) async fn came_back_as_forecast(
+    pub(crate) async fn came_back_unawaited(
         &self,
         call: u32,
         change: &Change,

@@ -15,7 +15,6 @@ use runbook_model::call::{
 };
 use runbook_model::event::Event;
 use runbook_model::history::{Heard, History};
-use runbook_model::state::may_have_changed;
 use serde_json::Value;
 
 use crate::ahead::Slot;
@@ -59,7 +58,7 @@ pub(crate) enum Fate {
     Unchanged(Value),
     /// Its change was made; this is what it gives.
     Made(Value),
-    /// Its change was not made: the step starts from its beginning.
+    /// Its change was in a chain, and was not made: the step starts from its beginning.
     Dropped,
     /// Its change failed, or nobody has heard of it: the plugin goes on from what the journal says.
     Open,
@@ -70,7 +69,6 @@ impl Fate {
     pub(crate) fn of(response: &Response, outputs: Value) -> Self {
         match response {
             Ok(Answer::Verdict(Verdict::Changed)) => Self::Made(outputs),
-            Err(_) if !may_have_changed(response) => Self::Dropped,
             _ => Self::Open,
         }
     }

@@ -16,8 +16,9 @@ use super::{Run, common, in_a_folder, runbook};
 
 const HOSTS: [&str; 2] = ["n1", "n2"];
 
-/// A file for which there is no room.
+/// A file whose change fails, and one whose change is refused.
 const TOO_MUCH: &str = "/srv/too-much";
+const TAKEN: &str = "/srv/taken";
 
 /// Both machines have a link to a directory, and one with a name of its own to a file.
 fn world() -> World {
@@ -50,10 +51,11 @@ impl Backend for Here {
     }
 
     async fn act(&self, target: &Target, act: &Act, prior: &Prior, ctx: &CallContext) -> Response {
-        if matches!(act, Act::Files(act) if act.path == TOO_MUCH) {
-            return Err(CallError::Failed("the disk is full".to_owned()));
+        match act {
+            Act::Files(act) if act.path == TOO_MUCH => Err(CallError::Failed("the disk says no".to_owned())),
+            Act::Files(act) if act.path == TAKEN => Err(CallError::Conflict("the lease says no".to_owned())),
+            _ => self.world.act(target, act, prior, ctx).await,
         }
-        self.world.act(target, act, prior, ctx).await
     }
 }
 
@@ -158,19 +160,21 @@ async fn a_file_that_somebody_wrote_since_it_was_seen_is_looked_at_again() {
 
 #[tokio::test(start_paused = true)]
 async fn a_change_that_fails_on_all_hosts_is_sent_once_to_each_and_the_journal_is_read_once() {
-    let withs = [apart().remove(0), format!("path = \"{TOO_MUCH}\", content = \"new\"")];
-    in_a_folder(world(), &runbook("", &steps(&withs)), async |run| {
+    for path in [TOO_MUCH, TAKEN] {
+        let withs = [apart().remove(0), format!("path = \"{path}\", content = \"new\"")];
+        in_a_folder(world(), &runbook("", &steps(&withs)), async |run| {
         let (engine, _) = here(&run);
         engine.run(run.runbook, common::inputs(run.runbook), common::header()).await.expect("the journal is written");
         assert_eq!(engine.shared.journal.reads(), 1);
         let events: Vec<Event> = run.records().into_iter().map(|record| record.event).collect();
         let is_sent = |event: &&Event| matches!(event, Event::Intended { instance, .. } if instance.step == "s1");
         let has_failed = |event: &&Event| {
-            matches!(event, Event::StepFinished { outcome: StepOutcome::Failed, reason: Some(why), .. } if why.contains("disk is full"))
+            matches!(event, Event::StepFinished { outcome: StepOutcome::Failed, reason: Some(why), .. } if why.contains("says no"))
         };
-        assert_eq!([events.iter().filter(is_sent).count(), events.iter().filter(has_failed).count()], [HOSTS.len(); 2]);
+        assert_eq!([events.iter().filter(is_sent).count(), events.iter().filter(has_failed).count()], [HOSTS.len(); 2], "{path}");
     })
     .await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
