@@ -20,13 +20,12 @@ use runbook_model::expr;
 use runbook_model::facet::{ACCOUNTS, at_or_below, plain};
 use runbook_model::manifest::{Action, Power};
 use runbook_model::plan::{On, OnFailure, OnUnreachable, RoleOn, StepOnFailure, Uses};
-use runbook_model::state::may_have_changed;
 use serde_json::Value;
 
 use crate::ahead::{Fate, Forecast, Known, Touch, size_of};
 use crate::attempt::Task;
 use crate::broker::{Broker, Mode};
-use crate::change::{Passage, Ready, Sending};
+use crate::change::{Passage, Ready, Sending, refused};
 use crate::clock;
 use crate::run::{Engine, SharedOverlay};
 use crate::shared::lock;
@@ -204,13 +203,15 @@ impl Follower {
         };
         is_refused.fetch_or(response.is_err(), Ordering::Relaxed);
         let response = road.redact(response);
-        let written = road.came_back_unawaited(call, &change, &response, started).await;
+        let (written, fate) = match refused(&response) {
+            Some(error) => (road.never_sent(call, error).await, Fate::Dropped),
+            None => (road.came_back(call, &change, &response, started).await, Fate::of(&response, outputs)),
+        };
         // Whoever writes next meets the error.
         if written.is_ok()
             && let Some(begun) = lock(&road.shared.foresight.chains.begun).get_mut(road.instance())
         {
-            let is_dropped = response.is_err() && !may_have_changed(&response);
-            begun.fate = if is_dropped { Fate::Dropped } else { Fate::of(&response, outputs) };
+            begun.fate = fate;
         }
     }
 }

@@ -252,7 +252,7 @@ impl Broker {
         Ok(())
     }
 
-    /// Makes a change. `is_forecast`: it rests on a look that was made ahead, and counts as never sent if it meets something else by now.
+    /// Makes a change. `is_forecast`: it was planned from reads made ahead, which may be out of date.
     pub(crate) async fn apply(&self, ready: Ready, is_forecast: bool) -> Response {
         let started = clock::now();
         let behind = self.shared.foresight.chains.behind(&self.instance, &ready.passage);
@@ -283,14 +283,11 @@ impl Broker {
             let is_well = response.is_ok();
             let response = this.secrets_of_act(&change.act, response).await;
             let response = this.redact(response);
-            // Any other refusal would come again: that one is for the plugin to hear.
-            let is_outdated = is_forecast
-                && response.is_err()
-                && !may_have_changed(&response)
-                && this.world.prior(&target, &change.act, &context).await.ok().as_ref() != Some(&prior);
-            let written = match is_outdated {
-                true => this.came_back_unawaited(call, &change, &response, started).await,
-                false => this.came_back(call, &change, &response, started).await,
+            // A refused forecast is retried only if the file has changed since it was read. Any other refusal would recur.
+            let is_outdated = async || this.world.prior(&target, &change.act, &context).await.as_ref() != Ok(&prior);
+            let written = match refused(&response) {
+                Some(error) if is_forecast && is_outdated().await => this.never_sent(call, error).await,
+                _ => this.came_back(call, &change, &response, started).await,
             };
             if !has_followed {
                 following.await;
@@ -356,20 +353,9 @@ impl Broker {
         self.note(event, false).await.map(drop)
     }
 
-    /// The same for a change that no plugin waits for. One that was refused counts as never sent: its step starts over with a fresh look.
-    pub(crate) async fn came_back_unawaited(
-        &self,
-        call: u32,
-        change: &Change,
-        response: &Response,
-        started: Instant,
-    ) -> Result<(), CallError> {
-        match response {
-            Err(error) if !may_have_changed(response) => {
-                self.found_as(call, Settlement::NotDone, format!("it was not carried out: {error}")).await
-            }
-            response => self.came_back(call, change, response, started).await,
-        }
+    /// Records a refused change as never sent, so that its step reads again and starts over.
+    pub(crate) async fn never_sent(&self, call: u32, error: &CallError) -> Result<(), CallError> {
+        self.found_as(call, Settlement::NotDone, format!("it was not carried out: {error}")).await
     }
 
     /// Finds out what became of a change whose answer was lost, and brings it to its end.
@@ -494,6 +480,11 @@ impl Broker {
             None => overlay::plain_sha256(content),
         }
     }
+}
+
+/// The error of a change that certainly changed nothing.
+pub(crate) fn refused(response: &Response) -> Option<&CallError> {
+    response.as_ref().err().filter(|_| !may_have_changed(response))
 }
 
 /// A change that nobody but the program asked for: a command must end with exit code 0.

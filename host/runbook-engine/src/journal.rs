@@ -246,7 +246,7 @@ struct Waiting {
     seq: u64,
     /// The writer is to begin at once.
     urgent: bool,
-    /// The writer waits without a limit. For a while after each write it doesn't, and need not be woken for what can wait.
+    /// The writer waits without a timeout, so any event has to wake it. Otherwise only urgent ones do.
     asleep: bool,
     /// Nothing more comes.
     closed: bool,

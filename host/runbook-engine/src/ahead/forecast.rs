@@ -34,11 +34,11 @@ pub(crate) struct Story {
     pub(crate) changes: Vec<Ready>,
 }
 
-/// All that a step does, but for its change.
+/// A step's reads and outputs, without its change.
 pub(crate) struct Forecast {
     /// One record for each call.
     pub(crate) answered: Vec<Event>,
-    /// The secrets that it holds, with those that stand in what it has read: it writes them back.
+    /// Its secrets, including those in the files it read, which it may write back.
     pub(crate) held: BTreeSet<String>,
     pub(crate) outputs: Value,
 }
@@ -54,18 +54,18 @@ pub(super) struct Kept {
 
 /// What became of a step that was begun by its forecast.
 pub(crate) enum Fate {
-    /// It had nothing to do; this is what it gives.
+    /// It had nothing to do. Holds its outputs.
     Unchanged(Value),
-    /// Its change was made; this is what it gives.
+    /// Its change was made. Holds its outputs.
     Made(Value),
     /// Its change was in a chain, and was not made: the step starts from its beginning.
     Dropped,
-    /// Its change failed, or nobody has heard of it: the plugin goes on from what the journal says.
+    /// Its change failed, was refused or got no answer: the plugin continues from the journal.
     Open,
 }
 
 impl Fate {
-    /// By what its change came back with.
+    /// From the change's response.
     pub(crate) fn of(response: &Response, outputs: Value) -> Self {
         match response {
             Ok(Answer::Verdict(Verdict::Changed)) => Self::Made(outputs),
@@ -146,7 +146,7 @@ impl Broker {
 }
 
 impl Task<'_> {
-    /// Whether the step is over with its calls and its check, and the journal has nothing else to say of it.
+    /// Whether the step is new to this run, and has neither a `verify` nor secret outputs.
     pub(crate) fn can_be_forecast(&self) -> bool {
         self.past().is_none() && !self.action.verifies && self.secret_outputs().is_empty()
     }
@@ -162,8 +162,8 @@ impl Task<'_> {
         }
     }
 
-    /// What the journal says of a step whose forecast has left it open. A change often fails on all hosts at once: one reading serves all whose
-    /// answer is in it.
+    /// The history for a step whose fate is [`Fate::Open`]. A change often fails on all hosts at once, so the last one read is reused if it
+    /// already has this step's answer.
     pub(crate) async fn history_of_forecast(&self) -> Result<Arc<History>, JournalError> {
         let has_answer = |history: &Arc<History>| {
             let past = history.past(&self.instance).filter(|past| past.ended.is_none());

@@ -1,10 +1,11 @@
-//! What a change touches: which of the things that were seen ahead it may alter.
+//! Which of the reads made ahead a change invalidates.
 //!
-//! Two paths may lead to one file, through links and mounts, and so may the paths of two hosts. But the file has the same name on all of them. So a
-//! file that is written, or a directory that is made, touches every path that has its name in it, on any host, and no other.
+//! Linked directories and shared mounts can lead to one file by different paths, even from different hosts, but its name stays the same. So
+//! writing a file or making a directory invalidates every path that contains that name, on any host. A link to the file itself has another name:
+//! slot.rs handles that.
 //!
-//! Everything else touches anything: a command or a validator can do what it likes, a mode or an owner is shared by hard links of any name, and
-//! whatever is removed or becomes a link may have been on the way to something else.
+//! Any other change invalidates all reads. Commands and validators can do anything, hard links share their mode and owner, and other paths may
+//! lead through something that is removed or becomes a link.
 
 use std::collections::HashMap;
 

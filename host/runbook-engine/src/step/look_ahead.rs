@@ -21,8 +21,8 @@ fn kind(plugin: &str, action: &str, step: &Step) -> String {
 }
 
 impl Engine {
-    /// The place behind the last step from `from` on that is looked at while others are still changing something. Only what is seen of files can
-    /// outlive that. They are looked at many at a time, so that their questions travel together.
+    /// The end of the range of steps to look ahead at while other hosts are still changing something. Only reads of files survive that. They are
+    /// made in batches, which share a round trip.
     pub(crate) fn beside_others(&self, spot: Spot<'_, '_>, host: Option<&str>, from: usize) -> usize {
         let foresight = &self.shared.foresight;
         let steps = spot.level.runbook.steps.get(from..).unwrap_or_default();

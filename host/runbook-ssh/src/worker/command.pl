@@ -26,6 +26,7 @@ sub command {
     my ($status, $reads, $rounds) = (undef, 0, 0);
     # What it said and was not passed on yet; whether something was; what is kept, in files where it is more than fits into a note.
     my @from = ($out, $err);
+    # @from has to hold the only handles, so that dropping one closes its pipe.
     ($out, $err) = ();
     my @new = ("$nonce S $pid\n") x 2;
     my (@passed, @files, @left, @said);
@@ -33,7 +34,7 @@ sub command {
         $reads = 0;
         for my $i (0, 1) {
             next if $new[$i] eq "";
-            # Where nobody listens any more, a look is told so by SIGPIPE. A change goes on to its end.
+            # If the connection is gone, a look gets SIGPIPE and a change runs to its end.
             put($i ? *STDERR : *STDOUT, $new[$i]) || $changing or undef $from[$i];
             ($new[$i], $passed[$i]) = ("", 1);
         }
