@@ -46,6 +46,7 @@ impl Looks {
             origin: None,
             runs: Arc::new(NoRuns),
             behind_changes: false,
+            checks_last_change: false,
         };
         self.backends.look(target, look, &context).await.map_err(|error| self.redactor.error(error))
     }

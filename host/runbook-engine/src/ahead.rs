@@ -107,7 +107,7 @@ impl Default for Foresight {
 
 impl Foresight {
     /// Something may have altered anything that was seen.
-    pub(crate) fn disturb(&self) {
+    pub(crate) fn drop_all(&self) {
         self.disturbances.send_modify(|count| *count += 1);
         lock(&self.slots).clear();
     }
@@ -150,7 +150,7 @@ impl Foresight {
         // Held throughout: whatever is asked comes before all of this, or after it.
         let mut changes = lock(&self.changes);
         if touch == Touch::Anything {
-            self.disturb();
+            self.drop_all();
         }
         changes.underway += 1;
         changes.touches.begin(&touch);
@@ -277,7 +277,7 @@ impl Drop for Leaving {
         };
         let was_alone = alone.is_some_and(|(at, _)| at == self.foresight.disturbances());
         if !self.well || (self.touch == Touch::Anything && !was_alone) {
-            self.foresight.disturb();
+            self.foresight.drop_all();
         }
     }
 }

@@ -83,7 +83,7 @@ impl Task<'_> {
         if let Some(replay) = &going.replay {
             going.pulse.begin(replay.first(), replay.began_at());
         }
-        let acting = self.shared.foresight.acts();
+        let acting = self.shared.prefetch.acts();
         let replay = going.replay.clone();
         let road = self.road(Arc::clone(&going.world), Mode::Apply, deadline, Arc::clone(&going.pulse), replay.clone());
         let converging = self.plugins.converge(self.call(&road, deadline));

@@ -110,6 +110,9 @@ pub struct CallContext {
     /// A look is to find what the changes leave that were begun before it, and waits for them. A change is made right behind the one that was
     /// begun before it, and only if that ended well; else it is refused with `conflict`.
     pub behind_changes: bool,
+    /// The read checks the step's last change, and the step has neither run a command nor waited since. The backend may use an answer
+    /// that it fetched together with that change.
+    pub checks_last_change: bool,
 }
 
 impl CallContext {

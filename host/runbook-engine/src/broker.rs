@@ -266,6 +266,7 @@ impl Broker {
             origin: Some(Origin { instance: self.instance.clone(), call, is_undo: false }),
             runs: Arc::clone(&self.shared.runs),
             behind_changes: false,
+            checks_last_change: false,
         }
     }
 
@@ -285,7 +286,7 @@ impl Broker {
                     (&self.mode, &look),
                     (Mode::Apply, Look::Kube(KubeLook::Wait { .. } | KubeLook::WaitNone { .. }))
                 ) {
-                    self.shared.foresight.disturb();
+                    self.shared.prefetch.drop_all();
                 }
                 match (&self.mode, seen) {
                     (Mode::Plan(overlay) | Mode::Check(overlay), Seen::Merge) => {

@@ -156,7 +156,7 @@ impl Link {
     async fn begin(self, kept: Option<String>, durable: bool) -> Result<Follower, CallError> {
         let Self { road, started, fingerprint, forecast, ready } = self;
         let begun = Begun { fingerprint, fate: Fate::Open };
-        lock(&road.shared.foresight.chains.begun).insert(road.instance().clone(), begun);
+        lock(&road.shared.prefetch.chains.begun).insert(road.instance().clone(), begun);
         let begun = forecast.begin(started, &road.shared.journal).await;
         let outputs = begun.map_err(|error| CallError::Failed(error.to_string()))?;
         let mut sending = road.intend(ready, kept, durable).await?;
@@ -209,7 +209,7 @@ impl Follower {
         };
         // Whoever writes next meets the error.
         if written.is_ok()
-            && let Some(begun) = lock(&road.shared.foresight.chains.begun).get_mut(road.instance())
+            && let Some(begun) = lock(&road.shared.prefetch.chains.begun).get_mut(road.instance())
         {
             begun.fate = fate;
         }
@@ -219,7 +219,7 @@ impl Follower {
 impl Task<'_> {
     /// What the step will do after what `overlay` has, as far as that was seen ahead: none, unless it is one change of files and nothing else.
     pub(crate) async fn link(&self, overlay: &SharedOverlay) -> Option<Link> {
-        let seen = self.shared.foresight.seen(&self.instance).await?;
+        let seen = self.shared.prefetch.seen(&self.instance).await?;
         if !self.can_be_forecast() || !self.shared.dues.after(&self.instance).is_empty() {
             return None;
         }
@@ -287,7 +287,7 @@ impl Engine {
     /// The place behind the last step that is looked at behind a change for a chain after it. Where there were none, one is not looked for again
     /// and again.
     pub(crate) fn outlook(&self, spot: Spot<'_, '_>, from: usize) -> usize {
-        let misses = self.shared.foresight.chains.misses.load(Ordering::Relaxed);
+        let misses = self.shared.prefetch.chains.misses.load(Ordering::Relaxed);
         if misses < MISSES { self.row(spot, from) } else { from }
     }
 
@@ -298,7 +298,7 @@ impl Engine {
         host: Option<&str>,
         task: &Task<'run>,
     ) -> usize {
-        let (steps, foresight) = (&spot.level.runbook.steps, &self.shared.foresight);
+        let (steps, foresight) = (&spot.level.runbook.steps, &self.shared.prefetch);
         let chains = &foresight.chains;
         let end = self.row(spot, spot.index);
         if end <= spot.index + 1 {

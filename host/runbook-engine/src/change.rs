@@ -255,7 +255,7 @@ impl Broker {
     /// Makes a change. `is_forecast`: it was planned from reads made ahead, which may be out of date.
     pub(crate) async fn apply(&self, ready: Ready, is_forecast: bool) -> Response {
         let started = clock::now();
-        let behind = self.shared.foresight.chains.behind(&self.instance, &ready.passage);
+        let behind = self.shared.prefetch.chains.behind(&self.instance, &ready.passage);
         // Before the first intent is written: where this fails, no change leaves, and none is in doubt.
         let kept = self.keep(&ready)?;
         let behind = chain::keep(behind);
@@ -268,7 +268,7 @@ impl Broker {
             let _leaving = leaving;
             let touch = behind.iter().map(chain::Follower::touch).fold(sending.touch(), Touch::and);
             let Sending { passage: Passage { call, target, change, .. }, prior, context } = sending;
-            let leaving = this.shared.foresight.leaves(&target, touch, this.world.keeps_order(&target));
+            let leaving = this.shared.prefetch.leaves(&target, touch, this.world.keeps_order(&target));
             let mut acting = this.world.act(&target, &change.act, &prior, &context);
             // Once it was begun, the backend knows of it: what is asked from now on can come behind it.
             let begun = futures::poll!(&mut acting);
@@ -386,7 +386,7 @@ impl Broker {
             let context = context.of_undo(passage.undoes.is_some());
             self.world.find_outcome(&passage.target, &change.act, &doubt.prior, &context).await
         };
-        self.shared.foresight.disturb();
+        self.shared.prefetch.drop_all();
         let why = |text: &str| text.to_owned();
         match finding {
             Ok(Finding::Done(answer)) => {

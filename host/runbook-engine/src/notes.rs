@@ -55,7 +55,7 @@ impl Broker {
                 Err(CallError::Unknown("what the step waits for has not come yet".to_owned()))
             }
             Mode::Apply => {
-                self.shared.foresight.disturb();
+                self.shared.prefetch.drop_all();
                 let deadline = tokio::time::Instant::from_std(self.deadline);
                 tokio::select! {
                     () = tokio::time::sleep(time) => Ok(Answer::Unit),

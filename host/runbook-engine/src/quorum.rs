@@ -228,7 +228,7 @@ impl Broker {
             if is_plan || self.quorum_lost.as_ref() == Some(&quorum.name) || clock::now() + PAUSE > until {
                 break standing;
             }
-            self.shared.foresight.disturb();
+            self.shared.prefetch.drop_all();
             tokio::select! {
                 () = tokio::time::sleep(PAUSE) => {}
                 () = self.cancel.cancelled() => return Err(CallError::Failed("the run was cancelled".to_owned())),

@@ -46,8 +46,10 @@ pub struct Shared {
     pub past: History,
     /// The first value under each key, by instance.
     pub baselines: Mutex<BTreeMap<(String, String), serde_json::Value>>,
-    /// What is known of the next steps.
-    pub foresight: Arc<Foresight>,
+    /// Reads that were made before their step's turn.
+    pub prefetch: Arc<Foresight>,
+    /// Diffs also show the text of files that only their owner can read.
+    pub shows_private: bool,
     /// Which steps come after changes of which others.
     pub dues: Dues,
     /// Which hosts must not be away together.

@@ -149,7 +149,7 @@ impl Engine {
         spot: Spot<'_, 'run>,
         host: Option<&str>,
     ) -> Result<Finished, JournalError> {
-        let foresight = &self.shared.foresight;
+        let foresight = &self.shared.prefetch;
         let targets = task.targets();
         let duty = match self.duty(spot, task).await {
             Ok(duty) => duty,

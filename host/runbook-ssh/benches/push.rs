@@ -110,6 +110,7 @@ async fn push(lab: &Lab, server: &Server, from: &Path, to: &Path) -> String {
         origin: None,
         runs: Arc::new(NoRuns),
         behind_changes: false,
+        checks_last_change: false,
     };
     let node = Target::Machine("node".to_owned());
     let mut parts = Vec::new();

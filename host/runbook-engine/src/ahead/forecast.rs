@@ -170,14 +170,14 @@ impl Task<'_> {
             past.is_some_and(|past| past.tape.0.values().any(|taped| matches!(taped.what, Heard::Changed(_))))
         };
         self.shared.journal.seen().await;
-        let mut last = lock(&self.shared.foresight.history);
+        let mut last = lock(&self.shared.prefetch.history);
         let history = last.take().filter(has_answer).map_or_else(|| self.shared.journal.read().map(Arc::new), Ok)?;
         Ok(Arc::clone(last.insert(history)))
     }
 
     /// Carries the step out by its forecast, up to its check. None: there is none that holds. `meanwhile` is called when its change has left.
     pub(crate) async fn as_forecast(&self, meanwhile: &(dyn Fn() + Sync)) -> Result<Option<Fate>, JournalError> {
-        let foresight = &self.shared.foresight;
+        let foresight = &self.shared.prefetch;
         let Some(slot) = foresight.seen(&self.instance).await else { return Ok(None) };
         let Some(Kept { forecast, change, fingerprint, secrets }) = slot.conclusion() else { return Ok(None) };
         let started = self.started(1, 0, false);

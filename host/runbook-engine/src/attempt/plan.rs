@@ -50,15 +50,15 @@ impl Task<'_> {
     /// The world, as far as it is not known ahead.
     pub(super) async fn foreseen(&self) -> Arc<dyn Backend> {
         let world = Arc::clone(&self.shared.backend);
-        match self.shared.foresight.take(&self.instance).await {
-            Some(slot) => Arc::new(Foreseen { world, foresight: Arc::clone(&self.shared.foresight), slot }),
+        match self.shared.prefetch.take(&self.instance).await {
+            Some(slot) => Arc::new(Foreseen { world, foresight: Arc::clone(&self.shared.prefetch), slot }),
             None => world,
         }
     }
 
     /// Looks at what the step will look at when its time has come. `is_plan`: it will be planned then, after what others have planned.
     pub(crate) async fn foresee(&self, slot: Arc<Slot>, is_plan: bool) {
-        let foresight = Arc::clone(&self.shared.foresight);
+        let foresight = Arc::clone(&self.shared.prefetch);
         let world = Arc::clone(&self.shared.backend);
         let (seen, secrets) = (Arc::clone(&slot), self.shared.secrets.all());
         let world: Arc<dyn Backend> = Arc::new(Lookout { world, foresight, slot });

@@ -26,7 +26,7 @@ impl Task<'_> {
         let mut backoff = Duration::from_millis(self.step.retry.map_or(0, |retry| retry.backoff_ms));
         let longest = backoff.max(LONGEST_BACKOFF);
         let patience = clock::now() + self.timeout();
-        let fate = match self.shared.foresight.chains.take(&self.instance) {
+        let fate = match self.shared.prefetch.chains.take(&self.instance) {
             Some(Begun { fingerprint, fate: Fate::Made(_) }) if fingerprint != self.fingerprint() => {
                 Ok(Some(Fate::Open))
             }
@@ -100,7 +100,7 @@ impl Task<'_> {
                 };
                 return Finished { outcome, later: going.later, ..finished };
             }
-            self.shared.foresight.disturb();
+            self.shared.prefetch.drop_all();
             going.world = Arc::clone(&self.shared.backend);
             let event = Event::Retrying {
                 instance: self.instance.clone(),

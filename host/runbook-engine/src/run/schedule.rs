@@ -173,7 +173,7 @@ impl Engine {
         outcome: StepOutcome,
         mut reason: String,
     ) -> Result<StepOutcome, JournalError> {
-        let begun = self.shared.foresight.chains.of_step(&spot.level.path(&spot.step.id));
+        let begun = self.shared.prefetch.chains.of_step(&spot.level.path(&spot.step.id));
         let (host, is_made) = begun.unwrap_or_default();
         if is_made {
             reason.push_str("; its change was made already, together with an earlier one");

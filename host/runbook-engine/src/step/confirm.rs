@@ -44,7 +44,7 @@ impl Engine {
         let step = spot.instance(None).step;
         let verdict = self.gate.confirm(&step, &text, typed.as_deref()).await;
         // A person took their time, and may have done something in it.
-        self.shared.foresight.disturb();
+        self.shared.prefetch.drop_all();
         let event = Event::Confirmed { step, by: verdict.by, approved: verdict.approved, chosen: None };
         self.shared.journal.append(event, false).await?;
         let refused = Finished::without_outputs(StepOutcome::Cancelled, "it was not confirmed");
@@ -76,7 +76,7 @@ impl Engine {
             return Ok(None);
         }
         let picked = self.gate.choose(&step, &text, &choices).await;
-        self.shared.foresight.disturb();
+        self.shared.prefetch.drop_all();
         let (by, chosen) = (picked.by, picked.value);
         let event = Event::Confirmed { step: step.clone(), by, approved: chosen.is_some(), chosen: chosen.clone() };
         self.shared.journal.append(event, false).await?;

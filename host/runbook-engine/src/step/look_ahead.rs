@@ -24,7 +24,7 @@ impl Engine {
     /// The end of the range of steps to look ahead at while other hosts are still changing something. Only reads of files survive that. They are
     /// made in batches, which share a round trip.
     pub(crate) fn beside_others(&self, spot: Spot<'_, '_>, host: Option<&str>, from: usize) -> usize {
-        let foresight = &self.shared.foresight;
+        let foresight = &self.shared.prefetch;
         let steps = spot.level.runbook.steps.get(from..).unwrap_or_default();
         if steps.first().is_none_or(|next| foresight.has_looked(&spot.level.instance(next, host, None))) {
             return from;
@@ -50,7 +50,7 @@ impl Engine {
             return;
         }
         let all = &spot.level.runbook.steps;
-        let foresight = &self.shared.foresight;
+        let foresight = &self.shared.prefetch;
         let first = spot.lookouts.first(foresight, host, steps.start);
         for (index, step) in all.iter().enumerate().take(steps.end).skip(first) {
             // Not past a person's decision, nor into another runbook.

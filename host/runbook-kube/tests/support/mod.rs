@@ -71,6 +71,7 @@ pub(crate) fn context(seconds: f64) -> CallContext {
         origin: None,
         runs: Arc::new(NoRuns),
         behind_changes: false,
+        checks_last_change: false,
     }
 }
 

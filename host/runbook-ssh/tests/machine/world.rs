@@ -142,6 +142,7 @@ pub(crate) fn context(told: &Arc<Told>) -> CallContext {
         origin: None,
         runs: Arc::new(NoRuns),
         behind_changes: false,
+        checks_last_change: false,
     }
 }
 
