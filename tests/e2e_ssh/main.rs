@@ -22,6 +22,7 @@ mod rehearse;
 mod reuse;
 mod software;
 mod static_ip;
+mod stored;
 mod support;
 mod system;
 mod systemd;
