@@ -3,6 +3,7 @@
 //! Each module has an ignored test `store`, which wrote its fixtures, and the tests that open them.
 
 mod chains;
+mod drift;
 mod receipts;
 
 use std::path::{Path, PathBuf};
