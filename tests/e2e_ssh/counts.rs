@@ -1,10 +1,10 @@
 //! What a run costs on the wire and on the disk, counted: round trips, connections, sessions, bytes, syncs. Never seconds. And that
-//! what is looked at ahead of its time, which saves most of them, is not believed after a change.
+//! prefetched answers, which save many of them, aren't used after a change, a command or a wait.
 
 use std::time::Duration;
 
 use runbook_model::event::{Event, StepOutcome};
-use runbook_tests::{Outcome, SshHost, SshLab, TestEnv, Traffic, Tree, Wire, behind, every_cut, tests_dir};
+use runbook_tests::{Outcome, SshHost, SshLab, TestEnv, Traffic, Tree, Wire, behind, every_cut, tests_dir, wait_until};
 
 use crate::support::{ended, runbook, text};
 
@@ -97,8 +97,8 @@ fn cost(w20: &W20, wire: &Wire, summary: &str) -> Cost {
 
 #[test]
 fn twenty_steps_take_one_login_few_round_trips_and_no_content_that_is_there() {
-    // Thirteen changes of files travel together, the payload and each command alone, and what is looked at goes along: that makes 12. On a
-    // busy computer some of it comes later.
+    // Each of the 19 changes takes one round trip, with the reads of its check and of the next step behind it. On a busy computer some
+    // reads come later.
     let mut firsts = (0..4).map(|_| {
         let w20 = W20::new();
         let wire = w20.host().wire(ROUND_TRIP);
@@ -111,7 +111,7 @@ fn twenty_steps_take_one_login_few_round_trips_and_no_content_that_is_there() {
         assert!(first.wire.round_trips <= 2 * 20 + 10, "{first:?}");
         (first.wire.round_trips, w20, wire)
     });
-    let (_, w20, wire) = firsts.find(|(trips, ..)| *trips <= 14).expect("changes of files travel together");
+    let (_, w20, wire) = firsts.find(|(trips, ..)| *trips <= 28).expect("reads are sent behind changes");
 
     let settled = Tree::of(w20.host().path("/srv/w20"));
     // A look that a busy computer keeps from ending within the host's patience gets a shell of its own: then it is done once more.
@@ -120,7 +120,7 @@ fn twenty_steps_take_one_login_few_round_trips_and_no_content_that_is_there() {
         assert!((second.wire.connections, second.logins) == (1, 1) && second.sessions <= 2, "{second:?}");
     });
     let second = seconds.find(|second| second.sessions == 1).expect("one shell is enough for looks that are short");
-    assert!(second.wire.round_trips <= 8, "{second:?}");
+    assert!(second.wire.round_trips <= 10, "{second:?}");
     assert!(second.wire.sent < 100 << 10, "an unchanged file costs a digest: {second:?}");
     assert!(second.wire.received < 100 << 10, "an unchanged file costs a digest: {second:?}");
 }
@@ -131,7 +131,7 @@ fn on_both(id: &str, uses: &str, with: &str) -> String {
 }
 
 #[test]
-fn a_file_takes_one_round_trip_on_each_of_several_hosts() {
+fn a_file_takes_two_round_trips_on_each_of_several_hosts() {
     const FILES: usize = 12;
     let (lab, env) = (SshLab::start(2), TestEnv::new());
     let wires: Vec<Wire> = lab.hosts().iter().map(|host| host.wire(ROUND_TRIP)).collect();
@@ -150,9 +150,9 @@ fn a_file_takes_one_round_trip_on_each_of_several_hosts() {
         }
         wires.iter().map(|wire| wire.traffic().round_trips).max().unwrap_or_default()
     });
-    // Five more open the shell, make the first look, and take and end the lease. On a busy computer some looks come later.
+    // One reads and one changes; the check is sent with the change. Four more open the shell, and take and end the lease.
     let mut seen = Vec::new();
-    let is_met = trips.inspect(|trips| seen.push(*trips)).any(|trips| (FILES..=FILES + 8).contains(&trips));
+    let is_met = trips.inspect(|trips| seen.push(*trips)).any(|trips| (FILES..=2 * FILES + 5).contains(&trips));
     assert!(is_met, "{seen:?}");
 }
 
@@ -180,8 +180,8 @@ fn what_was_seen_of_a_file_is_not_believed_after_it_was_changed_under_another_na
         ],
     ];
     for pair in pairs {
-        let slow = on_both("slow", "command", "argv = [\"false\"], unless = [\"sleep\", \"0.5\"]");
-        env.write("x.toml", runbook(&lab, "root", "", &(slow + &pair.concat())));
+        let first = on_both("first", "directory", "path = \"/srv\"");
+        env.write("x.toml", runbook(&lab, "root", "", &(first + &pair.concat())));
         let out = env.run(&["exec", "x.toml"]).ok();
         for host in ["h1", "h2"] {
             assert_eq!(ended(&env.journal(), "b", host).0, StepOutcome::Changed, "{out}");
@@ -212,36 +212,30 @@ fn syncs(env: &TestEnv, args: &[&str], summary: &str) -> usize {
 }
 
 #[test]
-fn the_journal_waits_for_the_disk_once_for_all_changes_that_leave_together() {
+fn the_journal_waits_for_the_disk_once_for_each_change() {
     let w20 = W20::new();
     let first = syncs(&w20.env, &["exec", "w20.toml"], APPLIED);
     w20.assert_converged();
     let journal = w20.env.journal();
     let intended = journal.iter().filter(|r| matches!(r.event, Event::Intended { .. })).count();
     assert!(intended >= 19, "each change is in the journal before it is made: {intended}");
-    let behind = journal.iter().filter(|r| matches!(r.event, Event::StepStarted { ahead: true, .. })).count();
-    let leaving = intended - behind;
     // The first and the last event; the way to the journal, which has two folders; the runbook beside it, and its name; once for this
     // installation, its key.
     const START: usize = 6;
     const KEY: usize = 2;
-    assert!(
-        (leaving..=leaving + START + KEY).contains(&first),
-        "{first} times for {intended} changes, {behind} behind others"
-    );
+    assert!((intended..=intended + START + KEY).contains(&first), "{first} times for {intended} changes");
 
     let second = syncs(&w20.env, &["exec", "w20.toml"], UNCHANGED);
     assert_eq!(second, START, "{}", w20.env.last_run().display());
 }
 
-/// `slow` gives the engine time to look ahead at all others; each of these then meets something else than was there.
+/// The reads of all steps are prefetched during `first`; each step then meets something else than was there.
 const STALE: &str = r#"
 [[step]]
-id = "slow"
-uses = "core/command"
+id = "first"
+uses = "core/directory"
 on = "h1"
-with.argv = ["false"]
-with.unless = ["sleep", "1"]
+with.path = "/srv"
 
 [[step]]
 id = "make"
@@ -310,11 +304,11 @@ fn what_was_seen_before_a_change_is_not_believed_after_it() {
 
     let out = env.run(&["exec", "x.toml"]).ok();
     let records = env.journal();
-    let outcomes = ["slow", "make", "watched", "same", "edited", "guarded", "again", "state", "start"]
+    let outcomes = ["first", "make", "watched", "same", "edited", "guarded", "again", "state", "start"]
         .map(|step| (step, ended(&records, step, "h1").0));
     use StepOutcome::{Changed, Skipped, Unchanged};
     let expected = [
-        ("slow", Unchanged),
+        ("first", Unchanged),
         ("make", Changed),
         ("watched", Unchanged),
         ("same", Unchanged),
@@ -328,9 +322,7 @@ fn what_was_seen_before_a_change_is_not_believed_after_it() {
     assert_eq!(text(&lab, "h1", "/srv/edited"), "level=2\n");
     assert_eq!(text(&lab, "h1", "/srv/old"), "more\n");
     assert!(!lab.host("h1").path("/srv/wrong").exists());
-    // Else this test has shown nothing: it was looked at ahead, and then once more.
-    let looks = text(&lab, "h1", "/srv/looks");
-    assert!(looks.starts_with("before\n") && looks.ends_with("after\n"), "{looks}");
+    assert_eq!(text(&lab, "h1", "/srv/looks"), "after\n", "a command never runs before its turn");
 }
 
 /// A change, and one who has to see it.
@@ -366,4 +358,59 @@ fn what_is_looked_at_while_it_changes_is_not_believed_either() {
         assert_eq!(ended(&records, &format!("see_{n}"), "h1").0, StepOutcome::Unchanged, "{n}: {out}");
     }
     assert!(!lab.host("h1").path("/srv/wrong").exists());
+}
+
+/// Another process changes two files while `wait` blocks. The steps after it must see that.
+const AFTER_A_WAIT: &str = r#"
+[[step]]
+id = "first"
+uses = "core/directory"
+on = "h1"
+with.path = "/srv"
+
+[[step]]
+id = "wait"
+uses = "core/script"
+on = "h1"
+with = { script = "touch /srv/waiting; until [ -e /srv/go ]; do sleep 0.05; done", changed_when = "never" }
+
+[[step]]
+id = "seed"
+uses = "core/script"
+on = "h1"
+with = { script = "echo empty > /srv/data", creates = "/srv/data" }
+
+[[step]]
+id = "mode"
+uses = "core/file"
+on = "h1"
+with = { path = "/srv/conf", content = "same\n", mode = "0644" }
+"#;
+
+#[test]
+fn what_was_read_before_a_command_ended_is_read_again() {
+    let (lab, env) = (SshLab::start(1), TestEnv::new());
+    let host = lab.host("h1");
+    host.machine().put("/srv/conf", "same\n", 0o644);
+    env.write("x.toml", runbook(&lab, "root", "", AFTER_A_WAIT));
+    let running = env.start(&["exec", "x.toml"]);
+    wait_until("the step waits", Duration::from_secs(120), || host.path("/srv/waiting").exists());
+    assert!(host.run(&["sh", "-c", "echo precious > /srv/data; chmod 600 /srv/conf; touch /srv/go"]).status.success());
+    let out = running.wait().ok();
+    assert_eq!(text(&lab, "h1", "/srv/data"), "precious\n", "{out}");
+    assert_eq!(host.run(&["stat", "-c", "%a", "/srv/conf"]).stdout, b"644\n", "{out}");
+}
+
+#[test]
+fn a_plan_ends_when_more_reads_wait_than_fit_into_one_batch() {
+    let (lab, env) = (SshLab::start(1), TestEnv::new());
+    let line = |n: usize| {
+        lab.host("h1").machine().put(&format!("/srv/f{n}"), "a\n", 0o644);
+        format!(
+            "[[step]]\nid = \"s{n}\"\nuses = \"core/line\"\non = \"h1\"\ntimeout = \"60s\"\nwith = {{ path = \"/srv/f{n}\", line = \"b\" }}\n"
+        )
+    };
+    env.write("x.toml", runbook(&lab, "root", "", &(0..100).map(line).collect::<String>()));
+    let out = env.run(&["plan", "x.toml"]).ok();
+    assert_eq!(out.stdout.matches("+b\n").count(), 100, "{out}");
 }

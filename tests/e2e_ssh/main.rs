@@ -2,7 +2,6 @@
 
 mod ansible;
 mod broken;
-mod chains;
 mod compose;
 mod containers;
 mod counts;
@@ -11,6 +10,7 @@ mod durable;
 mod elevation;
 mod etcd;
 mod fence;
+mod file_steps;
 mod files;
 mod fleet;
 mod keys;

@@ -85,10 +85,6 @@ impl Backend for Backends {
         self.backend(target).is_ok_and(|backend| backend.keeps_order(target))
     }
 
-    fn chains(&self, target: &Target) -> bool {
-        self.backend(target).is_ok_and(|backend| backend.chains(target))
-    }
-
     async fn find_outcome(
         &self,
         target: &Target,

@@ -12,14 +12,13 @@ use runbook_model::call::CallError;
 use runbook_model::event::{Event, StepOutcome};
 use runbook_model::history::Heard;
 use runbook_model::state::may_have_changed;
-use serde_json::Value;
 
-use crate::backend::Backend;
 use crate::broker::{Broker, Mode, Pulse};
 use crate::clock;
 use crate::deferred::Deferred;
 use crate::journal::JournalError;
 use crate::plugin::PluginError;
+use crate::prefetch::{Role, Turn};
 use crate::resume::Replay;
 use crate::undo;
 use outcome::went_on_without;
@@ -31,7 +30,7 @@ pub(crate) use task::Task;
 /// What goes on from one attempt to the next.
 struct Going {
     pulse: Arc<Pulse>,
-    world: Arc<dyn Backend>,
+    turn: Arc<Turn>,
     replay: Option<Arc<Replay>>,
     /// What an earlier attempt changed must be verified, though a later one finds nothing left to change.
     changed: bool,
@@ -42,6 +41,12 @@ struct Going {
     is_open: bool,
     /// What waits for the end of the block or run.
     later: Vec<(Arc<Broker>, Deferred)>,
+}
+
+impl Going {
+    fn role(&self) -> Role {
+        Role::AtTurn(Arc::clone(&self.turn))
+    }
 }
 
 /// Why an attempt gave no result.
@@ -69,7 +74,7 @@ impl From<CallError> for Broke {
 }
 
 impl Task<'_> {
-    async fn attempt(&self, going: &mut Going, more: bool, meanwhile: &(dyn Fn() + Sync)) -> Result<Finished, Broke> {
+    async fn attempt(&self, going: &mut Going, more: bool) -> Result<Finished, Broke> {
         let deadline = clock::now() + self.timeout();
         if going.begins {
             // Nobody asks for it again where all else is as it should be.
@@ -83,11 +88,9 @@ impl Task<'_> {
         if let Some(replay) = &going.replay {
             going.pulse.begin(replay.first(), replay.began_at());
         }
-        let acting = self.shared.prefetch.acts();
         let replay = going.replay.clone();
-        let road = self.road(Arc::clone(&going.world), Mode::Apply, deadline, Arc::clone(&going.pulse), replay.clone());
-        let converging = self.plugins.converge(self.call(&road, deadline));
-        let converged = road.with_each_change(converging, meanwhile).await;
+        let road = self.road(going.role(), Mode::Apply, deadline, Arc::clone(&going.pulse), replay.clone());
+        let converged = self.plugins.converge(self.call(&road, deadline)).await;
         road.wait_for_changes().await;
         if let Some((call, why)) = replay.as_ref().and_then(|replay| replay.diverged()) {
             return Err(Broke::Diverged { call, why });
@@ -108,36 +111,22 @@ impl Task<'_> {
         finished.map_err(|error| if tally.lost { Broke::Lost(error.into()) } else { error.into() })?;
         let secrets = self.secret_outputs();
         let outputs = road.with_references(&secrets, outputs).await?;
-        drop(acting);
         if tally.changed > 0 {
-            meanwhile();
-            self.check().await?;
+            self.check(going.role()).await?;
         }
         self.verify(going, &road, deadline).await?;
         let outcome = if going.changed { StepOutcome::Changed } else { StepOutcome::Unchanged };
         Ok(Finished { secrets, ..Finished::of(outcome, Outputs::Known(outputs)) })
     }
 
-    /// Ends an attempt whose change was made by its forecast.
-    async fn conclude(&self, outputs: Value) -> Finished {
-        match self.check().await {
-            Ok(()) => Finished::of(StepOutcome::Changed, Outputs::Known(outputs)),
-            Err(error) => self.failed(error, &None),
-        }
-    }
-
-    /// Begins the first attempt of this session, or goes on with one that was begun already: in an earlier session, or by its forecast.
-    async fn set_out(&self, is_open: bool) -> Result<Going, Finished> {
+    /// Begins the first attempt of this session, or continues one that an earlier session began.
+    async fn set_out(&self, turn: Arc<Turn>) -> Result<Going, Finished> {
         let failed = |error: &dyn std::fmt::Display| Finished::without_outputs(StepOutcome::Failed, error.to_string());
-        let now = match is_open {
-            true => Some(self.history_of_forecast().await.map_err(|error| failed(&error))?),
-            false => None,
-        };
-        let history = now.as_deref().unwrap_or(&self.shared.past);
+        let history = &self.shared.past;
         let past = history.past(&self.instance);
         let mut going = Going {
             pulse: Pulse::after(past, self.shared.now_ms()),
-            world: self.foreseen().await,
+            turn,
             replay: None,
             changed: past.is_some_and(|past| past.changed_before),
             attempt: past.map_or(0, |past| past.attempts),
@@ -147,7 +136,6 @@ impl Task<'_> {
         };
         let replay = Replay::of(history, &self.instance, &self.shared.vault);
         if let (Some(replay), Some(started)) = (replay, past.and_then(|past| past.started.as_ref())) {
-            going.world = Arc::clone(&self.shared.backend);
             if started.fingerprint == self.fingerprint() {
                 going.replay = Some(Arc::new(replay));
                 return Ok(going);
@@ -161,24 +149,20 @@ impl Task<'_> {
         Ok(going)
     }
 
-    pub(crate) fn started(&self, attempt: u32, calls: u32, ahead: bool) -> Event {
-        Event::StepStarted {
-            instance: self.instance.clone(),
-            attempt,
-            calls,
-            inputs: self.inputs.clone(),
-            roles: self.roles.clone(),
-            fingerprint: self.fingerprint(),
-            ahead,
-        }
-    }
-
     /// Begins an attempt from its start.
     async fn begin(&self, going: &mut Going) -> Result<(), JournalError> {
         going.attempt += 1;
         going.replay = None;
         let calls = going.pulse.calls();
-        let event = self.started(going.attempt, calls, false);
+        let event = Event::StepStarted {
+            instance: self.instance.clone(),
+            attempt: going.attempt,
+            calls,
+            inputs: self.inputs.clone(),
+            roles: self.roles.clone(),
+            fingerprint: self.fingerprint(),
+            ahead: false,
+        };
         let place = self.shared.journal.append(event, false).await?;
         going.pulse.begin(calls, place.at);
         Ok(())
@@ -231,7 +215,7 @@ impl Task<'_> {
         let past = self.past();
         let mut going = Going {
             pulse: Pulse::after(past, self.shared.now_ms()),
-            world: Arc::clone(&self.shared.backend),
+            turn: Arc::default(),
             replay: None,
             changed: false,
             attempt: past.map_or(0, |past| past.attempts),

@@ -27,14 +27,9 @@ pub trait Backend: Send + Sync {
     /// Carries a change out. Refused where `ctx.read_only`.
     async fn act(&self, target: &Target, act: &Act, prior: &Prior, ctx: &CallContext) -> Response;
 
-    /// Whether looks with [`CallContext::behind_changes`] are answered for this target as that wants it.
+    /// True if this target answers reads with [`CallContext::behind_changes`] after the change that is under way. `act` must then know of
+    /// its change from its first poll on.
     fn keeps_order(&self, target: &Target) -> bool {
-        let _ = target;
-        false
-    }
-
-    /// Whether a change with [`CallContext::behind_changes`] is made for this target as that wants it.
-    fn chains(&self, target: &Target) -> bool {
         let _ = target;
         false
     }
@@ -107,8 +102,7 @@ pub struct CallContext {
     pub origin: Option<Origin>,
     /// What this controller knows of runs whose leases are met at targets.
     pub runs: Arc<dyn Runs>,
-    /// A look is to find what the changes leave that were begun before it, and waits for them. A change is made right behind the one that was
-    /// begun before it, and only if that ended well; else it is refused with `conflict`.
+    /// The read must be answered after the changes that began before it on its machine have ended.
     pub behind_changes: bool,
     /// The read checks the step's last change, and the step has neither run a command nor waited since. The backend may use an answer
     /// that it fetched together with that change.

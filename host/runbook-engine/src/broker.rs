@@ -10,13 +10,13 @@ mod secrets;
 mod tally;
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use runbook_model::call::{
-    Act, Answer, Call, CallError, FilesAct, KubeLook, Look, Outcome, Request, Response, Target, Timing, Verdict,
+    Act, Answer, Call, CallError, FilesAct, Look, Outcome, Request, Response, Target, Timing, Verdict,
 };
 use runbook_model::delta;
 use runbook_model::event::Instance;
@@ -24,13 +24,13 @@ use runbook_model::grant::{Grants, Passed, Refused};
 use runbook_model::history::{Heard, Taped};
 use runbook_model::overlay::{Overlay, Seen};
 use runbook_model::plan::NeedsReceipt;
-use tokio::sync::{Notify, RwLock};
+use tokio::sync::RwLock;
 use tokio_util::sync::CancellationToken;
 
-use crate::ahead::Story;
 use crate::backend::{Backend, CallContext, Mark, Origin};
 use crate::clock;
 use crate::plugin::Road;
+use crate::prefetch::{Role, StepBackend};
 use crate::quorum;
 use crate::resume::{Replay, Replayed};
 use crate::shared::{Shared, lock};
@@ -59,7 +59,7 @@ pub enum Mode {
 /// One attempt of one instance of a step.
 pub struct Broker {
     pub(crate) shared: Arc<Shared>,
-    pub(crate) world: Arc<dyn Backend>,
+    pub(crate) world: StepBackend,
     pub(crate) instance: Instance,
     grants: Arc<Grants>,
     secrets: Mutex<Held>,
@@ -71,10 +71,6 @@ pub struct Broker {
     pulse: Arc<Pulse>,
     replay: Option<Arc<Replay>>,
     pub(crate) tally: Mutex<Tally>,
-    /// In a check: what the plugin asked for.
-    pub(crate) story: Mutex<Story>,
-    /// What the plugin does may depend on the time.
-    pub(crate) has_read_clock: AtomicBool,
     /// The receipt without which nothing is changed.
     pub(crate) needs_receipt: Option<NeedsReceipt>,
     as_user: Option<String>,
@@ -84,8 +80,6 @@ pub struct Broker {
     pub(crate) turns: Mutex<Vec<quorum::Held>>,
     /// Read by each change that has left the process and not come back.
     pub(crate) in_flight: Arc<RwLock<()>>,
-    /// Told when a change has left.
-    pub(crate) left: Notify,
     pub(crate) this: std::sync::Weak<Self>,
 }
 
@@ -127,7 +121,13 @@ impl Broker {
 
     /// A road for an attempt of which the journal knows a part.
     pub(crate) fn going_on(setup: Setup, replay: Option<Arc<Replay>>) -> Arc<Self> {
+        Self::in_role(setup, replay, Role::default())
+    }
+
+    /// Creates the broker of a call that prefetches reads, or may use prefetched ones.
+    pub(crate) fn in_role(setup: Setup, replay: Option<Arc<Replay>>, role: Role) -> Arc<Self> {
         Arc::new_cyclic(|this| Self {
+            world: StepBackend::new(setup.world, Arc::clone(&setup.shared.prefetch), role),
             instance: setup.instance,
             grants: setup.grants,
             secrets: Mutex::new(Held::new(setup.secrets, &setup.shared.secrets.all())),
@@ -137,18 +137,14 @@ impl Broker {
             deadline: setup.deadline,
             cancel: setup.shared.cancel.clone(),
             shared: setup.shared,
-            world: setup.world,
             pulse: setup.pulse,
             replay,
             tally: Mutex::new(Tally::default()),
-            story: Mutex::default(),
-            has_read_clock: AtomicBool::new(false),
             needs_receipt: setup.needs_receipt,
             as_user: setup.as_user,
             quorum_lost: setup.quorum_lost,
             turns: Mutex::default(),
             in_flight: Arc::default(),
-            left: Notify::new(),
             this: this.clone(),
         })
     }
@@ -186,7 +182,7 @@ impl Broker {
         let tally = Tally { perhaps: lock(&self.tally).perhaps, ..Tally::default() };
         Arc::new_cyclic(|this| Self {
             shared: Arc::clone(&self.shared),
-            world: Arc::clone(&self.world),
+            world: self.world.clone(),
             instance: self.instance.clone(),
             grants: Arc::clone(&self.grants),
             secrets: Mutex::new(lock(&self.secrets).clone()),
@@ -198,14 +194,11 @@ impl Broker {
             pulse: Arc::clone(&self.pulse),
             replay: self.replay.clone(),
             tally: Mutex::new(tally),
-            story: Mutex::default(),
-            has_read_clock: AtomicBool::new(false),
             needs_receipt,
             as_user: self.as_user.clone(),
             quorum_lost: self.quorum_lost.clone(),
             turns: Mutex::new(std::mem::take(&mut lock(&self.turns))),
             in_flight: Arc::default(),
-            left: Notify::new(),
             this: this.clone(),
         })
     }
@@ -218,11 +211,6 @@ impl Broker {
     /// The number of a call that nobody has made yet.
     pub(crate) fn next_call(&self) -> u32 {
         self.pulse.next()
-    }
-
-    /// How many calls were made.
-    pub(crate) fn calls(&self) -> u32 {
-        self.pulse.calls()
     }
 
     /// What the journal knows of the attempt.
@@ -282,12 +270,6 @@ impl Broker {
                 let response = self.world.look(&target, &look, &self.context(jail, call, None)).await;
                 let response = self.secrets_of_look(&look, response).await;
                 let response = self.redact(response);
-                if matches!(
-                    (&self.mode, &look),
-                    (Mode::Apply, Look::Kube(KubeLook::Wait { .. } | KubeLook::WaitNone { .. }))
-                ) {
-                    self.shared.prefetch.drop_all();
-                }
                 match (&self.mode, seen) {
                     (Mode::Plan(overlay) | Mode::Check(overlay), Seen::Merge) => {
                         lock(overlay).merge(&target, &look, response)
@@ -401,7 +383,6 @@ impl Road for Broker {
     }
 
     fn now_ms(&self) -> u64 {
-        self.has_read_clock.store(true, Ordering::Relaxed);
         self.pulse.now_ms.load(Ordering::Relaxed)
     }
 

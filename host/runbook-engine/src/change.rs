@@ -1,7 +1,6 @@
 //! The part of the road that changes take: what is there before, intent, the act, its answer; what is in doubt.
 
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
@@ -14,12 +13,9 @@ use runbook_model::event::{Diff, Event, Settlement};
 use runbook_model::overlay::{self, Sure};
 use runbook_model::plan::NeedsReceipt;
 use runbook_model::redact;
-use runbook_model::state::may_have_changed;
 
-use crate::ahead::Touch;
 use crate::backend::CallContext;
 use crate::broker::{Broker, Mode, Planned, already, is_process, micros};
-use crate::chain;
 use crate::clock;
 use crate::resume::Doubt;
 use crate::shared::lock;
@@ -41,40 +37,6 @@ pub(crate) struct Passage {
 impl Passage {
     pub(crate) fn request(&self) -> Request {
         Request { target: self.target.clone(), call: Call::Change(self.change.clone()) }
-    }
-
-    /// Whether the same is asked at the same place.
-    pub(crate) fn is_same(&self, other: &Self) -> bool {
-        (self.call, &self.target, &self.change) == (other.call, &other.target, &other.change)
-    }
-}
-
-/// A change that is to be made, with what is there before it.
-pub(crate) struct Ready {
-    pub(crate) passage: Passage,
-    diff: Diff,
-    prior: Prior,
-    /// The same without secrets.
-    visible: Prior,
-}
-
-impl Ready {
-    /// Whether it makes directories above its path, too.
-    pub(crate) fn makes_parents(&self) -> bool {
-        matches!(&self.prior, Prior::File(prior) if prior.missing_parents > 0)
-    }
-}
-
-/// A change whose intent is written down.
-pub(crate) struct Sending {
-    pub(crate) passage: Passage,
-    pub(crate) prior: Prior,
-    pub(crate) context: CallContext,
-}
-
-impl Sending {
-    pub(crate) fn touch(&self) -> Touch {
-        Touch::of(&self.passage.target, &self.passage.change, &self.prior)
     }
 }
 
@@ -121,20 +83,14 @@ impl Broker {
         if let Err(error) = self.may_go(&passage).await {
             return self.deny(passage.call, passage.request(), error).await;
         }
-        let ready = Ready { passage, diff, prior, visible };
         match &self.mode {
             Mode::Plan(overlay) | Mode::Check(overlay) => {
                 // Where an answer was unknown before, it may not be asked for.
                 let sure = if lock(&self.tally).perhaps { Sure::Perhaps } else { Sure::Certain };
-                let Passage { target, change, .. } = &ready.passage;
-                lock(overlay).record(&self.instance.step, target, change, &ready.visible, sure);
-                let answer = self.planned(&ready.passage, &ready.diff, sure).await;
-                if let Mode::Check(_) = self.mode {
-                    lock(&self.story).changes.push(ready);
-                }
-                answer
+                lock(overlay).record(&self.instance.step, target, change, &visible, sure);
+                self.planned(&passage, &diff, sure).await
             }
-            Mode::Apply => Box::pin(self.apply(ready, false)).await,
+            Mode::Apply => Box::pin(self.apply(passage, diff, prior, visible)).await,
         }
     }
 
@@ -252,71 +208,9 @@ impl Broker {
         Ok(())
     }
 
-    /// Makes a change. `is_forecast`: it was planned from reads made ahead, which may be out of date.
-    pub(crate) async fn apply(&self, ready: Ready, is_forecast: bool) -> Response {
+    /// Makes a change: records the intent, sends the change, and records the result. `visible` is `prior` without secrets.
+    async fn apply(&self, passage: Passage, diff: Diff, prior: Prior, visible: Prior) -> Response {
         let started = clock::now();
-        let behind = self.shared.prefetch.chains.behind(&self.instance, &ready.passage);
-        // Before the first intent is written: where this fails, no change leaves, and none is in doubt.
-        let kept = self.keep(&ready)?;
-        let behind = chain::keep(behind);
-        let sending = self.intend(ready, kept, behind.is_empty()).await?;
-        let behind = chain::begin(behind).await?;
-        // A task of its own: the call's result is recorded even if the guest that asked for it is gone by then.
-        let this = self.this.upgrade().ok_or_else(|| CallError::Failed("the step has ended".to_owned()))?;
-        let leaving = Arc::clone(&self.in_flight).read_owned().await;
-        let task = tokio::spawn(async move {
-            let _leaving = leaving;
-            let touch = behind.iter().map(chain::Follower::touch).fold(sending.touch(), Touch::and);
-            let Sending { passage: Passage { call, target, change, .. }, prior, context } = sending;
-            let leaving = this.shared.prefetch.leaves(&target, touch, this.world.keeps_order(&target));
-            let mut acting = this.world.act(&target, &change.act, &prior, &context);
-            // Once it was begun, the backend knows of it: what is asked from now on can come behind it.
-            let begun = futures::poll!(&mut acting);
-            let is_refused = matches!(begun, Poll::Ready(Err(_)));
-            let mut following = Box::pin(chain::follow(behind, is_refused));
-            let has_followed = futures::poll!(&mut following).is_ready();
-            this.left.notify_one();
-            let response = match begun {
-                Poll::Ready(response) => response,
-                Poll::Pending => acting.await,
-            };
-            let is_well = response.is_ok();
-            let response = this.secrets_of_act(&change.act, response).await;
-            let response = this.redact(response);
-            // A refused forecast is retried only if the file has changed since it was read. Any other refusal would recur.
-            let is_outdated = async || this.world.prior(&target, &change.act, &context).await.as_ref() != Ok(&prior);
-            let written = match refused(&response) {
-                Some(error) if is_forecast && is_outdated().await => this.never_sent(call, error).await,
-                _ => this.came_back(call, &change, &response, started).await,
-            };
-            if !has_followed {
-                following.await;
-            }
-            leaving.back(is_well);
-            written?;
-            response
-        });
-        task.await.unwrap_or_else(|error| Err(CallError::Unreachable(format!("the call broke off: {error}"))))
-    }
-
-    /// Saves what an undo will need. Gives what stands for it in the journal, where that does not say it in plain.
-    pub(crate) fn keep(&self, ready: &Ready) -> Result<Option<String>, CallError> {
-        match &ready.prior {
-            Prior::None | Prior::DoneWhen(_) | Prior::Process { .. } => Ok(None),
-            prior @ (Prior::File(_) | Prior::Object { .. } | Prior::PodFile { .. }) => {
-                let kept = self.shared.vault.keep(prior);
-                kept.map(Some).map_err(|error| {
-                    CallError::Failed(format!(
-                        "the old content can't be saved for an undo, so nothing was changed: {error}"
-                    ))
-                })
-            }
-        }
-    }
-
-    /// Writes down what is to leave, and what was kept for its undo. `durable`: that is on the disk then, with all before it.
-    pub(crate) async fn intend(&self, ready: Ready, kept: Option<String>, durable: bool) -> Result<Sending, CallError> {
-        let Ready { passage, diff, prior, visible } = ready;
         let intent = Event::Intended {
             instance: self.instance.clone(),
             call: passage.call,
@@ -325,12 +219,37 @@ impl Broker {
             diff,
             jail: passage.jail.clone(),
             undoes: passage.undoes,
-            kept,
+            kept: self.keep(&prior)?,
         };
-        let place = self.note(intent, durable).await?;
-        let context = self.context(passage.jail.clone(), passage.call, Some(place.seq));
-        let context = context.of_undo(passage.undoes.is_some());
-        Ok(Sending { passage, prior, context })
+        let place = self.note(intent, true).await?;
+
+        let Passage { call, target, change, jail, undoes } = passage;
+        let context = self.context(jail, call, Some(place.seq)).of_undo(undoes.is_some());
+        let this = self.this.upgrade().ok_or_else(|| CallError::Failed("the step has ended".to_owned()))?;
+        let in_flight = Arc::clone(&self.in_flight).read_owned().await;
+        // A task of its own records the result even if the plugin that asked for the change is gone by then.
+        let task = tokio::spawn(async move {
+            let _in_flight = in_flight;
+            let response = this.world.act(&target, &change.act, &prior, &context).await;
+            let response = this.redact(this.secrets_of_act(&change.act, response).await);
+            this.came_back(call, &change, &response, started).await?;
+            response
+        });
+        task.await.unwrap_or_else(|error| Err(CallError::Unreachable(format!("the call broke off: {error}"))))
+    }
+
+    /// Encrypts what an undo will need. Returns what stands for it in the journal, unless the journal has all of it anyway.
+    fn keep(&self, prior: &Prior) -> Result<Option<String>, CallError> {
+        match prior {
+            Prior::None | Prior::DoneWhen(_) | Prior::Process { .. } => Ok(None),
+            Prior::File(_) | Prior::Object { .. } | Prior::PodFile { .. } => {
+                self.shared.vault.keep(prior).map(Some).map_err(|error| {
+                    CallError::Failed(format!(
+                        "the old content can't be saved for an undo, so nothing was changed: {error}"
+                    ))
+                })
+            }
+        }
     }
 
     /// Writes down what a change came back with. Where nobody answered, it is in doubt from now on.
@@ -351,11 +270,6 @@ impl Broker {
         };
         self.count(change, response);
         self.note(event, false).await.map(drop)
-    }
-
-    /// Records a refused change as never sent, so that its step reads again and starts over.
-    pub(crate) async fn never_sent(&self, call: u32, error: &CallError) -> Result<(), CallError> {
-        self.found_as(call, Settlement::NotDone, format!("it was not carried out: {error}")).await
     }
 
     /// Finds out what became of a change whose answer was lost, and brings it to its end.
@@ -386,7 +300,6 @@ impl Broker {
             let context = context.of_undo(passage.undoes.is_some());
             self.world.find_outcome(&passage.target, &change.act, &doubt.prior, &context).await
         };
-        self.shared.prefetch.drop_all();
         let why = |text: &str| text.to_owned();
         match finding {
             Ok(Finding::Done(answer)) => {
@@ -439,18 +352,6 @@ impl Broker {
         self.note(event, true).await.map(drop)
     }
 
-    /// Does something, and something else beside it each time that a change has left.
-    pub(crate) async fn with_each_change<T>(&self, work: impl Future<Output = T>, then: &(dyn Fn() + Sync)) -> T {
-        tokio::pin!(work);
-        loop {
-            tokio::select! {
-                biased;
-                done = &mut work => return done,
-                () = self.left.notified() => then(),
-            }
-        }
-    }
-
     /// Waits for the changes that a guest left behind when its time was over: what ends them, and says how, comes a little later.
     pub async fn wait_for_changes(&self) {
         // Whatever does not come back in this time is in doubt.
@@ -480,11 +381,6 @@ impl Broker {
             None => overlay::plain_sha256(content),
         }
     }
-}
-
-/// The error of a change that certainly changed nothing.
-pub(crate) fn refused(response: &Response) -> Option<&CallError> {
-    response.as_ref().err().filter(|_| !may_have_changed(response))
 }
 
 /// A change that nobody but the program asked for: a command must end with exit code 0.

@@ -171,11 +171,6 @@ impl Backend for Drill {
         self.world.keeps_order(target)
     }
 
-    /// A change that fails here never leaves: the machine could not know that those behind it must not be made.
-    fn chains(&self, target: &Target) -> bool {
-        self.faults.fail.is_empty() && self.world.chains(target)
-    }
-
     async fn find_outcome(
         &self,
         target: &Target,

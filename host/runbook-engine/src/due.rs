@@ -252,17 +252,6 @@ impl Engine {
         Ok(due.map_or_else(|| Duty::None(nothing()), Duty::Due))
     }
 
-    /// Looks for the notes of a step ahead of its time: the machine's answer is kept.
-    pub(crate) async fn foresee_duty(&self, step: &Step, task: &Task<'_>) {
-        let known = if step.after_change_of.is_empty() { None } else { self.shared.dues.of(&task.instance.step) };
-        let Some((key, places)) = known else { return };
-        for machine in machines(task, places) {
-            let target = Target::Machine(machine);
-            // What its time will say of trouble is not known yet.
-            let _ = self.shared.backend.due(&target, &key, &self.context(&task.instance, &target, true)).await;
-        }
-    }
-
     /// The note of a step on a machine.
     async fn note(&self, step: &Step, task: &Task<'_>, target: &Target, key: &str) -> Result<Option<Due>, Finished> {
         let ask = || async {
@@ -291,6 +280,7 @@ impl Engine {
                         () = tokio::time::sleep(PAUSE) => {}
                         () = self.shared.cancel.cancelled() => {}
                     }
+                    self.shared.prefetch.drop_all();
                     continue;
                 }
                 (CallError::Unreachable(_), OnUnreachable::Skip) => StepOutcome::Skipped,

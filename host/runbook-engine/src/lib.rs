@@ -1,11 +1,9 @@
 //! Drives a plan: the run, its attempts, the broker that every call passes; resume and undo. Knows traits, not wasmtime, SSH or
 //! Kubernetes.
 
-pub mod ahead;
 mod attempt;
 pub mod backend;
 pub mod broker;
-mod chain;
 mod change;
 pub mod clock;
 pub mod compare;
@@ -17,6 +15,7 @@ pub mod journal;
 mod notes;
 mod places;
 pub mod plugin;
+pub mod prefetch;
 pub mod quorum;
 pub mod receipts;
 mod resume;

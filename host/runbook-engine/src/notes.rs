@@ -55,7 +55,7 @@ impl Broker {
                 Err(CallError::Unknown("what the step waits for has not come yet".to_owned()))
             }
             Mode::Apply => {
-                self.shared.prefetch.drop_all();
+                let _wait = self.world.waiting();
                 let deadline = tokio::time::Instant::from_std(self.deadline);
                 tokio::select! {
                     () = tokio::time::sleep(time) => Ok(Answer::Unit),

@@ -63,11 +63,6 @@ impl Quorums {
         }
     }
 
-    /// Whether a change takes a member of a quorum away.
-    pub(crate) fn is_concerned(&self, target: &Target, change: &Change) -> bool {
-        !self.concerned(target, change).is_empty()
-    }
-
     /// The quorums that a change takes a member of away, with the member.
     fn concerned(&self, target: &Target, change: &Change) -> Vec<(Rule, String)> {
         let known = lock(&self.0);
@@ -228,7 +223,7 @@ impl Broker {
             if is_plan || self.quorum_lost.as_ref() == Some(&quorum.name) || clock::now() + PAUSE > until {
                 break standing;
             }
-            self.shared.prefetch.drop_all();
+            let _wait = self.world.waiting();
             tokio::select! {
                 () = tokio::time::sleep(PAUSE) => {}
                 () = self.cancel.cancelled() => return Err(CallError::Failed("the run was cancelled".to_owned())),

@@ -8,11 +8,11 @@ use runbook_model::history::History;
 use runbook_model::redact::Redactor;
 use tokio_util::sync::CancellationToken;
 
-use crate::ahead::Foresight;
 use crate::backend::{Backend, Runs};
 use crate::due::Dues;
 use crate::facts::Facts;
 use crate::journal::{Journal, JournalError};
+use crate::prefetch::Prefetch;
 use crate::quorum::Quorums;
 use crate::receipts::Receipts;
 use crate::secrets::Keyring;
@@ -47,7 +47,7 @@ pub struct Shared {
     /// The first value under each key, by instance.
     pub baselines: Mutex<BTreeMap<(String, String), serde_json::Value>>,
     /// Reads that were made before their step's turn.
-    pub prefetch: Arc<Foresight>,
+    pub prefetch: Arc<Prefetch>,
     /// Diffs also show the text of files that only their owner can read.
     pub shows_private: bool,
     /// Which steps come after changes of which others.

@@ -2,8 +2,7 @@
 
 mod by_hand;
 mod confirm;
-mod hosts;
-mod look_ahead;
+pub(crate) mod hosts;
 mod outcome;
 
 use std::sync::{Arc, Mutex, OnceLock};
@@ -15,12 +14,12 @@ use runbook_model::manifest::Action;
 use runbook_model::plan::{BlockOnFailure, OnFailure, Runbook, Step, StepOnFailure, UndoMode, Uses};
 use serde_json::Value;
 
-use crate::ahead::{self, Lookouts};
 use crate::attempt::{Finished, Outputs, Task};
 use crate::clock;
 use crate::deferred::Later;
 use crate::due::Duty;
 use crate::journal::JournalError;
+use crate::prefetch::Prefetchers;
 use crate::run::{Engine, Progress, SharedOverlay};
 use crate::scope::{Item, Level, Trouble};
 use crate::shared::lock;
@@ -38,15 +37,15 @@ pub(crate) struct Spot<'a, 'run> {
     pub(crate) overlay: Option<&'run SharedOverlay>,
     pub(crate) progress: &'run Progress,
     pub(crate) later: &'a Later,
-    pub(crate) lookouts: &'a Lookouts<'run>,
+    pub(crate) prefetchers: &'a Prefetchers<'run>,
 }
 
 /// The action that a step uses.
 #[derive(Clone, Copy)]
-struct Used<'a> {
-    plugin: &'a str,
-    action: &'a Action,
-    consent: Consent,
+pub(crate) struct Used<'a> {
+    pub(crate) plugin: &'a str,
+    pub(crate) action: &'a Action,
+    pub(crate) consent: Consent,
 }
 
 impl Spot<'_, '_> {
@@ -143,13 +142,7 @@ impl Engine {
         self.fan_out(spot, used, members).await
     }
 
-    async fn one<'run>(
-        &'run self,
-        task: &Task<'run>,
-        spot: Spot<'_, 'run>,
-        host: Option<&str>,
-    ) -> Result<Finished, JournalError> {
-        let foresight = &self.shared.prefetch;
+    async fn one<'run>(&'run self, task: &Task<'run>, spot: Spot<'_, 'run>) -> Result<Finished, JournalError> {
         let targets = task.targets();
         let duty = match self.duty(spot, task).await {
             Ok(duty) => duty,
@@ -167,27 +160,12 @@ impl Engine {
                 return Ok(Finished::without_outputs(StepOutcome::Skipped, why));
             }
             self.enter(spot).await?;
-            let last = self.line_up(spot, host, task).await;
-            let next = last + 1;
-            // What is seen before a change that is known to come is not believed after it.
-            let window = if last == spot.index { foresight.window() } else { 0 };
-            self.look_ahead(spot, host, &targets, next..next + window, false);
-            // While its change is on its way, and while it is checked, the next ones can be looked at.
-            let meanwhile = || {
-                let end = match foresight.is_quiet() {
-                    true => self.outlook(spot, next).max(next + foresight.window().max(1)),
-                    false => self.beside_others(spot, host, next),
-                };
-                self.look_ahead(spot, host, &targets, next..end, true);
-            };
-            let finished = task.apply(&meanwhile).await;
-            foresight.ended(finished.outcome);
+            let finished = self.with_prefetching(spot, task, |turn| task.apply(turn)).await;
             return Ok(match duty {
                 Duty::Due(why) if finished.outcome.is_ok() => since(why, finished),
                 _ => finished,
             });
         };
-        self.look_ahead(spot, host, &targets, spot.index + 1..spot.index + 1 + ahead::MOST, false);
         if let Duty::None(why) = duty {
             return Ok(Finished::without_outputs(StepOutcome::Skipped, why));
         }
@@ -202,12 +180,12 @@ impl Engine {
         };
         self.shared.journal.append(event, false).await?;
         let (why, overlay) = match duty {
-            Duty::Always | Duty::None(_) => return Ok(task.plan(overlay).await),
+            Duty::Always | Duty::None(_) => return Ok(self.plan(spot, task, overlay).await),
             Duty::Due(why) => (why, Arc::clone(overlay)),
             // What it would do is shown, and is not the world of the steps after it.
             Duty::Perhaps(why) => {
                 let apart = Arc::new(Mutex::new(lock(overlay).clone()));
-                let finished = task.plan(&apart).await;
+                let finished = self.plan(spot, task, &apart).await;
                 let mut overlay = lock(overlay);
                 overlay.may_issue(&lock(&apart));
                 let outcome = finished.outcome;
@@ -226,8 +204,12 @@ impl Engine {
                 return Ok(Finished::without_outputs(StepOutcome::MayChange, refused.unwrap_or(why)));
             }
         };
-        let finished = task.plan(&overlay).await;
+        let finished = self.plan(spot, task, &overlay).await;
         Ok(if finished.outcome.is_ok() { since(why, finished) } else { finished })
+    }
+
+    async fn plan<'run>(&'run self, spot: Spot<'_, 'run>, task: &Task<'run>, overlay: &SharedOverlay) -> Finished {
+        self.with_prefetching(spot, task, |turn| task.plan(overlay, turn)).await
     }
 
     /// Whether it ended with a failure that is an answer: by now that may be another one.
@@ -236,7 +218,7 @@ impl Engine {
         spot.step.on_failure == StepOnFailure::Accept && ended.is_some_and(|ended| ended.outputs.is_null())
     }
 
-    fn task<'run>(
+    pub(crate) fn task<'run>(
         &'run self,
         spot: Spot<'_, 'run>,
         used: Used<'run>,
@@ -267,15 +249,6 @@ impl Engine {
             unwinds: self.unwinds(spot),
             grants: OnceLock::new(),
         })
-    }
-
-    /// The instance of a step that has a single one, where it can be carried out now.
-    pub(crate) fn only_task<'run>(&'run self, spot: Spot<'_, 'run>) -> Option<Task<'run>> {
-        let Uses::Action { plugin, action } = &spot.step.uses else { return None };
-        let (action, consent) = self.actions.action(plugin, action)?;
-        let mut members = members(action, roles(spot, action, None).ok()?);
-        let (host, roles) = members.pop().filter(|_| members.is_empty())?;
-        self.task(spot, Used { plugin, action, consent }, host.as_deref(), roles).ok()
     }
 
     /// Whether a failure of the step is unwound.

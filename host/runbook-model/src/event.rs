@@ -117,7 +117,7 @@ pub enum Event {
         /// Keyed hash over action, inputs, values of secrets, machines and cluster.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         fingerprint: String,
-        /// It begins before its turn: its change travels behind that of the step before it.
+        /// Only in journals of version 1.3: it began before its turn, and its change was sent behind that of the step before it.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         ahead: bool,
     },

@@ -1,7 +1,6 @@
 //! The backend of the ssh and files capabilities: sends each call to the machine that it is meant for.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -218,7 +217,7 @@ impl Backend for SshBackend {
             Act::Ssh(ssh) => {
                 let done = match ssh {
                     SshAct::Run { done_when: Some(command), .. } => Some(
-                        ctx.read_only && machine.behind.is_done(command).await
+                        ctx.checks_last_change && machine.behind.is_done(command).await
                             || machine.holds(command, self, ctx).await?,
                     ),
                     SshAct::Run { done_when: None, .. }
@@ -239,10 +238,6 @@ impl Backend for SshBackend {
             return Err(CallError::Denied("a plan changes nothing".to_owned()));
         }
         let machine = self.machine(target)?;
-        if let (true, Act::Files(act), Prior::File(prior)) = (ctx.behind_changes, act, prior) {
-            let response = behind::follow(&machine, act, prior, self, ctx).await;
-            return response.map_err(|error| in_doubt(error, &machine));
-        }
         let who = who(&machine, target, act)?;
         // Before anything is waited for: what is asked from now on comes behind it.
         let turn = behind::begin(&machine);
@@ -268,8 +263,6 @@ impl Backend for SshBackend {
                 if is_checked {
                     behind::ask_file(&machine, act, ctx);
                 }
-                // Whoever is polled by the same task puts the changes there that go behind it, before this one leaves.
-                tokio::task::yield_now().await;
             }
             Act::Ssh(SshAct::Reboot { .. } | SshAct::Confirm { .. } | SshAct::Http { .. }) | Act::Kube(_) => {}
         }
@@ -304,11 +297,6 @@ impl Backend for SshBackend {
 
     fn keeps_order(&self, target: &Target) -> bool {
         matches!(target, Target::Machine(_))
-    }
-
-    fn chains(&self, target: &Target) -> bool {
-        let machine = self.machine(target);
-        matches!(target, Target::Machine(_)) && machine.is_ok_and(|machine| machine.has_worker.load(Ordering::Relaxed))
     }
 
     async fn find_outcome(

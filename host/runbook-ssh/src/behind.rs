@@ -4,14 +4,14 @@
 //! the change: where a machine is far away, a step then waits for one round trip and not for two. Where no worker makes the change, the look
 //! waits for the change's end.
 //!
-//! A change can be sent there, too: the worker makes it only if the one before it ended well. What is asked of the files comes behind all of them.
+//! Two kinds of answers are held here for a moment, each only for the step that caused them: those for the check of its change, and what a
+//! file is that it has just read. The engine's `prefetch` module keeps all others.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use runbook_engine::backend::CallContext;
-use runbook_model::call::{Brief, CallError, Command, Content, FilePrior, FileWant, FilesAct, FilesLook, Response};
+use runbook_engine::backend::{CallContext, Origin};
+use runbook_model::call::{Brief, CallError, Command, Content, FileWant, FilesAct, FilesLook};
 use tokio::sync::{Notify, oneshot};
 
 use crate::command::{Item, materialise};
@@ -19,7 +19,7 @@ use crate::files::ask::{Asked, Found};
 use crate::files::{self, Path};
 use crate::frame::Frame;
 use crate::looks::{self, Waiting};
-use crate::machine::{Machine, Sources, Who};
+use crate::machine::{Machine, Who};
 
 /// What lies there after a change is believed for so long.
 const FRESH: Duration = Duration::from_secs(1);
@@ -38,17 +38,23 @@ struct State {
     changes: usize,
     /// How many have begun so far.
     begun: u64,
-    /// Of those on their way, the ones that go behind another one.
-    followers: usize,
-    /// The only other one is being made: what is sent to its worker now comes behind it.
+    /// The only change is being made: what is sent to its worker now comes behind it.
     is_made: bool,
     waiting: Vec<(Who, Waiting, CallContext)>,
     /// What the checks of the last changes will ask.
     asked: Vec<Afterwards>,
     /// When the last of them came back.
     since: Option<Instant>,
-    /// The files that were read last: what each is, its content, and when that was.
-    read: Vec<(Asked, Found, Vec<u8>, Instant)>,
+    read: Vec<ReadFile>,
+}
+
+/// A file that was just read, with what it is. A step that edits the file asks that with its next call.
+struct ReadFile {
+    by: Origin,
+    asked: Asked,
+    found: Found,
+    content: Vec<u8>,
+    at: Instant,
 }
 
 /// A question that was sent along with a change.
@@ -62,7 +68,6 @@ pub(crate) enum Afterwards {
 /// A change that is on its way. At the end of the last one, what still waits is asked in the usual way.
 pub(crate) struct Turn {
     machine: Arc<Machine>,
-    follows: bool,
 }
 
 /// A change begins.
@@ -75,86 +80,22 @@ pub(crate) fn begin(machine: &Arc<Machine>) -> Turn {
     state.read.clear();
     state.since = None;
     drop(state);
-    Turn { machine: machine.clone(), follows: false }
+    Turn { machine: machine.clone() }
 }
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        let (refused, waiting) = {
+        let waiting = {
             let mut state = self.machine.behind.state();
             state.changes -= 1;
-            state.followers -= usize::from(self.follows);
             state.is_made = false;
             state.since = Some(Instant::now());
-            // What was to go behind this one alone has missed it.
-            let is_change = |(_, one, _): &mut (Who, Waiting, CallContext)| one.is_change();
-            let refused = if self.follows { Vec::new() } else { state.waiting.extract_if(.., is_change).collect() };
-            let waiting = if state.changes == 0 { std::mem::take(&mut state.waiting) } else { Vec::new() };
-            (refused, waiting)
+            if state.changes == 0 { std::mem::take(&mut state.waiting) } else { Vec::new() }
         };
-        refused.into_iter().for_each(|(_, one, _)| one.fail(missed()));
         for (who, one, ctx) in waiting {
             looks::send(&self.machine, who, one, &ctx);
         }
     }
-}
-
-/// What a change is told that was not even sent.
-pub(crate) fn missed() -> CallError {
-    CallError::Conflict("the change before it was not on its way".to_owned())
-}
-
-/// Makes a change right behind the one that is on its way, if that ends well.
-pub(crate) async fn follow(
-    machine: &Arc<Machine>,
-    act: &FilesAct,
-    prior: &FilePrior,
-    sources: &dyn Sources,
-    ctx: &CallContext,
-) -> Response {
-    {
-        let mut state = machine.behind.state();
-        state.changes += 1;
-        state.begun += 1;
-        state.followers += 1;
-    }
-    let _turn = Turn { machine: machine.clone(), follows: true };
-    let mut acting = Box::pin(files::act(machine, act, prior, sources, ctx));
-    // It waits to be sent now, and what is asked of it comes behind it.
-    let begun = futures::poll!(&mut acting);
-    ask_file(machine, act, ctx);
-    match begun {
-        Poll::Ready(response) => response,
-        Poll::Pending => acting.await,
-    }
-}
-
-/// Sends what such a change is made of.
-pub(crate) async fn send(
-    machine: &Machine,
-    who: Who,
-    mut items: Vec<Item>,
-    ctx: &CallContext,
-    leftovers: &[String],
-) -> Result<Vec<Frame>, CallError> {
-    for item in &mut items {
-        (item.follows, item.leftovers) = (true, leftovers.to_vec());
-        item.timeout = Some(ctx.deadline.saturating_duration_since(Instant::now()));
-    }
-    let (answer, answered) = oneshot::channel();
-    {
-        let mut state = machine.behind.state();
-        if state.changes == state.followers {
-            return Err(missed());
-        }
-        let items = items.into_iter().map(Arc::new).collect();
-        state.waiting.push((who, Waiting::Items(items, answer), ctx.clone()));
-    }
-    machine.behind.came.notify_waiters();
-    // Also where the run is cancelled: whoever has sent it knows best what became of it.
-    answered.await.unwrap_or_else(|_| {
-        Err(CallError::Unreachable(format!("the change before it on {} was cut off", machine.name)))
-    })
 }
 
 /// Asks along with a change of files what its check will ask. Whoever takes a change back has no check.
@@ -240,7 +181,7 @@ impl Behind {
     /// What waits already to go there.
     pub(crate) fn ready(&self, who: Who) -> Vec<Waiting> {
         let mut state = self.state();
-        if state.changes != state.followers + 1 || !state.is_made {
+        if state.changes != 1 || !state.is_made {
             return Vec::new();
         }
         let fit = |(of, one, _): &mut (Who, Waiting, CallContext)| *of == who && one.is_for_worker();
@@ -263,25 +204,29 @@ impl Behind {
 
     /// Remembers a file that was read, with what it is: whoever edits it asks that next. `before`: the changes that came before it; another one
     /// since may have altered it.
-    pub(crate) fn was_read(&self, asked: Asked, found: Found, content: &[u8], before: Option<u64>) {
+    pub(crate) fn was_read(&self, asked: Asked, found: Found, content: &[u8], before: Option<u64>, ctx: &CallContext) {
+        let Some(by) = ctx.origin.clone() else { return };
         let mut state = self.state();
-        state.read.retain(|(.., at)| at.elapsed() < FRESH);
+        state.read.retain(|read| read.at.elapsed() < FRESH && read.by.instance != by.instance);
         if before == Some(state.begun) && content.len() <= READ {
-            state.read.push((asked, found, content.to_vec(), Instant::now()));
+            state.read.push(ReadFile { by, asked, found, content: content.to_vec(), at: Instant::now() });
         }
     }
 
-    /// What lies at the path of one of the last changes, where this is the question that went along with it; or at that of a file that was
-    /// read just now.
-    pub(crate) async fn found(&self, question: &Asked) -> Option<Found> {
-        let is_it = |(asked, .., at): &mut (Asked, Found, Vec<u8>, Instant)| {
-            asked.is_same_place(question) && at.elapsed() < FRESH
+    /// Answers a question without a round trip, if the step's last call has read the file, or if the question was sent with its last change.
+    pub(crate) async fn found(&self, question: &Asked, ctx: &CallContext) -> Option<Found> {
+        let origin = ctx.origin.as_ref()?;
+        let is_it = |read: &mut ReadFile| {
+            let was_last_call = read.by.instance == origin.instance && read.by.call + 1 == origin.call;
+            was_last_call && read.asked.is_same_place(question) && read.at.elapsed() < FRESH
         };
         let read = self.state().read.extract_if(.., is_it).last();
-        if let Some((_, found, content, _)) = read {
-            return found.with_content(content, question);
+        if let Some(read) = read {
+            return read.found.with_content(read.content, question);
         }
-        let is_it = |asked: &Afterwards| matches!(asked, Afterwards::File(asked, ..) if **asked == *question);
+        let is_it = |asked: &Afterwards| {
+            ctx.checks_last_change && matches!(asked, Afterwards::File(asked, ..) if **asked == *question)
+        };
         let Some(Afterwards::File(_, _, answer)) = self.afterwards(is_it) else { return None };
         answer.await.ok()?.ok()
     }

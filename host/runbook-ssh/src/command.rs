@@ -94,10 +94,6 @@ pub(crate) struct Item {
     pub(crate) room: Room,
     /// What it leaves at the machine, where it changes something.
     pub(crate) marked: Option<Marked>,
-    /// It is a change that is made only if the one before it ended well.
-    pub(crate) follows: bool,
-    /// Paths on the machine that are removed where it had to be stopped.
-    pub(crate) leftovers: Vec<String>,
     /// What it says is a secret, and stands in no message.
     pub(crate) is_secret: bool,
 }
@@ -156,8 +152,6 @@ impl Item {
             follow: None,
             room: Room::Most(OUTPUT_LIMIT),
             marked: None,
-            follows: false,
-            leftovers: Vec::new(),
             is_secret: false,
         }
     }
@@ -182,7 +176,6 @@ impl Item {
     pub(crate) fn operation(&self, nonce: &str) -> Option<Vec<u8>> {
         match &self.body {
             Body::Script { operation: Some(operation), arguments, .. } => {
-                let operation = if self.follows { format!("then {operation}") } else { (*operation).to_owned() };
                 let first = [nonce.as_bytes(), operation.as_bytes()];
                 Some(block('F', &fields(first.into_iter().chain(arguments.iter().map(Vec::as_slice)))))
             }
@@ -274,8 +267,6 @@ impl Item {
             follow: commands.iter().any(|c| c.follow).then(|| ctx.progress.clone()),
             room: room(commands, false),
             marked: None,
-            follows: false,
-            leftovers: Vec::new(),
             is_secret: commands.iter().any(|command| command.secret_output.is_some()),
         })
     }

@@ -12,7 +12,6 @@ use runbook_model::call::CallError;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use crate::behind;
 use crate::command::Item;
 use crate::files::ask::{self, Asked, Found};
 use crate::frame::Frame;
@@ -26,7 +25,7 @@ const TOGETHER: usize = 64;
 /// What a look came back with: a frame for each of its items.
 type Reply = Result<Vec<Frame>, CallError>;
 
-/// The looks of one user of a machine that wait.
+/// The looks of one user of a machine that wait. While there are any, one [`Sender`] is on its way to take them.
 #[derive(Default)]
 pub(crate) struct Looks(Mutex<VecDeque<Waiting>>);
 
@@ -43,11 +42,6 @@ impl Waiting {
             Self::Question(..) => true,
             Self::Items(items, _) => items.iter().all(|item| item.operation("").is_some()),
         }
-    }
-
-    /// Whether it is a change behind another one.
-    pub(crate) fn is_change(&self) -> bool {
-        matches!(self, Self::Items(items, _) if items.iter().any(|item| item.follows))
     }
 
     fn is_gone(&self) -> bool {
@@ -78,11 +72,11 @@ impl Looks {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What goes along now, in parts that have their items in common.
-    fn take(&self) -> Vec<Part> {
+    /// Takes the looks of one batch. Also returns whether any are left.
+    fn take(&self) -> (Vec<Part>, bool) {
         let mut all = self.all();
         let count = all.len().min(TOGETHER);
-        Part::of(all.drain(..count))
+        (Part::of(all.drain(..count)), !all.is_empty())
     }
 }
 
@@ -90,26 +84,12 @@ impl Looks {
 pub(crate) struct Part(Vec<Waiting>);
 
 impl Part {
-    /// What of it somebody still waits for: changes first, in their order.
+    /// Groups the looks that somebody still waits for, questions first.
     pub(crate) fn of(all: impl Iterator<Item = Waiting>) -> Vec<Self> {
-        let (mut changes, mut questions, mut parts) = (Vec::new(), Vec::new(), Vec::new());
-        for one in all.filter(|one| !one.is_gone()) {
-            match one {
-                one if one.is_change() => changes.push(Self(vec![one])),
-                Waiting::Question(ref asked, _) if !asked.alone => questions.push(one),
-                Waiting::Question(..) | Waiting::Items(..) => parts.push(Self(vec![one])),
-            }
-        }
-        if !questions.is_empty() {
-            changes.push(Self(questions));
-        }
-        changes.append(&mut parts);
-        changes
-    }
-
-    /// Nothing of it was done.
-    pub(crate) fn refuse(self) {
-        self.0.into_iter().filter(Waiting::is_change).for_each(|one| one.fail(behind::missed()));
+        let is_shared = |one: &Waiting| matches!(one, Waiting::Question(asked, _) if !asked.alone);
+        let (questions, others): (Vec<_>, Vec<_>) = all.filter(|one| !one.is_gone()).partition(is_shared);
+        let questions = (!questions.is_empty()).then_some(Self(questions));
+        questions.into_iter().chain(others.into_iter().map(|one| Self(vec![one]))).collect()
     }
 
     pub(crate) fn items(&self) -> Vec<Arc<Item>> {
@@ -201,20 +181,20 @@ pub(crate) fn send(machine: &Arc<Machine>, who: Who, one: Waiting, ctx: &CallCon
 }
 
 /// Gives who sends it, where nobody does yet.
-fn queue(machine: &Arc<Machine>, who: Who, one: Waiting, ctx: &CallContext) -> Option<First> {
+fn queue(machine: &Arc<Machine>, who: Who, one: Waiting, ctx: &CallContext) -> Option<Sender> {
     let mut all = machine.looks(who).all();
     all.push_back(one);
-    (all.len() == 1).then(|| First { machine: machine.clone(), who, ctx: ctx.clone() })
+    (all.len() == 1).then(|| Sender { machine: machine.clone(), who, ctx: ctx.clone() })
 }
 
-/// The first who waits sees to it that all are sent, also where it is dropped before.
-struct First {
+/// Starts a task that sends the next batch of looks when it is dropped.
+struct Sender {
     machine: Arc<Machine>,
     who: Who,
     ctx: CallContext,
 }
 
-impl Drop for First {
+impl Drop for Sender {
     fn drop(&mut self) {
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             // Each one waits for its own deadline and cancellation.
@@ -236,7 +216,10 @@ async fn together(machine: &Arc<Machine>, who: Who, ctx: &CallContext) -> bool {
             return false;
         }
     };
-    let mut parts = looks.take();
+    let (mut parts, are_more) = looks.take();
+    if are_more {
+        drop(Sender { machine: machine.clone(), who, ctx: ctx.clone() });
+    }
     if parts.is_empty() {
         seat.give_back(shell);
         return false;
@@ -245,7 +228,7 @@ async fn together(machine: &Arc<Machine>, who: Who, ctx: &CallContext) -> bool {
     let job = Job::new(items.iter().flatten().cloned().collect(), ctx);
     let (frames, halt) = tokio::select! {
         ended = start(shell, job, Some(seat), vec![permit]) => ended,
-        () = nobody_waits(&mut parts) => return !looks.all().is_empty(),
+        () = nobody_waits(&mut parts) => return false,
     };
     let (mut frames, mut halt) = (frames.into_iter(), halt.err());
     let mut again = Vec::new();

@@ -1,6 +1,5 @@
 //! One machine of a run: its connection, its helper shells, and who uses which.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -11,7 +10,7 @@ use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use crate::r#become::{Become, Opener};
-use crate::behind::{self, Behind};
+use crate::behind::Behind;
 use crate::command::{Item, Stdin, exit, inline, materialise_bytes, materialise_text, room};
 use crate::due::Dues;
 use crate::frame::Frame;
@@ -104,8 +103,6 @@ pub(crate) struct Machine {
     pub(crate) leases: Leases,
     pub(crate) dues: Dues,
     pub(crate) behind: Behind,
-    /// Its helper shells are led by a worker.
-    pub(crate) has_worker: AtomicBool,
 }
 
 /// How machines are dealt with. Tests have other ways.
@@ -199,7 +196,6 @@ impl Machine {
             leases: Leases::default(),
             dues: Dues::default(),
             behind: Behind::default(),
-            has_worker: AtomicBool::new(false),
         }
     }
 
@@ -354,9 +350,6 @@ impl Machine {
         if lane == Lane::Look {
             return looks::run(self, who, make()?, ctx).await;
         }
-        if ctx.behind_changes {
-            return behind::send(self, who, make()?, ctx, leftovers).await;
-        }
         for _ in 0..TRIES {
             let (shell, seat, permit) = self.turn(who, lane, ctx).await?;
             let items = make()?.into_iter().map(Arc::new).collect();
@@ -401,9 +394,6 @@ impl Machine {
         leftovers: &[String],
         lane: Lane,
     ) -> Result<Frame, CallError> {
-        if ctx.behind_changes {
-            return Err(CallError::Conflict(format!("{} is too much to travel behind another change", item.what)));
-        }
         let connection = self.connection(ctx).await?;
         let mut permits = Vec::new();
         // Changes of a machine are made one at a time, also those that have a channel of their own.
@@ -481,9 +471,7 @@ impl Machine {
 
     async fn open(&self, connection: &Connection, who: Who, ctx: &CallContext) -> Result<Shell, CallError> {
         let opener = self.opener(connection, who, ctx)?;
-        let shell = self.wait(opener.open(ctx.deadline), ctx, "a shell").await??;
-        self.has_worker.store(shell.has_worker(), Ordering::Relaxed);
-        Ok(shell)
+        self.wait(opener.open(ctx.deadline), ctx, "a shell").await?
     }
 
     /// Runs one script of ours; gives its output, where it ended well.
@@ -630,7 +618,7 @@ pub(crate) async fn start(shell: Shell, job: Job, seat: Option<Seat>, permits: V
     let abandoned = CancellationToken::new();
     let guard = abandoned.clone().drop_guard();
     tokio::spawn(async move {
-        let (deadline, cancel, behind) = (job.deadline, job.cancel.clone(), job.behind.clone());
+        let (deadline, behind) = (job.deadline, job.behind.clone());
         let (shell, result) = shell.run(job, abandoned).await;
         let mut seat = seat;
         let followed = match (shell, behind) {
@@ -647,7 +635,7 @@ pub(crate) async fn start(shell: Shell, job: Job, seat: Option<Seat>, permits: V
             tracing::debug!("a command was stopped that nobody waited for");
         }
         if let Some((shell, machine)) = followed {
-            let shell = shell.answer(&machine, deadline, &cancel).await;
+            let shell = shell.answer(&machine, deadline).await;
             if let Some(mut seat) = seat {
                 seat.shell = shell;
             }

@@ -135,11 +135,6 @@ impl Shell {
         }
     }
 
-    /// Whether a worker leads it.
-    pub(crate) fn has_worker(&self) -> bool {
-        self.kind == Kind::Perl
-    }
-
     /// Whether nothing that ran in it may still be there.
     pub(crate) fn is_clean(&self) -> bool {
         self.previous.is_empty()
@@ -218,10 +213,7 @@ impl Shell {
                 let is_over = fed && (part.is_none() || frames.iter().any(|frame| frame.status != 0));
                 ((!is_over).then_some(self), (frames, Ok(())))
             }
-            Err(Stop::Frame(FrameError::Stale)) => {
-                self.followers.parts.into_iter().for_each(|(part, _)| part.refuse());
-                (None, (Vec::new(), Err(Halt::Stale)))
-            }
+            Err(Stop::Frame(FrameError::Stale)) => (None, (Vec::new(), Err(Halt::Stale))),
             Err(stop) => {
                 let error = self.stopped(stop, &job.items, &frames, job.leftovers).await;
                 let current = frames.current();
@@ -385,22 +377,16 @@ impl Shell {
     }
 
     /// Hands these answers out. Gives the shell back where it can be used again. Who gets none asks again, at its time.
-    pub(crate) async fn answer(
-        mut self,
-        machine: &Machine,
-        deadline: Instant,
-        cancel: &CancellationToken,
-    ) -> Option<Self> {
+    pub(crate) async fn answer(mut self, machine: &Machine, deadline: Instant) -> Option<Self> {
         let Followers { parts, items, specs, unsent, heard } = std::mem::take(&mut self.followers);
         let mut frames = Frames::new(specs);
         // Looks are soon over, and then the shell can be used again.
         let never = CancellationToken::new();
-        let cancel = if items.iter().any(|item| item.follows) { cancel } else { &never };
         let mut result =
             (0..).zip(&heard).try_for_each(|(which, bytes)| frames.push(which, bytes)).map_err(Stop::Frame);
         if result.is_ok() {
             let talk =
-                self.converse(&items, unsent, &mut frames, deadline, cancel, &never, None, None, None, None, None);
+                self.converse(&items, unsent, &mut frames, deadline, &never, &never, None, None, None, None, None);
             result = talk.await;
         }
         if let Err(stop) = result {
@@ -422,7 +408,6 @@ impl Shell {
         let what = items.get(current).map_or("", |item| item.what.as_str());
         let running: Vec<&Frame> = (current..items.len()).filter_map(|n| frames.frame(n)).collect();
         let pids: Vec<u32> = running.iter().flat_map(|frame| frame.pids.iter().copied()).collect();
-        leftovers.extend(items.iter().chain(&self.followers.items).flat_map(|item| item.leftovers.iter().cloned()));
         leftovers.extend(running.iter().filter_map(|frame| frame.folder.clone()));
         let is_secret = items.get(current).is_some_and(|item| item.is_secret);
         let said = running.first().filter(|_| !is_secret).map(|frame| {

@@ -7,7 +7,7 @@
 # between, and nothing is done any more. It answers as the shell would, with the same marks; see frame.rs, and files/ for what the
 # operations mean.
 use strict;
-our ($sh, $to_sh, $temp, $sha, $calls, $well, $changing, $accounts, %accounts);
+our ($sh, $to_sh, $temp, $sha, $calls, $changing, $accounts, %accounts);
 my $umask = umask;
 my $root = (stat "/")[0];
 delete @ENV{qw(ENV BASH_ENV CDPATH)};
@@ -548,13 +548,10 @@ sub release {
 # All need this:
 sub operate {
     my ($nonce, $name, @a) = @_;
-    # Behind another change, and only if that ended well.
-    my $follows = $name =~ s/\Athen //;
     my $start = "$nonce S 0\n";
     my $started = sub { put(*STDOUT, $start); $start = "" };
     my $said = eval {
-          $follows && !$well ? fail("conflict", "the change before it did not end well")
-        : $name eq "who" ? "$$ " . boot(@a) . " perl\n"
+          $name eq "who" ? "$$ " . boot(@a) . " perl\n"
         : $name eq "ask" ? ask(@a)
         : $name eq "look" ? look(@a)
         : $name eq "write" ? change_file($a[10] ne "text", $started, @a)
@@ -569,7 +566,6 @@ sub operate {
         ($said, $status) = ref $@ ? (join("", map { "$_\0" } "X", @{$@}), 0) : ($@, 1);
         if (defined $temp) { unlink $temp; undef $temp }
     }
-    $well = $said =~ /\AK/ if $name =~ /\A(?:write|set|directory)\z/;
     # It all goes to one stream: each write is a packet on its way, and another wake-up.
     put(*STDOUT, "$start$said$nonce A $status\n") or exit 1;
     back();

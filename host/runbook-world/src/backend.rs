@@ -9,10 +9,10 @@ use runbook_engine::clock;
 use runbook_engine::due::Due;
 use runbook_model::call::{Act, CallError, Finding, Look, Prior, Response, Target};
 
+use crate::World;
 use crate::files::{self, Place};
 use crate::state::{Done, Lease, State, Work, differences};
 use crate::weather::{Fate, Journey};
-use crate::{Turn, World};
 
 /// A connection on which nothing is heard for so long is given up.
 const SILENCE: Duration = Duration::from_secs(60);
@@ -191,11 +191,7 @@ impl World {
         goes_on: Option<Duration>,
         ctx: &CallContext,
     ) -> Response {
-        let (mut power, mut state) = (self.power(), self.state());
-        if let Some(left) = power.arrivals {
-            power.arrivals = Some(left.saturating_sub(1));
-            power.off |= left == 0;
-        }
+        let (power, mut state) = (self.power(), self.state());
         if power.off {
             return Err(CallError::Unreachable("the power is off".to_owned()));
         }
@@ -247,24 +243,8 @@ impl Backend for World {
         let Target::Machine(name) = target else { return self.make(target, act, prior, ends, ctx).await };
         let turns = || self.turns.lock().unwrap_or_else(PoisonError::into_inner);
         let turn = Arc::clone(turns().entry(name.clone()).or_default());
-        let mut turn = turn.lock().await;
-        let response = match *turn {
-            Turn::Failed if ctx.behind_changes => {
-                return Err(CallError::Conflict("the change before it did not end well".to_owned()));
-            }
-            Turn::Lost if ctx.behind_changes => return Err(no_answer()),
-            Turn::Failed | Turn::Lost | Turn::Well => self.make(target, act, prior, ends, ctx).await,
-        };
-        *turn = match response {
-            Ok(_) => Turn::Well,
-            Err(CallError::Unreachable(_)) => Turn::Lost,
-            Err(_) => Turn::Failed,
-        };
-        response
-    }
-
-    fn chains(&self, target: &Target) -> bool {
-        matches!(target, Target::Machine(_))
+        let _turn = turn.lock().await;
+        self.make(target, act, prior, ends, ctx).await
     }
 
     async fn find_outcome(

@@ -44,18 +44,8 @@ pub use weather::{Pace, Weather};
 pub struct World {
     state: Mutex<State>,
     power: Mutex<Power>,
-    /// For each machine, how the last change there ended: changes are made one after the other.
-    turns: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<Turn>>>>,
-}
-
-/// How a change ended, for one that travelled behind it.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Turn {
-    #[default]
-    Failed,
-    Well,
-    /// Nobody hears of it.
-    Lost,
+    /// A lock for each machine: its changes are made one after the other.
+    turns: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
 }
 
 /// What goes wrong at the moment. It is no part of a snapshot.
@@ -65,8 +55,6 @@ pub struct Power {
     pub off: bool,
     /// A program that arrives now is killed while it does its work, and nobody notes its end.
     pub cut: bool,
-    /// So many changes arrive yet, and then the power is off; none: all do.
-    pub arrivals: Option<u32>,
     /// How the network is.
     pub weather: Weather,
     /// Targets that refuse everything: with which HTTP status (503: nobody answers), and until when.

@@ -1,6 +1,5 @@
-//! What a step would do, found out by looking alone: in a plan, ahead of its turn, and before a person is asked.
+//! What a step would do, found out by looking alone: in a plan, and before a person is asked.
 
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
 use runbook_model::call::CallError;
@@ -10,13 +9,12 @@ use runbook_model::manifest::{Action, Power};
 use runbook_model::overlay::Overlay;
 use serde_json::Value;
 
-use crate::ahead::{Foreseen, Lookout, Slot};
 use crate::attempt::outcome::went_on_without;
 use crate::attempt::{Finished, Outputs, Task};
-use crate::backend::Backend;
 use crate::broker::Mode;
 use crate::clock;
 use crate::plugin::PluginError;
+use crate::prefetch::{Role, Turn};
 use crate::shared::lock;
 
 /// Whether an action asks for more than to look, and these inputs don't say that it only does that.
@@ -47,45 +45,10 @@ fn may_pass(error: &CallError, perhaps: bool) -> bool {
 }
 
 impl Task<'_> {
-    /// The world, as far as it is not known ahead.
-    pub(super) async fn foreseen(&self) -> Arc<dyn Backend> {
-        let world = Arc::clone(&self.shared.backend);
-        match self.shared.prefetch.take(&self.instance).await {
-            Some(slot) => Arc::new(Foreseen { world, foresight: Arc::clone(&self.shared.prefetch), slot }),
-            None => world,
-        }
-    }
-
-    /// Looks at what the step will look at when its time has come. `is_plan`: it will be planned then, after what others have planned.
-    pub(crate) async fn foresee(&self, slot: Arc<Slot>, is_plan: bool) {
-        let foresight = Arc::clone(&self.shared.prefetch);
-        let world = Arc::clone(&self.shared.backend);
-        let (seen, secrets) = (Arc::clone(&slot), self.shared.secrets.all());
-        let world: Arc<dyn Backend> = Arc::new(Lookout { world, foresight, slot });
-        let deadline = clock::now() + self.timeout();
-        let overlay = Arc::new(Mutex::new(Overlay::default()));
-        let road = self.broker(Arc::clone(&world), Mode::Check(overlay), deadline);
-        let result = self.plugins.converge(self.call(&road, deadline)).await;
-        let finished = road.finish().await.1;
-        let tally = road.tally();
-        let is_well = result.is_ok() && finished.is_ok() && tally.planned.is_empty() && !tally.perhaps;
-        seen.has_nothing_to_do.store(is_well, Ordering::Relaxed);
-        if is_well && self.action.verifies {
-            let road = self.broker(world, Mode::Check(Arc::default()), deadline);
-            // What it finds wrong, it finds again when the step runs.
-            let _ = self.plugins.verify(self.call(&road, deadline)).await;
-        }
-        seen.close();
-        if let (Ok(outputs), true) = (result, finished.is_ok() && !is_plan) {
-            self.keep_forecast(&seen, &road, secrets, outputs);
-        }
-    }
-
     /// Finds the changes, makes none.
-    pub(crate) async fn plan(&self, overlay: &Arc<Mutex<Overlay>>) -> Finished {
+    pub(crate) async fn plan(&self, overlay: &Arc<Mutex<Overlay>>, turn: Arc<Turn>) -> Finished {
         let pending = self.targets().iter().find_map(|target| lock(overlay).pending(target).map(str::to_owned));
-        let world = self.foreseen().await;
-        let (finished, ends) = self.look_only(world, Mode::Plan(Arc::clone(overlay)), pending).await;
+        let (finished, ends) = self.look_only(Role::AtTurn(turn), Mode::Plan(Arc::clone(overlay)), pending).await;
         if !ends {
             // Nobody knows what else it will do: what it may alter is unknown until then.
             let targets = if may_change(self.action, &self.inputs) { self.targets() } else { Vec::new() };
@@ -97,14 +60,14 @@ impl Task<'_> {
     /// Whether the step would change something now, for the question to a person. Leaves no trace.
     pub(crate) async fn is_due(&self) -> Finished {
         let overlay = Arc::new(Mutex::new(Overlay::default()));
-        self.look_only(Arc::clone(&self.shared.backend), Mode::Check(overlay), None).await.0
+        self.look_only(Role::default(), Mode::Check(overlay), None).await.0
     }
 
     /// How the step would end, and whether it asked for all that it would change: else it broke off at something that is not known yet.
     /// `pending`: an earlier step that has only been planned for one of its targets.
-    async fn look_only(&self, world: Arc<dyn Backend>, mode: Mode, pending: Option<String>) -> (Finished, bool) {
+    async fn look_only(&self, role: Role, mode: Mode, pending: Option<String>) -> (Finished, bool) {
         let deadline = clock::now() + self.timeout();
-        let road = self.broker(world, mode, deadline);
+        let road = self.broker(role, mode, deadline);
         let result = self.plugins.converge(self.call(&road, deadline)).await;
         let result = match result {
             Ok(outputs) => road.finish().await.1.map(|()| outputs).map_err(PluginError::Call),

@@ -7,11 +7,10 @@ use runbook_model::call::CallError;
 use runbook_model::event::{Event, StepOutcome};
 use runbook_model::plan::OnUnreachable;
 
-use crate::ahead::Fate;
-use crate::attempt::{Broke, Finished, Outputs, Task};
-use crate::chain::Begun;
+use crate::attempt::{Broke, Finished, Task};
 use crate::clock;
 use crate::plugin::PluginError;
+use crate::prefetch::Turn;
 
 /// Between two looks at a host that does not answer, where the step waits for it.
 const UNREACHABLE_PAUSE: Duration = Duration::from_secs(5);
@@ -20,27 +19,13 @@ const UNREACHABLE_PAUSE: Duration = Duration::from_secs(5);
 const LONGEST_BACKOFF: Duration = Duration::from_secs(60 * 60);
 
 impl Task<'_> {
-    /// Carries the step out. `meanwhile` is called when a change has left, and when all that is left of it is to look whether it is well.
-    pub(crate) async fn apply(&self, meanwhile: &(dyn Fn() + Sync)) -> Finished {
+    /// Carries the step out.
+    pub(crate) async fn apply(&self, turn: Arc<Turn>) -> Finished {
         let attempts = self.step.retry.map_or(1, |retry| retry.attempts);
         let mut backoff = Duration::from_millis(self.step.retry.map_or(0, |retry| retry.backoff_ms));
         let longest = backoff.max(LONGEST_BACKOFF);
         let patience = clock::now() + self.timeout();
-        let fate = match self.shared.prefetch.chains.take(&self.instance) {
-            Some(Begun { fingerprint, fate: Fate::Made(_) }) if fingerprint != self.fingerprint() => {
-                Ok(Some(Fate::Open))
-            }
-            Some(Begun { fate, .. }) => Ok(Some(fate)),
-            None => self.as_forecast(meanwhile).await,
-        };
-        let is_open = match fate {
-            Ok(Some(Fate::Unchanged(outputs))) => return Finished::of(StepOutcome::Unchanged, Outputs::Known(outputs)),
-            Ok(Some(Fate::Made(outputs))) => return self.conclude(outputs).await,
-            Ok(Some(Fate::Open)) => true,
-            Ok(Some(Fate::Dropped) | None) => false,
-            Err(error) => return Finished::without_outputs(StepOutcome::Failed, error.to_string()),
-        };
-        let mut going = match self.set_out(is_open).await {
+        let mut going = match self.set_out(turn).await {
             Ok(going) => going,
             Err(finished) => return finished,
         };
@@ -48,7 +33,7 @@ impl Task<'_> {
         let mut tried = 1;
         loop {
             let waits = || self.step.on_unreachable == OnUnreachable::Wait && clock::now() < patience;
-            let error = match self.attempt(&mut going, attempts > tried || waits(), meanwhile).await {
+            let error = match self.attempt(&mut going, attempts > tried || waits()).await {
                 Ok(finished) => return Finished { later: going.later, ..finished },
                 Err(Broke::Stuck(why)) => {
                     return Finished { later: going.later, ..Finished::without_outputs(StepOutcome::Stuck, why) };
@@ -72,8 +57,11 @@ impl Task<'_> {
             };
             // To wait for a host is no attempt.
             let waits = matches!(error, PluginError::Call(CallError::Unreachable(_))) && waits();
+            // Neither is one that failed on a prefetched answer, which the step gets only once.
+            let was_outdated = going.turn.take_outdated();
             let (pause, again) = match &error {
                 _ if self.shared.cancel.is_cancelled() => (backoff, false),
+                _ if was_outdated => (Duration::ZERO, true),
                 _ if waits => (UNREACHABLE_PAUSE, true),
                 PluginError::Call(
                     CallError::Unreachable(_)
@@ -100,8 +88,6 @@ impl Task<'_> {
                 };
                 return Finished { outcome, later: going.later, ..finished };
             }
-            self.shared.prefetch.drop_all();
-            going.world = Arc::clone(&self.shared.backend);
             let event = Event::Retrying {
                 instance: self.instance.clone(),
                 error: CallError::Failed(error.to_string()),
@@ -114,7 +100,8 @@ impl Task<'_> {
                 () = tokio::time::sleep(pause) => {}
                 () = self.shared.cancel.cancelled() => {}
             }
-            if !waits {
+            self.shared.prefetch.drop_all();
+            if !waits && !was_outdated {
                 backoff = backoff.saturating_mul(2).min(longest);
                 tried += 1;
             }

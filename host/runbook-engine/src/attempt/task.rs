@@ -16,10 +16,10 @@ use runbook_model::secret_outputs;
 use serde_json::Value;
 
 use crate::attempt::{Finished, Outputs};
-use crate::backend::Backend;
 use crate::broker::{self, Broker, Mode, Pulse, Setup};
 use crate::journal::JournalError;
 use crate::plugin::{PluginCall, Plugins};
+use crate::prefetch::Role;
 use crate::resume::Replay;
 use crate::run::Gate;
 use crate::shared::Shared;
@@ -55,13 +55,13 @@ impl Task<'_> {
             .collect()
     }
 
-    pub(crate) fn broker(&self, world: Arc<dyn Backend>, mode: Mode, deadline: Instant) -> Arc<Broker> {
-        self.road(world, mode, deadline, Pulse::after(None, self.shared.now_ms()), None)
+    pub(crate) fn broker(&self, role: Role, mode: Mode, deadline: Instant) -> Arc<Broker> {
+        self.road(role, mode, deadline, Pulse::after(None, self.shared.now_ms()), None)
     }
 
     pub(super) fn road(
         &self,
-        world: Arc<dyn Backend>,
+        role: Role,
         mode: Mode,
         deadline: Instant,
         pulse: Arc<Pulse>,
@@ -69,7 +69,7 @@ impl Task<'_> {
     ) -> Arc<Broker> {
         let setup = Setup {
             shared: Arc::clone(self.shared),
-            world,
+            world: Arc::clone(&self.shared.backend),
             instance: self.instance.clone(),
             grants: Arc::clone(self.grants.get_or_init(|| Arc::new(self.grants()))),
             secrets: secrets_of_inputs(&self.inputs),
@@ -82,7 +82,7 @@ impl Task<'_> {
             as_user: self.step.as_user.clone(),
             quorum_lost: self.step.quorum_lost.clone(),
         };
-        Broker::going_on(setup, replay)
+        Broker::in_role(setup, replay, role)
     }
 
     fn grants(&self) -> Grants {

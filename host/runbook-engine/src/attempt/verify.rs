@@ -11,15 +11,16 @@ use crate::attempt::{Broke, Going, Task};
 use crate::broker::{Broker, Mode};
 use crate::clock;
 use crate::plugin::PluginError;
+use crate::prefetch::Role;
 use crate::resume::Replay;
 use crate::shared::lock;
 
 impl Task<'_> {
     /// After a change, the same function in plan mode must find nothing left to do.
-    pub(super) async fn check(&self) -> Result<(), PluginError> {
+    pub(super) async fn check(&self, role: Role) -> Result<(), PluginError> {
         let deadline = clock::now() + self.timeout();
         let overlay = Arc::new(Mutex::new(Overlay::default()));
-        let road = self.broker(Arc::clone(&self.shared.backend), Mode::Check(overlay), deadline);
+        let road = self.broker(role, Mode::Check(overlay), deadline);
         let result = self.plugins.converge(self.call(&road, deadline)).await;
         let mut left: Vec<String> =
             road.tally().planned.into_iter().filter(|p| !p.repeats && !p.perhaps).map(|it| it.summary).collect();
@@ -43,12 +44,11 @@ impl Task<'_> {
         if !self.action.verifies {
             return Ok(());
         }
-        let world = Arc::clone(&going.world);
         let road = if going.changed {
             self.tell(Event::Verifying { instance: self.instance.clone() }).await?;
-            self.road(world, Mode::Apply, deadline, Arc::clone(&going.pulse), going.replay.clone())
+            self.road(going.role(), Mode::Apply, deadline, Arc::clone(&going.pulse), going.replay.clone())
         } else {
-            self.broker(world, Mode::Check(Arc::default()), deadline)
+            self.broker(going.role(), Mode::Check(Arc::default()), deadline)
         };
         // It does not wait for turns that the step has already.
         *lock(&road.turns) = std::mem::take(&mut *lock(&before.turns));
@@ -88,8 +88,7 @@ impl Task<'_> {
         };
         if wrong.is_empty() && self.action.verifies {
             let deadline = clock::now() + self.timeout();
-            let world = Arc::clone(&self.shared.backend);
-            let road = self.broker(world, Mode::Check(Arc::default()), deadline);
+            let road = self.broker(Role::default(), Mode::Check(Arc::default()), deadline);
             match self.plugins.verify(self.call(&road, deadline)).await {
                 Ok(found) => wrong = found,
                 // A proof that needs a change cannot be given by looking.

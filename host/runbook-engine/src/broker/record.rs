@@ -12,15 +12,11 @@ use crate::backend::Progress;
 use crate::broker::{Broker, Mode};
 use crate::clock;
 use crate::journal::{Journal, JournalError, Place};
-use crate::shared::lock;
 
 impl Broker {
     /// Writes an event. In a check, calls leave no trace.
     pub(crate) async fn note(&self, event: Event, durable: bool) -> Result<Place, CallError> {
         if matches!(self.mode, Mode::Check(_)) {
-            if let Event::Looked { .. } | Event::Unchanged { .. } = event {
-                lock(&self.story).answered.push(event);
-            }
             return Ok(Place { seq: 0, at: self.pulse.now_ms.load(Ordering::Relaxed) });
         }
         let is_answer = !matches!(event, Event::Log { .. } | Event::Progress { .. });

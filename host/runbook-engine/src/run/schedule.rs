@@ -12,12 +12,12 @@ use futures::stream::FuturesUnordered;
 use runbook_model::event::{Instance, StepOutcome};
 use runbook_model::plan::{OnFailure, StepOnFailure};
 
-use crate::ahead::Lookouts;
 use crate::attempt::Finished;
 use crate::clock;
 use crate::deferred::Later;
 use crate::journal::JournalError;
 use crate::places::{Place, Places};
+use crate::prefetch::Prefetchers;
 use crate::run::{Engine, Progress, SharedOverlay};
 use crate::scope::Level;
 use crate::shared::lock;
@@ -69,7 +69,7 @@ impl Engine {
         let waits = level.runbook.waits();
         let at_once = if overlay.is_some() { 1 } else { steps.len() };
         let mut places = Places::new(level.runbook);
-        let lookouts = Lookouts::default();
+        let prefetchers = Prefetchers::default();
         let mut looking = FuturesUnordered::new();
         let mut running: FuturesUnordered<BoxFuture<'_, Result<(Turn, StepOutcome), JournalError>>> =
             FuturesUnordered::new();
@@ -81,7 +81,7 @@ impl Engine {
             overlay,
             progress,
             later,
-            lookouts: &lookouts,
+            prefetchers: &prefetchers,
         };
         let mut stopped: Option<String> = None;
         let mut well = true;
@@ -108,7 +108,7 @@ impl Engine {
             let next = tokio::select! {
                 biased;
                 next = running.next() => next,
-                () = lookouts.run(&mut looking) => None,
+                () = prefetchers.run(&mut looking) => None,
             };
             let Some(ended) = next else { break };
             let (turn, outcome) = ended?;
@@ -166,18 +166,13 @@ impl Engine {
         Ok(well)
     }
 
-    /// Records how a step ends whose turn does not come. It may have been begun all the same, and its change made: see chain.rs.
+    /// Records how a step ends whose turn does not come.
     async fn had_no_turn(
         &self,
         spot: Spot<'_, '_>,
         outcome: StepOutcome,
-        mut reason: String,
+        reason: String,
     ) -> Result<StepOutcome, JournalError> {
-        let begun = self.shared.prefetch.chains.of_step(&spot.level.path(&spot.step.id));
-        let (host, is_made) = begun.unwrap_or_default();
-        if is_made {
-            reason.push_str("; its change was made already, together with an earlier one");
-        }
-        self.ended(spot, host.as_deref(), Finished::without_outputs(outcome, reason), clock::now()).await
+        self.ended(spot, None, Finished::without_outputs(outcome, reason), clock::now()).await
     }
 }

@@ -2,10 +2,10 @@
 
 use runbook_model::plan::Uses;
 
-use crate::ahead::Lookouts;
 use crate::clock;
 use crate::deferred::Later;
 use crate::journal::JournalError;
+use crate::prefetch::Prefetchers;
 use crate::run::{ByHand, Engine, Progress};
 use crate::scope::Level;
 use crate::step::hosts::{members, roles};
@@ -31,8 +31,9 @@ impl Engine {
             return Ok(vec![format!("there is no action {plugin}/{action}")]);
         };
         let used = Used { plugin, action, consent };
-        let (later, lookouts) = (Later::default(), Lookouts::default());
-        let spot = Spot { level, index, step, item: None, overlay: None, progress, later: &later, lookouts: &lookouts };
+        let (later, prefetchers) = (Later::default(), Prefetchers::default());
+        let spot =
+            Spot { level, index, step, item: None, overlay: None, progress, later: &later, prefetchers: &prefetchers };
         let items = match level.items(step) {
             Ok(items) => items,
             Err(trouble) => return Ok(vec![self.in_trouble(trouble, spot).reason.unwrap_or_default()]),

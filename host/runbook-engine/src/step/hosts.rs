@@ -16,10 +16,10 @@ use crate::shared::lock;
 use crate::step::{Spot, Used};
 
 /// Names of the machines, by role of the action.
-pub(super) type Roles = Vec<(String, Vec<String>)>;
+pub(crate) type Roles = Vec<(String, Vec<String>)>;
 
 /// The host that an instance is for, where the step fans out, and its machines.
-pub(super) type Member = (Option<String>, Roles);
+pub(crate) type Member = (Option<String>, Roles);
 
 impl Engine {
     /// The hosts run beside each other; the first that fails lets the others finish and keeps new ones from starting.
@@ -42,7 +42,7 @@ impl Engine {
                     let known = self.learn(spot, needs, host_of(host.as_deref(), &roles).as_deref()).await;
                     let finished = match known.map(|()| self.task(spot, used, host.as_deref(), roles)) {
                         Ok(Ok(task)) => {
-                            let finished = self.one(&task, spot, host.as_deref()).await?;
+                            let finished = self.one(&task, spot).await?;
                             self.answered(spot, finished).await?
                         }
                         Ok(Err(trouble)) => self.in_trouble(trouble, spot),
@@ -86,7 +86,7 @@ pub(super) fn host_of(host: Option<&str>, roles: &Roles) -> Option<String> {
 }
 
 /// The instances of a step that are looked at together with one for this host: its own, or the only one.
-pub(super) fn members_with(spot: Spot<'_, '_>, action: &Action, host: Option<&str>) -> Result<Vec<Member>, Trouble> {
+pub(crate) fn members_with(spot: Spot<'_, '_>, action: &Action, host: Option<&str>) -> Result<Vec<Member>, Trouble> {
     let mut own = None;
     if let (Some(RoleOn { role, on: On::Static(hosts), .. }), Some(host)) = (spot.step.fan_out(), host)
         && hosts.len() > 1

@@ -1,18 +1,18 @@
 //! Runs that are cut off at every place, and gone on with or taken back: the end is the same as that of an undisturbed run, or the world
 //! as it was before.
 
-mod chains;
 #[path = "../common/mod.rs"]
 mod common;
 mod cuts;
 mod due;
+mod files;
 mod fit;
 mod plugin;
+mod prefetch;
 mod programs;
 mod replay;
 mod simulation;
 mod time;
-mod touches;
 mod undo;
 
 use std::collections::BTreeMap;
@@ -145,7 +145,7 @@ impl Run<'_> {
         }
         self.world.hang_up();
         let mut power = self.world.power();
-        (power.off, power.cut, power.arrivals) = (false, false, None);
+        (power.off, power.cut) = (false, false);
         let state = self.world.state();
         assert_eq!(state.gaps, Default::default());
         assert_eq!(state.violations, 0, "nothing is changed where nothing may be changed");

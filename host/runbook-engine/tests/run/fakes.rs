@@ -212,9 +212,6 @@ impl Plugins for Functions {
         let host = host.unwrap_or(Target::Controller);
         let (path, content) = (input("path"), input("content"));
         self.called.lock().expect("sound").push(path.clone());
-        if call.inputs["reads_clock"] == true {
-            road.now_ms();
-        }
         if call.inputs["waits"] == true {
             tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         }

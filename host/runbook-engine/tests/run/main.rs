@@ -1,10 +1,10 @@
 //! Runs against a world in memory: what is done, in which order, and how the run ends.
 
-mod ahead;
 #[path = "../common/mod.rs"]
 mod common;
 mod fakes;
 mod journal;
+mod prefetch;
 mod quorum;
 
 use std::path::PathBuf;

@@ -71,13 +71,6 @@ pub fn needs_facts(step: &Step) -> Needs {
     needs
 }
 
-/// Whether an expression of a step may speak of other steps.
-pub fn speaks_of_steps(step: &Step) -> bool {
-    let mut speaks = [&step.when, &step.unless].into_iter().flatten().any(|text| text.contains("steps"));
-    each_text(&step.with, &mut |text| speaks |= text.contains("steps"));
-    speaks
-}
-
 /// Whether a text is made of what a host says of itself.
 pub fn uses_facts(text: &str) -> bool {
     of_text(text) != Needs::Nothing

@@ -20,9 +20,7 @@ mod wanted;
 
 pub(crate) use eval::SECRET_HELP;
 pub use eval::{ExprError, Item, Items, Rendered, Unknown, condition, items, key, on_hosts, render, text, uses_only};
-pub use facts::{
-    FACTS, Needs, SCRIPT as FACTS_SCRIPT, needs_facts, read_facts, read_system, speaks_of_steps, uses_facts,
-};
+pub use facts::{FACTS, Needs, SCRIPT as FACTS_SCRIPT, needs_facts, read_facts, read_system, uses_facts};
 pub use filters::{filter_names, function_names, method_names, test_names};
 pub use scope::{HostView, InstanceView, Outputs, RunView, Scope};
 pub use secret::{SECRET, TEXT, is_reference, is_reserved, reference as secret_reference};

@@ -33,7 +33,7 @@ pub(crate) async fn look(machine: &Arc<Machine>, look: &FilesLook, ctx: &CallCon
             Ok(call::Answer::Stat(Some(stat(machine, &found.stat, Some(found.link_target))?.0)))
         }
         FilesLook::Read { limit, .. } => {
-            if ctx.read_only
+            if ctx.checks_last_change
                 && let Some(written) = machine.behind.content(look, &path, &jail(ctx.jail.as_deref())?).await
             {
                 return Ok(call::Answer::Bytes(written.into()));
@@ -47,7 +47,7 @@ pub(crate) async fn look(machine: &Arc<Machine>, look: &FilesLook, ctx: &CallCon
                 let (read, found) = futures::join!(reading, looks::question(machine, asked.clone(), ctx));
                 let bytes = read?.rest();
                 if let Ok(found) = found {
-                    machine.behind.was_read(asked, found, &bytes, before);
+                    machine.behind.was_read(asked, found, &bytes, before, ctx);
                 }
                 bytes
             } else {

@@ -24,7 +24,7 @@ pub(crate) fn question(act: &FilesAct, ctx: &CallContext) -> Result<Asked, CallE
         _ => wanted_sha256.as_deref().unwrap_or_default(),
     };
     Ok(Asked {
-        // Also in plans: what was seen ahead is what a run goes by.
+        // Also in plans, which say whether a removal can be undone.
         what: if act.want == FileWant::Absent { "tree" } else { "prior" },
         path,
         jail: jail(ctx.jail.as_deref())?,
@@ -62,7 +62,7 @@ pub(crate) async fn prior(machine: &Arc<Machine>, act: &FilesAct, ctx: &CallCont
     let asked = question(act, ctx)?;
     let attributes = attributes(act);
     let wanted_sha256 = matches!(act.want, FileWant::File { .. }).then(|| asked.wanted.clone());
-    let known = if ctx.read_only { machine.behind.found(&asked).await } else { None };
+    let known = if ctx.read_only { machine.behind.found(&asked, ctx).await } else { None };
     let found = match known {
         Some(found) => found,
         None => looks::question(machine, asked, ctx).await?,

@@ -1,4 +1,4 @@
-//! Changes of files of consecutive steps on one host travel together: that is not to be seen but in the time that they take.
+//! Consecutive steps that change files on one host: killed, failing and cancelled among them.
 
 use std::time::Duration;
 
@@ -51,7 +51,6 @@ fn a_run_that_is_killed_among_them_comes_to_the_same_end() {
     let before = changes(&lab);
     let out = env.run(&["exec", "x.toml"]).ok();
     let out = out.last_line("succeeded: 5 steps, 5 changed, 0 unchanged, 0 skipped, 0 failed");
-    // Two lines for each, as if each had travelled alone.
     let steps = ["app", "conf", "motd", "data", "note"];
     let shown =
         out.stderr.lines().filter_map(|line| steps.into_iter().find(|step| line[1..].contains(&format!(" {step} "))));
@@ -59,8 +58,6 @@ fn a_run_that_is_killed_among_them_comes_to_the_same_end() {
     assert_eq!(shown.collect::<Vec<_>>(), wanted, "{out}");
 
     let (after, records) = (changes(&lab), env.journal());
-    let behind = records.iter().filter(|record| matches!(record.event, Event::StepStarted { ahead: true, .. })).count();
-    assert_eq!(behind, 4, "they travelled together");
     assert_eq!(text(&lab, "h1", "/etc/motd"), "welcome\nrecovered\n");
     env.run(&["undo"]).ok();
     assert_as_before(&lab, &before);

@@ -1,4 +1,4 @@
-//! How often plugins are called for steps that are looked at ahead, and that the journal does not tell the difference.
+//! Prefetching leaves no trace in the journal, and doesn't call plugins for nothing again and again.
 
 use runbook_model::event::{Event, Verb};
 use serde_json::{Value, json};
@@ -46,12 +46,12 @@ fn bench() -> Bench {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_step_with_nothing_to_do_is_called_once_and_leaves_the_same_records() {
+async fn a_prefetched_step_is_called_again_at_its_turn_and_leaves_the_same_records() {
     for (action, with) in [("read", "path = \"/etc/x\""), ("put", "path = \"/etc/x\", content = \"old\"")] {
         let steps = step("it", action, with);
         let (bench, alone) = (bench(), bench().exec(&steps).await);
         let ahead = bench.exec(&(waiting("first") + &steps)).await;
-        assert_eq!(calls(&bench, "/etc/x"), 1, "{action}");
+        assert_eq!(calls(&bench, "/etc/x"), 2, "{action}");
         assert_eq!(records(&ahead, "it"), records(&alone, "it"));
         assert_eq!(records(&ahead, "it").len(), 3, "start, answer and end");
     }
@@ -81,25 +81,11 @@ async fn commands_without_a_guard_are_not_called_ahead_again_and_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_step_with_post_conditions_is_called_again() {
-    let bench = bench();
-    bench.exec(&(waiting("first") + &step("it", "write", "path = \"/etc/x\", content = \"old\""))).await;
-    assert_eq!(calls(&bench, "/etc/x"), 2);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_step_that_writes_a_file_is_called_ahead_and_for_its_check_and_leaves_the_same_records() {
+async fn a_step_that_writes_a_file_is_called_early_at_its_turn_and_for_its_check_and_leaves_the_same_records() {
     let steps = step("it", "put", "path = \"/etc/x\", content = \"new\"");
     let (bench, alone) = (bench(), bench().exec(&steps).await);
     let ahead = bench.exec(&(waiting("first") + &steps)).await;
-    assert_eq!(calls(&bench, "/etc/x"), 2);
+    assert_eq!(calls(&bench, "/etc/x"), 3);
     assert_eq!(records(&ahead, "it"), records(&alone, "it"));
     assert_eq!(bench.done(), ["n1: write /etc/x"]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_step_that_reads_the_clock_is_called_at_its_turn() {
-    let bench = bench();
-    bench.exec(&(waiting("first") + &step("it", "read", "path = \"/etc/x\", reads_clock = true"))).await;
-    assert_eq!(calls(&bench, "/etc/x"), 2);
 }

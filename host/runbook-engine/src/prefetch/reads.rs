@@ -1,0 +1,51 @@
+//! Tells plain reads from calls that run a command or wait. Whatever isn't listed here counts as a command.
+
+use runbook_model::call::{Act, Command, Input, KubeAct, KubeLook, Look, SshAct, SshLook};
+
+/// True if the observation neither waits for anything nor runs a program that could.
+pub(super) fn is_read(look: &Look) -> bool {
+    match look {
+        Look::Files(_)
+        | Look::Kube(KubeLook::Uid | KubeLook::Namespace { .. } | KubeLook::Get { .. } | KubeLook::List { .. }) => true,
+        Look::Ssh(SshLook::Observe { commands }) => commands.iter().all(is_path_test),
+        Look::Ssh(_) | Look::Kube(_) => false,
+    }
+}
+
+/// True if a plain read finds out what the change would meet.
+pub(super) fn prior_is_read(act: &Act) -> bool {
+    match act {
+        Act::Files(_) | Act::Kube(KubeAct::Apply { .. } | KubeAct::Patch { .. } | KubeAct::Delete { .. }) => true,
+        Act::Ssh(SshAct::Run { done_when, .. }) => done_when.as_deref().is_none_or(is_path_test),
+        Act::Ssh(_) | Act::Kube(_) => false,
+    }
+}
+
+/// True for `test -e PATH` and its like, the guard behind `creates`.
+fn is_path_test(command: &Command) -> bool {
+    let is_plain = command.env.is_empty() && command.files.is_empty() && command.stdin == Input::None;
+    let asks_for_a_path = |flag: &str| matches!(flag, "-e" | "-f" | "-d" | "-s" | "-L");
+    is_plain && matches!(&command.argv[..], [test, flag, _] if test == "test" && asks_for_a_path(flag))
+}
+
+#[cfg(test)]
+mod tests {
+    use runbook_model::call::Text;
+
+    use super::*;
+
+    fn observe(argv: &[&str], env: Vec<(String, Text)>) -> Look {
+        let argv = argv.iter().map(|word| (*word).to_owned()).collect();
+        Look::Ssh(SshLook::Observe { commands: vec![Command { argv, env, ..Command::default() }] })
+    }
+
+    #[test]
+    fn the_only_command_that_counts_as_a_read_is_a_test_of_a_path() {
+        assert!(is_read(&observe(&["test", "-e", "/srv/x"], Vec::new())));
+        for argv in [&["cloud-init", "status", "--wait"][..], &["cat", "/srv/fifo"], &["sh", "-c", "test -e /x"], &[]] {
+            assert!(!is_read(&observe(argv, Vec::new())), "{argv:?}");
+        }
+        let other_program = vec![("PATH".to_owned(), Text::plain("/opt/bin"))];
+        assert!(!is_read(&observe(&["test", "-e", "/srv/x"], other_program)));
+    }
+}
