@@ -162,3 +162,20 @@ fn a_run_whose_journal_filled_up_goes_on_when_there_is_space_and_does_nothing_tw
     assert!((1..STEPS).contains(&before), "{before} steps before it was full: {out}");
     assert_eq!(lines(&ledger), (0..STEPS).collect::<Vec<_>>(), "{out}");
 }
+
+#[test]
+fn a_command_whose_result_missed_the_journal_is_not_run_again() {
+    let env = TestEnv::new();
+    let ledger = folder(&env, "disk").join("ledger");
+    let runs = env.xdg().join("state/runbook/runs");
+    // The command itself fills the journal's disk, and prints more than is left of the journal's last block.
+    let script = format!("echo once >> {}; cat /dev/zero > {}/fill || seq 2000", ledger.display(), runs.display());
+    env.write(
+        "x.toml",
+        local(&format!("[[step]]\nid = \"s\"\nuses = \"core/script\"\non = \"here\"\nwith.script = '{script}'\n")),
+    );
+    let setup = format!("mkdir -p '{0}'\nmount -t tmpfs -o size=512k none '{0}'", runs.display());
+    let after = format!("rm '{}/fill'; \"$1\" resume; echo with space: $?", runs.display());
+    let out = mounted(&env, &setup, &["exec", "x.toml"], &after).code(7).stdout_has("with space: 0\n");
+    assert_eq!(std::fs::read_to_string(ledger).ok().as_deref(), Some("once\n"), "{out}");
+}

@@ -405,7 +405,7 @@ fn what_was_read_before_a_command_ended_is_read_again() {
 fn a_plan_ends_when_more_reads_wait_than_fit_into_one_batch() {
     let (lab, env) = (SshLab::start(1), TestEnv::new());
     let line = |n: usize| {
-        lab.host("h1").machine().put(&format!("/srv/f{n}"), "a\n", 0o644);
+        lab.host("h1").machine().put(format!("/srv/f{n}"), "a\n", 0o644);
         format!(
             "[[step]]\nid = \"s{n}\"\nuses = \"core/line\"\non = \"h1\"\ntimeout = \"60s\"\nwith = {{ path = \"/srv/f{n}\", line = \"b\" }}\n"
         )

@@ -25,5 +25,6 @@ mod static_ip;
 mod stored;
 mod support;
 mod system;
+mod system_disk;
 mod systemd;
 mod wires;

@@ -58,6 +58,11 @@ impl Backends {
         Self { machines, clusters: KubeBackend::new(Box::new(kubeconfigs)) }
     }
 
+    /// Leaves the notes about commands on the hosts when the connections end.
+    pub(crate) fn keep_notes(&self) {
+        self.machines.keep_notes();
+    }
+
     fn backend(&self, target: &Target) -> Result<&dyn Backend, CallError> {
         match target {
             Target::Machine(_) | Target::Controller => Ok(self.machines.as_ref()),

@@ -170,6 +170,9 @@ impl Launch {
 impl Launched {
     /// Ends the connections.
     pub(crate) async fn close(self) {
+        if !self.engine.shared.journal.has_ended() {
+            self.backends.keep_notes();
+        }
         // A host that does not say goodbye is left behind.
         let _ = tokio::time::timeout(GOODBYE, self.backends.close()).await;
         self.listening.abort();

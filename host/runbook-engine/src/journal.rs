@@ -132,6 +132,7 @@ impl Journal {
             arrived: Condvar::new(),
             syncs: AtomicU64::new(0),
             reads: AtomicU64::new(0),
+            has_ended: AtomicBool::new(false),
             holds_targets: AtomicBool::new(state.holds_targets()),
         });
         let path = file.as_ref().map(|(path, _)| path.clone());
@@ -215,6 +216,11 @@ impl Journal {
         }
     }
 
+    /// True if the end of this session is on the disk, and with it all events before.
+    pub fn has_ended(&self) -> bool {
+        self.queue.has_ended.load(Ordering::Relaxed)
+    }
+
     /// How often it was waited for the disk so far.
     pub fn syncs(&self) -> u64 {
         self.queue.syncs.load(Ordering::Relaxed)
@@ -235,6 +241,7 @@ struct Queue {
     syncs: AtomicU64,
     reads: AtomicU64,
     holds_targets: AtomicBool,
+    has_ended: AtomicBool,
 }
 
 #[derive(Default)]
@@ -354,6 +361,8 @@ impl Writer {
 
     fn take_in(&mut self, appends: Vec<Append>) {
         let durable = appends.iter().any(|append| append.durable);
+        let ends =
+            appends.iter().any(|append| append.durable && matches!(append.event, Some(Event::RunFinished { .. })));
         let mut lines = Vec::new();
         let mut written = Vec::with_capacity(appends.len());
         let mut legal = Ok(());
@@ -372,6 +381,7 @@ impl Writer {
         let result = self.write(&lines, durable).and(legal).inspect_err(|error| {
             lock(&self.queue.waiting).broken.get_or_insert_with(|| error.clone());
         });
+        self.queue.has_ended.fetch_or(ends && result.is_ok(), Ordering::Relaxed);
         self.queue.holds_targets.store(self.state.holds_targets(), Ordering::Relaxed);
         for (record, done) in written {
             // Before the one who waits goes on: after the last event that is the end of the process.

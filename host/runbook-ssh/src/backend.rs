@@ -1,6 +1,7 @@
 //! The backend of the ssh and files capabilities: sends each call to the machine that it is meant for.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -30,6 +31,7 @@ pub struct SshBackend {
     controller: OnceLock<Arc<Machine>>,
     machines: Mutex<BTreeMap<String, Arc<Machine>>>,
     ways: Ways,
+    keeps_notes: AtomicBool,
 }
 
 impl SshBackend {
@@ -41,6 +43,7 @@ impl SshBackend {
             controller: OnceLock::new(),
             machines: Mutex::default(),
             ways: Ways::default(),
+            keeps_notes: AtomicBool::new(false),
         }
     }
 
@@ -66,6 +69,11 @@ impl SshBackend {
     pub fn with_lease(mut self, lease: Duration) -> Self {
         self.ways.lease = lease;
         self
+    }
+
+    /// Makes `close` leave the notes about commands on the machines: the journal lacks results, and a resume will need them.
+    pub fn keep_notes(&self) {
+        self.keeps_notes.store(true, Ordering::Relaxed);
     }
 
     fn machine(&self, target: &Target) -> Result<Arc<Machine>, CallError> {
@@ -103,6 +111,66 @@ impl SshBackend {
                 net::resolve(machine, name, record_type, server.as_deref(), self, ctx).await.map(Answer::Names)
             }
         }
+    }
+
+    /// Takes the lease, and makes a change.
+    async fn change(&self, machine: &Arc<Machine>, act: &Act, prior: &Prior, ctx: &CallContext) -> Response {
+        let target = &machine.target;
+        let who = who(machine, target, act)?;
+        // Before anything is waited for: what is asked from now on comes behind it.
+        let turn = behind::begin(machine);
+        let held = match &ctx.mark {
+            Some(mark) => {
+                let held = lease::acquire(machine, who, mark, ctx).await?;
+                due::owe(machine, mark, ctx).await?;
+                Some((held, mark))
+            }
+            None => None,
+        };
+        let open = held.as_ref().map(|_| machine.leases.open(who));
+        let is_checked = ctx.origin.as_ref().is_some_and(|origin| !origin.is_undo);
+        match act {
+            Act::Ssh(SshAct::Run { done_when, .. }) => {
+                turn.is_made();
+                if let (Some(command), true) = (done_when, is_checked) {
+                    turn.ask_done(command, ctx);
+                }
+            }
+            Act::Files(act) => {
+                turn.is_made();
+                if is_checked {
+                    behind::ask_file(machine, act, ctx);
+                }
+            }
+            Act::Ssh(SshAct::Reboot { .. } | SshAct::Confirm { .. } | SshAct::Http { .. }) | Act::Kube(_) => {}
+        }
+        let response = match act {
+            Act::Ssh(act) => {
+                let marked = held.map(|(held, mark)| Marked::new(held, mark, outcome::kept(act)));
+                let output = self.ssh_act(machine, act, prior, marked.as_ref(), ctx).await;
+                output.map(|output| Answer::Outcome(Outcome::Done(output)))
+            }
+            Act::Files(act) => match prior {
+                Prior::File(prior) => {
+                    files::act(machine, act, prior, self, ctx).await.map_err(|error| in_doubt(error, machine))
+                }
+                Prior::None
+                | Prior::DoneWhen(_)
+                | Prior::Process { .. }
+                | Prior::Object { .. }
+                | Prior::PodFile { .. } => {
+                    Err(CallError::Invalid(format!("{} was not looked at before it is changed", act.path)))
+                }
+            },
+            Act::Kube(_) => Err(not_a_cluster(target)),
+        };
+        if let (Some(open), false) = (open, matches!(response, Err(CallError::Unreachable(_)))) {
+            open.ended();
+        }
+        if response.is_err() {
+            turn.failed();
+        }
+        response
     }
 
     async fn ssh_act(
@@ -238,59 +306,11 @@ impl Backend for SshBackend {
             return Err(CallError::Denied("a plan changes nothing".to_owned()));
         }
         let machine = self.machine(target)?;
-        let who = who(&machine, target, act)?;
-        // Before anything is waited for: what is asked from now on comes behind it.
-        let turn = behind::begin(&machine);
-        let held = match &ctx.mark {
-            Some(mark) => {
-                let held = lease::acquire(&machine, who, mark, ctx).await?;
-                due::owe(&machine, mark, ctx).await?;
-                Some((held, mark))
-            }
-            None => None,
-        };
-        let open = held.as_ref().map(|_| machine.leases.open(who));
-        let is_checked = ctx.origin.as_ref().is_some_and(|origin| !origin.is_undo);
-        match act {
-            Act::Ssh(SshAct::Run { done_when, .. }) => {
-                turn.is_made();
-                if let (Some(command), true) = (done_when, is_checked) {
-                    turn.ask_done(command, ctx);
-                }
-            }
-            Act::Files(act) => {
-                turn.is_made();
-                if is_checked {
-                    behind::ask_file(&machine, act, ctx);
-                }
-            }
-            Act::Ssh(SshAct::Reboot { .. } | SshAct::Confirm { .. } | SshAct::Http { .. }) | Act::Kube(_) => {}
-        }
-        let response = match act {
-            Act::Ssh(act) => {
-                let marked = held.map(|(held, mark)| Marked::new(held, mark, outcome::kept(act)));
-                let output = self.ssh_act(&machine, act, prior, marked.as_ref(), ctx).await;
-                output.map(|output| Answer::Outcome(Outcome::Done(output)))
-            }
-            Act::Files(act) => match prior {
-                Prior::File(prior) => {
-                    files::act(&machine, act, prior, self, ctx).await.map_err(|error| in_doubt(error, &machine))
-                }
-                Prior::None
-                | Prior::DoneWhen(_)
-                | Prior::Process { .. }
-                | Prior::Object { .. }
-                | Prior::PodFile { .. } => {
-                    Err(CallError::Invalid(format!("{} was not looked at before it is changed", act.path)))
-                }
-            },
-            Act::Kube(_) => Err(not_a_cluster(target)),
-        };
-        if let (Some(open), false) = (open, matches!(response, Err(CallError::Unreachable(_)))) {
-            open.ended();
-        }
-        if response.is_err() {
-            turn.failed();
+        let response = self.change(&machine, act, prior, ctx).await;
+        // The disk filled up after the lease was taken, and the command wasn't started. The notes move into memory for a second try.
+        if response == Err(machine.no_room_for_notes()) {
+            machine.leases.forget(who(&machine, target, act)?).await;
+            return self.change(&machine, act, prior, ctx).await;
         }
         response
     }
@@ -353,7 +373,7 @@ impl Backend for SshBackend {
         let doubtful = futures::future::join_all(machines.iter().map(|machine| machine.leases.in_doubt())).await;
         let doubtful = doubtful.concat();
         let closing = futures::stream::iter(&machines).for_each_concurrent(CLOSING, |machine| async {
-            lease::release(machine, &doubtful).await;
+            lease::release(machine, &doubtful, self.keeps_notes.load(Ordering::Relaxed)).await;
             machine.disconnect().await;
         });
         closing.await;

@@ -2,7 +2,10 @@
 //!
 //! The state folder of each user on the machine holds `lock` (run, session, expiry by the machine's clock, owner), and for each run
 //! a folder with its session and the marks of its changes; and `made`, how many folders above were made for it. All of it is gone
-//! after a run whose changes all had a known end.
+//! after a run whose results are all in its journal.
+//!
+//! While the disk is full or read-only, a folder in memory takes its place, so that a run can repair the disk. As long as any run has notes
+//! there, all runs use that folder.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -107,6 +110,13 @@ impl Leases {
         Open(slot)
     }
 
+    /// Makes the next [`acquire`] ask the machine, which then chooses the state folder anew.
+    pub(crate) async fn forget(&self, who: Who) {
+        if let Some(lease) = self.slot(who).lease.lock().await.as_ref() {
+            *lease.renewed() = None;
+        }
+    }
+
     /// The state folders in which marks must stay, since a change had no known end there.
     pub(crate) async fn in_doubt(&self) -> Vec<(String, String)> {
         let mut places = Vec::new();
@@ -166,7 +176,11 @@ pub(crate) async fn acquire(
     let (renewed, answer) = loop {
         let renewed = SystemTime::now();
         let all = [&arguments[..], &over].concat();
-        let answer = ask(machine, who, Lane::Change, || script(what, ACQUIRE, &all).or("acquire"), ctx).await?;
+        let mut answer = ask(machine, who, Lane::Change, || script(what, ACQUIRE, &all).or("acquire"), ctx).await?;
+        // The worker knows only the usual case.
+        if answer == ["S"] {
+            answer = ask(machine, who, Lane::Change, || script(what, ACQUIRE, &all), ctx).await?;
+        }
         let ["H", path, run, left, owner, session, expiry] = answer.iter().map(String::as_str).collect::<Vec<_>>()[..]
         else {
             break (renewed, answer);
@@ -229,12 +243,12 @@ pub(crate) async fn acquire(
     Ok(held)
 }
 
-/// Gives back what is held of a machine. Marks stay in the state folders `doubtful`.
-pub(crate) async fn release(machine: &Arc<Machine>, doubtful: &[(String, String)]) {
+/// Gives back what is held of a machine. Marks stay in the state folders `doubtful`, or in all if `keeps_all`.
+pub(crate) async fn release(machine: &Arc<Machine>, doubtful: &[(String, String)], keeps_all: bool) {
     for who in [Who::Login, Who::Root] {
         let slot = machine.leases.slot(who);
         let Some(lease) = slot.lease.lock().await.take() else { continue };
-        let keep = doubtful.contains(&lease.held.place());
+        let keep = keeps_all || doubtful.contains(&lease.held.place());
         // A machine that was lost in the middle of a change is not waited for once more: the lease ends by itself.
         if keep && machine.live_connection().await.is_none() {
             continue;

@@ -505,14 +505,20 @@ impl Machine {
         Err(CallError::Failed(format!("{what} on {}: {said}", self.name)))
     }
 
+    /// The error of a command that refused to start because it couldn't leave a note.
+    pub(crate) fn no_room_for_notes(&self) -> CallError {
+        CallError::Failed(format!(
+            "the command was not started on {}: its start could not be noted in the state folder there (disk full, or read-only?)",
+            self.name
+        ))
+    }
+
     /// How a command ended, where it was started.
     pub(crate) fn output(&self, what: &str, frame: Frame) -> Result<Output, CallError> {
         let failed = |why: &str| Err(CallError::Failed(format!("{what} was not started on {}: {why}", self.name)));
         match frame.refused.as_deref() {
             Some("cwd") => return failed("its working directory cannot be entered (not there, or no permission)"),
-            Some("marks") => {
-                return failed("its start could not be noted in the state folder there (disk full, or read-only?)");
-            }
+            Some("marks") => return Err(self.no_room_for_notes()),
             Some("session") => {
                 return Err(CallError::Conflict(format!(
                     "{what} was not started on {}: a newer session of this run is in charge",

@@ -116,7 +116,7 @@ impl Script {
         }
         let files: Vec<_> = commands.iter().flat_map(|command| &command.files).collect();
         if !files.is_empty() {
-            self.add("if RB_D=$(umask 077; mktemp -d \"${TMPDIR:-/tmp}/runbook.XXXXXXXXXX\" 2>/dev/null)\nthen\n");
+            self.add("if RB_D=$(rb_temporary \"${TMPDIR:-/tmp}\" || rb_temporary /dev/shm)\nthen\n");
             self.mark(nonce, "D", "\"$RB_D\"", &[stderr]);
             self.add("fi\nif [ -n \"$RB_D\" ] && ( umask 077");
             for (name, content) in &files {

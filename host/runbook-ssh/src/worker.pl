@@ -480,21 +480,21 @@ sub folders {
 sub acquire {
     my ($run, $session, $owner, $seconds, @over) = @_;
     my ($state, $user) = map { $_ // "" } @ENV{qw(XDG_STATE_HOME HOME)};
-    my $shared;
     my $g =
           $state =~ m{\A/}           ? "$state/runbook-target"
         : -w "/var/lib"              ? "/var/lib/runbook"
         : $user ne "" && -w $user    ? "$user/.local/state/runbook-target"
-        :                              ($shared = (-w "/var/tmp" ? "/var/tmp" : "/tmp") . "/runbook-$>");
+        :                              return "S\0";
+    # Whatever is unusual, such as a full or read-only disk, is left to the shell.
+    return "S\0" if grep { -d "$_/runbook-state-$>$g/runs" } qw(/run/lock /dev/shm /tmp);
     umask 077;
     my $d = "$g/runs/$run";
     my ($fresh, $m, $p) = (!-d $d, 0, $g);
     while ($p =~ s{/[^/]*\z}{} && $p ne "" && !-d $p) { $m++ }
     # Somebody who gives the machine back may remove a folder in between.
-    folders($d) or folders($d) or fail("$d: $!");
-    # Anybody may make folders where we have no home.
-    !$shared || -o $g && !-l $g or fail("$g belongs to somebody else");
-    $m == 0 or note("$g/made", $m);
+    my $has_room = (folders($d) || folders($d)) && ($m == 0 || note("$g/made", $m)) && note("$d/room.$$", "x");
+    unlink "$d/room.$$";
+    return "S\0" if !$has_room;
     my $now = time;
     my ($r, $s, $t, $o) = guard($g, "$run $session " . ($now + $seconds) . " $owner");
     my $over = "";

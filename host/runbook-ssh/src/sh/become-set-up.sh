@@ -17,6 +17,12 @@ rb_exec() {
 [ -z "$RB_PERL" ] || exec "$RB_PERL" -e 'use POSIX (); POSIX::setsid(); exec { $ARGV[0] } @ARGV or print STDERR "$ARGV[0]: $!\n"; exit 127' -- "$@"
 exec "$@"
 }
+rb_temporary() {
+umask 077
+RB_T=$(mktemp -d "$1/runbook.XXXXXXXXXX") || return
+echo >"$RB_T/.room" || { rm -rf "$RB_T"; return 1; }
+echo "$RB_T"
+} 2>/dev/null
 rb_pid() {
 RB_P=0
 if cd -P /proc/self 2>/dev/null; then RB_P=${PWD##*/}; cd "$OLDPWD" 2>/dev/null || cd /; fi

@@ -1,7 +1,7 @@
 lease_folder
 printf 'K\0'
-[ -d "$RB_G/due" ] || exit 0
-for f in "$RB_G"/due/*; do
+lease_ours "$RB_TOP" || RB_RAM=$RB_DISK
+for f in "$RB_DISK"/due/* "$RB_RAM"/due/*; do
 case $f in *.new) continue ;; esac
 l=
 { IFS= read -r l <"$f"; } 2>/dev/null || continue

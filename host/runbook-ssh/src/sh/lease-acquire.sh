@@ -1,27 +1,43 @@
-shared=
+# Ends with the answer H if the lock that was read belongs to another run, unless that one may be taken over.
+held() {
+over=
+[ -n "$r" ] && [ "$r" != "$run" ] && [ "$t" -gt "$now" ] || return 0
+over=$1/runs/$r
+[ "$r $s $t" != "$may_take" ] || return 0
+[ -z "$new" ] || rmdir "$RB_G/runs/$run" 2>/dev/null
+printf 'H\0%s\0%s\0%s\0%s\0%s\0%s\0' "$1/lock" "$r" "$((t-now))" "$o" "$s" "$t"
+exit
+}
+# Makes the folder of the run, and tries whether there's room for a note.
+enter() {
+new=1
+[ ! -d "$RB_G/runs/$run" ] || new=
+lease_make "runs/$run" || return
+e=$({ printf 'x\n' >"$RB_G/runs/$run/room.$$"; } 2>&1)
+k=$?
+rm -f "$RB_G/runs/$run/room.$$" 2>/dev/null
+return $k
+}
+run=$1 may_take="$5 $6 $7" now=$(date +%s)
 lease_folder
 umask 077
-d=$RB_G/runs/$1
-new=1
-[ ! -d "$d" ] || new=
-m=0 p=${RB_G%/*}
-while [ -n "$p" ] && [ ! -d "$p" ]; do m=$((m+1)) p=${p%/*}; done
-# Somebody who gives the machine back may remove a folder in between.
-e=$(mkdir -p "$d" 2>&1) || e=$(mkdir -p "$d" 2>&1) || lease_refuse "$e"
-# Anybody may make folders where we have no home.
-if [ -n "$shared" ] && { ! [ -O "$RB_G" ] || [ -L "$RB_G" ]; }; then lease_refuse "$RB_G belongs to somebody else"; fi
-[ $m = 0 ] || printf '%s\n' "$m" >"$RB_G/made"
-now=$(date +%s)
+if [ "$RB_G" = "$RB_RAM" ] || ! enter; then
+# The lock on the disk still counts, and the run's notes there move along.
+lease_read "$RB_DISK"
+held "$RB_DISK"
+stale=$over
+[ "$r" != "$run" ] || stale=1
+RB_G=$RB_RAM
+enter || lease_refuse "neither $RB_DISK nor $RB_RAM can be written (disk full, or read-only?): $e"
+if [ -n "$new" ] && [ -f "$RB_DISK/runs/$run/session" ]; then
+e=$(cp -R "$RB_DISK/runs/$run" "$RB_G/runs/" 2>&1) || { rm -rf -- "$RB_G/runs/$run"; lease_refuse "$e"; }
+new=
+fi
+{ rm -rf -- "$RB_DISK/runs/$run"; [ -z "$stale" ] || rm -f "$RB_DISK/lock"; (RB_G=$RB_DISK; lease_leave); } 2>/dev/null
+fi
+d=$RB_G/runs/$run
 lease_guard "$1 $2 $((now+$4)) $3"
-over=
-if [ -n "$r" ] && [ "$r" != "$1" ] && [ "$t" -gt "$now" ]; then
-if [ "$r $s $t" != "$5 $6 $7" ]; then
-[ -z "$new" ] || rmdir "$d"
-printf 'H\0%s\0%s\0%s\0%s\0%s\0%s\0' "$RB_G/lock" "$r" "$((t-now))" "$o" "$s" "$t"
-exit
-fi
-over=$RB_G/runs/$5
-fi
+held "$RB_G"
 lease_session "$d"
 if [ "$RB_X" -gt "$2" ] || { [ "$r" = "$1" ] && [ "$s" -gt "$2" ]; }; then printf 'N\0'; exit; fi
 [ "$RB_X" -gt 0 ] && [ -n "$RB_Y" ] || RB_Y=$2

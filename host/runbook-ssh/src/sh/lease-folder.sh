@@ -1,11 +1,33 @@
+# Sets RB_DISK, the state folder on the disk, and RB_RAM, which takes its place while that disk is full or read-only. RB_G is the one in use.
+# RB_SHARED is the part of RB_DISK that anybody could have made, and RB_TOP that of RB_RAM.
 lease_folder() {
+RB_U=$(id -u) RB_SHARED= RB_OWN=${HOME:-}/.local/state/runbook-target
 case ${XDG_STATE_HOME:-} in
-/*) RB_G=$XDG_STATE_HOME/runbook-target ;;
-*) if [ -w /var/lib ]; then RB_G=/var/lib/runbook
-elif [ -n "${HOME:-}" ] && [ -w "$HOME" ]; then RB_G=$HOME/.local/state/runbook-target
-elif [ -w /var/tmp ]; then RB_G=/var/tmp/runbook-$(id -u) shared=1
-else RB_G=/tmp/runbook-$(id -u) shared=1; fi ;;
+/*) RB_DISK=$XDG_STATE_HOME/runbook-target ;;
+*) if [ -w /var/lib ] || { [ "$RB_U" = 0 ] && [ ! -d "$RB_OWN" ]; }; then RB_DISK=/var/lib/runbook
+elif [ -n "${HOME:-}" ] && { [ -w "$HOME" ] || [ -O "$HOME" ]; }; then RB_DISK=$RB_OWN
+elif [ -w /var/tmp ]; then RB_DISK=/var/tmp/runbook-$RB_U RB_SHARED=$RB_DISK
+else RB_DISK=/tmp/runbook-$RB_U RB_SHARED=$RB_DISK; fi ;;
 esac
+# systemd empties /dev/shm of ordinary users when they log out.
+if [ "$RB_U" != 0 ] && [ -w /run/lock ]; then RB_TOP=/run/lock
+elif [ -w /dev/shm ] && { [ "$RB_U" = 0 ] || [ ! -d /run/systemd/system ]; }; then RB_TOP=/dev/shm
+else RB_TOP=/tmp; fi
+RB_TOP=$RB_TOP/runbook-state-$RB_U
+RB_RAM=$RB_TOP$RB_DISK RB_G=$RB_DISK
+if [ -d "$RB_RAM/runs" ] && lease_ours "$RB_TOP"; then RB_G=$RB_RAM; fi
+}
+lease_ours() { [ -O "$1" ] && [ ! -L "$1" ]; }
+# Makes the folder $1 below RB_G, and notes how many folders above RB_G that has made. $e says why it failed.
+lease_make() {
+m=0 p=${RB_G%/*}
+while [ -n "$p" ] && [ ! -d "$p" ]; do m=$((m+1)) p=${p%/*}; done
+# Somebody who gives the machine back may remove a folder in between.
+e=$(mkdir -p "$RB_G/$1" 2>&1) || e=$(mkdir -p "$RB_G/$1" 2>&1) || return
+p=$RB_SHARED
+[ "$RB_G" = "$RB_DISK" ] || p=$RB_TOP
+if [ -n "$p" ] && ! lease_ours "$p"; then printf 'X\0%s\0' "$p belongs to somebody else"; exit 0; fi
+[ $m = 0 ] || e=$({ printf '%s\n' "$m" >"$RB_G/made"; } 2>&1)
 }
 lease_leave() {
 m=

@@ -15,8 +15,12 @@ done
 set +C
 trap 'rm -f "$RB_G/lock.new"' EXIT
 trap 'exit 1' HUP INT TERM PIPE
+lease_read "$RB_G"
+}
+# Reads the lock in the folder $1: run, session, expiry and owner.
+lease_read() {
 r= s= t= o=
-{ read -r r s t o <"$RB_G/lock"; } 2>/dev/null
+{ read -r r s t o <"$1/lock"; } 2>/dev/null
 # What cannot be read holds nothing.
 case $s in '' | *[!0-9]*) r= s=0 ;; esac
 case $t in '' | *[!0-9]*) r= t=0 ;; esac
