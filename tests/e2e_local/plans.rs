@@ -2,6 +2,8 @@
 
 use runbook_tests::{Outcome, TestEnv};
 
+use crate::support::{folder, local};
+
 struct Home(TestEnv);
 
 impl Home {
@@ -230,4 +232,40 @@ fn what_may_be_so_already_is_not_refused_for_a_receipt() {
     let plan = plan.last_line("plan: 2 steps, 1 would change, 1 may change, 0 unchanged, 0 skipped, 0 failed");
     plan.stdout_has("it needs a receipt of kind `db`, and there is none");
     home.exec(&steps).ok().last_line("succeeded: 2 steps, 1 changed, 1 unchanged, 0 skipped, 0 failed");
+}
+
+#[test]
+fn a_plan_says_which_changes_cannot_be_undone() {
+    let env = TestEnv::new();
+    let disk = folder(&env, "sizes");
+    let step = |id: &str, uses: &str, with: String| {
+        format!("[[step]]\nid = \"{id}\"\nuses = \"core/{uses}\"\non = \"here\"\nwith = {{ {with} }}\n")
+    };
+    for (name, size) in [("small", 1 << 10), ("large", 9 << 20)] {
+        let (tree, file) = (disk.join(name), disk.join(format!("{name}.img")));
+        std::fs::create_dir(&tree).expect("our own folder");
+        for path in [tree.join("data"), file.clone()] {
+            std::fs::write(path, vec![0; size]).expect("our own folder");
+        }
+        let remove = step("remove", "absent", format!("path = {tree:?}"));
+        env.write("x.toml", local(&(remove + &step("write", "file", format!("path = {file:?}, content = \"x\"")))));
+        let out = env.run(&["plan", "x.toml"]).ok();
+        assert_eq!(out.stdout.matches("can't be undone").count(), if name == "large" { 2 } else { 0 }, "{out}");
+    }
+    env.write("x.toml", local(&step("run", "command", "argv = [\"true\"]".to_owned())));
+    env.run(&["plan", "x.toml"]).ok().stdout_has("can only be undone by hand");
+}
+
+#[test]
+fn an_error_stays_one_behind_a_change_that_has_nothing_to_do_with_it() {
+    let env = TestEnv::new();
+    let disk = folder(&env, "unrelated");
+    let steps = format!(
+        "[[step]]\nid = \"first\"\nuses = \"core/directory\"\non = \"here\"\nwith.path = {:?}\n\
+         [[step]]\nid = \"edit\"\nuses = \"core/line\"\non = \"here\"\nwith = {{ path = {:?}, line = \"x\" }}\n",
+        disk.join("new"),
+        disk.join("missing")
+    );
+    env.write("x.toml", local(&steps));
+    env.run(&["plan", "x.toml"]).code(1).stdout_has("doesn't exist").stdout_has("1 failed");
 }

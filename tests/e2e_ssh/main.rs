@@ -16,6 +16,7 @@ mod fleet;
 mod keys;
 mod nodes;
 mod passwords;
+mod plan_errors;
 mod quorum;
 mod recover;
 mod rehearse;

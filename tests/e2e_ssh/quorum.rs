@@ -1,6 +1,8 @@
 //! Of the hosts that decide together, so many stay that they still can.
 
-use runbook_tests::{LOGIN_FREE, SshLab, TestEnv};
+use std::time::Duration;
+
+use runbook_tests::{LOGIN_FREE, SshLab, TestEnv, wait_until};
 
 const QUORUM: &str = r#"
 [quorum.store]
@@ -53,13 +55,14 @@ fn a_member_goes_only_where_enough_others_stay() {
 
 #[test]
 fn what_is_lost_comes_back_with_copies_and_a_typed_word() {
-    let (lab, env) = (SshLab::start(3), TestEnv::new());
+    let (mut lab, env) = (SshLab::start(3), TestEnv::new());
     set(&lab, &["h1"]);
     for host in lab.hosts() {
         assert!(host.run(&["sh", "-c", "echo data > /srv/data"]).status.success());
     }
     let start = "[[step]]\nid = \"start\"\nuses = \"core/script\"\non = \"h2\"\nwith = { script = \"touch /srv/up\", harmless = true }\n";
-    write(&lab, &env, start);
+    // The last member that runs isn't touched without them.
+    write(&lab, &env, &start.replace("h2", "h1"));
     env.run(&["exec", "x.toml"]).code(1).stderr_has("quorum_lost = \"store\"");
 
     write(&lab, &env, &format!("{start}quorum_lost = \"store\"\n"));
@@ -69,9 +72,71 @@ fn what_is_lost_comes_back_with_copies_and_a_typed_word() {
     let exec = ["exec", "--abandon", "x.toml", "--approve", "start=yes"];
     env.run(&exec).code(1).stderr_has("a receipt of kind `backup` for h1:/srv/data");
 
-    let copies = "[[step]]\nid = \"copies\"\nuses = \"core/receipt\"\non = [\"h1\", \"h2\", \"h3\"]\n\
+    // A dead host can't have a copy.
+    lab.host_mut("h3").stop();
+    let copies = "[[step]]\nid = \"copies\"\nuses = \"core/receipt\"\non = [\"h1\", \"h2\"]\n\
                   with = { kind = \"backup\", subject = \"{{ host.name }}:/srv/data\", path = \"/srv/data\" }\n";
     write(&lab, &env, &format!("{copies}{start}"));
-    env.run(&exec).ok();
+    env.run(&exec).ok().stderr_has("except h3");
     assert!(lab.host("h2").path("/srv/up").exists());
+}
+
+fn script(id: &str, on: &str, script: &str) -> String {
+    format!("[[step]]\nid = \"{id}\"\nuses = \"core/script\"\non = {on}\nwith.script = '{script}'\n")
+}
+
+#[test]
+fn members_that_are_down_are_repaired_side_by_side() {
+    let (lab, env) = (SshLab::start(3), TestEnv::new());
+    // Like etcd, each of them comes up only when the other one has been started, too. They share /proc.
+    let both = lab.hosts()[1..].iter().map(|host| format!("[ -e {} ]", host.path("/srv/started").display()));
+    let start = format!(
+        "touch /srv/started; until {}; do sleep 0.1; done; touch /srv/up",
+        both.collect::<Vec<_>>().join(" && ")
+    );
+    for up in [&["h1"][..], &[]] {
+        set(&lab, up);
+        lab.hosts().iter().for_each(|host| drop(host.run(&["rm", "-f", "/srv/started"])));
+        write(&lab, &env, &(script("start", "[\"h2\", \"h3\"]", &start) + "timeout = \"90s\"\n"));
+        env.run(&["plan", "x.toml"]).ok();
+        env.run(&["exec", "x.toml"]).ok().stderr_has("h3 is down already");
+        assert!(["h2", "h3"].iter().all(|host| lab.host(host).path("/srv/up").exists()));
+    }
+}
+
+#[test]
+fn a_plan_counts_the_members_that_its_earlier_steps_take_down() {
+    let (lab, env) = (SshLab::start(3), TestEnv::new());
+    set(&lab, &["h1", "h2", "h3"]);
+    let stop = |host: &str| {
+        format!("[[step]]\nid = \"stop_{host}\"\nuses = \"core/absent\"\non = \"{host}\"\nwith.path = \"/srv/up\"\n")
+    };
+    let words = "2 of 3 are healthy; without h2 1 is left";
+    write(&lab, &env, &[stop("h1"), script("start", "\"h1\"", "touch /srv/up"), stop("h2")].concat());
+    env.run(&["plan", "x.toml"]).ok();
+    write(&lab, &env, &(stop("h1") + &stop("h2")));
+    env.run(&["plan", "x.toml"]).code(1).stdout_has(words);
+    env.run(&["exec", "x.toml"]).code(1).stderr_has(words);
+}
+
+#[test]
+fn two_computers_never_take_down_two_members() {
+    let (lab, slow, quick) = (SshLab::start(3), TestEnv::new(), TestEnv::new());
+    set(&lab, &["h1", "h2", "h3"]);
+    write(&lab, &quick, &script("stop", "\"h1\"", "rm /srv/up"));
+    write(&lab, &slow, &script("stop", "\"h2\"", "rm /srv/up"));
+    // The slow one learns that h1 is healthy, and is then held up.
+    let held_up =
+        r#"["sh", "-c", "test -e /srv/up || exit; touch /srv/asked; while [ -e /srv/hold ]; do sleep 0.1; done"]"#;
+    let text = std::fs::read_to_string(slow.work().join("x.toml")).expect("it was written");
+    slow.write("x.toml", text.replace(r#"["test", "-e", "/srv/up"]"#, held_up));
+    lab.host("h1").machine().put("/srv/hold", "", 0o644);
+    let running = slow.start(&["exec", "x.toml"]);
+    wait_until("h1 was asked", Duration::from_secs(120), || lab.host("h1").path("/srv/asked").exists());
+
+    let out = quick.run(&["exec", "x.toml"]).stderr_has("is held by the run");
+    std::fs::remove_file(lab.host("h1").path("/srv/hold")).expect("it was put there");
+    running.wait().ok();
+    let up = ["h1", "h2", "h3"].map(|host| lab.host(host).path("/srv/up").exists());
+    assert_eq!(up, [true, false, true], "{out}");
 }

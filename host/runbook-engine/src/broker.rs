@@ -4,6 +4,7 @@
 //! only after its intent is durable. In a plan or a check of convergence, observations go to the world through the overlay,
 //! and changes go into the overlay. What the journal already knows of an attempt is answered from there.
 
+mod planning;
 mod pulse;
 mod record;
 mod secrets;
@@ -278,9 +279,7 @@ impl Broker {
                 }
             }
         };
-        if matches!(response, Err(CallError::Unknown(_))) {
-            lock(&self.tally).perhaps = true;
-        }
+        self.count_answer(&target, &response);
         self.looked(call, Request { target, call: Call::Look(look) }, &response, started).await?;
         response
     }
@@ -339,6 +338,10 @@ impl Road for Broker {
             Ok(passed) => passed.jail,
             Err(error) => return self.deny(call, request, error).await,
         };
+        if let Err(error) = Box::pin(self.check_login(&request.target, &request.call)).await {
+            self.looked(call, request, &Err(error.clone()), clock::now()).await?;
+            return Err(error);
+        }
         let Request { target, call: what } = request;
         match what {
             Call::Look(look) => {

@@ -87,7 +87,9 @@ impl Broker {
             Mode::Plan(overlay) | Mode::Check(overlay) => {
                 // Where an answer was unknown before, it may not be asked for.
                 let sure = if lock(&self.tally).perhaps { Sure::Perhaps } else { Sure::Certain };
+                let is_measured = lock(overlay).prior(target, &change.act, |_| String::new()).is_none();
                 lock(overlay).record(&self.instance.step, target, change, &visible, sure);
+                Box::pin(self.warn_without_undo(&passage, &visible, is_measured)).await?;
                 self.planned(&passage, &diff, sure).await
             }
             Mode::Apply => Box::pin(self.apply(passage, diff, prior, visible)).await,
@@ -146,6 +148,7 @@ impl Broker {
         let change = &passage.change;
         let prior = overlay::unseen(&change.act, |content| self.wanted_sha256(content));
         lock(overlay).record(&self.instance.step, &passage.target, change, &prior, sure);
+        self.warn_without_undo(&passage, &prior, false).await?;
         let diff = delta::unseen(change);
         self.planned(&passage, &diff, sure).await
     }
@@ -356,19 +359,6 @@ impl Broker {
     pub async fn wait_for_changes(&self) {
         // Whatever does not come back in this time is in doubt.
         let _ = tokio::time::timeout(SETTLING, self.in_flight.write()).await;
-    }
-
-    /// In a plan, what cannot be looked at because something before it is only planned, is unknown and no error.
-    pub(crate) fn before_its_time(&self, target: &Target, error: CallError) -> CallError {
-        let overlay = match &self.mode {
-            Mode::Apply => return error,
-            Mode::Plan(overlay) | Mode::Check(overlay) => overlay,
-        };
-        let pending = lock(overlay).pending(target).map(str::to_owned);
-        match (pending, error) {
-            (_, error @ (CallError::Denied(_) | CallError::Unknown(_))) | (None, error) => error,
-            (Some(step), error) => CallError::Unknown(format!("cannot be looked at before {step} ({error})")),
-        }
     }
 
     fn wanted_sha256(&self, content: &Content) -> String {

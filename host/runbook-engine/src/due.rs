@@ -224,8 +224,8 @@ impl Engine {
         let mut due = past.is_some_and(|past| past.started.is_some() && past.ended.is_none()).then(String::new);
         for machine in machines {
             let target = Target::Machine(machine);
-            let pending = || Some(lock(spot.overlay?).pending(&target)?.to_owned());
-            let found = match (self.note(spot.step, task, &target, &key).await, pending()) {
+            let creator = || Some(lock(spot.overlay?).creator(&target)?.to_owned());
+            let found = match (self.note(spot.step, task, &target, &key).await, creator()) {
                 (Ok(found), _) => found,
                 (Err(_), Some(step)) => return Ok(Duty::Perhaps(format!("cannot be looked at before {step}"))),
                 (Err(finished), None) => return Err(finished),

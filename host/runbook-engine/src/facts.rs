@@ -70,7 +70,7 @@ impl Engine {
         let target = Target::Machine(host.to_owned());
         let instance = spot.level.instance(spot.step, Some(host), spot.item);
         let found = self.ask_machine(spot.step, || self.facts_of(&instance, &target, needs)).await;
-        let pending = || Some(lock(spot.overlay?).pending(&target)?.to_owned());
+        let creator = || Some(lock(spot.overlay?).creator(&target)?.to_owned());
         match found {
             Ok(facts) => {
                 if spot.overlay.is_none() {
@@ -81,7 +81,7 @@ impl Engine {
                 all.learn(host, Known::Facts(facts));
                 Ok(())
             }
-            Err(finished) => match pending() {
+            Err(finished) => match creator() {
                 Some(step) => {
                     all.learn(host, Known::Later(step));
                     Ok(())

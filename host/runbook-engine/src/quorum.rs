@@ -1,23 +1,27 @@
-//! Quorums: of the hosts that decide together, so many stay that they still can.
+//! Quorums: no change takes down so many members that the others can't decide any more.
 //!
-//! Checked where every change passes, so that no step, plugin or command walks past it. A step that takes a member away has its turn until it
-//! has ended: another one looks at the members after that.
+//! The guard sits where every change passes, so no step, plugin or command gets past it. It never blocks a repair: a change that only starts a
+//! member, or works on one that is down already, takes nobody away. For any other change, the step waits for its turn, locks all members, and
+//! only then checks their health. It keeps the turn until it has ended, and the locks until the run has.
 
+mod members;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::join_all;
-use runbook_model::call::{Act, CallError, Change, Command, KubeAct, Level, ObjectRef, SshAct, Target};
+use runbook_model::call::{Act, Answer, CallError, Command, Exit, Level, Look, SshAct, SshLook, Target};
 use runbook_model::event::Event;
-use runbook_model::facet::Facet;
 use runbook_model::plan::{NeedsReceipt, Quorum, Runbook};
-use serde_json::Value;
 use tokio::sync::{Mutex as Turn, OwnedMutexGuard};
 
+use crate::backend::CallContext;
 use crate::broker::{Broker, Mode};
 use crate::change::Passage;
 use crate::clock;
 use crate::shared::lock;
+use members::Impact;
 
 /// How long the others may take to be healthy again, where the runbook does not say.
 const WITHIN: Duration = Duration::from_secs(2 * 60);
@@ -36,6 +40,8 @@ pub struct Quorums(Mutex<Vec<Rule>>);
 struct Rule {
     quorum: Arc<Quorum>,
     turn: Arc<Turn<()>>,
+    /// In a plan: the members that earlier steps would leave stopped.
+    stopped: Arc<Mutex<BTreeSet<String>>>,
 }
 
 /// The turn of a quorum that a step has.
@@ -58,16 +64,18 @@ impl Quorums {
         let mut known = lock(&self.0);
         for quorum in runbook.with_includes().into_iter().flat_map(|runbook| &runbook.quorums) {
             if !known.iter().any(|rule| *rule.quorum == *quorum) {
-                known.push(Rule { quorum: Arc::new(quorum.clone()), turn: Arc::default() });
+                known.push(Rule { quorum: Arc::new(quorum.clone()), turn: Arc::default(), stopped: Arc::default() });
             }
         }
     }
 
-    /// The quorums that a change takes a member of away, with the member.
-    fn concerned(&self, target: &Target, change: &Change) -> Vec<(Rule, String)> {
-        let known = lock(&self.0);
-        let leaving = |rule: &Rule| leaves(&rule.quorum, target, change).map(|member| (rule.clone(), member));
-        known.iter().filter_map(leaving).collect()
+    /// Returns the quorums that a change concerns, each with the member and what happens to it.
+    fn concerned(&self, passage: &Passage) -> Vec<(Rule, String, Impact)> {
+        let of_rule = |rule: &Rule| {
+            let (member, impact) = members::impact(&rule.quorum, &passage.target, &passage.change)?;
+            Some((rule.clone(), member, impact))
+        };
+        lock(&self.0).iter().filter_map(of_rule).collect()
     }
 
     /// The quorums that a host has a part in, always in the same order.
@@ -77,54 +85,22 @@ impl Quorums {
     }
 }
 
-/// The member that a change takes away.
-fn leaves(quorum: &Quorum, target: &Target, change: &Change) -> Option<String> {
-    if quorum.hosts.len() < 2 {
-        return None;
-    }
-    match (target, &change.act) {
-        (Target::Cluster(_), Act::Kube(act)) => leaving_node(act).filter(|node| quorum.hosts.contains(node)),
-        (Target::Machine(name), act) if quorum.hosts.contains(name) => {
-            let mut altered: Vec<Facet> =
-                change.effect.alters.iter().map(|part| Facet::part(target, part.as_str())).collect();
-            let all = match act {
-                Act::Ssh(SshAct::Reboot { .. }) => true,
-                Act::Ssh(SshAct::Run { .. } | SshAct::Confirm { .. }) => altered.is_empty(),
-                Act::Ssh(SshAct::Http { .. }) | Act::Kube(_) => false,
-                Act::Files(act) => {
-                    altered.push(Facet::path(target, &act.path));
-                    false
-                }
-            };
-            let of_member = |part: &String| altered.iter().any(|facet| facet.overlaps(&Facet::part(target, part)));
-            (all || quorum.alters.iter().any(of_member)).then(|| name.clone())
-        }
-        _ => None,
-    }
+/// What the health check says of a member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Health {
+    Healthy,
+    Unhealthy,
+    /// Its host doesn't answer.
+    Dead,
+    /// The check couldn't be run there.
+    Unknown,
 }
 
-/// The node that is cordoned or removed, which has the name of its host. One that is uncordoned comes back.
-fn leaving_node(act: &KubeAct) -> Option<String> {
-    let object = match act {
-        KubeAct::Delete { object, .. } => object.clone(),
-        KubeAct::Patch { object, patch, .. } if cordons(patch) => object.clone(),
-        KubeAct::Apply { manifest, .. } if cordons(manifest) => ObjectRef::of(manifest).ok()?,
-        _ => return None,
-    };
-    (object.kind.kind == "Node" && object.kind.group.is_empty()).then_some(object.name)
-}
-
-/// Whether a manifest or a patch of any type keeps new pods from a node.
-fn cordons(wanted: &Value) -> bool {
-    let is_one = |change: &Value| change["path"] == "/spec/unschedulable" && change["value"] == true;
-    wanted["spec"]["unschedulable"] == true || wanted.as_array().is_some_and(|changes| changes.iter().any(is_one))
-}
-
-/// How the members stand.
+/// The health of all members, when one of them is to be changed.
 struct Standing<'a> {
     quorum: &'a Quorum,
     member: &'a str,
-    healthy: Vec<&'a String>,
+    health: BTreeMap<&'a str, Health>,
 }
 
 impl Standing<'_> {
@@ -132,19 +108,23 @@ impl Standing<'_> {
         self.quorum.hosts.len() / 2 + 1
     }
 
+    fn healthy(&self) -> usize {
+        self.health.values().filter(|health| **health == Health::Healthy).count()
+    }
+
     /// Healthy ones besides the one that leaves.
     fn left(&self) -> usize {
-        self.healthy.iter().filter(|host| **host != self.member).count()
+        self.healthy() - usize::from(self.health.get(self.member) == Some(&Health::Healthy))
     }
 
     fn is_lost(&self) -> bool {
-        self.healthy.len() < self.needed()
+        self.healthy() < self.needed()
     }
 
     /// "2 of 3 are healthy; without n1 1 is left, 2 are needed".
     fn words(&self) -> String {
         let are = |number: usize| if number == 1 { "is" } else { "are" };
-        let (healthy, all, left, needed) = (self.healthy.len(), self.quorum.hosts.len(), self.left(), self.needed());
+        let (healthy, all, left, needed) = (self.healthy(), self.quorum.hosts.len(), self.left(), self.needed());
         format!(
             "{healthy} of {all} {} healthy; without {} {left} {} left, {needed} {} needed",
             are(healthy),
@@ -156,26 +136,67 @@ impl Standing<'_> {
 }
 
 impl Broker {
-    /// Whether enough members of each quorum stay where a change takes one away. Waits for others that are on their way back.
+    /// Denies a change that would take down one member too many. Waits for others that are on their way back.
     pub(crate) async fn quorate(&self, passage: &Passage) -> Result<(), CallError> {
         if matches!(self.mode, Mode::Check(_)) {
             return Ok(());
         }
-        for (rule, member) in self.shared.quorums.concerned(&passage.target, &passage.change) {
+        for (rule, member, impact) in self.shared.quorums.concerned(passage) {
             // Where a step takes several members away, each of its changes may be the one too many.
-            let is_known = |held: &Held| held.is_of(&rule) && held.away == [member.as_str()];
-            if lock(&self.turns).iter().any(is_known) {
-                continue;
+            let is_known = lock(&self.turns).iter().any(|held| held.is_of(&rule) && held.away == [member.as_str()]);
+            if impact != Impact::Starts && !is_known && !self.is_repair(&rule, &member, impact).await? {
+                self.take_turns(&member).await?;
+                self.others_stay(&rule, &member, impact).await?;
+                if let Some(held) = lock(&self.turns).iter_mut().find(|held| held.is_of(&rule))
+                    && !held.away.contains(&member)
+                {
+                    held.away.push(member.clone());
+                }
             }
-            self.take_turns(&member).await?;
-            self.others_stay(&rule.quorum, &member).await?;
-            if let Some(held) = lock(&self.turns).iter_mut().find(|held| held.is_of(&rule))
-                && !held.away.contains(&member)
-            {
-                held.away.push(member);
-            }
+            self.note_planned(&rule, member, impact, &passage.change.act);
         }
         Ok(())
+    }
+
+    /// Remembers in a plan which members it certainly leaves stopped.
+    fn note_planned(&self, rule: &Rule, member: String, impact: Impact, act: &Act) {
+        let mut stopped = lock(&rule.stopped);
+        match impact {
+            _ if !matches!(self.mode, Mode::Plan(_)) => {}
+            Impact::Stops if !lock(&self.tally).perhaps => drop(stopped.insert(member)),
+            Impact::Stops => {}
+            // Any other command or reboot may start it again.
+            _ if matches!(act, Act::Ssh(_)) || impact == Impact::Starts => drop(stopped.remove(&member)),
+            _ => {}
+        }
+    }
+
+    /// True if the member is down already. Such a change needs no turn: members that start together may wait for each other.
+    async fn is_repair(&self, rule: &Rule, member: &str, impact: Impact) -> Result<bool, CallError> {
+        let quorum = &rule.quorum;
+        if self.quorum_lost.as_ref() == Some(&quorum.name) {
+            return Ok(false);
+        }
+        // From here on, no other controller counts on this member.
+        let is_alive = self.lock_member(member).await?;
+        let health = if is_alive { self.health(rule, member).await } else { Health::Dead };
+        let is_down = match health {
+            Health::Healthy | Health::Unknown => false,
+            Health::Dead => true,
+            // If no member passes the check, it may be the check that is broken, or this is the last member that runs.
+            Health::Unhealthy => match self.runs_its_services(rule, member).await {
+                Some(false) => true,
+                runs => {
+                    let others = quorum.hosts.iter().filter(|host| *host != member);
+                    let others = join_all(others.map(|host| self.health(rule, host))).await;
+                    others.contains(&Health::Healthy) || (runs.is_none() && impact != Impact::TakesMachine)
+                }
+            },
+        };
+        if is_down {
+            self.say(Level::Info, format!("quorum {}: {member} is down already", quorum.name)).await?;
+        }
+        Ok(is_down)
     }
 
     /// Takes the turns of all quorums that a host has a part in. Steps that took them one by one, as they need them, could wait for each other.
@@ -205,22 +226,24 @@ impl Broker {
         }
     }
 
-    async fn others_stay(&self, quorum: &Quorum, member: &str) -> Result<(), CallError> {
-        let is_plan = matches!(self.mode, Mode::Plan(_));
-        if is_plan && self.is_to_change(quorum) {
-            return Ok(());
-        }
+    async fn others_stay(&self, rule: &Rule, member: &str, impact: Impact) -> Result<(), CallError> {
+        let (quorum, name) = (&rule.quorum, &rule.quorum.name);
+        let is_declared_lost = self.quorum_lost.as_ref() == Some(name);
         let within = quorum.within_ms.map_or(WITHIN, Duration::from_millis);
         let until = clock::now() + within.min(self.deadline.saturating_duration_since(clock::now()));
         let standing = loop {
-            let standing = self.standing(quorum, member).await;
+            let standing = self.standing(rule, member).await?;
             if standing.left() >= standing.needed() {
-                self.lease_members(&standing).await?;
-                self.say(Level::Info, format!("quorum {}: {}", quorum.name, standing.words())).await?;
-                return Ok(());
+                return self.say(Level::Info, format!("quorum {name}: {}", standing.words())).await;
+            }
+            // Members that all run and all fail the check are repaired with commands, such as a defragmentation.
+            let all_fail = standing.healthy() == 0 && standing.health.get(member) == Some(&Health::Unhealthy);
+            if all_fail && impact == Impact::Unknown && !is_declared_lost {
+                let message = format!("quorum {name}: no member is healthy, so commands run on one member at a time");
+                return self.say(Level::Warn, message).await;
             }
             // One that is lost does not come back by waiting for it, where a step says that it is.
-            if is_plan || self.quorum_lost.as_ref() == Some(&quorum.name) || clock::now() + PAUSE > until {
+            if matches!(self.mode, Mode::Plan(_)) || is_declared_lost || clock::now() + PAUSE > until {
                 break standing;
             }
             let _wait = self.world.waiting();
@@ -229,88 +252,111 @@ impl Broker {
                 () = self.cancel.cancelled() => return Err(CallError::Failed("the run was cancelled".to_owned())),
             }
         };
+
         let words = standing.words();
         if !standing.is_lost() {
-            return Err(CallError::Denied(format!("quorum {}: {words}", quorum.name)));
+            return Err(CallError::Denied(format!("quorum {name}: {words}")));
         }
-        if self.quorum_lost.as_ref() != Some(&quorum.name) {
+        if !is_declared_lost {
             return Err(CallError::Denied(format!(
-                "quorum {}: {words}. It is lost: a step that brings it back says `quorum_lost = \"{}\"`",
-                quorum.name, quorum.name
+                "quorum {name}: {words}. It is lost: a step that brings it back says `quorum_lost = \"{name}\"`"
             )));
         }
-        for host in &quorum.hosts {
-            let data = quorum.data.as_deref().unwrap_or_default();
-            let subject = Some(format!("{host}:{data}"));
+        self.has_copies(&standing).await
+    }
+
+    /// Requires a recent backup of the data of each member whose host answers.
+    async fn has_copies(&self, standing: &Standing<'_>) -> Result<(), CallError> {
+        let quorum = standing.quorum;
+        let is_dead = |host: &&str| standing.health.get(host) == Some(&Health::Dead);
+        let (dead, alive): (Vec<&str>, Vec<&str>) = quorum.hosts.iter().map(String::as_str).partition(is_dead);
+        for host in alive {
+            let subject = Some(format!("{host}:{}", quorum.data.as_deref().unwrap_or_default()));
             let copy = NeedsReceipt { kind: "backup".to_owned(), subject, max_age_ms: Some(COPY_AGE), off_host: false };
             self.has_receipts(Some(&copy)).await?;
         }
-        self.lease_members(&standing).await?;
-        self.say(Level::Warn, format!("quorum {} is lost, and there are copies of all members' data", quorum.name))
-            .await
+        let except = if dead.is_empty() { String::new() } else { format!(", except {} (no answer)", dead.join(", ")) };
+        let message = format!("quorum {} is lost, and there are copies of all members' data{except}", quorum.name);
+        self.say(Level::Warn, message).await
     }
 
-    /// Whether an earlier step changes members: how they stand then, a plan cannot know.
-    fn is_to_change(&self, quorum: &Quorum) -> bool {
-        let Mode::Plan(overlay) = &self.mode else { return false };
-        let overlay = lock(overlay);
-        quorum.hosts.iter().any(|host| overlay.pending(&Target::Machine(host.clone())).is_some())
-    }
-
-    async fn standing<'a>(&self, quorum: &'a Quorum, member: &'a str) -> Standing<'a> {
-        let command =
-            Command { privileged: true, timeout_ms: Some(LOOK), argv: quorum.healthy.clone(), ..Command::default() };
-        let looks = quorum.hosts.iter().map(|host| {
-            let command = &command;
-            async move { self.seen(&Target::Machine(host.clone()), command).await.is_ok() }
-        });
-        let healthy = join_all(looks).await;
-        let healthy = quorum.hosts.iter().zip(healthy).filter(|(_, is)| *is).map(|(host, _)| host).collect();
-        Standing { quorum, member, healthy }
-    }
-
-    /// So that another controller does not take a second member away meanwhile.
-    async fn lease_members(&self, standing: &Standing<'_>) -> Result<(), CallError> {
-        if !matches!(self.mode, Mode::Apply) {
-            return Ok(());
-        }
-        let nothing = Act::Ssh(SshAct::Reboot { timeout_ms: 0 });
-        let context = self.context(None, 0, Some(0));
-        for host in &standing.healthy {
-            self.shared.backend.take_charge(&Target::Machine((*host).clone()), &nothing, &context).await?;
-        }
-        Ok(())
-    }
-
-    async fn say(&self, level: Level, message: String) -> Result<(), CallError> {
-        self.note(Event::Log { instance: self.instance.clone(), level, message }, false).await.map(drop)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use runbook_model::call::PatchType;
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn a_node_leaves_however_it_is_cordoned() {
-        let node = |spec: Value| json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}, "spec": spec});
-        let object = ObjectRef::of(&node(json!({}))).expect("it is one");
-        let patch = |patch_type, patch| KubeAct::Patch { object: object.clone(), patch_type, patch, subresource: None };
-        let apply = |unschedulable: bool| KubeAct::Apply {
-            manifest: node(json!({"unschedulable": unschedulable})),
-            force: false,
+    /// Locks all members, and then checks their health. In the other order, another controller could take one down in between.
+    async fn standing<'a>(&self, rule: &'a Rule, member: &'a str) -> Result<Standing<'a>, CallError> {
+        let quorum = rule.quorum.as_ref();
+        let look = async |host: &'a String| {
+            let health = if self.lock_member(host).await? { self.health(rule, host).await } else { Health::Dead };
+            Ok::<_, CallError>((host.as_str(), health))
         };
-        let change = |value: bool| json!([{"op": "add", "path": "/spec/unschedulable", "value": value}]);
-        let merge = |value: bool| json!({"spec": {"unschedulable": value}});
-        for value in [true, false] {
-            let acts =
-                [patch(PatchType::Merge, merge(value)), patch(PatchType::JsonPatch, change(value)), apply(value)];
-            for act in acts {
-                assert_eq!(leaving_node(&act).as_deref(), value.then_some("n1"), "{act:?}");
+        let health = join_all(quorum.hosts.iter().map(look)).await.into_iter().collect::<Result<_, _>>()?;
+        let mut standing = Standing { quorum, member, health };
+        if let Mode::Plan(overlay) = &self.mode {
+            // An earlier step that works on an unhealthy member may repair it, and the quorum with it.
+            let (overlay, stopped) = (lock(overlay), lock(&rule.stopped));
+            let mut ailing: Vec<_> = standing.health.iter_mut().filter(|(_, is)| **is != Health::Healthy).collect();
+            ailing.retain(|(host, _)| !stopped.contains(**host));
+            if ailing.iter().any(|(host, _)| overlay.pending(&Target::Machine((**host).to_owned())).is_some()) {
+                ailing.into_iter().for_each(|(_, health)| *health = Health::Healthy);
             }
         }
+        Ok(standing)
+    }
+
+    /// Takes the lock of a member's host. Returns false if the host doesn't answer.
+    async fn lock_member(&self, host: &str) -> Result<bool, CallError> {
+        if !matches!(self.mode, Mode::Apply) {
+            return Ok(true);
+        }
+        let as_root = Act::Ssh(SshAct::Reboot { timeout_ms: 0 });
+        let context = self.context(None, 0, Some(0));
+        match self.shared.backend.take_charge(&Target::Machine(host.to_owned()), &as_root, &context).await {
+            Ok(()) => Ok(true),
+            Err(CallError::Unreachable(_)) => Ok(false),
+            Err(error) => Err(self.shared.redactor.error(error)),
+        }
+    }
+
+    async fn health(&self, rule: &Rule, host: &str) -> Health {
+        if lock(&rule.stopped).contains(host) {
+            return Health::Unhealthy;
+        }
+        match self.exit_of(host, rule.quorum.healthy.clone()).await {
+            Ok(Exit::Code(0)) => Health::Healthy,
+            // The shell's codes for a program that is missing or can't be run.
+            Ok(Exit::Code(126 | 127)) => Health::Unknown,
+            Ok(_) | Err(CallError::TimedOut(_)) => Health::Unhealthy,
+            Err(CallError::Unreachable(_)) => Health::Dead,
+            Err(_) => Health::Unknown,
+        }
+    }
+
+    /// Asks systemd whether all services that the quorum names run on a member. Returns `None` if it names none, or systemd can't tell.
+    async fn runs_its_services(&self, rule: &Rule, host: &str) -> Option<bool> {
+        if lock(&rule.stopped).contains(host) {
+            return Some(false);
+        }
+        let mut runs = None;
+        for service in members::services(&rule.quorum) {
+            let argv = ["systemctl", "is-active", "--quiet", service].map(str::to_owned).to_vec();
+            match self.exit_of(host, argv).await {
+                Ok(Exit::Code(0)) => runs = Some(true),
+                Ok(Exit::Code(3)) => return Some(false),
+                _ => {}
+            }
+        }
+        runs
+    }
+
+    async fn exit_of(&self, host: &str, argv: Vec<String>) -> Result<Exit, CallError> {
+        let commands = vec![Command { privileged: true, timeout_ms: Some(LOOK), argv, ..Command::default() }];
+        let context = CallContext { read_only: true, ..self.context(None, 0, None) };
+        let look = Look::Ssh(SshLook::Observe { commands });
+        match self.world.look(&Target::Machine(host.to_owned()), &look, &context).await? {
+            Answer::Outputs(mut outputs) if outputs.len() == 1 => Ok(outputs.remove(0).exit),
+            _ => Err(CallError::Failed(format!("{host}: an answer of another kind"))),
+        }
+    }
+
+    pub(crate) async fn say(&self, level: Level, message: String) -> Result<(), CallError> {
+        self.note(Event::Log { instance: self.instance.clone(), level, message }, false).await.map(drop)
     }
 }

@@ -21,6 +21,11 @@ impl Facet {
     pub fn part(target: &Target, part: impl Into<String>) -> Self {
         let part = part.into();
         let part = part.strip_prefix("path:").map(|path| format!("path:{}", plain(path))).unwrap_or(part);
+        // systemd takes `etcd` and `etcd.service` for the same unit.
+        let part = match part.strip_prefix("service:").map(|rest| rest.split_at(rest.find(':').unwrap_or(rest.len()))) {
+            Some((unit, rest)) => format!("service:{}{rest}", unit.strip_suffix(".service").unwrap_or(unit)),
+            None => part,
+        };
         Self { target: target.clone(), part: Some(part) }
     }
 
@@ -84,10 +89,14 @@ pub fn at_or_below(path: &str, top: &str) -> bool {
     path == top || path.strip_prefix(top).is_some_and(|rest| rest.starts_with('/'))
 }
 
+/// In `reads`: the command asks something outside of its host, so no planned change there affects the answer.
+const ELSEWHERE: &str = "elsewhere";
+
 /// What a command that only looks reads.
 pub fn of_command(target: &Target, command: &Command) -> Vec<Facet> {
     match command.reads.as_slice() {
         [] => vec![Facet::all(target)],
+        [only] if only == ELSEWHERE => Vec::new(),
         parts => parts.iter().map(|part| Facet::part(target, part)).collect(),
     }
 }
@@ -131,6 +140,9 @@ mod tests {
             ("path:/etc", "path:/etcetera", false),
             ("service:a", "service:b", false),
             ("service:a", "service", true),
+            ("service:a", "service:a.service:active", true),
+            ("service:a.service", "service:a", true),
+            ("service:a", "service:a.timer", false),
             ("version", "version", true),
             ("path:/etc", "version", false),
         ];

@@ -24,6 +24,7 @@ pub mod journal;
 pub mod made_at;
 pub mod manifest;
 pub mod manifest_files;
+pub mod no_undo;
 pub mod overlay;
 pub mod pack_source;
 pub mod parse;

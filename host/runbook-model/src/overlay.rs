@@ -11,8 +11,8 @@ mod objects;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::call::{
-    Act, Answer, CallError, Change, Command, Content, FilePrior, KubeLook, Look, Prior, Response, SshAct, SshLook,
-    Target,
+    Act, Answer, CallError, Change, Command, Content, FilePrior, FileWant, KubeLook, Look, Prior, Response, SshAct,
+    SshLook, Target,
 };
 use crate::delta::sha256;
 use crate::facet::{self, Facet};
@@ -61,6 +61,10 @@ pub struct Overlay {
     absent: Vec<(Target, String)>,
     /// A step of which nobody knows what else it does.
     unclear: bool,
+    /// Targets on which more is planned than new directories.
+    changed: BTreeSet<Target>,
+    /// Hosts that the plan has logged in to, and whether as root.
+    logins: BTreeSet<(Target, bool)>,
 }
 
 /// Something with its number.
@@ -94,6 +98,28 @@ impl Overlay {
         all.find(|entry| entry.what.facet.target == *target).map(|entry| entry.what.step.as_str())
     }
 
+    /// Returns the step that creates a target which doesn't exist before.
+    pub fn creator(&self, target: &Target) -> Option<&str> {
+        self.absent.iter().find(|(absent, _)| absent == target).map(|(_, step)| step.as_str())
+    }
+
+    /// True if a planned change may make a command succeed that fails now. A new, empty directory doesn't.
+    pub fn may_fix_commands(&self, target: &Target) -> bool {
+        self.changed.contains(target)
+    }
+
+    /// True if the plan may answer calls for a host without it, and hasn't yet logged in there in this way.
+    pub fn needs_login(&self, target: &Target, as_root: bool) -> bool {
+        !self.logins.contains(&(target.clone(), as_root))
+            && !self.is_untouched(target)
+            && self.creator(target).is_none()
+    }
+
+    /// Notes that a login has worked.
+    pub fn logged_in(&mut self, target: &Target, as_root: bool) {
+        self.logins.extend([(target.clone(), false), (target.clone(), as_root)]);
+    }
+
     /// Marks all of a target as unknown until the step has run.
     pub fn cover(&mut self, target: &Target, step: &str) {
         self.alter(Facet::all(target), step);
@@ -111,8 +137,9 @@ impl Overlay {
         let named = |entry: &&At<Altered>| {
             entry.what.facet.part.is_some() && reads.iter().any(|read| read.overlaps(&entry.what.facet))
         };
-        let absent = self.absent.iter().find(|(absent, _)| absent == target).map(|(_, step)| step.as_str());
-        let step = absent.or_else(|| self.unknown.iter().rev().find(named).map(|entry| entry.what.step.as_str()));
+        let step = self
+            .creator(target)
+            .or_else(|| self.unknown.iter().rev().find(named).map(|entry| entry.what.step.as_str()));
         step.map_or(Seen::Through, unknown)
     }
 
@@ -149,6 +176,7 @@ impl Overlay {
 
     fn alter(&mut self, facet: Facet, step: &str) {
         let at = self.next();
+        self.changed.insert(facet.target.clone());
         self.unknown.push(At { at, what: Altered { facet, step: step.to_owned() } });
     }
 
@@ -248,6 +276,9 @@ impl Overlay {
                 }
                 let nothing = FilePrior::default();
                 let prior = if let Prior::File(prior) = prior { prior } else { &nothing };
+                if prior.stat.is_some() || !matches!(act.want, FileWant::Directory { .. }) {
+                    self.changed.insert(target.clone());
+                }
                 match sure {
                     Sure::Perhaps => self.alter(Facet::path(target, &act.path), step),
                     Sure::Certain | Sure::UnlessSo => self.record_file(target, act, prior, sure == Sure::Certain),

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use runbook_model::call::CallError;
+use runbook_model::call::{CallError, Target};
 use runbook_model::event::StepOutcome;
 use runbook_model::grant::can_change;
 use runbook_model::manifest::{Action, Power};
@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::attempt::outcome::went_on_without;
 use crate::attempt::{Finished, Outputs, Task};
-use crate::broker::Mode;
+use crate::broker::{Mode, Tally};
 use crate::clock;
 use crate::plugin::PluginError;
 use crate::prefetch::{Role, Turn};
@@ -35,19 +35,42 @@ pub(crate) fn may_change(action: &Action, inputs: &Value) -> bool {
     !only_looks && !action.asks.iter().all(|ask| looks(ask.call))
 }
 
-/// Whether what fails in a plan may be well when its time has come. `perhaps`: an answer was unknown.
-fn may_pass(error: &CallError, perhaps: bool) -> bool {
-    match error {
-        CallError::Denied(_) => false,
-        CallError::Invalid(_) => perhaps,
-        _ => true,
+/// An earlier step that has only been planned for one of this step's targets.
+struct Pending {
+    step: String,
+    /// True if a target is a cluster or is yet to be created: a plan knows little of those.
+    is_vague: bool,
+    /// True if the earlier steps may make a failing command succeed.
+    may_fix_commands: bool,
+}
+
+impl Pending {
+    fn of(overlay: &Overlay, targets: &[Target]) -> Option<Self> {
+        let is_vague = |target: &Target| {
+            overlay.creator(target).is_some() || (matches!(target, Target::Cluster(_)) && !overlay.is_untouched(target))
+        };
+        Some(Self {
+            step: targets.iter().find_map(|target| overlay.pending(target))?.to_owned(),
+            is_vague: targets.iter().any(is_vague),
+            may_fix_commands: targets.iter().any(|target| overlay.may_fix_commands(target)),
+        })
+    }
+
+    /// True if the error may be gone after the earlier steps. If the step got only answers that they don't affect, it stays.
+    fn may_remove(&self, error: &CallError, tally: &Tally) -> bool {
+        match error {
+            _ if tally.refused => false,
+            CallError::Denied(_) => false,
+            CallError::Invalid(_) => tally.perhaps,
+            _ => tally.perhaps || self.is_vague || (tally.met_a_failure && self.may_fix_commands),
+        }
     }
 }
 
 impl Task<'_> {
     /// Finds the changes, makes none.
     pub(crate) async fn plan(&self, overlay: &Arc<Mutex<Overlay>>, turn: Arc<Turn>) -> Finished {
-        let pending = self.targets().iter().find_map(|target| lock(overlay).pending(target).map(str::to_owned));
+        let pending = Pending::of(&lock(overlay), &self.targets());
         let (finished, ends) = self.look_only(Role::AtTurn(turn), Mode::Plan(Arc::clone(overlay)), pending).await;
         if !ends {
             // Nobody knows what else it will do: what it may alter is unknown until then.
@@ -64,8 +87,7 @@ impl Task<'_> {
     }
 
     /// How the step would end, and whether it asked for all that it would change: else it broke off at something that is not known yet.
-    /// `pending`: an earlier step that has only been planned for one of its targets.
-    async fn look_only(&self, role: Role, mode: Mode, pending: Option<String>) -> (Finished, bool) {
+    async fn look_only(&self, role: Role, mode: Mode, pending: Option<Pending>) -> (Finished, bool) {
         let deadline = clock::now() + self.timeout();
         let road = self.broker(role, mode, deadline);
         let result = self.plugins.converge(self.call(&road, deadline)).await;
@@ -112,8 +134,8 @@ impl Task<'_> {
             }
             Err(error) => match (&error, pending) {
                 // What fails on a target that is not ready yet, may be well when its time has come.
-                (PluginError::Call(call), Some(step)) if !tally.refused && may_pass(call, tally.perhaps) => {
-                    let reason = format!("cannot be looked at before {step} ({error})");
+                (PluginError::Call(call), Some(pending)) if pending.may_remove(call, &tally) => {
+                    let reason = format!("cannot be looked at before {} ({error})", pending.step);
                     (Finished::without_outputs(StepOutcome::MayChange, reason), false)
                 }
                 _ => (self.failed(error, &tally.denied), true),

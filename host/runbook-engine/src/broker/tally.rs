@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use runbook_model::call::{Call, Change, Request, Response};
+use runbook_model::call::{Answer, Call, CallError, Change, Request, Response, Target};
 use runbook_model::state::may_have_changed;
 use runbook_model::words;
 
@@ -31,6 +31,8 @@ pub struct Tally {
     pub lacks: Option<String>,
     /// A change was refused for what is there, which is no matter of time.
     pub refused: bool,
+    /// A command or a read has failed.
+    pub met_a_failure: bool,
     /// A call that was not granted.
     pub denied: Option<String>,
     /// A change that was not granted: a plugin cannot go on as if it had been made.
@@ -68,6 +70,19 @@ impl Broker {
             let mut tally = lock(&self.tally);
             *(if change.effect.repeats { &mut tally.repeated } else { &mut tally.changed }) += 1;
         }
+    }
+
+    /// Notes an answer that is unknown, or that tells of a failure.
+    pub(super) fn count_answer(&self, target: &Target, response: &Response) {
+        let mut tally = lock(&self.tally);
+        tally.perhaps |= matches!(response, Err(CallError::Unknown(_)));
+        tally.met_a_failure |= match response {
+            Ok(Answer::Outputs(outputs)) => outputs.iter().any(|output| !output.exit.success()),
+            // A plan doesn't know that a host is this computer.
+            Ok(Answer::Stat(None)) => *target == Target::Controller,
+            Ok(_) => false,
+            Err(_) => true,
+        };
     }
 
     pub(super) fn was_denied(&self, request: &Request, why: &str) {

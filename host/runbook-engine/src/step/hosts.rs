@@ -3,17 +3,17 @@
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use runbook_model::event::StepOutcome;
-use runbook_model::expr;
+use runbook_model::expr::{self, Needs};
 use runbook_model::manifest::{Action, Arity};
-use runbook_model::plan::{On, RoleOn, StepOnFailure};
+use runbook_model::plan::{On, OnUnreachable, RoleOn, StepOnFailure};
 
-use crate::attempt::Finished;
+use crate::attempt::{Finished, may_change};
 use crate::clock;
 use crate::journal::JournalError;
 use crate::run::Engine;
 use crate::scope::Trouble;
 use crate::shared::lock;
-use crate::step::{Spot, Used};
+use crate::step::{Spot, Used, at_all};
 
 /// Names of the machines, by role of the action.
 pub(crate) type Roles = Vec<(String, Vec<String>)>;
@@ -45,7 +45,10 @@ impl Engine {
                             let finished = self.one(&task, spot).await?;
                             self.answered(spot, finished).await?
                         }
-                        Ok(Err(trouble)) => self.in_trouble(trouble, spot),
+                        Ok(Err(trouble)) => match self.login_fails(spot, used, host.as_deref(), &trouble).await {
+                            Some(finished) => self.answered(spot, finished).await?,
+                            None => self.in_trouble(trouble, spot),
+                        },
                         Err(finished) => self.answered(spot, finished).await?,
                     };
                     Ok::<_, JournalError>((host, finished, started))
@@ -67,6 +70,22 @@ impl Engine {
             worst = worst.max(self.ended(spot, host.as_deref(), finished, clock::now()).await?);
         }
         Ok(worst)
+    }
+
+    /// In a plan, logs in to the host of a step that will certainly run, but whose inputs aren't known yet.
+    async fn login_fails(
+        &self,
+        spot: Spot<'_, '_>,
+        used: Used<'_>,
+        host: Option<&str>,
+        trouble: &Trouble,
+    ) -> Option<Finished> {
+        let Spot { level, step, item, .. } = spot;
+        let will_run = matches!(trouble, Trouble::Unknown(_))
+            && step.on_unreachable == OnUnreachable::Stop
+            && may_change(used.action, &step.with)
+            && at_all(spot).and_then(|()| level.condition(step, host, item)).is_ok();
+        if will_run { self.learn(spot, Needs::System, host).await.err() } else { None }
     }
 
     /// Asks all hosts of a step for what it needs to know of them. Those that do not answer, it meets again.
