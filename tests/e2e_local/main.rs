@@ -22,6 +22,7 @@ mod mistakes;
 mod new;
 mod packs;
 mod plans;
+mod private;
 mod quickstart;
 mod receipts;
 mod report;

@@ -385,6 +385,9 @@ pub(crate) struct Plan {
     /// Exit with 10 if there are changes
     #[arg(long)]
     pub(crate) detailed_exitcode: bool,
+    /// Also show the text of files that only their owner can read
+    #[arg(long)]
+    pub(crate) show_private: bool,
 }
 
 /// `runbook validate`.

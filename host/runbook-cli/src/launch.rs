@@ -148,7 +148,7 @@ impl Launch {
             baselines: Mutex::new(self.past.baselines.clone()),
             past: self.past,
             prefetch: Default::default(),
-            shows_private: false,
+            shows_private: session.shows_private,
             dues: Default::default(),
             quorums: Default::default(),
             facts: Default::default(),

@@ -216,7 +216,7 @@ fn give_up(run: &str, for_the_sake_of: &str) -> Result<(), CliError> {
     use std::io::Write as _;
     let folder = runs_dir::root()?.join(run);
     let _at_work = AtWork::on(&folder)?;
-    let ((path, mut file), history) = journal::reopen(&folder).map_err(CliError::internal)?;
+    let ((path, mut file), history) = journal::reopen(&folder, None).map_err(CliError::internal)?;
     let records = runs_dir::read(run)?;
     let because = format!("the run {for_the_sake_of} was begun with --abandon");
     let event = Event::Abandoned { because };

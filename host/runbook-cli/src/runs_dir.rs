@@ -145,7 +145,7 @@ struct Sealed {
     sealed: String,
 }
 
-fn vault(folder: &Path) -> Result<Vault, CliError> {
+pub(crate) fn vault(folder: &Path) -> Result<Vault, CliError> {
     Vault::open(&key()?, folder.join("blobs"))
         .map_err(|error| CliError::internal(format!("the key of this installation: {error}")))
 }
@@ -255,6 +255,14 @@ pub(crate) fn read_in(root: &Path, name: &str) -> Result<Vec<Record>, CliError> 
     let path = root.join(name).join(journal::FILE);
     let text = read_text(&path)?;
     journal::decode(&text).map_err(|error| CliError::invalid(format!("{}: {error}", path.display())))
+}
+
+/// Reads the records of a run with the contents of files, as far as this installation's key decrypts them.
+pub(crate) fn read_with_contents(name: &str) -> Result<Vec<Record>, CliError> {
+    let folder = root()?.join(name);
+    let path = folder.join(journal::FILE);
+    let records = journal::decode_with(&read_text(&path)?, Some(&vault(&folder)?));
+    records.map_err(|error| CliError::invalid(format!("{}: {error}", path.display())))
 }
 
 fn read_text(path: &Path) -> Result<String, CliError> {

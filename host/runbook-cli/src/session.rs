@@ -47,6 +47,8 @@ pub(crate) struct Session {
     pub(crate) inputs: Inputs,
     pub(crate) secrets: Secrets,
     pub(crate) inventory: Inventory,
+    /// Diffs also show the text of files that only their owner can read.
+    pub(crate) shows_private: bool,
     pub(crate) only: BTreeSet<String>,
     pub(crate) from: Option<String>,
 }
@@ -271,6 +273,7 @@ async fn complete(loaded: Loaded, values: &Values, selection: Selection, file: &
         catalog: Arc::new(catalog),
         inputs,
         secrets: Secrets(secrets),
+        shows_private: false,
         inventory,
         only: selection.only,
         from: selection.from,

@@ -19,12 +19,12 @@ use async_trait::async_trait;
 use runbook_model::call::{
     Act, Answer, Call, CallError, FilesAct, Look, Outcome, Request, Response, Target, Timing, Verdict,
 };
-use runbook_model::delta;
 use runbook_model::event::Instance;
 use runbook_model::grant::{Grants, Passed, Refused};
 use runbook_model::history::{Heard, Taped};
 use runbook_model::overlay::{Overlay, Seen};
 use runbook_model::plan::NeedsReceipt;
+use runbook_model::{contents, delta};
 use tokio::sync::RwLock;
 use tokio_util::sync::CancellationToken;
 
@@ -288,6 +288,7 @@ impl Broker {
     async fn again(&self, call: u32, request: Request, taped: Taped) -> Response {
         self.pulse.now_ms.store(taped.at, Ordering::Relaxed);
         match (taped.what, request.call) {
+            (Heard::Looked { response, .. }, _) if contents::is_missing_in(&response) => Err(content_is_missing()),
             (Heard::Looked { response, .. }, _) => {
                 self.hold_again(&response);
                 response
@@ -400,6 +401,13 @@ pub fn targets(roles: &[(String, Vec<String>)], cluster: Option<&str>) -> BTreeS
     let machines = roles.iter().flat_map(|(_, hosts)| hosts).map(|host| Target::Machine(host.clone()));
     // What of the controller may be read is for the path patterns to say.
     machines.chain(cluster.map(|name| Target::Cluster(name.to_owned()))).chain([Target::Controller]).collect()
+}
+
+/// The error of a call that needs a content which the journal has only as a marker.
+pub(crate) fn content_is_missing() -> CallError {
+    CallError::Failed(
+        "the content of a file can't be read from the record of the run: it's encrypted with another key, damaged, or was left out".to_owned(),
+    )
 }
 
 /// Whether a change is a process, whose output nobody knows before.

@@ -12,10 +12,10 @@ use runbook_model::delta::{self, delta, refusal};
 use runbook_model::event::{Diff, Event, Settlement};
 use runbook_model::overlay::{self, Sure};
 use runbook_model::plan::NeedsReceipt;
-use runbook_model::redact;
+use runbook_model::{contents, hide, redact};
 
 use crate::backend::CallContext;
-use crate::broker::{Broker, Mode, Planned, already, is_process, micros};
+use crate::broker::{Broker, Mode, Planned, already, content_is_missing, is_process, micros};
 use crate::clock;
 use crate::resume::Doubt;
 use crate::shared::lock;
@@ -56,6 +56,10 @@ impl Broker {
     async fn compare_and_pass(&self, passage: Passage) -> Response {
         let started = clock::now();
         let Passage { call, target, change, .. } = &passage;
+        // Only what comes from an earlier session can lack its content.
+        if self.shared.session() > 1 && contents::are_missing_in(&change.act) {
+            return Err(content_is_missing());
+        }
         let context = self.context(passage.jail.clone(), *call, None).of_undo(passage.undoes.is_some());
         let prior = match self.meets(target, &change.act, &context).await {
             Ok(prior) => prior,
@@ -83,6 +87,7 @@ impl Broker {
         if let Err(error) = self.may_go(&passage).await {
             return self.deny(passage.call, passage.request(), error).await;
         }
+        let diff = self.as_shown(&passage, &visible, diff);
         match &self.mode {
             Mode::Plan(overlay) | Mode::Check(overlay) => {
                 // Where an answer was unknown before, it may not be asked for.
@@ -149,8 +154,18 @@ impl Broker {
         let prior = overlay::unseen(&change.act, |content| self.wanted_sha256(content));
         lock(overlay).record(&self.instance.step, &passage.target, change, &prior, sure);
         self.warn_without_undo(&passage, &prior, false).await?;
-        let diff = delta::unseen(change);
+        let diff = self.as_shown(&passage, &prior, delta::unseen(change));
         self.planned(&passage, &diff, sure).await
+    }
+
+    /// Takes out of a diff what people aren't to see.
+    fn as_shown(&self, passage: &Passage, prior: &Prior, diff: Diff) -> Diff {
+        match &passage.change.act {
+            // The old content may hold the old value of a secret.
+            _ if passage.undoes.is_some() => Diff { text: None, ..diff },
+            act if hide::is_private(act, prior) && !self.shared.shows_private => hide::private_text(diff),
+            _ => diff,
+        }
     }
 
     async fn planned(&self, passage: &Passage, diff: &Diff, sure: Sure) -> Response {
@@ -458,6 +473,8 @@ fn without_contents(act: &Act, prior: &Prior, visible: Prior) -> Prior {
         (Prior::File(mut visible), Prior::File(raw)) => {
             let secret = matches!(act, Act::Files(FilesAct { want: FileWant::File { content: Content::Text(text), .. }, .. })
                 if text.has_secret());
+            let was_private = raw.stat.as_ref().is_some_and(|stat| hide::is_private_mode(stat.mode));
+            let secret = secret || was_private || hide::is_private(act, prior);
             if secret {
                 visible.wanted_sha256 = None;
             }

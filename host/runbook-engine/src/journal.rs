@@ -6,12 +6,12 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use runbook_model::event::{Event, Record};
 use runbook_model::history::History;
-use runbook_model::journal;
+use runbook_model::journal::{self, Cipher};
 use runbook_model::redact::Redactor;
 use runbook_model::state::State;
 use tokio::sync::oneshot;
@@ -30,7 +30,7 @@ const MOST: usize = 8 << 20;
 
 /// Told of every event of a run, in order: a display, a stream of JSON lines.
 pub trait Watcher: Send + Sync {
-    /// The record holds no secret.
+    /// The record holds no secret. It does hold the contents of files: see [`runbook_model::contents`] before you write it anywhere.
     fn record(&self, record: &Record);
 }
 
@@ -131,13 +131,18 @@ impl Journal {
             waiting,
             arrived: Condvar::new(),
             syncs: AtomicU64::new(0),
-            reads: AtomicU64::new(0),
+            cipher: OnceLock::new(),
             has_ended: AtomicBool::new(false),
             holds_targets: AtomicBool::new(state.holds_targets()),
         });
         let path = file.as_ref().map(|(path, _)| path.clone());
         let writer = Writer { queue: Arc::clone(&queue), file, redactor, watchers, seq, state };
         (Self { _open: Arc::new(Open(Arc::clone(&queue))), queue, path, here: None }, writer)
+    }
+
+    /// Encrypts the contents of files in all events from now on.
+    pub(crate) fn encrypt_with(&self, cipher: Arc<dyn Cipher>) {
+        self.queue.cipher.get_or_init(|| cipher);
     }
 
     /// The wall clock that its times come from.
@@ -173,10 +178,10 @@ impl Journal {
         let Some(path) = &self.path else {
             return Err(JournalError { path: PathBuf::new(), why: "nothing is kept of this run".to_owned() });
         };
-        self.queue.reads.fetch_add(1, Ordering::Relaxed);
         let failed = |why: String| JournalError { path: path.clone(), why };
         let bytes = std::fs::read(path).map_err(|error| failed(error.to_string()))?;
-        History::of_journal(&String::from_utf8_lossy(&bytes)).map_err(|error| failed(error.to_string()))
+        let cipher = self.queue.cipher.get().map(Arc::as_ref);
+        History::of_journal_with(&String::from_utf8_lossy(&bytes), cipher).map_err(|error| failed(error.to_string()))
     }
 
     /// Whether something is open by the events that were written: see [`State::holds_targets`].
@@ -225,11 +230,6 @@ impl Journal {
     pub fn syncs(&self) -> u64 {
         self.queue.syncs.load(Ordering::Relaxed)
     }
-
-    /// How often it was read back so far.
-    pub fn reads(&self) -> u64 {
-        self.queue.reads.load(Ordering::Relaxed)
-    }
 }
 
 /// What waits to be written.
@@ -239,7 +239,7 @@ struct Queue {
     waiting: Mutex<Waiting>,
     arrived: Condvar,
     syncs: AtomicU64,
-    reads: AtomicU64,
+    cipher: OnceLock<Arc<dyn Cipher>>,
     holds_targets: AtomicBool,
     has_ended: AtomicBool,
 }
@@ -373,7 +373,10 @@ impl Writer {
                 legal = self.follow(&event);
                 if legal.is_ok() {
                     let event = Record { seq: self.seq, at, event };
-                    record = Some(journal::encode_clean(event, &self.redactor, &mut lines));
+                    record = Some(match self.queue.cipher.get().filter(|_| self.file.is_some()) {
+                        Some(cipher) => journal::encode_encrypted(event, &self.redactor, cipher.as_ref(), &mut lines),
+                        None => journal::encode_clean(event, &self.redactor, &mut lines),
+                    });
                 }
             }
             written.push((record, done));
@@ -455,17 +458,19 @@ pub fn create(folder: &Path) -> std::io::Result<(PathBuf, std::fs::File)> {
     Ok((path, file))
 }
 
-/// Opens the journal of a run to go on with it. What a crash left of its last line is cut off.
+/// Opens the journal of a run to go on with it. What a crash left of its last line is cut off. Without a cipher, the history has
+/// markers in place of the contents of files.
 ///
 /// # Errors
 ///
 /// It cannot be read or written, or is damaged.
-pub fn reopen(folder: &Path) -> Result<((PathBuf, std::fs::File), History), JournalError> {
+pub fn reopen(folder: &Path, cipher: Option<&dyn Cipher>) -> Result<((PathBuf, std::fs::File), History), JournalError> {
     let path = folder.join(journal::FILE);
     let failed = |why: String| JournalError { path: path.clone(), why };
     let system = |error: std::io::Error| failed(error.to_string());
     let bytes = std::fs::read(&path).map_err(system)?;
-    let history = History::of_journal(&String::from_utf8_lossy(&bytes)).map_err(|error| failed(error.to_string()))?;
+    let history = History::of_journal_with(&String::from_utf8_lossy(&bytes), cipher)
+        .map_err(|error| failed(error.to_string()))?;
     let file = std::fs::OpenOptions::new().append(true).open(&path).map_err(system)?;
     let whole: usize =
         bytes.split_inclusive(|byte| *byte == b'\n').zip(0..history.records).map(|(line, _)| line.len()).sum();

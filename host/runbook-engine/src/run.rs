@@ -214,6 +214,7 @@ impl Engine {
 
     async fn begin(&self, runbook: &Runbook, inputs: Value, header: Header) -> Result<Progress, JournalError> {
         let steps = runbook.steps.iter().map(sketch).collect();
+        self.shared.journal.encrypt_with(Arc::clone(&self.shared.vault) as _);
         self.shared.dues.learn(runbook);
         self.shared.quorums.learn(runbook);
         let past = &self.shared.past;

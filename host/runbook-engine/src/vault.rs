@@ -13,6 +13,7 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hmac;
 use ring::rand::{SecureRandom as _, SystemRandom};
+use runbook_model::journal::Cipher;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -132,13 +133,18 @@ impl Vault {
         serde_json::from_slice(&self.unseal(kept)?).map_err(|_| VaultError::Sealed)
     }
 
-    fn seal(&self, plain: &[u8]) -> Result<String, VaultError> {
+    fn encrypted(&self, plain: &[u8]) -> Result<Vec<u8>, VaultError> {
         let nonce: [u8; NONCE_LEN] = random()?;
         let mut sealed = plain.to_vec();
         self.aead
             .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut sealed)
             .map_err(|_| VaultError::Sealed)?;
         sealed.splice(0..0, nonce);
+        Ok(sealed)
+    }
+
+    fn seal(&self, plain: &[u8]) -> Result<String, VaultError> {
+        let sealed = self.encrypted(plain)?;
         match &self.blobs {
             Some(folder) if sealed.len() > INLINE => self.write_blob(folder, plain, &sealed),
             _ => Ok(STANDARD_NO_PAD.encode(&sealed)),
@@ -170,6 +176,17 @@ impl Vault {
         let nonce = Nonce::try_assume_unique_for_key(nonce).map_err(|_| VaultError::Sealed)?;
         let plain = self.aead.open_in_place(nonce, Aad::empty(), sealed).map_err(|_| VaultError::Sealed)?;
         Ok(plain.to_vec())
+    }
+}
+
+impl Cipher for Vault {
+    /// Never makes a blob: that would cost each large read two waits for the disk.
+    fn encrypt(&self, plain: &[u8]) -> Option<String> {
+        self.encrypted(plain).ok().map(|sealed| STANDARD_NO_PAD.encode(sealed))
+    }
+
+    fn decrypt(&self, encrypted: &str) -> Option<Vec<u8>> {
+        self.unseal(encrypted).ok()
     }
 }
 

@@ -70,16 +70,16 @@ impl<'a> Evening<'a> {
 
     fn engine(&self, verb: Verb, crash: Option<(u64, How)>) -> Result<Engine, Trouble> {
         let folder: PathBuf = self.folder.path().join("run");
+        let vault = Vault::open(&self.folder.path().join("key"), folder.join("blobs"))
+            .map_err(|error| Trouble::Unjudged(format!("no vault for a run: {error}")))?;
         let (file, past) = match journal::create(&folder) {
             Ok(file) => (file, History::default()),
-            Err(_) => journal::reopen(&folder)?,
+            Err(_) => journal::reopen(&folder, Some(&vault))?,
         };
         let mut watchers: Vec<Arc<dyn Watcher>> = vec![Arc::new(Listener(Arc::clone(&self.records)))];
         watchers.extend(crash.map(|(after, how)| Crash::watcher(&self.world, after, how)));
         let start = Start::after(&past);
         let redactor = Redactor::new(&self.case.secrets);
-        let vault = Vault::open(&self.folder.path().join("key"), folder.join("blobs"))
-            .map_err(|error| Trouble::Unjudged(format!("no vault for a run: {error}")))?;
         let secrets = Keyring::of_session(Secrets(self.case.secrets.clone()), &past, &vault, &redactor);
         let shared = Shared {
             backend: Arc::clone(&self.backend),

@@ -1,13 +1,17 @@
 //! Cassettes: what a step of a real run asked and was answered, in one file that plugin tests replay without hosts and clusters.
 //!
 //! A cassette holds what the journal shows in plain, and less: no sealed contents, nothing of other steps, no differences, nothing of what
-//! was there before a change. Secrets are names in it, as in the journal; addresses and file contents that a plugin was answered are in it.
+//! was there before a change. Secrets are names in it, as in the journal; addresses are in it. So are the contents of files, unless
+//! one of the files may be private.
 //! The user's home is written as `/home/user`.
+
+mod privacy;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::call::Prior;
+use crate::contents;
 use crate::delta::sha256;
 use crate::event::{Diff, Event, Instance, PluginPin, Record, VERSION, Verb};
 use crate::history::{self, Attempt, History};
@@ -156,6 +160,18 @@ impl Cassette {
         let history = History::of(self.records.iter().cloned());
         Ok((attempts, history.map_err(|error| CassetteError::Records(error.to_string()))?))
     }
+}
+
+/// Takes the contents of files out of the records of a step if one of its files may be private. Returns those files. `here` gives the mode of
+/// a file on this computer.
+pub fn leave_out_private(records: &mut [Record], step: &str, here: &dyn Fn(&str) -> Option<u32>) -> Vec<String> {
+    let is_of_step = |record: &Record| instance(&record.event).is_some_and(|instance| instance.is_of(step));
+    let own: Vec<Record> = records.iter().filter(|record| is_of_step(record)).cloned().collect();
+    let private = privacy::private_files(&own, here);
+    if !private.is_empty() {
+        records.iter_mut().for_each(|record| drop(contents::take(&mut record.event)));
+    }
+    private
 }
 
 /// What a manifest is pinned by.

@@ -235,7 +235,8 @@ fn unified(name: &str, before: &str, after: &str) -> Option<String> {
         return None;
     }
     let diff = TextDiff::from_lines(before, after);
-    Some(hide::secrets(&diff.unified_diff().context_radius(2).header(name, name).to_string()))
+    let text = diff.unified_diff().context_radius(2).header(name, name).to_string();
+    Some(hide::secrets(&hide::old_secrets(text, before, after)))
 }
 
 fn kube_summary(act: &KubeAct) -> String {

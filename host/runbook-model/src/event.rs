@@ -19,7 +19,7 @@ pub use step::{Instance, StepOutcome, StepSketch};
 
 /// Version of the event stream: `major.minor`. The minor grows with each new kind or field, the major with a change that
 /// older readers would misread.
-pub const VERSION: &str = "1.3";
+pub const VERSION: &str = "1.4";
 
 /// One line of a journal.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -7,12 +7,15 @@ use std::sync::LazyLock;
 
 use regex::{Captures, Regex};
 
+use crate::call::{Act, FileKind, FileWant, FilesAct, Prior};
+use crate::event::Diff;
+use crate::redact;
+
 const HIDDEN: &str = "(hidden)";
 
 /// A name that says so, and the value behind it.
 static NAMED: LazyLock<Option<Regex>> = LazyLock::new(|| {
-    let secret =
-        "password|passwd|passphrase|secret|token|psk|(?:private|preshared|api|access|auth|encryption|secret)[_.-]?key";
+    let secret = "password|passwd|passphrase|secret|token|psk|(?:private|preshared|api|access|auth|encryption|secret|app|master|signing)[_.-]?key";
     let named = format!(
         r#"(?i)^([ +-]\s*(?:- )?(?:export\s+)?["']?[A-Za-z0-9_.-]*(?:(?:{secret})["']?\s*[:=]\s*|(?:requirepass|masterauth)\s+))(\S.*)$"#
     );
@@ -32,14 +35,58 @@ static HARMLESS: LazyLock<Option<Regex>> = LazyLock::new(|| {
         .ok()
 });
 
+/// The password in a URL such as `postgres://app:PASSWORD@db`.
+static IN_URL: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(r"(://[^\s/:@]*:)[^\s/$\u{27E6}{][^\s/]*@").ok());
+
+/// True if only the owner can read a file with this mode.
+pub fn is_private_mode(mode: u32) -> bool {
+    mode & 0o044 == 0
+}
+
+/// True if a change writes a file that only its owner can read, before or afterwards. A link may lead to such a file.
+pub fn is_private(act: &Act, prior: &Prior) -> bool {
+    let Act::Files(FilesAct { want: FileWant::File { attributes, .. }, .. }) = act else { return false };
+    let before = if let Prior::File(prior) = prior { prior.stat.as_ref() } else { None };
+    attributes.mode.is_some_and(is_private_mode)
+        || before.is_some_and(|stat| stat.kind == FileKind::Link || is_private_mode(stat.mode))
+}
+
+/// Replaces the text of a diff with a line that says how to see it.
+pub fn private_text(diff: Diff) -> Diff {
+    let note = || "(private file: `plan --show-private` shows the text)\n".to_owned();
+    Diff { text: diff.text.map(|_| note()), ..diff }
+}
+
+/// Hides the removed lines of a unified diff if a secret comes into the text: they may hold its old value, which nobody knows any more.
+pub(crate) fn old_secrets(diff: String, before: &str, after: &str) -> String {
+    let count = |text: &str, name: &String| text.matches(&redact::token(name)).count();
+    let is_new = |name: &String| count(after, name) > count(before, name) || !before.contains(name.as_str());
+    if !redact::names(after).iter().any(is_new) {
+        return diff;
+    }
+    // The text in front of a secret, such as its key, is no secret in the old line either.
+    let added = diff.lines().filter_map(|line| line.strip_prefix('+'));
+    let keys: Vec<&str> = added.filter_map(|line| Some(line.split_once('\u{27E6}')?.0)).collect();
+    let hide = |(number, line): (usize, &str)| match line.strip_prefix('-') {
+        // The first line names the file.
+        Some(old) if number > 0 => {
+            let key = keys.iter().filter(|key| old.starts_with(**key)).min_by_key(|key| key.len());
+            format!("-{}{HIDDEN}\n", key.unwrap_or(&""))
+        }
+        _ => line.to_owned(),
+    };
+    diff.split_inclusive('\n').enumerate().map(hide).collect()
+}
+
 /// Where none of these stands, there is nothing to hide.
 const SIGNS: [&str; 6] = ["pass", "secret", "token", "psk", "key", "masterauth"];
 
 /// A diff without the values that look like secrets. Its lines begin with `+`, `-` or a space.
 pub fn secrets(diff: &str) -> String {
+    let diff = IN_URL.as_ref().map_or(diff.into(), |url| url.replace_all(diff, format!("${{1}}{HIDDEN}@")));
     let lower = diff.to_ascii_lowercase();
     if !SIGNS.iter().any(|sign| lower.contains(sign)) {
-        return diff.to_owned();
+        return diff.into_owned();
     }
     let mut out = String::with_capacity(diff.len());
     let (mut in_key, mut is_entry) = (false, false);
@@ -89,6 +136,9 @@ mod tests {
             "+export RESTIC_PASSWORD='hunter2'",
             " smtp.password=hunter2",
             "+- client_secret: hunter2",
+            " APP_KEY=base64:hunter2",
+            " DATABASE_URL=postgres://app:hunter2@db/app",
+            "+cache = redis://:hunter2@cache:6379",
         ] {
             let hidden = secrets(line);
             assert!(hidden.contains(HIDDEN) && !hidden.contains("hunter2") && !hidden.contains("aHV"), "{hidden}");
@@ -110,11 +160,23 @@ mod tests {
             " # the password: see the safe",
             "+private_key: |",
             "+keyboard = de",
+            "+url = postgres://app:${DB_PASSWORD}@db/app https://nas:8443/a@b",
             "+secret:",
             "+  secret: { name: tls }",
         ] {
             assert_eq!(secrets(line), line);
         }
+    }
+
+    #[test]
+    fn the_line_that_a_secret_replaces_is_hidden() {
+        let new = format!("pw={}\n", redact::token("pw"));
+        let diff = format!("--- f\n+++ f\n@@ -1,2 +1 @@\n-pw=hunter2\n-hunter3\n+{new}");
+        let hidden = old_secrets(diff, "pw=hunter2\nhunter3\n", &new);
+        assert_eq!(hidden, format!("--- f\n+++ f\n@@ -1,2 +1 @@\n-pw=(hidden)\n-(hidden)\n+{new}"));
+
+        let diff = format!("--- f\n+++ f\n@@ -1,2 +1 @@\n-port=1\n {new}");
+        assert_eq!(old_secrets(diff.clone(), &format!("port=1\n{new}"), &new), diff, "the secret stays the same");
     }
 
     #[test]

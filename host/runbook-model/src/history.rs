@@ -9,7 +9,7 @@ use crate::call::{CallError, Change, Prior, Request, Response, Timing};
 use crate::event::{
     Diff, Event, Instance, PluginPin, Receipt, Record, RunOutcome, Settlement, StepOutcome, StepSketch, Verb,
 };
-use crate::journal::{self, ReadError};
+use crate::journal::{self, Cipher, ReadError};
 use crate::state::{Call, State};
 
 /// A run, as its journal tells it.
@@ -286,7 +286,16 @@ impl History {
     ///
     /// As [`journal::decode`].
     pub fn of_journal(text: &str) -> Result<Self, ReadError> {
-        Self::of_all(journal::records(text))
+        Self::of_journal_with(text, None)
+    }
+
+    /// Reads a journal, with the contents of files as far as the cipher can decrypt them. Resume and undo need those.
+    ///
+    /// # Errors
+    ///
+    /// As [`journal::decode`].
+    pub fn of_journal_with(text: &str, cipher: Option<&dyn Cipher>) -> Result<Self, ReadError> {
+        Self::of_all(journal::records(text, cipher))
     }
 
     fn of_all(records: impl Iterator<Item = Result<Record, ReadError>>) -> Result<Self, ReadError> {

@@ -3,12 +3,15 @@
 //! A journal is read by newer programs for ever, and by older ones as far as they understand it: the version of its writer
 //! stands in the first record. A line that was cut by a crash is left out; a line in the middle that does not match its
 //! checksum is damage, and is refused with the number of the record.
+//!
+//! Since version 1.4, a record has markers in place of the contents of files. The contents follow in the same line, encrypted.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::call::Answer;
+use crate::contents;
 use crate::event::{Event, Record, VERSION};
 use crate::redact::{self, Redactor};
 use crate::state::State;
@@ -49,11 +52,24 @@ struct Line<'a> {
     sum: String,
     #[serde(borrow)]
     record: &'a serde_json::value::RawValue,
+    /// The contents of files that the record has markers for: a JSON array, encrypted.
+    contents: Option<&'a str>,
+}
+
+/// Encrypts and decrypts the contents of files in a journal.
+pub trait Cipher: Send + Sync {
+    /// Returns the encrypted bytes as a text that needs no escapes in JSON.
+    fn encrypt(&self, plain: &[u8]) -> Option<String>;
+
+    /// Returns `None` if the text was encrypted with another key, or is damaged.
+    fn decrypt(&self, encrypted: &str) -> Option<Vec<u8>>;
 }
 
 /// What stands in a line before the record's text; the zeros are replaced by its checksum.
 const HEAD: &[u8] = b"{\"sum\":\"0000000000000000\",\"record\":";
-/// Where in it the checksum stands.
+/// Ends a line.
+const END: &[u8] = b"}\n";
+/// Where in [`HEAD`] the checksum stands.
 const SUM: std::ops::Range<usize> = 8..24;
 
 /// Bytes that a line has besides what may be large in it, more often than not.
@@ -86,6 +102,27 @@ pub fn encode_clean(record: Record, redactor: &Redactor, lines: &mut Vec<u8>) ->
     lines.truncate(start);
     let record = clean(record, redactor);
     lines.extend_from_slice(encode(&record).as_bytes());
+    record
+}
+
+/// Does what [`encode_clean`] does, and encrypts the contents of files. The record that it returns still has them.
+pub fn encode_encrypted(mut record: Record, redactor: &Redactor, cipher: &dyn Cipher, lines: &mut Vec<u8>) -> Record {
+    let mut taken = contents::take(&mut record.event);
+    let mut record = encode_clean(record, redactor, lines);
+    if taken.is_empty() {
+        return record;
+    }
+    let mut plain = serde_json::to_vec(&taken).unwrap_or_default();
+    if redactor.may_be_in(&plain) {
+        taken = taken.into_iter().map(|content| redactor.json(content)).collect();
+        plain = serde_json::to_vec(&taken).unwrap_or_default();
+    }
+    if let Some(encrypted) = cipher.encrypt(&plain) {
+        lines.truncate(lines.len() - END.len());
+        lines.extend_from_slice(format!(",\"contents\":\"{encrypted}\"").as_bytes());
+        lines.extend_from_slice(END);
+    }
+    contents::put_back(&mut record.event, taken);
     record
 }
 
@@ -129,19 +166,28 @@ pub fn cleaned<T: Serialize + DeserializeOwned>(thing: &T, redactor: &Redactor) 
 fn close(lines: &mut Vec<u8>, start: usize) {
     let sum = checksum(&lines[start + HEAD.len()..]);
     lines[start + SUM.start..start + SUM.end].copy_from_slice(sum.as_bytes());
-    lines.extend_from_slice(b"}\n");
+    lines.extend_from_slice(END);
 }
 
 fn checksum(text: &[u8]) -> String {
     hex::encode(&Sha256::digest(text)[..8])
 }
 
-/// Reads a journal.
+/// Reads a journal. Its records have markers in place of the contents of files.
 ///
 /// # Errors
 ///
 /// Damage in the middle, another major version, or events in an order that cannot be. A torn tail is no error.
 pub fn decode(text: &str) -> Result<Vec<Record>, ReadError> {
+    decode_with(text, None)
+}
+
+/// Reads a journal, with the contents of files as far as the cipher can decrypt them.
+///
+/// # Errors
+///
+/// As [`decode`].
+pub fn decode_with(text: &str, cipher: Option<&dyn Cipher>) -> Result<Vec<Record>, ReadError> {
     let mut state = State::default();
     let follow = |record: Result<Record, ReadError>| {
         let record = record?;
@@ -149,15 +195,15 @@ pub fn decode(text: &str) -> Result<Vec<Record>, ReadError> {
         state = next.map_err(|why| ReadError::Illegal { seq: record.seq, why })?;
         Ok(record)
     };
-    records(text).map(follow).collect()
+    records(text, cipher).map(follow).collect()
 }
 
 /// The records of a journal, one after the other. Whoever takes them in finds out whether they can follow each other.
-pub(crate) fn records(text: &str) -> impl Iterator<Item = Result<Record, ReadError>> {
+pub(crate) fn records(text: &str, cipher: Option<&dyn Cipher>) -> impl Iterator<Item = Result<Record, ReadError>> {
     let mut lines = (1..).zip(text.split_inclusive('\n')).peekable();
     std::iter::from_fn(move || {
         let (seq, line) = lines.next()?;
-        match decode_line(line) {
+        match decode_line(line, cipher) {
             Ok(record) => Some(is_next(record, seq)),
             Err(_) if lines.peek().is_none() => None,
             Err(why) => Some(Err(ReadError::Damaged { seq, why })),
@@ -178,7 +224,7 @@ fn is_next(record: Record, seq: u64) -> Result<Record, ReadError> {
     Ok(record)
 }
 
-fn decode_line(line: &str) -> Result<Record, String> {
+fn decode_line(line: &str, cipher: Option<&dyn Cipher>) -> Result<Record, String> {
     if !line.ends_with('\n') {
         return Err("it is cut".to_owned());
     }
@@ -186,7 +232,12 @@ fn decode_line(line: &str) -> Result<Record, String> {
     if checksum(line.record.get().as_bytes()) != line.sum {
         return Err("its checksum does not match".to_owned());
     }
-    serde_json::from_str(line.record.get()).map_err(|error| error.to_string())
+    let mut record: Record = serde_json::from_str(line.record.get()).map_err(|error| error.to_string())?;
+    let plain = cipher.zip(line.contents).and_then(|(cipher, encrypted)| cipher.decrypt(encrypted));
+    if let Some(taken) = plain.and_then(|plain| serde_json::from_slice(&plain).ok()) {
+        contents::put_back(&mut record.event, taken);
+    }
+    Ok(record)
 }
 
 #[cfg(test)]

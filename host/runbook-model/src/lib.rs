@@ -5,6 +5,7 @@ pub mod call;
 pub mod cassette;
 pub mod condition;
 pub mod consent;
+pub mod contents;
 pub mod delta;
 pub mod diagnostic;
 pub mod drift;

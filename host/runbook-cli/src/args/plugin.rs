@@ -146,6 +146,9 @@ pub(crate) struct Record {
     /// The step, as `runbook show` names it [default: the only one]
     #[arg(long, value_name = "ID")]
     pub(crate) step: Option<String>,
+    /// Include the contents of files that may be private
+    #[arg(long)]
+    pub(crate) with_private: bool,
     /// Where to write it [default: ./STEP.json]
     #[arg(short, long, value_name = "FILE")]
     pub(crate) output: Option<PathBuf>,

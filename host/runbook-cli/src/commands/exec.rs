@@ -146,7 +146,7 @@ pub(crate) async fn make_plan(
 
 /// Shows what a run would change.
 pub(crate) async fn plan(args: args::Plan) -> Result<u8, CliError> {
-    let session = session::prepare(&args.inputs).await?;
+    let session = Session { shows_private: args.show_private, ..session::prepare(&args.inputs).await? };
     let pages = Arc::new(Pages::default());
     let ended = make_plan(session, args.inputs.json, Arc::clone(&pages) as _, false).await?;
     if !args.inputs.json {

@@ -58,7 +58,7 @@ pub(crate) async fn run(args: args::Init) -> Result<u8, CliError> {
     let mut out = anstream::stdout().lock();
     let _ = writeln!(out, "wrote {HOSTS}: your machines\nwrote {RUNBOOK}: a runbook that looks at them\n");
     drop(out);
-    exec::plan(args::Plan { inputs: args::Inputs::of(RUNBOOK), detailed_exitcode: false }).await
+    exec::plan(args::Plan { inputs: args::Inputs::of(RUNBOOK), detailed_exitcode: false, show_private: false }).await
 }
 
 /// Those that a person picks; all of them where nobody is asked.

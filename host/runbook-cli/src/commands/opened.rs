@@ -31,7 +31,7 @@ impl Opened {
         let folder = runs_dir::root()?.join(&run);
         // Before its journal is read: what another process is just writing is no torn tail.
         let at_work = AtWork::on(&folder)?;
-        let (file, past) = journal::reopen(&folder).map_err(CliError::invalid)?;
+        let (file, past) = journal::reopen(&folder, Some(&runs_dir::vault(&folder)?)).map_err(CliError::invalid)?;
         if past.state.is_abandoned() {
             return Err(CliError::usage(format!("the run {run} was abandoned, so it can't be continued")));
         }

@@ -35,7 +35,7 @@ use crate::session::{self, Loaded};
 pub(crate) async fn replay(args: args::Replay) -> Result<u8, CliError> {
     let run = runs_dir::find(args.run.as_deref())?;
     let begun = Begun::load(&run)?;
-    let records = runs_dir::read(&run)?;
+    let records = runs_dir::read_with_contents(&run)?;
     let is_meant = |instance: &Instance| args.step.as_deref().is_none_or(|step| instance.is_of(step));
     let Loaded { runbook, mut catalog, .. } = session::of_begun(&begun)?;
     elsewhere::consent_to_replay(&runbook, &mut catalog)?;

@@ -131,8 +131,10 @@ pub(crate) fn show(args: &args::Show) -> Result<u8, CliError> {
     let records = runs_dir::read(&name)?;
     let mut out = anstream::stdout().lock();
     if args.json {
-        for record in &records {
-            if let Ok(line) = serde_json::to_string(record) {
+        // Older journals have the contents of files in plain text.
+        for mut record in records {
+            runbook_model::contents::take(&mut record.event);
+            if let Ok(line) = serde_json::to_string(&record) {
                 let _ = writeln!(out, "{line}");
             }
         }

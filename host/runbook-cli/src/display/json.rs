@@ -3,14 +3,17 @@
 use std::io::Write as _;
 
 use runbook_engine::journal::Watcher;
+use runbook_model::contents;
 use runbook_model::event::Record;
 
-/// Prints each record as one line.
+/// Prints each record as one line, without the contents of files.
 pub(crate) struct Json;
 
 impl Watcher for Json {
     fn record(&self, record: &Record) {
-        if let Ok(line) = serde_json::to_string(record) {
+        let mut record = record.clone();
+        contents::take(&mut record.event);
+        if let Ok(line) = serde_json::to_string(&record) {
             // Whoever closed the pipe has seen enough.
             let _ = writeln!(std::io::stdout().lock(), "{line}");
         }

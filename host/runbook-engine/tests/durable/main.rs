@@ -31,7 +31,7 @@ use runbook_engine::shared::Shared;
 use runbook_engine::vault::Vault;
 use runbook_model::event::{Record, RunOutcome, Verb};
 use runbook_model::history::History;
-use runbook_model::journal::{FILE, decode};
+use runbook_model::journal::{FILE, decode_with};
 use runbook_model::plan::Runbook;
 use runbook_model::redact::Redactor;
 use runbook_world::{Crash, How, World};
@@ -64,9 +64,11 @@ struct Run<'a> {
 
 impl Run<'_> {
     fn engine(&self, verb: Verb, crash: Option<(u64, How)>) -> Engine {
-        let (file, past) = match journal::create(self.folder) {
+        let created = journal::create(self.folder);
+        let vault = self.vault();
+        let (file, past) = match created {
             Ok(file) => (file, History::default()),
-            Err(_) => journal::reopen(self.folder).expect("a journal that can be read"),
+            Err(_) => journal::reopen(self.folder, Some(&vault)).expect("a journal that can be read"),
         };
         let mut watchers: Vec<Arc<dyn Watcher>> = self.watcher.iter().cloned().collect();
         if let Some((after, how)) = crash {
@@ -76,7 +78,7 @@ impl Run<'_> {
         let journal = Journal::simulated(Some(file), start, self.redactor.clone(), watchers, self.clock.clone());
         let shared = Shared {
             redactor: self.redactor.clone(),
-            vault: Arc::new(Vault::open(&self.folder.join("key"), self.folder.join("blobs")).expect("a vault")),
+            vault: Arc::new(vault),
             receipts: Arc::clone(&self.receipts),
             runs: Arc::clone(&self.runs),
             baselines: Mutex::new(past.baselines.clone()),
@@ -92,6 +94,10 @@ impl Run<'_> {
             options: common::options(verb),
             entered: Default::default(),
         }
+    }
+
+    fn vault(&self) -> Vault {
+        Vault::open(&self.folder.join("key"), self.folder.join("blobs")).expect("a vault")
     }
 
     /// Another run of whoever has this one, in the same world.
@@ -162,11 +168,11 @@ impl Run<'_> {
     }
 
     fn records(&self) -> Vec<Record> {
-        decode(&self.text()).expect("a journal that can be read")
+        decode_with(&self.text(), Some(&self.vault())).expect("a journal that can be read")
     }
 
     fn history(&self) -> History {
-        journal::reopen(self.folder).expect("a journal that can be read").1
+        journal::reopen(self.folder, Some(&self.vault())).expect("a journal that can be read").1
     }
 
     /// How often each program was run.

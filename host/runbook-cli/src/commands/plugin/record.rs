@@ -1,15 +1,17 @@
 //! `runbook plugin record`: a cassette from a real run, for a plugin's tests.
 
 use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
-use runbook_model::cassette::Cassette;
+use runbook_model::cassette::{self, Cassette};
 use runbook_model::event::{Event, PluginPin, Record};
 use runbook_model::exit_code;
 use runbook_model::plan::Uses;
 
 use crate::args;
 use crate::catalog::Catalog;
+use crate::display::{hint, safe};
 use crate::error::CliError;
 use crate::runs_dir::{self, Begun};
 use crate::session::{self, Loaded};
@@ -18,7 +20,7 @@ use crate::session::{self, Loaded};
 pub(crate) fn run(args: &args::Record) -> Result<u8, CliError> {
     let run = runs_dir::find(args.run.as_deref())?;
     let begun = Begun::load(&run)?;
-    let records = runs_dir::read(&run)?;
+    let mut records = runs_dir::read_with_contents(&run)?;
     let step = step(&run, &records, args.step.as_deref())?;
     let Loaded { runbook, catalog, .. } = session::of_begun(&begun)?;
     let trail = runbook.trail(&step).unwrap_or_default();
@@ -32,6 +34,9 @@ pub(crate) fn run(args: &args::Record) -> Result<u8, CliError> {
     let (Some(pin), Some(loaded)) = (pin, loaded) else {
         return Err(CliError::refused(format!("there is no plugin `{plugin}` any more")));
     };
+    let mode_here = |path: &str| std::fs::metadata(path).ok().map(|metadata| metadata.mode());
+    let private =
+        if args.with_private { Vec::new() } else { cassette::leave_out_private(&mut records, &step, &mode_here) };
     let cassette = Cassette::record(&records, &step, of, pin, &loaded.manifest, &begun.home)
         .map_err(|error| CliError::invalid(format!("{run}: {error}")))?;
     let text = cassette.text().map_err(|error| CliError::invalid(format!("{run}: {error}")))?;
@@ -42,6 +47,12 @@ pub(crate) fn run(args: &args::Record) -> Result<u8, CliError> {
         file.display(),
         cassette.records.len()
     ));
+    if !private.is_empty() {
+        hint(&format!(
+            "it has no contents of files, so it can't be replayed past them: {} may be private; --with-private includes them",
+            safe(&private.join(", "))
+        ));
+    }
     Ok(exit_code::SUCCESS)
 }
 

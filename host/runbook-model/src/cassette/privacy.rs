@@ -1,0 +1,68 @@
+//! Tells which files of a recorded step may be private.
+
+use std::collections::BTreeMap;
+
+use crate::call::{Act, Answer, Call, FileKind, FileWant, FilesLook, Look, Prior, Request, Stat, Target};
+use crate::event::{Event, Record};
+use crate::hide::is_private_mode;
+
+/// Returns the files that the records read or write, unless they also show that others can read those files. `here` gives the mode of a file
+/// on this computer.
+pub(super) fn private_files(records: &[Record], here: &dyn Fn(&str) -> Option<u32>) -> Vec<String> {
+    // True for a private file. A file that is known to be private once stays so.
+    let mut known: BTreeMap<(&Target, &str), bool> = BTreeMap::new();
+    let mut used = Vec::new();
+    let of_stat = |stat: &Stat| stat.kind != FileKind::File || is_private_mode(stat.mode);
+    for record in records {
+        let (request, is_private) = match &record.event {
+            Event::Looked { request, response: Ok(Answer::Stat(Some(stat))), .. } => (request, Some(of_stat(stat))),
+            Event::Looked { request, response: Ok(Answer::Bytes(_)), .. } => (request, None),
+            Event::Intended { request, prior: Prior::File(prior), .. } => {
+                (request, Some(prior.stat.as_ref().is_some_and(of_stat)))
+            }
+            Event::Unchanged { request, .. } | Event::Deferred { request, .. } | Event::Denied { request, .. } => {
+                (request, None)
+            }
+            _ => continue,
+        };
+        let Some(FileCall { path, has_content, mode }) = FileCall::of(request) else { continue };
+        let file = (&request.target, path);
+        let mode = mode.or_else(|| (request.target == Target::Controller).then(|| here(path)).flatten());
+        for is_private in is_private.into_iter().chain(mode.map(is_private_mode)) {
+            *known.entry(file).or_default() |= is_private;
+        }
+        if has_content && !used.contains(&file) {
+            used.push(file);
+        }
+    }
+    used.retain(|file| known.get(file) != Some(&false));
+    used.into_iter().map(|(target, path)| format!("{path} on {target}")).collect()
+}
+
+/// A call about one file.
+struct FileCall<'a> {
+    path: &'a str,
+    has_content: bool,
+    /// The mode that it gives the file.
+    mode: Option<u32>,
+}
+
+impl<'a> FileCall<'a> {
+    fn of(request: &'a Request) -> Option<Self> {
+        match &request.call {
+            Call::Look(Look::Files(look)) => {
+                Some(Self { path: look.path(), has_content: matches!(look, FilesLook::Read { .. }), mode: None })
+            }
+            Call::Change(change) => match &change.act {
+                Act::Files(act) => match &act.want {
+                    FileWant::File { attributes, .. } => {
+                        Some(Self { path: &act.path, has_content: true, mode: attributes.mode })
+                    }
+                    _ => None,
+                },
+                Act::Ssh(_) | Act::Kube(_) => None,
+            },
+            Call::Look(_) | Call::Note(_) => None,
+        }
+    }
+}
