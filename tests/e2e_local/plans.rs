@@ -139,6 +139,36 @@ fn mode_and_owner_of_what_an_earlier_step_makes_are_a_change() {
 }
 
 #[test]
+fn a_plan_does_not_take_a_link_for_a_folder_because_a_file_is_written_below_it() {
+    let env = TestEnv::new();
+    env.other(&["sh", "-ec", "mkdir v1 v2; ln -s v1 now"]).ok();
+    let steps = r#"[[step]]
+id = "unknown"
+uses = "core/command"
+on = "here"
+with = { argv = ["true"], harmless = true }
+
+[[step]]
+id = "below"
+uses = "core/file"
+on = "here"
+with = { path = "DIR/now/conf", content = "x" }
+
+[[step]]
+id = "switch"
+uses = "core/link"
+on = "here"
+with = { path = "DIR/now", target = "v2" }
+"#;
+    env.write("x.toml", crate::support::local(&steps.replace("DIR", &env.work().display().to_string())));
+    env.run(&["plan", "x.toml"])
+        .ok()
+        .last_line("plan: 3 steps, 1 would change, 2 may change, 0 unchanged, 0 skipped, 0 failed");
+    env.run(&["exec", "x.toml"]).ok();
+    assert!(env.work().join("v1/conf").exists() && !env.work().join("now/conf").exists());
+}
+
+#[test]
 fn a_clone_is_shown_before_git_can_ask() {
     let home = Home::new();
     let plan = home.plan(&[

@@ -58,6 +58,8 @@ pub(super) struct Doubt {
     mode: bool,
     owner: bool,
     group: bool,
+    /// A directory that is only inferred from a path below it may be a link to one.
+    kind: bool,
 }
 
 /// The attributes that a change wants.
@@ -204,6 +206,11 @@ impl Overlay {
                 let prior = FilePrior { stat: Some(stat), sha256, content, ..prior };
                 return Some(if is_in_doubt { Err(unknown_error(self.step_of(target))) } else { Ok(prior) });
             }
+            Node::Directory { doubt, .. }
+                if doubt.kind && matches!(act.want, FileWant::File { .. } | FileWant::Link { .. }) =>
+            {
+                return Some(Err(unknown_error(self.step_of(target))));
+            }
             Node::Directory { stat, doubt, .. } => doubt.applied(stat, &attributes(&act.want)),
         };
         let is_in_doubt = is_in_doubt && matches!(act.want, FileWant::Directory { .. });
@@ -317,7 +324,8 @@ impl Overlay {
             }
             let none = Attributes::default();
             let stat = stat(FileKind::Directory, 0, 0o755, &none, None);
-            let what = Node::Directory { stat, fresh: false, doubt: Doubt::after(&none, None, false) };
+            let doubt = Doubt { kind: true, ..Doubt::after(&none, None, false) };
+            let what = Node::Directory { stat, fresh: false, doubt };
             let at = self.next();
             self.files.insert((target.clone(), above), At { at, what });
         }
@@ -438,12 +446,14 @@ impl Overlay {
 impl Doubt {
     /// After a change. `before`: of what was there and keeps what the change does not name; none: nothing was.
     fn after(said: &Attributes, before: Option<Self>, is_known: bool) -> Self {
-        let unsaid = Self { mode: said.mode.is_none(), owner: said.owner.is_none(), group: said.group.is_none() };
+        let unsaid =
+            Self { mode: said.mode.is_none(), owner: said.owner.is_none(), group: said.group.is_none(), kind: false };
         match before {
             Some(before) => Self {
                 mode: unsaid.mode && before.mode,
                 owner: unsaid.owner && before.owner,
                 group: unsaid.group && before.group,
+                kind: false,
             },
             // A new file has the usual mode; whose it is, depends on who makes it.
             None => Self { mode: unsaid.mode && !is_known, ..unsaid },
