@@ -148,6 +148,14 @@ impl Engine {
                 .filter(|entry| includes(&entry.instance) && self.shared.past.state.is_deferred(&entry.id()))
                 .filter(|entry| !outermost || !held(&entry.instance))
                 .filter(|entry| !known.contains(&entry.id()))
+                // As in `Broker::finish`: a step with a change of unknown outcome hasn't reached its end.
+                .filter(|entry| {
+                    let is_for_block = entry.change().is_some_and(|change| change.effect.timing == Timing::BlockEnd);
+                    let is_unresolved = |call: &(Instance, u32)| {
+                        now.state.is_unclear(call) && call.0 == entry.instance && *call != entry.id()
+                    };
+                    is_for_block || !now.state.in_doubt().any(is_unresolved)
+                })
                 .collect();
             for entry in old {
                 let pulse = Pulse::after(now.past(&entry.instance), self.shared.now_ms());
