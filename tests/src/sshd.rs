@@ -105,7 +105,7 @@ impl SshLab {
     ///
     /// When one does not start.
     pub fn start_on_lan(n: usize, renderer: Renderer) -> Self {
-        Self::on_lan(n, renderer, &MachineSpec::default())
+        Self::on_lan(n, renderer, &MachineSpec::default(), "root")
     }
 
     /// The same with machines that have more of their own, or see folders of this computer.
@@ -114,7 +114,7 @@ impl SshLab {
     ///
     /// When one does not start.
     pub fn start_on_lan_as(n: usize, renderer: Renderer, spec: &MachineSpec) -> Self {
-        Self::on_lan(n, renderer, spec)
+        Self::on_lan(n, renderer, spec, "root")
     }
 
     /// The same with machines whose first process is systemd, and which end everything that a session leaves behind when it ends
@@ -124,10 +124,12 @@ impl SshLab {
     ///
     /// When one does not start.
     pub fn start_on_lan_with_systemd(n: usize, renderer: Renderer) -> Self {
-        Self::on_lan(n, renderer, &MachineSpec { systemd: true, ..MachineSpec::default() })
+        // With an empty list, logind would spare root.
+        Self::on_lan(n, renderer, &MachineSpec { systemd: true, ..MachineSpec::default() }, "nobody")
     }
 
-    fn on_lan(n: usize, renderer: Renderer, spec: &MachineSpec) -> Self {
+    /// With systemd, the processes of the user `spared` outlive their session.
+    fn on_lan(n: usize, renderer: Renderer, spec: &MachineSpec, spared: &str) -> Self {
         let systemd = spec.systemd;
         let mut lab = Self::empty();
         let mut lan = Lan::create();
@@ -137,7 +139,7 @@ impl SshLab {
             lan.furnish(&host.machine, renderer, lan.at(i), systemd);
             host.on_lan = true;
             if systemd {
-                let strict = "[Login]\nKillUserProcesses=yes\nKillExcludeUsers=\n";
+                let strict = format!("[Login]\nKillUserProcesses=yes\nKillExcludeUsers={spared}\n");
                 host.machine.put("/etc/systemd/logind.conf.d/lab.conf", strict, 0o644);
                 let network = match renderer {
                     Renderer::Netplan | Renderer::Dhcp => "systemd-networkd.service",
