@@ -1,6 +1,6 @@
 //! `runbooks/microk8s-recover.toml` on datastores that real dqlite made, damaged in the ways of a bad evening.
 
-use runbook_tests::{LOGIN_FREE, SshLab, TestEnv, every_cut, tests_dir};
+use runbook_tests::{LOGIN_FREE, SshLab, TestEnv, every_cut, soak_cases, tests_dir};
 
 const DATA: &str = "/var/snap/microk8s/current/var/kubernetes/backend";
 
@@ -81,8 +81,8 @@ fn a_cluster_comes_back_with_the_newest_whole_data() {
 fn it_comes_back_although_the_laptop_dies_on_the_way() {
     // Each takes a cluster of its own: some that nobody chose, unless there is time for all.
     let all = ["stop", "copies", "chosen", "carried", "replaced", "first", "others"];
-    let some = if every_cut() { all.len() } else { 3 };
-    for step in all.iter().cycle().skip(std::process::id() as usize % all.len()).step_by(2).take(some) {
+    let some = all.into_iter().cycle().skip(std::process::id() as usize % all.len()).step_by(2).take(3);
+    for step in if every_cut() { soak_cases(all) } else { some.collect() } {
         let house = House::new();
         house.env.cut_and_resume(&RUN, step);
         house.is_back();

@@ -13,7 +13,7 @@
 
 use std::time::Duration;
 
-use runbook_tests::{Fault, SshHost, SshLab, TestEnv, Traffic, Way, Wire, every_cut};
+use runbook_tests::{Fault, SshHost, SshLab, TestEnv, Traffic, Way, Wire, every_cut, soak_cases, soak_seeds};
 
 use crate::support::{runbook, text};
 
@@ -119,9 +119,10 @@ fn breaks(fault: Fault, points: usize) {
     let points = if every_cut() { 16 * points } else { points };
     let mut went_on = 0;
     for (way, bytes) in [(Way::ToServer, all.sent), (Way::ToClient, all.received)] {
-        for point in 0..points {
+        for point in soak_cases(0..points) {
             // Where all are tried, not always the same ones; and never the very last bytes: by then nobody listens any more.
-            let shift = if every_cut() { std::process::id() as usize % (bytes / points) } else { 0 };
+            let seed = soak_seeds().map_or(std::process::id() as usize, |seeds| seeds.start as usize);
+            let shift = if every_cut() { seed % (bytes / points) } else { 0 };
             let after = (bytes * 9 / 10 * point / (points - 1) + shift).clamp(1, bytes * 9 / 10);
             let what = format!("{fault:?} {way:?} after {after} of {bytes} bytes");
             let house = House::new(Duration::ZERO);
@@ -133,7 +134,8 @@ fn breaks(fault: Fault, points: usize) {
             assert!(!house.lab.host("h1").path("/var/lib/runbook").exists(), "{what}: something was left behind");
         }
     }
-    assert!(went_on > 0, "no run was cut off");
+    // A few seeds may all stand for places at which the run reconnects by itself.
+    assert!(went_on > 0 || soak_cases(0..points).len() < points, "no run was cut off");
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use runbook_model::event::{Event, Record};
 
 use crate::env::TestEnv;
+use crate::soak::soak_cases;
 
 /// Set to have runs killed at all of their records, not at some.
 const EVERY_CUT: &str = "RUNBOOK_SOAK_EVERY_CUT";
@@ -15,10 +16,13 @@ pub fn every_cut() -> bool {
 }
 
 /// The records of an undisturbed run after which others are killed, as `--drill-kill` takes them: one of each kind of event and of
-/// each step's changes, and two that nobody chose; all of them where [`every_cut`].
+/// each step's changes, and two that nobody chose; where [`every_cut`], all that the seeds of the soak select.
 pub fn cuts(records: &[Record]) -> Vec<String> {
     let last = records.len() as u64;
-    let mut chosen: Vec<u64> = if every_cut() { (1..last).collect() } else { by_kind(records).into_values().collect() };
+    if every_cut() {
+        return soak_cases(1..last).into_iter().map(|record| format!("@{record}")).collect();
+    }
+    let mut chosen: Vec<u64> = by_kind(records).into_values().collect();
     let seed = u64::from(std::process::id());
     chosen.extend([seed * 31, seed * 17].iter().map(|n| 2 + n % (last - 2)));
     chosen.sort_unstable();

@@ -33,10 +33,10 @@ fn main() -> ExitCode {
 
 fn usage() -> ExitCode {
     say("usage:
-  cargo xtask soak [SEEDS]            look for runs that don't come to their end
-  cargo xtask soak plans [SEEDS]      plans alone
-  cargo xtask soak kubeadm            a cluster of machines, with the real kubeadm, alone
-  cargo xtask soak fuzz [SECONDS]     fuzzing alone
+  cargo xtask soak [NAME] [SEEDS]     run the tests that take hours, or one of them
+      NAME:  evenings, plans, random, hosts, cluster, kubeadm or fuzz
+      SEEDS: a range FROM..TO (without TO), or a number of new seeds
+  cargo xtask soak fuzz SECONDS       fuzz each target for this long
   cargo xtask dist [--key FILE]       what users download, into target/download; signed with an SSH key
                    [--programs FOLDER]  with programs that were compiled elsewhere");
     ExitCode::from(2)

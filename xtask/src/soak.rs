@@ -1,18 +1,25 @@
-//! `cargo xtask soak [SEEDS]` looks for runs that do not come to their end:
+//! `cargo xtask soak [NAME] [SEEDS]` runs the tests that take hours: all of them, or one.
 //!
-//! 1. SEEDS evenings (10,000 where left out) in the simulated world, in which calls are lost or take hours, and the process is killed and
-//!    gone on with at once or days later; how many sessions, cuts and hours that were is told;
-//! 2. ten times as many runbooks that a seed makes up, planned and carried out: what a plan says comes true. `cargo xtask soak plans [SEEDS]`
-//!    does this alone, for 100,000 of them;
-//! 3. rehearsals; a thousand looks for drift where there is none; runs on real SSH hosts, on nodes with containerd and with pulumi, killed after every record of their journals and resumed, or with their
-//!    connections broken in many more places;
-//! 4. runs on a real Kubernetes, killed before and after every change, resumed and taken back; and `runbooks/dr.toml`, killed after every
-//!    record and resumed, which takes hours;
-//! 5. three machines become a cluster with the real kubeadm, and each of them is switched off once; `cargo xtask soak kubeadm` does this alone;
-//! 6. every fuzz target with new inputs, ten minutes each; `cargo xtask soak fuzz [SECONDS]` does this alone.
+//! | name | what a seed stands for |
+//! | --- | --- |
+//! | `evenings` | a run in the simulated world, in which calls are lost or take hours, and the process is killed and resumed |
+//! | `plans` | a random runbook in the simulated world: what its plan says must come true |
+//! | `random` | a random runbook on real SSH hosts, compared with an oracle |
+//! | `hosts` | a place at which runs on SSH hosts, on nodes with containerd and with pulumi are killed or lose their connection. Rehearsals and repeated drift checks come with it |
+//! | `cluster` | a record after which `runbooks/dr.toml` is killed on a real Kubernetes. Runs that are killed at each change come with it |
+//! | `kubeadm` | one of the scenarios in which machines with the real kubeadm are switched off |
+//! | `fuzz` | the seed of libFuzzer for 100,000 inputs to each target |
 //!
-//! The third to fifth part need root, and what `tests/run ssh kube` installs; the sixth a nightly compiler and cargo-fuzz.
+//! SEEDS is a range `FROM..TO`, without TO, so that a later soak can begin at TO. Where there's a fixed list of places or
+//! scenarios, seed `n` stands for number `n` modulo their count.
+//!
+//! SEEDS may also be a number N, or be left out. Then the seeds begin at the time of day, every place and scenario is tried, and each
+//! target is fuzzed for ten minutes. For `fuzz` alone, N is that time in seconds. For all soaks together, N counts the evenings; there
+//! are ten times as many plans, and 3 random runbooks for every 100.
+//!
+//! `random` to `kubeadm` need root, and what `tests/run ssh kube` installs. `fuzz` needs a nightly compiler and cargo-fuzz.
 
+use std::ops::Range;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
@@ -22,8 +29,11 @@ use crate::{cargo, ends_well, say, usage};
 /// Evenings where nobody says how many.
 const EVENINGS: u64 = 10_000;
 
-/// Seconds for each fuzz target.
+/// Seconds for each fuzz target, without a range of seeds.
 const FUZZING: u64 = 600;
+
+/// Inputs for each fuzz target and seed.
+const FUZZ_RUNS: u64 = 100_000;
 
 /// Name of the cluster.
 const CLUSTER: &str = "soak";
@@ -31,60 +41,110 @@ const CLUSTER: &str = "soak";
 /// What makes the tests kill runs after every record.
 const EVERY_CUT: &str = "RUNBOOK_SOAK_EVERY_CUT";
 
+/// The tests of `tests/e2e_ssh_kubeadm/real.rs`.
+const KUBEADM: [&str; 3] = [
+    "real::any_of_three_machines_may_be_switched_off",
+    "real::with_a_worker_that_votes_any_machine_may_be_switched_off",
+    "real::a_machine_that_loses_its_power_while_it_joins_joins_afterwards",
+];
+
+/// Runs one soak, and returns true if it has found nothing.
+type Soak = fn(&Request) -> bool;
+
+const SOAKS: [(&str, Soak); 7] = [
+    ("evenings", evenings),
+    ("plans", plans),
+    ("random", random),
+    ("hosts", hosts),
+    ("cluster", cluster),
+    ("kubeadm", kubeadm),
+    ("fuzz", fuzzing),
+];
+
+/// The arguments of `cargo xtask soak`.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Request {
+    name: Option<&'static str>,
+    range: Option<Range<u64>>,
+    number: Option<u64>,
+}
+
+impl Request {
+    fn parse(args: &[&str]) -> Option<Self> {
+        let name = SOAKS.iter().map(|(name, _)| *name).find(|name| args.first() == Some(name));
+        let mut request = Self { name, ..Self::default() };
+        match args[usize::from(name.is_some())..] {
+            [] => {}
+            [seeds] => match seeds.split_once("..") {
+                Some((from, to)) => request.range = Some(from.parse().ok()?..to.parse().ok()?),
+                None => request.number = Some(seeds.parse().ok()?),
+            },
+            _ => return None,
+        }
+        (!request.range.as_ref().is_some_and(Range::is_empty)).then_some(request)
+    }
+
+    /// The seeds of a soak that has `percent` as many as there are evenings. Without a range, they begin at `now`.
+    fn seeds(&self, percent: u64, now: u64) -> Range<u64> {
+        let share = || (self.number.unwrap_or(EVENINGS).saturating_mul(percent)).div_ceil(100);
+        let count = self.number.filter(|_| self.name.is_some()).unwrap_or_else(share);
+        self.range.clone().unwrap_or(now..now.saturating_add(count))
+    }
+
+    /// Makes tests with a fixed list of places try those of the range, or else all.
+    fn at_its_places<'c>(&self, tests: &'c mut Command) -> &'c mut Command {
+        if let Some(range) = &self.range {
+            with_seeds(tests, range);
+        }
+        tests.env(EVERY_CUT, "1")
+    }
+}
+
 pub(crate) fn run(args: &[&str]) -> ExitCode {
-    let (alone, number) = match args {
-        [] => (None, None),
-        [alone @ ("fuzz" | "kubeadm" | "plans")] => (Some(*alone), None),
-        [alone @ ("fuzz" | "plans"), number] => (Some(*alone), Some(*number)),
-        [number] => (None, Some(*number)),
-        _ => return usage(),
-    };
-    let Ok(number) = number.map(str::parse::<u64>).transpose() else { return usage() };
-    let evenings = number.unwrap_or(EVENINGS);
-    let simulated = || simulation(evenings);
-    let planned = || plans(if alone.is_some() { number.unwrap_or(10 * EVENINGS) } else { 10 * evenings });
-    let fuzzed = || fuzzing(number.filter(|_| alone.is_some()).unwrap_or(FUZZING));
-    let parts: [(&str, &str, &dyn Fn() -> bool); 6] = [
-        ("evenings", "simulated evenings", &simulated),
-        ("plans", "plans", &planned),
-        ("hosts", "SSH hosts", &hosts),
-        ("cluster", "Kubernetes", &cluster),
-        ("kubeadm", "kubeadm", &kubeadm),
-        ("fuzz", "fuzzing", &fuzzed),
-    ];
-    let parts: Vec<_> = parts.iter().filter(|(word, ..)| alone.is_none_or(|alone| alone == *word)).collect();
+    let Some(request) = Request::parse(args) else { return usage() };
+    let soaks: Vec<_> = SOAKS.iter().filter(|(name, _)| request.name.is_none_or(|only| only == *name)).collect();
     let mut failed = 0;
-    for (_, name, part) in &parts {
+    for (name, soak) in &soaks {
         let started = Instant::now();
-        let well = part();
+        let well = soak(&request);
         failed += usize::from(!well);
         say(&format!("{name}: {} after {} s", if well { "well" } else { "FAILED" }, started.elapsed().as_secs()));
     }
-    say(&format!("{} passed, {failed} failed", parts.len() - failed));
+    say(&format!("{} passed, {failed} failed", soaks.len() - failed));
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn simulation(seeds: u64) -> bool {
-    seeded(&["--package", "runbook-engine", "--test", "durable", "simulation"], seeds)
+fn evenings(request: &Request) -> bool {
+    seeded(&["--package", "runbook-engine", "--test", "durable", "simulation"], request, 100)
 }
 
-fn plans(seeds: u64) -> bool {
-    seeded(&["--release", "--package", "runbook-cli", "what_a_plan_says_comes_true"], seeds)
+fn plans(request: &Request) -> bool {
+    seeded(&["--release", "--package", "runbook-cli", "what_a_plan_says_comes_true"], request, 1000)
 }
 
-/// Others than last time: the first seed is the time of day.
-fn seeded(test: &[&str], seeds: u64) -> bool {
-    let first = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs());
-    say(&format!("seeds {first} to {}", first + seeds));
-    let mut tests = cargo(&[&["test"], test, &["--", "--nocapture"]].concat());
-    ends_well(tests.env("RUNBOOK_SOAK_FIRST_SEED", first.to_string()).env("RUNBOOK_SOAK_SEEDS", seeds.to_string()))
+fn random(request: &Request) -> bool {
+    let test = ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_random", "random_runbooks"];
+    program() && seeded(&test, request, 3)
 }
 
+fn seeded(test: &[&str], request: &Request, percent: u64) -> bool {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs());
+    let seeds = request.seeds(percent, now);
+    say(&format!("seeds {seeds:?}"));
+    ends_well(with_seeds(&mut cargo(&[&["test"], test, &["--", "--nocapture"]].concat()), &seeds))
+}
+
+fn with_seeds<'c>(tests: &'c mut Command, seeds: &Range<u64>) -> &'c mut Command {
+    tests.env("RUNBOOK_SOAK_FIRST_SEED", seeds.start.to_string());
+    tests.env("RUNBOOK_SOAK_SEEDS", (seeds.end - seeds.start).to_string())
+}
+
+/// Builds the program, unless `RUNBOOK_TEST_BIN` names one.
 fn program() -> bool {
-    ends_well(&mut cargo(&["build", "--package", "runbook-cli"]))
+    std::env::var_os("RUNBOOK_TEST_BIN").is_some() || ends_well(&mut cargo(&["build", "--package", "runbook-cli"]))
 }
 
-fn hosts() -> bool {
+fn hosts(request: &Request) -> bool {
     let parts = [
         ("e2e_ssh", "durable"),
         ("e2e_ssh", "wires"),
@@ -97,42 +157,84 @@ fn hosts() -> bool {
     program()
         && parts.iter().all(|(test, part)| {
             let args = ["test", "--package", "runbook-tests", "--features", "lab-ssh", "--test", test, part];
-            ends_well(cargo(&args).env(EVERY_CUT, "1"))
+            ends_well(request.at_its_places(&mut cargo(&args)))
         })
 }
 
-fn cluster() -> bool {
+fn cluster(request: &Request) -> bool {
     let lab = |verb: &[&str]| ends_well(Command::new("tests/kube-lab/lab").args(verb).arg(CLUSTER));
     let tests = format!(
         "eval \"$(tests/kube-lab/lab env {CLUSTER})\" && for part in durable mishaps blocks interrupted dr; do cargo test --package runbook-tests \
          --features lab-kube --test e2e_kube $part -- --test-threads 1 || exit 1; done"
     );
     let well =
-        program() && lab(&["up", "full"]) && ends_well(Command::new("sh").args(["-c", &tests]).env(EVERY_CUT, "1"));
+        program() && lab(&["up", "full"]) && ends_well(request.at_its_places(Command::new("sh").args(["-c", &tests])));
     lab(&["down"]) && well
 }
 
-fn kubeadm() -> bool {
-    let args = ["test", "--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_kubeadm", "real::"];
+fn kubeadm(request: &Request) -> bool {
+    let count = KUBEADM.len();
+    let seeds = request.range.clone().unwrap_or(0..count as u64);
+    let scenarios = seeds.take(count).map(|seed| KUBEADM[(seed % count as u64) as usize]);
+    let args = ["test", "--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_kubeadm"];
     program()
         && ends_well(Command::new("tests/kube-lab/lab").args(["build", "kubeadm", "crictl"]))
-        && ends_well(cargo(&args).args(["--", "--ignored", "--nocapture", "--test-threads", "1"]))
+        && ends_well(cargo(&args).args(["--", "--ignored", "--nocapture", "--test-threads", "1"]).args(scenarios))
 }
 
-/// Each target for so many seconds. What is new goes below `target`, so that only who minimises it changes the repository's corpora.
-fn fuzzing(seconds: u64) -> bool {
+/// Fuzzes each target. What is new goes below `target`, so that only who minimises it changes the repository's corpora.
+fn fuzzing(request: &Request) -> bool {
     let Ok(programs) = std::fs::read_dir("fuzz/libfuzzer/fuzz_targets") else { return false };
     let name = |path: &Path| path.file_stem().map(|name| name.to_string_lossy().into_owned());
     let mut names: Vec<String> = programs.flatten().filter_map(|program| name(&program.path())).collect();
     names.sort();
-    let fuzz = |name: &str| {
+    let fuzz = |name: &str, limits: &[String]| {
         let found = format!("libfuzzer/target/soak/{name}");
         let mut run = Command::new("cargo");
         run.args(["+nightly", "fuzz", "run", "--fuzz-dir", "libfuzzer", name, &found, &format!("corpus/{name}"), "--"]);
-        run.args([&format!("-max_total_time={seconds}"), "-rss_limit_mb=2048", "-timeout=20", "-print_final_stats=1"]);
+        run.args(limits).args(["-rss_limit_mb=2048", "-timeout=20", "-print_final_stats=1"]);
         std::fs::create_dir_all(Path::new("fuzz").join(&found)).is_ok() && ends_well(run.current_dir("fuzz"))
     };
-    let failed: Vec<&String> = names.iter().filter(|name| !fuzz(name)).collect();
+    let seconds = request.number.filter(|_| request.name.is_some()).unwrap_or(FUZZING);
+    let passes = |name: &str| match request.range.clone() {
+        // libFuzzer's seeds have 32 bits, and 0 tells it to choose one.
+        Some(mut seeds) => seeds.all(|seed| {
+            fuzz(name, &[format!("-seed={}", seed % u64::from(u32::MAX) + 1), format!("-runs={FUZZ_RUNS}")])
+        }),
+        None => fuzz(name, &[format!("-max_total_time={seconds}")]),
+    };
+    let failed: Vec<&String> = names.iter().filter(|name| !passes(name)).collect();
     failed.iter().for_each(|name| say(&format!("{name}: the input is below fuzz/libfuzzer/artifacts/{name}")));
     failed.is_empty()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn seeds_are_a_range_or_a_count_from_now() {
+        let seeds = |args: &[&str], percent| Request::parse(args).map(|request| request.seeds(percent, 50));
+        assert_eq!(seeds(&["random", "300..600"], 3), Some(300..600));
+        assert_eq!(seeds(&["7..9"], 1000), Some(7..9));
+        assert_eq!((seeds(&[], 100), seeds(&["random"], 3)), (Some(50..10_050), Some(50..350)));
+        assert_eq!((seeds(&["20"], 1000), seeds(&["20"], 3)), (Some(50..250), Some(50..51)));
+        assert_eq!((seeds(&["plans", "20"], 1000), seeds(&["plans"], 1000)), (Some(50..70), Some(50..100_050)));
+    }
+
+    #[test]
+    fn wrong_arguments_are_refused() {
+        for args in
+            [&["nothing"][..], &["5..5"], &["9..3"], &["random", "1.."], &["1..2", "random"], &["fuzz", "1", "2"]]
+        {
+            assert_eq!(Request::parse(args), None, "{args:?}");
+        }
+    }
+
+    #[test]
+    fn each_kubeadm_scenario_is_listed() {
+        let source = include_str!("../../tests/e2e_ssh_kubeadm/real.rs");
+        assert_eq!(source.matches("#[test]").count(), KUBEADM.len());
+        assert!(KUBEADM.iter().all(|test| source.contains(&test.replace("real::", "fn "))));
+    }
 }
