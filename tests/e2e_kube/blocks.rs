@@ -178,3 +178,16 @@ fn a_block_that_was_cut_off_can_be_taken_back() {
     bench.undo().ok();
     assert_eq!(bench.state(), (2, false, None));
 }
+
+#[test]
+fn the_end_of_a_block_restores_the_old_number_without_waiting_for_pods() {
+    let bench = bench("hold", false);
+    bench.exec().code(5);
+    // Somebody chooses another number, and no new pod can be scheduled.
+    let patch = r#"{"spec": {"replicas": 5, "template": {"spec": {"nodeSelector": {"no-such": "node"}}}}}"#;
+    bench.cluster.kubectl(&["patch", "deployment/web", "--type=merge", "-p", patch]);
+    let command = release(&bench.env.run(&["next"]).ok());
+    bench.env.run(&command.iter().map(String::as_str).collect::<Vec<_>>()).ok();
+    assert_eq!(bench.state(), (2, false, noted()));
+    assert!(bench.cluster.get("deployment/web").expect("it is there")["status"]["availableReplicas"].is_null());
+}

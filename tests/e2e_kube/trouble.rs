@@ -89,11 +89,10 @@ fn an_api_server_that_is_down_is_unreachable() {
     bench.exec().ok().last_line("succeeded: 1 steps, 0 changed, 0 unchanged, 1 skipped, 0 failed");
 }
 
-#[test]
-fn a_user_who_may_not_is_told_what() {
-    let bench = Bench::new();
+/// Makes the runbook use an account that may do nothing but this with ConfigMaps. Returns its kubeconfig and its token.
+fn as_guest(bench: &Bench, verbs: &str) -> (String, String) {
     bench.cluster.apply_text(
-        r#"
+        &r#"
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: guest, namespace: "${NAMESPACE}"}
@@ -101,14 +100,15 @@ metadata: {name: guest, namespace: "${NAMESPACE}"}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: guest, namespace: "${NAMESPACE}"}
-rules: [{apiGroups: [""], resources: [configmaps], verbs: [get, list]}]
+rules: [{apiGroups: [""], resources: [configmaps], verbs: [VERBS]}]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata: {name: guest, namespace: "${NAMESPACE}"}
 subjects: [{kind: ServiceAccount, name: guest, namespace: "${NAMESPACE}"}]
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: guest}
-"#,
+"#
+        .replace("VERBS", verbs),
     );
     let account =
         bench.cluster.wait_for("serviceaccount/guest", "has a token", |a| a["secrets"][0]["name"].is_string());
@@ -120,6 +120,21 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: guest}
     let guest = format!("{head}users: [{{name: admin, user: {{token: \"{token}\"}}}}]\ncontexts:{contexts}");
     bench.env.write("guest.yaml", &guest);
     bench.runbook_with("kubeconfig = \"guest.yaml\"", STEP);
+    (guest, token)
+}
+
+#[test]
+fn a_user_who_may_not_write_leases_is_told_that_the_cluster_is_not_locked() {
+    let bench = Bench::new();
+    as_guest(&bench, "get, list, create, patch");
+    says(&bench.exec().ok(), &["other runs aren't kept away from it"]);
+    assert!(bench.cluster.get("configmap/switches").is_some());
+}
+
+#[test]
+fn a_user_who_may_not_is_told_what() {
+    let bench = Bench::new();
+    let (guest, token) = as_guest(&bench, "get, list");
     for outcome in [bench.plan().code(1), bench.exec().code(1)] {
         says(&outcome, &["configmaps \"switches\" is forbidden", "the user of the kubeconfig may not do that"]);
         let _ = outcome.nowhere(&token);
