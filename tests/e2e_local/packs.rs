@@ -624,3 +624,32 @@ fn a_plugin_keeps_its_name_when_the_program_gets_one_of_that_name() {
     w.env.grant("x.toml");
     drop(w.env.run(&["exec", "x.toml"]).ok().last_line(DONE));
 }
+
+#[test]
+fn a_pack_brings_no_grants() {
+    let w = World::new();
+    let locks = ["books/runbook.lock", "books/more/Runbook.LOCK", "books/more/runbook.lock."];
+    for lock in locks {
+        w.env.write(lock, "version = 1\n");
+    }
+    w.signed();
+    w.trust("key");
+    let unpacked = |pack: &str, folder: &str| {
+        let out = w.env.run(&["pack", "unpack", pack, "-o", folder]).ok();
+        let folder = w.env.work().join(folder);
+        assert!(folder.join("books/reach.toml").exists() && !locks.iter().any(|lock| folder.join(lock).exists()));
+        out
+    };
+    let bytes = std::fs::read(w.env.work().join(PACK)).expect("it was built");
+    assert!(!String::from_utf8_lossy(&bytes).to_lowercase().contains("runbook.lock"));
+    unpacked(PACK, "new");
+
+    // A pack of version 0.2.0, which has a lock in it.
+    let kept = runbook_tests::tests_dir().join("e2e_local/pack-with-lock");
+    let signers = kept.join("allowed_signers").display().to_string();
+    let pack = kept.join("bob-wiki-1.0.0.pack").display().to_string();
+    let mut unpack = w.env.command(&["pack", "unpack", &pack, "-o", "old"]);
+    Outcome::of(unpack.env("RUNBOOK_ALLOWED_SIGNERS", signers)).ok().stderr_has("books/runbook.lock is left out");
+    let old = w.env.work().join("old");
+    assert!(old.join("books/wiki.toml").exists() && !locks.iter().any(|lock| old.join(lock).exists()));
+}

@@ -14,6 +14,13 @@ use crate::image::Digest;
 /// Name of the file.
 pub const LOCK: &str = "runbook.lock";
 
+/// True if a path in a pack could become a lock when it is unpacked. Grants are their owner's decision, so no pack may bring any.
+///
+/// Some file systems ignore letter case, and dots and blanks at the end of a name.
+pub fn is_lock_path(path: &str) -> bool {
+    path.split('/').any(|name| name.trim_end_matches(['.', ' ']).eq_ignore_ascii_case(LOCK))
+}
+
 /// Bytes of a lock. That of a plugin with 200 asks has some 30 KiB.
 pub const MAX_LOCK: usize = 8 << 20;
 

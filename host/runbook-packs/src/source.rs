@@ -12,6 +12,7 @@ use crate::config::{
 };
 use crate::file::read_file;
 use crate::image::{Descriptor, Digest, Image, MANIFEST_TYPE, Manifest};
+use crate::lock::is_lock_path;
 use crate::pack::{Pack, PackError, parts};
 
 /// Name of the file that authors write.
@@ -211,9 +212,12 @@ fn built(project: &Path) -> Vec<PathBuf> {
     Vec::new()
 }
 
-/// The files at or below a path, as the pack calls them, in the order of their names. What begins with a dot is left out.
+/// The files at or below a path, as the pack calls them, in the order of their names. Locks, and names that begin with a dot, are left out.
 fn gather(root: &Path, path: &str, depth: usize, found: &mut Vec<(String, Vec<u8>)>) -> Result<(), BuildError> {
     check_path(path)?;
+    if is_lock_path(path) {
+        return Ok(());
+    }
     let whole = root.join(path);
     let io = |error| BuildError::Io { path: whole.clone(), error };
     // A link could lead out of the folder.

@@ -4,12 +4,13 @@ use std::path::{Path, PathBuf};
 
 use runbook_model::exit_code;
 use runbook_model::pack_source::PackSource;
+use runbook_packs::lock::is_lock_path;
 use runbook_packs::store::Kept;
 use runbook_packs::trust::Trusted;
 
 use super::verify::trusted;
 use crate::args;
-use crate::display::print;
+use crate::display::{hint, print};
 use crate::elsewhere;
 use crate::error::CliError;
 
@@ -41,7 +42,12 @@ pub(crate) fn run(args: &args::PackUnpack) -> Result<u8, CliError> {
     let broken = |path: &PathBuf, error: std::io::Error| CliError::usage(format!("{}: {error}", path.display()));
     std::fs::create_dir(&folder)
         .map_err(|error| broken(&folder, error).hint("-o DIR names a folder that is not there yet"))?;
-    for file in &pack.config.files {
+    // Packs of earlier versions can contain their author's lock.
+    let (locks, files): (Vec<_>, Vec<_>) = pack.config.files.iter().partition(|file| is_lock_path(&file.path));
+    for lock in locks {
+        hint(&format!("{} is left out: it has the author's grants; `runbook grant FILE` makes yours", lock.path));
+    }
+    for file in &files {
         // Paths were checked: none leads out of the folder, and in a fresh one there are no links.
         let path = folder.join(&file.path);
         let parent = path.parent().map(std::fs::create_dir_all).unwrap_or(Ok(()));
@@ -49,12 +55,6 @@ pub(crate) fn run(args: &args::PackUnpack) -> Result<u8, CliError> {
             .and_then(|()| std::fs::write(&path, pack.file(&file.path).unwrap_or_default()))
             .map_err(|error| broken(&path, error))?;
     }
-    print(&format!(
-        "{}: {} files of {} {}",
-        folder.display(),
-        pack.config.files.len(),
-        pack.config.name,
-        pack.config.version
-    ));
+    print(&format!("{}: {} files of {} {}", folder.display(), files.len(), pack.config.name, pack.config.version));
     Ok(exit_code::SUCCESS)
 }
