@@ -77,3 +77,33 @@ fn an_inventory_is_taken_over() {
     );
     env.run(&["init"]).code(2).stderr_has("hosts.toml is there already");
 }
+
+#[test]
+fn no_value_of_a_vault_is_taken_over() {
+    let env = TestEnv::new();
+    env.write("password", "correct horse\n");
+    env.write("ansible.cfg", "[defaults]\nvault_password_file = password\nplaybook_dir = plays\n");
+    env.write("inventory/hosts.yml", INVENTORY);
+    let encrypted = [
+        ("inventory/group_vars/all/vault.yml", "wifi: hush-1\nports: { web: [hush-2] }\n"),
+        ("inventory/host_vars/nas.yml", "ansible_user: hush-3\n"),
+        ("inventory/more.yml", "all: { vars: { duckdns: hush-4 } }\n"),
+        ("plays/group_vars/servers", "pin: hush-5\n"),
+    ];
+    for (file, text) in encrypted {
+        env.write(file, text);
+    }
+    env.other(&[&["ansible-vault", "encrypt"][..], &encrypted.map(|(file, _)| file)].concat()).ok();
+    let inline = env.other(&["ansible-vault", "encrypt_string", "--name", "inline", "hush-6"]).ok().stdout;
+    env.write("inventory/group_vars/all/plain.yml", format!("zone: home.arpa\n{inline}\n"));
+    // No host is in this group, so nobody needs its password.
+    env.write("inventory/group_vars/work.yml", "$ANSIBLE_VAULT;1.1;AES256\n00\n");
+    assert_eq!(env.other(&["ansible-inventory", "-i", "inventory", "--list"]).ok().stdout.matches("hush-").count(), 5);
+
+    env.run(&["init", "--ansible", "inventory"]).ok().nowhere("hush-");
+    let hosts = std::fs::read_to_string(env.work().join("hosts.toml")).expect("it was written");
+    assert!(!hosts.contains("hush-") && hosts.contains("home.arpa") && hosts.contains("tank"), "{hosts}");
+    for name in ["wifi", "ports", "ansible_user", "duckdns", "pin", "inline"] {
+        assert!(hosts.contains(&format!("Left out: {name} of nas: it is encrypted")), "{name}: {hosts}");
+    }
+}

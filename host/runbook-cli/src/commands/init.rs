@@ -3,6 +3,7 @@
 mod ansible;
 mod found;
 mod text;
+mod vault;
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::path::Path;

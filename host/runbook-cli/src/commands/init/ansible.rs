@@ -7,6 +7,7 @@ use runbook_model::hide;
 use serde_json::{Map, Value};
 
 use super::found::{Host, id, is_program};
+use super::vault::{self, Owner, VaultFile};
 use crate::error::CliError;
 
 const PROGRAM: &str = "ansible-inventory";
@@ -26,21 +27,43 @@ pub(super) fn hosts(inventory: &Path) -> Result<(Vec<Host>, Vec<String>), CliErr
         return Err(failed(&String::from_utf8_lossy(&output.stderr)));
     }
     let all: Value = serde_json::from_slice(&output.stdout).map_err(|error| failed(&error.to_string()))?;
-    Ok(read(&all))
+    let mut names = Vec::new();
+    hosts_of(&all, "all", &mut names);
+    let in_use = |owner: &Owner| members(&all, owner).iter().any(|host| names.contains(host));
+    Ok(read(&all, &vault::files(inventory, in_use)?))
 }
 
 /// What Ansible itself wants to know of a host, and a runbook says elsewhere or not at all.
 const OWN: &str = "ansible_";
 
-fn read(all: &Value) -> (Vec<Host>, Vec<String>) {
+const ENCRYPTED: &str = "it is encrypted by Ansible; use an input of type \"secret\"";
+
+/// The hosts that a file of variables applies to.
+fn members<'a>(all: &'a Value, owner: &'a Owner) -> Vec<&'a str> {
+    let mut hosts = Vec::new();
+    match owner {
+        Owner::Group(group) => hosts_of(all, group, &mut hosts),
+        Owner::Host(host) => hosts.push(host),
+    }
+    hosts
+}
+
+fn read(all: &Value, vault: &[VaultFile]) -> (Vec<Host>, Vec<String>) {
     let empty = Map::new();
     let vars = all["_meta"]["hostvars"].as_object().unwrap_or(&empty);
     let mut names: Vec<&str> = Vec::new();
     hosts_of(all, "all", &mut names);
     let (mut hosts, mut left_out) = (Vec::new(), Vec::new());
+    let vault: Vec<_> = vault.iter().map(|file| (members(all, &file.owner), &file.names)).collect();
     for name in names {
-        let of_host = vars.get(name).and_then(Value::as_object).unwrap_or(&empty);
-        match host(name, of_host, &mut left_out) {
+        let mut of_host = vars.get(name).and_then(Value::as_object).unwrap_or(&empty).clone();
+        of_host.retain(|key, value| {
+            let is_in_file = vault.iter().any(|(hosts, names)| hosts.contains(&name) && names.contains(key));
+            let is_encrypted = is_in_file || value.get("__ansible_vault").is_some();
+            left_out.extend(is_encrypted.then(|| format!("{key} of {name}: {ENCRYPTED}")));
+            !is_encrypted
+        });
+        match host(name, &of_host, &mut left_out) {
             Some(mut host) => {
                 host.labels = labels(all, name);
                 hosts.push(host);
@@ -117,7 +140,7 @@ fn host(name: &str, vars: &Map<String, Value>, left_out: &mut Vec<String>) -> Op
     Some(host)
 }
 
-/// Whether a value looks like a secret. Ansible opens whole files of its vault, and says nothing of it.
+/// Whether a value looks like a secret.
 fn is_secret(name: &str, value: &str) -> bool {
     let line = format!(" {name}: {value}");
     hide::secrets(&line) != line
@@ -141,7 +164,7 @@ fn taken_over(name: &str, value: &Value) -> Result<Option<toml::Value>, &'static
             let items = items.iter().map(|item| taken_over(name, item)).collect::<Result<Vec<_>, _>>()?;
             toml::Value::Array(items.into_iter().flatten().collect())
         }
-        Value::Object(table) if table.contains_key("__ansible_vault") => return Err("it is encrypted by Ansible"),
+        Value::Object(table) if table.contains_key("__ansible_vault") => return Err(ENCRYPTED),
         Value::Object(table) => match table.get("__ansible_unsafe") {
             Some(text) => return taken_over(name, text),
             None => {
@@ -161,16 +184,19 @@ mod tests {
 
     #[test]
     fn groups_and_variables_are_taken_over() {
-        let (hosts, left_out) = read(&json!({
-            "_meta": { "hostvars": {
-                "nas.home": { "ansible_host": "192.0.2.5", "ansible_user": "root", "ansible_port": "2222", "pool": "tank", "secret": { "__ansible_vault": "x" } },
-                "pi": { "ansible_ssh_pass": "geheim", "url": "http://{{ inventory_hostname }}", "disks": [1, null, 2], "db_password": "geheim", "app": { "api_key": "geheim" } },
-                "tv": { "ansible_connection": "winrm" },
-            } },
-            "all": { "children": ["ungrouped", "servers"] },
-            "servers": { "children": ["nfs-hosts"], "hosts": ["pi", "tv"] },
-            "nfs-hosts": { "hosts": ["nas.home"] },
-        }));
+        let (hosts, left_out) = read(
+            &json!({
+                "_meta": { "hostvars": {
+                    "nas.home": { "ansible_host": "192.0.2.5", "ansible_user": "root", "ansible_port": "2222", "pool": "tank", "secret": { "__ansible_vault": "x" } },
+                    "pi": { "ansible_ssh_pass": "geheim", "url": "http://{{ inventory_hostname }}", "disks": [1, null, 2], "db_password": "geheim", "app": { "api_key": "geheim" } },
+                    "tv": { "ansible_connection": "winrm" },
+                } },
+                "all": { "children": ["ungrouped", "servers"] },
+                "servers": { "children": ["nfs-hosts"], "hosts": ["pi", "tv"] },
+                "nfs-hosts": { "hosts": ["nas.home"] },
+            }),
+            &[],
+        );
         let [pi, nas] = &hosts[..] else { panic!("{hosts:?}") };
         assert_eq!((nas.address.as_str(), nas.port, nas.becomes.as_deref()), ("192.0.2.5", Some(2222), None));
         assert_eq!(nas.labels, ["servers", "nfs_hosts"]);
