@@ -19,6 +19,17 @@ const HOST_STACK: usize = 2 << 20;
 /// Threads for guests: they compute little and wait a lot.
 const MAX_THREADS: usize = 4;
 
+/// Bytes of address space that a guest's memory can grow into before it is moved, if address space is limited.
+const ROOM_TO_GROW: u64 = 4 << 20;
+
+/// Bytes of the guard region of such a memory.
+const SMALL_GUARD: u64 = 64 << 10;
+
+/// The limit of this process's address space in bytes, as `ulimit -v` or systemd's `LimitAS=` sets it.
+pub fn address_space_limit() -> Option<u64> {
+    rustix::process::getrlimit(rustix::process::Resource::As).current
+}
+
 /// An engine with its ticking clock, which stops when the last engine is gone.
 pub(crate) fn start(allocation: InstanceAllocationStrategy) -> wasmtime::Result<Engine> {
     let mut config = Config::new();
@@ -33,6 +44,14 @@ pub(crate) fn start(allocation: InstanceAllocationStrategy) -> wasmtime::Result<
         // Backtraces of guests don't need it, and musl's unwinder takes quadratic time to forget a plugin's functions.
         .native_unwind_info(false)
         .wasm_memory64(false);
+    if address_space_limit().is_some() {
+        // By default each guest reserves 4 GiB, which spares its code the bounds checks. And malloc reserves 64 MiB for each thread.
+        config
+            .memory_reservation(0)
+            .memory_reservation_for_growth(ROOM_TO_GROW)
+            .memory_guard_size(SMALL_GUARD)
+            .parallel_compilation(false);
+    }
     let engine = Engine::new(&config)?;
     let weak = engine.weak();
     thread::Builder::new().name("runbook-ticks".to_owned()).spawn(move || {

@@ -29,6 +29,7 @@ mod ssh;
 mod state;
 mod wasi;
 
+pub use engine::address_space_limit;
 pub use host::{Host, LoadError, Loaded, Options, StartError};
 pub use limits::{LONGEST, Limits};
 pub use own::Own;

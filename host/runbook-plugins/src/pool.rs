@@ -45,7 +45,10 @@ impl Pool {
 pub(crate) fn sensible() -> usize {
     let memory = total(&fs::read_to_string("/proc/meminfo").unwrap_or_default());
     let group = group(&fs::read_to_string("/proc/self/cgroup").unwrap_or_default());
-    half(memory, &limits_of(Path::new("/sys/fs/cgroup"), &group))
+    let mut limits = limits_of(Path::new("/sys/fs/cgroup"), &group);
+    // A memory that grows is moved, and is there twice meanwhile.
+    limits.extend(crate::engine::address_space_limit().map(|bytes| bytes / 2));
+    half(memory, &limits)
 }
 
 /// Half of the machine's memory, or of the least that a group of processes which this one is in may have.

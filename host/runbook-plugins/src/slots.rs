@@ -44,6 +44,9 @@ pub(crate) type Slot = OwnedSemaphorePermit;
 impl Slots {
     /// Fails where the process can't reserve so many addresses.
     pub(crate) fn reserve() -> wasmtime::Result<Self> {
+        if engine::address_space_limit().is_some() {
+            wasmtime::bail!("the address space is limited");
+        }
         let mut slots = PoolingAllocationConfig::new();
         slots
             .total_component_instances(SLOTS)
