@@ -67,6 +67,9 @@ pub fn render(name: &str, template: &str, vars: &Json) -> Result<Text> {
 /// "NAME:LINE: what is wrong".
 fn explain(name: &str, error: &minijinja::Error, missing: &[String]) -> Error {
     let line = error.line().map(|line| format!(":{line}")).unwrap_or_default();
+    if let Some(limit) = common::exceeded_limit(error) {
+        return Error::invalid(format!("{name}{line}: {limit}"));
+    }
     let detail = error.detail().map(|detail| format!(": {detail}")).unwrap_or_default();
     let missing = match missing {
         [] => String::new(),

@@ -9,12 +9,45 @@ use std::fmt::Write as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use minijinja::value::{Kwargs, Rest, ValueKind};
-use minijinja::{Environment, Error, ErrorKind, Value};
+use minijinja::{Environment, Error, ErrorKind, State, Value};
 
 use super::{Regex, from_data, from_yaml_text, holds_secret, to_data, to_yaml_text};
 
-/// Makes them known.
+/// Operations of one template, such as reading a name, calling a filter or writing a piece of text.
+const MAX_OPERATIONS: u64 = 10_000_000;
+
+/// Numbers that the calls of `range` in one template can produce together. A filter goes through all of them in one operation.
+const MAX_RANGE_ITEMS: usize = 2_000_000;
+
+/// Names the limit, if the error is that a template took too many operations.
+pub(super) fn exceeded_limit(error: &Error) -> Option<String> {
+    (error.kind() == ErrorKind::OutOfFuel).then(|| {
+        format!(
+            "the loops of this template run too long: it can take at most {} million operations",
+            MAX_OPERATIONS / 1_000_000
+        )
+    })
+}
+
+/// minijinja's `range`, within [`MAX_RANGE_ITEMS`].
+fn range(state: &mut State<'_, '_>, lower: isize, upper: Option<isize>, step: Option<isize>) -> Result<Value, Error> {
+    struct Produced(usize);
+    let numbers = minijinja::functions::range(lower, upper, step)?;
+    let Produced(produced) = state.get_or_insert_extension(Produced(0));
+    *produced += numbers.len().unwrap_or_default();
+    if *produced > MAX_RANGE_ITEMS {
+        let most = MAX_RANGE_ITEMS / 1_000_000;
+        let message =
+            format!("the loops of this template run too long: `range` can produce at most {most} million numbers");
+        return Err(Error::new(ErrorKind::InvalidOperation, message));
+    }
+    Ok(numbers)
+}
+
+/// Makes them known, and sets the limits.
 pub(super) fn register(env: &mut Environment<'_>) {
+    env.set_fuel(Some(MAX_OPERATIONS));
+    env.add_function("range", range);
     env.set_unknown_method_callback(minijinja_contrib::pycompat::unknown_method_callback);
     env.add_filter("to_json", to_json);
     env.add_filter("tojson", to_json);

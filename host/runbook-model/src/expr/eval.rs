@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::context::{build, explain};
 use super::convert::{Importer, export};
-use super::filters::{environment, templates};
+use super::filters::{environment, render_template};
 use super::scope::Scope;
 use super::secret::{from_marks, is_reference, is_reserved, is_tainted};
 use super::syntax::{
@@ -311,7 +311,7 @@ impl Evaluation {
     /// Of a text with statements: the text that it comes to.
     fn of_template(text: &str, scope: &Scope) -> Result<Self, ExprError> {
         let analysis = analyse_template(text).map_err(|e| ExprError::syntax(first_line(text), e))?;
-        Self::with(first_line(text), &analysis, scope, |context| templates().render_str(text, context).map(Jinja::from))
+        Self::with(first_line(text), &analysis, scope, |context| render_template(text, context))
     }
 
     fn with(

@@ -4,8 +4,8 @@
 mod common;
 
 use std::cmp::Ordering;
-use std::fmt;
 use std::sync::{Arc, LazyLock};
+use std::{fmt, io};
 
 use minijinja::value::{DynObject, Object, ObjectRepr};
 use minijinja::{AutoEscape, Environment, Error, ErrorKind, UndefinedBehavior, Value as Jinja};
@@ -200,8 +200,42 @@ pub(super) fn environment() -> &'static Environment<'static> {
     &ENVIRONMENT
 }
 
+/// Bytes that a text with statements can come to.
+const MAX_RENDERED: usize = 64 << 20;
+
+/// Collects a rendered text, up to [`MAX_RENDERED`].
+#[derive(Default)]
+struct Rendered {
+    bytes: Vec<u8>,
+    is_too_long: bool,
+}
+
+impl io::Write for Rendered {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.is_too_long |= self.bytes.len() + bytes.len() > MAX_RENDERED;
+        if self.is_too_long { Err(io::ErrorKind::FileTooLarge.into()) } else { self.bytes.write(bytes) }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Renders a text with statements.
+pub(super) fn render_template(text: &str, context: Jinja) -> Result<Jinja, Error> {
+    let mut rendered = Rendered::default();
+    let result = templates().template_from_str(text)?.render_captured_to(context, &mut rendered).map(drop);
+    match result {
+        Ok(()) => Ok(Jinja::from(String::from_utf8_lossy(&rendered.bytes).as_ref())),
+        Err(_) if rendered.is_too_long => {
+            Err(failure(format!("this template can produce at most {} MiB of text", MAX_RENDERED >> 20)))
+        }
+        Err(error) => Err(common::exceeded_limit(&error).map_or(error, failure)),
+    }
+}
+
 /// The one that texts with statements are rendered in.
-pub(super) fn templates() -> &'static Environment<'static> {
+fn templates() -> &'static Environment<'static> {
     static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
         let mut env = build();
         env.set_syntax(syntax_config());

@@ -419,3 +419,26 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn loops_of_a_template_are_limited() {
+    let rendered = |template: &str| text(template, &Scope::default());
+    let nested = |over: &str, body: &str| {
+        format!(
+            "{{% set all = range(9000) | list %}}{}{body}{}",
+            format!("{{% for i in {over} %}}").repeat(3),
+            "{% endfor %}".repeat(3)
+        )
+    };
+    for (template, limit) in [
+        (nested("range(9000)", ""), "`range` can produce at most 2 million numbers"),
+        (nested("all", ""), "at most 10 million operations"),
+        (nested("all", &"x".repeat(4096)), "at most 64 MiB of text"),
+    ] {
+        let error = rendered(&template).expect_err("it is refused");
+        assert!(error.message.contains(limit), "{error}");
+    }
+    // Each text has the whole allowance.
+    let pairs = "{% for a in range(300) %}{% for b in range(300) %}x{% endfor %}{% endfor %}";
+    assert_eq!(rendered(pairs), Ok(Some("x".repeat(90_000))));
+}
