@@ -119,6 +119,17 @@ fn a_cluster_without_a_leader_comes_back() {
 }
 
 #[test]
+fn the_recovery_fails_if_the_cluster_is_not_healthy_afterwards() {
+    let house = House::new("talos-recover.toml", &[("10.0.0.11", control("v1.1.2")), ("10.0.0.12", control("v1.1.2"))]);
+    let mut state = house.state();
+    state["nodes"]["10.0.0.11"]["etcd"] = Value::Null;
+    state["unhealthy"] = json!(true);
+    house.put(&state);
+    let out = recover(&house, &[]).stderr_has("healthcheck error");
+    assert!(matches!(out.code, Some(1 | 5)), "{out}");
+}
+
+#[test]
 fn it_comes_back_although_the_laptop_dies_on_the_way() {
     let house = House::new("talos-recover.toml", &[("10.0.0.11", control("v1.9.5")), ("10.0.0.12", control("v1.9.5"))]);
     house.talosctl("10.0.0.11", "reset");

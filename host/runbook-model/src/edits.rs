@@ -1,5 +1,7 @@
 //! What became different between two versions of a runbook, for a person who goes on with a run.
 
+use std::collections::HashMap;
+
 use serde_json::Value;
 
 use crate::plan::{Runbook, Step};
@@ -7,8 +9,9 @@ use crate::plan::{Runbook, Step};
 /// The differences that matter to a run, one line each: steps that came, went or changed, in the order of the file.
 pub fn between(old: &Runbook, new: &Runbook) -> Vec<String> {
     let mut lines = Vec::new();
+    let (old_steps, new_steps) = (by_id(old), by_id(new));
     for step in &new.steps {
-        match old.step(&step.id) {
+        match old_steps.get(step.id.as_str()) {
             None => lines.push(format!("+ step {} ({})", step.id, step.uses)),
             Some(before) => {
                 changed(&format!("~ step {}: ", step.id), &comparable(before), &comparable(step), "", &mut lines)
@@ -18,13 +21,13 @@ pub fn between(old: &Runbook, new: &Runbook) -> Vec<String> {
     lines.extend(
         old.steps
             .iter()
-            .filter(|step| new.step(&step.id).is_none())
+            .filter(|step| !new_steps.contains_key(step.id.as_str()))
             .map(|step| format!("- step {} ({})", step.id, step.uses)),
     );
-    let order = |runbook: &Runbook, other: &Runbook| -> Vec<String> {
-        runbook.steps.iter().filter(|step| other.step(&step.id).is_some()).map(|step| step.id.clone()).collect()
+    let order = |runbook: &Runbook, other: &HashMap<&str, &Step>| -> Vec<String> {
+        runbook.steps.iter().filter(|step| other.contains_key(step.id.as_str())).map(|step| step.id.clone()).collect()
     };
-    if order(old, new) != order(new, old) {
+    if order(old, &new_steps) != order(new, &old_steps) {
         lines.push("~ the order of the steps".to_owned());
     }
     let parts = |runbook: &Runbook| {
@@ -43,6 +46,10 @@ pub fn between(old: &Runbook, new: &Runbook) -> Vec<String> {
         }
     }
     lines
+}
+
+fn by_id(runbook: &Runbook) -> HashMap<&str, &Step> {
+    runbook.steps.iter().map(|step| (step.id.as_str(), step)).collect()
 }
 
 fn comparable(step: &Step) -> Value {

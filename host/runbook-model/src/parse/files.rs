@@ -43,15 +43,14 @@ impl Checks<'_> {
     pub(super) fn check_files(
         &self,
         step: &RawStep,
-        blocks: &[RawBlock],
+        block: Option<&RawBlock>,
         action: &Action,
         above: &[Step],
         constants: &Map<String, Value>,
     ) {
         let Some(with) = &step.with else { return };
         let value = with.to_json();
-        let of_block = blocks.iter().find(|block| step.block.as_ref() == Some(&block.id.value));
-        let of_block = of_block.is_some_and(|block| block.when.is_some() || block.unless.is_some());
+        let of_block = block.is_some_and(|block| block.when.is_some() || block.unless.is_some());
         let may_be_skipped = step.when.is_some() || step.unless.is_some() || of_block;
         for (pointer, text) in controller_paths(&action.inputs, &value) {
             let mut paths = paths(step, &text, constants).into_iter();

@@ -1,6 +1,6 @@
 //! Loading a runbook with its inventory and its includes.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -19,6 +19,34 @@ use crate::schema::{v1, v1_block, v1_packs};
 
 /// Runbooks that include one another deeper than this are a mistake.
 const MAX_DEPTH: usize = 8;
+
+/// Includes of a runbook, at all levels together. A file counts each time it is included.
+const MAX_INCLUDES: usize = 1000;
+
+/// Bytes of the included files, counted in the same way.
+const MAX_INCLUDED_BYTES: usize = 16 << 20;
+
+/// How much has been included so far.
+#[derive(Debug, Clone, Copy, Default)]
+struct Included {
+    files: usize,
+    bytes: usize,
+}
+
+impl Included {
+    fn and(self, text: &str) -> Self {
+        Self { files: self.files + 1, bytes: self.bytes + text.len() }
+    }
+
+    /// The limit that is exceeded, if any.
+    fn excess(self) -> Option<String> {
+        if self.files > MAX_INCLUDES {
+            return Some(format!("a runbook can have at most {MAX_INCLUDES} includes"));
+        }
+        (self.bytes > MAX_INCLUDED_BYTES)
+            .then(|| format!("included runbooks can have at most {} MiB together", MAX_INCLUDED_BYTES >> 20))
+    }
+}
 
 /// Mistakes that may only be the consequence of a syntax error in the same file.
 const CONSEQUENCES: [&str; 10] = [
@@ -118,11 +146,11 @@ impl Document {
     /// The plugins that it mentions, to be made known to the catalog of [`Document::load`].
     pub fn mentions(&self, files: &dyn Files) -> Mentions {
         let mut found = Mentions::default();
-        self.gather(files, 0, &mut found);
+        self.gather(files, 0, &mut Included::default(), &mut found);
         found
     }
 
-    fn gather(&self, files: &dyn Files, depth: usize, found: &mut Mentions) {
+    fn gather(&self, files: &dyn Files, depth: usize, included: &mut Included, found: &mut Mentions) {
         for entry in self.table("plugins") {
             if let Some(path) = entry.value.as_str() {
                 let path = join_path(&self.source.name, path);
@@ -155,10 +183,12 @@ impl Document {
             }
             if let Some(file) = step.entry("include").and_then(|e| e.value.as_str())
                 && depth < MAX_DEPTH
+                && included.excess().is_none()
             {
                 let path = join_path(&self.source.name, file);
                 if let Ok(text) = files.read(&path) {
-                    Self::parse(&path, text).gather(files, depth + 1, found);
+                    *included = included.and(&text);
+                    Self::parse(&path, text).gather(files, depth + 1, included, found);
                 }
             }
         }
@@ -179,6 +209,7 @@ impl Document {
             torn: RefCell::default(),
             components: RefCell::default(),
             packs: RefCell::default(),
+            included: Cell::default(),
         };
         let runbook = loader.file(self, None, &mut Vec::new());
         let diagnostics = loader.finish();
@@ -264,6 +295,7 @@ pub(super) struct Loader<'a> {
     components: RefCell<BTreeMap<String, String>>,
     /// The packs that `[packs]` of all files name.
     packs: RefCell<BTreeMap<String, String>>,
+    included: Cell<Included>,
 }
 
 impl<'a> Loader<'a> {
@@ -422,6 +454,10 @@ impl<'a> Loader<'a> {
         outer: &Outer<'_>,
         above: &mut Vec<String>,
     ) -> Option<Runbook> {
+        // The include that exceeded the limit has the error.
+        if self.included.get().excess().is_some() {
+            return None;
+        }
         let path = join_path(&r.source.name, &file.value);
         if above.contains(&path) || above.len() >= MAX_DEPTH {
             let chain: Vec<&str> = above.iter().map(String::as_str).chain([path.as_str()]).collect();
@@ -434,7 +470,15 @@ impl<'a> Loader<'a> {
             return None;
         }
         match self.files.read(&path) {
-            Ok(text) => self.file(Document::parse(&path, text), Some(outer), above),
+            Ok(text) => {
+                self.included.set(self.included.get().and(&text));
+                if let Some(limit) = self.included.get().excess() {
+                    let help = "all levels count, and a file counts each time it is included; an include with `for_each` counts once";
+                    r.report(&file.span, Diagnostic::error("too-many-includes", limit).help(help));
+                    return None;
+                }
+                self.file(Document::parse(&path, text), Some(outer), above)
+            }
             Err(reason) => {
                 r.report(
                     &file.span,

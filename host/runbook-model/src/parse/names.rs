@@ -481,7 +481,12 @@ impl Place<'_> {
 }
 
 /// The place in the file of a part of a string; none where the string is not written as it reads (escapes).
-fn inner_span(source: &Source, span: &Range<usize>, text: &str, range: &Range<usize>) -> Option<Range<usize>> {
+pub(super) fn inner_span(
+    source: &Source,
+    span: &Range<usize>,
+    text: &str,
+    range: &Range<usize>,
+) -> Option<Range<usize>> {
     let raw = source.text.get(span.clone())?;
     let quotes = if raw.starts_with("\"\"\"") || raw.starts_with("'''") { 3 } else { 1 };
     let mut start = quotes;

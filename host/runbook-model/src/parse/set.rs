@@ -1,37 +1,42 @@
 //! Sets of steps.
 
-/// Steps by their places, one bit for each: a runbook of 5,000 steps has as many of these sets, most of them nearly full.
+/// Steps by their places. Most sets are "all steps above", so the leading steps are stored as a count, and only the rest as bits.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct StepSet(Vec<u64>);
+pub(super) struct StepSet {
+    /// The number of leading words whose 64 steps are all in the set.
+    full: usize,
+    /// The words after those.
+    words: Vec<u64>,
+}
 
 impl StepSet {
     /// The first `count` steps.
     pub(super) fn first(count: usize) -> Self {
-        let mut words = vec![u64::MAX; count / 64];
-        // The rest, which may be none.
-        words.push((1 << (count % 64)) - 1);
-        Self(words)
+        Self { full: count / 64, words: vec![(1 << (count % 64)) - 1] }
     }
 
     pub(super) fn contains(&self, step: usize) -> bool {
-        self.0.get(step / 64).is_some_and(|word| word & (1 << (step % 64)) != 0)
+        self.word(step / 64) & (1 << (step % 64)) != 0
+    }
+
+    fn word(&self, index: usize) -> u64 {
+        index.checked_sub(self.full).map_or(u64::MAX, |index| self.words.get(index).copied().unwrap_or(0))
     }
 
     pub(super) fn insert(&mut self, step: usize) {
-        if self.0.len() <= step / 64 {
-            self.0.resize(step / 64 + 1, 0);
+        let Some(index) = (step / 64).checked_sub(self.full) else { return };
+        if self.words.len() <= index {
+            self.words.resize(index + 1, 0);
         }
-        self.0[step / 64] |= 1 << (step % 64);
+        self.words[index] |= 1 << (step % 64);
     }
 
     /// Takes in all steps of another set.
     pub(super) fn insert_all(&mut self, other: &Self) {
-        if self.0.len() < other.0.len() {
-            self.0.resize(other.0.len(), 0);
-        }
-        for (word, more) in self.0.iter_mut().zip(&other.0) {
-            *word |= more;
-        }
+        let end = (self.full + self.words.len()).max(other.full + other.words.len());
+        let word = |index| self.word(index) | other.word(index);
+        let full = (self.full.max(other.full)..end).find(|index| word(*index) != u64::MAX).unwrap_or(end);
+        *self = Self { full, words: (full..end).map(word).collect() };
     }
 }
 
@@ -55,5 +60,18 @@ mod tests {
         let mut other = StepSet::default();
         other.insert_all(&set);
         assert_eq!(other, set);
+    }
+
+    #[test]
+    fn a_long_chain_of_steps_takes_constant_memory_for_each() {
+        let mut chain = StepSet::default();
+        for step in 0..50_000 {
+            let mut next = StepSet::default();
+            next.insert_all(&chain);
+            next.insert(step);
+            assert!(next.words.len() <= 1 && StepSet::first(step).words.len() == 1);
+            chain = next;
+        }
+        assert!(chain.contains(0) && chain.contains(49_999) && !chain.contains(50_000));
     }
 }

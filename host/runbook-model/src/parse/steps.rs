@@ -11,7 +11,7 @@ use crate::parse::load::{Loader, Outer, join_path};
 use crate::parse::names::{Known, Names, StepInfo, StepNames};
 use crate::parse::on::{self, OnExpression};
 use crate::parse::set::StepSet;
-use crate::parse::with;
+use crate::parse::{pipes, with};
 use crate::plan::{Cluster, Confirm, Host, On, Quorum, RoleOn, Step, Uses};
 use crate::schema::node::{Data, Node};
 use crate::schema::read::{Reading, Spanned};
@@ -77,6 +77,7 @@ impl Checks<'_> {
         let labels: BTreeSet<&str> = self.hosts.iter().flat_map(|h| h.labels.iter().map(String::as_str)).collect();
         let creators = creators(self.hosts, self.clusters);
         let constants = self.constants();
+        let blocks_by_id: BTreeMap<&String, &RawBlock> = blocks.iter().map(|block| (&block.id.value, block)).collect();
         for (at, (step, plan)) in raw.iter().zip(&steps).enumerate() {
             let names = |host, item| Names {
                 known: self.known,
@@ -91,6 +92,7 @@ impl Checks<'_> {
                 let names: HashSet<&String> = role.on.candidates().iter().collect();
                 self.hosts.iter().filter(|h| names.contains(&h.name)).collect()
             };
+            let block = step.block.as_ref().and_then(|id| blocks_by_id.get(id)).copied();
             let of_step = names(None, false);
             let of_key = names(None, true);
             let mut of_instance = names(plan.host_role().map(candidates), step.for_each.is_some());
@@ -98,11 +100,11 @@ impl Checks<'_> {
             self.check_expressions(step, &expressions[at], &of_step, &of_key, &of_instance);
             if let (Some(UsesText::Action(uses)), Some(action)) = (&step.uses, actions[at]) {
                 self.check_action(step, plan, &uses.value, action, &of_instance);
-                self.check_files(step, blocks, action, &steps[..at], &constants);
+                self.check_files(step, block, action, &steps[..at], &constants);
             }
             self.check_created(step, plan, &places, &order[at], &creators);
             self.check_after_change(at, raw, &steps, &places);
-            for block in blocks.iter().filter(|block| block.steps.start == at) {
+            if let Some(block) = block.filter(|block| block.steps.start == at) {
                 for condition in [&block.when, &block.unless].into_iter().flatten() {
                     of_step.check_condition(self.r, &condition.value, &condition.span);
                 }
@@ -243,8 +245,8 @@ impl Checks<'_> {
                     for need in needs {
                         match places.get(need.value.as_str()) {
                             Some(&j) if j < i => {
-                                mine.insert(j);
                                 mine.insert_all(&before[j]);
+                                mine.insert(j);
                             }
                             Some(&j) => self.report_forward(raw, places, i, j, need),
                             None => {
@@ -351,6 +353,9 @@ impl Checks<'_> {
 
     fn check_action(&self, step: &RawStep, plan: &Step, uses: &str, action: &Action, names: &Names<'_>) {
         with::check_action(self.r, step, uses, action, names);
+        if let Some(inputs) = &step.with {
+            pipes::check_step(self.r, inputs, action);
+        }
         if let (true, None, Some(UsesText::Action(text))) = (action.needs_block, &step.block, &step.uses) {
             let message = format!(
                 "`{uses}` leaves a state that must not last: put it into a block (`[[step.do]]`), at whose end it is put back"

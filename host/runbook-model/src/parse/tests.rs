@@ -337,3 +337,36 @@ fn the_schema_accepts_what_the_parser_accepts() {
         assert!(!validator.is_valid(&json!(value)), "{wrong}");
     }
 }
+
+#[test]
+fn the_number_of_includes_is_limited() {
+    /// Counts the files that are read.
+    struct Counting(Texts, std::cell::Cell<usize>);
+    impl Files for Counting {
+        fn read(&self, path: &str) -> Result<String, String> {
+            self.1.set(self.1.get() + 1);
+            self.0.read(path)
+        }
+    }
+    let including = |file: &str, times: usize| {
+        let steps = (0..times).map(|n| format!("[[step]]\nid = \"s{n}\"\ninclude = \"{file}\"\n"));
+        format!("schema = 1\nname = \"x\"\n{}", steps.collect::<String>())
+    };
+    let leaf = "schema = 1\nname = \"x\"\n[[step]]\nid = \"a\"\nuses = \"core/assert\"\nwith = { that = true }\n";
+    let mut texts: BTreeMap<_, _> =
+        (1..7).map(|n| (format!("{n}.toml"), including(&format!("{}.toml", n + 1), 20))).collect();
+    texts.insert("7.toml".to_owned(), leaf.to_owned());
+    texts.insert("large.toml".to_owned(), format!("{leaf}# {}\n", "x".repeat(6 << 20)));
+    let files = Counting(Texts(texts), 0.into());
+    let messages = |text: String| {
+        let document = Document::parse("top.toml", text);
+        document.mentions(&files);
+        document.load(&files, &catalog()).1.into_iter().map(|found| found.message).collect::<Vec<_>>()
+    };
+    // 20 to the power of 7.
+    assert_eq!(messages(including("1.toml", 20)), ["a runbook can have at most 1000 includes"]);
+    assert!(files.1.get() <= 2 * 1001, "{} files were read", files.1.get());
+    assert_eq!(messages(including("7.toml", 1000)), [""; 0]);
+    assert_eq!(messages(including("7.toml", 1001)).len(), 1);
+    assert_eq!(messages(including("large.toml", 3)), ["included runbooks can have at most 16 MiB together"]);
+}
