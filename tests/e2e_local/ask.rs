@@ -76,11 +76,53 @@ fn yes_and_approve_say_it_beforehand() {
             .last_line("succeeded: 2 steps, 2 changed, 0 unchanged, 0 skipped, 0 failed");
         assert!(!scratch.join("old").exists());
         assert_eq!(confirmed(&journal(&env)), [("wipe".to_owned(), by.to_owned(), true)]);
-        // Nothing is due any more, so nothing is asked; still nobody is there to be asked.
-        env.run(&[&["exec", "ask.toml"], args].concat())
-            .ok()
-            .last_line("succeeded: 2 steps, 0 changed, 2 unchanged, 0 skipped, 0 failed");
+        // Nothing is due any more, so nothing is asked, and no approval is needed.
+        for args in [args, &[]] {
+            env.run(&[&["exec", "ask.toml"], args].concat())
+                .ok()
+                .last_line("succeeded: 2 steps, 0 changed, 2 unchanged, 0 skipped, 0 failed");
+        }
     }
+}
+
+/// A step that only runs `script` if its guard fails, and asks first. The guard passes the first `passes` times.
+fn guarded(passes: u32) -> (TestEnv, std::path::PathBuf) {
+    let env = TestEnv::new();
+    let scratch = folder(&env, "scratch");
+    let at = scratch.display();
+    let step = format!(
+        "[[step]]\nid = \"wipe\"\nuses = \"core/script\"\non = \"here\"\nconfirm = {{ text = \"Sure?\" }}\n\
+         with.script = \"touch {at}/wiped\"\nwith.unless = \"echo >> {at}/looks; test $(wc -l < {at}/looks) -le {passes}\"\n"
+    );
+    env.write("inner.toml", local(&step));
+    env.write(
+        "ask.toml",
+        "schema = 1\nname = \"x\"\n[[step]]\nid = \"all\"\ninclude = \"inner.toml\"\nfor_each = [\"a\"]\n",
+    );
+    (env, scratch.join("wiped"))
+}
+
+#[test]
+fn a_change_that_turns_up_late_is_not_made_without_approval() {
+    // In the plan, when the question is due, and when the step runs.
+    for (passes, code, says) in [(0, 2, "no terminal"), (1, 2, "no terminal"), (2, 1, "wasn't confirmed")] {
+        let (env, wiped) = guarded(passes);
+        env.run(&["exec", "ask.toml"]).code(code).stderr_has(says);
+        assert!(!wiped.exists(), "{passes}");
+    }
+    let (env, wiped) = guarded(100);
+    env.run(&["exec", "ask.toml"]).ok();
+    assert!(!wiped.exists());
+}
+
+#[test]
+fn work_that_an_earlier_step_will_create_is_refused_at_the_start() {
+    let (env, scratch) = world();
+    std::fs::remove_file(scratch.join("old")).expect("our own file");
+    let text = std::fs::read_to_string(env.work().join("ask.toml")).expect("our own file");
+    env.write("ask.toml", text.replace("/before", "/old"));
+    env.run(&["exec", "ask.toml"]).code(2).stderr_has("there is no terminal: wipe");
+    assert!(!scratch.join("old").exists() && runs(&env).is_empty());
 }
 
 #[test]

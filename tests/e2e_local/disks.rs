@@ -179,3 +179,20 @@ fn a_command_whose_result_missed_the_journal_is_not_run_again() {
     let out = mounted(&env, &setup, &["exec", "x.toml"], &after).code(7).stdout_has("with space: 0\n");
     assert_eq!(std::fs::read_to_string(ledger).ok().as_deref(), Some("once\n"), "{out}");
 }
+
+#[test]
+fn a_run_that_found_the_state_disk_full_says_that_it_never_started() {
+    let env = TestEnv::new();
+    let disk = folder(&env, "disk");
+    env.write("fill.toml", local(&writes(&disk, 10)));
+    let (state, kept) = (env.xdg().join("state"), env.dir().join("kept"));
+    // One page, which the lock takes.
+    let setup = format!("mkdir -p '{0}'\nmount -t tmpfs -o size=4k none '{0}'", state.display());
+    let after = format!("cp -r '{}' '{}'", state.display(), kept.display());
+    mounted(&env, &setup, &["exec", "fill.toml"], &after).code(7).stderr_has("No space left on device");
+    let env = env.var("XDG_STATE_HOME", &kept.display().to_string());
+    env.run(&["resume"]).code(3).stderr_has("never started").nowhere("older versions");
+    env.run(&["next"]).ok().stdout_has("never started");
+    env.run(&["runs"]).ok().stdout_has("never started");
+    env.run(&["exec", "fill.toml"]).ok();
+}

@@ -79,7 +79,8 @@ pub(crate) enum Command {
     /// first; the differences are shown.
     #[command(after_help = "Examples:
   runbook resume             the newest unfinished run
-  runbook resume 20261121    the run whose name begins with this")]
+  runbook resume 20261121    the run whose name begins with this
+  runbook resume --file /media/stick/dr.toml    with a copy of the runbook, on another computer")]
     Resume(Resume),
     /// Undo what a run changed, the last change first
     ///
@@ -262,6 +263,9 @@ pub(crate) struct Exec {
     /// Give up an unfinished run that uses the same hosts
     #[arg(long)]
     pub(crate) abandon: bool,
+    /// For schedules: afterwards, delete the runs of this file that had this option and are older than AGE, at least 35d
+    #[arg(long, value_name = "AGE")]
+    pub(crate) prune_after: Option<String>,
     #[command(flatten)]
     pub(crate) drill: Drill,
 }
@@ -284,12 +288,22 @@ pub(crate) struct Drill {
     pub(crate) kill: Vec<String>,
 }
 
+/// Where the runbook of an earlier run is now.
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct Moved {
+    /// The runbook, if it's in another place now, such as a copy on another computer
+    #[arg(long, value_name = "FILE")]
+    pub(crate) file: Option<PathBuf>,
+}
+
 /// `runbook resume`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Resume {
     /// The run, or the beginning of its name [default: the newest unfinished one]
     #[arg(value_name = "RUN")]
     pub(crate) run: Option<String>,
+    #[command(flatten)]
+    pub(crate) moved: Moved,
     /// Change an input
     #[arg(long = "var", value_name = "NAME=VALUE", value_parser = name_and_value)]
     pub(crate) vars: Vec<(String, String)>,
@@ -312,6 +326,8 @@ pub(crate) struct Undo {
     /// The run, or the beginning of its name [default: the newest unfinished one, or else the newest]
     #[arg(value_name = "RUN")]
     pub(crate) run: Option<String>,
+    #[command(flatten)]
+    pub(crate) moved: Moved,
     /// Only this step or block
     #[arg(long, value_name = "STEP")]
     pub(crate) step: Option<String>,
@@ -348,6 +364,8 @@ pub(crate) struct Done {
     /// The run, or the beginning of its name [default: the newest unfinished one]
     #[arg(long, value_name = "RUN")]
     pub(crate) run: Option<String>,
+    #[command(flatten)]
+    pub(crate) moved: Moved,
 }
 
 /// `runbook resolve`.
@@ -447,7 +465,7 @@ pub(crate) struct Runs {
     pub(crate) json: bool,
     /// Delete the runs that began longer ago than this, such as 90d
     ///
-    /// Unfinished runs stay, and the last one and the newest artifacts of each runbook.
+    /// Unfinished runs stay, the last one and the newest artifacts of each runbook, and what a receipt needs.
     #[arg(long, value_name = "AGE", conflicts_with = "json")]
     pub(crate) delete_older: Option<String>,
 }

@@ -32,6 +32,7 @@ pub(crate) struct Backends {
 }
 
 /// The inventory, as the run needs it: texts rendered, paths absolute.
+#[derive(Clone)]
 pub(crate) struct Inventory {
     pub(crate) hosts: BTreeMap<String, Host>,
     pub(crate) clusters: BTreeMap<String, Cluster>,

@@ -1,8 +1,10 @@
 //! What a person must agree to: asked at the terminal, or said beforehand with `--yes` and `--approve`.
 
-use std::collections::BTreeMap;
+mod idle;
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io::{IsTerminal as _, Write as _};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use runbook_engine::run::{Actions, Choice, Gate, Picked, Verdict};
@@ -13,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use crate::display::{Live, Styles, hint, safe};
 use crate::error::CliError;
 use crate::prompts::{self, Question};
+use crate::session::Session;
 
 /// How a question was answered that was open when the run was cancelled.
 const CANCELLED: &str = "cancelled";
@@ -25,6 +28,20 @@ pub(crate) struct Gatekeeper {
     live: Option<Arc<Live>>,
     /// Ends a question that is open.
     cancel: CancellationToken,
+    /// Steps with a question that nobody can answer, but for which a plan found nothing to do.
+    idle: BTreeSet<String>,
+    unanswered: Unanswered,
+}
+
+/// The first of those steps that had something to do after all.
+#[derive(Clone, Default)]
+pub(crate) struct Unanswered(Arc<OnceLock<String>>);
+
+impl Unanswered {
+    /// The error that would have refused the run, had the plan known it.
+    pub(crate) fn error(&self) -> Option<CliError> {
+        no_terminal(&[self.0.get()?])
+    }
 }
 
 /// Something that is done for good.
@@ -42,7 +59,19 @@ impl Gatekeeper {
                 None => (text.clone(), None),
             })
             .collect();
-        Self { yes, approved, live, cancel: CancellationToken::new() }
+        Self {
+            yes,
+            approved,
+            live,
+            cancel: CancellationToken::new(),
+            idle: BTreeSet::new(),
+            unanswered: Unanswered::default(),
+        }
+    }
+
+    /// Tells after the run whether it stopped at a question that nobody could answer.
+    pub(crate) fn unanswered(&self) -> Unanswered {
+        self.unanswered.clone()
     }
 
     /// The same, whose questions end with a run.
@@ -51,12 +80,13 @@ impl Gatekeeper {
     }
 
     /// Settles before the run what can be settled: questions that nobody could answer, and what cannot be taken back.
-    pub(crate) fn before_the_run(
-        &self,
-        runbook: &Runbook,
-        actions: &dyn Actions,
-        selected: impl Fn(&str) -> bool,
-    ) -> Result<(), CliError> {
+    /// `past` is what earlier sessions of the run did.
+    pub(crate) async fn before_the_run(&mut self, session: &Session, past: &History) -> Result<(), CliError> {
+        let (runbook, actions) = (&session.runbook, session.catalog.as_ref());
+        let (settled, may_run) = (settled_steps(past), session.steps_that_may_run());
+        let ahead: HashSet<&str> =
+            may_run.iter().map(|step| step.id.as_str()).filter(|id| !settled.contains(id)).collect();
+        let selected = |step: &str| ahead.contains(step);
         for step in self.approved.keys() {
             if !has_step(runbook, step) {
                 return Err(CliError::usage(format!("--approve {step}: the runbook has no such step")));
@@ -75,17 +105,17 @@ impl Gatekeeper {
         }
         irreversible.retain(|entry| !self.yes && !self.approved.contains_key(&entry.step));
         if !can_ask() {
+            if irreversible.is_empty() && !questions.is_empty() {
+                self.idle = idle::steps_with_nothing_to_do(session, &questions, past).await?;
+                questions.retain(|step| !self.idle.contains(step));
+            }
             let mut steps: Vec<&String> = questions.iter().collect();
             for Irreversible { step, .. } in &irreversible {
                 if !steps.contains(&step) {
                     steps.push(step);
                 }
             }
-            let Some(first) = steps.first() else { return Ok(()) };
-            let list = steps.iter().map(|step| step.as_str()).collect::<Vec<_>>().join(", ");
-            let mut error =
-                CliError::usage(format!("these steps need your confirmation, but there is no terminal: {list}"))
-                    .hint(format!("--approve {first} confirms one step, --yes all of them"));
+            let Some(mut error) = no_terminal(&steps) else { return Ok(()) };
             for Irreversible { step, consequence } in &irreversible {
                 error = error.hint(format!("{step}: {consequence}"));
             }
@@ -111,22 +141,20 @@ impl Gatekeeper {
     }
 }
 
-impl Gatekeeper {
-    /// The same for a run that is gone on with: what ended, or was agreed to, needs no further word.
-    pub(crate) fn before_going_on(
-        &self,
-        runbook: &Runbook,
-        actions: &dyn Actions,
-        selected: impl Fn(&str) -> bool,
-        past: &History,
-    ) -> Result<(), CliError> {
-        let is_settled = |step: &str| {
-            let of_step: Vec<_> = past.past.iter().filter(|(instance, _)| instance.step == step).collect();
-            let ended = !of_step.is_empty() && of_step.iter().all(|(_, past)| past.ended.is_some());
-            ended || past.confirmed.contains(step)
-        };
-        self.before_the_run(runbook, actions, |step| selected(step) && !is_settled(step))
-    }
+/// The error for steps that need a confirmation which nobody can give.
+fn no_terminal(steps: &[&String]) -> Option<CliError> {
+    let first = steps.first()?;
+    let list = steps.iter().map(|step| step.as_str()).collect::<Vec<_>>().join(", ");
+    let error = CliError::usage(format!("these steps need your confirmation, but there is no terminal: {list}"));
+    Some(error.hint(format!("--approve {first} confirms one step, --yes all of them")))
+}
+
+/// The steps that need no question in a resumed run: they have ended, or were confirmed.
+fn settled_steps(past: &History) -> HashSet<&str> {
+    let steps = |ended: bool| past.past.iter().filter(move |(_, past)| past.ended.is_some() == ended);
+    let open: HashSet<&str> = steps(false).map(|(instance, _)| instance.step.as_str()).collect();
+    let ended = steps(true).map(|(instance, _)| instance.step.as_str()).filter(|step| !open.contains(step));
+    ended.chain(past.confirmed.iter().map(String::as_str)).collect()
 }
 
 fn has_step(runbook: &Runbook, path: &str) -> bool {
@@ -186,6 +214,9 @@ impl Gate for Gatekeeper {
             return Verdict { approved, by: "--approve".to_owned() };
         }
         if !can_ask() {
+            if self.idle.contains(&idle::without_items(step)) {
+                self.unanswered.0.get_or_init(|| step.to_owned());
+            }
             return Verdict { approved: false, by: "no terminal".to_owned() };
         }
         let question = yes_or_no(&format!("{step}: {text}"), typed);

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use runbook_engine::backend::Backend as _;
 use runbook_engine::drill::{Drill, Faults};
-use runbook_engine::journal::{Journal, Start, Watcher};
+use runbook_engine::journal::{Journal, JournalError, Start, Watcher};
 use runbook_engine::receipts::Receipts;
-use runbook_engine::run::{Engine, Header, Options};
+use runbook_engine::run::{Ended, Engine, Header, Options};
 use runbook_engine::scope::Inputs;
 use runbook_engine::secrets::Keyring;
 use runbook_engine::shared::Shared;
@@ -32,7 +32,7 @@ use crate::gate::Gatekeeper;
 use crate::locks::{self, AtWork};
 use crate::prompts::{self, Terminal};
 use crate::runs_dir;
-use crate::session::Session;
+use crate::session::{Scratch, Session};
 use crate::signals;
 
 /// Hosts of one step at once, where it does not say `serial`.
@@ -167,7 +167,28 @@ impl Launch {
     }
 }
 
+/// Makes a plan for these watchers. `unasked`: no host and no cluster is asked.
+pub(crate) async fn plan(
+    session: Session,
+    watchers: Vec<Arc<dyn Watcher>>,
+    prompts: Terminal,
+    unasked: bool,
+) -> Result<Ended, CliError> {
+    let scratch = Scratch::new();
+    let gate = Gatekeeper::new(true, &[], None);
+    let launch = Launch::new(Verb::Plan, "plan".to_owned(), scratch.path().to_owned(), gate, prompts);
+    let mut launched = Launch { watchers, unasked, ..launch }.start(session)?;
+    let ended = launched.run().await;
+    launched.close().await;
+    ended.map_err(CliError::internal)
+}
+
 impl Launched {
+    /// Runs the runbook to its end.
+    pub(crate) async fn run(&mut self) -> Result<Ended, JournalError> {
+        self.engine.run(&self.runbook, std::mem::take(&mut self.inputs), self.header.clone()).await
+    }
+
     /// Ends the connections.
     pub(crate) async fn close(self) {
         if !self.engine.shared.journal.has_ended() {

@@ -143,8 +143,10 @@ pub(crate) struct Disk;
 impl Runs for Disk {
     fn standing(&self, run: &str, session: u32) -> Standing {
         // A target says what it likes: a path, too. What is no run here is looked for nowhere.
-        let is_ours = runs_dir::names().is_ok_and(|names| names.iter().any(|name| name == run));
-        let (true, Ok(root), Ok(history)) = (is_ours, runs_dir::root(), runs_dir::history(run)) else {
+        if !runs_dir::exists(run) {
+            return Standing::Foreign;
+        }
+        let (Ok(root), Ok(history)) = (runs_dir::root(), runs_dir::history(run)) else {
             return Standing::Foreign;
         };
         // A later session than those that are known here belongs to who has a copy of this run.

@@ -1,20 +1,22 @@
 //! Where runs are kept on the controller: one folder each, for the user alone.
 
-use std::collections::BTreeSet;
+mod begun;
+mod order;
+mod summary;
+
 use std::path::{Path, PathBuf};
 
 use directories::ProjectDirs;
 use jiff::tz::TimeZone;
-use runbook_engine::vault::Vault;
 use runbook_model::event::Record;
 use runbook_model::history::History;
 use runbook_model::journal;
-use runbook_model::plan::Runbook;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::error::CliError;
-use crate::session::walk;
+
+pub(crate) use begun::{Begun, never_started, other_key, vault};
+pub(crate) use order::make_newest;
+pub(crate) use summary::{RunSummary, SummaryWriter, summaries};
 
 fn project() -> Result<ProjectDirs, CliError> {
     ProjectDirs::from("", "", "runbook")
@@ -77,86 +79,6 @@ pub(crate) fn write_private(path: &Path, text: &[u8]) -> std::io::Result<()> {
     file.write_all(text).and_then(|()| file.sync_data()).and_then(|()| std::fs::rename(&beside, path))
 }
 
-/// A run as it was begun: what a later session needs that is not in the journal.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Begun {
-    /// The runbook, checked.
-    pub(crate) runbook: Runbook,
-    /// Its file, as an absolute path.
-    pub(crate) path: PathBuf,
-    /// Absolute path of its folder.
-    pub(crate) folder: String,
-    /// The user's home.
-    pub(crate) home: String,
-    /// The steps that were selected; empty: all.
-    pub(crate) only: BTreeSet<String>,
-    /// Not before this step.
-    pub(crate) from: Option<String>,
-    /// Every question was answered with yes beforehand.
-    pub(crate) yes: bool,
-    /// Those of these steps were.
-    pub(crate) approve: Vec<String>,
-}
-
-/// Name of the file beside the journal that holds it.
-const BEGUN: &str = "runbook.json";
-
-impl Begun {
-    /// Keeps it in the folder of a run.
-    pub(crate) fn save(&self, folder: &Path) -> Result<(), CliError> {
-        let path = folder.join(BEGUN);
-        let text = match makes_secrets(&self.runbook) {
-            true => {
-                let kept = vault(folder)?.keep(self).map_err(CliError::internal)?;
-                serde_json::to_vec(&Sealed { sealed: kept })
-            }
-            false => serde_json::to_vec(self),
-        };
-        let text = text.map_err(CliError::internal)?;
-        // Its name, too, must outlive a loss of power: without this file, what the journal tells of could not be undone.
-        let kept = write_private(&path, &text).and_then(|()| std::fs::File::open(folder)?.sync_all());
-        kept.map_err(|error| cannot_keep(&path, &error))
-    }
-
-    /// Reads it again.
-    pub(crate) fn load(run: &str) -> Result<Self, CliError> {
-        let folder = root()?.join(run);
-        let path = folder.join(BEGUN);
-        let text = std::fs::read(&path).map_err(|error| {
-            CliError::invalid(format!("{}: {error}", path.display()))
-                .hint("runs of older versions can't be continued: run the runbook again")
-        })?;
-        let unreadable = |error: &dyn std::fmt::Display| CliError::invalid(format!("{}: {error}", path.display()));
-        let mut begun: Self = match serde_json::from_slice(&text) {
-            Ok(Sealed { sealed }) => vault(&folder)?.recall(&sealed).map_err(|error| unreadable(&error))?,
-            Err(_) => serde_json::from_slice(&text).map_err(|error| unreadable(&error))?,
-        };
-        // Its path may be a link that leads elsewhere by now: in a pod, to another folder each time.
-        if let Some(folder) = begun.path.canonicalize().ok().as_deref().and_then(Path::parent) {
-            begun.folder = folder.to_string_lossy().into_owned();
-        }
-        Ok(begun)
-    }
-}
-
-/// A [`Begun`] whose runbook makes secrets: how it makes them is as good as the secrets, so it is not kept in plain.
-#[derive(Serialize, Deserialize)]
-struct Sealed {
-    sealed: String,
-}
-
-pub(crate) fn vault(folder: &Path) -> Result<Vault, CliError> {
-    Vault::open(&key()?, folder.join("blobs"))
-        .map_err(|error| CliError::internal(format!("the key of this installation: {error}")))
-}
-
-/// Whether a step says that its output is a secret.
-fn makes_secrets(runbook: &Runbook) -> bool {
-    let mut makes = false;
-    walk(runbook, &mut |step| makes |= step.with.get("secret_output").is_some_and(|said| *said != Value::Bool(false)));
-    makes
-}
-
 /// What a run did, as its journal tells.
 pub(crate) fn history(run: &str) -> Result<History, CliError> {
     let path = root()?.join(run).join(journal::FILE);
@@ -170,11 +92,23 @@ pub(crate) fn find_open(beginning: Option<&str>) -> Result<String, CliError> {
         return find(beginning);
     }
     let names = names()?;
-    let open = names.iter().find(|name| history(name).is_ok_and(|history| history.state.holds_targets()));
-    match open {
-        Some(name) => Ok(name.clone()),
-        None => find(None),
-    }
+    let open = summaries(&names)?.iter().position(|summary| summary.as_ref().is_ok_and(|summary| summary.is_open));
+    names.into_iter().nth(open.unwrap_or(0)).ok_or_else(no_runs)
+}
+
+fn no_runs() -> CliError {
+    CliError::usage("nothing was run from this machine yet").hint("runbook exec FILE makes a first run")
+}
+
+/// True if this is the name of a run on this computer. It may be any text, such as a path.
+pub(crate) fn exists(run: &str) -> bool {
+    let is_name = !run.is_empty() && !run.starts_with('.') && !run.contains('/');
+    is_name && root().is_ok_and(|root| root.join(run).join(journal::FILE).is_file())
+}
+
+/// The time by this computer's clock, in milliseconds since 1970.
+pub(crate) fn now_ms() -> u64 {
+    u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or_default()
 }
 
 /// The folder of compiled plugins.
@@ -187,7 +121,7 @@ pub(crate) fn machines() -> Result<PathBuf, CliError> {
     Ok(project()?.cache_dir().join("machines"))
 }
 
-/// A name for a new run, which sorts by time, to the millisecond: `20261121-014502123-homelab-dr-3fa9`.
+/// A name for a new run, with the local time: `20261121-014502123-homelab-dr-3fa9`. Names are for people; [`order`] sorts runs.
 pub(crate) fn new_name(runbook: &str) -> String {
     let time = jiff::Timestamp::now().to_zoned(local_time()).strftime("%Y%m%d-%H%M%S%3f").to_string();
     let slug: String = runbook
@@ -214,27 +148,15 @@ pub(crate) fn names() -> Result<Vec<String>, CliError> {
 
 /// The same in another folder of runs.
 pub(crate) fn names_in(root: &Path) -> Result<Vec<String>, CliError> {
-    let entries = match std::fs::read_dir(root) {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(CliError::internal(format!("{}: {error}", root.display()))),
-    };
-    let mut names: Vec<String> = entries
-        .flatten()
-        .filter(|entry| entry.path().join(journal::FILE).is_file())
-        .filter_map(|entry| entry.file_name().into_string().ok())
-        .collect();
-    names.sort_unstable_by(|a, b| b.cmp(a));
-    Ok(names)
+    let runs = order::newest_first(root).map_err(|error| CliError::internal(format!("{}: {error}", root.display())))?;
+    Ok(runs.into_iter().map(|(_, name)| name).collect())
 }
 
 /// The run whose name begins so; the newest where nothing is said.
 pub(crate) fn find(beginning: Option<&str>) -> Result<String, CliError> {
     let names = names()?;
     let Some(beginning) = beginning else {
-        return names.into_iter().next().ok_or_else(|| {
-            CliError::usage("nothing was run from this machine yet").hint("runbook exec FILE makes a first run")
-        });
+        return names.into_iter().next().ok_or_else(no_runs);
     };
     let mut found = names.iter().filter(|name| name.starts_with(beginning));
     match (found.next(), found.next()) {

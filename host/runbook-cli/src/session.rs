@@ -1,5 +1,7 @@
 //! From a file to a run that can begin: the runbook checked, its plugins loaded, its inputs known, its world described.
 
+mod selection;
+
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -10,7 +12,7 @@ use runbook_engine::run::Header;
 use runbook_engine::scope::Inputs;
 use runbook_model::diagnostic::{Diagnostic, has_errors, render_all};
 use runbook_model::event::PluginPin;
-use runbook_model::expr::{self, ExprError, RunView, Scope, syntax};
+use runbook_model::expr::{ExprError, RunView, Scope, syntax};
 use runbook_model::parse::{self, Component, Document, Mentions, PackMention};
 use runbook_model::plan::{Become as Elevation, BecomeMethod, InputType, Runbook, Step, Uses};
 use runbook_model::redact::SHORTEST;
@@ -27,6 +29,9 @@ use crate::error::CliError;
 use crate::inputs::{self, Values};
 use crate::locks::{self, Used};
 use crate::runs_dir::Begun;
+use selection::{check_selection, selected};
+
+pub(crate) use selection::Selection;
 
 /// A runbook without mistakes, and the plugins that it uses.
 pub(crate) struct Loaded {
@@ -104,7 +109,8 @@ impl parse::Files for Disk {
     }
 }
 
-fn home() -> String {
+/// The home of the user who runs this program.
+pub(crate) fn home() -> String {
     std::env::var("HOME").unwrap_or_else(|_| "/".to_owned())
 }
 
@@ -116,7 +122,9 @@ pub(crate) fn read_text(file: &Path) -> Result<String, String> {
 
 /// Reads and checks a runbook; shows its mistakes.
 pub(crate) fn load(file: &Path, look: Look) -> Result<Loaded, CliError> {
-    let (loaded, diagnostics) = check(file, look)?;
+    let (loaded, mut diagnostics) = check(file, look)?;
+    // Advice on scripts is for `validate`: a nightly `drift` that finds nothing prints nothing.
+    diagnostics.retain(|diagnostic| diagnostic.code != parse::HIDDEN_EXIT_CODE);
     show(&diagnostics);
     match loaded {
         Some(loaded) if !has_errors(&diagnostics) => Ok(loaded),
@@ -201,51 +209,6 @@ pub(crate) async fn prepare_again(
     given.extend(vars.iter().cloned());
     let file = loaded.runbook.file.clone();
     complete(loaded, &Values { given, ..Values::default() }, selection, &file).await
-}
-
-/// The steps that are meant.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Selection {
-    pub(crate) only: BTreeSet<String>,
-    pub(crate) from: Option<String>,
-}
-
-/// The steps that are meant; none: all.
-fn selected(runbook: &Runbook, args: &args::Inputs) -> Result<BTreeSet<String>, CliError> {
-    if args.tags.is_empty() && args.skip_tags.is_empty() {
-        return Ok(args.only.iter().cloned().collect());
-    }
-    let known: BTreeSet<&str> = runbook.steps.iter().flat_map(|step| &step.tags).map(String::as_str).collect();
-    if let Some(unknown) = args.tags.iter().chain(&args.skip_tags).find(|tag| !known.contains(tag.as_str())) {
-        let error = CliError::usage(format!("no step has the tag `{unknown}`"));
-        let help = runbook_model::diagnostic::name_help(unknown, "tags", known.iter().copied());
-        return Err(help.into_iter().fold(error, CliError::hint));
-    }
-    let has = |step: &Step, tags: &[String]| step.tags.iter().any(|tag| tags.contains(tag));
-    let meant = runbook
-        .steps
-        .iter()
-        .filter(|step| (args.tags.is_empty() || has(step, &args.tags)) && !has(step, &args.skip_tags));
-    let meant: BTreeSet<String> = meant.map(|step| step.id.clone()).collect();
-    if meant.is_empty() {
-        return Err(CliError::usage("these tags leave no step"));
-    }
-    Ok(meant)
-}
-
-fn check_selection(runbook: &Runbook, args: &args::Inputs) -> Result<(), CliError> {
-    let steps: Vec<&str> = runbook.steps.iter().map(|step| step.id.as_str()).collect();
-    for name in args.only.iter().chain(&args.from) {
-        if !steps.contains(&name.as_str()) {
-            let help = runbook_model::diagnostic::name_help(name, "steps", steps.iter().copied());
-            let error = CliError::usage(format!("the runbook has no step `{name}`"));
-            return Err(match help {
-                Some(help) => error.hint(help),
-                None => error,
-            });
-        }
-    }
-    Ok(())
 }
 
 async fn complete(loaded: Loaded, values: &Values, selection: Selection, file: &str) -> Result<Session, CliError> {
@@ -476,7 +439,7 @@ impl Session {
             used.hosts.extend(step.hosts());
             used.clusters.extend(step.cluster.clone());
         };
-        for step in self.runbook.steps.iter().filter(|step| self.selected(&step.id)) {
+        for (_, step) in self.selected_steps() {
             visit(step);
             if let Uses::Include { runbook, .. } = &step.uses {
                 walk(runbook, &mut visit);
@@ -485,8 +448,22 @@ impl Session {
         used
     }
 
-    /// What a later session needs of it.
-    pub(crate) fn begun(&self, path: PathBuf) -> Begun {
+    /// A second session with the same inputs, for these steps only.
+    pub(crate) fn restricted_to(&self, only: BTreeSet<String>) -> Self {
+        Self {
+            runbook: self.runbook.clone(),
+            catalog: Arc::clone(&self.catalog),
+            inputs: self.inputs.clone(),
+            secrets: Secrets(self.secrets.0.clone()),
+            inventory: self.inventory.clone(),
+            only,
+            from: None,
+            shows_private: false,
+        }
+    }
+
+    /// What a later session needs of it. `path` is the runbook's, `run_folder` that of the run.
+    pub(crate) fn begun(&self, path: PathBuf, run_folder: &Path) -> Begun {
         Begun {
             runbook: self.runbook.clone(),
             path,
@@ -496,35 +473,10 @@ impl Session {
             from: self.from.clone(),
             yes: false,
             approve: Vec::new(),
+            artifacts: Some(run_folder.join("artifacts").to_string_lossy().into_owned()),
+            key_id: None,
+            earlier: self.inputs.earlier.clone(),
         }
-    }
-
-    /// Whether a step was selected.
-    pub(crate) fn selected(&self, id: &str) -> bool {
-        let position = |id: &str| self.runbook.steps.iter().position(|step| step.id == id);
-        (self.only.is_empty() || self.only.contains(id))
-            && self.from.as_deref().is_none_or(|from| position(from) <= position(id))
-    }
-
-    /// Whether a step was selected, and its conditions can hold with these inputs.
-    pub(crate) fn may_run(&self, id: &str) -> bool {
-        let known = |name: &str| matches!(name, "inputs" | "vars" | "hosts");
-        let scope = Scope {
-            inputs: self.inputs.values.clone(),
-            vars: self.inputs.vars.clone(),
-            hosts: Arc::clone(&self.inputs.hosts),
-            ..Scope::default()
-        };
-        let is = |source: &Option<String>, value: bool| {
-            let source = source.as_deref().filter(|source| expr::uses_only(source, known));
-            source.is_some_and(|source| matches!(expr::condition(source, &scope), Ok(Some(found)) if found == value))
-        };
-        let is_off = |when: &Option<String>, unless: &Option<String>| is(when, false) || is(unless, true);
-        let place = self.runbook.steps.iter().position(|step| step.id == id).unwrap_or(usize::MAX);
-        let mut blocks = self.runbook.blocks.iter().filter(|block| (block.first..block.end).contains(&place));
-        self.selected(id)
-            && !self.runbook.step(id).is_some_and(|step| is_off(&step.when, &step.unless))
-            && !blocks.any(|block| is_off(&block.when, &block.unless))
     }
 }
 

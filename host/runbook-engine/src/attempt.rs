@@ -136,8 +136,8 @@ impl Task<'_> {
         };
         let replay = Replay::of(history, &self.instance, &self.shared.vault);
         if let (Some(replay), Some(started)) = (replay, past.and_then(|past| past.started.as_ref())) {
-            if started.fingerprint == self.fingerprint() {
-                going.replay = Some(Arc::new(replay));
+            if self.is_as_started(started) {
+                going.replay = Some(Arc::new(replay.after(&self.moves)));
                 return Ok(going);
             }
             let why = "its inputs are not what they were".to_owned();
@@ -171,7 +171,7 @@ impl Task<'_> {
     /// What the journal knows of the attempt that is going on.
     async fn replay_now(&self) -> Option<Arc<Replay>> {
         let history = self.shared.history().await.ok()?;
-        Replay::of(&history, &self.instance, &self.shared.vault).map(Arc::new)
+        Replay::of(&history, &self.instance, &self.shared.vault).map(|replay| Arc::new(replay.after(&self.moves)))
     }
 
     /// The step is looked at from its start. Where it has changed something already, a person is asked first.

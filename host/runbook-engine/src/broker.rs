@@ -74,6 +74,8 @@ pub struct Broker {
     pub(crate) tally: Mutex<Tally>,
     /// The receipt without which nothing is changed.
     pub(crate) needs_receipt: Option<NeedsReceipt>,
+    /// The step's `confirm` wasn't asked, so it must not change anything.
+    pub(crate) is_unconfirmed: bool,
     as_user: Option<String>,
     /// The quorum that is lost, and that the step helps to bring back.
     pub(crate) quorum_lost: Option<String>,
@@ -122,11 +124,11 @@ impl Broker {
 
     /// A road for an attempt of which the journal knows a part.
     pub(crate) fn going_on(setup: Setup, replay: Option<Arc<Replay>>) -> Arc<Self> {
-        Self::in_role(setup, replay, Role::default())
+        Self::in_role(setup, replay, Role::default(), false)
     }
 
     /// Creates the broker of a call that prefetches reads, or may use prefetched ones.
-    pub(crate) fn in_role(setup: Setup, replay: Option<Arc<Replay>>, role: Role) -> Arc<Self> {
+    pub(crate) fn in_role(setup: Setup, replay: Option<Arc<Replay>>, role: Role, is_unconfirmed: bool) -> Arc<Self> {
         Arc::new_cyclic(|this| Self {
             world: StepBackend::new(setup.world, Arc::clone(&setup.shared.prefetch), role),
             instance: setup.instance,
@@ -142,6 +144,7 @@ impl Broker {
             replay,
             tally: Mutex::new(Tally::default()),
             needs_receipt: setup.needs_receipt,
+            is_unconfirmed,
             as_user: setup.as_user,
             quorum_lost: setup.quorum_lost,
             turns: Mutex::default(),
@@ -196,6 +199,7 @@ impl Broker {
             replay: self.replay.clone(),
             tally: Mutex::new(tally),
             needs_receipt,
+            is_unconfirmed: self.is_unconfirmed,
             as_user: self.as_user.clone(),
             quorum_lost: self.quorum_lost.clone(),
             turns: Mutex::new(std::mem::take(&mut lock(&self.turns))),

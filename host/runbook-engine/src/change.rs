@@ -186,6 +186,10 @@ impl Broker {
 
     /// The guards that no change walks past: its receipts, and the quorums that it takes a member of away.
     async fn may_go(&self, passage: &Passage) -> Result<(), CallError> {
+        if self.is_unconfirmed && matches!(self.mode, Mode::Apply) {
+            let why = "the step wasn't confirmed, because it had nothing to do a moment ago; `runbook resume` asks";
+            return Err(CallError::Denied(why.to_owned()));
+        }
         let of_ask = self.passes(&passage.request())?.needs_receipt;
         self.has_receipts(of_ask.as_ref()).await?;
         Box::pin(self.quorate(passage)).await

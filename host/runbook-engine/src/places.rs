@@ -1,5 +1,7 @@
 //! Where each step of a level is, and which may begin.
 
+use std::collections::BTreeSet;
+
 use runbook_model::plan::{Runbook, Waits};
 
 /// The state of one step in the loop of its level.
@@ -20,6 +22,10 @@ pub(crate) struct Places {
     ends: Vec<BlockPlace>,
     /// Steps at the beginning that have ended.
     above: usize,
+    /// The first step that is waiting or running.
+    frontier: usize,
+    /// The steps with `needs` that haven't begun. No others can overtake a step.
+    overtakers: BTreeSet<usize>,
 }
 
 /// Where a block is.
@@ -45,7 +51,8 @@ impl Places {
             at_its_end: false,
         };
         let ends = runbook.blocks.iter().map(end).collect();
-        Self { places: vec![Place::Waiting; runbook.steps.len()], blocks, ends, above: 0 }
+        let overtakers = (0..runbook.steps.len()).filter(|index| runbook.steps[*index].needs.is_some()).collect();
+        Self { places: vec![Place::Waiting; runbook.steps.len()], blocks, ends, above: 0, frontier: 0, overtakers }
     }
 
     pub(crate) fn get(&self, index: usize) -> Place {
@@ -54,18 +61,24 @@ impl Places {
 
     pub(crate) fn set(&mut self, index: usize, place: Place) {
         self.places[index] = place;
+        self.overtakers.remove(&index);
     }
 
-    /// How many steps at the beginning have all ended: the first that may begin is the one behind them.
-    pub(crate) fn all_above(&mut self) -> usize {
+    /// Up to `most` steps that can begin now, in the order of the file.
+    pub(crate) fn ready(&mut self, waits: &[Waits], most: usize) -> Vec<usize> {
         while self.places.get(self.above) == Some(&Place::Ended) {
             self.above += 1;
         }
-        self.above
+        while matches!(self.places.get(self.frontier), Some(Place::Ended | Place::Inside)) {
+            self.frontier += 1;
+        }
+        let first = (self.frontier < self.places.len()).then_some(self.frontier);
+        let candidates = first.into_iter().chain(self.overtakers.range(self.frontier + 1..).copied());
+        candidates.filter(|index| self.is_ready(*index, &waits[*index])).take(most).collect()
     }
 
     /// Whether a step waits for nothing any more.
-    pub(crate) fn is_ready(&self, index: usize, waits: &Waits) -> bool {
+    fn is_ready(&self, index: usize, waits: &Waits) -> bool {
         let block = self.blocks[index];
         // The end of its own block is not for it to wait for.
         let has_ended = |&before: &usize| match self.places[before] {

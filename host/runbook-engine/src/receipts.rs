@@ -1,5 +1,6 @@
 //! Proofs that something lies somewhere, kept across runs: last night's backup lets tonight's migration begin.
 
+use std::collections::HashMap;
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::sync::Mutex;
@@ -44,13 +45,28 @@ impl Receipts {
         file.sync_data()
     }
 
-    /// The receipts of this kind, of this subject where one is named, in the order in which they were issued.
+    /// The receipts of this kind, of this subject where one is named, in the order in which they were issued. A receipt is left out if a
+    /// later one found other content in the same place: that order holds whatever the clock said.
     ///
     /// # Errors
     ///
     /// They cannot be read.
     pub fn of(&self, kind: &str, subject: Option<&str>) -> std::io::Result<Vec<Receipt>> {
-        let all = match &self.file {
+        let mut receipts = self.all()?;
+        receipts.retain(|receipt| receipt.kind == kind && subject.is_none_or(|s| s == receipt.subject));
+        let place = |receipt: &Receipt| (receipt.place.target.clone(), receipt.place.path.clone());
+        let digests: HashMap<_, _> = receipts.iter().map(|it| (place(it), it.place.sha256.clone())).collect();
+        receipts.retain(|receipt| digests.get(&place(receipt)) == Some(&receipt.place.sha256));
+        Ok(receipts)
+    }
+
+    /// All receipts that were ever issued, in that order.
+    ///
+    /// # Errors
+    ///
+    /// They cannot be read.
+    pub fn all(&self) -> std::io::Result<Vec<Receipt>> {
+        Ok(match &self.file {
             None => lock(&self.here).clone(),
             Some(file) => match std::fs::read_to_string(file) {
                 // A line that was cut by a crash is none.
@@ -58,9 +74,7 @@ impl Receipts {
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
                 Err(error) => return Err(error),
             },
-        };
-        let fits = |receipt: &Receipt| receipt.kind == kind && subject.is_none_or(|s| s == receipt.subject);
-        Ok(all.into_iter().filter(fits).collect())
+        })
     }
 }
 
@@ -105,5 +119,19 @@ mod tests {
         assert_eq!(of("backup", Some("b")), [7]);
         assert_eq!(of("backup", None), [5, 9, 7, 11], "a line that was cut takes no other one along");
         assert!(of("snapshot", None).is_empty());
+    }
+
+    #[test]
+    fn a_later_receipt_for_the_same_place_counts_whatever_the_clock_said() {
+        let receipts = Receipts::default();
+        for (path, sha256, made_at) in [("/a", "old", 900), ("/b", "other", 500), ("/a", "new", 100)] {
+            let place = SourceRef { target: Target::Controller, path: path.into(), size: 1, sha256: sha256.into() };
+            let receipt =
+                Receipt { kind: "backup".into(), subject: "db".into(), place, made_at, known_by: None, look: None };
+            receipts.add(&receipt).expect("kept");
+        }
+        let found = receipts.of("backup", Some("db")).expect("read");
+        assert_eq!(found.iter().map(|receipt| receipt.made_at).collect::<Vec<_>>(), [500, 100]);
+        assert_eq!(receipts.all().expect("read").len(), 3);
     }
 }

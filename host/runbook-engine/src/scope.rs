@@ -1,7 +1,7 @@
 //! What the expressions of a runbook see while it runs: a level for the runbook itself, and one for each included one.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use runbook_model::event::{Instance, StepOutcome};
 use runbook_model::expr::{self, ExprError, HostView, InstanceView, Items, RunView, Scope};
@@ -15,9 +15,11 @@ use serde_json::{Map, Value};
 
 use crate::attempt::Outputs;
 use crate::facts::{Facts, Known};
+use crate::resume::{Moves, replace_in_strings};
 use crate::run::{Choice, Options};
 use crate::shared::{Shared, lock};
 
+pub use crate::resume::Location;
 pub use runbook_model::expr::Item;
 
 /// The inputs of a level, and what follows from them alone.
@@ -33,6 +35,8 @@ pub struct Inputs {
     pub computed: BTreeSet<String>,
     /// Of the same those that are unknown in this plan, with the step that they wait for.
     pub unknown: BTreeMap<String, String>,
+    /// Where earlier sessions of the run had their files, if that was elsewhere.
+    pub earlier: Vec<Location>,
 }
 
 impl Inputs {
@@ -88,6 +92,9 @@ pub(crate) struct Level<'a> {
     failed: Mutex<BTreeSet<String>>,
     /// What a person picked, by instance, and whether that was computed from outputs of steps.
     chosen: Mutex<BTreeMap<String, (String, bool)>>,
+    /// Instances, without a host, whose `confirm` wasn't asked because they had nothing to do.
+    unconfirmed: Mutex<BTreeSet<Instance>>,
+    first_selected: OnceLock<usize>,
 }
 
 impl<'a> Level<'a> {
@@ -99,7 +106,27 @@ impl<'a> Level<'a> {
         let (facts, places) = (Arc::clone(&shared.facts), Arc::new(places));
         let (failed, chosen) = (Mutex::default(), Mutex::default());
         let wanted = expr::wanted_steps(runbook);
-        Self { runbook, prefix, folder, inputs, facts, places, run, ended, wanted, failed, chosen }
+        Self {
+            runbook,
+            prefix,
+            folder,
+            inputs,
+            facts,
+            places,
+            run,
+            ended,
+            wanted,
+            failed,
+            chosen,
+            unconfirmed: Mutex::default(),
+            first_selected: OnceLock::new(),
+        }
+    }
+
+    /// The index of the step that `--from` names; 0 without it.
+    pub(crate) fn first_selected(&self, options: &Options) -> usize {
+        let index = |from: &String| self.runbook.steps.iter().position(|step| step.id == *from);
+        *self.first_selected.get_or_init(|| options.from.as_ref().and_then(index).unwrap_or(0))
     }
 
     /// A step's id, with those of the including steps.
@@ -156,7 +183,13 @@ impl<'a> Level<'a> {
             outcome: (!(unknown && outcome == StepOutcome::MayChange)).then_some(outcome),
             outputs: match outputs {
                 _ if self.wanted.as_ref().is_some_and(|wanted| !wanted.contains(id)) => expr::Outputs::None,
-                Outputs::Known(outputs) => expr::Outputs::Known(outputs),
+                Outputs::Known(mut outputs) => {
+                    // They may have been recorded by an earlier session.
+                    for location in &self.inputs.earlier {
+                        replace_in_strings(&mut outputs, &location.artifacts, &self.run.dir);
+                    }
+                    expr::Outputs::Known(outputs)
+                }
                 Outputs::Unknown => expr::Outputs::Unknown,
                 Outputs::None => expr::Outputs::None,
             },
@@ -277,6 +310,37 @@ impl<'a> Level<'a> {
         item: Option<&Item>,
         options: &Options,
     ) -> Result<(Value, BTreeSet<String>), Trouble> {
+        let (mut inputs, computed) = self.written_inputs(step, action, host, item)?;
+        prepare::resolve_paths(&action.inputs, &mut inputs, &self.folder, &options.home);
+        Ok((inputs, computed))
+    }
+
+    /// How the paths in these inputs have changed since earlier sessions.
+    pub(crate) fn moves(
+        &self,
+        step: &Step,
+        action: &Action,
+        host: Option<&str>,
+        item: Option<&Item>,
+        options: &Options,
+    ) -> Result<Moves, Trouble> {
+        if self.inputs.earlier.is_empty() {
+            return Ok(Moves::default());
+        }
+        let here =
+            Location { folder: self.folder.clone(), home: options.home.clone(), artifacts: self.run.dir.clone() };
+        let (written, _) = self.written_inputs(step, action, host, item)?;
+        Ok(Moves::of(&action.inputs, &written, &self.inputs.earlier, &here))
+    }
+
+    /// The inputs before their paths on the controller are made absolute.
+    fn written_inputs(
+        &self,
+        step: &Step,
+        action: &Action,
+        host: Option<&str>,
+        item: Option<&Item>,
+    ) -> Result<(Value, BTreeSet<String>), Trouble> {
         let mut scope = self.scope(host, item);
         if step.confirm.as_ref().is_some_and(|confirm| confirm.choose.is_some()) {
             match lock(&self.chosen).get(&self.instance(step, None, item).to_string()) {
@@ -313,7 +377,6 @@ impl<'a> Level<'a> {
             }
         }
         prepare::fill_defaults(&action.inputs, &mut value);
-        prepare::resolve_paths(&action.inputs, &mut value, &self.folder, &options.home);
         Ok((value, rendered.computed))
     }
 
@@ -349,6 +412,16 @@ impl<'a> Level<'a> {
     /// A person picked something for an instance.
     pub(crate) fn picked(&self, instance: &str, value: String, computed: bool) {
         lock(&self.chosen).insert(instance.to_owned(), (value, computed));
+    }
+
+    /// Notes that a step's `confirm` wasn't asked, so that it must not change anything.
+    pub(crate) fn leave_unconfirmed(&self, step: &Step, item: Option<&Item>) {
+        lock(&self.unconfirmed).insert(self.instance(step, None, item));
+    }
+
+    /// True if the step's `confirm` wasn't asked.
+    pub(crate) fn is_unconfirmed(&self, step: &Step, item: Option<&Item>) -> bool {
+        step.confirm.is_some() && lock(&self.unconfirmed).contains(&self.instance(step, None, item))
     }
 
     /// The outputs of an instance, with what was picked for it.
@@ -398,6 +471,7 @@ impl<'a> Level<'a> {
             hosts: Arc::clone(&self.inputs.hosts),
             computed: rendered.computed.iter().map(|name| format!("inputs.{name}")).collect(),
             unknown: unknown.collect(),
+            earlier: self.inputs.earlier.clone(),
         };
         let given = match rendered.value {
             Value::Object(mut map) => {
@@ -419,11 +493,17 @@ impl<'a> Level<'a> {
             Some(item) => format!("{}{}[{}]/", self.prefix, step.id, item.name),
             None => format!("{}{}/", self.prefix, step.id),
         };
-        let folder = match &step.uses {
-            Uses::Include { file, .. } => prepare::absolute(file, &self.folder, &options.home),
-            Uses::Action { .. } => self.folder.clone(),
+        let inner_folder = |folder: &str, home: &str| {
+            let file = match &step.uses {
+                Uses::Include { file, .. } => prepare::absolute(file, folder, home),
+                Uses::Action { .. } => folder.to_owned(),
+            };
+            file.rsplit_once('/').map_or(file.as_str(), |(folder, _)| folder).to_owned()
         };
-        let folder = folder.rsplit_once('/').map_or(folder.as_str(), |(folder, _)| folder).to_owned();
+        let folder = inner_folder(&self.folder, &options.home);
+        for location in &mut inputs.earlier {
+            location.folder = inner_folder(&location.folder, &location.home);
+        }
         let (run, ended) = (self.run.clone(), Mutex::new(Arc::new(BTreeMap::new())));
         let mut level = Self {
             runbook,
@@ -437,6 +517,8 @@ impl<'a> Level<'a> {
             wanted: expr::wanted_steps(runbook),
             failed: Mutex::default(),
             chosen: Mutex::default(),
+            unconfirmed: Mutex::default(),
+            first_selected: OnceLock::new(),
         };
         let mut scope = level.scope(None, None);
         resolve::vars(runbook, &mut scope)?;

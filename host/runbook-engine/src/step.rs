@@ -97,9 +97,7 @@ impl Engine {
             return true;
         }
         let named = self.options.only.is_empty() || self.options.only.contains(&spot.step.id);
-        let position = |id: &str| spot.level.runbook.steps.iter().position(|s| s.id == id);
-        let late_enough = self.options.from.as_deref().is_none_or(|from| position(from) <= position(&spot.step.id));
-        named && late_enough
+        named && spot.index >= spot.level.first_selected(&self.options)
     }
 
     async fn include(&self, spot: Spot<'_, '_>, runbook: &Runbook) -> Result<StepOutcome, JournalError> {
@@ -246,6 +244,8 @@ impl Engine {
             inputs,
             computed,
             needs_receipt,
+            moves: level.moves(step, used.action, scope_host.as_deref(), item, &self.options)?,
+            is_unconfirmed: level.is_unconfirmed(step, item),
             unwinds: self.unwinds(spot),
             grants: OnceLock::new(),
         })

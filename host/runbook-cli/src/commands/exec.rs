@@ -8,28 +8,35 @@ use runbook_engine::journal::{self, Watcher};
 use runbook_engine::run::Ended;
 use runbook_model::event::{RunOutcome, Verb};
 use runbook_model::exit_code;
+use runbook_model::history::History;
 use runbook_model::report::Report;
 use runbook_model::summary::last_line;
 
 use crate::args;
 use crate::asks::Afterwards;
 use crate::commands::drill;
+use crate::commands::prune::ScheduledRuns;
 use crate::display::{self, Pages, hint, print};
 use crate::error::CliError;
 use crate::gate::Gatekeeper;
-use crate::launch::{Launch, Launched};
+use crate::launch::{self, Launch};
 use crate::locks::{AtWork, Locks};
 use crate::prompts::Terminal;
-use crate::runs_dir;
-use crate::session::{self, Scratch, Session};
+use crate::runs_dir::{self, SummaryWriter};
+use crate::session::{self, Session};
 
 /// Carries a runbook out.
 pub(crate) async fn exec(args: args::Exec) -> Result<u8, CliError> {
     let faults = drill::faults(&args.drill)?;
+    let scheduled = args.prune_after.map(|age| ScheduledRuns::of(&args.inputs.file, &age)).transpose()?;
     let session = session::prepare(&args.inputs).await?;
     let run = runs_dir::new_name(&session.runbook.name);
-    let how = How { yes: args.yes, approve: args.approve, abandon: args.abandon, json: args.inputs.json, faults };
-    begin(session, run, &args.inputs.file, how).await
+    let (yes, approve, abandon, json) = (args.yes, args.approve, args.abandon, args.inputs.json);
+    let how = How { yes, approve, abandon, json, faults, scheduled: scheduled.clone() };
+    let result = begin(session, run, &args.inputs.file, how).await;
+    // Also after an error: it may be a full disk.
+    scheduled.inspect(ScheduledRuns::prune);
+    result
 }
 
 /// How a run is carried out.
@@ -40,19 +47,23 @@ pub(crate) struct How {
     pub(crate) abandon: bool,
     pub(crate) json: bool,
     pub(crate) faults: Faults,
+    pub(crate) scheduled: Option<ScheduledRuns>,
 }
 
 /// Begins a run with this name, and carries it out.
 pub(crate) async fn begin(session: Session, run: String, file: &Path, how: How) -> Result<u8, CliError> {
     let (watcher, bars) = display::progress(how.json);
-    let gate = Gatekeeper::new(how.yes, &how.approve, bars.clone());
-    gate.before_the_run(&session.runbook, session.catalog.as_ref(), |step| session.may_run(step))?;
+    let mut gate = Gatekeeper::new(how.yes, &how.approve, bars.clone());
+    gate.before_the_run(&session, &History::default()).await?;
     let folder = runs_dir::root()?.join(&run);
     let locks = Locks::take(&run, &session.inventory, &session.used(), how.abandon)?;
     let path = std::path::absolute(file).map_err(CliError::internal)?;
     let file = journal::create(&folder).map_err(|error| runs_dir::cannot_keep(&folder, &error))?;
     let at_work = AtWork::on(&folder)?;
-    let mut begun = session.begun(path);
+    runs_dir::make_newest(&folder)
+        .and_then(|()| how.scheduled.map_or(Ok(()), |scheduled| scheduled.mark(&folder)))
+        .map_err(|error| runs_dir::cannot_keep(&folder, &error))?;
+    let mut begun = session.begun(path, &folder);
     (begun.yes, begun.approve) = (how.yes, how.approve);
     begun.save(&folder)?;
     let mut launch = Launch::new(Verb::Exec, run.clone(), folder, gate, Terminal::new(bars));
@@ -64,24 +75,30 @@ pub(crate) async fn begin(session: Session, run: String, file: &Path, how: How) 
 }
 
 /// Runs a runbook to its end, and says how it ended.
-pub(crate) async fn carry_out(launch: Launch, session: Session, locks: Locks, json: bool) -> Result<u8, CliError> {
+pub(crate) async fn carry_out(mut launch: Launch, session: Session, locks: Locks, json: bool) -> Result<u8, CliError> {
     let (run, verb) = (launch.run.clone(), launch.verb);
     let target = session.runbook.targets.rto_ms;
     let afterwards = Afterwards::of(&session);
-    let ended = go(launch.start(session)?).await;
+    let (folder, unanswered) = (launch.folder.clone(), launch.gate.unanswered());
+    let summary = Arc::new(SummaryWriter::default());
+    launch.watchers.push(Arc::clone(&summary) as _);
+    let mut launched = launch.start(session)?;
+    let ended = launched.run().await;
+    if ended.as_ref().is_ok_and(|ended| !ended.holds_targets) {
+        summary.save(&folder);
+    }
+    launched.close().await;
     locks.give_back(holds_targets(&run, ended.as_ref().ok()));
-    let ended = ended?;
+    let ended = ended.map_err(journal_broke)?;
     recovered(&run, &ended, target);
     afterwards.point_out(&run);
-    end(&run, verb, &ended, json)
-}
-
-/// Runs an engine to its end.
-async fn go(mut launched: Launched) -> Result<Ended, CliError> {
-    let inputs = std::mem::take(&mut launched.inputs);
-    let ended = launched.engine.run(&launched.runbook, inputs, launched.header.clone()).await;
-    launched.close().await;
-    ended.map_err(journal_broke)
+    match unanswered.error().filter(|_| ended.outcome == RunOutcome::Cancelled) {
+        Some(error) => {
+            crate::error::report(&error);
+            end(&run, verb, &ended, json).map(|_| error.code)
+        }
+        None => end(&run, verb, &ended, json),
+    }
 }
 
 /// What is said where the journal could not be written.
@@ -135,13 +152,7 @@ pub(crate) async fn make_plan(
     unasked: bool,
 ) -> Result<Ended, CliError> {
     let (watcher, bars) = display::progress(json);
-    let gate = Gatekeeper::new(true, &[], None);
-    let scratch = Scratch::new();
-    let folder = scratch.path().to_owned();
-    let mut launch = Launch::new(Verb::Plan, "plan".to_owned(), folder, gate, Terminal::new(bars));
-    launch.watchers = vec![watcher, reader];
-    launch.unasked = unasked;
-    go(launch.start(session)?).await
+    launch::plan(session, vec![watcher, reader], Terminal::new(bars), unasked).await
 }
 
 /// Shows what a run would change.

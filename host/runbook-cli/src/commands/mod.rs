@@ -14,6 +14,7 @@ mod pack;
 mod person;
 mod plugin;
 mod print;
+mod prune;
 mod ready;
 mod rehearse;
 mod replay;

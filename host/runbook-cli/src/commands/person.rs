@@ -1,13 +1,15 @@
 //! What a person asks and says of a run: `runbook next`, `done` and `resolve`.
 
+use std::collections::HashMap;
 use std::io::Write;
 
 use runbook_engine::journal::{Journal, Start};
 use runbook_engine::run::ByHand;
-use runbook_model::event::{Event, Instance, RunOutcome, Verb};
+use runbook_model::event::{Event, Instance, RunOutcome, StepOutcome, Verb};
 use runbook_model::exit_code;
 use runbook_model::history::{Entry, History};
 use runbook_model::redact::Redactor;
+use runbook_model::words::count;
 
 use crate::args;
 use crate::commands::exec::{holds_targets, journal_broke};
@@ -24,17 +26,18 @@ use crate::session;
 /// Tells where a run is, what of it is still open, and which command goes on.
 pub(crate) fn next(args: &args::Next) -> Result<u8, CliError> {
     let run = runs_dir::find_open(args.run.as_deref())?;
-    let records = runs_dir::read(&run)?;
-    let (began, last) = (records.first().map_or(0, |r| r.at), records.last().map_or(0, |r| r.at));
     let history = runs_dir::history(&run)?;
     let mut out = anstream::stdout().lock();
-    let _ = write_next(&mut out, &run, &history, last.saturating_sub(began));
+    let _ = write_next(&mut out, &run, &history, history.last_at.saturating_sub(history.began_at));
     Ok(exit_code::SUCCESS)
 }
 
 fn write_next(out: &mut impl Write, run: &str, history: &History, elapsed_ms: u64) -> std::io::Result<()> {
     let (bold, dim, bad) = (Styles::BOLD, Styles::DIM, Styles::BAD);
     let state = &history.state;
+    if history.records == 0 {
+        return writeln!(out, "{bold}{run}{bold:#} never started, and changed nothing: start again with runbook exec");
+    }
     let undoing =
         matches!(history.verb, Some(Verb::Undo | Verb::Redo)) && state.finished() != Some(RunOutcome::Succeeded);
     let word = match history.carried_out.or(state.finished()) {
@@ -56,11 +59,14 @@ fn write_next(out: &mut impl Write, run: &str, history: &History, elapsed_ms: u6
         elapsed(elapsed_ms),
         state.sessions()
     )?;
+    let mut outcomes: HashMap<&str, Option<StepOutcome>> = HashMap::new();
+    for (instance, past) in &history.past {
+        let worst = outcomes.entry(instance.step.split(['/', '[']).next().unwrap_or_default()).or_default();
+        *worst = (*worst).max(past.ended.as_ref().map(|ended| ended.outcome));
+    }
     for step in &history.steps {
         let of_step = |instance: &Instance| instance.is_of(&step.id);
-        let ended =
-            history.past.iter().filter(|(instance, _)| of_step(instance)).filter_map(|(_, past)| past.ended.as_ref());
-        let (sign, style) = match ended.map(|ended| ended.outcome).max() {
+        let (sign, style) = match outcomes.get(step.id.as_str()).copied().flatten() {
             Some(outcome) => Styles::outcome(outcome),
             None => ("·", Styles::DIM),
         };
@@ -96,6 +102,18 @@ fn write_next(out: &mut impl Write, run: &str, history: &History, elapsed_ms: u6
     writeln!(out, "\n{bold}What continues it:{bold:#}")?;
     if state.is_abandoned() {
         writeln!(out, "  nothing: it was abandoned")
+    } else if is_undone(history) {
+        match history.in_effect(false).count() {
+            0 => writeln!(out, "  nothing is left to undo")?,
+            left => writeln!(out, "  nothing is left to undo; {} stayed: runbook show {run}", count(left, "change"))?,
+        }
+        if !history.is_complete() {
+            writeln!(out, "  runbook resume {run}   runs it again")?;
+        }
+        match history.in_effect(true).next() {
+            Some(_) => writeln!(out, "  runbook undo {run} --redo   takes the undo back"),
+            None => Ok(()),
+        }
     } else if history.is_complete() {
         writeln!(out, "  nothing is left to do; runbook undo {run} undoes it")
     } else if undoing {
@@ -110,6 +128,12 @@ fn write_next(out: &mut impl Write, run: &str, history: &History, elapsed_ms: u6
             None => Ok(()),
         }
     }
+}
+
+/// True if the last session was an undo of the whole run, and succeeded. Changes that it couldn't undo are still in effect.
+fn is_undone(history: &History) -> bool {
+    let succeeded = history.state.finished() == Some(RunOutcome::Succeeded) && !history.state.holds_targets();
+    history.verb == Some(Verb::Undo) && history.step.is_none() && succeeded
 }
 
 /// The command of the last undo: another one could undo more, or go the other way.
@@ -140,7 +164,7 @@ fn open_things(history: &History) -> impl Iterator<Item = String> + '_ {
 
 /// Records what a person did in place of a step.
 pub(crate) async fn done(args: args::Done) -> Result<u8, CliError> {
-    let opened = Opened::new(runs_dir::find_open(args.run.as_deref())?)?;
+    let mut opened = Opened::new(runs_dir::find_open(args.run.as_deref())?, &args.moved)?;
     let run = opened.run.clone();
     let of_step = |instance: &Instance| instance.step == args.step;
     if opened.past.state.in_doubt().any(|(instance, _)| of_step(instance)) {
@@ -155,6 +179,8 @@ pub(crate) async fn done(args: args::Done) -> Result<u8, CliError> {
     }
     let (watcher, bars) = display::progress(false);
     let locks = Locks::take(&run, &session.inventory, &session.used(), false)?;
+    // The step is recorded with the paths of this session.
+    opened.begun.save(&opened.folder)?;
     let gate = Gatekeeper::new(false, &[], bars.clone());
     let mut launch = opened.launch(Verb::Done, gate, Terminal::new(bars));
     launch.watchers = vec![watcher];
@@ -180,7 +206,7 @@ pub(crate) async fn done(args: args::Done) -> Result<u8, CliError> {
 
 /// Records what a person knows of a change.
 pub(crate) async fn resolve(args: args::Resolve) -> Result<u8, CliError> {
-    let opened = Opened::new(runs_dir::find(Some(&args.run))?)?;
+    let opened = Opened::new(runs_dir::find(Some(&args.run))?, &args::Moved::default())?;
     if args.release {
         return release(opened, &args.step).await;
     }

@@ -188,8 +188,9 @@ fn receipts(runbook: &Runbook) -> Result<Vec<(Check, Option<Receipt>)>, CliError
     for (needs, is_must) in wanted(runbook) {
         let subject = needs.subject.as_deref().filter(|subject| !subject.contains("{{"));
         let what = format!("{}{}", needs.kind, subject.map(|subject| format!(" of {subject}")).unwrap_or_default());
-        let all = receipts.of(&needs.kind, subject);
-        let all = all.map_err(|error| CliError::internal(format!("the receipts can't be read: {error}")))?;
+        let unreadable = |error| CliError::internal(format!("the receipts can't be read: {error}"));
+        let all = receipts.of(&needs.kind, subject).map_err(unreadable)?;
+        let issued = receipts.all().map_err(unreadable)?;
         let Some(newest) = all.iter().max_by_key(|receipt| made_at(receipt)) else {
             let state = if is_must { State::Missing } else { State::Doubtful };
             let cure = "make one, and run the step that issues its receipt";
@@ -197,7 +198,11 @@ fn receipts(runbook: &Runbook) -> Result<Vec<(Check, Option<Receipt>)>, CliError
             continue;
         };
         let old = now.saturating_sub(made_at(newest));
-        let trials = all.iter().filter(|receipt| receipt.known_by.as_deref() == Some("restored on trial"));
+        // Also trials of backups that have been replaced since.
+        let trials = issued.iter().filter(|receipt| {
+            let is_of = receipt.kind == needs.kind && subject.is_none_or(|subject| subject == receipt.subject);
+            is_of && receipt.known_by.as_deref() == Some("restored on trial")
+        });
         let trial = trials.map(|receipt| now.saturating_sub(made_at(receipt))).min();
         let tried = match trial {
             Some(tried) if tried == old => ", and were restored on trial".to_owned(),

@@ -19,11 +19,18 @@ use crate::session::{self, Loaded, Look};
 /// Goes on with a run.
 pub(crate) async fn resume(args: args::Resume) -> Result<u8, CliError> {
     let faults = drill::faults(&args.drill)?;
-    let mut opened = Opened::new(runs_dir::find_open(args.run.as_deref())?)?;
-    let run = opened.run.clone();
+    let (run, key) = (runs_dir::find_open(args.run.as_deref())?, runs_dir::key()?);
+    // Before the run is opened, which would make a new key.
+    if !key.exists() && runs_dir::history(&run).is_ok_and(|history| !history.past.is_empty()) {
+        return Err(runs_dir::other_key(&key));
+    }
+    let mut opened = Opened::new(run.clone(), &args.moved)?;
     if opened.past.is_complete() {
         return Err(CliError::usage(format!("the run {run} is finished: there is nothing to resume"))
             .hint(format!("runbook exec {} starts a new one", opened.begun.path.display())));
+    }
+    if !opened.past.past.is_empty() && opened.begun.has_other_key(&opened.folder)? {
+        return Err(runs_dir::other_key(&key));
     }
     let (loaded, edits) = newest(&opened.begun)?;
     show_edits(&edits);
@@ -32,11 +39,13 @@ pub(crate) async fn resume(args: args::Resume) -> Result<u8, CliError> {
     // What was agreed to when the run began is agreed to.
     let approve: Vec<String> = opened.begun.approve.iter().chain(&args.approve).cloned().collect();
     let yes = args.yes || opened.begun.yes;
-    let gate = Gatekeeper::new(yes, &approve, bars.clone());
-    gate.before_going_on(&session.runbook, session.catalog.as_ref(), |step| session.may_run(step), &opened.past)?;
+    let mut gate = Gatekeeper::new(yes, &approve, bars.clone());
+    gate.before_the_run(&session, &opened.past).await?;
     let locks = Locks::take(&run, &session.inventory, &session.used(), false)?;
-    let begun = session.begun(opened.begun.path.clone());
+    let begun = session.begun(opened.begun.path.clone(), &opened.folder);
     opened.begun = Begun { yes, approve, ..begun };
+    // Its changes will be the latest, so it's the one that a plain `runbook undo` means.
+    runs_dir::make_newest(&opened.folder).map_err(|error| runs_dir::cannot_keep(&opened.folder, &error))?;
     opened.begun.save(&opened.folder)?;
     let mut launch = opened.launch(Verb::Resume, gate, Terminal::new(bars));
     launch.watchers = vec![watcher];
@@ -54,6 +63,7 @@ fn newest(begun: &Begun) -> Result<(Loaded, Vec<String>), CliError> {
                 "{}: {error}; the run continues with the runbook that it started with",
                 begun.path.display()
             ));
+            hint("if the runbook and its files are in another folder now, add --file FILE");
             return Ok((session::of_begun(begun)?, Vec::new()));
         }
     };

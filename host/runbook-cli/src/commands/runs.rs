@@ -1,125 +1,51 @@
 //! `runbook runs` and `runbook show`.
 
-use std::collections::BTreeSet;
 use std::io::Write as _;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use runbook_engine::vault::Vault;
 use runbook_model::call::Prior;
-use runbook_model::duration;
-use runbook_model::event::{Event, Record, RunOutcome, Verb};
-use runbook_model::exit_code;
-use runbook_model::history::History;
-use runbook_model::report::{Report, Standing};
-use runbook_model::words::count;
+use runbook_model::{duration, exit_code};
 use serde_json::json;
 
 use crate::args;
-use crate::display::{Page, Styles, ago, elapsed, print};
+use crate::commands::prune;
+use crate::display::{Page, Styles, ago};
 use crate::error::CliError;
-use crate::runs_dir;
+use crate::runs_dir::{self, RunSummary};
 
 /// Lists the runs.
 pub(crate) fn list(args: &args::Runs) -> Result<u8, CliError> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis());
-    let names = runs_dir::names()?;
     if let Some(text) = &args.delete_older {
         let age = duration::parse(text).map_err(|wrong| CliError::usage(format!("--delete-older {text} {wrong}")))?;
-        return delete(&names, now.saturating_sub(age.into()));
+        return prune::delete_older(age);
     }
-    let mut out = anstream::stdout().lock();
+    let (now, names) = (runs_dir::now_ms(), runs_dir::names()?);
+    let mut out = std::io::BufWriter::new(anstream::stdout().lock());
     let width = names.iter().map(String::len).max().unwrap_or(0);
-    for name in &names {
+    for (name, summary) in names.iter().zip(runs_dir::summaries(&names)?) {
         // One damaged journal must not hide the others.
-        let (started, word, file, is_open) = match runs_dir::read(name) {
-            Ok(records) => {
-                let (started, word, file) = summary(&records);
-                let is_open = History::of(records).is_ok_and(|history| history.state.holds_targets());
-                (started, word, file, is_open)
-            }
-            Err(error) => (0, error.what, String::new(), false),
+        let (started, word, file, is_open) = match summary {
+            Ok(RunSummary { started, outcome, file, is_open, .. }) => (started, outcome, file, is_open),
+            Err(error) => (None, error.what, String::new(), false),
         };
         let _ = if args.json {
+            let started = started.unwrap_or(0);
             let line = json!({"run": name, "started": started, "outcome": word, "file": file, "open": is_open});
             writeln!(out, "{line}")
         } else {
             let is_well = !is_open && (word.starts_with("succeeded") || word == "undone");
             let style = if is_well { Styles::GOOD } else { Styles::BAD };
             let word = if is_open { format!("{word}, something is open: runbook next") } else { word };
-            let age = ago(u64::try_from(now.saturating_sub(started.into())).unwrap_or(u64::MAX));
+            let age = started.map(|started| ago(now.saturating_sub(started))).unwrap_or_default();
             let dim = Styles::DIM;
             writeln!(out, "{name:width$}  {dim}{age:>12}{dim:#}  {style}{word}{style:#}  {dim}{file}{dim:#}")
         };
     }
+    let _ = out.flush();
     if names.is_empty() && !args.json {
         let _ = writeln!(anstream::stderr(), "nothing was run from this machine yet");
     }
     Ok(exit_code::SUCCESS)
-}
-
-/// Deletes what began before a time. What can still be needed stays: the last run of a runbook, and its newest artifacts, such as a backup.
-fn delete(names: &[String], before: u128) -> Result<u8, CliError> {
-    let (mut seen, mut replaced, mut deleted, mut open) = (BTreeSet::new(), BTreeSet::new(), 0, Vec::new());
-    for name in names {
-        let Ok(records) = runs_dir::read(name) else { continue };
-        let Some(Record { at, event: Event::RunStarted { runbook, file, inputs, .. }, .. }) = records.first() else {
-            continue;
-        };
-        let (at, same) = (u128::from(*at), (runbook.clone(), file.clone(), inputs.to_string()));
-        let folder = runs_dir::root()?.join(name);
-        let has_artifacts = std::fs::read_dir(folder.join("artifacts")).is_ok_and(|mut files| files.next().is_some());
-        let is_needed = has_artifacts && !replaced.contains(&same);
-        let is_well = |report: Report| matches!(report.standing, Standing::Succeeded | Standing::Redone);
-        if is_needed && Report::of(records.iter().cloned()).is_ok_and(is_well) {
-            replaced.insert(same.clone());
-        }
-        if seen.insert(same) || is_needed || at >= before {
-            continue;
-        }
-        if History::of(records).map_or(true, |history| history.state.holds_targets()) {
-            open.push(name.as_str());
-            continue;
-        }
-        std::fs::remove_dir_all(&folder)
-            .map_err(|error| CliError::internal(format!("{}: {error}", folder.display())))?;
-        deleted += 1;
-    }
-    print(&format!("deleted {}", count(deleted, "run")));
-    for name in open {
-        print(&format!("{name} isn't over, so it stays: runbook next"));
-    }
-    Ok(exit_code::SUCCESS)
-}
-
-/// What an undo made of a run. None: the last session was no undo.
-fn taken_back(records: &[Record]) -> Option<&'static str> {
-    let verb = records.iter().rev().find_map(|record| match &record.event {
-        Event::Reopened { verb, .. } | Event::RunStarted { verb, .. } => Some(*verb),
-        _ => None,
-    });
-    let report = (verb == Some(Verb::Undo)).then(|| Report::of(records.iter().cloned()));
-    Some(report?.ok()?.outcome())
-}
-
-fn summary(records: &[Record]) -> (u64, String, String) {
-    let started = records.first().map_or(0, |record| record.at);
-    let file = match records.first().map(|record| &record.event) {
-        Some(Event::RunStarted { file, .. }) => file.clone(),
-        _ => String::new(),
-    };
-    let word = match records.last().map(|record| &record.event) {
-        Some(Event::RunFinished { outcome, elapsed_ms, .. }) => {
-            let word = match outcome {
-                RunOutcome::Succeeded => "succeeded",
-                RunOutcome::Failed => "failed",
-                RunOutcome::Stuck => "stuck",
-                RunOutcome::Cancelled => "cancelled",
-            };
-            taken_back(records).map(str::to_owned).unwrap_or_else(|| format!("{word} after {}", elapsed(*elapsed_ms)))
-        }
-        _ => "unfinished".to_owned(),
-    };
-    (started, word, file)
 }
 
 /// Shows one run.
@@ -144,7 +70,7 @@ pub(crate) fn show(args: &args::Show) -> Result<u8, CliError> {
     for record in &records {
         page.read(record);
     }
-    let (_, word, file) = summary(&records);
+    let RunSummary { outcome: word, file, .. } = RunSummary::of(&records);
     let (bold, dim) = (Styles::BOLD, Styles::DIM);
     let _ = writeln!(out, "{bold}{name}{bold:#}  {word}  {dim}{file}{dim:#}");
     let _ = page.write_steps(&mut out);

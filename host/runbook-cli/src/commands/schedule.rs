@@ -13,6 +13,7 @@ use runbook_model::plan::{Confirm, InputDef, InputFrom, Uses};
 
 use crate::args;
 use crate::commands::notify;
+use crate::commands::prune::SHORTEST_RETENTION;
 use crate::display::{hint, print};
 use crate::error::CliError;
 use crate::session::{self, Loaded, Look, walk};
@@ -190,7 +191,9 @@ fn of_variables<'l>(loaded: &'l Loaded, args: &args::Schedule) -> Vec<(&'l Input
 
 /// The command that runs, without its program.
 fn command(args: &args::Schedule, file: &str) -> Vec<String> {
-    let mut command = vec![if args.exec { "exec" } else { "drift" }.to_owned(), file.to_owned()];
+    let words: &[&str] =
+        if args.exec { &["exec", "--prune-after", SHORTEST_RETENTION, file] } else { &["drift", file] };
+    let mut command: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
     command.extend(args.given.vars.iter().flat_map(|(name, value)| ["--var".to_owned(), format!("{name}={value}")]));
     command.extend(args.yes.then(|| "--yes".to_owned()));
     // A run that is killed tells nothing itself: see `ended`.

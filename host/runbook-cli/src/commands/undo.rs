@@ -20,7 +20,7 @@ use crate::session;
 /// Takes back what a run did.
 pub(crate) async fn undo(args: args::Undo) -> Result<u8, CliError> {
     let faults = drill::faults(&args.drill)?;
-    let opened = Opened::new(runs_dir::find_open(args.run.as_deref())?)?;
+    let opened = Opened::new(runs_dir::find_open(args.run.as_deref())?, &args.moved)?;
     let run = opened.run.clone();
     // A run that broke off before it changed anything holds its targets until somebody says that it is over.
     let is_open = !args.redo && args.step.is_none() && opened.past.state.holds_targets();

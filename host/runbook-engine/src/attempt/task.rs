@@ -9,7 +9,7 @@ use runbook_model::consent::Consent;
 use runbook_model::duration;
 use runbook_model::event::{Event, Instance, StepOutcome};
 use runbook_model::grant::{Grants, Terms};
-use runbook_model::history::Past;
+use runbook_model::history::{Past, Started};
 use runbook_model::manifest::Action;
 use runbook_model::plan::{NeedsReceipt, Step};
 use runbook_model::secret_outputs;
@@ -20,7 +20,7 @@ use crate::broker::{self, Broker, Mode, Pulse, Setup};
 use crate::journal::JournalError;
 use crate::plugin::{PluginCall, Plugins};
 use crate::prefetch::Role;
-use crate::resume::Replay;
+use crate::resume::{Moves, Replay};
 use crate::run::Gate;
 use crate::shared::Shared;
 
@@ -41,6 +41,10 @@ pub(crate) struct Task<'a> {
     pub(crate) inputs: Value,
     pub(crate) computed: BTreeSet<String>,
     pub(crate) needs_receipt: Option<NeedsReceipt>,
+    /// How its paths on the controller have changed since earlier sessions.
+    pub(crate) moves: Moves,
+    /// Its `confirm` wasn't asked, so it must not change anything.
+    pub(crate) is_unconfirmed: bool,
     /// A failure of it is unwound: what it deferred is carried out on the way.
     pub(crate) unwinds: bool,
     /// What its calls may do: the same in every attempt.
@@ -82,7 +86,7 @@ impl Task<'_> {
             as_user: self.step.as_user.clone(),
             quorum_lost: self.step.quorum_lost.clone(),
         };
-        Broker::in_role(setup, replay, role)
+        Broker::in_role(setup, replay, role, self.is_unconfirmed)
     }
 
     fn grants(&self) -> Grants {
@@ -114,11 +118,21 @@ impl Task<'_> {
 
     /// Keyed hash over all that it depends on: whether a finished instance would do the same again.
     pub(crate) fn fingerprint(&self) -> String {
+        self.fingerprint_with(&self.inputs)
+    }
+
+    /// True if a recorded attempt had the same inputs, here or where an earlier session had its files.
+    pub(crate) fn is_as_started(&self, started: &Started) -> bool {
+        let mut inputs = std::iter::once(&self.inputs).chain(&self.moves.earlier_inputs);
+        inputs.any(|inputs| started.fingerprint == self.fingerprint_with(inputs))
+    }
+
+    fn fingerprint_with(&self, inputs: &Value) -> String {
         let all = self.shared.secrets.all();
         let secrets: Vec<_> =
             secrets_of_inputs(&self.inputs).into_iter().map(|name| (name.clone(), all.0.get(&name).cloned())).collect();
         let uses = (self.plugin, &self.action.name);
-        let all = (uses, &self.inputs, &self.roles, &self.step.cluster, secrets);
+        let all = (uses, inputs, &self.roles, &self.step.cluster, secrets);
         let mut all = serde_json::to_vec(&all).unwrap_or_default();
         all.extend(self.step.as_user.iter().flat_map(|user| user.bytes()));
         self.shared.vault.fingerprint(&all)
@@ -139,7 +153,7 @@ impl Task<'_> {
         let (Some(ended), Some(started)) = (&past.ended, &past.started) else { return Ok(None) };
         let is_done = matches!(ended.outcome, StepOutcome::Unchanged | StepOutcome::Changed)
             && !self.shared.past.is_partly_undone(&self.instance);
-        if !is_done || started.fingerprint != self.fingerprint() {
+        if !is_done || !self.is_as_started(started) {
             return Ok(None);
         }
         let event = Event::Kept { instance: self.instance.clone(), outcome: ended.outcome };

@@ -14,6 +14,7 @@ use runbook_model::journal;
 use runbook_model::redact::Redactor;
 use runbook_model::words;
 
+use crate::resume::Moves;
 use crate::shared::lock;
 use crate::vault::Vault;
 
@@ -30,6 +31,7 @@ pub(crate) struct Replay {
     /// For a whole recording that is compared with another plugin: how many of its calls were asked. Then nothing is asked of the world,
     /// and messages may come and go.
     compared: Option<AtomicUsize>,
+    moves: Moves,
 }
 
 /// A change whose answer was lost.
@@ -103,7 +105,23 @@ impl Replay {
             carried,
             diverged: Mutex::default(),
             compared: None,
+            moves: Moves::default(),
         })
+    }
+
+    /// Adapts the recording to paths on the controller that have moved since.
+    pub(crate) fn after(mut self, moves: &Moves) -> Self {
+        for taped in self.tape.0.values_mut() {
+            if let Heard::Looked { response, .. } = &mut taped.what {
+                moves.update(response);
+            }
+        }
+        Self { moves: moves.clone(), ..self }
+    }
+
+    /// True if the request is the recorded one, apart from paths that have moved.
+    fn has_moved(&self, taped: &Taped, request: &Request, redactor: &Redactor) -> bool {
+        journal::cleaned(request, redactor).is_some_and(|clean| self.moves.is_same(&taped.request, &clean))
     }
 
     /// A recorded attempt that a plugin is compared with.
@@ -119,6 +137,7 @@ impl Replay {
             carried: BTreeMap::new(),
             diverged: Mutex::default(),
             compared: Some(AtomicUsize::new(0)),
+            moves: Moves::default(),
         }
     }
 
@@ -181,7 +200,11 @@ impl Replay {
             return Replayed::Live;
         }
         match (self.tape.0.get(&call).map(Box::as_ref), &request.call) {
-            (Some(taped), _) if is_same(taped, request, redactor) || is_alike(taped, request, redactor) => {
+            (Some(taped), _)
+                if is_same(taped, request, redactor)
+                    || is_alike(taped, request, redactor)
+                    || self.has_moved(taped, request, redactor) =>
+            {
                 Replayed::Heard(Box::new(taped.clone()))
             }
             (None, Call::Note(Note::Log { .. } | Note::Progress { .. } | Note::Pause { .. })) => Replayed::Said,

@@ -90,12 +90,10 @@ impl Engine {
                 stopped = Some("the run was cancelled".to_owned());
             }
             if stopped.is_none() {
-                for (index, waits) in waits.iter().enumerate().skip(places.all_above()) {
-                    if running.len() < at_once && places.is_ready(index, waits) {
-                        places.set(index, Place::Running);
-                        let spot = spot(index);
-                        running.push(Box::pin(async move { Ok((Turn::Step(index), self.step(spot).await?)) }));
-                    }
+                for index in places.ready(&waits, at_once.saturating_sub(running.len())) {
+                    places.set(index, Place::Running);
+                    let spot = spot(index);
+                    running.push(Box::pin(async move { Ok((Turn::Step(index), self.step(spot).await?)) }));
                 }
             }
             for (number, failed) in places.blocks_at_their_end(stopped.is_some() && running.is_empty()) {

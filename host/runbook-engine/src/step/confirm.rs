@@ -35,6 +35,8 @@ impl Engine {
             }
         }
         if !due {
+            // The hosts can change before the step looks again.
+            spot.level.leave_unconfirmed(spot.step, spot.item);
             return Ok(None);
         }
         let (text, typed) = match spot.level.confirm_texts(confirm, spot.item) {

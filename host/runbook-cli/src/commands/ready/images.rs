@@ -48,7 +48,7 @@ impl Named {
             ..Scope::default()
         };
         let mut named = Self::default();
-        for step in session.runbook.steps.iter().filter(|step| session.may_run(&step.id)) {
+        for step in session.steps_that_may_run() {
             named.add(session, &step.id, step, Some(&scope));
             if let Uses::Include { runbook, .. } = &step.uses {
                 // Its inputs have other values.

@@ -7,7 +7,7 @@ use runbook_model::event::{Event, Record, StepOutcome};
 use runbook_model::plan::Runbook;
 use runbook_model::words::age;
 
-use super::{Check, State, shown};
+use super::{Check, SKEW, State, shown};
 use crate::error::CliError;
 use crate::runs_dir;
 
@@ -22,6 +22,7 @@ const RUNS: usize = 200;
 /// When the steps of a runbook last worked, rehearsals included.
 pub(super) fn steps(runbook: &Runbook, name: &str, file: &Path) -> Result<Check, CliError> {
     let mut worked: BTreeMap<&str, u64> = BTreeMap::new();
+    let now = runs_dir::now_ms();
     let rehearsals = runs_dir::rehearsals()?;
     let like = runs_dir::new_name(name);
     let is_like = |run: &&String| slug(run) == slug(&like);
@@ -31,11 +32,10 @@ pub(super) fn steps(runbook: &Runbook, name: &str, file: &Path) -> Result<Check,
             // A damaged journal proves nothing.
             let Ok(records) = runs_dir::read_in(&root, run) else { continue };
             if is_of(&records, name) {
-                learn(runbook, &records, &mut worked);
+                learn(runbook, &records, now, &mut worked);
             }
         }
     }
-    let now = u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or_default();
     let never: Vec<&str> =
         runbook.steps.iter().map(|step| step.id.as_str()).filter(|id| !worked.contains_key(id)).collect();
     let cure = || format!("practise: runbook rehearse {}", shown(file));
@@ -68,8 +68,9 @@ fn is_of(records: &[Record], name: &str) -> bool {
     matches!(records.first().map(|record| &record.event), Some(Event::RunStarted { runbook, .. }) if runbook == name)
 }
 
-fn learn<'a>(runbook: &'a Runbook, records: &[Record], worked: &mut BTreeMap<&'a str, u64>) {
-    for record in records {
+fn learn<'a>(runbook: &'a Runbook, records: &[Record], now: u64, worked: &mut BTreeMap<&'a str, u64>) {
+    // A time in the future comes from a wrong clock, and would count as "just now" until then.
+    for record in records.iter().filter(|record| record.at <= now + SKEW) {
         let Event::StepFinished { instance, outcome: StepOutcome::Unchanged | StepOutcome::Changed, .. } =
             &record.event
         else {

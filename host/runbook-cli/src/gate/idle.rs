@@ -1,0 +1,76 @@
+//! Finds the steps with a `confirm` that have nothing to do, so that a run without a terminal can start all the same.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use runbook_engine::journal::Watcher;
+use runbook_model::event::{Event, Record, RunOutcome, StepOutcome};
+use runbook_model::history::History;
+use runbook_model::{exit_code, expr};
+
+use crate::error::CliError;
+use crate::launch;
+use crate::prompts::Terminal;
+use crate::session::Session;
+
+/// Makes a plan that isn't shown, and returns those of the `asking` steps for which it is sure that they change nothing.
+pub(super) async fn steps_with_nothing_to_do(
+    session: &Session,
+    asking: &[String],
+    past: &History,
+) -> Result<BTreeSet<String>, CliError> {
+    let idle = Arc::new(IdleSteps::default());
+    let planned = session.restricted_to(steps_to_plan(session, asking, past));
+    let ended = launch::plan(planned, vec![Arc::clone(&idle) as _], Terminal::new(None), false).await?;
+    if ended.outcome == RunOutcome::Cancelled {
+        return Err(CliError { code: exit_code::CANCELLED, ..CliError::usage("cancelled; nothing was touched") });
+    }
+    Ok(asking.iter().filter(|step| idle.contains(step)).cloned().collect())
+}
+
+/// The steps up to the last one that asks. Those that earlier sessions have completed are left out, unless others use their outputs.
+fn steps_to_plan(session: &Session, asking: &[String], past: &History) -> BTreeSet<String> {
+    let outermost = |path: &str| path.split(['/', '[']).next().unwrap_or(path).to_owned();
+    let mut is_done: BTreeMap<&str, bool> = BTreeMap::new();
+    for (instance, past) in &past.past {
+        let outcome = past.ended.as_ref().map(|ended| ended.outcome);
+        *is_done.entry(&instance.step).or_insert(true) &=
+            matches!(outcome, Some(StepOutcome::Changed | StepOutcome::Unchanged));
+    }
+    let wanted = expr::wanted_steps(&session.runbook);
+    let is_needed = |id: &String| {
+        is_done.get(id.as_str()) != Some(&true) || wanted.as_ref().is_none_or(|wanted| wanted.contains(id))
+    };
+    let last = asking.last().map(|path| outermost(path));
+    let steps = session.steps_that_may_run().into_iter().map(|step| step.id.clone());
+    steps.take_while(|id| Some(id) != last.as_ref()).filter(is_needed).chain(last.clone()).collect()
+}
+
+/// The path of a step without the items of its includes: `nodes[a]/wipe` becomes `nodes/wipe`.
+pub(super) fn without_items(path: &str) -> String {
+    path.split('/').map(|part| part.split('[').next().unwrap_or(part)).collect::<Vec<_>>().join("/")
+}
+
+/// For each step of a plan: true if none of its instances has anything to do.
+#[derive(Default)]
+struct IdleSteps(Mutex<BTreeMap<String, bool>>);
+
+impl Watcher for IdleSteps {
+    fn record(&self, record: &Record) {
+        if let Event::StepFinished { instance, outcome, .. } = &record.event {
+            let mut steps = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            *steps.entry(without_items(&instance.step)).or_insert(true) &=
+                matches!(outcome, StepOutcome::Unchanged | StepOutcome::Skipped);
+        }
+    }
+}
+
+impl IdleSteps {
+    fn contains(&self, path: &str) -> bool {
+        let steps = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        // An include has an outcome of its own only if its steps weren't planned.
+        let includes = path.match_indices('/').map(|(end, _)| &path[..end]);
+        let known: Vec<bool> = includes.chain([path]).filter_map(|path| steps.get(path).copied()).collect();
+        !known.is_empty() && !known.contains(&false)
+    }
+}
