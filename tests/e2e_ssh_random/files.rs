@@ -109,6 +109,12 @@ pub(crate) fn edit(path: &Path, edit: &Edit) {
     }
 }
 
+/// The mode and the text of a file before the run.
+pub(crate) fn first_file(path: &str, machine: usize) -> (u32, String) {
+    let n: usize = path.bytes().map(usize::from).sum();
+    (if n % 3 == 1 { 0o600 } else { 0o644 }, format!("k1=v{}\nfirst {path} of machine {machine}\n", (n + machine) % 3))
+}
+
 /// Creates `tree`, `counts` and `gates` in `lab`, as they are on a machine before the run.
 pub(crate) fn set_up(lab: &Path, machine: usize, width: usize) {
     fs::create_dir_all(lab).expect("root can create a folder");
@@ -117,9 +123,9 @@ pub(crate) fn set_up(lab: &Path, machine: usize, width: usize) {
     }
     let tree = lab.join("tree");
     let permanent = (0..2 * width).map(|n| format!("d{}/p{}", n % 2, n / 2));
-    for (n, path) in permanent.chain(["d1/f0", "s0/old", "twin0", "pair0"].map(str::to_owned)).enumerate() {
-        let text = format!("k1=v{}\nfirst {path} of machine {machine}\n", (n + machine) % 3);
-        set(&tree.join(&path), Some(&Entry::File { mode: if n % 3 == 1 { 0o600 } else { 0o644 }, text }));
+    for path in permanent.chain(["d1/f0", "s0/old", "twin0", "pair0"].map(str::to_owned)) {
+        let (mode, text) = first_file(&path, machine);
+        set(&tree.join(&path), Some(&Entry::File { mode, text }));
     }
     for name in ["twin", "pair"] {
         fs::hard_link(tree.join(format!("{name}0")), tree.join(format!("{name}1"))).expect("root can link a file");

@@ -2,6 +2,7 @@
 //!
 //! Faults show where steps meet on the same file, so most steps take a path that was used just before, often under its other name.
 
+use crate::files::first_file;
 use crate::rng::Rng;
 use crate::scenario::{Condition, Edit, Host, Kill, Op, OutsideWrite, Scenario, Step, WaitKind};
 
@@ -200,8 +201,15 @@ impl Generator {
         }
         use WaitKind::{Blocking, ChangingScript, Polling, ReadOnlyScript};
         let kind = self.rng.pick(&[Blocking, Blocking, Polling, ReadOnlyScript, ChangingScript]);
+        let has_new_mode = writes.last().is_some_and(|write| matches!(write.edit, Edit::Chmod(_)));
         self.push(on, Op::Wait { kind, writes });
         let on = self.on();
+        if has_new_mode && self.rng.percent(40) {
+            // With an answer from before the wait, this step would often find nothing to do.
+            let (mode, text) = first_file(&self.focus.1, self.focus.0.machine);
+            self.push(&on, Op::File { path: self.focus.1.clone(), content: Some(text), mode: Some(mode) });
+            return;
+        }
         if self.rng.percent(50) { self.look(&on) } else { self.change(&on) }
     }
 

@@ -13,16 +13,17 @@ mod rng;
 mod scenario;
 mod trial;
 
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 
 use runbook_tests::soak_seeds;
 
-use crate::scenario::Scenario;
+use crate::scenario::{Edit, Kill, Op, OutsideWrite, Scenario, WaitKind};
 use crate::trial::Trial;
 
 /// The seeds of an ordinary test run.
-const SLICE: [u64; 10] = [0, 1, 2, 10, 11, 12, 15, 19, 24, 28];
+const SLICE: [u64; 9] = [0, 11, 12, 17, 24, 28, 31, 39, 1024];
 
 /// Runs one seed, and returns a summary. A failure is described with all that is needed to repeat it.
 fn try_seed(seed: u64) -> Result<String, String> {
@@ -46,7 +47,7 @@ fn try_seed(seed: u64) -> Result<String, String> {
     oracle::shell(trial.env.dir(), r#"rm -rf "$1"; mkdir -p "$1" xdg; cp -R work xdg "$1""#, &[&kept]);
     let Scenario { hosts, latency, has_perl, .. } = &scenario;
     let writes = scenario.steps.iter().enumerate().filter_map(|(index, step)| match &step.op {
-        scenario::Op::Wait { writes, .. } => Some(format!("# outside, during s{index}: {writes:?}\n")),
+        Op::Wait { writes, .. } => Some(format!("# outside, during s{index}: {writes:?}\n")),
         _ => None,
     });
     Err(format!(
@@ -81,4 +82,56 @@ fn random_runbooks_end_as_if_each_step_ran_on_its_own() {
     let failed = failed.into_inner().expect("no thread panics with the lock");
     assert!(failed.is_empty(), "{} of {} seeds failed: {failed:?}", failed.len(), seeds.len());
     eprintln!("{} seeds, none wrong", seeds.len());
+}
+
+/// The situations in a scenario that have shown faults before, or that are rare.
+fn situations(scenario: &Scenario) -> Vec<&'static str> {
+    let after_wait = |fits: fn(&OutsideWrite, &Op) -> bool| {
+        scenario.steps.windows(2).any(|pair| match &pair[0].op {
+            Op::Wait { kind, writes } => {
+                *kind != WaitKind::Polling && writes.iter().any(|write| fits(write, &pair[1].op))
+            }
+            _ => false,
+        })
+    };
+    let edits_in_a_row = scenario.steps.iter().take_while(|step| matches!(step.op, Op::Line { .. })).count();
+    let all = [
+        (
+            "a look after an outside write",
+            after_wait(|write, op| matches!(op, Op::Look { path } if *path == write.path)),
+        ),
+        (
+            "an edit after an outside chmod",
+            after_wait(|write, op| {
+                matches!(write.edit, Edit::Chmod(_))
+                    && matches!(op, Op::File { path, .. } | Op::Line { path, .. } if *path == write.path)
+            }),
+        ),
+        ("a long row of edits", edits_in_a_row >= 45),
+        ("an unpack", scenario.steps.iter().any(|step| matches!(step.op, Op::Unpack { .. }))),
+        ("more than 150 steps", scenario.steps.len() > 150),
+        ("a kill in a wait", scenario.kills.iter().any(|kill| matches!(kill, Kill::InWait { .. }))),
+        ("a killed undo", scenario.undo_kill.is_some()),
+        ("a second run", scenario.runs_twice),
+        ("three machines", scenario.machines == 3),
+        ("two names for a machine", scenario.hosts.len() > scenario.machines),
+        ("a host without Perl", !scenario.has_perl),
+    ];
+    all.into_iter().filter(|(_, is_there)| *is_there).map(|(name, _)| name).collect()
+}
+
+/// A change of the generator gives each seed another scenario. Then the slice may need other seeds.
+#[test]
+fn the_slice_has_every_situation() {
+    let mut first_seeds = BTreeMap::new();
+    for seed in 0..1000 {
+        for name in situations(&generate::scenario(seed)) {
+            first_seeds.entry(name).or_insert(seed);
+        }
+    }
+    for seed in SLICE {
+        let covered = situations(&generate::scenario(seed));
+        first_seeds.retain(|name, _| !covered.contains(name));
+    }
+    assert!(first_seeds.is_empty(), "add these seeds to SLICE: {first_seeds:?}");
 }
