@@ -262,8 +262,8 @@ fn all_plugins_that_do_not_fit_are_named_at_once() {
             .code(4)
             .stderr_has("plugins are refused:")
             .stderr_has("bad.wasm: `bad` does not fit this version of runbook")
-            .stderr_has("`runbook:ssh/machines@0.2.0`, and this version of runbook offers `runbook:ssh/machines@0.1.1`")
-            .stderr_has("`runbook:files/trees@1.0.0`, and this version of runbook offers `runbook:files/trees@0.1.1`")
+            .stderr_has("`runbook:ssh/machines@0.2.0`, and this version of runbook offers `runbook:ssh/machines@0.1.2`")
+            .stderr_has("`runbook:files/trees@1.0.0`, and this version of runbook offers `runbook:files/trees@0.1.2`")
             .stderr_has("other.wasm: `other` calls itself `bad` in its manifest");
     }
     assert!(runs(&env).is_empty());
@@ -288,7 +288,7 @@ fn all_plugins_that_do_not_fit_are_named_at_once() {
             .stderr_has(
                 "`two`: the plugin does not fit this version of runbook: it imports `runbook:ssh/machines@0.1.7`",
             )
-            .stderr_has("and this version of runbook offers `runbook:ssh/machines@0.1.1`");
+            .stderr_has("and this version of runbook offers `runbook:ssh/machines@0.1.2`");
     }
     assert!(runs(&env).is_empty());
 }

@@ -1,5 +1,5 @@
 ;; It offers nothing.
-;; refused: it does not export `runbook:plugin/action@0.1.1`
+;; refused: it does not export `runbook:plugin/action@0.1.2`
 (component
   
   

@@ -128,7 +128,7 @@ fn parts(call: &Call) -> Vec<Call> {
     let pod = |pod: &ObjectRef, container: &Option<String>, argv: &Vec<String>| {
         Call::Look(Look::Kube(KubeLook::Exec { pod: pod.clone(), container: container.clone(), argv: argv.clone() }))
     };
-    match call {
+    let mut parts: Vec<Call> = match call {
         Call::Look(Look::Ssh(SshLook::Observe { commands })) => commands.iter().map(look).collect(),
         Call::Change(Change { act: Act::Ssh(SshAct::Run { pipeline, done_when, undo }), .. }) => {
             let commands = pipeline.iter().map(|command| act(command, undo));
@@ -147,7 +147,11 @@ fn parts(call: &Call) -> Vec<Call> {
             done_when.iter().map(|argv| pod(at, container, argv)).collect()
         }
         Call::Look(_) | Call::Change(_) | Call::Note(_) => Vec::new(),
+    };
+    if let Call::Change(change) = call {
+        parts.extend(change.effect.undo_check.iter().flat_map(|check| check.calls()));
     }
+    parts
 }
 
 /// Points out after a run what was granted and not used.

@@ -233,6 +233,7 @@ impl Broker {
     /// Makes a change: records the intent, sends the change, and records the result. `visible` is `prior` without secrets.
     async fn apply(&self, passage: Passage, diff: Diff, prior: Prior, visible: Prior) -> Response {
         let started = clock::now();
+        self.record_state_before(&passage).await?;
         let intent = Event::Intended {
             instance: self.instance.clone(),
             call: passage.call,
@@ -255,6 +256,7 @@ impl Broker {
             let response = this.world.act(&target, &change.act, &prior, &context).await;
             let response = this.redact(this.secrets_of_act(&change.act, response).await);
             this.came_back(call, &change, &response, started).await?;
+            this.record_state_after(call, &target, &change, &response).await?;
             response
         });
         task.await.unwrap_or_else(|error| Err(CallError::Unreachable(format!("the call broke off: {error}"))))

@@ -5,12 +5,14 @@
 //! configuration), what was deferred to the end of a block at its place in the stack.
 
 mod change;
+mod command;
+mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use runbook_model::call::{Act, Call, CallError, Change, KubeAct, ObjectRef, Prior, Request, Target, Timing};
+use runbook_model::call::{Act, Call, CallError, Change, KubeAct, ObjectRef, Prior, Request, Response, Target, Timing};
 use runbook_model::event::{Event, Instance, Verb};
 use runbook_model::grant::holds_data;
 use runbook_model::history::{Entry, History, Made, What};
@@ -48,6 +50,8 @@ pub struct Unwound {
     pub taken_back: usize,
     /// Changes that are left as they are.
     pub left: usize,
+    /// Notes about changes that were taken back, each with its step: not checked, moved aside, not brought back.
+    pub notes: Vec<String>,
     /// Why it could not go on.
     pub stuck: Option<String>,
     /// It was cancelled: that is why.
@@ -291,7 +295,12 @@ impl Unwinding<'_> {
         let summary = made.diff.summary.clone();
         self.append(Event::TakingBack { instance: instance.clone(), call, summary }).await?;
         match self.take_back(entry, made, pulse).await? {
-            Ok(Some(Fate::TakenBack(how))) => {
+            Ok(Some(Fate::TakenBack(mut how, notes))) => {
+                for note in notes.iter().map(|note| self.shared.redactor.text(note)) {
+                    how = format!("{how}; {note}");
+                    unwound.notes.push(format!("{instance}: {note}"));
+                    self.append(Event::UndoNote { instance: instance.clone(), call, note }).await?;
+                }
                 unwound.taken_back += 1;
                 touched.insert(&entry.instance);
                 self.append(Event::TakenBack { instance, call, how }).await?;
@@ -354,13 +363,13 @@ impl Unwinding<'_> {
         if let Err(obstacle) = self.settle_inverses(entry, pulse).await {
             return Ok(Err(obstacle));
         }
+        let back = Back { unwinding: self, entry, road: &road, summary: &made.diff.summary };
         match self.begun_before(entry, pulse).await {
-            Ok(false) => {}
-            Ok(true) => return Ok(Ok(Some(Fate::TakenBack("an earlier undo had carried its inverse out".to_owned())))),
+            Ok(None) => {}
+            Ok(Some((inverse, response))) => return Ok(back.check_earlier(inverse, &response).await.map(Some)),
             Err(obstacle) => return Ok(Err(obstacle)),
         }
         let target = &entry.request.target;
-        let back = Back { unwinding: self, entry, road: &road, summary: &made.diff.summary };
         match undo::inverse(target, change, &prior, &response) {
             Inverse::Nothing(why) => Ok(Ok(Some(Fate::Left(why)))),
             Inverse::Irreversible(consequence) => {
@@ -373,9 +382,9 @@ impl Unwinding<'_> {
                 };
                 Ok(Err(Obstacle::new("only a person can take this back", vec![place])))
             }
-            Inverse::Files { acts, left } => back.files(acts, &left).await,
+            Inverse::Files { acts, left } => back.files(acts, &left, &prior).await,
             Inverse::Command { act, only_if, unless_undone } => {
-                Ok(back.command(Act::Ssh(act), only_if, unless_undone).await)
+                Ok(back.command(Act::Ssh(act), only_if, unless_undone).await.map(Some))
             }
             Inverse::Kube => Ok(back.kube(change, &prior).await),
         }
@@ -435,16 +444,16 @@ impl Unwinding<'_> {
         Ok(())
     }
 
-    /// Whether an undo that broke off had carried out the inverse of this change: a command that may not be run twice. Files and objects
-    /// tell by themselves.
-    async fn begun_before(&self, entry: &Entry, pulse: &Arc<Pulse>) -> Result<bool, Obstacle> {
+    /// The inverse of this change and its answer, if an undo that broke off had carried it out: a command that may not be run twice. Files
+    /// and objects tell by themselves.
+    async fn begun_before(&self, entry: &Entry, pulse: &Arc<Pulse>) -> Result<Option<(&Entry, Response)>, Obstacle> {
         // What was deferred is carried out once more when its step is unwound, which is no inverse of it.
         if was_deferred(self.history, entry) {
-            return Ok(false);
+            return Ok(None);
         }
         match self.last_inverse(entry).filter(|(_, change, _)| is_process(&change.act)) {
-            Some(inverse) => self.was_carried_out(inverse, pulse).await,
-            None => Ok(false),
+            Some(inverse) => Ok(self.carried_out(inverse, pulse).await?.map(|response| (inverse.0, response))),
+            None => Ok(None),
         }
     }
 
@@ -457,18 +466,19 @@ impl Unwinding<'_> {
         })
     }
 
-    async fn was_carried_out(
+    /// The answer to an inverse, if it was carried out.
+    async fn carried_out(
         &self,
         (inverse, change, made): (&Entry, &Change, &Made),
         pulse: &Arc<Pulse>,
-    ) -> Result<bool, Obstacle> {
+    ) -> Result<Option<Response>, Obstacle> {
         if let Some(response) = &made.response {
-            return Ok(is_done(response));
+            return Ok(Some(response.clone()).filter(is_done));
         }
         let road = road(self.shared, inverse, pulse);
         let doubt = Doubt::of(inverse, made, &self.shared.vault);
         match road.find_out(&passage(inverse, change, made.undoes), doubt).await {
-            Ok(answer) => Ok(answer.is_some_and(|answer| is_done(&Ok(answer)))),
+            Ok(answer) => Ok(answer.map(Ok).filter(is_done)),
             Err(error) => {
                 let told = road.tally().stuck.is_some();
                 Err(Obstacle { told, ..Obstacle::new(error.to_string(), Vec::new()) })
@@ -499,7 +509,7 @@ impl Unwinding<'_> {
             Timing::StepEndIfChanged if self.history.state.is_in_effect(&entry.id()) => {
                 let mut last_time = entry.record;
                 if let Some(again) = self.last_inverse(entry)
-                    && self.was_carried_out(again, pulse).await?
+                    && self.carried_out(again, pulse).await?.is_some()
                 {
                     last_time = again.0.record;
                 }

@@ -31,6 +31,15 @@ pub struct Request {
 }
 
 impl Request {
+    /// The requests that the undo check of a change may lead to.
+    pub fn of_undo_check(&self) -> impl Iterator<Item = Self> {
+        let check = match &self.call {
+            Call::Change(change) => change.effect.undo_check.as_deref(),
+            Call::Look(_) | Call::Note(_) => None,
+        };
+        check.into_iter().flat_map(UndoCheck::calls).map(|call| Self { target: self.target.clone(), call })
+    }
+
     /// The same for a step that acts as another user: its commands run as that one, and what it writes belongs to it. What takes a change
     /// back stands in the change, and so does the user.
     pub fn set_user(&mut self, user: &str) {
@@ -44,7 +53,13 @@ impl Request {
         match &mut self.call {
             Call::Look(Look::Ssh(SshLook::Observe { commands })) => commands.iter_mut().for_each(set),
             Call::Note(Note::Proof { look, .. }) => set(look),
-            Call::Change(Change { act: Act::Ssh(SshAct::Run { pipeline, done_when, undo }), .. }) => {
+            Call::Change(Change { act: Act::Ssh(SshAct::Run { pipeline, done_when, undo }), effect }) => {
+                if let Some(check) = &mut effect.undo_check {
+                    check.aside.iter_mut().for_each(set);
+                    if let Look::Ssh(SshLook::Observe { commands }) = &mut check.state {
+                        commands.iter_mut().for_each(set);
+                    }
+                }
                 pipeline.iter_mut().for_each(set);
                 done_when.iter_mut().for_each(|command| set(command));
                 set_undo(undo);
@@ -108,6 +123,13 @@ pub enum Look {
     Kube(KubeLook),
 }
 
+impl Look {
+    /// Runs one command that only looks.
+    pub fn command(command: Command) -> Self {
+        Self::Ssh(SshLook::Observe { commands: vec![command] })
+    }
+}
+
 /// Something that alters the world, with what a person, the plan and the journal should know of it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Change {
@@ -129,8 +151,22 @@ pub enum Act {
     Kube(KubeAct),
 }
 
+impl Act {
+    /// True if a command, a request or a program in a pod undoes it.
+    pub fn has_undo_command(&self) -> bool {
+        match self {
+            Self::Ssh(SshAct::Run { undo, .. } | SshAct::Http { undo, .. }) => {
+                matches!(undo, Undo::Inverse { .. } | Undo::Request(_))
+            }
+            Self::Ssh(SshAct::Confirm { .. }) => true,
+            Self::Kube(KubeAct::Exec { undo, .. }) => matches!(undo, PodUndo::Inverse(_)),
+            Self::Ssh(SshAct::Reboot { .. }) | Self::Files(_) | Self::Kube(_) => false,
+        }
+    }
+}
+
 /// What a person, the plan and the journal should know of a change.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Effect {
     /// Imperative, short.
     pub summary: String,
@@ -143,6 +179,35 @@ pub struct Effect {
     /// Repeats by nature: left out of the convergence check.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub repeats: bool,
+    /// How its undo command is checked. Without it, the command runs unchecked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undo_check: Option<Box<UndoCheck>>,
+}
+
+/// Tells an undo whether somebody has changed the target since the run, and whether the earlier state is back.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct UndoCheck {
+    /// Reads the state: one command or HTTP request on the machine, or one program in the pod. Its exit code and standard output count.
+    pub state: Look,
+    /// True if the undo command removes or overwrites, so that it may only run on the state that the change left.
+    pub overwrites: bool,
+    /// Runs instead of the undo command if the state may be somebody else's: it moves that aside.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub aside: Option<Command>,
+    /// Names what the undo doesn't bring back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loses: Option<String>,
+}
+
+impl UndoCheck {
+    /// The calls that it may lead to. Each needs its grant and its secrets, like any other call.
+    pub fn calls(&self) -> impl Iterator<Item = Call> {
+        let aside = self.aside.clone().map(|command| {
+            let act = Act::Ssh(SshAct::Run { pipeline: vec![command], done_when: None, undo: Undo::Harmless });
+            Call::Change(Change { act, effect: Effect::default() })
+        });
+        std::iter::once(Call::Look(self.state.clone())).chain(aside)
+    }
 }
 
 /// When a change is carried out.

@@ -190,6 +190,8 @@ fn without_the_rest(event: Event) -> Option<Event> {
         | Event::Progress { .. }
         | Event::Drilled { .. }
         | Event::TookOver { .. }
+        | Event::StateRead { .. }
+        | Event::UndoNote { .. }
         | Event::Secret { .. }
         | Event::Confirmed { .. } => return None,
         Event::RunStarted { verb, .. } => Event::RunStarted {

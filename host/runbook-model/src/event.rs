@@ -307,6 +307,26 @@ pub enum Event {
         /// How, in words.
         how: String,
     },
+    /// The state that an undo compares was read, before or after a change.
+    StateRead {
+        /// By which instance the change is made.
+        instance: Instance,
+        /// The number of its call.
+        call: u32,
+        /// True after the change, false before it.
+        after: bool,
+        /// Keyed hash of the state.
+        digest: String,
+    },
+    /// A person should know this about a change that was undone: it wasn't checked, data were moved aside, or something didn't come back.
+    UndoNote {
+        /// By which instance the change was made.
+        instance: Instance,
+        /// The number of its call.
+        call: u32,
+        /// The note.
+        note: String,
+    },
     /// An undo leaves a change as it is.
     Left {
         /// By which instance.

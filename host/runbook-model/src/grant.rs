@@ -119,6 +119,7 @@ impl Grants {
         if let Some(passed) = &self.journal {
             return Ok(passed.clone());
         }
+        request.of_undo_check().try_for_each(|request| self.check(&request).map(drop))?;
         let target = &request.target;
         match (&request.call, target) {
             (Call::Note(note), Target::Run) => match note {

@@ -43,6 +43,8 @@ pub struct History {
     pub stack: Vec<Entry>,
     /// The first value under each key, by instance as text.
     pub baselines: BTreeMap<(String, String), Value>,
+    /// The states that were read around changes with an undo check.
+    pub states: BTreeMap<Call, crate::undo::States>,
     /// What hosts said of themselves, by name.
     pub facts: BTreeMap<String, Map<String, Value>>,
     /// Steps that a person agreed to.
@@ -463,6 +465,9 @@ impl History {
             Event::Baseline { instance, key, value } => {
                 self.baselines.entry((instance.to_string(), key)).or_insert(value);
             }
+            Event::StateRead { instance, call, after, digest } => {
+                self.states.entry((instance, call)).or_default().record(after, digest);
+            }
             Event::HostFacts { host, facts } => self.facts.entry(host).or_default().extend(facts),
             Event::Confirmed { step, approved: true, chosen, .. } => {
                 if let Some(chosen) = chosen {
@@ -485,6 +490,7 @@ impl History {
             | Event::Left { .. }
             | Event::TakingBack { .. }
             | Event::Overridden { .. }
+            | Event::UndoNote { .. }
             | Event::Entered { .. }
             | Event::ByHand { .. }
             | Event::Drilled { .. }

@@ -234,6 +234,8 @@ impl State {
             | Event::ByHand { .. }
             | Event::Stuck { .. }
             | Event::Overridden { .. }
+            | Event::StateRead { .. }
+            | Event::UndoNote { .. }
             | Event::HostFacts { .. }
             | Event::Drilled { .. }
             | Event::TookOver { .. }

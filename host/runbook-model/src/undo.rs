@@ -2,12 +2,18 @@
 //!
 //! Files and commands are decided here, Kubernetes objects in [`crate::undo_kube`], since those need the object as it is now.
 
+pub mod attributes;
+mod check;
+mod legacy;
+
 use crate::call::{
     Act, Attributes, Command, Content, Exit, FileKind, FilePrior, FileWant, FilesAct, Outcome, Prior, Response,
     SourceRef, SshAct, Stat, Target, Undo,
 };
 use crate::call::{Answer, Change, Effect};
 use crate::state::may_have_changed;
+
+pub use check::{Reading, Since, States, notes};
 
 /// What takes a change back.
 #[derive(Debug, Clone, PartialEq)]
@@ -79,7 +85,8 @@ pub fn inverse(target: &Target, change: &Change, prior: &Prior, response: &Respo
         },
         (Act::Ssh(SshAct::Run { pipeline, done_when, undo }), _) => {
             let original = pipeline.first().filter(|_| pipeline.len() == 1);
-            command(undo, original, done_when.as_deref(), response, &change.effect)
+            let safer = original.filter(|_| change.effect.undo_check.is_none()).and_then(|it| legacy::safer(it, undo));
+            command(safer.as_ref().unwrap_or(undo), original, done_when.as_deref(), response, &change.effect)
         }
         (Act::Ssh(SshAct::Http { request, undo: Undo::Request(back) }), _) => {
             // What a server refuses as wrong, it has not done.

@@ -82,6 +82,7 @@ pub(crate) fn effect(effect: guest::Effect) -> Effect {
         },
         alters: effect.alters,
         repeats: effect.repeats,
+        undo_check: None,
     }
 }
 

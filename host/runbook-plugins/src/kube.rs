@@ -2,14 +2,14 @@
 
 use runbook_model::call::{
     Act, Answer, Call, CallError, Change, Condition, DeleteOptions, KubeAct, KubeLook, Look, ObjectRef, Outcome,
-    PatchType, PodOutput, PodUndo, Propagation, ResourceKind, Selector, SourceRef, Target,
+    PatchType, PodOutput, PodUndo, Propagation, ResourceKind, Selector, SourceRef, Target, UndoCheck,
 };
 use wasmtime::component::Resource;
 
 use crate::bindings::runbook::base::types::{Effect, Verdict};
 use crate::bindings::runbook::kube::clusters as guest;
 use crate::convert::{self, optional_name, take};
-use crate::state::{Cluster, Fault, State};
+use crate::state::{Cluster, Fault, PodCheck, State};
 
 /// Lines of a log.
 const MAX_LOG_LINES: u32 = 100_000;
@@ -26,7 +26,13 @@ impl State {
 
     async fn kube_act(&mut self, cluster: &Resource<Cluster>, act: KubeAct, effect: Effect) -> Result<Answer, Fault> {
         let target = self.cluster(cluster)?;
-        let change = Change { act: Act::Kube(act), effect: convert::effect(effect) };
+        let mut change = Change { act: Act::Kube(act), effect: convert::effect(effect) };
+        if let Act::Kube(KubeAct::Exec { pod, container, undo: PodUndo::Inverse(_), .. }) = &change.act
+            && let Some(PodCheck { state, overwrites, loses }) = self.table.get(cluster)?.undo_check.clone()
+        {
+            let state = Look::Kube(KubeLook::Exec { pod: pod.clone(), container: container.clone(), argv: state });
+            change.effect.undo_check = Some(Box::new(UndoCheck { state, overwrites, aside: None, loses }));
+        }
         self.answer(target, Call::Change(change)).await
     }
 
@@ -41,7 +47,7 @@ impl State {
 impl guest::Host for State {
     async fn target(&mut self) -> wasmtime::Result<Option<Resource<Cluster>>> {
         let name = self.road.cluster();
-        name.map(|name| self.push(Cluster { name })).transpose()
+        name.map(|name| self.push(Cluster { name, undo_check: None })).transpose()
     }
 }
 
@@ -246,6 +252,19 @@ impl guest::HostCluster for State {
             Outcome::Deferred => Ok(guest::PodOutcome::Deferred),
             Outcome::Done(_) => Err(convert::wrong_answer()),
         }
+    }
+
+    async fn with_undo_check(
+        &mut self,
+        cluster: Resource<Cluster>,
+        state: Vec<String>,
+        overwrites: bool,
+        loses: Option<String>,
+    ) -> wasmtime::Result<Resource<Cluster>> {
+        self.meter.keep(state.iter().map(|word| size_of::<String>() + word.len()).sum())?;
+        let check = PodCheck { state, overwrites, loses: loses.as_deref().map(convert::line) };
+        let name = self.table.get(&cluster)?.name.clone();
+        self.push(Cluster { name, undo_check: Some(check) })
     }
 
     async fn copy_in(

@@ -12,15 +12,15 @@ use crate::state::State;
 
 /// The interfaces of the world, as it offers them.
 const OFFERED: [&str; 5] = [
-    "runbook:base/types@0.1.1",
-    "runbook:files/trees@0.1.1",
-    "runbook:kube/clusters@0.1.1",
-    "runbook:plugin/run@0.1.1",
-    "runbook:ssh/machines@0.1.1",
+    "runbook:base/types@0.1.2",
+    "runbook:files/trees@0.1.2",
+    "runbook:kube/clusters@0.1.2",
+    "runbook:plugin/run@0.1.2",
+    "runbook:ssh/machines@0.1.2",
 ];
 
 /// What a plugin must export.
-const REQUIRED: &str = "runbook:plugin/action@0.1.1";
+const REQUIRED: &str = "runbook:plugin/action@0.1.2";
 
 /// The packages of WASI 0.2 that are there, with nothing behind files and sockets.
 const WASI: [&str; 6] = ["cli", "clocks", "filesystem", "io", "random", "sockets"];

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use runbook_model::bytes::Bytes;
 use runbook_model::call::{
     Act, Answer, Brief, Call, CallError, Change, Command, Exit, HttpRequest, HttpResponse, Input, Login, Look, Note,
-    Outcome, Output, SshAct, SshLook, Target, Undo,
+    Outcome, Output, SshAct, SshLook, Target, Undo, UndoCheck,
 };
 use wasmtime::component::Resource;
 
@@ -33,7 +33,10 @@ impl State {
 
     async fn outcome(&mut self, machine: &Resource<Machine>, act: SshAct, effect: Effect) -> Result<Outcome, Fault> {
         let target = self.machine(machine)?;
-        let change = Change { act: Act::Ssh(act), effect: convert::effect(effect) };
+        let mut change = Change { act: Act::Ssh(act), effect: convert::effect(effect) };
+        if change.act.has_undo_command() {
+            change.effect.undo_check = self.table.get(machine)?.undo_check.as_deref().cloned().map(Box::new);
+        }
         let answer = self.answer(target, Call::Change(change)).await?;
         Ok(take!(answer, Answer::Outcome))
     }
@@ -168,6 +171,36 @@ impl guest::HostMachine for State {
     ) -> wasmtime::Result<Resource<Machine>> {
         let machine = self.table.get(&machine)?.clone();
         self.push(Machine { secret_output: Some(convert::line(&name)), ..machine })
+    }
+
+    async fn with_undo_check(
+        &mut self,
+        machine: Resource<Machine>,
+        check: guest::UndoCheck,
+    ) -> Result<Resource<Machine>, Fault> {
+        let state = match check.state {
+            // The whole output counts, and none of it is shown.
+            guest::StateRead::Command(command) => {
+                Look::command(Command { follow: false, brief: Brief(false), ..self.command(&machine, command)? })
+            }
+            guest::StateRead::Request(request) if request.method == "GET" => {
+                let request = HttpRequest { secret_output: None, ..self.http_request(&machine, request)? };
+                Look::Ssh(SshLook::Http { request })
+            }
+            guest::StateRead::Request(_) => {
+                return Err(Fault::Call(CallError::Invalid("a request that reads a state must be a GET".to_owned())));
+            }
+        };
+        let check = UndoCheck {
+            state,
+            overwrites: check.overwrites,
+            aside: check.aside.map(|command| self.command(&machine, command)).transpose()?,
+            loses: check.loses.as_deref().map(convert::line),
+        };
+        let size = serde_json::to_vec(&check).map_or(0, |json| json.len());
+        self.meter.keep(size).map_err(wasmtime::Error::from)?;
+        let machine = self.table.get(&machine)?.clone();
+        Ok(self.push(Machine { undo_check: Some(Arc::new(check)), ..machine })?)
     }
 
     async fn observe(&mut self, machine: Resource<Machine>, command: guest::Command) -> Result<guest::Output, Fault> {

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Instant;
 
 use runbook_engine::plugin::Road;
-use runbook_model::call::{Answer, Call, CallError, Look, Note, Request, Response, Target};
+use runbook_model::call::{Answer, Call, CallError, Look, Note, Request, Response, Target, UndoCheck};
 use tokio::runtime::Handle;
 use wasmtime::component::{Resource, ResourceTable};
 use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
@@ -27,11 +27,13 @@ pub struct Machine {
     pub(crate) brief: bool,
     /// Who makes its HTTP requests. Shared, since each handle of the guest has it.
     pub(crate) login: Option<Arc<runbook_model::call::Login>>,
+    /// How the undo of its changes is checked.
+    pub(crate) undo_check: Option<Arc<UndoCheck>>,
 }
 
 impl Machine {
     pub(crate) fn new(name: String) -> Self {
-        Self { name, secret_output: None, brief: false, login: None }
+        Self { name, secret_output: None, brief: false, login: None, undo_check: None }
     }
 }
 
@@ -45,6 +47,16 @@ pub struct Tree {
 #[expect(unreachable_pub, reason = "the generated bindings re-export it")]
 pub struct Cluster {
     pub(crate) name: String,
+    /// How the undo of programs in its pods is checked.
+    pub(crate) undo_check: Option<PodCheck>,
+}
+
+/// An [`UndoCheck`] that doesn't know its pod yet.
+#[derive(Clone)]
+pub(crate) struct PodCheck {
+    pub(crate) state: Vec<String>,
+    pub(crate) overwrites: bool,
+    pub(crate) loses: Option<String>,
 }
 
 /// Why a host function gives no result: an error for the guest, or the end of the call.

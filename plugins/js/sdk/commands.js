@@ -127,15 +127,16 @@ export class Cmd {
   /**
    * Runs it; it changes something, as `summary` says: short, imperative. An exit code other than 0 is an error. `doneWhen`: exit code 0
    * of this command, which only looks, says that it is done. `undo`: `inverse`, `harmless`, `irreversible` or `byHand`; nothing said:
-   * only a person can take it back. The rest as `effect` has it.
+   * only a person can take it back. `check`: `guardedBy` or `checkedBy`; without one, an undo command runs unchecked. The rest as
+   * `effect` has it.
    * @param {string} summary
-   * @param {{ doneWhen?: Cmd | null, undo?: object, timing?: string, alters?: string[], repeats?: boolean }} [how]
+   * @param {{ doneWhen?: Cmd | null, undo?: object, check?: object | null, timing?: string, alters?: string[], repeats?: boolean }} [how]
    */
-  change(summary, { doneWhen = null, undo = byHand(`take back by hand: ${summary}`), ...more } = {}) {
+  change(summary, { doneWhen = null, undo = byHand(`take back by hand: ${summary}`), check = null, ...more } = {}) {
     const done = doneWhen && doneWhen.toWit();
     return new Outcome(
       String(this),
-      call(() => this.#machine.change(this.#raw, done, undo, effect(summary, more))),
+      call(() => withCheck(this.#machine, check).change(this.#raw, done, undo, effect(summary, more))),
     );
   }
 
@@ -166,3 +167,30 @@ export const irreversible = (consequence) => ({ tag: "irreversible", val: conseq
 
 /** Only a person can take it back. An undo ends as stuck here, and shows what to do. */
 export const byHand = (whatToDo) => ({ tag: "by-hand", val: whatToDo });
+
+/**
+ * Guards an undo that removes or overwrites something. `state` only looks, and its exit code and output cover all that the undo would
+ * destroy. If they aren't those of right after the change, the undo doesn't run. Afterwards, they must be those of before the change.
+ *
+ * `aside` runs instead after `--force`, or if the run was interrupted before it could read the state: it moves aside what is there, and
+ * prints `note: ` and where. `loses` names what the undo doesn't bring back.
+ * @param {Cmd} state
+ * @param {{ aside?: Cmd | null, loses?: string | null }} [how]
+ */
+export const guardedBy = (state, { aside = null, loses = null } = {}) => ({
+  state: { tag: "command", val: state.toWit() },
+  overwrites: true,
+  aside: aside && aside.toWit(),
+  loses,
+});
+
+/**
+ * Checks an undo that destroys nothing, because it only switches something back, or moves aside what it finds. Afterwards, the exit code
+ * and output of `state` must be those of before the change.
+ * @param {Cmd} state
+ * @param {{ loses?: string | null }} [how]
+ */
+export const checkedBy = (state, { loses = null } = {}) => ({ ...guardedBy(state, { loses }), overwrites: false });
+
+/** The handle on which a change has this check. */
+export const withCheck = (machine, check) => (check ? machine.withUndoCheck(check) : machine);

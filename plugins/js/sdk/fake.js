@@ -160,6 +160,11 @@ class FakeMachine {
     return this.#said(this.#looks, key, "answers");
   }
 
+  /** Nothing is undone here. */
+  withUndoCheck(_check) {
+    return this;
+  }
+
   change(command, doneWhen, _undo, effect) {
     if (doneWhen && this.observe(doneWhen).exit.val === 0) return { tag: "already" };
     const { then, output } = this.#said(this.#runs, JSON.stringify(command.argv), "runs");

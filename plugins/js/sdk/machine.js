@@ -1,6 +1,6 @@
 // Machines that a step named.
 
-import { Cmd, Outcome, byHand, effect, readJson } from "./commands.js";
+import { Cmd, Outcome, byHand, effect, readJson, withCheck } from "./commands.js";
 import { call, invalid } from "./errors.js";
 import { Tree } from "./files.js";
 import { fromUtf8, parts } from "./text.js";
@@ -60,13 +60,14 @@ export class Machine {
       body = "",
       ca = null,
       undo = byHand(`take back by hand: ${summary}`),
+      check = null,
       ...more
     } = {},
   ) {
     const wanted = request(method, url, headers, body, ca);
     return new Outcome(
       `${method} ${url} from ${this.name}`,
-      call(() => this.#raw.httpChange(wanted, undo, effect(summary, more))),
+      call(() => withCheck(this.#raw, check).httpChange(wanted, undo, effect(summary, more))),
     );
   }
 

@@ -45,10 +45,10 @@ async function noteFunctions(manifest) {
 }
 
 function entry(manifest) {
-  return `import * as clusters from "runbook:kube/clusters@0.1.1";
-import * as machines from "runbook:ssh/machines@0.1.1";
-import * as run from "runbook:plugin/run@0.1.1";
-import * as trees from "runbook:files/trees@0.1.1";
+  return `import * as clusters from "runbook:kube/clusters@0.1.2";
+import * as machines from "runbook:ssh/machines@0.1.2";
+import * as run from "runbook:plugin/run@0.1.2";
+import * as trees from "runbook:files/trees@0.1.2";
 import { component, connect } from "runbook-sdk";
 import { plugin } from "../plugin.js";
 

@@ -1,6 +1,7 @@
 //! Commands that change something.
 
 use crate::bindings::runbook::ssh::machines as raw;
+use crate::check::{Check, check_methods};
 use crate::command::{Cmd, Output};
 use crate::effect::{Effect, effect_methods};
 use crate::{Error, Period, Result};
@@ -24,6 +25,7 @@ use crate::{Error, Period, Result};
 ///     .change("enable zed")
 ///     .done_when(machine.cmd(["systemctl", "is-enabled", "--quiet", "zed"]).reads(["service:zed"]))
 ///     .undo(machine.cmd(["systemctl", "disable", "--now", "zed"]).privileged())
+///     .checked_by(machine.cmd(["systemctl", "is-enabled", "zed"]))
 ///     .alters(["service:zed"])
 ///     .run()?;
 /// # Ok(()) }
@@ -32,6 +34,7 @@ use crate::{Error, Period, Result};
 pub struct Change<'a> {
     cmd: Cmd<'a>,
     common: Common<'a>,
+    check: Check<Cmd<'a>>,
     effect: Effect,
 }
 
@@ -40,6 +43,7 @@ pub struct Change<'a> {
 pub struct Pipeline<'a> {
     cmds: Vec<Cmd<'a>>,
     common: Common<'a>,
+    check: Check<Cmd<'a>>,
     effect: Effect,
 }
 
@@ -50,12 +54,14 @@ pub struct Confirmed<'a> {
     revert: Cmd<'a>,
     window: Period,
     addresses: Vec<String>,
+    check: Check<Cmd<'a>>,
     effect: Effect,
 }
 
 struct Common<'a> {
     done_when: Option<Cmd<'a>>,
     undo: Undo<'a>,
+    aside: Option<Box<Cmd<'a>>>,
 }
 
 enum Undo<'a> {
@@ -67,12 +73,13 @@ enum Undo<'a> {
 
 impl<'a> Change<'a> {
     pub(crate) fn new(cmd: Cmd<'a>, summary: String) -> Self {
-        Self { cmd, common: Common { done_when: None, undo: Undo::ByHand(None) }, effect: Effect::new(summary) }
+        let common = Common { done_when: None, undo: Undo::ByHand(None), aside: None };
+        Self { cmd, common, check: Check::default(), effect: Effect::new(summary) }
     }
 
     /// Sends its standard output to another command.
     pub fn pipe(self, next: Cmd<'a>) -> Pipeline<'a> {
-        Pipeline { cmds: vec![self.cmd, next], common: self.common, effect: self.effect }
+        Pipeline { cmds: vec![self.cmd, next], common: self.common, check: self.check, effect: self.effect }
     }
 
     /// It may cut its own connection. The machine itself takes it back with `revert` when `window` is over, unless a new connection is
@@ -95,7 +102,7 @@ impl<'a> Change<'a> {
         addresses: impl IntoIterator<Item = impl Into<String>>,
     ) -> Confirmed<'a> {
         let addresses = addresses.into_iter().map(Into::into).collect();
-        Confirmed { commit: self.cmd, revert, window, addresses, effect: self.effect }
+        Confirmed { commit: self.cmd, revert, window, addresses, check: self.check, effect: self.effect }
     }
 
     /// Runs it, or plans it.
@@ -115,7 +122,10 @@ impl<'a> Change<'a> {
     pub fn run_unjudged(self) -> Result<Outcome> {
         let (done_when, undo) = self.common.to_wit(&self.effect);
         let (command, effect) = (self.cmd.to_wit(), self.effect.to_wit());
-        let outcome = self.cmd.ask(|machine| machine.change(&command, done_when.as_ref(), &undo, effect))?;
+        let outcome = self.cmd.ask(|machine| {
+            let checked = self.check.on(machine, self.common.aside.as_deref())?;
+            Ok::<_, Error>(checked.as_ref().unwrap_or(machine).change(&command, done_when.as_ref(), &undo, effect)?)
+        })?;
         Ok(Outcome::of(outcome, |output| Output::of_machine(&self.cmd, output)))
     }
 }
@@ -138,12 +148,16 @@ impl<'a> Pipeline<'a> {
         let first = &self.cmds[0];
         let last = self.cmds.last().unwrap_or(first);
         let effect = self.effect.to_wit();
-        let outcome = last.ask(|machine| machine.change_pipeline(&commands, done_when.as_ref(), &undo, effect))?;
+        let outcome = last.ask(|machine| {
+            let checked = self.check.on(machine, self.common.aside.as_deref())?;
+            let machine = checked.as_ref().unwrap_or(machine);
+            Ok::<_, Error>(machine.change_pipeline(&commands, done_when.as_ref(), &undo, effect)?)
+        })?;
         Outcome::of(outcome, |output| Output::of_machine(first, output)).judged()
     }
 }
 
-impl Confirmed<'_> {
+impl<'a> Confirmed<'a> {
     /// Runs it and confirms it, or plans it.
     ///
     /// # Errors
@@ -151,12 +165,14 @@ impl Confirmed<'_> {
     /// Why it was taken back; or that nobody knows what became of it.
     pub fn run(self) -> Result<Outcome> {
         let (commit, revert) = (self.commit.to_wit(), self.revert.to_wit());
-        let machine = self.commit.machine.raw();
+        let checked = self.check.on(self.commit.machine.raw(), None)?;
+        let machine = checked.as_ref().unwrap_or(self.commit.machine.raw());
         let outcome =
             machine.change_confirmed(&commit, &revert, self.window.millis(), &self.addresses, self.effect.to_wit())?;
         Outcome::of(outcome, |output| Output::of_machine(&self.commit, output)).judged()
     }
 
+    check_methods!(Cmd<'a>, std::convert::identity);
     effect_methods!();
 }
 
@@ -171,7 +187,7 @@ macro_rules! common_methods {
                 self
             }
 
-            /// The command that takes it back.
+            /// The command that takes it back. Say how it's checked, with `guarded_by` or `checked_by`.
             pub fn undo(mut self, inverse: Cmd<'a>) -> Self {
                 self.common.undo = Undo::Inverse { command: Box::new(inverse), only_if: None };
                 self
@@ -202,6 +218,14 @@ macro_rules! common_methods {
                 self
             }
 
+            /// A second undo command for a guarded change, which moves aside what is there and prints `note: ` and where. It runs
+            /// instead of the first one after `--force`, and if the run was interrupted before it could read the state.
+            pub fn or_aside(mut self, aside: Cmd<'a>) -> Self {
+                self.common.aside = Some(Box::new(aside));
+                self
+            }
+
+            check_methods!(Cmd<'a>, std::convert::identity);
             effect_methods!();
         }
     )* };

@@ -4,6 +4,7 @@ use serde::de::DeserializeOwned;
 
 use crate::bindings::runbook::ssh::machines as raw;
 use crate::change::Outcome;
+use crate::check::{Check, check_methods};
 use crate::command::{Exit, Output};
 use crate::effect::{Effect, effect_methods};
 use crate::{Error, Machine, Result, Text, world};
@@ -91,7 +92,7 @@ impl<'a> Http<'a> {
     /// A change that this request makes; `summary` says it to a person, short and imperative. Only a person can take it back,
     /// unless something else is said.
     pub fn change(self, summary: impl Into<String>) -> HttpChange<'a> {
-        HttpChange { http: self, undo: None, effect: Effect::new(summary) }
+        HttpChange { http: self, undo: None, check: Check::default(), effect: Effect::new(summary) }
     }
 
     fn ask<T>(&self, ask: impl FnOnce(&world::Machine) -> T) -> T {
@@ -121,6 +122,7 @@ impl<'a> Http<'a> {
 pub struct HttpChange<'a> {
     http: Http<'a>,
     undo: Option<Undo>,
+    check: Check<raw::Request>,
     effect: Effect,
 }
 
@@ -156,6 +158,7 @@ impl HttpChange<'_> {
         self
     }
 
+    check_methods!(&Http<'_>, Http::to_wit);
     effect_methods!();
 
     /// Sends it, or plans it. The output's `stdout` is the body of the response.
@@ -201,7 +204,10 @@ impl HttpChange<'_> {
             None => raw::HttpUndo::ByHand(by_hand(&self.effect)),
         };
         let request = self.http.to_wit();
-        let outcome = self.http.ask(|machine| machine.http_send(&request, &undo, self.effect.to_wit()))?;
+        let outcome = self.http.ask(|machine| {
+            let checked = self.check.of_request(machine)?;
+            Ok::<_, Error>(checked.as_ref().unwrap_or(machine).http_send(&request, &undo, self.effect.to_wit())?)
+        })?;
         Ok(match outcome {
             raw::HttpOutcome::Done(raw::Response { status, headers, body }) => {
                 Sent::Done(Response { said: self.http.said(), status, headers, body })

@@ -45,6 +45,7 @@
 //! Away from WebAssembly there is no host: an action is called in a [fake world](fake) there, by `cargo test` on any machine.
 
 mod change;
+mod check;
 mod cluster;
 mod command;
 mod effect;

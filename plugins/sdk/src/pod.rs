@@ -2,6 +2,7 @@
 
 use crate::bindings::runbook::kube::clusters as raw;
 use crate::change::Outcome;
+use crate::check::{Check, check_methods};
 use crate::command::{Exit, Output, said};
 use crate::effect::{Effect, effect_methods};
 use crate::{ObjectRef, Result, world};
@@ -41,7 +42,7 @@ impl<'a> Exec<'a> {
 
     /// It changes something; what, short and imperative. Nothing runs until [`PodChange::run`].
     pub fn change(self, summary: impl Into<String>) -> PodChange<'a> {
-        PodChange { exec: self, done_when: None, undo: None, effect: Effect::new(summary) }
+        PodChange { exec: self, done_when: None, undo: None, check: Check::default(), effect: Effect::new(summary) }
     }
 
     fn output(&self, pod: raw::PodOutput) -> Output {
@@ -68,6 +69,7 @@ impl<'a> Exec<'a> {
 ///     .change("freeze the database")
 ///     .done_when(["dbctl", "is-frozen"])
 ///     .undo(["dbctl", "thaw"])
+///     .checked_by(["dbctl", "is-frozen"])
 ///     .run()?;
 /// # Ok(()) }
 /// ```
@@ -77,6 +79,7 @@ pub struct PodChange<'a> {
     done_when: Option<Vec<String>>,
     /// None: by hand, in words that the summary makes.
     undo: Option<raw::PodUndo>,
+    check: Check<Vec<String>>,
     effect: Effect,
 }
 
@@ -112,6 +115,7 @@ impl PodChange<'_> {
         self
     }
 
+    check_methods!(impl IntoIterator<Item = impl Into<String>>, words);
     effect_methods!();
 
     /// Runs it, or plans it.
@@ -120,9 +124,11 @@ impl PodChange<'_> {
     ///
     /// An exit code other than 0, with the end of its standard error; or what kept it from running.
     pub fn run(self) -> Result<Outcome> {
-        let Self { exec, done_when, undo, effect } = self;
+        let Self { exec, done_when, undo, check, effect } = self;
+        let loses = check.loses.as_deref();
+        let checked = check.state()?.map(|(state, overwrites)| exec.cluster.with_undo_check(state, overwrites, loses));
         let undo = undo.unwrap_or_else(|| raw::PodUndo::ByHand(format!("take back by hand: {}", effect.summary())));
-        let outcome = exec.cluster.change_exec(
+        let outcome = checked.as_ref().unwrap_or(exec.cluster).change_exec(
             &exec.pod.to_wit(),
             exec.container.as_deref(),
             &exec.argv,

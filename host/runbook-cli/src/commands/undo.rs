@@ -66,6 +66,7 @@ pub(crate) async fn undo(args: args::Undo) -> Result<u8, CliError> {
         hint(&format!("runbook next {run} shows what to do by hand, and which command continues"));
     }
     if !args.json {
+        unwound.notes.iter().for_each(|note| print(&format!("note: {}", display::safe(note))));
         print(&format!("{word}: {} changes taken back, {} left as they are", unwound.taken_back, unwound.left));
     }
     Ok(if unwound.cancelled { exit_code::CANCELLED } else { exit_code::of(ended.outcome) })

@@ -87,6 +87,7 @@ pub(super) fn lines(event: &Event, verb: Verb) -> Vec<String> {
             vec![note(instance, Styles::DIM, &format!("undo: {summary}"))]
         }
         Event::Left { instance, why, .. } => vec![note(instance, Styles::DIM, &format!("not undone: {why}"))],
+        Event::UndoNote { instance, note: text, .. } => vec![note(instance, Styles::CHANGE, text)],
         Event::Overridden { instance, conflict, .. } => {
             vec![note(instance, Styles::CHANGE, &format!("overwritten: {conflict}"))]
         }
@@ -141,6 +142,7 @@ pub(super) fn lines(event: &Event, verb: Verb) -> Vec<String> {
         | Event::Resolved { .. }
         | Event::Lapsed { .. }
         | Event::TakenBack { .. }
+        | Event::StateRead { .. }
         | Event::Entered { .. }
         | Event::Receipt { .. }
         | Event::ByHand { .. }

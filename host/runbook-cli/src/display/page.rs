@@ -97,6 +97,8 @@ impl Page {
             | Event::Verifying { .. }
             | Event::Lapsed { .. }
             | Event::TakingBack { .. }
+            | Event::StateRead { .. }
+            | Event::UndoNote { .. }
             | Event::Entered { .. }
             | Event::Exited { .. }
             | Event::Receipt { .. }

@@ -14,12 +14,24 @@ const MOST: usize = 16 << 10;
 pub(super) struct Told {
     /// How much each instance was heard.
     heard: BTreeMap<Instance, usize>,
+    /// Notes about what the run has undone by itself, which are repeated at its end.
+    undo_notes: Vec<String>,
+    /// True in `runbook undo`, which prints its notes with its result.
+    is_undo: bool,
 }
 
 impl Told {
     /// [`line::lines`], as long as an instance does not talk too much.
     pub(super) fn lines(&mut self, event: &Event, verb: Verb) -> Vec<String> {
         let mut lines = line::lines(event, verb);
+        match event {
+            Event::Reopened { verb, .. } => self.is_undo = matches!(verb, Verb::Undo | Verb::Redo),
+            Event::UndoNote { instance, note, .. } if !self.is_undo => {
+                self.undo_notes.push(super::safe(&format!("note: {instance}: {note}")).to_string());
+            }
+            Event::RunFinished { .. } => lines.append(&mut self.undo_notes),
+            _ => {}
+        }
         let (Event::Log { instance, .. } | Event::Denied { instance, .. }) = event else { return lines };
         let length: usize = lines.iter().map(String::len).sum();
         if length == 0 {

@@ -4,12 +4,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use runbook_model::call::{
-    Act, Answer, CallError, Change, Command, Effect, FileWant, FilesAct, KubeAct, KubeLook, Look, ObjectRef, Prior,
-    SshLook, Target,
+    Act, Answer, CallError, Change, Command, Effect, FileKind, FilePrior, FileWant, FilesAct, KubeAct, KubeLook, Look,
+    ObjectRef, Prior, Target,
 };
 use runbook_model::event::Event;
 use runbook_model::history::Entry;
-use runbook_model::undo::{self, Left, Now};
+use runbook_model::undo::{self, Left, Now, attributes};
 use runbook_model::undo_kube::{self, Conflict};
 use serde_json::Value;
 
@@ -36,8 +36,15 @@ impl Obstacle {
 
 /// What became of one change.
 pub(crate) enum Fate {
-    TakenBack(String),
+    /// How, and the notes for a person.
+    TakenBack(String, Vec<String>),
     Left(String),
+}
+
+impl Fate {
+    pub(super) fn taken_back(how: &str) -> Self {
+        Self::TakenBack(how.to_owned(), Vec::new())
+    }
 }
 
 /// One change on its way back.
@@ -49,7 +56,7 @@ pub(crate) struct Back<'a> {
 }
 
 impl Back<'_> {
-    fn passage(&self, act: Act, summary: String) -> Passage {
+    pub(super) fn passage(&self, act: Act, summary: String) -> Passage {
         Passage {
             call: self.road.next_call(),
             target: self.entry.request.target.clone(),
@@ -73,6 +80,7 @@ impl Back<'_> {
         &self,
         acts: Vec<FilesAct>,
         left: &Left,
+        prior: &Prior,
     ) -> Result<Result<Option<Fate>, Obstacle>, JournalError> {
         let target = &self.entry.request.target;
         for (place, act) in acts.into_iter().enumerate() {
@@ -92,9 +100,17 @@ impl Back<'_> {
                     Ok(_) => return Ok(Err(Obstacle::new("a look at a file gave something else", by_hand))),
                     Err(error) => return Ok(Err(Obstacle::new(error.to_string(), by_hand))),
                 };
-                match undo::compare(left, &act, &now) {
+                let compared = match self.compare(left, &act, prior, &now).await {
+                    Ok(compared) => compared,
+                    Err(error) => return Ok(Err(Obstacle::new(error.to_string(), by_hand))),
+                };
+                match compared {
                     Now::AsLeft => {}
-                    Now::Back => return Ok(Ok(Some(Fate::TakenBack("it was so already".to_owned())))),
+                    // A saved directory is never merged into another one.
+                    Now::Other(conflict) if self.unwinding.scope.force && is_in_the_way(&act, &now) => {
+                        return Ok(Ok(Some(Fate::Left(conflict))));
+                    }
+                    Now::Back => return Ok(Ok(Some(Fate::taken_back("it was so already")))),
                     Now::Other(conflict) if self.unwinding.scope.force => self.overridden(conflict).await?,
                     Now::Other(conflict) => return Ok(Err(Obstacle::new(conflict, by_hand))),
                 }
@@ -107,52 +123,53 @@ impl Back<'_> {
                 Err(error) => return Ok(Err(Obstacle::new(error.to_string(), by_hand))),
             }
         }
-        Ok(Ok(Some(Fate::TakenBack("what was there before is there again".to_owned()))))
+        Ok(Ok(Some(Fate::taken_back("what was there before is there again"))))
     }
 
-    pub(crate) async fn command(
+    async fn compare(&self, left: &Left, undo: &FilesAct, prior: &Prior, now: &FilePrior) -> Result<Now, CallError> {
+        let other = |what: &str| Now::Other(format!("{} is not as it was left: {what}", undo.path));
+        Ok(match (undo::compare(left, undo, now), self.entry.change().map(|change| &change.act), prior) {
+            (Now::AsLeft, Some(Act::Files(act)), Prior::File(prior)) => {
+                self.changed_attribute(act, prior, now).await?.map_or(Now::AsLeft, |what| other(&what))
+            }
+            // Only an earlier undo can have put the saved directory there.
+            (Now::Back, ..) if is_in_the_way(undo, now) && self.unwinding.last_inverse(self.entry).is_none() => {
+                other("it was removed, and another directory is there now")
+            }
+            (now, ..) => now,
+        })
+    }
+
+    /// Names an owner, group or mode that somebody has set since the change. The target is only asked more if it looks like that.
+    async fn changed_attribute(
         &self,
-        act: Act,
-        only_if: Option<Command>,
-        unless_undone: Option<Command>,
-    ) -> Result<Option<Fate>, Obstacle> {
-        let by_hand = vec![by_hand(&self.entry.request.target, &act)];
-        if let Some(command) = unless_undone {
-            match self.holds(command).await {
-                Ok(true) => {}
-                Ok(false) => {
-                    return Ok(Some(Fate::TakenBack("it had failed, and there is nothing to take back".to_owned())));
-                }
-                Err(error) => return Err(Obstacle::new(error.to_string(), by_hand)),
+        act: &FilesAct,
+        prior: &FilePrior,
+        now: &FilePrior,
+    ) -> Result<Option<String>, CallError> {
+        let (Some(left), Some(stat)) = (attributes::left(act, prior), &now.stat) else { return Ok(None) };
+        let (world, target) = (&self.road.world, &self.entry.request.target);
+        let context = self.road.context(self.entry.jail.clone(), self.entry.call, None);
+        if attributes::difference(&left, now).is_some() {
+            // It may only be a name in place of a number. The target tells that about wanted attributes.
+            let wanted = FilesAct { path: act.path.clone(), want: FileWant::Directory { attributes: left.clone() } };
+            let named = match world.prior(target, &Act::Files(wanted), &context).await? {
+                Prior::File(named) => named,
+                _ => now.clone(),
+            };
+            if let Some(difference) = attributes::difference(&left, &named) {
+                return Ok(Some(difference));
             }
         }
-        if let Some(command) = only_if {
-            let words = command.argv.join(" ");
-            match self.holds(command).await {
-                Ok(true) => {}
-                Ok(false) => {
-                    let why = format!("`{words}` does not say that there is something to take back");
-                    return Err(Obstacle::new(why, by_hand));
-                }
-                Err(error) => return Err(Obstacle::new(error.to_string(), by_hand)),
+        let command = attributes::ask_creator(&act.path, &left, stat);
+        let Some(command) = command.filter(|_| !now.ids.contains_key(FilePrior::FIXED)) else { return Ok(None) };
+        let command = Command { privileged: *target != Target::Controller, ..command };
+        Ok(match world.look(target, &Look::command(command), &context).await? {
+            Answer::Outputs(outputs) => {
+                outputs.first().and_then(|said| attributes::difference_from_creator(&left, stat, &said.stdout.lossy()))
             }
-        }
-        let passage = self.passage(act, format!("take back: {}", self.summary));
-        let result = judged("the inverse", self.road.pass(passage).await);
-        match result {
-            Ok(()) => Ok(Some(Fate::TakenBack("its inverse was carried out".to_owned()))),
-            Err(error) => Err(Obstacle::new(error.to_string(), by_hand)),
-        }
-    }
-
-    /// Whether a command that looks ends with exit code 0.
-    async fn holds(&self, command: Command) -> Result<bool, CallError> {
-        let look = Look::Ssh(SshLook::Observe { commands: vec![command] });
-        let context = self.road.context(None, self.entry.call, None);
-        match self.road.world.look(&self.entry.request.target, &look, &context).await? {
-            Answer::Outputs(outputs) => Ok(outputs.first().is_some_and(|output| output.exit.success())),
-            _ => Err(CallError::Failed("a command that looks gave something else".to_owned())),
-        }
+            _ => None,
+        })
     }
 
     /// What takes a change of a cluster back depends on the object as it is now.
@@ -173,6 +190,9 @@ impl Back<'_> {
             }
             Err(conflict) => return Err(Obstacle::new(conflict.to_string(), by_hand())),
         };
+        if let [program @ KubeAct::Exec { .. }] = acts.as_slice() {
+            return self.command(Act::Kube(program.clone()), None, None).await.map(Some);
+        }
         let nothing = acts.is_empty();
         for act in acts {
             let passage = self.passage(Act::Kube(act), format!("take back: {summary}"));
@@ -185,7 +205,7 @@ impl Back<'_> {
             seen.map_err(|error| Obstacle::new(error.to_string(), by_hand()))?;
         }
         let how = if nothing { "there was nothing left to take back" } else { "what was there before is there again" };
-        Ok(Some(Fate::TakenBack(how.to_owned())))
+        Ok(Some(Fate::taken_back(how)))
     }
 
     /// The object of a change as it is now, in the form that a prior of the change has it in.
@@ -209,16 +229,13 @@ impl Back<'_> {
         }
     }
 
-    async fn overridden(&self, conflict: String) -> Result<(), JournalError> {
+    pub(super) async fn overridden(&self, conflict: String) -> Result<(), JournalError> {
         let (instance, call) = (self.entry.instance.clone(), self.entry.call);
         self.unwinding.append(Event::Overridden { instance, call, conflict }).await
     }
 }
 
-/// A command as a person would type it.
-fn by_hand(target: &Target, act: &Act) -> String {
-    let Act::Ssh(runbook_model::call::SshAct::Run { pipeline, .. }) = act else { return format!("look at {target}") };
-    let words: Vec<String> = pipeline.iter().map(|command| command.argv.join(" ")).collect();
-    let root = if pipeline.iter().any(|command| command.privileged) { "as root " } else { "" };
-    format!("on {target} {root}run: {}", words.join(" | "))
+/// True if a directory is there, where the undo would put a saved one.
+fn is_in_the_way(undo: &FilesAct, now: &FilePrior) -> bool {
+    matches!(undo.want, FileWant::Tree { .. }) && now.stat.as_ref().is_some_and(|stat| stat.kind == FileKind::Directory)
 }

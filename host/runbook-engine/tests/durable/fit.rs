@@ -21,6 +21,9 @@ impl Machine<'_> {
 
 /// Files, a line in a list, a service that is waited for, and something that must be done once.
 pub(crate) async fn machine(machine: &Machine<'_>, inputs: &Value) -> Result<Value, PluginError> {
+    if let Some(path) = inputs["path"].as_str() {
+        return create(machine, path).await;
+    }
     let name = inputs["name"].as_str().unwrap_or("x");
     let list = format!("/etc/{name}.list");
     let folder = format!("/srv/{name}");
@@ -44,6 +47,17 @@ pub(crate) async fn machine(machine: &Machine<'_>, inputs: &Value) -> Result<Val
     }
     machine.files("/srv/old", FileWant::Absent).await?;
     machine.files(&format!("{folder}/done"), text("yes")).await?;
+    Ok(json!({}))
+}
+
+/// Creates a file with a command. Its undo removes the file, whatever is in it.
+async fn create(machine: &Machine<'_>, path: &str) -> Result<Value, PluginError> {
+    let undo = Undo::Inverse { command: Box::new(command(&["rm", "-f", path])), only_if: None };
+    let done_when = Some(Box::new(command(&["holds", path, "ours"])));
+    let act = Act::Ssh(SshAct::Run { pipeline: vec![command(&["append", path, "ours"])], done_when, undo });
+    let check = UndoCheck { state: Look::command(command(&["cat", path])), overwrites: true, aside: None, loses: None };
+    let effect = Effect { undo_check: Some(Box::new(check)), ..Effect::default() };
+    machine.ask(Call::Change(Change { act, effect })).await?;
     Ok(json!({}))
 }
 

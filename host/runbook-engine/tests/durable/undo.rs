@@ -9,7 +9,7 @@ use runbook_model::event::{Event, Record, RunOutcome, Verb};
 use tokio_util::sync::CancellationToken;
 
 use super::programs::{self, world};
-use super::{How, common, in_a_folder, runbook};
+use super::{How, Run, common, in_a_folder, runbook};
 use runbook_world::{Node, Thing};
 
 pub(crate) const STEPS: &str = r#"
@@ -263,4 +263,80 @@ async fn what_somebody_else_changed_is_not_overwritten_unless_asked() {
         assert_eq!(run.end(), programs::end(&world()));
     })
     .await;
+}
+
+const CREATES: &str =
+    "[[step]]\nid = \"a\"\nuses = \"t/fit\"\non = \"n1\"\nwith = { name = \"a\", path = \"/etc/made\" }\n";
+
+fn made(run: &Run<'_>) -> Option<Node> {
+    run.world.state().machines["n1"].tree.get("/etc/made").cloned()
+}
+
+/// Somebody adds a line to the file, if it's there.
+fn write_to_made(run: &Run<'_>) -> bool {
+    let is_there = made(run).is_some();
+    if is_there {
+        let mut state = run.world.state();
+        state.machines.get_mut("n1").expect("a host").tree.put("/etc/made", Node::file("ours\ntheirs\n", 0o644));
+    }
+    is_there
+}
+
+#[tokio::test(start_paused = true)]
+async fn wherever_a_run_is_cut_off_its_undo_keeps_what_somebody_wrote_afterwards() {
+    let runbook = runbook("", CREATES);
+    let records = in_a_folder(world(), &runbook, async |run| {
+        run.succeeds(Verb::Exec).await;
+        run.records().len() as u64
+    })
+    .await;
+    let mut written = 0;
+    for (cut, how) in (1..records).flat_map(|cut| [(cut, How::Before), (cut, How::After)]) {
+        for resumes in [false, true] {
+            written += in_a_folder(world(), &runbook, async |run| {
+                let _ = run.go(Verb::Exec, Some((cut, how))).await;
+                if !write_to_made(&run) {
+                    return 0;
+                }
+                let theirs = made(&run);
+                if resumes {
+                    run.succeeds(Verb::Resume).await;
+                }
+                let (ended, _) = run.undo(&Undo::default(), None).await.expect("the journal is written");
+                assert_eq!((ended.outcome, made(&run)), (RunOutcome::Stuck, theirs), "{cut} {how:?} {resumes}");
+                let forced = Undo { force: true, ..Undo::default() };
+                let (ended, _) = run.undo(&forced, None).await.expect("the journal is written");
+                assert_eq!((ended.outcome, made(&run)), (RunOutcome::Succeeded, None), "{cut} {how:?} {resumes}");
+                1
+            })
+            .await;
+        }
+    }
+    assert!(written >= 10, "{written}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn wherever_a_guarded_undo_is_cut_off_it_goes_on_and_runs_its_command_once() {
+    let runbook = runbook("", CREATES);
+    let (first, last) = in_a_folder(world(), &runbook, async |run| {
+        run.succeeds(Verb::Exec).await;
+        let first = run.records().len() as u64 + 1;
+        run.undo(&Undo::default(), None).await.expect("the journal is written");
+        (first, run.records().len() as u64)
+    })
+    .await;
+    for (cut, how) in (first..last).flat_map(|cut| [(cut, How::Before), (cut, How::After)]) {
+        in_a_folder(world(), &runbook, async |run| {
+            run.succeeds(Verb::Exec).await;
+            let _ = run.undo(&Undo::default(), Some((cut, how))).await;
+            let (ended, unwound) = run.undo(&Undo::default(), None).await.expect("the journal is written");
+            assert_eq!(
+                (ended.outcome, made(&run), unwound.notes),
+                (RunOutcome::Succeeded, None, vec![]),
+                "{cut} {how:?}"
+            );
+            assert_eq!(run.ran().get("n1: rm -f /etc/made"), Some(&1), "{cut} {how:?}");
+        })
+        .await;
+    }
 }

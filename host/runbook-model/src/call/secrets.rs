@@ -12,7 +12,7 @@ use super::{
 impl Request {
     /// Names of the secrets that the call refers to.
     pub fn secrets(&self) -> BTreeSet<String> {
-        let mut names = BTreeSet::new();
+        let mut names: BTreeSet<String> = self.of_undo_check().flat_map(|request| request.secrets()).collect();
         match &self.call {
             Call::Look(Look::Ssh(SshLook::Observe { commands })) => commands.iter().for_each(|c| c.secrets(&mut names)),
             Call::Look(Look::Ssh(SshLook::Http { request })) => request.secrets(&mut names),

@@ -39,6 +39,8 @@ impl Event {
             | Self::TakenBack { .. }
             | Self::Left { .. }
             | Self::Overridden { .. }
+            | Self::StateRead { .. }
+            | Self::UndoNote { .. }
             | Self::Entered { .. }
             | Self::Exited { .. }
             | Self::Receipt { .. }

@@ -3,7 +3,7 @@
 use runbook_model::call::{
     Act, Attributes, Call, Change, Command, Condition, Content, DeleteOptions, Effect, FileWant, FilesAct, FilesLook,
     HttpRequest, Input, KubeAct, KubeLook, Level, Login, Look, Note, ObjectRef, PatchType, PodUndo, Propagation,
-    Request, ResourceKind, Selector, SshAct, SshLook, Target, Text, TextPart, Timing, Undo,
+    Request, ResourceKind, Selector, SshAct, SshLook, Target, Text, TextPart, Timing, Undo, UndoCheck,
 };
 use serde_json::json;
 
@@ -47,7 +47,20 @@ fn n2() -> Target {
 }
 
 fn effect(summary: &str, timing: Timing) -> Effect {
-    Effect { summary: summary.to_owned(), timing, alters: vec!["service:x".to_owned()], repeats: true }
+    Effect {
+        summary: summary.to_owned(),
+        timing,
+        alters: vec!["service:x".to_owned()],
+        repeats: true,
+        undo_check: None,
+    }
+}
+
+fn checked(mut request: Request, state: Look, overwrites: bool, aside: Option<&str>, loses: Option<&str>) -> Request {
+    let Call::Change(change) = &mut request.call else { panic!("only changes have an undo") };
+    let check = UndoCheck { state, overwrites, aside: aside.map(command), loses: loses.map(str::to_owned) };
+    change.effect.undo_check = Some(Box::new(check));
+    request
 }
 
 fn files_look(look: FilesLook) -> Request {
@@ -235,6 +248,21 @@ fn expected() -> Vec<Request> {
         ssh_act(SshAct::Http { request: http("POST"), undo: Undo::Harmless }, "write"),
         ssh_look(SshLook::Http { request: known("GET") }),
         ssh_act(SshAct::Http { request: known("POST"), undo: Undo::Request(Box::new(known("DELETE"))) }, "write"),
+        checked(
+            run(&["planned"], None, Undo::Inverse { command: Box::new(command("back")), only_if: None }),
+            Look::command(command("state")),
+            true,
+            Some("aside"),
+            Some("a password"),
+        ),
+        run(&["planned"], None, Undo::Harmless),
+        checked(
+            ssh_act(SshAct::Http { request: known("POST"), undo: Undo::Request(Box::new(known("DELETE"))) }, "write"),
+            Look::Ssh(SshLook::Http { request: known("GET") }),
+            false,
+            None,
+            None,
+        ),
         ssh_look(SshLook::Tcp { address: "10.0.0.1".to_owned(), port: 22, timeout_ms: 500 }),
         ssh_look(SshLook::Resolve {
             name: "n1.lan".to_owned(),
@@ -284,6 +312,13 @@ fn expected_in_the_cluster() -> Vec<Request> {
         pod_exec(None, &["planned"], b"", None, PodUndo::Inverse(vec!["thaw".to_owned(), "/".to_owned()])),
         pod_exec(None, &["already"], b"", None, PodUndo::Harmless),
         pod_exec(None, &["deferred"], b"", None, PodUndo::ByHand("thaw it".to_owned())),
+        checked(
+            pod_exec(main(), &["planned"], b"", None, PodUndo::Inverse(vec!["thaw".to_owned()])),
+            Look::Kube(KubeLook::Exec { pod: pod(), container: main(), argv: ls() }),
+            true,
+            None,
+            Some("the cache"),
+        ),
         kube_act(KubeAct::CopyIn {
             pod: pod(),
             container: None,

@@ -46,7 +46,7 @@ fn loading_compares_names_and_versions() {
         ),
         (
             "(import \"runbook:ssh/machines@0.2.0\" (instance))",
-            "it imports `runbook:ssh/machines@0.2.0`, and this version of runbook offers `runbook:ssh/machines@0.1.1`",
+            "it imports `runbook:ssh/machines@0.2.0`, and this version of runbook offers `runbook:ssh/machines@0.1.2`",
         ),
         ("(import \"wasi:http/outgoing-handler@0.2.0\" (instance))", "of WASI plugins get only cli, clocks"),
         ("(import \"wasi:cli/stdout@0.3.0\" (instance))", "offers WASI 0.2"),
@@ -55,7 +55,7 @@ fn loading_compares_names_and_versions() {
         let message = load_error(exporting(imports));
         assert!(message.contains(part), "{message}");
     }
-    assert!(load_error(odd("")).contains("it does not export `runbook:plugin/action@0.1.1`"));
+    assert!(load_error(odd("")).contains("it does not export `runbook:plugin/action@0.1.2`"));
     let newer = odd("(instance $none) (export \"runbook:plugin/action@0.9.0\" (instance $none))");
     assert!(load_error(newer).contains("it exports `runbook:plugin/action@0.9.0`, and this version of runbook wants"));
 }
@@ -73,7 +73,7 @@ fn loading_twice_is_one_plugin_or_an_error() {
 fn loading_tells_what_a_plugin_can_reach() {
     let loaded = empty_host().load("probe", probe()).unwrap();
     assert_eq!(loaded.manifest.version, "1.0.0");
-    for import in ["runbook:ssh/machines@0.1.1", "runbook:files/trees@0.1.1", "runbook:kube/clusters@0.1.1"] {
+    for import in ["runbook:ssh/machines@0.1.2", "runbook:files/trees@0.1.2", "runbook:kube/clusters@0.1.2"] {
         assert!(loaded.imports.iter().any(|i| i == import), "{import} is not among {:?}", loaded.imports);
     }
 }

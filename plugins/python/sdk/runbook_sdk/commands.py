@@ -114,6 +114,7 @@ class Cmd:
         *,
         done_when: "Cmd | None" = None,
         undo: "Undo | None" = None,
+        check: "Check | None" = None,
         alters: Sequence[str] = (),
         repeats: bool = False,
         timing: Timing = NOW,
@@ -122,12 +123,13 @@ class Cmd:
 
         `done_when`: exit code 0 of this command, which only looks, says that it is done. `alters`: what it alters, as facets; nothing
         said: anything on that machine. `repeats`: it does so by nature, so the second look leaves it out. `undo`: nothing said: only a
-        person can take it back.
+        person can take it back. `check`: `guarded_by` or `checked_by`; without one, an undo command runs unchecked.
         """
         undo = undo or by_hand(f"take back by hand: {summary}")
         done = done_when.to_wit() if done_when else None
         effect = types.Effect(summary, timing, list(alters), repeats)
-        outcome = Outcome.of_wit(str(self), call(self.machine.change, self.to_wit(), done, undo, effect))
+        machine = with_check(self.machine, check)
+        outcome = Outcome.of_wit(str(self), call(machine.change, self.to_wit(), done, undo, effect))
         if outcome.state == "done" and outcome._output:
             outcome._output.ok()
         return outcome
@@ -149,6 +151,7 @@ class Cmd:
 
 
 Undo = raw.Undo
+Check = raw.UndoCheck
 
 
 def inverse(command: Cmd, only_if: Cmd | None = None) -> Undo:
@@ -169,3 +172,24 @@ def irreversible(consequence: str) -> Undo:
 def by_hand(what_to_do: str) -> Undo:
     """Only a person can take it back. An undo ends as stuck here, and shows what to do."""
     return raw.Undo_ByHand(what_to_do)
+
+
+def guarded_by(state: Cmd, *, aside: Cmd | None = None, loses: str | None = None) -> Check:
+    """Guards an undo that removes or overwrites something. `state` only looks, and its exit code and output cover all that the undo would
+    destroy. If they aren't those of right after the change, the undo doesn't run. Afterwards, they must be those of before the change.
+
+    `aside` runs instead after `--force`, or if the run was interrupted before it could read the state: it moves aside what is there, and
+    prints `note: ` and where. `loses` names what the undo doesn't bring back.
+    """
+    return raw.UndoCheck(raw.StateRead_Command(state.to_wit()), True, aside.to_wit() if aside else None, loses)
+
+
+def checked_by(state: Cmd, *, loses: str | None = None) -> Check:
+    """Checks an undo that destroys nothing, because it only switches something back, or moves aside what it finds. Afterwards, the exit
+    code and output of `state` must be those of before the change."""
+    return raw.UndoCheck(raw.StateRead_Command(state.to_wit()), False, None, loses)
+
+
+def with_check(machine: "raw.Machine", check: Check | None) -> "raw.Machine":
+    """The handle on which a change has this check."""
+    return machine if check is None else call(machine.with_undo_check, check)

@@ -153,6 +153,10 @@ class FakeMachine:
                 raise Err(types.CallError_Unknown(f"{self._name}: a planned change may alter what this reads"))
         return _said(self._looks, tuple(command.argv), "answers", self._name)
 
+    def with_undo_check(self, check: machines.UndoCheck) -> "FakeMachine":
+        """Nothing is undone here."""
+        return self
+
     def change(
         self,
         command: machines.Command,

@@ -8,7 +8,7 @@ from wit_world.imports import machines as raw
 from wit_world.imports import types
 from wit_world.imports.types import Timing
 
-from .commands import NOW, Cmd, Outcome, Undo, by_hand
+from .commands import NOW, Check, Cmd, Outcome, Undo, by_hand, with_check
 from .errors import Invalid, call
 from .files import Tree
 from .text import Text, to_wit
@@ -64,6 +64,7 @@ class Machine:
         body: Text = "",
         ca: str | None = None,
         undo: Undo | None = None,
+        check: Check | None = None,
         alters: Sequence[str] = (),
         repeats: bool = False,
         timing: Timing = NOW,
@@ -71,7 +72,8 @@ class Machine:
         """An HTTP request that changes something. A status of 400 or more is an error."""
         undo = undo or by_hand(f"take back by hand: {summary}")
         effect = types.Effect(summary, timing, list(alters), repeats)
-        answer = call(self._raw.http_change, _request(method, url, headers, body, ca), undo, effect)
+        machine = with_check(self._raw, check)
+        answer = call(machine.http_change, _request(method, url, headers, body, ca), undo, effect)
         outcome = Outcome.of_wit(f"{method} {url} from {self.name}", answer)
         if outcome.state == "done" and outcome._output:
             outcome._output.ok()

@@ -280,6 +280,11 @@ impl Machine {
         })
     }
 
+    /// Nothing is undone here.
+    pub(crate) fn with_undo_check(&self, _: &ssh::UndoCheck<'_>) -> Result<Self> {
+        Ok(Self(self.0, self.1.clone()))
+    }
+
     /// Nobody checks passwords here.
     pub(crate) fn with_login(&self, _: &[TextPart], _: &[TextPart]) -> Self {
         Self(self.0, self.1.clone())
@@ -643,6 +648,11 @@ impl Cluster {
             }
             Self::program(play, pod, argv).map(kube::PodOutcome::Done)
         })
+    }
+
+    /// Nothing is undone here.
+    pub(crate) fn with_undo_check(&self, _: &[String], _: bool, _: Option<&str>) -> Self {
+        Self
     }
 
     fn program(play: &mut Play, pod: &kube::ObjectRef, argv: &[String]) -> Result<kube::PodOutput> {

@@ -6,7 +6,9 @@ use crate::runbook::kube::clusters::{
     self, Condition, DeleteOptions, ObjectRef, PatchType, PodUndo, Propagation, ResourceKind, Selector,
 };
 use crate::runbook::plugin::run;
-use crate::runbook::ssh::machines::{self, Command, HttpUndo, Input, Inverse, Request, Temporary, Undo};
+use crate::runbook::ssh::machines::{
+    self, Command, HttpUndo, Input, Inverse, Request, StateRead, Temporary, Undo, UndoCheck,
+};
 
 /// What each of them came back with.
 pub fn run() -> Vec<String> {
@@ -85,6 +87,22 @@ pub fn run() -> Vec<String> {
     let known = machine.with_login(&[TextPart::Plain("ann".to_owned())], &[TextPart::Secret("pw".to_owned())]);
     note!("http as somebody", known.http(&request("GET")));
     note!("http send", known.http_send(&request("POST"), &HttpUndo::Request(request("DELETE")), &e));
+    let loses = Some("a password".to_owned());
+    let check = UndoCheck {
+        state: StateRead::Command(command("state")),
+        overwrites: true,
+        aside: Some(command("aside")),
+        loses,
+    };
+    let checked = machine.with_undo_check(&check).expect("a check");
+    let inverse = Undo::Inverse(Inverse { command: command("back"), only_if: None });
+    note!("checked change", checked.change(&command("planned"), None, &inverse, &e));
+    note!("nothing to check", checked.change(&command("planned"), None, &Undo::Harmless, &e));
+    let by =
+        |method| UndoCheck { state: StateRead::Request(request(method)), overwrites: false, aside: None, loses: None };
+    note!("check that changes", known.with_undo_check(&by("POST")).map(drop));
+    let checked = known.with_undo_check(&by("GET")).expect("a check");
+    note!("checked http send", checked.http_send(&request("POST"), &HttpUndo::Request(request("DELETE")), &e));
     note!("tcp", machine.tcp("10.0.0.1", 22, 500));
     note!("resolve", machine.resolve("n1.lan", "A", Some("10.0.0.53")));
 
@@ -137,6 +155,9 @@ pub fn run() -> Vec<String> {
     ] {
         note!("change exec", cluster.change_exec(&pod, None, &words(&[program]), b"", None, &undo, &e));
     }
+    let checked = cluster.with_undo_check(&argv, true, Some("the cache"));
+    let thaw = PodUndo::Inverse(words(&["thaw"]));
+    note!("checked exec", checked.change_exec(&pod, Some("main"), &words(&["planned"]), b"", None, &thaw, &e));
     note!("copy in", cluster.copy_in(&pod, None, &source, "/p/in", &e));
     let copied = cluster.copy_out(&pod, Some("main"), "/p/out").expect("a source");
     note!("copy out", (copied.size(), copied.sha256()));

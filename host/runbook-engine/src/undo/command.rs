@@ -1,0 +1,223 @@
+//! Undoes a change with a command: compares the state with the one that the change left, runs the command, and checks that the earlier
+//! state is back.
+
+use std::time::Duration;
+
+use runbook_model::call::{Act, Answer, CallError, Command, KubeAct, Look, Response, SshAct, UndoCheck};
+use runbook_model::history::Entry;
+use runbook_model::undo::{self, Since, States};
+
+use super::change::{Back, Fate, Obstacle};
+use super::state::Digest;
+use crate::change::judged;
+
+/// How often the state is read after an undo command until it's the earlier one, and the pause in between.
+const READS: u32 = 4;
+const BETWEEN_READS: Duration = Duration::from_secs(1);
+
+const FORCE: &str = "`runbook undo --force`";
+
+impl Back<'_> {
+    /// `only_if` and `unless_undone`: see [`undo::Inverse::Command`].
+    pub(super) async fn command(
+        &self,
+        mut act: Act,
+        only_if: Option<Command>,
+        unless_undone: Option<Command>,
+    ) -> Result<Fate, Obstacle> {
+        let manual = vec![self.by_hand(&act)];
+        let failed = |error: CallError| Obstacle::new(error.to_string(), manual.clone());
+        let now = self.read().await.map_err(failed)?;
+        let is_back = now.as_ref().is_some_and(|now| self.states().is_back(&now.hash));
+        if let Some(command) = unless_undone
+            && !self.holds(command).await.map_err(failed)?
+        {
+            let left = now.is_some() && !is_back;
+            let note = left.then(|| format!("it had failed, and may have left something behind: {}", self.summary));
+            return Ok(Fate::TakenBack(
+                "it had failed, and there is nothing to take back".to_owned(),
+                Vec::from_iter(note),
+            ));
+        }
+        if let Some(command) = only_if {
+            let words = command.argv.join(" ");
+            match self.holds(command).await.map_err(failed)? {
+                true => {}
+                false if is_back => return Ok(Fate::taken_back("it was so already")),
+                false => {
+                    let why = format!("`{words}` does not say that there is something to take back");
+                    return Err(Obstacle::new(why, manual));
+                }
+            }
+        }
+        if let (Some(check), Some(now)) = (self.check(), &now)
+            // An undo that destroys nothing says nothing about the command that a redo runs again.
+            && (check.overwrites || (self.is_redo() && self.states().after.is_some()))
+        {
+            match self.states().since(&now.hash) {
+                Since::AsLeft => {}
+                Since::Back => return Ok(Fate::taken_back("it was so already")),
+                since @ (Since::Changed | Since::Unknown) => self.make_safe(check, since, &mut act).await?,
+            }
+        }
+
+        let mut passage = self.passage(act, format!("take back: {}", self.summary));
+        passage.change.effect.undo_check = self.check().cloned().map(Box::new);
+        let call = passage.call;
+        if let Some(now) = now {
+            self.road.record_state(call, false, now.hash).await.map_err(failed)?;
+        }
+        let response = self.road.pass(passage).await;
+        let mut notes = undo::notes(&response);
+        if let Err(error) = judged("the inverse", response.clone()) {
+            // Somebody has undone it already, and the command objects to that.
+            let was_needless = is_back && response.is_ok() && self.is_back().await;
+            if !was_needless {
+                return Err(failed(error));
+            }
+            notes.push(format!("the earlier state is back, although the undo command failed: {error}"));
+        }
+        let now = self.read_settled().await.map_err(failed)?;
+        if let Some(now) = &now {
+            self.road.record_state(call, true, now.hash.clone()).await.map_err(failed)?;
+        }
+        self.conclude(now, notes, manual).await
+    }
+
+    /// Checks what the command of an earlier undo has done. It isn't run again.
+    pub(super) async fn check_earlier(&self, inverse: &Entry, response: &Response) -> Result<Fate, Obstacle> {
+        let manual: Vec<String> = inverse.change().map(|change| self.by_hand(&change.act)).into_iter().collect();
+        let recorded = self.unwinding.history.states.get(&inverse.id()).and_then(|states| states.after.clone());
+        let now = match recorded.filter(|hash| self.states().is_back(hash)) {
+            Some(hash) => Some(Digest { hash, has_run: true }),
+            None => self.read().await.map_err(|error| Obstacle::new(error.to_string(), manual.clone()))?,
+        };
+        self.conclude(now, undo::notes(response), manual).await
+    }
+
+    /// Decides about a state that may be somebody else's: the undo stops, moves it aside, or was told to overwrite it.
+    async fn make_safe(&self, check: &UndoCheck, since: Since, act: &mut Act) -> Result<(), Obstacle> {
+        let (summary, target, force) = (self.summary, &self.entry.request.target, self.unwinding.scope.force);
+        let aside = check.aside.as_ref().filter(|_| !self.is_redo());
+        if let (Some(aside), Act::Ssh(SshAct::Run { pipeline, .. })) = (aside, &mut *act)
+            && (force || since == Since::Unknown)
+        {
+            *pipeline = vec![aside.clone()];
+            return Ok(());
+        }
+        let conflict = match since {
+            Since::Unknown => format!(
+                "the run was interrupted before it could record the result of `{summary}` on {target}, so somebody may have changed it since"
+            ),
+            _ => format!("the result of `{summary}` on {target} is not as it was left: somebody has changed it since"),
+        };
+        if force {
+            return self.overridden(conflict).await.map_err(|error| Obstacle::new(error.to_string(), Vec::new()));
+        }
+        let forced = if aside.is_some() { "moves it aside" } else { "overwrites it" };
+        Err(Obstacle::new(conflict, vec![format!("on {target}, save what you want to keep; {FORCE} {forced}")]))
+    }
+
+    /// Judges the state after the undo command.
+    async fn conclude(
+        &self,
+        now: Option<Digest>,
+        mut notes: Vec<String>,
+        mut manual: Vec<String>,
+    ) -> Result<Fate, Obstacle> {
+        let summary = self.summary;
+        let lost = self.check().and_then(|check| check.loses.as_ref()).filter(|_| !self.is_redo());
+        notes.extend(lost.map(|lost| format!("not brought back: {lost}")));
+        let states = self.states();
+        let how = match now {
+            Some(now) if !states.is_back(&now.hash) => {
+                let why = format!("the undo of `{summary}` ran, but the earlier state isn't back");
+                // A command that runs again may well make something else, such as another key.
+                if !self.is_redo() && !self.unwinding.scope.force {
+                    manual.extend(notes);
+                    manual.push(format!("{FORCE} accepts it as it is"));
+                    return Err(Obstacle::new(why, manual));
+                }
+                notes.push(why);
+                "its inverse was carried out"
+            }
+            Some(now) if now.has_run && !states.are_same() => {
+                "its inverse was carried out, and the earlier state is back"
+            }
+            Some(_) | None => {
+                let doubt = if self.still_looks_done().await { ", and it still looks done" } else { "" };
+                notes.push(format!("ran, not checked: the undo of `{summary}`{doubt}"));
+                "its inverse was carried out"
+            }
+        };
+        Ok(Fate::TakenBack(how.to_owned(), notes))
+    }
+
+    fn check(&self) -> Option<&UndoCheck> {
+        self.entry.change()?.effect.undo_check.as_deref().filter(|_| self.states().before.is_some())
+    }
+
+    fn states(&self) -> &States {
+        const NONE: &States = &States { before: None, after: None };
+        self.unwinding.history.states.get(&self.entry.id()).unwrap_or(NONE)
+    }
+
+    fn is_redo(&self) -> bool {
+        self.entry.made().is_some_and(|made| made.is_undo)
+    }
+
+    /// Reads the state, if the change has a check.
+    async fn read(&self) -> Result<Option<Digest>, CallError> {
+        let Some(check) = self.check() else { return Ok(None) };
+        let context = self.road.context(None, self.entry.call, None);
+        self.road.read_state(&self.entry.request.target, check, context).await.map(Some)
+    }
+
+    /// Reads the state after an undo command. A cluster or a device may need a moment to show what the command has done.
+    async fn read_settled(&self) -> Result<Option<Digest>, CallError> {
+        for _ in 1..READS {
+            match self.read().await {
+                Ok(Some(now)) if !self.states().is_back(&now.hash) => tokio::time::sleep(BETWEEN_READS).await,
+                now => return now,
+            }
+        }
+        self.read().await
+    }
+
+    async fn is_back(&self) -> bool {
+        matches!(self.read().await, Ok(Some(now)) if now.has_run && self.states().is_back(&now.hash))
+    }
+
+    /// True if the `done_when` of the change holds after its undo.
+    async fn still_looks_done(&self) -> bool {
+        match self.entry.change().map(|change| &change.act) {
+            Some(Act::Ssh(SshAct::Run { done_when: Some(command), .. })) => {
+                self.holds(command.as_ref().clone()).await == Ok(true)
+            }
+            _ => false,
+        }
+    }
+
+    /// True if a command that only looks ends with exit code 0.
+    async fn holds(&self, command: Command) -> Result<bool, CallError> {
+        let context = self.road.context(None, self.entry.call, None);
+        match self.road.world.look(&self.entry.request.target, &Look::command(command), &context).await? {
+            Answer::Outputs(outputs) => Ok(outputs.first().is_some_and(|output| output.exit.success())),
+            _ => Err(CallError::Failed("a command that looks gave something else".to_owned())),
+        }
+    }
+
+    /// The undo command as a person would type it.
+    fn by_hand(&self, act: &Act) -> String {
+        let target = &self.entry.request.target;
+        match act {
+            Act::Ssh(SshAct::Run { pipeline, .. }) => {
+                let words: Vec<String> = pipeline.iter().map(|command| command.argv.join(" ")).collect();
+                let root = if pipeline.iter().any(|command| command.privileged) { "as root " } else { "" };
+                format!("on {target} {root}run: {}", words.join(" | "))
+            }
+            Act::Kube(KubeAct::Exec { pod, argv, .. }) => format!("in {pod} of {target} run: {}", argv.join(" ")),
+            Act::Ssh(_) | Act::Kube(_) | Act::Files(_) => format!("look at {target}"),
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! The states around a change whose undo is a command, and what they allow an undo to do.
+
+use crate::call::{Answer, Exit, Outcome, Response};
+
+/// An undo command tells a person something with lines of its standard output that begin like this.
+const NOTE: &str = "note: ";
+
+/// Digests of the state before and after a change.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct States {
+    /// The state that an undo has to bring back.
+    pub before: Option<String>,
+    /// The state that the change left. None if it wasn't read right after the change: a later reading may include somebody else's work.
+    pub after: Option<String>,
+}
+
+/// The state of a target, compared with the states around a change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Since {
+    /// It's as the change left it.
+    AsLeft,
+    /// It's as before the change.
+    Back,
+    /// Somebody has changed it.
+    Changed,
+    /// It isn't as before, and nobody knows how the change left it.
+    Unknown,
+}
+
+impl States {
+    /// Takes a reading in. A reading before a change starts over, since the change may be sent again under the same number.
+    pub fn record(&mut self, after: bool, digest: String) {
+        match after {
+            true => self.after = Some(digest),
+            false => *self = Self { before: Some(digest), after: None },
+        }
+    }
+
+    /// Compares the state of now with them.
+    pub fn since(&self, now: &str) -> Since {
+        match self.after.as_deref() {
+            Some(after) if after == now => Since::AsLeft,
+            _ if self.is_back(now) => Since::Back,
+            Some(_) => Since::Changed,
+            None => Since::Unknown,
+        }
+    }
+
+    /// True if this is the state of before the change.
+    pub fn is_back(&self, now: &str) -> bool {
+        self.before.as_deref() == Some(now)
+    }
+
+    /// True if the change made no difference to the state, which then proves nothing about its undo.
+    pub fn are_same(&self) -> bool {
+        self.after.is_some() && self.before == self.after
+    }
+}
+
+/// The answer to a read of the state.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Reading {
+    /// Exit code or HTTP status, and the output. They may be private: only a keyed hash of them is kept.
+    pub bytes: Vec<u8>,
+    /// False if the program is missing or can't be executed.
+    pub has_run: bool,
+}
+
+impl Reading {
+    /// Takes the state from an answer.
+    ///
+    /// # Errors
+    ///
+    /// The answer tells nothing about the state.
+    pub fn of(answer: &Answer) -> Result<Self, String> {
+        let (code, output) = match answer {
+            Answer::Outputs(outputs) => match outputs.first().map(|output| (&output.exit, &output.stdout)) {
+                Some((Exit::Code(code), stdout)) => (*code, stdout),
+                Some((exit, _)) => return Err(exit.to_string()),
+                None => return Err("no command has run".to_owned()),
+            },
+            Answer::Pod(output) => (output.exit_code, &output.stdout),
+            Answer::Http(response) if response.status >= 500 => return Err(format!("HTTP status {}", response.status)),
+            Answer::Http(response) => (response.status.into(), &response.body),
+            _ => return Err("the answer is of another kind".to_owned()),
+        };
+        Ok(Self { bytes: [code.to_be_bytes().as_slice(), &output.0].concat(), has_run: !matches!(code, 126 | 127) })
+    }
+}
+
+/// The notes that an undo command has printed, such as where it has moved data.
+pub fn notes(response: &Response) -> Vec<String> {
+    let stdout = match response {
+        Ok(Answer::Outcome(Outcome::Done(output))) if output.http().is_none() => &output.stdout,
+        Ok(Answer::Outcome(Outcome::PodDone(output))) => &output.stdout,
+        Ok(_) | Err(_) => return Vec::new(),
+    };
+    stdout.lossy().lines().filter_map(|line| line.strip_prefix(NOTE)).map(str::to_owned).collect()
+}
