@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use runbook_model::bytes::Bytes;
 use runbook_model::call::Output;
+use runbook_model::delta::sha256;
 use serde::Deserialize;
 
 use crate::machine::{Invocation, Machine, Program, output};
@@ -13,7 +14,8 @@ use crate::tree::Node;
 ///
 /// In all texts, `{name}` is what the pattern took, `{stdin}` the standard input, `{env:X}` a variable of the environment, `{file:X}` a
 /// file that came with the command, `@{name}` a value that the machine remembers (`@{name|else}` where it has none), and `@{/path}` a file
-/// (`@{/path|each:> }`: with something before each of its lines).
+/// (`@{/path|each:> }`: with something before each of its lines; `@{/path|with:ann}`: the lines that contain something; `@{/path|digest}`:
+/// a checksum of a file, or of a directory with all that is in it).
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rule {
@@ -27,7 +29,7 @@ pub struct Rule {
     /// Instead of `argv`: a DNS question, such as "A registry.home".
     pub dns: Option<String>,
     /// Only where these values are so: a text or one of several; true: there is one; false: there is none. A name that begins with `/` is
-    /// a file.
+    /// a file, and `/path|with:ann` its lines that contain something.
     #[serde(default)]
     pub when: BTreeMap<String, Wanted>,
     /// Values that are remembered; an empty one is forgotten.
@@ -82,7 +84,10 @@ impl Rule {
         self.when.iter().all(|(name, wanted)| {
             let name = filled(name, taken, machine);
             let is = match name.starts_with('/') {
-                true => machine.tree.has(&name).then(|| machine.tree.text(&name)),
+                true => match name.split_once('|') {
+                    Some((path, how)) => Some(of_path(machine, path, how)).filter(|text| !text.is_empty()),
+                    None => machine.tree.has(&name).then(|| machine.tree.text(&name)),
+                },
                 false => machine.values.get(&name).cloned(),
             };
             let same = |text: &String| is.as_ref() == Some(&filled(text, taken, machine));
@@ -203,13 +208,7 @@ fn filled(text: &str, taken: &BTreeMap<String, String>, machine: &Machine) -> St
             let inner = filled(inner, taken, machine);
             let (name, default) = inner.split_once('|').unwrap_or((&inner, ""));
             match name.starts_with('/') {
-                true => Some(match default.strip_prefix("each:") {
-                    Some(prefix) => {
-                        let text = machine.tree.text(name);
-                        text.split_inclusive('\n').map(|line| format!("{prefix}{line}")).collect()
-                    }
-                    None => machine.tree.text(name),
-                }),
+                true => Some(of_path(machine, name, default)),
                 false => Some(machine.values.get(name).cloned().unwrap_or_else(|| default.to_owned())),
             }
         } else {
@@ -229,6 +228,20 @@ fn filled(text: &str, taken: &BTreeMap<String, String>, machine: &Machine) -> St
         }
     }
     out + rest
+}
+
+/// What `@{/path|how}` stands for.
+fn of_path(machine: &Machine, path: &str, how: &str) -> String {
+    let text = machine.tree.text(path);
+    let lines = text.split_inclusive('\n');
+    match how.split_once(':') {
+        Some(("each", prefix)) => lines.map(|line| format!("{prefix}{line}")).collect(),
+        Some(("with", part)) => lines.filter(|line| line.contains(part)).collect(),
+        None if how == "digest" => {
+            sha256(format!("{:?} {:?}", machine.tree.get(path), machine.tree.below(path)).as_bytes())
+        }
+        _ => text,
+    }
 }
 
 /// Where the brace at the beginning of a text is closed.

@@ -87,17 +87,19 @@ if [ "$0" = back ]; then
 [ ! -e "$h" ] || die "the restore of $dst broke off in the middle: run it again first, then undo it"
 [ -e "$s/done/$me" ] || exit 0
 { read -r a; read -r old || :; } < "$s/done/$me"
-t=restored-$t
+t=restored-$t aside=''
 case $kind in
 database)
 url "$dst"
 case $k in
-postgres) if [ -n "$old" ]; then postgres_swap "$x.$t" "$old"; postgres_jobs; else ask template1 "alter database \"$x\" rename to \"$x.$t\""; fi ;;
+postgres) if [ -n "$old" ]; then postgres_swap "$x.$t" "$old"; postgres_jobs; else ask template1 "alter database \"$x\" rename to \"$x.$t\""; fi
+aside="the database $x.$t" ;;
 sqlite)
 sqlite_file; unused "$f"
-for a in -wal -shm -journal ''; do ! is "$f$a" || mv "$f$a" "$f.$t$a"; [ -z "$old" ] || ! is "$old$a" || mv "$old$a" "$f$a"; done ;;
+for a in -wal -shm -journal ''; do ! is "$f$a" || mv "$f$a" "$f.$t$a"; [ -z "$old" ] || ! is "$old$a" || mv "$old$a" "$f$a"; done
+aside=$f.$t ;;
 *)
-was=$old; kept
+was=$old; kept; aside=$old
 if [ -n "$was" ]; then "${k}_fill" "$was" "$x" ''
 elif [ "$k" = redis ]; then at sh -c '"$REDIS-cli" -p "$REDIS_PORT" flushall' </dev/null >/dev/null
 else at mariadb -e "drop database \`$x\`" </dev/null; fi ;;
@@ -106,13 +108,17 @@ esac ;;
 p=$dst; [ "$kind" = path ] || { mounted "$dst"; p=$m; }
 unused "$p"
 if mountpoint -q "$p"; then
+aside=$p/.runbook.$t
 mkdir -p "$p/.runbook.$t"; moved "$p" "$p/.runbook.$t"; [ -z "$old" ] || { moved "$old" "$p"; rmdir "$old"; }
 else
-mv "$p" "$p.$t"
+aside=$p.$t
+! is "$aside" || die "$aside is in the way: move it away first"
+mv "$p" "$aside"
 if [ -n "$old" ]; then mv "$old" "$p"; elif [ "$kind" = volume ]; then mkdir "$p"; like "$p.$t" "$p"; fi
 fi ;;
 esac
 rm -f "$s/done/$me" "$s/half/rest"
+[ -z "$aside" ] || echo "note: what was restored to $dst, and all that was written there since, was moved aside to $aside"
 exit 0
 fi
 

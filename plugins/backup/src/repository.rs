@@ -14,6 +14,8 @@ pub(crate) const COMMON: &str = include_str!("../scripts/common.sh");
 pub(crate) const DATABASES: &str = include_str!("../scripts/databases.sh");
 /// Starts again what was stopped.
 pub(crate) const RELEASE: &str = include_str!("../scripts/release.sh");
+
+const WRONG_PASSWORD: &str = "the password does not open the repository. A backup without its key is no backup: find the right one before you need it";
 const LOOK: &str = include_str!("../scripts/look.sh");
 
 pub(crate) struct Repository<'a> {
@@ -97,16 +99,32 @@ impl<'a> Repository<'a> {
     }
 
     fn look(&self, verb: &str, words: &[&str]) -> Cmd<'a> {
-        let cmd = self.machine.cmd(["sh", "-c", LOOK, verb, COMMON, self.key.name]).args(words.iter().copied());
         let place = self.key.repository.as_plain().filter(|place| place.starts_with('/'));
         let place = place.map(|place| format!("path:{place}"));
-        self.with_key(cmd)
-            .reads(["package".to_owned(), self.facet()].into_iter().chain(place))
-            .timeout(Period::minutes(10))
+        self.script(verb, words).reads(["package".to_owned(), self.facet()].into_iter().chain(place))
+    }
+
+    fn script(&self, verb: &str, words: &[&str]) -> Cmd<'a> {
+        let cmd = self.machine.cmd(["sh", "-c", LOOK, verb, COMMON, self.key.name]).args(words.iter().copied());
+        self.with_key(cmd).timeout(Period::minutes(10))
+    }
+
+    /// Lists the snapshots. In a plan, earlier steps may make that unknown, but they don't excuse a wrong password.
+    fn list(&self) -> Result<Output> {
+        let tags = self.key.tags.join(",");
+        let listed = self.look("snapshots", &[&tags]).observe();
+        if listed.as_ref().is_err_and(|error| error.kind() == Kind::Unknown)
+            && let Ok(today) = self.script("snapshots", &[&tags]).reads(["elsewhere"]).observe()
+            && !today.success()
+            && matches!(judge(today.code(), &today.stderr_text()), Trouble::Key)
+        {
+            return Err(Error::new(Kind::Denied, WRONG_PASSWORD));
+        }
+        listed
     }
 
     pub(crate) fn open(&self) -> Result<Opened> {
-        let output = self.look("snapshots", &[&self.key.tags.join(",")]).observe()?;
+        let output = self.list()?;
         if output.success() {
             let mut all: Vec<Snapshot> = output.json::<Option<_>>()?.unwrap_or_default();
             all.sort_by_key(Snapshot::seconds);
@@ -115,9 +133,7 @@ impl<'a> Repository<'a> {
         let said = output.stderr_text();
         let machine = self.machine.name();
         match judge(output.code(), &said) {
-            Trouble::Key => fail!(
-                "the password does not open the repository. A backup without its key is no backup: find the right one before you need it"
-            ),
+            Trouble::Key => fail!("{WRONG_PASSWORD}"),
             Trouble::Missing => Ok(Opened::Missing(said)),
             Trouble::Old => fail!(
                 "restic on {machine} is too old for this repository: put version 0.14 or newer into /usr/local/bin there, from \

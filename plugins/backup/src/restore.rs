@@ -14,6 +14,9 @@ pub(crate) const STATE: &str = include_str!("../scripts/state.sh");
 /// Stops what must not see it half-way.
 pub(crate) const STOP: &str = include_str!("../scripts/stop.sh");
 
+/// Prints what is in a place, which an undo has to bring back.
+const CONTENTS: &str = include_str!("../scripts/contents.sh");
+
 /// What later steps can refer to.
 #[derive(Output)]
 pub(crate) struct Restored {
@@ -129,7 +132,15 @@ pub(crate) fn converge(input: Restore) -> Result<Restored> {
         let restore = repository.with_key(place.script("restore", count - index - 1, item));
         let change = restore.follow().change(summary).done_when(place.state("is-done", &[item]));
         let back = place.script("back", 0, item).envs(input.key().env.clone()).privileged();
-        let outcome = change.undo(back).alters(place.facets(item)).run_unjudged()?;
+        let earlier = match state {
+            // An undo brings back what was there before the restore that broke off, and nobody can read that any more.
+            "half" => place.state("is-done", &[item]),
+            _ => {
+                let contents = ["sh", "-c", CONTENTS, "contents", COMMON, DATABASES, &input.name, &item.kind, &target];
+                machine.cmd(contents).envs(input.key().env.clone()).privileged()
+            }
+        };
+        let outcome = change.undo(back).checked_by(earlier).alters(place.facets(item)).run_unjudged()?;
         if let Outcome::Done(output) = outcome {
             repository::check(&output, &format!("restoring {}", said(&item.kind, &target)))?;
         }

@@ -147,6 +147,10 @@ is-up | is-well)
   exit "${r%% *}" ;;
 is-down)
   [ -z "$(docker ps -q --filter "label=com.docker.compose.project=$n")" ] ;;
+others)
+  # The services that run, besides those that are named.
+  s=$(docker ps --filter "label=com.docker.compose.project=$n" --filter label=com.docker.compose.oneoff=False --format '{{.Label "com.docker.compose.service"}}') || exit 4
+  printf '%s\n' "$s" | sort -u | grep -vxF "$(printf '%s\n' "$@")" | grep . || : ;;
 up)
   c up -d "$@" || exit
   # It has just compared them itself, so its word counts for more than the hashes.

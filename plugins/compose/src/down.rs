@@ -21,7 +21,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let machine = Machine::target("host")?;
     let stack = Stack { machine: &machine, path: &wanted.path, project: &wanted.project, files: &wanted.files };
     let down = stack.cmd("down").follow().change(format!("stop the services of {}", stack.path));
-    let change = down.done_when(stack.cmd("is-down")).undo(stack.cmd("up"));
-    change.alters([stack.facet()]).run()?;
+    let change = down.done_when(stack.cmd("is-down")).undo(stack.cmd("up")).checked_by(stack.cmd("is-down"));
+    change.alters([stack.facet()]).alters(["quorum:down"]).run()?;
     Ok(())
 }

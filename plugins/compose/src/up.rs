@@ -111,7 +111,10 @@ pub(crate) fn start(stack: &Stack<'_>, options: &Options<'_>) -> Result<BTreeMap
     let before = running(stack).if_known()?.unwrap_or_default();
     let what = if options.services.is_empty() { "the services".to_owned() } else { options.services.join(", ") };
     let start = stack.cmd("up").args(options.services).follow().change(format!("start {what} of {}", stack.path));
-    let start = start.done_when(is_up()).undo(stack.cmd("back").args(before.into_keys()));
+    let start = start.done_when(is_up()).undo(stack.cmd("back").args(before.keys()));
+    let start = start.checked_by(stack.cmd("others").args(before.keys()));
+    // Services that run may be replaced.
+    let start = start.alters(before.is_empty().then_some("quorum:up"));
     let outcome = start.alters(options.alters.iter().cloned().chain([stack.facet()])).run_unjudged()?;
     // In a plan there is nothing more to ask for.
     if matches!(outcome, Outcome::Planned | Outcome::Deferred) {

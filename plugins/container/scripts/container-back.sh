@@ -1,4 +1,17 @@
 e=$1 n=$2
+# Prints the files that were written into the container itself, besides temporary ones and the places of its volumes.
+written() {
+  { "$e" container inspect --format '{{range .Mounts}}M {{println .Destination}}{{end}}' "$n"; "$e" diff "$n"; } 2>/dev/null | awk '
+  { path = substr($0, 3); parent = path; sub(/\/[^\/]*$/, "", parent); other[parent] }
+  $1 == "M" { other[path] }
+  ($1 == "A" || $1 == "C") && path !~ /^\/(tmp|run|dev|var\/(run|tmp|cache))(\/|$)/ { changed[path] }
+  END { for (path in changed) if (!(path in other)) print path }'
+}
+if [ -n "$(written)" ]; then
+  image=localhost/runbook-undone:$(printf %s "$n" | cut -c-100)-$(date +%Y%m%d-%H%M%S)
+  "$e" stop "$n" >/dev/null && "$e" commit "$n" "$image" >/dev/null || exit
+  echo "note: the files that were written into the container $n were moved aside to the image $image"
+fi
 "$e" rm -f "$n" >/dev/null 2>&1 || true
 # One that was put aside long ago isn't what was there before.
 [ -n "$4" ] || exit 0

@@ -15,5 +15,13 @@ v='upgrade --install'; if last | grep -q '"status":"uninstalled"'; then v='insta
 # shellcheck disable=SC2086 # The program and the verb may be several words.
 printf %s "$RUNBOOK_VALUES" | $h $v "$n" "$@" -n "$ns" --create-namespace --wait --timeout 24h --description "$d" --values - ;;
 back) $h rollback "$n" "$1" -n "$ns" --wait --timeout 24h ;;
+# A rollback makes a new revision, so the objects of the release stand for it.
+state) last | grep -qE 'release: not found|"status":"uninstalled"' || $h get manifest "$n" -n "$ns" | sha256sum ;;
+unset)
+if $h get manifest "$n" -n "$ns" | grep -qE '^kind: *"?PersistentVolumeClaim'; then
+echo "uninstalling $n may delete its PVCs with their data: save them, then run \`$h uninstall $n -n $ns --keep-history\` and undo again" >&2
+exit 1
+fi
+$h uninstall "$n" -n "$ns" --keep-history ;;
 remove) $h uninstall "$n" -n "$ns" --keep-history ;;
 esac

@@ -79,7 +79,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     };
     if wanted.state == State::Absent {
         let change = compose(&down).follow().change(format!("stop the services of {path}")).undo(compose(&up));
-        change.done_when(same("gone")).alters([&own]).run()?;
+        change.checked_by(same("gone")).done_when(same("gone")).alters([&own, "quorum:down"]).run()?;
         return Ok(());
     }
     if wanted.pull {
@@ -94,7 +94,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     }
     let change = compose(&up).follow().change(format!("start the services of {path}"));
     let change = match is_none {
-        true => change.undo(compose(&down)),
+        true => change.undo(compose(&down)).checked_by(same("none")).alters(["quorum:up"]),
         // The file is as it was when an undo comes to it, where a step of the run wrote it.
         false => change.undo_by_hand(format!("`docker compose up -d` in {path} on {}", machine.name())),
     };

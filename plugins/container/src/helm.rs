@@ -64,7 +64,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         let change = remove().change(format!("uninstall {name} from {namespace}")).done_when(helm("gone"));
         // Without a revision there is nothing to remove, or it is a plan.
         let back = helm("back").args([before.unwrap_or_default()]);
-        change.undo(back).alters([&facet]).run()?;
+        change.undo(back).guarded_by(helm("state")).alters([&facet]).run()?;
         return Ok(());
     }
     let Some(chart) = &wanted.chart else { invalid!("give `chart`") };
@@ -90,9 +90,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let change = set.change(summary).done_when(helm("same").env("RUNBOOK_SPEC", &spec));
     let change = match before {
         Some(revision) => change.undo(helm("back").args([revision])),
-        None => change.undo(remove()),
+        None => change.undo(helm("unset")),
     };
-    change.alters([&facet]).run()?;
+    change.guarded_by(helm("state")).alters([&facet]).run()?;
     Ok(())
 }
 

@@ -58,7 +58,12 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let fetch = || machine.cmd([engine, "pull", name]).privileged().follow();
     if wanted.state == State::Absent {
         let change = image("remove").change(format!("remove the image {name}")).done_when(image("gone"));
-        change.undo(fetch()).alters(&facets).run()?;
+        change
+            .undo(fetch())
+            .guarded_by(image("there"))
+            .undo_loses(format!("the removed image itself: {name} was fetched again, and may be a newer one"))
+            .alters(&facets)
+            .run()?;
         return Ok(());
     }
     let before = image("id").observe().if_known()?.map(|output| output.text()).unwrap_or_default();
@@ -77,6 +82,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         change
             .done_when(image(if folder.is_empty() { "there" } else { "built" }))
             .undo(back())
+            .guarded_by(image("id"))
             .alters(&facets)
             .run()?;
     }

@@ -42,7 +42,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let was_out = login("out").observe().if_known()?.is_none_or(|output| output.success());
     let change = with("login").change(format!("log in to {registry} as {user}")).done_when(with("in"));
     let change = match was_out {
-        true => change.undo(login("logout")),
+        true => change.undo(login("logout")).guarded_by(with("in")),
         false => change.undo_by_hand(format!("`{engine} login {registry}` as before on {}", machine.name())),
     };
     change.alters(&facet).run()?;

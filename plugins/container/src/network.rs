@@ -35,8 +35,12 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let remove = || network("rm").arg(name);
     let change = match wanted.state {
         State::Present => create().change(format!("make the network {name}")).done_when(look("there")).undo(remove()),
-        State::Absent => remove().change(format!("remove the network {name}")).done_when(look("gone")).undo(create()),
+        State::Absent => remove()
+            .change(format!("remove the network {name}"))
+            .done_when(look("gone"))
+            .undo(create())
+            .undo_loses(format!("the settings of the network {name}: it has the `options` of the step")),
     };
-    change.alters([&facet]).run()?;
+    change.checked_by(look("there")).alters([&facet]).run()?;
     Ok(())
 }

@@ -174,6 +174,11 @@ impl<'a> Container<'a> {
         self.script(BACK, "back").args([restart, running])
     }
 
+    /// Reads one field of the container.
+    fn field(&self, format: &str) -> Cmd<'a> {
+        self.machine.cmd([self.engine.program(), "container", "inspect", "--format", format, self.name]).privileged()
+    }
+
     fn alters(&self) -> [String; 1] {
         [self.facet()]
     }
@@ -211,20 +216,31 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
             let old = old.flatten();
             let change = it.script(ASIDE, "aside").change(format!("remove the container {name}"));
             let change = change.done_when(it.script(GONE, "gone"));
-            change.undo(it.back(old.as_ref())).alters(it.alters()).run()?;
+            change
+                .undo(it.back(old.as_ref()))
+                .guarded_by(it.field("{{.Id}}"))
+                .alters(it.alters())
+                .alters(["quorum:down"])
+                .run()?;
             return Ok(());
         }
         (Some(Some(old)), State::Stopped) if wanted.image.is_none() => {
             if old.running == "true" {
-                let change = simple("stop").change(format!("stop the container {name}")).undo(simple("start"));
-                change.alters(it.alters()).run()?;
+                let change = simple("stop")
+                    .change(format!("stop the container {name}"))
+                    .undo(simple("start"))
+                    .checked_by(it.field("{{.State.Running}}"));
+                change.alters(it.alters()).alters(["quorum:down"]).run()?;
             }
             return Ok(());
         }
         (Some(Some(old)), State::Started) if wanted.image.is_none() => {
             if old.running != "true" {
-                let change = simple("start").change(format!("start the container {name}")).undo(simple("stop"));
-                change.alters(it.alters()).run()?;
+                let change = simple("start")
+                    .change(format!("start the container {name}"))
+                    .undo(simple("stop"))
+                    .checked_by(it.field("{{.State.Running}}"));
+                change.alters(it.alters()).alters(["quorum:up"]).run()?;
             }
             return Ok(());
         }
@@ -256,12 +272,18 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         }
         (Some(true), State::Started) | (Some(false), State::Stopped) => {}
         (Some(true), _) => {
-            let change = simple("stop").change(format!("stop the container {name}")).undo(simple("start"));
-            change.alters(it.alters()).run()?;
+            let change = simple("stop")
+                .change(format!("stop the container {name}"))
+                .undo(simple("start"))
+                .checked_by(it.field("{{.State.Running}}"));
+            change.alters(it.alters()).alters(["quorum:down"]).run()?;
         }
         (Some(false), _) => {
-            let change = simple("start").change(format!("start the container {name}")).undo(simple("stop"));
-            change.alters(it.alters()).run()?;
+            let change = simple("start")
+                .change(format!("start the container {name}"))
+                .undo(simple("stop"))
+                .checked_by(it.field("{{.State.Running}}"));
+            change.alters(it.alters()).alters(["quorum:up"]).run()?;
         }
         (None, state) => {
             let summary = match &old {
@@ -270,7 +292,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
             };
             let envs = wanted.env.iter().map(|(name, value)| (name.clone(), value.clone()));
             let run = it.script(RUN, "run").args(argv).env("RUNBOOK_SPEC", &spec).envs(envs).follow();
-            let change = run.change(summary).undo(it.back(old.as_ref())).alters(it.alters());
+            let change =
+                run.change(summary).undo(it.back(old.as_ref())).guarded_by(it.field("{{.Id}}")).alters(it.alters());
+            let change = change.alters(old.is_none().then_some("quorum:up"));
             if wanted.replaced {
                 change.repeats().run()?
             } else {

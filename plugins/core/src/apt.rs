@@ -3,7 +3,7 @@
 use runbook_sdk::Cmd;
 use runbook_sdk::prelude::*;
 
-use crate::package::{Input, State, join, with_some};
+use crate::package::{Input, State, join, removal_state, with_some};
 
 /// Somebody else's apt-get (unattended-upgrades) is waited out for five minutes; lock files are never removed.
 const WAIT: [&str; 2] = ["--option", "DPkg::Lock::Timeout=300"];
@@ -57,7 +57,7 @@ pub(crate) fn converge(machine: &Machine, input: &Input) -> Result<Vec<String>> 
                 false if there.is_empty() => change.undo(remove(machine, names)),
                 false => change.undo(quiet(with_some(machine, ["remove", "apt", ""], names, &missing))),
             };
-            change.done_when(satisfied(machine, names)).run()?;
+            change.guarded_by(removal_state(machine, "apt", &missing)).done_when(satisfied(machine, names)).run()?;
         }
         State::Absent if there.is_empty() => {}
         State::Absent => {
@@ -73,6 +73,16 @@ pub(crate) fn converge(machine: &Machine, input: &Input) -> Result<Vec<String>> 
                 (some(verb, also), some("install", if input.recommends { "" } else { "no-install-recommends" }))
             };
             let change = taken.change(format!("remove {}", join(&there))).undo(back);
+            let change = change.checked_by(satisfied(machine, names));
+            let change = match input.purge {
+                true => {
+                    change.undo_loses(format!("the configuration and data that purging {} has deleted", join(&there)))
+                }
+                false if input.autoremove => {
+                    change.undo_loses(format!("other packages that were removed with {}", join(&there)))
+                }
+                false => change,
+            };
             change.done_when(gone(machine, names)).run()?;
         }
     }
@@ -87,11 +97,15 @@ fn unseen(machine: &Machine, input: &Input, is_pinned: bool) -> Result<Vec<Strin
         State::Present | State::Latest => (
             install(machine, input, is_pinned.then_some(PINNED))
                 .change(format!("install {all}"))
-                .undo(remove(machine, names)),
+                .undo(remove(machine, names))
+                .guarded_by(removal_state(machine, "apt", &Vec::from_iter(names))),
             satisfied(machine, names),
         ),
         State::Absent => (
-            remove(machine, names).change(format!("remove {all}")).undo(install(machine, input, None)),
+            remove(machine, names)
+                .change(format!("remove {all}"))
+                .undo(install(machine, input, None))
+                .checked_by(satisfied(machine, names)),
             gone(machine, names),
         ),
     };

@@ -69,6 +69,10 @@ pub(crate) struct CommandInput {
     /// Program and arguments that undo it. Without them, you have to undo it by hand.
     #[input(min_items = 1)]
     undo: Option<Vec<String>>,
+    /// A command that prints the state of what the program changes, and changes nothing. `undo` runs only if it prints the same as right
+    /// after the program, and must bring back what it printed before. Without it, an undo says "ran, not checked".
+    #[input(min_items = 1)]
+    undo_state: Option<Vec<String>>,
     #[input(flatten)]
     effects: Effects,
 }
@@ -76,11 +80,15 @@ pub(crate) struct CommandInput {
 /// What stands under `with` of `script`.
 #[derive(Input)]
 pub(crate) struct ScriptInput {
-    /// The script. It ends at the first command that fails (`sh -e`). Pass values from elsewhere in `args` or `env`, not in
-    /// its text.
+    /// The script. It ends at the first command that fails (`sh -e`), except in a pipe: there only the last command counts, unless
+    /// you set `pipefail`. Pass values from elsewhere in `args` or `env`, not in its text.
     #[input(min_length = 1)]
     script: String,
-    /// Its arguments: "$1", "$2" and so on. `unless` and `undo` get them, too.
+    /// A pipe fails if any of its commands fails, in all scripts of the step. If the host's `sh` can't do that, as dash up to 0.5.12,
+    /// they run in bash, BusyBox's ash, ksh or mksh. If it has none of those, the step fails before anything runs.
+    #[input(default = false)]
+    pipefail: bool,
+    /// Its arguments: "$1", "$2" and so on. `unless`, `undo` and `undo_state` get them, too.
     #[input(default, min_items = 1)]
     args: Vec<String>,
     /// If this path exists, it's already done, and nothing runs.
@@ -95,6 +103,10 @@ pub(crate) struct ScriptInput {
     /// Script that undoes it. Without one, you have to undo it by hand.
     #[input(min_length = 1)]
     undo: Option<String>,
+    /// A script that prints the state of what the main script changes, and changes nothing. `undo` runs only if it prints the same as
+    /// right after the main script, and must bring back what it printed before. Without it, an undo says "ran, not checked".
+    #[input(min_length = 1)]
+    undo_state: Option<String>,
     #[input(flatten)]
     effects: Effects,
 }
@@ -145,14 +157,18 @@ pub(crate) struct Outputs {
 }
 
 pub(crate) fn command(input: CommandInput) -> Result<Outputs> {
-    let CommandInput { argv, creates, unless, way, undo, effects } = input;
+    let CommandInput { argv, creates, unless, way, undo, undo_state, effects } = input;
     let shown = if effects.secret_output { &argv[..argv.len().min(1)] } else { &argv };
     let summary = format!("run {}", shown.join(" "));
-    Program { argv, creates, unless, undo, summary, way, effects }.run()
+    Program { argv, creates, unless, undo, undo_state, summary, way, effects }.run()
 }
 
 pub(crate) fn script(input: ScriptInput) -> Result<Outputs> {
-    let ScriptInput { script, args, creates, unless, way, undo, effects } = input;
+    let ScriptInput { script, pipefail, args, creates, unless, way, undo, undo_state, effects } = input;
+    if pipefail {
+        require_pipefail()?;
+    }
+    let shell = |script: String| if pipefail { shell_with_pipefail(script) } else { shell(script) };
     let summary = match effects.secret_output {
         true => "run the script, whose output is a secret".to_owned(),
         false => format!("run the script: {}", first_line(&script)),
@@ -167,8 +183,8 @@ pub(crate) fn script(input: ScriptInput) -> Result<Outputs> {
     };
     // The others get them where they ask for them: `cd "$1" && rm -r ./*` must never be without.
     let other = |script: String| if asks_for_arguments(&script) { whole(script) } else { shell(script) };
-    let (unless, undo) = (unless.map(other), undo.map(other));
-    Program { argv: whole(script), creates, unless, undo, summary, way, effects }.run()
+    let (unless, undo, undo_state) = (unless.map(other), undo.map(other), undo_state.map(other));
+    Program { argv: whole(script), creates, unless, undo, undo_state, summary, way, effects }.run()
 }
 
 /// Whether "$1", "${2}", "$@" and the like stand in a script.
@@ -184,6 +200,23 @@ pub(crate) fn shell(script: String) -> Vec<String> {
     vec!["sh".to_owned(), "-e".to_owned(), "-c".to_owned(), script]
 }
 
+/// Runs a script in the first shell that has `set -o pipefail`.
+const PIPEFAIL: &str = include_str!("../scripts/pipefail.sh");
+
+fn shell_with_pipefail(script: String) -> Vec<String> {
+    vec!["sh".to_owned(), "-c".to_owned(), PIPEFAIL.to_owned(), "pipefail".to_owned(), script]
+}
+
+/// Fails if the host has no such shell. Otherwise, `unless` or `exit_codes` could take that for the answer of a script.
+fn require_pipefail() -> Result<()> {
+    let machine = Machine::target("host")?;
+    let probe = machine.cmd(shell_with_pipefail(":".to_owned())).reads(["package"]).observe().if_known()?;
+    match probe.filter(|output| !output.success()) {
+        Some(output) => fail!("`pipefail` doesn't work on {}: {}", machine.name(), output.stderr_text()),
+        None => Ok(()),
+    }
+}
+
 pub(crate) fn first_line(script: &str) -> String {
     let mut lines = script.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     let first = lines.next().unwrap_or_default();
@@ -195,6 +228,7 @@ struct Program {
     creates: Option<TargetPath>,
     unless: Option<Vec<String>>,
     undo: Option<Vec<String>>,
+    undo_state: Option<Vec<String>>,
     summary: String,
     way: Way,
     effects: Effects,
@@ -204,8 +238,11 @@ impl Program {
     fn run(self) -> Result<Outputs> {
         // What a command of the owner writes is for people: it may be any amount.
         let machine = Machine::target("host")?.brief();
-        let Self { argv, creates, unless, undo, summary, way, effects } = self;
+        let Self { argv, creates, unless, undo, undo_state, summary, way, effects } = self;
         let judge = Judge::new(&way.changed_when)?;
+        if undo_state.is_some() && undo.is_none() {
+            invalid!("`undo_state` needs `undo`");
+        }
         let good = &way.exit_codes;
         if effects.secret_output && matches!(judge, Judge::StdoutMatches(_)) {
             invalid!("changed_when: nothing can be matched with an output that is a secret; use an exit code");
@@ -260,6 +297,10 @@ impl Program {
         let change = match undo {
             Some(undo) => change.undo(cmd(undo)),
             None if effects.harmless => change.harmless(),
+            None => change,
+        };
+        let change = match undo_state {
+            Some(state) => change.guarded_by(cmd(state)),
             None => change,
         };
         match change.run_unjudged()? {

@@ -16,6 +16,10 @@ pub(crate) struct Input {
     /// Script that undoes it. The host runs it by itself if nobody logs in over a new connection within `window`.
     #[input(min_length = 1)]
     undo: String,
+    /// A script that prints the state of what `script` changes, and changes nothing. `runbook undo` runs `undo` only if it prints the same
+    /// as right after `script`, and checks that it prints the same as before. Without it, an undo says "ran, not checked".
+    #[input(min_length = 1)]
+    undo_state: Option<String>,
     /// If this script succeeds (exit code 0), it's already done, and nothing else runs. It must not change anything.
     /// Without it, `script` runs every time.
     #[input(min_length = 1)]
@@ -44,7 +48,7 @@ pub(crate) struct Outputs {
 
 pub(crate) fn converge(input: Input) -> Result<Outputs> {
     let machine = Machine::target("host")?;
-    let Input { script, undo, unless, env, window, addresses, alters } = input;
+    let Input { script, undo, undo_state, unless, env, window, addresses, alters } = input;
     let summary = format!(
         "run the script: {}; taken back unless {} can be reached again within {window}",
         first_line(&script),
@@ -59,7 +63,10 @@ pub(crate) fn converge(input: Input) -> Result<Outputs> {
     }
     let change = cmd(script).change(summary).confirmed(cmd(undo), window, addresses).alters(alters);
     let change = if guarded { change } else { change.repeats() };
-    change.run()?;
+    match undo_state {
+        Some(state) => change.guarded_by(cmd(state)).run()?,
+        None => change.run()?,
+    };
     Ok(Outputs { changed: true })
 }
 

@@ -3,6 +3,7 @@
 use runbook_sdk::prelude::*;
 
 use crate::files::set_rights;
+use crate::tree;
 
 /// What stands under `with`.
 #[derive(Input)]
@@ -36,6 +37,9 @@ pub(crate) const GET: &str = include_str!("../scripts/download.sh");
 /// Takes that back.
 pub(crate) const UNGET: &str = include_str!("../scripts/download-undo.sh");
 
+/// Does the same, but keeps the file that is there.
+const UNGET_ASIDE: &str = include_str!("../scripts/download-aside.sh");
+
 /// Whether it is there.
 pub(crate) const GOT: &str = include_str!("../scripts/downloaded.sh");
 
@@ -67,6 +71,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     get.change(format!("fetch {url} to {path}"))
         .done_when(got([&sum, &url, newest]))
         .undo(unget)
+        .guarded_by(tree::file_state(&machine, &path))
+        .or_aside(machine.cmd(["sh", "-e", "-c", UNGET_ASIDE, "unget-aside", tree::ASIDE, &path, was]).privileged())
         .alters(&facets)
         .run()?;
     set_rights(&machine.files(), &path, mode, owner, group)

@@ -3,6 +3,8 @@
 use runbook_sdk::Cmd;
 use runbook_sdk::prelude::*;
 
+use crate::tree;
+
 /// What stands under `with`.
 #[derive(Input)]
 pub(crate) struct Wanted {
@@ -39,6 +41,12 @@ pub(crate) struct Found {
 /// Takes a commit: of a branch on that branch, else by itself. `$5` is the branch.
 pub(crate) const TAKE: &str = include_str!("../scripts/git.sh");
 
+/// Goes back to the earlier branch and commit.
+const BACK: &str = include_str!("../scripts/git-back.sh");
+
+/// Prints what an undo could destroy.
+const STATE: &str = include_str!("../scripts/git-state.sh");
+
 pub(crate) fn converge(wanted: Wanted) -> Result<Found> {
     let Wanted { repo, path, version, key, accept_new_host, create_only, force } = wanted;
     let key = key.map(|key| format!(" -i '{}' -o IdentitiesOnly=yes", key.replace('\'', "'\\''")));
@@ -64,7 +72,13 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Found> {
         return Ok(Found { commit: before.clone(), before: Some(before.clone()) });
     }
     // Whether an undo may remove the folder. Recorded once for a run: a later look sees what this step cloned itself.
-    let is_new = before.is_none() && run::baseline("new", &is_free(&machine, &path)?)?;
+    let (is_new, has_folder) = match before {
+        Some(_) => (false, true),
+        None => {
+            let entries = entries(&machine, &path)?;
+            (run::baseline("new", &(entries.unwrap_or_default() == 0))?, entries.is_some())
+        }
+    };
     let is_commit = version.len() == 40 && version.chars().all(|c| c.is_ascii_hexdigit());
     let found = if is_commit { None } else { remote(&machine, &repo, &version, ssh.clone()).if_known()? };
     // In a plan, before git is there to ask, the name stands for its commit.
@@ -94,12 +108,25 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Found> {
         None if commit == version => format!("clone {repo} to {path}, at {}", short(&version)),
         None => format!("clone {repo} to {path}, at {} ({version})", short(&commit)),
     });
+    let state = |of: &str| machine.cmd(["sh", "-c", STATE, of, &path]).privileged();
     let change = match &before {
         Some(_) if !lost.is_empty() => {
             change.undo_by_hand(format!("what was changed in {path} on {} is lost: {lost}", machine.name()))
         }
-        Some(before) => change.undo(take(before)),
-        None if is_new => change.undo(machine.cmd(["rm", "-rf", &path]).privileged()),
+        Some(before) => {
+            // Exit code 1: it's on no branch.
+            let branch = git(&["symbolic-ref", "--quiet", "--short", "HEAD"]).observe()?.ok_if(&[0, 1])?.text();
+            let back = machine.cmd(["sh", "-e", "-c", BACK, "git-back", &path, before, &branch]).privileged();
+            change.undo(back).guarded_by(state("checkout"))
+        }
+        None if is_new => {
+            // An empty folder that was there before stays.
+            let remove = match has_folder {
+                true => machine.cmd(["find", &format!("{path}/"), "-mindepth", "1", "-delete"]),
+                false => machine.cmd(["rm", "-rf", &path]),
+            };
+            change.undo(remove.privileged()).guarded_by(state("clone")).or_aside(tree::aside(&machine, &path))
+        }
         None => {
             change.undo_by_hand(format!("remove the clone from {path} on {}: files were there before", machine.name()))
         }
@@ -112,13 +139,13 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Found> {
     Ok(Found { commit, before })
 }
 
-/// Whether nothing is in the folder. With a `.git` in it, it's a repository without a commit, or a clone that was cut off.
-fn is_free(machine: &Machine, path: &str) -> Result<bool> {
-    let entries = machine.files().list(path).if_found().if_known()?.flatten().unwrap_or_default();
+/// Counts what is in the folder; none if there's no folder. With a `.git` in it, it's a repository without a commit, or a clone that was cut off.
+fn entries(machine: &Machine, path: &str) -> Result<Option<usize>> {
+    let Some(entries) = machine.files().list(path).if_found().if_known()?.flatten() else { return Ok(None) };
     if !entries.is_empty() && !entries.iter().any(|entry| entry.name == ".git") {
         conflict!("{path} on {} isn't a git repository, but has files in it: move them away first", machine.name());
     }
-    Ok(entries.is_empty())
+    Ok(Some(entries.len()))
 }
 
 /// The commit that a name stands for at the repository, and the branch, where it is one.

@@ -102,6 +102,10 @@ struct Undo {
     /// The body of the request as JSON, instead of `body`.
     #[input(secret)]
     json: Option<Value>,
+    /// A URL whose answer to a GET shows the state of what the request changes, without times or counters. The undo is sent only if the
+    /// answer is the same as right after the request, and must bring back the earlier one. Without it, an undo says "ran, not checked".
+    #[input(pattern = "^https?://")]
+    state: Option<String>,
 }
 
 /// What stands under `outputs`. A guard that held leaves out all but `changed`.
@@ -146,6 +150,10 @@ pub(crate) fn converge(input: Input) -> Result<Outputs> {
     let change = match undo {
         Some(undo) => {
             let method = undo.method.as_deref().unwrap_or(&method);
+            let change = match &undo.state {
+                Some(state) => change.guarded_by(&request("GET", state, None)?),
+                None => change,
+            };
             change.undo(&request(method, undo.url.as_deref().unwrap_or(&url), content(undo.body, undo.json)?)?)
         }
         None if harmless => change.harmless(),

@@ -37,6 +37,7 @@ mod scratch;
 mod secret;
 mod service;
 mod snap;
+mod tree;
 mod unpack;
 mod wait;
 

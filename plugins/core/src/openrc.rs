@@ -80,15 +80,17 @@ impl<'a> Service<'a> {
     fn enable(&self, wanted: bool) -> Result<()> {
         let levels = self.runlevels().observe()?.lines();
         let update = |verb: &str, level: &str| self.machine.cmd(["rc-update", verb, self.name, level]).privileged();
-        let alters = |level: &str| [self.facet(), format!("path:/etc/runlevels/{level}/{}", self.name)];
+        let alters = |level: &str| {
+            [self.facet(), format!("path:/etc/runlevels/{level}/{}", self.name), "quorum:none".to_owned()]
+        };
         if wanted && levels.is_empty() {
             let change = update("add", "default").change(format!("enable {}", self.name)).done_when(self.runlevels());
-            change.undo(update("delete", "default")).alters(alters("default")).run()?;
+            change.undo(update("delete", "default")).checked_by(self.runlevels()).alters(alters("default")).run()?;
         }
         for level in levels.iter().filter(|_| !wanted) {
             let of = if level == "default" { String::new() } else { format!(" in the runlevel {level}") };
             let change = update("delete", level).change(format!("disable {}{of}", self.name));
-            change.undo(update("add", level)).alters(alters(level)).run()?;
+            change.undo(update("add", level)).checked_by(self.runlevels()).alters(alters(level)).run()?;
         }
         Ok(())
     }
@@ -100,13 +102,13 @@ impl<'a> Service<'a> {
 
     fn start(&self) -> Result<()> {
         let change = self.cmd("start").change(format!("start {}", self.name)).done_when(self.status());
-        change.undo(self.cmd("stop")).alters(self.alters()).run()?;
+        change.undo(self.cmd("stop")).checked_by(self.status()).alters(self.alters()).alters(["quorum:up"]).run()?;
         Ok(())
     }
 
     fn stop(&self) -> Result<()> {
         let change = self.cmd("stop").change(format!("stop {}", self.name));
-        change.undo(self.cmd("start")).alters(self.alters()).run()?;
+        change.undo(self.cmd("start")).checked_by(self.status()).alters(self.alters()).alters(["quorum:down"]).run()?;
         Ok(())
     }
 

@@ -2,7 +2,7 @@
 
 use runbook_sdk::prelude::*;
 
-use crate::package::{Input, State, join, with_some};
+use crate::package::{Input, State, join, removal_state, with_some};
 
 /// What differs between the managers.
 pub(crate) struct Manager {
@@ -75,6 +75,11 @@ impl Manager {
                 };
                 let install = change(&words).change(format!("install {}", join(&missing)));
                 let back = if there.is_empty() { change(self.remove) } else { with_some("remove", &missing) };
+                // The others refuse to remove what another package needs.
+                let install = match self.remove[0] {
+                    "dnf" => install.guarded_by(removal_state(machine, "dnf", &missing)),
+                    _ => install.checked_by(look("installed")),
+                };
                 install.undo(back).done_when(look("installed")).run()?;
             }
             State::Absent if there.is_empty() => {}
@@ -87,7 +92,7 @@ impl Manager {
                     false => (with_some("remove", &there), with_some("install", &there)),
                 };
                 let remove = remove.change(format!("remove {}", join(&there))).undo(back);
-                remove.done_when(look("removed")).run()?;
+                remove.checked_by(look("installed")).done_when(look("removed")).run()?;
             }
         }
         Ok(before)

@@ -105,6 +105,13 @@ pub(crate) fn with_some<'a>(machine: &'a Machine, how: [&str; 3], names: &[Strin
     machine.cmd(["sh", "-e", "-c", SOME, what, manager, &marks, option]).args(names)
 }
 
+const NEEDED_BY: &str = include_str!("../scripts/packages-needed.sh");
+
+/// Reads all that removing these packages would remove: apt and dnf take along what depends on them.
+pub(crate) fn removal_state<'a>(machine: &'a Machine, manager: &str, names: &[&String]) -> Cmd<'a> {
+    machine.cmd(["sh", "-c", NEEDED_BY, manager]).args(names.iter().copied()).privileged()
+}
+
 /// "a, b".
 pub(crate) fn join(names: &[&String]) -> String {
     names.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ")

@@ -22,6 +22,9 @@ pub(crate) const SET: &str = include_str!("../scripts/rights-set.sh");
 /// Sets those of a list: owner, group, mode, path.
 pub(crate) const BACK: &str = include_str!("../scripts/rights-back.sh");
 
+/// Reads those of the paths in such a list.
+const STATE: &str = include_str!("../scripts/rights-state.sh");
+
 pub(crate) fn converge(machine: &Machine, path: &str, rights: &Rights) -> Result<()> {
     let mode = |mode: &Option<Mode>| mode.map(|mode| format!("{:o}", mode.bits())).unwrap_or_default();
     let (folders, files) = (mode(&rights.folders), mode(&rights.files));
@@ -47,7 +50,8 @@ pub(crate) fn converge(machine: &Machine, path: &str, rights: &Rights) -> Result
     let change = match differing.filter(|found| found.len() <= MOST && found.iter().all(is_whole)) {
         Some(found) => {
             let list = found.join("\n") + "\n";
-            change.undo(machine.cmd(["sh", "-e", "-c", BACK, "back", path]).stdin(list).privileged())
+            let state = machine.cmd(["sh", "-c", STATE, "rights", path]).stdin(list.clone()).privileged();
+            change.undo(machine.cmd(["sh", "-e", "-c", BACK, "back", path]).stdin(list).privileged()).guarded_by(state)
         }
         None => change.undo_by_hand(format!("set the earlier modes and owners in {path} on {}", machine.name())),
     };

@@ -169,7 +169,7 @@ impl<'a> Service<'a> {
 
     fn reload(&self) -> Result<()> {
         let reload = self.ctl().arg("daemon-reload").privileged();
-        reload.change("reload the definitions of systemd").harmless().alters(["service"]).run()?;
+        reload.change("reload the definitions of systemd").harmless().alters(["service", "quorum:none"]).run()?;
         Ok(())
     }
 
@@ -234,6 +234,11 @@ impl<'a> Service<'a> {
         format!("service:{}:{part}", self.name)
     }
 
+    /// Enabling and masking leave it running.
+    fn alters_boot(&self) -> [String; 2] {
+        [self.part("enabled"), "quorum:none".to_owned()]
+    }
+
     fn systemctl(&self, verb: &str) -> Cmd<'a> {
         self.ctl().args([verb, self.name]).privileged()
     }
@@ -253,7 +258,7 @@ impl<'a> Service<'a> {
             _ => {}
         }
         let change = self.systemctl("enable").change(format!("enable {}", self.name)).done_when(self.is("enabled"));
-        change.undo(self.systemctl("disable")).alters([self.part("enabled")]).run()?;
+        change.undo(self.systemctl("disable")).checked_by(self.is("enabled")).alters(self.alters_boot()).run()?;
         Ok(())
     }
 
@@ -280,26 +285,36 @@ impl<'a> Service<'a> {
 
     fn switch_off(&self) -> Result<()> {
         let change = self.systemctl("disable").change(format!("disable {}", self.name));
-        change.undo(self.systemctl("enable")).alters([self.part("enabled")]).run()?;
+        change.undo(self.systemctl("enable")).checked_by(self.is("enabled")).alters(self.alters_boot()).run()?;
         Ok(())
     }
 
     fn mask(&self, masked: bool) -> Result<()> {
         let (verb, back) = if masked { ("mask", "unmask") } else { ("unmask", "mask") };
         let change = self.systemctl(verb).change(format!("{verb} {}", self.name)).undo(self.systemctl(back));
-        change.alters([self.part("enabled")]).run()?;
+        change.checked_by(self.ctl().args(["is-enabled", self.name])).alters(self.alters_boot()).run()?;
         Ok(())
     }
 
     fn start(&self) -> Result<()> {
         let change = self.systemctl("start").change(format!("start {}", self.name)).done_when(self.is("active"));
-        change.undo(self.systemctl("stop")).alters(self.alters()).run()?;
+        change
+            .undo(self.systemctl("stop"))
+            .checked_by(self.is("active"))
+            .alters(self.alters())
+            .alters(["quorum:up"])
+            .run()?;
         Ok(())
     }
 
     fn stop(&self) -> Result<()> {
         let change = self.systemctl("stop").change(format!("stop {}", self.name));
-        change.undo(self.systemctl("start")).alters(self.alters()).run()?;
+        change
+            .undo(self.systemctl("start"))
+            .checked_by(self.is("active"))
+            .alters(self.alters())
+            .alters(["quorum:down"])
+            .run()?;
         Ok(())
     }
 

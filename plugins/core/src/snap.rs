@@ -11,6 +11,9 @@ use crate::package::{Input, State};
 /// snapd changes a snap only once at a time, and says so with this exit code.
 const BUSY: i32 = 10;
 
+/// Undoes an installation, and keeps the data.
+const REMOVE: &str = include_str!("../scripts/snap-remove.sh");
+
 pub(crate) fn converge(machine: &Machine, input: &Input) -> Result<()> {
     let names = &input.names;
     if (input.channel.is_some() || input.classic) && names.len() != 1 {
@@ -46,7 +49,9 @@ pub(crate) fn converge(machine: &Machine, input: &Input) -> Result<()> {
                     _ => change,
                 };
                 if missing.len() == names.len() {
-                    change.undo(snap(machine, "remove", names)).run_unjudged()
+                    let remove =
+                        machine.cmd(["sh", "-e", "-c", REMOVE, "snap-remove"]).args(names).privileged().follow();
+                    change.undo(remove).checked_by(machine.cmd(["snap", "list"]).args(names)).run_unjudged()
                 } else {
                     change.undo_by_hand(format!("snap remove {}", missing.join(" "))).run_unjudged()
                 }

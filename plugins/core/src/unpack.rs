@@ -3,6 +3,7 @@
 use runbook_sdk::prelude::*;
 
 use crate::rights::{self, Rights};
+use crate::tree;
 
 /// What stands under `with`.
 #[derive(Input)]
@@ -94,7 +95,10 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     };
     let change = unpack.privileged().change(format!("unpack {name} to {path}")).done_when(done);
     let change = match is_new {
-        true => change.undo(machine.cmd(["rm", "-rf", &path]).privileged()),
+        true => change
+            .undo(machine.cmd(["rm", "-rf", &path]).privileged())
+            .guarded_by(tree::folder_state(&machine, &path))
+            .or_aside(tree::aside(&machine, &path)),
         false => change.undo_by_hand(format!("put back what {name} wrote over in {path} on {}", machine.name())),
     };
     change.alters([format!("path:{path}")]).run()?;

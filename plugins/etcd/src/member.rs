@@ -53,7 +53,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Members> {
             }
             // With a vote it would count at once, before it runs.
             let add = etcd.ctl("add", &[peer, name]).change(format!("let {name} join as a learner"));
-            add.done_when(ctl("listed")).undo(ctl("remove")).alters(["etcd"]).run()?;
+            add.done_when(ctl("listed")).undo(ctl("remove")).checked_by(ctl("listed")).alters(["etcd"]).run()?;
             let more = format!("{name}={peer}");
             let known = cluster.initial(name);
             return Ok(Members { initial_cluster: format!("{known},{more}") });

@@ -63,7 +63,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     ]);
     let restore = restore.privileged().follow().change(format!("restore {path} into {data}")).done_when(is_done());
     let back = machine.cmd(["sh", "-e", "-c", BACK, "back", data]).privileged();
-    restore.undo(back).alters([format!("path:{data}"), "etcd".to_owned()]).run()?;
+    let database = machine.cmd(["sha256sum", &format!("{data}/member/snap/db")]).privileged();
+    restore.undo(back).checked_by(database).alters([format!("path:{data}"), "etcd".to_owned()]).run()?;
     Ok(())
 }
 

@@ -37,7 +37,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
     // Without a limit it waits for ever on an endpoint that is dead.
     let save = etcd.ctl("run", &["--command-timeout=10m", "snapshot", "save", path]).follow();
     let save = save.change(format!("save a snapshot to {path}")).harmless().repeats();
-    save.alters([format!("path:{path}")]).run()?;
+    save.alters([format!("path:{path}"), "quorum:none".to_owned()]).run()?;
     let whole = machine.cmd(["sh", "-c", WHOLE, "whole", path]).privileged().reads([format!("path:{path}")]);
     ensure!(whole.observe()?.success(), "{path} on {} is damaged: its digest is another one", machine.name());
     let file = machine.files().source(path)?;

@@ -1,6 +1,9 @@
 // What Home Assistant switches, over its REST API.
 
-import { Machine, baseline, conflict, ensure, fail, inverse, invalid, pause } from "runbook-sdk";
+import { Machine, baseline, checkedBy, conflict, ensure, fail, inverse, invalid, pause } from "runbook-sdk";
+
+/** Prints 1 if the thing is on. The whole answer has times in it, which differ after an undo. */
+const IS_ON = `curl --fail --silent --max-time 30 --header "@$1" "$2" | grep -cE '"state": ?"on"'`;
 
 export const plugin = { actions: { switched: { converge, verify } } };
 
@@ -63,11 +66,15 @@ class House {
       ],
       { files: { auth: ["Authorization: ", this.authorization] }, timeout: 60 },
     );
+    const isOn = this.machine.cmd(["sh", "-c", IS_ON, "is-on", "{auth}", `${this.url}/api/states/${entity}`], {
+      files: { auth: ["Authorization: ", this.authorization] },
+    });
     const headers = { authorization: this.authorization, "content-type": "application/json" };
     return this.machine.httpChange(`switch ${entity} ${state}`, service(state), {
       headers,
       body,
       undo: inverse(back),
+      check: checkedBy(isOn),
       alters: [`homeassistant:${entity}`],
     });
   }

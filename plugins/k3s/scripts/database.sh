@@ -60,3 +60,4 @@ q -e 'drop table `kine-loading`'
 ;;
 back-mysql*) q -e "rename table kine to \`undone-$n\`, \`$n\` to kine" ;;
 esac
+[ "$0" != back ] || echo "note: the data that were loaded, and all that was written since, were moved aside to undone-$n in the database"

@@ -24,8 +24,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let words: [&str; 3] = [&wanted.config, &wanted.path, &aside];
     let full = machine.cmd(["sh", "-c", DATABASE, "full"]).args(words).privileged().reads(["k3s:database"]);
     let sh = |verb: &str| machine.cmd(["sh", "-e", "-c", DATABASE, verb]).args(words).privileged();
-    let load = sh("load").change(format!("load {} into the database of k3s", &*wanted.path)).done_when(full);
-    let load = if aside.is_empty() { load.harmless() } else { load.undo(sh("back")) };
+    let load = sh("load").change(format!("load {} into the database of k3s", &*wanted.path)).done_when(full.clone());
+    let load = if aside.is_empty() { load.harmless() } else { load.undo(sh("back")).checked_by(full) };
     load.alters(["k3s:database"]).run()?;
     Ok(())
 }

@@ -64,7 +64,18 @@ n=$((n+1)); [ $n -lt 120 ] || { echo "etcd doesn't stop, although its manifest i
 sleep 1
 done
 ! mountpoint -q $d 2>/dev/null || d=$d/member
-[ ! -e $d ] || mv $d "$d.undone-$(date +%s)" ;;
+aside=$d.undone-$(date +%s)
+if [ -e $d ]; then mv $d "$aside"; echo "note: $d was moved aside to $aside"; fi ;;
 forget) ctl delete node --ignore-not-found "$1" ;;
-reset) clean ;;
+reset)
+# kubeadm deletes the data of etcd, with all that was created in the cluster since, and the keys that belong to them.
+if [ -e /var/lib/etcd/member ]; then
+aside=/var/lib/etcd.undone-$(date +%s)
+mkdir -m 700 "$aside"
+cp -a $k "$aside/kubernetes"
+# Hard links get what etcd writes until it has stopped. From a disk of its own, it has to be a copy.
+cp -al /var/lib/etcd/member "$aside/" 2>/dev/null || { rm -rf "$aside/member"; cp -a /var/lib/etcd/member "$aside/"; }
+echo "note: the data of etcd and $k were moved aside to $aside"
+fi
+clean ;;
 esac

@@ -37,7 +37,11 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     }
     let init = change(&machine, "init", &[&address]).args(options).follow();
     let init = init.change(format!("begin a cluster, with its control plane at {address}"));
-    init.done_when(look(&machine, "made", &[])).undo(change(&machine, "reset", &[])).alters(ALTERS).run()?;
+    init.done_when(look(&machine, "made", &[]))
+        .undo(change(&machine, "reset", &[]))
+        .checked_by(look(&machine, "made", &[]))
+        .alters(ALTERS)
+        .run()?;
     Ok(())
 }
 

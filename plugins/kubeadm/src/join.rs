@@ -49,14 +49,14 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let listed = || look(&member, "listed", &[&name]);
     let joined = || look(&machine, "joined", &[&id]);
     let invite = change(&member, "invite", &[role]).secret_output("invitation").change(format!("let {name} join"));
-    let invite = invite.done_when(listed()).undo_if(listed(), change(&member, "forget", &[&name]));
+    let invite = invite.done_when(listed()).undo_if(listed(), change(&member, "forget", &[&name])).checked_by(listed());
     let words = match invite.alters(["kubeadm:tokens"]).run()? {
         Outcome::Done(output) => output.text(),
         _ => String::new(),
     };
     let join = change(&machine, "join", &[]).stdin(words).follow();
     let join = join.change(format!("join the cluster of {} as a {role} node", member.name())).done_when(joined());
-    if join.undo(change(&machine, "reset", &[])).alters(ALTERS).run()? == Outcome::Planned {
+    if join.undo(change(&machine, "reset", &[])).checked_by(joined()).alters(ALTERS).run()? == Outcome::Planned {
         return Ok(());
     }
     wait_ready(&member, &name)

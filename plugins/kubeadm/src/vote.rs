@@ -78,12 +78,16 @@ pub(crate) fn converge(_: Nothing) -> Result<()> {
 
     let listed = || etcdctl(&member, "listed", &[&url]);
     let add = etcdctl(&member, "add", &[&url, &name]).change(format!("let {name} join etcd, without a vote yet"));
-    let add = add.done_when(listed()).undo_if(listed(), etcdctl(&member, "remove", &[&url])).alters(["etcd"]);
+    let add = add
+        .done_when(listed())
+        .undo_if(listed(), etcdctl(&member, "remove", &[&url]))
+        .checked_by(listed())
+        .alters(["etcd"]);
     let is_planned = add.run()? == Outcome::Planned;
     let made = look(&machine, "room", &[]).reads(["path:/var/lib/etcd"]);
-    let room = change(&machine, "room", &[]).change("make a folder for the data of etcd").done_when(made);
+    let room = change(&machine, "room", &[]).change("make a folder for the data of etcd").done_when(made.clone());
     // An undo comes here once the manifest is gone. The next try needs an empty folder.
-    room.undo(change(&machine, "aside", &[])).alters(["path:/var/lib/etcd"]).run()?;
+    room.undo(change(&machine, "aside", &[])).checked_by(made).alters(["path:/var/lib/etcd"]).run()?;
     let model = its.read_text(MANIFEST)?;
     let mine = files.read_text_if_found(MANIFEST)?;
     // Once it has data, the list of members in it counts no more.

@@ -43,6 +43,12 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         State::Disabled => ("disable", off, on, DISABLED),
     };
     let change = switch.follow().change(format!("{verb} the add-on {name}"));
-    change.done_when(script(&machine, look, &[&name])).undo(back).alters([SERVICE]).run()?;
+    let is_so = || script(&machine, look, &[&name]);
+    let change = change.done_when(is_so()).undo(back).checked_by(is_so());
+    let change = match state {
+        State::Enabled => change,
+        State::Disabled => change.undo_loses(format!("the earlier settings and data of the add-on {name}")),
+    };
+    change.alters([SERVICE]).run()?;
     Ok(())
 }

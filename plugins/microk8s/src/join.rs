@@ -53,7 +53,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let token = script(&member, TOKEN, &[]).secret_output("token");
     let token = token.change(format!("let {name} join")).done_when(listed());
     let forget = member.cmd([MICROK8S, "remove-node", &name]).privileged();
-    let token = token.undo_if(listed(), forget).alters(["microk8s:tokens"]).run()?;
+    let token = token.undo_if(listed(), forget).checked_by(listed()).alters(["microk8s:tokens"]).run()?;
     let token = match token {
         Outcome::Done(output) => output.text(),
         _ => String::new(),
@@ -61,7 +61,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let join = script(&machine, JOIN, &[&address]).args(wanted.worker.then_some("--worker")).stdin(token).follow();
     let join = join.change(format!("join the cluster of {other}")).done_when(joined());
     let leave = machine.cmd([MICROK8S, "leave"]).privileged();
-    if join.undo(leave).alters([SERVICE]).run()? == Outcome::Planned {
+    if join.undo(leave).checked_by(joined()).alters([SERVICE]).run()? == Outcome::Planned {
         return Ok(());
     }
     wait_ready(&member, &name)

@@ -18,6 +18,8 @@ pub(crate) struct Wanted {
 
 /// snapd changes a snap only once at a time, and says so with this exit code.
 const BUSY: i32 = 10;
+/// Removes the snap, and keeps its data.
+const REMOVE: &str = include_str!("../../core/scripts/snap-remove.sh");
 /// What a new node changes.
 const ALTERS: [&str; 4] = [SERVICE, "snap", "path:/snap", "path:/var/snap"];
 
@@ -42,7 +44,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
             let summary = format!("install MicroK8s {channel}");
             let install = || {
                 let change = snap(&["install", "microk8s", "--classic", &from]).change(&summary).done_when(list());
-                change.undo(snap(&["remove", "microk8s"])).alters(ALTERS).run_unjudged()
+                let remove = machine.cmd(["sh", "-e", "-c", REMOVE, "snap-remove", "microk8s"]).privileged().follow();
+                change.undo(remove).checked_by(list()).alters(ALTERS).run_unjudged()
             };
             outcome = insist(&summary, install)?;
         }
@@ -61,15 +64,21 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     }
     if hold && !row.as_ref().is_some_and(|row| row.is_held) {
         let held = script(&machine, HELD, &[]);
-        let change = snap(&["refresh", "--hold", "microk8s"]).change("hold its updates").done_when(held);
-        change.undo(snap(&["refresh", "--unhold", "microk8s"])).alters(["snap:hold"]).run()?;
+        let change = snap(&["refresh", "--hold", "microk8s"]).change("hold its updates").done_when(held.clone());
+        change.undo(snap(&["refresh", "--unhold", "microk8s"])).checked_by(held).alters(["snap:hold"]).run()?;
     }
     if outcome == Outcome::Planned {
         return Ok(());
     }
     if status(&machine)? == Status::Stopped {
         let start = microk8s(&machine, ["start"]).change("start MicroK8s").done_when(script(&machine, STARTED, &[]));
-        if start.undo(microk8s(&machine, ["stop"])).alters([SERVICE]).run()? == Outcome::Planned {
+        if start
+            .undo(microk8s(&machine, ["stop"]))
+            .checked_by(script(&machine, STARTED, &[]))
+            .alters([SERVICE])
+            .run()?
+            == Outcome::Planned
+        {
             return Ok(());
         }
     }

@@ -310,7 +310,16 @@ impl Site {
             self.machine.name(),
             wish.window
         );
-        let change = self.cmd(TAKE, takeover.commit()).change(summary);
+        // An undo writes the earlier settings over these.
+        let settings = match takeover.how {
+            How::Netplan(changes) | How::Interfaces(changes) => {
+                self.root(["sha256sum"]).args(changes.iter().map(|change| &change.path))
+            }
+            How::Profile { uuid, .. } => {
+                self.root(["nmcli", "-g", "ipv4.method,ipv4.addresses,ipv4.gateway,ipv4.dns", "con", "show", uuid])
+            }
+        };
+        let change = self.cmd(TAKE, takeover.commit()).change(summary).guarded_by(settings);
         change.confirmed(self.cmd(TAKE, takeover.revert()), wish.window, &wish.confirm_at).alters(READS).run()?;
         if wish.mode == Mode::Primary {
             info!(

@@ -1,11 +1,14 @@
 """Disks, by what smartctl says of them."""
 
-from runbook_sdk import AT_STEP_END_IF_CHANGED, Conflict, Machine, Plugin, ensure, fail, harmless, inverse
+from runbook_sdk import AT_STEP_END_IF_CHANGED, Conflict, Machine, Plugin, checked_by, ensure, fail, harmless, inverse
 
 plugin = Plugin()
 
 # smartctl's exit code is a set of bits. These two say that it was not able to ask; the others tell of the disk.
 NOT_ASKED = 0b11
+
+# Succeeds while the disk is being tested.
+IS_TESTING = """smartctl --json --xall "$1" | grep -qE 'remaining_percent|current_self_test_completion_percent'"""
 
 
 @plugin.converge("tested")
@@ -15,8 +18,12 @@ def tested(inputs):
     refuse_unhealthy(disk, device, inputs["max_reallocated"])
     if not being_tested(disk) and hours_since_test(disk) > inputs["max_age_hours"]:
         abort = machine.cmd(["smartctl", "--abort", device], privileged=True)
+        is_testing = machine.cmd(["sh", "-c", IS_TESTING, "testing", device], privileged=True)
         machine.cmd(["smartctl", "--test=long", device], privileged=True).change(
-            f"start a long self-test of {device}", undo=inverse(abort), alters=[f"disk:{device}"]
+            f"start a long self-test of {device}",
+            undo=inverse(abort),
+            check=checked_by(is_testing),
+            alters=[f"disk:{device}"],
         )
     return {"model": disk["model_name"], "serial": disk["serial_number"], "hours": hours(disk)}
 

@@ -27,6 +27,6 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         Some(old) => change.undo(set(old)),
         None => change.undo(machine.cmd(["update-alternatives", "--auto", name]).privileged()),
     };
-    change.alters([format!("path:{link}")]).run()?;
+    change.guarded_by(machine.cmd(["readlink", &link])).alters([format!("path:{link}")]).run()?;
     Ok(())
 }

@@ -17,18 +17,19 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let path = &*wanted.path;
     let facet = [format!("path:{path}")];
     let setcap = |words: &[&str]| machine.cmd(["setcap"]).args(words.iter().copied()).arg(path).privileged();
-    let look = machine.cmd(["getcap", path]).privileged().reads(&facet).observe().if_known()?;
+    let getcap = || machine.cmd(["getcap", path]).privileged().reads(&facet);
+    let look = getcap().observe().if_known()?;
     let old = look.map(|output| output.ok().map(|output| output.text())).transpose()?.unwrap_or_default();
     // "/usr/bin/ping cap_net_raw=ep", and nothing where it has none.
     let old = old.strip_prefix(path).map(|old| old.trim_start_matches(" =").trim()).filter(|old| !old.is_empty());
     let Some(capabilities) = &wanted.capabilities else {
         let Some(old) = old else { return Ok(()) };
         let change = setcap(&["-r"]).change(format!("take {old} from {path}"));
-        change.undo(setcap(&[old])).alters(&facet).run()?;
+        change.undo(setcap(&[old])).guarded_by(getcap()).alters(&facet).run()?;
         return Ok(());
     };
     let is_so = setcap(&["-q", "-v", capabilities]).reads(&facet);
     let change = setcap(&[capabilities]).change(format!("give {path} {capabilities}"));
-    change.done_when(is_so).undo(setcap(&[old.unwrap_or("-r")])).alters(&facet).run()?;
+    change.done_when(is_so).undo(setcap(&[old.unwrap_or("-r")])).guarded_by(getcap()).alters(&facet).run()?;
     Ok(())
 }

@@ -6,6 +6,7 @@ use runbook_sdk::prelude::*;
 use runbook_sdk::{Cmd, State};
 
 use crate::firewalld::{self, Entry};
+use crate::undo;
 
 /// What stands under `with`.
 #[derive(Input)]
@@ -219,20 +220,21 @@ fn ufw(machine: &Machine, rules: &[Rule], wanted: &Wanted) -> Result<()> {
         let (tuple, file) = rule.tuple();
         // ufw has one rule about the same connections: another verb takes its place.
         let old = read(file)?.lines().find_map(|line| noted(line, &tuple));
+        let line = format!("### tuple ### {} {tuple}", rule.verb);
+        let is_noted = || machine.cmd(["grep", "-qxF", "--", &line, file]).privileged().reads(["path:/etc/ufw"]);
         match (old.as_deref() == Some(rule.verb), wanted.state) {
             (false, State::Present) => {
-                let change = add(rule.verb).change(rule.said());
+                let change = add(rule.verb).change(rule.said()).checked_by(is_noted());
                 if old.is_some() || rule.verb == "deny" {
                     risky(change, old.map_or_else(delete, |old| add(&old)), wanted.window)?;
                     continue;
                 }
-                let noted = format!("### tuple ### {} {tuple}", rule.verb);
-                let noted = machine.cmd(["grep", "-qxF", "--", &noted, file]).privileged().reads(["path:/etc/ufw"]);
-                let change = change.done_when(noted).undo(delete());
+                let change = change.done_when(is_noted()).undo(delete());
                 change.alters(["firewall", "path:/etc/ufw", "path:/run/ufw.lock"]).run()?;
             }
             (true, State::Absent) => {
-                risky(delete().change(format!("{} no more", rule.said())), add(rule.verb), wanted.window)?;
+                let change = delete().change(format!("{} no more", rule.said())).checked_by(is_noted());
+                risky(change, add(rule.verb), wanted.window)?;
             }
             (true, State::Present) | (false, State::Absent) => {}
         }
@@ -247,16 +249,17 @@ fn ufw(machine: &Machine, rules: &[Rule], wanted: &Wanted) -> Result<()> {
         let set = |policy: Policy| ufw(&["default", policy.words().0, direction]);
         let usual = if direction == "incoming" { Policy::Deny } else { Policy::Allow };
         let change = set(policy).change(format!("{} {direction} connections that no rule is about", policy.words().0));
-        risky(change, set(old.unwrap_or(usual)), wanted.window)?;
+        risky(change.guarded_by(undo::state(machine, "ufw-policy", key)), set(old.unwrap_or(usual)), wanted.window)?;
     }
     let Some(enabled) = wanted.enabled else { return Ok(()) };
     let status = files.read_text_if_found("/etc/ufw/ufw.conf").if_known()?.flatten();
     let is_on = status.map(|text| text.lines().any(|line| line.trim().eq_ignore_ascii_case("enabled=yes")));
     let (on, off) = (ufw(&["--force", "enable"]), ufw(&["disable"]));
+    let state = undo::state(machine, "ufw-on", "");
     match (is_on.unwrap_or(!enabled), enabled) {
-        (false, true) => risky(on.change("turn ufw on"), off, wanted.window),
+        (false, true) => risky(on.change("turn ufw on").checked_by(state), off, wanted.window),
         (true, false) => {
-            off.change("turn ufw off").undo(on).alters(["firewall", "path:/etc/ufw"]).run()?;
+            off.change("turn ufw off").undo(on).checked_by(state).alters(["firewall", "path:/etc/ufw"]).run()?;
             Ok(())
         }
         _ => Ok(()),
@@ -277,11 +280,13 @@ fn with_firewalld(machine: &Machine, rules: &[Rule], wanted: &Wanted) -> Result<
         let (on, off) = (["enable", "--now", "firewalld"], ["disable", "--now", "firewalld"]);
         let systemctl = |words: [&str; 3]| machine.cmd(["systemctl"]).args(words).privileged();
         let look = machine.cmd(["systemctl", "is-active", "--quiet", "firewalld"]).reads(["service:firewalld"]);
-        let is_on = look.observe().if_known()?.map_or(!enabled, |output| output.success());
+        let is_on = look.clone().observe().if_known()?.map_or(!enabled, |output| output.success());
         match (is_on, enabled) {
-            (false, true) => risky(systemctl(on).change("turn firewalld on"), systemctl(off), wanted.window)?,
+            (false, true) => {
+                risky(systemctl(on).change("turn firewalld on").checked_by(look), systemctl(off), wanted.window)?
+            }
             (true, false) => {
-                let change = systemctl(off).change("turn firewalld off").undo(systemctl(on));
+                let change = systemctl(off).change("turn firewalld off").undo(systemctl(on)).checked_by(look);
                 change.alters(["firewall", "service:firewalld"]).run()?;
             }
             _ => {}
@@ -338,7 +343,9 @@ fn nftables(machine: &Machine, ruleset: &str, window: Period) -> Result<()> {
         let script = |text: &str, what: &str| {
             machine.cmd(["sh", "-e", "-c", text, what, path]).env("RUNBOOK_RULES", rules).privileged()
         };
-        let change = script(COMMIT, "load").change("take the rules of nftables");
+        let change = script(COMMIT, "load")
+            .change("take the rules of nftables")
+            .guarded_by(undo::state(machine, "nftables", path));
         let change = change.confirmed(script(REVERT, "undo"), window, [] as [&str; 0]);
         change.alters(["firewall".to_owned(), format!("path:{path}")]).run()?;
     }
@@ -358,8 +365,8 @@ fn nftables(machine: &Machine, ruleset: &str, window: Period) -> Result<()> {
         let update = |verb: &str| machine.cmd(["rc-update", verb, "nftables", "boot"]);
         (with_openrc(), update("add"), update("delete"))
     };
-    let change = on.privileged().change("load the rules of nftables at each boot").done_when(look);
-    change.undo(off.privileged()).alters(reads).run()?;
+    let change = on.privileged().change("load the rules of nftables at each boot").done_when(look.clone());
+    change.undo(off.privileged()).checked_by(look).alters(reads).run()?;
     Ok(())
 }
 

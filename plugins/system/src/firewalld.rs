@@ -33,7 +33,7 @@ pub(crate) fn set(machine: &Machine, entry: &Entry<'_>, state: State, window: Pe
             continue;
         }
         let (verb, back) = if state == State::Present { ("add", "remove") } else { ("remove", "add") };
-        let change = run(verb).change(format!("{summary}{when}"));
+        let change = run(verb).change(format!("{summary}{when}")).checked_by(run("query"));
         // Who gets in no more may be us.
         if state == State::Absent || (refuses && saved.is_none()) {
             risky(change, run(back), window)?;
@@ -75,6 +75,7 @@ pub(crate) fn belong(machine: &Machine, zone: &str, item: &str, state: State, wi
                 run(old, "change"),
             ),
         };
+        let change = change.guarded_by(look(""));
         // Who belongs to another zone from now on may be us.
         if saved.is_none() {
             risky(change, back, window)?;

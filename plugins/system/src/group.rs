@@ -4,6 +4,7 @@ use runbook_sdk::State;
 use runbook_sdk::prelude::*;
 
 use crate::accounts::{ALTERS, Accounts, Tools, privileged};
+use crate::undo;
 
 /// What stands under `with`.
 #[derive(Input)]
@@ -42,23 +43,29 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         privileged(&machine, &argv)
     };
     let removing = || privileged(&machine, &[remove, &name]);
+    let entry = || undo::state(&machine, "group", &name);
     match (accounts.group(&name), state) {
         (None, State::Absent) => {}
         (Some(group), State::Absent) => {
             let members = group.members.join(",");
             let again = privileged(&machine, &["sh", "-e", "-c", AGAIN, "again", &name, &group.gid, &members]);
-            removing().change(format!("remove the group {name}")).undo(again).alters(ALTERS).run()?;
+            removing()
+                .change(format!("remove the group {name}"))
+                .undo(again)
+                .guarded_by(entry())
+                .alters(ALTERS)
+                .run()?;
         }
         (None, State::Present) => {
             let change = adding(gid.as_deref()).change(format!("add the group {name}")).undo(removing());
-            change.alters(ALTERS).run()?;
+            change.guarded_by(entry()).alters(ALTERS).run()?;
         }
         (Some(group), State::Present) => {
             let Some(gid) = gid.filter(|gid| *gid != group.gid) else { return Ok(()) };
             ensure!(tools == Tools::Shadow, "{} has no groupmod: install the package `shadow` first", machine.name());
             let modify = |gid: &str| privileged(&machine, &["groupmod", "--gid", gid, &name]);
             let change = modify(&gid).change(format!("give the group {name} the number {gid}"));
-            change.undo(modify(&group.gid)).alters(ALTERS).run()?;
+            change.undo(modify(&group.gid)).guarded_by(entry()).alters(ALTERS).run()?;
         }
     }
     Ok(())

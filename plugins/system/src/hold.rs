@@ -22,7 +22,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         invalid!("names: {wrong:?} isn't a package name");
     }
     let look = machine.cmd(["apt-mark", "showhold"]).args(&wanted.names).reads(["package", "path:/var/lib/dpkg"]);
-    let held = look.observe().if_known()?.map(|output| output.ok().map(|output| output.lines())).transpose()?;
+    let held = look.clone().observe().if_known()?.map(|output| output.ok().map(|output| output.lines())).transpose()?;
     let differs = |name: &&String| held.as_ref().is_none_or(|held| held.contains(name) != wanted.held);
     let names: Vec<&String> = wanted.names.iter().filter(differs).collect();
     if names.is_empty() {
@@ -31,6 +31,6 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let mark = |word: &str| machine.cmd(["apt-mark", word]).args(names.iter().map(|name| name.as_str())).privileged();
     let (now, back) = if wanted.held { ("hold", "unhold") } else { ("unhold", "hold") };
     let said = names.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
-    mark(now).change(format!("{now} {said}")).undo(mark(back)).alters(["package"]).run()?;
+    mark(now).change(format!("{now} {said}")).undo(mark(back)).checked_by(look).alters(["package"]).run()?;
     Ok(())
 }

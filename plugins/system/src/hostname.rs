@@ -29,7 +29,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         let set = |name: &str| machine.cmd(["hostname", name]).privileged();
         let change = set(&name).change(format!("call it {name}"));
         let change = match &old {
-            Some(old) => change.undo(set(old)),
+            Some(old) => change.undo(set(old)).guarded_by(machine.cmd(["hostname"])),
             None => change.undo_by_hand(format!("call {} what it was called before", machine.name())),
         };
         change.alters(["hostname"]).run()?;

@@ -2,6 +2,8 @@
 
 use runbook_sdk::prelude::*;
 
+use crate::undo;
+
 /// Kind of a key.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Input)]
 pub(crate) enum Kind {
@@ -54,7 +56,10 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Made> {
     let change = match has_private {
         // A private key that was there before isn't ours to remove.
         true => change.harmless(),
-        false => change.undo(machine.cmd(["rm", "-f", path, &public]).privileged()),
+        false => change
+            .undo(machine.cmd(["rm", "-f", path, &public]).privileged())
+            .guarded_by(undo::tree(&machine, "whole", &[path, &public]))
+            .or_aside(undo::aside(&machine, &[path, &public])),
     };
     change.alters(&facets).run()?;
     Ok(Made { public: machine.files().read_text(&public)?.trim().to_owned() })

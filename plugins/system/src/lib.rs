@@ -27,6 +27,7 @@ mod selinux;
 mod settings;
 mod sysctl;
 mod timezone;
+mod undo;
 mod upgrade;
 mod user;
 mod zone;

@@ -3,6 +3,7 @@
 use runbook_sdk::prelude::*;
 
 use crate::settings::edit_lines;
+use crate::undo;
 
 /// What stands under `with`.
 #[derive(Input)]
@@ -41,6 +42,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
             .done_when(script("there").reads([format!("module:{name}")]))
             // One that is in use by then stays.
             .undo(script("unload").privileged())
+            .checked_by(undo::state(&machine, "idle-module", name))
             .alters([format!("module:{name}"), "sysctl".to_owned()])
             .run()?;
     }

@@ -3,6 +3,7 @@
 use runbook_sdk::prelude::*;
 
 use crate::settings::edit_lines;
+use crate::undo;
 
 const FSTAB: &str = "/etc/fstab";
 
@@ -72,7 +73,12 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let Some(line) = line else {
         let mounted = is_mounted().observe().if_known()?.is_none_or(|output| output.success());
         if mounted {
-            run(&["umount", &path]).change(format!("unmount {path}")).undo(mount()).alters(alters).run()?;
+            run(&["umount", &path])
+                .change(format!("unmount {path}"))
+                .undo(mount())
+                .checked_by(is_mounted())
+                .alters(alters)
+                .run()?;
         }
         if wanted.state == State::Absent && old.is_some() {
             let summary = format!("take {path} out of {FSTAB}");
@@ -116,14 +122,19 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         if now.is_empty() || now.get(3) == new.get(3) {
             return Ok(());
         }
-        let remount = |options: &str| run(&["mount", "-o", &format!("remount,{options}"), &path]);
+        let remount = |options: &str| run(&["mount", "-o", &format!("remount,{options}")]);
         let earlier = now.get(3).copied().unwrap_or("defaults");
-        let change = remount(&wanted.options).change(format!("mount {path} with the options {}", wanted.options));
-        change.undo(remount(earlier)).alters(alters).run()?;
+        let change =
+            remount(&wanted.options).arg(&path).change(format!("mount {path} with the options {}", wanted.options));
+        // With the source, mount doesn't add the options of /etc/fstab, which are still the new ones then.
+        let back = remount(earlier).args([new[0], &path]);
+        change.undo(back).guarded_by(undo::state(&machine, "mount-options", new[1])).alters(alters).run()?;
         return Ok(());
     }
     let change = mount().change(format!("mount {path}")).done_when(is_mounted());
-    let Outcome::Done(output) = change.undo(run(&["umount", &path])).alters(alters).run_unjudged()? else {
+    let Outcome::Done(output) =
+        change.undo(run(&["umount", &path])).checked_by(is_mounted()).alters(alters).run_unjudged()?
+    else {
         return Ok(());
     };
     if differs && !output.success() {

@@ -3,6 +3,8 @@
 use runbook_sdk::State;
 use runbook_sdk::prelude::*;
 
+use crate::undo;
+
 /// What stands under `with`.
 #[derive(Input)]
 pub(crate) struct Wanted {
@@ -31,13 +33,18 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
                 continue;
             }
             let change = npm("uninstall", bare).follow().change(format!("uninstall {bare} with npm"));
-            change.undo(npm("install", bare)).alters(facet).run()?;
+            change
+                .undo(npm("install", bare))
+                .checked_by(undo::state(&machine, "npm-installed", bare))
+                .undo_loses(format!("the version of {bare} that was uninstalled: the newest one was installed"))
+                .alters(facet)
+                .run()?;
             continue;
         }
         let is_new = is_there(bare)? != Some(true);
         let change = npm("install", name).follow().change(format!("install {name} with npm")).done_when(look(name));
         let change = match is_new {
-            true => change.undo(npm("uninstall", bare)),
+            true => change.undo(npm("uninstall", bare)).guarded_by(undo::state(&machine, "npm-version", bare)),
             false => change.undo_by_hand(format!("`npm install --global {bare}@` with the earlier version")),
         };
         change.alters(facet).run()?;

@@ -15,6 +15,9 @@ pub(crate) struct Wanted {
 /// Called as what it is to do.
 pub(crate) const FILE: &str = include_str!("../scripts/package-file.sh");
 
+/// Prints all that removing the package would remove.
+const NEEDED_BY: &str = include_str!("../../core/scripts/packages-needed.sh");
+
 pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let machine = Machine::target("host")?;
     let path = &*wanted.path;
@@ -34,7 +37,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let change = run("install").change(format!("install {path}")).done_when(look("there"));
     let change = match other.is_some_and(|output| output.success()) {
         true => change.undo_by_hand(format!("install the earlier version of what {path} holds on {}", machine.name())),
-        false => change.undo(run("remove")),
+        false => change.undo(run("remove")).guarded_by(machine.cmd(["sh", "-c", NEEDED_BY, "file", path]).privileged()),
     };
     change.run()?;
     Ok(())

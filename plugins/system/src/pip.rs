@@ -3,6 +3,8 @@
 use runbook_sdk::State;
 use runbook_sdk::prelude::*;
 
+use crate::undo;
+
 /// What stands under `with`.
 #[derive(Input)]
 #[input(any_of("names", "requirements"))]
@@ -57,7 +59,11 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         ensure!(file.is_empty(), "`state = \"absent\"` needs `names`, not `requirements`");
         let remove = pip("remove", "").args(&names).follow().change(format!("uninstall {} with pip", names.join(", ")));
         let remove = remove.done_when(pip("gone", "").args(&names).reads(&facets)).alters([&facets[0]]);
-        remove.undo(pip("install", "").args(&wanted.options).args(&names)).run()?;
+        remove
+            .undo(pip("install", "").args(&wanted.options).args(&names))
+            .checked_by(pip("gone", "").args(&names))
+            .undo_loses(format!("the versions of {} that were uninstalled: pip has chosen anew", names.join(", ")))
+            .run()?;
         for name in &wanted.programs {
             files.absent(link(name)).ensure()?;
         }
@@ -71,7 +77,10 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let install = pip("install", file).args(&wanted.options).args(&names).follow();
     let change = install.change(format!("install {} with pip", all.join(", "))).done_when(there);
     let change = if is_new {
-        change.undo(machine.cmd(["rm", "-rf", venv]).privileged())
+        change
+            .undo(machine.cmd(["rm", "-rf", venv]).privileged())
+            .guarded_by(undo::tree(&machine, "python", &[venv]))
+            .or_aside(undo::aside(&machine, &[venv]))
     } else {
         change.undo_by_hand(format!("bring back the earlier versions of {} on {}", all.join(", "), machine.name()))
     };

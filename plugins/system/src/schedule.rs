@@ -127,7 +127,12 @@ pub(crate) fn timer(timer: Timer) -> Result<()> {
         if files.exists(&path("timer")).if_known()? == Some(false) {
             return Ok(());
         }
-        let change = systemctl(&off).change(format!("stop {unit}")).undo(systemctl(&on));
+        let change = systemctl(&off).change(format!("stop {unit}"));
+        // An undo doesn't switch on what was off.
+        let change = match is_on().observe().if_known()?.is_none_or(|output| output.success()) {
+            true => change.undo(systemctl(&on)).checked_by(is_on()),
+            false => change.harmless(),
+        };
         change.alters([format!("service:{unit}")]).run()?;
         // The timer last: without one, nothing is left to do here.
         files.absent(path("service")).ensure()?;
@@ -163,7 +168,7 @@ pub(crate) fn timer(timer: Timer) -> Result<()> {
         }
     }
     let change = systemctl(&on).change(format!("start {unit}")).done_when(is_on()).undo(systemctl(&off));
-    change.alters([format!("service:{unit}")]).run()?;
+    change.checked_by(is_on()).alters([format!("service:{unit}")]).run()?;
     Ok(())
 }
 

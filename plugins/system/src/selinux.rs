@@ -54,7 +54,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         } else {
             let set = |value: &str| machine.cmd(["setenforce", value]).privileged();
             let change = set(now).change(format!("SELinux is {word}")).done_when(is_so(&["mode", word]));
-            change.undo(set(before)).alters(["selinux"]).run()?;
+            change.undo(set(before)).checked_by(is_so(&["mode", word])).alters(["selinux"]).run()?;
         }
     }
     for (name, on) in wanted.booleans.into_iter().flatten() {
@@ -64,7 +64,12 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         let (now, before) = if on { ("on", "off") } else { ("off", "on") };
         let set = |value: &str| machine.cmd(["setsebool", "-P", &format!("{name}={value}")]).privileged();
         let change = set(now).change(format!("SELinux: switch {name} {now}"));
-        change.done_when(is_so(&["boolean", &name, now])).undo(set(before)).alters(["selinux"]).run()?;
+        change
+            .done_when(is_so(&["boolean", &name, now]))
+            .undo(set(before))
+            .checked_by(is_so(&["boolean", &name, now]))
+            .alters(["selinux"])
+            .run()?;
     }
     Ok(())
 }

@@ -84,7 +84,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
             None => format!("set {name} to {value}"),
         });
         let change = match &old {
-            Some(old) => change.undo(set(old)),
+            Some(old) => change.undo(set(old)).guarded_by(machine.cmd(["sysctl", "-n", name]).privileged()),
             None => change.undo_by_hand(format!("set {name} on {} to what it was", machine.name())),
         };
         let facet = [format!("sysctl:{name}")];

@@ -4,6 +4,7 @@ use runbook_sdk::State;
 use runbook_sdk::prelude::*;
 
 use crate::accounts::{ALTERS, Accounts, READS, Tools, User, privileged};
+use crate::undo;
 
 /// What stands under `with`. What is left out stays as it is, or is the system's default for a new user.
 #[derive(Input)]
@@ -86,7 +87,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
             change.harmless()
         } else {
             match no_password(&machine, name)? {
-                Some(none) => change.undo(set(&Text::plain(none))),
+                Some(none) => change.undo(set(&Text::plain(none))).guarded_by(undo::state(&machine, "password", name)),
                 None => change.undo_by_hand(format!("passwd {name} on {}", machine.name())),
             }
         };
@@ -125,7 +126,8 @@ fn lock(machine: &Machine, name: &str, locked: bool) -> Result<()> {
     let word = if locked { "locked" } else { "open" };
     let look = machine.cmd(["sh", "-c", LOCKED, word, name]).privileged().reads(["path:/etc/shadow"]);
     let what = if locked { "lock" } else { "unlock" };
-    let change = set(locked).change(format!("{what} the password of {name}")).done_when(look).undo(set(!locked));
+    let change = set(locked).change(format!("{what} the password of {name}")).done_when(look.clone());
+    let change = change.undo(set(!locked)).checked_by(look);
     change.alters(["path:/etc/shadow"]).run()?;
     Ok(())
 }
@@ -138,6 +140,9 @@ pub(crate) const LOCKED: &str = include_str!("../scripts/password-locked.sh");
 
 /// Whether a user's password is the one in the environment.
 pub(crate) const HAS_HASH: &str = include_str!("../scripts/password-same.sh");
+
+/// Adds a removed user again, with the same numbers and groups.
+const AGAIN: &str = include_str!("../scripts/user-again.sh");
 
 fn exists<'a>(machine: &'a Machine, name: &str) -> runbook_sdk::Cmd<'a> {
     machine.cmd(["id", "-u", name]).reads(READS)
@@ -176,6 +181,7 @@ fn add(machine: &Machine, tools: Tools, wanted: &Wanted) -> Result<()> {
         .change(format!("add the user {name}{}", in_groups(&groups)))
         .done_when(exists(machine, name))
         .undo(privileged(machine, &[remove, name]))
+        .guarded_by(undo::state(machine, "user", name))
         .alters(ALTERS)
         .run()?;
     if tools == Tools::Busybox {
@@ -197,6 +203,7 @@ fn join(machine: &Machine, name: &str, group: &str) -> Result<()> {
     privileged(machine, &["addgroup", name, group])
         .change(format!("put {name} into the group {group}"))
         .undo(privileged(machine, &["delgroup", name, group]))
+        .checked_by(undo::state(machine, "user", name))
         .alters(ALTERS)
         .run()?;
     Ok(())
@@ -245,7 +252,7 @@ fn alter(machine: &Machine, tools: Tools, accounts: &Accounts, user: &User, want
     }
     let modify = |argv: Vec<String>| machine.cmd(argv).arg(name).privileged();
     let change = modify(now).change(format!("change the user {name}: {}", said.join("; ")));
-    change.undo(modify(before)).alters(ALTERS).run()?;
+    change.undo(modify(before)).guarded_by(undo::state(machine, "user", name)).alters(ALTERS).run()?;
     Ok(())
 }
 
@@ -253,25 +260,16 @@ fn remove(machine: &Machine, tools: Tools, accounts: &Accounts, user: &User) -> 
     let (name, group) = (user.name.as_str(), accounts.group_name(&user.gid));
     let groups = accounts.groups_of(name).join(",");
     let User { uid, gid, home, shell, comment, .. } = user;
-    let change = match tools {
-        Tools::Shadow => {
-            // Its own group goes with it.
-            let own = ["--gid", gid];
-            let own = if group == name { ["--user-group", "--no-create-home"] } else { own };
-            let mut again = vec!["useradd", "--uid", uid, "--home-dir", home, "--shell", shell, "--comment", comment];
-            again.extend(own);
-            again.extend(["--groups", &groups, name]);
-            privileged(machine, &["userdel", name])
-                .change(format!("remove the user {name}"))
-                .undo(privileged(machine, &again))
-        }
-        Tools::Busybox => {
-            let again = ["adduser", "-D", "-H", "-u", uid, "-h", home, "-s", shell, "-g", comment, name];
-            privileged(machine, &["deluser", name])
-                .change(format!("remove the user {name}"))
-                .undo(privileged(machine, &again))
-        }
-    };
+    let program = if tools == Tools::Shadow { "userdel" } else { "deluser" };
+    let again = ["sh", "-e", "-c", AGAIN, "user-again", name, uid, gid, &group, home, shell, comment, &groups];
+    let change = privileged(machine, &[program, name])
+        .change(format!("remove the user {name}"))
+        .undo(privileged(machine, &again))
+        .guarded_by(undo::state(machine, "user", name))
+        .undo_loses(format!(
+            "the password of {name}, if there was one: set it with `passwd {name}` on {}",
+            machine.name()
+        ));
     change.alters(ALTERS).run()?;
     Ok(())
 }

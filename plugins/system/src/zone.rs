@@ -4,6 +4,7 @@ use runbook_sdk::State;
 use runbook_sdk::prelude::*;
 
 use crate::firewalld::{Entry, belong, set};
+use crate::undo;
 
 /// What stands under `with`.
 #[derive(Input)]
@@ -51,6 +52,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         let change = make.change(format!("make the zone {}", wanted.name));
         change
             .undo(firewall(&["--permanent", &format!("--delete-zone={}", wanted.name)]))
+            .guarded_by(undo::state(&machine, "zone-settings", &wanted.name))
             .alters(["firewall"])
             .run()?;
         let reload = firewall(&["--reload"]).change("let firewalld read its zones");

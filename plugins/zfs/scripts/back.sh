@@ -9,6 +9,7 @@ if is "$d" && { [ -z "$a" ] || is "$a"; }; then
     zfs rename "$d" "$after"
     [ "$(v type "$after")" != filesystem ] || zfs set canmount=noauto "$after"
     zfs set runbook:moved="$(date +%s)" "$after"
+    echo "note: $d, with all that was written there since, was moved aside to $after"
   fi
 fi
 [ -n "$a" ] && is "$a" || exit 0

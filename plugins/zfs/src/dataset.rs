@@ -157,7 +157,9 @@ fn hand<'a>(machine: &'a Machine, verb: &str, tag: &str, snapshot: &str) -> Cmd<
 pub(crate) fn hold(machine: &Machine, tag: &str, snapshot: &str) -> Result<()> {
     let hold = hand(machine, "hold", tag, snapshot).change(format!("hold {snapshot}"));
     let hold = hold.done_when(is(machine, "held", tag, snapshot)).undo(hand(machine, "release", tag, snapshot));
-    hold.alters(facets(snapshot.split('@').next().unwrap_or_default())).run()?;
+    hold.checked_by(is(machine, "held", tag, snapshot))
+        .alters(facets(snapshot.split('@').next().unwrap_or_default()))
+        .run()?;
     Ok(())
 }
 
@@ -169,7 +171,10 @@ pub(crate) fn hold(machine: &Machine, tag: &str, snapshot: &str) -> Result<()> {
 pub(crate) fn let_go(machine: &Machine, tag: &str, snapshot: &str) -> Result<()> {
     let release = hand(machine, "release", tag, snapshot).change(format!("let go of {snapshot}"));
     let release = release.done_when(is(machine, "free", tag, snapshot)).undo(hand(machine, "hold", tag, snapshot));
-    release.alters(facets(snapshot.split('@').next().unwrap_or_default())).run()?;
+    release
+        .checked_by(is(machine, "free", tag, snapshot))
+        .alters(facets(snapshot.split('@').next().unwrap_or_default()))
+        .run()?;
     Ok(())
 }
 

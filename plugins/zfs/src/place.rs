@@ -75,7 +75,9 @@ impl Clone<'_> {
             place.args(self.properties.iter().flat_map(|(name, value)| ["-o".to_owned(), format!("{name}={value}")]));
         let back = machine.cmd(["sh", "-e", "-c", BACK, "back", dataset, to, &format!("{dataset}{AFTER}{word}")]);
         let place = place.privileged().change(summary).done_when(placed.reads(facets(dataset)));
-        place.undo(back.privileged()).alters(facets(dataset)).run()?;
+        // A dataset keeps its GUID when it's renamed.
+        let guid = machine.cmd(["zfs", "get", "-H", "-o", "value", "guid", dataset]).privileged();
+        place.undo(back.privileged()).checked_by(guid).alters(facets(dataset)).run()?;
         Ok(aside)
     }
 }

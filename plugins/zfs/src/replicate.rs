@@ -108,8 +108,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Replicated> {
     if wanted.readonly && !copy.readonly {
         let set = |value: &str| to.cmd(["zfs", "set", &format!("readonly={value}"), &wanted.target]).privileged();
         let done = to.cmd(["sh", "-c", READONLY, "readonly", &wanted.target]).privileged().reads(facets(&copy.name));
-        let on = set("on").change(format!("keep {} read-only", copy.name)).done_when(done);
-        on.undo(set("off")).alters(facets(&copy.name)).run()?;
+        let on = set("on").change(format!("keep {} read-only", copy.name)).done_when(done.clone());
+        on.undo(set("off")).checked_by(done).alters(facets(&copy.name)).run()?;
     }
     let proof = to.cmd(["zfs", "get", "-Hp", "-o", "value", "guid", &format!("{}@{}", copy.name, theirs.name)]);
     let subject = format!("{}:{}", from.name(), source.name);

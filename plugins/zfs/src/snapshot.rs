@@ -40,9 +40,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Taken> {
         };
         let there =
             machine.cmd(["zfs", "get", "-H", "-o", "value", "guid", &snapshot]).privileged().reads(facets(dataset));
-        let take = zfs("snapshot").change(format!("take the snapshot {snapshot}")).done_when(there);
+        let take = zfs("snapshot").change(format!("take the snapshot {snapshot}")).done_when(there.clone());
         let altered = if *recursive { BELOW.map(str::to_owned) } else { facets(dataset) };
-        take.undo(zfs("destroy")).alters(altered).run()?;
+        take.undo(zfs("destroy")).guarded_by(there).alters(altered).alters(["quorum:none"]).run()?;
     } else if *recursive {
         catch_up(&machine, dataset, name)?;
     }
@@ -73,7 +73,9 @@ fn catch_up(machine: &Machine, dataset: &str, name: &str) -> Result<()> {
     let script = |text: &str, word: &str| machine.cmd(["sh", "-c", text, word, name]).args(&below).privileged();
     let summary = format!("take the missing snapshot {name} of {}", below.join(", "));
     let take = script(LATE, "late").change(summary).done_when(lacking());
-    take.undo(script(DROP, "drop")).alters(BELOW).run()?;
+    let guids = machine.cmd(["zfs", "get", "-H", "-o", "value", "guid"]).privileged();
+    let guids = guids.args(below.iter().map(|one| format!("{one}@{name}")));
+    take.undo(script(DROP, "drop")).guarded_by(guids).alters(BELOW).alters(["quorum:none"]).run()?;
     warn!("{dataset}@{name} is older than the same snapshot of {}", below.join(", "));
     Ok(())
 }
