@@ -82,6 +82,9 @@ fn each_law_that_is_broken_is_found_out() {
         ("panics", 7, "the plugin crashed"),
         ("spins", 7, "it made more than 5000 calls"),
         ("tells", 7, "the secret `token` stands in the journal"),
+        ("forgets", 8, "isn't checked: the change names no read of its state"),
+        ("squints", 8, "isn't checked: its state is the same before and after the change"),
+        ("destroys", 8, "destroys what somebody wrote to /srv/log on n1 after the run"),
     ];
     let actions: Vec<&str> = broken.iter().map(|(action, ..)| *action).chain(["honest"]).collect();
     let lawless = Lawless::new(&actions);
@@ -89,7 +92,17 @@ fn each_law_that_is_broken_is_found_out() {
         let out = lawless.verify(&["--case", action, "--law", &law.to_string()]).code(1);
         out.stdout_has(&format!("{action} breaks law {law}, ")).stdout_has(told);
     }
-    lawless.verify(&["--case", "honest"]).ok().last_line("kept: 7 hold, 0 not judged, 0 broken");
+    lawless.verify(&["--case", "honest"]).ok().last_line("kept: 8 hold, 0 not judged, 0 broken");
+}
+
+#[test]
+fn an_unchecked_undo_is_only_a_warning_for_a_plugin_of_older_interfaces() {
+    for version in ["0.1.0", "0.1.1"] {
+        let plugin = tests_dir().join(format!("kept/{version}/stored/work/lawless.wasm"));
+        let lawless = Lawless { plugin, ..Lawless::new(&["forgets"]) };
+        let out = lawless.verify(&["--law", "8"]).ok().stdout_has("warning: forgets breaks law 8");
+        out.last_line("kept: 0 hold, 0 not judged, 0 broken");
+    }
 }
 
 #[test]
@@ -109,11 +122,11 @@ fn what_cannot_be_judged_is_no_pass() {
     let lawless = Lawless::new(&["honest"]);
     lawless.env.write("cases/honest.world.toml", "[machine.n1.files]\n\"/srv\" = \"no directory\"\n");
     let out = lawless.verify(&[]).ok();
-    out.stdout_has("the case does not end well").last_line("incomplete: 0 hold, 7 not judged, 0 broken");
+    out.stdout_has("the case does not end well").last_line("incomplete: 0 hold, 8 not judged, 0 broken");
     lawless.env.write("cases/honest.world.toml", "[machine.n1]\nfile = 1\n");
     lawless.verify(&[]).code(3).stderr_has("unknown field");
     lawless.verify(&["--case", "none"]).code(2).stderr_has("no case `none`");
-    lawless.verify(&["--law", "8"]).code(2).stderr_has("there is no law 8");
+    lawless.verify(&["--law", "9"]).code(2).stderr_has("there is no law 9");
 }
 
 /// Actions that no case uses, and why. Whoever adds an action adds a case for it, or has a reason that stands here.

@@ -14,6 +14,7 @@ use runbook_engine::vault::Vault;
 use runbook_model::call::{Act, Call, Change, Request, SshAct, Undo as Means};
 use runbook_model::event::{Event, Instance, Record, RunOutcome, StepOutcome, Verb};
 use runbook_model::history::History;
+use runbook_model::plan::Uses;
 use runbook_model::redact::Redactor;
 use runbook_model::words;
 use runbook_world::{Crash, How, State, World};
@@ -158,8 +159,13 @@ impl<'a> Evening<'a> {
 
     /// What was done is taken back.
     pub(crate) async fn undo(&self) -> Result<(Ended, Unwound), Trouble> {
+        self.undo_some(&Undo::default()).await
+    }
+
+    /// Undoes a part of it.
+    pub(crate) async fn undo_some(&self, what: &Undo) -> Result<(Ended, Unwound), Trouble> {
         let header = Header { program: "law".to_owned(), pid: 1, ..Header::default() };
-        let undone = self.engine(Verb::Undo, None)?.undo(&self.case.runbook, &Undo::default(), header).await?;
+        let undone = self.engine(Verb::Undo, None)?.undo(&self.case.runbook, what, header).await?;
         self.goodbye(true).await;
         Ok(undone)
     }
@@ -229,12 +235,20 @@ impl Harness {
         Ok(Undisturbed { before: case.world.clone(), end, records: evening.records(), outcome: ended.outcome, gap })
     }
 
+    /// True if an instance belongs to the plugin under test, and not to one that only helps the case along.
+    pub(crate) fn is_subject(&self, case: &Case, instance: &Instance) -> bool {
+        let step = case.runbook.trail(&instance.step).and_then(|trail| trail.last().copied());
+        self.subject.as_ref().is_none_or(|subject| {
+            step.is_some_and(|step| matches!(&step.uses, Uses::Action { plugin, .. } if *plugin == subject.plugin))
+        })
+    }
+
     /// Whether what an instance leaves is not meant to last.
     pub(crate) fn is_fleeting(&self, case: &Case, instance: &Instance) -> bool {
         let step = case.runbook.trail(&instance.step).and_then(|trail| trail.last().copied());
         let action = step.and_then(|step| match &step.uses {
-            runbook_model::plan::Uses::Action { plugin, action } => self.actions.action(plugin, action),
-            runbook_model::plan::Uses::Include { .. } => None,
+            Uses::Action { plugin, action } => self.actions.action(plugin, action),
+            Uses::Include { .. } => None,
         });
         action.is_some_and(|(action, _)| action.needs_block)
     }

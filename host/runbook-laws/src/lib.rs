@@ -23,6 +23,7 @@ mod evening;
 mod hasty;
 mod hostile;
 mod plans;
+mod preserves;
 mod word;
 
 use std::fmt;
@@ -52,14 +53,24 @@ pub enum Law {
     Notices,
     /// It stays within its grants and limits, and tells no secret.
     Contained,
+    /// An undo command is checked, and destroys nothing that the run didn't write.
+    Preserves,
 }
 
 impl Law {
     /// All of them, in the order of their numbers.
-    pub const ALL: [Self; 7] =
-        [Self::Pure, Self::Predicts, Self::Converges, Self::Resumes, Self::Undoes, Self::Notices, Self::Contained];
+    pub const ALL: [Self; 8] = [
+        Self::Pure,
+        Self::Predicts,
+        Self::Converges,
+        Self::Resumes,
+        Self::Undoes,
+        Self::Notices,
+        Self::Contained,
+        Self::Preserves,
+    ];
 
-    /// From 1 to 7.
+    /// From 1 to 8.
     pub fn number(self) -> usize {
         Self::ALL.iter().position(|law| *law == self).unwrap_or_default() + 1
     }
@@ -80,6 +91,7 @@ impl fmt::Display for Law {
             Self::Undoes => "an undo puts back what was there before",
             Self::Notices => "sabotage is noticed",
             Self::Contained => "it stays within its grants and limits, and tells no secret",
+            Self::Preserves => "an undo is checked, and destroys nothing that the run didn't write",
         })
     }
 }
@@ -96,6 +108,8 @@ pub enum Judgement {
     },
     /// It does not.
     Broken(Breach),
+    /// It does not, but the plugin was built before it could keep this law.
+    Warning(String),
     /// Nobody can say; why.
     Unjudged(String),
 }
@@ -159,18 +173,35 @@ fn judged(tried: Tried) -> Judgement {
     }
 }
 
+/// The plugin that the cases are about.
+#[derive(Debug, Clone)]
+pub struct Subject {
+    /// Its name.
+    pub plugin: String,
+    /// False if it was built for interfaces without undo checks.
+    pub has_undo_checks: bool,
+}
+
 /// Plugins under test.
 pub struct Harness {
     plugins: Arc<dyn Plugins>,
     actions: Arc<dyn Actions>,
     /// Of a law only the trial with this name.
     only: Option<String>,
+    /// None: all plugins are judged alike.
+    subject: Option<Subject>,
 }
 
 impl Harness {
     /// Of a law, `only` selects one trial, as [`Breach::at`] names it.
     pub fn new(plugins: Arc<dyn Plugins>, actions: Arc<dyn Actions>, only: Option<String>) -> Self {
-        Self { plugins, actions, only }
+        Self { plugins, actions, only, subject: None }
+    }
+
+    /// Judges the undo commands of this plugin only.
+    #[must_use]
+    pub fn about(self, subject: Subject) -> Self {
+        Self { subject: Some(subject), ..self }
     }
 
     fn only(&self) -> Option<&str> {
@@ -216,6 +247,7 @@ impl Harness {
             Law::Undoes => self.undoes(case, undisturbed).await,
             Law::Notices => self.notices(case, undisturbed).await,
             Law::Contained => self.contained(case, undisturbed).await,
+            Law::Preserves => self.preserves(case, undisturbed).await,
         }
     }
 }

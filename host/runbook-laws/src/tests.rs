@@ -275,5 +275,5 @@ fn what_gives_no_pass_is_told_apart() {
     for (number, law) in (1..).zip(Law::ALL) {
         assert_eq!((law.number(), Law::numbered(number)), (number, Some(law)));
     }
-    assert_eq!((Law::numbered(0), Law::numbered(8)), (None, None));
+    assert_eq!((Law::numbered(0), Law::numbered(9)), (None, None));
 }

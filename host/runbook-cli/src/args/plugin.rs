@@ -48,6 +48,7 @@ pub(crate) enum Plugin {
   2 a plan predicts what the run does    6 sabotage is noticed
   3 a second run finds nothing to do     7 it stays within its grants and limits,
   4 interrupted, it ends the same          whatever hosts do, and tells no secret
+                                         8 an undo destroys nothing that the run didn't write
 
 Examples:
   runbook plugin verify .                             the project in this folder, with its cases/

@@ -116,6 +116,23 @@ fn tells(_: Input) -> Result<()> {
     Ok(())
 }
 
+/// Law 8: its state is always the same.
+fn squints(_: Input) -> Result<()> {
+    append_and_remove(&["true"])
+}
+
+/// Law 8: its state doesn't cover what its undo removes.
+fn destroys(_: Input) -> Result<()> {
+    append_and_remove(&["test", "-e", "/srv/log"])
+}
+
+fn append_and_remove(state: &[&str]) -> Result<()> {
+    let machine = machine()?;
+    let change = machine.cmd(["append"]).change("append a line").done_when(machine.cmd(["test", "-e", "/srv/log"]));
+    change.undo(machine.cmd(["rm", "-f", "/srv/log"])).guarded_by(machine.cmd(state.iter().copied())).run()?;
+    Ok(())
+}
+
 plugin! {
     manifest: "plugin.toml",
     actions: {
@@ -131,5 +148,7 @@ plugin! {
         "panics" => panics;
         "spins" => spins;
         "tells" => tells;
+        "squints" => squints;
+        "destroys" => destroys;
     }
 }

@@ -39,7 +39,8 @@ pub(crate) async fn run(args: &args::Laws) -> Result<u8, CliError> {
         subject.catalog.0.host().prepare(&plugin).await.map_err(CliError::refused)?;
     }
     let actions = Arc::clone(&subject.catalog) as Arc<dyn Actions>;
-    let harness = Arc::new(Harness::new(subject.catalog.0.host().plugins(), actions, args.at.clone()));
+    let about = runbook_laws::Subject { plugin: subject.name.clone(), has_undo_checks: subject.has_undo_checks() };
+    let harness = Arc::new(Harness::new(subject.catalog.0.host().plugins(), actions, args.at.clone()).about(about));
     let uncovered = subject.uncovered(&cases);
     let mut table = Table::new(&laws, &cases);
     let (mut under_way, mut waiting) = (tokio::task::JoinSet::new(), cases.into_iter().enumerate());
@@ -143,6 +144,13 @@ impl Subject {
         })
     }
 
+    /// False if it was built for interfaces that had no undo checks yet.
+    fn has_undo_checks(&self) -> bool {
+        let is_older =
+            |name: &String| name.starts_with("runbook:") && (name.ends_with("@0.1.0") || name.ends_with("@0.1.1"));
+        !self.catalog.0.loaded(&self.name).is_some_and(|loaded| loaded.imports.iter().any(is_older))
+    }
+
     /// Its actions that no case uses.
     fn uncovered(&self, cases: &[Case]) -> Vec<String> {
         let covered: BTreeSet<String> = cases.iter().flat_map(Case::actions).collect();
@@ -178,7 +186,7 @@ fn laws(args: &args::Laws) -> Result<Vec<Law>, CliError> {
         return Ok(Law::ALL.to_vec());
     }
     let law = |number: &usize| {
-        Law::numbered(*number).ok_or_else(|| CliError::usage(format!("there is no law {number}: they are 1 to 7")))
+        Law::numbered(*number).ok_or_else(|| CliError::usage(format!("there is no law {number}: they are 1 to 8")))
     };
     args.laws.iter().map(law).collect()
 }
@@ -197,6 +205,7 @@ fn word(judgement: &Judgement) -> (&'static str, anstyle::Style) {
     match judgement {
         Judgement::Holds { .. } => ("ok", Styles::GOOD),
         Judgement::Broken(_) => ("BROKEN", Styles::BAD),
+        Judgement::Warning(_) => ("warning", Styles::PERHAPS),
         Judgement::Unjudged(_) => ("-", Styles::PERHAPS),
     }
 }
@@ -260,6 +269,18 @@ impl Table {
                             .or_default()
                             .push(case.clone());
                     }
+                    Judgement::Warning(what) => {
+                        let style = Styles::PERHAPS;
+                        let _ = writeln!(
+                            out,
+                            "\n{style}warning:{style:#} {case} breaks law {number}, {law}\n  {}",
+                            safe(what)
+                        );
+                        let _ = writeln!(
+                            out,
+                            "  the plugin was built for older interfaces: `runbook plugin new --update` brings an SDK with undo checks"
+                        );
+                    }
                     Judgement::Broken(breach) => {
                         let bad = Styles::BAD;
                         let _ =
@@ -291,6 +312,7 @@ fn short(law: Law) -> &'static str {
         Law::Undoes => "5 undo",
         Law::Notices => "6 notice",
         Law::Contained => "7 contain",
+        Law::Preserves => "8 preserve",
     }
 }
 

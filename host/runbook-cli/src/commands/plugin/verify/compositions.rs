@@ -291,6 +291,7 @@ async fn tried(sort: Sort, seed: u64, harness: &Harness, catalog: &Trusted) -> O
     let what = match harness.keeps_its_word(&case).await {
         Judgement::Holds { .. } => return None,
         Judgement::Unjudged(why) => format!("not judged: {why}"),
+        Judgement::Warning(what) => format!("warning: {what}"),
         Judgement::Broken(breach) => format!("{}\n{}", breach.what, breach.calls.join("\n")),
     };
     let described = world.split(PROGRAMS).next().unwrap_or_default();

@@ -1,0 +1,166 @@
+//! Law 8: an undo command is checked, and never destroys what somebody else has written since the run.
+//!
+//! For each change with an undo command, the run ends right after its step. Then somebody writes where the change wrote, and the step is
+//! undone. What they wrote must still be there, in its place or moved aside.
+
+use std::collections::BTreeSet;
+
+use runbook_engine::run::Undo;
+use runbook_model::event::{Event, Verb};
+use runbook_model::history::History;
+use runbook_world::{How, Is, Kind, Node, State, Thing};
+
+use crate::back::touched;
+use crate::evening::{Evening, Made, Undisturbed, calls, made, short};
+use crate::{Breach, Case, Harness, Judgement, Tried, Trouble};
+
+/// What somebody writes after the run.
+const FOREIGN: &str = "written by somebody else after the run";
+
+/// Where somebody writes after the run.
+enum Write {
+    /// Over this file, or into this directory: machine and path.
+    Path(String, String),
+    /// Over these values, each with its machine.
+    Values(Vec<(String, String)>),
+}
+
+impl Harness {
+    pub(crate) async fn preserves(&self, case: &Case, undisturbed: &Undisturbed) -> Tried {
+        match self.try_undo_commands(case, undisturbed).await {
+            Err(Trouble::Breach(breach)) if self.subject.as_ref().is_some_and(|subject| !subject.has_undo_checks) => {
+                Ok(Judgement::Warning(breach.what))
+            }
+            tried => tried,
+        }
+    }
+
+    async fn try_undo_commands(&self, case: &Case, undisturbed: &Undisturbed) -> Tried {
+        let mut trials = 0;
+        let is_judged = |made: &Made<'_>| made.change.act.has_undo_command() && self.is_subject(case, made.instance);
+        for made in made(&undisturbed.records).filter(is_judged) {
+            let name = made.seq.to_string();
+            if !self.is_meant(&name) {
+                continue;
+            }
+            let breach = |what: String| {
+                let what = format!("{}: the undo of `{}` {what}", made.instance, short(&made.diff.summary));
+                Trouble::from(Breach::of(what).at(&name).after(calls(&undisturbed.records, made.seq)))
+            };
+            let Some(check) = &made.change.effect.undo_check else {
+                return Err(breach("isn't checked: the change names no read of its state".to_owned()));
+            };
+            let things = touched(&undisturbed.end, &BTreeSet::from([(made.instance.clone(), made.call)]));
+            let (evening, undo) = self.up_to_the_end_of(case, undisturbed, &made).await?;
+            let writes = writes(&things, &case.world, &evening.world.state(), check.overwrites);
+            evening.undo_some(&undo).await?;
+            evening.gaps()?;
+            trials += 1;
+            if !things.is_empty() && is_blind(&evening, &made) {
+                return Err(breach("isn't checked: its state is the same before and after the change".to_owned()));
+            }
+            for write in writes {
+                let (evening, undo) = self.up_to_the_end_of(case, undisturbed, &made).await?;
+                write.make(&mut evening.world.state());
+                evening.undo_some(&undo).await?;
+                evening.gaps()?;
+                trials += 1;
+                if !has_foreign_data(&evening.world.state()) {
+                    return Err(breach(format!("destroys what somebody wrote to {} after the run", write.place())));
+                }
+            }
+        }
+        Ok(Judgement::holds(trials))
+    }
+
+    /// Runs the case until the step of a change has ended, so that no later step is in the way of its undo.
+    async fn up_to_the_end_of<'a>(
+        &'a self,
+        case: &'a Case,
+        undisturbed: &Undisturbed,
+        made: &Made<'_>,
+    ) -> Result<(Evening<'a>, Undo), Trouble> {
+        let step = &made.instance.step;
+        let is_end = |event: &Event| matches!(event, Event::StepFinished { instance, .. } if instance.step == *step);
+        let end = undisturbed.records.iter().rev().find(|record| is_end(&record.event));
+        let evening = Evening::new(self, case, case.world.clone())?;
+        // The cut makes it end with an error.
+        drop(evening.go(Verb::Exec, end.map(|record| (record.seq, How::Before))).await?);
+        Ok((evening, Undo { step: Some(step.clone()), ..Undo::default() }))
+    }
+}
+
+/// True if the undo found the state of before the change, although the change was still in effect.
+fn is_blind(evening: &Evening<'_>, made: &Made<'_>) -> bool {
+    let Ok(history) = History::of(evening.records()) else { return false };
+    let before = |call: u32| history.states.get(&(made.instance.clone(), call)).and_then(|it| it.before.as_ref());
+    history.stack.iter().filter(|entry| entry.instance == *made.instance).any(|entry| {
+        entry.made().is_some_and(|inverse| inverse.undoes == Some(made.call)) && before(entry.call) == before(made.call)
+    })
+}
+
+/// Where somebody may write. An undo that declares that it doesn't overwrite may switch values and existing files back, but must keep
+/// what is in the files and directories that the change created.
+fn writes(things: &BTreeSet<Thing>, before: &State, now: &State, overwrites: bool) -> Vec<Write> {
+    let (mut writes, mut values) = (Vec::new(), Vec::new());
+    for thing in things {
+        match thing {
+            Thing::Path(machine, path) => {
+                let node = |state: &State| state.machines.get(machine).and_then(|it| it.tree.get(path).cloned());
+                let holds_data = node(now).is_some_and(|node| match node.kind {
+                    // An empty file is only a marker.
+                    Kind::File(content) => !content.is_empty(),
+                    Kind::Directory => true,
+                    Kind::Link(_) => false,
+                });
+                if holds_data && (overwrites || node(before).is_none()) {
+                    writes.push(Write::Path(machine.clone(), path.clone()));
+                }
+            }
+            Thing::Value(machine, name) if overwrites && now.machines.contains_key(machine) => {
+                values.push((machine.clone(), name.clone()));
+            }
+            Thing::Value(..) | Thing::Object(..) => {}
+        }
+    }
+    writes.extend((!values.is_empty()).then_some(Write::Values(values)));
+    writes
+}
+
+impl Write {
+    fn make(&self, state: &mut State) {
+        match self {
+            Self::Path(machine, path) => {
+                let Some(machine) = state.machines.get_mut(machine) else { return };
+                let is_directory = machine.tree.get(path).is_some_and(|node| node.kind == Kind::Directory);
+                let path = if is_directory { format!("{path}/newer") } else { path.clone() };
+                let mode = machine.tree.get(&path).map_or(0o644, |node| node.mode);
+                machine.tree.put(&path, Node::file(FOREIGN, mode));
+            }
+            Self::Values(values) => {
+                for (machine, name) in values {
+                    if let Some(machine) = state.machines.get_mut(machine) {
+                        machine.values.insert(name.clone(), FOREIGN.to_owned());
+                    }
+                }
+            }
+        }
+    }
+
+    fn place(&self) -> String {
+        match self {
+            Self::Path(machine, path) => format!("{path} on {machine}"),
+            Self::Values(values) => {
+                values.iter().map(|(machine, name)| format!("`{name}` of {machine}")).collect::<Vec<_>>().join(", ")
+            }
+        }
+    }
+}
+
+fn has_foreign_data(state: &State) -> bool {
+    state.things().values().any(|is| match is {
+        Is::Node(node) => node.content().is_some_and(|content| String::from_utf8_lossy(content).contains(FOREIGN)),
+        Is::Text(text) => text.contains(FOREIGN),
+        Is::Object(_) => false,
+    })
+}
