@@ -28,6 +28,7 @@ fn scripts_guards_and_waits_get_a_warning_and_stay_valid() {
     env.run(&["plan", "x.toml"]).ok().nowhere(WARNING);
     for (action, with) in [
         ("script", r#"script = "false | grep -q x""#),
+        ("script", r#"script = "false | tail", unless = "false | tail", pipefail = true"#),
         ("command", r#"argv = ["bash", "-o", "pipefail", "-c", "false | tail"]"#),
         ("file", r#"path = "/x", content = "false | tail""#),
     ] {

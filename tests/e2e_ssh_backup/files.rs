@@ -74,6 +74,7 @@ fn newer_data_need_a_typed_word_and_are_kept() {
     // Nobody is asked a second time.
     home.env.run(&["plan", "x.toml"]).ok().stdout_has("0 may change, 1 unchanged");
     home.exec(YES).ok().stdout_has(" 0 changed,");
+    home.exec(&[]).ok().stdout_has(" 0 changed,");
 }
 
 #[test]
