@@ -120,6 +120,18 @@ fn a_plan_counts_the_members_that_its_earlier_steps_take_down() {
 }
 
 #[test]
+fn a_member_that_waits_for_an_election_does_not_count_as_down() {
+    let (lab, env) = (SshLab::start(3), TestEnv::new());
+    set(&lab, &["h1", "h2", "h3"]);
+    // When the leader goes, the others fail the check for a while, though they run.
+    let all = lab.hosts().iter().map(|host| host.path("/srv/up").display().to_string()).collect::<Vec<_>>();
+    let stop_leader = script("leader", "\"h1\"", &format!("rm {}", all.join(" ")));
+    write(&lab, &env, &(stop_leader + &script("second", "\"h2\"", "touch /srv/stopped")));
+    let out = env.run(&["exec", "x.toml"]).code(1).stderr_has("0 of 3 are healthy");
+    assert!(!lab.host("h2").path("/srv/stopped").exists(), "{out}");
+}
+
+#[test]
 fn two_computers_never_take_down_two_members() {
     let (lab, slow, quick) = (SshLab::start(3), TestEnv::new(), TestEnv::new());
     set(&lab, &["h1", "h2", "h3"]);

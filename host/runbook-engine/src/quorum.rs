@@ -42,6 +42,9 @@ struct Rule {
     turn: Arc<Turn<()>>,
     /// In a plan: the members that earlier steps would leave stopped.
     stopped: Arc<Mutex<BTreeSet<String>>>,
+    /// The members that this run has seen healthy, and hasn't taken away since. If one of them fails the check, it may only be waiting for
+    /// an election that the run has caused.
+    counted_on: Arc<Mutex<BTreeSet<String>>>,
 }
 
 /// The turn of a quorum that a step has.
@@ -64,7 +67,8 @@ impl Quorums {
         let mut known = lock(&self.0);
         for quorum in runbook.with_includes().into_iter().flat_map(|runbook| &runbook.quorums) {
             if !known.iter().any(|rule| *rule.quorum == *quorum) {
-                known.push(Rule { quorum: Arc::new(quorum.clone()), turn: Arc::default(), stopped: Arc::default() });
+                let (turn, stopped, counted_on) = Default::default();
+                known.push(Rule { quorum: Arc::new(quorum.clone()), turn, stopped, counted_on });
             }
         }
     }
@@ -147,6 +151,7 @@ impl Broker {
             if impact != Impact::Starts && !is_known && !self.is_repair(&rule, &member, impact).await? {
                 self.take_turns(&member).await?;
                 self.others_stay(&rule, &member, impact).await?;
+                lock(&rule.counted_on).remove(&member);
                 if let Some(held) = lock(&self.turns).iter_mut().find(|held| held.is_of(&rule))
                     && !held.away.contains(&member)
                 {
@@ -183,13 +188,17 @@ impl Broker {
         let is_down = match health {
             Health::Healthy | Health::Unknown => false,
             Health::Dead => true,
-            // If no member passes the check, it may be the check that is broken, or this is the last member that runs.
             Health::Unhealthy => match self.runs_its_services(rule, member).await {
                 Some(false) => true,
+                _ if lock(&rule.counted_on).contains(member) => false,
                 runs => {
                     let others = quorum.hosts.iter().filter(|host| *host != member);
                     let others = join_all(others.map(|host| self.health(rule, host))).await;
-                    others.contains(&Health::Healthy) || (runs.is_none() && impact != Impact::TakesMachine)
+                    // If no member passes the check, the check may be broken, or this may be the last member that runs.
+                    let is_evidence =
+                        others.contains(&Health::Healthy) || (runs.is_none() && impact != Impact::TakesMachine);
+                    // An election may have ended meanwhile.
+                    is_evidence && self.health(rule, member).await != Health::Healthy
                 }
             },
         };
@@ -238,7 +247,7 @@ impl Broker {
             }
             // Members that all run and all fail the check are repaired with commands, such as a defragmentation.
             let all_fail = standing.healthy() == 0 && standing.health.get(member) == Some(&Health::Unhealthy);
-            if all_fail && impact == Impact::Unknown && !is_declared_lost {
+            if all_fail && impact == Impact::Unknown && !is_declared_lost && lock(&rule.counted_on).is_empty() {
                 let message = format!("quorum {name}: no member is healthy, so commands run on one member at a time");
                 return self.say(Level::Warn, message).await;
             }
@@ -320,7 +329,10 @@ impl Broker {
             return Health::Unhealthy;
         }
         match self.exit_of(host, rule.quorum.healthy.clone()).await {
-            Ok(Exit::Code(0)) => Health::Healthy,
+            Ok(Exit::Code(0)) => {
+                lock(&rule.counted_on).insert(host.to_owned());
+                Health::Healthy
+            }
             // The shell's codes for a program that is missing or can't be run.
             Ok(Exit::Code(126 | 127)) => Health::Unknown,
             Ok(_) | Err(CallError::TimedOut(_)) => Health::Unhealthy,
