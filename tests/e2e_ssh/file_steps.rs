@@ -116,3 +116,18 @@ fn one_that_takes_long_can_be_cancelled() {
     assert_eq!(text(&lab, "h1", "/etc/motd"), "welcome\nrecovered\n");
     assert_eq!(text(&lab, "h1", "/srv/app/data/note"), "y = 2\n");
 }
+
+#[test]
+fn a_command_that_a_later_session_never_sent_needs_no_person() {
+    let (lab, env) = (SshLab::start(2), TestEnv::new());
+    let step = |host: &str| {
+        format!(
+            "[[step]]\nid = \"on_{host}\"\nuses = \"core/script\"\non = \"{host}\"\nwith.script = \"echo once >> /srv/log\"\n"
+        )
+    };
+    env.write("x.toml", runbook(&lab, "root", "", &(step("h1") + &step("h2"))));
+    assert_eq!(env.run(&["exec", "x.toml", "--drill-kill", "on_h1"]).signal, Some(9));
+    assert_eq!(env.run(&["resume", "--drill-kill", "on_h2"]).signal, Some(9));
+    env.run(&["resume"]).ok();
+    assert_eq!(["h1", "h2"].map(|host| text(&lab, host, "/srv/log")), ["once\n"; 2]);
+}

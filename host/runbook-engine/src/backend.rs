@@ -142,6 +142,8 @@ pub struct Mark {
     pub session: u32,
     /// Number of the change's intent in the journal.
     pub record: u64,
+    /// The session that recorded the intent.
+    pub recorded_in: u32,
     /// Who runs it, for people: "ann@laptop, pid 4711".
     pub owner: String,
     /// The steps that the change makes necessary. The target notes them before it is changed.

@@ -253,6 +253,7 @@ impl Broker {
                 run: self.shared.run.clone(),
                 session: self.shared.session(),
                 record,
+                recorded_in: self.shared.past.session_of(record),
                 owner: self.shared.owner.clone(),
                 due: self.shared.dues.after(&self.instance),
             }),

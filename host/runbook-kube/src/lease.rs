@@ -129,7 +129,14 @@ mod tests {
     use super::*;
 
     fn mark(run: &str, session: u32) -> Mark {
-        Mark { run: run.to_owned(), session, record: 7, owner: "ann@laptop, pid 4711".to_owned(), due: Vec::new() }
+        Mark {
+            run: run.to_owned(),
+            session,
+            record: 7,
+            recorded_in: 1,
+            owner: "ann@laptop, pid 4711".to_owned(),
+            due: Vec::new(),
+        }
     }
 
     fn at(time: &str) -> Now {

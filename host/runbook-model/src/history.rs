@@ -59,6 +59,8 @@ pub struct History {
     pub stuck: BTreeMap<Instance, Stuck>,
     /// How the last session ended that carried the runbook out; none where it did not, or where something was taken back since.
     pub carried_out: Option<RunOutcome>,
+    /// The number of the first record of each session.
+    pub session_starts: Vec<u64>,
 }
 
 /// Why a person is needed.
@@ -310,6 +312,12 @@ impl History {
         Ok(history)
     }
 
+    /// Returns the session that wrote a record, counted from 1. A record that isn't there yet belongs to the next session.
+    pub fn session_of(&self, record: u64) -> u32 {
+        let begun = self.session_starts.iter().filter(|first| **first <= record).count();
+        u32::try_from(begun + usize::from(record > self.records)).unwrap_or(u32::MAX)
+    }
+
     /// What an instance did, where it did something.
     pub fn past(&self, instance: &Instance) -> Option<&Past> {
         self.past.get(instance)
@@ -375,6 +383,9 @@ impl History {
         self.state = std::mem::take(&mut self.state).next(&record.event)?;
         let Record { seq, at, event } = record;
         (self.records, self.last_at) = (seq, at);
+        if matches!(event, Event::RunStarted { .. } | Event::Reopened { .. }) {
+            self.session_starts.push(seq);
+        }
         match event {
             Event::RunStarted { run, sha256, steps, plugins, inputs, verb, .. } => {
                 (self.run, self.sha256, self.steps) = (run, sha256, steps);

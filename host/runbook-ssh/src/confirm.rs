@@ -322,8 +322,14 @@ mod tests {
 
     #[test]
     fn a_change_is_found_by_its_run_and_record() {
-        let mark =
-            |run: &str| Mark { run: run.to_owned(), session: 3, record: 41, owner: String::new(), due: Vec::new() };
+        let mark = |run: &str| Mark {
+            run: run.to_owned(),
+            session: 3,
+            record: 41,
+            recorded_in: 1,
+            owner: String::new(),
+            due: Vec::new(),
+        };
         assert_eq!(name(Some(&mark("20261126-dr"))), Some(("20261126-dr-41".to_owned(), 3)));
         let (id, _) = name(Some(&mark("../a b\n"))).unwrap();
         assert_eq!(id, "___a_b_-41");

@@ -95,7 +95,7 @@ pub(crate) async fn marked(
         boot_id_before: boot_id_of(prior),
         boot_id: &boot_id,
         // Only a session that came to its end clears the notes: not the one that lost the answer.
-        complete: held.since == 1 || mark.session <= 2,
+        complete: held.since <= mark.recorded_in || mark.session <= mark.recorded_in.saturating_add(1),
     };
     let began = Instant::now();
     let mut moments = 0;

@@ -81,8 +81,14 @@ pub(crate) fn plan_context(seconds: f64) -> CallContext {
 
 /// Of a change of that run.
 pub(crate) fn change_context(run: &str, session: u32) -> CallContext {
-    let mark =
-        Mark { run: run.to_owned(), session, record: 1, owner: "ann@laptop, pid 4711".to_owned(), due: Vec::new() };
+    let mark = Mark {
+        run: run.to_owned(),
+        session,
+        record: 1,
+        recorded_in: 1,
+        owner: "ann@laptop, pid 4711".to_owned(),
+        due: Vec::new(),
+    };
     CallContext { mark: Some(mark), ..context(60.0) }
 }
 

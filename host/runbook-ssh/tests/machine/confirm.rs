@@ -255,8 +255,14 @@ impl Connector for Moving {
 
 fn marked(session: u32) -> CallContext {
     let told = Arc::new(Told::default());
-    let mark =
-        Mark { run: "20261126-move".to_owned(), session, record: 7, owner: "a test".to_owned(), due: Vec::new() };
+    let mark = Mark {
+        run: "20261126-move".to_owned(),
+        session,
+        record: 7,
+        recorded_in: 1,
+        owner: "a test".to_owned(),
+        due: Vec::new(),
+    };
     CallContext { mark: Some(mark), deadline: Instant::now() + Duration::from_secs(300), ..context(&told) }
 }
 

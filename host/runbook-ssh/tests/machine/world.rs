@@ -124,7 +124,14 @@ pub(crate) fn sh(script: &str) -> Command {
 
 /// A mark of the run `run`, made by `ann`.
 pub(crate) fn mark(run: &str, session: u32, record: u64) -> Option<Mark> {
-    Some(Mark { run: run.to_owned(), session, record, owner: "ann@laptop, pid 4711".to_owned(), due: Vec::new() })
+    Some(Mark {
+        run: run.to_owned(),
+        session,
+        record,
+        recorded_in: 1,
+        owner: "ann@laptop, pid 4711".to_owned(),
+        due: Vec::new(),
+    })
 }
 
 pub(crate) fn context(told: &Arc<Told>) -> CallContext {
