@@ -102,3 +102,31 @@ fn a_cassette_has_private_content_only_on_request() {
     assert!(has_content("closed", &["--with-private"]));
     assert!(has_content("open", &[]));
 }
+
+#[test]
+fn what_a_command_prints_is_not_encrypted() {
+    let env = TestEnv::new();
+    let path = put(&env, "env", PRIVATE, 0o600);
+    env.write(
+        "x.toml",
+        local(&format!(
+            "[[step]]\nid = \"cat\"\nuses = \"core/command\"\non = \"here\"\nwith.argv = [\"cat\", {path:?}]\n"
+        )),
+    );
+    env.run(&["exec", "x.toml", "--json"]).ok().stdout_has(PRIVATE);
+    assert!(std::fs::read_to_string(env.last_run().join("journal.jsonl")).expect("a journal").contains(PRIVATE));
+}
+
+#[test]
+fn an_older_journal_has_contents_in_plain_text() {
+    let stored = runbook_tests::tests_dir().join("stored/0.2.0");
+    let tree = Tree::of(&stored);
+    let mut journals = tree.paths().filter(|path| Path::new(path).ends_with("journal.jsonl"));
+    let has_content = |path| {
+        let text = std::fs::read_to_string(stored.join(path)).expect("a fixture");
+        let records = runbook_model::journal::decode(&text).expect("it can be read");
+        let mut contents = records.into_iter().flat_map(|mut record| runbook_model::contents::take(&mut record.event));
+        contents.any(|content| !content.to_string().contains(runbook_model::contents::MARKER))
+    };
+    assert!(journals.any(has_content));
+}

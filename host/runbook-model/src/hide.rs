@@ -15,9 +15,9 @@ const HIDDEN: &str = "(hidden)";
 
 /// A name that says so, and the value behind it.
 static NAMED: LazyLock<Option<Regex>> = LazyLock::new(|| {
-    let secret = "password|passwd|passphrase|secret|token|psk|(?:private|preshared|api|access|auth|encryption|secret|app|master|signing)[_.-]?key";
+    let secret = "password|passwd|passphrase|secret|token|psk|(?:private|preshared|api|access|auth|encryption|secret)key|[_.-]key";
     let named = format!(
-        r#"(?i)^([ +-]\s*(?:- )?(?:export\s+)?["']?[A-Za-z0-9_.-]*(?:(?:{secret})["']?\s*[:=]\s*|(?:requirepass|masterauth)\s+))(\S.*)$"#
+        r#"(?i)^([ +-]\s*(?:- )?(?:export\s+)?["']?[A-Za-z0-9_.-]*(?:(?:{secret})["']?\s*[:=]\s*|(?:requirepass|masterauth)\s+|\bkey\s*=\s*))(\S.*)$"#
     );
     Regex::new(&named).ok()
 });
@@ -137,6 +137,7 @@ mod tests {
             " smtp.password=hunter2",
             "+- client_secret: hunter2",
             " APP_KEY=base64:hunter2",
+            "+key = hunter2",
             " DATABASE_URL=postgres://app:hunter2@db/app",
             "+cache = redis://:hunter2@cache:6379",
         ] {
@@ -160,6 +161,7 @@ mod tests {
             " # the password: see the safe",
             "+private_key: |",
             "+keyboard = de",
+            "+  - key: node-role",
             "+url = postgres://app:${DB_PASSWORD}@db/app https://nas:8443/a@b",
             "+secret:",
             "+  secret: { name: tls }",
