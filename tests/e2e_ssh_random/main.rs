@@ -23,7 +23,7 @@ use crate::scenario::{Edit, Kill, Op, OutsideWrite, Scenario, WaitKind};
 use crate::trial::Trial;
 
 /// The seeds of an ordinary test run.
-const SLICE: [u64; 9] = [0, 11, 12, 17, 24, 28, 31, 39, 1024];
+const SLICE: [u64; 12] = [0, 4, 11, 12, 17, 24, 28, 31, 39, 41, 51, 1024];
 
 /// Runs one seed, and returns a summary. A failure is described with all that is needed to repeat it.
 fn try_seed(seed: u64) -> Result<String, String> {

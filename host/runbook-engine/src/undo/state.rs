@@ -72,7 +72,7 @@ impl Broker {
         self.note(Event::StateRead { instance: self.instance.clone(), call, after, digest }, false).await.map(drop)
     }
 
-    /// Asks the target itself, never what was prefetched.
+    /// Reads the state. As after any command, prefetched answers are dropped.
     pub(super) async fn read_state(
         &self,
         target: &Target,
@@ -80,7 +80,7 @@ impl Broker {
         context: CallContext,
     ) -> Result<Digest, CallError> {
         let context = CallContext { origin: None, ..context };
-        let answer = self.shared.backend.look(target, &check.state, &context).await;
+        let answer = self.world.look(target, &check.state, &context).await;
         let reading = Reading::of(&answer.map_err(|error| self.shared.redactor.error(error))?)
             .map_err(|why| CallError::Failed(format!("the state that an undo compares can't be read: {why}")))?;
         Ok(Digest { hash: self.shared.vault.fingerprint(&reading.bytes), has_run: reading.has_run })

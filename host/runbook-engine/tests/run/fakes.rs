@@ -95,6 +95,13 @@ impl Backend for World {
                 let content = self.state().files.get(&(target.clone(), path.clone())).cloned();
                 content.map(|c| Answer::Bytes(Bytes::from(c.as_str()))).ok_or_else(|| CallError::NotFound(path.clone()))
             }
+            Look::Ssh(SshLook::Facts) => Ok(Answer::Facts(Facts {
+                hostname: target.to_string(),
+                os_id: "debian".into(),
+                os_version: "12".into(),
+                arch: "x86_64".into(),
+                boot_id: String::new(),
+            })),
             Look::Ssh(SshLook::Observe { commands }) => Ok(Answer::Outputs(
                 commands
                     .iter()

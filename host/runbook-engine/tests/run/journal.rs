@@ -38,7 +38,9 @@ async fn kept(bench: &Bench, steps: &str) -> super::Ran {
     *bench.file.lock().expect("sound") = Some((path.clone(), file));
     let ran = bench.exec(steps).await;
     let read = decode(&std::fs::read_to_string(path).expect("it is there")).expect("a journal");
-    assert_eq!(read, ran.records, "what is on the disk is what was shown");
+    let mut shown = ran.records.clone();
+    shown.iter_mut().for_each(|record| drop(runbook_model::contents::take(&mut record.event)));
+    assert_eq!(read, shown, "what is on the disk is what was shown, but for the contents of files");
     ran
 }
 
