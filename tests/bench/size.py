@@ -81,7 +81,9 @@ def old_runs(runs: int) -> None:
     commands: list[tuple[str, list[str | Path], int]] = [
         ("exec", ["exec", file], runs),
         ("runs, the first time", ["runs"], 1),
-        *((name, [name], runs) for name in ("runs", "next", "undo")),
+        ("runs", ["runs"], runs),
+        ("next", ["next"], runs),
+        ("undo", ["undo"], runs),
     ]
     rows = []
     for title, arguments, times in commands:

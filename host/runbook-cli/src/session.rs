@@ -462,7 +462,7 @@ impl Session {
         }
     }
 
-    /// What a later session needs of it. `path` is the runbook's, `run_folder` that of the run.
+    /// Returns the settings that a later session needs. `path` is the runbook's, `run_folder` that of the run.
     pub(crate) fn begun(&self, path: PathBuf, run_folder: &Path) -> Begun {
         Begun {
             runbook: self.runbook.clone(),

@@ -89,7 +89,7 @@ impl Quorums {
     }
 }
 
-/// What the health check says of a member.
+/// A member's health, according to the check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Health {
     Healthy,

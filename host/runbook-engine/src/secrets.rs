@@ -139,7 +139,7 @@ impl Broker {
             let event = Event::Secret { instance: self.instance.clone(), name: name.clone(), kept };
             self.note(event, false).await?;
         }
-        // What is seen in a check is none that later steps get.
+        // A value seen during a check doesn't replace the one that later steps get.
         if matches!(self.mode, Mode::Apply) || !self.shared.secrets.all().0.contains_key(&name) {
             self.shared.secrets.add(&name, value.to_owned());
         }

@@ -8,8 +8,8 @@ use crate::undo_kube::{self, Conflict};
 pub fn warning(change: &Change, prior: &Prior, is_measured: bool) -> Option<String> {
     const BY_HAND: &str = "can only be undone by hand";
     let never = |why: &str| Some(format!("can't be undone: {why}"));
-    if let Some(lost) = change.effect.undo_check.as_ref().and_then(|check| check.loses.as_ref()) {
-        return Some(format!("an undo won't bring back {lost}"));
+    if change.effect.undo_check.as_ref().is_some_and(|check| check.loses.is_some()) {
+        return Some("an undo won't bring everything back".to_owned());
     }
     match (&change.act, prior) {
         (Act::Files(act), Prior::File(prior)) => never(&lost(act, prior, is_measured)?),

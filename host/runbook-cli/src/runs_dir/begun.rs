@@ -31,7 +31,7 @@ pub(crate) struct Begun {
     pub(crate) from: Option<String>,
     /// Every question was answered with yes beforehand.
     pub(crate) yes: bool,
-    /// Those of these steps were.
+    /// Steps whose questions were answered with yes beforehand.
     pub(crate) approve: Vec<String>,
     /// Absolute path of the folder of its artifacts. Runs of version 0.2.0 and earlier don't have it.
     #[serde(default)]
@@ -134,7 +134,7 @@ pub(crate) fn vault(folder: &Path) -> Result<Vault, CliError> {
     })
 }
 
-/// Whether a step says that its output is a secret.
+/// Returns true if a step says that its output is a secret.
 fn makes_secrets(runbook: &Runbook) -> bool {
     let mut makes = false;
     walk(runbook, &mut |step| makes |= step.with.get("secret_output").is_some_and(|said| *said != Value::Bool(false)));

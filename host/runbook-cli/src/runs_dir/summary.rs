@@ -83,7 +83,7 @@ fn outcome(records: &[Record]) -> String {
     }
 }
 
-/// What an undo made of a run. None if the last session was no undo.
+/// The outcome of the undo of a run. None if the last session was no undo.
 fn undo_outcome(records: &[Record]) -> Option<&'static str> {
     let verb = records.iter().rev().find_map(|record| match &record.event {
         Event::Reopened { verb, .. } | Event::RunStarted { verb, .. } => Some(*verb),

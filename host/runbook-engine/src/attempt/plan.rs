@@ -1,4 +1,4 @@
-//! What a step would do, found out by looking alone: in a plan, and before a person is asked.
+//! Finds out what a step would do, without changing anything: in a plan, and before a person is asked.
 
 use std::sync::{Arc, Mutex};
 

@@ -1,4 +1,4 @@
-//! What a broker does in plans alone: it decides which errors an earlier step may still remove, and warns of changes without an undo.
+//! In a plan, the broker also decides which errors an earlier step may still remove, and warns of changes without an undo.
 
 use runbook_model::call::{Act, Call, CallError, Command, FilesLook, Level, Look, Prior, SshAct, SshLook, Target};
 use runbook_model::no_undo;

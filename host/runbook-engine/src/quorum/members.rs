@@ -12,7 +12,7 @@ const DOWN: &str = "quorum:down";
 /// In `alters`: the change takes nothing down.
 const NONE: &str = "quorum:none";
 
-/// What a change does to a member.
+/// The effect of a change on a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Impact {
     /// It starts the member.
@@ -87,7 +87,7 @@ fn leaving_node(act: &KubeAct) -> Option<String> {
     (object.kind.kind == "Node" && object.kind.group.is_empty()).then_some(object.name)
 }
 
-/// Whether a manifest or a patch of any type keeps new pods from a node.
+/// Returns true if a manifest or a patch of any type keeps new pods from a node.
 fn cordons(wanted: &Value) -> bool {
     let is_one = |change: &Value| change["path"] == "/spec/unschedulable" && change["value"] == true;
     wanted["spec"]["unschedulable"] == true || wanted.as_array().is_some_and(|changes| changes.iter().any(is_one))

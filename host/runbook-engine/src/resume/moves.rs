@@ -138,7 +138,7 @@ mod tests {
         };
         let schema = json!({"properties": {"sources": {"items": {"format": "controller-path"}}}});
         let written = json!({
-            "sources": ["a", "../shared/b", "~/c", "/home/ann/dr/fixed"],
+            "sources": ["a", "../common/b", "~/c", "/home/ann/dr/fixed"],
             "path": "/stick/dr/on-the-host",
             "script": "dump > /mnt/home/ann/runs/r1/artifacts/db",
         });
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn only_paths_that_depend_on_the_location_have_moved() {
         let earlier = json!({
-            "sources": ["/home/ann/dr/a", "/home/ann/shared/b", "/home/ann/c", "/home/ann/dr/fixed"],
+            "sources": ["/home/ann/dr/a", "/home/ann/common/b", "/home/ann/c", "/home/ann/dr/fixed"],
             "path": "/stick/dr/on-the-host",
             "script": "dump > /home/ann/runs/r1/artifacts/db",
         });
@@ -161,7 +161,7 @@ mod tests {
             Ok(Answer::Source(SourceRef { target: target.clone(), path: path.into(), size: 1, sha256: "00".into() }))
         };
         for (target, recorded, present) in [
-            (Target::Controller, "/home/ann/shared/b/inner", "/stick/shared/b/inner"),
+            (Target::Controller, "/home/ann/common/b/inner", "/stick/common/b/inner"),
             (Target::Controller, "/home/ann/dr/fixed", "/home/ann/dr/fixed"),
             (Target::Controller, "/home/ann/cd", "/home/ann/cd"),
             (Target::Machine("nas".into()), "/home/ann/dr/a", "/home/ann/dr/a"),

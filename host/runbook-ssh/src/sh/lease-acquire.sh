@@ -1,3 +1,4 @@
+# shellcheck disable=SC2030,SC2031 # RB_G names the disk in one subshell only.
 # Ends with the answer H if the lock that was read belongs to another run, unless that one may be taken over.
 held() {
 over=

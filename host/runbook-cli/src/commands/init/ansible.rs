@@ -140,7 +140,7 @@ fn host(name: &str, vars: &Map<String, Value>, left_out: &mut Vec<String>) -> Op
     Some(host)
 }
 
-/// Whether a value looks like a secret.
+/// Returns true if a value looks like a secret.
 fn is_secret(name: &str, value: &str) -> bool {
     let line = format!(" {name}: {value}");
     hide::secrets(&line) != line
