@@ -256,7 +256,9 @@ impl Broker {
             let response = this.world.act(&target, &change.act, &prior, &context).await;
             let response = this.redact(this.secrets_of_act(&change.act, response).await);
             this.came_back(call, &change, &response, started).await?;
-            this.record_state_after(call, &target, &change, &response).await?;
+            if undoes.is_none() {
+                this.record_state_after(call, &target, &change, &response).await?;
+            }
             response
         });
         task.await.unwrap_or_else(|error| Err(CallError::Unreachable(format!("the call broke off: {error}"))))

@@ -103,7 +103,7 @@ impl Overlay {
         self.absent.iter().find(|(absent, _)| absent == target).map(|(_, step)| step.as_str())
     }
 
-    /// True if a planned change may make a command succeed that fails now. A new, empty directory doesn't.
+    /// True if a planned change may change the answer of a command. A new, empty directory doesn't.
     pub fn may_fix_commands(&self, target: &Target) -> bool {
         self.changed.contains(target)
     }

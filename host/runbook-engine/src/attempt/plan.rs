@@ -40,7 +40,7 @@ struct Pending {
     step: String,
     /// True if a target is a cluster or is yet to be created: a plan knows little of those.
     is_vague: bool,
-    /// True if the earlier steps may make a failing command succeed.
+    /// True if the earlier steps may change the answer of a command.
     may_fix_commands: bool,
 }
 
@@ -62,7 +62,7 @@ impl Pending {
             _ if tally.refused => false,
             CallError::Denied(_) => false,
             CallError::Invalid(_) => tally.perhaps,
-            _ => tally.perhaps || self.is_vague || (tally.met_a_failure && self.may_fix_commands),
+            _ => tally.perhaps || self.is_vague || (tally.has_opaque_answer && self.may_fix_commands),
         }
     }
 }

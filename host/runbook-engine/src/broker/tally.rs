@@ -31,8 +31,8 @@ pub struct Tally {
     pub lacks: Option<String>,
     /// A change was refused for what is there, which is no matter of time.
     pub refused: bool,
-    /// A command or a read has failed.
-    pub met_a_failure: bool,
+    /// A command has run, or a read has failed. A plan can't tell what such an answer depends on.
+    pub has_opaque_answer: bool,
     /// A call that was not granted.
     pub denied: Option<String>,
     /// A change that was not granted: a plugin cannot go on as if it had been made.
@@ -72,12 +72,12 @@ impl Broker {
         }
     }
 
-    /// Notes an answer that is unknown, or that tells of a failure.
+    /// Notes an answer that is unknown, or that earlier steps may still change.
     pub(super) fn count_answer(&self, target: &Target, response: &Response) {
         let mut tally = lock(&self.tally);
         tally.perhaps |= matches!(response, Err(CallError::Unknown(_)));
-        tally.met_a_failure |= match response {
-            Ok(Answer::Outputs(outputs)) => outputs.iter().any(|output| !output.exit.success()),
+        tally.has_opaque_answer |= match response {
+            Ok(Answer::Outputs(_)) => true,
             // A plan doesn't know that a host is this computer.
             Ok(Answer::Stat(None)) => *target == Target::Controller,
             Ok(_) => false,

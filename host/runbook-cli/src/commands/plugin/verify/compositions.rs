@@ -125,6 +125,9 @@ when = { "deb {name}" = false }
 [[program]]
 argv = ["sh", "-c", "{script}", "removed", "{name}"]
 exit = 1
+[[program]]
+argv = ["sh", "-c", "{script}", "apt", "{name}"]
+stdout = "@{deb {name}}"
 [cluster.home]
 "#;
 
