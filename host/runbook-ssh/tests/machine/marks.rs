@@ -331,11 +331,17 @@ async fn a_change_that_cannot_be_noted_is_not_made() {
     for flavour in FLAVOURS {
         let world = World::new(flavour);
         act(&world, &precious("true"), &session(&world, 1, 1)).await.unwrap();
-        // The state folder is lost while the lease is held.
+        // The state folder is lost while the lease is held: it's made again.
         fs::remove_dir_all(world.path("state/runbook-target/runs")).unwrap();
+        act(&world, &precious("true"), &session(&world, 1, 2)).await.unwrap();
+        let marks = world.path("state/runbook-target/runs/r1/marks");
+        assert!(fs::read_to_string(&marks).unwrap().contains("2.1 start"), "{flavour:?}");
+        // Nobody can append to a directory, not even root.
+        fs::remove_file(&marks).unwrap();
+        fs::create_dir(&marks).unwrap();
         for undo in [Undo::Harmless, Undo::ByHand("look".into())] {
             let change = run(vec![argv(&["touch", &world.path("made")])], None, undo);
-            let error = act(&world, &change, &session(&world, 1, 2)).await.unwrap_err();
+            let error = act(&world, &change, &session(&world, 1, 3)).await.unwrap_err();
             assert!(error.to_string().contains("could not be noted"), "{flavour:?}: {error}");
         }
         assert!(!Path::new(&world.path("made")).exists());
