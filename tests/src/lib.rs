@@ -7,6 +7,7 @@
 //! - [`Lan`] is a network of their own for such machines, which can be given other addresses there.
 //! - [`Wire`] is a long way to one of them, and counts what goes over it: round trips, bytes.
 //! - [`Registry`], [`Microk8s`], [`PulumiProject`]: what the microk8s and pulumi plugins act upon.
+//! - [`programs`] installs current versions of Kubernetes, Helm, Compose, restic and databases.
 //! - [`Cluster`] is the Kubernetes that `tests/kube-lab/lab` brought up.
 //!
 //! Everything here panics where it cannot do its work: it runs in tests alone.
@@ -21,6 +22,7 @@ mod lan;
 mod machine;
 mod microk8s;
 mod outcome;
+mod programs;
 mod pulumi;
 mod registry;
 mod soak;
@@ -40,6 +42,7 @@ pub use lan::{Lan, Renderer};
 pub use machine::{Machine, MachineSpec};
 pub use microk8s::{Generation, Microk8s};
 pub use outcome::{Outcome, Running, filtered};
+pub use programs::programs;
 pub use pulumi::PulumiProject;
 pub use registry::{Image, Registry, cri_pull};
 pub use soak::{soak_cases, soak_seeds};
