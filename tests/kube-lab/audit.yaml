@@ -5,7 +5,7 @@ kind: Policy
 omitStages: [RequestReceived]
 rules:
   - level: None
-    users: [system:apiserver, "system:kube-controller-manager", "system:kube-scheduler", "system:node:node1"]
+    users: [system:apiserver, "system:kube-controller-manager", "system:kube-scheduler", "system:node:node1", "system:kube-proxy", provisioner]
   - level: None
     userGroups: ["system:serviceaccounts:kube-system"]
   - level: Metadata

@@ -1,12 +1,11 @@
 # Sourced by `lab`: brings cluster $NAME up and down.
 #
 #   control  etcd, kube-apiserver, kube-controller-manager and kube-scheduler on 127.0.0.1: volumes bind, objects live, no pods.
-#   full     the same, and containerd and a kubelet: one real node. All of it in the network namespace $NETNS, so that nothing
-#            leaves it and any number of clusters can use the same addresses. The API is carried to 127.0.0.1:$PORT of the
-#            machine over a Unix socket, at the same port as inside: the kubeconfig works on both sides.
+#   full     the same, and one real node: containerd, a kubelet, kube-proxy and a provisioner. All of it is in the network namespace
+#            $NETNS, so that nothing leaves it and any number of clusters can use the same addresses. The API is carried to
+#            127.0.0.1:$PORT of the machine over a Unix socket, at the same port as inside: the kubeconfig works on both sides.
 
 [[ $NAME =~ ^[a-z][a-z0-9]{0,11}$ ]] || die "name '$NAME' is not 1 to 12 lower-case letters and digits"
-BIN=$CACHE/bin
 STATE=$CACHE/run/$NAME
 P=$STATE/pki
 RUN=/run/runbook-kube-lab/$NAME        # short: it holds sockets, whose path may have 107 bytes
@@ -18,8 +17,6 @@ READY_SECONDS=${RUNBOOK_KUBE_LAB_READY_SECONDS:-240} # one start took 103 s on a
 
 # Marks every process of this cluster, so that `down` never ends somebody else's after a pid was used again.
 export RUNBOOK_KUBE_LAB_STATE=$STATE
-# The kubelet otherwise asks 169.254.169.254 for registry credentials.
-export AWS_EC2_METADATA_DISABLED=true
 
 lab_env() {
   [ -s "$STATE/env" ] || die "cluster '$NAME' is not up"
@@ -41,13 +38,13 @@ lab_up() {
   PORT=$1 ETCD_PORT=$2 PEER_PORT=$3
   make_pki
   local user
-  for user in admin kcm sched kubelet; do kubeconfig "$user"; done
+  for user in admin kcm sched kubelet proxy; do kubeconfig "$user"; done
   [ "$mode" = full ] && start_namespace
   start_etcd_and_api "$mode"
   [ "$mode" = full ] && start_containerd
   wait_for "the API server" api_is_ready
   start_controllers
-  [ "$mode" = full ] && start_kubelet
+  [ "$mode" = full ] && start_kubelet && start_proxy_and_provisioner
   wait_for "service account default" api /api/v1/namespaces/default/serviceaccounts/default
   [ "$mode" = full ] && wait_for "node $NODE" node_is_ready
   write_env "$mode"
@@ -90,6 +87,7 @@ sys.exit(not any(c["type"] == "Ready" and c["status"] == "True" for c in json.lo
 
 write_env() {
   {
+    echo "export PATH='$CLIENTS':\"\$PATH\""
     echo "export KUBECONFIG='$STATE/admin.kubeconfig'"
     echo "export RUNBOOK_TEST_KUBECONFIG='$STATE/admin.kubeconfig'"
     if [ "$1" = full ]; then
@@ -120,6 +118,8 @@ admin /O=system:masters/CN=admin
 kcm /CN=system:kube-controller-manager
 sched /CN=system:kube-scheduler
 kubelet /O=system:nodes/CN=system:node:$NODE DNS:$NODE,IP:$NODEIP,IP:127.0.0.1
+proxy /CN=system:kube-proxy
+provisioner /O=system:masters/CN=provisioner
 apikubelet /O=system:masters/CN=apiserver-kubelet-client
 T
   openssl genrsa -out "$P/sa.key" 2048 2>/dev/null
@@ -173,10 +173,10 @@ start_etcd_and_api() {
 
 # Without ports of their own, so that control planes side by side do not fight for 10257 and 10259.
 start_controllers() {
-  run kcm "$BIN/kube-controller-manager" --kubeconfig="$STATE/kcm.kubeconfig" --port=0 --secure-port=0 --leader-elect=false --use-service-account-credentials \
+  run kcm "$BIN/kube-controller-manager" --kubeconfig="$STATE/kcm.kubeconfig" --secure-port=0 --leader-elect=false --use-service-account-credentials \
     --service-account-private-key-file="$P/sa.key" --root-ca-file="$P/ca.crt" --kube-api-qps=200 --kube-api-burst=400 \
     --cluster-signing-cert-file="$P/ca.crt" --cluster-signing-key-file="$P/ca.key" --node-monitor-period=2s --pvclaimbinder-sync-period=2s
-  run sched "$BIN/kube-scheduler" --kubeconfig="$STATE/sched.kubeconfig" --port=0 --secure-port=0 --leader-elect=false
+  run sched "$BIN/kube-scheduler" --kubeconfig="$STATE/sched.kubeconfig" --secure-port=0 --leader-elect=false
 }
 
 start_containerd() {
@@ -211,12 +211,16 @@ T
 J
   run containerd containerd --config "$c/config.toml"
   wait_for containerd ctr -a "$RUN/containerd.sock" version
-  for f in "$CACHE"/images/*.tar; do ctr -a "$RUN/containerd.sock" -n k8s.io image import "$f" > /dev/null; done
+  "$here/images/build" "$STATE/images"
+  for f in "$STATE"/images/*.tar; do ctr -a "$RUN/containerd.sock" -n k8s.io image import "$f" > /dev/null; done
 }
 
 start_kubelet() {
   local k=$STATE/kubelet c
   mkdir -p "$k"
+  mount --bind "$k" "$k"
+  mount --make-private "$k"
+  mount --make-shared "$k"
   if [ -e /sys/fs/cgroup/cgroup.controllers ]; then
     mkdir -p "/sys/fs/cgroup/$CGROUP"
   else
@@ -226,6 +230,9 @@ start_kubelet() {
   cat > "$k/config.yaml" <<Y
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
+containerRuntimeEndpoint: unix://$RUN/containerd.sock
+podLogsDir: $k/logs
+protectKernelDefaults: true
 cgroupDriver: cgroupfs
 cgroupRoot: /$CGROUP
 failSwapOn: false
@@ -241,7 +248,7 @@ evictionHard: {memory.available: 50Mi, nodefs.available: "1%", imagefs.available
 imageGCHighThresholdPercent: 100
 imageGCLowThresholdPercent: 99
 syncFrequency: 10s
-nodeStatusUpdateFrequency: 1s
+nodeStatusUpdateFrequency: 2s
 fileCheckFrequency: 5s
 volumeStatsAggPeriod: 0s
 makeIPTablesUtilChains: false
@@ -249,11 +256,15 @@ registryPullQPS: 0
 kubeAPIQPS: 50
 kubeAPIBurst: 100
 Y
-  # The kubelet sets these for the whole machine; the last cluster that goes down puts them back.
-  [ -e "$CACHE/run/sysctl.before" ] || sysctl vm.overcommit_memory kernel.panic kernel.panic_on_oops > "$CACHE/run/sysctl.before"
-  run kubelet "$BIN/kubelet" --config="$k/config.yaml" --kubeconfig="$STATE/kubelet.kubeconfig" --hostname-override="$NODE" --node-ip="$NODEIP" \
-    --root-dir="$k/root" --cert-dir="$k/pki" --container-runtime=remote "--containerd=$RUN/containerd.sock" \
-    "--container-runtime-endpoint=unix://$RUN/containerd.sock"
+  run kubelet "$here/kubelet" "$k" "$BIN/kubelet" --config="$k/config.yaml" --kubeconfig="$STATE/kubelet.kubeconfig" \
+    --hostname-override="$NODE" --node-ip="$NODEIP" --root-dir="$k/root" --cert-dir="$k/pki"
+}
+
+# With other values than 0, kube-proxy would change the connection tracking of the whole machine.
+start_proxy_and_provisioner() {
+  run proxy "$BIN/kube-proxy" --kubeconfig="$STATE/proxy.kubeconfig" --hostname-override="$NODE" --cluster-cidr="$PODNET" --oom-score-adj=0 \
+    --conntrack-max-per-core=0 --conntrack-tcp-timeout-established=0 --conntrack-tcp-timeout-close-wait=0
+  run provisioner python3 "$here/provisioner.py" "https://127.0.0.1:$PORT" "$P" "$STATE/volumes"
 }
 
 # ---------- down
@@ -284,7 +295,7 @@ lab_down() {
   for root in $(cgroup_roots); do
     for p in $(find "$root" -name cgroup.procs -exec cat {} + 2>/dev/null | sort -u); do kill -9 "$p" 2>/dev/null; done
   done
-  for p in sched kcm apiserver api-outside api-inside; do stop $p; done
+  for p in provisioner proxy sched kcm apiserver api-outside api-inside; do stop $p; done
   if [ -S "$RUN/containerd.sock" ]; then
     for c in $(timeout 10 ctr -a "$RUN/containerd.sock" -n k8s.io task ls -q 2>/dev/null); do
       timeout 10 ctr -a "$RUN/containerd.sock" -n k8s.io task rm -f "$c" > /dev/null 2>&1
@@ -305,10 +316,6 @@ lab_down() {
   [ -L "$STATE/etcd" ] && rm -rf "$(readlink "$STATE/etcd")"
   rm -rf "$STATE" "$RUN" "$CACHE/run/$NAME.lock"
   rmdir /run/runbook-kube-lab 2>/dev/null
-  if [ -s "$CACHE/run/sysctl.before" ] && [ -z "$(ls -d "$CACHE"/run/*/ 2>/dev/null)" ]; then
-    sysctl -q -p "$CACHE/run/sysctl.before" > /dev/null
-    rm -f "$CACHE/run/sysctl.before"
-  fi
   set -e
   say "cluster $NAME is down"
 }
