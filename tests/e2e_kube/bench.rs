@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::{PermissionsExt, chown, symlink};
 use std::path::PathBuf;
 
-use runbook_tests::{Cluster, Outcome, TestEnv};
+use runbook_tests::{Cluster, Outcome, TestEnv, tests_dir};
 use serde_json::Value;
 
 /// What runs in the lab's pods; the plugins' default images cannot be pulled there.
@@ -30,6 +30,29 @@ impl Bench {
         bench.cluster.apply("chime.yaml");
         bench.settle();
         bench
+    }
+
+    /// A namespace in which Helm has installed `tests/kube/chart` with these values, on a volume of the provisioner. The application has
+    /// written `ding`.
+    pub(crate) fn with_release(values: &[&str]) -> Self {
+        let bench = Self::new();
+        bench.release(values);
+        bench.cluster.kubectl(&["exec", "deploy/chime", "--", "sh", "-c", "echo ding > /srv/today"]);
+        bench
+    }
+
+    /// Installs or upgrades the release, and waits for its application.
+    pub(crate) fn release(&self, values: &[&str]) {
+        let (chart, values) =
+            (tests_dir().join("kube/chart").display().to_string(), format!("--set={}", values.join(",")));
+        self.cluster.helm(&["upgrade", "--install", "chime", &chart, &values]);
+        self.settle();
+    }
+
+    /// Returns what the application serves of the file `today`.
+    pub(crate) fn served(&self) -> String {
+        self.settle();
+        self.cluster.kubectl(&["exec", "deploy/chime", "--", "wget", "-qO-", "http://127.0.0.1:8080/today"])
     }
 
     /// Waits until the Deployment `chime` is as it wants to be.

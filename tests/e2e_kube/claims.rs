@@ -1,6 +1,6 @@
 //! `runbooks/claims-save.toml` and `claims-restore.toml`: what an app wrote into its claim is saved from the node's disk, and comes back.
 
-use runbook_tests::{MachineSpec, Outcome, SshLab, TestEnv, Tree, tests_dir};
+use runbook_tests::{LOGIN_FREE, MachineSpec, Outcome, SshLab, TestEnv, Tree, tests_dir};
 
 use crate::bench::Bench;
 
@@ -53,8 +53,10 @@ impl House {
 
     /// Writes hosts.toml, with this name for the node.
     fn hosts(&self, node: &str) {
-        let hosts =
-            self.lab.inventory("root", "labels = [\"nodes\"]").replace("[hosts.h1]", &format!("[hosts.{node}]"));
+        let hosts = self
+            .lab
+            .inventory(LOGIN_FREE, "become = \"sudo\"\nlabels = [\"nodes\"]")
+            .replace("[hosts.h1]", &format!("[hosts.{node}]"));
         // One more is off, and nobody's claims are there.
         let off = "\n[hosts.off]\naddress = \"127.0.0.1\"\nport = 1\nuser = \"root\"\nlabels = [\"nodes\"]\n";
         self.bench.env.write("hosts.toml", hosts + off);
@@ -151,16 +153,6 @@ fn a_claim_that_is_not_in_a_folder_of_a_known_node_is_refused() {
     house.run(&only).code(1).stdout_has("isn't the machine that the cluster calls");
 }
 
-#[test]
-fn both_runbooks_find_claims_in_the_same_way() {
-    let [save, restore] = ["claims-save/namespace.toml", "claims-restore/claim.toml"].map(|file| {
-        let text = std::fs::read_to_string(tests_dir().join("../runbooks").join(file)).expect("it is shipped");
-        let (_, vars) = text.split_once("[vars]").expect("it has some");
-        vars.split("[[step]]").next().map(str::to_owned)
-    });
-    assert_eq!(save, restore);
-}
-
 /// A volume as old provisioners of MicroK8s make it: it doesn't say on which node it is.
 const LOOSE: &str = r#"
 apiVersion: v1
@@ -203,79 +195,59 @@ fn a_claim_that_was_made_anew_gets_its_data() {
     assert_eq!(std::fs::read_to_string(house.bench.volume("new2").join("table")).ok().as_deref(), Some("rows\n"));
 }
 
-/// What the lab has none of: each claim is refused with its reason, before a machine or the cluster is asked.
-const ODD: &str = r#"
-schema = 1
-name = "odd"
-
-[hosts.node1]
-address = "127.0.0.1"
-port = 1
-labels = ["nodes"]
-
-[clusters.home]
-kubeconfig = "none"
-
-[[step]]
-id = "odd"
-include = "claims-save/namespace.toml"
-[step.with]
-namespace = "x"
-repository = "/srv/restic"
-password = "x"
-machines = ["node1", "node3"]
-except = ["x/except"]
-nodes = [
-  { metadata = { name = "node1", labels = { "kubernetes.io/hostname" = "moe" } } },
-  { metadata = { name = "node2", labels = { "kubernetes.io/hostname" = "lisa" } } },
-  { metadata = { name = "node3", labels = { "kubernetes.io/hostname" = "bart" } }, status = { conditions = [{ type = "Ready", status = "Unknown" }] } },
-]
-claims = [
-  { metadata = { name = "except" }, spec = { volumeName = "csi" } },
-  { metadata = { name = "scratch", ownerReferences = [{ kind = "Pod", name = "a" }] }, spec = { volumeName = "csi" } },
-  { metadata = { name = "ceph" }, spec = { volumeName = "csi" } },
-  { metadata = { name = "raw" }, spec = { volumeName = "raw" } },
-  { metadata = { name = "loose" }, spec = { volumeName = "loose" } },
-  { metadata = { name = "far" }, spec = { volumeName = "far" } },
-  { metadata = { name = "logs" }, spec = { volumeName = "near" } },
-  { metadata = { name = "db" }, spec = { volumeName = "near" } },
-  { metadata = { name = "part-0" }, spec = { volumeName = "near" } },
-  { metadata = { name = "part-1" }, spec = { volumeName = "off" } },
-]
-volumes = [
-  { metadata = { name = "csi" }, spec = { capacity = { storage = "1Gi" }, csi = { driver = "rbd.csi.ceph.com" } } },
-  { metadata = { name = "raw" }, spec = { volumeMode = "Block", local = { path = "/dev/sdb" } } },
-  { metadata = { name = "loose" }, spec = { hostPath = { path = "/srv/loose" } } },
-  { metadata = { name = "far" }, spec = { local = { path = "/srv/far" }, nodeAffinity = { required = { nodeSelectorTerms = [{ matchExpressions = [{ key = "kubernetes.io/hostname", operator = "In", values = ["lisa"] }] }] } } } },
-  { metadata = { name = "near" }, spec = { local = { path = "/srv/near" }, nodeAffinity = { required = { nodeSelectorTerms = [{ matchExpressions = [{ key = "kubernetes.io/hostname", operator = "In", values = ["moe"] }] }] } } } },
-  { metadata = { name = "off" }, spec = { local = { path = "/srv/off" }, nodeAffinity = { required = { nodeSelectorTerms = [{ matchExpressions = [{ key = "kubernetes.io/hostname", operator = "In", values = ["bart"] }] }] } } } },
-]
-sets = [{ metadata = { name = "db" }, spec = { persistentVolumeClaimRetentionPolicy = { whenScaled = "Delete" } } }]
-pods = [
-  { metadata = { name = "logs-1", ownerReferences = [{ kind = "DaemonSet", name = "logs", controller = true }] }, status = { phase = "Running" }, spec = { nodeName = "node1", volumes = [{ persistentVolumeClaim = { claimName = "logs" } }] } },
-  { metadata = { name = "db-0", ownerReferences = [{ kind = "StatefulSet", name = "db", controller = true }] }, status = { phase = "Running" }, spec = { nodeName = "node1", volumes = [{ persistentVolumeClaim = { claimName = "db" } }] } },
-  { metadata = { name = "part-0", ownerReferences = [{ kind = "StatefulSet", name = "part", controller = true }] }, status = { phase = "Running" }, spec = { nodeName = "node1", volumes = [{ persistentVolumeClaim = { claimName = "part-0" } }] } },
-  { metadata = { name = "part-1", ownerReferences = [{ kind = "StatefulSet", name = "part", controller = true }] }, status = { phase = "Running" }, spec = { nodeName = "node3", volumes = [{ persistentVolumeClaim = { claimName = "part-1" } }] } },
-]
+/// A claim whose volume has the node affinity TERM.
+const PINNED: &str = r#"
+apiVersion: v1
+kind: PersistentVolume
+metadata: {name: "${NAMESPACE}-CLAIM", labels: {test: "${NAMESPACE}"}}
+spec:
+  capacity: {storage: 1Mi}
+  accessModes: [ReadWriteOnce]
+  hostPath: {path: "${ROOT}/CLAIM"}
+  nodeAffinity: {required: {nodeSelectorTerms: [TERM]}}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: CLAIM, namespace: "${NAMESPACE}"}
+spec: {storageClassName: "", volumeName: "${NAMESPACE}-CLAIM", accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
 "#;
 
 #[test]
-fn each_refusal_says_why() {
-    let env = TestEnv::new();
-    let part = "claims-save/namespace.toml";
-    env.write(part, std::fs::read(tests_dir().join("../runbooks").join(part)).expect("it is shipped"));
-    env.write("odd.toml", ODD);
-    let plan = env.run(&["plan", "odd.toml"]).code(1);
-    let refused: Vec<&str> = plan.stdout.lines().map(str::trim).filter(|line| line.starts_with("x/")).collect();
-    let expected = [
-        "x/ceph is on rbd.csi.ceph.com, not in a folder of a node",
-        "x/raw is a disk without files",
-        "x/loose is in /srv/loose, and nothing says on which node",
-        "x/far is on node2, which hosts.toml doesn't have with the label `nodes`",
-        "x/logs is used by the pod logs-1, which can't be stopped for a while by scaling",
-        "x/db is used by the pod db-0, which can't be stopped for a while by scaling",
-        "x/part-0 belongs to an app that also runs on node3, which doesn't answer the cluster",
-        "x/part-1 is on node3, which doesn't answer the cluster",
-    ];
-    assert_eq!(refused, expected, "{plan}");
+fn claims_that_fail_do_not_keep_the_others_from_being_saved() {
+    let house = House::new();
+    let cluster = &house.bench.cluster;
+    // hosts.toml has this node, and SSH doesn't reach it.
+    cluster.apply_text("apiVersion: v1\nkind: Node\nmetadata: {name: 'off', labels: {test: '${NAMESPACE}'}}");
+    let named = |node: &str| format!("{{matchFields: [{{key: metadata.name, operator: In, values: ['{node}']}}]}}");
+    let labelled = "{matchExpressions: [{key: kubernetes.io/os, operator: Exists}, {key: zone, operator: NotIn, values: [attic]}]}";
+    let node = cluster.node();
+    for (claim, term) in [
+        ("a-missing", named(&node)),
+        ("b-away", named("off")),
+        ("fields", named(&node)),
+        ("labels", labelled.to_owned()),
+    ] {
+        cluster.apply_text(&PINNED.replace("CLAIM", claim).replace("TERM", &term));
+        cluster.wait_for(&format!("pvc/{claim}"), "is bound", |claim| claim["status"]["phase"] == "Bound");
+    }
+    for claim in ["b-away", "fields", "labels"] {
+        std::fs::create_dir(cluster.root().join(claim)).expect("a fresh directory can be written to");
+        std::fs::write(cluster.root().join(claim).join("file"), claim).expect("it was just made");
+    }
+    house.run(&["exec", "claims-save.toml"]).code(1).stderr_has("a-missing");
+    let restic = |args: &str| {
+        let output = house.lab.host("h1").run(&[
+            "sh",
+            "-c",
+            &format!("RESTIC_PASSWORD=correct-horse restic -r /srv/restic {args}"),
+        ]);
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    };
+    for claim in ["fields", "labels"] {
+        let file = cluster.root().join(claim).join("file");
+        assert_eq!(restic(&format!("dump --host {}.{claim} latest {}", cluster.namespace(), file.display())), claim);
+    }
+    let saved = restic("snapshots");
+    assert!(saved.contains(".chime") && !saved.contains("b-away"), "{saved}");
+    house.bench.settle();
 }

@@ -9,7 +9,8 @@ use serde_json::Value;
 
 use crate::bench::{BUSYBOX, Bench, assert_same, noise};
 
-/// A house whose cluster has just come up again: a node that does not know its registry, volumes on the old storage, no applications.
+/// A house whose cluster has just come up again: a node that does not know its registry, a Helm release on the old storage, and none of
+/// Pulumi's applications.
 struct House {
     bench: Bench,
     registry: Registry,
@@ -20,7 +21,7 @@ struct House {
 
 impl House {
     fn new() -> Self {
-        let mut bench = Bench::with_chime();
+        let mut bench = Bench::with_release(&[]);
         let (registry, nodes) = (Registry::start(), Microk8s::start(1, Generation::CertsD));
         let node = nodes.lab().host("h1");
         nodes.set_kubeconfig(node, &bench.cluster.kubeconfig());
@@ -68,11 +69,11 @@ impl House {
 
     /// All that the runbook is to bring back is there.
     fn assert_is_back(&self, said: &str) {
-        self.bench.settle();
+        assert_eq!(self.bench.served(), "ding\n", "{said}");
         let claim = self.bench.cluster.get("pvc/chime").expect("it is there");
         assert_eq!(claim["spec"]["storageClassName"], "openebs-hostpath", "{said}");
         assert_eq!(
-            std::fs::read(self.bench.volume("new1").join("chime.mp3")).ok().as_ref(),
+            std::fs::read(self.bench.cluster.folder_of("chime").join("chime.mp3")).ok().as_ref(),
             Some(&self.sound),
             "{said}"
         );
@@ -90,6 +91,12 @@ impl House {
         assert_eq!(self.bench.changes_since(asked), Vec::<String>::new(), "{again}");
         assert_same(&before, &self.bench.objects());
     }
+
+    /// The next version of the chart changes fields that the recovery has written, too.
+    fn chart_can_be_upgraded(&self) {
+        self.bench.release(&["class=openebs-hostpath", "release=2", "replicas=2"]);
+        assert_eq!(self.bench.served(), "ding\n");
+    }
 }
 
 #[test]
@@ -106,6 +113,7 @@ fn the_house_comes_back() {
     assert!(done.stdout.contains("succeeded: "), "{done}");
     house.assert_is_back(&done.to_string());
     house.nothing_is_left_to_do();
+    house.chart_can_be_upgraded();
 }
 
 #[test]
@@ -126,5 +134,6 @@ fn it_comes_back_although_the_laptop_dies_on_the_way() {
         house.bench.env.cut_and_resume(&args, cut);
         house.assert_is_back(cut);
         house.nothing_is_left_to_do();
+        house.chart_can_be_upgraded();
     }
 }

@@ -1,13 +1,16 @@
 //! `runbook` on a real Kubernetes with a real node, from the file on the controller to the bytes on the node's disk.
 
+mod admission;
 mod apply;
 mod bench;
 mod blocks;
 mod claims;
+mod cordons;
 mod dr;
 mod durable;
 mod helm;
 mod interrupted;
+mod managers;
 mod migrate;
 mod mishaps;
 mod new_pc;

@@ -87,12 +87,13 @@ fn a_claim_moves_and_its_workload_comes_back() {
             })
             .count()
     };
-    assert_eq!((patches("chime-check"), patches("chime-paused")), (2, 0), "{asked:#?}");
+    // Suspended and resumed, and each time its fields are handed back.
+    assert_eq!((patches("chime-check"), patches("chime-paused")), (4, 0), "{asked:#?}");
 
     bench.exec_again_changes_nothing();
 
-    // Later, when it was seen to be well, the old volume goes. The lab has no provisioner: its part is to delete a volume that is
-    // released and says so.
+    // Later, when it was seen to be well, the old volume goes. No provisioner knows this one, so the test deletes it once
+    // it's released and says so.
     bench.runbook(&MOVE.replace("image =", "keep_old = false, image ="));
     let old = format!("pv/{}-old", cluster.namespace());
     let running = bench.env.start(&["exec", "r.toml", "--yes"]);

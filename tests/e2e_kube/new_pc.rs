@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use runbook_tests::{MachineSpec, Outcome, PulumiProject, Renderer, SshLab, TestEnv, tests_dir};
+use runbook_tests::{LOGIN_FREE, MachineSpec, Outcome, PulumiProject, Renderer, SshLab, TestEnv, tests_dir};
 
 use crate::bench::{Bench, noise};
 
@@ -89,7 +89,7 @@ impl House {
         let vars = [
             ("address", address.to_string()),
             ("address_now", self.lab.lan().at(1).to_string()),
-            ("user", "root".to_owned()),
+            ("user", LOGIN_FREE.to_owned()),
             ("addons", "[\"dns\", \"openebs\"]".to_owned()),
             ("registry", format!("{address}:32000")),
             ("controller_backup", self.backup.display().to_string()),

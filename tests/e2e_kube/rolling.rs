@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use runbook_tests::{Cluster, SshLab, TestEnv, tests_dir, wait_until};
+use runbook_tests::{Cluster, LOGIN_FREE, SshLab, TestEnv, tests_dir, wait_until};
 
 /// One package has an update, which needs a reboot.
 const APT: &str = r#"#!/bin/sh
@@ -28,7 +28,10 @@ fn a_node_gets_its_updates() {
     }
     // The machine stands for the cluster's only node.
     let node = format!("[hosts.{}]", cluster.node());
-    env.write("hosts.toml", lab.inventory("root", "labels = [\"nodes\"]").replace("[hosts.h1]", &node));
+    env.write(
+        "hosts.toml",
+        lab.inventory(LOGIN_FREE, "become = \"sudo\"\nlabels = [\"nodes\"]").replace("[hosts.h1]", &node),
+    );
     let kubeconfig = format!("kubeconfig={}", cluster.kubeconfig().display());
     let run = |verb: &'static str| [verb, "rolling-upgrade.toml", "--var", &kubeconfig].map(str::to_owned);
 

@@ -67,16 +67,6 @@ fn a_cronjob_looks_after_its_own_cluster() {
     );
     let image = import_image(&cluster, &env);
     let written = env.run(&["schedule", "home.toml", "--kubernetes", &image]).ok().stdout;
-    // The lab has no name for its API server, and knows CronJobs by an older version.
-    let server = cluster.kubectl(&[
-        "get",
-        "endpoints",
-        "kubernetes",
-        "--namespace=default",
-        "-o",
-        "jsonpath={.subsets[0].addresses[0].ip}:{.subsets[0].ports[0].port}",
-    ]);
-    let written = written.replace("kubernetes.default.svc", server.trim()).replace("batch/v1\n", "batch/v1beta1\n");
     cluster.apply_text(&written);
     let account = format!("--serviceaccount={namespace}:runbook-drift-home");
     cluster.kubectl(&["create", "rolebinding", "runbook", "--clusterrole=admin", &account]);
@@ -87,6 +77,10 @@ fn a_cronjob_looks_after_its_own_cluster() {
         .collect();
     let mut pod = objects[3]["spec"]["jobTemplate"]["spec"]["template"]["spec"].clone();
     assert_eq!(pod["containers"][0]["args"], json!(["drift", "/runbook/home.toml"]));
+    // The lab has no DNS.
+    let server =
+        cluster.kubectl(&["get", "service/kubernetes", "--namespace=default", "-o", "jsonpath={.spec.clusterIP}"]);
+    pod["hostAliases"] = json!([{ "ip": server, "hostnames": ["kubernetes.default.svc"] }]);
     // A folder of the node in place of a claim. Other than the one for download, this program needs libraries.
     let state = folder(&cluster, "state", 0o777);
     let volumes = pod["volumes"].as_array_mut().expect("there are some");
@@ -110,10 +104,17 @@ fn a_cronjob_looks_after_its_own_cluster() {
     let (said, succeeded) = job(&cluster, "last", &pod, &drift);
     assert!(succeeded && !said.contains("difference"), "{said}");
 
-    // As the manual has it, for a run that was cut off. `kubectl create job --from` knows CronJobs of its own version alone.
-    let template = objects[3]["spec"]["jobTemplate"]["spec"].clone();
-    let once = json!({ "apiVersion": "batch/v1", "kind": "Job", "metadata": { "name": "resume" }, "spec": template });
-    let once = env.write("once.json", once.to_string()).display().to_string();
+    // As the manual has it, for a run that was cut off.
+    let once = cluster.kubectl(&[
+        "create",
+        "job",
+        "resume",
+        "--from=cronjob/runbook-drift-home",
+        "--dry-run=client",
+        "-o",
+        "json",
+    ]);
+    let once = env.write("once.json", once).display().to_string();
     let other = r#"[{"op": "replace", "path": "/spec/template/spec/containers/0/args", "value": ["resume"]}]"#;
     let once = cluster.kubectl(&["patch", "--local", "-f", &once, "--type=json", "-p", other, "-o", "json"]);
     let once: Value = serde_json::from_str(&once).expect("kubectl prints JSON");

@@ -110,10 +110,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: guest}
 "#
         .replace("VERBS", verbs),
     );
-    let account =
-        bench.cluster.wait_for("serviceaccount/guest", "has a token", |a| a["secrets"][0]["name"].is_string());
-    let secret = account["secrets"][0]["name"].as_str().expect("it is a name").to_owned();
-    let token = bench.cluster.kubectl(&["get", "secret", &secret, "-o", "go-template={{.data.token | base64decode}}"]);
+    let token = bench.cluster.kubectl(&["create", "token", "guest"]).trim().to_owned();
     let good = std::fs::read_to_string(bench.cluster.kubeconfig()).expect("it is there");
     let (head, _) = good.split_once("users:").expect("it has users");
     let (_, contexts) = good.split_once("contexts:").expect("it has contexts");

@@ -1,5 +1,5 @@
-# The old volume, as microk8s' hostpath provisioner makes it. Its reclaim policy is Delete, as there: with no provisioner in the
-# lab, a plugin that deletes the claim before it has set Retain leaves the volume in phase Failed.
+# The old volume, as microk8s' hostpath provisioner makes it. Its reclaim policy is Delete, as there: since the lab's provisioner
+# doesn't know it, a plugin that deletes the claim before it has set Retain leaves the volume in phase Failed.
 apiVersion: v1
 kind: PersistentVolume
 metadata:

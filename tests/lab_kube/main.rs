@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use runbook_tests::{Cluster, Image, Outcome, Registry, wait_until};
+use runbook_tests::{Cluster, Image, Outcome, Registry, programs, wait_until};
 use serde_json::Value;
 
 fn phase(object: &Value) -> &str {
@@ -30,7 +30,11 @@ fn a_pod_serves_what_is_in_the_claims_volume() {
     let kubeconfig = cluster.kubeconfig();
     let kubectl = |args: &[&str]| {
         let outcome = Outcome::of(
-            Command::new("kubectl").arg("--kubeconfig").arg(&kubeconfig).args(["-n", cluster.namespace()]).args(args),
+            Command::new(programs("kubectl").join("bin/kubectl"))
+                .arg("--kubeconfig")
+                .arg(&kubeconfig)
+                .args(["-n", cluster.namespace()])
+                .args(args),
         );
         drop(outcome.ok());
     };
@@ -51,6 +55,17 @@ fn a_local_volume_waits_for_its_first_consumer() {
     let pod = cluster.wait_for("pod/seeder", "has ended", |p| phase(p) == "Succeeded");
     assert_eq!(pod["status"]["containerStatuses"][0]["state"]["terminated"]["message"], "sum\n");
     assert_eq!(std::fs::read_to_string(cluster.root().join("new2/f")).ok().as_deref(), Some("seed\n"));
+}
+
+#[test]
+fn a_volume_is_provisioned_for_its_first_consumer_and_deleted_with_its_claim() {
+    let cluster = Cluster::join();
+    cluster.apply("seeder.yaml");
+    cluster.wait_for("pod/seeder", "has ended", |p| phase(p) == "Succeeded");
+    let folder = cluster.folder_of("seeded");
+    assert_eq!(std::fs::read_to_string(folder.join("f")).ok().as_deref(), Some("seed\n"));
+    cluster.kubectl(&["delete", "pod/seeder", "pvc/seeded"]);
+    wait_until("its folder is deleted", Duration::from_secs(60), || !folder.exists());
 }
 
 #[test]

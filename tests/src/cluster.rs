@@ -1,13 +1,19 @@
 //! The Kubernetes that `tests/kube-lab/lab` brought up.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use regex::Regex;
 use serde_json::Value;
 
 use crate::outcome::Outcome;
+use crate::programs::programs;
 use crate::tools::{must, must_feed, open_temp_dir, put, read, serial, tests_dir, text, wait_until};
+
+/// The kubectl that fits the cluster.
+pub(crate) static KUBECTL: LazyLock<PathBuf> = LazyLock::new(|| programs("kubectl").join("bin/kubectl"));
 
 /// A namespace of the lab's cluster, with a directory of the node for its volumes. Both go when this is dropped. A run has a cluster for
 /// itself, and so has this: there is one at a time.
@@ -43,7 +49,9 @@ impl Cluster {
         cluster.write_kubeconfig(&cluster.kubeconfig(), "extendedKeyUsage=clientAuth\n");
         // A test that failed after it killed a run has left its lease.
         cluster.kubectl(&["delete", "lease", "runbook", "--namespace=kube-system", "--ignore-not-found"]);
-        cluster.kubectl(&["create", "namespace", cluster.namespace()]);
+        cluster.apply_text(
+            "apiVersion: v1\nkind: Namespace\nmetadata: {name: '${NAMESPACE}', annotations: {lab/volumes: '${ROOT}'}}",
+        );
         // Another test may make them at the same moment: then one of the two is told that they are there.
         let classes = text(&tests_dir().join("kube/classes.yaml")).to_owned();
         wait_until("the storage classes", Duration::from_secs(60), || {
@@ -113,6 +121,7 @@ impl Cluster {
     }
 
     /// A directory of the node (which is this computer's): `${ROOT}` of the templates, with `old`, `new1` and `new2` in it.
+    /// The provisioner makes the namespace's volumes there, too.
     pub fn root(&self) -> &Path {
         self.root.path()
     }
@@ -141,8 +150,14 @@ impl Cluster {
     }
 
     fn argv<'a>(&'a self, args: &[&'a str]) -> Vec<&'a str> {
-        let mut argv =
-            vec!["kubectl", "--kubeconfig", text(&self.admin), "--namespace", &self.namespace, "--request-timeout=60s"];
+        let mut argv = vec![
+            text(&KUBECTL),
+            "--kubeconfig",
+            text(&self.admin),
+            "--namespace",
+            &self.namespace,
+            "--request-timeout=60s",
+        ];
         argv.extend(args);
         argv
     }
@@ -170,6 +185,35 @@ impl Cluster {
     pub fn get(&self, object: &str) -> Option<Value> {
         let out = self.kubectl(&["get", object, "--ignore-not-found", "-o", "json"]);
         (!out.trim().is_empty()).then(|| serde_json::from_str(&out).expect("kubectl prints JSON"))
+    }
+
+    /// Runs Helm in the namespace; gives its standard output.
+    ///
+    /// # Panics
+    ///
+    /// When it fails.
+    pub fn helm(&self, args: &[&str]) -> String {
+        let helm = KUBECTL.with_file_name("helm");
+        must(&[&[text(&helm), "--kubeconfig", text(&self.admin), "--namespace", &self.namespace], args].concat())
+    }
+
+    /// Returns the fields that each manager of an object has, by name and operation, such as `helm Apply`. The status is left out.
+    ///
+    /// # Panics
+    ///
+    /// When there is no such object.
+    pub fn managers(&self, object: &str) -> BTreeMap<String, Value> {
+        let entries = self.kubectl(&["get", object, "-o", "jsonpath={.metadata.managedFields}"]);
+        let entries: Vec<Value> = serde_json::from_str(&entries).expect("it has managers");
+        let name = |entry: &Value| format!("{} {}", entry["manager"], entry["operation"]).replace('"', "");
+        let entries = entries.iter().filter(|entry| entry["subresource"] != "status");
+        entries.map(|entry| (name(entry), entry["fieldsV1"].clone())).collect()
+    }
+
+    /// Returns the folder with the data of a bound claim.
+    pub fn folder_of(&self, claim: &str) -> PathBuf {
+        let volume = self.kubectl(&["get", "pvc", claim, "-o", "jsonpath={.spec.volumeName}"]);
+        self.kubectl(&["get", "pv", &volume, "-o", "jsonpath={.spec.local.path}{.spec.hostPath.path}"]).into()
     }
 
     /// Waits until something holds for an object.
@@ -224,7 +268,7 @@ impl Drop for Cluster {
             let argv = [&["delete", "--wait=false"], what].concat();
             // The whole cluster goes soon; what could not be deleted is in nobody's way.
             drop(
-                std::process::Command::new("kubectl")
+                std::process::Command::new(&*KUBECTL)
                     .arg("--kubeconfig")
                     .arg(&self.admin)
                     .args(["-n", &self.namespace])

@@ -42,7 +42,7 @@ impl Gateway {
     ///
     /// When `kubectl proxy` does not start.
     pub fn to(kubeconfig: &Path) -> Self {
-        let mut proxy = Command::new("kubectl")
+        let mut proxy = Command::new(&*crate::cluster::KUBECTL)
             .args(["proxy", "--port=0", "--kubeconfig"])
             .arg(kubeconfig)
             .stdin(Stdio::null())

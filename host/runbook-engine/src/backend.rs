@@ -110,8 +110,8 @@ pub struct CallContext {
 }
 
 impl CallContext {
-    /// The same for a change that takes another one back, where it is one. Fields that an undo sets are managed under another name: the
-    /// step would else take those away, when it runs again, that its own manifest does not have.
+    /// Marks the call as part of an undo, if it is one. An undo applies objects under a field manager of its own: otherwise, the step's
+    /// next apply would remove the fields that its manifest doesn't have.
     pub(crate) fn of_undo(mut self, is_undo: bool) -> Self {
         if is_undo {
             self.field_manager.push_str("-undo");
@@ -190,6 +190,10 @@ pub trait Progress: Send + Sync {
     fn line(&self, line: &str);
     /// The lease of a target was taken over from a run that is over.
     fn took_over(&self, target: &str, run: &str, session: u32);
+    /// A warning of the target, for the user.
+    fn warning(&self, message: &str) {
+        self.line(message);
+    }
 }
 
 /// Nobody is told.

@@ -6,6 +6,8 @@
 
 mod members;
 
+pub(crate) use members::cordoned_node;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

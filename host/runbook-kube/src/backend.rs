@@ -152,6 +152,8 @@ impl KubeBackend {
             KubeLook::Check { manifest, force } => {
                 api.apply(&fill(manifest, &api.ctx.secrets)?, *force, Mode::DryRun).await.map(|_| Answer::Unit)
             }
+            KubeLook::CheckCreate { manifest } => api.check_create(manifest).await.map(|()| Answer::Unit),
+            KubeLook::CheckDelete { object } => api.check_delete(object).await.map(|()| Answer::Unit),
             KubeLook::Get { object } => api.get(object).await.map(Answer::Object),
             KubeLook::List { selector } => api.list(selector).await.map(Answer::Objects),
             KubeLook::Logs { pod, container, lines } => {
@@ -213,13 +215,17 @@ impl KubeBackend {
         match act {
             KubeAct::Apply { manifest, force } => {
                 let after = api.apply(&fill(manifest, &api.ctx.secrets)?, *force, Mode::Real).await?;
-                Ok(Answer::Verdict(verdict(prior, &after, None)))
+                let verdict = verdict(prior, &after, None);
+                api.hand_back(act, prior, Some(after)).await?;
+                Ok(Answer::Verdict(verdict))
             }
             KubeAct::Patch { object, patch_type, patch, subresource } => {
                 let body = fill(patch, &api.ctx.secrets)?;
                 let patch = Patch { object, kind: *patch_type, body: &body, subresource: subresource.as_deref() };
                 let after = api.patch(&patch, Mode::Real).await?;
-                Ok(Answer::Verdict(verdict(prior, &after, patch.subresource)))
+                let verdict = verdict(prior, &after, patch.subresource);
+                api.hand_back(act, prior, Some(after)).await?;
+                Ok(Answer::Verdict(verdict))
             }
             KubeAct::Delete { object, options } => {
                 let uid = options.uid.as_deref().or(seen);
@@ -231,6 +237,7 @@ impl KubeBackend {
                     _ => None,
                 };
                 let after = api.scale(object, *replicas, Mode::Real).await?;
+                api.hand_back(act, prior, None).await?;
                 let same = before.is_some() && before.as_ref() == after.pointer("/spec/replicas");
                 Ok(Answer::Verdict(if same { Verdict::Unchanged } else { Verdict::Changed }))
             }
@@ -332,7 +339,10 @@ impl Backend for KubeBackend {
         let api = self.api(cluster, ctx).await?;
         // Nobody else is to change anything while it is judged: not an earlier session of the run either.
         let finding = match self.locks.hold(&api).await {
-            Ok(()) => self.judged(&api, act, prior).await,
+            Ok(()) => match self.judged(&api, act, prior).await {
+                Ok(done @ Finding::Done(_)) => api.hand_back(act, prior, None).await.map(|()| done),
+                finding => finding,
+            },
             Err(error) => Err(error),
         };
         self.release(&api).await;

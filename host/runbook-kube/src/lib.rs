@@ -17,6 +17,7 @@ mod connect;
 mod copy;
 mod cut;
 mod diagnose;
+mod dry_run;
 mod evict;
 mod exec;
 #[doc(hidden)]
@@ -24,6 +25,7 @@ pub mod fuzz;
 pub mod gate;
 mod lease;
 mod lock;
+mod managers;
 mod objects;
 mod outcome;
 mod proxy;
@@ -33,6 +35,7 @@ mod secrets;
 mod session;
 mod tls;
 mod wait;
+mod warnings;
 
 pub use access::{ClusterAccess, Dial, KubeconfigSource, Origin, SourceReader, Stream, contexts, join_kubeconfigs};
 pub use backend::KubeBackend;

@@ -189,15 +189,24 @@ impl Api {
         self.place(pod).await
     }
 
-    /// Server-side apply; gives the object as it is then.
+    /// Server-side apply; gives the object as it is then. Fields that only runbook manages are taken over without `force`.
     pub(crate) async fn apply(&self, manifest: &Value, force: bool, mode: Mode) -> Result<Value, CallError> {
         let object = ObjectRef::of(manifest).map_err(CallError::Invalid)?;
         let place = self.place(&object).await?;
-        let uri = format!("{}?{}&force={force}", place.path, self.write_query(mode));
-        // JSON is YAML, and this media type is the one that every version takes.
-        let body = Some(("application/apply-patch+yaml", manifest.to_string().into_bytes()));
-        let ask = Ask { method: Method::PATCH, uri, body, acting: mode == Mode::Real, what: format!("apply {object}") };
-        self.write(&ask).await
+        let ask = |force: bool| Ask {
+            method: Method::PATCH,
+            uri: format!("{}?{}&force={force}", place.path, self.write_query(mode)),
+            // JSON is YAML, and this media type is the one that every version takes.
+            body: Some(("application/apply-patch+yaml", without_managers(manifest))),
+            acting: mode == Mode::Real,
+            what: format!("apply {object}"),
+        };
+        let first = ask(force);
+        let answer = match self.write(&first, RACES).await {
+            Err(Trouble::Refused(refusal)) if refusal.conflicts_with_ourselves() => self.write(&ask(true), RACES).await,
+            answer => answer,
+        };
+        answer.map_err(|trouble| self.error(trouble, &first))
     }
 
     pub(crate) async fn prior_apply(&self, manifest: &Value, force: bool) -> Result<Prior, CallError> {
@@ -243,7 +252,9 @@ impl Api {
             acting: mode == Mode::Real,
             what: format!("patch {}", patch.object),
         };
-        self.write(&ask).await
+        // A patch for one version of the object would lose each further race, too.
+        let tries = if patch.body.pointer("/metadata/resourceVersion").is_some() { 1 } else { RACES };
+        self.write(&ask, tries).await.map_err(|trouble| self.error(trouble, &ask))
     }
 
     pub(crate) async fn prior_patch(&self, patch: &Patch<'_>) -> Result<Prior, CallError> {
@@ -342,19 +353,27 @@ impl Api {
     }
 
     /// Sends a write; again where somebody else wrote in between.
-    async fn write(&self, ask: &Ask) -> Result<Value, CallError> {
+    async fn write(&self, ask: &Ask, most: u32) -> Result<Value, Trouble> {
         let mut tries = 1;
         loop {
             match self.json(ask).await {
-                Ok(object) => return Ok(object),
-                Err(Trouble::Refused(refusal)) if refusal.raced() && tries < RACES => {
+                Err(Trouble::Refused(refusal)) if refusal.raced() && tries < most => {
                     self.sleep(Duration::from_millis(50 << tries), &ask.what).await?;
                     tries += 1;
                 }
-                Err(trouble) => return Err(self.error(trouble, ask)),
+                answer => return answer,
             }
         }
     }
+}
+
+/// Returns a manifest as the body of a request. The API server takes no `managedFields` in an apply.
+pub(crate) fn without_managers(manifest: &Value) -> Vec<u8> {
+    let mut manifest = manifest.clone();
+    if let Some(metadata) = manifest.get_mut("metadata").and_then(Value::as_object_mut) {
+        metadata.remove("managedFields");
+    }
+    manifest.to_string().into_bytes()
 }
 
 /// A patch and where it goes.

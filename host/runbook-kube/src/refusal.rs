@@ -5,6 +5,7 @@ use std::time::Duration;
 use kube::core::Status;
 use runbook_engine::backend::Secrets;
 use runbook_model::call::CallError;
+use runbook_model::ownership::is_ours;
 
 use crate::cut::shorten;
 
@@ -98,6 +99,20 @@ impl Refusal {
         self.code == 409 && self.managers().is_empty() && self.status.message.contains("has been modified")
     }
 
+    /// True if an apply conflicts only with what runbook wrote itself: in an undo, or in a step of another name.
+    pub(crate) fn conflicts_with_ourselves(&self) -> bool {
+        let managers = self.managers();
+        // A list that was cut may have had others.
+        (1..MAX_CAUSES).contains(&managers.len()) && managers.iter().all(|(_, manager)| is_ours(manager))
+    }
+
+    /// True if a quota, Pod Security or a policy refused the object, whoever the user is.
+    fn is_of_admission(&self) -> bool {
+        let message = &self.status.message;
+        message.contains("denied the request")
+            || (message.contains(" is forbidden: ") && !message.contains(" is forbidden: User \""))
+    }
+
     /// Field and other manager, for each field that a server-side apply would have to take over.
     fn managers(&self) -> Vec<(String, String)> {
         let causes = self.status.details.iter().flat_map(|d| &d.causes);
@@ -112,7 +127,10 @@ impl Refusal {
 
     /// The call's error; `what` says what was tried.
     pub(crate) fn into_error(self, what: &str) -> CallError {
-        let managers = self.managers();
+        let mut managers = self.managers();
+        if managers.iter().any(|(_, manager)| !is_ours(manager)) {
+            managers.retain(|(_, manager)| !is_ours(manager));
+        }
         if !managers.is_empty() {
             let fields: Vec<String> = managers.iter().map(|(field, by)| format!("{field} by {by}")).collect();
             return CallError::Conflict(format!(
@@ -132,6 +150,7 @@ impl Refusal {
             401 => CallError::Failed(format!(
                 "{text}: the API server does not accept the credentials of the kubeconfig (401); they may have expired"
             )),
+            403 if self.is_of_admission() => CallError::Failed(text),
             403 => CallError::Failed(format!("{text} (403: the user of the kubeconfig may not do that)")),
             404 if self.genuine && !self.unknown_path() => CallError::NotFound(text),
             404 => CallError::NotFound(format!("{text}: the cluster does not serve this (404)")),
@@ -191,6 +210,13 @@ mod tests {
         for part in ["Deployment d/web", ".spec.replicas by argocd", ".spec.paused by helm", "force"] {
             assert!(text.contains(part), "{text}");
         }
+    }
+
+    #[test]
+    fn a_refusal_of_admission_does_not_blame_the_user() {
+        let said = |message: &str| refusal(403, &json!({"kind": "Status", "message": message})).into_error("apply");
+        assert!(!keeps_us_out(&said("pods \"p\" is forbidden: violates PodSecurity \"restricted:latest\"")));
+        assert!(keeps_us_out(&said("pods \"p\" is forbidden: User \"ann\" cannot create resource \"pods\"")));
     }
 
     #[test]

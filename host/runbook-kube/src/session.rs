@@ -1,6 +1,6 @@
 //! One cluster in use: its clients, what it serves, and the one way in which requests are sent to it.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -43,6 +43,8 @@ pub(crate) struct Session {
     pub(crate) clients: Clients,
     /// Whether the end of an exec's input can be told; known after the first exec with input.
     pub(crate) half_close: OnceCell<bool>,
+    /// The warnings that were shown, each with the field manager of its step.
+    pub(crate) warned: Mutex<HashSet<(String, String)>>,
     /// The server or its credentials are not what they were: the next call opens the cluster anew.
     stale: AtomicBool,
     kinds: Mutex<HashMap<ResourceKind, Arc<Resource>>>,
@@ -58,6 +60,7 @@ impl Session {
             namespace,
             clients,
             half_close: OnceCell::new(),
+            warned: Mutex::default(),
             stale: AtomicBool::new(false),
             kinds: Mutex::new(HashMap::new()),
             clock: Mutex::new(None),
@@ -171,6 +174,9 @@ impl Api {
             let answer = client.send(request).await.map_err(|e| self.lost(&e, &ask.what))?;
             let code = answer.status().as_u16();
             self.session.note_time(answer.headers());
+            if ask.method != Method::GET {
+                self.show_warnings(&ask.what, answer.headers());
+            }
             let retry_after = answer.headers().get(http::header::RETRY_AFTER);
             let retry_after = retry_after.and_then(|value| value.to_str().ok()).map(str::to_owned);
             let body = self.collect(answer.into_body(), ask).await?;

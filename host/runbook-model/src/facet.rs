@@ -119,6 +119,8 @@ pub fn reads(target: &Target, look: &Look) -> Vec<Facet> {
             KubeLook::Uid
             | KubeLook::Namespace { .. }
             | KubeLook::Check { .. }
+            | KubeLook::CheckCreate { .. }
+            | KubeLook::CheckDelete { .. }
             | KubeLook::List { .. }
             | KubeLook::WaitNone { .. },
         ) => {

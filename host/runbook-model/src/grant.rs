@@ -313,7 +313,13 @@ impl Grants {
             KubeLook::Check { manifest, .. } => {
                 self.object(Power::KubeApply, &ObjectRef::of(manifest).map_err(Refused)?, false)
             }
-            KubeLook::Get { object } | KubeLook::Wait { object, .. } => self.object(Power::KubeRead, object, false),
+            // Such a dry run changes nothing, and its answer has no object.
+            KubeLook::CheckCreate { manifest } => {
+                self.object(Power::KubeRead, &ObjectRef::of(manifest).map_err(Refused)?, false)
+            }
+            KubeLook::Get { object } | KubeLook::Wait { object, .. } | KubeLook::CheckDelete { object } => {
+                self.object(Power::KubeRead, object, false)
+            }
             KubeLook::List { selector } | KubeLook::WaitNone { selector, .. } => self.selector(selector),
             KubeLook::Logs { pod, .. } => self.object(Power::KubeLogs, pod, false),
             KubeLook::Exec { pod, argv, .. } => self.pod_exec(Power::KubeExecObserve, pod, argv, false),

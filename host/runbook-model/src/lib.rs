@@ -27,6 +27,7 @@ pub mod manifest;
 pub mod manifest_files;
 pub mod no_undo;
 pub mod overlay;
+pub mod ownership;
 pub mod pack_source;
 pub mod parse;
 pub mod plan;

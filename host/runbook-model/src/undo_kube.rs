@@ -10,6 +10,7 @@ use crate::call::{
 };
 use crate::delta::{comparable, comparable_part};
 use crate::grant::holds_data;
+use crate::ownership::FieldOwners;
 
 mod fields;
 
@@ -74,7 +75,16 @@ pub fn take_back(act: &KubeAct, prior: &Prior, current: Option<&Value>) -> Resul
             let object = ObjectRef::of(manifest).map_err(Conflict::Unrecorded)?;
             match recorded(prior, &object)? {
                 (None, would) => created(&object, manifest, would, current),
-                (Some(live), would) => altered(&object, None, live, would, current),
+                (Some(live), would) => {
+                    let mut acts = altered(&object, None, live, would, current)?;
+                    // A forced apply has taken fields from their managers.
+                    if let ([KubeAct::Patch { patch, .. }], Some(managers)) =
+                        (acts.as_mut_slice(), former_managers(live, would, current))
+                    {
+                        patch["metadata"]["managedFields"] = managers;
+                    }
+                    Ok(acts)
+                }
             }
         }
         KubeAct::Patch { object, subresource, .. } => match recorded(prior, object)? {
@@ -184,6 +194,11 @@ fn altered(
     Ok(vec![KubeAct::Patch { object: object.clone(), patch_type: PatchType::Merge, patch, subresource }])
 }
 
+/// Returns the `managedFields` that revert what a change did to them, unless it did nothing.
+fn former_managers(live: &Value, would: Option<&Value>, current: Option<&Value>) -> Option<Value> {
+    FieldOwners::of(current?)?.handed_back(&FieldOwners::of(live)?, &FieldOwners::of(would?)?)
+}
+
 fn scaled(
     object: &ObjectRef,
     live: &Value,
@@ -214,7 +229,7 @@ fn deleted(object: &ObjectRef, live: &Value, current: Option<&Value>) -> Result<
     if ended(live) && current.is_none() {
         return Err(Conflict::Irreversible(format!("{object} had ended, and would run again if it were made again")));
     }
-    let manifest = manifest_of(live);
+    let mut manifest = manifest_of(live);
     let uid = |object: &Value| text(object, "/metadata/uid").map(str::to_owned);
     match current {
         Some(current) if uid(current) == uid(live) && leaving(current) => Err(Conflict::Leaving(object.clone())),
@@ -228,6 +243,9 @@ fn deleted(object: &ObjectRef, live: &Value, current: Option<&Value>) -> Result<
             Err(Conflict::Irreversible(format!("{object} was deleted, and what it held went with it")))
         }
         None => {
+            if let Some(managers) = FieldOwners::of(live).and_then(|former| former.for_a_new_object()) {
+                manifest["metadata"]["managedFields"] = managers;
+            }
             refuse_references(object, &manifest)?;
             Ok(vec![KubeAct::Apply { manifest, force: true }])
         }

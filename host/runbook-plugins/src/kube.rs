@@ -75,6 +75,14 @@ impl guest::HostCluster for State {
         self.kube_wait(&cluster, look).await
     }
 
+    async fn check_create(&mut self, cluster: Resource<Cluster>, manifest: String) -> Result<(), Fault> {
+        self.kube_wait(&cluster, KubeLook::CheckCreate { manifest: convert::json("the manifest", &manifest)? }).await
+    }
+
+    async fn check_delete(&mut self, cluster: Resource<Cluster>, object: guest::ObjectRef) -> Result<(), Fault> {
+        self.kube_wait(&cluster, KubeLook::CheckDelete { object: object_ref(object)? }).await
+    }
+
     async fn get(&mut self, cluster: Resource<Cluster>, object: guest::ObjectRef) -> Result<Option<String>, Fault> {
         let answer = self.kube_look(&cluster, KubeLook::Get { object: object_ref(object)? }).await?;
         Ok(take!(answer, Answer::Object).map(|object| object.to_string()))

@@ -7,7 +7,7 @@ h=helm; command -v helm >/dev/null || h='microk8s helm3'
 d="runbook $(printf %s "$RUNBOOK_SPEC" | sha256sum | cut -c-64)"
 last() { $h history "$n" -n "$ns" --max 1 -o json 2>&1; }
 case $0 in
-last) last ;;
+history) $h history "$n" -n "$ns" -o json 2>&1 ;;
 same) last | grep "\"description\":\"$d\"" | grep -q '"status":"deployed"' ;;
 gone) last | grep -qE 'release: not found|"status":"uninstalled"' ;;
 set)
@@ -15,8 +15,16 @@ v='upgrade --install'; if last | grep -q '"status":"uninstalled"'; then v='insta
 # shellcheck disable=SC2086 # The program and the verb may be several words.
 printf %s "$RUNBOOK_VALUES" | $h $v "$n" "$@" -n "$ns" --create-namespace --wait --timeout 24h --description "$d" --values - ;;
 back) $h rollback "$n" "$1" -n "$ns" --wait --timeout 24h ;;
-# A rollback makes a new revision, so the objects of the release stand for it.
-state) last | grep -qE 'release: not found|"status":"uninstalled"' || $h get manifest "$n" -n "$ns" | sha256sum ;;
+# A rollback makes a new revision, so the objects of the release stand for it. $1 was the newest revision before the change, and $2 the one
+# that an undo goes back to.
+state)
+newest=$(last)
+case $newest in
+*'release: not found'* | *'"status":"uninstalled"'*) ;;
+*"\"revision\":$1,"*) $h get manifest "$n" -n "$ns" --revision "$2" | sha256sum ;;
+*'"status":"deployed"'*) $h get manifest "$n" -n "$ns" | sha256sum ;;
+*) printf %s "$newest" | sha256sum ;;
+esac ;;
 unset)
 if $h get manifest "$n" -n "$ns" | grep -qE '^kind: *"?PersistentVolumeClaim'; then
 echo "uninstalling $n may delete its PVCs with their data: save them, then run \`$h uninstall $n -n $ns --keep-history\` and undo again" >&2

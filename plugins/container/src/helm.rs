@@ -28,7 +28,8 @@ pub(crate) struct Wanted {
     version: Option<String>,
     /// Values for the chart, in YAML.
     values: Option<Text>,
-    /// More options for `helm upgrade --install`, such as ["--skip-crds"].
+    /// More options for `helm upgrade --install`, such as ["--skip-crds"]. If Helm 4 reports a conflict with `kubectl` or another manager,
+    /// ["--force-conflicts"] lets the chart win.
     #[input(default)]
     options: Vec<String>,
     /// Kubeconfig on the host. By default, root's own, or the one of k3s, kubeadm or MicroK8s.
@@ -54,21 +55,24 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         let cmd = machine.cmd(["sh", "-c", HELM, verb, name, namespace, kubeconfig]);
         cmd.privileged().reads([&facet])
     };
-    let last = match helm("last").observe().if_known()? {
-        Some(output) => revision(&machine, &output)?,
-        None => None,
+    let history = match helm("history").observe().if_known()? {
+        Some(output) => revisions(&machine, &output)?,
+        None => Vec::new(),
     };
+    let last = history.last();
     let remove = || helm("remove");
-    let before = last.as_ref().filter(|last| last.status != "uninstalled").map(|last| last.revision.to_string());
+    let before = to_go_back_to(&history).map(|revision| revision.to_string());
+    let newest = last.map(|last| last.revision.to_string());
+    let state = || helm("state").args([newest.clone().unwrap_or_default(), before.clone().unwrap_or_default()]);
     if wanted.state == State::Absent {
         let change = remove().change(format!("uninstall {name} from {namespace}")).done_when(helm("gone"));
         // Without a revision there is nothing to remove, or it is a plan.
-        let back = helm("back").args([before.unwrap_or_default()]);
-        change.undo(back).guarded_by(helm("state")).alters([&facet]).run()?;
+        let back = helm("back").args([before.clone().unwrap_or_default()]);
+        change.undo(back).guarded_by(state()).alters([&facet]).run()?;
         return Ok(());
     }
     let Some(chart) = &wanted.chart else { invalid!("give `chart`") };
-    if let Some(Revision { revision, status }) = last.as_ref().filter(|last| last.status.starts_with("pending")) {
+    if let Some(Revision { revision, status }) = last.filter(|last| last.status.starts_with("pending")) {
         let cure = if *revision == 1 { "uninstall" } else { "rollback" };
         fail!(
             "{name} in {namespace} is {status}: helm is at work on it, or was cut off. If no helm is running, \
@@ -88,23 +92,50 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     };
     let set = helm("set").args(words).env("RUNBOOK_SPEC", &spec).env("RUNBOOK_VALUES", &values).follow();
     let change = set.change(summary).done_when(helm("same").env("RUNBOOK_SPEC", &spec));
-    let change = match before {
+    let change = match &before {
         Some(revision) => change.undo(helm("back").args([revision])),
         None => change.undo(helm("unset")),
     };
-    change.guarded_by(helm("state")).alters([&facet]).run()?;
+    change.guarded_by(state()).alters([&facet]).run()?;
     Ok(())
 }
 
-fn revision(machine: &Machine, output: &Output) -> Result<Option<Revision>> {
+/// Returns the revision for an undo: the newest that was deployed, since a failed one is no state to return to. `None` if the release isn't
+/// installed.
+fn to_go_back_to(history: &[Revision]) -> Option<u64> {
+    let mut installed = history.iter().rev().take_while(|revision| revision.status != "uninstalled").peekable();
+    let newest = *installed.peek()?;
+    Some(installed.find(|revision| revision.status == "deployed").unwrap_or(newest).revision)
+}
+
+fn revisions(machine: &Machine, output: &Output) -> Result<Vec<Revision>> {
     let said = output.text();
     if said.contains("release: not found") {
-        return Ok(None);
+        return Ok(Vec::new());
     }
     ensure!(output.success(), "helm on {}: {}", machine.name(), said.trim());
     // Warnings may stand before it.
     let json = said.lines().rfind(|line| line.starts_with('[')).unwrap_or_default();
-    let revisions: Vec<Revision> = serde_json::from_str(json)
-        .map_err(|_| Error::failed(format!("helm on {}: {}", machine.name(), said.trim())))?;
-    Ok(revisions.into_iter().last())
+    serde_json::from_str(json).map_err(|_| Error::failed(format!("helm on {}: {}", machine.name(), said.trim())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_undo_goes_back_to_the_revision_that_worked() {
+        for (statuses, expected) in [
+            (&[][..], None),
+            (&["superseded", "deployed"], Some(2)),
+            (&["deployed", "failed", "failed"], Some(1)),
+            (&["failed"], Some(1)),
+            (&["deployed", "uninstalled"], None),
+            (&["deployed", "uninstalled", "failed"], Some(3)),
+        ] {
+            let history =
+                (1..).zip(statuses).map(|(revision, &status)| Revision { revision, status: status.to_owned() });
+            assert_eq!(to_go_back_to(&history.collect::<Vec<_>>()), expected, "{statuses:?}");
+        }
+    }
 }

@@ -6,6 +6,7 @@ use runbook_sdk::prelude::*;
 use runbook_sdk::run::{Probe, wait_until};
 use runbook_sdk::{Condition, ResourceKind, Selector};
 
+use crate::kube_kinds;
 use crate::manifest::{documents, flatten};
 
 /// Kinds without namespaces that need not be asked about.
@@ -74,8 +75,11 @@ pub(crate) fn apply(input: ApplyInput) -> Result<ApplyOutput> {
             placed => placed?,
         }
     }
-    for object in objects.iter().skip(1) {
+    for (index, object) in objects.iter().enumerate().skip(1) {
         match cluster.check(object, input.force) {
+            Err(error)
+                if error.kind() == Kind::Invalid
+                    && kube_kinds::schema_changes(&cluster, &objects[..index], object)? => {}
             Err(error) if matches!(error.kind(), Kind::Invalid | Kind::Conflict) => {
                 return Err(error.context("nothing was applied"));
             }
@@ -84,7 +88,15 @@ pub(crate) fn apply(input: ApplyInput) -> Result<ApplyOutput> {
         }
     }
     let mut applied = Vec::new();
+    let mut changed_definitions: Vec<Value> = Vec::new();
     for object in &mut objects {
+        if changed_definitions.iter().any(|definition| kube_kinds::defines(definition, object)) {
+            kube_kinds::wait_until_served(&cluster, |cluster| {
+                let name = ObjectRef::of(object)?;
+                namespaces.place(object, &name)?;
+                cluster.check(object, input.force)
+            })?;
+        }
         namespaces.place(object, &ObjectRef::of(object)?)?;
         let name = ObjectRef::of(object)?;
         let verdict = cluster.apply(object)?.force(input.force).run()?;
@@ -93,6 +105,7 @@ pub(crate) fn apply(input: ApplyInput) -> Result<ApplyOutput> {
             let is_known = Condition::Status("Established".into(), "True".into());
             // In a plan there is nothing to wait for.
             namespaces.kinds_come |= cluster.wait(&name, &is_known, Period::minutes(1)).if_known()?.is_none();
+            changed_definitions.push(object.clone());
         }
         applied.push(name.to_string());
     }

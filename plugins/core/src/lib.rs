@@ -20,6 +20,7 @@ mod http;
 mod ini;
 mod kube;
 mod kube_absent;
+mod kube_kinds;
 mod kube_look;
 mod latest;
 mod look;

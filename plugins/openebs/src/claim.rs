@@ -1,20 +1,9 @@
-//! A claim, and the claim that is made in its place.
+//! A claim, and the claim that its copy is made for.
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::json::{annotation, label, leaving, name, text};
 use crate::marks;
-
-/// Annotations that Kubernetes or a tool wrote for the old volume.
-const OLD_ANNOTATIONS: [&str; 7] = [
-    "pv.kubernetes.io/bind-completed",
-    "pv.kubernetes.io/bound-by-controller",
-    "volume.kubernetes.io/selected-node",
-    "volume.kubernetes.io/storage-provisioner",
-    "volume.beta.kubernetes.io/storage-provisioner",
-    "volume.beta.kubernetes.io/storage-class",
-    "kubectl.kubernetes.io/last-applied-configuration",
-];
 
 /// A PersistentVolumeClaim as the API server has it.
 #[derive(Debug, Clone)]
@@ -95,43 +84,6 @@ impl Claim {
         annotation(&self.0, marks::COPIED).is_some()
     }
 
-    /// The claim that takes its place: the same for whoever uses it, on another class and volume.
-    pub(crate) fn renewed(&self, class: &str, size: &str, volume: &str) -> Value {
-        let mut metadata = Map::new();
-        metadata.insert("name".to_owned(), json!(self.name()));
-        metadata.insert("namespace".to_owned(), json!(self.namespace()));
-        let old = &self.0["metadata"];
-        if let Some(labels) = old["labels"].as_object().filter(|labels| !labels.is_empty()) {
-            metadata.insert("labels".to_owned(), json!(labels));
-        }
-        if let Some(annotations) = old["annotations"].as_object() {
-            let keep = |key: &str| !OLD_ANNOTATIONS.contains(&key);
-            let kept: Map<String, Value> = annotations
-                .iter()
-                .filter(|(key, _)| keep(key))
-                .map(|(key, value)| (key.clone(), value.clone()))
-                .collect();
-            if !kept.is_empty() {
-                metadata.insert("annotations".to_owned(), Value::Object(kept));
-            }
-        }
-        if old["ownerReferences"].is_array() {
-            metadata.insert("ownerReferences".to_owned(), old["ownerReferences"].clone());
-        }
-        json!({
-            "apiVersion": "v1",
-            "kind": "PersistentVolumeClaim",
-            "metadata": metadata,
-            "spec": {
-                "accessModes": self.0["spec"]["accessModes"],
-                "resources": { "requests": { "storage": size } },
-                "storageClassName": class,
-                "volumeMode": "Filesystem",
-                "volumeName": volume,
-            },
-        })
-    }
-
     /// The claim that the copy is made for; `volume` where the one to use is known already.
     pub(crate) fn for_copy(&self, class: &str, size: &str, node: &str, volume: Option<&str>) -> Value {
         let copy = marks::copy_claim(self.namespace(), self.name());
@@ -185,24 +137,6 @@ pub(crate) mod tests {
             },
             "status": { "phase": "Bound" },
         }))
-    }
-
-    #[test]
-    fn the_new_claim_keeps_what_its_users_see() {
-        let new = bound("chime", "microk8s-hostpath", "pvc-1").renewed("openebs-hostpath", "256Mi", "pvc-2");
-        assert_eq!(
-            new,
-            json!({
-                "apiVersion": "v1", "kind": "PersistentVolumeClaim",
-                "metadata": {
-                    "name": "chime", "namespace": "homeslice", "labels": { "app": "nginx" }, "annotations": { "backup": "yes" },
-                },
-                "spec": {
-                    "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "256Mi" } },
-                    "storageClassName": "openebs-hostpath", "volumeMode": "Filesystem", "volumeName": "pvc-2",
-                },
-            })
-        );
     }
 
     #[test]

@@ -41,6 +41,8 @@ pub(crate) struct Consumers {
     pub(crate) timers: Vec<Timer>,
     /// Pods that have ended, and hold the claim as long as they are there: name and UID.
     pub(crate) ended: Vec<(String, String)>,
+    /// All pods that refer to the claim, as the API server has them.
+    pub(crate) holders: Vec<Value>,
     /// Pods that run, start or end, and where.
     pub(crate) pods: Vec<String>,
     /// Nodes of these pods.
@@ -162,6 +164,7 @@ impl Objects {
         if controller(pod) == Some(("Job", own)) {
             return;
         }
+        users.holders.push(pod.clone());
         if matches!(text(pod, "/status/phase"), "Succeeded" | "Failed") {
             users.ended.push((name(pod).to_owned(), text(pod, "/metadata/uid").to_owned()));
             return;

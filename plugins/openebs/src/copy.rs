@@ -108,7 +108,8 @@ fn has_failed(job: &Value) -> bool {
     items(job, "/status/conditions").iter().any(|c| c["type"] == "Failed" && c["status"] == "True")
 }
 
-fn manifest(task: &Task<'_>) -> Value {
+/// Returns the copying Job.
+pub(crate) fn manifest(task: &Task<'_>) -> Value {
     let Task { input, claim, place, again, still } = task;
     let name = marks::job_name(&input.claim);
     let labels = json!({
@@ -160,7 +161,20 @@ fn manifest(task: &Task<'_>) -> Value {
     if let Some(still) = still {
         job["metadata"]["annotations"] = json!({ marks::STILL: still });
     }
+    if let Some(resources) = &input.resources {
+        job["spec"]["template"]["spec"]["containers"][0]["resources"] = json!(resources);
+    }
     job
+}
+
+/// Returns a pod as the Job's controller would create it.
+pub(crate) fn pod_of(job: &Value) -> Value {
+    let mut pod = job["spec"]["template"].clone();
+    (pod["apiVersion"], pod["kind"]) = (json!("v1"), json!("Pod"));
+    for key in ["name", "namespace"] {
+        pod["metadata"][key] = job["metadata"][key].clone();
+    }
+    pod
 }
 
 /// The pods of a Job: of this one, not of an earlier one of its name that are still ending.
@@ -294,7 +308,7 @@ mod tests {
         }
         let input: Input = serde_json::from_value(input).unwrap();
         let claim = bound("chime", "microk8s-hostpath", "pvc-1");
-        let place = Place { hostname: "moe".into(), certain };
+        let place = Place { hostname: "moe".into(), certain, node: Value::Null };
         f(&Task { input: &input, claim: &claim, place: &place, again: false, still: Some("Deployment a=1") })
     }
 

@@ -1,5 +1,7 @@
 //! What stands under `with`, and what later steps can refer to.
 
+use std::collections::BTreeMap;
+
 use runbook_sdk::prelude::*;
 
 /// What stands under `with`.
@@ -32,6 +34,8 @@ pub(crate) struct Input {
     /// It's only pulled if the node doesn't have it.
     #[input(default = "docker.io/library/debian:12-slim", min_length = 1)]
     pub(crate) image: String,
+    /// Requests and limits of the copying pod, as in a container's `resources`. Only needed if a quota or a policy demands them.
+    pub(crate) resources: Option<BTreeMap<String, BTreeMap<String, String>>>,
     /// Keeps the old volume and its data. Once you've seen that the application works, set this to false: that deletes
     /// both.
     #[input(default = true)]

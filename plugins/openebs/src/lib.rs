@@ -3,7 +3,7 @@
 //! One file per phase. [`stage`] says from the state of the cluster alone which phase is due, so that a migration goes on from
 //! wherever it was interrupted:
 //!
-//! - `refuse`: everything that cannot be moved safely, said before anything is changed;
+//! - `refuse`, `obstacles`: everything that cannot be moved safely, said before anything is changed;
 //! - `pause`: GitOps, CronJobs and the workload stand still, and get going again at the end of the step;
 //! - `copy`: a Job copies the data and compares it;
 //! - `switch`: the claim is made anew on the new volume;
@@ -22,9 +22,12 @@ mod json;
 mod marks;
 mod migrate;
 mod node;
+mod obstacles;
 mod pause;
 mod quantity;
+mod quota;
 mod refuse;
+mod renewal;
 mod stage;
 mod switch;
 mod verify;

@@ -8,6 +8,7 @@ use crate::copy::{self, Copied};
 use crate::gitops::{self, Manager};
 use crate::input::{AccessMode, Input, Output};
 use crate::node::{self, Hints, Place};
+use crate::obstacles::{self, Upcoming};
 use crate::stage::{self, Stage};
 use crate::volume::Volume;
 use crate::{finish, json, marks, pause, refuse, switch};
@@ -65,6 +66,20 @@ fn move_data(
     let (users, managers) = who(cluster, input, Some(claim))?;
     refuse::users(cluster, input, &users)?;
     let place = place(cluster, input, claim, old, copy_claim.as_ref(), &users)?;
+    let manifest: Value = run::baseline("claim", &claim.renewed(&input.to_class, &size))?;
+    let mut new_claim = manifest.clone();
+    new_claim["spec"]["volumeName"] = json!(switch::NOT_MADE_YET);
+    let to_create = copy_claim.is_none().then(|| claim.for_copy(&input.to_class, &size, &place.hostname, again));
+    let task = copy::Task { input, claim, place: &place, again: false, still: None };
+    obstacles::check(
+        cluster,
+        &Upcoming { task: &task, copy_claim: to_create.as_ref(), new_claim: &new_claim, class: &class },
+        &users,
+    )?;
+    let lost = claim.lost_fields();
+    if !lost.is_empty() {
+        warn!("the new claim {} can't keep {}: remove that from its manifest, too", input.key(), lost.join(" and "));
+    }
     if !managers.is_empty() {
         let names: Vec<String> = managers.iter().map(|manager| manager.object.to_string()).collect();
         warn!(
@@ -75,7 +90,6 @@ fn move_data(
             input.to_class
         );
     }
-    let manifest: Value = run::baseline("claim", &claim.renewed(&input.to_class, &size, ""))?;
 
     retain(cluster, old)?;
     pause::stop(cluster, &input.namespace, &input.claim, &users, &managers)?;
@@ -181,7 +195,7 @@ fn place(
             input.claim
         );
     }
-    Ok(Place { hostname, certain: found.certain })
+    Ok(Place { hostname, ..found })
 }
 
 /// Nothing may be deleted before this is read back.

@@ -1,9 +1,10 @@
 //! On which node the data is.
 
+use runbook_sdk::placement::{self, NoNode, hostname};
 use runbook_sdk::{Result, conflict, invalid};
 use serde_json::Value;
 
-use crate::json::{items, label, name, text};
+use crate::json::items;
 use crate::volume::Volume;
 
 /// The node of the data.
@@ -13,6 +14,8 @@ pub(crate) struct Place {
     pub(crate) hostname: String,
     /// Otherwise an empty folder may mean: the wrong node.
     pub(crate) certain: bool,
+    /// The Node object.
+    pub(crate) node: Value,
 }
 
 /// What is known of where the data is, beside the volume.
@@ -33,54 +36,36 @@ pub(crate) struct Hints {
 /// `conflict` where it cannot be known, is gone or is not ready; `invalid` where the owner names one that it cannot be.
 pub(crate) fn find(volume: &Volume, nodes: &[Value], hints: &Hints) -> Result<Place> {
     let volume_name = volume.name();
-    let candidates: Vec<&Value> = match volume.affinity() {
-        Some(required) => nodes.iter().filter(|node| matches(required, node)).collect(),
-        None => nodes.iter().collect(),
-    };
-    if candidates.is_empty() {
-        let wanted = volume.affinity().map_or_else(String::new, |required| format!(" that fits {required}"));
-        conflict!("volume {volume_name}: the cluster has no node{wanted}: bring back the node that has the data");
-    }
-    let named = |wanted: &str| candidates.iter().copied().find(|node| name(node) == wanted || hostname(node) == wanted);
-    let node = if let Some(said) = &hints.said {
-        let Some(node) = named(said) else {
-            let all: Vec<&str> = candidates.iter().map(|node| hostname(node)).collect();
-            invalid!("node = {said:?}: the data of volume {volume_name} can be on: {}", all.join(", "));
-        };
-        node
-    } else if let [only] = candidates.as_slice() {
-        only
-    } else {
-        let mut seen: Vec<&Value> = Vec::new();
-        // A running pod sees the data now; notes may be old.
-        for names in [&hints.running, &hints.noted] {
-            seen = names.iter().filter_map(|wanted| named(wanted)).collect();
-            seen.sort_by_key(|node| name(node));
-            seen.dedup_by_key(|node| name(node));
-            if !seen.is_empty() {
-                break;
-            }
+    // A running pod sees the data now; notes may be old.
+    let node = match (placement::find(&volume.0, nodes, &[&hints.running, &hints.noted]), &hints.said) {
+        (Err(NoNode::NoneFits), _) => {
+            let wanted = volume.affinity().map_or_else(String::new, |required| format!(" that fits {required}"));
+            conflict!("volume {volume_name}: the cluster has no node{wanted}: bring back the node that has the data");
         }
-        match seen.as_slice() {
-            [node] => *node,
-            [] if !volume.is_loose() => conflict!(
+        (_, Some(said)) => {
+            let candidates = placement::candidates(&volume.0, nodes);
+            let Some(node) = candidates.iter().copied().find(|node| placement::is_called(node, said)) else {
+                let all: Vec<&str> = candidates.into_iter().map(hostname).collect();
+                invalid!("node = {said:?}: the data of volume {volume_name} can be on: {}", all.join(", "));
+            };
+            node
+        }
+        (Ok(node), None) => node,
+        (Err(NoNode::NoHint), None) => match placement::folder(&volume.0) {
+            Some(path) => conflict!(
+                "volume {volume_name} does not say on which node its data is, and no pod that uses it runs: find the node that \
+                 has the folder {path}, and add node = \"NAME\" to the step"
+            ),
+            None => conflict!(
                 "volume {volume_name} can be reached from every node, and no pod that uses it runs: add node = \"NAME\" of the node \
                  that the new volume is to be on to the step"
             ),
-            [] => conflict!(
-                "volume {volume_name} does not say on which node its data is, and no pod that uses it runs: find the node that \
-                 has the folder {}, and add node = \"NAME\" to the step",
-                path(volume)
-            ),
-            several => {
-                let all: Vec<&str> = several.iter().map(|node| hostname(node)).collect();
-                conflict!(
-                    "volume {volume_name}: pods that use it run on {}, and each may see a folder of its own: find out which has \
-                     the data, and add node = \"NAME\" to the step",
-                    all.join(" and ")
-                );
-            }
-        }
+        },
+        (Err(NoNode::Several(all)), None) => conflict!(
+            "volume {volume_name}: pods that use it run on {}, and each may see a folder of its own: find out which has \
+             the data, and add node = \"NAME\" to the step",
+            all.join(" and ")
+        ),
     };
     let hostname = hostname(node);
     if !is_ready(node) {
@@ -88,44 +73,13 @@ pub(crate) fn find(volume: &Volume, nodes: &[Value], hints: &Hints) -> Result<Pl
             "node {hostname}, which has the data of volume {volume_name}, is not Ready: start it, then run this again"
         );
     }
-    Ok(Place { hostname: hostname.to_owned(), certain: !volume.is_loose() })
-}
-
-fn path(volume: &Volume) -> &str {
-    match text(&volume.0, "/spec/local/path") {
-        "" => text(&volume.0, "/spec/hostPath/path"),
-        path => path,
-    }
-}
-
-fn hostname(node: &Value) -> &str {
-    label(node, "kubernetes.io/hostname").unwrap_or_else(|| name(node))
+    let certain = placement::folder(&volume.0).is_none()
+        || (!volume.is_loose() && placement::candidates(&volume.0, nodes).len() == 1);
+    Ok(Place { hostname: hostname.to_owned(), certain, node: node.clone() })
 }
 
 fn is_ready(node: &Value) -> bool {
     items(node, "/status/conditions").iter().any(|c| c["type"] == "Ready" && c["status"] == "True")
-}
-
-/// Whether a node fits one of the terms of a volume. What is not understood fits nothing.
-pub(crate) fn matches(required: &Value, node: &Value) -> bool {
-    items(required, "/nodeSelectorTerms").iter().any(|term| {
-        let labels = items(term, "/matchExpressions");
-        let fields = items(term, "/matchFields");
-        !(labels.is_empty() && fields.is_empty())
-            && labels.iter().all(|rule| fits(rule, label(node, text(rule, "/key"))))
-            && fields.iter().all(|rule| text(rule, "/key") == "metadata.name" && fits(rule, Some(name(node))))
-    })
-}
-
-fn fits(rule: &Value, value: Option<&str>) -> bool {
-    let listed = || value.is_some_and(|value| items(rule, "/values").iter().any(|v| v == value));
-    match text(rule, "/operator") {
-        "In" => listed(),
-        "NotIn" => !listed(),
-        "Exists" => value.is_some(),
-        "DoesNotExist" => value.is_none(),
-        _ => false,
-    }
 }
 
 #[cfg(test)]
@@ -158,7 +112,7 @@ mod tests {
     fn the_volume_knows_best() {
         let nodes = [node("moe", "True"), node("larry", "True")];
         let place = find(&hostpath(), &nodes, &hints(&["larry"], &[])).unwrap();
-        assert_eq!(place, Place { hostname: "moe".into(), certain: true });
+        assert_eq!(place, Place { hostname: "moe".into(), certain: true, node: nodes[0].clone() });
         let gone = find(&hostpath(), &nodes[1..], &Hints::default()).unwrap_err();
         assert!(gone.kind() == Kind::Conflict && gone.message().contains("\"moe\""), "{gone}");
         let down = find(&hostpath(), &[node("moe", "Unknown")], &Hints::default()).unwrap_err();
@@ -171,7 +125,7 @@ mod tests {
         let find = |hints: &Hints| find(&loose(), &nodes, hints);
         assert_eq!(
             find(&hints(&["larry", "larry"], &["moe"])).unwrap(),
-            Place { hostname: "larry".into(), certain: false }
+            Place { hostname: "larry".into(), certain: false, node: nodes[1].clone() }
         );
         assert_eq!(find(&hints(&[], &["moe"])).unwrap().hostname, "moe");
         for (hints, expected) in

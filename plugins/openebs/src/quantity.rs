@@ -2,6 +2,11 @@
 
 /// Bytes, rounded up; none where it is not an amount.
 pub(crate) fn bytes(text: &str) -> Option<u128> {
+    Some(thousandths(text)?.div_ceil(1000))
+}
+
+/// Returns the amount in thousandths, such as millicores, rounded up; none where it is not an amount.
+pub(crate) fn thousandths(text: &str) -> Option<u128> {
     let end = text.find(|c: char| !(c.is_ascii_digit() || c == '.')).unwrap_or(text.len());
     let (number, suffix) = text.split_at(end);
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
@@ -31,7 +36,7 @@ pub(crate) fn bytes(text: &str) -> Option<u128> {
     };
     let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
     let divisor = power(10, u32::try_from(fraction.len()).ok()?)?.checked_mul(divisor)?;
-    Some(digits.checked_mul(factor)?.div_ceil(divisor))
+    Some(digits.checked_mul(factor)?.checked_mul(1000)?.div_ceil(divisor))
 }
 
 #[cfg(test)]

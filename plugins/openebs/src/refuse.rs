@@ -286,7 +286,7 @@ mod tests {
         let claim = claim.with_mode(Some("ReadWriteOnce"));
         let class = json!({ "metadata": { "name": "openebs-hostpath" }, "provisioner": "openebs.io/local" });
         assert!(super::claim(&input(json!({})), &claim, &hostpath(), &class).is_ok());
-        assert_eq!(claim.renewed("openebs-hostpath", "1Gi", "v")["spec"]["accessModes"], json!(["ReadWriteOnce"]));
+        assert_eq!(claim.renewed("openebs-hostpath", "1Gi")["spec"]["accessModes"], json!(["ReadWriteOnce"]));
     }
 
     #[test]

@@ -15,7 +15,7 @@ use crate::volume::Volume;
 /// How long binding may take; seconds, mostly.
 const BOUND: Period = Period::minutes(3);
 /// Stands for the name of the new volume in a plan.
-const NOT_MADE_YET: &str = "the-new-volume";
+pub(crate) const NOT_MADE_YET: &str = "the-new-volume";
 
 /// Puts on the new volume what the migration needs to go on from there: nothing is deleted before that is read back.
 ///
@@ -91,9 +91,10 @@ pub(crate) fn run(cluster: &Cluster, input: &Input, volume: Option<&str>, manife
     }
     let object = marks::claim(namespace, claim);
     let live: Option<Value> = cluster.get(&object)?;
-    if let Some(live) = live.map(Claim) {
-        let right = live.class() == input.to_class && volume == Some(live.volume()) && !live.is_leaving();
-        if !right {
+    let live = live.map(Claim);
+    let is_right = |live: &Claim| live.class() == input.to_class && volume == Some(live.volume()) && !live.is_leaving();
+    if !live.as_ref().is_some_and(is_right) {
+        if let Some(live) = live {
             if !live.is_leaving() {
                 cluster.delete(&object).uid(live.uid()).summary(format!("delete {object}, its volume stays")).run()?;
             }
@@ -102,10 +103,10 @@ pub(crate) fn run(cluster: &Cluster, input: &Input, volume: Option<&str>, manife
                 free(cluster, input, volume, live.uid())?;
             }
         }
+        let mut manifest = manifest.clone();
+        manifest["spec"]["volumeName"] = json!(volume.unwrap_or(NOT_MADE_YET));
+        cluster.apply(&manifest)?.summary(format!("make {object} anew on the new volume")).run()?;
     }
-    let mut manifest = manifest.clone();
-    manifest["spec"]["volumeName"] = json!(volume.unwrap_or(NOT_MADE_YET));
-    cluster.apply(&manifest)?.summary(format!("make {object} anew on the new volume")).run()?;
     let bound = cluster.wait(&object, &Condition::Equals("/status/phase".into(), json!("Bound")), BOUND);
     Ok(bound.if_known()?.is_some())
 }

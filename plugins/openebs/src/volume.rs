@@ -1,5 +1,6 @@
 //! A volume.
 
+use runbook_sdk::placement;
 use serde_json::{Value, json};
 
 use crate::json::{annotation, leaving, name, text};
@@ -42,20 +43,19 @@ impl Volume {
 
     /// How a person does away with it and its data.
     pub(crate) fn by_hand(&self) -> String {
-        let path = ["/spec/hostPath/path", "/spec/local/path"].map(|pointer| text(&self.0, pointer));
-        let folder = path.iter().find(|path| !path.is_empty());
+        let folder = placement::folder(&self.0);
         let folder = folder.map(|path| format!(", then remove {path} on its node")).unwrap_or_default();
         format!("By hand, when the data is not needed any more: `kubectl delete pv {}`{folder}", self.name())
     }
 
     /// The nodes from where it can be reached; none: its volume does not say.
     pub(crate) fn affinity(&self) -> Option<&Value> {
-        self.0.pointer("/spec/nodeAffinity/required").filter(|required| required.is_object())
+        placement::affinity(&self.0)
     }
 
     /// Whether its data lies on a node, and nothing keeps pods from other nodes.
     pub(crate) fn is_loose(&self) -> bool {
-        self.affinity().is_none() && (self.0["spec"]["hostPath"].is_object() || self.0["spec"]["local"].is_object())
+        self.affinity().is_none() && placement::folder(&self.0).is_some()
     }
 
     /// Whether it is bound to this claim, or kept for it.

@@ -74,6 +74,25 @@ impl Cluster {
         Ok(self.0.check(&serde_json::to_string(manifest)?, force)?)
     }
 
+    /// Asks whether the API server would create an object later: rights, admission and quotas have their say, also in a plan. An object
+    /// of the same name is no obstacle. Needs `kube.read` for the object.
+    ///
+    /// # Errors
+    ///
+    /// Why it would not.
+    pub fn check_create(&self, manifest: &impl Serialize) -> Result<()> {
+        Ok(self.0.check_create(&serde_json::to_string(manifest)?)?)
+    }
+
+    /// Asks whether the API server would delete an object later. If it isn't there, only the rights are checked. Needs `kube.read` for it.
+    ///
+    /// # Errors
+    ///
+    /// Why it would not.
+    pub fn check_delete(&self, object: &ObjectRef) -> Result<()> {
+        Ok(self.0.check_delete(&object.to_wit())?)
+    }
+
     /// One object; none only where an authenticated API server answered that it is not there.
     ///
     /// # Errors
@@ -122,7 +141,8 @@ impl Cluster {
         Ok(self.0.wait_none(&selector.to_wit(), timeout.millis())?)
     }
 
-    /// Server-side apply of the fields that an object is to have, under the step's own field manager.
+    /// Server-side apply of the fields that an object is to have, under the step's own field manager. To create an object again for
+    /// its former managers, such as Helm, give the manifest their `metadata.managedFields`.
     ///
     /// # Errors
     ///

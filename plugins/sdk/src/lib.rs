@@ -70,6 +70,7 @@ pub mod edit;
 #[cfg(not(target_arch = "wasm32"))]
 pub mod fake;
 pub mod placeholder;
+pub mod placement;
 pub mod run;
 #[cfg(feature = "template")]
 pub mod template;

@@ -1,22 +1,26 @@
-//! Standard plugin `volume`: fills volumes with files.
+//! Standard plugin `volume`: fills volumes with files, and finds their folders on the nodes.
 //!
 //! - `wanted`: which files are to be there, from the inputs and the controller's disk;
 //! - `users`: who has the volume mounted, and where a pod of ours may run;
 //! - `look`: what is there, seen through a pod;
 //! - `seed`: what is to be done, and doing it;
-//! - `verify`: whether it worked.
+//! - `verify`: whether it worked;
+//! - `locate`, `writers`: where the data of claims are, and who writes to them.
 
 mod input;
+mod locate;
 mod look;
 mod pod;
 mod seed;
 mod users;
 mod verify;
 mod wanted;
+mod writers;
 
 runbook_sdk::plugin! {
     manifest: "plugin.toml",
     actions: {
         "seed" => seed::converge, verify verify::verify;
+        "locate" => locate::converge;
     }
 }

@@ -1,5 +1,6 @@
 //! Who has the volume mounted, and where a pod of ours may run.
 
+use runbook_sdk::placement::{self, NoNode};
 use runbook_sdk::prelude::*;
 
 /// A container that runs and has the whole volume mounted.
@@ -24,11 +25,11 @@ pub(crate) struct Users {
     pub(crate) former: Vec<String>,
 }
 
-fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
+pub(crate) fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
     object.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
 }
 
-fn items<'a>(object: &'a Value, pointer: &str) -> &'a [Value] {
+pub(crate) fn items<'a>(object: &'a Value, pointer: &str) -> &'a [Value] {
     object.pointer(pointer).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
 }
 
@@ -120,7 +121,7 @@ pub(crate) fn node(key: &str, claim: &Value, users: &Users) -> Result<Option<Str
     }
 }
 
-/// The node that has the folder of a volume which nobody has mounted. None: the volume itself says where it can be mounted.
+/// The node that has the folder of a volume which nobody has mounted. None: it's no folder of a node.
 ///
 /// # Errors
 ///
@@ -133,27 +134,19 @@ pub(crate) fn home(
     former: &[String],
 ) -> Result<Option<String>> {
     let Some(volume) = volume else { return Ok(None) };
-    let path = ["/spec/hostPath/path", "/spec/local/path"].map(|pointer| text(volume, pointer));
-    let Some(path) = path.into_iter().find(|path| !path.is_empty()) else { return Ok(None) };
-    if volume.pointer("/spec/nodeAffinity/required").is_some_and(Value::is_object) {
-        return Ok(None);
-    }
-    let names: Vec<&str> = nodes.iter().map(|node| text(node, "/metadata/name")).collect();
-    if let [only] = names.as_slice() {
-        return Ok(Some((*only).to_owned()));
-    }
-    let noted = claim["metadata"]["annotations"]["volume.kubernetes.io/selected-node"].as_str();
-    let mut seen: Vec<&str> =
-        if former.is_empty() { noted.into_iter().collect() } else { former.iter().map(String::as_str).collect() };
-    seen.sort_unstable();
-    seen.dedup();
-    match seen.as_slice() {
-        [node] if names.contains(node) => Ok(Some((*node).to_owned())),
-        _ => conflict!(
-            "the volume {} of claim {key} is the folder {path} of one node, and neither it nor a pod says of which: set `node` to the \
+    let Some(path) = placement::folder(volume) else { return Ok(None) };
+    let noted = claim["metadata"]["annotations"]["volume.kubernetes.io/selected-node"].as_str().map(str::to_owned);
+    let hint = if former.is_empty() { noted.as_slice() } else { former };
+    let volume_name = text(volume, "/metadata/name");
+    match placement::find(volume, nodes, &[hint]) {
+        Ok(node) => Ok(Some(placement::name(node).to_owned())),
+        Err(NoNode::NoneFits) => {
+            conflict!("the volume {volume_name} of claim {key} is on a node that the cluster doesn't have")
+        }
+        Err(NoNode::NoHint | NoNode::Several(_)) => conflict!(
+            "the volume {volume_name} of claim {key} is the folder {path} of one node, and neither it nor a pod says of which: set `node` to the \
              one that has the data ({}), or start the workload first",
-            text(volume, "/metadata/name"),
-            names.join(", ")
+            placement::candidates(volume, nodes).into_iter().map(placement::name).collect::<Vec<_>>().join(", ")
         ),
     }
 }
@@ -238,8 +231,11 @@ mod tests {
             assert!(error.message().contains("`node`") && error.message().contains("/srv/x"), "{error}");
         }
         let mut tied = folder.clone();
-        tied["spec"]["nodeAffinity"] = json!({ "required": {} });
-        assert_eq!(home(&claim(Value::Null), &tied, &nodes, &[]), Ok(None));
+        tied["spec"]["nodeAffinity"] = json!({ "required": { "nodeSelectorTerms": [
+            { "matchFields": [{ "key": "metadata.name", "operator": "In", "values": ["moe"] }] },
+        ] } });
+        assert_eq!(home(&claim(Value::Null), &tied, &nodes, &[]), Ok(Some("moe".into())));
+        assert!(home(&claim(Value::Null), &tied, &nodes[..1], &[]).is_err());
         let nfs = json!({ "spec": { "nfs": { "path": "/x" } } });
         assert_eq!(home(&claim(Value::Null), &nfs, &nodes, &[]), Ok(None));
     }

@@ -99,6 +99,11 @@ impl Progress for Reporter {
         self.progress(line, 0, None, "");
     }
 
+    fn warning(&self, message: &str) {
+        let (level, message) = (runbook_model::call::Level::Warn, message.to_owned());
+        self.journal.tell(Event::Log { instance: self.instance.clone(), level, message });
+    }
+
     fn took_over(&self, target: &str, run: &str, session: u32) {
         let (target, run) = (target.to_owned(), run.to_owned());
         self.journal.tell(Event::TookOver { instance: self.instance.clone(), target, run, session });

@@ -78,12 +78,22 @@ pub(super) fn services(quorum: &Quorum) -> impl Iterator<Item = &str> {
 
 /// The node that is cordoned or removed, which has the name of its host. One that is uncordoned comes back.
 fn leaving_node(act: &KubeAct) -> Option<String> {
-    let object = match act {
-        KubeAct::Delete { object, .. } => object.clone(),
-        KubeAct::Patch { object, patch, .. } if cordons(patch) => object.clone(),
-        KubeAct::Apply { manifest, .. } if cordons(manifest) => ObjectRef::of(manifest).ok()?,
-        _ => return None,
-    };
+    match act {
+        KubeAct::Delete { object, .. } => node_name(object.clone()),
+        act => cordoned_node(act),
+    }
+}
+
+/// Returns the node that a change cordons.
+pub(crate) fn cordoned_node(act: &KubeAct) -> Option<String> {
+    match act {
+        KubeAct::Patch { object, patch, .. } if cordons(patch) => node_name(object.clone()),
+        KubeAct::Apply { manifest, .. } if cordons(manifest) => node_name(ObjectRef::of(manifest).ok()?),
+        _ => None,
+    }
+}
+
+fn node_name(object: ObjectRef) -> Option<String> {
     (object.kind.kind == "Node" && object.kind.group.is_empty()).then_some(object.name)
 }
 

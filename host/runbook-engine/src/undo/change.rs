@@ -19,6 +19,9 @@ use crate::change::{Passage, judged};
 use crate::journal::JournalError;
 use crate::undo::Unwinding;
 
+/// How often the undo of a change is tried while others write to its object.
+const RACES: u32 = 20;
+
 /// Why one change could not be taken back.
 pub(crate) struct Obstacle {
     pub(crate) why: String,
@@ -178,27 +181,34 @@ impl Back<'_> {
         let by_hand = || vec![format!("on the cluster {target}, take back by hand: {summary}")];
         let Act::Kube(act) = &change.act else { return Ok(None) };
         let context = self.road.context(None, self.entry.call, None);
-        let current = match self.current(act, &context).await {
-            Ok(current) => current,
-            Err(CallError::NotFound(_)) => None,
-            Err(error) => return Err(Obstacle::new(error.to_string(), by_hand())),
-        };
-        let acts = match undo_kube::take_back(act, prior, current.as_ref()) {
-            Ok(acts) => acts,
-            Err(Conflict::Irreversible(consequence)) => {
-                return Ok(Some(Fate::Left(format!("it cannot be taken back: {consequence}"))));
+        let failed = |error: CallError| Obstacle::new(error.to_string(), by_hand());
+        let mut current = self.current(act, &context).await.map_err(failed)?;
+        let mut tries = 1;
+        let nothing = loop {
+            let acts = match undo_kube::take_back(act, prior, current.as_ref()) {
+                Ok(acts) => acts,
+                Err(Conflict::Irreversible(consequence)) => {
+                    return Ok(Some(Fate::Left(format!("it cannot be taken back: {consequence}"))));
+                }
+                Err(conflict) => return Err(Obstacle::new(conflict.to_string(), by_hand())),
+            };
+            if let [program @ KubeAct::Exec { .. }] = acts.as_slice() {
+                return self.command(Act::Kube(program.clone()), None, None).await.map(Some);
             }
-            Err(conflict) => return Err(Obstacle::new(conflict.to_string(), by_hand())),
+            let nothing = acts.is_empty();
+            match self.pass_all(acts).await {
+                Ok(()) => break nothing,
+                // If somebody wrote to the object after it was read, its fields are compared again.
+                Err(error @ CallError::Conflict(_)) if tries < RACES => {
+                    let now = self.current(act, &context).await.map_err(failed)?;
+                    if now == current {
+                        return Err(failed(error));
+                    }
+                    (current, tries) = (now, tries + 1);
+                }
+                Err(error) => return Err(failed(error)),
+            }
         };
-        if let [program @ KubeAct::Exec { .. }] = acts.as_slice() {
-            return self.command(Act::Kube(program.clone()), None, None).await.map(Some);
-        }
-        let nothing = acts.is_empty();
-        for act in acts {
-            let passage = self.passage(Act::Kube(act), format!("take back: {summary}"));
-            let result = judged("the inverse", self.road.pass(passage).await);
-            result.map_err(|error| Obstacle::new(error.to_string(), by_hand()))?;
-        }
         // Also where an earlier undo made it, and broke off.
         if let Some(look) = undo_kube::awaited(act, prior) {
             let seen = self.road.world.look(target, &Look::Kube(look), &context).await;
@@ -208,8 +218,23 @@ impl Back<'_> {
         Ok(Some(Fate::taken_back(how)))
     }
 
+    async fn pass_all(&self, acts: Vec<KubeAct>) -> Result<(), CallError> {
+        for act in acts {
+            let passage = self.passage(Act::Kube(act), format!("take back: {}", self.summary));
+            judged("the inverse", self.road.pass(passage).await)?;
+        }
+        Ok(())
+    }
+
     /// The object of a change as it is now, in the form that a prior of the change has it in.
     async fn current(&self, act: &KubeAct, context: &CallContext) -> Result<Option<Value>, CallError> {
+        match self.read_object(act, context).await {
+            Err(CallError::NotFound(_)) => Ok(None),
+            current => current,
+        }
+    }
+
+    async fn read_object(&self, act: &KubeAct, context: &CallContext) -> Result<Option<Value>, CallError> {
         let (world, target) = (&self.road.world, &self.entry.request.target);
         // Not by a prior: the dry run in it may be refused for what became of the object since.
         let object = match act {

@@ -29,7 +29,11 @@ impl Back<'_> {
         let failed = |error: CallError| Obstacle::new(error.to_string(), manual.clone());
         let now = self.read().await.map_err(failed)?;
         let is_back = now.as_ref().is_some_and(|now| self.states().is_back(&now.hash));
-        if let Some(command) = unless_undone
+        // A command that failed halfway is undone like any other.
+        let is_half_done = self.check().is_some_and(|check| check.overwrites)
+            && self.states().after.is_some()
+            && !self.states().are_same();
+        if let Some(command) = unless_undone.filter(|_| !is_half_done)
             && !self.holds(command).await.map_err(failed)?
         {
             let left = now.is_some() && !is_back;

@@ -26,6 +26,16 @@ pub enum KubeLook {
         /// As if it took fields over that others manage.
         force: bool,
     },
+    /// A dry run of creating an object, also in a plan.
+    CheckCreate {
+        /// The object. References to secrets aren't filled in.
+        manifest: Value,
+    },
+    /// A dry run of deleting an object, also in a plan.
+    CheckDelete {
+        /// Which.
+        object: ObjectRef,
+    },
     /// One object.
     Get {
         /// Which.
@@ -85,14 +95,14 @@ pub enum KubeLook {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "act", rename_all = "snake_case")]
 pub enum KubeAct {
-    /// Server-side apply.
+    /// Server-side apply. If it creates the object, the `metadata.managedFields` of the manifest become its managers.
     Apply {
         /// The fields that we want, as an object.
         manifest: Value,
         /// Take fields over that others manage.
         force: bool,
     },
-    /// A patch.
+    /// A patch. Fields keep their managers, unless it names others in `metadata.managedFields`.
     Patch {
         /// Of which object.
         object: ObjectRef,

@@ -61,10 +61,11 @@ fn kube_look(look: &KubeLook) -> String {
     match look {
         KubeLook::Uid => "its uid".to_owned(),
         KubeLook::Namespace { kind } => format!("the namespace for {} objects", kind.kind),
-        KubeLook::Check { manifest, .. } => {
+        KubeLook::Check { manifest, .. } | KubeLook::CheckCreate { manifest } => {
             let object = ObjectRef::of(manifest).map_or_else(|_| "an object".to_owned(), |object| object.to_string());
             format!("check {object}")
         }
+        KubeLook::CheckDelete { object } => format!("check the deletion of {object}"),
         KubeLook::Get { object } => format!("get {object}"),
         KubeLook::List { selector } => format!("list {}", selected(selector)),
         KubeLook::Logs { pod, .. } => format!("logs of {pod}"),

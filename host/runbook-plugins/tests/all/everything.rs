@@ -326,6 +326,8 @@ fn expected_in_the_cluster() -> Vec<Request> {
             path: "/p/in".to_owned(),
         }),
         kube_look(KubeLook::CopyOut { pod: pod(), container: main(), path: "/p/out".to_owned() }),
+        kube_look(KubeLook::CheckCreate { manifest: json!({ "kind": "Pod" }) }),
+        kube_look(KubeLook::CheckDelete { object: pod() }),
     ]);
     all
 }

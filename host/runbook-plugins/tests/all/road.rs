@@ -188,7 +188,7 @@ fn kube_look(look: &KubeLook) -> Answer {
     match look {
         KubeLook::Uid => Answer::Text("uid-1".to_owned()),
         KubeLook::Namespace { .. } => Answer::Text("home".to_owned()),
-        KubeLook::Check { .. } => Answer::Unit,
+        KubeLook::Check { .. } | KubeLook::CheckCreate { .. } | KubeLook::CheckDelete { .. } => Answer::Unit,
         KubeLook::Get { object } if object.name == "missing" => Answer::Object(None),
         KubeLook::Get { .. } => Answer::Object(Some(json!({ "kind": "Deployment" }))),
         KubeLook::List { .. } => Answer::Objects(vec![json!(1), json!({})]),

@@ -45,6 +45,11 @@ impl State {
                 let act = KubeAct::Apply { manifest: manifest.clone(), force: *force };
                 written(&mut cluster.clone(), &act, ctx).map(|_| Answer::Unit)
             }
+            // This cluster has no admission and no quotas.
+            KubeLook::CheckCreate { manifest } => {
+                cluster.get(&ObjectRef::of(manifest).map_err(CallError::Invalid)?).map(|_| Answer::Unit)
+            }
+            KubeLook::CheckDelete { object } => cluster.get(object).map(|_| Answer::Unit),
             KubeLook::Get { object } => cluster.get(object).map(|object| Answer::Object(object.cloned())),
             KubeLook::List { selector } => cluster.list(selector).map(Answer::Objects),
             KubeLook::Wait { object, condition, .. } => waited(cluster, target, object, condition, ctx.read_only),

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use runbook_model::call::{CallError, ObjectRef, PatchType};
 use runbook_model::delta::comparable;
+use runbook_model::ownership::is_ours;
 use serde_json::{Value, json};
 
 use super::{Cluster, Object, key, merge, namespace_key};
@@ -31,10 +32,10 @@ impl Cluster {
         for path in fields.iter().filter(|path| merge::at(&live, path) != merge::at(manifest, path)) {
             for (other, theirs) in owners.iter_mut().filter(|(other, _)| *other != manager) {
                 if theirs.contains(path) {
-                    conflicts.insert(format!("{} (managed by {other})", path.join(".")));
-                    if force {
-                        theirs.remove(path);
+                    if !is_ours(other) {
+                        conflicts.insert(format!("{} (managed by {other})", path.join(".")));
                     }
+                    theirs.remove(path);
                 }
             }
         }
@@ -127,13 +128,14 @@ impl Cluster {
         {
             map.remove("status");
         }
-        let changed =
-            merge::leaves(&live).into_iter().filter(|path| merge::at(&live, path) != merge::at(&before, path));
-        let changed: BTreeSet<Vec<String>> = changed.collect();
-        owners.iter_mut().filter(|(other, _)| *other != manager).for_each(|(_, theirs)| {
-            theirs.retain(|path| !changed.contains(path));
-        });
-        owners.entry(manager.to_owned()).or_default().extend(changed);
+        // runbook's patches hand their fields back.
+        if !is_ours(manager) {
+            let changed =
+                merge::leaves(&live).into_iter().filter(|path| merge::at(&live, path) != merge::at(&before, path));
+            let changed: BTreeSet<Vec<String>> = changed.collect();
+            owners.values_mut().for_each(|theirs| theirs.retain(|path| !changed.contains(path)));
+            owners.entry(manager.to_owned()).or_default().extend(changed);
+        }
         let after = self.store(name, Object { live, owners }, &before)?;
         Ok(match patch.subresource {
             Some("scale") => scale_of(&after),

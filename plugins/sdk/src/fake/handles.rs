@@ -479,6 +479,14 @@ impl Cluster {
         Ok(())
     }
 
+    pub(crate) fn check_create(&self, _: &str) -> Result<()> {
+        Ok(())
+    }
+
+    pub(crate) fn check_delete(&self, _: &kube::ObjectRef) -> Result<()> {
+        Ok(())
+    }
+
     pub(crate) fn get(&self, object: &kube::ObjectRef) -> Result<Option<String>> {
         with(|play| Ok(Self::found(play, object)?.map(|object| object.to_string())))
     }

@@ -161,6 +161,8 @@ pub fn run() -> Vec<String> {
     note!("copy in", cluster.copy_in(&pod, None, &source, "/p/in", &e));
     let copied = cluster.copy_out(&pod, Some("main"), "/p/out").expect("a source");
     note!("copy out", (copied.size(), copied.sha256()));
+    note!("check create", cluster.check_create(r#"{"kind":"Pod"}"#));
+    note!("check delete", cluster.check_delete(&pod));
     results
 }
 

@@ -1,0 +1,44 @@
+//! Asks the API server whether it would allow a change that comes later: rights, admission and quotas have their say, and nothing changes.
+
+use http::Method;
+use runbook_model::call::{CallError, ObjectRef};
+use serde_json::Value;
+
+use crate::objects::without_managers;
+use crate::refusal::Trouble;
+use crate::session::{Api, Ask};
+
+impl Api {
+    /// An object of the same name is no obstacle: the API server looks for one after all its other checks.
+    pub(crate) async fn check_create(&self, manifest: &Value) -> Result<(), CallError> {
+        let object = ObjectRef::of(manifest).map_err(CallError::Invalid)?;
+        let collection = self.resource(&object.kind).await?.collection(object.namespace.as_deref())?;
+        let ask = Ask {
+            method: Method::POST,
+            uri: format!("{collection}?dryRun=All"),
+            body: Some(("application/json", without_managers(manifest))),
+            acting: false,
+            what: format!("create {object}"),
+        };
+        match self.json(&ask).await {
+            Err(Trouble::Refused(refusal)) if refusal.genuine && refusal.status.reason == "AlreadyExists" => Ok(()),
+            result => result.map(drop).map_err(|trouble| self.error(trouble, &ask)),
+        }
+    }
+
+    /// For an object that isn't there, only the rights are checked.
+    pub(crate) async fn check_delete(&self, object: &ObjectRef) -> Result<(), CallError> {
+        let place = self.place(object).await?;
+        // There must be no body: with one, the API server ignores the query, and deletes the object.
+        let uri = format!("{}?dryRun=All", place.path);
+        let ask = Ask { method: Method::DELETE, uri, body: None, acting: false, what: format!("delete {object}") };
+        match self.json(&ask).await {
+            Err(Trouble::Refused(refusal))
+                if refusal.absent(&place.resource.plural, &place.resource.kind, &object.name) =>
+            {
+                Ok(())
+            }
+            result => result.map(drop).map_err(|trouble| self.error(trouble, &ask)),
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! Lists the pods that may write to the claims of a namespace, and what stops each of them.
+
+use runbook_sdk::prelude::*;
+
+use crate::users::{items, text};
+
+/// A pod that hasn't ended, with one of its claims.
+pub(crate) struct Writer {
+    pub(crate) claim: String,
+    pub(crate) pod: String,
+    /// Empty if the pod isn't scheduled yet.
+    pub(crate) node: String,
+    /// The workload to scale to 0, as KIND/NAMESPACE/NAME; `None` if scaling can't stop the pod for a while.
+    pub(crate) workload: Option<String>,
+}
+
+pub(crate) fn writers(cluster: &Cluster, namespace: &str) -> Result<Vec<Writer>> {
+    let pods: Vec<Value> = cluster.list(&Selector::new("Pod").namespace(namespace))?;
+    let sets: Vec<Value> = cluster.list(&Selector::new("StatefulSet").namespace(namespace))?;
+    let mut writers = Vec::new();
+    for pod in pods.iter().filter(|pod| !matches!(text(pod, "/status/phase"), "Succeeded" | "Failed")) {
+        let claims = items(pod, "/spec/volumes")
+            .iter()
+            .filter_map(|volume| volume["persistentVolumeClaim"]["claimName"].as_str());
+        writers.extend(claims.map(|claim| Writer {
+            claim: claim.to_owned(),
+            pod: text(pod, "/metadata/name").to_owned(),
+            node: text(pod, "/spec/nodeName").to_owned(),
+            workload: workload(pod, &sets).map(|(kind, name)| format!("{kind}/{namespace}/{name}")),
+        }));
+    }
+    Ok(writers)
+}
+
+fn workload<'a>(pod: &'a Value, sets: &[Value]) -> Option<(&'a str, &'a str)> {
+    let owner = items(pod, "/metadata/ownerReferences").iter().find(|owner| owner["controller"] == true)?;
+    let (kind, name) = (text(owner, "/kind"), text(owner, "/name"));
+    let deletes_its_claims = |set: &Value| {
+        set["metadata"]["name"] == name
+            && text(set, "/spec/persistentVolumeClaimRetentionPolicy/whenScaled") == "Delete"
+    };
+    match kind {
+        // A Deployment names its ReplicaSets after itself and the hash of their template.
+        "ReplicaSet" => match pod["metadata"]["labels"]["pod-template-hash"].as_str() {
+            Some(hash) => Some(("Deployment", name.strip_suffix(hash)?.strip_suffix('-')?)),
+            None => Some((kind, name)),
+        },
+        "StatefulSet" if !sets.iter().any(deletes_its_claims) => Some((kind, name)),
+        _ => None,
+    }
+}

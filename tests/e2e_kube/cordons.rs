@@ -1,0 +1,75 @@
+//! The undo of a block with a cordon never leaves the node cordoned.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crate::bench::Bench;
+
+const BLOCK: &str = r#"
+[[step]]
+id = "maintenance"
+
+[[step.do]]
+id = "cordon"
+uses = "core/kube-cordon"
+cluster = "lab"
+with = { node = "${NAMESPACE}-spare" }
+
+[[step.do]]
+id = "note"
+uses = "core/kube-apply"
+cluster = "lab"
+with.manifest = { apiVersion = "v1", kind = "ConfigMap", metadata = { name = "note", namespace = "${NAMESPACE}" }, data = { a = "ours" } }
+"#;
+
+/// Returns a bench with a node that has no machine, and that node as `node/NAME`.
+fn spare_node() -> (Bench, String) {
+    let bench = Bench::new();
+    bench.cluster.apply_text(
+        "apiVersion: v1\nkind: Node\nmetadata: {name: '${NAMESPACE}-spare', labels: {test: '${NAMESPACE}'}}",
+    );
+    bench.runbook(BLOCK);
+    let node = format!("node/{}-spare", bench.cluster.namespace());
+    (bench, node)
+}
+
+fn is_cordoned(bench: &Bench, node: &str) -> bool {
+    bench.cluster.get(node).expect("it is there")["spec"]["unschedulable"] == true
+}
+
+#[test]
+fn an_undo_goes_on_while_others_write_to_the_node() {
+    let (bench, node) = spare_node();
+    let is_over = AtomicBool::new(false);
+    let outcomes: Vec<_> = std::thread::scope(|scope| {
+        // Kubernetes' own controller taints the node after each cordon; this one writes all the time.
+        scope.spawn(|| {
+            for count in (0..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
+                bench.cluster.kubectl(&["annotate", &node, "--overwrite", &format!("example.org/count={count}")]);
+            }
+        });
+        let outcomes = (0..5).flat_map(|_| [bench.exec(), bench.undo()]).collect();
+        is_over.store(true, Ordering::Relaxed);
+        outcomes
+    });
+    outcomes.into_iter().for_each(|outcome| drop(outcome.ok()));
+    assert!(!is_cordoned(&bench, &node));
+}
+
+#[test]
+fn an_undo_that_is_stuck_uncordons_the_node() {
+    let (bench, node) = spare_node();
+    let set = |value: &str| {
+        bench.cluster.kubectl(&["patch", "configmap/note", "-p", &format!(r#"{{"data": {{"a": "{value}"}}}}"#)])
+    };
+    bench.exec().ok();
+    set("theirs");
+    for _ in 0..2 {
+        let stuck = bench.undo().code(5);
+        assert!(format!("{}{}", stuck.stdout, stuck.stderr).contains("takes pods again"), "{stuck}");
+        assert!(!is_cordoned(&bench, &node));
+    }
+    set("ours");
+    bench.undo().ok();
+    assert!(!is_cordoned(&bench, &node));
+    assert_eq!(bench.cluster.get("configmap/note"), None);
+}
