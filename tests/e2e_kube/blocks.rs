@@ -78,7 +78,10 @@ impl Bench {
             let parts = [("/deployments/web/scale", "scale"), ("/nodes/", "node"), ("/configmaps/note", "note")];
             parts.into_iter().find(|(part, _)| line.contains(part)).map(|(_, name)| name)
         };
-        self.changes_since(0).iter().filter_map(name).collect()
+        let mut order: Vec<_> = self.changes_since(0).iter().filter_map(name).collect();
+        // A cordon is followed by the requests that hand its field back: more than one if a controller taints the node in between.
+        order.dedup_by(|next, first| *first == "node" && next == first);
+        order
     }
 }
 

@@ -66,7 +66,7 @@ fn what_was_paused_and_scaled_goes_back_to_its_managers() {
 
     bench.runbook(PAUSE);
     // The run dies after its first patch has arrived, and before it could hand the fields back. kubectl sends that patch.
-    let killed = bench.env.run(&["exec", "r.toml", "--drill-kill", "quiet/git"]);
+    let killed = bench.env.run(&["exec", "r.toml", "--drill-kill", "git"]);
     assert_eq!(killed.signal, Some(9), "{killed}");
     let sent = bench.env.journal().into_iter().rev().find_map(|record| match record.event {
         Event::Intended { request: Request { call: Call::Change(Change { act: Act::Kube(act), .. }), .. }, .. } => {
@@ -79,7 +79,7 @@ fn what_was_paused_and_scaled_goes_back_to_its_managers() {
         "patch",
         &object.kind.kind,
         "web",
-        "--field-manager=runbook-quiet-git",
+        "--field-manager=runbook-git",
         "--type=merge",
         "-p",
         &patch.to_string(),

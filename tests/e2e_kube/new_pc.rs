@@ -64,7 +64,7 @@ impl House {
             let unit = format!("[Service]\nExecStart={command}\n[Install]\nWantedBy=multi-user.target\n");
             machine.put(format!("/etc/systemd/system/{name}.service"), unit, 0o644);
         }
-        let start = "hostname newpc; systemctl daemon-reload; systemctl start registry";
+        let start = "hostname newpc; echo '127.0.1.1 newpc' >> /etc/hosts; systemctl daemon-reload; systemctl start registry";
         assert!(lab.host("h1").run(&["sh", "-c", start]).status.success());
         std::fs::write(shared.join("newpc.json"), format!("{{\"address\": \"{}\"}}", lab.lan().at(1)))
             .expect("it can be written");

@@ -150,8 +150,7 @@ impl Refusal {
             401 => CallError::Failed(format!(
                 "{text}: the API server does not accept the credentials of the kubeconfig (401); they may have expired"
             )),
-            403 if self.is_of_admission() => CallError::Failed(text),
-            403 => CallError::Failed(format!("{text} (403: the user of the kubeconfig may not do that)")),
+            403 if !self.is_of_admission() => CallError::Failed(format!("{text} (403: the user of the kubeconfig may not do that)")),
             404 if self.genuine && !self.unknown_path() => CallError::NotFound(text),
             404 => CallError::NotFound(format!("{text}: the cluster does not serve this (404)")),
             409 | 410 | 412 => CallError::Conflict(text),
