@@ -2,7 +2,7 @@
 
 use runbook_tests::{Renderer, SshLab, TestEnv, tests_dir, wait_until};
 
-use crate::support::{sh, ship, standin};
+use crate::support::{on_lan, sh, ship, standin};
 
 /// Takes what is sent to it into a file.
 const MAILBOX: &str = "\
@@ -31,15 +31,7 @@ fn a_dying_disk_is_named_before_it_dies() {
     sh(&lab, "h1", "systemd-run --unit=mailbox /usr/bin/python3 /srv/mailbox.py");
     let package = "\\nPackage: smartmontools\\nStatus: install ok installed\\nArchitecture: amd64\\nVersion: 7.3-1\\nMaintainer: x\\nDescription: x\\n";
     sh(&lab, "h1", &format!("printf '{package}' >> /var/lib/dpkg/status"));
-    env.write(
-        "hosts.toml",
-        format!(
-            "[hosts.h1]\naddress = \"{}\"\nuser = \"root\"\nidentity_file = {:?}\nhost_key = \"{}\"\nlabels = [\"disks\"]\n",
-            lab.lan().at(1),
-            lab.identity(),
-            host.fingerprint()
-        ),
-    );
+    env.write("hosts.toml", on_lan(&lab, "h1", "labels = [\"disks\"]"));
     ship(&env, "quiet-disks.toml");
     ship(&env, "quiet-disks/disk-wear");
     let exec = || env.run(&["exec", "--abandon", "quiet-disks.toml", "--var", "notify=http://127.0.0.1:8080"]);

@@ -1,11 +1,11 @@
-//! `talos-recover.toml` and `talos-ladder.toml`, on nodes that lose their etcd as real ones do.
+//! `talos-recover.toml` and `talos-ladder.toml` with the real talosctl, on mock nodes that lose their etcd as real ones do.
 
-use runbook_tests::{LOGIN_FREE, Outcome, SshLab, TestEnv};
+use runbook_tests::{LOGIN_FREE, MachineSpec, Outcome, Renderer, SshLab, TestEnv, programs, tests_dir};
 use serde_json::{Value, json};
 
-use crate::support::{sh, ship, standin};
+use crate::support::{on_lan, sh, ship};
 
-/// The machine with `talosctl`, which has the nodes in a file.
+/// The machine with `talosctl`. The nodes are addresses of its own network namespace, and their state is a file.
 struct House {
     lab: SshLab,
     env: TestEnv,
@@ -19,8 +19,13 @@ fn control(version: &str) -> Value {
 
 impl House {
     fn new(runbook: &str, nodes: &[(&str, Value)]) -> Self {
-        let it = Self { lab: SshLab::start(1), env: TestEnv::new() };
-        it.lab.host("h1").machine().put("/usr/local/bin/talosctl", standin("talosctl"), 0o755);
+        let binds =
+            vec![(programs("talos"), "/opt/talos".into()), (tests_dir().join("standins/talos"), "/opt/nodes".into())];
+        let lab = SshLab::start_on_lan_as(1, Renderer::Ifupdown, &MachineSpec { binds, ..MachineSpec::default() });
+        let it = Self { lab, env: TestEnv::new() };
+        // The runbooks count their tries, and the nodes count calls: neither needs the five seconds in between.
+        it.lab.host("h1").machine().put("/usr/local/bin/sleep", "#!/bin/sh\nexec /bin/sleep 0.1\n", 0o755);
+        sh(&it.lab, "h1", &format!("/opt/nodes/start {LOGIN_FREE}"));
         let voters = nodes.iter().filter(|(_, node)| node["role"] == "controlplane").enumerate();
         let members: serde_json::Map<String, Value> =
             voters.map(|(at, (address, _))| (format!("{}", at + 1).repeat(16), json!(address))).collect();
@@ -32,24 +37,28 @@ impl House {
             ship(&it.env, "talos-ladder/rung.toml");
         }
         let text = std::fs::read_to_string(it.env.work().join(runbook)).expect("it was written");
-        let here = it.lab.inventory(LOGIN_FREE, "become = \"sudo\"").replace("[hosts.h1]", "[hosts.here]");
+        let here = on_lan(&it.lab, "here", "");
         let text = text.replace("[hosts.here]\ntransport = \"local\"\n", &here);
         it.env.write(runbook, text.replace("\"192.168.1.11\"", "\"10.0.0.11 10.0.0.12\""));
         it
     }
 
     fn put(&self, state: &Value) {
-        self.lab.host("h1").machine().put("/srv/talos.json", state.to_string(), 0o666);
-        sh(&self.lab, "h1", "chmod 777 /srv; touch /srv/talos.lock; chmod 666 /srv/talos.lock");
+        self.lab.host("h1").machine().put("/srv/talos/state.json", state.to_string(), 0o666);
+    }
+
+    /// Moves talosctl's settings away from their usual place, to `/srv/talosconfig`.
+    fn move_settings(&self) {
+        sh(&self.lab, "h1", &format!("mv /home/{LOGIN_FREE}/.talos/config /srv/talosconfig"));
     }
 
     fn state(&self) -> Value {
-        serde_json::from_str(&sh(&self.lab, "h1", "cat /srv/talos.json")).expect("the stand-in writes JSON")
+        serde_json::from_str(&sh(&self.lab, "h1", "cat /srv/talos/state.json")).expect("the nodes write JSON")
     }
 
     /// What somebody types himself.
     fn talosctl(&self, node: &str, words: &str) -> bool {
-        let line = format!("talosctl --nodes {node} --endpoints {node} {words}");
+        let line = format!("talosctl --talosconfig /srv/talos/talosconfig --nodes {node} --endpoints {node} {words}");
         self.lab.host("h1").run(&["sh", "-c", &line]).status.success()
     }
 }
@@ -113,8 +122,9 @@ fn a_cluster_without_a_leader_comes_back() {
     let words = "10.0.0.11 of the control plane answers, too";
     recover(&house, &["--var", "control=10.0.0.12"]).code(1).stderr_has(words);
     state["nodes"]["10.0.0.12"]["alone"] = json!(false);
-    state["config"] = json!("/srv/talosconfig");
     house.put(&state);
+    house.move_settings();
+    recover(&house, &[]).code(1).stderr_has("no control-plane node answers");
     recover(&house, &["--var", "talosconfig=/srv/talosconfig"]).ok().stdout_has(" 0 changed,");
 }
 
@@ -148,11 +158,11 @@ fn releases(house: &House) -> Vec<String> {
             "mkdir -p /srv/www/tags /srv/www/k8s; cd /srv/www\n\
              for v in v1.1.0 v1.1.2 v1.2.9 v1.3.7 v1.9.5 v1.10.3; do\n\
              printf '[{{\"ref\":\"refs/tags/%s\"}},{{\"ref\":\"refs/tags/%s-beta.0\"}}]' $v $v > tags/${{v%.*}}.\n\
-             mkdir -p dl/$v; cp /usr/local/bin/talosctl dl/$v/talosctl-linux-amd64\n\
+             mkdir -p dl/$v; cp /opt/nodes/release dl/$v/talosctl-linux-amd64\n\
              (cd dl/$v; sha256sum talosctl-linux-amd64 > sha256sum.txt)\n\
              done\n\
              echo v1.24.17 > k8s/1.24.txt\n\
-             setsid python3 -m http.server 8080 --bind {address} > /dev/null 2>&1 < /dev/null &\n\
+             setsid /usr/bin/python3 -m http.server 8080 --bind {address} > /dev/null 2>&1 < /dev/null &\n\
              until curl -fs http://{address}:8080/tags/ > /dev/null; do sleep 0.2; done"
         ),
     );
@@ -175,14 +185,13 @@ fn ladder(house: &House, verb: &str, vars: &[String], more: &[&str]) -> Outcome 
 
 #[test]
 fn an_old_cluster_gets_to_a_new_version_step_by_step() {
-    let worker = json!({ "version": "v1.1.2", "kubelet": "1.23.1", "role": "worker", "etcd": null });
+    let own = "factory.example/installer/376567988ad3";
+    let worker = json!({ "version": "v1.1.2", "kubelet": "1.23.1", "role": "worker", "etcd": null, "image": own });
     let house = House::new("talos-ladder.toml", &[("10.0.0.11", control("v1.1.0")), ("10.0.0.21", worker)]);
     let mut vars = releases(&house);
     vars.extend(["--var", "control=10.0.0.11", "--var", "workers=10.0.0.21"].map(str::to_owned));
     vars.extend(["--var", "talosconfig=/srv/talosconfig"].map(str::to_owned));
-    let mut state = house.state();
-    state["config"] = json!("/srv/talosconfig");
-    house.put(&state);
+    house.move_settings();
 
     ladder(&house, "plan", &vars, &["--var", "talos=1.3"]).ok().stdout_has("10.0.0.21 v1.3.7");
     assert_eq!(house.state()["done"], Value::Null);
@@ -200,6 +209,8 @@ fn an_old_cluster_gets_to_a_new_version_step_by_step() {
         "10.0.0.21 v1.3.7",
     ];
     assert_eq!(state["done"], json!(done));
+    let installers = ["10.0.0.11", "10.0.0.21"].map(|node| state["nodes"][node]["installed_from"].as_str());
+    assert_eq!(installers, [Some("ghcr.io/siderolabs/installer"), Some(own)]);
     assert_eq!(state["nodes"]["10.0.0.11"]["etcd"], "house=home");
     ladder(&house, "exec", &vars, &["--var", "talos=1.3"]).ok().stdout_has(" 0 changed,");
     ladder(&house, "exec", &vars, &["--var", "talos=1.2"]).code(1).stderr_has("Talos isn't downgraded");

@@ -1,0 +1,242 @@
+"""Mock of the gRPC API of Talos nodes, as far as the real talosctl needs it for the runbooks. The nodes themselves are in cluster.py.
+
+The messages follow siderolabs/talos v1.12.6: api/machine/machine.proto, api/common/common.proto and api/cluster/cluster.proto. Resources are those of
+COSI's `State` service, as cmd/talosctl/cmd/talos/output reads them. Events are those that cmd/talosctl/pkg/talos/action waits for.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import json
+import queue
+import tarfile
+from collections import defaultdict
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+import grpc
+from cluster import FOLDER, Cluster, Refused, minor, opened
+from wire import Field, decode, encode
+
+METHODS = {
+    "machine.MachineService": "Bootstrap Copy EtcdForfeitLeadership EtcdLeaveCluster EtcdMemberList EtcdRecover "
+    "EtcdRemoveMemberByID EtcdSnapshot EtcdStatus Events Read Reset ServiceList Upgrade Version",
+    "cluster.ClusterService": "HealthCheck",
+    "cosi.resource.State": "Get List",
+}
+STREAMS = ("Copy", "EtcdSnapshot", "HealthCheck", "Read")
+# By the word that users type: the first Talos that has it, its type, its namespace, and its columns with their fields.
+RESOURCES: dict[str, tuple[str, str, str, dict[str, str]]] = {
+    "machineconfig": ("0.14", "MachineConfigs.config.talos.dev", "config", {}),
+    "machinestatus": ("1.3", "MachineStatuses.runtime.talos.dev", "runtime", {}),
+    "members": (
+        "0.14",
+        "Members.cluster.talos.dev",
+        "cluster",
+        {"Hostname": "hostname", "Machine Type": "machineType", "OS": "operatingSystem", "Addresses": "addresses"},
+    ),
+    "volumestatus": (
+        "1.8",
+        "VolumeStatuses.block.talos.dev",
+        "runtime",
+        {"Type": "type", "Phase": "phase", "Location": "location"},
+    ),
+}
+DEFINITIONS = "ResourceDefinitions.meta.cosi.dev"
+
+events: dict[str, queue.Queue[bytes]] = defaultdict(queue.Queue)
+boots: dict[str, int] = defaultdict(int)
+uploads: dict[str, bytes] = defaultdict(bytes)
+
+
+def resource(namespace: str, kind: str, name: str, spec: Field) -> bytes:
+    time = encode((1, 1))
+    metadata = encode((1, namespace), (2, kind), (3, name), (4, "1"), (6, "running"), (7, time), (8, time))
+    return encode((1, encode((1, metadata), (2, encode(spec)))))
+
+
+def definitions(version: str) -> Iterator[bytes]:
+    for word, (since, kind, namespace, columns) in RESOURCES.items():
+        if minor(version) >= minor(since):
+            printed = [(6, encode((1, title), (2, f"{{.{field}}}"))) for title, field in columns.items()]
+            shown = kind.split(".")[0].replace("Statuses", "Status").replace("Members", "Member")
+            yield resource(
+                "meta",
+                DEFINITIONS,
+                kind.lower(),
+                (1, encode((1, kind), (2, shown), (3, namespace), (5, word), *printed)),
+            )
+
+
+def specs(cluster: Cluster, address: str, kind: str) -> dict[str, str]:
+    """Gives the resources of a type as YAML, by their names."""
+    node = cluster.nodes[address]
+    match kind.split(".")[0]:
+        case "MachineConfigs":
+            return {"v1alpha1": cluster.machine_config(address)}
+        case "MachineStatuses":
+            return {"machine": f"stage: running\nstatus:\n    ready: {json.dumps(not node.pop('late', 0))}\n"}
+        case "VolumeStatuses":
+            volume = {"type": "partition", "location": node["disk"]} if node.get("disk") else {"type": "directory"}
+            return {"ETCD": json.dumps(volume | {"phase": "ready"})}
+        case _:
+            return {
+                f"cp-{number}": json.dumps(
+                    {
+                        "hostname": f"cp-{number}",
+                        "machineType": its["role"],
+                        "operatingSystem": f"Talos ({its['version']})",
+                        "addresses": [other, f"fd00::{number}"],
+                    }
+                )
+                for number, (other, its) in enumerate(cluster.nodes.items(), 1)
+            }
+
+
+def resources(cluster: Cluster, address: str, request: bytes) -> list[bytes]:
+    namespace, kind = (decode(request)[tag][0].decode() for tag in (1, 2))
+    if kind == DEFINITIONS:
+        return list(definitions(cluster.nodes[address]["version"]))
+    return [resource(namespace, kind, name, (2, text)) for name, text in specs(cluster, address, kind).items()]
+
+
+def restart(address: str, event: str, *fields: Field) -> None:
+    boots[address] += 1
+    events[address].put(encode((1, f"talos/runtime/machine.{event}"), (2, encode(*fields))))
+
+
+def etcd(cluster: Cluster, address: str, method: str, request: bytes) -> list[Field]:
+    data = cluster.data(address)
+    if method == "EtcdStatus":
+        leader = cluster.member_id(cluster.healthy()[0]) if cluster.knows_leader(address) else "0"
+        index = cluster.nodes[address]["index"]
+        sizes = encode((1, "3.6.8"), (11, "3.6.0"), (2, len(data)), (3, len(data) // 2))
+        raft = encode((10, int(cluster.member_id(address), 16)), (4, int(leader, 16)), (5, index), (6, 12), (7, index))
+        return [(2, sizes + raft)]
+    if method == "EtcdSnapshot":
+        if cluster.state.get("no_snapshot") and not cluster.has_leader():
+            raise Refused("failed reading etcd snapshot: context deadline exceeded")
+        return [(2, data + hashlib.sha256(data).digest())]
+    cluster.require_leader(address)
+    match method:
+        case "EtcdMemberList":
+            return [
+                (
+                    3,
+                    encode(
+                        (2, int(number, 16)),
+                        (3, f"cp-{number[0]}"),
+                        (4, f"https://{at}:2380"),
+                        (5, f"https://{at}:2379"),
+                    ),
+                )
+                for number, at in cluster.members.items()
+            ]
+        case "EtcdForfeitLeadership" if len(cluster.members) == 1:
+            raise Refused("failed to forfeit leadership: cannot forfeit leadership, only one member")
+        case "EtcdRemoveMemberByID" if not cluster.members.pop(f"{decode(request)[1][0]:016x}", None):
+            raise Refused("etcdserver: member not found", "NOT_FOUND")
+        case "EtcdLeaveCluster":
+            cluster.leave(address)
+    return []
+
+
+def machine(cluster: Cluster, address: str, method: str, request: bytes) -> list[Field]:
+    """Gives the fields of a node's answer, except for its metadata."""
+    node, asked = cluster.nodes[address], decode(request)
+    match method:
+        case "Version":
+            return [(2, encode((1, node["version"]), (5, "linux"), (6, "amd64")))]
+        case "ServiceList":
+            health = encode((1, not node["etcd"]), (2, cluster.knows_leader(address)))
+            return [(2, encode((1, "etcd"), (2, "Running" if node["etcd"] else "Preparing"), (3, b""), (4, health)))]
+        case "Read":
+            return [(2, f"boot-{boots[address]}")]
+        case "Copy":
+            if asked[1] != [b"/var/lib/etcd/member/snap/db"]:
+                raise Refused("no such file or directory")
+            packed, data, entry = io.BytesIO(), cluster.data(address), tarfile.TarInfo("db")
+            entry.size = len(data)
+            with tarfile.open(fileobj=packed, mode="w:gz") as tar:
+                tar.addfile(entry, io.BytesIO(data))
+            return [(2, packed.getvalue())]
+        case "HealthCheck":
+            if not cluster.has_leader() or cluster.state.get("unhealthy"):
+                raise Refused("context deadline exceeded")
+            return [(2, "waiting for all k8s nodes to report schedulable: OK")]
+        case "Reset":
+            labels = [decode(partition)[1][0].decode() for partition in asked[3]]
+            if error := cluster.reset(address, bool(asked[1]), bool(asked[2]), labels):
+                restart(address, "SequenceEvent", (1, "reset"), (3, encode((2, error))))
+            else:
+                restart(address, "TaskEvent", (1, "stopAllServices"))
+            return [(2, "actor")]
+        case "Upgrade":
+            cluster.upgrade(address, asked[1][0].decode(), bool(asked[2]))
+            restart(address, "MachineStatusEvent", (1, 4), (2, encode((1, True))))
+            return [(2, "Upgrade request received"), (3, "actor")]
+        case "EtcdRecover":
+            uploads[address] = b"".join(asked[2])
+            return []
+        case "Bootstrap":
+            cluster.bootstrap(address, uploads[address] if asked[1] else b"", bool(asked[2]))
+            return []
+        case _:
+            return etcd(cluster, address, method, request)
+
+
+def watch(address: str, context: Any) -> Iterator[bytes]:
+    """Sends an empty event, and then the one with which the node's reset or upgrade ends."""
+    yield b""
+    while context.is_active():
+        with suppress(queue.Empty):
+            yield encode((2, events[address].get(timeout=0.1)), (3, "1"), (4, "actor"))
+            return
+
+
+def call(method: str, requests: Iterator[bytes], context: Any) -> Iterator[bytes]:
+    headers, request = dict(context.invocation_metadata()), b"".join(requests)
+    address = headers.get("node") or headers["nodes"]
+    if method == "Events":
+        return watch(address, context)
+    with opened() as cluster:
+        node = cluster.nodes.get(address, {"off": True})
+        # talosctl's own wait for the new boot id doesn't count, so that the runbooks meet nodes that are down, too.
+        is_down = node.get("down") and method != "Read"
+        if is_down:
+            node["down"] -= 1
+        if is_down or node.get("off"):
+            context.abort(grpc.StatusCode.UNAVAILABLE, f"dial tcp {address}:50000: connect: connection refused")
+        if method in ("Get", "List"):
+            return iter(resources(cluster, address, request))
+        try:
+            answer = encode((1, encode((1, address))), *machine(cluster, address, method, request))
+        except Refused as error:
+            status = grpc.StatusCode[error.status]
+            if "node" in headers:
+                context.abort(status, str(error))
+            # A call for a list of nodes succeeds, and has each node's error in its metadata.
+            text = f"rpc error: code = {error.status.title().replace('_', '')} desc = {error}"
+            answer = encode((1, encode((1, address), (2, text), (3, encode((1, status.value[0]), (2, str(error)))))))
+        return iter([answer if method in STREAMS else encode((1, answer))])
+
+
+def main() -> None:
+    server = grpc.server(ThreadPoolExecutor(16))
+    for service, methods in METHODS.items():
+        handlers = {name: grpc.stream_stream_rpc_method_handler(partial(call, name)) for name in methods.split()}
+        server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(service, handlers)])
+    key, certificate, authority = ((FOLDER / name).read_bytes() for name in ("node.key", "node.crt", "ca.crt"))
+    credentials = grpc.ssl_server_credentials([(key, certificate)], authority, require_client_auth=True)
+    for last in range(11, 30):
+        server.add_secure_port(f"10.0.0.{last}:50000", credentials)
+    server.start()
+    print("listens", flush=True)
+    server.wait_for_termination()
+
+
+main()
