@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use runbook_tests::{MachineSpec, Renderer, SshLab, TestEnv, tests_dir};
+use runbook_tests::{LOGIN_FREE, MachineSpec, Outcome, Renderer, SshLab, TestEnv, apiserver_binds, tests_dir};
 use serde_json::json;
 
 /// Machines on a LAN, with stand-ins that form clusters as the real ones do.
@@ -17,13 +17,16 @@ impl House {
         let env = TestEnv::new();
         let shared = env.dir().join("house");
         std::fs::create_dir(&shared).expect("a fresh directory can be written to");
-        let spec = MachineSpec { binds: vec![(shared.clone(), "/srv/house".into())], ..MachineSpec::default() };
-        let lab = SshLab::start_on_lan_as(machines, Renderer::Netplan, &spec);
+        let binds = [apiserver_binds(), vec![(shared.clone(), "/srv/house".into())]].concat();
+        let spec = MachineSpec { binds, ..MachineSpec::default() };
+        let lab = SshLab::start_on_lan_as(machines, Renderer::Ifupdown, &spec);
         let standin = std::fs::read(tests_dir().join("standins/house/microk8s")).expect("it is part of the project");
         for host in lab.hosts() {
             host.machine().put("/snap/bin/microk8s", &standin, 0o755);
             host.machine().put("/usr/local/bin/snap", &standin, 0o755);
-            assert!(host.run(&["hostname", host.name()]).status.success());
+            // sudo waits for a name server if the name isn't in /etc/hosts.
+            let name = "hostname $0 && echo 127.0.1.1 $0 >> /etc/hosts";
+            assert!(host.run(&["sh", "-c", name, host.name()]).status.success());
             let about = json!({ "address": host.address() });
             std::fs::write(shared.join(format!("{}.json", host.name())), about.to_string()).expect("it can be written");
         }
@@ -32,12 +35,34 @@ impl House {
         Self { lab, env, shared }
     }
 
+    /// Gives the cluster of the first machine the real API server. That takes seconds, so tests that are about the snap or the journal go without.
+    fn start_apiserver(&self) {
+        let host = self.lab.host("h1");
+        let output = host.run(&["/opt/house/apiserver", "microk8s", &host.address().to_string(), "/srv/house/h1.api"]);
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    }
+
+    /// Runs a step on the first machine that the quorum of `rolling-upgrade.toml` has to allow.
+    fn take_one_down(&self) -> Outcome {
+        let shipped = std::fs::read_to_string(tests_dir().join("../runbooks/rolling-upgrade.toml"));
+        let shipped: toml::Table = shipped.expect("it is shipped").parse().expect("it is TOML");
+        let healthy = &shipped["quorum"]["control"]["healthy"];
+        let text = format!(
+            "schema = 1\nname = \"down\"\ninventory = \"hosts.toml\"\n\
+             [quorum.control]\nhosts = \"microk8s\"\nhealthy = {healthy}\nalters = [\"service:microk8s\"]\nwithin = \"1s\"\n\
+             [[step]]\nid = \"down\"\nuses = \"core/command\"\non = \"h1\"\n\
+             with = {{ argv = [\"true\"], harmless = true, alters = [\"service:microk8s\"] }}\n"
+        );
+        self.env.write("down.toml", text);
+        self.env.run(&["exec", "--abandon", "down.toml"])
+    }
+
     /// These are in the inventory.
     fn has(&self, hosts: &[&str]) {
         let host = |name: &&str| {
             let host = self.lab.host(name);
             format!(
-                "[hosts.{name}]\naddress = \"{}\"\nuser = \"root\"\nidentity_file = {:?}\nhost_key = \"{}\"\nlabels = [\"microk8s\"]\n",
+                "[hosts.{name}]\naddress = \"{}\"\nuser = \"{LOGIN_FREE}\"\nbecome = \"sudo\"\nidentity_file = {:?}\nhost_key = \"{}\"\nlabels = [\"microk8s\"]\n",
                 host.address(),
                 self.lab.identity(),
                 host.fingerprint()
@@ -63,6 +88,7 @@ const RUN: [&str; 2] = ["exec", "microk8s-ha.toml"];
 #[test]
 fn a_cluster_grows_and_replaces_a_dead_node() {
     let mut house = House::new(4);
+    house.start_apiserver();
     house.has(&["h1", "h2", "h3"]);
     let plan = house.env.run(&["plan", "microk8s-ha.toml"]).ok();
     plan.stdout_has("install MicroK8s 1.32/stable").stdout_has("join the cluster of h1");
@@ -98,6 +124,13 @@ fn a_cluster_grows_and_replaces_a_dead_node() {
     replace("dead=h3", &dead).ok();
     assert_eq!(house.nodes("h1"), ["h1", "h2", "h4"]);
     house.env.run(&RUN).ok().stdout_has(" 0 changed,");
+
+    // The API server tells only those who log in that it's ready. A rolling upgrade still counts the healthy nodes.
+    let allowed = house.take_one_down().ok().to_string();
+    assert!(allowed.contains("3 of 3 are healthy"), "{allowed}");
+    assert!(house.lab.host("h2").run(&["/snap/bin/microk8s", "stop"]).status.success());
+    let denied = house.take_one_down();
+    assert!(denied.code != Some(0) && denied.stderr.contains("2 of 3 are healthy"), "{denied}");
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! `k3s-restore.toml` and `k3s-promote.toml`: from a machine that is gone to a cluster with all its objects, for each datastore.
 
-use runbook_tests::{LOGIN_FREE, Renderer, SshLab, TestEnv};
+use runbook_tests::{LOGIN_FREE, MachineSpec, Renderer, SshLab, TestEnv, apiserver_binds};
 
-use crate::support::{sh, ship, standin};
+use crate::support::{on_lan, sh, ship, standin};
 
 const DATA: &str = "/var/lib/rancher/k3s/server";
 /// The token of the cluster that is lost.
@@ -19,13 +19,19 @@ struct House {
 
 impl House {
     fn new() -> Self {
-        let it = Self { lab: SshLab::start(2), env: TestEnv::new() };
+        let it = Self { lab: SshLab::start_with(2, spec()), env: TestEnv::new() };
         furnish(&it.lab, "h1");
         ship(&it.env, "k3s-restore.toml");
         let hosts = it.lab.inventory(LOGIN_FREE, "become = \"sudo\"\nlabels = [\"LABEL\"]");
         it.env.write("hosts.toml", hosts.replacen("LABEL", "server", 1).replacen("LABEL", "backup", 1));
         it.nas(&format!("mkdir -p /srv/backup/k3s; printf '%s\\n' {TOKEN} > /srv/backup/k3s/token"));
         it
+    }
+
+    /// From now on, k3s starts the real API server. That takes seconds, so tests that are about the datastore go without.
+    fn use_real_apiserver(&self) {
+        let host = self.lab.host("h1");
+        host.machine().put("/etc/k3s-apiserver", host.address().to_string(), 0o644);
     }
 
     /// Runs on the NAS, where `$key` is the digest that k3s makes of the token.
@@ -46,7 +52,7 @@ impl House {
         let address = self.lab.host("h2").address();
         self.nas(&format!(
             "export ETCDCTL_API=3; url=http://{address}:2379; rm -rf etcd\n\
-             etcd --data-dir etcd --listen-client-urls $url --advertise-client-urls $url --listen-peer-urls http://{address}:2380 > etcd.log 2>&1 &\n\
+             etcd --data-dir etcd --heartbeat-interval 10 --election-timeout 100 --listen-client-urls $url --advertise-client-urls $url --listen-peer-urls http://{address}:2380 > etcd.log 2>&1 &\n\
              until etcdctl --endpoints=$url endpoint health; do sleep 0.2; done\n\
              for name in {OBJECTS} {more}; do etcdctl --endpoints=$url put $name v1.31.4+k3s1; done\n\
              etcdctl --endpoints=$url snapshot save backup/k3s/{name}; kill $!; wait $! || true"
@@ -67,6 +73,10 @@ impl House {
     }
 }
 
+fn spec() -> MachineSpec {
+    MachineSpec { binds: apiserver_binds(), ..MachineSpec::default() }
+}
+
 /// The machine has what its system brings along.
 fn furnish(lab: &SshLab, host: &str) {
     let machine = lab.host(host).machine();
@@ -76,7 +86,8 @@ fn furnish(lab: &SshLab, host: &str) {
     }
     machine.put("/srv/k3s-install", standin("k3s"), 0o755);
     machine.put("/srv/k3s-install.sh", "exec /srv/k3s-install \"$@\"\n", 0o644);
-    sh(lab, host, &format!("hostname {host}"));
+    // sudo waits for a name server if the name isn't in /etc/hosts.
+    sh(lab, host, &format!("hostname {host}; echo 127.0.1.1 {host} >> /etc/hosts"));
 }
 
 /// The namespaces that somebody made.
@@ -99,7 +110,7 @@ fn a_new_machine_gets_the_cluster_back_from_sqlite() {
     let other = format!("http://{}:8080", house.lab.host("h2").address());
     house.nas(&format!(
         "mkdir www; echo pong > www/ping; echo 'server: {other}' > backup/k3s/config.yaml\n\
-         setsid python3 -m http.server 8080 --bind {} --directory www > /dev/null 2>&1 < /dev/null &\n\
+         setsid /usr/bin/python3 -m http.server 8080 --bind {} --directory www > /dev/null 2>&1 < /dev/null &\n\
          until curl -fs {other}/ping > /dev/null; do sleep 0.2; done",
         house.lab.host("h2").address()
     ));
@@ -153,7 +164,7 @@ fn an_external_database_is_used_as_it_is_or_gets_its_dump() {
     let bin = "PATH=$PATH:$(echo /usr/lib/postgresql/*/bin)";
     house.nas(&format!(
         "{bin}; mkdir pg; chown postgres pg; echo hunter22 > pw; chmod 644 pw\n\
-         runuser -u postgres -- initdb -D pg -A md5 --pwfile=pw > /dev/null\n\
+         runuser -u postgres -- initdb --no-sync -D pg -A md5 --pwfile=pw > /dev/null\n\
          runuser -u postgres -- pg_ctl -D pg -w -l pg/log -o '-h {address} -p 5432 -k /srv/pg' start > /dev/null 2>&1 < /dev/null\n\
          export PGPASSWORD=hunter22 PGHOST={address} PGUSER=postgres\n\
          createdb old; createdb k3s\n\
@@ -176,6 +187,7 @@ fn an_external_database_is_used_as_it_is_or_gets_its_dump() {
 #[test]
 fn it_comes_back_although_the_laptop_dies_on_the_way() {
     let house = House::new();
+    house.use_real_apiserver();
     house.etcd("on-demand-h1-1789800000", "");
     let step = ["carried", "installed", "aside", "restored", "started"][std::process::id() as usize % 5];
     let exec =
@@ -186,16 +198,11 @@ fn it_comes_back_although_the_laptop_dies_on_the_way() {
 
 #[test]
 fn an_agent_becomes_the_server_once_the_old_one_is_off() {
-    let house = House { lab: SshLab::start_on_lan(2, Renderer::Netplan), env: TestEnv::new() };
+    let house = House { lab: SshLab::start_on_lan_as(2, Renderer::Ifupdown, &spec()), env: TestEnv::new() };
     let (lab, env) = (&house.lab, &house.env);
     furnish(lab, "h1");
-    let host = format!(
-        "[hosts.remote]\naddress = \"{}\"\nuser = \"root\"\nidentity_file = {:?}\nhost_key = \"{}\"\nlabels = [\"agent\", \"backup\"]\n",
-        lab.lan().at(1),
-        lab.identity(),
-        lab.host("h1").fingerprint()
-    );
-    env.write("hosts.toml", host);
+    house.use_real_apiserver();
+    env.write("hosts.toml", on_lan(lab, "remote", "labels = [\"agent\", \"backup\"]"));
     ship(env, "k3s-promote.toml");
     // The agent keeps the backups of the server h2, whose token it has itself.
     house.sqlite();
@@ -239,12 +246,10 @@ fn an_agent_becomes_the_server_once_the_old_one_is_off() {
         step,
     );
     assert_eq!(objects(lab, "h1"), "namespace/shop");
-    let nodes = sh(
-        lab,
-        "h1",
-        "k3s kubectl get nodes --output=name; k3s kubectl get node h1 '--output=jsonpath={.spec.taints[*].key}'",
-    );
-    assert_eq!(nodes, "node/h1");
+    assert_eq!(sh(lab, "h1", "k3s kubectl get nodes --output=name"), "node/h1");
+    // The API server gives each new node this taint, and no controller runs that would take it away.
+    let taints = sh(lab, "h1", "k3s kubectl get node h1 '--output=jsonpath={.spec.taints[*].key}'");
+    assert_eq!(taints, "node.kubernetes.io/not-ready");
     assert_eq!(
         sh(lab, "h1", "cd /etc/rancher/k3s; cat config.yaml config.yaml.d/cluster.yaml"),
         "node-name: \"h1\"\nnode-ip: 10.0.0.1\ndisable: traefik\ncluster-dns: 10.53.0.10"

@@ -12,6 +12,7 @@
 //!
 //! Everything here panics where it cannot do its work: it runs in tests alone.
 
+mod apiserver;
 mod cluster;
 mod component;
 mod cuts;
@@ -32,6 +33,7 @@ mod tools;
 mod tree;
 mod wire;
 
+pub use apiserver::apiserver_binds;
 pub use cluster::Cluster;
 pub use component::component;
 pub use cuts::{cuts, every_cut};
