@@ -184,8 +184,8 @@ redis_fill() {
 at sh -ec 'f=$(mktemp -d); p=17379 s=; cat > "$f/dump.rdb"
 l() { "$REDIS-cli" -p "$REDIS_PORT" "$@"; }
 q() { (unset REDISCLI_AUTH; "$REDIS-cli" -p $p "$@" 2>/dev/null) }
-# Redis 8 comes with modules, and data of theirs can only be loaded with them.
-m=$(l module list | sed -n "/^path$/{n;/./s/^/--loadmodule /p;}")
+# Redis 8 comes with modules, and data of theirs can only be loaded with them. Those that are built in, such as Lua in Valkey, are no files.
+m=$(l module list | sed -n "/^path$/{n;p;}" | while read -r a; do [ ! -f "$a" ] || echo "--loadmodule $a"; done)
 trap "l replicaof no one >/dev/null; [ -z \"\$s\" ] || kill \$s; rm -rf $f" EXIT
 i=0
 # Until it is this one that answers: somebody else may have the port.

@@ -13,7 +13,9 @@ d=$(docker volume inspect --format '{{if .Options}}{{index .Options "o"}} {{inde
 # Its folder is empty unless a container uses it: only a folder of this host can be looked at elsewhere.
 case $d in 'local /'* | *bind*' /'*) d=/${d#* /} ;; *) return 1 ;; esac ;;
 esac
-[ -z "$(ls -A "$d" 2>/dev/null)" ]
+# A server that runs is not new, even without files: Redis writes none until it saves.
+[ -z "$(ls -A "$d" 2>/dev/null)" ] &&
+[ -z "$(docker ps -q --filter status=running --filter "label=com.docker.compose.project=$p" --filter "label=com.docker.compose.service=${1%%=*}")" ]
 }
 # For the shells in containers of MariaDB and MySQL: their client, as root, or as the user of the image's own database where root's password is random.
 # shellcheck disable=SC2016 # They read it.

@@ -123,6 +123,11 @@ mod tests {
     }
 
     #[test]
+    fn a_server_that_runs_without_files_is_not_new() {
+        assert_eq!(new("local /none", "db", "/none"), "");
+    }
+
+    #[test]
     fn a_note_is_void_once_somebody_else_has_started_the_stack() {
         let notes = std::env::temp_dir().join(format!("runbook-compose-{}", std::process::id()));
         std::fs::create_dir_all(&notes).unwrap();
