@@ -2,9 +2,11 @@
 //! anybody out, folders from host to host.
 
 use runbook_model::event::StepOutcome;
-use runbook_tests::{SshLab, TestEnv};
+use runbook_tests::{LOGIN_FREE, SshLab, TestEnv};
 
 use crate::support::{assert_as_before, changes, ended, runbook, stat, text};
+
+const SUDO: &str = "become = \"sudo\"";
 
 const HELD: &str = r#"
 [[step]]
@@ -27,7 +29,7 @@ with = { script = "cp /srv/held /srv/seen", creates = "/srv/seen", undo = "rm /s
 #[test]
 fn a_state_ends_with_its_block_also_after_a_crash() {
     let (lab, env) = (SshLab::start(1), TestEnv::new());
-    env.write("x.toml", runbook(&lab, "root", "", HELD));
+    env.write("x.toml", runbook(&lab, LOGIN_FREE, SUDO, HELD));
     env.run(&["plan", "x.toml"]).ok().stdout_has("echo $1 > /srv/held; when the block ends: rm -f /srv/held");
     assert!(!lab.host("h1").path("/srv/held").exists());
     let killed = env.run(&["exec", "x.toml", "--drill-kill", "copied"]);
@@ -56,14 +58,14 @@ undo = "sed -i '/^LINE$/d' CONFIG; pkill -HUP -o -f CONFIG"
 unless = "grep -q '^LINE$' CONFIG"
 window = "15s"
 "#;
-    runbook(lab, "root", "", &step.replace("LINE", line).replace("CONFIG", &config.display().to_string()))
+    runbook(lab, LOGIN_FREE, SUDO, &step.replace("LINE", line).replace("CONFIG", &config.display().to_string()))
 }
 
 #[test]
 fn settings_of_sshd_that_lock_everybody_out_are_taken_back_by_the_host() {
     let (lab, env) = (SshLab::start(1), TestEnv::new());
     let config = lab.identity().with_file_name("h1").join("sshd_config");
-    env.write("locks.toml", sshd(&lab, "DenyUsers root", &config));
+    env.write("locks.toml", sshd(&lab, &format!("DenyUsers {LOGIN_FREE}"), &config));
     let out = env.run(&["exec", "--json", "locks.toml"]).code(1);
     let (outcome, why) = ended(&out.records(), "ssh", "h1");
     assert_eq!(outcome, StepOutcome::Failed, "{why}");
@@ -103,7 +105,7 @@ fn a_folder_goes_from_host_to_host_and_to_the_controller() {
     assert!(from.run(&["chown", "daemon:mail", "/srv/app/bin/run"]).status.success());
     to.put("/srv/copy/old", "what was there before\n", 0o644);
     let steps = COPY.replace("SCRATCH", &env.work().display().to_string()) + "\n[hosts.here]\ntransport = \"local\"\n";
-    env.write("x.toml", runbook(&lab, "root", "", &steps));
+    env.write("x.toml", runbook(&lab, LOGIN_FREE, SUDO, &steps));
 
     let before = changes(&lab);
     env.run(&["plan", "x.toml"]).ok().stdout_has("create /srv/copy/large").stdout_has("remove the file /srv/copy/old");

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use runbook_tests::{Outcome, Renderer, Running, SshLab, TestEnv, tests_dir, wait_until};
+use runbook_tests::{LOGIN_FREE, Outcome, Renderer, Running, SshLab, TestEnv, tests_dir, wait_until};
 use serde_json::{Value, json};
 
 const PASSWORD: &str = "a \"quoted\" one";
@@ -55,7 +55,8 @@ impl House {
             let name = format!("h{number}");
             let (address, key) = (it.lab.lan().at(number), it.lab.host(&name).fingerprint());
             format!(
-                "[hosts.{name}]\naddress = \"{address}\"\nuser = \"root\"\nidentity_file = {:?}\nhost_key = \"{key}\"\nlabels = [\"{label}\"]\n",
+                "[hosts.{name}]\naddress = \"{address}\"\nuser = \"{LOGIN_FREE}\"\nbecome = \"sudo\"\nidentity_file = {:?}\n\
+                 host_key = \"{key}\"\nlabels = [\"{label}\"]\n",
                 it.lab.identity()
             )
         };

@@ -1,18 +1,26 @@
-//! Databases, each dumped by its own programs: PostgreSQL, MariaDB, Redis and SQLite.
+//! Databases, each dumped by its own programs: PostgreSQL, MySQL, MariaDB, Valkey, Redis and SQLite.
+
+use runbook_tests::install_programs;
 
 use crate::lab::{Home, PASSWORD};
 
-const BIN: &str = "/usr/lib/postgresql/15/bin";
-
 const YES: &[&str] = &["--approve", "it=replace"];
 
-/// A PostgreSQL behind a socket in /srv/pg, without a port.
+/// The current PostgreSQL, behind a socket in /srv/pg, without a port.
 fn postgres(home: &Home) {
+    let programs = ["initdb", "pg_ctl", "psql", "pg_dump", "pg_dumpall", "pg_restore", "createdb", "dropdb"];
+    install_programs(home.lab.host("h1"), "databases", &programs);
+    start_postgres(home, "18");
+}
+
+/// Debian's `initdb` and `pg_ctl` are in a folder that has the version in its name.
+fn start_postgres(home: &Home, version: &str) {
     home.sh(&format!(
-        "install -d -o postgres /srv/pg; cd /srv/pg
-         runuser -u postgres -- {BIN}/initdb -A trust -D data > /dev/null
-         runuser -u postgres -- {BIN}/pg_ctl -D data -w -o \"-c listen_addresses='' -k /srv/pg -c fsync=off\" -l log start > /dev/null 2>&1 < /dev/null"
+        "PATH=/usr/lib/postgresql/{version}/bin:$PATH; install -d -o postgres /srv/pg; cd /srv/pg
+         runuser -u postgres -- initdb --no-sync -A trust -D data > /dev/null
+         runuser -u postgres -- pg_ctl -D data -w -o \"-c listen_addresses='' -k /srv/pg -c fsync=off\" -l log start > /dev/null 2>&1 < /dev/null"
     ));
+    assert!(sql(home, "postgres", "show server_version").starts_with(version));
     sql(home, "postgres", "create role app login password 'old'");
     sql(home, "postgres", "create database shop owner app");
     // Both are written in one transaction, so they must be equal in each dump.
@@ -26,6 +34,9 @@ fn postgres(home: &Home) {
 fn sql(home: &Home, database: &str, text: &str) -> String {
     home.sh(&format!("psql -h /srv/pg -U postgres -XAtq -v ON_ERROR_STOP=1 -d {database} <<'E'\n{text}\nE"))
 }
+
+/// `SIGQUIT` is the immediate shutdown.
+const STOP_POSTGRES: &str = "kill -QUIT $(head -n 1 /srv/pg/data/postmaster.pid)";
 
 const SAVE: &str = "create = true\nenv = { PGHOST = \"/srv/pg\" }\n";
 
@@ -66,22 +77,35 @@ fn postgres_is_dumped_while_it_is_written_to() {
     home.env.run(&["plan", "x.toml"]).ok().stdout_has("0 may change, 1 unchanged");
     home.env.run(&["undo"]).ok();
     assert_eq!(sql(&home, "shop", "select count(*) from a where n = -1"), "1");
-    home.sh(&format!("runuser -u postgres -- {BIN}/pg_ctl -D /srv/pg/data -m immediate stop > /dev/null"));
+    home.sh(STOP_POSTGRES);
 }
 
-/// As in Immich's database: an index needs a function that finds another one only by the search path. And the database has settings of its own.
+/// As in Immich's database: a function finds another one only by the search path. And the database has settings of its own.
 const OWN_PATH: &str =
     "create schema extra; create function extra.small(t text) returns text language sql immutable as 'select lower(t)';
 alter database shop set search_path to public, extra; set search_path to public, extra;
 create function plain(t text) returns text language sql immutable as 'select small(t)';
-create table people (name text); insert into people values ('Ann'); create index on people (plain(name));
+create table people (name text); insert into people values ('Ann');
 revoke connect on database shop from public; grant connect on database shop to app";
 
 #[test]
 fn a_dump_that_postgres_refuses_at_first_comes_back() {
     let home = Home::new();
     postgres(&home);
-    sql(&home, "shop", OWN_PATH);
+    own_path_comes_back(home, "alter table people add check (plain(name) <> '')");
+}
+
+/// Immich has such an index. From version 17 on, PostgreSQL can't create one.
+#[test]
+fn an_index_of_postgres_15_that_needs_the_search_path_comes_back() {
+    let home = Home::new();
+    start_postgres(&home, "15");
+    own_path_comes_back(home, "create index on people (plain(name))");
+}
+
+/// `usage` makes the table depend on the function, so that its dump can't be loaded without the search path.
+fn own_path_comes_back(home: Home, usage: &str) {
+    sql(&home, "shop", &format!("{OWN_PATH};\n{usage}"));
     home.step("save", "", &format!("{SAVE}databases = [\"postgres:///shop\"]"));
     home.exec(&[]).ok();
     home.step("prove", "", "env = { PGHOST = \"/srv/pg\" }");
@@ -94,7 +118,7 @@ fn a_dump_that_postgres_refuses_at_first_comes_back() {
     assert_eq!(sql(&home, "shop", "select plain(name) from people"), "ann");
     let public = "select count(*) from pg_database, aclexplode(datacl) where datname = 'shop' and grantee = 0 and privilege_type = 'CONNECT'";
     assert_eq!(sql(&home, "shop", public), "0");
-    home.sh(&format!("runuser -u postgres -- {BIN}/pg_ctl -D /srv/pg/data -m immediate stop > /dev/null"));
+    home.sh(STOP_POSTGRES);
 }
 
 #[test]
@@ -113,12 +137,25 @@ fn sqlite_is_copied_although_somebody_writes_all_the_time() {
 
 #[test]
 fn redis_and_sqlite_come_back_with_what_they_had() {
+    keys_and_sqlite_come_back(&Home::new(), "redis");
+}
+
+#[test]
+fn valkey_and_sqlite_come_back_with_what_they_had() {
     let home = Home::new();
+    // Some packages of Valkey have no links with the names of Redis.
+    home.sh("rm /usr/bin/redis-*");
+    install_programs(home.lab.host("h1"), "databases", &["valkey-server", "valkey-cli", "valkey-check-rdb"]);
+    keys_and_sqlite_come_back(&home, "valkey");
+}
+
+/// `server` is `redis` or `valkey`.
+fn keys_and_sqlite_come_back(home: &Home, server: &str) {
     let port = runbook_tests::free_port(std::net::Ipv4Addr::LOCALHOST);
     // With an append-only file, a dump that is only put into the folder would be ignored.
-    home.sh(&format!("mkdir /srv/redis; redis-server --port {port} --bind 127.0.0.1 --dir /srv/redis --appendonly yes --requirepass geheim-geheim --daemonize yes --pidfile /srv/redis/pid"));
+    home.sh(&format!("mkdir /srv/redis; {server}-server --port {port} --bind 127.0.0.1 --dir /srv/redis --appendonly yes --requirepass geheim-geheim --daemonize yes --pidfile /srv/redis/pid"));
     let redis = |words: &str| {
-        home.sh(&format!("for i in $(seq 100); do ! REDISCLI_AUTH=geheim-geheim redis-cli -p {port} ping > /dev/null || break; sleep 0.1; done; REDISCLI_AUTH=geheim-geheim redis-cli -p {port} {words}"))
+        home.sh(&format!("for i in $(seq 100); do ! REDISCLI_AUTH=geheim-geheim {server}-cli -p {port} ping > /dev/null || break; sleep 0.1; done; REDISCLI_AUTH=geheim-geheim {server}-cli -p {port} {words}"))
     };
     redis("set house home");
     let sqlite = |sql: &str| home.sh(&format!("sqlite3 /srv/app/app.db \"{sql}\""));
@@ -153,7 +190,7 @@ fn redis_and_sqlite_come_back_with_what_they_had() {
 
     // It's also there after a restart.
     redis("shutdown || :");
-    home.sh(&format!("redis-server --port {port} --bind 127.0.0.1 --dir /srv/redis --appendonly yes --requirepass geheim-geheim --daemonize yes --pidfile /srv/redis/pid"));
+    home.sh(&format!("{server}-server --port {port} --bind 127.0.0.1 --dir /srv/redis --appendonly yes --requirepass geheim-geheim --daemonize yes --pidfile /srv/redis/pid"));
     assert_eq!(redis("get house"), "home");
     home.env.run(&["undo"]).ok();
     assert_eq!((redis("get house"), redis("dbsize")), ("burnt".to_owned(), "2".to_owned()));
@@ -189,14 +226,36 @@ fn a_database_that_only_its_own_program_can_check_comes_back() {
 fn mariadb_comes_back_with_its_routines() {
     let home = Home::new();
     home.sh("install -d -o mysql /srv/my /run/mysqld; mariadb-install-db --user=mysql --datadir=/srv/my/data --auth-root-authentication-method=normal > /dev/null 2>&1");
-    home.sh("(setsid mariadbd --no-defaults --user=mysql --datadir=/srv/my/data --socket=/run/mysqld/mysqld.sock --skip-networking > /dev/null 2>&1 < /dev/null &); for i in $(seq 300); do ! mariadb-admin ping > /dev/null 2>&1 || break; sleep 0.2; done");
-    let sql = |text: &str| home.sh(&format!("mariadb -u root -NB <<'E'\n{text}\nE"));
+    start_sql_server(&home, "mariadbd --no-defaults --socket=/run/mysqld/mysqld.sock", "mariadb");
+    wiki_comes_back(&home, "mariadb", "password('random')");
+}
+
+#[test]
+fn mysql_comes_back_with_its_routines() {
+    let home = Home::new();
+    home.sh("rm -r /usr/bin/mariadb* /etc/mysql");
+    install_programs(home.lab.host("h1"), "databases", &["mysqld", "mysql", "mysqldump"]);
+    home.sh("install -d -o mysql /srv/my; mysqld --initialize-insecure --user=mysql --datadir=/srv/my/data");
+    start_sql_server(&home, "mysqld --mysqlx=off --max-allowed-packet=16M", "mysql");
+    wiki_comes_back(&home, "mysql", "'random'");
+}
+
+fn start_sql_server(home: &Home, server: &str, client: &str) {
+    home.sh(&format!(
+        "(setsid {server} --user=mysql --datadir=/srv/my/data --skip-networking > /dev/null 2>&1 < /dev/null &)
+         for i in $(seq 600); do ! {client} -u root -e 'select 1' > /dev/null 2>&1 || break; sleep 0.2; done"
+    ));
+}
+
+/// `client` is `mariadb` or `mysql`, and `random_password` is the password `random` as `set password` takes it there.
+fn wiki_comes_back(home: &Home, client: &str, random_password: &str) {
+    let sql = |text: &str| home.sh(&format!("{client} -u root -NB <<'E'\n{text}\nE"));
     sql(
         "create database wiki; use wiki; create table page (id int primary key); insert into page values (1), (2); create procedure two() select 2;",
     );
     // Twice as long as text, it's longer than what the server takes.
     sql("use wiki; create table files (data longblob); insert into files values (repeat('x', 9000000));");
-    home.step("save", "", "create = true\ndatabases = [\"mariadb:///wiki\"]");
+    home.step("save", "", &format!("create = true\ndatabases = [\"{client}:///wiki\"]"));
     home.exec(&[]).ok();
     home.step("prove", "", "");
     home.exec(&[]).ok();
@@ -214,12 +273,12 @@ fn mariadb_comes_back_with_its_routines() {
     assert_eq!(sql("select count(*) from wiki.page; show databases like '%trial%';"), "3");
 
     // Nobody knows root's password, as with MYSQL_RANDOM_ROOT_PASSWORD: the user of the database does it.
-    sql(
-        "create user ann@localhost identified by 'annas-own'; grant all on wiki.* to ann@localhost; set password = password('random');",
-    );
-    let ann = |text: &str| home.sh(&format!("MYSQL_PWD=annas-own mariadb -u ann -NB wiki <<'E'\n{text}\nE"));
+    sql(&format!(
+        "create user ann@localhost identified by 'annas-own'; grant all on wiki.* to ann@localhost; set password = {random_password};"
+    ));
+    let ann = |text: &str| home.sh(&format!("MYSQL_PWD=annas-own {client} -u ann -NB wiki <<'E'\n{text}\nE"));
     let env = "env = { MYSQL_RANDOM_ROOT_PASSWORD = \"1\", MYSQL_USER = \"ann\", MYSQL_PASSWORD = \"annas-own\" }\n";
-    home.step("save", "", &format!("{env}databases = [\"mariadb:///wiki\"]"));
+    home.step("save", "", &format!("{env}databases = [\"{client}:///wiki\"]"));
     home.exec(&[]).ok();
     home.step("prove", "", env);
     home.exec(&[]).ok();
@@ -228,5 +287,5 @@ fn mariadb_comes_back_with_its_routines() {
     home.step("restore", "confirm = { text = \"Replace it?\", type = \"replace\" }", env);
     home.exec(YES).ok();
     assert_eq!(ann("select count(*) from page"), "3");
-    home.sh("mariadb-admin -u root -prandom shutdown");
+    home.sh(&format!("{client} -u root -prandom -e shutdown"));
 }

@@ -1,6 +1,6 @@
 //! Folders: saved, lost, brought back; older snapshots over newer data; restores that broke off.
 
-use runbook_tests::TestEnv;
+use runbook_tests::{TestEnv, cheapen_restic_key};
 
 use crate::lab::{Home, PASSWORD};
 
@@ -8,8 +8,7 @@ const SAVE: &str = "create = true\npaths = [\"/srv/photos\"]";
 const REPLACE: &str = "confirm = { text = \"Replace it?\", type = \"replace\" }";
 const YES: &[&str] = &["--approve", "it=replace"];
 
-fn home_with_photos() -> Home {
-    let home = Home::new();
+fn with_photos(home: Home) -> Home {
     home.put("/srv/photos/2026/a b.jpg", "a");
     home.put("/srv/photos/R&D \"x\".txt", "b");
     home.sh("ln -s 2026 /srv/photos/now; chown -R daemon:mail /srv/photos; chmod 750 /srv/photos");
@@ -19,11 +18,12 @@ fn home_with_photos() -> Home {
 
 #[test]
 fn a_lost_folder_comes_back_and_stays() {
-    let home = home_with_photos();
+    let home = with_photos(Home::without_repository());
     let before = home.lab.host("h1").changes();
     home.env.run(&["plan", "x.toml"]).ok().stdout_has("save /srv/photos as house");
     assert_eq!(before.differences(&home.lab.host("h1").changes()), Vec::<String>::new(), "a plan changes nothing");
     home.exec(&[]).ok().nowhere(PASSWORD);
+    cheapen_restic_key(&home.lab.host("h1").path("/srv/repo"), PASSWORD);
     home.env.run(&["show", "--json"]).ok().stdout_has("\"files\":2").nowhere(PASSWORD);
     assert_eq!(home.snapshots(), 1);
 
@@ -44,14 +44,14 @@ fn a_lost_folder_comes_back_and_stays() {
     assert!(!home.lab.host("h1").path("/var/lib/runbook-backup/trial-house").exists());
 
     // A receipt lets a step through that needs a backup.
-    let inventory = home.lab.inventory("root", "");
+    let inventory = home.inventory();
     home.env.write("y.toml", format!("schema = 1\nname = \"y\"\n[inputs.key]\ntype = \"secret\"\nfrom = {{ env = \"KEY\" }}\n{inventory}[[step]]\nid = \"up\"\nuses = \"core/file\"\non = \"h1\"\nneeds_receipt = {{ kind = \"backup\", subject = \"house\", max_age = \"1h\" }}\nwith = {{ path = \"/srv/up\", content = \"x\" }}\n"));
     home.env.run(&["exec", "y.toml"]).ok();
 }
 
 #[test]
 fn newer_data_need_a_typed_word_and_are_kept() {
-    let home = home_with_photos();
+    let home = with_photos(Home::new());
     home.exec(&[]).ok();
     home.put("/srv/photos/2026/a b.jpg", "newer");
     home.sh("touch -d '+5 minutes' '/srv/photos/2026/a b.jpg'");
@@ -79,7 +79,7 @@ fn newer_data_need_a_typed_word_and_are_kept() {
 
 #[test]
 fn an_undo_puts_back_what_was_there() {
-    let home = home_with_photos();
+    let home = with_photos(Home::new());
     home.exec(&[]).ok();
     home.put("/srv/photos/2026/a b.jpg", "newer");
     home.step("restore", REPLACE, "");
@@ -91,11 +91,12 @@ fn an_undo_puts_back_what_was_there() {
 
 #[test]
 fn a_backup_that_is_none_is_told() {
-    let home = home_with_photos();
+    let home = with_photos(Home::without_repository());
     home.step("save", "", "paths = [\"/srv/photos\"]");
     home.exec(&[]).code(1).stderr_has("create = true");
     home.step("save", "", SAVE);
     home.exec(&[]).ok();
+    cheapen_restic_key(&home.lab.host("h1").path("/srv/repo"), PASSWORD);
 
     // restic before 0.19 leaves out what is missing, and ends well.
     home.step("save", "", "paths = [\"/srv/photos\", \"/srv/mistyped\"]");
@@ -132,7 +133,7 @@ fn kills(home: &Home, program: &str, words: &str) {
 
 #[test]
 fn a_restore_that_broke_off_is_finished() {
-    let home = home_with_photos();
+    let home = with_photos(Home::new());
     home.exec(&[]).ok();
     home.put("/srv/photos/2026/a b.jpg", "newer");
     home.step("restore", REPLACE, "");

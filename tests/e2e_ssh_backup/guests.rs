@@ -1,6 +1,6 @@
 //! `proxmox-guests-snapshot.toml` and `proxmox-guests-restore.toml`, on a stand-in for Proxmox VE.
 
-use runbook_tests::{Outcome, SshLab, TestEnv, tests_dir};
+use runbook_tests::{LOGIN_FREE, Outcome, SshLab, TestEnv, tests_dir};
 use serde_json::{Value, json};
 
 const STATE: &str = "/srv/proxmox.json";
@@ -48,7 +48,7 @@ impl Node {
 
     /// The inventory has these, too.
     fn machines(&self, more: &str) {
-        let own = self.lab.inventory("root", "labels = [\"proxmox\"]\n");
+        let own = self.lab.inventory(LOGIN_FREE, "become = \"sudo\"\nlabels = [\"proxmox\"]\n");
         self.env.write("hosts.toml", format!("{own}{more}"));
     }
 

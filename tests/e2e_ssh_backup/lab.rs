@@ -1,10 +1,10 @@
 //! A host with a restic repository, and runbooks of a few lines for it.
 
-use runbook_tests::{Outcome, SshLab, TestEnv};
+use runbook_tests::{LOGIN_FREE, Outcome, SshLab, TestEnv, create_restic_repository, install_restic};
 
 pub(crate) const PASSWORD: &str = "correct horse battery staple";
 
-/// A host `h1` with a repository in `/srv/repo`.
+/// A host `h1` with the current restic, and a repository in `/srv/repo`.
 pub(crate) struct Home {
     pub(crate) lab: SshLab,
     pub(crate) env: TestEnv,
@@ -12,13 +12,24 @@ pub(crate) struct Home {
 
 impl Home {
     pub(crate) fn new() -> Self {
-        Self { lab: SshLab::start(1), env: TestEnv::new().var("KEY", PASSWORD) }
+        let home = Self::without_repository();
+        create_restic_repository(&home.lab.host("h1").path("/srv/repo"), PASSWORD);
+        home
+    }
+
+    pub(crate) fn without_repository() -> Self {
+        let lab = SshLab::start(1);
+        install_restic(lab.host("h1"));
+        Self { lab, env: TestEnv::new().var("KEY", PASSWORD) }
+    }
+
+    pub(crate) fn inventory(&self) -> String {
+        self.lab.inventory(LOGIN_FREE, "become = \"sudo\"")
     }
 
     /// A runbook with one step of this action.
     pub(crate) fn step(&self, action: &str, more: &str, with: &str) {
-        let inventory = self.lab.inventory("root", "");
-        self.env.write("x.toml", runbook(&inventory, "h1", "/srv/repo", action, more, with));
+        self.env.write("x.toml", runbook(&self.inventory(), action, more, with));
     }
 
     pub(crate) fn exec(&self, args: &[&str]) -> Outcome {
@@ -46,7 +57,8 @@ impl Home {
     }
 }
 
-pub(crate) fn runbook(inventory: &str, host: &str, repository: &str, action: &str, more: &str, with: &str) -> String {
+/// A runbook with one step of this action, on `h1`.
+pub(crate) fn runbook(inventory: &str, action: &str, more: &str, with: &str) -> String {
     format!(
         r#"schema = 1
 name = "x"
@@ -57,10 +69,10 @@ from = {{ env = "KEY" }}
 [[step]]
 id = "it"
 uses = "backup/{action}"
-on = "{host}"
+on = "h1"
 {more}
 [step.with]
-repository = "{repository}"
+repository = "/srv/repo"
 password = "{{{{ inputs.key }}}}"
 name = "house"
 {with}

@@ -1,5 +1,6 @@
-//! Compose stacks that come back on another machine: real Docker, real restic.
+//! Compose stacks that come back on another machine: real Docker, Compose, restic and databases.
 
-mod docker;
+mod databases;
 mod house;
 mod recovery;
+mod stacks;

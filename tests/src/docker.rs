@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::{TestEnv, wait_until};
+use crate::{TestEnv, programs, wait_until};
 
-/// Debian's dockerd without a network and without images. Its containers end with it.
+/// Debian's dockerd on this computer, without images. Its containers end with it.
 pub struct Docker {
     daemon: Child,
     /// For `DOCKER_HOST`.
@@ -16,19 +16,35 @@ pub struct Docker {
 }
 
 impl Docker {
-    /// Starts it in the folder of a test.
+    /// Starts it in the folder of a test, without a bridge. It reaches servers on this computer's loopback.
     ///
     /// # Panics
     ///
     /// When it does not answer within a minute.
     pub fn start(env: &TestEnv) -> Self {
+        Self::spawn(env, Command::new("dockerd").arg("--bridge=none"))
+    }
+
+    /// Starts it with its bridge, in a network namespace of its own, and gives the test's user the current Compose.
+    ///
+    /// # Panics
+    ///
+    /// When it does not answer within a minute.
+    pub fn start_with_compose(env: &TestEnv) -> Self {
+        let plugins = env.home().join(".docker/cli-plugins");
+        std::fs::create_dir_all(&plugins).expect("a folder of our own");
+        std::os::unix::fs::symlink(programs("compose").join("bin/docker-compose"), plugins.join("docker-compose"))
+            .expect("a folder of our own");
+        Self::spawn(env, Command::new("unshare").args(["--net", "dockerd"]))
+    }
+
+    fn spawn(env: &TestEnv, command: &mut Command) -> Self {
         let place = |name: &str| env.dir().join(name);
         let socket = format!("unix://{}", place("docker.sock").display());
-        let mut command = Command::new("dockerd");
         for (option, name) in [("--data-root", "data"), ("--exec-root", "exec"), ("--pidfile", "docker.pid")] {
             command.arg(option).arg(place(name));
         }
-        command.args(["--iptables=false", "--ip6tables=false", "--bridge=none", "--storage-driver=vfs", "-H", &socket]);
+        command.args(["--iptables=false", "--ip6tables=false", "--storage-driver=vfs", "-H", &socket]);
         let daemon = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("docker.io is installed");
         let docker = Self { daemon, socket };
         wait_until("Docker answers", Duration::from_secs(60), || docker.run(&["version"]).0);

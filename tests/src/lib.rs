@@ -5,6 +5,7 @@
 //! - [`Tree`] is a directory as it was, to compare with what it is.
 //! - [`SshLab`] starts OpenSSH servers, each of them on a [`Machine`] with a file system of its own.
 //! - [`Lan`] is a network of their own for such machines, which can be given other addresses there.
+//! - [`DockerLab`] has hosts on such a network, with Docker, Compose and images of databases.
 //! - [`Wire`] is a long way to one of them, and counts what goes over it: round trips, bytes.
 //! - [`Registry`], [`Microk8s`], [`PulumiProject`]: what the microk8s and pulumi plugins act upon.
 //! - [`programs`] installs current versions of Kubernetes, Helm, Compose, restic and databases.
@@ -12,12 +13,15 @@
 //!
 //! Everything here panics where it cannot do its work: it runs in tests alone.
 
+mod cache;
 mod cluster;
 mod component;
 mod cuts;
 mod docker;
+mod docker_host;
 mod env;
 mod gateway;
+mod images;
 mod lan;
 mod machine;
 mod microk8s;
@@ -25,6 +29,7 @@ mod outcome;
 mod programs;
 mod pulumi;
 mod registry;
+mod restic;
 mod soak;
 mod sshd;
 mod terminal;
@@ -36,15 +41,17 @@ pub use cluster::Cluster;
 pub use component::component;
 pub use cuts::{cuts, every_cut};
 pub use docker::Docker;
+pub use docker_host::{DockerHost, DockerLab, LAB_REGISTRY};
 pub use env::{TestEnv, behind, shared_cache};
 pub use gateway::{Gateway, Mishap};
 pub use lan::{Lan, Renderer};
 pub use machine::{Machine, MachineSpec};
 pub use microk8s::{Generation, Microk8s};
 pub use outcome::{Outcome, Running, filtered};
-pub use programs::programs;
+pub use programs::{install_programs, programs};
 pub use pulumi::PulumiProject;
 pub use registry::{Image, Registry, cri_pull};
+pub use restic::{cheapen_restic_key, create_restic_repository, install_restic};
 pub use soak::{soak_cases, soak_seeds};
 pub use sshd::{LOGIN_FREE, LOGIN_PASSWORD, LOGIN_PLAIN, PASSWORD, SshHost, SshLab};
 pub use tools::{free_port, tests_dir, wait_until};

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use crate::sshd::SshHost;
 use crate::tools::{must, tests_dir, text};
 
 /// The folder of a set of `tests/conda/sets.toml`, with the programs in its `bin`. Installs the set if it's missing.
@@ -11,4 +12,15 @@ use crate::tools::{must, tests_dir, text};
 /// When it can't be installed.
 pub fn programs(set: &str) -> PathBuf {
     PathBuf::from(must(&[text(&tests_dir().join("programs")), set]).trim_end())
+}
+
+/// Links programs of a set into `/usr/bin` of a host, in place of any others with these names. The host must be on.
+///
+/// # Panics
+///
+/// When the host can't see one of them.
+pub fn install_programs(host: &SshHost, set: &str, names: &[&str]) {
+    let link = r#"for name; do ls -L "$0/$name"; rm -f "/usr/local/bin/$name" "/usr/sbin/$name"; ln -sf "$0/$name" /usr/bin/; done"#;
+    let output = host.run(&[&["sh", "-ec", link, text(&programs(set).join("bin"))], names].concat());
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }

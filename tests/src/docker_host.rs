@@ -1,0 +1,198 @@
+//! Docker hosts as people set them up: Docker with its bridge, Compose, and a login user with sudo who is in the group `docker`.
+
+use std::fs::File;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::lan::Renderer;
+use crate::machine::MachineSpec;
+use crate::programs::programs;
+use crate::sshd::{LOGIN_FREE, SshHost, SshLab};
+use crate::tools::{open_temp_dir, put, read, text, wait_until};
+
+/// Each host of a [`DockerLab`] reaches the lab's registry at this address of its own loopback.
+pub const LAB_REGISTRY: &str = "127.0.0.1:5000";
+
+/// Runs on the host, with Docker's folder as `$1`. As a shared mount, the folder shows the volumes that Docker mounts to the host, too.
+/// Nothing that the host sends can leave the LAN.
+const PREPARE: &str = r#"
+mkdir -p "$1" /usr/local/lib/docker/cli-plugins
+mount --bind "$1" "$1"
+mount --make-shared "$1"
+rm -f /usr/local/bin/docker /etc/docker/daemon.json
+ip route flush default
+usermod -aG docker "$2"
+"#;
+
+/// Containers enter the root of their mount namespace, so that has to be the machine's, `$1`. The LAN has hidden its control groups.
+const DOCKERD: &str = r#"
+cd "$1"
+mount --rbind /sys/fs/cgroup sys/fs/cgroup
+mkdir -p .below
+pivot_root . .below
+cd /
+umount -l /.below
+rmdir /.below
+exec dockerd --data-root "$2/data" --exec-root "$2/run" --pidfile "$2/pid" --iptables=false --ip6tables=false
+"#;
+
+/// SSH hosts that have a network namespace each, and a registry for them.
+#[derive(Debug)]
+pub struct DockerLab {
+    ssh: SshLab,
+    registry: tempfile::TempDir,
+}
+
+impl DockerLab {
+    /// Starts the hosts `h1` to `hN`, without Docker.
+    ///
+    /// # Panics
+    ///
+    /// When one doesn't start.
+    pub fn start(hosts: usize, spec: &MachineSpec) -> Self {
+        let registry = open_temp_dir("runbook-images-", &std::env::temp_dir());
+        let config = serde_json::json!({
+            "version": 0.1,
+            "storage": { "filesystem": { "rootdirectory": registry.path() } },
+            "http": { "addr": LAB_REGISTRY },
+        });
+        put(&registry.path().join("config.yml"), config.to_string(), 0o644);
+        Self { ssh: SshLab::start_on_lan_as(hosts, Renderer::Ifupdown, spec), registry }
+    }
+
+    /// The host with this name.
+    pub fn host(&self, name: &str) -> &SshHost {
+        self.ssh.host(name)
+    }
+
+    /// Puts an image of `tests/images/build`, such as `postgres`, into the registry as `NAME:TAG`.
+    pub fn publish(&self, image: &str, reference: &str) {
+        crate::images::publish(self.registry.path(), image, reference);
+    }
+
+    /// A table of an inventory, in which `host` is called `name` and has the label `docker`.
+    pub fn inventory(&self, host: &str, name: &str) -> String {
+        let host = self.host(host);
+        format!(
+            "[hosts.{name}]\naddress = \"{}\"\nuser = \"{LOGIN_FREE}\"\nbecome = \"sudo\"\nidentity_file = {:?}\nhost_key = \"{}\"\n\
+             labels = [\"docker\"]\n",
+            host.address(),
+            self.ssh.identity(),
+            host.fingerprint()
+        )
+    }
+
+    /// Starts Debian's Docker on a host, with the current Compose in place of Debian's.
+    ///
+    /// # Panics
+    ///
+    /// When it doesn't answer within two minutes.
+    pub fn start_docker(&self, host: &str) -> DockerHost<'_> {
+        let compose = programs("compose").join("bin/docker-compose");
+        let docker = self.start_docker_with_old_compose(host);
+        docker.sudo(&format!(
+            "ln -s '{}' /usr/local/lib/docker/cli-plugins/; rm -f /usr/bin/docker-compose",
+            text(&compose)
+        ));
+        docker
+    }
+
+    /// Starts Debian's Docker on a host, with Debian's `docker-compose` 1.29.
+    ///
+    /// # Panics
+    ///
+    /// When it doesn't answer within two minutes.
+    pub fn start_docker_with_old_compose(&self, host: &str) -> DockerHost<'_> {
+        let host = self.host(host);
+        let (folder, root) = (host.root().join("docker"), host.machine().layer().with_file_name("merged"));
+        let prepared = host.run(&["sh", "-euc", PREPARE, "sh", text(&folder), LOGIN_FREE]);
+        assert!(prepared.status.success(), "{}", String::from_utf8_lossy(&prepared.stderr));
+        host.machine().put("/etc/resolv.conf", "nameserver 127.0.0.1\n", 0o644);
+
+        let log = host.root().join("docker.log");
+        let output = File::create(&log).expect("the host's folder can be written to");
+        let spawn = |argv: &[&str]| {
+            let shared = || output.try_clone().expect("a file can be shared");
+            let mut command = Command::new("nsenter");
+            command.args(["-t", &host.machine().pid().to_string(), "--net"]).args(argv);
+            command.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
+            command
+                .stdin(Stdio::null())
+                .stdout(shared())
+                .stderr(shared())
+                .spawn()
+                .expect("nsenter is part of util-linux")
+        };
+        let registry = spawn(&["docker-registry", "serve", text(&self.registry.path().join("config.yml"))]);
+        let own_mounts = ["--mount", "--uts", "unshare", "--mount", "--propagation", "unchanged"];
+        let daemon = spawn(&[&own_mounts[..], &["sh", "-euc", DOCKERD, "sh", text(&root), text(&folder)]].concat());
+        let mut docker = DockerHost { host, daemon, registry, log };
+        wait_until("Docker and the registry have started", Duration::from_secs(120), || {
+            let ended = [&mut docker.daemon, &mut docker.registry].map(|child| child.try_wait().ok().flatten());
+            let log = read(&docker.log);
+            assert_eq!(ended, [None, None], "{log}");
+            log.contains("API listen on") && log.contains(&format!("listening on {LAB_REGISTRY}"))
+        });
+        docker
+    }
+}
+
+/// A host on which Docker runs. Docker and its containers end when this is dropped.
+#[derive(Debug)]
+pub struct DockerHost<'a> {
+    host: &'a SshHost,
+    daemon: Child,
+    registry: Child,
+    log: PathBuf,
+}
+
+impl DockerHost<'_> {
+    /// Runs a script as the login user, and returns its output.
+    ///
+    /// # Panics
+    ///
+    /// When the script fails.
+    pub fn sh(&self, script: &str) -> String {
+        self.run_as(LOGIN_FREE, script)
+    }
+
+    /// Runs a script as root, and returns its output.
+    ///
+    /// # Panics
+    ///
+    /// When the script fails.
+    pub fn sudo(&self, script: &str) -> String {
+        self.run_as("root", script)
+    }
+
+    /// Waits until a script of the login user succeeds.
+    ///
+    /// # Panics
+    ///
+    /// When it still fails after 600 attempts.
+    pub fn wait_for(&self, script: &str) {
+        self.sh(&format!("ready() {{ {script}; }}; for _ in $(seq 600); do ! ready || exit 0; sleep 0.5; done > /dev/null 2>&1; ready"));
+    }
+
+    fn run_as(&self, user: &str, script: &str) -> String {
+        let output = self.host.run(&["runuser", "-u", user, "--", "sh", "-ec", script]);
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success(), "{script}: {stdout}{}", String::from_utf8_lossy(&output.stderr));
+        stdout.trim().to_owned()
+    }
+}
+
+impl Drop for DockerHost<'_> {
+    fn drop(&mut self) {
+        drop(self.host.run(&["sh", "-c", "docker ps -aq | xargs -r docker rm -f"]));
+        if let Ok(None) = self.daemon.try_wait() {
+            let _ = kill_process(Pid::from_child(&self.daemon), Signal::TERM);
+        }
+        drop(self.daemon.wait());
+        drop(self.registry.kill());
+        drop(self.registry.wait());
+    }
+}
