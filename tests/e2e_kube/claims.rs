@@ -1,6 +1,8 @@
 //! `runbooks/claims-save.toml` and `claims-restore.toml`: what an app wrote into its claim is saved from the node's disk, and comes back.
 
-use runbook_tests::{LOGIN_FREE, MachineSpec, Outcome, SshLab, TestEnv, Tree, tests_dir};
+use runbook_tests::{
+    LOGIN_FREE, MachineSpec, Outcome, SshLab, TestEnv, Tree, create_restic_repository, install_restic, tests_dir,
+};
 
 use crate::bench::Bench;
 
@@ -41,6 +43,8 @@ impl House {
         let node = bench.cluster.get(&format!("node/{}", bench.cluster.node())).expect("the cluster has a node");
         let id = node["status"]["nodeInfo"]["machineID"].as_str().unwrap_or_default().to_owned();
         lab.host("h1").machine().put("/etc/machine-id", id + "\n", 0o444);
+        install_restic(lab.host("h1"));
+        create_restic_repository(&lab.host("h1").path("/srv/restic"), "correct-horse");
         for file in
             ["claims-save.toml", "claims-save/namespace.toml", "claims-restore.toml", "claims-restore/claim.toml"]
         {

@@ -4,9 +4,8 @@ use std::path::PathBuf;
 
 use runbook_tests::{Docker, Registry, TestEnv};
 
-/// A Docker with one image: busybox.
-fn docker(env: &TestEnv) -> Docker {
-    let docker = Docker::start(env);
+/// Gives a Docker one image: busybox.
+fn with_busybox(env: &TestEnv, docker: Docker) -> Docker {
     let image = env.dir().join("image");
     let make = "mkdir -p $0/bin && cp /bin/busybox $0/bin/ && ln -sf busybox $0/bin/sleep && tar -C $0 -cf $0.tar .";
     env.other(&["sh", "-e", "-c", make, &image.display().to_string()]).ok();
@@ -54,17 +53,17 @@ with = {{ name = "lan", options = ["--internal", "--subnet=192.0.2.0/28"] }}
 #[test]
 fn containers_are_run_replaced_and_taken_back() {
     let env = TestEnv::new();
-    let docker = docker(&env);
+    let docker = with_busybox(&env, Docker::start_with_compose(&env));
     let env = env.var("DOCKER_HOST", &docker.socket).var("PASSWORD", "correct horse battery");
     let project = write(&env, "1000");
     std::fs::create_dir_all(&project).expect("a folder of our own");
-    let file = "version: \"3\"\nservices:\n  db:\n    image: busy:1\n    command: sleep 3000\n    network_mode: host\n    stop_grace_period: 1s\n    healthcheck: { test: [\"CMD\", \"/bin/busybox\", \"true\"], interval: 3s }\n";
+    let file = "services:\n  db:\n    image: busy:1\n    command: sleep 3000\n    stop_grace_period: 1s\n    healthcheck: { test: [\"CMD\", \"/bin/busybox\", \"true\"], interval: 3s }\n";
     std::fs::write(project.join("docker-compose.yml"), file).expect("a folder of our own");
 
     env.run(&["plan", "x.toml"]).ok().stdout_has("run the container web of busy:1");
     assert_eq!(containers(&docker), Vec::<String>::new());
     env.run(&["exec", "x.toml"]).ok().nowhere("correct horse");
-    let first = ["project_db_1 \"sleep 3000\" running", "web \"sleep 1000\" running"];
+    let first = ["project-db-1 \"sleep 3000\" running", "web \"sleep 1000\" running"];
     assert_eq!(containers(&docker), first);
     assert!(
         docker.run(&["inspect", "--format", "{{.Config.Env}}", "web"]).1.contains("PASSWORD=correct horse battery")
@@ -83,7 +82,7 @@ fn containers_are_run_replaced_and_taken_back() {
 #[test]
 fn images_are_built_pushed_and_fetched() {
     let env = TestEnv::new();
-    let docker = docker(&env);
+    let docker = with_busybox(&env, Docker::start(&env));
     // The password is `geheim`.
     let registry = Registry::start_with_login("ann:$2b$04$G2MLBz0x7BcqBjpIEuzmI.JtEPPNY737HRC1ZXWoqyIoqJiWpDwX.");
     let env = env.var("DOCKER_HOST", &docker.socket).var("PASSWORD", "geheim");
