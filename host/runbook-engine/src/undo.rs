@@ -6,7 +6,6 @@
 
 mod change;
 mod command;
-mod cordons;
 mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -227,7 +226,6 @@ impl Unwinding<'_> {
         for entry in &entries {
             if self.is_cancelled() {
                 (unwound.stuck, unwound.cancelled) = (Some("it was cancelled".to_owned()), true);
-                self.uncordon(&mut unwound).await?;
                 return Ok(unwound);
             }
             let instance = &entry.instance;
@@ -262,7 +260,6 @@ impl Unwinding<'_> {
                 }
             }
             if let Err(obstacle) = result {
-                self.uncordon(&mut unwound).await?;
                 self.stuck(entry, &obstacle).await?;
                 unwound.stuck = Some(format!("{instance}: {}", obstacle.why));
                 return Ok(unwound);

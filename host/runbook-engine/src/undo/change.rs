@@ -17,7 +17,8 @@ use crate::backend::CallContext;
 use crate::broker::Broker;
 use crate::change::{Passage, judged};
 use crate::journal::JournalError;
-use crate::undo::Unwinding;
+use crate::quorum::cordoned_node;
+use crate::undo::{Unwinding, was_deferred};
 
 /// How often the undo of a change is tried while others write to its object.
 const RACES: u32 = 20;
@@ -194,6 +195,10 @@ impl Back<'_> {
             };
             if let [program @ KubeAct::Exec { .. }] = acts.as_slice() {
                 return self.command(Act::Kube(program.clone()), None, None).await.map(Some);
+            }
+            // The uncordon at the end of a block stays: otherwise, an undo that stops halfway would leave the node cordoned.
+            if acts.iter().any(|act| cordoned_node(act).is_some()) && was_deferred(self.unwinding.history, self.entry) {
+                return Ok(Some(Fate::taken_back("the node goes on taking pods")));
             }
             let nothing = acts.is_empty();
             match self.pass_all(acts).await {
