@@ -3,6 +3,12 @@ k=/etc/kubernetes u=/etc/kubernetes/unfinished
 ctl() { kubectl --kubeconfig $k/admin.conf --server https://127.0.0.1:6443 --tls-server-name kubernetes --request-timeout 30s "$@"; }
 # Not the folder of the network plugins: containerd watches it, and sees nothing of what comes after it was removed.
 clean() { kubeadm reset --force; rm -rf /etc/cni/net.d/* $u; }
+api_version() { kubeadm config print join-defaults | grep -m 1 '^apiVersion: '; }
+# This phase takes a version only from a configuration. Without one, it asks the internet.
+upload_certs() {
+printf '%s\nkind: ClusterConfiguration\nkubernetesVersion: %s\n' "$(api_version)" "$(kubeadm version --output short)" |
+kubeadm init phase upload-certs --upload-certs --config /dev/stdin
+}
 begin() {
 if [ -e $u ]; then
 # The data may be in use by now, and whoever has looked counts them as a cluster.
@@ -18,6 +24,7 @@ mkdir -p $k
 case $0 in
 init)
 a=$1; shift
+case $a in *:*) a="[$a]" ;; esac
 # DNS comes last: where it is there, only the mark was left.
 if [ ! -e $u ] || ! ctl get --namespace kube-system deployment coredns --output name; then
 begin
@@ -27,7 +34,7 @@ fi
 rm -f $u ;;
 invite)
 # Without its key, a machine would join as a worker.
-c=; [ "$1" = worker ] || c=$(kubeadm init phase upload-certs --upload-certs | tail -n 1 | grep -xE '[0-9a-f]{64}')
+c=; [ "$1" = worker ] || c=$(upload_certs | tail -n 1 | grep -xE '[0-9a-f]{64}')
 # kubeadm join ENDPOINT --token TOKEN --discovery-token-ca-cert-hash HASH
 t=$(kubeadm token create --ttl 15m --print-join-command | grep '^kubeadm join ')
 # shellcheck disable=SC2086 # Its words.
@@ -44,7 +51,7 @@ sleep $w
 f=$(mktemp -p /run)
 trap 'rm -f "$f"' EXIT
 {
-kubeadm config print join-defaults | grep -m 1 '^apiVersion: '
+api_version
 printf 'kind: JoinConfiguration\ndiscovery:\n  bootstrapToken:\n    apiServerEndpoint: "%s"\n    token: "%s"\n    caCertHashes: ["%s"]\n' "$e" "$t" "$h"
 [ -z "$c" ] || printf 'controlPlane:\n  certificateKey: "%s"\n' "$c"
 } > "$f"

@@ -53,6 +53,18 @@ mod tests {
     use crate::nodes::CHANGE;
 
     #[test]
+    fn an_ipv6_address_gets_brackets_before_its_port() {
+        let place = std::env::temp_dir().join(format!("runbook-kubeadm-endpoint-{}", std::process::id()));
+        let programs = "kubeadm() { [ $1 != init ] || echo \"$2 $3\"; }";
+        let script = format!("{programs}\n{}", CHANGE.replace("/etc/", &format!("{}/", place.display())));
+        for (address, endpoint) in [("2001:db8::100", "[2001:db8::100]:6443"), ("192.0.2.1", "192.0.2.1:6443")] {
+            let output = Command::new("sh").args(["-e", "-c", &script, "init", address]).output().unwrap();
+            assert_eq!(String::from_utf8(output.stdout).unwrap(), format!("--control-plane-endpoint {endpoint}\n"));
+        }
+        std::fs::remove_dir_all(&place).unwrap();
+    }
+
+    #[test]
     fn only_what_broke_off_lately_is_wiped() {
         let place = std::env::temp_dir().join(format!("runbook-kubeadm-{}", std::process::id()));
         let (mark, calls) = (place.join("kubernetes/unfinished"), place.join("calls"));

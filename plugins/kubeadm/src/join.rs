@@ -121,7 +121,31 @@ fn minor(version: &str) -> Option<(&str, &str)> {
 
 #[cfg(test)]
 mod tests {
+    use std::process::Command;
+
     use super::*;
+    use crate::nodes::CHANGE;
+
+    /// A kubeadm that writes the configuration of `upload-certs` to stderr.
+    const KUBEADM: &str = r#"kubeadm() {
+        case $* in
+            'version --output short') echo v1.34.3 ;;
+            'config print join-defaults') printf 'apiVersion: kubeadm.k8s.io/v1beta4\nkind: JoinConfiguration\n' ;;
+            'init phase upload-certs --upload-certs --config /dev/stdin') cat >&2; printf 'Using certificate key:\n%064d\n' 7 ;;
+            'token create '*) echo kubeadm join 192.0.2.9:6443 --token TOKEN --discovery-token-ca-cert-hash HASH ;;
+        esac
+    }"#;
+
+    #[test]
+    fn certificates_are_uploaded_with_a_version_so_that_kubeadm_asks_nobody_for_one() {
+        let script = format!("{KUBEADM}\n{CHANGE}");
+        let output = Command::new("sh").args(["-e", "-c", &script, "invite", "control-plane"]).output().unwrap();
+        assert_eq!(
+            String::from_utf8(output.stderr).unwrap(),
+            "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\nkubernetesVersion: v1.34.3\n"
+        );
+        assert_eq!(String::from_utf8(output.stdout).unwrap(), format!("192.0.2.9:6443 TOKEN HASH {:064}\n", 7));
+    }
 
     #[test]
     fn patches_may_differ() {
