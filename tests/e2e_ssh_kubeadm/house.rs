@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use runbook_tests::{MachineSpec, Renderer, SshLab, TestEnv, tests_dir, wait_until};
+use runbook_tests::{LOGIN_FREE, MachineSpec, Renderer, SshLab, TestEnv, tests_dir, wait_until};
 
 /// Generous: what it bounds is something that never comes.
 pub(crate) const SOON: Duration = Duration::from_secs(240);
@@ -17,14 +17,14 @@ pub(crate) struct House {
 impl House {
     /// Fresh machines, whose packages are stand-ins.
     pub(crate) fn new(machines: usize) -> Self {
-        Self::of(machines, &["standins/kubeadm/repository"], false)
+        Self::of(machines, "standins/kubeadm/repository", false)
     }
 
-    /// Fresh machines. What makes their packages gets a folder for them as its last argument.
-    pub(crate) fn of(machines: usize, packages: &[&str], containers: bool) -> Self {
+    /// Fresh machines. `packages` is a script below `tests` that writes their repository into a folder.
+    pub(crate) fn of(machines: usize, packages: &str, containers: bool) -> Self {
         let env = TestEnv::new();
         let repository = env.dir().join("repository");
-        let made = Command::new(tests_dir().join(packages[0])).args(&packages[1..]).arg(&repository).output();
+        let made = Command::new(tests_dir().join(packages)).arg(&repository).output();
         let made = made.expect("it is part of the project");
         assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
         let binds = vec![(repository, "/srv/packages".into())];
@@ -105,7 +105,7 @@ impl House {
         let host = |name: &&str| {
             let host = self.lab.host(name);
             format!(
-                "[hosts.{name}]\naddress = \"{}\"\nuser = \"root\"\nidentity_file = {:?}\nhost_key = \"{}\"\nlabels = [\"kubernetes\"]\n{}",
+                "[hosts.{name}]\naddress = \"{}\"\nuser = \"{LOGIN_FREE}\"\nbecome = \"sudo\"\nidentity_file = {:?}\nhost_key = \"{}\"\nlabels = [\"kubernetes\"]\n{}",
                 host.address(),
                 self.lab.identity(),
                 host.fingerprint(),

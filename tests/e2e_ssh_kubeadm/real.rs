@@ -6,7 +6,8 @@ use runbook_tests::{tests_dir, wait_until};
 
 use crate::house::{House, SOON};
 
-const VERSIONS: [&str; 4] = ["--var", "version=1.20", "--var", "gateway=lab"];
+/// The lab's stand-in for GitHub has this release of the Gateway API. Kubernetes has the runbook's default version.
+const VERSIONS: [&str; 2] = ["--var", "gateway=lab"];
 
 /// Runs `runbook` to its end. That takes longer than other runs of tests may: three nodes share this computer's processors.
 fn run(house: &House, args: &[String]) -> String {
@@ -30,8 +31,9 @@ fn make(house: &House) {
 
 /// Machines on which containers can run. The network plugin and its page on GitHub are stand-ins.
 fn machines() -> House {
-    let house = House::of(3, &["kube-lab/lab", "packages"], true);
-    let part = |name: &str| std::fs::read(tests_dir().join("kube-lab").join(name)).expect("it is part of the project");
+    let house = House::of(3, "kubeadm-lab/packages", true);
+    let part =
+        |name: &str| std::fs::read(tests_dir().join("kubeadm-lab").join(name)).expect("it is part of the project");
     let names = ["h1", "h2", "h3"];
     let etcdctl = tests_dir().join("../plugins/kubeadm/scripts/etcdctl.sh");
     let etcdctl = std::fs::read(etcdctl).expect("it is part of the project");
@@ -48,7 +50,7 @@ fn machines() -> House {
     house
 }
 
-/// All nodes are ready, and all members of etcd vote: a host says so. A node counts as ready for 40 seconds after it was switched off.
+/// All nodes are ready, and all members of etcd vote: a host says so. A node counts as ready for 50 seconds after it was switched off.
 fn is_whole(house: &House, host: &str) -> bool {
     let line = "k='kubectl --kubeconfig /etc/kubernetes/admin.conf --request-timeout 10s'\n\
                 [ \"$($k get nodes --no-headers | grep -cw Ready)\" = 3 ] && sh -c \"$(cat /srv/etcdctl)\" run '' endpoint health --cluster && echo whole; true";

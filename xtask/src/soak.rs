@@ -177,9 +177,7 @@ fn kubeadm(request: &Request) -> bool {
     let seeds = request.range.clone().unwrap_or(0..count as u64);
     let scenarios = seeds.take(count).map(|seed| KUBEADM[(seed % count as u64) as usize]);
     let args = ["test", "--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_kubeadm"];
-    program()
-        && ends_well(Command::new("tests/kube-lab/lab").args(["build", "kubeadm", "crictl"]))
-        && ends_well(cargo(&args).args(["--", "--ignored", "--nocapture", "--test-threads", "1"]).args(scenarios))
+    program() && ends_well(cargo(&args).args(["--", "--ignored", "--nocapture", "--test-threads", "1"]).args(scenarios))
 }
 
 /// Fuzzes each target. What is new goes below `target`, so that only who minimises it changes the repository's corpora.
