@@ -6,7 +6,7 @@ use runbook_model::event::{Event, RunOutcome, StepOutcome};
 use runbook_tests::{SshLab, TestEnv, wait_until};
 use rustix::process::Signal;
 
-use crate::support::{ended, runbook};
+use crate::support::{ended, sudo_runbook};
 
 const SOON: Duration = Duration::from_secs(60);
 
@@ -35,7 +35,7 @@ with = { argv = ["touch", "/srv/after"] }
 
 fn endless(timeout: &str) -> (SshLab, TestEnv) {
     let (lab, env) = (SshLab::start(2), TestEnv::new());
-    env.write("x.toml", runbook(&lab, "root", "", &ENDLESS.replace("TIMEOUT", timeout)));
+    env.write("x.toml", sudo_runbook(&lab, &ENDLESS.replace("TIMEOUT", timeout)));
     (lab, env)
 }
 
@@ -109,7 +109,7 @@ fn a_kubeconfig_that_its_host_cannot_give_is_said() {
     let steps = "[clusters.home]\nkubeconfig = { host = [\"h1\"], command = [\"sh\", \"-c\", \"echo microk8s is not running >&2; exit 1\"] }\n\n\
                  [[step]]\nid = \"apply\"\nuses = \"core/kube-apply\"\ncluster = \"home\"\nwith = { manifest = { apiVersion = \"v1\", kind = \
                  \"ConfigMap\", metadata = { name = \"x\", namespace = \"default\" } } }\n";
-    env.write("x.toml", runbook(&lab, "root", "", steps));
+    env.write("x.toml", sudo_runbook(&lab, steps));
     let out = env
         .run(&["exec", "x.toml"])
         .code(1)
@@ -118,10 +118,7 @@ fn a_kubeconfig_that_its_host_cannot_give_is_said() {
         .stderr_has("h1");
     assert!(out.stdout.ends_with("failed: 1 steps, 0 changed, 0 unchanged, 0 skipped, 1 failed\n"), "{out}");
     // What is no kubeconfig is said, too.
-    env.write(
-        "y.toml",
-        runbook(&lab, "root", "", &steps.replace("echo microk8s is not running >&2; exit 1", "echo hello")),
-    );
+    env.write("y.toml", sudo_runbook(&lab, &steps.replace("echo microk8s is not running >&2; exit 1", "echo hello")));
     env.run(&["exec", "y.toml"]).code(1).stderr_has("kubeconfig");
 }
 
@@ -134,7 +131,7 @@ fn a_reboot_is_waited_for() {
     lab.host("h1").machine().put("/usr/local/sbin/shutdown", "#!/bin/sh\ntouch /srv/asked\n", 0o755);
     let steps = "[[step]]\nid = \"again\"\nuses = \"core/reboot\"\non = \"h1\"\nwith = { timeout = \"3m\" }\n\n[[step]]\nid = \"after\"\nuses = \
                  \"core/command\"\non = \"h1\"\nwith = { argv = [\"touch\", \"/srv/after\"] }\n";
-    env.write("x.toml", runbook(&lab, "root", "", steps));
+    env.write("x.toml", sudo_runbook(&lab, steps));
     let running = env.start(&["exec", "x.toml", "--yes"]);
     wait_until("it asks for a reboot", SOON, || lab.host("h1").machine().layer().join("srv/asked").exists());
     lab.host_mut("h1").reboot();

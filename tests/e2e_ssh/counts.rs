@@ -4,9 +4,11 @@
 use std::time::Duration;
 
 use runbook_model::event::{Event, StepOutcome};
-use runbook_tests::{Outcome, SshHost, SshLab, TestEnv, Traffic, Tree, Wire, behind, every_cut, tests_dir, wait_until};
+use runbook_tests::{
+    LOGIN_FREE, Outcome, SshHost, SshLab, TestEnv, Traffic, Tree, Wire, behind, every_cut, tests_dir, wait_until,
+};
 
-use crate::support::{ended, runbook, text};
+use crate::support::{SUDO, ended, sudo_runbook, text};
 
 /// Far enough that what can go together does, however busy this computer is.
 const ROUND_TRIP: Duration = Duration::from_millis(50);
@@ -18,10 +20,15 @@ const UNCHANGED: &str = "succeeded: 20 steps, 0 changed, 19 unchanged, 1 skipped
 struct W20 {
     lab: SshLab,
     env: TestEnv,
+    inventory: String,
 }
 
 impl W20 {
     fn new() -> Self {
+        Self::with_login(LOGIN_FREE, SUDO)
+    }
+
+    fn with_login(user: &str, sudo: &str) -> Self {
         let (lab, env) = (SshLab::start(1), TestEnv::new());
         let w20 = std::fs::read_to_string(tests_dir().join("bench/w20.toml")).expect("the benchmark has a runbook");
         env.write("w20.toml", w20);
@@ -36,9 +43,9 @@ impl W20 {
         machine.put("/srv/w20/etc/app.conf", "Option1 value1\nMaxConnections 100\n", 0o644);
         machine.put("/srv/w20/etc/hosts", "127.0.0.1 localhost\n", 0o644);
         machine.put("/srv/w20/etc/profile", "# /etc/profile\n", 0o644);
-        let hosts = inventory(&lab);
-        env.write("hosts.toml", hosts);
-        Self { lab, env }
+        let inventory = inventory(&lab, user, sudo);
+        env.write("hosts.toml", &inventory);
+        Self { lab, env, inventory }
     }
 
     fn host(&self) -> &SshHost {
@@ -48,8 +55,7 @@ impl W20 {
     /// The host is as far away as the wire is long.
     fn behind(&self, wire: &Wire) {
         let near = format!("port = {}\n", self.host().port());
-        self.env
-            .write("hosts.toml", inventory(&self.lab).replace(&near, &format!("port = {}\n", wire.address().port())));
+        self.env.write("hosts.toml", self.inventory.replace(&near, &format!("port = {}\n", wire.address().port())));
     }
 
     fn assert_converged(&self) {
@@ -65,11 +71,11 @@ impl W20 {
     }
 }
 
-fn inventory(lab: &SshLab) -> String {
+fn inventory(lab: &SshLab, user: &str, sudo: &str) -> String {
     let pin = lab.host("h1").fingerprint();
     lab.inventory(
-        "root",
-        &format!("host_key = \"{pin}\"\nlabels = [\"w20\"]\nvars = {{ root = \"/srv/w20\", index = 1 }}"),
+        user,
+        &format!("{sudo}\nhost_key = \"{pin}\"\nlabels = [\"w20\"]\nvars = {{ root = \"/srv/w20\", index = 1 }}"),
     )
 }
 
@@ -100,7 +106,8 @@ fn twenty_steps_take_one_login_few_round_trips_and_no_content_that_is_there() {
     // Each of the 19 changes takes one round trip, with the reads of its check and of the next step behind it. On a busy computer some
     // reads come later.
     let mut firsts = (0..4).map(|_| {
-        let w20 = W20::new();
+        // Root logs in, as in the benchmark, whose counts these are. Through sudo, the second run takes more round trips.
+        let w20 = W20::with_login("root", "");
         let wire = w20.host().wire(ROUND_TRIP);
         w20.behind(&wire);
         let first = cost(&w20, &wire, APPLIED);
@@ -139,7 +146,7 @@ fn a_file_takes_two_round_trips_on_each_of_several_hosts() {
     let trips = (0..4).map(|round| {
         let with = |n| format!("path = \"/etc/conf{n}\", template = \"conf.j2\", vars = {{ round = {round} }}");
         let steps: String = (0..FILES).map(|n| on_both(&format!("s{n}"), "file", &with(n))).collect();
-        let far = lab.hosts().iter().zip(&wires).fold(runbook(&lab, "root", "", &steps), |text, (host, wire)| {
+        let far = lab.hosts().iter().zip(&wires).fold(sudo_runbook(&lab, &steps), |text, (host, wire)| {
             let far = format!("port = {}\nhost_key = \"{}\"\n", wire.address().port(), host.fingerprint());
             text.replacen(&format!("port = {}\n", host.port()), &far, 1)
         });
@@ -162,7 +169,7 @@ fn what_was_seen_of_a_file_is_not_believed_after_it_was_changed_under_another_na
     let file = |id: &str, with: &str| on_both(id, "file", with);
     let prepare = "mkdir /srv/real; cd /srv; ln -s real link; echo old >real/conf; echo old >real/target; ln -s real/target alias; \
         echo same >one; ln one two";
-    env.write("prepare.toml", runbook(&lab, "root", "", &on_both("it", "script", &format!("script = \"{prepare}\""))));
+    env.write("prepare.toml", sudo_runbook(&lab, &on_both("it", "script", &format!("script = \"{prepare}\""))));
     env.run(&["exec", "prepare.toml"]).ok();
     // In each pair, the second step has nothing to do before the first one, and something after it.
     let pairs = [
@@ -181,7 +188,7 @@ fn what_was_seen_of_a_file_is_not_believed_after_it_was_changed_under_another_na
     ];
     for pair in pairs {
         let first = on_both("first", "directory", "path = \"/srv\"");
-        env.write("x.toml", runbook(&lab, "root", "", &(first + &pair.concat())));
+        env.write("x.toml", sudo_runbook(&lab, &(first + &pair.concat())));
         let out = env.run(&["exec", "x.toml"]).ok();
         for host in ["h1", "h2"] {
             assert_eq!(ended(&env.journal(), "b", host).0, StepOutcome::Changed, "{out}");
@@ -300,7 +307,7 @@ fn what_was_seen_before_a_change_is_not_believed_after_it() {
     let machine = lab.host("h1").machine();
     machine.put("/srv/old", "less\n", 0o644);
     machine.put("/srv/state", "stopped\n", 0o644);
-    env.write("x.toml", runbook(&lab, "root", "", STALE));
+    env.write("x.toml", sudo_runbook(&lab, STALE));
 
     let out = env.run(&["exec", "x.toml"]).ok();
     let records = env.journal();
@@ -350,7 +357,7 @@ fn what_is_looked_at_while_it_changes_is_not_believed_either() {
         let guard = if n.is_multiple_of(3) { "" } else { "with.unless = \"sleep 0.05; test $(cat /srv/n) = N\"" };
         PAIR.replace("GUARD", guard).replace('N', &n.to_string())
     };
-    env.write("x.toml", runbook(&lab, "root", "", &(1..=12).map(pair).collect::<String>()));
+    env.write("x.toml", sudo_runbook(&lab, &(1..=12).map(pair).collect::<String>()));
     let out = env.run(&["exec", "x.toml"]).ok();
     let records = env.journal();
     for n in 1..=12 {
@@ -392,7 +399,7 @@ fn what_was_read_before_a_command_ended_is_read_again() {
     let (lab, env) = (SshLab::start(1), TestEnv::new());
     let host = lab.host("h1");
     host.machine().put("/srv/conf", "same\n", 0o644);
-    env.write("x.toml", runbook(&lab, "root", "", AFTER_A_WAIT));
+    env.write("x.toml", sudo_runbook(&lab, AFTER_A_WAIT));
     let running = env.start(&["exec", "x.toml"]);
     wait_until("the step waits", Duration::from_secs(120), || host.path("/srv/waiting").exists());
     assert!(host.run(&["sh", "-c", "echo precious > /srv/data; chmod 600 /srv/conf; touch /srv/go"]).status.success());
@@ -410,7 +417,7 @@ fn a_plan_ends_when_more_reads_wait_than_fit_into_one_batch() {
             "[[step]]\nid = \"s{n}\"\nuses = \"core/line\"\non = \"h1\"\ntimeout = \"60s\"\nwith = {{ path = \"/srv/f{n}\", line = \"b\" }}\n"
         )
     };
-    env.write("x.toml", runbook(&lab, "root", "", &(0..100).map(line).collect::<String>()));
+    env.write("x.toml", sudo_runbook(&lab, &(0..100).map(line).collect::<String>()));
     let out = env.run(&["plan", "x.toml"]).ok();
     assert_eq!(out.stdout.matches("+b\n").count(), 100, "{out}");
 }

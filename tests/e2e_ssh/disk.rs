@@ -1,10 +1,10 @@
 //! Files on the disks of hosts: large ones, checked ones, and disks that are full.
 
 use runbook_model::event::StepOutcome;
-use runbook_tests::{LOGIN_FREE, SshLab, TestEnv};
+use runbook_tests::{SshLab, TestEnv};
 use sha2::{Digest as _, Sha256};
 
-use crate::support::{assert_as_before, changes, ended, runbook, stat, text};
+use crate::support::{assert_as_before, changes, ended, stat, sudo_runbook, text};
 
 /// Bytes that do not compress and are the same each time.
 fn noise(size: usize) -> Vec<u8> {
@@ -25,7 +25,7 @@ fn a_large_file_arrives_as_it_is_and_goes_once() {
     env.write("volume.img", &content);
     let steps = "[[step]]\nid = \"push\"\nuses = \"core/file\"\non = [\"h1\", \"h2\"]\nwith = { path = \"/srv/volume.img\", source = \"volume.img\", \
                  mode = \"0600\", owner = \"rbtest\", group = \"rbplain\" }\n";
-    env.write("x.toml", runbook(&lab, LOGIN_FREE, "become = \"sudo\"", steps));
+    env.write("x.toml", sudo_runbook(&lab, steps));
     env.run(&["exec", "x.toml"]).ok().last_line("succeeded: 1 steps, 1 changed, 0 unchanged, 0 skipped, 0 failed");
     for host in ["h1", "h2"] {
         let bytes = std::fs::read(lab.host(host).path("/srv/volume.img")).expect("it was pushed");
@@ -61,7 +61,7 @@ fn a_file_that_its_check_refuses_leaves_the_old_one() {
              [\"sh\", \"-n\", \"{{}}\"] }}\n"
         )
     };
-    env.write("bad.toml", runbook(&lab, "root", "", &steps("if then\\n")));
+    env.write("bad.toml", sudo_runbook(&lab, &steps("if then\\n")));
     let before = changes(&lab);
     env.run(&["exec", "bad.toml"])
         .code(1)
@@ -69,7 +69,7 @@ fn a_file_that_its_check_refuses_leaves_the_old_one() {
         .stderr_has("Syntax error");
     assert_as_before(&lab, &before);
     assert_eq!(ended(&env.journal(), "checked", "h1").0, StepOutcome::Failed);
-    env.write("good.toml", runbook(&lab, "root", "", &steps("echo new\\n")));
+    env.write("good.toml", sudo_runbook(&lab, &steps("echo new\\n")));
     env.run(&["exec", "good.toml"]).ok();
     assert_eq!(text(&lab, "h1", "/etc/app.sh"), "echo new\n");
 }
@@ -84,7 +84,7 @@ fn a_full_disk_is_said_and_the_old_file_stays() {
     env.write("data.bin", noise(4 << 20));
     let steps = "[[step]]\nid = \"folder\"\nuses = \"core/directory\"\non = [\"h1\", \"h2\"]\nwith = { path = \"/srv/small\" }\n\n[[step]]\nid = \
                  \"push\"\nuses = \"core/file\"\non = [\"h1\", \"h2\"]\nwith = { path = \"/srv/small/data\", source = \"data.bin\" }\n";
-    env.write("x.toml", runbook(&lab, "root", "", steps));
+    env.write("x.toml", sudo_runbook(&lab, steps));
     env.run(&["exec", "x.toml"])
         .code(1)
         .last_line("failed: 2 steps, 1 changed, 0 unchanged, 0 skipped, 1 failed")
@@ -110,7 +110,7 @@ fn special_bits_links_and_odd_names() {
          \"gone\"\nuses = \"core/absent\"\non = \"h1\"\nwith = {{ path = \"/srv/tree\" }}\n"
     );
     lab.host("h1").machine().put("/srv/tree/deep/file", "x", 0o600);
-    env.write("x.toml", runbook(&lab, "root", "", &steps));
+    env.write("x.toml", sudo_runbook(&lab, &steps));
     env.run(&["exec", "x.toml"]).ok().last_line("succeeded: 4 steps, 4 changed, 0 unchanged, 0 skipped, 0 failed");
     assert_eq!(
         (stat(&lab, "h1", "%a", "/srv/drop"), stat(&lab, "h1", "%a", odd)),

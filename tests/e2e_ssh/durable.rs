@@ -7,7 +7,7 @@ use runbook_model::event::Event;
 use runbook_tests::{SshLab, TestEnv, Tree, cuts, every_cut, wait_until};
 use rustix::process::Signal;
 
-use crate::support::{assert_as_before, changes, runbook, text};
+use crate::support::{assert_as_before, changes, has_state, sudo_runbook, text};
 
 const SOON: Duration = Duration::from_secs(60);
 
@@ -82,7 +82,7 @@ fn end(lab: &SshLab) -> Vec<Vec<String>> {
 #[test]
 fn a_killed_run_comes_to_the_same_end() {
     let (whole, env) = (lab(), TestEnv::new());
-    env.write("x.toml", runbook(&whole, "root", "", STEPS));
+    env.write("x.toml", sudo_runbook(&whole, STEPS));
     env.run(&["exec", "x.toml"]).ok().last_line("succeeded: 8 steps, 8 changed, 0 unchanged, 0 skipped, 0 failed");
     let (records, wanted) = (env.journal(), end(&whole));
     assert_eq!(text(&whole, "h1", "/srv/app/count"), "once\n");
@@ -95,7 +95,7 @@ fn a_killed_run_comes_to_the_same_end() {
     let after: BTreeSet<String> = after.map(|(step, call)| format!("{step}:{call}:after")).collect();
     for cut in cuts(&records).into_iter().chain(after) {
         let (lab, env) = (lab(), TestEnv::new());
-        env.write("x.toml", runbook(&lab, "root", "", STEPS));
+        env.write("x.toml", sudo_runbook(&lab, STEPS));
         if env.cut_and_resume(&["exec", "x.toml"], &cut) {
             assert_eq!(end(&lab), wanted, "{cut}");
         }
@@ -112,7 +112,7 @@ fn an_undo_leaves_the_hosts_as_they_were() {
         .filter(|s| !s.trim().is_empty())
         .map(|s| format!("\n[[step]]{s}"))
         .collect();
-    env.write("x.toml", runbook(&lab, "root", "", &steps));
+    env.write("x.toml", sudo_runbook(&lab, &steps));
     let before = changes(&lab);
     env.run(&["exec", "x.toml"]).ok();
     let after = end(&lab);
@@ -131,7 +131,7 @@ fn an_undo_leaves_the_hosts_as_they_were() {
 fn what_somebody_changed_since_is_shown_and_not_overwritten() {
     let (lab, env) = (lab(), TestEnv::new());
     let steps = "[[step]]\nid = \"motd\"\nuses = \"core/file\"\non = \"h1\"\nwith = { path = \"/etc/motd\", content = \"new\\n\" }\n";
-    env.write("x.toml", runbook(&lab, "root", "", steps));
+    env.write("x.toml", sudo_runbook(&lab, steps));
     env.run(&["exec", "x.toml"]).ok();
     lab.host("h1").machine().put("/etc/motd", "mine\n", 0o644);
     env.run(&["undo"])
@@ -148,7 +148,7 @@ fn what_somebody_changed_since_is_shown_and_not_overwritten() {
 fn a_command_that_is_at_work_when_we_die_is_waited_for() {
     let (lab, env) = (lab(), TestEnv::new());
     let steps = "[[step]]\nid = \"slow\"\nuses = \"core/script\"\non = \"h1\"\nwith = { script = \"echo begun >> /srv/slow; while [ ! -e /srv/go ]; do sleep 0.1; done; echo ended >> /srv/slow; echo said\" }\n";
-    env.write("x.toml", runbook(&lab, "root", "", steps));
+    env.write("x.toml", sudo_runbook(&lab, steps));
     let running = env.start(&["exec", "x.toml"]);
     wait_until("it is at work", SOON, || lab.host("h1").path("/srv/slow").exists());
     running.signal(Signal::KILL);
@@ -170,7 +170,7 @@ fn a_command_that_is_at_work_when_we_die_is_waited_for() {
 fn a_command_that_went_down_with_its_host_needs_a_person() {
     let (mut lab, env) = (lab(), TestEnv::new());
     let steps = "[[step]]\nid = \"slow\"\nuses = \"core/script\"\non = \"h1\"\nwith = { script = \"echo begun >> /srv/slow; sleep 1000\" }\n[[step]]\nid = \"after\"\nuses = \"core/script\"\non = \"h1\"\nwith = { script = \"touch /srv/after\" }\n";
-    env.write("x.toml", runbook(&lab, "root", "", steps));
+    env.write("x.toml", sudo_runbook(&lab, steps));
     let running = env.start(&["exec", "x.toml"]);
     wait_until("it is at work", SOON, || lab.host("h1").path("/srv/slow").exists());
     running.signal(Signal::KILL);
@@ -192,10 +192,10 @@ fn a_command_that_went_down_with_its_host_needs_a_person() {
 fn another_controller_is_kept_away_while_a_run_is_at_work() {
     let (lab, one, two) = (lab(), TestEnv::new(), TestEnv::new());
     let waits = "[[step]]\nid = \"first\"\nuses = \"core/script\"\non = \"h1\"\nwith = { script = \"touch /srv/here; while [ ! -e /srv/go ]; do sleep 0.1; done\" }\n";
-    one.write("x.toml", runbook(&lab, "root", "", waits));
+    one.write("x.toml", sudo_runbook(&lab, waits));
     let quick = "[[step]]\nid = \"other\"\nuses = \"core/file\"\non = \"h1\"\nwith = { path = \"/srv/other\", content = \"x\" }\n";
-    two.write("y.toml", runbook(&lab, "root", "", quick));
-    one.write("y.toml", runbook(&lab, "root", "", quick));
+    two.write("y.toml", sudo_runbook(&lab, quick));
+    one.write("y.toml", sudo_runbook(&lab, quick));
     let running = one.start(&["exec", "x.toml"]);
     wait_until("it is at work", SOON, || lab.host("h1").path("/srv/here").exists());
     one.run(&["exec", "y.toml"]).code(4).stderr_has("is working on h1");
@@ -226,9 +226,9 @@ fn taken_over(env: &TestEnv) -> BTreeSet<(String, String)> {
 #[test]
 fn a_run_that_died_in_its_goodbye_holds_nobody_up() {
     let (lab, env, other) = (lab(), TestEnv::new(), TestEnv::new());
-    env.write("x.toml", runbook(&lab, "root", "", STEPS));
+    env.write("x.toml", sudo_runbook(&lab, STEPS));
     for env in [&env, &other] {
-        env.write("small.toml", runbook(&lab, "root", "", SMALL));
+        env.write("small.toml", sudo_runbook(&lab, SMALL));
     }
     let killed = env.run(&["exec", "x.toml", "--drill-kill", "@last"]);
     assert_eq!(killed.signal, Some(9), "{killed}");
@@ -241,7 +241,7 @@ fn a_run_that_died_in_its_goodbye_holds_nobody_up() {
     env.run(&["exec", "small.toml"]).ok().stderr_has(&format!("the lock of h1 was taken over from {first}"));
     let all = ["h1", "h2"].map(|host| (host.to_owned(), first.clone()));
     assert_eq!(taken_over(&env), BTreeSet::from(all));
-    assert!(!lab.host("h1").path("/var/lib/runbook").exists(), "nothing of it is left");
+    assert!(!has_state(&lab, "h1"), "nothing of it is left");
     other.run(&["exec", "small.toml"]).ok();
 
     // One that was killed in its middle and given up.
@@ -251,13 +251,13 @@ fn a_run_that_died_in_its_goodbye_holds_nobody_up() {
     env.run(&["exec", "small.toml"]).code(4).stderr_has("--abandon");
     env.run(&["exec", "small.toml", "--abandon"]).ok();
     assert!(taken_over(&env).contains(&("h1".to_owned(), second)));
-    assert!(!lab.host("h1").path("/var/lib/runbook").exists(), "nothing of it is left");
+    assert!(!has_state(&lab, "h1"), "nothing of it is left");
 }
 
 #[test]
 fn a_host_cannot_give_away_what_a_run_holds() {
     let (lab, env) = (lab(), TestEnv::new());
-    env.write("small.toml", runbook(&lab, "root", "", SMALL));
+    env.write("small.toml", sudo_runbook(&lab, SMALL));
     env.run(&["exec", "small.toml"]).ok();
     let over = run_of(&env);
     let says = |holder: &str| {
@@ -285,8 +285,8 @@ fn a_host_cannot_give_away_what_a_run_holds() {
         )
     };
     let waits = "[[step]]\nid = \"waits\"\nuses = \"core/script\"\non = \"h1\"\nwith = { script = \"touch /srv/here; while [ ! -e /srv/go ]; do sleep 0.1; done\" }\n";
-    env.write("waits.toml", runbook(&lab, "root", "", waits));
-    env.write("alias.toml", alias(runbook(&lab, "root", "", &SMALL.replace("[\"h1\", \"h2\"]", "\"h1\""))));
+    env.write("waits.toml", sudo_runbook(&lab, waits));
+    env.write("alias.toml", alias(sudo_runbook(&lab, &SMALL.replace("[\"h1\", \"h2\"]", "\"h1\""))));
     let running = env.start(&["exec", "waits.toml"]);
     wait_until("it is at work", SOON, || lab.host("h1").path("/srv/here").exists());
     let holder = run_of(&env);
@@ -306,21 +306,21 @@ fn a_drill_fails_where_it_is_told_to_and_says_so() {
     let (lab, env) = (lab(), TestEnv::new());
     env.write(
         "x.toml",
-        runbook(&lab, "root", "", STEPS).replace("name = \"remote\"", "name = \"remote\"\non_failure = \"undo_step\""),
+        sudo_runbook(&lab, STEPS).replace("name = \"remote\"", "name = \"remote\"\non_failure = \"undo_step\""),
     );
     env.run(&["exec", "x.toml", "--drill-fail", "motd"]).code(1).stderr_has("a drill");
     assert_eq!(text(&lab, "h1", "/etc/motd"), "welcome\n");
     env.run(&["resume"]).ok();
     assert_eq!(text(&lab, "h1", "/etc/motd"), "recovered\n");
     let (lab, env) = (self::lab(), TestEnv::new());
-    env.write("x.toml", runbook(&lab, "root", "", STEPS));
+    env.write("x.toml", sudo_runbook(&lab, STEPS));
     env.run(&["exec", "x.toml", "--drill-unreachable", "h2"]).code(1).stderr_has("h2 does not answer (a drill)");
 }
 
 #[test]
 fn a_run_is_replayed_without_its_hosts() {
     let (mut lab, env) = (lab(), TestEnv::new());
-    env.write("x.toml", runbook(&lab, "root", "", STEPS));
+    env.write("x.toml", sudo_runbook(&lab, STEPS));
     env.run(&["exec", "x.toml"]).ok();
     for host in ["h1", "h2"] {
         lab.host_mut(host).stop();

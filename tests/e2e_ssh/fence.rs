@@ -2,15 +2,12 @@
 
 use runbook_tests::{Renderer, SshLab, TestEnv};
 
+use crate::support::h1_on_lan;
+
 #[test]
 fn only_a_dead_machine_is_replaced() {
     let (lab, env) = (SshLab::start_on_lan(2, Renderer::Netplan), TestEnv::new());
-    let (address, old) = (lab.lan().at(1), lab.lan().at(2));
-    let inventory = format!(
-        "[hosts.h1]\naddress = \"{address}\"\nuser = \"root\"\nidentity_file = {:?}\nhost_key = \"{}\"\n",
-        lab.identity(),
-        lab.host("h1").fingerprint()
-    );
+    let (inventory, old) = (h1_on_lan(&lab), lab.lan().at(2));
     let fence = format!(
         "[[step]]\nid = \"dead\"\nuses = \"core/fence\"\non = \"h1\"\nwith = {{ name = \"old-pc\", addresses = [\"{old}\"] }}\n"
     );

@@ -6,7 +6,7 @@ use runbook_model::event::{Event, StepOutcome};
 use runbook_tests::{SshLab, TestEnv, wait_until};
 use rustix::process::Signal;
 
-use crate::support::{assert_as_before, changes, ended, runbook, text};
+use crate::support::{assert_as_before, changes, ended, sudo_runbook, text};
 
 const SOON: Duration = Duration::from_secs(60);
 
@@ -47,7 +47,7 @@ fn a_run_that_is_killed_among_them_comes_to_the_same_end() {
     let (lab, env) = (SshLab::start(1), TestEnv::new());
     lab.host("h1").machine().put("/etc/motd", "welcome\n", 0o644);
     lab.host("h1").machine().put("/srv/old", "", 0o644);
-    env.write("x.toml", runbook(&lab, "root", "", STEPS));
+    env.write("x.toml", sudo_runbook(&lab, STEPS));
     let before = changes(&lab);
     let out = env.run(&["exec", "x.toml"]).ok();
     let out = out.last_line("succeeded: 5 steps, 5 changed, 0 unchanged, 0 skipped, 0 failed");
@@ -78,7 +78,7 @@ fn what_comes_after_a_change_that_fails_is_not_made() {
     let (lab, env) = (SshLab::start(1), TestEnv::new());
     lab.host("h1").machine().put("/etc/motd", "welcome\n", 0o644);
     let steps = STEPS.replace("line = \"recovered\"", "line = \"recovered\", validate = [\"false\"]");
-    env.write("x.toml", runbook(&lab, "root", "", &steps));
+    env.write("x.toml", sudo_runbook(&lab, &steps));
     let out = env.run(&["exec", "x.toml"]).code(1);
     let out =
         out.last_line("failed: 5 steps, 2 changed, 0 unchanged, 2 skipped, 1 failed").stderr_has("refused by false");
@@ -90,7 +90,7 @@ fn what_comes_after_a_change_that_fails_is_not_made() {
     assert!(!lab.host("h1").path("/srv/app/data").exists());
     assert_eq!(text(&lab, "h1", "/etc/motd"), "welcome\n");
 
-    env.write("x.toml", runbook(&lab, "root", "", STEPS));
+    env.write("x.toml", sudo_runbook(&lab, STEPS));
     env.run(&["resume"]).ok();
     assert_eq!(text(&lab, "h1", "/etc/motd"), "welcome\nrecovered\n");
     assert_eq!(text(&lab, "h1", "/srv/app/data/note"), "y = 2\n");
@@ -101,7 +101,7 @@ fn one_that_takes_long_can_be_cancelled() {
     let (lab, env) = (SshLab::start(1), TestEnv::new());
     lab.host("h1").machine().put("/etc/motd", "welcome\n", 0o644);
     let steps = STEPS.replace("line = \"recovered\"", "line = \"recovered\", validate = [\"sleep\", \"1000\"]");
-    env.write("x.toml", runbook(&lab, "root", "", &steps));
+    env.write("x.toml", sudo_runbook(&lab, &steps));
     let running = env.start(&["exec", "x.toml"]);
     wait_until("the one before it is made", SOON, || lab.host("h1").path("/srv/app/etc/conf").exists());
     running.signal(Signal::INT);
@@ -111,7 +111,7 @@ fn one_that_takes_long_can_be_cancelled() {
     let left = std::fs::read_dir(lab.host("h1").path("/etc")).expect("a folder").flatten();
     assert!(!left.into_iter().any(|entry| entry.file_name().to_string_lossy().contains(".runbook-")), "{out}");
 
-    env.write("x.toml", runbook(&lab, "root", "", STEPS));
+    env.write("x.toml", sudo_runbook(&lab, STEPS));
     env.run(&["resume"]).ok();
     assert_eq!(text(&lab, "h1", "/etc/motd"), "welcome\nrecovered\n");
     assert_eq!(text(&lab, "h1", "/srv/app/data/note"), "y = 2\n");
@@ -125,7 +125,7 @@ fn a_command_that_a_later_session_never_sent_needs_no_person() {
             "[[step]]\nid = \"on_{host}\"\nuses = \"core/script\"\non = \"{host}\"\nwith.script = \"echo once >> /srv/log\"\n"
         )
     };
-    env.write("x.toml", runbook(&lab, "root", "", &(step("h1") + &step("h2"))));
+    env.write("x.toml", sudo_runbook(&lab, &(step("h1") + &step("h2"))));
     assert_eq!(env.run(&["exec", "x.toml", "--drill-kill", "on_h1"]).signal, Some(9));
     assert_eq!(env.run(&["resume", "--drill-kill", "on_h2"]).signal, Some(9));
     env.run(&["resume"]).ok();

@@ -3,6 +3,8 @@
 use runbook_model::event::{Event, StepOutcome};
 use runbook_tests::{LOGIN_FREE, SshLab, TestEnv, Tree};
 
+use crate::support::SUDO;
+
 const STEPS: &str = r#"
 [[step]]
 id = "place"
@@ -28,7 +30,7 @@ fn changes(lab: &SshLab) -> [Tree; 2] {
 #[test]
 fn a_plan_changes_nothing_and_an_exec_converges() {
     let (lab, env) = (SshLab::start(2), TestEnv::new());
-    env.write("greet.toml", runbook(&lab, "root", ""));
+    env.write("greet.toml", runbook(&lab, LOGIN_FREE, SUDO));
 
     let before = changes(&lab);
     drop(env.run(&["plan", "greet.toml"]).ok());
@@ -61,19 +63,22 @@ fn a_plan_changes_nothing_and_an_exec_converges() {
 
 #[test]
 fn sudo_gives_what_root_would() {
-    let (lab, env) = (SshLab::start(2), TestEnv::new());
-    env.write("greet.toml", runbook(&lab, LOGIN_FREE, "become = \"sudo\""));
-    drop(env.run(&["exec", "greet.toml"]).ok());
-    let stat = lab.host("h2").run(&["stat", "-c", "%U %a", "/srv/chime/greeting"]);
-    assert_eq!(String::from_utf8_lossy(&stat.stdout), "root 640\n");
-    let again = env.run(&["exec", "greet.toml"]).ok();
-    drop(again.last_line("succeeded: 2 steps, 0 changed, 2 unchanged, 0 skipped, 0 failed"));
+    // Root logs in here as the reference.
+    for (user, more) in [("root", ""), (LOGIN_FREE, SUDO)] {
+        let (lab, env) = (SshLab::start(2), TestEnv::new());
+        env.write("greet.toml", runbook(&lab, user, more));
+        drop(env.run(&["exec", "greet.toml"]).ok());
+        let stat = lab.host("h2").run(&["stat", "-c", "%U %a", "/srv/chime/greeting"]);
+        assert_eq!(String::from_utf8_lossy(&stat.stdout), "root 640\n");
+        let again = env.run(&["exec", "greet.toml"]).ok();
+        drop(again.last_line("succeeded: 2 steps, 0 changed, 2 unchanged, 0 skipped, 0 failed"));
+    }
 }
 
 #[test]
 fn hosts_behind_a_jump_host_are_like_others() {
     let (lab, env) = (SshLab::start_behind_jump(2), TestEnv::new());
-    env.write("greet.toml", runbook(&lab, "root", ""));
+    env.write("greet.toml", runbook(&lab, LOGIN_FREE, SUDO));
     drop(env.run(&["exec", "greet.toml"]).ok());
     assert!(lab.host("h1").path("/srv/chime/greeting").exists());
 }
@@ -81,7 +86,7 @@ fn hosts_behind_a_jump_host_are_like_others() {
 #[test]
 fn a_changed_host_key_and_a_host_that_is_down_stop_the_run() {
     let (mut lab, env) = (SshLab::start(2), TestEnv::new());
-    env.write("greet.toml", runbook(&lab, "root", ""));
+    env.write("greet.toml", runbook(&lab, LOGIN_FREE, SUDO));
     lab.host_mut("h1").stop();
     lab.host("h1").new_host_key();
     lab.host_mut("h1").start();

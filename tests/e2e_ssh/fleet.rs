@@ -3,7 +3,7 @@
 use runbook_model::event::{Event, StepOutcome};
 use runbook_tests::{SshLab, TestEnv, Tree};
 
-use crate::support::{assert_as_before, changes, ended, runbook, stat, text};
+use crate::support::{assert_as_before, changes, ended, stat, sudo_runbook, text};
 
 /// Every kind of change of the core plugin, with hosts in between.
 const STEPS: &str = r#"
@@ -79,7 +79,7 @@ fn prepared(n: usize) -> SshLab {
 #[test]
 fn a_plan_of_fresh_hosts_changes_nothing_and_an_exec_makes_them_so() {
     let (lab, env) = (prepared(3), TestEnv::new());
-    env.write("x.toml", runbook(&lab, "root", "", &steps("")));
+    env.write("x.toml", sudo_runbook(&lab, &steps("")));
 
     let (before, homes) = (changes(&lab), lab.hosts().iter().map(|h| Tree::of(h.root())).collect::<Vec<_>>());
     let out = env
@@ -150,7 +150,7 @@ fn the_outcome_is_the_same_one_by_one_and_all_at_once_and_for_one_host() {
         let (lab, env) = (prepared(n), TestEnv::new());
         let all = steps(serial);
         let all = if n == 1 { all.replace("[\"h1\", \"h2\", \"h3\"]", "\"h1\"") } else { all };
-        env.write("x.toml", runbook(&lab, "root", "", &all));
+        env.write("x.toml", sudo_runbook(&lab, &all));
         env.run(&["exec", "x.toml"]).ok().last_line("succeeded: 8 steps, 8 changed, 0 unchanged, 0 skipped, 0 failed");
         results.push(relevant(&lab, "h1"));
     }
@@ -188,7 +188,7 @@ else:
 ' "$1" "$2"
 """
 "#;
-    env.write("x.toml", runbook(&lab, "root", "", &meet.replace("PORT", &port.to_string())));
+    env.write("x.toml", sudo_runbook(&lab, &meet.replace("PORT", &port.to_string())));
     env.run(&["exec", "x.toml"]).ok().last_line("succeeded: 1 steps, 1 changed, 0 unchanged, 0 skipped, 0 failed");
 }
 
@@ -208,7 +208,7 @@ uses = "core/command"
 on = ["h1", "h2", "h3"]
 with = { argv = ["touch", "/srv/second"] }
 "#;
-    env.write("x.toml", runbook(&lab, "root", "", steps));
+    env.write("x.toml", sudo_runbook(&lab, steps));
     env.run(&["exec", "x.toml"]).code(1).last_line("failed: 2 steps, 0 changed, 0 unchanged, 1 skipped, 1 failed");
     let there = |host: &str, path: &str| lab.host(host).path(path).exists();
     assert!(there("h1", "/srv/first") && there("h3", "/srv/first") && !there("h2", "/srv/first"));
@@ -218,10 +218,8 @@ with = { argv = ["touch", "/srv/second"] }
     // One after the other: those behind the one that failed are not begun.
     env.write(
         "y.toml",
-        runbook(
+        sudo_runbook(
             &lab,
-            "root",
-            "",
             &steps.replace("/srv/first", "/srv/third").replace("with = { script", "serial = 1\nwith = { script"),
         ),
     );

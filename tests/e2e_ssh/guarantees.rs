@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use runbook_tests::{LOGIN_PLAIN, Outcome, Renderer, SshLab, TestEnv, behind, component, wait_until};
+use runbook_tests::{LOGIN_FREE, LOGIN_PLAIN, Outcome, Renderer, SshLab, TestEnv, behind, component, wait_until};
 use rustix::process::Signal;
 
-use crate::support::{runbook, text};
+use crate::support::{SUDO, runbook, sudo_runbook, text};
 
 const SOON: Duration = Duration::from_secs(120);
 
@@ -28,7 +28,7 @@ fn exists(lab: &SshLab, path: &str) -> bool {
 /// Writes `x.toml` with steps that may use `deferring/run`, grants that, and returns what `grant` has shown.
 pub(crate) fn write_with_plugin(lab: &SshLab, env: &TestEnv, steps: &str) -> Outcome {
     let plugins = format!("[plugins]\ndeferring = \"{}\"\n{steps}", component("deferring").display());
-    env.write("x.toml", runbook(lab, "root", "", &plugins));
+    env.write("x.toml", sudo_runbook(lab, &plugins));
     env.run(&["grant", "x.toml", "--yes"]).ok()
 }
 
@@ -80,8 +80,8 @@ fn resume_after(lab: &mut SshLab, interrupt: impl Fn(&mut SshLab)) {
     {
         let env = TestEnv::new();
         shell(lab, "h1", "rm -f /srv/begun /srv/count");
-        let pin = format!("host_key = \"{}\"", lab.host("h1").fingerprint());
-        env.write("x.toml", runbook(lab, "root", &pin, &step("slow", "core/script", &format!("{script}{more}"))));
+        let keys = format!("{SUDO}\nhost_key = \"{}\"", lab.host("h1").fingerprint());
+        env.write("x.toml", runbook(lab, LOGIN_FREE, &keys, &step("slow", "core/script", &format!("{script}{more}"))));
         kill_in_the_command(lab, &env);
         interrupt(lab);
         env.run(&["resume"]).code(code);
@@ -169,7 +169,7 @@ fn an_undo_is_checked_against_the_quorum() {
     let (lab, env) = (three_members(), TestEnv::new());
     shell(&lab, "h1", "rm /srv/up");
     let start = step("start", "core/file", r#"path = "/srv/up", content = """#);
-    env.write("x.toml", runbook(&lab, "root", "", &format!("{QUORUM}{start}")));
+    env.write("x.toml", sudo_runbook(&lab, &format!("{QUORUM}{start}")));
     env.run(&["exec", "x.toml"]).ok();
     shell(&lab, "h3", "rm /srv/up");
     let out = env.run(&["undo"]);
@@ -197,7 +197,7 @@ fn locked(lab: &SshLab) -> TestEnv {
     let env = TestEnv::new();
     let steps = step("first", "core/file", r#"path = "/srv/first", content = "1""#)
         + &step("second", "core/script", r#"script = "echo run >> /srv/second""#);
-    env.write("x.toml", runbook(lab, "root", "", &steps));
+    env.write("x.toml", sudo_runbook(lab, &steps));
     assert_eq!(env.run(&["exec", "x.toml", "--drill-kill", "second"]).signal, Some(9));
     env
 }
@@ -206,7 +206,8 @@ fn locked(lab: &SshLab) -> TestEnv {
 fn gets_in(lab: &SshLab, user: &str) -> bool {
     let env = TestEnv::new();
     shell(lab, "h1", "rm -f /tmp/other");
-    env.write("x.toml", runbook(lab, user, "", &step("other", "core/file", r#"path = "/tmp/other", content = "1""#)));
+    let sudo = if user == LOGIN_FREE { SUDO } else { "" };
+    env.write("x.toml", runbook(lab, user, sudo, &step("other", "core/file", r#"path = "/tmp/other", content = "1""#)));
     let out = env.run(&["exec", "x.toml"]);
     assert!(out.code == Some(0) || out.stderr.contains("is held by the run"), "{out}");
     exists(lab, "/tmp/other")
@@ -216,6 +217,7 @@ fn gets_in(lab: &SshLab, user: &str) -> bool {
 fn a_lock_on_a_host_holds_only_for_the_same_user_and_state_folder() {
     let mut lab = SshLab::start(1);
     let _holder = locked(&lab);
+    // A change through sudo takes root's lock. Root logs in here, because sudo drops the XDG_STATE_HOME of a session.
     assert!(!gets_in(&lab, "root"));
     assert!(gets_in(&lab, LOGIN_PLAIN));
 
@@ -229,9 +231,9 @@ fn a_lock_on_a_host_holds_only_for_the_same_user_and_state_folder() {
 fn anybody_with_access_to_a_host_can_remove_its_lock() {
     let lab = SshLab::start(1);
     let _holder = locked(&lab);
-    assert!(!gets_in(&lab, "root"));
+    assert!(!gets_in(&lab, LOGIN_FREE));
     shell(&lab, "h1", "rm /var/lib/runbook/lock");
-    assert!(gets_in(&lab, "root"));
+    assert!(gets_in(&lab, LOGIN_FREE));
 }
 
 #[test]
@@ -245,7 +247,7 @@ fn the_first_computer_takes_over_the_lock_of_a_run_that_a_second_one_continues()
     let lock = text(&lab, "h1", "/var/lib/runbook/lock");
     assert_eq!(second.run(&["resume", "--drill-kill", "second"]).signal, Some(9));
     assert_ne!(text(&lab, "h1", "/var/lib/runbook/lock"), lock, "the second computer has taken the lock");
-    assert!(!gets_in(&lab, "root"), "a third computer is kept away");
+    assert!(!gets_in(&lab, LOGIN_FREE), "a third computer is kept away");
     first.run(&["resume"]).ok();
     assert_eq!(text(&lab, "h1", "/srv/second"), "run\n");
 }
@@ -254,7 +256,7 @@ fn the_first_computer_takes_over_the_lock_of_a_run_that_a_second_one_continues()
 fn a_report_needs_nothing_but_the_journal() {
     let (mut lab, env) = (SshLab::start(1), TestEnv::new());
     shell(&lab, "h1", "echo before > /srv/motd");
-    env.write("x.toml", runbook(&lab, "root", "", &step("motd", "core/line", r#"path = "/srv/motd", line = "after""#)));
+    env.write("x.toml", sudo_runbook(&lab, &step("motd", "core/line", r#"path = "/srv/motd", line = "after""#)));
     env.run(&["exec", "x.toml"]).ok();
     let report = env.run(&["report"]).ok().stdout_has("+after").stdout;
 
@@ -275,7 +277,7 @@ fn a_host_needs_no_interpreter_and_no_internet_and_keeps_no_agent() {
     let before = lab.host("h1").changes();
     let steps = step("motd", "core/line", r#"path = "/srv/motd", line = "new""#)
         + &step("copy", "core/script", r#"script = "cp /srv/motd /srv/copy", creates = "/srv/copy""#);
-    env.write("x.toml", runbook(&lab, "root", "", &steps));
+    env.write("x.toml", sudo_runbook(&lab, &steps));
     env.run(&["exec", "x.toml"]).ok();
     assert_eq!(text(&lab, "h1", "/srv/copy"), "old\nnew\n");
     let changed = before.differences(&lab.host("h1").changes());

@@ -3,14 +3,14 @@
 use runbook_model::event::StepOutcome;
 use runbook_tests::{LOGIN_FREE, SshLab, TestEnv};
 
-use crate::support::{assert_as_before, changes, ended, runbook};
+use crate::support::{SUDO, assert_as_before, changes, ended, runbook, sudo_runbook};
 
 const TOUCH: &str = "[[step]]\nid = \"touch\"\nuses = \"core/command\"\non = [\"h1\", \"h2\"]\nwith = { argv = [\"touch\", \"/srv/touched\"] }\n";
 
 #[test]
 fn a_changed_key_is_refused_with_what_to_do() {
     let (mut lab, env) = (SshLab::start(2), TestEnv::new());
-    env.write("x.toml", runbook(&lab, "root", "", TOUCH));
+    env.write("x.toml", sudo_runbook(&lab, TOUCH));
     lab.host_mut("h1").stop();
     lab.host("h1").new_host_key();
     lab.host_mut("h1").start();
@@ -41,8 +41,8 @@ fn a_changed_key_is_refused_with_what_to_do() {
 fn an_unknown_key_is_refused_with_the_line_to_add() {
     let (lab, env) = (SshLab::start(2), TestEnv::new());
     let known = env.write("known_hosts", lab.host("h2").known_hosts_line());
-    let text = runbook(&lab, "root", "", TOUCH)
-        .replace(&lab.known_hosts().display().to_string(), &known.display().to_string());
+    let text =
+        sudo_runbook(&lab, TOUCH).replace(&lab.known_hosts().display().to_string(), &known.display().to_string());
     env.write("x.toml", text);
     env.run(&["exec", "x.toml"]).code(1).stderr_has("its host key is not known");
     let (_, reason) = ended(&env.journal(), "touch", "h1");
@@ -60,8 +60,13 @@ fn a_pinned_key_needs_no_file() {
     let (lab, env) = (SshLab::start(1), TestEnv::new());
     let nobody = env.write("known_hosts", "");
     let pinned = |pin: &str| {
-        runbook(&lab, "root", &format!("host_key = \"{pin}\""), &TOUCH.replace("[\"h1\", \"h2\"]", "\"h1\""))
-            .replace(&lab.known_hosts().display().to_string(), &nobody.display().to_string())
+        runbook(
+            &lab,
+            LOGIN_FREE,
+            &format!("{SUDO}\nhost_key = \"{pin}\""),
+            &TOUCH.replace("[\"h1\", \"h2\"]", "\"h1\""),
+        )
+        .replace(&lab.known_hosts().display().to_string(), &nobody.display().to_string())
     };
     env.write("x.toml", pinned(&lab.host("h1").fingerprint()));
     env.run(&["exec", "x.toml"]).ok();
@@ -72,7 +77,7 @@ fn a_pinned_key_needs_no_file() {
 #[test]
 fn a_jump_host_is_checked_and_used() {
     let (lab, env) = (SshLab::start_behind_jump(2), TestEnv::new());
-    env.write("x.toml", runbook(&lab, LOGIN_FREE, "become = \"sudo\"", TOUCH));
+    env.write("x.toml", sudo_runbook(&lab, TOUCH));
     env.run(&["exec", "x.toml"]).ok().last_line("succeeded: 1 steps, 1 changed, 0 unchanged, 0 skipped, 0 failed");
     for host in ["h1", "h2"] {
         assert!(lab.host(host).path("/srv/touched").exists());
@@ -85,7 +90,7 @@ fn a_jump_host_is_checked_and_used() {
 #[test]
 fn a_jump_host_with_another_key_is_the_end_of_the_way() {
     let (mut lab, env) = (SshLab::start_behind_jump(1), TestEnv::new());
-    env.write("x.toml", runbook(&lab, "root", "", &TOUCH.replace("[\"h1\", \"h2\"]", "\"h1\"")));
+    env.write("x.toml", sudo_runbook(&lab, &TOUCH.replace("[\"h1\", \"h2\"]", "\"h1\"")));
     lab.host_mut("jump").stop();
     lab.host("jump").new_host_key();
     lab.host_mut("jump").start();
@@ -101,7 +106,7 @@ fn a_host_that_is_down_is_unreachable_and_the_others_are_finished() {
         "{TOUCH}\n{}",
         TOUCH.replace("\"touch\"\nuses", "\"later\"\nuses").replace("/srv/touched", "/srv/later")
     );
-    env.write("x.toml", runbook(&lab, "root", "", &two));
+    env.write("x.toml", sudo_runbook(&lab, &two));
     lab.host_mut("h1").stop();
     env.run(&["exec", "x.toml"])
         .code(1)
@@ -112,7 +117,7 @@ fn a_host_that_is_down_is_unreachable_and_the_others_are_finished() {
     assert!(lab.host("h2").path("/srv/touched").exists() && !lab.host("h2").path("/srv/later").exists());
 
     // Where the step can do without it, the run goes on.
-    env.write("x.toml", runbook(&lab, "root", "", &two.replace("on = [", "on_unreachable = \"skip\"\non = [")));
+    env.write("x.toml", sudo_runbook(&lab, &two.replace("on = [", "on_unreachable = \"skip\"\non = [")));
     env.run(&["exec", "x.toml"]).ok().last_line("succeeded: 2 steps, 2 changed, 0 unchanged, 0 skipped, 0 failed");
     assert!(lab.host("h2").path("/srv/later").exists());
     assert_eq!(ended(&env.journal(), "touch", "h1").0, StepOutcome::Skipped);

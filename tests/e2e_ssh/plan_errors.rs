@@ -2,7 +2,7 @@
 
 use runbook_tests::{LOGIN_PASSWORD, PASSWORD, SshLab, TestEnv};
 
-use crate::support::runbook;
+use crate::support::{runbook, sudo_runbook};
 
 #[test]
 fn a_wrong_sudo_password_fails_the_plan_behind_a_command() {
@@ -45,8 +45,8 @@ fn a_host_that_is_down_fails_the_plan_behind_steps_that_it_cannot_see_through() 
         file("certain", "with.content = \"{{ steps.ask.outputs.stdout }}\""),
     ];
     let mut lab = SshLab::start(2);
-    let texts = certain.map(|steps| runbook(&lab, "root", "", &format!("{ask}{steps}")));
-    let only_perhaps = runbook(&lab, "root", "", &format!("{ask}{perhaps}"));
+    let texts = certain.map(|steps| sudo_runbook(&lab, &format!("{ask}{steps}")));
+    let only_perhaps = sudo_runbook(&lab, &format!("{ask}{perhaps}"));
     lab.host_mut("h2").stop();
     for text in texts {
         let env = TestEnv::new();

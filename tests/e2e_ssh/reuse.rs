@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use runbook_tests::{Outcome, SshLab, TestEnv, behind};
 
-use crate::support::{runbook, text};
+use crate::support::{sudo_runbook, text};
 
 const COPY: &str = r#"
 [[step]]
@@ -35,7 +35,7 @@ fn a_source_is_hashed_once_for_all_hosts_until_it_changes() {
     // The digest of a file that was changed just now is never kept.
     std::thread::sleep(Duration::from_secs(3));
     let copy = COPY.replace("NAME", "old") + "serial = 1\n";
-    env.write("x.toml", runbook(&lab, "root", "", &copy));
+    env.write("x.toml", sudo_runbook(&lab, &copy));
     let strace = ["strace", "-f", "-qq", "-e", "trace=read", "-e", "signal=none", "-P", &path, "-o", "reads"];
     Outcome::of(&mut behind(&strace, &env.command(&["exec", "x.toml"]))).ok();
     let reads = std::fs::read_to_string(env.work().join("reads")).expect("strace wrote a log");
@@ -43,7 +43,7 @@ fn a_source_is_hashed_once_for_all_hosts_until_it_changes() {
     assert_eq!(read, 3 * SIZE, "once for the digest, and once for each host");
 
     let steps = [copy, OVERWRITE.replace("PATH", &path), COPY.replace("NAME", "new")].concat();
-    env.write("x.toml", runbook(&lab, "root", "", &steps));
+    env.write("x.toml", sudo_runbook(&lab, &steps));
     env.run(&["exec", "x.toml"]).ok();
     for host in ["h1", "h2"] {
         assert!(text(&lab, host, "/srv/old").starts_with("aa") && text(&lab, host, "/srv/new").starts_with("ba"));
@@ -91,7 +91,7 @@ with = { path = "/srv/4003", owner = "app" }
 #[test]
 fn an_owner_is_who_has_the_name_at_that_step() {
     let (lab, env) = (SshLab::start(1), TestEnv::new());
-    env.write("x.toml", runbook(&lab, "root", "", RENUMBERED));
+    env.write("x.toml", sudo_runbook(&lab, RENUMBERED));
     env.run(&["exec", "x.toml"]).ok();
     for uid in 4001..=4003 {
         assert_eq!(lab.host("h1").path(format!("/srv/{uid}")).metadata().expect("it was made").uid(), uid);
@@ -111,7 +111,7 @@ with.path = "/srv/many/{{ item }}"
 fn a_long_run_has_slots_for_its_plugins_and_works_where_the_addresses_are_refused() {
     let (lab, env) = (SshLab::start(1), TestEnv::new().var("RUNBOOK_LOG", "runbook_plugins=debug"));
     let items: Vec<u32> = (0..100).collect();
-    env.write("x.toml", runbook(&lab, "root", "", &OFTEN.replace("ITEMS", &format!("{items:?}"))));
+    env.write("x.toml", sudo_runbook(&lab, &OFTEN.replace("ITEMS", &format!("{items:?}"))));
     let done = env.run(&["exec", "x.toml"]).ok().stderr_has("`core` runs in slots");
     done.last_line("succeeded: 1 steps, 1 changed, 0 unchanged, 0 skipped, 0 failed");
     // As many as some kernels for the Raspberry Pi have.
@@ -148,7 +148,7 @@ with.argv = ["touch", "/srv/told"]
 fn what_has_become_a_secret_since_it_was_read_is_given_to_no_later_step() {
     let (lab, env) = (SshLab::start(1), TestEnv::new());
     lab.host("h1").machine().put("/srv/token", "correct-horse-battery\n", 0o600);
-    env.write("x.toml", runbook(&lab, "root", "", LATE_SECRET));
+    env.write("x.toml", sudo_runbook(&lab, LATE_SECRET));
     env.run(&["exec", "x.toml"]).ok();
     assert!(!lab.host("h1").path("/srv/told").exists());
 }

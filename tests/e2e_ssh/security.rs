@@ -3,7 +3,7 @@
 use runbook_tests::{Outcome, SshLab, TestEnv, behind};
 
 use crate::guarantees::{last_run, shell, step, write_with_plugin};
-use crate::support::{runbook, text};
+use crate::support::{sudo_runbook, text};
 
 #[test]
 fn ssh_config_cannot_switch_off_the_check_of_host_keys() {
@@ -16,7 +16,7 @@ fn ssh_config_cannot_switch_off_the_check_of_host_keys() {
     let touch =
         step("touch", "core/file", r#"path = "/srv/touched", content = """#).replace("\"h1\"", "[\"h1\", \"h2\"]");
     let known_hosts = format!("known_hosts = \"{}\"\n", lab.known_hosts().display());
-    env.write("x.toml", runbook(&lab, "root", "", &touch).replace(&known_hosts, ""));
+    env.write("x.toml", sudo_runbook(&lab, &touch).replace(&known_hosts, ""));
     let known = known.display().to_string();
     for (checking, file) in [("no", known.as_str()), ("accept-new", &known), ("no", "/dev/null")] {
         let config = format!(
@@ -37,7 +37,7 @@ fn control_characters_from_a_host_reach_no_output() {
     lab.host("h1").machine().put("/srv/motd", format!("visible{controls}text\n"), 0o644);
     let steps = step("edit", "core/line", r#"path = "/srv/motd", line = "new""#)
         + &step("fail", "core/script", r#"script = "cat /srv/motd; cat /srv/motd >&2; false""#);
-    env.write("x.toml", runbook(&lab, "root", "", &steps));
+    env.write("x.toml", sudo_runbook(&lab, &steps));
     for args in [&["plan", "x.toml"][..], &["exec", "x.toml"], &["show"], &["report"]] {
         // Without this variable, output that isn't a terminal loses its escape sequences anyway.
         let out = Outcome::of(env.command(args).env("CLICOLOR_FORCE", "1"));
@@ -63,7 +63,7 @@ fn a_path_that_a_host_names_is_written_only_inside_of_allow() {
         (allow, "/srv/inside/a", true),
     ] {
         lab.host("h1").machine().put("/srv/answer", path, 0o644);
-        env.write("x.toml", runbook(&lab, "root", "", &format!("{steps}{allow}")));
+        env.write("x.toml", sudo_runbook(&lab, &format!("{steps}{allow}")));
         let out = env.run(&["exec", "x.toml"]);
         assert_eq!(
             (out.code == Some(0), lab.host("h1").path(path).exists()),
@@ -95,7 +95,7 @@ fn with_secret(lab: &SshLab) -> TestEnv {
             "core/script",
             r#"script = "echo $T; echo $T >&2", env = { T = "{{ inputs.token }}" }, harmless = true"#,
         );
-    env.write("x.toml", runbook(lab, "root", "", &steps));
+    env.write("x.toml", sudo_runbook(lab, &steps));
     env
 }
 

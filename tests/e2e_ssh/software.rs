@@ -2,7 +2,7 @@
 
 use runbook_tests::{LOGIN_FREE, Renderer, SshLab, TestEnv};
 
-use crate::support::serve;
+use crate::support::{h1_on_lan, serve};
 
 /// A repository of Debian packages, and nothing else that apt knows; a wheel for pip.
 const MADE: &str = r#"
@@ -165,7 +165,6 @@ fn databases_get_their_users() {
     let host = lab.host("h1");
     let started = host.run(&["sh", "-ec", SERVERS]);
     assert!(started.status.success(), "{}", String::from_utf8_lossy(&started.stderr));
-    let (key, address) = (host.fingerprint(), lab.lan().at(1));
     let step = |engine: &str| {
         let with = "name = \"next-cloud\", user = \"cloud\", password = \"{{ inputs.password }}\"";
         format!(
@@ -175,9 +174,8 @@ fn databases_get_their_users() {
     env.write(
         "x.toml",
         format!(
-            "schema = 1\nname = \"x\"\n[inputs.password]\ntype = \"secret\"\nfrom = {{ env = \"PASSWORD\" }}\n\
-             [hosts.h1]\naddress = \"{address}\"\nuser = \"root\"\nidentity_file = {:?}\nhost_key = \"{key}\"\n{}{}",
-            lab.identity(),
+            "schema = 1\nname = \"x\"\n[inputs.password]\ntype = \"secret\"\nfrom = {{ env = \"PASSWORD\" }}\n{}{}{}",
+            h1_on_lan(&lab),
             step("postgresql"),
             step("mariadb")
         ),

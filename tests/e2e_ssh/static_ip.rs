@@ -7,7 +7,7 @@ use runbook_model::event::StepOutcome;
 use runbook_tests::{LOGIN_FREE, Renderer, SshLab, TestEnv, wait_until};
 use rustix::process::Signal;
 
-use crate::support::{ended, text};
+use crate::support::{SUDO, ended, text};
 
 /// Generous: what it bounds is a machine that never comes back.
 const SOON: Duration = Duration::from_secs(240);
@@ -28,7 +28,7 @@ fn house_of(renderer: Renderer, addresses: &[u8], with: &str, after: &str) -> (S
 pub(crate) fn write(lab: &SshLab, env: &TestEnv, addresses: &[u8], with: &str, after: &str) {
     let addresses: Vec<String> = addresses.iter().map(|last| lab.lan().at(*last).to_string()).collect();
     let text = format!(
-        "schema = 1\nname = \"takeover\"\n\n[hosts.h1]\naddresses = {addresses:?}\nuser = \"root\"\nidentity_file = {:?}\nhost_key = \"{}\"\n\n\
+        "schema = 1\nname = \"takeover\"\n\n[hosts.h1]\naddresses = {addresses:?}\nuser = \"{LOGIN_FREE}\"\n{SUDO}\nidentity_file = {:?}\nhost_key = \"{}\"\n\n\
          [[step]]\nid = \"take\"\nuses = \"net/static-ip\"\non = \"h1\"\nwith.address = \"{}/24\"\n{with}\n{after}",
         lab.identity(),
         lab.host("h1").fingerprint(),
@@ -99,11 +99,12 @@ fn an_additional_address_is_taken_stays_and_goes_with_an_undo() {
     assert!(journal.contains("60-wifi.yaml") && !journal.contains("sesame"), "{journal}");
 }
 
+/// Root logs in here, as on a host that has no other user.
 #[test]
-fn a_user_who_may_become_root_is_enough() {
+fn root_needs_no_sudo() {
     let (lab, env) = house(&[1], "", "");
     let text = std::fs::read_to_string(env.work().join("x.toml")).expect("it was written");
-    env.write("x.toml", text.replace("user = \"root\"", &format!("user = \"{LOGIN_FREE}\"\nbecome = \"sudo\"")));
+    env.write("x.toml", text.replace(&format!("user = \"{LOGIN_FREE}\"\n{SUDO}"), "user = \"root\""));
     env.run(&["exec", "x.toml"]).ok().last_line("succeeded: 1 steps, 1 changed, 0 unchanged, 0 skipped, 0 failed");
     assert_eq!(has(&lab), [1, 50]);
     env.run(&["undo"]).ok();

@@ -15,6 +15,7 @@ use runbook_tests::{Outcome, SshHost, SshLab, TestEnv, behind, tests_dir};
 const RELEASE: &str = "0.2.0";
 
 /// The start of every runbook. The address and the keys of `nas` are in `~/.ssh/config`, so no fixture contains them.
+/// The login is root's, as it was when the fixtures were written: their notes on the host are in root's state folder.
 const HEAD: &str = "schema = 1\nname = \"home\"\n\n[hosts.nas]\naddress = \"nas\"\n";
 
 /// Runs its arguments on a computer named `laptop`, with the folder `$1` at `/mnt`.

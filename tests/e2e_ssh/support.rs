@@ -5,11 +5,35 @@ use std::net::TcpListener;
 use std::path::Path;
 
 use runbook_model::event::{Event, Record, StepOutcome};
-use runbook_tests::{SshLab, Tree};
+use runbook_tests::{LOGIN_FREE, SshLab, Tree};
+
+/// The key of a host's table that lets [`LOGIN_FREE`] become root.
+pub(crate) const SUDO: &str = "become = \"sudo\"";
 
 /// A runbook with these steps for the hosts of the lab.
 pub(crate) fn runbook(lab: &SshLab, user: &str, more: &str, steps: &str) -> String {
     format!("schema = 1\nname = \"remote\"\n\n{}\n{steps}", lab.inventory(user, more))
+}
+
+/// A runbook with these steps that logs in as people do: as an ordinary user with sudo.
+pub(crate) fn sudo_runbook(lab: &SshLab, steps: &str) -> String {
+    runbook(lab, LOGIN_FREE, SUDO, steps)
+}
+
+/// The table of `h1` on a LAN, for an ordinary user with sudo and with a pinned key.
+pub(crate) fn h1_on_lan(lab: &SshLab) -> String {
+    format!(
+        "[hosts.h1]\naddress = \"{}\"\nuser = \"{LOGIN_FREE}\"\n{SUDO}\nidentity_file = {:?}\nhost_key = \"{}\"\n",
+        lab.lan().at(1),
+        lab.identity(),
+        lab.host("h1").fingerprint()
+    )
+}
+
+/// True if a run has left a lock or notes on the host, in the folder of the login user or in root's.
+pub(crate) fn has_state(lab: &SshLab, host: &str) -> bool {
+    let own = format!("/home/{LOGIN_FREE}/.local/state/runbook-target");
+    [own.as_str(), "/var/lib/runbook"].iter().any(|folder| lab.host(host).path(folder).exists())
 }
 
 /// What each host has changed so far.

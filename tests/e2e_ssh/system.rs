@@ -2,7 +2,7 @@
 
 use runbook_tests::{LOGIN_FREE, Renderer, SshLab, TestEnv};
 
-use crate::support::serve;
+use crate::support::{h1_on_lan, serve};
 
 const STEPS: &str = r#"
 [[step]]
@@ -190,11 +190,7 @@ fn a_timer_of_systemd_comes_and_goes() {
     let (lab, env) = (SshLab::start_on_lan_with_systemd(1, Renderer::Netplan), TestEnv::new());
     let step = |state: &str| {
         let with = "name = \"scrub\", calendar = \"daily\", command = [\"/bin/true\"]";
-        let (key, address) = (lab.host("h1").fingerprint(), lab.lan().at(1));
-        let inventory = format!(
-            "[hosts.h1]\naddress = \"{address}\"\nuser = \"root\"\nidentity_file = {:?}\nhost_key = \"{key}\"\n",
-            lab.identity()
-        );
+        let inventory = h1_on_lan(&lab);
         format!(
             "schema = 1\nname = \"x\"\n{inventory}\n[[step]]\nid = \"t\"\nuses = \"system/timer\"\non = \"h1\"\nwith = {{ {with}, state = \"{state}\" }}\n"
         )

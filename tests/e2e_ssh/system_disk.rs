@@ -5,7 +5,7 @@ use std::time::Duration;
 use runbook_tests::{SshLab, TestEnv, wait_until};
 use rustix::process::Signal;
 
-use crate::support::{runbook, text};
+use crate::support::{sudo_runbook, text};
 
 const FILL: &str = "cat /dev/zero > /var/lib/big 2> /dev/null || true";
 /// Covers the disk with a read-only view: it can't be remounted while the running command has its notes open.
@@ -45,10 +45,7 @@ fn a_full_disk_is_cleaned_and_a_read_only_one_remounted() {
         for (damage, repair) in &repairs {
             let (lab, env) = (lab(has_perl), TestEnv::new());
             sh(&lab, damage);
-            env.write(
-                "x.toml",
-                runbook(&lab, "root", "", &(repair.clone() + &script("proof", "echo well > /var/lib/proof"))),
-            );
+            env.write("x.toml", sudo_runbook(&lab, &(repair.clone() + &script("proof", "echo well > /var/lib/proof"))));
             env.run(&["exec", "x.toml"]).ok();
             assert_eq!(sh(&lab, "cat /var/lib/proof; ls -A /dev/shm"), "well\n", "perl: {has_perl}, {damage}");
         }
@@ -60,8 +57,8 @@ fn the_lock_holds_and_nothing_runs_twice_whenever_the_disk_fills_up() {
     let slow = script("slow", "echo once >> /srv/log; until [ -e /srv/go ]; do sleep 0.1; done");
     for (before, meanwhile) in [(FILL, "rm /var/lib/big"), ("true", FILL)] {
         let (lab, env, other) = (lab(true), TestEnv::new(), TestEnv::new());
-        env.write("x.toml", runbook(&lab, "root", "", &slow));
-        other.write("x.toml", runbook(&lab, "root", "", &script("intruder", "touch /srv/intruder")));
+        env.write("x.toml", sudo_runbook(&lab, &slow));
+        other.write("x.toml", sudo_runbook(&lab, &script("intruder", "touch /srv/intruder")));
         sh(&lab, before);
         let running = env.start(&["exec", "x.toml"]);
         wait_until("the command runs", SOON, || lab.host("h1").path("/srv/log").exists());

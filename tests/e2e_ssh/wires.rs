@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use runbook_tests::{Fault, SshHost, SshLab, TestEnv, Traffic, Way, Wire, every_cut, soak_cases, soak_seeds};
 
-use crate::support::{runbook, text};
+use crate::support::{has_state, sudo_runbook, text};
 
 /// Three commands that must be run once, and whose answers come in several pieces; between them files, whose changes travel together.
 const STEPS: &str = r#"
@@ -102,7 +102,7 @@ const NEXT: &str =
 /// A runbook for the host, over a wire.
 fn over(host: &SshHost, wire: &Wire, lab: &SshLab, steps: &str) -> String {
     let known = format!("known_hosts = \"{}\"", lab.known_hosts().display());
-    let text = runbook(lab, "root", "", steps);
+    let text = sudo_runbook(lab, steps);
     let text = text.replace(&format!("port = {}\n", host.port()), &format!("port = {}\n", wire.address().port()));
     text.replace(&known, &format!("host_key = \"{}\"", host.fingerprint()))
 }
@@ -131,7 +131,7 @@ fn breaks(fault: Fault, points: usize) {
             went_on += resumed;
             assert!(house.wire.broke(), "{what}: it did not come to that");
             house.env.run(&["exec", "next.toml"]).ok();
-            assert!(!house.lab.host("h1").path("/var/lib/runbook").exists(), "{what}: something was left behind");
+            assert!(!has_state(&house.lab, "h1"), "{what}: something was left behind");
         }
     }
     // A few seeds may all stand for places at which the run reconnects by itself.
