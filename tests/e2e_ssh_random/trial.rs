@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use runbook_tests::{SshHost, SshLab, TestEnv, Tree, Wire};
+use runbook_tests::{LOGIN_FREE, SshHost, SshLab, TestEnv, Tree, Wire};
 
 use crate::files::{self, Entry};
 use crate::generate::OUTSIDE_MODES;
@@ -38,7 +38,7 @@ impl<'s> Trial<'s> {
         let inventory = scenario.hosts.iter().map(|host| {
             let server = &lab.hosts()[host.machine];
             format!(
-                "\n[hosts.{}]\naddress = \"{}\"\nport = {}\nuser = \"root\"\nidentity_file = \"{}\"\nhost_key = \"{}\"\n",
+                "\n[hosts.{}]\naddress = \"{}\"\nport = {}\nuser = \"{LOGIN_FREE}\"\nbecome = \"sudo\"\nidentity_file = \"{}\"\nhost_key = \"{}\"\n",
                 host.name,
                 server.address(),
                 wires.get(host.machine).map_or(server.port(), |wire| wire.address().port()),
