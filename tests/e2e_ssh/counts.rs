@@ -20,15 +20,10 @@ const UNCHANGED: &str = "succeeded: 20 steps, 0 changed, 19 unchanged, 1 skipped
 struct W20 {
     lab: SshLab,
     env: TestEnv,
-    inventory: String,
 }
 
 impl W20 {
     fn new() -> Self {
-        Self::with_login(LOGIN_FREE, SUDO)
-    }
-
-    fn with_login(user: &str, sudo: &str) -> Self {
         let (lab, env) = (SshLab::start(1), TestEnv::new());
         let w20 = std::fs::read_to_string(tests_dir().join("bench/w20.toml")).expect("the benchmark has a runbook");
         env.write("w20.toml", w20);
@@ -43,9 +38,9 @@ impl W20 {
         machine.put("/srv/w20/etc/app.conf", "Option1 value1\nMaxConnections 100\n", 0o644);
         machine.put("/srv/w20/etc/hosts", "127.0.0.1 localhost\n", 0o644);
         machine.put("/srv/w20/etc/profile", "# /etc/profile\n", 0o644);
-        let inventory = inventory(&lab, user, sudo);
-        env.write("hosts.toml", &inventory);
-        Self { lab, env, inventory }
+        let hosts = inventory(&lab);
+        env.write("hosts.toml", hosts);
+        Self { lab, env }
     }
 
     fn host(&self) -> &SshHost {
@@ -55,7 +50,8 @@ impl W20 {
     /// The host is as far away as the wire is long.
     fn behind(&self, wire: &Wire) {
         let near = format!("port = {}\n", self.host().port());
-        self.env.write("hosts.toml", self.inventory.replace(&near, &format!("port = {}\n", wire.address().port())));
+        self.env
+            .write("hosts.toml", inventory(&self.lab).replace(&near, &format!("port = {}\n", wire.address().port())));
     }
 
     fn assert_converged(&self) {
@@ -71,11 +67,11 @@ impl W20 {
     }
 }
 
-fn inventory(lab: &SshLab, user: &str, sudo: &str) -> String {
+fn inventory(lab: &SshLab) -> String {
     let pin = lab.host("h1").fingerprint();
     lab.inventory(
-        user,
-        &format!("{sudo}\nhost_key = \"{pin}\"\nlabels = [\"w20\"]\nvars = {{ root = \"/srv/w20\", index = 1 }}"),
+        LOGIN_FREE,
+        &format!("{SUDO}\nhost_key = \"{pin}\"\nlabels = [\"w20\"]\nvars = {{ root = \"/srv/w20\", index = 1 }}"),
     )
 }
 
@@ -106,8 +102,7 @@ fn twenty_steps_take_one_login_few_round_trips_and_no_content_that_is_there() {
     // Each of the 19 changes takes one round trip, with the reads of its check and of the next step behind it. On a busy computer some
     // reads come later.
     let mut firsts = (0..4).map(|_| {
-        // Root logs in, as in the benchmark, whose counts these are. Through sudo, the second run takes more round trips.
-        let w20 = W20::with_login("root", "");
+        let w20 = W20::new();
         let wire = w20.host().wire(ROUND_TRIP);
         w20.behind(&wire);
         let first = cost(&w20, &wire, APPLIED);
