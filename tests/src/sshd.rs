@@ -114,7 +114,8 @@ impl SshLab {
     ///
     /// When one does not start.
     pub fn start_on_lan_as(n: usize, renderer: Renderer, spec: &MachineSpec) -> Self {
-        Self::on_lan(n, renderer, spec, "root")
+        // As on a Debian that nobody has made stricter, commands outlive the session of the usual login.
+        Self::on_lan(n, renderer, spec, &format!("root {LOGIN_FREE}"))
     }
 
     /// The same with machines whose first process is systemd, and which end everything that a session leaves behind when it ends
@@ -128,7 +129,7 @@ impl SshLab {
         Self::on_lan(n, renderer, &MachineSpec { systemd: true, ..MachineSpec::default() }, "nobody")
     }
 
-    /// With systemd, the processes of the user `spared` outlive their session.
+    /// With systemd, the processes of the users in `spared` outlive their session.
     fn on_lan(n: usize, renderer: Renderer, spec: &MachineSpec, spared: &str) -> Self {
         let systemd = spec.systemd;
         let mut lab = Self::empty();
