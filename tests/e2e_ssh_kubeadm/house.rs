@@ -33,8 +33,10 @@ impl House {
         let names: Vec<&str> = it.lab.hosts().iter().map(runbook_tests::SshHost::name).collect();
         it.on_all(&names, |name| {
             it.lab.host(name).machine().put("/etc/hostname", name, 0o644);
+            // sudo looks the machine's name up, and would wait for a name server each time.
             format!(
-                "hostname {name}; dpkg --purge --force-depends kubectl kubernetes-client > /dev/null 2>&1\n\
+                "hostname {name}; echo 127.0.1.1 {name} >> /etc/hosts\n\
+                 dpkg --purge --force-depends kubectl kubernetes-client > /dev/null 2>&1\n\
                  rm -rf /var/lib/etcd /etc/kubernetes /etc/apt/sources.list* /var/lib/apt/lists/*; mkdir -p /etc/apt/sources.list.d\n\
                  systemd-run --quiet --unit packages python3 -m http.server 8000 --bind 127.0.0.1 --directory /srv/packages"
             )
