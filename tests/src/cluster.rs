@@ -15,6 +15,13 @@ use crate::tools::{must, must_feed, open_temp_dir, put, read, serial, tests_dir,
 /// The kubectl that fits the cluster.
 pub(crate) static KUBECTL: LazyLock<PathBuf> = LazyLock::new(|| programs("kubectl").join("bin/kubectl"));
 
+/// Reads `RUNBOOK_TEST_NAME`. The tests of nextest's group `second-cluster` take `RUNBOOK_SECOND_NAME`, if a second cluster is up.
+fn variable(name: &str) -> Result<String, std::env::VarError> {
+    let is_second = std::env::var("NEXTEST_TEST_GROUP").is_ok_and(|group| group == "second-cluster");
+    let second = std::env::var(format!("RUNBOOK_SECOND_{name}")).ok().filter(|_| is_second);
+    second.map_or_else(|| std::env::var(format!("RUNBOOK_TEST_{name}")), Ok)
+}
+
 /// A namespace of the lab's cluster, with a directory of the node for its volumes. Both go when this is dropped. A run has a cluster for
 /// itself, and so has this: there is one at a time.
 #[derive(Debug)]
@@ -33,7 +40,7 @@ impl Cluster {
     ///
     /// When there is no cluster.
     pub fn join() -> Self {
-        let admin = PathBuf::from(std::env::var("RUNBOOK_TEST_KUBECONFIG").unwrap_or_else(|_| {
+        let admin = PathBuf::from(variable("KUBECONFIG").unwrap_or_else(|_| {
             panic!(
                 "RUNBOOK_TEST_KUBECONFIG is not set: use `tests/run kube`, or first `eval \"$(tests/kube-lab/lab up full)\"`"
             )
@@ -112,12 +119,12 @@ impl Cluster {
 
     /// Name of the network namespace that node and pods live in.
     pub fn netns(&self) -> String {
-        std::env::var("RUNBOOK_TEST_NETNS").expect("the cluster has a node: bring it up by `lab up full`")
+        variable("NETNS").expect("the cluster has a node: bring it up by `lab up full`")
     }
 
     /// `config_path` of the node's containerd: `HOST:PORT/hosts.toml` below it is read at each pull.
     pub fn certs_d(&self) -> PathBuf {
-        std::env::var("RUNBOOK_TEST_CERTS_D").expect("the cluster has a node: bring it up by `lab up full`").into()
+        variable("CERTS_D").expect("the cluster has a node: bring it up by `lab up full`").into()
     }
 
     /// A directory of the node (which is this computer's): `${ROOT}` of the templates, with `old`, `new1` and `new2` in it.

@@ -28,6 +28,9 @@ pub(crate) fn access() -> Option<ClusterAccess> {
         eprintln!("skipped: RUNBOOK_TEST_KUBECONFIG names no kubeconfig");
         return None;
     };
+    // Other test programs wait for their turn at the same file: a cluster is leased to one run at a time.
+    static TURN: std::sync::OnceLock<Option<std::fs::File>> = std::sync::OnceLock::new();
+    TURN.get_or_init(|| std::fs::File::create(path.with_file_name("turn")).ok().filter(|turn| turn.lock().is_ok()));
     let kubeconfig = std::fs::read_to_string(&path).expect("RUNBOOK_TEST_KUBECONFIG can be read");
     Some(ClusterAccess { kubeconfig, origin: Origin::File(path), context: None, server: None, uid: None, via: None })
 }
