@@ -32,14 +32,19 @@ opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.req
 def request(path: str, method: str = "GET", body: Object | None = None) -> HTTPResponse:
     data = json.dumps(body).encode() if body else None
     headers = {"Content-Type": "application/json"}
-    response: HTTPResponse = opener.open(urllib.request.Request(f"{server}/api/v1/{path}", data, headers, method=method))
+    response: HTTPResponse = opener.open(
+        urllib.request.Request(f"{server}/api/v1/{path}", data, headers, method=method)
+    )
     return response
 
 
 def provision(claim: Object) -> None:
     meta, spec = claim["metadata"], claim["spec"]
     notes = meta.get("annotations", {})
-    node, provisioner = notes.get("volume.kubernetes.io/selected-node"), notes.get("volume.kubernetes.io/storage-provisioner")
+    node, provisioner = (
+        notes.get("volume.kubernetes.io/selected-node"),
+        notes.get("volume.kubernetes.io/storage-provisioner"),
+    )
     if not node or provisioner not in SOURCES or spec.get("volumeName") or meta.get("deletionTimestamp"):
         return
     namespace = json.load(request(f"namespaces/{meta['namespace']}"))["metadata"]
@@ -60,7 +65,8 @@ def provision(claim: Object) -> None:
             "accessModes": spec["accessModes"],
             "storageClassName": spec["storageClassName"],
             "persistentVolumeReclaimPolicy": "Delete",
-            "claimRef": {"apiVersion": "v1", "kind": "PersistentVolumeClaim"} | {key: meta[key] for key in ("namespace", "name", "uid")},
+            "claimRef": {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
+            | {key: meta[key] for key in ("namespace", "name", "uid")},
             SOURCES[provisioner]: {"path": str(folder)},
             "nodeAffinity": {"required": {"nodeSelectorTerms": [on_the_node]}},
         },
