@@ -87,7 +87,8 @@ fn a_migration_finds_every_obstacle_before_it_stops_the_application() {
 
     // The copy fits into the room that the application leaves.
     bench.runbook(&limited("100Mi"));
-    bench.exec().ok();
+    let moved = bench.exec().ok();
+    assert!(!moved.stderr.contains("propagationPolicy"), "a dry run has caused a warning: {moved}");
     assert_eq!(cluster.get("pvc/chime").expect("it is there")["spec"]["storageClassName"], "openebs-hostpath");
     assert_eq!(bench.served(), "ding\n");
 }

@@ -45,8 +45,8 @@ impl House {
             machine.put(name, read(text), 0o755);
         }
         machine.put("/usr/local/sbin/unifi", read("house/unifi"), 0o755);
-        machine.put("/usr/local/sbin/apt-get", APT, 0o755);
-        machine.put("/usr/local/sbin/dpkg-query", DPKG, 0o755);
+        machine.put("/usr/local/bin/apt-get", APT, 0o755);
+        machine.put("/usr/local/bin/dpkg-query", DPKG, 0o755);
         let args = "/var/snap/microk8s/current/args";
         machine.put(format!("{args}/containerd-template.toml"), read("containerd-template.toml"), 0o660);
         // Else they would be fetched.

@@ -30,7 +30,7 @@ impl Api {
     pub(crate) async fn check_delete(&self, object: &ObjectRef) -> Result<(), CallError> {
         let place = self.place(object).await?;
         // There must be no body: with one, the API server ignores the query, and deletes the object.
-        let uri = format!("{}?dryRun=All", place.path);
+        let uri = format!("{}?dryRun=All&propagationPolicy=Background", place.path);
         let ask = Ask { method: Method::DELETE, uri, body: None, acting: false, what: format!("delete {object}") };
         match self.json(&ask).await {
             Err(Trouble::Refused(refusal))

@@ -42,8 +42,14 @@ pub(crate) fn check(cluster: &Cluster, upcoming: &Upcoming<'_>, users: &Consumer
 
     let job = copy::manifest(task);
     let pods: Vec<&Value> = users.holders.iter().filter(|pod| quota::is_counted(pod)).collect();
-    let pod_refusal =
+    let mut pod_refusal =
         refusal(cluster.check_create(&copy::pod_of(&job)))?.filter(|why| !quota::fits_without(why, &pods));
+    // The Job's controller creates the real pod, so the user needs no right to.
+    if pod_refusal.take_if(|why| why.contains(r#"cannot create resource "pods""#)).is_some() {
+        warn!(
+            "the user of the kubeconfig may not create pods, so it's unknown whether quotas and policies admit the copying pod"
+        );
+    }
     found.extend(pod_refusal.map(|why| match why.contains("must specify") || why.contains(" usage per ") {
         true => format!(
             "{why}. Set `resources` for the copying pod, such as {{ limits = {{ cpu = \"1\", memory = \"256Mi\" }} }}"
