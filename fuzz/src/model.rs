@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
-use runbook_model::diagnostic;
+use runbook_language::diagnostic;
+use runbook_language::expr::{self, HostView, InstanceView, Outputs, RunView, Scope, syntax};
+use runbook_language::parse::{Catalog, Document, Files};
+use runbook_language::plan::Runbook;
 use runbook_model::event::StepOutcome;
-use runbook_model::expr::{self, HostView, InstanceView, Outputs, RunView, Scope, syntax};
 use runbook_model::history::{self, History};
 use runbook_model::journal;
 use runbook_model::manifest::Manifest;
-use runbook_model::parse::{Catalog, Document, Files};
-use runbook_model::plan::Runbook;
-use runbook_model::report::Report;
-use runbook_model::report::html::html;
-use runbook_model::report::markdown::markdown;
+use runbook_report::report::Report;
+use runbook_report::report::html::html;
+use runbook_report::report::markdown::markdown;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 

@@ -1,8 +1,8 @@
 //! Bytes of plugins.
 
-use runbook_model::input_schema;
+use runbook_language::input_schema;
+use runbook_language::schema_json;
 use runbook_model::manifest::{Manifest, SECTION};
-use runbook_model::schema_json;
 use runbook_packs::{Schema, check, read};
 use serde_json::Value;
 
@@ -54,7 +54,7 @@ pub(crate) fn schema(data: &[u8]) {
     let _ = input_schema::may_be_secret(&schema, "/path");
     let _ = input_schema::properties(&schema);
     let mut filled = inputs.clone();
-    runbook_model::prepare::fill_defaults(&schema, &mut filled);
-    runbook_model::prepare::resolve_paths(&schema, &mut filled, "/srv", "/home/ann");
-    let _ = input_schema::check(&input_schema::Schema::from(schema), &inputs);
+    runbook_language::prepare::fill_defaults(&schema, &mut filled);
+    runbook_language::prepare::resolve_paths(&schema, &mut filled, "/srv", "/home/ann");
+    let _ = input_schema::check(&runbook_model::manifest::Schema::from(schema), &inputs);
 }

@@ -19,15 +19,6 @@ use sha2::{Digest as _, Sha256};
 
 const TARGET: &str = "wasm32-wasip2";
 
-/// What the SDK reads of the host.
-const VENDOR_FILES: [&str; 5] = [
-    "host/runbook-model/src/duration.rs",
-    "host/runbook-model/src/expr/common.rs",
-    "host/runbook-model/src/manifest.rs",
-    "host/runbook-model/src/manifest_files.rs",
-    "host/runbook-model/src/size.rs",
-];
-
 /// What cargo, clippy and users set for the host. The guests have their own profile and target.
 const FOR_THE_HOST: [&str; 12] = [
     "CARGO_BUILD_",
@@ -113,19 +104,15 @@ fn embed_projects(root: &Path, out: &Path) -> Result<(), String> {
     embed(out, "template-rust", &files)?;
 
     let mut vendor = Vec::new();
-    for folder in ["plugins/sdk", "plugins/sdk-macros", "wit"] {
+    for folder in ["plugins/sdk", "plugins/sdk-macros", "plugins/manifest", "plugins/filters", "wit"] {
         vendor.extend(files_below(root, &root.join(folder))?);
-    }
-    for file in VENDOR_FILES {
-        println!("cargo::rerun-if-changed={}", root.join(file).display());
-        vendor.push((file.to_owned(), root.join(file)));
     }
     // The same workspace with no other members than these.
     let workspace = out.join("workspace.toml");
     let text = fs::read_to_string(root.join("plugins/Cargo.toml")).map_err(|e| format!("plugins/Cargo.toml: {e}"))?;
     let members =
         text.lines().find(|line| line.starts_with("members = ")).ok_or("plugins/Cargo.toml has no members")?;
-    let text = text.replace(members, r#"members = ["sdk", "sdk-macros"]"#);
+    let text = text.replace(members, r#"members = ["sdk", "sdk-macros", "manifest", "filters"]"#);
     fs::write(&workspace, text).map_err(|error| format!("{} cannot be written: {error}", workspace.display()))?;
     vendor.push(("plugins/Cargo.toml".to_owned(), workspace));
     embed(out, "vendor-rust", &vendor)?;

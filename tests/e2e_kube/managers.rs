@@ -1,6 +1,6 @@
 //! Field ownership: after runbook has been at an object, Helm, Flux and Argo CD can apply it as before, and so can runbook.
 
-use runbook_model::call::{Act, Call, Change, KubeAct, Request};
+use runbook_model::call::{Call, Change, KubeWrite, Request, WriteOp};
 use runbook_model::event::Event;
 use serde_json::{Value, json};
 
@@ -69,12 +69,12 @@ fn what_was_paused_and_scaled_goes_back_to_its_managers() {
     let killed = bench.env.run(&["exec", "r.toml", "--drill-kill", "git"]);
     assert_eq!(killed.signal, Some(9), "{killed}");
     let sent = bench.env.journal().into_iter().rev().find_map(|record| match record.event {
-        Event::Intended { request: Request { call: Call::Change(Change { act: Act::Kube(act), .. }), .. }, .. } => {
-            Some(act)
-        }
+        Event::Intended {
+            request: Request { call: Call::Change(Change { op: WriteOp::Kube(op), .. }), .. }, ..
+        } => Some(op),
         _ => None,
     });
-    let Some(KubeAct::Patch { object, patch, .. }) = sent else { panic!("{sent:?}") };
+    let Some(KubeWrite::Patch { object, patch, .. }) = sent else { panic!("{sent:?}") };
     cluster.kubectl(&[
         "patch",
         &object.kind.kind,

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use runbook_engine::compare;
 use runbook_engine::run::Actions as _;
+use runbook_language::plan::Runbook;
 use runbook_model::call::{
-    Act, Call, Change, Command, Effect, FileWant, FilesAct, KubeAct, KubeLook, Look, ObjectRef, Request, SshAct,
-    SshLook, Undo,
+    Call, Change, Command, Effect, FileWant, FilesWrite, KubeRead, KubeWrite, ObjectRef, ReadOp, Request, SshRead,
+    SshWrite, Undo, WriteOp,
 };
-use runbook_model::consent::Granted;
+use runbook_model::consent::GrantedPower;
 use runbook_model::event::{Event, Instance, Record};
 use runbook_model::manifest::Ask;
-use runbook_model::plan::Runbook;
 use serde_json::Value;
 
 use crate::catalog::Catalog;
@@ -70,7 +70,7 @@ pub(crate) struct Unused {
     pub(crate) plugin: String,
     /// How many powers were granted.
     pub(crate) granted: usize,
-    pub(crate) unused: Vec<Granted>,
+    pub(crate) unused: Vec<GrantedPower>,
 }
 
 /// What was granted to plugins from elsewhere and let no call pass in these records. A call counts also where it found nothing to do, with
@@ -93,13 +93,13 @@ pub(crate) fn unused(runbook: &Runbook, catalog: &Catalog, records: &[Record]) -
         for call in parts(&request.call).into_iter().chain([request.call.clone()]) {
             let request = Request { target: request.target.clone(), call };
             if let Some((by, ask)) = asks.of(instance, &request) {
-                used.insert((by.plugin.to_owned(), Granted::of(by.action, ask).to_string()));
+                used.insert((by.plugin.to_owned(), GrantedPower::of(by.action, ask).to_string()));
             }
         }
     }
     let of_plugin = |plugin: runbook_packs::lock::LockedPlugin| {
         let granted = plugin.granted.len();
-        let is_unused = |power: &Granted| !used.contains(&(plugin.name.clone(), power.to_string()));
+        let is_unused = |power: &GrantedPower| !used.contains(&(plugin.name.clone(), power.to_string()));
         let unused = plugin.granted.into_iter().filter(is_unused).collect();
         Unused { plugin: plugin.name.clone(), granted, unused }
     };
@@ -108,45 +108,45 @@ pub(crate) fn unused(runbook: &Runbook, catalog: &Catalog, records: &[Record]) -
 
 /// The commands of a call that need a grant each, as calls of their own.
 fn parts(call: &Call) -> Vec<Call> {
-    let look = |command: &Command| Call::Look(Look::Ssh(SshLook::Observe { commands: vec![command.clone()] }));
-    let act = |command: &Command, undo: &Undo| {
+    let read = |command: &Command| Call::Read(ReadOp::Ssh(SshRead::Observe { commands: vec![command.clone()] }));
+    let write = |command: &Command, undo: &Undo| {
         // Only what is irreversible is granted apart.
         let undo = match undo {
             Undo::Irreversible(_) => undo.clone(),
             Undo::Inverse { .. } | Undo::Request(_) | Undo::Harmless | Undo::ByHand(_) => Undo::Harmless,
         };
-        let act = Act::Ssh(SshAct::Run { pipeline: vec![command.clone()], done_when: None, undo });
-        Call::Change(Change { act, effect: Effect::default() })
+        let op = WriteOp::Ssh(SshWrite::Run { pipeline: vec![command.clone()], done_when: None, undo });
+        Call::Change(Change { op, effect: Effect::default() })
     };
     let inverse = |undo: &Undo| match undo {
         Undo::Inverse { command, only_if } => {
-            let back = act(command, &Undo::Harmless);
-            std::iter::once(back).chain(only_if.iter().map(|command| look(command))).collect()
+            let back = write(command, &Undo::Harmless);
+            std::iter::once(back).chain(only_if.iter().map(|command| read(command))).collect()
         }
         Undo::Request(_) | Undo::Harmless | Undo::Irreversible(_) | Undo::ByHand(_) => Vec::new(),
     };
     let pod = |pod: &ObjectRef, container: &Option<String>, argv: &Vec<String>| {
-        Call::Look(Look::Kube(KubeLook::Exec { pod: pod.clone(), container: container.clone(), argv: argv.clone() }))
+        Call::Read(ReadOp::Kube(KubeRead::Exec { pod: pod.clone(), container: container.clone(), argv: argv.clone() }))
     };
     let mut parts: Vec<Call> = match call {
-        Call::Look(Look::Ssh(SshLook::Observe { commands })) => commands.iter().map(look).collect(),
-        Call::Change(Change { act: Act::Ssh(SshAct::Run { pipeline, done_when, undo }), .. }) => {
-            let commands = pipeline.iter().map(|command| act(command, undo));
-            commands.chain(done_when.iter().map(|command| look(command))).chain(inverse(undo)).collect()
+        Call::Read(ReadOp::Ssh(SshRead::Observe { commands })) => commands.iter().map(read).collect(),
+        Call::Change(Change { op: WriteOp::Ssh(SshWrite::Run { pipeline, done_when, undo }), .. }) => {
+            let commands = pipeline.iter().map(|command| write(command, undo));
+            commands.chain(done_when.iter().map(|command| read(command))).chain(inverse(undo)).collect()
         }
-        Call::Change(Change { act: Act::Ssh(SshAct::Confirm { commit, revert, .. }), .. }) => {
-            vec![act(commit, &Undo::Harmless), act(revert, &Undo::Harmless)]
+        Call::Change(Change { op: WriteOp::Ssh(SshWrite::Confirm { commit, revert, .. }), .. }) => {
+            vec![write(commit, &Undo::Harmless), write(revert, &Undo::Harmless)]
         }
-        Call::Change(Change { act: Act::Ssh(SshAct::Http { undo, .. }), .. }) => inverse(undo),
-        Call::Change(Change { act: Act::Files(FilesAct { want: FileWant::File { validate, .. }, .. }), .. })
-            if !validate.is_empty() =>
-        {
-            vec![look(&Command { argv: validate.clone(), ..Command::default() })]
+        Call::Change(Change { op: WriteOp::Ssh(SshWrite::Http { undo, .. }), .. }) => inverse(undo),
+        Call::Change(Change {
+            op: WriteOp::Files(FilesWrite { want: FileWant::File { validate, .. }, .. }), ..
+        }) if !validate.is_empty() => {
+            vec![read(&Command { argv: validate.clone(), ..Command::default() })]
         }
-        Call::Change(Change { act: Act::Kube(KubeAct::Exec { pod: at, container, done_when, .. }), .. }) => {
+        Call::Change(Change { op: WriteOp::Kube(KubeWrite::Exec { pod: at, container, done_when, .. }), .. }) => {
             done_when.iter().map(|argv| pod(at, container, argv)).collect()
         }
-        Call::Look(_) | Call::Change(_) | Call::Note(_) => Vec::new(),
+        Call::Read(_) | Call::Change(_) | Call::Note(_) => Vec::new(),
     };
     if let Call::Change(change) = call {
         parts.extend(change.effect.undo_check.iter().flat_map(|check| check.calls()));

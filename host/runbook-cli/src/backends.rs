@@ -7,12 +7,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use async_trait::async_trait;
-use runbook_engine::backend::{Backend, CallContext};
-use runbook_engine::due::Due;
 use runbook_kube::{ClusterAccess, Dial, KubeBackend, KubeconfigSource, Origin, Stream, join_kubeconfigs};
-use runbook_model::call::{Act, Answer, CallError, Command, Finding, Look, Prior, Response, SshLook, Target};
-use runbook_model::plan::{Cluster, Host, Kubeconfig, Transport as HostTransport};
-use runbook_model::prepare;
+use runbook_language::plan::{Cluster, Host, Kubeconfig, Transport as HostTransport};
+use runbook_language::prepare;
+use runbook_model::call::{
+    Answer, CallError, ChangeOutcome, Command, Prior, ReadOp, Response, SshRead, Target, WriteOp,
+};
 use runbook_ssh::auth::Password;
 use runbook_ssh::backend::SshBackend;
 use runbook_ssh::r#become::Become;
@@ -21,6 +21,8 @@ use runbook_ssh::connect::{ConnectOptions, Endpoint, Later, connect};
 use runbook_ssh::local::LocalTransport;
 use runbook_ssh::machine::Connector;
 use runbook_ssh::transport::Transport;
+use runbook_traits::backend::DueNote;
+use runbook_traits::backend::{Backend, CallContext};
 use tokio::sync::OnceCell;
 
 use crate::session::read_text;
@@ -75,16 +77,16 @@ impl Backends {
 
 #[async_trait]
 impl Backend for Backends {
-    async fn look(&self, target: &Target, look: &Look, ctx: &CallContext) -> Response {
-        self.backend(target)?.look(target, look, ctx).await
+    async fn read(&self, target: &Target, read: &ReadOp, ctx: &CallContext) -> Response {
+        self.backend(target)?.read(target, read, ctx).await
     }
 
-    async fn prior(&self, target: &Target, act: &Act, ctx: &CallContext) -> Result<Prior, CallError> {
-        self.backend(target)?.prior(target, act, ctx).await
+    async fn prior(&self, target: &Target, op: &WriteOp, ctx: &CallContext) -> Result<Prior, CallError> {
+        self.backend(target)?.prior(target, op, ctx).await
     }
 
-    async fn act(&self, target: &Target, act: &Act, prior: &Prior, ctx: &CallContext) -> Response {
-        self.backend(target)?.act(target, act, prior, ctx).await
+    async fn write(&self, target: &Target, op: &WriteOp, prior: &Prior, ctx: &CallContext) -> Response {
+        self.backend(target)?.write(target, op, prior, ctx).await
     }
 
     fn keeps_order(&self, target: &Target) -> bool {
@@ -94,23 +96,23 @@ impl Backend for Backends {
     async fn find_outcome(
         &self,
         target: &Target,
-        act: &Act,
+        op: &WriteOp,
         prior: &Prior,
         ctx: &CallContext,
-    ) -> Result<Finding, CallError> {
-        self.backend(target)?.find_outcome(target, act, prior, ctx).await
+    ) -> Result<ChangeOutcome, CallError> {
+        self.backend(target)?.find_outcome(target, op, prior, ctx).await
     }
 
-    async fn take_charge(&self, target: &Target, act: &Act, ctx: &CallContext) -> Result<(), CallError> {
-        self.backend(target)?.take_charge(target, act, ctx).await
+    async fn adopt(&self, target: &Target, op: &WriteOp, ctx: &CallContext) -> Result<(), CallError> {
+        self.backend(target)?.adopt(target, op, ctx).await
     }
 
-    async fn due(&self, target: &Target, step: &str, ctx: &CallContext) -> Result<Option<Due>, CallError> {
+    async fn due(&self, target: &Target, step: &str, ctx: &CallContext) -> Result<Option<DueNote>, CallError> {
         self.backend(target)?.due(target, step, ctx).await
     }
 
-    async fn fulfilled(&self, target: &Target, due: &Due, ctx: &CallContext) -> Result<(), CallError> {
-        self.backend(target)?.fulfilled(target, due, ctx).await
+    async fn clear_due(&self, target: &Target, due: &DueNote, ctx: &CallContext) -> Result<(), CallError> {
+        self.backend(target)?.clear_due(target, due, ctx).await
     }
 
     async fn close(&self) {
@@ -318,10 +320,10 @@ impl Kubeconfigs {
         ctx: &CallContext,
     ) -> Result<(String, Origin), CallError> {
         let command = Command { argv: argv.to_vec(), privileged, timeout_ms: Some(60_000), ..Command::default() };
-        let look = Look::Ssh(SshLook::Observe { commands: vec![command] });
+        let read = ReadOp::Ssh(SshRead::Observe { commands: vec![command] });
         let mut failed = Vec::new();
         for host in hosts {
-            match self.machines.look(&Target::Machine(host.clone()), &look, ctx).await {
+            match self.machines.read(&Target::Machine(host.clone()), &read, ctx).await {
                 Ok(Answer::Outputs(outputs)) => match outputs.into_iter().next() {
                     Some(output) if output.exit.success() => {
                         let text = output.stdout.lossy().into_owned();

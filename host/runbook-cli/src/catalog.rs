@@ -6,12 +6,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use runbook_engine::run::Actions;
+use runbook_language::diagnostic::name_help;
+use runbook_language::parse::{Mentions, PackMention};
 use runbook_model::consent::Consent;
-use runbook_model::diagnostic::name_help;
 use runbook_model::event::PluginPin;
 use runbook_model::manifest::{Action, Manifest};
 use runbook_model::pack_source::PackSource;
-use runbook_model::parse::{Mentions, PackMention};
 use runbook_packs::MAX_COMPONENT;
 use runbook_packs::lock::LOCK;
 use runbook_packs::pack::Pack;
@@ -299,7 +299,7 @@ impl Actions for Catalog {
     }
 }
 
-impl runbook_model::parse::Catalog for Catalog {
+impl runbook_language::parse::Catalog for Catalog {
     fn manifest(&self, plugin: &str) -> Option<&Manifest> {
         self.plugins.get(plugin).map(|loaded| &loaded.manifest)
     }

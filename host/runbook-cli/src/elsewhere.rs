@@ -4,11 +4,11 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use runbook_model::consent::Granted;
-use runbook_model::diagnostic::Diagnostic;
+use runbook_language::diagnostic::Diagnostic;
+use runbook_language::parse::PackMention;
+use runbook_language::plan::{Runbook, Step, Uses};
+use runbook_model::consent::GrantedPower;
 use runbook_model::pack_source::{PackSource, Reference};
-use runbook_model::parse::PackMention;
-use runbook_model::plan::{Runbook, Step, Uses};
 use runbook_packs::allowed_signers::AllowedSigners;
 use runbook_packs::image::Digest;
 use runbook_packs::layout;
@@ -215,12 +215,12 @@ pub(crate) fn uses(
     signer: impl Fn(&str, &Pack) -> Result<String, CliError>,
 ) -> Result<Vec<Use>, CliError> {
     let Some(beside) = catalog.beside() else { return Ok(Vec::new()) };
-    let mut asked: BTreeMap<String, Vec<Granted>> = BTreeMap::new();
+    let mut asked: BTreeMap<String, Vec<GrantedPower>> = BTreeMap::new();
     walk(runbook, &mut |step: &Step| {
         let Uses::Action { plugin, action } = &step.uses else { return };
         let Some(loaded) = catalog.origin(plugin).and_then(|_| catalog.loaded(plugin)) else { return };
         let powers = asked.entry(plugin.clone()).or_default();
-        let of_action = loaded.manifest.action(action).map(Granted::of_action).unwrap_or_default();
+        let of_action = loaded.manifest.action(action).map(GrantedPower::of_action).unwrap_or_default();
         for power in of_action {
             if !powers.contains(&power) {
                 powers.push(power);

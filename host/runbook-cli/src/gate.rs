@@ -8,8 +8,8 @@ use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use runbook_engine::run::{Actions, Choice, Gate, Picked, Verdict};
+use runbook_language::plan::{Confirm, Runbook, Uses};
 use runbook_model::history::History;
-use runbook_model::plan::{Confirm, Runbook, Uses};
 use tokio_util::sync::CancellationToken;
 
 use crate::display::{Live, Styles, hint, safe};

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
 use std::process::{Command, Stdio};
 
-use runbook_model::expr::{self, Scope};
-use runbook_model::plan::{InputDef, InputFrom, InputType, Runbook};
-use runbook_model::{prepare, resolve, text};
+use runbook_language::expr::{self, Scope};
+use runbook_language::plan::{InputDef, InputFrom, InputType, Runbook};
+use runbook_language::{prepare, resolve};
+use runbook_model::text;
 use serde_json::Value;
 
 use crate::prompts;
@@ -41,7 +42,7 @@ pub(crate) fn read(
     folder: &str,
     home: &str,
 ) -> BTreeMap<String, Result<String, String>> {
-    let places = runbook_model::inputs::to_read(&runbook.inputs, &values.given);
+    let places = runbook_language::inputs::to_read(&runbook.inputs, &values.given);
     let mut opened = of_bundle();
     opened.extend(values.secrets.clone());
     places

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use runbook_engine::backend::Backend as _;
 use runbook_engine::drill::{Drill, Faults};
 use runbook_engine::journal::{Journal, JournalError, Start, Watcher};
 use runbook_engine::receipts::Receipts;
@@ -14,13 +13,14 @@ use runbook_engine::secrets::Keyring;
 use runbook_engine::shared::Shared;
 use runbook_engine::unasked::Unasked;
 use runbook_engine::vault::Vault;
-use runbook_model::call::{Act, Change, SshAct, Target};
+use runbook_language::plan::Runbook;
+use runbook_model::call::{Change, SshWrite, Target, WriteOp};
 use runbook_model::event::Verb;
 use runbook_model::exit_code;
 use runbook_model::history::History;
-use runbook_model::plan::Runbook;
 use runbook_model::redact::Redactor;
 use runbook_ssh::connect::ConnectOptions;
+use runbook_traits::backend::Backend as _;
 use tokio::signal::unix::Signal;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -128,7 +128,7 @@ impl Launch {
         let start = Start::after(&self.past);
         self.watchers.extend(self.faults.watcher());
         let journal = Journal::new(self.file, start, redactor.clone(), self.watchers);
-        let backend: Arc<dyn runbook_engine::backend::Backend> = match self.faults.is_empty() {
+        let backend: Arc<dyn runbook_traits::backend::Backend> = match self.faults.is_empty() {
             true if self.unasked => Arc::new(Unasked { here: Arc::clone(&backends) as _ }),
             true => Arc::clone(&backends) as _,
             false => Arc::new(Drill::new(Arc::clone(&backends) as _, journal.clone(), self.faults)),
@@ -207,7 +207,9 @@ impl Launched {
 fn follow(inventory: &mut Inventory, past: &History) {
     for entry in &past.stack {
         let Target::Machine(name) = &entry.request.target else { continue };
-        let Some(Change { act: Act::Ssh(SshAct::Confirm { addresses, .. }), .. }) = entry.change() else { continue };
+        let Some(Change { op: WriteOp::Ssh(SshWrite::Confirm { addresses, .. }), .. }) = entry.change() else {
+            continue;
+        };
         let Some(host) = inventory.hosts.get_mut(name) else { continue };
         for address in addresses {
             if !host.addresses.contains(address) {

@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use runbook_engine::backend::{Runs, Standing};
 use runbook_engine::journal;
+use runbook_language::plan::{Kubeconfig, Transport};
 use runbook_model::delta::sha256;
 use runbook_model::event::Event;
-use runbook_model::plan::{Kubeconfig, Transport};
+use runbook_traits::backend::{RunLiveness, RunRegistry};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
@@ -140,24 +140,24 @@ fn is_at_work(folder: &Path) -> bool {
 /// The runs of this controller, as its disk tells.
 pub(crate) struct Disk;
 
-impl Runs for Disk {
-    fn standing(&self, run: &str, session: u32) -> Standing {
+impl RunRegistry for Disk {
+    fn liveness(&self, run: &str, session: u32) -> RunLiveness {
         // A target says what it likes: a path, too. What is no run here is looked for nowhere.
         if !runs_dir::exists(run) {
-            return Standing::Foreign;
+            return RunLiveness::Foreign;
         }
         let (Ok(root), Ok(history)) = (runs_dir::root(), runs_dir::history(run)) else {
-            return Standing::Foreign;
+            return RunLiveness::Foreign;
         };
         // A later session than those that are known here belongs to who has a copy of this run.
         if session == 0 || session > history.state.sessions() {
-            return Standing::Foreign;
+            return RunLiveness::Foreign;
         }
         // After its journal: who begins to work on it now finds that its lease is gone, or changes that before it is taken over.
         if is_at_work(&root.join(run)) || has_process(run) {
-            return Standing::AtWork;
+            return RunLiveness::Running;
         }
-        if history.state.holds_targets() { Standing::Unfinished } else { Standing::Over }
+        if history.state.holds_targets() { RunLiveness::Unfinished } else { RunLiveness::Over }
     }
 }
 
@@ -194,7 +194,7 @@ fn targets(inventory: &Inventory, used: &Used) -> Vec<Held> {
     for name in &used.clusters {
         let Some(cluster) = inventory.clusters.get(name) else { continue };
         let place = match &cluster.kubeconfig {
-            Kubeconfig::File(path) => runbook_model::prepare::absolute(path, &inventory.folder, &inventory.home),
+            Kubeconfig::File(path) => runbook_language::prepare::absolute(path, &inventory.folder, &inventory.home),
             Kubeconfig::Host { hosts, command, .. } => format!("{}: {}", hosts.join(","), command.join(" ")),
         };
         let context = cluster.context.as_deref().unwrap_or_default();

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use runbook_engine::backend::{Backend as _, CallContext, NoRuns, Secrets, Silent};
-use runbook_model::call::{Look, Response, Target};
+use runbook_model::call::{ReadOp, Response, Target};
 use runbook_model::redact::Redactor;
 use runbook_ssh::connect::ConnectOptions;
+use runbook_traits::backend::{Backend as _, CallContext, NoProgress, NoRuns, Secrets};
 use tokio_util::sync::CancellationToken;
 
 use crate::backends::{Backends, Inventory};
@@ -31,24 +31,24 @@ impl Looks {
     }
 
     /// Looks at one of them. An answer is as it came; an error is for people, so it has no secrets.
-    pub(crate) async fn look(&self, target: &Target, look: &Look, deadline: Instant) -> Response {
+    pub(crate) async fn read(&self, target: &Target, read: &ReadOp, deadline: Instant) -> Response {
         let context = CallContext {
             deadline,
             cancel: CancellationToken::new(),
             read_only: true,
             secrets: Arc::clone(&self.secrets),
             passwords: Arc::clone(&self.secrets),
-            progress: Arc::new(Silent),
+            progress: Arc::new(NoProgress),
             artifacts: std::env::temp_dir(),
             jail: None,
             field_manager: "runbook".to_owned(),
             mark: None,
             origin: None,
             runs: Arc::new(NoRuns),
-            behind_changes: false,
+            after_changes: false,
             checks_last_change: false,
         };
-        self.backends.look(target, look, &context).await.map_err(|error| self.redactor.error(error))
+        self.backends.read(target, read, &context).await.map_err(|error| self.redactor.error(error))
     }
 
     /// Ends the connections. One that doesn't say goodbye is left behind.
@@ -61,7 +61,7 @@ impl Looks {
 mod tests {
     use std::collections::BTreeMap;
 
-    use runbook_model::call::FilesLook;
+    use runbook_model::call::FilesRead;
 
     use super::*;
 
@@ -78,9 +78,9 @@ mod tests {
         };
         let secret = "hunter2-hunter2".to_owned();
         let looks = Looks::new(inventory, Secrets(BTreeMap::from([("token".to_owned(), secret.clone())])));
-        let look = Look::Files(FilesLook::Stat { path: "/x".to_owned() });
+        let read = ReadOp::Files(FilesRead::Stat { path: "/x".to_owned() });
         let error = looks
-            .look(&Target::Machine(secret), &look, Instant::now() + GOODBYE)
+            .read(&Target::Machine(secret), &read, Instant::now() + GOODBYE)
             .await
             .expect_err("nobody has it")
             .to_string();

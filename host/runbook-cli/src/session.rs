@@ -7,18 +7,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use runbook_engine::backend::Secrets;
 use runbook_engine::run::Header;
 use runbook_engine::scope::Inputs;
-use runbook_model::diagnostic::{Diagnostic, has_errors, render_all};
+use runbook_language::diagnostic::{Diagnostic, has_errors, render_all};
+use runbook_language::expr::{ExprError, RunView, Scope, syntax};
+use runbook_language::parse::{self, Component, Document, Mentions, PackMention};
+use runbook_language::plan::{Become as Elevation, BecomeMethod, InputType, Runbook, Step, Uses};
+use runbook_language::resolve;
 use runbook_model::event::PluginPin;
-use runbook_model::expr::{ExprError, RunView, Scope, syntax};
-use runbook_model::parse::{self, Component, Document, Mentions, PackMention};
-use runbook_model::plan::{Become as Elevation, BecomeMethod, InputType, Runbook, Step, Uses};
 use runbook_model::redact::SHORTEST;
-use runbook_model::{resolve, text};
+use runbook_model::text;
 use runbook_ssh::auth::Password;
 use runbook_ssh::r#become::Become;
+use runbook_traits::backend::Secrets;
 use serde_json::{Map, Value};
 
 use crate::args;
@@ -60,14 +61,14 @@ pub(crate) struct Session {
 
 /// Reads files for the language: inventories and included runbooks.
 struct Disk {
-    looks: Look,
+    looks: ReadOp,
     /// All that was found.
     found: RefCell<BTreeSet<String>>,
 }
 
 /// Whether the files are looked at that steps name: sources, templates, manifests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Look {
+pub(crate) enum ReadOp {
     /// They are not.
     No,
     /// They must be there, or be made by a step above.
@@ -83,8 +84,8 @@ impl parse::Files for Disk {
         Ok(text)
     }
 
-    fn look(&self, path: &str) -> Result<(), String> {
-        if self.looks == Look::No {
+    fn check_exists(&self, path: &str) -> Result<(), String> {
+        if self.looks == ReadOp::No {
             return Ok(());
         }
         let named = path;
@@ -105,7 +106,7 @@ impl parse::Files for Disk {
     }
 
     fn is_strict(&self) -> bool {
-        self.looks == Look::Strictly
+        self.looks == ReadOp::Strictly
     }
 }
 
@@ -121,8 +122,8 @@ pub(crate) fn read_text(file: &Path) -> Result<String, String> {
 }
 
 /// Reads and checks a runbook; shows its mistakes.
-pub(crate) fn load(file: &Path, look: Look) -> Result<Loaded, CliError> {
-    let (loaded, mut diagnostics) = check(file, look)?;
+pub(crate) fn load(file: &Path, read: ReadOp) -> Result<Loaded, CliError> {
+    let (loaded, mut diagnostics) = check(file, read)?;
     // Advice on scripts is for `validate`: a nightly `drift` that finds nothing prints nothing.
     diagnostics.retain(|diagnostic| diagnostic.code != parse::HIDDEN_EXIT_CODE);
     show(&diagnostics);
@@ -133,7 +134,7 @@ pub(crate) fn load(file: &Path, look: Look) -> Result<Loaded, CliError> {
 }
 
 /// Reads and checks a runbook.
-pub(crate) fn check(file: &Path, look: Look) -> Result<(Option<Loaded>, Vec<Diagnostic>), CliError> {
+pub(crate) fn check(file: &Path, read: ReadOp) -> Result<(Option<Loaded>, Vec<Diagnostic>), CliError> {
     let bytes = std::fs::read(file).map_err(|error| {
         let error = CliError::usage(format!("{}: {error}", file.display()));
         if file.exists() { error } else { error.hint("give the path of a runbook, such as runbooks/quickstart.toml") }
@@ -146,7 +147,7 @@ pub(crate) fn check(file: &Path, look: Look) -> Result<(Option<Loaded>, Vec<Diag
         .ok_or_else(|| CliError::usage(format!("{} has no folder", file.display())))?;
     let home = home();
     let document = Document::parse(&file.to_string_lossy(), text);
-    let disk = Disk { looks: look, found: RefCell::default() };
+    let disk = Disk { looks: read, found: RefCell::default() };
     let catalog = Catalog::of(&document.mentions(&disk), file)?;
     let (runbook, diagnostics) = document.load(&disk, &catalog);
     let (folder, files) = (folder.to_string_lossy().into_owned(), disk.found.into_inner());
@@ -165,8 +166,8 @@ pub(crate) fn show(diagnostics: &[Diagnostic]) {
 pub(crate) async fn prepare(args: &args::Inputs) -> Result<Session, CliError> {
     // A file of a step that is left out may be missing.
     let is_whole = [&args.only, &args.tags, &args.skip_tags].into_iter().all(Vec::is_empty) && args.from.is_none();
-    let look = if is_whole { Look::Yes } else { Look::No };
-    let loaded = load(&args.file, look)?;
+    let read = if is_whole { ReadOp::Yes } else { ReadOp::No };
+    let loaded = load(&args.file, read)?;
     check_selection(&loaded.runbook, args)?;
     let values = Values { given: args.vars.iter().cloned().collect(), ..Values::default() };
     let selection = Selection { only: selected(&loaded.runbook, args)?, from: args.from.clone() };
@@ -175,7 +176,7 @@ pub(crate) async fn prepare(args: &args::Inputs) -> Result<Session, CliError> {
 
 /// The same with names in place of secrets, for what is read where nobody opens them.
 pub(crate) async fn prepare_without_secrets(file: &Path, vars: &[(String, String)]) -> Result<Session, CliError> {
-    let loaded = load(file, Look::Yes)?;
+    let loaded = load(file, ReadOp::Yes)?;
     let secrets = loaded.runbook.inputs.iter().filter(|input| input.kind == InputType::Secret);
     let secrets = secrets.map(|input| (input.name.clone(), format!("the secret {}", input.name))).collect();
     let values = Values { given: vars.iter().cloned().collect(), secrets };
@@ -216,7 +217,7 @@ async fn complete(loaded: Loaded, values: &Values, selection: Selection, file: &
     // Before anybody is asked for a secret.
     elsewhere::consent(&runbook, &mut catalog)?;
     let read = inputs::read(&runbook, values, &folder, &home);
-    let resolved = runbook_model::inputs::resolve(&runbook.inputs, &values.given, &read).map_err(|diagnostics| {
+    let resolved = runbook_language::inputs::resolve(&runbook.inputs, &values.given, &read).map_err(|diagnostics| {
         show(&diagnostics);
         CliError::after_diagnostics(file, diagnostics.len())
     })?;
@@ -555,7 +556,7 @@ on = "nas"
 with = { path = "/etc/db", content = "{{ inputs.pw2 }}", mode = "0600" }
 "#;
         std::fs::write(&file, format!("schema = 1\nname = \"x\"\n{inputs}{text}")).expect("it is ours");
-        let runbook = load(&file, Look::No).expect("it has no mistakes").runbook;
+        let runbook = load(&file, ReadOp::No).expect("it has no mistakes").runbook;
         let logins = secrets_of_logins(&runbook).expect("it can be told");
         assert_eq!(logins.iter().collect::<Vec<_>>(), ["pw", "root"]);
     }

@@ -15,26 +15,28 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use common::{Catalog, Included, Person};
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use fakes::{Functions, World};
-use runbook_engine::backend::Secrets;
-use runbook_engine::broker::{Broker, Mode, Pulse, Setup, targets};
+use runbook_engine::broker::{Mode, Pulse, Setup, StepBroker, targets};
 use runbook_engine::journal::{self, Journal, Watcher};
-use runbook_engine::plugin::Road as _;
 use runbook_engine::run::{Actions as _, Engine};
 use runbook_engine::scope::Inputs;
 use runbook_engine::shared::Shared;
+use runbook_language::plan::Runbook;
 use runbook_model::call::{
-    Act, Attributes, Call, Change, Content, Effect, FileWant, FilesAct, FilesLook, Look, Request, Target, Text,
+    Attributes, Call, Change, Content, Effect, FileWant, FilesRead, FilesWrite, ReadOp, Request, Target, Text, WriteOp,
 };
 use runbook_model::consent::Consent;
 use runbook_model::event::{Instance, Record, Verb};
-use runbook_model::grant::{Grants, Terms};
-use runbook_model::plan::{Allow, Runbook};
+use runbook_model::grant::Allow;
+use runbook_model::grant::{GrantTerms, Grants};
 use runbook_model::redact::Redactor;
+use runbook_traits::backend::Secrets;
+use runbook_traits::plugin::Broker as _;
 use serde_json::json;
 use tokio::runtime::Runtime;
+
+use common::{Catalog, Included, Person};
+use fakes::{Functions, World};
 
 /// As the display does: looks at each record.
 #[derive(Default)]
@@ -75,11 +77,11 @@ fn instance() -> Instance {
     Instance { step: "configure".into(), host: Some("n1".into()), item: None }
 }
 
-fn broker(shared: &Arc<Shared>) -> Arc<Broker> {
+fn broker(shared: &Arc<Shared>) -> Arc<StepBroker> {
     let catalog = Catalog::default();
     let (action, _) = catalog.action("t", "write").expect("it is there");
     let roles = vec![("host".to_owned(), vec!["n1".to_owned()])];
-    let grants = Grants::new(Terms {
+    let grants = Grants::new(GrantTerms {
         targets: &targets(&roles, None),
         action,
         inputs: &json!({"path": "/f"}),
@@ -87,7 +89,7 @@ fn broker(shared: &Arc<Shared>) -> Arc<Broker> {
         allow: &Allow::Unsaid,
         consent: Consent::Implied,
     });
-    Broker::new(Setup {
+    StepBroker::new(Setup {
         shared: Arc::clone(shared),
         world: Arc::clone(&shared.backend),
         instance: instance(),
@@ -109,14 +111,14 @@ fn n1() -> Target {
 }
 
 fn read() -> Request {
-    Request { target: n1(), call: Call::Look(Look::Files(FilesLook::Read { path: "/f".into(), limit: 16 << 20 })) }
+    Request { target: n1(), call: Call::Read(ReadOp::Files(FilesRead::Read { path: "/f".into(), limit: 16 << 20 })) }
 }
 
 fn write(content: String) -> Request {
     let content = Content::Text(Text::plain(content));
     let want = FileWant::File { content, attributes: Attributes::default(), validate: Vec::new() };
-    let act = Act::Files(FilesAct { path: "/f".into(), want });
-    Request { target: n1(), call: Call::Change(Change { act, effect: Effect::default() }) }
+    let op = WriteOp::Files(FilesWrite { path: "/f".into(), want });
+    Request { target: n1(), call: Call::Change(Change { op, effect: Effect::default() }) }
 }
 
 fn calls(criterion: &mut Criterion) {
@@ -136,17 +138,17 @@ fn calls(criterion: &mut Criterion) {
             group.bench_function(format!("{kind}, {name}"), |bencher| {
                 bencher.iter_custom(|count| {
                     runtime.block_on(async {
-                        let road = broker(&shared);
+                        let broker = broker(&shared);
                         let started = Instant::now();
                         for number in 0..count {
                             let mut request = request.clone();
-                            if let ("change", Call::Change(Change { act: Act::Files(act), .. })) =
+                            if let ("change", Call::Change(Change { op: WriteOp::Files(op), .. })) =
                                 (kind, &mut request.call)
-                                && let FileWant::File { content: Content::Text(text), .. } = &mut act.want
+                                && let FileWant::File { content: Content::Text(text), .. } = &mut op.want
                             {
                                 text.0.push(runbook_model::call::TextPart::Plain(format!("{number}\n")));
                             }
-                            road.call(request).await.expect("an answer");
+                            broker.call(request).await.expect("an answer");
                         }
                         journal.seen().await;
                         started.elapsed()

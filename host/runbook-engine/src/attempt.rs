@@ -10,14 +10,14 @@ use std::sync::Arc;
 
 use runbook_model::call::CallError;
 use runbook_model::event::{Event, StepOutcome};
-use runbook_model::history::Heard;
+use runbook_model::history::CallResult;
 use runbook_model::state::may_have_changed;
+use runbook_traits::plugin::PluginError;
 
-use crate::broker::{Broker, Mode, Pulse};
+use crate::broker::{Mode, Pulse, StepBroker};
 use crate::clock;
 use crate::deferred::Deferred;
 use crate::journal::JournalError;
-use crate::plugin::PluginError;
 use crate::prefetch::{Role, Turn};
 use crate::resume::Replay;
 use crate::undo;
@@ -40,7 +40,7 @@ struct Going {
     /// What was to be carried out at the end of an attempt may not have been.
     is_open: bool,
     /// What waits for the end of the block or run.
-    later: Vec<(Arc<Broker>, Deferred)>,
+    later: Vec<(Arc<StepBroker>, Deferred)>,
 }
 
 impl Going {
@@ -89,17 +89,17 @@ impl Task<'_> {
             going.pulse.begin(replay.first(), replay.began_at());
         }
         let replay = going.replay.clone();
-        let road = self.road(going.role(), Mode::Apply, deadline, Arc::clone(&going.pulse), replay.clone());
-        let converged = self.plugins.converge(self.call(&road, deadline)).await;
-        road.wait_for_changes().await;
+        let broker = self.broker_with(going.role(), Mode::Apply, deadline, Arc::clone(&going.pulse), replay.clone());
+        let converged = self.plugins.converge(self.call(&broker, deadline)).await;
+        broker.wait_for_changes().await;
         if let Some((call, why)) = replay.as_ref().and_then(|replay| replay.diverged()) {
             return Err(Broke::Diverged { call, why });
         }
         // What was deferred runs however the step ended; it gets time of its own. Where the step is unwound, its time comes on the way.
         let unwinds = self.unwinds && converged.is_err() && !more;
-        let finished = if unwinds { Ok(()) } else { self.finish(&road, going).await };
+        let finished = if unwinds { Ok(()) } else { self.finish(&broker, going).await };
         going.is_open = unwinds || finished.is_err();
-        let tally = road.tally();
+        let tally = broker.tally();
         going.changed |= tally.changed + tally.repeated > 0;
         if let Some(why) = tally.stuck {
             return Err(Broke::Stuck(why));
@@ -110,11 +110,11 @@ impl Task<'_> {
         }
         finished.map_err(|error| if tally.lost { Broke::Lost(error.into()) } else { error.into() })?;
         let secrets = self.secret_outputs();
-        let outputs = road.with_references(&secrets, outputs).await?;
+        let outputs = broker.with_references(&secrets, outputs).await?;
         if tally.changed > 0 {
             self.check(going.role()).await?;
         }
-        self.verify(going, &road, deadline).await?;
+        self.verify(going, &broker, deadline).await?;
         let outcome = if going.changed { StepOutcome::Changed } else { StepOutcome::Unchanged };
         Ok(Finished { secrets, ..Finished::of(outcome, Outputs::Known(outputs)) })
     }
@@ -178,10 +178,10 @@ impl Task<'_> {
     async fn diverged(&self, going: &mut Going, call: u32, why: String) -> Result<(), Finished> {
         let failed = |error: &dyn std::fmt::Display| Finished::without_outputs(StepOutcome::Failed, error.to_string());
         let changed = self.past().is_some_and(|past| {
-            past.tape
+            past.call_log
                 .0
                 .values()
-                .any(|taped| matches!(&taped.what, Heard::Changed(response) if may_have_changed(response)))
+                .any(|recorded| matches!(&recorded.what, CallResult::Changed(response) if may_have_changed(response)))
         });
         if changed {
             let text = format!(
@@ -204,9 +204,9 @@ impl Task<'_> {
     }
 
     /// Carries out what was deferred to the end of the step; what waits longer goes along.
-    async fn finish(&self, road: &Arc<Broker>, going: &mut Going) -> Result<(), CallError> {
-        let (later, finished) = road.finish().await;
-        going.later.extend(later.into_iter().map(|deferred| (Arc::clone(road), deferred)));
+    async fn finish(&self, broker: &Arc<StepBroker>, going: &mut Going) -> Result<(), CallError> {
+        let (later, finished) = broker.finish().await;
+        going.later.extend(later.into_iter().map(|deferred| (Arc::clone(broker), deferred)));
         finished
     }
 

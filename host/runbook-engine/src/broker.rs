@@ -1,6 +1,6 @@
 //! The one road that every capability call takes: grant, mode, journal, backend, redaction.
 //!
-//! A [`Broker`] stands for one attempt of one instance of a step. In apply, observations and changes go to the world, a change
+//! A [`StepBroker`] stands for one attempt of one instance of a step. In apply, observations and changes go to the world, a change
 //! only after its intent is durable. In a plan or a check of convergence, observations go to the world through the overlay,
 //! and changes go into the overlay. What the journal already knows of an attempt is answered from there.
 
@@ -17,20 +17,20 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use runbook_model::call::{
-    Act, Answer, Call, CallError, FilesAct, Look, Outcome, Request, Response, Target, Timing, Verdict,
+    Answer, Call, CallError, FilesWrite, Outcome, ReadOp, Request, Response, Target, Timing, Verdict, WriteOp,
 };
 use runbook_model::event::Instance;
-use runbook_model::grant::{Grants, Passed, Refused};
-use runbook_model::history::{Heard, Taped};
-use runbook_model::overlay::{Overlay, Seen};
-use runbook_model::plan::NeedsReceipt;
+use runbook_model::grant::NeedsReceipt;
+use runbook_model::grant::{Clearance, Denial, Grants};
+use runbook_model::history::{CallResult, RecordedCall};
+use runbook_model::overlay::{Overlay, OverlayRead};
 use runbook_model::{contents, delta};
+use runbook_traits::backend::{Backend, CallContext, CallOrigin, ChangeMark};
+use runbook_traits::plugin::Broker;
 use tokio::sync::RwLock;
 use tokio_util::sync::CancellationToken;
 
-use crate::backend::{Backend, CallContext, Mark, Origin};
 use crate::clock;
-use crate::plugin::Road;
 use crate::prefetch::{Role, StepBackend};
 use crate::quorum;
 use crate::resume::{Replay, Replayed};
@@ -58,7 +58,7 @@ pub enum Mode {
 }
 
 /// One attempt of one instance of a step.
-pub struct Broker {
+pub struct StepBroker {
     pub(crate) shared: Arc<Shared>,
     pub(crate) world: StepBackend,
     pub(crate) instance: Instance,
@@ -116,7 +116,7 @@ pub struct Setup {
     pub quorum_lost: Option<String>,
 }
 
-impl Broker {
+impl StepBroker {
     /// A road for one attempt.
     pub fn new(setup: Setup) -> Arc<Self> {
         Self::going_on(setup, None)
@@ -228,10 +228,10 @@ impl Broker {
         self.pulse.acts.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn passes(&self, request: &Request) -> Result<Passed, CallError> {
+    pub(crate) fn passes(&self, request: &Request) -> Result<Clearance, CallError> {
         let strange = request.secrets().into_iter().find(|name| !lock(&self.secrets).names.contains(name));
         let checked = match strange {
-            Some(name) => Err(Refused(format!("the step was not given the secret `{name}`"))),
+            Some(name) => Err(Denial(format!("the step was not given the secret `{name}`"))),
             None => self.grants.check(request),
         };
         checked.map_err(|refused| CallError::Denied(refused.0))
@@ -249,7 +249,7 @@ impl Broker {
             artifacts: self.shared.artifacts.clone(),
             jail,
             field_manager: format!("runbook-{}", self.instance.step.replace('/', "-")),
-            mark: change.map(|record| Mark {
+            mark: change.map(|record| ChangeMark {
                 run: self.shared.run.clone(),
                 session: self.shared.session(),
                 record,
@@ -257,73 +257,73 @@ impl Broker {
                 owner: self.shared.owner.clone(),
                 due: self.shared.dues.after(&self.instance),
             }),
-            origin: Some(Origin { instance: self.instance.clone(), call, is_undo: false }),
+            origin: Some(CallOrigin { instance: self.instance.clone(), call, is_undo: false }),
             runs: Arc::clone(&self.shared.runs),
-            behind_changes: false,
+            after_changes: false,
             checks_last_change: false,
         }
     }
 
-    async fn look(&self, call: u32, target: Target, look: Look, jail: Option<String>) -> Response {
+    async fn read(&self, call: u32, target: Target, read: ReadOp, jail: Option<String>) -> Response {
         let started = clock::now();
         let seen = match &self.mode {
-            Mode::Apply => Seen::Through,
-            Mode::Plan(overlay) | Mode::Check(overlay) => lock(overlay).look(&target, &look),
+            Mode::Apply => OverlayRead::Through,
+            Mode::Plan(overlay) | Mode::Check(overlay) => lock(overlay).read(&target, &read),
         };
         let response = match seen {
-            Seen::Answer(response) => response,
-            seen @ (Seen::Through | Seen::Merge) => {
-                let response = self.world.look(&target, &look, &self.context(jail, call, None)).await;
-                let response = self.secrets_of_look(&look, response).await;
+            OverlayRead::Answer(response) => response,
+            seen @ (OverlayRead::Through | OverlayRead::Merge) => {
+                let response = self.world.read(&target, &read, &self.context(jail, call, None)).await;
+                let response = self.secrets_of_look(&read, response).await;
                 let response = self.redact(response);
                 match (&self.mode, seen) {
-                    (Mode::Plan(overlay) | Mode::Check(overlay), Seen::Merge) => {
-                        lock(overlay).merge(&target, &look, response)
+                    (Mode::Plan(overlay) | Mode::Check(overlay), OverlayRead::Merge) => {
+                        lock(overlay).merge(&target, &read, response)
                     }
                     _ => response,
                 }
             }
         };
         self.count_answer(&target, &response);
-        self.looked(call, Request { target, call: Call::Look(look) }, &response, started).await?;
+        self.looked(call, Request { target, call: Call::Read(read) }, &response, started).await?;
         response
     }
 
     /// Answers a call as it was answered before.
-    async fn again(&self, call: u32, request: Request, taped: Taped) -> Response {
-        self.pulse.now_ms.store(taped.at, Ordering::Relaxed);
-        match (taped.what, request.call) {
-            (Heard::Looked { response, .. }, _) if contents::is_missing_in(&response) => Err(content_is_missing()),
-            (Heard::Looked { response, .. }, _) => {
+    async fn again(&self, call: u32, request: Request, recorded: RecordedCall) -> Response {
+        self.pulse.now_ms.store(recorded.at, Ordering::Relaxed);
+        match (recorded.what, request.call) {
+            (CallResult::Looked { response, .. }, _) if contents::is_missing_in(&response) => Err(content_is_missing()),
+            (CallResult::Looked { response, .. }, _) => {
                 self.hold_again(&response);
                 response
             }
-            (Heard::Denied(reason), what) => {
+            (CallResult::Denied(reason), what) => {
                 self.was_denied(&Request { target: request.target, call: what }, &reason);
                 Err(CallError::Denied(reason))
             }
-            (Heard::Changed(response), Call::Change(change)) => {
+            (CallResult::Changed(response), Call::Change(change)) => {
                 self.hold_again(&response);
                 self.count(&change, &response);
                 response
             }
-            (Heard::Unchanged, Call::Change(change)) => Ok(already(&change.act)),
-            (Heard::Deferred, Call::Change(change)) => {
-                let answer = deferred(&change.act);
+            (CallResult::Unchanged, Call::Change(change)) => Ok(already(&change.op)),
+            (CallResult::Deferred, Call::Change(change)) => {
+                let answer = deferred(&change.op);
                 lock(&self.tally).deferred.push(Deferred { call, target: request.target, change });
                 Ok(answer)
             }
-            (Heard::InDoubt, Call::Change(change)) => self.find_outcome(call, request.target, change).await,
+            (CallResult::InDoubt, Call::Change(change)) => self.find_outcome(call, request.target, change).await,
             (
-                Heard::Changed(_) | Heard::Unchanged | Heard::Deferred | Heard::InDoubt,
-                Call::Look(_) | Call::Note(_),
+                CallResult::Changed(_) | CallResult::Unchanged | CallResult::Deferred | CallResult::InDoubt,
+                Call::Read(_) | Call::Note(_),
             ) => Err(CallError::Failed("internal error: a look was recorded as a change".to_owned())),
         }
     }
 }
 
 #[async_trait]
-impl Road for Broker {
+impl Broker for StepBroker {
     async fn call(&self, mut request: Request) -> Response {
         let call = self.pulse.next();
         if let Some(user) = &self.as_user {
@@ -333,7 +333,7 @@ impl Road for Broker {
             match replay.answer(call, &request, &self.shared.redactor) {
                 Replayed::Live => {}
                 Replayed::Said => return Ok(Answer::Unit),
-                Replayed::Heard(taped) => return Box::pin(self.again(call, request, *taped)).await,
+                Replayed::Heard(recorded) => return Box::pin(self.again(call, request, *recorded)).await,
                 Replayed::Diverged(why) => return Err(CallError::Failed(format!("the replay broke off: {why}"))),
             }
         }
@@ -350,9 +350,9 @@ impl Road for Broker {
         }
         let Request { target, call: what } = request;
         match what {
-            Call::Look(look) => {
-                let (asked, of_file) = (target.clone(), matches!(look, Look::Files(_)));
-                match self.look(call, target, look, jail).await {
+            Call::Read(read) => {
+                let (asked, of_file) = (target.clone(), matches!(read, ReadOp::Files(_)));
+                match self.read(call, target, read, jail).await {
                     Ok(answer) => Ok(answer),
                     // What is planned at a path answers for itself: this is what lies there, and stays.
                     Err(error @ CallError::Invalid(_)) if of_file => Err(error),
@@ -416,19 +416,19 @@ pub(crate) fn content_is_missing() -> CallError {
 }
 
 /// Whether a change is a process, whose output nobody knows before.
-pub(crate) fn is_process(act: &Act) -> bool {
-    match act {
-        Act::Ssh(_) => true,
-        Act::Kube(act) => matches!(act, runbook_model::call::KubeAct::Exec { .. }),
-        Act::Files(FilesAct { .. }) => false,
+pub(crate) fn is_process(op: &WriteOp) -> bool {
+    match op {
+        WriteOp::Ssh(_) => true,
+        WriteOp::Kube(op) => matches!(op, runbook_model::call::KubeWrite::Exec { .. }),
+        WriteOp::Files(FilesWrite { .. }) => false,
     }
 }
 
 /// What a change that is so already answers.
-pub(crate) fn already(act: &Act) -> Answer {
-    if is_process(act) { Answer::Outcome(Outcome::Already) } else { Answer::Verdict(Verdict::Unchanged) }
+pub(crate) fn already(op: &WriteOp) -> Answer {
+    if is_process(op) { Answer::Outcome(Outcome::Already) } else { Answer::Verdict(Verdict::Unchanged) }
 }
 
-pub(crate) fn deferred(act: &Act) -> Answer {
-    if is_process(act) { Answer::Outcome(Outcome::Deferred) } else { Answer::Verdict(Verdict::Deferred) }
+pub(crate) fn deferred(op: &WriteOp) -> Answer {
+    if is_process(op) { Answer::Outcome(Outcome::Deferred) } else { Answer::Verdict(Verdict::Deferred) }
 }

@@ -5,17 +5,17 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use runbook_model::call::{
-    Act, Answer, Call, CallError, Change, Content, Exit, FilePrior, FileWant, FilesAct, Finding, KubeAct, Outcome,
-    Output, PodOutput, PodUndo, Prior, Request, Response, SshAct, Target, Undo, Verdict,
+    Answer, Call, CallError, Change, ChangeOutcome, Content, Exit, FilePrior, FileWant, FilesWrite, KubeWrite, Outcome,
+    Output, PodOutput, PodUndo, Prior, Request, Response, SshWrite, Target, Undo, Verdict, WriteOp,
 };
 use runbook_model::delta::{self, delta, refusal};
 use runbook_model::event::{Diff, Event, Settlement};
-use runbook_model::overlay::{self, Sure};
-use runbook_model::plan::NeedsReceipt;
+use runbook_model::grant::NeedsReceipt;
+use runbook_model::overlay::{self, Certainty};
 use runbook_model::{contents, hide, redact};
+use runbook_traits::backend::CallContext;
 
-use crate::backend::CallContext;
-use crate::broker::{Broker, Mode, Planned, already, content_is_missing, is_process, micros};
+use crate::broker::{Mode, Planned, StepBroker, already, content_is_missing, is_process, micros};
 use crate::clock;
 use crate::resume::Doubt;
 use crate::shared::lock;
@@ -40,7 +40,7 @@ impl Passage {
     }
 }
 
-impl Broker {
+impl StepBroker {
     /// A change that a guest asks for.
     pub(crate) async fn change(&self, call: u32, target: Target, change: Change, jail: Option<String>) -> Response {
         self.pass(Passage { call, target, change, jail, undoes: None }).await
@@ -57,11 +57,11 @@ impl Broker {
         let started = clock::now();
         let Passage { call, target, change, .. } = &passage;
         // Only what comes from an earlier session can lack its content.
-        if self.shared.session() > 1 && contents::are_missing_in(&change.act) {
+        if self.shared.session() > 1 && contents::are_missing_in(&change.op) {
             return Err(content_is_missing());
         }
         let context = self.context(passage.jail.clone(), *call, None).of_undo(passage.undoes.is_some());
-        let prior = match self.meets(target, &change.act, &context).await {
+        let prior = match self.meets(target, &change.op, &context).await {
             Ok(prior) => prior,
             Err(CallError::Unknown(why)) if !matches!(self.mode, Mode::Apply) => {
                 return Box::pin(self.unseen(passage, why)).await;
@@ -77,7 +77,7 @@ impl Broker {
             lock(&self.tally).settled = true;
             let event = Event::Unchanged { instance: self.instance.clone(), call: *call, request: passage.request() };
             self.note(event, false).await?;
-            return Ok(already(&change.act));
+            return Ok(already(&change.op));
         };
         if let Some(error) = refusal(target, change, &visible).map(|error| self.shared.redactor.error(error)) {
             lock(&self.tally).refused = true;
@@ -91,8 +91,8 @@ impl Broker {
         match &self.mode {
             Mode::Plan(overlay) | Mode::Check(overlay) => {
                 // Where an answer was unknown before, it may not be asked for.
-                let sure = if lock(&self.tally).perhaps { Sure::Perhaps } else { Sure::Certain };
-                let is_measured = lock(overlay).prior(target, &change.act, |_| String::new()).is_none();
+                let sure = if lock(&self.tally).perhaps { Certainty::Perhaps } else { Certainty::Certain };
+                let is_measured = lock(overlay).prior(target, &change.op, |_| String::new()).is_none();
                 lock(overlay).record(&self.instance.step, target, change, &visible, sure);
                 Box::pin(self.warn_without_undo(&passage, &visible, is_measured)).await?;
                 self.planned(&passage, &diff, sure).await
@@ -102,18 +102,18 @@ impl Broker {
     }
 
     /// What a change would meet: in a plan with what is planned before it.
-    async fn meets(&self, target: &Target, act: &Act, context: &CallContext) -> Result<Prior, CallError> {
+    async fn meets(&self, target: &Target, op: &WriteOp, context: &CallContext) -> Result<Prior, CallError> {
         let overlay = match &self.mode {
-            Mode::Apply => return self.world.prior(target, act, context).await,
+            Mode::Apply => return self.world.prior(target, op, context).await,
             Mode::Plan(overlay) | Mode::Check(overlay) => overlay,
         };
-        let planned = lock(overlay).prior(target, act, |content| self.wanted_sha256(content));
+        let planned = lock(overlay).prior(target, op, |content| self.wanted_sha256(content));
         let found = match planned {
-            Some(Ok(Prior::File(prior))) if names_somebody(act) || (prior.stat.is_none() && makes_something(act)) => {
+            Some(Ok(Prior::File(prior))) if names_somebody(op) || (prior.stat.is_none() && makes_something(op)) => {
                 // Who there is, and which folders nobody has planned for, planned files do not tell.
-                let now = match self.world.prior(target, act, context).await {
+                let now = match self.world.prior(target, op, context).await {
                     // What lies there is in the way still. Who there is, any path tells.
-                    Err(CallError::Conflict(_)) => self.world.prior(target, &at_the_root(act), context).await,
+                    Err(CallError::Conflict(_)) => self.world.prior(target, &at_the_root(op), context).await,
                     now => now,
                 };
                 let now = match now {
@@ -122,15 +122,15 @@ impl Broker {
                 };
                 let missing_parents = prior.missing_parents.max(now.missing_parents);
                 let prior = FilePrior { strangers: now.strangers, missing_parents, ..prior };
-                lock(overlay).beside(target, act, Prior::File(prior))
+                lock(overlay).beside(target, op, Prior::File(prior))
             }
             Some(Err(error @ CallError::Conflict(_))) => {
                 lock(&self.tally).refused = true;
                 return Err(error);
             }
             Some(planned) => planned,
-            None => match self.world.prior(target, act, context).await {
-                Ok(prior) => lock(overlay).beside(target, act, prior),
+            None => match self.world.prior(target, op, context).await {
+                Ok(prior) => lock(overlay).beside(target, op, prior),
                 Err(error) => Err(error),
             },
         };
@@ -145,13 +145,13 @@ impl Broker {
             // Its answer is a guess, and what follows may depend on that.
             let was_perhaps = std::mem::replace(&mut tally.perhaps, true);
             tally.unseen.get_or_insert(why);
-            if was_perhaps { Sure::Perhaps } else { Sure::UnlessSo }
+            if was_perhaps { Certainty::Perhaps } else { Certainty::UnlessSo }
         };
         if let Err(error) = self.may_go(&passage).await {
             return self.deny(passage.call, passage.request(), error).await;
         }
         let change = &passage.change;
-        let prior = overlay::unseen(&change.act, |content| self.wanted_sha256(content));
+        let prior = overlay::unseen(&change.op, |content| self.wanted_sha256(content));
         lock(overlay).record(&self.instance.step, &passage.target, change, &prior, sure);
         self.warn_without_undo(&passage, &prior, false).await?;
         let diff = self.as_shown(&passage, &prior, delta::unseen(change));
@@ -160,20 +160,20 @@ impl Broker {
 
     /// Takes out of a diff what people aren't to see.
     fn as_shown(&self, passage: &Passage, prior: &Prior, diff: Diff) -> Diff {
-        match &passage.change.act {
+        match &passage.change.op {
             // The old content may hold the old value of a secret.
             _ if passage.undoes.is_some() => Diff { text: None, ..diff },
-            act if hide::is_private(act, prior) && !self.shared.shows_private => hide::private_text(diff),
+            op if hide::is_private(op, prior) && !self.shared.shows_private => hide::private_text(diff),
             _ => diff,
         }
     }
 
-    async fn planned(&self, passage: &Passage, diff: &Diff, sure: Sure) -> Response {
-        let process = is_process(&passage.change.act);
+    async fn planned(&self, passage: &Passage, diff: &Diff, sure: Certainty) -> Response {
+        let process = is_process(&passage.change.op);
         let repeats = passage.change.effect.repeats;
         let perhaps = {
             let mut tally = lock(&self.tally);
-            let perhaps = sure != Sure::Certain || tally.lacks.is_some();
+            let perhaps = sure != Certainty::Certain || tally.lacks.is_some();
             tally.planned.push(Planned { summary: diff.summary.clone(), repeats, process, perhaps });
             perhaps
         };
@@ -238,7 +238,7 @@ impl Broker {
             instance: self.instance.clone(),
             call: passage.call,
             request: passage.request(),
-            prior: without_contents(&passage.change.act, &prior, visible),
+            prior: without_contents(&passage.change.op, &prior, visible),
             diff,
             jail: passage.jail.clone(),
             undoes: passage.undoes,
@@ -253,8 +253,8 @@ impl Broker {
         // A task of its own records the result even if the plugin that asked for the change is gone by then.
         let task = tokio::spawn(async move {
             let _in_flight = in_flight;
-            let response = this.world.act(&target, &change.act, &prior, &context).await;
-            let response = this.redact(this.secrets_of_act(&change.act, response).await);
+            let response = this.world.write(&target, &change.op, &prior, &context).await;
+            let response = this.redact(this.secrets_of_act(&change.op, response).await);
             this.came_back(call, &change, &response, started).await?;
             if undoes.is_none() {
                 this.record_state_after(call, &target, &change, &response).await?;
@@ -320,23 +320,23 @@ impl Broker {
         let Passage { call, change, .. } = passage;
         let finding = if doubt.is_done {
             // A person's word: there is no output.
-            Ok(Finding::Done(done_by_word(&change.act)))
+            Ok(ChangeOutcome::Done(done_by_word(&change.op)))
         } else {
             let context = self.context(passage.jail.clone(), *call, Some(doubt.record));
             let context = context.of_undo(passage.undoes.is_some());
-            self.world.find_outcome(&passage.target, &change.act, &doubt.prior, &context).await
+            self.world.find_outcome(&passage.target, &change.op, &doubt.prior, &context).await
         };
         let why = |text: &str| text.to_owned();
         match finding {
-            Ok(Finding::Done(answer)) => {
+            Ok(ChangeOutcome::Done(answer)) => {
                 // The intent says that it was not so before: so it is ours, and an undo takes it back.
                 let answer = match answer {
                     Answer::Outcome(Outcome::Already) => {
-                        done_unheard(&change.act, "it was carried out; what it gave is not known\n")
+                        done_unheard(&change.op, "it was carried out; what it gave is not known\n")
                     }
                     answer => answer,
                 };
-                let response = self.secrets_of_act(&change.act, Ok(answer)).await;
+                let response = self.secrets_of_act(&change.op, Ok(answer)).await;
                 let response = self.redact(response);
                 if !doubt.is_done {
                     self.found_as(*call, Settlement::Done, why("it was carried out")).await?;
@@ -344,16 +344,16 @@ impl Broker {
                 self.came_back(*call, change, &response, started).await?;
                 response.map(Some)
             }
-            Ok(Finding::NotDone) => {
+            Ok(ChangeOutcome::NotDone) => {
                 self.found_as(*call, Settlement::NotDone, why("it was not carried out")).await?;
                 Ok(None)
             }
-            Ok(Finding::Unclear(text)) if does_no_harm_twice(change) => {
+            Ok(ChangeOutcome::Unclear(text)) if does_no_harm_twice(change) => {
                 let text = format!("{text}; doing it again does no harm");
                 self.found_as(*call, Settlement::Again, text).await?;
                 Ok(None)
             }
-            Ok(Finding::Unclear(text)) => {
+            Ok(ChangeOutcome::Unclear(text)) => {
                 let text = self.shared.redactor.text(&text);
                 self.found_as(*call, Settlement::Unclear, text.clone()).await?;
                 self.stuck(Some(*call), text.clone(), Vec::new()).await?;
@@ -412,77 +412,84 @@ pub(crate) fn judged(summary: &str, response: Response) -> Result<(), CallError>
 }
 
 /// Whether a change of files names who it is for.
-fn names_somebody(act: &Act) -> bool {
-    match act {
-        Act::Files(FilesAct { want, .. }) => match want {
+fn names_somebody(op: &WriteOp) -> bool {
+    match op {
+        WriteOp::Files(FilesWrite { want, .. }) => match want {
             FileWant::File { attributes, .. } | FileWant::Directory { attributes } => {
                 attributes.owner.is_some() || attributes.group.is_some()
             }
             FileWant::Link { .. } | FileWant::Absent | FileWant::AbsentIfEmpty | FileWant::Tree { .. } => false,
         },
-        Act::Ssh(_) | Act::Kube(_) => false,
+        WriteOp::Ssh(_) | WriteOp::Kube(_) => false,
     }
 }
 
 /// Whether a change of files leaves something at its path.
-fn makes_something(act: &Act) -> bool {
+fn makes_something(op: &WriteOp) -> bool {
     matches!(
-        act,
-        Act::Files(FilesAct { want: FileWant::File { .. } | FileWant::Directory { .. } | FileWant::Link { .. }, .. })
+        op,
+        WriteOp::Files(FilesWrite {
+            want: FileWant::File { .. } | FileWant::Directory { .. } | FileWant::Link { .. },
+            ..
+        })
     )
 }
 
 /// The same for a directory that is always there.
-fn at_the_root(act: &Act) -> Act {
-    match act {
-        Act::Files(FilesAct {
-            want: FileWant::File { attributes, .. } | FileWant::Directory { attributes }, ..
-        }) => {
-            Act::Files(FilesAct { path: "/".to_owned(), want: FileWant::Directory { attributes: attributes.clone() } })
-        }
+fn at_the_root(op: &WriteOp) -> WriteOp {
+    match op {
+        WriteOp::Files(FilesWrite {
+            want: FileWant::File { attributes, .. } | FileWant::Directory { attributes },
+            ..
+        }) => WriteOp::Files(FilesWrite {
+            path: "/".to_owned(),
+            want: FileWant::Directory { attributes: attributes.clone() },
+        }),
         other => other.clone(),
     }
 }
 
 /// What a change answers that a person says is done.
-fn done_by_word(act: &Act) -> Answer {
-    done_unheard(act, "a person said that it is done; what it gave is not known\n")
+fn done_by_word(op: &WriteOp) -> Answer {
+    done_unheard(op, "a person said that it is done; what it gave is not known\n")
 }
 
 /// What a change answers of which only is known that it was done; `stderr` says so where it is a process.
-fn done_unheard(act: &Act, stderr: &str) -> Answer {
-    match act {
-        Act::Ssh(_) => Answer::Outcome(Outcome::Done(Output {
+fn done_unheard(op: &WriteOp, stderr: &str) -> Answer {
+    match op {
+        WriteOp::Ssh(_) => Answer::Outcome(Outcome::Done(Output {
             exit: Exit::Code(0),
             stdout: Default::default(),
             stderr: stderr.into(),
         })),
-        Act::Kube(KubeAct::Exec { .. }) => Answer::Outcome(Outcome::PodDone(PodOutput {
+        WriteOp::Kube(KubeWrite::Exec { .. }) => Answer::Outcome(Outcome::PodDone(PodOutput {
             exit_code: 0,
             stdout: Default::default(),
             stderr: stderr.into(),
         })),
-        Act::Files(_) | Act::Kube(_) => Answer::Verdict(Verdict::Changed),
+        WriteOp::Files(_) | WriteOp::Kube(_) => Answer::Verdict(Verdict::Changed),
     }
 }
 
 fn does_no_harm_twice(change: &Change) -> bool {
-    match &change.act {
-        Act::Ssh(SshAct::Run { undo, .. } | SshAct::Http { undo, .. }) => *undo == Undo::Harmless,
-        Act::Kube(KubeAct::Exec { undo, .. }) => *undo == PodUndo::Harmless,
-        Act::Ssh(SshAct::Reboot { .. } | SshAct::Confirm { .. }) | Act::Files(_) | Act::Kube(_) => false,
+    match &change.op {
+        WriteOp::Ssh(SshWrite::Run { undo, .. } | SshWrite::Http { undo, .. }) => *undo == Undo::Harmless,
+        WriteOp::Kube(KubeWrite::Exec { undo, .. }) => *undo == PodUndo::Harmless,
+        WriteOp::Ssh(SshWrite::Reboot { .. } | SshWrite::Confirm { .. }) | WriteOp::Files(_) | WriteOp::Kube(_) => {
+            false
+        }
     }
 }
 
 /// What was there before, as it may stand in the journal in plain: the contents are sealed beside it. The hash of a content tells a
 /// short secret in it to whoever can guess: such hashes are not written either.
-fn without_contents(act: &Act, prior: &Prior, visible: Prior) -> Prior {
+fn without_contents(op: &WriteOp, prior: &Prior, visible: Prior) -> Prior {
     match (visible, prior) {
         (Prior::File(mut visible), Prior::File(raw)) => {
-            let secret = matches!(act, Act::Files(FilesAct { want: FileWant::File { content: Content::Text(text), .. }, .. })
+            let secret = matches!(op, WriteOp::Files(FilesWrite { want: FileWant::File { content: Content::Text(text), .. }, .. })
                 if text.has_secret());
             let was_private = raw.stat.as_ref().is_some_and(|stat| hide::is_private_mode(stat.mode));
-            let secret = secret || was_private || hide::is_private(act, prior);
+            let secret = secret || was_private || hide::is_private(op, prior);
             if secret {
                 visible.wanted_sha256 = None;
             }

@@ -4,21 +4,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use runbook_model::call::{Act, CallError, Look, Prior, Response, Target};
+use runbook_language::plan::{Runbook, Step, Uses};
+use runbook_language::secret_outputs;
+use runbook_model::call::{CallError, ChangeOutcome, Prior, ReadOp, Response, Target, WriteOp};
 use runbook_model::consent::Consent;
 use runbook_model::event::StepOutcome;
-use runbook_model::grant::{Grants, Terms};
-use runbook_model::history::Attempt;
+use runbook_model::grant::Allow;
+use runbook_model::grant::{GrantTerms, Grants};
+use runbook_model::history::RecordedAttempt;
 use runbook_model::manifest::Action;
-use runbook_model::plan::{Allow, Runbook, Step, Uses};
-use runbook_model::secret_outputs;
 use runbook_model::words;
+use runbook_traits::backend::{Backend, CallContext, DueNote};
+use runbook_traits::plugin::{Broker, PluginCall, Plugins};
 use serde_json::Value;
 
-use crate::backend::{Backend, CallContext};
-use crate::broker::{self, Broker, Mode, Pulse, Setup};
+use crate::broker::{self, Mode, Pulse, Setup, StepBroker};
 use crate::clock;
-use crate::plugin::{PluginCall, Plugins, Road};
 use crate::resume::Replay;
 use crate::run::Actions;
 use crate::shared::Shared;
@@ -31,17 +32,45 @@ pub struct Nowhere;
 
 #[async_trait]
 impl Backend for Nowhere {
-    async fn look(&self, target: &Target, _: &Look, _: &CallContext) -> Response {
+    async fn read(&self, target: &Target, _: &ReadOp, _: &CallContext) -> Response {
         Err(out_of_reach(target))
     }
 
-    async fn prior(&self, target: &Target, _: &Act, _: &CallContext) -> Result<Prior, CallError> {
+    async fn prior(&self, target: &Target, _: &WriteOp, _: &CallContext) -> Result<Prior, CallError> {
         Err(out_of_reach(target))
     }
 
-    async fn act(&self, target: &Target, _: &Act, _: &Prior, _: &CallContext) -> Response {
+    async fn write(&self, target: &Target, _: &WriteOp, _: &Prior, _: &CallContext) -> Response {
         Err(out_of_reach(target))
     }
+
+    fn keeps_order(&self, _: &Target) -> bool {
+        false
+    }
+
+    async fn find_outcome(
+        &self,
+        target: &Target,
+        _: &WriteOp,
+        _: &Prior,
+        _: &CallContext,
+    ) -> Result<ChangeOutcome, CallError> {
+        Ok(ChangeOutcome::Unclear(format!("{target} keeps no notes of what was carried out")))
+    }
+
+    async fn adopt(&self, _: &Target, _: &WriteOp, _: &CallContext) -> Result<(), CallError> {
+        Ok(())
+    }
+
+    async fn due(&self, _: &Target, _: &str, _: &CallContext) -> Result<Option<DueNote>, CallError> {
+        Ok(None)
+    }
+
+    async fn clear_due(&self, _: &Target, _: &DueNote, _: &CallContext) -> Result<(), CallError> {
+        Ok(())
+    }
+
+    async fn close(&self) {}
 }
 
 fn out_of_reach(target: &Target) -> CallError {
@@ -95,7 +124,7 @@ pub async fn compare(
     plugins: &Arc<dyn Plugins>,
     actions: &dyn Actions,
     runbook: &Runbook,
-    attempt: &Attempt,
+    attempt: &RecordedAttempt,
 ) -> Compared {
     let Some(step) = runbook.trail(&attempt.instance.step).and_then(|trail| trail.last().copied()) else {
         return Compared::differs("the runbook has no such step any more".to_owned());
@@ -112,7 +141,7 @@ pub async fn compare_use(
     plugins: &Arc<dyn Plugins>,
     actions: &dyn Actions,
     used: Use<'_>,
-    attempt: &Attempt,
+    attempt: &RecordedAttempt,
 ) -> Compared {
     let Use { plugin, action: name, .. } = used;
     let Some((action, consent)) = actions.action(plugin, name) else {
@@ -139,12 +168,12 @@ pub async fn compare_use(
         as_user: None,
         quorum_lost: None,
     };
-    let road = Broker::going_on(setup, Some(Arc::clone(&replay)));
+    let broker = StepBroker::going_on(setup, Some(Arc::clone(&replay)));
     let call = || PluginCall {
         plugin: plugin.to_owned(),
         action: name.to_owned(),
         inputs: started.inputs.clone(),
-        road: Arc::clone(&road) as Arc<dyn Road>,
+        broker: Arc::clone(&broker) as Arc<dyn Broker>,
         deadline,
     };
     let result = plugins.converge(call()).await;
@@ -167,7 +196,7 @@ pub async fn compare_use(
         // What was recorded ends where the run broke off.
         (Some(_), None, _) if ended.is_none() => None,
         (Some((_, why)), ..) => Some(why),
-        (None, Some(taped), _) => Some(format!("it does not ask any more: {}", words::request(&taped.request))),
+        (None, Some(recorded), _) => Some(format!("it does not ask any more: {}", words::request(&recorded.request))),
         (None, None, Err(error)) if ended_well.is_some() => Some(format!("it had ended well, and fails now: {error}")),
         (None, None, Ok(outputs)) if ended_well.is_some_and(|ended| without(&ended.outputs) != without(&outputs)) => {
             let before = ended_well.map_or(&Value::Null, |ended| &ended.outputs);
@@ -186,7 +215,7 @@ pub fn grants(
     inputs: &Value,
     roles: &[(String, Vec<String>)],
 ) -> Grants {
-    Grants::new(Terms {
+    Grants::new(GrantTerms {
         targets: &broker::targets(roles, used.cluster),
         action,
         inputs,

@@ -6,7 +6,7 @@ use runbook_model::call::{Call, CallError, Change, Level as LogLevel, Request, R
 use runbook_model::event::{Event, Instance, StepOutcome};
 use runbook_model::journal;
 
-use crate::broker::{Broker, Mode, Pulse, deferred};
+use crate::broker::{Mode, Pulse, StepBroker, deferred};
 use crate::change::{Passage, judged};
 use crate::journal::JournalError;
 use crate::run::{Engine, Progress};
@@ -29,11 +29,11 @@ impl Deferred {
 }
 
 /// What waits for the end of a level, the first deferred first.
-pub(crate) type Later = Mutex<Vec<(Arc<Broker>, Deferred)>>;
+pub(crate) type Later = Mutex<Vec<(Arc<StepBroker>, Deferred)>>;
 
-impl Broker {
+impl StepBroker {
     pub(crate) async fn defer(&self, call: u32, target: Target, change: Change, jail: Option<String>) -> Response {
-        let answer = deferred(&change.act);
+        let answer = deferred(&change.op);
         if matches!(self.mode, Mode::Apply) {
             // Durable before the next change: also a crash must not forget it. That change's intent does it where
             // there is nothing to be carried out without one.
@@ -57,7 +57,7 @@ impl Broker {
         if deferred.is_empty() {
             return (Vec::new(), Ok(()));
         }
-        let road = self.afterwards();
+        let broker = self.afterwards();
         // Where only a person can tell what became of a change, the step is not at its end: it is gone on with in the middle, and what
         // it needs there must not go before.
         let is_stuck = lock(&self.tally).stuck.is_some();
@@ -75,11 +75,11 @@ impl Broker {
                     finished = finished.and(self.lapses(change.call).await);
                 }
                 Timing::StepEndIfChanged | Timing::StepEnd | Timing::Now => {
-                    finished = finished.and(road.carry_out(change).await);
+                    finished = finished.and(broker.carry_out(change).await);
                 }
             }
         }
-        let afterwards = road.tally();
+        let afterwards = broker.tally();
         let mut tally = lock(&self.tally);
         tally.changed += afterwards.changed;
         tally.repeated += afterwards.repeated;
@@ -132,7 +132,7 @@ impl Engine {
     ) -> Result<bool, JournalError> {
         let mut well = true;
         let stack = later.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
-        let known: Vec<_> = stack.iter().map(|(road, deferred)| (road.instance().clone(), deferred.call)).collect();
+        let known: Vec<_> = stack.iter().map(|(broker, deferred)| (broker.instance().clone(), deferred.call)).collect();
         for (broker, deferred) in stack.into_iter().rev() {
             let (instance, summary) = (broker.instance().clone(), deferred.summary().to_owned());
             let result = broker.afterwards().carry_out(deferred).await;

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
-use runbook_model::call::{Act, CallError, Finding, Look, Prior, Response, Target};
+use runbook_model::call::{CallError, ChangeOutcome, Prior, ReadOp, Response, Target, WriteOp};
 use runbook_model::event::{Event, Record};
+use runbook_traits::backend::DueNote;
+use runbook_traits::backend::{Backend, CallContext, CallOrigin};
 
-use crate::backend::{Backend, CallContext, Origin};
-use crate::due::Due;
 use crate::journal::{Journal, Watcher};
 
 /// What goes wrong.
@@ -107,13 +107,13 @@ impl Drill {
         Ok(())
     }
 
-    async fn drilled(&self, origin: &Origin, fault: &str) {
+    async fn drilled(&self, origin: &CallOrigin, fault: &str) {
         let event = Event::Drilled { instance: origin.instance.clone(), call: origin.call, fault: fault.to_owned() };
         // Where the journal is broken, the change that follows says so.
         let _ = self.journal.append(event, true).await;
     }
 
-    async fn fails(&self, origin: &Origin) -> Result<(), CallError> {
+    async fn fails(&self, origin: &CallOrigin) -> Result<(), CallError> {
         if origin.is_undo {
             if self.faults.undo_fails {
                 self.drilled(origin, "the change that takes it back fails").await;
@@ -133,24 +133,24 @@ impl Drill {
 }
 
 impl Point {
-    fn is(&self, origin: &Origin) -> bool {
+    fn is(&self, origin: &CallOrigin) -> bool {
         self.step == origin.instance.step && self.call.is_none_or(|call| call == origin.call)
     }
 }
 
 #[async_trait]
 impl Backend for Drill {
-    async fn look(&self, target: &Target, look: &Look, ctx: &CallContext) -> Response {
+    async fn read(&self, target: &Target, read: &ReadOp, ctx: &CallContext) -> Response {
         self.answers(target)?;
-        self.world.look(target, look, ctx).await
+        self.world.read(target, read, ctx).await
     }
 
-    async fn prior(&self, target: &Target, act: &Act, ctx: &CallContext) -> Result<Prior, CallError> {
+    async fn prior(&self, target: &Target, op: &WriteOp, ctx: &CallContext) -> Result<Prior, CallError> {
         self.answers(target)?;
-        self.world.prior(target, act, ctx).await
+        self.world.prior(target, op, ctx).await
     }
 
-    async fn act(&self, target: &Target, act: &Act, prior: &Prior, ctx: &CallContext) -> Response {
+    async fn write(&self, target: &Target, op: &WriteOp, prior: &Prior, ctx: &CallContext) -> Response {
         self.answers(target)?;
         if let Some(origin) = &ctx.origin {
             self.fails(origin).await?;
@@ -158,7 +158,7 @@ impl Backend for Drill {
                 kill();
             }
         }
-        let response = self.world.act(target, act, prior, ctx).await;
+        let response = self.world.write(target, op, prior, ctx).await;
         if let Some(origin) = &ctx.origin
             && self.faults.kill.iter().any(|kill| matches!(kill, Kill::After(point) if point.is(origin)))
         {
@@ -174,27 +174,27 @@ impl Backend for Drill {
     async fn find_outcome(
         &self,
         target: &Target,
-        act: &Act,
+        op: &WriteOp,
         prior: &Prior,
         ctx: &CallContext,
-    ) -> Result<Finding, CallError> {
+    ) -> Result<ChangeOutcome, CallError> {
         self.answers(target)?;
-        self.world.find_outcome(target, act, prior, ctx).await
+        self.world.find_outcome(target, op, prior, ctx).await
     }
 
-    async fn take_charge(&self, target: &Target, act: &Act, ctx: &CallContext) -> Result<(), CallError> {
+    async fn adopt(&self, target: &Target, op: &WriteOp, ctx: &CallContext) -> Result<(), CallError> {
         self.answers(target)?;
-        self.world.take_charge(target, act, ctx).await
+        self.world.adopt(target, op, ctx).await
     }
 
-    async fn due(&self, target: &Target, step: &str, ctx: &CallContext) -> Result<Option<Due>, CallError> {
+    async fn due(&self, target: &Target, step: &str, ctx: &CallContext) -> Result<Option<DueNote>, CallError> {
         self.answers(target)?;
         self.world.due(target, step, ctx).await
     }
 
-    async fn fulfilled(&self, target: &Target, due: &Due, ctx: &CallContext) -> Result<(), CallError> {
+    async fn clear_due(&self, target: &Target, due: &DueNote, ctx: &CallContext) -> Result<(), CallError> {
         self.answers(target)?;
-        self.world.fulfilled(target, due, ctx).await
+        self.world.clear_due(target, due, ctx).await
     }
 
     async fn close(&self) {

@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::time::Duration;
 
+use runbook_language::plan::{OnUnreachable, Runbook, Step, Uses};
 use runbook_model::call::{CallError, Level as LogLevel, Target};
 use runbook_model::delta::sha256;
 use runbook_model::event::{Event, Instance, StepOutcome};
-use runbook_model::plan::{OnUnreachable, Runbook, Step, Uses};
+use runbook_traits::backend::{CallContext, DueNote, FollowUp};
 
 use crate::attempt::{Finished, Task};
-use crate::backend::CallContext;
-use crate::broker::{Broker, Pulse};
+use crate::broker::{Pulse, StepBroker};
 use crate::clock;
 use crate::journal::JournalError;
 use crate::run::Engine;
@@ -31,37 +31,6 @@ const PATIENCE: Duration = Duration::from_secs(2 * 60 * 60);
 /// Characters of a step's name in that of its note.
 const LONGEST: usize = 80;
 
-/// A step that a change makes necessary.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Owed {
-    /// Names the step in notes: the same for each run of its runbook, a plain file name.
-    pub step: String,
-    /// The step that makes the change.
-    pub after: String,
-    /// The machines on which a change of that one counts.
-    pub on: BTreeSet<String>,
-}
-
-impl Owed {
-    /// Whether a change there makes the step necessary.
-    pub fn is_at(&self, target: &Target) -> bool {
-        matches!(target, Target::Machine(name) if self.on.contains(name))
-    }
-}
-
-/// A note that a step is due, as a machine keeps it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Due {
-    /// See [`Owed::step`].
-    pub step: String,
-    /// See [`Owed::after`].
-    pub after: String,
-    /// The run that made the change.
-    pub run: String,
-    /// The number of the change's intent in its journal.
-    pub record: u64,
-}
-
 /// Which steps come after changes of which others, in one run.
 #[derive(Default)]
 pub struct Dues {
@@ -69,7 +38,7 @@ pub struct Dues {
     /// In a plan: what would be due, by step and machine, and whether that is certain.
     planned: Mutex<BTreeMap<(String, String), (String, bool)>>,
     /// The notes that were met, by the path of their step.
-    met: Mutex<Vec<(String, Target, Due)>>,
+    met: Mutex<Vec<(String, Target, DueNote)>>,
 }
 
 /// One step that comes after changes of others.
@@ -122,11 +91,11 @@ impl Dues {
     }
 
     /// The steps that a change of this instance makes necessary.
-    pub(crate) fn after(&self, instance: &Instance) -> Vec<Owed> {
+    pub(crate) fn after(&self, instance: &Instance) -> Vec<FollowUp> {
         let rules = lock(&self.rules);
         let owed = rules.iter().filter_map(|rule| {
             let step = rule.after(instance)?;
-            Some(Owed { step: key(&rule.runbook, &step), after: instance.step.clone(), on: rule.on.clone() })
+            Some(FollowUp { step: key(&rule.runbook, &step), after: instance.step.clone(), on: rule.on.clone() })
         });
         owed.collect()
     }
@@ -239,7 +208,7 @@ impl Engine {
                         && ended.record > found.record
                 });
             if !is_done {
-                let Due { after, run, .. } = &found;
+                let DueNote { after, run, .. } = &found;
                 due = Some(if *run == self.shared.run {
                     format!("since {after} changed")
                 } else {
@@ -253,7 +222,13 @@ impl Engine {
     }
 
     /// The note of a step on a machine.
-    async fn note(&self, step: &Step, task: &Task<'_>, target: &Target, key: &str) -> Result<Option<Due>, Finished> {
+    async fn note(
+        &self,
+        step: &Step,
+        task: &Task<'_>,
+        target: &Target,
+        key: &str,
+    ) -> Result<Option<DueNote>, Finished> {
         let ask = || async {
             let context = self.context(&task.instance, target, true);
             self.shared.backend.due(target, key, &context).await
@@ -310,7 +285,7 @@ impl Engine {
             }
             let instance = Instance { step: path.clone(), host: Some(target.to_string()), item: None };
             let context = self.context(&instance, &target, false);
-            if let Err(error) = self.shared.backend.fulfilled(&target, &due, &context).await {
+            if let Err(error) = self.shared.backend.clear_due(&target, &due, &context).await {
                 let message =
                     format!("{target} still notes that it is due, so the next run carries it out again: {error}");
                 self.shared.journal.append(Event::Log { instance, level: LogLevel::Warn, message }, false).await?;
@@ -322,7 +297,7 @@ impl Engine {
     /// The circumstances of a look at notes, or of the removal of one.
     pub(crate) fn context(&self, instance: &Instance, target: &Target, read_only: bool) -> CallContext {
         let pulse = Pulse::after(None, self.shared.now_ms());
-        let context = Broker::of_journal(&self.shared, instance, target, None, pulse).context(None, 0, None);
+        let context = StepBroker::of_journal(&self.shared, instance, target, None, pulse).context(None, 0, None);
         // What has succeeded is noted as that although the run was cancelled.
         let cancel = if read_only { self.shared.cancel.clone() } else { context.cancel.clone() };
         CallContext { read_only, cancel, ..context }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use runbook_model::call::{Answer, CallError, Command, Look, SshLook, Target};
+use runbook_language::expr::{self, Needs};
+use runbook_model::call::{Answer, CallError, Command, ReadOp, SshRead, Target};
 use runbook_model::event::{Event, Instance, StepOutcome};
-use runbook_model::expr::{self, Needs};
 use serde_json::{Map, Value};
 
 use crate::attempt::Finished;
@@ -98,17 +98,17 @@ impl Engine {
         needs: Needs,
     ) -> Result<Map<String, Value>, CallError> {
         let context = self.context(instance, target, true);
-        let look = |what: SshLook| {
+        let read = |what: SshRead| {
             let context = context.clone();
-            async move { self.shared.backend.look(target, &Look::Ssh(what), &context).await }
+            async move { self.shared.backend.read(target, &ReadOp::Ssh(what), &context).await }
         };
         let strange = || CallError::Failed(format!("{target}: an answer of another kind"));
-        let Answer::Facts(system) = look(SshLook::Facts).await? else { return Err(strange()) };
+        let Answer::Facts(system) = read(SshRead::Facts).await? else { return Err(strange()) };
         let mut facts = expr::read_system(&system);
         if needs == Needs::All {
             let argv = ["sh", "-c", expr::FACTS_SCRIPT].map(str::to_owned).to_vec();
             let commands = vec![Command { argv, ..Command::default() }];
-            let Answer::Outputs(outputs) = look(SshLook::Observe { commands }).await? else { return Err(strange()) };
+            let Answer::Outputs(outputs) = read(SshRead::Observe { commands }).await? else { return Err(strange()) };
             let printed = outputs.into_iter().next().ok_or_else(strange)?.stdout;
             facts.extend(expr::read_facts(&printed.lossy()));
         }

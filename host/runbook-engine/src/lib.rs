@@ -2,7 +2,6 @@
 //! Kubernetes.
 
 mod attempt;
-pub mod backend;
 pub mod broker;
 mod change;
 pub mod clock;
@@ -14,7 +13,6 @@ pub mod facts;
 pub mod journal;
 mod notes;
 mod places;
-pub mod plugin;
 pub mod prefetch;
 pub mod quorum;
 pub mod receipts;

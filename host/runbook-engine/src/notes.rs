@@ -3,21 +3,21 @@
 use std::time::Duration;
 
 use runbook_model::call::{
-    Answer, Call, CallError, Command, FilesLook, Level, Look, Note, Request, Response, SourceRef, SshLook, Target,
+    Answer, Call, CallError, Command, FilesRead, Level, Note, ReadOp, Request, Response, SourceRef, SshRead, Target,
 };
 use runbook_model::delta;
 use runbook_model::event::{Event, Receipt};
-use runbook_model::plan::NeedsReceipt;
+use runbook_model::grant::NeedsReceipt;
 use runbook_model::words;
+use runbook_traits::backend::CallContext;
 
-use crate::backend::CallContext;
-use crate::broker::{Broker, Mode};
+use crate::broker::{Mode, StepBroker};
 use crate::shared::lock;
 
 /// A clock may be ahead of another one by so much, in milliseconds.
 const SKEW: u64 = 10 * 60 * 1000;
 
-impl Broker {
+impl StepBroker {
     pub(crate) async fn word(&self, call: u32, note: Note) -> Response {
         match note {
             Note::Log { level, message } => {
@@ -32,17 +32,17 @@ impl Broker {
             Note::Pause { milliseconds } => self.pause(Duration::from_millis(milliseconds.into())).await,
             Note::Baseline { key, value } => self.baseline(key, value).await.map(Answer::Value),
             Note::Receipt { kind, subject, place, made_at, known_by } => {
-                self.issue(Receipt { kind, subject, place, made_at, known_by, look: None }).await
+                self.issue(Receipt { kind, subject, place, made_at, known_by, read: None }).await
             }
-            Note::Proof { kind, subject, on, look, made_at, known_by } => {
-                let printed = match self.seen(&on, &look).await {
+            Note::Proof { kind, subject, on, read, made_at, known_by } => {
+                let printed = match self.seen(&on, &read).await {
                     Ok(printed) => printed,
                     Err(error) => return Err(self.to_be_proven(&on, &kind, &subject, error)),
                 };
-                let path = format!("`{}`", look.argv.join(" "));
+                let path = format!("`{}`", read.argv.join(" "));
                 let (size, sha256) = (printed.len() as u64, delta::sha256(&printed));
                 let place = SourceRef { target: on, path, size, sha256 };
-                self.issue(Receipt { kind, subject, place, made_at, known_by: Some(known_by), look: Some(look) }).await
+                self.issue(Receipt { kind, subject, place, made_at, known_by: Some(known_by), read: Some(read) }).await
             }
             Note::ByHand { instructions } => self.by_hand(call, instructions).await,
         }
@@ -96,10 +96,10 @@ impl Broker {
     }
 
     /// What a command prints that only looks, and ends well.
-    pub(crate) async fn seen(&self, on: &Target, look: &Command) -> Result<Vec<u8>, CallError> {
+    pub(crate) async fn seen(&self, on: &Target, read: &Command) -> Result<Vec<u8>, CallError> {
         let context = CallContext { read_only: true, ..self.context(None, 0, None) };
-        let asked = Look::Ssh(SshLook::Observe { commands: vec![look.clone()] });
-        let answer = self.world.look(on, &asked, &context).await.map_err(|error| self.shared.redactor.error(error))?;
+        let asked = ReadOp::Ssh(SshRead::Observe { commands: vec![read.clone()] });
+        let answer = self.world.read(on, &asked, &context).await.map_err(|error| self.shared.redactor.error(error))?;
         let Answer::Outputs(outputs) = answer else {
             return Err(CallError::Failed(format!("{on}: an answer of another kind")));
         };
@@ -111,7 +111,7 @@ impl Broker {
         }
         let said = self.shared.redactor.text(&output.stderr.lossy());
         let tail = said.trim().lines().last().unwrap_or_default().to_owned();
-        Err(CallError::Failed(format!("`{}` on {on}: {}: {tail}", look.argv.join(" "), output.exit)))
+        Err(CallError::Failed(format!("`{}` on {on}: {}: {tail}", read.argv.join(" "), output.exit)))
     }
 
     /// What a proof looks at is not there. In a plan it may still come: then there will be a receipt.
@@ -164,7 +164,7 @@ impl Broker {
         // Of several that are as old, the last that was issued: the thing was made again since.
         let newest =
             receipts.into_iter().max_by_key(|receipt| self.age(receipt.made_at).map_or(0, |_| receipt.made_at));
-        let Some(Receipt { place, made_at, subject, known_by, look, .. }) = newest else {
+        let Some(Receipt { place, made_at, subject, known_by, read, .. }) = newest else {
             return Err(CallError::Denied(format!("it needs {wanted}, and there is none: make that first")));
         };
         let SourceRef { target, path, sha256, .. } = &place;
@@ -193,11 +193,11 @@ impl Broker {
                 "it needs {wanted} off the host that it changes; {path} lies on {target} itself"
             )));
         }
-        let found = match &look {
-            Some(look) => self.seen(target, look).await.map(|printed| delta::sha256(&printed)),
+        let found = match &read {
+            Some(read) => self.seen(target, read).await.map(|printed| delta::sha256(&printed)),
             None => {
-                let look = Look::Files(FilesLook::Sha256 { path: path.clone() });
-                match self.world.look(target, &look, &self.context(None, 0, None)).await {
+                let read = ReadOp::Files(FilesRead::Sha256 { path: path.clone() });
+                match self.world.read(target, &read, &self.context(None, 0, None)).await {
                     Ok(Answer::Text(found)) => Ok(found),
                     Ok(_) => Err(CallError::Failed(format!("{path} on {target}: an answer of another kind"))),
                     Err(error) => Err(error),
@@ -207,7 +207,7 @@ impl Broker {
         let path = brief(path);
         match found {
             Ok(found) if found == *sha256 => Ok(()),
-            Ok(_) if look.is_some() => Err(CallError::Denied(format!(
+            Ok(_) if read.is_some() => Err(CallError::Denied(format!(
                 "it needs {wanted}, and what that is a proof of has changed or is gone: {path} on {target} prints something else now"
             ))),
             Ok(_) => Err(CallError::Denied(format!(

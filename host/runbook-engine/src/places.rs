@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use runbook_model::plan::{Runbook, Waits};
+use runbook_language::plan::{Runbook, Waits};
 
 /// The state of one step in the loop of its level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl Places {
         for (number, block) in runbook.blocks.iter().enumerate() {
             blocks[block.first..block.end].fill(Some(number));
         }
-        let end = |block: &runbook_model::plan::Block| BlockPlace {
+        let end = |block: &runbook_language::plan::Block| BlockPlace {
             first: block.first,
             end: block.end,
             failed: false,

@@ -13,13 +13,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::join_all;
-use runbook_model::call::{Act, Answer, CallError, Command, Exit, Level, Look, SshAct, SshLook, Target};
+use runbook_language::plan::{Quorum, Runbook};
+use runbook_model::call::{Answer, CallError, Command, Exit, Level, ReadOp, SshRead, SshWrite, Target, WriteOp};
 use runbook_model::event::Event;
-use runbook_model::plan::{NeedsReceipt, Quorum, Runbook};
+use runbook_model::grant::NeedsReceipt;
+use runbook_traits::backend::CallContext;
 use tokio::sync::{Mutex as Turn, OwnedMutexGuard};
 
-use crate::backend::CallContext;
-use crate::broker::{Broker, Mode};
+use crate::broker::{Mode, StepBroker};
 use crate::change::Passage;
 use crate::clock;
 use crate::shared::lock;
@@ -141,7 +142,7 @@ impl Standing<'_> {
     }
 }
 
-impl Broker {
+impl StepBroker {
     /// Denies a change that would take down one member too many. Waits for others that are on their way back.
     pub(crate) async fn quorate(&self, passage: &Passage) -> Result<(), CallError> {
         if matches!(self.mode, Mode::Check(_)) {
@@ -160,20 +161,20 @@ impl Broker {
                     held.away.push(member.clone());
                 }
             }
-            self.note_planned(&rule, member, impact, &passage.change.act);
+            self.note_planned(&rule, member, impact, &passage.change.op);
         }
         Ok(())
     }
 
     /// Remembers in a plan which members it certainly leaves stopped.
-    fn note_planned(&self, rule: &Rule, member: String, impact: Impact, act: &Act) {
+    fn note_planned(&self, rule: &Rule, member: String, impact: Impact, op: &WriteOp) {
         let mut stopped = lock(&rule.stopped);
         match impact {
             _ if !matches!(self.mode, Mode::Plan(_)) => {}
             Impact::Stops if !lock(&self.tally).perhaps => drop(stopped.insert(member)),
             Impact::Stops => {}
             // Any other command or reboot may start it again.
-            _ if matches!(act, Act::Ssh(_)) || impact == Impact::Starts => drop(stopped.remove(&member)),
+            _ if matches!(op, WriteOp::Ssh(_)) || impact == Impact::Starts => drop(stopped.remove(&member)),
             _ => {}
         }
     }
@@ -294,11 +295,11 @@ impl Broker {
     /// Locks all members, and then checks their health. In the other order, another controller could take one down in between.
     async fn standing<'a>(&self, rule: &'a Rule, member: &'a str) -> Result<Standing<'a>, CallError> {
         let quorum = rule.quorum.as_ref();
-        let look = async |host: &'a String| {
+        let read = async |host: &'a String| {
             let health = if self.lock_member(host).await? { self.health(rule, host).await } else { Health::Dead };
             Ok::<_, CallError>((host.as_str(), health))
         };
-        let health = join_all(quorum.hosts.iter().map(look)).await.into_iter().collect::<Result<_, _>>()?;
+        let health = join_all(quorum.hosts.iter().map(read)).await.into_iter().collect::<Result<_, _>>()?;
         let mut standing = Standing { quorum, member, health };
         if let Mode::Plan(overlay) = &self.mode {
             // An earlier step that works on an unhealthy member may repair it, and the quorum with it.
@@ -317,9 +318,9 @@ impl Broker {
         if !matches!(self.mode, Mode::Apply) {
             return Ok(true);
         }
-        let as_root = Act::Ssh(SshAct::Reboot { timeout_ms: 0 });
+        let as_root = WriteOp::Ssh(SshWrite::Reboot { timeout_ms: 0 });
         let context = self.context(None, 0, Some(0));
-        match self.shared.backend.take_charge(&Target::Machine(host.to_owned()), &as_root, &context).await {
+        match self.shared.backend.adopt(&Target::Machine(host.to_owned()), &as_root, &context).await {
             Ok(()) => Ok(true),
             Err(CallError::Unreachable(_)) => Ok(false),
             Err(error) => Err(self.shared.redactor.error(error)),
@@ -363,8 +364,8 @@ impl Broker {
     async fn exit_of(&self, host: &str, argv: Vec<String>) -> Result<Exit, CallError> {
         let commands = vec![Command { privileged: true, timeout_ms: Some(LOOK), argv, ..Command::default() }];
         let context = CallContext { read_only: true, ..self.context(None, 0, None) };
-        let look = Look::Ssh(SshLook::Observe { commands });
-        match self.world.look(&Target::Machine(host.to_owned()), &look, &context).await? {
+        let read = ReadOp::Ssh(SshRead::Observe { commands });
+        match self.world.read(&Target::Machine(host.to_owned()), &read, &context).await? {
             Answer::Outputs(mut outputs) if outputs.len() == 1 => Ok(outputs.remove(0).exit),
             _ => Err(CallError::Failed(format!("{host}: an answer of another kind"))),
         }

@@ -103,7 +103,7 @@ mod tests {
             place: SourceRef { target: Target::Controller, path: "/b".into(), size: 1, sha256: "00".into() },
             made_at,
             known_by: None,
-            look: None,
+            read: None,
         };
         for one in [receipt("a", 5), receipt("a", 9), receipt("b", 7)] {
             Receipts::at(file.clone()).add(&one).expect("kept");
@@ -127,7 +127,7 @@ mod tests {
         for (path, sha256, made_at) in [("/a", "old", 900), ("/b", "other", 500), ("/a", "new", 100)] {
             let place = SourceRef { target: Target::Controller, path: path.into(), size: 1, sha256: sha256.into() };
             let receipt =
-                Receipt { kind: "backup".into(), subject: "db".into(), place, made_at, known_by: None, look: None };
+                Receipt { kind: "backup".into(), subject: "db".into(), place, made_at, known_by: None, read: None };
             receipts.add(&receipt).expect("kept");
         }
         let found = receipts.of("backup", Some("db")).expect("read");

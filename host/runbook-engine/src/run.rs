@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
+use runbook_language::plan::{Runbook, Step, UndoMode};
 use runbook_model::call::Target;
 use runbook_model::consent::Consent;
 use runbook_model::event::{
@@ -15,14 +16,13 @@ use runbook_model::event::{
 };
 use runbook_model::manifest::Action;
 use runbook_model::overlay::Overlay;
-use runbook_model::plan::{Runbook, Step, UndoMode};
 use runbook_model::summary::Counter;
+use runbook_traits::plugin::Plugins;
 use serde_json::Value;
 
 use crate::clock;
 use crate::deferred::Later;
 use crate::journal::JournalError;
-use crate::plugin::Plugins;
 use crate::scope::{Inputs, Level};
 use crate::shared::{Shared, lock};
 use crate::undo::{self, Scope};
@@ -267,7 +267,7 @@ impl Engine {
         let last = Event::RunFinished { outcome, summary: summary.clone(), elapsed_ms: millis(started) };
         self.shared.journal.append(last, true).await?;
         self.shared.journal.seen().await;
-        undo::take_charge(&self.shared).await?;
+        undo::adopt(&self.shared).await?;
         Ok(Ended { outcome, summary, holds_targets: self.shared.journal.holds_targets() })
     }
 

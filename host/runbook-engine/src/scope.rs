@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, OnceLock};
 
+use runbook_language::expr::{self, ExprError, HostView, InstanceView, Items, RunView, Scope};
+use runbook_language::input_schema;
+use runbook_language::plan::{Confirm, Runbook, Step, StepOnFailure, Uses};
+use runbook_language::prepare;
+use runbook_language::resolve;
 use runbook_model::event::{Instance, StepOutcome};
-use runbook_model::expr::{self, ExprError, HostView, InstanceView, Items, RunView, Scope};
+use runbook_model::grant::NeedsReceipt;
 use runbook_model::grant::withheld;
-use runbook_model::input_schema;
 use runbook_model::manifest::Action;
-use runbook_model::plan::{Confirm, NeedsReceipt, Runbook, Step, StepOnFailure, Uses};
-use runbook_model::prepare;
-use runbook_model::resolve;
 use serde_json::{Map, Value};
 
 use crate::attempt::Outputs;
@@ -20,7 +21,7 @@ use crate::run::{Choice, Options};
 use crate::shared::{Shared, lock};
 
 pub use crate::resume::Location;
-pub use runbook_model::expr::Item;
+pub use runbook_language::expr::Item;
 
 /// The inputs of a level, and what follows from them alone.
 #[derive(Debug, Clone, Default)]
@@ -488,7 +489,7 @@ impl<'a> Level<'a> {
             .cloned()
             .collect();
         inputs.values =
-            runbook_model::inputs::of_include(&known, &given).map_err(|wrong| Trouble::Wrong(wrong.join("; ")))?;
+            runbook_language::inputs::of_include(&known, &given).map_err(|wrong| Trouble::Wrong(wrong.join("; ")))?;
         let prefix = match item {
             Some(item) => format!("{}{}[{}]/", self.prefix, step.id, item.name),
             None => format!("{}{}/", self.prefix, step.id),

@@ -6,16 +6,18 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
-use runbook_model::call::{Act, Answer, CallError, Command, Exit, Look, Outcome, Output, Response, SshAct, SshLook};
+use runbook_language::expr::secret_reference;
+use runbook_language::secret_outputs::full_name;
+use runbook_model::call::{
+    Answer, CallError, Command, Exit, Outcome, Output, ReadOp, Response, SshRead, SshWrite, WriteOp,
+};
 use runbook_model::event::Event;
-use runbook_model::expr::secret_reference;
 use runbook_model::history::History;
 use runbook_model::redact::{self, Redactor, SHORTEST_MADE};
-use runbook_model::secret_outputs::full_name;
+use runbook_traits::backend::Secrets;
 use serde_json::Value;
 
-use crate::backend::Secrets;
-use crate::broker::{Broker, Mode};
+use crate::broker::{Mode, StepBroker};
 use crate::shared::lock;
 use crate::vault::Vault;
 
@@ -59,11 +61,11 @@ impl Keyring {
 /// What stands for standard error beside an output that is secret: traces of a shell and the like may hold it in pieces.
 const UNSHOWN: &str = "(what it wrote to standard error is not shown, since its output is a secret)";
 
-impl Broker {
+impl StepBroker {
     /// Takes the secrets out of what a look answered.
-    pub(crate) async fn secrets_of_look(&self, look: &Look, response: Response) -> Response {
-        match (look, response) {
-            (Look::Ssh(SshLook::Observe { commands }), Ok(Answer::Outputs(mut outputs))) => {
+    pub(crate) async fn secrets_of_look(&self, read: &ReadOp, response: Response) -> Response {
+        match (read, response) {
+            (ReadOp::Ssh(SshRead::Observe { commands }), Ok(Answer::Outputs(mut outputs))) => {
                 for (command, output) in commands.iter().zip(&mut outputs) {
                     if let Some(name) = &command.secret_output {
                         self.take_output(name, output).await?;
@@ -71,7 +73,7 @@ impl Broker {
                 }
                 Ok(Answer::Outputs(outputs))
             }
-            (Look::Ssh(SshLook::Http { request }), Ok(Answer::Http(mut answer))) => {
+            (ReadOp::Ssh(SshRead::Http { request }), Ok(Answer::Http(mut answer))) => {
                 if let Some(name) = &request.secret_output {
                     answer.body = self.take(name, &answer.body.0).await?.into_bytes().into();
                 }
@@ -82,12 +84,12 @@ impl Broker {
     }
 
     /// The same for a change.
-    pub(crate) async fn secrets_of_act(&self, act: &Act, response: Response) -> Response {
-        let name = match act {
-            Act::Ssh(SshAct::Run { pipeline, .. }) => {
+    pub(crate) async fn secrets_of_act(&self, op: &WriteOp, response: Response) -> Response {
+        let name = match op {
+            WriteOp::Ssh(SshWrite::Run { pipeline, .. }) => {
                 pipeline.last().and_then(|last: &Command| last.secret_output.as_ref())
             }
-            Act::Ssh(SshAct::Http { request, .. }) => request.secret_output.as_ref(),
+            WriteOp::Ssh(SshWrite::Http { request, .. }) => request.secret_output.as_ref(),
             _ => None,
         };
         match (name, response) {

@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use runbook_model::history::History;
 use runbook_model::redact::Redactor;
+use runbook_traits::backend::{Backend, RunRegistry};
 use tokio_util::sync::CancellationToken;
 
-use crate::backend::{Backend, Runs};
 use crate::due::Dues;
 use crate::facts::Facts;
 use crate::journal::{Journal, JournalError};
@@ -41,7 +41,7 @@ pub struct Shared {
     /// Who runs it, for people who find its marks.
     pub owner: String,
     /// The other runs of this controller.
-    pub runs: Arc<dyn Runs>,
+    pub runs: Arc<dyn RunRegistry>,
     /// What earlier sessions of the run did; empty in the first one.
     pub past: History,
     /// The first value under each key, by instance.

@@ -7,11 +7,11 @@ mod outcome;
 
 use std::sync::{Arc, Mutex, OnceLock};
 
+use runbook_language::expr;
+use runbook_language::plan::{BlockOnFailure, OnFailure, Runbook, Step, StepOnFailure, UndoMode, Uses};
 use runbook_model::consent::Consent;
 use runbook_model::event::{Event, Instance, StepOutcome};
-use runbook_model::expr;
 use runbook_model::manifest::Action;
-use runbook_model::plan::{BlockOnFailure, OnFailure, Runbook, Step, StepOnFailure, UndoMode, Uses};
 use serde_json::Value;
 
 use crate::attempt::{Finished, Outputs, Task};

@@ -12,14 +12,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use runbook_model::call::{Act, Call, CallError, Change, KubeAct, ObjectRef, Prior, Request, Response, Target, Timing};
+use runbook_model::call::{
+    Call, CallError, Change, KubeWrite, ObjectRef, Prior, Request, Response, Target, Timing, WriteOp,
+};
 use runbook_model::event::{Event, Instance, Verb};
 use runbook_model::grant::holds_data;
-use runbook_model::history::{Entry, History, Made, What};
+use runbook_model::history::{History, SentChange, StackEntry, StackEntryKind};
 use runbook_model::state::is_done;
 use runbook_model::undo::{self, Inverse};
 
-use crate::broker::{Broker, Pulse, is_process};
+use crate::broker::{Pulse, StepBroker, is_process};
 use crate::change::{Passage, judged};
 use crate::clock;
 use crate::deferred::Deferred;
@@ -95,21 +97,23 @@ pub(crate) async fn close_now(shared: &Arc<Shared>, instance: &Instance) -> Resu
     let pulse = Pulse::after(history.past(instance), shared.now_ms());
     for entry in history.stack.iter().rev().filter(|entry| entry.instance == *instance) {
         let Some(change) = entry.change() else { continue };
-        let road = road(shared, entry, &pulse);
+        let broker = broker(shared, entry, &pulse);
         match &entry.what {
-            What::Change(made) if history.state.is_in_doubt(&entry.id()) && !was_deferred(&history, entry) => {
-                road.find_out(&passage(entry, change, made.undoes), Doubt::of(entry, made, &shared.vault)).await?;
+            StackEntryKind::Change(made)
+                if history.state.is_in_doubt(&entry.id()) && !was_deferred(&history, entry) =>
+            {
+                broker.find_out(&passage(entry, change, made.undoes), Doubt::of(entry, made, &shared.vault)).await?;
             }
-            What::Deferred if history.state.is_deferred(&entry.id()) => match change.effect.timing {
+            StackEntryKind::Deferred if history.state.is_deferred(&entry.id()) => match change.effect.timing {
                 Timing::BlockEnd => {}
                 Timing::StepEndIfChanged if !changed && !history.state.is_in_doubt(&entry.id()) => {
-                    road.note(Event::Lapsed { instance: instance.clone(), call: entry.call }, false).await?;
+                    broker.note(Event::Lapsed { instance: instance.clone(), call: entry.call }, false).await?;
                 }
                 Timing::StepEnd | Timing::StepEndIfChanged | Timing::Now => {
                     carry_out(shared, &history, entry, &pulse).await?;
                 }
             },
-            What::Change(_) | What::Deferred => {}
+            StackEntryKind::Change(_) | StackEntryKind::Deferred => {}
         }
     }
     Ok(())
@@ -121,7 +125,7 @@ pub(crate) async fn close_now(shared: &Arc<Shared>, instance: &Instance) -> Resu
 /// # Errors
 ///
 /// The journal cannot be read.
-pub(crate) async fn take_charge(shared: &Arc<Shared>) -> Result<(), JournalError> {
+pub(crate) async fn adopt(shared: &Arc<Shared>) -> Result<(), JournalError> {
     if shared.past.state.sessions() == 0 || shared.cancel.is_cancelled() {
         return Ok(());
     }
@@ -129,19 +133,19 @@ pub(crate) async fn take_charge(shared: &Arc<Shared>) -> Result<(), JournalError
     if history.state.in_doubt().next().is_some() {
         return Ok(());
     }
-    let mut targets: BTreeMap<&Target, Vec<(&Entry, &Act)>> = BTreeMap::new();
+    let mut targets: BTreeMap<&Target, Vec<(&StackEntry, &WriteOp)>> = BTreeMap::new();
     for entry in history.stack.iter().filter(|entry| entry.record <= shared.past.records) {
         if let (Some(change), Some(_)) = (entry.change(), entry.made()) {
-            targets.entry(&entry.request.target).or_default().push((entry, &change.act));
+            targets.entry(&entry.request.target).or_default().push((entry, &change.op));
         }
     }
     let charge = targets.into_iter().map(|(target, changes)| async move {
-        for (entry, act) in changes {
-            let road = road(shared, entry, &Pulse::after(None, shared.now_ms()));
-            let mut context = road.context(None, entry.call, Some(entry.record));
+        for (entry, op) in changes {
+            let broker = broker(shared, entry, &Pulse::after(None, shared.now_ms()));
+            let mut context = broker.context(None, entry.call, Some(entry.record));
             context.deadline = clock::now() + GOODBYE;
             // Whoever does not answer now is not asked for the other changes.
-            if shared.backend.take_charge(target, act, &context).await.is_err() {
+            if shared.backend.adopt(target, op, &context).await.is_err() {
                 return;
             }
         }
@@ -151,18 +155,18 @@ pub(crate) async fn take_charge(shared: &Arc<Shared>) -> Result<(), JournalError
 }
 
 /// A road for what stands in the journal.
-fn road(shared: &Arc<Shared>, entry: &Entry, pulse: &Arc<Pulse>) -> Arc<Broker> {
-    Broker::of_journal(shared, &entry.instance, &entry.request.target, entry.jail.clone(), Arc::clone(pulse))
+fn broker(shared: &Arc<Shared>, entry: &StackEntry, pulse: &Arc<Pulse>) -> Arc<StepBroker> {
+    StepBroker::of_journal(shared, &entry.instance, &entry.request.target, entry.jail.clone(), Arc::clone(pulse))
 }
 
-fn passage(entry: &Entry, change: &Change, undoes: Option<u32>) -> Passage {
+fn passage(entry: &StackEntry, change: &Change, undoes: Option<u32>) -> Passage {
     let target = entry.request.target.clone();
     Passage { call: entry.call, target, change: change.clone(), jail: entry.jail.clone(), undoes }
 }
 
 /// Whether a change is one that had waited for its time.
-fn was_deferred(history: &History, entry: &Entry) -> bool {
-    history.stack.iter().any(|other| matches!(other.what, What::Deferred) && other.id() == entry.id())
+fn was_deferred(history: &History, entry: &StackEntry) -> bool {
+    history.stack.iter().any(|other| matches!(other.what, StackEntryKind::Deferred) && other.id() == entry.id())
 }
 
 /// Whether two references mean one object, in whatever version of its kind.
@@ -179,25 +183,25 @@ fn is_same(one: &ObjectRef, other: &ObjectRef) -> bool {
 pub(crate) async fn carry_out(
     shared: &Arc<Shared>,
     history: &History,
-    entry: &Entry,
+    entry: &StackEntry,
     pulse: &Arc<Pulse>,
 ) -> Result<(), CallError> {
     let Some(change) = entry.change() else { return Ok(()) };
-    let road = road(shared, entry, pulse);
+    let broker = broker(shared, entry, pulse);
     let begun = history.stack.iter().rev().find_map(|other| {
         let made = other.made().filter(|_| other.id() == entry.id() && history.state.is_in_doubt(&entry.id()))?;
         Some(Doubt::of(other, made, &shared.vault))
     });
     if let Some(doubt) = begun
-        && let Some(answer) = road.find_out(&passage(entry, change, None), doubt).await?
+        && let Some(answer) = broker.find_out(&passage(entry, change, None), doubt).await?
     {
         return judged(&change.effect.summary, Ok(answer));
     }
-    road.carry_out(deferred(shared, entry, change)).await
+    broker.carry_out(deferred(shared, entry, change)).await
 }
 
 /// A change that waits, as it was asked for.
-fn deferred(shared: &Shared, entry: &Entry, change: &Change) -> Deferred {
+fn deferred(shared: &Shared, entry: &StackEntry, change: &Change) -> Deferred {
     let kept: Option<Request> = entry.kept.as_ref().and_then(|kept| shared.vault.recall(kept).ok());
     let change = match kept.map(|request| request.call) {
         Some(Call::Change(change)) => change,
@@ -215,14 +219,14 @@ pub(crate) struct Unwinding<'a> {
 impl Unwinding<'_> {
     async fn run(&self) -> Result<Unwound, JournalError> {
         let mut unwound = Unwound::default();
-        let entries: Vec<&Entry> =
+        let entries: Vec<&StackEntry> =
             self.history.stack.iter().rev().filter(|entry| (self.scope.includes)(&entry.instance)).collect();
         let mut rest: BTreeMap<&Instance, usize> = BTreeMap::new();
         entries.iter().for_each(|entry| *rest.entry(&entry.instance).or_default() += 1);
         let mut pulses: BTreeMap<&Instance, Arc<Pulse>> = BTreeMap::new();
         let mut touched: BTreeSet<&Instance> = BTreeSet::new();
         // What was deferred to the end of the step waits for the end of its unwinding.
-        let mut at_the_end: BTreeMap<&Instance, Vec<&Entry>> = BTreeMap::new();
+        let mut at_the_end: BTreeMap<&Instance, Vec<&StackEntry>> = BTreeMap::new();
         for entry in &entries {
             if self.is_cancelled() {
                 (unwound.stuck, unwound.cancelled) = (Some("it was cancelled".to_owned()), true);
@@ -233,12 +237,12 @@ impl Unwinding<'_> {
             let pulse = pulses.entry(instance).or_insert_with(|| Pulse::after(past, self.shared.now_ms()));
             let pulse = Arc::clone(pulse);
             let result = match &entry.what {
-                What::Change(made) if self.is_due(entry, made) => {
+                StackEntryKind::Change(made) if self.is_due(entry, made) => {
                     self.one(entry, made, &pulse, &mut unwound, &mut touched).await?
                 }
-                What::Change(_) => Ok(()),
-                What::Deferred if self.scope.redo => Ok(()),
-                What::Deferred => match entry.change().map(|change| change.effect.timing) {
+                StackEntryKind::Change(_) => Ok(()),
+                StackEntryKind::Deferred if self.scope.redo => Ok(()),
+                StackEntryKind::Deferred => match entry.change().map(|change| change.effect.timing) {
                     Some(Timing::BlockEnd) if self.history.state.is_deferred(&entry.id()) => {
                         self.carry_out(entry, &pulse).await
                     }
@@ -274,7 +278,7 @@ impl Unwinding<'_> {
     }
 
     /// Whether a change is to be taken back.
-    fn is_due(&self, entry: &Entry, made: &Made) -> bool {
+    fn is_due(&self, entry: &StackEntry, made: &SentChange) -> bool {
         let id = entry.id();
         let in_doubt = self.history.state.is_in_doubt(&id) && !was_deferred(self.history, entry);
         let in_effect = self.history.state.is_in_effect(&id) || in_doubt;
@@ -285,8 +289,8 @@ impl Unwinding<'_> {
 
     async fn one<'e>(
         &self,
-        entry: &'e Entry,
-        made: &Made,
+        entry: &'e StackEntry,
+        made: &SentChange,
         pulse: &Arc<Pulse>,
         unwound: &mut Unwound,
         touched: &mut BTreeSet<&'e Instance>,
@@ -318,8 +322,8 @@ impl Unwinding<'_> {
 
     async fn take_back(
         &self,
-        entry: &Entry,
-        made: &Made,
+        entry: &StackEntry,
+        made: &SentChange,
         pulse: &Arc<Pulse>,
     ) -> Result<Result<Option<Fate>, Obstacle>, JournalError> {
         if (self.scope.spares)(&entry.instance) {
@@ -336,16 +340,16 @@ impl Unwinding<'_> {
             )))));
         }
         let Some(change) = entry.change() else { return Ok(Ok(None)) };
-        let road = road(self.shared, entry, pulse);
+        let broker = broker(self.shared, entry, pulse);
         let response = match &made.response {
             Some(response) => response.clone(),
             None => {
                 let doubt = Doubt::of(entry, made, &self.shared.vault);
-                match road.find_out(&passage(entry, change, made.undoes), doubt).await {
+                match broker.find_out(&passage(entry, change, made.undoes), doubt).await {
                     Ok(Some(answer)) => Ok(answer),
                     Ok(None) => return Ok(Ok(None)),
                     Err(error) => {
-                        let told = road.tally().stuck.is_some();
+                        let told = broker.tally().stuck.is_some();
                         return Ok(Err(Obstacle { told, ..Obstacle::new(error.to_string(), Vec::new()) }));
                     }
                 }
@@ -363,7 +367,7 @@ impl Unwinding<'_> {
         if let Err(obstacle) = self.settle_inverses(entry, pulse).await {
             return Ok(Err(obstacle));
         }
-        let back = Back { unwinding: self, entry, road: &road, summary: &made.diff.summary };
+        let back = Back { unwinding: self, entry, broker: &broker, summary: &made.diff.summary };
         match self.begun_before(entry, pulse).await {
             Ok(None) => {}
             Ok(Some((inverse, response))) => return Ok(back.check_earlier(inverse, &response).await.map(Some)),
@@ -383,8 +387,8 @@ impl Unwinding<'_> {
                 Ok(Err(Obstacle::new("only a person can take this back", vec![place])))
             }
             Inverse::Files { acts, left } => back.files(acts, &left, &prior).await,
-            Inverse::Command { act, only_if, unless_undone } => {
-                Ok(back.command(Act::Ssh(act), only_if, unless_undone).await.map(Some))
+            Inverse::Command { op, only_if, unless_undone } => {
+                Ok(back.command(WriteOp::Ssh(op), only_if, unless_undone).await.map(Some))
             }
             Inverse::Kube => Ok(back.kube(change, &prior).await),
         }
@@ -392,10 +396,10 @@ impl Unwinding<'_> {
 
     /// Finds out what became of a change that is left as it is: else it would be in doubt for ever, and its target nobody else's. Gives whether
     /// there is nothing to be left.
-    async fn was_never_made(&self, entry: &Entry, made: &Made, pulse: &Arc<Pulse>) -> bool {
+    async fn was_never_made(&self, entry: &StackEntry, made: &SentChange, pulse: &Arc<Pulse>) -> bool {
         let Some(change) = entry.change().filter(|_| made.response.is_none()) else { return false };
         let doubt = Doubt::of(entry, made, &self.shared.vault);
-        let found = road(self.shared, entry, pulse).find_out(&passage(entry, change, made.undoes), doubt).await;
+        let found = broker(self.shared, entry, pulse).find_out(&passage(entry, change, made.undoes), doubt).await;
         // Where nobody can tell, it stays open, and the journal says so.
         matches!(found, Ok(None))
     }
@@ -408,36 +412,36 @@ impl Unwinding<'_> {
         });
         let (mut made, mut deleted): (Vec<ObjectRef>, Vec<ObjectRef>) = Default::default();
         let has = |objects: &[ObjectRef], object: &ObjectRef| objects.iter().any(|other| is_same(other, object));
-        in_effect.find_map(|entry| match &entry.change()?.act {
-            Act::Kube(KubeAct::Delete { object, .. }) if holds_data(&object.kind) && !has(&made, object) => {
+        in_effect.find_map(|entry| match &entry.change()?.op {
+            WriteOp::Kube(KubeWrite::Delete { object, .. }) if holds_data(&object.kind) && !has(&made, object) => {
                 deleted.push(object.clone());
                 None
             }
-            Act::Kube(KubeAct::Apply { manifest, .. }) => {
+            WriteOp::Kube(KubeWrite::Apply { manifest, .. }) => {
                 let object = ObjectRef::of(manifest).ok()?;
                 made.push(object.clone());
                 has(&deleted, &object).then_some(object)
             }
-            Act::Kube(_) | Act::Ssh(_) | Act::Files(_) => None,
+            WriteOp::Kube(_) | WriteOp::Ssh(_) | WriteOp::Files(_) => None,
         })
     }
 
     /// Finds out what became of inverses of this change, on files and objects, at which an earlier undo broke off: else they were in
     /// doubt for ever. Whether something is left to take back, the target then tells by itself.
-    async fn settle_inverses(&self, entry: &Entry, pulse: &Arc<Pulse>) -> Result<(), Obstacle> {
+    async fn settle_inverses(&self, entry: &StackEntry, pulse: &Arc<Pulse>) -> Result<(), Obstacle> {
         for inverse in self.history.stack.iter().filter(|other| other.instance == entry.instance) {
             let (Some(change), Some(made)) = (inverse.change(), inverse.made()) else { continue };
-            let is_meant = made.undoes == Some(entry.call) && !is_process(&change.act);
+            let is_meant = made.undoes == Some(entry.call) && !is_process(&change.op);
             if !is_meant || !self.history.state.is_in_doubt(&inverse.id()) {
                 continue;
             }
-            let road = road(self.shared, inverse, pulse);
+            let broker = broker(self.shared, inverse, pulse);
             let doubt = Doubt::of(inverse, made, &self.shared.vault);
-            let found = road.find_out(&passage(inverse, change, made.undoes), doubt).await;
+            let found = broker.find_out(&passage(inverse, change, made.undoes), doubt).await;
             if let Err(error) = found
                 && !self.scope.force
             {
-                let told = road.tally().stuck.is_some();
+                let told = broker.tally().stuck.is_some();
                 return Err(Obstacle { told, ..Obstacle::new(error.to_string(), Vec::new()) });
             }
         }
@@ -446,19 +450,23 @@ impl Unwinding<'_> {
 
     /// The inverse of this change and its answer, if an undo that broke off had carried it out: a command that may not be run twice. Files
     /// and objects tell by themselves.
-    async fn begun_before(&self, entry: &Entry, pulse: &Arc<Pulse>) -> Result<Option<(&Entry, Response)>, Obstacle> {
+    async fn begun_before(
+        &self,
+        entry: &StackEntry,
+        pulse: &Arc<Pulse>,
+    ) -> Result<Option<(&StackEntry, Response)>, Obstacle> {
         // What was deferred is carried out once more when its step is unwound, which is no inverse of it.
         if was_deferred(self.history, entry) {
             return Ok(None);
         }
-        match self.last_inverse(entry).filter(|(_, change, _)| is_process(&change.act)) {
+        match self.last_inverse(entry).filter(|(_, change, _)| is_process(&change.op)) {
             Some(inverse) => Ok(self.carried_out(inverse, pulse).await?.map(|response| (inverse.0, response))),
             None => Ok(None),
         }
     }
 
     /// The last change that an earlier undo began because of this one.
-    fn last_inverse(&self, entry: &Entry) -> Option<(&Entry, &Change, &Made)> {
+    fn last_inverse(&self, entry: &StackEntry) -> Option<(&StackEntry, &Change, &SentChange)> {
         self.history.stack.iter().rev().find_map(|other| {
             let made =
                 other.made().filter(|made| made.undoes == Some(entry.call) && other.instance == entry.instance)?;
@@ -469,25 +477,25 @@ impl Unwinding<'_> {
     /// The answer to an inverse, if it was carried out.
     async fn carried_out(
         &self,
-        (inverse, change, made): (&Entry, &Change, &Made),
+        (inverse, change, made): (&StackEntry, &Change, &SentChange),
         pulse: &Arc<Pulse>,
     ) -> Result<Option<Response>, Obstacle> {
         if let Some(response) = &made.response {
             return Ok(Some(response.clone()).filter(is_done));
         }
-        let road = road(self.shared, inverse, pulse);
+        let broker = broker(self.shared, inverse, pulse);
         let doubt = Doubt::of(inverse, made, &self.shared.vault);
-        match road.find_out(&passage(inverse, change, made.undoes), doubt).await {
+        match broker.find_out(&passage(inverse, change, made.undoes), doubt).await {
             Ok(answer) => Ok(answer.map(Ok).filter(is_done)),
             Err(error) => {
-                let told = road.tally().stuck.is_some();
+                let told = broker.tally().stuck.is_some();
                 Err(Obstacle { told, ..Obstacle::new(error.to_string(), Vec::new()) })
             }
         }
     }
 
     /// Carries out what waits, at its place in the stack.
-    async fn carry_out(&self, entry: &Entry, pulse: &Arc<Pulse>) -> Result<(), Obstacle> {
+    async fn carry_out(&self, entry: &StackEntry, pulse: &Arc<Pulse>) -> Result<(), Obstacle> {
         let Some(change) = entry.change() else { return Ok(()) };
         let summary = &change.effect.summary;
         let result = carry_out(self.shared, self.history, entry, pulse).await;
@@ -495,7 +503,7 @@ impl Unwinding<'_> {
     }
 
     /// Carries out what was deferred to the end of the step, now that the step is unwound.
-    async fn last(&self, entry: &Entry, touched: bool, pulse: &Arc<Pulse>) -> Result<(), Obstacle> {
+    async fn last(&self, entry: &StackEntry, touched: bool, pulse: &Arc<Pulse>) -> Result<(), Obstacle> {
         let Some(change) = entry.change() else { return Ok(()) };
         let waits = self.history.state.is_deferred(&entry.id());
         let in_doubt = self.history.state.is_in_doubt(&entry.id());
@@ -522,7 +530,7 @@ impl Unwinding<'_> {
                 let begins = Event::TakingBack { instance: entry.instance.clone(), call: entry.call, summary };
                 self.append(begins).await.map_err(|error| Obstacle::new(error.to_string(), Vec::new()))?;
                 let again = deferred(self.shared, entry, change);
-                let road = road(self.shared, entry, pulse);
+                let broker = broker(self.shared, entry, pulse);
                 let passage = Passage {
                     call: pulse.next(),
                     target: again.target,
@@ -530,7 +538,7 @@ impl Unwinding<'_> {
                     jail: entry.jail.clone(),
                     undoes: Some(entry.call),
                 };
-                let result = judged(&change.effect.summary, road.pass(passage).await);
+                let result = judged(&change.effect.summary, broker.pass(passage).await);
                 result.map_err(|error| {
                     Obstacle::new(error.to_string(), vec![format!("do by hand: {}", change.effect.summary)])
                 })
@@ -543,7 +551,7 @@ impl Unwinding<'_> {
         self.shared.journal.append(event, false).await.map(drop)
     }
 
-    async fn stuck(&self, entry: &Entry, obstacle: &Obstacle) -> Result<(), JournalError> {
+    async fn stuck(&self, entry: &StackEntry, obstacle: &Obstacle) -> Result<(), JournalError> {
         if obstacle.told {
             return Ok(());
         }

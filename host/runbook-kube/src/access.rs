@@ -7,8 +7,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kube::Config;
 use kube::config::{ExecInteractiveMode, KubeConfigOptions, Kubeconfig, KubeconfigError};
-use runbook_engine::backend::CallContext;
 use runbook_model::call::{CallError, SourceRef};
+use runbook_traits::backend::CallContext;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::proxy::Proxy;

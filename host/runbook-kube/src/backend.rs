@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use runbook_engine::backend::{Backend, CallContext};
 use runbook_model::call::{
-    Act, Answer, CallError, Finding, KubeAct, KubeLook, Look, Outcome, Prior, Response, SourceRef, Target, Verdict,
+    Answer, CallError, ChangeOutcome, KubeRead, KubeWrite, Outcome, Prior, ReadOp, Response, SourceRef, Target,
+    Verdict, WriteOp,
 };
+use runbook_traits::backend::{Backend, CallContext, DueNote};
 use tokio::io::AsyncRead;
 use tokio::sync::{Mutex, OnceCell};
 
@@ -140,57 +141,57 @@ impl KubeBackend {
         }
     }
 
-    async fn looked(&self, api: &Api, look: &KubeLook) -> Response {
-        match look {
-            KubeLook::Uid => api.uid().await.map(Answer::Text),
-            KubeLook::Namespace { kind } => {
+    async fn looked(&self, api: &Api, read: &KubeRead) -> Response {
+        match read {
+            KubeRead::Uid => api.uid().await.map(Answer::Text),
+            KubeRead::Namespace { kind } => {
                 let served = api.resource(kind).await?;
                 Ok(Answer::Text(if served.namespaced { api.session.namespace.clone() } else { String::new() }))
             }
             // In a plan, each apply is such a dry run itself.
-            KubeLook::Check { .. } if api.ctx.read_only => Ok(Answer::Unit),
-            KubeLook::Check { manifest, force } => {
+            KubeRead::Check { .. } if api.ctx.read_only => Ok(Answer::Unit),
+            KubeRead::Check { manifest, force } => {
                 api.apply(&fill(manifest, &api.ctx.secrets)?, *force, Mode::DryRun).await.map(|_| Answer::Unit)
             }
-            KubeLook::CheckCreate { manifest } => api.check_create(manifest).await.map(|()| Answer::Unit),
-            KubeLook::CheckDelete { object } => api.check_delete(object).await.map(|()| Answer::Unit),
-            KubeLook::Get { object } => api.get(object).await.map(Answer::Object),
-            KubeLook::List { selector } => api.list(selector).await.map(Answer::Objects),
-            KubeLook::Logs { pod, container, lines } => {
+            KubeRead::CheckCreate { manifest } => api.check_create(manifest).await.map(|()| Answer::Unit),
+            KubeRead::CheckDelete { object } => api.check_delete(object).await.map(|()| Answer::Unit),
+            KubeRead::Get { object } => api.get(object).await.map(Answer::Object),
+            KubeRead::List { selector } => api.list(selector).await.map(Answer::Objects),
+            KubeRead::Logs { pod, container, lines } => {
                 api.logs(pod, container.as_deref(), *lines).await.map(Answer::Text)
             }
-            KubeLook::Exec { pod, container, argv } => {
+            KubeRead::Exec { pod, container, argv } => {
                 api.observe(Container { pod, name: container.as_deref() }, argv).await.map(Answer::Pod)
             }
-            KubeLook::CopyOut { pod, container, path } => {
+            KubeRead::CopyOut { pod, container, path } => {
                 api.copy_out(Container { pod, name: container.as_deref() }, path).await.map(Answer::Source)
             }
-            KubeLook::Wait { .. } | KubeLook::WaitNone { .. } => {
+            KubeRead::Wait { .. } | KubeRead::WaitNone { .. } => {
                 Err(CallError::Invalid("a wait asks for its own connections".to_owned()))
             }
         }
     }
 
-    pub(crate) async fn met(&self, api: &Api, act: &KubeAct) -> Result<Prior, CallError> {
-        match act {
-            KubeAct::Apply { manifest, force } => api.prior_apply(&fill(manifest, &api.ctx.secrets)?, *force).await,
-            KubeAct::Patch { object, patch_type, patch, subresource } => {
+    pub(crate) async fn met(&self, api: &Api, op: &KubeWrite) -> Result<Prior, CallError> {
+        match op {
+            KubeWrite::Apply { manifest, force } => api.prior_apply(&fill(manifest, &api.ctx.secrets)?, *force).await,
+            KubeWrite::Patch { object, patch_type, patch, subresource } => {
                 let body = fill(patch, &api.ctx.secrets)?;
                 let subresource = subresource.as_deref();
                 api.prior_patch(&Patch { object, kind: *patch_type, body: &body, subresource }).await
             }
-            KubeAct::Delete { object, options } => api.prior_gone(object, options.uid.as_deref()).await,
-            KubeAct::Scale { object, replicas } => api.prior_scale(object, *replicas).await,
-            KubeAct::Evict { pod, .. } => {
+            KubeWrite::Delete { object, options } => api.prior_gone(object, options.uid.as_deref()).await,
+            KubeWrite::Scale { object, replicas } => api.prior_scale(object, *replicas).await,
+            KubeWrite::Evict { pod, .. } => {
                 api.pod(pod).await?;
                 api.prior_gone(pod, None).await
             }
-            KubeAct::Exec { done_when: None, .. } => Ok(Prior::None),
-            KubeAct::Exec { pod, container, done_when: Some(done_when), .. } => {
+            KubeWrite::Exec { done_when: None, .. } => Ok(Prior::None),
+            KubeWrite::Exec { pod, container, done_when: Some(done_when), .. } => {
                 let output = api.observe(Container { pod, name: container.as_deref() }, done_when).await?;
                 Ok(Prior::DoneWhen(output.exit_code == 0))
             }
-            KubeAct::CopyIn { pod, container, source, path } => {
+            KubeWrite::CopyIn { pod, container, source, path } => {
                 let container = Container { pod, name: container.as_deref() };
                 let sha256 = api.sha256(container, path).await?;
                 let content = match &sha256 {
@@ -199,57 +200,57 @@ impl KubeBackend {
                 };
                 Ok(Prior::PodFile { sha256, content })
             }
-            KubeAct::PutBack { pod, container, path, .. } => {
+            KubeWrite::PutBack { pod, container, path, .. } => {
                 let sha256 = api.sha256(Container { pod, name: container.as_deref() }, path).await?;
                 Ok(Prior::PodFile { sha256, content: None })
             }
         }
     }
 
-    async fn acted(&self, api: &Api, act: &KubeAct, prior: &Prior) -> Response {
+    async fn acted(&self, api: &Api, op: &KubeWrite, prior: &Prior) -> Response {
         // What is deleted or evicted is what was looked at before, not what has its name by now.
         let seen = match prior {
             Prior::Object { live: Some(live), .. } => live["metadata"]["uid"].as_str(),
             _ => None,
         };
-        match act {
-            KubeAct::Apply { manifest, force } => {
+        match op {
+            KubeWrite::Apply { manifest, force } => {
                 let after = api.apply(&fill(manifest, &api.ctx.secrets)?, *force, Mode::Real).await?;
                 let verdict = verdict(prior, &after, None);
-                api.hand_back(act, prior, Some(after)).await?;
+                api.hand_back(op, prior, Some(after)).await?;
                 Ok(Answer::Verdict(verdict))
             }
-            KubeAct::Patch { object, patch_type, patch, subresource } => {
+            KubeWrite::Patch { object, patch_type, patch, subresource } => {
                 let body = fill(patch, &api.ctx.secrets)?;
                 let patch = Patch { object, kind: *patch_type, body: &body, subresource: subresource.as_deref() };
                 let after = api.patch(&patch, Mode::Real).await?;
                 let verdict = verdict(prior, &after, patch.subresource);
-                api.hand_back(act, prior, Some(after)).await?;
+                api.hand_back(op, prior, Some(after)).await?;
                 Ok(Answer::Verdict(verdict))
             }
-            KubeAct::Delete { object, options } => {
+            KubeWrite::Delete { object, options } => {
                 let uid = options.uid.as_deref().or(seen);
                 api.delete(object, options, uid).await.map(Answer::Verdict)
             }
-            KubeAct::Scale { object, replicas } => {
+            KubeWrite::Scale { object, replicas } => {
                 let before = match prior {
                     Prior::Object { live: Some(live), .. } => live.pointer("/spec/replicas").cloned(),
                     _ => None,
                 };
                 let after = api.scale(object, *replicas, Mode::Real).await?;
-                api.hand_back(act, prior, None).await?;
+                api.hand_back(op, prior, None).await?;
                 let same = before.is_some() && before.as_ref() == after.pointer("/spec/replicas");
                 Ok(Answer::Verdict(if same { Verdict::Unchanged } else { Verdict::Changed }))
             }
-            KubeAct::Evict { pod, timeout_ms } => {
+            KubeWrite::Evict { pod, timeout_ms } => {
                 let timeout = Duration::from_millis(u64::from(*timeout_ms));
                 api.evict(pod, seen, timeout).await.map(Answer::Verdict)
             }
-            KubeAct::Exec { pod, container, argv, stdin, .. } => {
+            KubeWrite::Exec { pod, container, argv, stdin, .. } => {
                 let output = api.change(Container { pod, name: container.as_deref() }, argv, &stdin.0).await?;
                 Ok(Answer::Outcome(Outcome::PodDone(output)))
             }
-            KubeAct::CopyIn { pod, container, source, path } => {
+            KubeWrite::CopyIn { pod, container, source, path } => {
                 let there = match prior {
                     Prior::DoneWhen(done) => *done,
                     Prior::PodFile { sha256, .. } => sha256.as_ref() == Some(&source.sha256),
@@ -262,7 +263,7 @@ impl KubeBackend {
                 let container = Container { pod, name: container.as_deref() };
                 api.copy_in(container, source, reader, path).await.map(Answer::Verdict)
             }
-            KubeAct::PutBack { pod, container, path, before, left } => {
+            KubeWrite::PutBack { pod, container, path, before, left } => {
                 let container = Container { pod, name: container.as_deref() };
                 api.put_back(container, path, before.as_ref(), left).await.map(Answer::Verdict)
             }
@@ -283,44 +284,44 @@ fn not_for_a_cluster() -> CallError {
 
 #[async_trait]
 impl Backend for KubeBackend {
-    async fn look(&self, target: &Target, look: &Look, ctx: &CallContext) -> Response {
+    async fn read(&self, target: &Target, read: &ReadOp, ctx: &CallContext) -> Response {
         let cluster = cluster(target)?;
-        let Look::Kube(look) = look else { return Err(not_for_a_cluster()) };
+        let ReadOp::Kube(read) = read else { return Err(not_for_a_cluster()) };
         let time = |ms: &u32| Duration::from_millis(u64::from(*ms));
-        match look {
-            KubeLook::Wait { object, condition, timeout_ms } => {
+        match read {
+            KubeRead::Wait { object, condition, timeout_ms } => {
                 self.wait(cluster, Goal::Object(object, condition), time(timeout_ms), ctx).await
             }
-            KubeLook::WaitNone { selector, timeout_ms } => {
+            KubeRead::WaitNone { selector, timeout_ms } => {
                 self.wait(cluster, Goal::None(selector), time(timeout_ms), ctx).await
             }
-            look => {
+            read => {
                 let api = self.api(cluster, ctx).await?;
-                let answer = self.looked(&api, look).await;
+                let answer = self.looked(&api, read).await;
                 self.release(&api).await;
                 answer
             }
         }
     }
 
-    async fn prior(&self, target: &Target, act: &Act, ctx: &CallContext) -> Result<Prior, CallError> {
+    async fn prior(&self, target: &Target, op: &WriteOp, ctx: &CallContext) -> Result<Prior, CallError> {
         let cluster = cluster(target)?;
-        let Act::Kube(act) = act else { return Err(not_for_a_cluster()) };
+        let WriteOp::Kube(op) = op else { return Err(not_for_a_cluster()) };
         let api = self.api(cluster, ctx).await?;
-        let answer = self.met(&api, act).await;
+        let answer = self.met(&api, op).await;
         self.release(&api).await;
         answer
     }
 
-    async fn act(&self, target: &Target, act: &Act, prior: &Prior, ctx: &CallContext) -> Response {
+    async fn write(&self, target: &Target, op: &WriteOp, prior: &Prior, ctx: &CallContext) -> Response {
         let cluster = cluster(target)?;
-        let Act::Kube(act) = act else { return Err(not_for_a_cluster()) };
+        let WriteOp::Kube(op) = op else { return Err(not_for_a_cluster()) };
         if ctx.read_only {
             return Err(CallError::Denied(format!("cluster {cluster}: nothing may be changed in a plan")));
         }
         let api = self.api(cluster, ctx).await?;
         let answer = match self.locks.hold(&api).await {
-            Ok(()) => self.acted(&api, act, prior).await,
+            Ok(()) => self.acted(&api, op, prior).await,
             Err(error) => Err(error),
         };
         self.release(&api).await;
@@ -330,17 +331,17 @@ impl Backend for KubeBackend {
     async fn find_outcome(
         &self,
         target: &Target,
-        act: &Act,
+        op: &WriteOp,
         prior: &Prior,
         ctx: &CallContext,
-    ) -> Result<Finding, CallError> {
+    ) -> Result<ChangeOutcome, CallError> {
         let cluster = cluster(target)?;
-        let Act::Kube(act) = act else { return Err(not_for_a_cluster()) };
+        let WriteOp::Kube(op) = op else { return Err(not_for_a_cluster()) };
         let api = self.api(cluster, ctx).await?;
         // Nobody else is to change anything while it is judged: not an earlier session of the run either.
         let finding = match self.locks.hold(&api).await {
-            Ok(()) => match self.judged(&api, act, prior).await {
-                Ok(done @ Finding::Done(_)) => api.hand_back(act, prior, None).await.map(|()| done),
+            Ok(()) => match self.judged(&api, op, prior).await {
+                Ok(done @ ChangeOutcome::Done(_)) => api.hand_back(op, prior, None).await.map(|()| done),
                 finding => finding,
             },
             Err(error) => Err(error),
@@ -349,9 +350,21 @@ impl Backend for KubeBackend {
         finding
     }
 
-    async fn take_charge(&self, target: &Target, _: &Act, ctx: &CallContext) -> Result<(), CallError> {
+    async fn adopt(&self, target: &Target, _: &WriteOp, ctx: &CallContext) -> Result<(), CallError> {
         let api = self.api(cluster(target)?, ctx).await?;
         self.locks.hold(&api).await
+    }
+
+    fn keeps_order(&self, _: &Target) -> bool {
+        false
+    }
+
+    async fn due(&self, _: &Target, _: &str, _: &CallContext) -> Result<Option<DueNote>, CallError> {
+        Ok(None)
+    }
+
+    async fn clear_due(&self, _: &Target, _: &DueNote, _: &CallContext) -> Result<(), CallError> {
+        Ok(())
     }
 
     async fn close(&self) {

@@ -29,9 +29,9 @@ const IDLE_LIMIT: Duration = Duration::from_secs(30);
 /// The two clients of a cluster.
 pub(crate) struct Clients {
     /// Cannot change anything.
-    pub(crate) look: Client,
+    pub(crate) read: Client,
     /// Can.
-    pub(crate) act: Client,
+    pub(crate) write: Client,
 }
 
 /// Builds the clients. Blocks where the kubeconfig names a program that gives credentials. Connects nowhere yet.
@@ -96,8 +96,8 @@ where
         Client::new(service, config.default_namespace.clone())
     };
     Ok(Clients {
-        look: client(GateLayer::read_only(traffic.clone())),
-        act: client(GateLayer::read_write(traffic.clone())),
+        read: client(GateLayer::read_only(traffic.clone())),
+        write: client(GateLayer::read_write(traffic.clone())),
     })
 }
 

@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 
 use async_trait::async_trait;
-use runbook_engine::backend::CallContext;
 use runbook_model::bytes::Bytes;
 use runbook_model::call::{CallError, FilePrior, SourceRef, Target, Verdict};
+use runbook_traits::backend::CallContext;
 use sha2::{Digest as _, Sha256};
 use tokio::fs;
 use tokio::io::{AsyncRead, AsyncWriteExt as _, ReadBuf};

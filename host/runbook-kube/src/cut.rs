@@ -1,7 +1,7 @@
 //! Where long texts are cut. Secrets are taken out of answers later on, and only whole ones are found: no part of one may stay.
 
-use runbook_engine::backend::Secrets;
 use runbook_model::redact::Redactor;
+use runbook_traits::backend::Secrets;
 
 /// Shortens a text to so many bytes, without the secrets in it.
 pub(crate) fn shorten(text: &mut String, bytes: usize, secrets: &Secrets) {

@@ -186,7 +186,7 @@ impl Api {
         let mut request = Request::get(&ask.uri)
             .body(Vec::new())
             .map_err(|e| CallError::Invalid(format!("{}: no request can be made of it: {e}", self.at(&ask.what))))?;
-        let client = if acting { &self.session.clients.act } else { &self.session.clients.look };
+        let client = if acting { &self.session.clients.write } else { &self.session.clients.read };
         request.extensions_mut().insert(Observed);
         let opening = tokio::time::timeout(REQUEST_LIMIT, client.connect(request));
         let trouble = match self.bounded(&ask.what, opening).await? {

@@ -1,13 +1,12 @@
 //! What takes bytes of API servers and of those who hand out kubeconfigs, and is private otherwise, for fuzzers. No program may use it.
 
-use runbook_engine::backend::Secrets;
 use runbook_model::call::{Condition, ObjectRef, Prior, ResourceKind};
 use runbook_model::condition::{leaving, standing};
 use runbook_model::evidence::word;
+use runbook_traits::backend::Secrets;
 use serde_json::Value;
 
 use crate::access::{ClusterAccess, Origin, config};
-
 use crate::refusal::Refusal;
 use crate::{diagnose, exec, objects, resource, tls};
 

@@ -1,7 +1,7 @@
 //! The lease that tells other controllers that a run changes a cluster: how it is read, and who may have it.
 
 use jiff::{SignedDuration, Timestamp};
-use runbook_engine::backend::Mark;
+use runbook_traits::backend::ChangeMark;
 use serde_json::{Value, json};
 
 /// Name of the lease.
@@ -52,12 +52,12 @@ pub(crate) struct Holder {
 }
 
 /// "RUN/SESSION".
-pub(crate) fn holder(mark: &Mark) -> String {
+pub(crate) fn holder(mark: &ChangeMark) -> String {
     format!("{}/{}", mark.run, mark.session)
 }
 
 /// Whether a run may have a lease that is there.
-pub(crate) fn claim(lease: &Value, mark: &Mark, now: Now) -> Claim {
+pub(crate) fn claim(lease: &Value, mark: &ChangeMark, now: Now) -> Claim {
     let text = |pointer: &str| lease.pointer(pointer).and_then(Value::as_str).filter(|text| !text.is_empty());
     let Some(identity) = text("/spec/holderIdentity") else { return Claim::Free };
     let (run, session) = identity.rsplit_once('/').unwrap_or((identity, ""));
@@ -93,7 +93,7 @@ pub(crate) fn shown(text: &str) -> String {
 }
 
 /// The lease as it is wanted; on the base of the one that is there.
-pub(crate) fn wanted(there: Option<&Value>, mark: &Mark, now: Now) -> Value {
+pub(crate) fn wanted(there: Option<&Value>, mark: &ChangeMark, now: Now) -> Value {
     let time = format!("{:.6}", now.time);
     let mut lease = there.cloned().unwrap_or_else(|| {
         json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
@@ -128,8 +128,8 @@ pub(crate) fn wanted(there: Option<&Value>, mark: &Mark, now: Now) -> Value {
 mod tests {
     use super::*;
 
-    fn mark(run: &str, session: u32) -> Mark {
-        Mark {
+    fn mark(run: &str, session: u32) -> ChangeMark {
+        ChangeMark {
             run: run.to_owned(),
             session,
             record: 7,
@@ -147,7 +147,7 @@ mod tests {
     fn who_may_have_it() {
         let lease = wanted(None, &mark("r1", 2), at("2026-01-01T12:00:00Z"));
         assert_eq!(lease["spec"]["renewTime"], "2026-01-01T12:00:00.000000Z");
-        let claim = |mark: &Mark, now: &str| claim(&lease, mark, at(now));
+        let claim = |mark: &ChangeMark, now: &str| claim(&lease, mark, at(now));
         assert_eq!(claim(&mark("r1", 2), "2026-01-01T12:01:00Z"), Claim::Ours);
         assert_eq!(claim(&mark("r1", 3), "2026-01-01T12:01:00Z"), Claim::Free);
         assert_eq!(claim(&mark("r1", 1), "2026-01-01T18:00:00Z"), Claim::Superseded(2));

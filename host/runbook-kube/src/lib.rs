@@ -1,6 +1,6 @@
 //! Kubernetes clusters as a capability backend.
 //!
-//! [`KubeBackend`] answers [`runbook_engine::backend::Backend`] for clusters of the inventory, from Kubernetes 1.20 on.
+//! [`KubeBackend`] answers [`runbook_traits::backend::Backend`] for clusters of the inventory, from Kubernetes 1.20 on.
 //!
 //! - Observations and the look before a change use a client that cannot change anything: the [`gate`] below it lets
 //!   through `GET` and `dryRun=All` alone. Changes use another one.

@@ -5,8 +5,8 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant, SystemTime};
 
 use http::Method;
-use runbook_engine::backend::{CallContext, Silent, Standing};
 use runbook_model::call::CallError;
+use runbook_traits::backend::{CallContext, NoProgress, RunLiveness};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
@@ -90,7 +90,7 @@ impl Locks {
                     cancel: CancellationToken::new(),
                     secrets: Arc::default(),
                     passwords: Arc::default(),
-                    progress: Arc::new(Silent),
+                    progress: Arc::new(NoProgress),
                     ..api.ctx.clone()
                 },
                 renewed: Some(Moment::now()),
@@ -158,7 +158,7 @@ async fn take(api: &Api) -> Result<bool, CallError> {
     const WHAT: &str = "take the lease of this cluster";
     let Some(mark) = &api.ctx.mark else { return Ok(false) };
     for _ in 0..RACES {
-        let there = match look(api, WHAT).await? {
+        let there = match read(api, WHAT).await? {
             Found::Lease(lease) => Some(lease),
             Found::Nothing => None,
             Found::NoLeases(why) => return Ok(without(api, &why)),
@@ -169,9 +169,9 @@ async fn take(api: &Api) -> Result<bool, CallError> {
                 Claim::Ours | Claim::Free => {}
                 // Whose it is, the cluster says. Whether that is one of ours and over, it does not.
                 Claim::Held(Holder { run, session, words }) => {
-                    let standing = |session| (api.ctx.runs.standing(&run, session), session);
+                    let standing = |session| (api.ctx.runs.liveness(&run, session), session);
                     match session.map(standing) {
-                        Some((Standing::Over, session)) => over = Some((run, session)),
+                        Some((RunLiveness::Over, session)) => over = Some((run, session)),
                         standing => return Err(taken(api, WHAT, &words, &run, standing.map(|(standing, _)| standing))),
                     }
                 }
@@ -211,17 +211,17 @@ async fn take(api: &Api) -> Result<bool, CallError> {
     Err(CallError::Conflict(format!("{}: others keep changing it: try again", api.at(WHAT))))
 }
 
-fn taken(api: &Api, what: &str, words: &str, run: &str, standing: Option<Standing>) -> CallError {
+fn taken(api: &Api, what: &str, words: &str, run: &str, standing: Option<RunLiveness>) -> CallError {
     let run = lease::shown(run);
     let help = match standing {
-        Some(Standing::AtWork) => {
+        Some(RunLiveness::Running) => {
             "it's still running on this computer: wait until it's done, or stop it with Ctrl-C".to_owned()
         }
-        Some(Standing::Unfinished) => format!(
+        Some(RunLiveness::Unfinished) => format!(
             "it was interrupted: `runbook next {run}` shows what's left to do, `runbook resume {run}` continues it, and `runbook undo {run}` \
              reverses what it did"
         ),
-        Some(Standing::Foreign | Standing::Over) | None => {
+        Some(RunLiveness::Foreign | RunLiveness::Over) | None => {
             format!("wait until it's done; if it no longer runs anywhere, free the cluster: {FREE}")
         }
     };
@@ -236,7 +236,7 @@ enum Found {
     NoLeases(String),
 }
 
-async fn look(api: &Api, what: &str) -> Result<Found, CallError> {
+async fn read(api: &Api, what: &str) -> Result<Found, CallError> {
     let ask = Ask::get(format!("{COLLECTION}/{NAME}"), what);
     match api.json(&ask).await {
         Ok(lease) => Ok(Found::Lease(lease)),
@@ -259,7 +259,7 @@ async fn give_back(api: &Api) -> Result<(), CallError> {
     const WHAT: &str = "give the lease of this cluster back";
     let Some(mark) = &api.ctx.mark else { return Ok(()) };
     for _ in 0..RACES {
-        let Found::Lease(lease) = look(api, WHAT).await? else { return Ok(()) };
+        let Found::Lease(lease) = read(api, WHAT).await? else { return Ok(()) };
         if lease["spec"]["holderIdentity"] != lease::holder(mark).as_str() {
             return Ok(());
         }

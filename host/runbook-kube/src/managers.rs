@@ -1,6 +1,6 @@
 //! Hands the fields that a write took back to their managers. [`runbook_model::ownership`] says why.
 
-use runbook_model::call::{CallError, KubeAct, ObjectRef, PatchType, Prior};
+use runbook_model::call::{CallError, KubeWrite, ObjectRef, PatchType, Prior};
 use runbook_model::ownership::FieldOwners;
 use serde_json::{Value, json};
 
@@ -19,18 +19,18 @@ struct Handover {
 
 impl Handover {
     /// Returns `None` if the write keeps its fields, as an ordinary apply does.
-    fn of(act: &KubeAct, prior: &Prior) -> Option<Self> {
+    fn of(op: &KubeWrite, prior: &Prior) -> Option<Self> {
         let Prior::Object { live, would: Some(would) } = prior else { return None };
         let before = || live.as_ref().and_then(FieldOwners::of).unwrap_or_default();
         let left = FieldOwners::of(would).unwrap_or_default();
-        let (object, wanted, left) = match act {
-            KubeAct::Apply { manifest, .. } if live.is_none() => {
+        let (object, wanted, left) = match op {
+            KubeWrite::Apply { manifest, .. } if live.is_none() => {
                 (ObjectRef::of(manifest).ok()?, FieldOwners::of(manifest)?, left)
             }
-            KubeAct::Patch { object, patch, subresource: None, .. } => {
+            KubeWrite::Patch { object, patch, subresource: None, .. } => {
                 (object.clone(), FieldOwners::of(patch).unwrap_or_else(before), left)
             }
-            KubeAct::Scale { object, .. } => (object.clone(), before(), before().without(&["f:spec", "f:replicas"])),
+            KubeWrite::Scale { object, .. } => (object.clone(), before(), before().without(&["f:spec", "f:replicas"])),
             _ => return None,
         };
         Some(Self { object, wanted, left })
@@ -41,8 +41,8 @@ impl Api {
     /// Completes a write that was made; doing so twice does no harm. `after` is the API server's answer to the write, if there is one.
     ///
     /// A refusal is only a warning, since the write itself has succeeded.
-    pub(crate) async fn hand_back(&self, act: &KubeAct, prior: &Prior, after: Option<Value>) -> Result<(), CallError> {
-        let Some(handover) = Handover::of(act, prior) else { return Ok(()) };
+    pub(crate) async fn hand_back(&self, op: &KubeWrite, prior: &Prior, after: Option<Value>) -> Result<(), CallError> {
+        let Some(handover) = Handover::of(op, prior) else { return Ok(()) };
         match self.set_managers(&handover, after).await {
             Ok(()) | Err(CallError::NotFound(_)) => Ok(()),
             // The change stays in doubt, and whoever finds its outcome completes it.

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use kube::core::Status;
-use runbook_engine::backend::Secrets;
 use runbook_model::call::CallError;
 use runbook_model::ownership::is_ours;
+use runbook_traits::backend::Secrets;
 
 use crate::cut::shorten;
 

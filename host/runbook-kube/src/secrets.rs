@@ -1,7 +1,7 @@
 //! Puts the values of secrets into manifests and patches.
 
-use runbook_engine::backend::Secrets;
 use runbook_model::call::CallError;
+use runbook_traits::backend::Secrets;
 use serde_json::Value;
 
 /// Replaces `{"$secret": "name"}` and `{"$text": ["plain", {"$secret": "name"}]}` at any depth.

@@ -10,8 +10,8 @@ use http_body_util::BodyExt as _;
 use jiff::fmt::rfc2822::DateTimeParser;
 use jiff::{SignedDuration, Timestamp};
 use kube::client::Body;
-use runbook_engine::backend::CallContext;
 use runbook_model::call::{CallError, ResourceKind};
+use runbook_traits::backend::CallContext;
 use serde_json::Value;
 use tokio::sync::OnceCell;
 
@@ -169,7 +169,7 @@ impl Api {
         let request = request
             .body(Body::from(body))
             .map_err(|e| CallError::Invalid(format!("{}: no request can be made of it: {e}", self.at(&ask.what))))?;
-        let client = if ask.acting { &self.session.clients.act } else { &self.session.clients.look };
+        let client = if ask.acting { &self.session.clients.write } else { &self.session.clients.read };
         let exchange = async {
             let answer = client.send(request).await.map_err(|e| self.lost(&e, &ask.what))?;
             let code = answer.status().as_u16();

@@ -3,13 +3,13 @@
 use std::time::{Duration, Instant};
 
 use runbook_model::call::{Answer, CallError, Condition, ObjectRef, Response, Selector};
-use runbook_model::condition::{self, Standing};
+use runbook_model::condition::{self, ConditionStatus};
+use runbook_traits::backend::CallContext;
 use serde_json::Value;
 
 use crate::backend::KubeBackend;
 use crate::refusal::{keeps_us_out, may_pass};
 use crate::session::Api;
-use runbook_engine::backend::CallContext;
 
 /// Pauses between looks grow from the first to the second.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(2));
@@ -19,7 +19,7 @@ const DAZED: Duration = Duration::from_secs(15);
 const DIAGNOSIS: Duration = Duration::from_secs(5);
 
 /// What one look found.
-enum Look {
+enum ReadOp {
     Met,
     NotYet(Pending),
     /// The condition will not come.
@@ -56,21 +56,21 @@ impl Goal<'_> {
         }
     }
 
-    async fn look(&self, api: &Api) -> Result<Look, CallError> {
+    async fn read(&self, api: &Api) -> Result<ReadOp, CallError> {
         match self {
             Self::Object(object, condition) => {
                 let live = api.get(object).await?;
                 Ok(match condition::standing(object, condition, live.as_ref())? {
-                    Standing::Met => Look::Met,
-                    Standing::NotYet { now, progress } => Look::NotYet(Pending { now, progress }),
-                    Standing::Never(why) => Look::Never(why),
+                    ConditionStatus::Met => ReadOp::Met,
+                    ConditionStatus::NotYet { now, progress } => ReadOp::NotYet(Pending { now, progress }),
+                    ConditionStatus::Never(why) => ReadOp::Never(why),
                 })
             }
             Self::None(selector) => {
                 let left = api.list(selector).await?;
-                let Some(first) = left.first() else { return Ok(Look::Met) };
+                let Some(first) = left.first() else { return Ok(ReadOp::Met) };
                 let now = format!("{} left: {}; of the first: {}", left.len(), names(&left), condition::leaving(first));
-                Ok(Look::NotYet(Pending { now, progress: None }))
+                Ok(ReadOp::NotYet(Pending { now, progress: None }))
             }
         }
     }
@@ -108,8 +108,8 @@ impl KubeBackend {
         let what = goal.described();
         if ctx.read_only {
             return match self.look_once(cluster, &goal, ctx).await? {
-                Look::Met => Ok(Answer::Unit),
-                Look::NotYet(Pending { now, .. }) | Look::Never(now) => {
+                ReadOp::Met => Ok(Answer::Unit),
+                ReadOp::NotYet(Pending { now, .. }) | ReadOp::Never(now) => {
                     Err(CallError::Unknown(format!("cluster {cluster}: waits for {what}; now: {now}")))
                 }
             };
@@ -130,11 +130,11 @@ impl KubeBackend {
                 _ => None,
             };
             match looked {
-                Ok(Look::Met) => return Ok(Answer::Unit),
-                Ok(Look::Never(why)) => {
+                Ok(ReadOp::Met) => return Ok(Answer::Unit),
+                Ok(ReadOp::Never(why)) => {
                     return Err(CallError::Failed(self.explained(cluster, &goal, &what, &why, ctx).await));
                 }
-                Ok(Look::NotYet(pending)) => (last, silent) = (pending, None),
+                Ok(ReadOp::NotYet(pending)) => (last, silent) = (pending, None),
                 Err(error @ CallError::Unreachable(_)) => silent = Some(error),
                 Err(error) if may_pass(&error) => silent = Some(error),
                 Err(error) if kept_out.is_some_and(|since| since.elapsed() < DAZED.min(timeout / 3)) => {
@@ -169,9 +169,9 @@ impl KubeBackend {
     }
 
     /// Looks; asks for the connection anew, which may have been lost, and the kubeconfig renewed.
-    async fn look_once(&self, cluster: &str, goal: &Goal<'_>, ctx: &CallContext) -> Result<Look, CallError> {
+    async fn look_once(&self, cluster: &str, goal: &Goal<'_>, ctx: &CallContext) -> Result<ReadOp, CallError> {
         let api = self.api(cluster, ctx).await?;
-        let found = goal.look(&api).await;
+        let found = goal.read(&api).await;
         self.release(&api).await;
         found
     }

@@ -8,17 +8,18 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
-use runbook_engine::backend::{Backend as _, CallContext};
 use runbook_kube::KubeBackend;
 use runbook_model::call::{
-    Act, Answer, CallError, Finding, KubeAct, KubeLook, Outcome, PodOutput, PodUndo, Prior, Response, SourceRef,
-    Target, Verdict,
+    Answer, CallError, ChangeOutcome, KubeRead, KubeWrite, Outcome, PodOutput, PodUndo, Prior, Response, SourceRef,
+    Target, Verdict, WriteOp,
 };
 use runbook_model::undo_kube::take_back;
+use runbook_traits::backend::{Backend as _, CallContext};
 use serde_json::{Value, json};
 use sha2::Digest as _;
+
 use support::server::{Reply, Server, absent, status};
-use support::{Told, act, backend, context, home, look, plan_context, pod};
+use support::{Told, backend, context, home, plan_context, pod, read, write};
 
 const V4: &str = "v4.channel.k8s.io";
 const V5: &str = "v5.channel.k8s.io";
@@ -44,12 +45,12 @@ fn words(argv: &[&str]) -> Vec<String> {
 }
 
 async fn observe(backend: &KubeBackend, name: &str, argv: &[&str]) -> Response {
-    let exec = KubeLook::Exec { pod: pod(name), container: None, argv: words(argv) };
-    backend.look(&home(), &look(exec), &plan_context(20.0)).await
+    let exec = KubeRead::Exec { pod: pod(name), container: None, argv: words(argv) };
+    backend.read(&home(), &read(exec), &plan_context(20.0)).await
 }
 
 async fn change(backend: &KubeBackend, argv: &[&str], stdin: &[u8]) -> Result<PodOutput, CallError> {
-    let exec = KubeAct::Exec {
+    let exec = KubeWrite::Exec {
         pod: pod("web"),
         container: None,
         argv: words(argv),
@@ -57,7 +58,7 @@ async fn change(backend: &KubeBackend, argv: &[&str], stdin: &[u8]) -> Result<Po
         done_when: None,
         undo: PodUndo::Harmless,
     };
-    match backend.act(&home(), &act(exec), &Prior::None, &context(30.0)).await? {
+    match backend.write(&home(), &write(exec), &Prior::None, &context(30.0)).await? {
         Answer::Outcome(Outcome::PodDone(output)) => Ok(output),
         other => panic!("{other:?}"),
     }
@@ -105,8 +106,8 @@ async fn what_did_not_run_or_end_is_said() {
 #[tokio::test]
 async fn a_process_that_never_ends_ends_the_call() {
     let (_, backend) = cluster(V4);
-    let exec = KubeLook::Exec { pod: pod("web"), container: None, argv: words(&["sleep", "60"]) };
-    let error = backend.look(&home(), &look(exec), &plan_context(0.8)).await;
+    let exec = KubeRead::Exec { pod: pod("web"), container: None, argv: words(&["sleep", "60"]) };
+    let error = backend.read(&home(), &read(exec), &plan_context(0.8)).await;
     assert!(matches!(&error, Err(CallError::TimedOut(t)) if t.contains("may still be running")), "{error:?}");
 }
 
@@ -146,9 +147,9 @@ fn sha256(content: &[u8]) -> String {
     hex::encode(sha2::Sha256::digest(content))
 }
 
-fn copy_in(source: &SourceRef, path: &Path) -> runbook_model::call::Act {
+fn copy_in(source: &SourceRef, path: &Path) -> runbook_model::call::WriteOp {
     let path = path.to_string_lossy().into_owned();
-    act(KubeAct::CopyIn { pod: pod("web"), container: None, source: source.clone(), path })
+    write(KubeWrite::CopyIn { pod: pod("web"), container: None, source: source.clone(), path })
 }
 
 #[tokio::test]
@@ -168,7 +169,7 @@ async fn a_file_is_copied_in_once_and_out_again() {
         let prior = backend.prior(&home(), &copy, &plan_context(10.0)).await.unwrap();
         let old = Prior::PodFile { sha256: Some(sha256(b"old")), content: Some("old".into()) };
         assert_eq!(prior, old);
-        assert_eq!(backend.act(&home(), &copy, &prior, &ctx).await, Ok(Answer::Verdict(Verdict::Changed)));
+        assert_eq!(backend.write(&home(), &copy, &prior, &ctx).await, Ok(Answer::Verdict(Verdict::Changed)));
         assert!(std::fs::read(&there).unwrap() == content);
         assert_eq!(std::fs::metadata(&there).unwrap().permissions().mode() & 0o777, 0o640);
         assert!(
@@ -176,10 +177,10 @@ async fn a_file_is_copied_in_once_and_out_again() {
         );
         let prior = backend.prior(&home(), &copy, &plan_context(10.0)).await.unwrap();
         assert_eq!(prior, Prior::PodFile { sha256: Some(sha256(&content)), content: None });
-        assert_eq!(backend.act(&home(), &copy, &prior, &ctx).await, Ok(Answer::Verdict(Verdict::Unchanged)));
+        assert_eq!(backend.write(&home(), &copy, &prior, &ctx).await, Ok(Answer::Verdict(Verdict::Unchanged)));
 
-        let out = KubeLook::CopyOut { pod: pod("web"), container: None, path: there.to_string_lossy().into_owned() };
-        let answer = backend.look(&home(), &look(out), &ctx).await;
+        let out = KubeRead::CopyOut { pod: pod("web"), container: None, path: there.to_string_lossy().into_owned() };
+        let answer = backend.read(&home(), &read(out), &ctx).await;
         let Ok(Answer::Source(copied)) = answer else { panic!("{answer:?}") };
         assert_eq!((copied.size, &copied.sha256), (20_000_000, &source(&here).sha256));
         assert!(std::fs::read(&copied.path).unwrap() == content);
@@ -198,7 +199,7 @@ async fn a_copy_that_is_not_whole_changes_nothing() {
     std::fs::write(&there, "before").unwrap();
     let (_, backend) = cluster(V4);
     let run = async |source: &SourceRef, path: &Path| {
-        backend.act(&home(), &copy_in(source, path), &Prior::DoneWhen(false), &context(20.0)).await
+        backend.write(&home(), &copy_in(source, path), &Prior::DoneWhen(false), &context(20.0)).await
     };
     let good = source(&here);
     std::fs::write(&here, "same length!").unwrap();
@@ -228,7 +229,7 @@ async fn an_empty_file_can_be_copied() {
         backend.prior(&home(), &copy, &plan_context(10.0)).await,
         Ok(Prior::PodFile { sha256: None, content: None })
     );
-    let done = backend.act(&home(), &copy, &Prior::DoneWhen(false), &context(20.0)).await;
+    let done = backend.write(&home(), &copy, &Prior::DoneWhen(false), &context(20.0)).await;
     assert_eq!(done, Ok(Answer::Verdict(Verdict::Changed)));
     assert_eq!(std::fs::read(&there).unwrap(), b"");
 }
@@ -238,10 +239,10 @@ async fn copying_out_what_is_not_there() {
     let dir = tempfile::tempdir().unwrap();
     let (_, backend) = cluster(V4);
     let ctx = CallContext { artifacts: dir.path().to_owned(), ..context(20.0) };
-    let out = |path: &str| look(KubeLook::CopyOut { pod: pod("web"), container: None, path: path.to_owned() });
-    assert!(matches!(backend.look(&home(), &out("/nonexistent/x"), &ctx).await, Err(CallError::NotFound(_))));
-    assert!(matches!(backend.look(&home(), &out("/tmp"), &ctx).await, Err(CallError::Failed(_))));
-    assert!(matches!(backend.look(&home(), &out("relative"), &ctx).await, Err(CallError::Invalid(_))));
+    let out = |path: &str| read(KubeRead::CopyOut { pod: pod("web"), container: None, path: path.to_owned() });
+    assert!(matches!(backend.read(&home(), &out("/nonexistent/x"), &ctx).await, Err(CallError::NotFound(_))));
+    assert!(matches!(backend.read(&home(), &out("/tmp"), &ctx).await, Err(CallError::Failed(_))));
+    assert!(matches!(backend.read(&home(), &out("relative"), &ctx).await, Err(CallError::Invalid(_))));
 }
 
 #[tokio::test]
@@ -251,10 +252,10 @@ async fn a_file_that_was_copied_in_is_put_back() {
     std::fs::write(&here, "new").unwrap();
     let (_, backend) = cluster(V4);
     let copy = copy_in(&source(&here), &there);
-    let Act::Kube(copied) = &copy else { panic!("a change of a cluster") };
-    let made = async |change: &Act| {
+    let WriteOp::Kube(copied) = &copy else { panic!("a change of a cluster") };
+    let made = async |change: &WriteOp| {
         let prior = backend.prior(&home(), change, &context(20.0)).await?;
-        let answer = backend.act(&home(), change, &prior, &context(20.0)).await?;
+        let answer = backend.write(&home(), change, &prior, &context(20.0)).await?;
         Ok::<_, CallError>((prior, answer))
     };
     let binary: &[u8] = b"\x00 before \xff";
@@ -267,9 +268,9 @@ async fn a_file_that_was_copied_in_is_put_back() {
         assert_eq!(std::fs::read(&there).unwrap(), b"new");
         let back = take_back(copied, &prior, None).unwrap();
         let [back] = &back[..] else { panic!("{back:?}") };
-        let back = act(back.clone());
+        let back = write(back.clone());
         let found = backend.find_outcome(&home(), &back, &Prior::None, &context(20.0)).await;
-        assert_eq!(found, Ok(Finding::NotDone));
+        assert_eq!(found, Ok(ChangeOutcome::NotDone));
         // Somebody else's content stays.
         std::fs::write(&there, "theirs").unwrap();
         let error = made(&back).await;
@@ -280,7 +281,7 @@ async fn a_file_that_was_copied_in_is_put_back() {
         assert_eq!(std::fs::read(&there).ok().as_deref(), before);
         assert_eq!(made(&back).await.unwrap().1, Answer::Verdict(Verdict::Unchanged));
         let found = backend.find_outcome(&home(), &back, &Prior::None, &context(20.0)).await;
-        assert_eq!(found, Ok(Finding::Done(Answer::Verdict(Verdict::Changed))));
+        assert_eq!(found, Ok(ChangeOutcome::Done(Answer::Verdict(Verdict::Changed))));
     }
 }
 
@@ -292,16 +293,16 @@ async fn a_link_leads_to_the_file_that_is_written_and_stays() {
     std::os::unix::fs::symlink("there", &link).unwrap();
     let (_, backend) = cluster(V4);
     let copy = copy_in(&source(&here), &link);
-    let Act::Kube(copied) = &copy else { panic!("a change of a cluster") };
+    let WriteOp::Kube(copied) = &copy else { panic!("a change of a cluster") };
     for before in [None, Some("old")] {
         if let Some(content) = before {
             std::fs::write(&there, content).unwrap();
         }
         let prior = backend.prior(&home(), &copy, &context(20.0)).await.unwrap();
-        backend.act(&home(), &copy, &prior, &context(20.0)).await.unwrap();
+        backend.write(&home(), &copy, &prior, &context(20.0)).await.unwrap();
         assert_eq!(std::fs::read(&there).unwrap(), b"new");
-        let back = act(take_back(copied, &prior, None).unwrap().remove(0));
-        backend.act(&home(), &back, &Prior::None, &context(20.0)).await.unwrap();
+        let back = write(take_back(copied, &prior, None).unwrap().remove(0));
+        backend.write(&home(), &back, &Prior::None, &context(20.0)).await.unwrap();
         assert_eq!(std::fs::read_to_string(&there).ok().as_deref(), before);
         assert_eq!(std::fs::read_link(&link).unwrap(), Path::new("there"));
     }
@@ -317,7 +318,7 @@ async fn more_than_is_kept_is_said_by_the_undo() {
     let copy = copy_in(&source(&here), &there);
     let prior = backend.prior(&home(), &copy, &context(20.0)).await.unwrap();
     assert!(matches!(&prior, Prior::PodFile { sha256: Some(_), content: None }));
-    let Act::Kube(copied) = &copy else { panic!("a change of a cluster") };
+    let WriteOp::Kube(copied) = &copy else { panic!("a change of a cluster") };
     let error = take_back(copied, &prior, None).unwrap_err();
     assert!(error.to_string().contains("8 MiB"), "{error}");
     std::fs::write(&there, vec![b'x'; 8 << 20]).unwrap();
@@ -332,7 +333,7 @@ async fn what_says_that_a_process_is_done_is_asked_before_and_after() {
     let (_, backend) = cluster(V4);
     let words = |words: &[&str]| words.iter().map(|&word| word.to_owned()).collect::<Vec<_>>();
     let exec = |done_when: Option<Vec<String>>| {
-        act(KubeAct::Exec {
+        write(KubeWrite::Exec {
             pod: pod("web"),
             container: None,
             argv: words(&["touch", &file]),
@@ -343,12 +344,12 @@ async fn what_says_that_a_process_is_done_is_asked_before_and_after() {
     };
     let guarded = exec(Some(words(&["test", "-e", &file])));
     let settled =
-        async |change: &Act| backend.find_outcome(&home(), change, &Prior::None, &context(20.0)).await.unwrap();
+        async |change: &WriteOp| backend.find_outcome(&home(), change, &Prior::None, &context(20.0)).await.unwrap();
     assert_eq!(backend.prior(&home(), &guarded, &plan_context(10.0)).await, Ok(Prior::DoneWhen(false)));
-    assert!(matches!(settled(&guarded).await, Finding::Unclear(text) if text.contains("leaves no mark")));
-    let done = backend.act(&home(), &guarded, &Prior::DoneWhen(false), &context(20.0)).await;
+    assert!(matches!(settled(&guarded).await, ChangeOutcome::Unclear(text) if text.contains("leaves no mark")));
+    let done = backend.write(&home(), &guarded, &Prior::DoneWhen(false), &context(20.0)).await;
     assert!(matches!(done, Ok(Answer::Outcome(Outcome::PodDone(output))) if output.exit_code == 0));
     assert_eq!(backend.prior(&home(), &guarded, &plan_context(10.0)).await, Ok(Prior::DoneWhen(true)));
-    assert_eq!(settled(&guarded).await, Finding::Done(Answer::Outcome(Outcome::Already)));
-    assert!(matches!(settled(&exec(None)).await, Finding::Unclear(_)));
+    assert_eq!(settled(&guarded).await, ChangeOutcome::Done(Answer::Outcome(Outcome::Already)));
+    assert!(matches!(settled(&exec(None)).await, ChangeOutcome::Unclear(_)));
 }

@@ -7,16 +7,17 @@ mod support;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use runbook_engine::backend::{Backend as _, CallContext, Secrets};
 use runbook_kube::gate::Counts;
 use runbook_kube::{KubeBackend, Origin};
 use runbook_model::call::{
-    Answer, CallError, Condition, DeleteOptions, KubeAct, KubeLook, PatchType, PodUndo, Prior, Selector, Target,
+    Answer, CallError, Condition, DeleteOptions, KubeRead, KubeWrite, PatchType, PodUndo, Prior, Selector, Target,
     Verdict,
 };
+use runbook_traits::backend::{Backend as _, CallContext, Secrets};
 use serde_json::{Value, json};
+
 use support::server::{Reply, Seen, Server, absent, status};
-use support::{Renewed, act, backend, context, home, kind, look, object, plan_context, pod};
+use support::{Renewed, backend, context, home, kind, object, plan_context, pod, read, write};
 
 const POD: &str = "/api/v1/namespaces/d/pods/web";
 const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/d/deployments/web";
@@ -25,8 +26,8 @@ fn deployment() -> runbook_model::call::ObjectRef {
     object("apps", "Deployment", Some("d"), "web")
 }
 
-fn get(object: runbook_model::call::ObjectRef) -> runbook_model::call::Look {
-    look(KubeLook::Get { object })
+fn get(object: runbook_model::call::ObjectRef) -> runbook_model::call::ReadOp {
+    read(KubeRead::Get { object })
 }
 
 fn live(name: &str) -> Value {
@@ -50,7 +51,7 @@ async fn absent_is_said_only_where_the_server_said_so() {
         _ => None,
     });
     let backend = backend(server.access());
-    let ask = async |name: &str| backend.look(&home(), &get(pod(name)), &plan_context(10.0)).await;
+    let ask = async |name: &str| backend.read(&home(), &get(pod(name)), &plan_context(10.0)).await;
     assert_eq!(ask("web").await, Ok(Answer::Object(None)));
     assert_eq!(ask("there").await, Ok(Answer::Object(Some(live("there")))));
     assert!(matches!(ask("other").await, Err(CallError::Unreachable(_))));
@@ -75,7 +76,7 @@ async fn a_kind_that_is_not_served_is_no_absent_object() {
     ] {
         let mut object = object(group, name, Some("d"), "x");
         object.kind = kind(group, version, name);
-        let error = backend.look(&home(), &get(object), &plan_context(10.0)).await.err();
+        let error = backend.read(&home(), &get(object), &plan_context(10.0)).await.err();
         assert!(
             matches!(&error, Some(CallError::NotFound(text)) if text.contains("does not serve") && text.contains(hint)),
             "{error:?}"
@@ -93,7 +94,7 @@ async fn the_newest_served_version_is_taken() {
     let backend = backend(server.access());
     for name in ["CronJob", "Job"] {
         let object = object("batch", name, Some("d"), "x");
-        assert_eq!(backend.look(&home(), &get(object), &plan_context(10.0)).await, Ok(Answer::Object(None)));
+        assert_eq!(backend.read(&home(), &get(object), &plan_context(10.0)).await, Ok(Answer::Object(None)));
     }
 }
 
@@ -117,11 +118,11 @@ async fn a_kind_is_found_again_after_an_upgrade() {
     let object = object("batch", "CronJob", Some("d"), "x");
     let selector = Selector { kind: object.kind.clone(), namespace: Some("d".into()), labels: None, fields: None };
     for (asked, answer) in
-        [(KubeLook::Get { object }, Answer::Object(None)), (KubeLook::List { selector }, Answer::Objects(Vec::new()))]
+        [(KubeRead::Get { object }, Answer::Object(None)), (KubeRead::List { selector }, Answer::Objects(Vec::new()))]
     {
-        let (asked, backend) = (look(asked), backend(upgraded().access()));
+        let (asked, backend) = (read(asked), backend(upgraded().access()));
         for _ in 0..2 {
-            assert_eq!(backend.look(&home(), &asked, &plan_context(10.0)).await, Ok(answer.clone()));
+            assert_eq!(backend.read(&home(), &asked, &plan_context(10.0)).await, Ok(answer.clone()));
         }
     }
 }
@@ -138,7 +139,7 @@ async fn names_cannot_lead_elsewhere() {
         object("", "Node", Some("d"), "n1"),
         object("apps/v1/../..", "Deployment", Some("d"), "x"),
     ] {
-        let error = backend.look(&home(), &get(object.clone()), &plan_context(10.0)).await;
+        let error = backend.read(&home(), &get(object.clone()), &plan_context(10.0)).await;
         assert!(matches!(error, Err(CallError::Invalid(_))), "{object:?}: {error:?}");
     }
     assert!(server.lines().iter().all(|line| line == "GET /api/v1"), "{:?}", server.lines());
@@ -151,7 +152,7 @@ async fn a_kubeconfig_for_another_cluster_is_refused_with_both_uids() {
     access.uid = Some("uid-of-work".to_owned());
     let other = backend(access.clone());
     for _ in 0..2 {
-        let error = other.look(&home(), &get(pod("web")), &plan_context(10.0)).await;
+        let error = other.read(&home(), &get(pod("web")), &plan_context(10.0)).await;
         let Err(CallError::Conflict(text)) = error else { panic!("{error:?}") };
         for part in ["another cluster", "uid-of-home", "uid-of-work", "/home/me/.kube/config"] {
             assert!(text.contains(part), "{text}");
@@ -161,7 +162,7 @@ async fn a_kubeconfig_for_another_cluster_is_refused_with_both_uids() {
     access.uid = Some("uid-of-home".to_owned());
     let same = backend(access);
     assert_eq!(
-        same.look(&home(), &look(KubeLook::Uid), &plan_context(10.0)).await,
+        same.read(&home(), &read(KubeRead::Uid), &plan_context(10.0)).await,
         Ok(Answer::Text("uid-of-home".into()))
     );
 }
@@ -169,7 +170,7 @@ async fn a_kubeconfig_for_another_cluster_is_refused_with_both_uids() {
 #[tokio::test]
 async fn a_server_that_is_down_is_named() {
     let backend = backend(Server::down().access());
-    let error = backend.look(&home(), &get(pod("web")), &plan_context(10.0)).await;
+    let error = backend.read(&home(), &get(pod("web")), &plan_context(10.0)).await;
     let Err(CallError::Unreachable(text)) = error else { panic!("{error:?}") };
     assert!(text.contains("http://10.0.0.1:6443") && text.contains("connection refused"), "{text}");
 }
@@ -193,11 +194,11 @@ async fn observations_are_repeated_and_changes_are_not() {
     let backend = backend(server.access());
     let started = Instant::now();
     assert_eq!(
-        backend.look(&home(), &get(pod("web")), &plan_context(20.0)).await,
+        backend.read(&home(), &get(pod("web")), &plan_context(20.0)).await,
         Ok(Answer::Object(Some(live("web"))))
     );
     assert!(started.elapsed() >= Duration::from_secs(1), "Retry-After is kept to");
-    let patch = act(KubeAct::Patch {
+    let patch = write(KubeWrite::Patch {
         object: pod("web"),
         patch_type: PatchType::Merge,
         patch: json!({"metadata": {"labels": {"a": "b"}}}),
@@ -205,7 +206,7 @@ async fn observations_are_repeated_and_changes_are_not() {
     });
     let prior = backend.prior(&home(), &patch, &context(10.0)).await.unwrap();
     assert!(server.changes().is_empty());
-    let error = backend.act(&home(), &patch, &prior, &context(10.0)).await;
+    let error = backend.write(&home(), &patch, &prior, &context(10.0)).await;
     assert!(
         matches!(&error, Err(CallError::Unreachable(text)) if text.contains("it's unknown whether the change was made")),
         "{error:?}"
@@ -240,14 +241,17 @@ async fn a_conflict_names_managers_and_a_race_is_run_again() {
     let backend = backend(server.access());
     let manifest =
         json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web", "namespace": "d"}});
-    let apply = |force| act(KubeAct::Apply { manifest: manifest.clone(), force });
+    let apply = |force| write(KubeWrite::Apply { manifest: manifest.clone(), force });
     let error = backend.prior(&home(), &apply(false), &plan_context(10.0)).await;
     let Err(CallError::Conflict(text)) = error else { panic!("{error:?}") };
     assert!(text.contains(".spec.replicas by flux") && text.contains("Deployment d/web"), "{text}");
     let prior = backend.prior(&home(), &apply(true), &plan_context(10.0)).await.unwrap();
     let Prior::Object { live: None, would: Some(_) } = &prior else { panic!("{prior:?}") };
     assert!(server.changes().is_empty());
-    assert_eq!(backend.act(&home(), &apply(true), &prior, &context(10.0)).await, Ok(Answer::Verdict(Verdict::Changed)));
+    assert_eq!(
+        backend.write(&home(), &apply(true), &prior, &context(10.0)).await,
+        Ok(Answer::Verdict(Verdict::Changed))
+    );
     assert_eq!(server.changes().len(), 1);
 }
 
@@ -266,13 +270,13 @@ async fn what_others_write_in_between_is_not_taken_for_ours() {
         ("GET" | "PATCH", NODE) => node("2", json!({"unschedulable": true, "taints": [{"key": "t"}]})),
         _ => None,
     });
-    let patch = KubeAct::Patch {
+    let patch = KubeWrite::Patch {
         object: object("", "Node", None, "n1"),
         patch_type: PatchType::Merge,
         patch: json!({"spec": {"unschedulable": true}}),
         subresource: None,
     };
-    let prior = backend(server.access()).prior(&home(), &act(patch), &plan_context(10.0)).await.unwrap();
+    let prior = backend(server.access()).prior(&home(), &write(patch), &plan_context(10.0)).await.unwrap();
     let Prior::Object { live: Some(live), would: Some(would) } = prior else { panic!("{prior:?}") };
     assert_eq!(live, would);
     assert_eq!(live["spec"]["taints"], json!([{"key": "t"}]));
@@ -293,9 +297,9 @@ async fn secrets_are_put_in_on_the_way_out() {
         "data": {"url": {"$text": ["http://me:", {"$secret": "pw"}, "@h/"]}}});
     let secrets = Arc::new(Secrets([("pw".to_owned(), "s3cret".to_owned())].into()));
     let ctx = CallContext { secrets, ..context(10.0) };
-    let apply = act(KubeAct::Apply { manifest, force: false });
+    let apply = write(KubeWrite::Apply { manifest, force: false });
     let prior = backend.prior(&home(), &apply, &ctx).await.unwrap();
-    assert!(backend.act(&home(), &apply, &prior, &ctx).await.is_ok());
+    assert!(backend.write(&home(), &apply, &prior, &ctx).await.is_ok());
 }
 
 #[tokio::test]
@@ -322,17 +326,17 @@ async fn an_eviction_waits_for_the_budget_and_uses_the_served_version() {
         _ => None,
     });
     let backend = backend(server.access());
-    let evict = |name: &str| act(KubeAct::Evict { pod: pod(name), timeout_ms: 2500 });
+    let evict = |name: &str| write(KubeWrite::Evict { pod: pod(name), timeout_ms: 2500 });
     let prior = backend.prior(&home(), &evict("web"), &plan_context(10.0)).await.unwrap();
     assert_eq!(prior, Prior::Object { live: Some(live("web")), would: None });
     assert_eq!(
-        backend.act(&home(), &evict("web"), &prior, &context(10.0)).await,
+        backend.write(&home(), &evict("web"), &prior, &context(10.0)).await,
         Ok(Answer::Verdict(Verdict::Changed))
     );
-    let error = backend.act(&home(), &evict("stuck"), &Prior::None, &context(10.0)).await;
+    let error = backend.write(&home(), &evict("stuck"), &Prior::None, &context(10.0)).await;
     assert!(matches!(&error, Err(CallError::TimedOut(text)) if text.contains("needs 1 and has 1")), "{error:?}");
     assert_eq!(
-        backend.act(&home(), &evict("gone"), &Prior::None, &context(10.0)).await,
+        backend.write(&home(), &evict("gone"), &Prior::None, &context(10.0)).await,
         Ok(Answer::Verdict(Verdict::Unchanged))
     );
 }
@@ -357,16 +361,16 @@ async fn a_deletion_means_the_object_that_was_seen() {
     let propagation = runbook_model::call::Propagation::Foreground;
     let options =
         |uid: Option<&str>| DeleteOptions { grace_seconds: Some(0), propagation, uid: uid.map(str::to_owned) };
-    let delete = |name: &str, uid| act(KubeAct::Delete { object: pod(name), options: options(uid) });
+    let delete = |name: &str, uid| write(KubeWrite::Delete { object: pod(name), options: options(uid) });
     let prior = backend.prior(&home(), &delete("web", None), &plan_context(10.0)).await.unwrap();
-    let error = backend.act(&home(), &delete("web", None), &prior, &context(10.0)).await;
+    let error = backend.write(&home(), &delete("web", None), &prior, &context(10.0)).await;
     assert!(matches!(error, Err(CallError::Conflict(_))), "{error:?}");
     let error = backend.prior(&home(), &delete("web", Some("u9")), &plan_context(10.0)).await;
     assert!(matches!(error, Err(CallError::Conflict(_))), "{error:?}");
     let prior = backend.prior(&home(), &delete("gone", None), &plan_context(10.0)).await.unwrap();
     assert_eq!(prior, Prior::Object { live: None, would: None });
     assert_eq!(
-        backend.act(&home(), &delete("gone", None), &prior, &context(10.0)).await,
+        backend.write(&home(), &delete("gone", None), &prior, &context(10.0)).await,
         Ok(Answer::Verdict(Verdict::Unchanged))
     );
 }
@@ -398,7 +402,7 @@ async fn lists_read_all_pages_and_start_again_when_the_server_forgot() {
         labels: Some("app=web".into()),
         fields: None,
     };
-    let answer = backend.look(&home(), &look(KubeLook::List { selector }), &plan_context(10.0)).await;
+    let answer = backend.read(&home(), &read(KubeRead::List { selector }), &plan_context(10.0)).await;
     let Ok(Answer::Objects(found)) = answer else { panic!("{answer:?}") };
     assert_eq!(found.iter().map(|o| o["metadata"]["name"].clone()).collect::<Vec<_>>(), ["a", "b"]);
     assert_eq!((&found[0]["kind"], &found[0]["apiVersion"]), (&json!("Pod"), &json!("v1")));
@@ -422,8 +426,8 @@ async fn of_a_long_log_the_newest_lines_are_read() {
     });
     let backend = backend(server.access());
     let read = async |name: &str, lines: u32| {
-        let logs = look(KubeLook::Logs { pod: pod(name), container: None, lines });
-        let answer = backend.look(&home(), &logs, &plan_context(10.0)).await;
+        let logs = read(KubeRead::Logs { pod: pod(name), container: None, lines });
+        let answer = backend.read(&home(), &logs, &plan_context(10.0)).await;
         let Ok(Answer::Text(text)) = answer else { panic!("{answer:?}") };
         text
     };
@@ -441,7 +445,7 @@ async fn nothing_hangs() {
     let server = Server::new(|seen, _| (seen.path == POD).then_some(Reply::Hang));
     let slow = backend(server.access());
     let started = Instant::now();
-    let error = slow.look(&home(), &get(pod("web")), &plan_context(0.5)).await;
+    let error = slow.read(&home(), &get(pod("web")), &plan_context(0.5)).await;
     assert!(matches!(&error, Err(CallError::TimedOut(text)) if text.contains("get Pod d/web")), "{error:?}");
     let ctx = context(60.0);
     let cancel = ctx.cancel.clone();
@@ -449,7 +453,7 @@ async fn nothing_hangs() {
         tokio::time::sleep(Duration::from_millis(300)).await;
         cancel.cancel();
     });
-    let error = slow.look(&home(), &get(pod("web")), &ctx).await;
+    let error = slow.read(&home(), &get(pod("web")), &ctx).await;
     assert!(matches!(&error, Err(CallError::Failed(text)) if text.contains("cancelled")), "{error:?}");
     assert!(started.elapsed() < Duration::from_secs(5));
 }
@@ -478,12 +482,12 @@ async fn a_wait_in_a_plan_looks_once_and_in_a_run_says_why_it_failed() {
         _ => None,
     });
     let backend = backend(server.access());
-    let wait = look(KubeLook::Wait { object: deployment(), condition: Condition::RolledOut, timeout_ms: 1500 });
-    let error = backend.look(&home(), &wait, &plan_context(30.0)).await;
+    let wait = read(KubeRead::Wait { object: deployment(), condition: Condition::RolledOut, timeout_ms: 1500 });
+    let error = backend.read(&home(), &wait, &plan_context(30.0)).await;
     assert!(matches!(&error, Err(CallError::Unknown(text)) if text.contains("1 of 2 replicas available")), "{error:?}");
     assert_eq!(server.lines().iter().filter(|line| line.ends_with(DEPLOYMENT)).count(), 1);
     let started = Instant::now();
-    let error = backend.look(&home(), &wait, &context(30.0)).await;
+    let error = backend.read(&home(), &wait, &context(30.0)).await;
     let Err(CallError::TimedOut(text)) = error else { panic!("{error:?}") };
     for part in
         ["rolled out", "1 of 2", "ImagePullBackOff", "nginx:nope", "manifest unknown (4 times)", "Available=False"]
@@ -511,11 +515,11 @@ async fn a_wait_survives_what_comes_later() {
         _ => None,
     });
     let backend = backend(server.access());
-    let wait = look(KubeLook::Wait { object: pod("web"), condition: Condition::Exists, timeout_ms: 30_000 });
-    assert_eq!(backend.look(&home(), &wait, &context(40.0)).await, Ok(Answer::Unit));
+    let wait = read(KubeRead::Wait { object: pod("web"), condition: Condition::Exists, timeout_ms: 30_000 });
+    assert_eq!(backend.read(&home(), &wait, &context(40.0)).await, Ok(Answer::Unit));
     let selector = Selector { kind: kind("", "", "Pod"), namespace: Some("d".into()), labels: None, fields: None };
-    let wait = look(KubeLook::WaitNone { selector, timeout_ms: 10_000 });
-    assert_eq!(backend.look(&home(), &wait, &context(20.0)).await, Ok(Answer::Unit));
+    let wait = read(KubeRead::WaitNone { selector, timeout_ms: 10_000 });
+    assert_eq!(backend.read(&home(), &wait, &context(20.0)).await, Ok(Answer::Unit));
 }
 
 #[tokio::test]
@@ -523,9 +527,9 @@ async fn a_wait_for_what_we_may_not_see_ends_early() {
     let server = Server::new(|seen, _| {
         (seen.path == POD).then(|| Reply::Json(403, status(403, "Forbidden", "pods is forbidden", &json!({}))))
     });
-    let wait = look(KubeLook::Wait { object: pod("web"), condition: Condition::Exists, timeout_ms: 3000 });
+    let wait = read(KubeRead::Wait { object: pod("web"), condition: Condition::Exists, timeout_ms: 3000 });
     let started = Instant::now();
-    let error = backend(server.access()).look(&home(), &wait, &context(20.0)).await;
+    let error = backend(server.access()).read(&home(), &wait, &context(20.0)).await;
     assert!(matches!(&error, Err(CallError::Failed(text)) if text.contains("pods is forbidden")), "{error:?}");
     assert!(started.elapsed() >= Duration::from_secs(1), "a server that has just started says so, too");
 }
@@ -543,11 +547,11 @@ async fn scaling_tells_how_many_there_were() {
     });
     let backend = backend(server.access());
     for (replicas, expected) in [(0, Verdict::Changed), (3, Verdict::Unchanged)] {
-        let scale = act(KubeAct::Scale { object: deployment(), replicas });
+        let scale = write(KubeWrite::Scale { object: deployment(), replicas });
         let prior = backend.prior(&home(), &scale, &plan_context(10.0)).await.unwrap();
         let would = deployment_with(replicas);
         assert_eq!(prior, Prior::Object { live: Some(deployment_with(3)), would: Some(would) });
-        assert_eq!(backend.act(&home(), &scale, &prior, &context(10.0)).await, Ok(Answer::Verdict(expected)));
+        assert_eq!(backend.write(&home(), &scale, &prior, &context(10.0)).await, Ok(Answer::Verdict(expected)));
     }
 }
 
@@ -570,12 +574,12 @@ async fn plans_change_nothing() {
         sha256: "0".repeat(64),
     };
     let changes = [
-        KubeAct::Apply { manifest, force: true },
-        KubeAct::Patch { object: deployment(), patch_type: PatchType::Merge, patch: json!({}), subresource: None },
-        KubeAct::Delete { object: deployment(), options: DeleteOptions::default() },
-        KubeAct::Scale { object: deployment(), replicas: 0 },
-        KubeAct::Evict { pod: pod("web"), timeout_ms: 1000 },
-        KubeAct::Exec {
+        KubeWrite::Apply { manifest, force: true },
+        KubeWrite::Patch { object: deployment(), patch_type: PatchType::Merge, patch: json!({}), subresource: None },
+        KubeWrite::Delete { object: deployment(), options: DeleteOptions::default() },
+        KubeWrite::Scale { object: deployment(), replicas: 0 },
+        KubeWrite::Evict { pod: pod("web"), timeout_ms: 1000 },
+        KubeWrite::Exec {
             pod: pod("web"),
             container: None,
             argv: vec!["touch".into(), "/nonexistent/x".into()],
@@ -583,13 +587,13 @@ async fn plans_change_nothing() {
             done_when: None,
             undo: PodUndo::Harmless,
         },
-        KubeAct::CopyIn { pod: pod("web"), container: None, source, path: "/nonexistent/file".into() },
+        KubeWrite::CopyIn { pod: pod("web"), container: None, source, path: "/nonexistent/file".into() },
     ];
     for change in changes {
-        let change = act(change);
+        let change = write(change);
         let prior = backend.prior(&home(), &change, &plan_context(10.0)).await;
         assert!(prior.is_ok(), "{change:?}: {prior:?}");
-        let acted = backend.act(&home(), &change, &Prior::None, &plan_context(10.0)).await;
+        let acted = backend.write(&home(), &change, &Prior::None, &plan_context(10.0)).await;
         assert!(matches!(acted, Err(CallError::Denied(_))), "{change:?}: {acted:?}");
     }
     assert_eq!(server.changes(), Vec::<String>::new());
@@ -614,10 +618,10 @@ async fn a_kubeconfig_of_the_user_may_run_a_program_for_credentials() {
         "exec: {apiVersion: client.authentication.k8s.io/v1, command: ./bin/login, interactiveMode: IfAvailable}";
     access.kubeconfig = access.kubeconfig.replace("token: t", exec);
     access.origin = Origin::File(dir.path().join("config"));
-    let answer = backend(access.clone()).look(&home(), &look(KubeLook::Uid), &plan_context(10.0)).await;
+    let answer = backend(access.clone()).read(&home(), &read(KubeRead::Uid), &plan_context(10.0)).await;
     assert_eq!(answer, Ok(Answer::Text("uid-of-home".into())));
     access.origin = Origin::Machine("n1".into());
-    let error = backend(access).look(&home(), &look(KubeLook::Uid), &plan_context(10.0)).await;
+    let error = backend(access).read(&home(), &read(KubeRead::Uid), &plan_context(10.0)).await;
     assert!(matches!(&error, Err(CallError::Invalid(text)) if text.contains("exec of u")), "{error:?}");
 }
 
@@ -625,7 +629,7 @@ async fn a_kubeconfig_of_the_user_may_run_a_program_for_credentials() {
 async fn a_cluster_that_was_lost_is_opened_anew() {
     let (down, up) = (Server::down(), Server::new(|_, _| None));
     let backend = KubeBackend::new(Box::new(Renewed(std::sync::Mutex::new(vec![up.access(), down.access()]))));
-    let uid = async || backend.look(&home(), &look(KubeLook::Uid), &plan_context(10.0)).await;
+    let uid = async || backend.read(&home(), &read(KubeRead::Uid), &plan_context(10.0)).await;
     assert!(matches!(uid().await, Err(CallError::Unreachable(_))));
     assert!(uid().await.is_ok());
     assert!(uid().await.is_ok(), "the kubeconfig is not read each time");
@@ -634,8 +638,8 @@ async fn a_cluster_that_was_lost_is_opened_anew() {
 #[tokio::test]
 async fn calls_for_something_else_are_refused() {
     let backend = backend(Server::down().access());
-    let error = backend.look(&Target::Machine("n1".into()), &look(KubeLook::Uid), &context(5.0)).await;
+    let error = backend.read(&Target::Machine("n1".into()), &read(KubeRead::Uid), &context(5.0)).await;
     assert!(matches!(error, Err(CallError::Invalid(_))), "{error:?}");
-    let files = runbook_model::call::Look::Files(runbook_model::call::FilesLook::Stat { path: "/x".into() });
-    assert!(matches!(backend.look(&home(), &files, &context(5.0)).await, Err(CallError::Invalid(_))));
+    let files = runbook_model::call::ReadOp::Files(runbook_model::call::FilesRead::Stat { path: "/x".into() });
+    assert!(matches!(backend.read(&home(), &files, &context(5.0)).await, Err(CallError::Invalid(_))));
 }

@@ -7,12 +7,13 @@ mod support;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use runbook_engine::backend::{Backend as _, CallContext, Runs, Standing};
 use runbook_kube::KubeBackend;
-use runbook_model::call::{Answer, CallError, Finding, KubeAct, KubeLook, Prior, Response};
+use runbook_model::call::{Answer, CallError, ChangeOutcome, KubeRead, KubeWrite, Prior, Response};
+use runbook_traits::backend::{Backend as _, CallContext, RunLiveness, RunRegistry};
 use serde_json::{Value, json};
+
 use support::server::{Reply, Seen, Server, absent, status};
-use support::{Renewed, Told, act, backend, change_context, context, home, look, object, plan_context};
+use support::{Renewed, Told, backend, change_context, context, home, object, plan_context, read, write};
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
 const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/runbook";
@@ -76,13 +77,13 @@ fn with_leases() -> (Arc<Server>, Arc<Store>) {
     (Server::new(move |seen, _| kept.answer(seen).or_else(|| map(seen))), store)
 }
 
-fn change() -> runbook_model::call::Act {
+fn change() -> runbook_model::call::WriteOp {
     let object = object("", "ConfigMap", Some("d"), "c");
-    act(KubeAct::Delete { object, options: Default::default() })
+    write(KubeWrite::Delete { object, options: Default::default() })
 }
 
 async fn make(backend: &KubeBackend, ctx: CallContext) -> Response {
-    backend.act(&home(), &change(), &Prior::None, &ctx).await
+    backend.write(&home(), &change(), &Prior::None, &ctx).await
 }
 
 fn refused(answer: &Response) -> &str {
@@ -145,7 +146,7 @@ async fn a_later_session_of_the_run_takes_over_and_the_earlier_is_refused() {
     let (first, second) = (backend(server.access()), backend(server.access()));
     assert!(make(&first, change_context("r1", 1)).await.is_ok());
     let settled = second.find_outcome(&home(), &change(), &Prior::None, &change_context("r1", 2)).await;
-    assert!(matches!(settled, Ok(Finding::Unclear(_))), "{settled:?}");
+    assert!(matches!(settled, Ok(ChangeOutcome::Unclear(_))), "{settled:?}");
     assert_eq!(store.lease().unwrap()["spec"]["holderIdentity"], "r1/2");
     let third = backend(server.access());
     let answer = make(&third, change_context("r1", 1)).await;
@@ -185,7 +186,7 @@ async fn what_old_credentials_took_new_ones_give_back() {
     assert!(make(&backend, change_context("r1", 1)).await.is_ok());
     assert!(store.lease().is_some());
     expired.store(true, Ordering::Relaxed);
-    let uid = async || backend.look(&home(), &look(KubeLook::Uid), &plan_context(10.0)).await;
+    let uid = async || backend.read(&home(), &read(KubeRead::Uid), &plan_context(10.0)).await;
     assert!(uid().await.is_err());
     assert!(uid().await.is_ok());
     backend.close().await;
@@ -232,16 +233,16 @@ async fn without_an_answer_nothing_is_changed() {
 /// Knows the run `r1` up to its session 1.
 struct Knows<F>(F);
 
-impl<F: Fn() -> Standing + Send + Sync> Runs for Knows<F> {
-    fn standing(&self, run: &str, session: u32) -> Standing {
-        if run == "r1" && session <= 1 { (self.0)() } else { Standing::Foreign }
+impl<F: Fn() -> RunLiveness + Send + Sync> RunRegistry for Knows<F> {
+    fn liveness(&self, run: &str, session: u32) -> RunLiveness {
+        if run == "r1" && session <= 1 { (self.0)() } else { RunLiveness::Foreign }
     }
 }
 
 async fn make_knowing(
     backend: &KubeBackend,
     told: &Arc<Told>,
-    standing: impl Fn() -> Standing + Send + Sync + 'static,
+    standing: impl Fn() -> RunLiveness + Send + Sync + 'static,
 ) -> Response {
     let progress = Arc::clone(told) as _;
     make(backend, CallContext { runs: Arc::new(Knows(standing)), progress, ..change_context("r2", 1) }).await
@@ -254,21 +255,21 @@ async fn what_a_run_holds_that_is_over_is_taken_over() {
     assert!(make(&dead, change_context("r1", 1)).await.is_ok());
     let held = store.lease();
     for (standing, words) in [
-        (Standing::Foreign, "delete lease runbook"),
-        (Standing::AtWork, "still running on this computer"),
-        (Standing::Unfinished, "`runbook resume r1` continues it"),
+        (RunLiveness::Foreign, "delete lease runbook"),
+        (RunLiveness::Running, "still running on this computer"),
+        (RunLiveness::Unfinished, "`runbook resume r1` continues it"),
     ] {
         let answer = make_knowing(&ours, &told, move || standing.clone()).await;
         assert!(refused(&answer).contains(words), "{answer:?}");
         assert_eq!(store.lease(), held);
     }
-    assert!(make_knowing(&ours, &told, || Standing::Over).await.is_ok());
+    assert!(make_knowing(&ours, &told, || RunLiveness::Over).await.is_ok());
     assert_eq!(store.lease().unwrap()["spec"]["holderIdentity"], "r2/1");
     assert_eq!(*told.1.lock().unwrap(), [("home".to_owned(), "r1".to_owned(), 1)]);
     // What is held by a later session than is known, or by who has no session, is not.
     for strange in ["r1/2", "r1", "r1/x"] {
         store.edit(|lease| lease["spec"]["holderIdentity"] = json!(strange));
-        let answer = make_knowing(&backend(server.access()), &told, || Standing::Over).await;
+        let answer = make_knowing(&backend(server.access()), &told, || RunLiveness::Over).await;
         assert!(refused(&answer).contains(strange), "{answer:?}");
     }
 }
@@ -282,7 +283,7 @@ async fn what_is_taken_over_is_what_was_read() {
     let other = Arc::clone(&store);
     let answer = make_knowing(&ours, &told, move || {
         other.edit(|lease| lease["spec"]["holderIdentity"] = json!("r5/1"));
-        Standing::Over
+        RunLiveness::Over
     });
     assert!(refused(&answer.await).contains("r5/1"));
     assert_eq!(store.lease().unwrap()["spec"]["holderIdentity"], "r5/1");

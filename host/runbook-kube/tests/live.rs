@@ -11,21 +11,22 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use runbook_engine::backend::{Backend as _, CallContext};
 use runbook_kube::{ClusterAccess, Dial, Stream};
 use runbook_model::call::{
-    Answer, CallError, Condition, DeleteOptions, KubeAct, KubeLook, PatchType, Prior, Selector, SourceRef, Target,
+    Answer, CallError, Condition, DeleteOptions, KubeRead, KubeWrite, PatchType, Prior, Selector, SourceRef, Target,
     Verdict,
 };
+use runbook_traits::backend::{Backend as _, CallContext};
 use serde_json::{Value, json};
 use sha2::Digest as _;
+
 use support::room::{Room, access, pods_run};
-use support::{act, backend, context, home, kind, look, object, plan_context};
+use support::{backend, context, home, kind, object, plan_context, read, write};
 
 #[tokio::test]
 async fn objects_are_planned_applied_and_unchanged_after() {
     let Some(room) = Room::new().await else { return };
-    let apply = |data: Value| KubeAct::Apply { manifest: room.config_map(&data), force: false };
+    let apply = |data: Value| KubeWrite::Apply { manifest: room.config_map(&data), force: false };
     let reference = || room.object("", "ConfigMap", "c");
     assert_eq!(room.get(reference()).await, None);
     let prior = room.prior(apply(json!({"a": "1"}))).await.unwrap();
@@ -37,7 +38,8 @@ async fn objects_are_planned_applied_and_unchanged_after() {
     assert_eq!(room.change(apply(json!({"b": "2"}))).await, Ok(Verdict::Changed));
     assert_eq!(room.get(reference()).await.unwrap()["data"], json!({"b": "2"}), "what we no longer want is taken away");
 
-    let patch = |patch_type, patch: Value| KubeAct::Patch { object: reference(), patch_type, patch, subresource: None };
+    let patch =
+        |patch_type, patch: Value| KubeWrite::Patch { object: reference(), patch_type, patch, subresource: None };
     let merge = patch(PatchType::Merge, json!({"data": {"c": "3"}}));
     let Ok(Prior::Object { live: Some(_), would: Some(would) }) = room.prior(merge.clone()).await else { panic!() };
     assert_eq!(would["data"], json!({"b": "2", "c": "3"}));
@@ -47,14 +49,14 @@ async fn objects_are_planned_applied_and_unchanged_after() {
     assert_eq!(room.change(remove.clone()).await, Ok(Verdict::Changed));
     assert!(matches!(room.change(remove).await, Err(CallError::Invalid(_))));
 
-    let delete = KubeAct::Delete { object: reference(), options: DeleteOptions::default() };
+    let delete = KubeWrite::Delete { object: reference(), options: DeleteOptions::default() };
     let prior = room.prior(delete.clone()).await.unwrap();
     let Prior::Object { live: Some(_), would: None } = &prior else { panic!("{prior:?}") };
     assert_eq!(room.change(delete.clone()).await, Ok(Verdict::Changed));
     assert_eq!(room.change(delete.clone()).await, Ok(Verdict::Unchanged));
     // Another object of the same name is not what was looked at.
     room.change(apply(json!({}))).await.unwrap();
-    let error = room.backend.act(&home(), &act(delete), &prior, &context(30.0)).await;
+    let error = room.backend.write(&home(), &write(delete), &prior, &context(30.0)).await;
     assert!(matches!(error, Err(CallError::Conflict(_))), "{error:?}");
     room.leave().await;
 }
@@ -64,9 +66,9 @@ async fn a_conflict_names_the_other_manager() {
     let Some(room) = Room::new().await else { return };
     let manifest = room.config_map(&json!({"a": "theirs"}));
     let theirs = CallContext { field_manager: "argocd".to_owned(), ..context(30.0) };
-    let apply = act(KubeAct::Apply { manifest, force: false });
-    room.backend.act(&home(), &apply, &Prior::None, &theirs).await.unwrap();
-    let ours = |force| KubeAct::Apply { manifest: room.config_map(&json!({"a": "ours"})), force };
+    let apply = write(KubeWrite::Apply { manifest, force: false });
+    room.backend.write(&home(), &apply, &Prior::None, &theirs).await.unwrap();
+    let ours = |force| KubeWrite::Apply { manifest: room.config_map(&json!({"a": "ours"})), force };
     let error = room.prior(ours(false)).await;
     let Err(CallError::Conflict(text)) = error else { panic!("{error:?}") };
     assert!(text.contains("argocd") && text.contains(".data.a") && text.contains("force"), "{text}");
@@ -77,7 +79,7 @@ async fn a_conflict_names_the_other_manager() {
 #[tokio::test]
 async fn mistakes_are_explained() {
     let Some(room) = Room::new().await else { return };
-    let apply = |manifest: Value| KubeAct::Apply { manifest, force: false };
+    let apply = |manifest: Value| KubeWrite::Apply { manifest, force: false };
     let mut nowhere = room.config_map(&json!({}));
     nowhere["metadata"]["namespace"] = json!("rb-no-such-namespace");
     let error = room.prior(apply(nowhere.clone())).await;
@@ -89,9 +91,9 @@ async fn mistakes_are_explained() {
     wrong["spec"]["replica"] = json!(1);
     let error = room.prior(apply(wrong)).await;
     assert!(matches!(&error, Err(CallError::Invalid(t)) if t.contains("replica")), "{error:?}");
-    let error = room.look(KubeLook::Get { object: room.object("example.org", "Widget", "x") }).await;
+    let error = room.read(KubeRead::Get { object: room.object("example.org", "Widget", "x") }).await;
     assert!(matches!(&error, Err(CallError::NotFound(t)) if t.contains("does not serve")), "{error:?}");
-    let error = room.look(KubeLook::Get { object: room.object("", "pods", "x") }).await;
+    let error = room.read(KubeRead::Get { object: room.object("", "pods", "x") }).await;
     assert!(matches!(&error, Err(CallError::NotFound(t)) if t.contains("is Pod meant?")), "{error:?}");
     room.leave().await;
 }
@@ -103,8 +105,8 @@ async fn lists_come_in_pages_and_by_selector() {
         let group = if n.is_multiple_of(2) { "even" } else { "odd" };
         let manifest = json!({"apiVersion": "v1", "kind": "ConfigMap",
             "metadata": {"name": format!("c{n}"), "namespace": room.namespace, "labels": {"group": group}}});
-        let apply = act(KubeAct::Apply { manifest, force: false });
-        room.backend.act(&home(), &apply, &Prior::None, &context(60.0)).await.unwrap();
+        let apply = write(KubeWrite::Apply { manifest, force: false });
+        room.backend.write(&home(), &apply, &Prior::None, &context(60.0)).await.unwrap();
     };
     for start in (0..520).step_by(20) {
         futures::future::join_all((start..start + 20).map(make)).await;
@@ -116,7 +118,7 @@ async fn lists_come_in_pages_and_by_selector() {
             labels: labels.map(str::to_owned),
             fields: fields.map(str::to_owned),
         };
-        match room.look(KubeLook::List { selector }).await {
+        match room.read(KubeRead::List { selector }).await {
             Ok(Answer::Objects(found)) => found.len(),
             other => panic!("{other:?}"),
         }
@@ -130,13 +132,13 @@ async fn lists_come_in_pages_and_by_selector() {
 #[tokio::test]
 async fn identity_and_kinds() {
     let Some(room) = Room::new().await else { return };
-    let Ok(Answer::Text(uid)) = room.look(KubeLook::Uid).await else { panic!("no uid") };
+    let Ok(Answer::Text(uid)) = room.read(KubeRead::Uid).await else { panic!("no uid") };
     let mut pinned = access().unwrap();
     pinned.uid = Some("00000000-0000-0000-0000-000000000000".to_owned());
-    let error = backend(pinned.clone()).look(&home(), &look(KubeLook::Uid), &plan_context(20.0)).await;
+    let error = backend(pinned.clone()).read(&home(), &read(KubeRead::Uid), &plan_context(20.0)).await;
     assert!(matches!(&error, Err(CallError::Conflict(t)) if t.contains(&uid)), "{error:?}");
     pinned.uid = Some(uid.clone());
-    let same = backend(pinned).look(&home(), &look(KubeLook::Uid), &plan_context(20.0)).await;
+    let same = backend(pinned).read(&home(), &read(KubeRead::Uid), &plan_context(20.0)).await;
     assert_eq!(same, Ok(Answer::Text(uid)));
     // Served in another version by old and new servers: whichever there is.
     assert_eq!(room.get(room.object("batch", "CronJob", "x")).await, None);
@@ -162,7 +164,7 @@ async fn the_api_is_reached_through_another_connection() {
     access.via = Some(Arc::new(Relay(port)));
     // A name of the certificate that nobody resolves here.
     access.server = Some("https://kubernetes.default.svc".to_owned());
-    let answer = backend(access).look(&home(), &look(KubeLook::Uid), &plan_context(20.0)).await;
+    let answer = backend(access).read(&home(), &read(KubeRead::Uid), &plan_context(20.0)).await;
     assert!(matches!(&answer, Ok(Answer::Text(uid)) if uid.len() == 36), "{answer:?}");
 }
 
@@ -174,12 +176,12 @@ fn server_of(access: &ClusterAccess) -> String {
 async fn a_server_that_cannot_be_trusted_or_found_is_named() {
     let Some(mut access) = access() else { return };
     access.server = Some("https://127.0.0.1:1".to_owned());
-    let error = backend(access.clone()).look(&home(), &look(KubeLook::Uid), &plan_context(20.0)).await;
+    let error = backend(access.clone()).read(&home(), &read(KubeRead::Uid), &plan_context(20.0)).await;
     assert!(matches!(&error, Err(CallError::Unreachable(t)) if t.contains("https://127.0.0.1:1")), "{error:?}");
     let port = server_of(&access).rsplit(':').next().unwrap().parse().unwrap();
     access.via = Some(Arc::new(Relay(port)));
     access.server = Some("https://somebody-else.example".to_owned());
-    let error = backend(access).look(&home(), &look(KubeLook::Uid), &plan_context(20.0)).await;
+    let error = backend(access).read(&home(), &read(KubeRead::Uid), &plan_context(20.0)).await;
     assert!(matches!(&error, Err(CallError::Unreachable(t)) if t.contains("certificate")), "{error:?}");
 }
 
@@ -187,20 +189,20 @@ async fn a_server_that_cannot_be_trusted_or_found_is_named() {
 async fn scaling_and_a_rollout_that_does_not_come() {
     let Some(room) = Room::new().await else { return };
     let deployment = || room.object("apps", "Deployment", "web");
-    room.change(KubeAct::Apply { manifest: room.deployment(0), force: false }).await.unwrap();
+    room.change(KubeWrite::Apply { manifest: room.deployment(0), force: false }).await.unwrap();
     room.wait(deployment(), Condition::RolledOut, 60.0).await.expect("nothing is rolled out at once");
-    let scale = |replicas| KubeAct::Scale { object: deployment(), replicas };
+    let scale = |replicas| KubeWrite::Scale { object: deployment(), replicas };
     let prior = room.prior(scale(1)).await.unwrap();
     let Prior::Object { live: Some(live), would: Some(would) } = &prior else { panic!("{prior:?}") };
     assert_eq!((&live["spec"]["replicas"], &would["spec"]["replicas"]), (&json!(0), &json!(1)));
     assert_eq!(room.get(deployment()).await.unwrap()["spec"]["replicas"], json!(0));
     assert_eq!(room.change(scale(1)).await, Ok(Verdict::Changed));
     assert_eq!(room.change(scale(1)).await, Ok(Verdict::Unchanged));
-    let wait = KubeLook::Wait { object: deployment(), condition: Condition::RolledOut, timeout_ms: 10_000 };
-    let error = room.look(wait.clone()).await;
+    let wait = KubeRead::Wait { object: deployment(), condition: Condition::RolledOut, timeout_ms: 10_000 };
+    let error = room.read(wait.clone()).await;
     assert!(matches!(&error, Err(CallError::Unknown(t)) if t.contains("waits for")), "{error:?}");
     let started = Instant::now();
-    let error = room.backend.look(&home(), &look(wait), &context(30.0)).await;
+    let error = room.backend.read(&home(), &read(wait), &context(30.0)).await;
     let Err(CallError::TimedOut(text)) = error else { panic!("{error:?}") };
     assert!(text.contains("0 of 1 replicas available") && text.contains("pod web-"), "{text}");
     assert!(started.elapsed() < Duration::from_secs(20));
@@ -219,14 +221,14 @@ async fn waiting_for_what_comes_and_goes() {
     let manifest = room.config_map(&json!({"phase": "done"}));
     let later = async {
         tokio::time::sleep(Duration::from_millis(700)).await;
-        room.change(KubeAct::Apply { manifest, force: false }).await.unwrap();
+        room.change(KubeWrite::Apply { manifest, force: false }).await.unwrap();
     };
     let equals = Condition::Equals("/data/phase".into(), json!("done"));
     let (waited, ()) = tokio::join!(room.wait(reference(), equals, 20.0), later);
     assert_eq!(waited, Ok(()));
     let later = async {
         tokio::time::sleep(Duration::from_millis(700)).await;
-        let delete = KubeAct::Delete { object: reference(), options: DeleteOptions::default() };
+        let delete = KubeWrite::Delete { object: reference(), options: DeleteOptions::default() };
         room.change(delete).await.unwrap();
     };
     let (waited, ()) = tokio::join!(room.wait(reference(), Condition::Absent, 20.0), later);
@@ -240,9 +242,9 @@ async fn waiting_for_what_comes_and_goes() {
 async fn an_eviction_waits_for_the_disruption_budget() {
     let Some(room) = Room::new().await else { return };
     let manifest = room.pod_manifest("p", "docker.io/library/busybox:1.35");
-    room.change(KubeAct::Apply { manifest, force: false }).await.unwrap();
-    let evict = |timeout_ms| KubeAct::Evict { pod: room.pod("p"), timeout_ms };
-    let served = room.look(KubeLook::Get { object: room.object("policy", "PodDisruptionBudget", "b") }).await;
+    room.change(KubeWrite::Apply { manifest, force: false }).await.unwrap();
+    let evict = |timeout_ms| KubeWrite::Evict { pod: room.pod("p"), timeout_ms };
+    let served = room.read(KubeRead::Get { object: room.object("policy", "PodDisruptionBudget", "b") }).await;
     assert_eq!(served, Ok(Answer::Object(None)));
     if pods_run() {
         let ready = Condition::Status("Ready".into(), "True".into());
@@ -252,8 +254,8 @@ async fn an_eviction_waits_for_the_disruption_budget() {
                 "metadata": {"name": "b", "namespace": room.namespace},
                 "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "p"}}}})
         };
-        if room.change(KubeAct::Apply { manifest: budget("v1"), force: false }).await.is_err() {
-            room.change(KubeAct::Apply { manifest: budget("v1beta1"), force: false }).await.unwrap();
+        if room.change(KubeWrite::Apply { manifest: budget("v1"), force: false }).await.is_err() {
+            room.change(KubeWrite::Apply { manifest: budget("v1beta1"), force: false }).await.unwrap();
         }
         let reference = || room.object("policy", "PodDisruptionBudget", "b");
         let seen = Condition::Equals("/status/currentHealthy".into(), json!(1));
@@ -261,7 +263,7 @@ async fn an_eviction_waits_for_the_disruption_budget() {
         let error = room.change(evict(2000)).await;
         assert!(matches!(&error, Err(CallError::TimedOut(t)) if t.contains("disruption budget")), "{error:?}");
         assert!(room.get(room.pod("p")).await.is_some());
-        room.change(KubeAct::Delete { object: reference(), options: DeleteOptions::default() }).await.unwrap();
+        room.change(KubeWrite::Delete { object: reference(), options: DeleteOptions::default() }).await.unwrap();
     }
     assert_eq!(room.change(evict(20_000)).await, Ok(Verdict::Changed));
     room.wait(room.pod("p"), Condition::Absent, 60.0).await.expect("the pod is gone");
@@ -272,12 +274,12 @@ async fn an_eviction_waits_for_the_disruption_budget() {
 #[tokio::test]
 async fn processes_in_a_real_pod() {
     let Some(room) = Room::with_pod("p").await else { return };
-    let observe = KubeLook::Exec {
+    let observe = KubeRead::Exec {
         pod: room.pod("p"),
         container: None,
         argv: ["sh", "-c", "echo out; echo err >&2; exit 7"].map(str::to_owned).into(),
     };
-    let answer = room.look(observe).await;
+    let answer = room.read(observe).await;
     let Ok(Answer::Pod(output)) = answer else { panic!("{answer:?}") };
     assert_eq!(
         (output.exit_code, output.stdout.lossy().as_ref(), output.stderr.lossy().as_ref()),
@@ -294,13 +296,13 @@ async fn processes_in_a_real_pod() {
     assert!(matches!(&error, Err(CallError::Failed(t)) if t.contains("no-such-program")), "{error:?}");
     let error = room.run("nope", &["true"], b"").await;
     assert!(matches!(&error, Err(CallError::NotFound(t)) if t.contains("nope")), "{error:?}");
-    let logs = KubeLook::Logs { pod: room.pod("p"), container: Some("main".into()), lines: 5 };
-    assert_eq!(room.look(logs).await, Ok(Answer::Text("hello\n".into())));
+    let logs = KubeRead::Logs { pod: room.pod("p"), container: Some("main".into()), lines: 5 };
+    assert_eq!(room.read(logs).await, Ok(Answer::Text("hello\n".into())));
     // The pod goes while something runs in it: that is no end of the process that could be believed.
     let gone = async {
         tokio::time::sleep(Duration::from_secs(2)).await;
         let options = DeleteOptions { grace_seconds: Some(0), ..DeleteOptions::default() };
-        room.change(KubeAct::Delete { object: room.pod("p"), options }).await.unwrap();
+        room.change(KubeWrite::Delete { object: room.pod("p"), options }).await.unwrap();
     };
     let (ended, ()) = tokio::join!(room.run("p", &["sleep", "50"], b""), gone);
     assert!(!matches!(&ended, Ok(output) if output.exit_code == 0), "{ended:?}");
@@ -321,17 +323,18 @@ async fn a_large_file_into_a_real_pod_and_out_again() {
         size: content.len() as u64,
         sha256: sha256.clone(),
     };
-    let copy = act(KubeAct::CopyIn { pod: room.pod("p"), container: None, source, path: "/tmp/a chime.mp3".into() });
+    let copy =
+        write(KubeWrite::CopyIn { pod: room.pod("p"), container: None, source, path: "/tmp/a chime.mp3".into() });
     let ctx = CallContext { artifacts: dir.path().join("artifacts"), ..context(120.0) };
     let prior = room.backend.prior(&home(), &copy, &plan_context(20.0)).await.unwrap();
     assert_eq!(prior, Prior::PodFile { sha256: None, content: None });
-    assert_eq!(room.backend.act(&home(), &copy, &prior, &ctx).await, Ok(Answer::Verdict(Verdict::Changed)));
+    assert_eq!(room.backend.write(&home(), &copy, &prior, &ctx).await, Ok(Answer::Verdict(Verdict::Changed)));
     let prior = room.backend.prior(&home(), &copy, &plan_context(20.0)).await.unwrap();
     assert_eq!(prior, Prior::PodFile { sha256: Some(sha256.clone()), content: None });
     let listing = room.run("p", &["ls", "/tmp"], b"").await.unwrap();
     assert_eq!(listing.stdout.lossy(), "a chime.mp3\n");
-    let out = look(KubeLook::CopyOut { pod: room.pod("p"), container: None, path: "/tmp/a chime.mp3".into() });
-    let answer = room.backend.look(&home(), &out, &ctx).await;
+    let out = read(KubeRead::CopyOut { pod: room.pod("p"), container: None, path: "/tmp/a chime.mp3".into() });
+    let answer = room.backend.read(&home(), &out, &ctx).await;
     let Ok(Answer::Source(copied)) = answer else { panic!("{answer:?}") };
     assert_eq!((copied.size, copied.sha256), (content.len() as u64, sha256));
     assert!(std::fs::read(copied.path).unwrap() == content);
@@ -342,8 +345,8 @@ async fn a_large_file_into_a_real_pod_and_out_again() {
 async fn a_silent_process_is_not_taken_for_dead() {
     let Some(room) = Room::with_pod("p").await else { return };
     let argv = ["sleep", "75"].map(str::to_owned).into();
-    let sleep = KubeLook::Exec { pod: room.pod("p"), container: None, argv };
-    let answer = room.backend.look(&home(), &look(sleep), &plan_context(100.0)).await;
+    let sleep = KubeRead::Exec { pod: room.pod("p"), container: None, argv };
+    let answer = room.backend.read(&home(), &read(sleep), &plan_context(100.0)).await;
     assert!(matches!(&answer, Ok(Answer::Pod(output)) if output.exit_code == 0), "{answer:?}");
     room.leave().await;
 }

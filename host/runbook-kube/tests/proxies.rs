@@ -10,12 +10,13 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
-use runbook_engine::backend::Backend as _;
 use runbook_kube::{ClusterAccess, Origin};
-use runbook_model::call::{Answer, CallError, KubeLook};
+use runbook_model::call::{Answer, CallError, KubeRead};
+use runbook_traits::backend::Backend as _;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use support::{backend, home, look, plan_context};
+
+use support::{backend, home, plan_context, read};
 
 /// A proxy on a port of its own that lets `me` with `p@ss` through to the API server, which it plays itself.
 fn proxy(tls: Option<Arc<rustls::ServerConfig>>) -> u16 {
@@ -87,7 +88,7 @@ async fn uid(proxy: &str, more: &str) -> Result<Answer, CallError> {
     );
     let origin = Origin::File("/home/me/.kube/config".into());
     let access = ClusterAccess { kubeconfig, origin, context: None, server: None, uid: None, via: None };
-    backend(access).look(&home(), &look(KubeLook::Uid), &plan_context(5.0)).await
+    backend(access).read(&home(), &read(KubeRead::Uid), &plan_context(5.0)).await
 }
 
 #[tokio::test]

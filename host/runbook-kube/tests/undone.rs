@@ -4,36 +4,37 @@
 
 mod support;
 
-use runbook_engine::backend::{Backend as _, CallContext};
 use runbook_model::call::{
-    Answer, CallError, Condition, DeleteOptions, Finding, KubeAct, ObjectRef, PatchType, PodUndo, Prior, SourceRef,
-    Target, Verdict,
+    Answer, CallError, ChangeOutcome, Condition, DeleteOptions, KubeWrite, ObjectRef, PatchType, PodUndo, Prior,
+    SourceRef, Target, Verdict,
 };
 use runbook_model::undo_kube::{Conflict, take_back};
+use runbook_traits::backend::{Backend as _, CallContext};
 use serde_json::{Value, json};
 use sha2::Digest as _;
+
 use support::room::{Room, access};
-use support::{act, backend, change_context, context, home, object};
+use support::{backend, change_context, context, home, object, write};
 
 impl Room {
     /// What became of a change, had its answer been lost.
-    async fn settled(&self, change: &KubeAct, prior: &Prior) -> Finding {
-        self.backend.find_outcome(&home(), &act(change.clone()), prior, &context(60.0)).await.unwrap()
+    async fn settled(&self, change: &KubeWrite, prior: &Prior) -> ChangeOutcome {
+        self.backend.find_outcome(&home(), &write(change.clone()), prior, &context(60.0)).await.unwrap()
     }
 
     /// Looks, asks what became of it, acts, and asks again; gives what was there before.
-    async fn made(&self, change: &KubeAct) -> Prior {
+    async fn made(&self, change: &KubeWrite) -> Prior {
         let prior = self.prior(change.clone()).await.unwrap();
-        assert_eq!(self.settled(change, &prior).await, Finding::NotDone, "{change:?}");
-        let answer = self.backend.act(&home(), &act(change.clone()), &prior, &context(60.0)).await;
+        assert_eq!(self.settled(change, &prior).await, ChangeOutcome::NotDone, "{change:?}");
+        let answer = self.backend.write(&home(), &write(change.clone()), &prior, &context(60.0)).await;
         assert_eq!(answer, Ok(Answer::Verdict(Verdict::Changed)), "{change:?}");
-        let done = Finding::Done(Answer::Verdict(Verdict::Changed));
+        let done = ChangeOutcome::Done(Answer::Verdict(Verdict::Changed));
         assert_eq!(self.settled(change, &prior).await, done, "{change:?}");
         prior
     }
 
     /// Takes a change back, twice: the second time there is nothing to do.
-    async fn undone(&self, change: &KubeAct, prior: &Prior, object: &ObjectRef) {
+    async fn undone(&self, change: &KubeWrite, prior: &Prior, object: &ObjectRef) {
         let acts = take_back(change, prior, self.get(object.clone()).await.as_ref()).unwrap();
         assert_eq!(acts.len(), 1, "{acts:?}");
         for back in acts {
@@ -48,8 +49,8 @@ impl Room {
 async fn an_object_is_altered_and_put_back_around_what_others_did() {
     let Some(room) = Room::new().await else { return };
     let reference = room.object("", "ConfigMap", "c");
-    let apply = |data: Value| KubeAct::Apply { manifest: room.config_map(&data), force: true };
-    let merge = |patch: Value| KubeAct::Patch {
+    let apply = |data: Value| KubeWrite::Apply { manifest: room.config_map(&data), force: true };
+    let merge = |patch: Value| KubeWrite::Patch {
         object: reference.clone(),
         patch_type: PatchType::Merge,
         patch,
@@ -60,7 +61,7 @@ async fn an_object_is_altered_and_put_back_around_what_others_did() {
     let altered = apply(json!({"a": "2", "b": "1"}));
     let before = room.made(&altered).await;
     room.change(merge(json!({"data": {"theirs": "x"}, "metadata": {"labels": {"l": "y"}}}))).await.unwrap();
-    assert_eq!(room.settled(&altered, &before).await, Finding::Done(Answer::Verdict(Verdict::Changed)));
+    assert_eq!(room.settled(&altered, &before).await, ChangeOutcome::Done(Answer::Verdict(Verdict::Changed)));
     room.undone(&altered, &before, &reference).await;
     let now = room.get(reference.clone()).await.unwrap();
     assert_eq!(now["data"], json!({"a": "1", "theirs": "x"}));
@@ -87,8 +88,8 @@ async fn an_object_is_altered_and_put_back_around_what_others_did() {
 async fn a_json_patch_in_doubt_is_told_apart_or_left_to_a_person() {
     let Some(room) = Room::new().await else { return };
     let reference = room.object("", "ConfigMap", "c");
-    room.change(KubeAct::Apply { manifest: room.config_map(&json!({"a": "1"})), force: false }).await.unwrap();
-    let patch = KubeAct::Patch {
+    room.change(KubeWrite::Apply { manifest: room.config_map(&json!({"a": "1"})), force: false }).await.unwrap();
+    let patch = KubeWrite::Patch {
         object: reference.clone(),
         patch_type: PatchType::JsonPatch,
         patch: json!([{"op": "move", "from": "/data/a", "path": "/data/b"}]),
@@ -97,7 +98,7 @@ async fn a_json_patch_in_doubt_is_told_apart_or_left_to_a_person() {
     let prior = room.made(&patch).await;
     room.undone(&patch, &prior, &reference).await;
     let other = room.prior(patch.clone()).await.unwrap();
-    room.change(KubeAct::Patch {
+    room.change(KubeWrite::Patch {
         object: reference.clone(),
         patch_type: PatchType::Merge,
         patch: json!({"data": {"c": "x"}}),
@@ -105,7 +106,7 @@ async fn a_json_patch_in_doubt_is_told_apart_or_left_to_a_person() {
     })
     .await
     .unwrap();
-    assert!(matches!(room.settled(&patch, &other).await, Finding::Unclear(_)));
+    assert!(matches!(room.settled(&patch, &other).await, ChangeOutcome::Unclear(_)));
     room.leave().await;
 }
 
@@ -113,13 +114,13 @@ async fn a_json_patch_in_doubt_is_told_apart_or_left_to_a_person() {
 async fn replicas_are_set_back_and_what_was_deleted_is_made_again() {
     let Some(room) = Room::new().await else { return };
     let reference = room.object("apps", "Deployment", "web");
-    room.change(KubeAct::Apply { manifest: room.deployment(2), force: false }).await.unwrap();
-    let scale = KubeAct::Scale { object: reference.clone(), replicas: 0 };
+    room.change(KubeWrite::Apply { manifest: room.deployment(2), force: false }).await.unwrap();
+    let scale = KubeWrite::Scale { object: reference.clone(), replicas: 0 };
     let prior = room.made(&scale).await;
     room.undone(&scale, &prior, &reference).await;
     assert_eq!(room.get(reference.clone()).await.unwrap()["spec"]["replicas"], json!(2));
     let before = room.get(reference.clone()).await.unwrap();
-    let delete = KubeAct::Delete { object: reference.clone(), options: DeleteOptions::default() };
+    let delete = KubeWrite::Delete { object: reference.clone(), options: DeleteOptions::default() };
     let prior = room.made(&delete).await;
     room.wait(reference.clone(), Condition::Absent, 60.0).await.expect("it is gone");
     room.undone(&delete, &prior, &reference).await;
@@ -142,7 +143,7 @@ async fn pods_and_their_files_are_put_back() {
         size: 3,
         sha256: hex::encode(sha2::Sha256::digest(b"new")),
     };
-    let copy = KubeAct::CopyIn { pod: reference.clone(), container: None, source, path: "/tmp/f".into() };
+    let copy = KubeWrite::CopyIn { pod: reference.clone(), container: None, source, path: "/tmp/f".into() };
     for before in [None, Some("old\n")] {
         if before.is_some() {
             room.run("p", &["sh", "-c", "echo old > /tmp/f"], b"").await.unwrap();
@@ -155,7 +156,7 @@ async fn pods_and_their_files_are_put_back() {
         assert_eq!(now.stdout.lossy(), before.unwrap_or_default());
     }
     let argv = |words: &[&str]| words.iter().map(|&word| word.to_owned()).collect::<Vec<_>>();
-    let exec = KubeAct::Exec {
+    let exec = KubeWrite::Exec {
         pod: reference.clone(),
         container: None,
         argv: argv(&["touch", "/tmp/mark"]),
@@ -163,14 +164,14 @@ async fn pods_and_their_files_are_put_back() {
         done_when: Some(argv(&["test", "-e", "/tmp/mark"])),
         undo: PodUndo::Inverse(argv(&["rm", "/tmp/mark"])),
     };
-    assert!(matches!(room.settled(&exec, &Prior::None).await, Finding::Unclear(_)));
-    room.backend.act(&home(), &act(exec.clone()), &Prior::DoneWhen(false), &context(60.0)).await.unwrap();
-    assert!(matches!(room.settled(&exec, &Prior::None).await, Finding::Done(_)));
+    assert!(matches!(room.settled(&exec, &Prior::None).await, ChangeOutcome::Unclear(_)));
+    room.backend.write(&home(), &write(exec.clone()), &Prior::DoneWhen(false), &context(60.0)).await.unwrap();
+    assert!(matches!(room.settled(&exec, &Prior::None).await, ChangeOutcome::Done(_)));
     let back = take_back(&exec, &Prior::None, None).unwrap();
-    room.backend.act(&home(), &act(back[0].clone()), &Prior::None, &context(60.0)).await.unwrap();
+    room.backend.write(&home(), &write(back[0].clone()), &Prior::None, &context(60.0)).await.unwrap();
     assert_eq!(room.prior(exec).await, Ok(Prior::DoneWhen(false)));
     // A pod that nobody makes again by himself.
-    let evict = KubeAct::Evict { pod: reference.clone(), timeout_ms: 20_000 };
+    let evict = KubeWrite::Evict { pod: reference.clone(), timeout_ms: 20_000 };
     let prior = room.made(&evict).await;
     room.wait(reference.clone(), Condition::Absent, 60.0).await.expect("the pod is gone");
     room.undone(&evict, &prior, &reference).await;
@@ -181,10 +182,10 @@ async fn pods_and_their_files_are_put_back() {
 async fn a_real_lease_is_taken_kept_from_others_and_given_back() {
     let Some(room) = Room::new().await else { return };
     let lease = || object("coordination.k8s.io", "Lease", Some("kube-system"), "runbook");
-    let change = |value: &str| act(KubeAct::Apply { manifest: room.config_map(&json!({"a": value})), force: true });
+    let change = |value: &str| write(KubeWrite::Apply { manifest: room.config_map(&json!({"a": value})), force: true });
     let make = async |ctx: CallContext, value: &str| {
         let backend = backend(access().unwrap());
-        let answer = backend.act(&home(), &change(value), &Prior::None, &ctx).await;
+        let answer = backend.write(&home(), &change(value), &Prior::None, &ctx).await;
         (backend, answer)
     };
     let (first, made) = make(change_context("r1", 1), "1").await;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use runbook_model::call::{Act, KubeAct, PodUndo, SshAct, Undo};
+use runbook_model::call::{KubeWrite, PodUndo, SshWrite, Undo, WriteOp};
 use runbook_model::event::{Event, Instance, Record, RunOutcome, Verb};
 use runbook_world::{How, State, Thing, contrast, differences};
 
@@ -109,9 +109,11 @@ pub(crate) fn by_hand(records: &[Record]) -> Option<String> {
         _ => None,
     })?;
     let made = made(records).find(|made| (made.instance, made.call) == stuck)?;
-    match &made.change.act {
-        Act::Ssh(SshAct::Run { undo: Undo::ByHand(what), .. } | SshAct::Http { undo: Undo::ByHand(what), .. })
-        | Act::Kube(KubeAct::Exec { undo: PodUndo::ByHand(what), .. }) => {
+    match &made.change.op {
+        WriteOp::Ssh(
+            SshWrite::Run { undo: Undo::ByHand(what), .. } | SshWrite::Http { undo: Undo::ByHand(what), .. },
+        )
+        | WriteOp::Kube(KubeWrite::Exec { undo: PodUndo::ByHand(what), .. }) => {
             Some(if what.is_empty() { made.change.effect.summary.clone() } else { what.clone() })
         }
         _ => None,

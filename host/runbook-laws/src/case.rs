@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use runbook_engine::scope::Inputs;
-use runbook_model::diagnostic::Diagnostic;
-use runbook_model::expr::Scope;
-use runbook_model::parse::{self, Catalog};
-use runbook_model::plan::{InputType, Runbook};
-use runbook_model::{delta, inputs, resolve};
+use runbook_language::diagnostic::Diagnostic;
+use runbook_language::expr::Scope;
+use runbook_language::parse::{self, Catalog};
+use runbook_language::plan::{InputType, Runbook};
+use runbook_language::{inputs, resolve};
+use runbook_model::delta;
 use runbook_world::State;
 use runbook_world::file::{self, FileError, Sabotage};
 
@@ -62,12 +63,12 @@ impl Case {
         let (loaded, diagnostics) = parse::load(file, runbook, &Alone, catalog);
         let runbook = loaded.ok_or(CaseError::Runbook(diagnostics))?;
         let file::Read { state: world, sabotage, unnoticed } = file::read(world)?;
-        let made_up = |def: &&runbook_model::plan::InputDef| def.kind == InputType::Secret;
+        let made_up = |def: &&runbook_language::plan::InputDef| def.kind == InputType::Secret;
         let read = runbook.inputs.iter().filter(made_up).map(|def| (def.name.clone(), Ok(secret(&def.name))));
         let resolved = inputs::resolve(&runbook.inputs, &BTreeMap::new(), &read.collect());
         let resolved = resolved.map_err(CaseError::Runbook)?;
         let mut scope = Scope { inputs: resolved.values, ..Scope::default() };
-        let wrong = |error: runbook_model::expr::ExprError| CaseError::Inventory(error.to_string());
+        let wrong = |error: runbook_language::expr::ExprError| CaseError::Inventory(error.to_string());
         resolve::vars(&runbook, &mut scope).map_err(wrong)?;
         let hosts = runbook.hosts.iter().map(|host| Ok(resolve::view(&resolve::host(host, &scope)?, None)));
         let hosts = hosts.collect::<Result<_, _>>().map_err(wrong)?;
@@ -78,8 +79,8 @@ impl Case {
     /// The actions that it uses, as "plugin/action".
     pub fn actions(&self) -> Vec<String> {
         let steps = self.runbook.steps.iter().filter_map(|step| match &step.uses {
-            runbook_model::plan::Uses::Action { plugin, action } => Some(format!("{plugin}/{action}")),
-            runbook_model::plan::Uses::Include { .. } => None,
+            runbook_language::plan::Uses::Action { plugin, action } => Some(format!("{plugin}/{action}")),
+            runbook_language::plan::Uses::Include { .. } => None,
         });
         steps.collect()
     }

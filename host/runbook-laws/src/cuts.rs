@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use runbook_model::call::{Act, SshAct, Undo};
+use runbook_model::call::{SshWrite, Undo, WriteOp};
 use runbook_model::event::{RunOutcome, Verb};
 use runbook_world::{How, State, contrast, differences};
 
@@ -110,7 +110,7 @@ pub(crate) fn words((record, how): (u64, How)) -> String {
 pub(crate) fn irreversible(state: &State) -> BTreeMap<String, usize> {
     let mut count = BTreeMap::new();
     for done in &state.done {
-        if let Act::Ssh(SshAct::Run { pipeline, undo: Undo::Irreversible(_), .. }) = &done.act {
+        if let WriteOp::Ssh(SshWrite::Run { pipeline, undo: Undo::Irreversible(_), .. }) = &done.op {
             let words: Vec<String> = pipeline.iter().map(|command| command.argv.join(" ")).collect();
             *count.entry(format!("`{}` on {}", words.join(" | "), done.target)).or_default() += 1;
         }

@@ -4,19 +4,19 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
-use runbook_engine::backend::{Backend, NoRuns, Secrets};
 use runbook_engine::journal::{self, Journal, JournalError, Start, Watcher};
 use runbook_engine::receipts::Receipts;
 use runbook_engine::run::{Ended, Engine, Gate, Header, Options, Undo, Unwound, Verdict};
 use runbook_engine::secrets::Keyring;
 use runbook_engine::shared::Shared;
 use runbook_engine::vault::Vault;
-use runbook_model::call::{Act, Call, Change, Request, SshAct, Undo as Means};
+use runbook_language::plan::Uses;
+use runbook_model::call::{Call, Change, Request, SshWrite, Undo as Means, WriteOp};
 use runbook_model::event::{Event, Instance, Record, RunOutcome, StepOutcome, Verb};
 use runbook_model::history::History;
-use runbook_model::plan::Uses;
 use runbook_model::redact::Redactor;
 use runbook_model::words;
+use runbook_traits::backend::{Backend, NoRuns, Secrets};
 use runbook_world::{Crash, How, State, World};
 
 use crate::case::FOLDER;
@@ -279,21 +279,21 @@ pub(crate) struct Made<'a> {
 impl Made<'_> {
     /// Whether it is a process: it may be killed while it is at work.
     pub(crate) fn is_process(&self) -> bool {
-        match &self.change.act {
-            Act::Ssh(act) => !matches!(act, SshAct::Reboot { .. }),
-            Act::Kube(act) => matches!(act, runbook_model::call::KubeAct::Exec { .. }),
-            Act::Files(_) => false,
+        match &self.change.op {
+            WriteOp::Ssh(op) => !matches!(op, SshWrite::Reboot { .. }),
+            WriteOp::Kube(op) => matches!(op, runbook_model::call::KubeWrite::Exec { .. }),
+            WriteOp::Files(_) => false,
         }
     }
 
     /// Whether it may be done again without harm, as it says itself.
     pub(crate) fn is_harmless(&self) -> bool {
-        match &self.change.act {
-            Act::Ssh(SshAct::Run { undo, .. } | SshAct::Http { undo, .. }) => *undo == Means::Harmless,
-            Act::Kube(runbook_model::call::KubeAct::Exec { undo, .. }) => {
+        match &self.change.op {
+            WriteOp::Ssh(SshWrite::Run { undo, .. } | SshWrite::Http { undo, .. }) => *undo == Means::Harmless,
+            WriteOp::Kube(runbook_model::call::KubeWrite::Exec { undo, .. }) => {
                 *undo == runbook_model::call::PodUndo::Harmless
             }
-            Act::Ssh(_) | Act::Kube(_) | Act::Files(_) => false,
+            WriteOp::Ssh(_) | WriteOp::Kube(_) | WriteOp::Files(_) => false,
         }
     }
 }
@@ -303,7 +303,7 @@ pub(crate) fn made(records: &[Record]) -> impl Iterator<Item = Made<'_>> {
     records.iter().filter_map(|record| match &record.event {
         Event::Intended { instance, call, request, diff, undoes: None, .. } => match &request.call {
             Call::Change(change) => Some(Made { seq: record.seq, instance, call: *call, request, change, diff }),
-            Call::Look(_) | Call::Note(_) => None,
+            Call::Read(_) | Call::Note(_) => None,
         },
         _ => None,
     })

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use runbook_engine::plugin::{PluginCall, PluginError, Plugins, Road};
 use runbook_model::call::{Call, CallError, Note, Request, Response};
+use runbook_traits::plugin::{Broker, PluginCall, PluginError, Plugins};
 use serde_json::Value;
 
 /// How long a call into a plugin may really take: a plugin that does not end is found out within this time. On a busy computer, one that takes a
@@ -30,9 +30,9 @@ impl Hasty {
     fn hurried(&self, call: PluginCall) -> (PluginCall, Arc<Clock>) {
         let most = call.deadline.saturating_duration_since(Instant::now());
         let most = u64::try_from(most.as_millis()).unwrap_or(u64::MAX);
-        let clock = Arc::new(Clock { road: call.road, slept: AtomicU64::new(0), most, calls: AtomicU32::new(0) });
+        let clock = Arc::new(Clock { broker: call.broker, slept: AtomicU64::new(0), most, calls: AtomicU32::new(0) });
         let deadline = call.deadline.min(Instant::now() + REAL);
-        (PluginCall { road: Arc::clone(&clock) as Arc<dyn Road>, deadline, ..call }, clock)
+        (PluginCall { broker: Arc::clone(&clock) as Arc<dyn Broker>, deadline, ..call }, clock)
     }
 
     fn note<T>(&self, result: Result<T, PluginError>, clock: &Clock) -> Result<T, PluginError> {
@@ -66,7 +66,7 @@ impl Plugins for Hasty {
 
 /// A road on which nobody waits.
 struct Clock {
-    road: Arc<dyn Road>,
+    broker: Arc<dyn Broker>,
     /// Milliseconds.
     slept: AtomicU64,
     /// Milliseconds that may be slept: the time of the step.
@@ -75,7 +75,7 @@ struct Clock {
 }
 
 #[async_trait]
-impl Road for Clock {
+impl Broker for Clock {
     async fn call(&self, mut request: Request) -> Response {
         if self.calls.fetch_add(1, Ordering::Relaxed) > CALLS {
             return Err(CallError::TimedOut("the step's time is over".to_owned()));
@@ -86,22 +86,22 @@ impl Road for Clock {
                 return Err(CallError::TimedOut("the step's time is over".to_owned()));
             }
         }
-        self.road.call(request).await
+        self.broker.call(request).await
     }
 
     fn targets(&self, role: &str) -> Vec<String> {
-        self.road.targets(role)
+        self.broker.targets(role)
     }
 
     fn cluster(&self) -> Option<String> {
-        self.road.cluster()
+        self.broker.cluster()
     }
 
     fn now_ms(&self) -> u64 {
-        self.road.now_ms() + self.slept.load(Ordering::Relaxed)
+        self.broker.now_ms() + self.slept.load(Ordering::Relaxed)
     }
 
     fn seed(&self) -> u64 {
-        self.road.seed()
+        self.broker.seed()
     }
 }

@@ -3,12 +3,12 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
-use runbook_engine::backend::{Backend, CallContext};
 use runbook_model::bytes::Bytes;
 use runbook_model::call::{
-    Act, Answer, CallError, Entry, Exit, FileKind, HttpResponse, KubeLook, Look, Outcome, Output, PodOutput, Prior,
-    Response, Stat, Target,
+    Answer, CallError, ChangeOutcome, Entry, Exit, FileKind, HttpResponse, KubeRead, Outcome, Output, PodOutput, Prior,
+    ReadOp, Response, Stat, Target, WriteOp,
 };
+use runbook_traits::backend::{Backend, CallContext, DueNote};
 use runbook_world::{Weather, World};
 use serde_json::{Value, json};
 
@@ -98,7 +98,7 @@ impl Hostile {
         Stat { kind, size: u64::MAX, mode: 0o7777, owner: String::new(), group: "-1".to_owned(), link_target }
     }
 
-    fn made_up(&self, look: &Look, truth: Answer, ctx: &CallContext) -> Response {
+    fn made_up(&self, read: &ReadOp, truth: Answer, ctx: &CallContext) -> Response {
         if let (Manner::Lying(_), 0) = (self.manner, self.below(10)) {
             return Err(CallError::Failed(String::from_utf8_lossy(&self.lie(ctx)).into_owned()));
         }
@@ -124,7 +124,7 @@ impl Hostile {
                 stdout: Bytes(self.text(ctx)),
                 stderr: Bytes(self.text(ctx)),
             }),
-            Answer::Text(_) if matches!(look, Look::Kube(KubeLook::Logs { .. } | KubeLook::Uid)) => {
+            Answer::Text(_) if matches!(read, ReadOp::Kube(KubeRead::Logs { .. } | KubeRead::Uid)) => {
                 Answer::Text(String::from_utf8_lossy(&self.text(ctx)).into_owned())
             }
             truth => truth,
@@ -138,32 +138,58 @@ fn silence(target: &Target) -> CallError {
 
 #[async_trait]
 impl Backend for Hostile {
-    async fn look(&self, target: &Target, look: &Look, ctx: &CallContext) -> Response {
+    async fn read(&self, target: &Target, read: &ReadOp, ctx: &CallContext) -> Response {
         // What lies on the controller is the user's own.
         if *target == Target::Controller {
-            return self.world.look(target, look, ctx).await;
+            return self.world.read(target, read, ctx).await;
         }
         match self.manner {
             Manner::Silent => Err(silence(target)),
-            Manner::Flooding | Manner::Lying(_) => self.made_up(look, self.world.look(target, look, ctx).await?, ctx),
+            Manner::Flooding | Manner::Lying(_) => self.made_up(read, self.world.read(target, read, ctx).await?, ctx),
         }
     }
 
-    async fn prior(&self, target: &Target, act: &Act, ctx: &CallContext) -> Result<Prior, CallError> {
+    async fn prior(&self, target: &Target, op: &WriteOp, ctx: &CallContext) -> Result<Prior, CallError> {
         match self.manner {
             Manner::Silent => Err(silence(target)),
-            Manner::Flooding | Manner::Lying(_) => self.world.prior(target, act, ctx).await,
+            Manner::Flooding | Manner::Lying(_) => self.world.prior(target, op, ctx).await,
         }
     }
 
-    async fn act(&self, target: &Target, act: &Act, prior: &Prior, ctx: &CallContext) -> Response {
+    async fn write(&self, target: &Target, op: &WriteOp, prior: &Prior, ctx: &CallContext) -> Response {
         if self.manner == Manner::Silent {
             return Err(silence(target));
         }
-        Ok(match self.world.act(target, act, prior, ctx).await? {
+        Ok(match self.world.write(target, op, prior, ctx).await? {
             Answer::Outcome(Outcome::Done(_)) => Answer::Outcome(Outcome::Done(self.output(ctx))),
             answer => answer,
         })
+    }
+
+    fn keeps_order(&self, target: &Target) -> bool {
+        self.world.keeps_order(target)
+    }
+
+    async fn find_outcome(
+        &self,
+        target: &Target,
+        op: &WriteOp,
+        prior: &Prior,
+        ctx: &CallContext,
+    ) -> Result<ChangeOutcome, CallError> {
+        self.world.find_outcome(target, op, prior, ctx).await
+    }
+
+    async fn adopt(&self, target: &Target, op: &WriteOp, ctx: &CallContext) -> Result<(), CallError> {
+        self.world.adopt(target, op, ctx).await
+    }
+
+    async fn due(&self, target: &Target, step: &str, ctx: &CallContext) -> Result<Option<DueNote>, CallError> {
+        self.world.due(target, step, ctx).await
+    }
+
+    async fn clear_due(&self, target: &Target, due: &DueNote, ctx: &CallContext) -> Result<(), CallError> {
+        self.world.clear_due(target, due, ctx).await
     }
 
     async fn close(&self) {

@@ -29,8 +29,8 @@ mod word;
 use std::fmt;
 use std::sync::Arc;
 
-use runbook_engine::plugin::Plugins;
 use runbook_engine::run::Actions;
+use runbook_traits::plugin::Plugins;
 
 pub use case::{Case, CaseError};
 use evening::Undisturbed;

@@ -49,7 +49,7 @@ impl Harness {
                 .filter(|made| !(made.change.effect.repeats && proofs.is_some_and(|seq| seq < made.seq)))
                 .map(|made| Step {
                     text: short(&words::request(made.request)),
-                    act: &made.change.act,
+                    op: &made.change.op,
                     diff: made.diff,
                     perhaps: false,
                 })
@@ -74,14 +74,14 @@ impl Harness {
 /// A change as it was planned or made.
 pub(crate) struct Step<'a> {
     pub(crate) text: String,
-    pub(crate) act: &'a runbook_model::call::Act,
+    pub(crate) op: &'a runbook_model::call::WriteOp,
     pub(crate) diff: &'a Diff,
     pub(crate) perhaps: bool,
 }
 
 impl Step<'_> {
     fn is(&self, other: &Self) -> bool {
-        self.act == other.act && self.diff == other.diff
+        self.op == other.op && self.diff == other.diff
     }
 }
 
@@ -89,7 +89,7 @@ pub(crate) fn planned<'a>(records: &'a [Record], is: &dyn Fn(&Instance) -> bool)
     let planned = records.iter().filter_map(|record| match &record.event {
         Event::Planned { instance, request, diff, perhaps, .. } if is(instance) => match &request.call {
             runbook_model::call::Call::Change(change) => {
-                Some(Step { text: short(&words::request(request)), act: &change.act, diff, perhaps: *perhaps })
+                Some(Step { text: short(&words::request(request)), op: &change.op, diff, perhaps: *perhaps })
             }
             _ => None,
         },
@@ -126,7 +126,7 @@ pub(crate) fn proofs(records: &[Record], of: &Instance) -> Option<u64> {
 /// What was planned without a doubt and not made.
 pub(crate) fn missing(planned: &[Step], applied: &[Step]) -> Option<String> {
     let sure = planned.iter().filter(|step| !step.perhaps);
-    let missing = sure.into_iter().find(|step| !applied.iter().any(|made| made.act == step.act))?;
+    let missing = sure.into_iter().find(|step| !applied.iter().any(|made| made.op == step.op))?;
     Some(format!("the plan says without a doubt: {}; apply does not do it", missing.text))
 }
 
@@ -134,7 +134,7 @@ pub(crate) fn different(planned: &[Step], applied: &[Step]) -> Option<String> {
     let count = planned.len().max(applied.len());
     (0..count).find_map(|place| match (planned.get(place), applied.get(place)) {
         (Some(step), Some(made)) if step.is(made) => None,
-        (Some(step), Some(made)) if step.act == made.act => Some(format!(
+        (Some(step), Some(made)) if step.op == made.op => Some(format!(
             "the difference that the plan shows of `{}` is another than the one that apply makes",
             step.text
         )),

@@ -37,7 +37,7 @@ impl Harness {
 
     async fn try_undo_commands(&self, case: &Case, undisturbed: &Undisturbed) -> Tried {
         let mut trials = 0;
-        let is_judged = |made: &Made<'_>| made.change.act.has_undo_command() && self.is_subject(case, made.instance);
+        let is_judged = |made: &Made<'_>| made.change.op.has_undo_command() && self.is_subject(case, made.instance);
         for made in made(&undisturbed.records).filter(is_judged) {
             let name = made.seq.to_string();
             if !self.is_meant(&name) {

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_model::call::{
-    Act, Answer, Call, Change, Command, Effect, FileWant, FilesAct, FilesLook, Look, Prior, Request, SshAct, Target,
-    Undo,
+    Answer, Call, Change, Command, Effect, FileWant, FilesRead, FilesWrite, Prior, ReadOp, Request, SshWrite, Target,
+    Undo, WriteOp,
 };
 use runbook_model::event::{Diff, Event, Instance, Record, StepOutcome};
 use runbook_world::{Done, How, State, Thing};
@@ -26,25 +26,25 @@ fn n1() -> Target {
 }
 
 /// A file that is to be gone.
-fn file(path: &str) -> Act {
-    Act::Files(FilesAct { path: path.to_owned(), want: FileWant::Absent })
+fn file(path: &str) -> WriteOp {
+    WriteOp::Files(FilesWrite { path: path.to_owned(), want: FileWant::Absent })
 }
 
-fn run(program: &str, undo: Undo) -> Act {
+fn run(program: &str, undo: Undo) -> WriteOp {
     let command = Command { argv: vec![program.to_owned()], ..Command::default() };
-    Act::Ssh(SshAct::Run { pipeline: vec![command], done_when: None, undo })
+    WriteOp::Ssh(SshWrite::Run { pipeline: vec![command], done_when: None, undo })
 }
 
-fn change(act: &Act, repeats: bool) -> Request {
+fn change(op: &WriteOp, repeats: bool) -> Request {
     let effect = Effect { summary: "as told".to_owned(), repeats, ..Effect::default() };
-    Request { target: n1(), call: Call::Change(Change { act: act.clone(), effect }) }
+    Request { target: n1(), call: Call::Change(Change { op: op.clone(), effect }) }
 }
 
-fn intended(step: &str, call: u32, act: &Act) -> Event {
+fn intended(step: &str, call: u32, op: &WriteOp) -> Event {
     Event::Intended {
         instance: of(step),
         call,
-        request: change(act, false),
+        request: change(op, false),
         prior: Prior::None,
         diff: Diff::default(),
         jail: None,
@@ -53,8 +53,8 @@ fn intended(step: &str, call: u32, act: &Act) -> Event {
     }
 }
 
-fn undoing(step: &str, call: u32, act: &Act) -> Event {
-    match intended(step, call, act) {
+fn undoing(step: &str, call: u32, op: &WriteOp) -> Event {
+    match intended(step, call, op) {
         Event::Intended { instance, call, request, prior, diff, .. } => {
             Event::Intended { instance, call, request, prior, diff, jail: None, undoes: Some(1), kept: None }
         }
@@ -62,8 +62,8 @@ fn undoing(step: &str, call: u32, act: &Act) -> Event {
     }
 }
 
-fn planned(step: &str, act: &Act, perhaps: bool) -> Event {
-    Event::Planned { instance: of(step), call: 1, request: change(act, false), diff: Diff::default(), perhaps }
+fn planned(step: &str, op: &WriteOp, perhaps: bool) -> Event {
+    Event::Planned { instance: of(step), call: 1, request: change(op, false), diff: Diff::default(), perhaps }
 }
 
 fn finished(step: &str, outcome: StepOutcome, reason: Option<&str>) -> Event {
@@ -100,12 +100,12 @@ fn a_plan_is_compared_with_the_work_in_its_order() {
         (&[("/a", "+", true)], &[("/b", "+", false)], Some("the plan says: /a; apply does: /b"), None),
     ];
     for (planned, applied, strict, lenient) in cases {
-        let acts: BTreeMap<&str, Act> = ["/a", "/b"].map(|path| (path, file(path))).into();
+        let acts: BTreeMap<&str, WriteOp> = ["/a", "/b"].map(|path| (path, file(path))).into();
         let diff = |text: &str| Diff { summary: text.to_owned(), text: None };
         let diffs: BTreeMap<&str, Diff> = ["+", "-"].map(|text| (text, diff(text))).into();
         let step = |path: &str, shown: &str, perhaps: bool| Step {
             text: path.to_owned(),
-            act: acts.get(path).expect("one of the two"),
+            op: acts.get(path).expect("one of the two"),
             diff: diffs.get(shown).expect("one of the two"),
             perhaps,
         };
@@ -141,7 +141,7 @@ fn a_plan_that_says_that_it_does_not_know_is_open() {
 fn what_was_left_excuses_what_it_touched() {
     let done = |call: u32, is_undo: bool, path: &str| Done {
         target: n1(),
-        act: file(path),
+        op: file(path),
         call: Some((of("a"), call)),
         is_undo,
         touched: [Thing::Path("n1".to_owned(), path.to_owned())].into(),
@@ -183,13 +183,8 @@ fn only_a_change_that_says_so_may_end_with_a_person() {
 
 #[test]
 fn what_cannot_be_taken_back_is_counted() {
-    let done = |undo: Undo| Done {
-        target: n1(),
-        act: run("burn", undo),
-        call: None,
-        is_undo: false,
-        touched: BTreeSet::new(),
-    };
+    let done =
+        |undo: Undo| Done { target: n1(), op: run("burn", undo), call: None, is_undo: false, touched: BTreeSet::new() };
     let burnt = || Undo::Irreversible("burnt".to_owned());
     let mut state = State::default();
     state.done = vec![done(burnt()), done(Undo::Harmless), done(burnt())];
@@ -213,7 +208,7 @@ fn a_breach_shows_the_last_calls_and_nothing_after_it() {
     let looks = |n: u32| Event::Looked {
         instance: of("a"),
         call: n,
-        request: Request { target: n1(), call: Call::Look(Look::Files(FilesLook::Stat { path: format!("/{n}") })) },
+        request: Request { target: n1(), call: Call::Read(ReadOp::Files(FilesRead::Stat { path: format!("/{n}") })) },
         response: Ok(Answer::Unit),
         elapsed_us: 0,
         kept: None,

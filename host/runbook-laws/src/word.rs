@@ -58,7 +58,7 @@ impl Harness {
                     let is = |other: &Instance| *other == instance;
                     let applied: Vec<Step> = made(&done)
                         .filter(|made| is(made.instance))
-                        .map(|made| Step { text: short(""), act: &made.change.act, diff: made.diff, perhaps: false })
+                        .map(|made| Step { text: short(""), op: &made.change.op, diff: made.diff, perhaps: false })
                         .collect();
                     missing(&planned(&said, &is), &applied).map(|what| format!("{what} ({})", text(why)))
                 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use runbook_model::bytes::Bytes;
-use runbook_model::call::{Answer, Call, FilesLook, Look, Request, Response, Target};
+use runbook_model::call::{Answer, Call, FilesRead, ReadOp, Request, Response, Target};
 use runbook_model::event::{Event, Instance, Record};
 use runbook_model::journal;
 use runbook_model::redact::Redactor;
@@ -28,8 +28,8 @@ fn read(content: String) -> Response {
 
 fn looked(response: Response) -> Record {
     let instance = Instance { step: "configure".to_owned(), host: Some("n1".to_owned()), item: None };
-    let look = Look::Files(FilesLook::Read { path: "/etc/app.conf".to_owned(), limit: 16 << 20 });
-    let request = Request { target: Target::Machine("n1".to_owned()), call: Call::Look(look) };
+    let read = ReadOp::Files(FilesRead::Read { path: "/etc/app.conf".to_owned(), limit: 16 << 20 });
+    let request = Request { target: Target::Machine("n1".to_owned()), call: Call::Read(read) };
     Record {
         seq: 17,
         at: 1_700_000_000_000,

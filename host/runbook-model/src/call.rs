@@ -1,6 +1,6 @@
 //! Every call of a plugin as plain data: what is asked of the world, and what it answered.
 //!
-//! A [`Request`] is either a [`Look`] (an observation: it alters nothing and also runs in plans), a [`Change`], or a
+//! A [`Request`] is either a [`ReadOp`] (an observation: it alters nothing and also runs in plans), a [`Change`], or a
 //! [`Note`] (something said to the run itself). The type alone decides which; nothing else in the program asks again.
 
 mod answer;
@@ -35,7 +35,7 @@ impl Request {
     pub fn of_undo_check(&self) -> impl Iterator<Item = Self> {
         let check = match &self.call {
             Call::Change(change) => change.effect.undo_check.as_deref(),
-            Call::Look(_) | Call::Note(_) => None,
+            Call::Read(_) | Call::Note(_) => None,
         };
         check.into_iter().flat_map(UndoCheck::calls).map(|call| Self { target: self.target.clone(), call })
     }
@@ -51,12 +51,12 @@ impl Request {
             }
         };
         match &mut self.call {
-            Call::Look(Look::Ssh(SshLook::Observe { commands })) => commands.iter_mut().for_each(set),
-            Call::Note(Note::Proof { look, .. }) => set(look),
-            Call::Change(Change { act: Act::Ssh(SshAct::Run { pipeline, done_when, undo }), effect }) => {
+            Call::Read(ReadOp::Ssh(SshRead::Observe { commands })) => commands.iter_mut().for_each(set),
+            Call::Note(Note::Proof { read, .. }) => set(read),
+            Call::Change(Change { op: WriteOp::Ssh(SshWrite::Run { pipeline, done_when, undo }), effect }) => {
                 if let Some(check) = &mut effect.undo_check {
                     check.aside.iter_mut().for_each(set);
-                    if let Look::Ssh(SshLook::Observe { commands }) = &mut check.state {
+                    if let ReadOp::Ssh(SshRead::Observe { commands }) = &mut check.state {
                         commands.iter_mut().for_each(set);
                     }
                 }
@@ -64,13 +64,13 @@ impl Request {
                 done_when.iter_mut().for_each(|command| set(command));
                 set_undo(undo);
             }
-            Call::Change(Change { act: Act::Files(FilesAct { want, .. }), .. }) => match want {
+            Call::Change(Change { op: WriteOp::Files(FilesWrite { want, .. }), .. }) => match want {
                 FileWant::File { attributes, .. } | FileWant::Directory { attributes } => {
                     attributes.owner.get_or_insert_with(|| user.to_owned());
                 }
                 FileWant::Link { .. } | FileWant::Absent | FileWant::AbsentIfEmpty | FileWant::Tree { .. } => {}
             },
-            Call::Look(_) | Call::Note(_) | Call::Change(_) => {}
+            Call::Read(_) | Call::Note(_) | Call::Change(_) => {}
         }
     }
 }
@@ -104,7 +104,8 @@ impl fmt::Display for Target {
 #[serde(rename_all = "snake_case")]
 pub enum Call {
     /// An observation.
-    Look(Look),
+    #[serde(rename = "look")]
+    Read(ReadOp),
     /// A change.
     Change(Change),
     /// A word to the run.
@@ -114,19 +115,19 @@ pub enum Call {
 /// An observation.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Look {
+pub enum ReadOp {
     /// On a machine.
-    Ssh(SshLook),
+    Ssh(SshRead),
     /// In a tree of files.
-    Files(FilesLook),
+    Files(FilesRead),
     /// In a cluster.
-    Kube(KubeLook),
+    Kube(KubeRead),
 }
 
-impl Look {
+impl ReadOp {
     /// Runs one command that only looks.
     pub fn command(command: Command) -> Self {
-        Self::Ssh(SshLook::Observe { commands: vec![command] })
+        Self::Ssh(SshRead::Observe { commands: vec![command] })
     }
 }
 
@@ -134,7 +135,8 @@ impl Look {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Change {
     /// What is done.
-    pub act: Act,
+    #[serde(rename = "act")]
+    pub op: WriteOp,
     /// What to know of it.
     pub effect: Effect,
 }
@@ -142,25 +144,25 @@ pub struct Change {
 /// What is done.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Act {
+pub enum WriteOp {
     /// On a machine.
-    Ssh(SshAct),
+    Ssh(SshWrite),
     /// In a tree of files.
-    Files(FilesAct),
+    Files(FilesWrite),
     /// In a cluster.
-    Kube(KubeAct),
+    Kube(KubeWrite),
 }
 
-impl Act {
+impl WriteOp {
     /// True if a command, a request or a program in a pod undoes it.
     pub fn has_undo_command(&self) -> bool {
         match self {
-            Self::Ssh(SshAct::Run { undo, .. } | SshAct::Http { undo, .. }) => {
+            Self::Ssh(SshWrite::Run { undo, .. } | SshWrite::Http { undo, .. }) => {
                 matches!(undo, Undo::Inverse { .. } | Undo::Request(_))
             }
-            Self::Ssh(SshAct::Confirm { .. }) => true,
-            Self::Kube(KubeAct::Exec { undo, .. }) => matches!(undo, PodUndo::Inverse(_)),
-            Self::Ssh(SshAct::Reboot { .. }) | Self::Files(_) | Self::Kube(_) => false,
+            Self::Ssh(SshWrite::Confirm { .. }) => true,
+            Self::Kube(KubeWrite::Exec { undo, .. }) => matches!(undo, PodUndo::Inverse(_)),
+            Self::Ssh(SshWrite::Reboot { .. }) | Self::Files(_) | Self::Kube(_) => false,
         }
     }
 }
@@ -188,7 +190,7 @@ pub struct Effect {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct UndoCheck {
     /// Reads the state: one command or HTTP request on the machine, or one program in the pod. Its exit code and standard output count.
-    pub state: Look,
+    pub state: ReadOp,
     /// True if the undo command removes or overwrites, so that it may only run on the state that the change left.
     pub overwrites: bool,
     /// Runs instead of the undo command if the state may be somebody else's: it moves that aside.
@@ -203,10 +205,10 @@ impl UndoCheck {
     /// The calls that it may lead to. Each needs its grant and its secrets, like any other call.
     pub fn calls(&self) -> impl Iterator<Item = Call> {
         let aside = self.aside.clone().map(|command| {
-            let act = Act::Ssh(SshAct::Run { pipeline: vec![command], done_when: None, undo: Undo::Harmless });
-            Call::Change(Change { act, effect: Effect::default() })
+            let op = WriteOp::Ssh(SshWrite::Run { pipeline: vec![command], done_when: None, undo: Undo::Harmless });
+            Call::Change(Change { op, effect: Effect::default() })
         });
-        std::iter::once(Call::Look(self.state.clone())).chain(aside)
+        std::iter::once(Call::Read(self.state.clone())).chain(aside)
     }
 }
 

@@ -14,9 +14,9 @@ use crate::call::Prior;
 use crate::contents;
 use crate::delta::sha256;
 use crate::event::{Diff, Event, Instance, PluginPin, Record, VERSION, Verb};
-use crate::history::{self, Attempt, History};
+use crate::grant::Allow;
+use crate::history::{self, History, RecordedAttempt};
 use crate::manifest::Manifest;
-use crate::plan::{Allow, Step, Uses};
 
 /// The version that is written, and the only one that is read.
 const FORMAT: u32 = 1;
@@ -56,9 +56,6 @@ pub struct Cassette {
 /// Why there is no cassette.
 #[derive(Debug, thiserror::Error)]
 pub enum CassetteError {
-    /// The step includes a runbook.
-    #[error("the step `{0}` includes a runbook: record one of its steps")]
-    Includes(String),
     /// Nothing of it was recorded.
     #[error("nothing of the step `{0}` is recorded")]
     Nothing(String),
@@ -76,22 +73,33 @@ pub enum CassetteError {
     Records(String),
 }
 
+/// The step to record, as the runbook defines it.
+#[derive(Debug, Clone, Copy)]
+pub struct RecordedStep<'a> {
+    /// The path of the step in the run, such as `outer/inner`.
+    pub path: &'a str,
+    /// The action that it uses, without the plugin's name.
+    pub action: &'a str,
+    /// The cluster that it names.
+    pub cluster: Option<&'a str>,
+    /// Its `allow` key.
+    pub allow: &'a Allow,
+}
+
 impl Cassette {
-    /// Makes one from the journal of a run. `step` is the path of a step in it, `of` what the runbook says of that, `home` the home of the
-    /// user who ran it.
+    /// Makes a cassette from the journal of a run. `home` is the home directory of the user who ran it.
     ///
     /// # Errors
     ///
     /// There is nothing to be recorded.
     pub fn record(
         records: &[Record],
-        step: &str,
-        of: &Step,
+        step: RecordedStep<'_>,
         plugin: PluginPin,
         manifest: &Manifest,
         home: &str,
     ) -> Result<Self, CassetteError> {
-        let Uses::Action { action, .. } = &of.uses else { return Err(CassetteError::Includes(step.to_owned())) };
+        let RecordedStep { path: step, action, cluster, allow } = step;
         let mut kept = Vec::new();
         for record in records {
             match &record.event {
@@ -111,10 +119,10 @@ impl Cassette {
             cassette: FORMAT,
             plugin,
             manifest_sha256: manifest_digest(manifest),
-            action: action.clone(),
+            action: action.to_owned(),
             step: step.to_owned(),
-            cluster: of.cluster.clone(),
-            allow: of.allow.clone(),
+            cluster: cluster.map(str::to_owned),
+            allow: allow.clone(),
             records: numbered,
         };
         let mut plain = serde_json::to_value(&cassette)?;
@@ -155,7 +163,7 @@ impl Cassette {
     /// # Errors
     ///
     /// The records make no sense.
-    pub fn attempts(&self) -> Result<(Vec<Attempt>, History), CassetteError> {
+    pub fn attempts(&self) -> Result<(Vec<RecordedAttempt>, History), CassetteError> {
         let attempts = history::attempts(self.records.iter().cloned()).map_err(CassetteError::Records)?;
         let history = History::of(self.records.iter().cloned());
         Ok((attempts, history.map_err(|error| CassetteError::Records(error.to_string()))?))

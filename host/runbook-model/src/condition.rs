@@ -1,11 +1,12 @@
 //! What is waited for, judged on one look at the object.
 
-use crate::call::{CallError, Condition, ObjectRef};
 use serde_json::Value;
+
+use crate::call::{CallError, Condition, ObjectRef};
 
 /// How an object stands to a condition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Standing {
+pub enum ConditionStatus {
     /// It holds.
     Met,
     /// Not now.
@@ -19,8 +20,8 @@ pub enum Standing {
     Never(String),
 }
 
-fn not_yet(now: impl Into<String>) -> Standing {
-    Standing::NotYet { now: now.into(), progress: None }
+fn not_yet(now: impl Into<String>) -> ConditionStatus {
+    ConditionStatus::NotYet { now: now.into(), progress: None }
 }
 
 /// "Deployment d/web to be rolled out".
@@ -39,16 +40,16 @@ pub fn described(object: &ObjectRef, condition: &Condition) -> String {
 /// # Errors
 ///
 /// A condition that makes no sense for the kind.
-pub fn standing(object: &ObjectRef, condition: &Condition, live: Option<&Value>) -> Result<Standing, CallError> {
+pub fn standing(object: &ObjectRef, condition: &Condition, live: Option<&Value>) -> Result<ConditionStatus, CallError> {
     let Some(live) = live else {
-        return Ok(if *condition == Condition::Absent { Standing::Met } else { not_yet("it is not there") });
+        return Ok(if *condition == Condition::Absent { ConditionStatus::Met } else { not_yet("it is not there") });
     };
     Ok(match condition {
-        Condition::Exists => Standing::Met,
+        Condition::Exists => ConditionStatus::Met,
         Condition::Absent => not_yet(leaving(live)),
         Condition::Status(kind, status) => has_status(live, kind, status),
         Condition::Equals(pointer, wanted) => match live.pointer(pointer) {
-            Some(value) if value == wanted => Standing::Met,
+            Some(value) if value == wanted => ConditionStatus::Met,
             Some(value) => not_yet(format!("{pointer} is {}", short(value))),
             None => not_yet(format!("it has no {pointer}")),
         },
@@ -73,9 +74,9 @@ pub fn leaving(live: &Value) -> String {
     }
 }
 
-fn has_status(live: &Value, kind: &str, wanted: &str) -> Standing {
+fn has_status(live: &Value, kind: &str, wanted: &str) -> ConditionStatus {
     if let Some(why) = hopeless(live, kind, wanted) {
-        return Standing::Never(why);
+        return ConditionStatus::Never(why);
     }
     let Some(found) = condition(live, kind) else { return not_yet(format!("it has no condition {kind} yet")) };
     let status = found["status"].as_str().unwrap_or("Unknown");
@@ -89,7 +90,7 @@ fn has_status(live: &Value, kind: &str, wanted: &str) -> Standing {
     let seen = found["observedGeneration"].as_u64().or_else(|| live.pointer("/status/observedGeneration")?.as_u64());
     match (generation, seen) {
         (Some(generation), Some(seen)) if seen < generation => not_yet("its controller has not seen the last change"),
-        _ => Standing::Met,
+        _ => ConditionStatus::Met,
     }
 }
 
@@ -116,7 +117,7 @@ pub fn condition<'a>(live: &'a Value, kind: &str) -> Option<&'a Value> {
 }
 
 /// As `kubectl rollout status` judges, for what has replicas.
-fn rolled_out(object: &ObjectRef, live: &Value) -> Result<Standing, CallError> {
+fn rolled_out(object: &ObjectRef, live: &Value) -> Result<ConditionStatus, CallError> {
     let number = |pointer: &str| live.pointer(pointer).and_then(Value::as_u64);
     let status = |key: &str| number(&format!("/status/{key}")).unwrap_or(0);
     let kind = live["kind"].as_str().unwrap_or(&object.kind.kind);
@@ -144,7 +145,7 @@ fn rolled_out(object: &ObjectRef, live: &Value) -> Result<Standing, CallError> {
         _ => (replicas, replicas, status("availableReplicas"), 0),
     };
     if updated >= wanted && ready >= wanted && old == 0 {
-        return Ok(Standing::Met);
+        return Ok(ConditionStatus::Met);
     }
     let mut now = format!("{ready} of {wanted} replicas available");
     if updated < wanted {
@@ -159,7 +160,7 @@ fn rolled_out(object: &ObjectRef, live: &Value) -> Result<Standing, CallError> {
     if live.pointer("/spec/paused").is_some_and(|paused| paused == true) {
         now = format!("{now} (its rollout is paused)");
     }
-    Ok(Standing::NotYet { now, progress: Some((ready.min(updated), wanted)) })
+    Ok(ConditionStatus::NotYet { now, progress: Some((ready.min(updated), wanted)) })
 }
 
 /// A value for a message.
@@ -177,7 +178,7 @@ mod tests {
     use crate::call::ResourceKind;
     use serde_json::json;
 
-    fn judge(condition: &Condition, live: &Value) -> Standing {
+    fn judge(condition: &Condition, live: &Value) -> ConditionStatus {
         let kind = live["kind"].as_str().unwrap_or("Thing").to_owned();
         let kind = ResourceKind { group: String::new(), version: String::new(), kind };
         let object = ObjectRef { kind, namespace: Some("d".into()), name: "x".into() };
@@ -191,7 +192,7 @@ mod tests {
     #[test]
     fn a_rollout_counts_updated_available_and_old_replicas() {
         let done = json!({"observedGeneration": 4, "replicas": 2, "updatedReplicas": 2, "availableReplicas": 2});
-        assert_eq!(judge(&Condition::RolledOut, &deployment(&done)), Standing::Met);
+        assert_eq!(judge(&Condition::RolledOut, &deployment(&done)), ConditionStatus::Met);
         for (key, value, text) in [
             ("observedGeneration", 3, "not seen the last change"),
             ("updatedReplicas", 1, "1 updated"),
@@ -200,14 +201,14 @@ mod tests {
         ] {
             let mut status = done.clone();
             status[key] = json!(value);
-            let Standing::NotYet { now, .. } = judge(&Condition::RolledOut, &deployment(&status)) else {
+            let ConditionStatus::NotYet { now, .. } = judge(&Condition::RolledOut, &deployment(&status)) else {
                 panic!("{key} does not matter");
             };
             assert!(now.contains(text), "{key}: {now}");
         }
         let none = json!({"kind": "Deployment", "metadata": {"generation": 1}, "spec": {"replicas": 0},
             "status": {"observedGeneration": 1}});
-        assert_eq!(judge(&Condition::RolledOut, &none), Standing::Met);
+        assert_eq!(judge(&Condition::RolledOut, &none), ConditionStatus::Met);
     }
 
     #[test]
@@ -215,9 +216,9 @@ mod tests {
         let mut set = json!({"kind": "StatefulSet", "metadata": {"generation": 1}, "spec": {"replicas": 3,
             "updateStrategy": {"type": "RollingUpdate", "rollingUpdate": {"partition": 1}}},
             "status": {"observedGeneration": 1, "readyReplicas": 3, "updatedReplicas": 2}});
-        assert_eq!(judge(&Condition::RolledOut, &set), Standing::Met);
+        assert_eq!(judge(&Condition::RolledOut, &set), ConditionStatus::Met);
         set["status"]["availableReplicas"] = json!(2);
-        assert!(matches!(judge(&Condition::RolledOut, &set), Standing::NotYet { progress: Some((2, 3)), .. }));
+        assert!(matches!(judge(&Condition::RolledOut, &set), ConditionStatus::NotYet { progress: Some((2, 3)), .. }));
     }
 
     #[test]
@@ -225,9 +226,9 @@ mod tests {
         let ready = Condition::Status("Ready".into(), "True".into());
         let mut live = json!({"metadata": {"generation": 2}, "status": {"observedGeneration": 1,
             "conditions": [{"type": "Ready", "status": "True"}]}});
-        assert!(matches!(judge(&ready, &live), Standing::NotYet { .. }));
+        assert!(matches!(judge(&ready, &live), ConditionStatus::NotYet { .. }));
         live["status"]["observedGeneration"] = json!(2);
-        assert_eq!(judge(&ready, &live), Standing::Met);
+        assert_eq!(judge(&ready, &live), ConditionStatus::Met);
         live["status"]["conditions"][0] =
             json!({"type": "Ready", "status": "False", "reason": "KubeletNotReady", "message": "cni is missing"});
         assert_eq!(judge(&ready, &live), not_yet("Ready is False (KubeletNotReady: cni is missing)"));
@@ -238,19 +239,19 @@ mod tests {
         let job = json!({"kind": "Job", "status": {"conditions": [
             {"type": "Failed", "status": "True", "reason": "BackoffLimitExceeded", "message": "too many"}]}});
         let complete = Condition::Status("Complete".into(), "True".into());
-        assert!(matches!(judge(&complete, &job), Standing::Never(why) if why.contains("BackoffLimitExceeded")));
+        assert!(matches!(judge(&complete, &job), ConditionStatus::Never(why) if why.contains("BackoffLimitExceeded")));
         let pod = json!({"kind": "Pod", "status": {"phase": "Succeeded"}});
-        assert!(matches!(judge(&Condition::Status("Ready".into(), "True".into()), &pod), Standing::Never(_)));
+        assert!(matches!(judge(&Condition::Status("Ready".into(), "True".into()), &pod), ConditionStatus::Never(_)));
     }
 
     #[test]
     fn what_stays_says_why() {
         let live = json!({"metadata": {"deletionTimestamp": "x", "finalizers": ["kubernetes.io/pvc-protection"]}});
-        let Standing::NotYet { now, .. } = judge(&Condition::Absent, &live) else { panic!("is there") };
+        let ConditionStatus::NotYet { now, .. } = judge(&Condition::Absent, &live) else { panic!("is there") };
         assert!(now.contains("pvc-protection"), "{now}");
-        assert_eq!(judge(&Condition::Exists, &live), Standing::Met);
+        assert_eq!(judge(&Condition::Exists, &live), ConditionStatus::Met);
         let bound = Condition::Equals("/status/phase".into(), json!("Bound"));
         assert_eq!(judge(&bound, &live), not_yet("it has no /status/phase"));
-        assert_eq!(judge(&bound, &json!({"status": {"phase": "Bound"}})), Standing::Met);
+        assert_eq!(judge(&bound, &json!({"status": {"phase": "Bound"}})), ConditionStatus::Met);
     }
 }

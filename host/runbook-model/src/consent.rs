@@ -20,7 +20,7 @@ pub enum Consent {
 /// One power that was granted to an action: an ask of its manifest, without the words.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Granted {
+pub struct GrantedPower {
     /// The action.
     pub action: String,
     /// Which call.
@@ -39,7 +39,7 @@ pub struct Granted {
     pub needs_receipt: Option<AskReceipt>,
 }
 
-impl Granted {
+impl GrantedPower {
     /// The power that an ask is for.
     pub fn of(action: &str, ask: &Ask) -> Self {
         Self {
@@ -100,11 +100,11 @@ fn path_covers(granted: Option<&str>, asked: Option<&str>) -> bool {
 }
 
 /// What is asked for beyond what was granted, in its order.
-pub fn missing<'a>(asked: &'a [Granted], granted: &[Granted]) -> Vec<&'a Granted> {
+pub fn missing<'a>(asked: &'a [GrantedPower], granted: &[GrantedPower]) -> Vec<&'a GrantedPower> {
     asked.iter().filter(|power| !granted.iter().any(|known| known.covers(power))).collect()
 }
 
-impl std::fmt::Display for Granted {
+impl std::fmt::Display for GrantedPower {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}: {}", self.action, words(self.call, &self.on, self.privileged))?;
         if self.irreversible {
@@ -146,7 +146,7 @@ mod tests {
 
     use super::*;
 
-    fn power(value: Value) -> Granted {
+    fn power(value: Value) -> GrantedPower {
         let mut whole = json!({"action": "go"});
         for (key, value) in value.as_object().expect("a table") {
             whole[key] = value.clone();
@@ -202,7 +202,7 @@ mod tests {
     #[test]
     fn another_action_is_more() {
         let one = power(json!({"call": "ssh.reboot"}));
-        let other = Granted { action: "other".to_owned(), ..one.clone() };
+        let other = GrantedPower { action: "other".to_owned(), ..one.clone() };
         assert_eq!(missing(&[one.clone(), other.clone()], &[one]), [&other]);
     }
 }

@@ -7,7 +7,8 @@ use serde_json::Value;
 
 use crate::bytes::Bytes;
 use crate::call::{
-    Act, Answer, Call, Command, Content, FileWant, Input, KubeAct, Look, Request, Response, SshAct, SshLook, Text, Undo,
+    Answer, Call, Command, Content, FileWant, Input, KubeWrite, ReadOp, Request, Response, SshRead, SshWrite, Text,
+    Undo, WriteOp,
 };
 use crate::event::Event;
 
@@ -63,8 +64,8 @@ pub fn put_back(event: &mut Event, contents: Vec<Value>) {
 }
 
 /// True if a change has a marker in place of a content: it comes from a journal that couldn't be decrypted, and must not be made.
-pub fn are_missing_in(act: &Act) -> bool {
-    of_act(&mut act.clone()).iter().any(Field::is_marker)
+pub fn are_missing_in(op: &WriteOp) -> bool {
+    of_act(&mut op.clone()).iter().any(Field::is_marker)
 }
 
 /// True if an answer has a marker in place of the file's content.
@@ -103,34 +104,34 @@ fn of_values(values: &mut Value) -> Vec<Field<'_>> {
 
 fn of_request(request: &mut Request) -> Vec<Field<'_>> {
     match &mut request.call {
-        Call::Change(change) => of_act(&mut change.act),
-        Call::Look(Look::Ssh(SshLook::Observe { commands })) => commands.iter_mut().flat_map(of_command).collect(),
-        Call::Look(_) | Call::Note(_) => Vec::new(),
+        Call::Change(change) => of_act(&mut change.op),
+        Call::Read(ReadOp::Ssh(SshRead::Observe { commands })) => commands.iter_mut().flat_map(of_command).collect(),
+        Call::Read(_) | Call::Note(_) => Vec::new(),
     }
 }
 
-fn of_act(act: &mut Act) -> Vec<Field<'_>> {
-    match act {
-        Act::Files(act) => match &mut act.want {
+fn of_act(op: &mut WriteOp) -> Vec<Field<'_>> {
+    match op {
+        WriteOp::Files(op) => match &mut op.want {
             FileWant::File { content: Content::Text(text), .. } => vec![Field::Text(text)],
             FileWant::File { content: Content::Bytes(bytes), .. } | FileWant::Tree { archive: bytes } => {
                 vec![Field::Bytes(bytes)]
             }
             _ => Vec::new(),
         },
-        Act::Ssh(SshAct::Run { pipeline, done_when, undo }) => {
+        WriteOp::Ssh(SshWrite::Run { pipeline, done_when, undo }) => {
             let inverse = match undo {
                 Undo::Inverse { command, .. } => Some(command.as_mut()),
                 _ => None,
             };
             pipeline.iter_mut().chain(done_when.as_deref_mut()).chain(inverse).flat_map(of_command).collect()
         }
-        Act::Ssh(SshAct::Confirm { commit, revert, .. }) => {
+        WriteOp::Ssh(SshWrite::Confirm { commit, revert, .. }) => {
             [commit.as_mut(), revert.as_mut()].into_iter().flat_map(of_command).collect()
         }
-        Act::Kube(KubeAct::PutBack { before: Some(bytes), .. }) => vec![Field::Bytes(bytes)],
-        Act::Kube(KubeAct::Exec { stdin, .. }) if !stdin.0.is_empty() => vec![Field::Bytes(stdin)],
-        Act::Ssh(_) | Act::Kube(_) => Vec::new(),
+        WriteOp::Kube(KubeWrite::PutBack { before: Some(bytes), .. }) => vec![Field::Bytes(bytes)],
+        WriteOp::Kube(KubeWrite::Exec { stdin, .. }) if !stdin.0.is_empty() => vec![Field::Bytes(stdin)],
+        WriteOp::Ssh(_) | WriteOp::Kube(_) => Vec::new(),
     }
 }
 
@@ -150,13 +151,13 @@ fn of_command(command: &mut Command) -> Vec<Field<'_>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::call::{Attributes, Change, Effect, FilesAct, Target};
+    use crate::call::{Attributes, Change, Effect, FilesWrite, Target};
     use crate::event::Instance;
 
     #[test]
     fn contents_leave_an_event_and_come_back_as_they_were() {
         let file = |content| FileWant::File { content, attributes: Attributes::default(), validate: Vec::new() };
-        let files = |want| Act::Files(FilesAct { path: "/x".to_owned(), want });
+        let files = |want| WriteOp::Files(FilesWrite { path: "/x".to_owned(), want });
         let command = Command {
             stdin: Input::Text(Text::plain("hunter2")),
             files: vec![("KEY".to_owned(), Text::plain("hunter2"))],
@@ -166,11 +167,11 @@ mod tests {
             files(file(Content::Text(Text::plain("hunter2")))),
             files(file(Content::Bytes(Bytes(b"hunter2\xff".to_vec())))),
             files(FileWant::Tree { archive: "hunter2".into() }),
-            Act::Ssh(SshAct::Run { pipeline: vec![command], done_when: None, undo: Undo::Harmless }),
+            WriteOp::Ssh(SshWrite::Run { pipeline: vec![command], done_when: None, undo: Undo::Harmless }),
         ];
-        for act in acts {
-            assert!(!are_missing_in(&act));
-            let call = Call::Change(Change { act, effect: Effect::default() });
+        for op in acts {
+            assert!(!are_missing_in(&op));
+            let call = Call::Change(Change { op, effect: Effect::default() });
             let instance = Instance { step: "s".to_owned(), host: None, item: None };
             let whole = Event::Unchanged { instance, call: 1, request: Request { target: Target::Controller, call } };
 
@@ -179,7 +180,7 @@ mod tests {
             let text = serde_json::to_string(&event).expect("an event");
             assert!(text.contains(MARKER) && !text.contains("hunter2") && !text.contains("aHVudGVy"), "{text}");
             let Event::Unchanged { request: Request { call: Call::Change(change), .. }, .. } = &event else { panic!() };
-            assert!(are_missing_in(&change.act));
+            assert!(are_missing_in(&change.op));
 
             put_back(&mut event, contents);
             assert_eq!(event, whole);

@@ -7,8 +7,8 @@ use sha2::{Digest as _, Sha256};
 use similar::TextDiff;
 
 use crate::call::{
-    Act, Attributes, Call, CallError, Change, Content, FileKind, FilePrior, FileWant, FilesAct, KubeAct, ObjectRef,
-    Prior, Request, SshAct, Stat, Target, Text, TextPart,
+    Attributes, Call, CallError, Change, Content, FileKind, FilePrior, FileWant, FilesWrite, KubeWrite, ObjectRef,
+    Prior, Request, SshWrite, Stat, Target, Text, TextPart, WriteOp,
 };
 use crate::event::Diff;
 use crate::hide;
@@ -22,42 +22,42 @@ const LARGEST_DIFF: usize = 256 << 10;
 ///
 /// `prior` holds no secret: it was redacted, as the wanted content is here.
 pub fn delta(change: &Change, prior: &Prior) -> Option<Diff> {
-    match (&change.act, prior) {
-        (Act::Files(act), Prior::File(prior)) => files(act, prior),
+    match (&change.op, prior) {
+        (WriteOp::Files(op), Prior::File(prior)) => files(op, prior),
         (_, Prior::DoneWhen(true) | Prior::Process { done: Some(true), .. }) => None,
-        (Act::Kube(act), Prior::PodFile { sha256, content: None })
-            if pod_file_wanted(act).is_some_and(|it| it == *sha256) =>
+        (WriteOp::Kube(op), Prior::PodFile { sha256, content: None })
+            if pod_file_wanted(op).is_some_and(|it| it == *sha256) =>
         {
             None
         }
-        (Act::Kube(act), Prior::Object { live, would }) => {
-            kube(&change.effect.summary, act, live.as_ref(), would.as_ref())
+        (WriteOp::Kube(op), Prior::Object { live, would }) => {
+            kube(&change.effect.summary, op, live.as_ref(), would.as_ref())
         }
-        (act @ (Act::Ssh(_) | Act::Files(_) | Act::Kube(_)), _) => {
-            Some(Diff { summary: describe(&change.effect.summary, act), text: None })
+        (op @ (WriteOp::Ssh(_) | WriteOp::Files(_) | WriteOp::Kube(_)), _) => {
+            Some(Diff { summary: describe(&change.effect.summary, op), text: None })
         }
     }
 }
 
 /// What the change does where nobody can look yet: all of it.
 pub fn unseen(change: &Change) -> Diff {
-    let summary = describe(&change.effect.summary, &change.act);
-    let text = match &change.act {
-        Act::Files(FilesAct { path, want: FileWant::File { content, .. } }) => text_diff(path, None, content),
-        Act::Kube(KubeAct::Apply { manifest: whole, .. } | KubeAct::Patch { patch: whole, .. }) => {
+    let summary = describe(&change.effect.summary, &change.op);
+    let text = match &change.op {
+        WriteOp::Files(FilesWrite { path, want: FileWant::File { content, .. } }) => text_diff(path, None, content),
+        WriteOp::Kube(KubeWrite::Apply { manifest: whole, .. } | KubeWrite::Patch { patch: whole, .. }) => {
             serde_yaml_ng::to_string(&shown(whole, None, "after")).ok().and_then(|yaml| unified("object", "", &yaml))
         }
-        Act::Ssh(_) | Act::Files(_) | Act::Kube(_) => None,
+        WriteOp::Ssh(_) | WriteOp::Files(_) | WriteOp::Kube(_) => None,
     };
     Diff { summary, text }
 }
 
 /// Why a change cannot be made as things are, and what to do first. None: nothing that was seen is in its way.
 pub fn refusal(target: &Target, change: &Change, prior: &Prior) -> Option<CallError> {
-    let (Act::Files(act), Prior::File(prior)) = (&change.act, prior) else { return None };
-    let path = &act.path;
+    let (WriteOp::Files(op), Prior::File(prior)) = (&change.op, prior) else { return None };
+    let path = &op.path;
     if let Some(stat) = &prior.stat
-        && let Some(wanted) = other_kind(stat.kind, &act.want)
+        && let Some(wanted) = other_kind(stat.kind, &op.want)
     {
         let is = kind(stat.kind);
         return Some(CallError::Conflict(format!(
@@ -65,7 +65,7 @@ pub fn refusal(target: &Target, change: &Change, prior: &Prior) -> Option<CallEr
         )));
     }
     // A directory is made with those above it.
-    let lies_in_one = matches!(act.want, FileWant::File { .. } | FileWant::Link { .. });
+    let lies_in_one = matches!(op.want, FileWant::File { .. } | FileWant::Link { .. });
     if lies_in_one && prior.stat.is_none() && prior.missing_parents > 0 {
         let above = path.trim_end_matches('/').rsplit_once('/').map_or("/", |(above, _)| above);
         return Some(CallError::Failed(format!(
@@ -115,38 +115,38 @@ pub fn sha256(bytes: &[u8]) -> String {
 /// What a change would do, in one line; empty for what is no change.
 pub fn summary(request: &Request) -> String {
     match &request.call {
-        Call::Change(change) => describe(&change.effect.summary, &change.act),
-        Call::Look(_) | Call::Note(_) => String::new(),
+        Call::Change(change) => describe(&change.effect.summary, &change.op),
+        Call::Read(_) | Call::Note(_) => String::new(),
     }
 }
 
-fn describe(summary: &str, act: &Act) -> String {
+fn describe(summary: &str, op: &WriteOp) -> String {
     if !summary.is_empty() {
         return summary.to_owned();
     }
-    match act {
-        Act::Ssh(SshAct::Run { pipeline, .. }) => {
+    match op {
+        WriteOp::Ssh(SshWrite::Run { pipeline, .. }) => {
             let commands: Vec<String> = pipeline.iter().map(|command| command.shown().join(" ")).collect();
             format!("run {}", commands.join(" | "))
         }
-        Act::Ssh(SshAct::Confirm { commit, .. }) => format!("run {}, to be confirmed", commit.argv.join(" ")),
-        Act::Ssh(SshAct::Reboot { .. }) => "reboot".to_owned(),
-        Act::Ssh(SshAct::Http { request, .. }) => format!("{} {}", request.method, request.url),
-        Act::Files(FilesAct { path, want }) => match want {
+        WriteOp::Ssh(SshWrite::Confirm { commit, .. }) => format!("run {}, to be confirmed", commit.argv.join(" ")),
+        WriteOp::Ssh(SshWrite::Reboot { .. }) => "reboot".to_owned(),
+        WriteOp::Ssh(SshWrite::Http { request, .. }) => format!("{} {}", request.method, request.url),
+        WriteOp::Files(FilesWrite { path, want }) => match want {
             FileWant::File { .. } => format!("write {path}"),
             FileWant::Directory { .. } => format!("make the directory {path}"),
             FileWant::Link { target } => format!("link {path} to {target}"),
             FileWant::Absent | FileWant::AbsentIfEmpty => format!("remove {path}"),
             FileWant::Tree { .. } => format!("put the directory {path} back"),
         },
-        Act::Kube(act) => kube_summary(act),
+        WriteOp::Kube(op) => kube_summary(op),
     }
 }
 
-fn files(act: &FilesAct, prior: &FilePrior) -> Option<Diff> {
-    let path = &act.path;
+fn files(op: &FilesWrite, prior: &FilePrior) -> Option<Diff> {
+    let path = &op.path;
     let stat = prior.stat.as_ref();
-    match &act.want {
+    match &op.want {
         FileWant::File { content, attributes, .. } => {
             let Some(stat) = stat.filter(|stat| stat.kind == FileKind::File) else {
                 let what = match stat {
@@ -239,64 +239,64 @@ fn unified(name: &str, before: &str, after: &str) -> Option<String> {
     Some(hide::secrets(&hide::old_secrets(text, before, after)))
 }
 
-fn kube_summary(act: &KubeAct) -> String {
-    match act {
-        KubeAct::Apply { manifest, .. } => {
+fn kube_summary(op: &KubeWrite) -> String {
+    match op {
+        KubeWrite::Apply { manifest, .. } => {
             let object = ObjectRef::of(manifest).map_or_else(|_| "an object".to_owned(), |o| o.to_string());
             format!("apply {object}")
         }
-        KubeAct::Patch { object, subresource, .. } => match subresource {
+        KubeWrite::Patch { object, subresource, .. } => match subresource {
             Some(subresource) => format!("patch {subresource} of {object}"),
             None => format!("patch {object}"),
         },
-        KubeAct::Delete { object, .. } => format!("delete {object}"),
-        KubeAct::Scale { object, replicas } => format!("scale {object} to {replicas}"),
-        KubeAct::Evict { pod, .. } => format!("evict {pod}"),
-        KubeAct::Exec { pod, argv, .. } => format!("run {} in {pod}", argv.join(" ")),
-        KubeAct::CopyIn { pod, path, source, .. } => format!("copy {} bytes to {path} in {pod}", source.size),
-        KubeAct::PutBack { pod, path, before: Some(_), .. } => format!("put {path} in {pod} back"),
-        KubeAct::PutBack { pod, path, before: None, .. } => format!("remove {path} in {pod}"),
+        KubeWrite::Delete { object, .. } => format!("delete {object}"),
+        KubeWrite::Scale { object, replicas } => format!("scale {object} to {replicas}"),
+        KubeWrite::Evict { pod, .. } => format!("evict {pod}"),
+        KubeWrite::Exec { pod, argv, .. } => format!("run {} in {pod}", argv.join(" ")),
+        KubeWrite::CopyIn { pod, path, source, .. } => format!("copy {} bytes to {path} in {pod}", source.size),
+        KubeWrite::PutBack { pod, path, before: Some(_), .. } => format!("put {path} in {pod} back"),
+        KubeWrite::PutBack { pod, path, before: None, .. } => format!("remove {path} in {pod}"),
     }
 }
 
 /// SHA-256 of what a file of a pod is to contain (none: it is to be gone); none of both: the change is of something else.
-pub fn pod_file_wanted(act: &KubeAct) -> Option<Option<String>> {
-    match act {
-        KubeAct::CopyIn { source, .. } => Some(Some(source.sha256.clone())),
-        KubeAct::PutBack { before, .. } => Some(before.as_ref().map(|bytes| sha256(&bytes.0))),
-        KubeAct::Apply { .. }
-        | KubeAct::Patch { .. }
-        | KubeAct::Delete { .. }
-        | KubeAct::Scale { .. }
-        | KubeAct::Evict { .. }
-        | KubeAct::Exec { .. } => None,
+pub fn pod_file_wanted(op: &KubeWrite) -> Option<Option<String>> {
+    match op {
+        KubeWrite::CopyIn { source, .. } => Some(Some(source.sha256.clone())),
+        KubeWrite::PutBack { before, .. } => Some(before.as_ref().map(|bytes| sha256(&bytes.0))),
+        KubeWrite::Apply { .. }
+        | KubeWrite::Patch { .. }
+        | KubeWrite::Delete { .. }
+        | KubeWrite::Scale { .. }
+        | KubeWrite::Evict { .. }
+        | KubeWrite::Exec { .. } => None,
     }
 }
 
-fn kube(said: &str, act: &KubeAct, live: Option<&Value>, would: Option<&Value>) -> Option<Diff> {
-    let part = subresource(act);
+fn kube(said: &str, op: &KubeWrite, live: Option<&Value>, would: Option<&Value>) -> Option<Diff> {
+    let part = subresource(op);
     let before = live.map(|object| comparable_part(object, part));
     let after = would.map(|object| comparable_part(object, part));
     if before == after {
         return None;
     }
     let summary = match (said, live) {
-        ("", None) => kube_summary(act).replacen("apply", "create", 1),
-        ("", Some(_)) => kube_summary(act),
+        ("", None) => kube_summary(op).replacen("apply", "create", 1),
+        ("", Some(_)) => kube_summary(op),
         (said, _) => said.to_owned(),
     };
     let yaml = |value: &Option<Value>, other: &Option<Value>, word: &str| {
         let shown = value.as_ref().map(|value| shown(value, other.as_ref(), word));
         shown.and_then(|value| serde_yaml_ng::to_string(&value).ok()).unwrap_or_default()
     };
-    let text = match act {
-        KubeAct::Delete { .. } | KubeAct::Evict { .. } => None,
-        KubeAct::Apply { .. }
-        | KubeAct::Patch { .. }
-        | KubeAct::Scale { .. }
-        | KubeAct::Exec { .. }
-        | KubeAct::CopyIn { .. }
-        | KubeAct::PutBack { .. } => {
+    let text = match op {
+        KubeWrite::Delete { .. } | KubeWrite::Evict { .. } => None,
+        KubeWrite::Apply { .. }
+        | KubeWrite::Patch { .. }
+        | KubeWrite::Scale { .. }
+        | KubeWrite::Exec { .. }
+        | KubeWrite::CopyIn { .. }
+        | KubeWrite::PutBack { .. } => {
             unified("object", &yaml(&before, &after, "before"), &yaml(&after, &before, "after"))
         }
     };
@@ -304,9 +304,9 @@ fn kube(said: &str, act: &KubeAct, live: Option<&Value>, would: Option<&Value>) 
 }
 
 /// The subresource that a patch is of.
-pub fn subresource(act: &KubeAct) -> Option<&str> {
-    match act {
-        KubeAct::Patch { subresource, .. } => subresource.as_deref(),
+pub fn subresource(op: &KubeWrite) -> Option<&str> {
+    match op {
+        KubeWrite::Patch { subresource, .. } => subresource.as_deref(),
         _ => None,
     }
 }
@@ -383,7 +383,7 @@ mod tests {
 
     fn write(content: &str, attributes: Attributes) -> Change {
         Change {
-            act: Act::Files(FilesAct {
+            op: WriteOp::Files(FilesWrite {
                 path: "/etc/x".into(),
                 want: FileWant::File { content: Content::Text(Text::plain(content)), attributes, validate: Vec::new() },
             }),
@@ -408,7 +408,7 @@ mod tests {
     #[test]
     fn secrets_of_the_wanted_content_are_tokens() {
         let mut change = write("", Attributes::default());
-        if let Act::Files(FilesAct { want: FileWant::File { content, .. }, .. }) = &mut change.act {
+        if let WriteOp::Files(FilesWrite { want: FileWant::File { content, .. }, .. }) = &mut change.op {
             *content = Content::Text(Text(vec![TextPart::Plain("pw=".into()), TextPart::Secret("pw".into())]));
         }
         let prior = Prior::File(FilePrior::default());
@@ -418,7 +418,7 @@ mod tests {
 
     #[test]
     fn objects_are_compared_without_what_the_server_changes() {
-        let act = KubeAct::Scale {
+        let op = KubeWrite::Scale {
             object: ObjectRef {
                 kind: crate::call::ResourceKind {
                     group: "apps".into(),
@@ -430,7 +430,7 @@ mod tests {
             },
             replicas: 0,
         };
-        let change = Change { act: Act::Kube(act), effect: Effect::default() };
+        let change = Change { op: WriteOp::Kube(op), effect: Effect::default() };
         let object = |version: &str, replicas: u32| {
             Some(
                 serde_json::json!({"kind": "Deployment", "metadata": {"resourceVersion": version}, "spec": {"replicas": replicas}}),
@@ -445,7 +445,7 @@ mod tests {
     #[test]
     fn a_patch_of_the_status_is_a_change() {
         let patch = |subresource: Option<&str>| Change {
-            act: Act::Kube(KubeAct::Patch {
+            op: WriteOp::Kube(KubeWrite::Patch {
                 object: ObjectRef::of(
                     &serde_json::json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}}),
                 )

@@ -5,12 +5,12 @@
 
 use serde_json::Value;
 
-use crate::call::{Answer, Finding, ObjectRef, Prior, Verdict};
+use crate::call::{Answer, ChangeOutcome, ObjectRef, Prior, Verdict};
 use crate::undo_kube::{bears, lets_go};
 
 /// What an object says of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Word {
+pub enum WriteEvidence {
     /// The write was made.
     Made,
     /// It was not.
@@ -20,34 +20,34 @@ pub enum Word {
 }
 
 /// It was carried out, and changed something.
-pub fn done() -> Finding {
-    Finding::Done(Answer::Verdict(Verdict::Changed))
+pub fn done() -> ChangeOutcome {
+    ChangeOutcome::Done(Answer::Verdict(Verdict::Changed))
 }
 
 /// What an object says of a write to it, from what was recorded before the write. `manager` is whose fields the write sets.
-pub fn word(prior: &Prior, now: Option<&Value>, manager: &str) -> Word {
-    let Prior::Object { live, would } = prior else { return Word::Between };
+pub fn word(prior: &Prior, now: Option<&Value>, manager: &str) -> WriteEvidence {
+    let Prior::Object { live, would } = prior else { return WriteEvidence::Between };
     match (live, would, now) {
         // The write let it go, and it went.
-        (Some(live), Some(would), None) if lets_go(would) && !lets_go(live) => Word::Made,
+        (Some(live), Some(would), None) if lets_go(would) && !lets_go(live) => WriteEvidence::Made,
         // Whoever deleted it since: there is nothing that bears the write.
-        (_, _, None) => Word::NotMade,
-        (None, _, Some(now)) if managed_by(now, manager) => Word::Made,
-        (None, _, Some(_)) | (Some(_), None, Some(_)) => Word::Between,
-        (Some(live), Some(_), Some(now)) if same(live, now, "/metadata/resourceVersion") => Word::NotMade,
-        (Some(live), Some(_), Some(now)) if !same(live, now, "/metadata/uid") => Word::Between,
+        (_, _, None) => WriteEvidence::NotMade,
+        (None, _, Some(now)) if managed_by(now, manager) => WriteEvidence::Made,
+        (None, _, Some(_)) | (Some(_), None, Some(_)) => WriteEvidence::Between,
+        (Some(live), Some(_), Some(now)) if same(live, now, "/metadata/resourceVersion") => WriteEvidence::NotMade,
+        (Some(live), Some(_), Some(now)) if !same(live, now, "/metadata/uid") => WriteEvidence::Between,
         (Some(live), Some(would), Some(now)) => {
             if bears(live, would, now) {
-                Word::Made
+                WriteEvidence::Made
             } else {
-                Word::Between
+                WriteEvidence::Between
             }
         }
     }
 }
 
 /// What became of a deletion.
-pub fn gone(object: &ObjectRef, prior: &Prior, now: Option<&Value>) -> Finding {
+pub fn gone(object: &ObjectRef, prior: &Prior, now: Option<&Value>) -> ChangeOutcome {
     let live = match prior {
         Prior::Object { live, .. } => live.as_ref(),
         Prior::None | Prior::DoneWhen(_) | Prior::Process { .. } | Prior::File(_) | Prior::PodFile { .. } => None,
@@ -56,8 +56,8 @@ pub fn gone(object: &ObjectRef, prior: &Prior, now: Option<&Value>) -> Finding {
     match (live, now) {
         (_, None) => done(),
         (Some(live), Some(now)) if !same(live, now, "/metadata/uid") || (leaving(now) && !leaving(live)) => done(),
-        (Some(_), Some(_)) => Finding::NotDone,
-        (None, Some(_)) => Finding::Unclear(format!(
+        (Some(_), Some(_)) => ChangeOutcome::NotDone,
+        (None, Some(_)) => ChangeOutcome::Unclear(format!(
             "{object} is there, and whether it is the one that was to go or a new one of that name was not recorded"
         )),
     }
@@ -90,28 +90,30 @@ mod tests {
         let would = map("u", "7", &json!({"a": "2", "b": "1", "c": "1"}));
         let altered = Prior::Object { live: Some(before.clone()), would: Some(would) };
         for (now, expected) in [
-            (Some(before), Word::NotMade),
-            (None, Word::NotMade),
-            (Some(map("u", "8", &json!({"a": "2", "b": "1", "c": "1"}))), Word::Made),
+            (Some(before), WriteEvidence::NotMade),
+            (None, WriteEvidence::NotMade),
+            (Some(map("u", "8", &json!({"a": "2", "b": "1", "c": "1"}))), WriteEvidence::Made),
             // Somebody wrote over a part of it.
-            (Some(map("u", "9", &json!({"a": "3", "b": "9", "c": "1"}))), Word::Made),
-            (Some(map("u", "9", &json!({"a": "3", "b": "1", "c": "4"}))), Word::Between),
-            (Some(map("u", "8", &json!({"a": "1", "b": "5"}))), Word::Between),
+            (Some(map("u", "9", &json!({"a": "3", "b": "9", "c": "1"}))), WriteEvidence::Made),
+            (Some(map("u", "9", &json!({"a": "3", "b": "1", "c": "4"}))), WriteEvidence::Between),
+            (Some(map("u", "8", &json!({"a": "1", "b": "5"}))), WriteEvidence::Between),
             // Another object of that name.
-            (Some(map("v", "8", &json!({"a": "2", "b": "1", "c": "1"}))), Word::Between),
+            (Some(map("v", "8", &json!({"a": "2", "b": "1", "c": "1"}))), WriteEvidence::Between),
         ] {
             assert_eq!(word(&altered, now.as_ref(), "runbook-x"), expected, "{now:?}");
         }
-        assert_eq!(word(&Prior::None, Some(&Value::Null), "runbook-x"), Word::Between);
+        assert_eq!(word(&Prior::None, Some(&Value::Null), "runbook-x"), WriteEvidence::Between);
     }
 
     #[test]
     fn a_volume_that_was_let_go_and_is_gone_had_it_made() {
         let volume =
             |policy: &str| json!({"kind": "PersistentVolume", "spec": {"persistentVolumeReclaimPolicy": policy}});
-        for (before, left, expected) in
-            [("Retain", "Delete", Word::Made), ("Delete", "Retain", Word::NotMade), ("Delete", "Delete", Word::NotMade)]
-        {
+        for (before, left, expected) in [
+            ("Retain", "Delete", WriteEvidence::Made),
+            ("Delete", "Retain", WriteEvidence::NotMade),
+            ("Delete", "Delete", WriteEvidence::NotMade),
+        ] {
             let prior = Prior::Object { live: Some(volume(before)), would: Some(volume(left)) };
             assert_eq!(word(&prior, None, "runbook-x"), expected, "{before} {left}");
         }
@@ -121,11 +123,11 @@ mod tests {
     fn an_object_that_was_made_names_its_manager() {
         let created = Prior::Object { live: None, would: Some(map("", "", &json!({"a": "1"}))) };
         let mut now = map("u", "8", &json!({"a": "1"}));
-        assert_eq!(word(&created, Some(&now), "runbook-x"), Word::Between);
+        assert_eq!(word(&created, Some(&now), "runbook-x"), WriteEvidence::Between);
         now["metadata"]["managedFields"] = json!([{"manager": "helm"}, {"manager": "runbook-x"}]);
-        assert_eq!(word(&created, Some(&now), "runbook-x"), Word::Made);
-        assert_eq!(word(&created, Some(&now), ""), Word::Between);
-        assert_eq!(word(&created, None, "runbook-x"), Word::NotMade);
+        assert_eq!(word(&created, Some(&now), "runbook-x"), WriteEvidence::Made);
+        assert_eq!(word(&created, Some(&now), ""), WriteEvidence::Between);
+        assert_eq!(word(&created, None, "runbook-x"), WriteEvidence::NotMade);
     }
 
     #[test]
@@ -137,11 +139,11 @@ mod tests {
         let mut leaving = live.clone();
         leaving["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
         assert_eq!(gone(&object, &prior, None), done());
-        assert_eq!(gone(&object, &prior, Some(&live)), Finding::NotDone);
+        assert_eq!(gone(&object, &prior, Some(&live)), ChangeOutcome::NotDone);
         assert_eq!(gone(&object, &prior, Some(&map("v", "9", &json!({})))), done());
         assert_eq!(gone(&object, &prior, Some(&leaving)), done());
         let left_before = Prior::Object { live: Some(leaving.clone()), would: None };
-        assert_eq!(gone(&object, &left_before, Some(&leaving)), Finding::NotDone);
-        assert!(matches!(gone(&object, &Prior::None, Some(&live)), Finding::Unclear(_)));
+        assert_eq!(gone(&object, &left_before, Some(&leaving)), ChangeOutcome::NotDone);
+        assert!(matches!(gone(&object, &Prior::None, Some(&live)), ChangeOutcome::Unclear(_)));
     }
 }

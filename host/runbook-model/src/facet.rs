@@ -1,6 +1,6 @@
 //! Facets: the parts of a target that changes alter and observations read, so that a plan knows what it cannot know yet.
 
-use crate::call::{Command, KubeLook, Look, ObjectRef, SshLook, Target};
+use crate::call::{Command, KubeRead, ObjectRef, ReadOp, SshRead, Target};
 
 /// A part of a target: a word with an optional `:name` ("path:/etc", "service:containerd", "version"), or all of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -102,27 +102,27 @@ pub fn of_command(target: &Target, command: &Command) -> Vec<Facet> {
 }
 
 /// What an observation reads.
-pub fn reads(target: &Target, look: &Look) -> Vec<Facet> {
-    match look {
-        Look::Ssh(SshLook::Facts) => ["facts", "hostname"].map(|part| Facet::part(target, part)).into(),
-        Look::Ssh(SshLook::Observe { commands }) => {
+pub fn reads(target: &Target, read: &ReadOp) -> Vec<Facet> {
+    match read {
+        ReadOp::Ssh(SshRead::Facts) => ["facts", "hostname"].map(|part| Facet::part(target, part)).into(),
+        ReadOp::Ssh(SshRead::Observe { commands }) => {
             commands.iter().flat_map(|command| of_command(target, command)).collect()
         }
         // What listens, or resolves, may depend on anything there.
-        Look::Ssh(SshLook::Http { .. } | SshLook::Tcp { .. } | SshLook::Resolve { .. }) => vec![Facet::all(target)],
-        Look::Files(look) => vec![Facet::path(target, look.path())],
-        Look::Kube(KubeLook::Exec { pod, .. } | KubeLook::CopyOut { pod, .. } | KubeLook::Logs { pod, .. }) => {
+        ReadOp::Ssh(SshRead::Http { .. } | SshRead::Tcp { .. } | SshRead::Resolve { .. }) => vec![Facet::all(target)],
+        ReadOp::Files(read) => vec![Facet::path(target, read.path())],
+        ReadOp::Kube(KubeRead::Exec { pod, .. } | KubeRead::CopyOut { pod, .. } | KubeRead::Logs { pod, .. }) => {
             vec![Facet::pod(target, pod)]
         }
-        Look::Kube(KubeLook::Get { object } | KubeLook::Wait { object, .. }) => vec![Facet::object(target, object)],
-        Look::Kube(
-            KubeLook::Uid
-            | KubeLook::Namespace { .. }
-            | KubeLook::Check { .. }
-            | KubeLook::CheckCreate { .. }
-            | KubeLook::CheckDelete { .. }
-            | KubeLook::List { .. }
-            | KubeLook::WaitNone { .. },
+        ReadOp::Kube(KubeRead::Get { object } | KubeRead::Wait { object, .. }) => vec![Facet::object(target, object)],
+        ReadOp::Kube(
+            KubeRead::Uid
+            | KubeRead::Namespace { .. }
+            | KubeRead::Check { .. }
+            | KubeRead::CheckCreate { .. }
+            | KubeRead::CheckDelete { .. }
+            | KubeRead::List { .. }
+            | KubeRead::WaitNone { .. },
         ) => {
             vec![Facet::part(target, "objects")]
         }

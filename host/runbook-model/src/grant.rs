@@ -3,6 +3,7 @@
 //! There is one door, [`Grants::check`], and one match in it, without a catch-all: a new call does not compile before it was
 //! decided here.
 
+mod allow;
 mod misfit;
 mod rule;
 mod withheld;
@@ -12,12 +13,12 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use crate::call::{
-    Act, Call, Change, Command, FileWant, FilesAct, HttpRequest, KubeAct, KubeLook, Look, Note, ObjectRef, PodUndo,
-    Request, ResourceKind, Selector, SshAct, SshLook, Target, Undo,
+    Call, Change, Command, FileWant, FilesWrite, HttpRequest, KubeRead, KubeWrite, Note, ObjectRef, PodUndo, ReadOp,
+    Request, ResourceKind, Selector, SshRead, SshWrite, Target, Undo, WriteOp,
 };
 use crate::consent::Consent;
 use crate::manifest::{Action, Power};
-use crate::plan::{Allow, NeedsReceipt, Permit};
+pub use allow::{Allow, NeedsReceipt, Permit};
 
 pub use rule::normal_path;
 use rule::{Rule, argv_matches, shown};
@@ -25,7 +26,7 @@ pub use withheld::{can_change, withheld};
 
 /// What a call is let through with.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Passed {
+pub struct Clearance {
     /// The granted path: what the call's path resolves to at the target must lie at or below what this resolves to.
     pub jail: Option<String>,
     /// The number of the ask that lets it pass, among those of the action.
@@ -34,7 +35,7 @@ pub struct Passed {
     pub needs_receipt: Option<NeedsReceipt>,
 }
 
-impl Passed {
+impl Clearance {
     fn by(rule: &Rule) -> Self {
         Self { jail: None, ask: rule.ask, needs_receipt: rule.needs_receipt.clone() }
     }
@@ -42,7 +43,7 @@ impl Passed {
 
 /// Why a call is not let through: for the journal and the person.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refused(pub String);
+pub struct Denial(pub String);
 
 /// What one instance of a step may do.
 #[derive(Debug, Clone)]
@@ -54,12 +55,12 @@ pub struct Grants {
     /// For what was computed from outputs, also where `given` is none.
     computed: Vec<Rule>,
     /// Requests come from the journal.
-    journal: Option<Passed>,
+    journal: Option<Clearance>,
 }
 
 /// What the grants of a step are made of.
 #[derive(Debug, Clone, Copy)]
-pub struct Terms<'a> {
+pub struct GrantTerms<'a> {
     /// The machines and the cluster that the step names, and the controller where the action asks for it.
     pub targets: &'a BTreeSet<Target>,
     /// What the action asks for.
@@ -76,7 +77,7 @@ pub struct Terms<'a> {
 
 impl Grants {
     /// The grants of an instance.
-    pub fn new(terms: Terms<'_>) -> Self {
+    pub fn new(terms: GrantTerms<'_>) -> Self {
         let asks = terms.action.asks.iter().enumerate();
         let numbered = |(number, ask)| Rule::of_ask(ask, terms).map(|rule| Rule { ask: Some(number), ..rule });
         let asked: Vec<Rule> = asks.filter_map(numbered).collect();
@@ -103,7 +104,7 @@ impl Grants {
             asked: Vec::new(),
             given: None,
             computed: Vec::new(),
-            journal: Some(Passed { jail, ..Passed::default() }),
+            journal: Some(Clearance { jail, ..Clearance::default() }),
         }
     }
 
@@ -112,9 +113,9 @@ impl Grants {
     /// # Errors
     ///
     /// Why not.
-    pub fn check(&self, request: &Request) -> Result<Passed, Refused> {
+    pub fn check(&self, request: &Request) -> Result<Clearance, Denial> {
         if !self.targets.contains(&request.target) && request.target != Target::Run {
-            return Err(Refused(format!("{} is not a target of this step", request.target)));
+            return Err(Denial(format!("{} is not a target of this step", request.target)));
         }
         if let Some(passed) = &self.journal {
             return Ok(passed.clone());
@@ -128,57 +129,57 @@ impl Grants {
                 | Note::Pause { .. }
                 | Note::Baseline { .. }
                 | Note::Receipt { .. }
-                | Note::ByHand { .. } => Ok(Passed::default()),
-                Note::Proof { on, look, .. } => {
-                    let look = Look::Ssh(SshLook::Observe { commands: vec![look.as_ref().clone()] });
-                    self.check(&Request { target: on.clone(), call: Call::Look(look) })
+                | Note::ByHand { .. } => Ok(Clearance::default()),
+                Note::Proof { on, read, .. } => {
+                    let read = ReadOp::Ssh(SshRead::Observe { commands: vec![read.as_ref().clone()] });
+                    self.check(&Request { target: on.clone(), call: Call::Read(read) })
                 }
             },
-            (Call::Look(Look::Ssh(look)), Target::Machine(_)) => self.ssh_look(look),
-            (Call::Change(Change { act: Act::Ssh(act), .. }), Target::Machine(_)) => self.ssh_act(act),
-            (Call::Look(Look::Files(look)), Target::Machine(_)) => {
-                self.path(&[Power::FilesRead, Power::FilesWrite], look.path())
+            (Call::Read(ReadOp::Ssh(read)), Target::Machine(_)) => self.ssh_look(read),
+            (Call::Change(Change { op: WriteOp::Ssh(op), .. }), Target::Machine(_)) => self.ssh_act(op),
+            (Call::Read(ReadOp::Files(read)), Target::Machine(_)) => {
+                self.path(&[Power::FilesRead, Power::FilesWrite], read.path())
             }
-            (Call::Look(Look::Files(look)), Target::Controller) => {
-                self.path(&[Power::ControllerRead, Power::ControllerWrite], look.path())
+            (Call::Read(ReadOp::Files(read)), Target::Controller) => {
+                self.path(&[Power::ControllerRead, Power::ControllerWrite], read.path())
             }
-            (Call::Change(Change { act: Act::Files(act), .. }), Target::Machine(_)) => {
-                self.file_act(Power::FilesWrite, act)
+            (Call::Change(Change { op: WriteOp::Files(op), .. }), Target::Machine(_)) => {
+                self.file_act(Power::FilesWrite, op)
             }
-            (Call::Change(Change { act: Act::Files(act), .. }), Target::Controller) => {
-                self.file_act(Power::ControllerWrite, act)
+            (Call::Change(Change { op: WriteOp::Files(op), .. }), Target::Controller) => {
+                self.file_act(Power::ControllerWrite, op)
             }
-            (Call::Look(Look::Kube(look)), Target::Cluster(_)) => self.kube_look(look),
-            (Call::Change(Change { act: Act::Kube(act), .. }), Target::Cluster(_)) => self.kube_act(act),
+            (Call::Read(ReadOp::Kube(read)), Target::Cluster(_)) => self.kube_look(read),
+            (Call::Change(Change { op: WriteOp::Kube(op), .. }), Target::Cluster(_)) => self.kube_act(op),
             (Call::Note(_), Target::Machine(_) | Target::Controller | Target::Cluster(_))
             | (
-                Call::Look(Look::Ssh(_)) | Call::Change(Change { act: Act::Ssh(_), .. }),
+                Call::Read(ReadOp::Ssh(_)) | Call::Change(Change { op: WriteOp::Ssh(_), .. }),
                 Target::Controller | Target::Cluster(_) | Target::Run,
             )
             | (
-                Call::Look(Look::Files(_)) | Call::Change(Change { act: Act::Files(_), .. }),
+                Call::Read(ReadOp::Files(_)) | Call::Change(Change { op: WriteOp::Files(_), .. }),
                 Target::Cluster(_) | Target::Run,
             )
             | (
-                Call::Look(Look::Kube(_)) | Call::Change(Change { act: Act::Kube(_), .. }),
+                Call::Read(ReadOp::Kube(_)) | Call::Change(Change { op: WriteOp::Kube(_), .. }),
                 Target::Machine(_) | Target::Controller | Target::Run,
-            ) => Err(Refused(format!("this call does not exist for {target}"))),
+            ) => Err(Denial(format!("this call does not exist for {target}"))),
         }
     }
 
-    fn ssh_look(&self, look: &SshLook) -> Result<Passed, Refused> {
-        match look {
-            SshLook::Facts => Ok(Passed::default()),
-            SshLook::Observe { commands } => self.commands(Power::SshObserve, commands, false),
-            SshLook::Http { request } => self.url(Power::SshNet, &request.url, false),
-            SshLook::Tcp { address, port, .. } => self.url(Power::SshNet, &format!("{address}:{port}"), false),
-            SshLook::Resolve { name, .. } => self.url(Power::SshNet, name, false),
+    fn ssh_look(&self, read: &SshRead) -> Result<Clearance, Denial> {
+        match read {
+            SshRead::Facts => Ok(Clearance::default()),
+            SshRead::Observe { commands } => self.commands(Power::SshObserve, commands, false),
+            SshRead::Http { request } => self.url(Power::SshNet, &request.url, false),
+            SshRead::Tcp { address, port, .. } => self.url(Power::SshNet, &format!("{address}:{port}"), false),
+            SshRead::Resolve { name, .. } => self.url(Power::SshNet, name, false),
         }
     }
 
-    fn ssh_act(&self, act: &SshAct) -> Result<Passed, Refused> {
-        match act {
-            SshAct::Run { pipeline, done_when, undo } => {
+    fn ssh_act(&self, op: &SshWrite) -> Result<Clearance, Denial> {
+        match op {
+            SshWrite::Run { pipeline, done_when, undo } => {
                 if let Some(command) = done_when {
                     self.commands(Power::SshObserve, std::slice::from_ref(command), false)?;
                 }
@@ -199,16 +200,16 @@ impl Grants {
                 };
                 self.commands(Power::SshChange, pipeline, irreversible)
             }
-            SshAct::Reboot { .. } => self.any(Power::SshReboot, || "reboot".to_owned(), |_| true).map(Passed::by),
-            SshAct::Confirm { commit, revert, .. } => {
+            SshWrite::Reboot { .. } => self.any(Power::SshReboot, || "reboot".to_owned(), |_| true).map(Clearance::by),
+            SshWrite::Confirm { commit, revert, .. } => {
                 self.commands(Power::SshChange, std::slice::from_ref(revert.as_ref()), false)?;
                 self.commands(Power::SshChange, std::slice::from_ref(commit.as_ref()), false)
             }
-            SshAct::Http { request, undo } => self.http_change(request, undo),
+            SshWrite::Http { request, undo } => self.http_change(request, undo),
         }
     }
 
-    fn http_change(&self, request: &HttpRequest, undo: &Undo) -> Result<Passed, Refused> {
+    fn http_change(&self, request: &HttpRequest, undo: &Undo) -> Result<Clearance, Denial> {
         match undo {
             Undo::Inverse { command, only_if } => {
                 self.commands(Power::SshChange, std::slice::from_ref(command), false)?;
@@ -226,11 +227,11 @@ impl Grants {
         }
     }
 
-    fn commands(&self, power: Power, commands: &[Command], irreversible: bool) -> Result<Passed, Refused> {
+    fn commands(&self, power: Power, commands: &[Command], irreversible: bool) -> Result<Clearance, Denial> {
         if commands.is_empty() {
-            return Err(Refused("no command".to_owned()));
+            return Err(Denial("no command".to_owned()));
         }
-        let mut passed = Passed::default();
+        let mut passed = Clearance::default();
         for command in commands {
             let fits = |rule: &Rule| {
                 (!command.privileged || rule.privileged)
@@ -245,22 +246,22 @@ impl Grants {
                 format!("{} {}{why}", power_name(power), shown(&command.argv))
             };
             let rule = self.any(power, what, fits)?;
-            passed = Passed::by(rule);
+            passed = Clearance::by(rule);
         }
         Ok(passed)
     }
 
-    fn url(&self, power: Power, url: &str, irreversible: bool) -> Result<Passed, Refused> {
+    fn url(&self, power: Power, url: &str, irreversible: bool) -> Result<Clearance, Denial> {
         let what = || format!("{} {url}", power_name(power));
         let rule = self.any(power, what, |rule| {
             (!irreversible || rule.irreversible) && rule.url.as_ref().is_some_and(|name| name.matches(url))
         });
-        rule.map(Passed::by)
+        rule.map(Clearance::by)
     }
 
-    fn path(&self, powers: &[Power], path: &str) -> Result<Passed, Refused> {
+    fn path(&self, powers: &[Power], path: &str) -> Result<Clearance, Denial> {
         let Some(path) = normal_path(path) else {
-            return Err(Refused(format!("{path:?} is not an absolute path without `..`")));
+            return Err(Denial(format!("{path:?} is not an absolute path without `..`")));
         };
         let mut refused = None;
         for &power in powers {
@@ -269,18 +270,18 @@ impl Grants {
             match jail {
                 Ok(rule) => {
                     let jail = rule.path.as_ref().map(|path| path.top.clone());
-                    return Ok(Passed { jail, ..Passed::by(rule) });
+                    return Ok(Clearance { jail, ..Clearance::by(rule) });
                 }
                 Err(error) => {
                     refused.get_or_insert(error);
                 }
             }
         }
-        Err(refused.unwrap_or(Refused(path)))
+        Err(refused.unwrap_or(Denial(path)))
     }
 
-    fn file_act(&self, power: Power, act: &FilesAct) -> Result<Passed, Refused> {
-        match &act.want {
+    fn file_act(&self, power: Power, op: &FilesWrite) -> Result<Clearance, Denial> {
+        match &op.want {
             FileWant::File { validate, .. } if !validate.is_empty() => {
                 let command = Command { argv: validate.clone(), ..Command::default() };
                 let what = || format!("validate with {}", shown(validate));
@@ -290,8 +291,8 @@ impl Grants {
             }
             // A link in place of a granted folder would move all that is granted below it to wherever the link points.
             FileWant::Link { .. } => {
-                let path = normal_path(&act.path);
-                let what = || format!("a link at {}", act.path);
+                let path = normal_path(&op.path);
+                let what = || format!("a link at {}", op.path);
                 self.any(power, what, |rule| {
                     rule.path
                         .as_ref()
@@ -300,44 +301,44 @@ impl Grants {
                 })?;
             }
             FileWant::AbsentIfEmpty | FileWant::Tree { .. } => {
-                return Err(Refused("only an undo does that".to_owned()));
+                return Err(Denial("only an undo does that".to_owned()));
             }
             FileWant::File { .. } | FileWant::Directory { .. } | FileWant::Absent => {}
         }
-        self.path(&[power], &act.path)
+        self.path(&[power], &op.path)
     }
 
-    fn kube_look(&self, look: &KubeLook) -> Result<Passed, Refused> {
-        match look {
-            KubeLook::Uid | KubeLook::Namespace { .. } => Ok(Passed::default()),
-            KubeLook::Check { manifest, .. } => {
-                self.object(Power::KubeApply, &ObjectRef::of(manifest).map_err(Refused)?, false)
+    fn kube_look(&self, read: &KubeRead) -> Result<Clearance, Denial> {
+        match read {
+            KubeRead::Uid | KubeRead::Namespace { .. } => Ok(Clearance::default()),
+            KubeRead::Check { manifest, .. } => {
+                self.object(Power::KubeApply, &ObjectRef::of(manifest).map_err(Denial)?, false)
             }
             // Such a dry run changes nothing, and its answer has no object.
-            KubeLook::CheckCreate { manifest } => {
-                self.object(Power::KubeRead, &ObjectRef::of(manifest).map_err(Refused)?, false)
+            KubeRead::CheckCreate { manifest } => {
+                self.object(Power::KubeRead, &ObjectRef::of(manifest).map_err(Denial)?, false)
             }
-            KubeLook::Get { object } | KubeLook::Wait { object, .. } | KubeLook::CheckDelete { object } => {
+            KubeRead::Get { object } | KubeRead::Wait { object, .. } | KubeRead::CheckDelete { object } => {
                 self.object(Power::KubeRead, object, false)
             }
-            KubeLook::List { selector } | KubeLook::WaitNone { selector, .. } => self.selector(selector),
-            KubeLook::Logs { pod, .. } => self.object(Power::KubeLogs, pod, false),
-            KubeLook::Exec { pod, argv, .. } => self.pod_exec(Power::KubeExecObserve, pod, argv, false),
-            KubeLook::CopyOut { pod, .. } => self.object(Power::KubeExecObserve, pod, false),
+            KubeRead::List { selector } | KubeRead::WaitNone { selector, .. } => self.selector(selector),
+            KubeRead::Logs { pod, .. } => self.object(Power::KubeLogs, pod, false),
+            KubeRead::Exec { pod, argv, .. } => self.pod_exec(Power::KubeExecObserve, pod, argv, false),
+            KubeRead::CopyOut { pod, .. } => self.object(Power::KubeExecObserve, pod, false),
         }
     }
 
-    fn kube_act(&self, act: &KubeAct) -> Result<Passed, Refused> {
-        match act {
-            KubeAct::Apply { manifest, .. } => {
-                let object = ObjectRef::of(manifest).map_err(Refused)?;
+    fn kube_act(&self, op: &KubeWrite) -> Result<Clearance, Denial> {
+        match op {
+            KubeWrite::Apply { manifest, .. } => {
+                let object = ObjectRef::of(manifest).map_err(Denial)?;
                 self.object(Power::KubeApply, &object, false)
             }
-            KubeAct::Patch { object, .. } => self.object(Power::KubePatch, object, false),
-            KubeAct::Delete { object, .. } => self.object(Power::KubeDelete, object, holds_data(&object.kind)),
-            KubeAct::Scale { object, .. } => self.object(Power::KubeScale, object, false),
-            KubeAct::Evict { pod, .. } => self.object(Power::KubeEvict, pod, false),
-            KubeAct::Exec { pod, argv, done_when, undo, .. } => {
+            KubeWrite::Patch { object, .. } => self.object(Power::KubePatch, object, false),
+            KubeWrite::Delete { object, .. } => self.object(Power::KubeDelete, object, holds_data(&object.kind)),
+            KubeWrite::Scale { object, .. } => self.object(Power::KubeScale, object, false),
+            KubeWrite::Evict { pod, .. } => self.object(Power::KubeEvict, pod, false),
+            KubeWrite::Exec { pod, argv, done_when, undo, .. } => {
                 if let Some(argv) = done_when {
                     self.pod_exec(Power::KubeExecObserve, pod, argv, false)?;
                 }
@@ -351,55 +352,61 @@ impl Grants {
                 };
                 self.pod_exec(Power::KubeExecChange, pod, argv, irreversible)
             }
-            KubeAct::CopyIn { pod, .. } => self.object(Power::KubeExecChange, pod, false),
-            KubeAct::PutBack { .. } => Err(Refused("only an undo does that".to_owned())),
+            KubeWrite::CopyIn { pod, .. } => self.object(Power::KubeExecChange, pod, false),
+            KubeWrite::PutBack { .. } => Err(Denial("only an undo does that".to_owned())),
         }
     }
 
-    fn pod_exec(&self, power: Power, pod: &ObjectRef, argv: &[String], irreversible: bool) -> Result<Passed, Refused> {
+    fn pod_exec(
+        &self,
+        power: Power,
+        pod: &ObjectRef,
+        argv: &[String],
+        irreversible: bool,
+    ) -> Result<Clearance, Denial> {
         let what = || format!("{} {} in {pod}", power_name(power), shown(argv));
         let rule = self.any(power, what, |rule| {
             rule.object_matches(&pod.kind, pod.namespace.as_deref(), Some(&pod.name))
                 && (!irreversible || rule.irreversible)
                 && rule.argv.as_ref().is_some_and(|tokens| argv_matches(tokens, argv))
         });
-        rule.map(Passed::by)
+        rule.map(Clearance::by)
     }
 
-    fn object(&self, power: Power, object: &ObjectRef, irreversible: bool) -> Result<Passed, Refused> {
+    fn object(&self, power: Power, object: &ObjectRef, irreversible: bool) -> Result<Clearance, Denial> {
         let what = || format!("{} {object}", power_name(power));
         let rule = self.any(power, what, |rule| {
             rule.object_matches(&object.kind, object.namespace.as_deref(), Some(&object.name))
                 && (!irreversible || rule.irreversible)
         });
-        rule.map(Passed::by)
+        rule.map(Clearance::by)
     }
 
-    fn selector(&self, selector: &Selector) -> Result<Passed, Refused> {
+    fn selector(&self, selector: &Selector) -> Result<Clearance, Denial> {
         let place = selector.namespace.as_deref().unwrap_or("all namespaces");
         let what = || format!("kube.read {} in {place}", selector.kind.kind);
         let rule = self.any(Power::KubeRead, what, |rule| {
             // A rule for one name does not grant a list: it would show the others.
             rule.object_matches(&selector.kind, selector.namespace.as_deref(), None)
         });
-        rule.map(Passed::by)
+        rule.map(Clearance::by)
     }
 
     /// The first rule that lets a call pass: asked for, and given. `what` names the call, for whom it may concern that none does.
-    fn any(&self, power: Power, what: impl Fn() -> String, matches: impl Fn(&Rule) -> bool) -> Result<&Rule, Refused> {
+    fn any(&self, power: Power, what: impl Fn() -> String, matches: impl Fn(&Rule) -> bool) -> Result<&Rule, Denial> {
         let fits = |rule: &&Rule| rule.power == power && matches(rule);
         let Some(asked) = self.asked.iter().find(fits) else {
-            return Err(Refused(format!("the plugin did not ask for: {}", what())));
+            return Err(Denial(format!("the plugin did not ask for: {}", what())));
         };
         if let Some(given) = &self.given
             && !given.iter().any(|rule| fits(&rule))
         {
-            return Err(Refused(format!("`allow` of the step does not give: {}", what())));
+            return Err(Denial(format!("`allow` of the step does not give: {}", what())));
         }
         // One rule that does without computed inputs is enough.
         let literal = self.asked.iter().find(|rule| fits(rule) && !rule.computed);
         if literal.is_none() && !self.computed.iter().any(|rule| fits(&rule)) {
-            return Err(Refused(format!(
+            return Err(Denial(format!(
                 "an input was computed from outputs, and `allow` of the step does not give: {}; {}",
                 what(),
                 withheld::CURE

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use regex::{Captures, Regex};
 
-use crate::call::{Act, FileKind, FileWant, FilesAct, Prior};
+use crate::call::{FileKind, FileWant, FilesWrite, Prior, WriteOp};
 use crate::event::Diff;
 use crate::redact;
 
@@ -44,8 +44,8 @@ pub fn is_private_mode(mode: u32) -> bool {
 }
 
 /// True if a change writes a file that only its owner can read, before or afterwards. A link may lead to such a file.
-pub fn is_private(act: &Act, prior: &Prior) -> bool {
-    let Act::Files(FilesAct { want: FileWant::File { attributes, .. }, .. }) = act else { return false };
+pub fn is_private(op: &WriteOp, prior: &Prior) -> bool {
+    let WriteOp::Files(FilesWrite { want: FileWant::File { attributes, .. }, .. }) = op else { return false };
     let before = if let Prior::File(prior) = prior { prior.stat.as_ref() } else { None };
     attributes.mode.is_some_and(is_private_mode)
         || before.is_some_and(|stat| stat.kind == FileKind::Link || is_private_mode(stat.mode))

@@ -10,7 +10,7 @@ use crate::event::{
     Diff, Event, Instance, PluginPin, Receipt, Record, RunOutcome, Settlement, StepOutcome, StepSketch, Verb,
 };
 use crate::journal::{self, Cipher, ReadError};
-use crate::state::{Call, State};
+use crate::state::{CallId, State};
 
 /// A run, as its journal tells it.
 #[derive(Debug, Clone, Default)]
@@ -38,13 +38,13 @@ pub struct History {
     /// When its last record was written, in milliseconds since 1970.
     pub last_at: u64,
     /// What each instance did.
-    pub past: BTreeMap<Instance, Past>,
+    pub past: BTreeMap<Instance, InstanceHistory>,
     /// Changes and deferred changes in the order in which they came.
-    pub stack: Vec<Entry>,
+    pub stack: Vec<StackEntry>,
     /// The first value under each key, by instance as text.
     pub baselines: BTreeMap<(String, String), Value>,
     /// The states that were read around changes with an undo check.
-    pub states: BTreeMap<Call, crate::undo::States>,
+    pub states: BTreeMap<CallId, crate::undo::StateDigests>,
     /// What hosts said of themselves, by name.
     pub facts: BTreeMap<String, Map<String, Value>>,
     /// Steps that a person agreed to.
@@ -56,7 +56,7 @@ pub struct History {
     /// The secrets that it has made, by name, each with its value as it was sealed; the last value of a name is the one that counts.
     pub secrets: Vec<(String, String)>,
     /// Where a person is needed.
-    pub stuck: BTreeMap<Instance, Stuck>,
+    pub stuck: BTreeMap<Instance, StuckReason>,
     /// How the last session ended that carried the runbook out; none where it did not, or where something was taken back since.
     pub carried_out: Option<RunOutcome>,
     /// The number of the first record of each session.
@@ -65,7 +65,7 @@ pub struct History {
 
 /// Why a person is needed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Stuck {
+pub struct StuckReason {
     /// For which call.
     pub call: Option<u32>,
     /// Why.
@@ -76,17 +76,17 @@ pub struct Stuck {
 
 /// What one instance of a step did.
 #[derive(Debug, Clone, Default)]
-pub struct Past {
+pub struct InstanceHistory {
     /// Attempts so far.
     pub attempts: u32,
     /// The highest number that a call of it has.
     pub calls: u32,
     /// How its last attempt began.
-    pub started: Option<Started>,
+    pub started: Option<AttemptStart>,
     /// What was asked and answered in its last attempt.
-    pub tape: Tape,
+    pub call_log: CallLog,
     /// How it ended. None where it did not, where a change of it is in doubt, and where what it did was taken back.
-    pub ended: Option<Ended>,
+    pub ended: Option<InstanceEnd>,
     /// Something is in effect that it did in an attempt before the last one.
     pub changed_before: bool,
     /// The record that tells of the last change of it that was taken back.
@@ -98,11 +98,11 @@ pub struct Past {
 
 /// One attempt of an instance, as it was recorded.
 #[derive(Debug, Clone)]
-pub struct Attempt {
+pub struct RecordedAttempt {
     /// Of which instance.
     pub instance: Instance,
     /// What it did.
-    pub past: Past,
+    pub past: InstanceHistory,
 }
 
 /// All attempts of a run, in the order in which they ended, with those that did not end at the end.
@@ -110,11 +110,11 @@ pub struct Attempt {
 /// # Errors
 ///
 /// The records cannot follow each other.
-pub fn attempts(records: impl IntoIterator<Item = Record>) -> Result<Vec<Attempt>, String> {
+pub fn attempts(records: impl IntoIterator<Item = Record>) -> Result<Vec<RecordedAttempt>, String> {
     let (mut history, mut attempts) = (History::default(), Vec::new());
-    let take = |history: &History, attempts: &mut Vec<Attempt>, instance: &Instance| {
+    let take = |history: &History, attempts: &mut Vec<RecordedAttempt>, instance: &Instance| {
         if let Some(past) = history.past(instance).filter(|past| past.started.is_some()) {
-            attempts.push(Attempt { instance: instance.clone(), past: past.clone() });
+            attempts.push(RecordedAttempt { instance: instance.clone(), past: past.clone() });
         }
     };
     for record in records {
@@ -131,7 +131,7 @@ pub fn attempts(records: impl IntoIterator<Item = Record>) -> Result<Vec<Attempt
 
 /// How an attempt began.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Started {
+pub struct AttemptStart {
     /// How many calls the instance had made before.
     pub calls: u32,
     /// Its inputs.
@@ -146,7 +146,7 @@ pub struct Started {
 
 /// How an instance ended.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Ended {
+pub struct InstanceEnd {
     /// In a word.
     pub outcome: StepOutcome,
     /// Its outputs.
@@ -159,22 +159,22 @@ pub struct Ended {
 
 /// Calls of one attempt, by their number.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Tape(pub BTreeMap<u32, Box<Taped>>);
+pub struct CallLog(pub BTreeMap<u32, Box<RecordedCall>>);
 
 /// A call, and what became of it.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Taped {
+pub struct RecordedCall {
     /// What was asked.
     pub request: Request,
     /// When it was answered, in milliseconds since 1970.
     pub at: u64,
     /// What became of it.
-    pub what: Heard,
+    pub what: CallResult,
 }
 
 /// What became of a call.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Heard {
+pub enum CallResult {
     /// An observation.
     Looked {
         /// Its answer.
@@ -194,7 +194,7 @@ pub enum Heard {
     InDoubt,
 }
 
-impl Tape {
+impl CallLog {
     /// The number of the last call in it; 0 where there is none.
     pub fn last(&self) -> u32 {
         self.0.keys().next_back().copied().unwrap_or_default()
@@ -202,13 +202,13 @@ impl Tape {
 
     /// Whether it ends in a change whose answer was lost.
     pub fn is_in_doubt(&self) -> bool {
-        self.0.values().any(|taped| taped.what == Heard::InDoubt)
+        self.0.values().any(|recorded| recorded.what == CallResult::InDoubt)
     }
 }
 
 /// A change, or one that waits for its time.
 #[derive(Debug, Clone)]
-pub struct Entry {
+pub struct StackEntry {
     /// By which instance.
     pub instance: Instance,
     /// The number of its call.
@@ -222,21 +222,21 @@ pub struct Entry {
     /// Sealed: what was there before a change, with contents; the request of a change that waits, where its values are hidden.
     pub kept: Option<String>,
     /// What it is.
-    pub what: What,
+    pub what: StackEntryKind,
 }
 
 /// What an entry is.
 #[derive(Debug, Clone)]
-pub enum What {
+pub enum StackEntryKind {
     /// A change that left the process.
-    Change(Box<Made>),
+    Change(Box<SentChange>),
     /// A change that waits for its time, or waited.
     Deferred,
 }
 
 /// A change that left the process.
 #[derive(Debug, Clone)]
-pub struct Made {
+pub struct SentChange {
     /// What was there before, without contents.
     pub prior: Prior,
     /// What it altered.
@@ -251,9 +251,9 @@ pub struct Made {
     pub resolved: Option<bool>,
 }
 
-impl Entry {
+impl StackEntry {
     /// Its call.
-    pub fn id(&self) -> Call {
+    pub fn id(&self) -> CallId {
         (self.instance.clone(), self.call)
     }
 
@@ -261,15 +261,15 @@ impl Entry {
     pub fn change(&self) -> Option<&Change> {
         match &self.request.call {
             crate::call::Call::Change(change) => Some(change),
-            crate::call::Call::Look(_) | crate::call::Call::Note(_) => None,
+            crate::call::Call::Read(_) | crate::call::Call::Note(_) => None,
         }
     }
 
     /// What was made, where something was.
-    pub fn made(&self) -> Option<&Made> {
+    pub fn made(&self) -> Option<&SentChange> {
         match &self.what {
-            What::Change(made) => Some(made),
-            What::Deferred => None,
+            StackEntryKind::Change(made) => Some(made),
+            StackEntryKind::Deferred => None,
         }
     }
 }
@@ -319,13 +319,13 @@ impl History {
     }
 
     /// What an instance did, where it did something.
-    pub fn past(&self, instance: &Instance) -> Option<&Past> {
+    pub fn past(&self, instance: &Instance) -> Option<&InstanceHistory> {
         self.past.get(instance)
     }
 
     /// Changes in effect that were made by steps, and those in doubt; the last one first. `undone`: instead of them the changes by
     /// which an undo took others back.
-    pub fn in_effect(&self, undone: bool) -> impl Iterator<Item = &Entry> {
+    pub fn in_effect(&self, undone: bool) -> impl Iterator<Item = &StackEntry> {
         self.stack.iter().rev().filter(move |entry| {
             let made = entry.made().is_some_and(|made| made.is_undo == undone);
             made && (self.state.is_in_effect(&entry.id()) || self.state.is_in_doubt(&entry.id()))
@@ -335,10 +335,10 @@ impl History {
     /// Whether a state that this instance left for the time of its block was put back.
     pub fn was_put_back(&self, instance: &Instance) -> bool {
         let first = self.past(instance).and_then(|past| past.started.as_ref()).map_or(0, |started| started.calls);
-        let of_block = |entry: &&Entry| {
+        let of_block = |entry: &&StackEntry| {
             let waits = entry.change().is_some_and(|change| change.effect.timing == Timing::BlockEnd);
             let is_last = entry.instance == *instance && entry.call > first;
-            is_last && waits && matches!(entry.what, What::Deferred)
+            is_last && waits && matches!(entry.what, StackEntryKind::Deferred)
         };
         self.stack.iter().filter(of_block).any(|entry| !self.state.is_deferred(&entry.id()))
     }
@@ -357,7 +357,7 @@ impl History {
     /// Whether a step was begun, and all of its instances ended well.
     pub fn ended_well(&self, step: &str) -> bool {
         let mut ends = self.past.iter().filter(|(instance, _)| instance.step == step).map(|(_, past)| &past.ended);
-        let is_well = |ended: &Option<Ended>| ended.as_ref().is_some_and(|ended| ended.outcome.is_ok());
+        let is_well = |ended: &Option<InstanceEnd>| ended.as_ref().is_some_and(|ended| ended.outcome.is_ok());
         ends.next().is_some_and(is_well) && ends.all(is_well)
     }
 
@@ -367,11 +367,11 @@ impl History {
     }
 
     /// Changes that still wait for their time, the last one first.
-    pub fn waiting(&self) -> impl Iterator<Item = &Entry> {
+    pub fn waiting(&self) -> impl Iterator<Item = &StackEntry> {
         self.stack
             .iter()
             .rev()
-            .filter(|entry| matches!(entry.what, What::Deferred) && self.state.is_deferred(&entry.id()))
+            .filter(|entry| matches!(entry.what, StackEntryKind::Deferred) && self.state.is_deferred(&entry.id()))
     }
 
     /// Takes one record in.
@@ -404,7 +404,7 @@ impl History {
                 self.carried_out = Some(outcome);
             }
             Event::Stuck { instance, call, why, manual } => {
-                self.stuck.insert(instance, Stuck { call, why, manual });
+                self.stuck.insert(instance, StuckReason { call, why, manual });
             }
             Event::Exited { block, .. } => {
                 self.stuck.remove(&Instance { step: block, host: None, item: None });
@@ -414,42 +414,50 @@ impl History {
                 let past = self.past.entry(instance).or_default();
                 past.changed_before |= past.changed;
                 past.attempts = attempt;
-                past.started = Some(Started { calls, inputs, roles, fingerprint, at });
-                past.tape = Tape::default();
+                past.started = Some(AttemptStart { calls, inputs, roles, fingerprint, at });
+                past.call_log = CallLog::default();
                 past.ended = None;
             }
             Event::StepFinished { instance, outcome, outputs, reason, .. } => {
                 let past = self.past.entry(instance).or_default();
-                if !past.tape.is_in_doubt() {
-                    past.ended = Some(Ended { outcome, outputs, reason, record: seq });
+                if !past.call_log.is_in_doubt() {
+                    past.ended = Some(InstanceEnd { outcome, outputs, reason, record: seq });
                 }
             }
             Event::Looked { instance, call, request, response, kept, .. } => {
-                self.heard(&instance, call, request, at, Heard::Looked { response, kept });
+                self.heard(&instance, call, request, at, CallResult::Looked { response, kept });
             }
             Event::Denied { instance, call, request, reason } => {
                 let said = reason.strip_prefix("denied: ").map_or_else(|| reason.clone(), str::to_owned);
-                self.heard(&instance, call, request, at, Heard::Denied(said));
+                self.heard(&instance, call, request, at, CallResult::Denied(said));
             }
             Event::Unchanged { instance, call, request } => {
-                self.heard(&instance, call, request, at, Heard::Unchanged);
+                self.heard(&instance, call, request, at, CallResult::Unchanged);
             }
             Event::Deferred { instance, call, request, jail, kept } => {
-                self.heard(&instance, call, request.clone(), at, Heard::Deferred);
-                self.stack.push(Entry { instance, call, record: seq, request, jail, kept, what: What::Deferred });
+                self.heard(&instance, call, request.clone(), at, CallResult::Deferred);
+                self.stack.push(StackEntry {
+                    instance,
+                    call,
+                    record: seq,
+                    request,
+                    jail,
+                    kept,
+                    what: StackEntryKind::Deferred,
+                });
             }
             Event::Intended { instance, call, request, prior, diff, jail, undoes, kept } => {
                 if undoes.is_none() {
-                    self.heard(&instance, call, request.clone(), at, Heard::InDoubt);
+                    self.heard(&instance, call, request.clone(), at, CallResult::InDoubt);
                 }
                 let past = self.numbered(&instance, call);
                 if undoes.is_some() {
                     past.inverse = past.inverse.max(call);
                 }
                 let is_undo = undoes.is_some_and(|call| !self.made(&instance, call).is_some_and(|made| made.is_undo));
-                let made = Made { prior, diff, undoes, is_undo, response: None, resolved: None };
-                let what = What::Change(Box::new(made));
-                self.stack.push(Entry { instance, call, record: seq, request, jail, kept, what });
+                let made = SentChange { prior, diff, undoes, is_undo, response: None, resolved: None };
+                let what = StackEntryKind::Change(Box::new(made));
+                self.stack.push(StackEntry { instance, call, record: seq, request, jail, kept, what });
             }
             Event::Changed { instance, call, response, .. } => self.came_back(&instance, call, at, response),
             Event::Resolved { instance, call, done: true, .. } => {
@@ -471,7 +479,7 @@ impl History {
                 past.taken_back = Some(seq);
                 past.ended = None;
                 past.started = None;
-                past.tape = Tape::default();
+                past.call_log = CallLog::default();
             }
             Event::Baseline { instance, key, value } => {
                 self.baselines.entry((instance.to_string(), key)).or_insert(value);
@@ -489,7 +497,7 @@ impl History {
             Event::Receipt { instance, receipt } => self.receipts.push((instance, receipt)),
             Event::Secret { name, kept, .. } => self.secrets.push((name, kept)),
             Event::Diverged { instance, .. } => {
-                self.past.entry(instance).or_default().tape = Tape::default();
+                self.past.entry(instance).or_default().call_log = CallLog::default();
             }
             Event::Confirmed { .. }
             | Event::Abandoned { .. }
@@ -518,33 +526,33 @@ impl History {
         Ok(())
     }
 
-    fn numbered(&mut self, instance: &Instance, call: u32) -> &mut Past {
+    fn numbered(&mut self, instance: &Instance, call: u32) -> &mut InstanceHistory {
         let past = self.past.entry(instance.clone()).or_default();
         past.calls = past.calls.max(call);
         past
     }
 
-    fn heard(&mut self, instance: &Instance, call: u32, request: Request, at: u64, what: Heard) {
-        let tape = &mut self.numbered(instance, call).tape.0;
+    fn heard(&mut self, instance: &Instance, call: u32, request: Request, at: u64, what: CallResult) {
+        let call_log = &mut self.numbered(instance, call).call_log.0;
         // What was deferred is asked once and carried out later, under the same number: the guest heard that it waits.
-        let waits = tape.get(&call).is_some_and(|taped| taped.what == Heard::Deferred);
+        let waits = call_log.get(&call).is_some_and(|recorded| recorded.what == CallResult::Deferred);
         if !waits {
             // After a crash it is asked again, and whatever came after it is, too, if at all.
-            if tape.contains_key(&call) {
-                tape.retain(|known, _| *known < call);
+            if call_log.contains_key(&call) {
+                call_log.retain(|known, _| *known < call);
             }
-            tape.insert(call, Box::new(Taped { request, at, what }));
+            call_log.insert(call, Box::new(RecordedCall { request, at, what }));
         }
     }
 
     fn came_back(&mut self, instance: &Instance, call: u32, at: u64, response: Response) {
         let past = self.past.entry(instance.clone()).or_default();
         past.changed |= crate::state::may_have_changed(&response);
-        if let Some(taped) = past.tape.0.get_mut(&call)
-            && taped.what == Heard::InDoubt
+        if let Some(recorded) = past.call_log.0.get_mut(&call)
+            && recorded.what == CallResult::InDoubt
         {
-            taped.at = at;
-            taped.what = Heard::Changed(response.clone());
+            recorded.at = at;
+            recorded.what = CallResult::Changed(response.clone());
         }
         if let Some(made) = self.made(instance, call) {
             made.response = Some(response);
@@ -553,20 +561,20 @@ impl History {
 
     /// Forgets a change that left the process and was not carried out: it may be intended again under the same number.
     fn never_was(&mut self, instance: &Instance, call: u32) {
-        let is_it = |entry: &Entry| entry.made().is_some() && entry.call == call && entry.instance == *instance;
+        let is_it = |entry: &StackEntry| entry.made().is_some() && entry.call == call && entry.instance == *instance;
         if let Some(place) = self.stack.iter().rposition(is_it) {
             self.stack.remove(place);
         }
-        let tape = &mut self.past.entry(instance.clone()).or_default().tape.0;
-        if tape.get(&call).is_some_and(|taped| taped.what == Heard::InDoubt) {
-            tape.remove(&call);
+        let call_log = &mut self.past.entry(instance.clone()).or_default().call_log.0;
+        if call_log.get(&call).is_some_and(|recorded| recorded.what == CallResult::InDoubt) {
+            call_log.remove(&call);
         }
     }
 
-    fn made(&mut self, instance: &Instance, call: u32) -> Option<&mut Made> {
+    fn made(&mut self, instance: &Instance, call: u32) -> Option<&mut SentChange> {
         self.stack.iter_mut().rev().find_map(|entry| match &mut entry.what {
-            What::Change(made) if entry.call == call && entry.instance == *instance => Some(made.as_mut()),
-            What::Change(_) | What::Deferred => None,
+            StackEntryKind::Change(made) if entry.call == call && entry.instance == *instance => Some(made.as_mut()),
+            StackEntryKind::Change(_) | StackEntryKind::Deferred => None,
         })
     }
 }

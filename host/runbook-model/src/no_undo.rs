@@ -1,6 +1,8 @@
 //! Tells before a change is made that an undo won't be able to revert it.
 
-use crate::call::{Act, Change, FileKind, FilePrior, FileWant, FilesAct, KubeAct, PodUndo, Prior, SshAct, Undo};
+use crate::call::{
+    Change, FileKind, FilePrior, FileWant, FilesWrite, KubeWrite, PodUndo, Prior, SshWrite, Undo, WriteOp,
+};
 use crate::undo_kube::{self, Conflict};
 
 /// Returns the warning for a plan, if the change can't be undone. `is_measured` is false for a prior that the plan has made up from earlier
@@ -11,40 +13,41 @@ pub fn warning(change: &Change, prior: &Prior, is_measured: bool) -> Option<Stri
     if change.effect.undo_check.as_ref().is_some_and(|check| check.loses.is_some()) {
         return Some("an undo won't bring everything back".to_owned());
     }
-    match (&change.act, prior) {
-        (Act::Files(act), Prior::File(prior)) => never(&lost(act, prior, is_measured)?),
-        (Act::Ssh(SshAct::Run { undo, .. } | SshAct::Http { undo, .. }), _) => match undo {
+    match (&change.op, prior) {
+        (WriteOp::Files(op), Prior::File(prior)) => never(&lost(op, prior, is_measured)?),
+        (WriteOp::Ssh(SshWrite::Run { undo, .. } | SshWrite::Http { undo, .. }), _) => match undo {
             Undo::Irreversible(consequence) => never(consequence),
             Undo::ByHand(_) => Some(BY_HAND.to_owned()),
             _ => None,
         },
-        (Act::Kube(KubeAct::Exec { undo, .. }), _) => match undo {
+        (WriteOp::Kube(KubeWrite::Exec { undo, .. }), _) => match undo {
             PodUndo::Irreversible(consequence) => never(consequence),
             PodUndo::ByHand(_) => Some(BY_HAND.to_owned()),
             _ => None,
         },
-        (Act::Kube(KubeAct::CopyIn { path, .. }), Prior::PodFile { sha256: Some(_), content: None }) => {
+        (WriteOp::Kube(KubeWrite::CopyIn { path, .. }), Prior::PodFile { sha256: Some(_), content: None }) => {
             never(&too_large(path))
         }
-        (Act::Kube(act @ KubeAct::Delete { .. }), Prior::Object { .. }) => match undo_kube::take_back(act, prior, None)
-        {
-            Err(Conflict::Irreversible(consequence)) => never(&consequence),
-            _ => None,
-        },
+        (WriteOp::Kube(op @ KubeWrite::Delete { .. }), Prior::Object { .. }) => {
+            match undo_kube::take_back(op, prior, None) {
+                Err(Conflict::Irreversible(consequence)) => never(&consequence),
+                _ => None,
+            }
+        }
         _ => None,
     }
 }
 
 /// Says why no copy is kept of what a change of files removes or overwrites.
-fn lost(act: &FilesAct, prior: &FilePrior, is_measured: bool) -> Option<String> {
+fn lost(op: &FilesWrite, prior: &FilePrior, is_measured: bool) -> Option<String> {
     let stat = prior.stat.as_ref()?;
     let keeps_content = prior.sha256.is_some() && prior.sha256 == prior.wanted_sha256;
     match stat.kind {
-        FileKind::File if stat.size > FilePrior::KEEP && !keeps_content => Some(too_large(&act.path)),
-        FileKind::Directory if act.want == FileWant::Absent && prior.content.is_none() && is_measured => {
-            Some(too_large(&act.path))
+        FileKind::File if stat.size > FilePrior::KEEP && !keeps_content => Some(too_large(&op.path)),
+        FileKind::Directory if op.want == FileWant::Absent && prior.content.is_none() && is_measured => {
+            Some(too_large(&op.path))
         }
-        FileKind::Other => Some(format!("{} is a device, socket or pipe", act.path)),
+        FileKind::Other => Some(format!("{} is a device, socket or pipe", op.path)),
         FileKind::File | FileKind::Directory | FileKind::Link => None,
     }
 }

@@ -11,19 +11,18 @@ mod objects;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::call::{
-    Act, Answer, CallError, Change, Command, Content, FilePrior, FileWant, KubeLook, Look, Prior, Response, SshAct,
-    SshLook, Target,
+    Answer, CallError, Change, Command, Content, FilePrior, FileWant, KubeRead, Prior, ReadOp, Response, SshRead,
+    SshWrite, Target, WriteOp,
 };
 use crate::delta::sha256;
 use crate::facet::{self, Facet};
-
 use files::Node;
 pub(crate) use objects::PLANNED;
 use objects::{Key, Object};
 
 /// What the overlay knows about an observation.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Seen {
+pub enum OverlayRead {
     /// It has the answer.
     Answer(Response),
     /// It knows nothing of it: ask the world.
@@ -34,7 +33,7 @@ pub enum Seen {
 
 /// How sure it is that a planned change will be made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Sure {
+pub enum Certainty {
     /// It will be.
     Certain,
     /// Unless it is so already: afterwards it is so.
@@ -132,15 +131,15 @@ impl Overlay {
     }
 
     /// What a machine is, no command changes that does not say so.
-    fn facts(&self, target: &Target) -> Seen {
-        let reads = facet::reads(target, &Look::Ssh(SshLook::Facts));
+    fn facts(&self, target: &Target) -> OverlayRead {
+        let reads = facet::reads(target, &ReadOp::Ssh(SshRead::Facts));
         let named = |entry: &&At<Altered>| {
             entry.what.facet.part.is_some() && reads.iter().any(|read| read.overlaps(&entry.what.facet))
         };
         let step = self
             .creator(target)
             .or_else(|| self.unknown.iter().rev().find(named).map(|entry| entry.what.step.as_str()));
-        step.map_or(Seen::Through, unknown)
+        step.map_or(OverlayRead::Through, unknown)
     }
 
     /// A step did not say all that it will do: whatever it may alter on these targets is unknown until it has run.
@@ -200,19 +199,19 @@ impl Overlay {
     }
 
     /// Answers an observation, as far as planned changes decide it.
-    pub fn look(&self, target: &Target, look: &Look) -> Seen {
-        match look {
-            Look::Files(files) => self.file_look(target, files),
-            Look::Kube(KubeLook::Exec { pod, .. } | KubeLook::CopyOut { pod, .. } | KubeLook::Logs { pod, .. }) => {
-                self.pod_altered(target, pod).map_or(Seen::Through, unknown)
+    pub fn read(&self, target: &Target, read: &ReadOp) -> OverlayRead {
+        match read {
+            ReadOp::Files(files) => self.file_look(target, files),
+            ReadOp::Kube(KubeRead::Exec { pod, .. } | KubeRead::CopyOut { pod, .. } | KubeRead::Logs { pod, .. }) => {
+                self.pod_altered(target, pod).map_or(OverlayRead::Through, unknown)
             }
             // The change that it stands before is looked at by itself, and what was planned before may be what that needs.
-            Look::Kube(KubeLook::Check { .. }) => Seen::Answer(Ok(Answer::Unit)),
-            Look::Kube(KubeLook::Namespace { .. }) => Seen::Through,
-            Look::Kube(kube) => self.kube_look(target, kube),
-            Look::Ssh(SshLook::Observe { commands }) => self.commands(target, commands),
-            Look::Ssh(SshLook::Facts) => self.facts(target),
-            Look::Ssh(_) => self.disturbed(&facet::reads(target, look), 0).map_or(Seen::Through, unknown),
+            ReadOp::Kube(KubeRead::Check { .. }) => OverlayRead::Answer(Ok(Answer::Unit)),
+            ReadOp::Kube(KubeRead::Namespace { .. }) => OverlayRead::Through,
+            ReadOp::Kube(kube) => self.kube_look(target, kube),
+            ReadOp::Ssh(SshRead::Observe { commands }) => self.commands(target, commands),
+            ReadOp::Ssh(SshRead::Facts) => self.facts(target),
+            ReadOp::Ssh(_) => self.disturbed(&facet::reads(target, read), 0).map_or(OverlayRead::Through, unknown),
         }
     }
 
@@ -220,18 +219,18 @@ impl Overlay {
     pub fn prior(
         &self,
         target: &Target,
-        act: &Act,
+        op: &WriteOp,
         wanted: impl Fn(&Content) -> String,
     ) -> Option<Result<Prior, CallError>> {
-        match act {
-            Act::Files(act) => self.file_prior(target, act, wanted).map(|prior| prior.map(Prior::File)),
-            Act::Kube(act) => self.kube_prior(target, act),
-            Act::Ssh(SshAct::Run { done_when: Some(command), .. }) => {
+        match op {
+            WriteOp::Files(op) => self.file_prior(target, op, wanted).map(|prior| prior.map(Prior::File)),
+            WriteOp::Kube(op) => self.kube_prior(target, op),
+            WriteOp::Ssh(SshWrite::Run { done_when: Some(command), .. }) => {
                 let holds = self.guard(target, command)?;
                 Some(holds.map(Prior::DoneWhen).map_err(|step| unknown_error(&step)))
             }
             // Nothing keeps these from being made, also on a machine that is not there yet.
-            Act::Ssh(_) => self.altered(&[Facet::all(target)], 0).map(|_| Ok(Prior::None)),
+            WriteOp::Ssh(_) => self.altered(&[Facet::all(target)], 0).map(|_| Ok(Prior::None)),
         }
     }
 
@@ -240,62 +239,64 @@ impl Overlay {
     /// # Errors
     ///
     /// [`CallError::Unknown`], where a planned command may decide whether the change can be made.
-    pub fn beside(&self, target: &Target, act: &Act, prior: Prior) -> Result<Prior, CallError> {
-        match (act, prior) {
-            (Act::Files(act), Prior::File(prior)) => self.file_beside(target, act, prior).map(Prior::File),
+    pub fn beside(&self, target: &Target, op: &WriteOp, prior: Prior) -> Result<Prior, CallError> {
+        match (op, prior) {
+            (WriteOp::Files(op), Prior::File(prior)) => self.file_beside(target, op, prior).map(Prior::File),
             (_, prior) => Ok(prior),
         }
     }
 
-    /// Remembers a planned change. `prior`: what it would meet; unless that is [`Sure::Certain`], what [`unseen`] gives.
-    pub fn record(&mut self, step: &str, target: &Target, change: &Change, prior: &Prior, sure: Sure) {
+    /// Remembers a planned change. `prior`: what it would meet; unless that is [`Certainty::Certain`], what [`unseen`] gives.
+    pub fn record(&mut self, step: &str, target: &Target, change: &Change, prior: &Prior, sure: Certainty) {
         for part in &change.effect.alters {
             self.alter(Facet::part(target, part), step);
         }
-        match &change.act {
-            Act::Ssh(act) => {
+        match &change.op {
+            WriteOp::Ssh(op) => {
                 if change.effect.alters.is_empty() {
                     self.cover(target, step);
                 }
-                if let SshAct::Run { done_when: Some(command), .. } = act {
+                if let SshWrite::Run { done_when: Some(command), .. } = op {
                     // What shows that it was done, it must have altered.
                     if let Some(path) = guards::tested(command) {
                         self.alter(Facet::path(target, path), step);
                     }
-                    if sure != Sure::Perhaps {
+                    if sure != Certainty::Perhaps {
                         let at = self.next();
                         self.holds.push(At { at, what: (target.clone(), command.as_ref().clone()) });
                     }
                 }
             }
-            Act::Files(act) => {
-                self.soil(Facet::path(target, &act.path), step);
-                if self.lies_beyond(target, &act.path) {
+            WriteOp::Files(op) => {
+                self.soil(Facet::path(target, &op.path), step);
+                if self.lies_beyond(target, &op.path) {
                     // Wherever that link leads.
                     self.alter(Facet::path(target, "/"), step);
                 }
                 let nothing = FilePrior::default();
                 let prior = if let Prior::File(prior) = prior { prior } else { &nothing };
-                if prior.stat.is_some() || !matches!(act.want, FileWant::Directory { .. }) {
+                if prior.stat.is_some() || !matches!(op.want, FileWant::Directory { .. }) {
                     self.changed.insert(target.clone());
                 }
                 match sure {
-                    Sure::Perhaps => self.alter(Facet::path(target, &act.path), step),
-                    Sure::Certain | Sure::UnlessSo => self.record_file(target, act, prior, sure == Sure::Certain),
+                    Certainty::Perhaps => self.alter(Facet::path(target, &op.path), step),
+                    Certainty::Certain | Certainty::UnlessSo => {
+                        self.record_file(target, op, prior, sure == Certainty::Certain)
+                    }
                 }
             }
-            Act::Kube(act) => self.record_object(target, act, prior, sure, step),
+            WriteOp::Kube(op) => self.record_object(target, op, prior, sure, step),
         }
     }
 
     /// Puts what was planned into an answer of the world.
-    pub fn merge(&self, target: &Target, look: &Look, response: Response) -> Response {
-        match (look, response) {
-            (Look::Files(look), response) => self.merge_files(target, look, response),
-            (Look::Kube(KubeLook::List { selector }), Ok(Answer::Objects(objects))) => {
+    pub fn merge(&self, target: &Target, read: &ReadOp, response: Response) -> Response {
+        match (read, response) {
+            (ReadOp::Files(read), response) => self.merge_files(target, read, response),
+            (ReadOp::Kube(KubeRead::List { selector }), Ok(Answer::Objects(objects))) => {
                 self.merge_objects(target, selector, objects)
             }
-            (Look::Ssh(SshLook::Observe { commands }), Ok(Answer::Outputs(outputs))) => {
+            (ReadOp::Ssh(SshRead::Observe { commands }), Ok(Answer::Outputs(outputs))) => {
                 Ok(Answer::Outputs(self.merge_outputs(target, commands, outputs)))
             }
             (_, response) => response,
@@ -307,17 +308,17 @@ fn unknown_error(step: &str) -> CallError {
     CallError::Unknown(format!("cannot be looked at before {step}"))
 }
 
-fn unknown(step: &str) -> Seen {
-    Seen::Answer(Err(unknown_error(step)))
+fn unknown(step: &str) -> OverlayRead {
+    OverlayRead::Answer(Err(unknown_error(step)))
 }
 
 /// The prior of a change whose target nobody can look at yet. `wanted` gives the SHA-256 of a content with its secrets.
-pub fn unseen(act: &Act, wanted: impl Fn(&Content) -> String) -> Prior {
-    match act {
-        Act::Files(act) => {
-            Prior::File(FilePrior { wanted_sha256: files::wanted_sha256(&act.want, wanted), ..FilePrior::default() })
+pub fn unseen(op: &WriteOp, wanted: impl Fn(&Content) -> String) -> Prior {
+    match op {
+        WriteOp::Files(op) => {
+            Prior::File(FilePrior { wanted_sha256: files::wanted_sha256(&op.want, wanted), ..FilePrior::default() })
         }
-        Act::Ssh(_) | Act::Kube(_) => Prior::None,
+        WriteOp::Ssh(_) | WriteOp::Kube(_) => Prior::None,
     }
 }
 

@@ -6,7 +6,7 @@ use crate::call::{Answer, CallError, Outcome, Response, Verdict};
 use crate::event::{Event, Instance, RunOutcome, Settlement};
 
 /// A call of an instance: its number counts on through all attempts.
-pub type Call = (Instance, u32);
+pub type CallId = (Instance, u32);
 
 /// Where a run is.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -18,13 +18,13 @@ pub struct State {
     /// The steps at work.
     open: BTreeSet<Instance>,
     /// Changes that left the process and have not come back.
-    in_flight: BTreeSet<Call>,
+    in_flight: BTreeSet<CallId>,
     /// Of those, the ones that only a person can settle.
-    unclear: BTreeSet<Call>,
+    unclear: BTreeSet<CallId>,
     /// Changes that were carried out and not taken back.
-    in_effect: BTreeSet<Call>,
+    in_effect: BTreeSet<CallId>,
     /// Changes that wait for their timing; they may outlive their step.
-    deferred: BTreeSet<Call>,
+    deferred: BTreeSet<CallId>,
     /// Blocks that were entered and not left.
     blocks: BTreeSet<String>,
     /// The instances of which something is being taken back.
@@ -53,17 +53,17 @@ impl State {
     }
 
     /// The changes in doubt: each left the process, and its result is not known.
-    pub fn in_doubt(&self) -> impl Iterator<Item = &Call> {
+    pub fn in_doubt(&self) -> impl Iterator<Item = &CallId> {
         self.in_flight.iter()
     }
 
     /// Whether nobody but a person can say what became of this call.
-    pub fn is_unclear(&self, call: &Call) -> bool {
+    pub fn is_unclear(&self, call: &CallId) -> bool {
         self.unclear.contains(call)
     }
 
     /// The changes that wait for their time.
-    pub fn deferred(&self) -> impl Iterator<Item = &Call> {
+    pub fn deferred(&self) -> impl Iterator<Item = &CallId> {
         self.deferred.iter()
     }
 
@@ -73,17 +73,17 @@ impl State {
     }
 
     /// Whether this change is in effect: carried out, and not taken back.
-    pub fn is_in_effect(&self, call: &Call) -> bool {
+    pub fn is_in_effect(&self, call: &CallId) -> bool {
         self.in_effect.contains(call)
     }
 
     /// Whether a part of this change still waits for its time.
-    pub fn is_deferred(&self, call: &Call) -> bool {
+    pub fn is_deferred(&self, call: &CallId) -> bool {
         self.deferred.contains(call)
     }
 
     /// Whether this change left the process and its result is not known.
-    pub fn is_in_doubt(&self, call: &Call) -> bool {
+    pub fn is_in_doubt(&self, call: &CallId) -> bool {
         self.in_flight.contains(call)
     }
 
@@ -247,7 +247,7 @@ impl State {
         Ok(())
     }
 
-    fn intended(&mut self, call: Call, undoes: Option<u32>) -> Result<(), String> {
+    fn intended(&mut self, call: CallId, undoes: Option<u32>) -> Result<(), String> {
         match undoes {
             Some(undone) if !self.in_effect.contains(&(call.0.clone(), undone)) => {
                 return Err(format!("call {undone} of {} is not in effect: it cannot be taken back", call.0));
@@ -266,7 +266,7 @@ impl State {
         Err(format!("call {call} of {instance} was not in flight"))
     }
 
-    fn came_back(&mut self, instance: &Instance, call: u32) -> Result<Call, String> {
+    fn came_back(&mut self, instance: &Instance, call: u32) -> Result<CallId, String> {
         self.is_flying(instance, call)?;
         let call = (instance.clone(), call);
         self.in_flight.remove(&call);

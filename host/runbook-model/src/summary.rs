@@ -59,7 +59,7 @@ impl Counter {
 }
 
 /// Counts the outcomes of steps; none: the step never began.
-pub(crate) fn count(outcomes: impl IntoIterator<Item = Option<StepOutcome>>) -> Summary {
+pub fn count(outcomes: impl IntoIterator<Item = Option<StepOutcome>>) -> Summary {
     let mut summary = Summary::default();
     for outcome in outcomes {
         summary.steps += 1;

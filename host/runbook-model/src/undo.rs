@@ -6,14 +6,14 @@ pub mod attributes;
 mod check;
 mod legacy;
 
-use crate::call::{
-    Act, Attributes, Command, Content, Exit, FileKind, FilePrior, FileWant, FilesAct, Outcome, Prior, Response,
-    SourceRef, SshAct, Stat, Target, Undo,
-};
 use crate::call::{Answer, Change, Effect};
+use crate::call::{
+    Attributes, Command, Content, Exit, FileKind, FilePrior, FileWant, FilesWrite, Outcome, Prior, Response, SourceRef,
+    SshWrite, Stat, Target, Undo, WriteOp,
+};
 use crate::state::may_have_changed;
 
-pub use check::{Reading, Since, States, notes};
+pub use check::{StateComparison, StateDigests, StateReading, notes};
 
 /// What takes a change back.
 #[derive(Debug, Clone, PartialEq)]
@@ -24,14 +24,14 @@ pub enum Inverse {
     /// These changes of files, after a look whether the first path is as it was left.
     Files {
         /// One after the other. The first must succeed; those after it only where they can (parents that were made along the way).
-        acts: Vec<FilesAct>,
+        acts: Vec<FilesWrite>,
         /// What was left at the path.
-        left: Left,
+        left: ExpectedFile,
     },
     /// A command.
     Command {
         /// The command, as a change whose inverse is the original.
-        act: SshAct,
+        op: SshWrite,
         /// Must end with exit code 0 first; else nobody knows whether there is something to take back.
         only_if: Option<Command>,
         /// Must end with exit code 0 first; else there is nothing to take back.
@@ -47,7 +47,7 @@ pub enum Inverse {
 
 /// What a change of files left at its path.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Left {
+pub enum ExpectedFile {
     /// Nothing.
     Nothing,
     /// A file.
@@ -68,13 +68,15 @@ pub fn inverse(target: &Target, change: &Change, prior: &Prior, response: &Respo
     if !may_have_changed(response) {
         return Inverse::Nothing("nothing was changed".to_owned());
     }
-    match (&change.act, prior) {
-        (Act::Files(act), Prior::File(prior)) => files(target, act, prior),
-        (Act::Files(act), _) => Inverse::ByHand(format!("look at {}: what was there before is not known", act.path)),
-        (Act::Kube(_), _) => Inverse::Kube,
-        (Act::Ssh(SshAct::Reboot { .. }), _) => Inverse::Nothing("a reboot leaves nothing to take back".to_owned()),
-        (Act::Ssh(SshAct::Confirm { commit, revert, window_ms, .. }), _) => Inverse::Command {
-            act: SshAct::Confirm {
+    match (&change.op, prior) {
+        (WriteOp::Files(op), Prior::File(prior)) => files(target, op, prior),
+        (WriteOp::Files(op), _) => Inverse::ByHand(format!("look at {}: what was there before is not known", op.path)),
+        (WriteOp::Kube(_), _) => Inverse::Kube,
+        (WriteOp::Ssh(SshWrite::Reboot { .. }), _) => {
+            Inverse::Nothing("a reboot leaves nothing to take back".to_owned())
+        }
+        (WriteOp::Ssh(SshWrite::Confirm { commit, revert, window_ms, .. }), _) => Inverse::Command {
+            op: SshWrite::Confirm {
                 commit: revert.clone(),
                 revert: commit.clone(),
                 window_ms: *window_ms,
@@ -83,12 +85,12 @@ pub fn inverse(target: &Target, change: &Change, prior: &Prior, response: &Respo
             only_if: None,
             unless_undone: None,
         },
-        (Act::Ssh(SshAct::Run { pipeline, done_when, undo }), _) => {
+        (WriteOp::Ssh(SshWrite::Run { pipeline, done_when, undo }), _) => {
             let original = pipeline.first().filter(|_| pipeline.len() == 1);
             let safer = original.filter(|_| change.effect.undo_check.is_none()).and_then(|it| legacy::safer(it, undo));
             command(safer.as_ref().unwrap_or(undo), original, done_when.as_deref(), response, &change.effect)
         }
-        (Act::Ssh(SshAct::Http { request, undo: Undo::Request(back) }), _) => {
+        (WriteOp::Ssh(SshWrite::Http { request, undo: Undo::Request(back) }), _) => {
             // What a server refuses as wrong, it has not done.
             let status = match response {
                 Ok(Answer::Outcome(Outcome::Done(output))) => output.http().map(|response| response.status),
@@ -99,12 +101,12 @@ pub fn inverse(target: &Target, change: &Change, prior: &Prior, response: &Respo
             }
             let undo = Undo::Request(Box::new(request.clone()));
             Inverse::Command {
-                act: SshAct::Http { request: back.as_ref().clone(), undo },
+                op: SshWrite::Http { request: back.as_ref().clone(), undo },
                 only_if: None,
                 unless_undone: None,
             }
         }
-        (Act::Ssh(SshAct::Http { undo, .. }), _) => command(undo, None, None, response, &change.effect),
+        (WriteOp::Ssh(SshWrite::Http { undo, .. }), _) => command(undo, None, None, response, &change.effect),
     }
 }
 
@@ -135,10 +137,10 @@ fn command(
                 Some(original) => Undo::Inverse { command: Box::new(original.clone()), only_if: None },
                 None => Undo::ByHand(format!("do by hand: {}", effect.summary)),
             };
-            let act = SshAct::Run { pipeline: vec![command.as_ref().clone()], done_when: None, undo: again };
+            let op = SshWrite::Run { pipeline: vec![command.as_ref().clone()], done_when: None, undo: again };
             // A command that failed may have done nothing: what says that it is done says so, too.
             let unless_undone = done_when.filter(|_| !ended_well(response) && only_if.is_none()).cloned();
-            Inverse::Command { act, only_if: only_if.as_deref().cloned(), unless_undone }
+            Inverse::Command { op, only_if: only_if.as_deref().cloned(), unless_undone }
         }
     }
 }
@@ -159,24 +161,24 @@ fn ended_well(response: &Response) -> bool {
     }
 }
 
-fn files(target: &Target, act: &FilesAct, prior: &FilePrior) -> Inverse {
-    let path = &act.path;
-    let left = match (&act.want, &prior.wanted_sha256) {
+fn files(target: &Target, op: &FilesWrite, prior: &FilePrior) -> Inverse {
+    let path = &op.path;
+    let left = match (&op.want, &prior.wanted_sha256) {
         (FileWant::File { attributes, .. }, Some(sha256)) => {
             let before = prior.stat.as_ref().filter(|stat| stat.kind == FileKind::File).map(|stat| stat.mode);
-            Left::File { sha256: sha256.clone(), mode: attributes.mode.or(before) }
+            ExpectedFile::File { sha256: sha256.clone(), mode: attributes.mode.or(before) }
         }
         (FileWant::File { .. }, None) => {
             return Inverse::ByHand(format!("look at {path}: what was written there is not known any more"));
         }
-        (FileWant::Directory { .. } | FileWant::Tree { .. }, _) => Left::Directory,
-        (FileWant::Link { target }, _) => Left::Link(target.clone()),
-        (FileWant::Absent | FileWant::AbsentIfEmpty, _) => Left::Nothing,
+        (FileWant::Directory { .. } | FileWant::Tree { .. }, _) => ExpectedFile::Directory,
+        (FileWant::Link { target }, _) => ExpectedFile::Link(target.clone()),
+        (FileWant::Absent | FileWant::AbsentIfEmpty, _) => ExpectedFile::Nothing,
     };
     let acts = match &prior.stat {
-        None => removal(act, prior),
-        Some(stat) => vec![match restored(target, act, prior, stat) {
-            Ok(want) => FilesAct { path: path.clone(), want },
+        None => removal(op, prior),
+        Some(stat) => vec![match restored(target, op, prior, stat) {
+            Ok(want) => FilesWrite { path: path.clone(), want },
             Err(by_hand) => return Inverse::ByHand(by_hand),
         }],
     };
@@ -184,9 +186,9 @@ fn files(target: &Target, act: &FilesAct, prior: &FilePrior) -> Inverse {
 }
 
 /// Takes away what was made where nothing was.
-fn removal(act: &FilesAct, prior: &FilePrior) -> Vec<FilesAct> {
+fn removal(op: &FilesWrite, prior: &FilePrior) -> Vec<FilesWrite> {
     let mut acts = Vec::new();
-    let want = match &act.want {
+    let want = match &op.want {
         FileWant::Directory { .. } => FileWant::AbsentIfEmpty,
         FileWant::File { .. }
         | FileWant::Tree { .. }
@@ -194,19 +196,19 @@ fn removal(act: &FilesAct, prior: &FilePrior) -> Vec<FilesAct> {
         | FileWant::Absent
         | FileWant::AbsentIfEmpty => FileWant::Absent,
     };
-    acts.push(FilesAct { path: act.path.clone(), want });
-    let mut above = act.path.trim_end_matches('/');
+    acts.push(FilesWrite { path: op.path.clone(), want });
+    let mut above = op.path.trim_end_matches('/');
     for _ in 0..prior.missing_parents {
         let Some((parent, _)) = above.rsplit_once('/').filter(|(parent, _)| !parent.is_empty()) else { break };
-        acts.push(FilesAct { path: parent.to_owned(), want: FileWant::AbsentIfEmpty });
+        acts.push(FilesWrite { path: parent.to_owned(), want: FileWant::AbsentIfEmpty });
         above = parent;
     }
     acts
 }
 
 /// What was there before; else what a person has to do.
-fn restored(target: &Target, act: &FilesAct, prior: &FilePrior, stat: &Stat) -> Result<FileWant, String> {
-    let path = &act.path;
+fn restored(target: &Target, op: &FilesWrite, prior: &FilePrior, stat: &Stat) -> Result<FileWant, String> {
+    let path = &op.path;
     let attributes =
         Attributes { mode: Some(stat.mode), owner: Some(stat.owner.clone()), group: Some(stat.group.clone()) };
     match stat.kind {
@@ -234,7 +236,7 @@ fn restored(target: &Target, act: &FilesAct, prior: &FilePrior, stat: &Stat) -> 
             Some(target) => Ok(FileWant::Link { target: target.clone() }),
             None => Err(format!("put the link {path} back: where it pointed is not known")),
         },
-        FileKind::Directory => match (&act.want, &prior.content) {
+        FileKind::Directory => match (&op.want, &prior.content) {
             (FileWant::AbsentIfEmpty, _) | (FileWant::Directory { .. }, _) => Ok(FileWant::Directory { attributes }),
             (_, Some(archive)) => Ok(FileWant::Tree { archive: archive.clone() }),
             (_, None) => Err(format!("put the directory {path} back from a backup: it was too large to be kept")),
@@ -245,7 +247,7 @@ fn restored(target: &Target, act: &FilesAct, prior: &FilePrior, stat: &Stat) -> 
 
 /// What is at the path of a change, as against what it left there.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Now {
+pub enum FileStatus {
     /// What was left.
     AsLeft,
     /// What is to be put back is there already.
@@ -255,7 +257,7 @@ pub enum Now {
 }
 
 /// Compares what is at a path with what was left there, and with what the undo wants there.
-pub fn compare(left: &Left, undo: &FilesAct, now: &FilePrior) -> Now {
+pub fn compare(left: &ExpectedFile, undo: &FilesWrite, now: &FilePrior) -> FileStatus {
     let has = |attributes: &Attributes, stat: &Stat| {
         let is = |wanted: &Option<String>, found: &String| wanted.as_ref().is_none_or(|wanted| wanted == found);
         attributes.mode.is_none_or(|mode| mode == stat.mode)
@@ -273,32 +275,32 @@ pub fn compare(left: &Left, undo: &FilesAct, now: &FilePrior) -> Now {
         (FileWant::File { .. } | FileWant::Link { .. } | FileWant::Directory { .. }, None) => false,
     };
     let as_left = match (left, &now.stat) {
-        (Left::Nothing, stat) => stat.is_none(),
-        (Left::File { sha256, mode }, Some(stat)) => {
+        (ExpectedFile::Nothing, stat) => stat.is_none(),
+        (ExpectedFile::File { sha256, mode }, Some(stat)) => {
             stat.kind == FileKind::File
                 && now.sha256.as_ref() == Some(sha256)
                 && mode.is_none_or(|mode| mode == stat.mode)
         }
-        (Left::Directory, Some(stat)) => stat.kind == FileKind::Directory,
-        (Left::Link(target), Some(stat)) => stat.link_target.as_ref() == Some(target),
-        (Left::File { .. } | Left::Directory | Left::Link(_), None) => false,
+        (ExpectedFile::Directory, Some(stat)) => stat.kind == FileKind::Directory,
+        (ExpectedFile::Link(target), Some(stat)) => stat.link_target.as_ref() == Some(target),
+        (ExpectedFile::File { .. } | ExpectedFile::Directory | ExpectedFile::Link(_), None) => false,
     };
     match (back, as_left) {
-        (true, _) => Now::Back,
-        (false, true) => Now::AsLeft,
-        (false, false) => Now::Other(conflict(left, &undo.path, now)),
+        (true, _) => FileStatus::Back,
+        (false, true) => FileStatus::AsLeft,
+        (false, false) => FileStatus::Other(conflict(left, &undo.path, now)),
     }
 }
 
-fn conflict(left: &Left, path: &str, now: &FilePrior) -> String {
+fn conflict(left: &ExpectedFile, path: &str, now: &FilePrior) -> String {
     let was = match left {
-        Left::Nothing => "nothing was left".to_owned(),
-        Left::File { sha256, mode: Some(mode) } => {
+        ExpectedFile::Nothing => "nothing was left".to_owned(),
+        ExpectedFile::File { sha256, mode: Some(mode) } => {
             format!("a file of mode {mode:04o} was left, SHA-256 {}", short(sha256))
         }
-        Left::File { sha256, mode: None } => format!("a file was left, SHA-256 {}", short(sha256)),
-        Left::Directory => "a directory was left".to_owned(),
-        Left::Link(target) => format!("a link to {target} was left"),
+        ExpectedFile::File { sha256, mode: None } => format!("a file was left, SHA-256 {}", short(sha256)),
+        ExpectedFile::Directory => "a directory was left".to_owned(),
+        ExpectedFile::Link(target) => format!("a link to {target} was left"),
     };
     let is = match &now.stat {
         None => "nothing is there now".to_owned(),

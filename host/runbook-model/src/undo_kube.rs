@@ -6,7 +6,7 @@
 use serde_json::{Value, json};
 
 use crate::call::{
-    Condition, DeleteOptions, FilePrior, KubeAct, KubeLook, ObjectRef, PatchType, PodUndo, Prior, SourceRef,
+    Condition, DeleteOptions, FilePrior, KubeRead, KubeWrite, ObjectRef, PatchType, PodUndo, Prior, SourceRef,
 };
 use crate::delta::{comparable, comparable_part};
 use crate::grant::holds_data;
@@ -69,16 +69,16 @@ fn listed(fields: &[Field]) -> String {
 /// # Errors
 ///
 /// Why it is not, or not now.
-pub fn take_back(act: &KubeAct, prior: &Prior, current: Option<&Value>) -> Result<Vec<KubeAct>, Conflict> {
-    match act {
-        KubeAct::Apply { manifest, .. } => {
+pub fn take_back(op: &KubeWrite, prior: &Prior, current: Option<&Value>) -> Result<Vec<KubeWrite>, Conflict> {
+    match op {
+        KubeWrite::Apply { manifest, .. } => {
             let object = ObjectRef::of(manifest).map_err(Conflict::Unrecorded)?;
             match recorded(prior, &object)? {
                 (None, would) => created(&object, manifest, would, current),
                 (Some(live), would) => {
                     let mut acts = altered(&object, None, live, would, current)?;
                     // A forced apply has taken fields from their managers.
-                    if let ([KubeAct::Patch { patch, .. }], Some(managers)) =
+                    if let ([KubeWrite::Patch { patch, .. }], Some(managers)) =
                         (acts.as_mut_slice(), former_managers(live, would, current))
                     {
                         patch["metadata"]["managedFields"] = managers;
@@ -87,20 +87,20 @@ pub fn take_back(act: &KubeAct, prior: &Prior, current: Option<&Value>) -> Resul
                 }
             }
         }
-        KubeAct::Patch { object, subresource, .. } => match recorded(prior, object)? {
+        KubeWrite::Patch { object, subresource, .. } => match recorded(prior, object)? {
             (None, _) => Err(Conflict::Unrecorded(object.to_string())),
             (Some(live), would) => altered(object, subresource.as_ref(), live, would, current),
         },
-        KubeAct::Scale { object, .. } => match recorded(prior, object)? {
+        KubeWrite::Scale { object, .. } => match recorded(prior, object)? {
             (None, _) => Err(Conflict::Unrecorded(object.to_string())),
             (Some(live), would) => scaled(object, live, would, current),
         },
-        KubeAct::Delete { object, .. } | KubeAct::Evict { pod: object, .. } => match recorded(prior, object)? {
+        KubeWrite::Delete { object, .. } | KubeWrite::Evict { pod: object, .. } => match recorded(prior, object)? {
             (None, _) => Ok(Vec::new()),
             (Some(live), _) => deleted(object, live, current),
         },
-        KubeAct::Exec { pod, container, undo, .. } => match undo {
-            PodUndo::Inverse(argv) => Ok(vec![KubeAct::Exec {
+        KubeWrite::Exec { pod, container, undo, .. } => match undo {
+            PodUndo::Inverse(argv) => Ok(vec![KubeWrite::Exec {
                 pod: pod.clone(),
                 container: container.clone(),
                 argv: argv.clone(),
@@ -112,8 +112,8 @@ pub fn take_back(act: &KubeAct, prior: &Prior, current: Option<&Value>) -> Resul
             PodUndo::Irreversible(consequence) => Err(Conflict::Irreversible(consequence.clone())),
             PodUndo::ByHand(what) => Err(Conflict::ByHand(what.clone())),
         },
-        KubeAct::CopyIn { pod, container, source, path } => copied(pod, container.as_ref(), source, path, prior),
-        KubeAct::PutBack { path, .. } => {
+        KubeWrite::CopyIn { pod, container, source, path } => copied(pod, container.as_ref(), source, path, prior),
+        KubeWrite::PutBack { path, .. } => {
             Err(Conflict::Irreversible(format!("{path} was put back by an undo, and undos are not taken back")))
         }
     }
@@ -121,16 +121,18 @@ pub fn take_back(act: &KubeAct, prior: &Prior, current: Option<&Value>) -> Resul
 
 /// What is waited for when a change was taken back, before an earlier one is: a pod that ran, and was made again, has to run before
 /// anything can be taken back in it.
-pub fn awaited(act: &KubeAct, prior: &Prior) -> Option<KubeLook> {
-    let (KubeAct::Delete { object, .. } | KubeAct::Evict { pod: object, .. }, Prior::Object { live: Some(live), .. }) =
-        (act, prior)
+pub fn awaited(op: &KubeWrite, prior: &Prior) -> Option<KubeRead> {
+    let (
+        KubeWrite::Delete { object, .. } | KubeWrite::Evict { pod: object, .. },
+        Prior::Object { live: Some(live), .. },
+    ) = (op, prior)
     else {
         return None;
     };
     let conditions = live.pointer("/status/conditions").and_then(Value::as_array);
     let is_ready = |c: &Value| c["type"] == "Ready" && c["status"] == "True";
     let ran = live["kind"] == "Pod" && !controlled(live) && conditions.into_iter().flatten().any(is_ready);
-    ran.then(|| KubeLook::Wait {
+    ran.then(|| KubeRead::Wait {
         object: object.clone(),
         condition: Condition::Status("Ready".to_owned(), "True".to_owned()),
         timeout_ms: STARTS_MS,
@@ -152,7 +154,7 @@ fn created(
     manifest: &Value,
     would: Option<&Value>,
     current: Option<&Value>,
-) -> Result<Vec<KubeAct>, Conflict> {
+) -> Result<Vec<KubeWrite>, Conflict> {
     let Some(current) = current.filter(|current| !leaving(current)) else { return Ok(Vec::new()) };
     let Some(would) = would else { return Err(Conflict::Unrecorded(object.to_string())) };
     // What the server filled in was not set by us, and is another in each dry run: ports, names of token volumes.
@@ -163,7 +165,7 @@ fn created(
         return Err(changed(object, fields));
     }
     let options = DeleteOptions { uid: text(current, "/metadata/uid").map(str::to_owned), ..DeleteOptions::default() };
-    Ok(vec![KubeAct::Delete { object: object.clone(), options }])
+    Ok(vec![KubeWrite::Delete { object: object.clone(), options }])
 }
 
 /// Fields of it were altered by us: these are set as they were.
@@ -173,7 +175,7 @@ fn altered(
     live: &Value,
     would: Option<&Value>,
     current: Option<&Value>,
-) -> Result<Vec<KubeAct>, Conflict> {
+) -> Result<Vec<KubeWrite>, Conflict> {
     let Some(would) = would else { return Err(Conflict::Unrecorded(object.to_string())) };
     let Some(current) = current else { return Err(gone(object, would)) };
     let mut fields = Vec::new();
@@ -191,7 +193,7 @@ fn altered(
         patch["metadata"]["resourceVersion"] = version.clone();
     }
     let subresource = subresource.cloned();
-    Ok(vec![KubeAct::Patch { object: object.clone(), patch_type: PatchType::Merge, patch, subresource }])
+    Ok(vec![KubeWrite::Patch { object: object.clone(), patch_type: PatchType::Merge, patch, subresource }])
 }
 
 /// Returns the `managedFields` that revert what a change did to them, unless it did nothing.
@@ -204,7 +206,7 @@ fn scaled(
     live: &Value,
     would: Option<&Value>,
     current: Option<&Value>,
-) -> Result<Vec<KubeAct>, Conflict> {
+) -> Result<Vec<KubeWrite>, Conflict> {
     const REPLICAS: &str = "/spec/replicas";
     let before = live.pointer(REPLICAS).and_then(Value::as_u64).and_then(|number| u32::try_from(number).ok());
     let left = would.and_then(|would| would.pointer(REPLICAS));
@@ -212,7 +214,7 @@ fn scaled(
     let Some(current) = current else { return Err(Conflict::Gone(object.clone())) };
     match current.pointer(REPLICAS) {
         Some(now) if *now == json!(before) => Ok(Vec::new()),
-        Some(now) if now == left => Ok(vec![KubeAct::Scale { object: object.clone(), replicas: before }]),
+        Some(now) if now == left => Ok(vec![KubeWrite::Scale { object: object.clone(), replicas: before }]),
         now => {
             let field =
                 Field { pointer: REPLICAS.to_owned(), left: Some(left.clone()), now: now.cloned(), hidden: false };
@@ -222,7 +224,7 @@ fn scaled(
 }
 
 /// It was deleted by us: made again, where nobody else does that and nothing was lost with it.
-fn deleted(object: &ObjectRef, live: &Value, current: Option<&Value>) -> Result<Vec<KubeAct>, Conflict> {
+fn deleted(object: &ObjectRef, live: &Value, current: Option<&Value>) -> Result<Vec<KubeWrite>, Conflict> {
     if controlled(live) {
         return Ok(Vec::new());
     }
@@ -247,7 +249,7 @@ fn deleted(object: &ObjectRef, live: &Value, current: Option<&Value>) -> Result<
                 manifest["metadata"]["managedFields"] = managers;
             }
             refuse_references(object, &manifest)?;
-            Ok(vec![KubeAct::Apply { manifest, force: true }])
+            Ok(vec![KubeWrite::Apply { manifest, force: true }])
         }
     }
 }
@@ -258,7 +260,7 @@ fn copied(
     source: &SourceRef,
     path: &str,
     prior: &Prior,
-) -> Result<Vec<KubeAct>, Conflict> {
+) -> Result<Vec<KubeWrite>, Conflict> {
     let before = match prior {
         Prior::DoneWhen(true) => return Ok(Vec::new()),
         Prior::PodFile { sha256: Some(sha256), .. } if *sha256 == source.sha256 => return Ok(Vec::new()),
@@ -274,7 +276,7 @@ fn copied(
             return Err(Conflict::Unrecorded(format!("{path} in {pod}")));
         }
     };
-    Ok(vec![KubeAct::PutBack {
+    Ok(vec![KubeWrite::PutBack {
         pod: pod.clone(),
         container: container.cloned(),
         path: path.to_owned(),

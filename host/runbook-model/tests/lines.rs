@@ -8,8 +8,8 @@ use base64::engine::general_purpose::STANDARD;
 use proptest::prelude::*;
 use runbook_model::bytes::Bytes;
 use runbook_model::call::{
-    Act, Answer, Call, CallError, Change, Command, Effect, Exit, FilesLook, KubeAct, Look, Output, Request, Response,
-    SshLook, Target,
+    Answer, Call, CallError, Change, Command, Effect, Exit, FilesRead, KubeWrite, Output, ReadOp, Request, Response,
+    SshRead, Target, WriteOp,
 };
 use runbook_model::event::{Event, Instance, Record, VERSION, Verb};
 use runbook_model::journal;
@@ -84,14 +84,14 @@ fn response() -> impl Strategy<Value = Response> {
 
 fn call() -> impl Strategy<Value = Call> {
     prop_oneof![
-        text().prop_map(|path| Call::Look(Look::Files(FilesLook::Read { path, limit: 1 }))),
+        text().prop_map(|path| Call::Read(ReadOp::Files(FilesRead::Read { path, limit: 1 }))),
         prop::collection::vec(text(), 1..3).prop_map(|argv| {
             let commands = vec![Command { argv, ..Command::default() }];
-            Call::Look(Look::Ssh(SshLook::Observe { commands }))
+            Call::Read(ReadOp::Ssh(SshRead::Observe { commands }))
         }),
         value().prop_map(|manifest| {
-            let act = Act::Kube(KubeAct::Apply { manifest, force: false });
-            Call::Change(Change { act, effect: Effect::default() })
+            let op = WriteOp::Kube(KubeWrite::Apply { manifest, force: false });
+            Call::Change(Change { op, effect: Effect::default() })
         }),
     ]
 }

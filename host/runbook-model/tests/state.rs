@@ -4,14 +4,14 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 use runbook_model::call::{
-    Answer, Call, CallError, Exit, FilesLook, Look, Outcome, Output, Prior, Request, Response, Target, Verdict,
+    Answer, Call, CallError, Exit, FilesRead, Outcome, Output, Prior, ReadOp, Request, Response, Target, Verdict,
 };
 use runbook_model::event::{BlockEnd, Diff, Event, Instance, RunOutcome, Settlement, StepOutcome, Verb};
 use runbook_model::state::State;
 use serde_json::Value;
 
 fn request() -> Request {
-    Request { target: Target::Controller, call: Call::Look(Look::Files(FilesLook::Stat { path: "/".into() })) }
+    Request { target: Target::Controller, call: Call::Read(ReadOp::Files(FilesRead::Stat { path: "/".into() })) }
 }
 
 fn instances() -> Vec<Instance> {

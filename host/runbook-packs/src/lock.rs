@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use runbook_model::consent::{self, Granted};
+use runbook_model::consent::{self, GrantedPower};
 use runbook_model::pack_source::PackSource;
 use semver::Version;
 use serde::{Deserialize, Serialize};
@@ -90,7 +90,7 @@ pub struct LockedPlugin {
     pub digest: Digest,
     /// What its owner granted it.
     #[serde(default)]
-    pub granted: Vec<Granted>,
+    pub granted: Vec<GrantedPower>,
 }
 
 impl LockedPlugin {
@@ -207,11 +207,11 @@ pub enum Refusal {
         /// Version that is there.
         found: Box<Version>,
         /// What was not granted.
-        more: Vec<Granted>,
+        more: Vec<GrantedPower>,
     },
 }
 
-fn lines(powers: &[Granted]) -> String {
+fn lines(powers: &[GrantedPower]) -> String {
     powers.iter().map(|power| format!("\n  + {power}")).collect()
 }
 
@@ -309,7 +309,7 @@ impl Lock {
                 Standing::Locked
             }
         };
-        let more: Vec<Granted> = consent::missing(&plugin.granted, &locked.granted).into_iter().cloned().collect();
+        let more: Vec<GrantedPower> = consent::missing(&plugin.granted, &locked.granted).into_iter().cloned().collect();
         if more.is_empty() {
             return Ok(standing);
         }
@@ -390,7 +390,7 @@ mod as_text {
 }
 
 /// A power on one line, so that a difference shows powers.
-fn inline(power: &Granted) -> String {
+fn inline(power: &GrantedPower) -> String {
     let mut text = String::new();
     // A struct of texts can be written.
     let _ = power.serialize(toml::ser::ValueSerializer::new(&mut text));

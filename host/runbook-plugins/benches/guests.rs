@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use criterion::{BatchSize, Criterion, criterion_group, criterion_main};
-use runbook_engine::plugin::{PluginCall, Road};
 use runbook_model::call::{Answer, Request, Response};
 use runbook_plugins::{Host, Options};
+use runbook_traits::plugin::{Broker, PluginCall};
 use serde_json::json;
 use tokio::runtime::Runtime;
 
@@ -23,7 +23,7 @@ const LOOKS: u64 = 1000;
 struct NothingThere;
 
 #[async_trait]
-impl Road for NothingThere {
+impl Broker for NothingThere {
     async fn call(&self, _: Request) -> Response {
         Ok(Answer::Stat(None))
     }
@@ -56,7 +56,7 @@ fn call(how: &str) -> PluginCall {
         plugin: "probe".to_owned(),
         action: "misbehave".to_owned(),
         inputs: json!({ "how": how }),
-        road: Arc::new(NothingThere),
+        broker: Arc::new(NothingThere),
         deadline: Instant::now() + Duration::from_secs(60),
     }
 }

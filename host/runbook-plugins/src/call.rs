@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use runbook_engine::plugin::{PluginError, Road};
 use runbook_model::call::CallError;
+use runbook_traits::plugin::{Broker, PluginError};
 use tokio::runtime::Handle;
 use tokio::time::{sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -56,7 +56,7 @@ pub(crate) struct Visit {
     pub(crate) limits: Limits,
     /// What it shares with all other guests.
     pub(crate) pool: Arc<Pool>,
-    pub(crate) road: Arc<dyn Road>,
+    pub(crate) broker: Arc<dyn Broker>,
     pub(crate) deadline: Instant,
     /// Where capability calls run.
     pub(crate) home: Handle,
@@ -70,10 +70,10 @@ impl Visit {
     /// Runs the guest. One that isn't trusted is to be polled on the threads for guests.
     pub(crate) async fn run(self) -> Result<Reply, PluginError> {
         let Guest { pre, slot: _slot } = self.guest;
-        let surroundings = wasi::surroundings(&self.road, &self.output);
+        let surroundings = wasi::surroundings(&self.broker, &self.output);
         let one_call = self.limits.one_call;
         let meter = Meter::new(self.limits, self.pool);
-        let state = State::new(self.road, surroundings, meter, self.home, self.deadline, self.waiting);
+        let state = State::new(self.broker, surroundings, meter, self.home, self.deadline, self.waiting);
         let mut store = Store::new(pre.engine(), state);
         store.limiter(|state| &mut state.meter);
         store.set_hostcall_fuel(one_call);

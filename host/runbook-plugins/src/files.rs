@@ -1,8 +1,8 @@
 //! `runbook:files/trees`.
 
 use runbook_model::call::{
-    Act, Answer, Attributes, Call, CallError, Change, Content, FileKind, FileWant, FilesAct, FilesLook, Look,
-    SourceRef, Stat, Target,
+    Answer, Attributes, Call, CallError, Change, Content, FileKind, FileWant, FilesRead, FilesWrite, ReadOp, SourceRef,
+    Stat, Target, WriteOp,
 };
 use runbook_model::text;
 use wasmtime::component::Resource;
@@ -19,9 +19,9 @@ const MAX_READ: u64 = 64 << 20;
 const MODE_BITS: u32 = 0o7777;
 
 impl State {
-    async fn files_look(&mut self, tree: &Resource<Tree>, look: FilesLook) -> Result<Answer, Fault> {
+    async fn files_read(&mut self, tree: &Resource<Tree>, read: FilesRead) -> Result<Answer, Fault> {
         let target = self.table.get(tree)?.target.clone();
-        self.look(target, Look::Files(look)).await
+        self.send_read(target, ReadOp::Files(read)).await
     }
 
     async fn ensure(
@@ -32,8 +32,8 @@ impl State {
         effect: Effect,
     ) -> Result<Verdict, Fault> {
         let target = self.table.get(tree)?.target.clone();
-        let act = Act::Files(FilesAct { path: checked(path)?, want });
-        let answer = self.answer(target, Call::Change(Change { act, effect: convert::effect(effect) })).await?;
+        let op = WriteOp::Files(FilesWrite { path: checked(path)?, want });
+        let answer = self.answer(target, Call::Change(Change { op, effect: convert::effect(effect) })).await?;
         convert::verdict(answer)
     }
 }
@@ -46,13 +46,13 @@ impl guest::Host for State {
 
 impl guest::HostTree for State {
     async fn stat(&mut self, tree: Resource<Tree>, path: String) -> Result<Option<guest::Stat>, Fault> {
-        let answer = self.files_look(&tree, FilesLook::Stat { path: checked(path)? }).await?;
+        let answer = self.files_read(&tree, FilesRead::Stat { path: checked(path)? }).await?;
         Ok(take!(answer, Answer::Stat).map(stat))
     }
 
     async fn read(&mut self, tree: Resource<Tree>, path: String, limit: u64) -> Result<Vec<u8>, Fault> {
-        let look = FilesLook::Read { path: checked(path)?, limit: limit.min(MAX_READ) };
-        let answer = self.files_look(&tree, look).await?;
+        let read = FilesRead::Read { path: checked(path)?, limit: limit.min(MAX_READ) };
+        let answer = self.files_read(&tree, read).await?;
         Ok(take!(answer, Answer::Bytes).0)
     }
 
@@ -62,18 +62,18 @@ impl guest::HostTree for State {
     }
 
     async fn list(&mut self, tree: Resource<Tree>, path: String) -> Result<Vec<guest::Entry>, Fault> {
-        let answer = self.files_look(&tree, FilesLook::List { path: checked(path)? }).await?;
+        let answer = self.files_read(&tree, FilesRead::List { path: checked(path)? }).await?;
         let entries = take!(answer, Answer::Entries);
         Ok(entries.into_iter().map(|entry| guest::Entry { name: entry.name, stat: stat(entry.stat) }).collect())
     }
 
     async fn sha256(&mut self, tree: Resource<Tree>, path: String) -> Result<String, Fault> {
-        let answer = self.files_look(&tree, FilesLook::Sha256 { path: checked(path)? }).await?;
+        let answer = self.files_read(&tree, FilesRead::Sha256 { path: checked(path)? }).await?;
         Ok(take!(answer, Answer::Text))
     }
 
     async fn source(&mut self, tree: Resource<Tree>, path: String) -> Result<Resource<SourceRef>, Fault> {
-        let answer = self.files_look(&tree, FilesLook::Source { path: checked(path)? }).await?;
+        let answer = self.files_read(&tree, FilesRead::Source { path: checked(path)? }).await?;
         Ok(self.push(take!(answer, Answer::Source))?)
     }
 

@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use futures::FutureExt as _;
-use runbook_engine::plugin::{PluginCall, PluginError, Plugins, Road};
 use runbook_model::call::{Call, Level, Note, Request, Target};
 use runbook_model::manifest::Manifest;
 use runbook_packs::{Component, ReadError, Schema};
+use runbook_traits::plugin::{Broker, PluginCall, PluginError, Plugins};
 use serde_json::Value;
 use tokio::runtime::Handle;
 use tokio::sync::OnceCell;
@@ -382,18 +382,18 @@ impl Host {
         entry: &Entry,
         guest: Guest,
         limits: Limits,
-        road: Arc<dyn Road>,
+        broker: Arc<dyn Broker>,
         deadline: Instant,
         question: Question,
     ) -> (Result<Reply, PluginError>, Output) {
         let output = Output::default();
         let (pool, home) = (Arc::clone(&self.0.pool), Handle::current());
-        let (waiting, cancel) = (Waiting::default(), road.cancel());
+        let (waiting, cancel) = (Waiting::default(), broker.cancel());
         let visit = Visit {
             guest,
             limits,
             pool,
-            road,
+            broker,
             deadline,
             home,
             output: output.clone(),
@@ -461,9 +461,9 @@ impl Host {
         })??;
         let limits = self.limits_of(entry, &call.action).clone();
         let guest = self.in_a_slot(entry).unwrap_or_else(|| Guest { pre: ready.clone(), slot: None });
-        let (reply, output) = self.visit(entry, guest, limits, Arc::clone(&call.road), call.deadline, question).await;
+        let (reply, output) = self.visit(entry, guest, limits, Arc::clone(&call.broker), call.deadline, question).await;
         // The journal has the lines also where the call failed; a journal that does not take them fails elsewhere, louder.
-        let _ = timeout(LOGGING, keep_output(call.road.as_ref(), &output)).await;
+        let _ = timeout(LOGGING, keep_output(call.broker.as_ref(), &output)).await;
         reply
     }
 }
@@ -533,10 +533,10 @@ fn known_action(entry: &Entry, action: &str) -> Result<(), PluginError> {
 }
 
 /// Writes what a guest wrote to stdout and stderr into the journal.
-async fn keep_output(road: &dyn Road, output: &Output) {
+async fn keep_output(broker: &dyn Broker, output: &Output) {
     for message in output.last_lines(LOGGED_LINES) {
         let call = Call::Note(Note::Log { level: Level::Debug, message });
-        let _ = road.call(Request { target: Target::Run, call }).await;
+        let _ = broker.call(Request { target: Target::Run, call }).await;
     }
 }
 

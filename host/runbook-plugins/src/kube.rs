@@ -1,8 +1,8 @@
 //! `runbook:kube/clusters`.
 
 use runbook_model::call::{
-    Act, Answer, Call, CallError, Change, Condition, DeleteOptions, KubeAct, KubeLook, Look, ObjectRef, Outcome,
-    PatchType, PodOutput, PodUndo, Propagation, ResourceKind, Selector, SourceRef, Target, UndoCheck,
+    Answer, Call, CallError, Change, Condition, DeleteOptions, KubeRead, KubeWrite, ObjectRef, Outcome, PatchType,
+    PodOutput, PodUndo, Propagation, ReadOp, ResourceKind, Selector, SourceRef, Target, UndoCheck, WriteOp,
 };
 use wasmtime::component::Resource;
 
@@ -19,25 +19,25 @@ impl State {
         Ok(Target::Cluster(self.table.get(cluster)?.name.clone()))
     }
 
-    async fn kube_look(&mut self, cluster: &Resource<Cluster>, look: KubeLook) -> Result<Answer, Fault> {
+    async fn kube_read(&mut self, cluster: &Resource<Cluster>, read: KubeRead) -> Result<Answer, Fault> {
         let target = self.cluster(cluster)?;
-        self.look(target, Look::Kube(look)).await
+        self.send_read(target, ReadOp::Kube(read)).await
     }
 
-    async fn kube_act(&mut self, cluster: &Resource<Cluster>, act: KubeAct, effect: Effect) -> Result<Answer, Fault> {
+    async fn kube_act(&mut self, cluster: &Resource<Cluster>, op: KubeWrite, effect: Effect) -> Result<Answer, Fault> {
         let target = self.cluster(cluster)?;
-        let mut change = Change { act: Act::Kube(act), effect: convert::effect(effect) };
-        if let Act::Kube(KubeAct::Exec { pod, container, undo: PodUndo::Inverse(_), .. }) = &change.act
+        let mut change = Change { op: WriteOp::Kube(op), effect: convert::effect(effect) };
+        if let WriteOp::Kube(KubeWrite::Exec { pod, container, undo: PodUndo::Inverse(_), .. }) = &change.op
             && let Some(PodCheck { state, overwrites, loses }) = self.table.get(cluster)?.undo_check.clone()
         {
-            let state = Look::Kube(KubeLook::Exec { pod: pod.clone(), container: container.clone(), argv: state });
+            let state = ReadOp::Kube(KubeRead::Exec { pod: pod.clone(), container: container.clone(), argv: state });
             change.effect.undo_check = Some(Box::new(UndoCheck { state, overwrites, aside: None, loses }));
         }
         self.answer(target, Call::Change(change)).await
     }
 
-    async fn kube_wait(&mut self, cluster: &Resource<Cluster>, look: KubeLook) -> Result<(), Fault> {
-        match self.kube_look(cluster, look).await? {
+    async fn kube_wait(&mut self, cluster: &Resource<Cluster>, read: KubeRead) -> Result<(), Fault> {
+        match self.kube_read(cluster, read).await? {
             Answer::Unit => Ok(()),
             _ => Err(convert::wrong_answer()),
         }
@@ -46,7 +46,7 @@ impl State {
 
 impl guest::Host for State {
     async fn target(&mut self) -> wasmtime::Result<Option<Resource<Cluster>>> {
-        let name = self.road.cluster();
+        let name = self.broker.cluster();
         name.map(|name| self.push(Cluster { name, undo_check: None })).transpose()
     }
 }
@@ -57,7 +57,7 @@ impl guest::HostCluster for State {
     }
 
     async fn uid(&mut self, cluster: Resource<Cluster>) -> Result<String, Fault> {
-        let answer = self.kube_look(&cluster, KubeLook::Uid).await?;
+        let answer = self.kube_read(&cluster, KubeRead::Uid).await?;
         Ok(take!(answer, Answer::Text))
     }
 
@@ -66,30 +66,30 @@ impl guest::HostCluster for State {
         cluster: Resource<Cluster>,
         kind: guest::ResourceKind,
     ) -> Result<Option<String>, Fault> {
-        let answer = self.kube_look(&cluster, KubeLook::Namespace { kind: resource_kind(kind)? }).await?;
+        let answer = self.kube_read(&cluster, KubeRead::Namespace { kind: resource_kind(kind)? }).await?;
         Ok(Some(take!(answer, Answer::Text)).filter(|namespace| !namespace.is_empty()))
     }
 
     async fn check(&mut self, cluster: Resource<Cluster>, manifest: String, force: bool) -> Result<(), Fault> {
-        let look = KubeLook::Check { manifest: convert::json("the manifest", &manifest)?, force };
-        self.kube_wait(&cluster, look).await
+        let read = KubeRead::Check { manifest: convert::json("the manifest", &manifest)?, force };
+        self.kube_wait(&cluster, read).await
     }
 
     async fn check_create(&mut self, cluster: Resource<Cluster>, manifest: String) -> Result<(), Fault> {
-        self.kube_wait(&cluster, KubeLook::CheckCreate { manifest: convert::json("the manifest", &manifest)? }).await
+        self.kube_wait(&cluster, KubeRead::CheckCreate { manifest: convert::json("the manifest", &manifest)? }).await
     }
 
     async fn check_delete(&mut self, cluster: Resource<Cluster>, object: guest::ObjectRef) -> Result<(), Fault> {
-        self.kube_wait(&cluster, KubeLook::CheckDelete { object: object_ref(object)? }).await
+        self.kube_wait(&cluster, KubeRead::CheckDelete { object: object_ref(object)? }).await
     }
 
     async fn get(&mut self, cluster: Resource<Cluster>, object: guest::ObjectRef) -> Result<Option<String>, Fault> {
-        let answer = self.kube_look(&cluster, KubeLook::Get { object: object_ref(object)? }).await?;
+        let answer = self.kube_read(&cluster, KubeRead::Get { object: object_ref(object)? }).await?;
         Ok(take!(answer, Answer::Object).map(|object| object.to_string()))
     }
 
     async fn list(&mut self, cluster: Resource<Cluster>, selector: guest::Selector) -> Result<Vec<String>, Fault> {
-        let answer = self.kube_look(&cluster, KubeLook::List { selector: selected(selector)? }).await?;
+        let answer = self.kube_read(&cluster, KubeRead::List { selector: selected(selector)? }).await?;
         Ok(take!(answer, Answer::Objects).iter().map(ToString::to_string).collect())
     }
 
@@ -100,12 +100,12 @@ impl guest::HostCluster for State {
         container: Option<String>,
         lines: u32,
     ) -> Result<String, Fault> {
-        let look = KubeLook::Logs {
+        let read = KubeRead::Logs {
             pod: object_ref(pod)?,
             container: optional_name("a container", container)?,
             lines: lines.min(MAX_LOG_LINES),
         };
-        let answer = self.kube_look(&cluster, look).await?;
+        let answer = self.kube_read(&cluster, read).await?;
         Ok(take!(answer, Answer::Text))
     }
 
@@ -116,8 +116,8 @@ impl guest::HostCluster for State {
         force: bool,
         effect: Effect,
     ) -> Result<Verdict, Fault> {
-        let act = KubeAct::Apply { manifest: convert::json("the manifest", &manifest)?, force };
-        convert::verdict(self.kube_act(&cluster, act, effect).await?)
+        let op = KubeWrite::Apply { manifest: convert::json("the manifest", &manifest)?, force };
+        convert::verdict(self.kube_act(&cluster, op, effect).await?)
     }
 
     async fn patch(
@@ -129,7 +129,7 @@ impl guest::HostCluster for State {
         subresource: Option<String>,
         effect: Effect,
     ) -> Result<Verdict, Fault> {
-        let act = KubeAct::Patch {
+        let op = KubeWrite::Patch {
             object: object_ref(object)?,
             patch_type: match patch_type {
                 guest::PatchType::Merge => PatchType::Merge,
@@ -139,7 +139,7 @@ impl guest::HostCluster for State {
             patch: convert::json("the patch", &patch)?,
             subresource: optional_name("a subresource", subresource)?,
         };
-        convert::verdict(self.kube_act(&cluster, act, effect).await?)
+        convert::verdict(self.kube_act(&cluster, op, effect).await?)
     }
 
     async fn delete(
@@ -158,8 +158,8 @@ impl guest::HostCluster for State {
             },
             uid: optional_name("a UID", options.uid)?,
         };
-        let act = KubeAct::Delete { object: object_ref(object)?, options };
-        convert::verdict(self.kube_act(&cluster, act, effect).await?)
+        let op = KubeWrite::Delete { object: object_ref(object)?, options };
+        convert::verdict(self.kube_act(&cluster, op, effect).await?)
     }
 
     async fn scale(
@@ -174,8 +174,8 @@ impl guest::HostCluster for State {
                 "{replicas} replicas are more than Kubernetes can count"
             ))));
         }
-        let act = KubeAct::Scale { object: object_ref(object)?, replicas };
-        convert::verdict(self.kube_act(&cluster, act, effect).await?)
+        let op = KubeWrite::Scale { object: object_ref(object)?, replicas };
+        convert::verdict(self.kube_act(&cluster, op, effect).await?)
     }
 
     async fn evict(
@@ -185,8 +185,8 @@ impl guest::HostCluster for State {
         timeout_ms: u32,
         effect: Effect,
     ) -> Result<Verdict, Fault> {
-        let act = KubeAct::Evict { pod: object_ref(pod)?, timeout_ms: convert::wait_ms(timeout_ms) };
-        convert::verdict(self.kube_act(&cluster, act, effect).await?)
+        let op = KubeWrite::Evict { pod: object_ref(pod)?, timeout_ms: convert::wait_ms(timeout_ms) };
+        convert::verdict(self.kube_act(&cluster, op, effect).await?)
     }
 
     async fn wait(
@@ -207,8 +207,8 @@ impl guest::HostCluster for State {
             }
             guest::Condition::RolledOut => Condition::RolledOut,
         };
-        let look = KubeLook::Wait { object: object_ref(object)?, condition, timeout_ms: convert::wait_ms(timeout_ms) };
-        self.kube_wait(&cluster, look).await
+        let read = KubeRead::Wait { object: object_ref(object)?, condition, timeout_ms: convert::wait_ms(timeout_ms) };
+        self.kube_wait(&cluster, read).await
     }
 
     async fn wait_none(
@@ -217,8 +217,8 @@ impl guest::HostCluster for State {
         selector: guest::Selector,
         timeout_ms: u32,
     ) -> Result<(), Fault> {
-        let look = KubeLook::WaitNone { selector: selected(selector)?, timeout_ms: convert::wait_ms(timeout_ms) };
-        self.kube_wait(&cluster, look).await
+        let read = KubeRead::WaitNone { selector: selected(selector)?, timeout_ms: convert::wait_ms(timeout_ms) };
+        self.kube_wait(&cluster, read).await
     }
 
     async fn observe_exec(
@@ -228,8 +228,8 @@ impl guest::HostCluster for State {
         container: Option<String>,
         argv: Vec<String>,
     ) -> Result<guest::PodOutput, Fault> {
-        let look = KubeLook::Exec { pod: object_ref(pod)?, container: optional_name("a container", container)?, argv };
-        let answer = self.kube_look(&cluster, look).await?;
+        let read = KubeRead::Exec { pod: object_ref(pod)?, container: optional_name("a container", container)?, argv };
+        let answer = self.kube_read(&cluster, read).await?;
         Ok(pod_output(take!(answer, Answer::Pod)))
     }
 
@@ -244,7 +244,7 @@ impl guest::HostCluster for State {
         undo: guest::PodUndo,
         effect: Effect,
     ) -> Result<guest::PodOutcome, Fault> {
-        let act = KubeAct::Exec {
+        let op = KubeWrite::Exec {
             pod: object_ref(pod)?,
             container: optional_name("a container", container)?,
             argv,
@@ -252,7 +252,7 @@ impl guest::HostCluster for State {
             done_when,
             undo: pod_undo(undo),
         };
-        let answer = self.kube_act(&cluster, act, effect).await?;
+        let answer = self.kube_act(&cluster, op, effect).await?;
         match take!(answer, Answer::Outcome) {
             Outcome::PodDone(done) => Ok(guest::PodOutcome::Done(pod_output(done))),
             Outcome::Already => Ok(guest::PodOutcome::Already),
@@ -284,13 +284,13 @@ impl guest::HostCluster for State {
         path: String,
         effect: Effect,
     ) -> Result<Verdict, Fault> {
-        let act = KubeAct::CopyIn {
+        let op = KubeWrite::CopyIn {
             pod: object_ref(pod)?,
             container: optional_name("a container", container)?,
             source: self.table.get(&source)?.clone(),
             path: convert::path(path)?,
         };
-        convert::verdict(self.kube_act(&cluster, act, effect).await?)
+        convert::verdict(self.kube_act(&cluster, op, effect).await?)
     }
 
     async fn copy_out(
@@ -300,12 +300,12 @@ impl guest::HostCluster for State {
         container: Option<String>,
         path: String,
     ) -> Result<Resource<SourceRef>, Fault> {
-        let look = KubeLook::CopyOut {
+        let read = KubeRead::CopyOut {
             pod: object_ref(pod)?,
             container: optional_name("a container", container)?,
             path: convert::path(path)?,
         };
-        let answer = self.kube_look(&cluster, look).await?;
+        let answer = self.kube_read(&cluster, read).await?;
         Ok(self.push(take!(answer, Answer::Source))?)
     }
 

@@ -1,8 +1,8 @@
 //! Does a plugin fit this program? Asked before any step runs.
 
 use async_trait::async_trait;
-use runbook_engine::plugin::Road;
 use runbook_model::call::{CallError, Request, Response};
+use runbook_traits::plugin::Broker;
 use semver::Version;
 use wasmtime::Engine;
 use wasmtime::component::{Component, HasSelf, Linker};
@@ -114,7 +114,7 @@ fn newer(wanted: &str) -> Option<String> {
 pub(crate) struct NoRoad;
 
 #[async_trait]
-impl Road for NoRoad {
+impl Broker for NoRoad {
     async fn call(&self, _: Request) -> Response {
         Err(CallError::Denied("no capability answers while a plugin describes itself".to_owned()))
     }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use runbook_model::bytes::Bytes;
 use runbook_model::call::{
-    Act, Answer, Brief, Call, CallError, Change, Command, Exit, HttpRequest, HttpResponse, Input, Login, Look, Note,
-    Outcome, Output, SshAct, SshLook, Target, Undo, UndoCheck,
+    Answer, Brief, Call, CallError, Change, Command, Exit, HttpRequest, HttpResponse, Input, Login, Note, Outcome,
+    Output, ReadOp, SshRead, SshWrite, Target, Undo, UndoCheck, WriteOp,
 };
 use wasmtime::component::Resource;
 
@@ -26,15 +26,15 @@ impl State {
         Ok(self.table.get(machine)?.secret_output.clone())
     }
 
-    async fn ssh_look(&mut self, machine: &Resource<Machine>, look: SshLook) -> Result<Answer, Fault> {
+    async fn ssh_read(&mut self, machine: &Resource<Machine>, read: SshRead) -> Result<Answer, Fault> {
         let target = self.machine(machine)?;
-        self.look(target, Look::Ssh(look)).await
+        self.send_read(target, ReadOp::Ssh(read)).await
     }
 
-    async fn outcome(&mut self, machine: &Resource<Machine>, act: SshAct, effect: Effect) -> Result<Outcome, Fault> {
+    async fn outcome(&mut self, machine: &Resource<Machine>, op: SshWrite, effect: Effect) -> Result<Outcome, Fault> {
         let target = self.machine(machine)?;
-        let mut change = Change { act: Act::Ssh(act), effect: convert::effect(effect) };
-        if change.act.has_undo_command() {
+        let mut change = Change { op: WriteOp::Ssh(op), effect: convert::effect(effect) };
+        if change.op.has_undo_command() {
             change.effect.undo_check = self.table.get(machine)?.undo_check.as_deref().cloned().map(Box::new);
         }
         let answer = self.answer(target, Call::Change(change)).await?;
@@ -44,10 +44,10 @@ impl State {
     async fn ssh_act(
         &mut self,
         machine: &Resource<Machine>,
-        act: SshAct,
+        op: SshWrite,
         effect: Effect,
     ) -> Result<guest::Outcome, Fault> {
-        guest_outcome(self.outcome(machine, act, effect).await?)
+        guest_outcome(self.outcome(machine, op, effect).await?)
     }
 
     async fn observe_some(
@@ -62,7 +62,7 @@ impl State {
                 command.follow = false;
             }
         }
-        let answer = self.ssh_look(machine, SshLook::Observe { commands }).await?;
+        let answer = self.ssh_read(machine, SshRead::Observe { commands }).await?;
         let outputs = take!(answer, Answer::Outputs);
         if outputs.len() != count {
             return Err(convert::wrong_answer());
@@ -132,7 +132,7 @@ impl State {
 
 impl guest::Host for State {
     async fn targets(&mut self, role: String) -> wasmtime::Result<Vec<Resource<Machine>>> {
-        let names = self.road.targets(&role);
+        let names = self.broker.targets(&role);
         names.into_iter().take(MAX_MACHINES).map(|name| self.push(Machine::new(name))).collect()
     }
 }
@@ -148,7 +148,7 @@ impl guest::HostMachine for State {
     }
 
     async fn facts(&mut self, machine: Resource<Machine>) -> Result<guest::Facts, Fault> {
-        let answer = self.ssh_look(&machine, SshLook::Facts).await?;
+        let answer = self.ssh_read(&machine, SshRead::Facts).await?;
         let facts = take!(answer, Answer::Facts);
         Ok(guest::Facts {
             hostname: facts.hostname,
@@ -181,11 +181,11 @@ impl guest::HostMachine for State {
         let state = match check.state {
             // The whole output counts, and none of it is shown.
             guest::StateRead::Command(command) => {
-                Look::command(Command { follow: false, brief: Brief(false), ..self.command(&machine, command)? })
+                ReadOp::command(Command { follow: false, brief: Brief(false), ..self.command(&machine, command)? })
             }
             guest::StateRead::Request(request) if request.method == "GET" => {
                 let request = HttpRequest { secret_output: None, ..self.http_request(&machine, request)? };
-                Look::Ssh(SshLook::Http { request })
+                ReadOp::Ssh(SshRead::Http { request })
             }
             guest::StateRead::Request(_) => {
                 return Err(Fault::Call(CallError::Invalid("a request that reads a state must be a GET".to_owned())));
@@ -225,7 +225,7 @@ impl guest::HostMachine for State {
         machine: Resource<Machine>,
         kind: String,
         subject: String,
-        look: guest::Command,
+        read: guest::Command,
         made: String,
         known_by: String,
     ) -> Result<(), Fault> {
@@ -233,7 +233,7 @@ impl guest::HostMachine for State {
             kind: convert::name("the kind of a receipt", kind)?,
             subject: convert::name("the subject of a receipt", subject)?,
             on: self.machine(&machine)?,
-            look: Box::new(self.command(&machine, look)?),
+            read: Box::new(self.command(&machine, read)?),
             made_at: convert::made_at(&made)?,
             known_by: convert::line(&known_by),
         };
@@ -267,9 +267,9 @@ impl guest::HostMachine for State {
             pipeline.iter_mut().for_each(|command| command.follow = false);
             pipeline.last_mut().into_iter().for_each(|last| last.secret_output = Some(name.clone()));
         }
-        let act =
-            SshAct::Run { pipeline, done_when: self.boxed(&machine, done_when)?, undo: self.undo(&machine, undo)? };
-        self.ssh_act(&machine, act, effect).await
+        let op =
+            SshWrite::Run { pipeline, done_when: self.boxed(&machine, done_when)?, undo: self.undo(&machine, undo)? };
+        self.ssh_act(&machine, op, effect).await
     }
 
     async fn change_confirmed(
@@ -282,13 +282,13 @@ impl guest::HostMachine for State {
         effect: Effect,
     ) -> Result<guest::Outcome, Fault> {
         let addresses = addresses.into_iter().map(|address| convert::name("an address", address));
-        let act = SshAct::Confirm {
+        let op = SshWrite::Confirm {
             commit: Box::new(self.command(&machine, commit)?),
             revert: Box::new(self.command(&machine, revert)?),
             window_ms: convert::wait_ms(window_ms),
             addresses: addresses.collect::<Result<_, _>>()?,
         };
-        self.ssh_act(&machine, act, effect).await
+        self.ssh_act(&machine, op, effect).await
     }
 
     async fn reboot(
@@ -297,12 +297,12 @@ impl guest::HostMachine for State {
         timeout_ms: u32,
         effect: Effect,
     ) -> Result<guest::Outcome, Fault> {
-        self.ssh_act(&machine, SshAct::Reboot { timeout_ms: convert::wait_ms(timeout_ms) }, effect).await
+        self.ssh_act(&machine, SshWrite::Reboot { timeout_ms: convert::wait_ms(timeout_ms) }, effect).await
     }
 
     async fn http(&mut self, machine: Resource<Machine>, request: guest::Request) -> Result<guest::Response, Fault> {
         let request = self.http_request(&machine, request)?;
-        let answer = self.ssh_look(&machine, SshLook::Http { request }).await?;
+        let answer = self.ssh_read(&machine, SshRead::Http { request }).await?;
         Ok(http_response(take!(answer, Answer::Http)))
     }
 
@@ -313,8 +313,8 @@ impl guest::HostMachine for State {
         undo: guest::Undo,
         effect: Effect,
     ) -> Result<guest::Outcome, Fault> {
-        let act = SshAct::Http { request: self.http_request(&machine, request)?, undo: self.undo(&machine, undo)? };
-        guest_outcome(match self.outcome(&machine, act, effect).await? {
+        let op = SshWrite::Http { request: self.http_request(&machine, request)?, undo: self.undo(&machine, undo)? };
+        guest_outcome(match self.outcome(&machine, op, effect).await? {
             Outcome::Done(output) => Outcome::Done(without_headers(output)),
             other => other,
         })
@@ -345,8 +345,8 @@ impl guest::HostMachine for State {
             guest::HttpUndo::Irreversible(consequence) => Undo::Irreversible(convert::line(&consequence)),
             guest::HttpUndo::ByHand(instructions) => Undo::ByHand(instructions),
         };
-        let act = SshAct::Http { request: self.http_request(&machine, request)?, undo };
-        match self.outcome(&machine, act, effect).await? {
+        let op = SshWrite::Http { request: self.http_request(&machine, request)?, undo };
+        match self.outcome(&machine, op, effect).await? {
             Outcome::Done(output) => Ok(match output.http() {
                 Some(response) => guest::HttpOutcome::Done(http_response(response)),
                 None => guest::HttpOutcome::Unheard,
@@ -365,12 +365,12 @@ impl guest::HostMachine for State {
         port: u16,
         timeout_ms: u32,
     ) -> Result<bool, Fault> {
-        let look = SshLook::Tcp {
+        let read = SshRead::Tcp {
             address: convert::name("an address", address)?,
             port,
             timeout_ms: convert::wait_ms(timeout_ms),
         };
-        let answer = self.ssh_look(&machine, look).await?;
+        let answer = self.ssh_read(&machine, read).await?;
         Ok(take!(answer, Answer::Flag))
     }
 
@@ -381,12 +381,12 @@ impl guest::HostMachine for State {
         record_type: String,
         server: Option<String>,
     ) -> Result<Vec<String>, Fault> {
-        let look = SshLook::Resolve {
+        let read = SshRead::Resolve {
             name: convert::name("a name", name)?,
             record_type: convert::name("a record type", record_type)?,
             server: convert::optional_name("a server", server)?,
         };
-        let answer = self.ssh_look(&machine, look).await?;
+        let answer = self.ssh_read(&machine, read).await?;
         Ok(take!(answer, Answer::Names))
     }
 

@@ -8,8 +8,8 @@ use std::task::{Context, Poll};
 use std::thread;
 use std::time::Instant;
 
-use runbook_engine::plugin::Road;
-use runbook_model::call::{Answer, Call, CallError, Look, Note, Request, Response, Target, UndoCheck};
+use runbook_model::call::{Answer, Call, CallError, Note, ReadOp, Request, Response, Target, UndoCheck};
+use runbook_traits::plugin::Broker;
 use tokio::runtime::Handle;
 use wasmtime::component::{Resource, ResourceTable};
 use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
@@ -102,7 +102,7 @@ impl Waiting {
 
 /// The data of a store.
 pub(crate) struct State {
-    pub(crate) road: Arc<dyn Road>,
+    pub(crate) broker: Arc<dyn Broker>,
     pub(crate) table: ResourceTable,
     pub(crate) meter: Meter,
     wasi: WasiCtx,
@@ -114,7 +114,7 @@ pub(crate) struct State {
 impl State {
     /// `home` is the runtime of whoever calls the plugin: capability calls run there.
     pub(crate) fn new(
-        road: Arc<dyn Road>,
+        broker: Arc<dyn Broker>,
         wasi: WasiCtx,
         meter: Meter,
         home: Handle,
@@ -123,7 +123,7 @@ impl State {
     ) -> Self {
         let mut table = ResourceTable::new();
         table.set_max_capacity(HANDLES);
-        Self { road, table, meter, wasi, home, deadline, waiting }
+        Self { broker, table, meter, wasi, home, deadline, waiting }
     }
 
     /// Sends a call down the road and waits for its answer.
@@ -138,8 +138,8 @@ impl State {
             return Ok(Err(CallError::TimedOut("the step's time is over".to_owned())));
         }
         let what = words(&request);
-        let road = Arc::clone(&self.road);
-        let mut call: BoxFuture<Response> = Box::pin(async move { road.call(request).await });
+        let broker = Arc::clone(&self.broker);
+        let mut call: BoxFuture<Response> = Box::pin(async move { broker.call(request).await });
         let broke_off = |why: &dyn std::fmt::Display| {
             Ok(Err(CallError::Failed(format!("internal error: the call broke off ({why})"))))
         };
@@ -163,8 +163,8 @@ impl State {
     }
 
     /// Asks for an observation.
-    pub(crate) async fn look(&mut self, target: Target, look: Look) -> Result<Answer, Fault> {
-        self.answer(target, Call::Look(look)).await
+    pub(crate) async fn send_read(&mut self, target: Target, read: ReadOp) -> Result<Answer, Fault> {
+        self.answer(target, Call::Read(read)).await
     }
 
     /// Keeps a resource for the guest.
@@ -192,9 +192,9 @@ fn poll_at_home<T>(
 /// A call in words: "files on n1".
 fn words(request: &Request) -> String {
     let what = match &request.call {
-        Call::Look(Look::Ssh(_)) => "an observation",
-        Call::Look(Look::Files(_)) => "a look at files",
-        Call::Look(Look::Kube(_)) => "a look at Kubernetes objects",
+        Call::Read(ReadOp::Ssh(_)) => "an observation",
+        Call::Read(ReadOp::Files(_)) => "a look at files",
+        Call::Read(ReadOp::Kube(_)) => "a look at Kubernetes objects",
         Call::Change(change) => return format!("{:?} on {}", change.effect.summary, request.target),
         Call::Note(Note::Pause { .. }) => return "a pause".to_owned(),
         Call::Note(_) => return "the journal".to_owned(),

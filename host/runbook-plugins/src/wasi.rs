@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rand::SeedableRng as _;
 use rand::rngs::ChaCha12Rng;
-use runbook_engine::plugin::Road;
+use runbook_traits::plugin::Broker;
 use wasmtime_wasi::{HostWallClock, WasiCtx, WasiCtxBuilder};
 
 use crate::output::Output;
@@ -14,8 +14,8 @@ use crate::output::Output;
 const MAX_RANDOM: u64 = 1 << 20;
 
 /// The surroundings of one call.
-pub(crate) fn surroundings(road: &Arc<dyn Road>, output: &Output) -> WasiCtx {
-    let seed = road.seed();
+pub(crate) fn surroundings(broker: &Arc<dyn Broker>, output: &Output) -> WasiCtx {
+    let seed = broker.seed();
     // A stream of its own for each of WASI's generators: what is drawn from one does not shift another.
     let generator = |stream: u64| {
         let mut generator = ChaCha12Rng::seed_from_u64(seed);
@@ -32,12 +32,12 @@ pub(crate) fn surroundings(road: &Arc<dyn Road>, output: &Output) -> WasiCtx {
         .insecure_random(generator(1))
         .insecure_random_seed(u128::from(seed))
         .max_random_size(MAX_RANDOM)
-        .wall_clock(RunClock(Arc::clone(road)))
+        .wall_clock(RunClock(Arc::clone(broker)))
         .build()
 }
 
 /// The time of the last answer, so that a replay sees the same.
-struct RunClock(Arc<dyn Road>);
+struct RunClock(Arc<dyn Broker>);
 
 impl HostWallClock for RunClock {
     fn resolution(&self) -> Duration {

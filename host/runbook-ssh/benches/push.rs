@@ -12,14 +12,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use runbook_engine::backend::{Backend as _, CallContext, NoRuns, Progress};
-use runbook_model::call::{Act, Answer, Attributes, CallError, Content, FileWant, FilesAct, FilesLook, Look, Target};
+use runbook_model::call::{
+    Answer, Attributes, CallError, Content, FileWant, FilesRead, FilesWrite, ReadOp, Target, WriteOp,
+};
 use runbook_ssh::backend::SshBackend;
 use runbook_ssh::r#become::Become;
 use runbook_ssh::connect::{ConnectOptions, Endpoint, connect};
 use runbook_ssh::local::LocalTransport;
 use runbook_ssh::machine::Connector;
 use runbook_ssh::transport::Transport;
+use runbook_traits::backend::{Backend as _, CallContext, NoRuns, Progress};
 
 #[path = "../tests/sshd/mod.rs"]
 mod sshd;
@@ -109,7 +111,7 @@ async fn push(lab: &Lab, server: &Server, from: &Path, to: &Path) -> String {
         mark: None,
         origin: None,
         runs: Arc::new(NoRuns),
-        behind_changes: false,
+        after_changes: false,
         checks_last_change: false,
     };
     let node = Target::Machine("node".to_owned());
@@ -119,20 +121,20 @@ async fn push(lab: &Lab, server: &Server, from: &Path, to: &Path) -> String {
         parts.push(format!("{name} {:.2}", since.elapsed().as_secs_f64()));
         since = Instant::now();
     };
-    let source = Look::Files(FilesLook::Source { path: from.display().to_string() });
+    let source = ReadOp::Files(FilesRead::Source { path: from.display().to_string() });
     for pass in ["apply", "check"] {
-        let Answer::Source(source) = backend.look(&Target::Controller, &source, &ctx).await.unwrap() else { panic!() };
+        let Answer::Source(source) = backend.read(&Target::Controller, &source, &ctx).await.unwrap() else { panic!() };
         part("source");
         let want = FileWant::File {
             content: Content::CopyOf(source),
             attributes: Attributes { mode: Some(0o644), ..Attributes::default() },
             validate: vec![],
         };
-        let act = Act::Files(FilesAct { path: to.display().to_string(), want });
-        let prior = backend.prior(&node, &act, &ctx).await.unwrap();
+        let op = WriteOp::Files(FilesWrite { path: to.display().to_string(), want });
+        let prior = backend.prior(&node, &op, &ctx).await.unwrap();
         part("look");
         if pass == "apply" {
-            backend.act(&node, &act, &prior, &ctx).await.unwrap();
+            backend.write(&node, &op, &prior, &ctx).await.unwrap();
             part("write");
         }
     }

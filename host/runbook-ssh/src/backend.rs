@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::StreamExt as _;
-use runbook_engine::backend::{Backend, CallContext, Mark};
-use runbook_engine::due::Due;
 use runbook_model::call::{
-    Act, Answer, CallError, Finding, Look, Outcome, Output, Prior, Response, SourceRef, SshAct, SshLook, Target,
+    Answer, CallError, ChangeOutcome, Outcome, Output, Prior, ReadOp, Response, SourceRef, SshRead, SshWrite, Target,
+    WriteOp,
 };
+use runbook_traits::backend::DueNote;
+use runbook_traits::backend::{Backend, CallContext, ChangeMark};
 
 use crate::command::OUTPUT_LIMIT;
 use crate::machine::{Connector, Machine, Sources, Ways, Who};
@@ -93,30 +94,30 @@ impl SshBackend {
         }
     }
 
-    async fn ssh_look(&self, machine: &Arc<Machine>, look: &SshLook, ctx: &CallContext) -> Response {
-        match look {
-            SshLook::Facts => system::facts(machine, ctx).await.map(Answer::Facts),
-            SshLook::Observe { commands } => machine.observe(commands, self, ctx).await.map(Answer::Outputs),
-            SshLook::Http { request } => {
+    async fn ssh_look(&self, machine: &Arc<Machine>, read: &SshRead, ctx: &CallContext) -> Response {
+        match read {
+            SshRead::Facts => system::facts(machine, ctx).await.map(Answer::Facts),
+            SshRead::Observe { commands } => machine.observe(commands, self, ctx).await.map(Answer::Outputs),
+            SshRead::Http { request } => {
                 if !matches!(request.method.as_str(), "GET" | "HEAD") {
                     return Err(CallError::Denied(format!("{} is not a look: only GET and HEAD are", request.method)));
                 }
-                net::http(machine, request, Lane::Look, None, self, ctx).await.map(Answer::Http)
+                net::http(machine, request, Lane::ReadOp, None, self, ctx).await.map(Answer::Http)
             }
-            SshLook::Tcp { address, port, timeout_ms } => {
+            SshRead::Tcp { address, port, timeout_ms } => {
                 let timeout = Duration::from_millis((*timeout_ms).into());
                 net::tcp(machine, address, *port, timeout, self, ctx).await.map(Answer::Flag)
             }
-            SshLook::Resolve { name, record_type, server } => {
+            SshRead::Resolve { name, record_type, server } => {
                 net::resolve(machine, name, record_type, server.as_deref(), self, ctx).await.map(Answer::Names)
             }
         }
     }
 
     /// Takes the lease, and makes a change.
-    async fn change(&self, machine: &Arc<Machine>, act: &Act, prior: &Prior, ctx: &CallContext) -> Response {
+    async fn change(&self, machine: &Arc<Machine>, op: &WriteOp, prior: &Prior, ctx: &CallContext) -> Response {
         let target = &machine.target;
-        let who = who(machine, target, act)?;
+        let who = who(machine, target, op)?;
         // Before anything is waited for: what is asked from now on comes behind it.
         let turn = behind::begin(machine);
         let held = match &ctx.mark {
@@ -129,40 +130,41 @@ impl SshBackend {
         };
         let open = held.as_ref().map(|_| machine.leases.open(who));
         let is_checked = ctx.origin.as_ref().is_some_and(|origin| !origin.is_undo);
-        match act {
-            Act::Ssh(SshAct::Run { done_when, .. }) => {
+        match op {
+            WriteOp::Ssh(SshWrite::Run { done_when, .. }) => {
                 turn.is_made();
                 if let (Some(command), true) = (done_when, is_checked) {
                     turn.ask_done(command, ctx);
                 }
             }
-            Act::Files(act) => {
+            WriteOp::Files(op) => {
                 turn.is_made();
                 if is_checked {
-                    behind::ask_file(machine, act, ctx);
+                    behind::ask_file(machine, op, ctx);
                 }
             }
-            Act::Ssh(SshAct::Reboot { .. } | SshAct::Confirm { .. } | SshAct::Http { .. }) | Act::Kube(_) => {}
+            WriteOp::Ssh(SshWrite::Reboot { .. } | SshWrite::Confirm { .. } | SshWrite::Http { .. })
+            | WriteOp::Kube(_) => {}
         }
-        let response = match act {
-            Act::Ssh(act) => {
-                let marked = held.map(|(held, mark)| Marked::new(held, mark, outcome::kept(act)));
-                let output = self.ssh_act(machine, act, prior, marked.as_ref(), ctx).await;
+        let response = match op {
+            WriteOp::Ssh(op) => {
+                let marked = held.map(|(held, mark)| Marked::new(held, mark, outcome::kept(op)));
+                let output = self.ssh_act(machine, op, prior, marked.as_ref(), ctx).await;
                 output.map(|output| Answer::Outcome(Outcome::Done(output)))
             }
-            Act::Files(act) => match prior {
+            WriteOp::Files(op) => match prior {
                 Prior::File(prior) => {
-                    files::act(machine, act, prior, self, ctx).await.map_err(|error| in_doubt(error, machine))
+                    files::write(machine, op, prior, self, ctx).await.map_err(|error| in_doubt(error, machine))
                 }
                 Prior::None
                 | Prior::DoneWhen(_)
                 | Prior::Process { .. }
                 | Prior::Object { .. }
                 | Prior::PodFile { .. } => {
-                    Err(CallError::Invalid(format!("{} was not looked at before it is changed", act.path)))
+                    Err(CallError::Invalid(format!("{} was not looked at before it is changed", op.path)))
                 }
             },
-            Act::Kube(_) => Err(not_a_cluster(target)),
+            WriteOp::Kube(_) => Err(not_a_cluster(target)),
         };
         if let (Some(open), false) = (open, matches!(response, Err(CallError::Unreachable(_)))) {
             open.ended();
@@ -176,28 +178,28 @@ impl SshBackend {
     async fn ssh_act(
         &self,
         machine: &Arc<Machine>,
-        act: &SshAct,
+        op: &SshWrite,
         prior: &Prior,
         marked: Option<&Marked>,
         ctx: &CallContext,
     ) -> Result<Output, CallError> {
-        match act {
-            SshAct::Run { pipeline, .. } => {
+        match op {
+            SshWrite::Run { pipeline, .. } => {
                 let output = machine.one(pipeline, Lane::Change, marked, self, ctx).await;
                 output.map_err(|error| in_doubt(error, machine))
             }
-            SshAct::Reboot { .. } if machine.target == Target::Controller => {
+            SshWrite::Reboot { .. } if machine.target == Target::Controller => {
                 Err(CallError::Invalid("runbook runs on the controller: it cannot reboot it and go on".to_owned()))
             }
-            SshAct::Reboot { timeout_ms } => {
+            SshWrite::Reboot { timeout_ms } => {
                 let timeout = Duration::from_millis((*timeout_ms).into());
                 system::reboot(machine, outcome::boot_id_of(prior), timeout, ctx).await
             }
-            SshAct::Confirm { commit, revert, window_ms, addresses } => {
+            SshWrite::Confirm { commit, revert, window_ms, addresses } => {
                 let window = Duration::from_millis((*window_ms).into());
-                confirm::act(machine, commit, revert, window, addresses, ctx).await
+                confirm::write(machine, commit, revert, window, addresses, ctx).await
             }
-            SshAct::Http { request, .. } => {
+            SshWrite::Http { request, .. } => {
                 let response = net::http(machine, request, Lane::Change, marked, self, ctx).await;
                 response.map(Output::of_http).map_err(|error| in_doubt(error, machine))
             }
@@ -207,17 +209,17 @@ impl SshBackend {
     async fn find_ssh_outcome(
         &self,
         machine: &Arc<Machine>,
-        act: &SshAct,
+        op: &SshWrite,
         prior: &Prior,
-        mark: &Mark,
+        mark: &ChangeMark,
         ctx: &CallContext,
-    ) -> Result<Finding, CallError> {
-        match act {
-            SshAct::Run { pipeline, done_when, undo } => {
+    ) -> Result<ChangeOutcome, CallError> {
+        match op {
+            SshWrite::Run { pipeline, done_when, undo } => {
                 let change = outcome::Change::of_commands(machine, pipeline, done_when.as_deref(), undo);
                 outcome::marked(machine, &change, prior, mark, self, ctx).await
             }
-            SshAct::Http { request, undo } => {
+            SshWrite::Http { request, undo } => {
                 let change = outcome::Change {
                     what: format!("{} {}", request.method, request.url),
                     who: Who::Login,
@@ -228,11 +230,11 @@ impl SshBackend {
                 };
                 outcome::marked(machine, &change, prior, mark, self, ctx).await
             }
-            SshAct::Reboot { timeout_ms } => {
+            SshWrite::Reboot { timeout_ms } => {
                 let timeout = Duration::from_millis((*timeout_ms).into());
                 outcome::reboot(machine, timeout, prior, mark, ctx).await
             }
-            SshAct::Confirm { commit, window_ms, addresses, .. } => {
+            SshWrite::Confirm { commit, window_ms, addresses, .. } => {
                 let window = Duration::from_millis((*window_ms).into());
                 confirm::find_outcome(machine, commit, window, addresses, ctx).await
             }
@@ -241,12 +243,16 @@ impl SshBackend {
 }
 
 /// Who carries a change out there.
-fn who(machine: &Machine, target: &Target, act: &Act) -> Result<Who, CallError> {
-    match act {
-        Act::Ssh(SshAct::Run { pipeline, .. }) => Ok(pipeline.first().map_or(Who::Login, |first| machine.who(first))),
-        Act::Ssh(SshAct::Http { .. }) => Ok(Who::Login),
-        Act::Ssh(SshAct::Reboot { .. } | SshAct::Confirm { .. }) | Act::Files(_) => Ok(machine.privileged()),
-        Act::Kube(_) => Err(not_a_cluster(target)),
+fn who(machine: &Machine, target: &Target, op: &WriteOp) -> Result<Who, CallError> {
+    match op {
+        WriteOp::Ssh(SshWrite::Run { pipeline, .. }) => {
+            Ok(pipeline.first().map_or(Who::Login, |first| machine.who(first)))
+        }
+        WriteOp::Ssh(SshWrite::Http { .. }) => Ok(Who::Login),
+        WriteOp::Ssh(SshWrite::Reboot { .. } | SshWrite::Confirm { .. }) | WriteOp::Files(_) => {
+            Ok(machine.privileged())
+        }
+        WriteOp::Kube(_) => Err(not_a_cluster(target)),
     }
 }
 
@@ -270,47 +276,47 @@ impl Sources for SshBackend {
 
 #[async_trait]
 impl Backend for SshBackend {
-    async fn look(&self, target: &Target, look: &Look, ctx: &CallContext) -> Response {
+    async fn read(&self, target: &Target, read: &ReadOp, ctx: &CallContext) -> Response {
         let machine = self.machine(target)?;
-        match look {
-            Look::Ssh(look) => self.ssh_look(&machine, look, ctx).await,
-            Look::Files(look) => files::look(&machine, look, ctx).await,
-            Look::Kube(_) => Err(not_a_cluster(target)),
+        match read {
+            ReadOp::Ssh(read) => self.ssh_look(&machine, read, ctx).await,
+            ReadOp::Files(read) => files::read(&machine, read, ctx).await,
+            ReadOp::Kube(_) => Err(not_a_cluster(target)),
         }
     }
 
-    async fn prior(&self, target: &Target, act: &Act, ctx: &CallContext) -> Result<Prior, CallError> {
+    async fn prior(&self, target: &Target, op: &WriteOp, ctx: &CallContext) -> Result<Prior, CallError> {
         let machine = self.machine(target)?;
-        match act {
-            Act::Ssh(ssh) => {
+        match op {
+            WriteOp::Ssh(ssh) => {
                 let done = match ssh {
-                    SshAct::Run { done_when: Some(command), .. } => Some(
+                    SshWrite::Run { done_when: Some(command), .. } => Some(
                         ctx.checks_last_change && machine.behind.is_done(command).await
                             || machine.holds(command, self, ctx).await?,
                     ),
-                    SshAct::Run { done_when: None, .. }
-                    | SshAct::Reboot { .. }
-                    | SshAct::Confirm { .. }
-                    | SshAct::Http { .. } => None,
+                    SshWrite::Run { done_when: None, .. }
+                    | SshWrite::Reboot { .. }
+                    | SshWrite::Confirm { .. }
+                    | SshWrite::Http { .. } => None,
                 };
-                let boot_id = machine.boot_id(who(&machine, target, act)?, ctx).await?;
+                let boot_id = machine.boot_id(who(&machine, target, op)?, ctx).await?;
                 Ok(Prior::Process { done, boot_id })
             }
-            Act::Files(act) => files::prior(&machine, act, ctx).await.map(Prior::File),
-            Act::Kube(_) => Err(not_a_cluster(target)),
+            WriteOp::Files(op) => files::prior(&machine, op, ctx).await.map(Prior::File),
+            WriteOp::Kube(_) => Err(not_a_cluster(target)),
         }
     }
 
-    async fn act(&self, target: &Target, act: &Act, prior: &Prior, ctx: &CallContext) -> Response {
+    async fn write(&self, target: &Target, op: &WriteOp, prior: &Prior, ctx: &CallContext) -> Response {
         if ctx.read_only {
             return Err(CallError::Denied("a plan changes nothing".to_owned()));
         }
         let machine = self.machine(target)?;
-        let response = self.change(&machine, act, prior, ctx).await;
+        let response = self.change(&machine, op, prior, ctx).await;
         // The disk filled up after the lease was taken, and the command wasn't started. The notes move into memory for a second try.
         if response == Err(machine.no_room_for_notes()) {
-            machine.leases.forget(who(&machine, target, act)?).await;
-            return self.change(&machine, act, prior, ctx).await;
+            machine.leases.forget(who(&machine, target, op)?).await;
+            return self.change(&machine, op, prior, ctx).await;
         }
         response
     }
@@ -322,10 +328,10 @@ impl Backend for SshBackend {
     async fn find_outcome(
         &self,
         target: &Target,
-        act: &Act,
+        op: &WriteOp,
         prior: &Prior,
         ctx: &CallContext,
-    ) -> Result<Finding, CallError> {
+    ) -> Result<ChangeOutcome, CallError> {
         if ctx.read_only {
             return Err(CallError::Denied("a plan changes nothing, and settles nothing".to_owned()));
         }
@@ -333,34 +339,34 @@ impl Backend for SshBackend {
             return Err(CallError::Invalid("a change in doubt is settled by its mark, and there is none".to_owned()));
         };
         let machine = self.machine(target)?;
-        let who = who(&machine, target, act)?;
+        let who = who(&machine, target, op)?;
         let open = machine.leases.open(who);
-        let finding = match act {
-            Act::Ssh(act) => self.find_ssh_outcome(&machine, act, prior, mark, ctx).await,
-            Act::Files(act) => {
+        let finding = match op {
+            WriteOp::Ssh(op) => self.find_ssh_outcome(&machine, op, prior, mark, ctx).await,
+            WriteOp::Files(op) => {
                 lease::acquire(&machine, who, mark, ctx).await?;
-                files::find_outcome(&machine, act, prior, ctx).await
+                files::find_outcome(&machine, op, prior, ctx).await
             }
-            Act::Kube(_) => Err(not_a_cluster(target)),
+            WriteOp::Kube(_) => Err(not_a_cluster(target)),
         };
         // Whatever is not settled needs its marks still.
-        if let Ok(Finding::Done(_) | Finding::NotDone) = finding {
+        if let Ok(ChangeOutcome::Done(_) | ChangeOutcome::NotDone) = finding {
             open.ended();
         }
         finding
     }
 
-    async fn take_charge(&self, target: &Target, act: &Act, ctx: &CallContext) -> Result<(), CallError> {
+    async fn adopt(&self, target: &Target, op: &WriteOp, ctx: &CallContext) -> Result<(), CallError> {
         let machine = self.machine(target)?;
         let Some(mark) = &ctx.mark else { return Ok(()) };
-        lease::acquire(&machine, who(&machine, target, act)?, mark, ctx).await.map(drop)
+        lease::acquire(&machine, who(&machine, target, op)?, mark, ctx).await.map(drop)
     }
 
-    async fn due(&self, target: &Target, step: &str, ctx: &CallContext) -> Result<Option<Due>, CallError> {
-        due::look(&self.machine(target)?, step, ctx).await
+    async fn due(&self, target: &Target, step: &str, ctx: &CallContext) -> Result<Option<DueNote>, CallError> {
+        due::read(&self.machine(target)?, step, ctx).await
     }
 
-    async fn fulfilled(&self, target: &Target, done: &Due, ctx: &CallContext) -> Result<(), CallError> {
+    async fn clear_due(&self, target: &Target, done: &DueNote, ctx: &CallContext) -> Result<(), CallError> {
         due::fulfil(&self.machine(target)?, done, ctx).await
     }
 

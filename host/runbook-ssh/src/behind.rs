@@ -10,8 +10,8 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use runbook_engine::backend::{CallContext, Origin};
-use runbook_model::call::{Brief, CallError, Command, Content, FileWant, FilesAct, FilesLook};
+use runbook_model::call::{Brief, CallError, Command, Content, FileWant, FilesRead, FilesWrite};
+use runbook_traits::backend::{CallContext, CallOrigin};
 use tokio::sync::{Notify, oneshot};
 
 use crate::command::{Item, materialise};
@@ -50,7 +50,7 @@ struct State {
 
 /// A file that was just read, with what it is. A step that edits the file asks that with its next call.
 struct ReadFile {
-    by: Origin,
+    by: CallOrigin,
     asked: Asked,
     found: Found,
     content: Vec<u8>,
@@ -99,9 +99,9 @@ impl Drop for Turn {
 }
 
 /// Asks along with a change of files what its check will ask. Whoever takes a change back has no check.
-pub(crate) fn ask_file(machine: &Machine, act: &FilesAct, ctx: &CallContext) {
-    let Ok(asked) = files::question(act, ctx) else { return };
-    let written = match &act.want {
+pub(crate) fn ask_file(machine: &Machine, op: &FilesWrite, ctx: &CallContext) {
+    let Ok(asked) = files::question(op, ctx) else { return };
+    let written = match &op.want {
         FileWant::File { content, .. } if !matches!(content, Content::CopyOf(_)) => {
             materialise(content, &ctx.secrets).ok().flatten()
         }
@@ -199,7 +199,7 @@ impl Behind {
     /// How many changes come before a file that is read now. None: one is on its way that may come later.
     pub(crate) fn before_reading(&self, ctx: &CallContext) -> Option<u64> {
         let state = self.state();
-        (state.changes == 0 || ctx.behind_changes).then_some(state.begun)
+        (state.changes == 0 || ctx.after_changes).then_some(state.begun)
     }
 
     /// Remembers a file that was read, with what it is: whoever edits it asks that next. `before`: the changes that came before it; another one
@@ -232,8 +232,8 @@ impl Behind {
     }
 
     /// The content of a file that the last change wrote, where it lies there.
-    pub(crate) async fn content(&self, look: &FilesLook, path: &Path, jail: &str) -> Option<Vec<u8>> {
-        let FilesLook::Read { limit, .. } = look else { return None };
+    pub(crate) async fn content(&self, read: &FilesRead, path: &Path, jail: &str) -> Option<Vec<u8>> {
+        let FilesRead::Read { limit, .. } = read else { return None };
         let is_it = |asked: &Afterwards| match asked {
             Afterwards::File(asked, Some(written), _) => {
                 asked.is_at(path, jail) && u64::try_from(written.len()).is_ok_and(|size| size <= *limit)

@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use runbook_engine::backend::{CallContext, Progress, Secrets};
 use runbook_model::call::{CallError, Command, Content, Exit, Input, Text, TextPart};
 use runbook_model::redact;
+use runbook_traits::backend::{CallContext, Progress, Secrets};
 
 use crate::frame::Room;
 use crate::marks::{self, Marked};

@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use runbook_engine::backend::{CallContext, Mark};
-use runbook_model::call::{Answer, CallError, Command, Finding, Outcome, Output};
+use runbook_model::call::{Answer, CallError, ChangeOutcome, Command, Outcome, Output};
+use runbook_traits::backend::{CallContext, ChangeMark};
 
 use self::state::{Next, Proof, State, Token};
 use crate::command::Item;
@@ -57,7 +57,7 @@ struct Confirming<'a> {
 }
 
 /// Carries the change out and confirms it.
-pub(crate) async fn act(
+pub(crate) async fn write(
     machine: &Arc<Machine>,
     commit: &Command,
     revert: &Command,
@@ -111,9 +111,9 @@ pub(crate) async fn find_outcome(
     window: Duration,
     addresses: &[String],
     ctx: &CallContext,
-) -> Result<Finding, CallError> {
+) -> Result<ChangeOutcome, CallError> {
     let Some((id, session)) = name(ctx.mark.as_ref()) else {
-        return Ok(Finding::Unclear("the change has no mark to be found by".to_owned()));
+        return Ok(ChangeOutcome::Unclear("the change has no mark to be found by".to_owned()));
     };
     let what = describe(&commit.argv);
     let mut change =
@@ -124,16 +124,16 @@ pub(crate) async fn find_outcome(
         state = change.ask("void").await?;
     }
     Ok(match (state.token, state.revert) {
-        (Token::Confirmed, _) => Finding::Done(Answer::Outcome(Outcome::Done(state.output()))),
-        (Token::Void, _) | (Token::Reverted, Some(0)) => Finding::NotDone,
-        (Token::Reverted, _) | (Token::Absent | Token::Armed, _) => Finding::Unclear(
+        (Token::Confirmed, _) => ChangeOutcome::Done(Answer::Outcome(Outcome::Done(state.output()))),
+        (Token::Void, _) | (Token::Reverted, Some(0)) => ChangeOutcome::NotDone,
+        (Token::Reverted, _) | (Token::Absent | Token::Armed, _) => ChangeOutcome::Unclear(
             change.result(&state, None).map_or_else(|error| error.to_string(), |_| change.what.clone()),
         ),
     })
 }
 
 /// How the change is found again, and by whom it is made.
-fn name(mark: Option<&Mark>) -> Option<(String, u32)> {
+fn name(mark: Option<&ChangeMark>) -> Option<(String, u32)> {
     let mark = mark?;
     let plain = |c: char| if c.is_ascii_alphanumeric() || matches!(c, '-' | '_') { c } else { '_' };
     let run: String = mark.run.chars().take(80).map(plain).collect();
@@ -322,7 +322,7 @@ mod tests {
 
     #[test]
     fn a_change_is_found_by_its_run_and_record() {
-        let mark = |run: &str| Mark {
+        let mark = |run: &str| ChangeMark {
             run: run.to_owned(),
             session: 3,
             record: 41,

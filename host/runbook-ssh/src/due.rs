@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use runbook_engine::backend::{CallContext, Mark};
-use runbook_engine::due::Due;
 use runbook_model::call::CallError;
+use runbook_traits::backend::DueNote;
+use runbook_traits::backend::{CallContext, ChangeMark};
 
 use crate::command::{Item, Library};
 use crate::lease::{FOLDER, ask};
@@ -37,21 +37,21 @@ pub(crate) struct Dues(tokio::sync::Mutex<Known>);
 #[derive(Default)]
 struct Known {
     /// As they were found; none: nobody has looked.
-    found: Option<BTreeMap<String, Due>>,
+    found: Option<BTreeMap<String, DueNote>>,
     /// Those that this session wrote.
-    written: BTreeMap<String, Due>,
+    written: BTreeMap<String, DueNote>,
 }
 
 /// Writes down which steps a change makes necessary, where that is not noted already.
-pub(crate) async fn owe(machine: &Arc<Machine>, mark: &Mark, ctx: &CallContext) -> Result<(), CallError> {
+pub(crate) async fn owe(machine: &Arc<Machine>, mark: &ChangeMark, ctx: &CallContext) -> Result<(), CallError> {
     let here = || mark.due.iter().filter(|owed| owed.is_at(&machine.target));
     if here().next().is_none() {
         return Ok(());
     }
     let mut known = machine.wait(machine.dues.0.lock(), ctx, "its notes").await?;
-    let new: Vec<Due> = here()
+    let new: Vec<DueNote> = here()
         .filter(|owed| !known.written.contains_key(&owed.step))
-        .map(|owed| Due {
+        .map(|owed| DueNote {
             step: owed.step.clone(),
             after: plain(&owed.after),
             run: mark.run.clone(),
@@ -74,17 +74,17 @@ pub(crate) async fn owe(machine: &Arc<Machine>, mark: &Mark, ctx: &CallContext) 
 }
 
 /// The note of a step.
-pub(crate) async fn look(machine: &Arc<Machine>, step: &str, ctx: &CallContext) -> Result<Option<Due>, CallError> {
+pub(crate) async fn read(machine: &Arc<Machine>, step: &str, ctx: &CallContext) -> Result<Option<DueNote>, CallError> {
     let mut known = machine.wait(machine.dues.0.lock(), ctx, "its notes").await?;
     if let Some(written) = known.written.get(step) {
         return Ok(Some(written.clone()));
     }
     if known.found.is_none() {
         let what = "looking for what is due";
-        let answer = ask(machine, machine.privileged(), Lane::Look, || item(what, LOOK, &[]), ctx).await?;
+        let answer = ask(machine, machine.privileged(), Lane::ReadOp, || item(what, LOOK, &[]), ctx).await?;
         let notes = answer.get(1..).unwrap_or_default().chunks_exact(2).filter_map(|note| {
             let (step, host) = note[0].rsplit_once('@')?;
-            if host == machine.name { read(step, &note[1]) } else { None }
+            if host == machine.name { parse(step, &note[1]) } else { None }
         });
         known.found = Some(notes.map(|due| (due.step.clone(), due)).collect());
     }
@@ -92,7 +92,7 @@ pub(crate) async fn look(machine: &Arc<Machine>, step: &str, ctx: &CallContext) 
 }
 
 /// Removes the note of a step.
-pub(crate) async fn fulfil(machine: &Arc<Machine>, due: &Due, ctx: &CallContext) -> Result<(), CallError> {
+pub(crate) async fn fulfil(machine: &Arc<Machine>, due: &DueNote, ctx: &CallContext) -> Result<(), CallError> {
     let mut known = machine.wait(machine.dues.0.lock(), ctx, "its notes").await?;
     // Whatever becomes of it: the next change that makes the step necessary writes it again.
     known.written.remove(&due.step);
@@ -113,16 +113,16 @@ fn file(machine: &Machine, step: &str) -> String {
     format!("{step}@{}", machine.name)
 }
 
-fn text(due: &Due) -> String {
+fn text(due: &DueNote) -> String {
     format!("{} {} {}", due.run, due.record, due.after)
 }
 
 /// A note as it was found. What cannot be read says that something is due all the same.
-fn read(step: &str, text: &str) -> Option<Due> {
+fn parse(step: &str, text: &str) -> Option<DueNote> {
     let mut words = text.splitn(3, ' ');
     let (run, record, after) = (words.next()?, words.next().unwrap_or_default(), words.next().unwrap_or_default());
     let after = if after.is_empty() { "something".to_owned() } else { plain(after) };
-    Some(Due { step: step.to_owned(), after, run: plain(run), record: record.parse().unwrap_or(u64::MAX) })
+    Some(DueNote { step: step.to_owned(), after, run: plain(run), record: record.parse().unwrap_or(u64::MAX) })
 }
 
 /// On one line, and not too long.

@@ -6,19 +6,19 @@
 pub(crate) mod ask;
 mod change;
 pub(crate) mod here;
-mod look;
 mod outcome;
 mod prior;
+mod read;
 
 use runbook_model::call::{CallError, FileKind, Stat, Target};
 
 use crate::command::Library;
 use crate::machine::{Machine, Who};
 
-pub(crate) use change::act;
-pub(crate) use look::look;
+pub(crate) use change::write;
 pub(crate) use outcome::find_outcome;
 pub(crate) use prior::{prior, question};
+pub(crate) use read::read;
 
 /// A path of the target, checked: absolute, without `..`, normalised.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -142,7 +142,7 @@ pub(crate) fn read_anything(machine: &Machine, bytes: &[u8]) -> (Vec<String>, us
         let _ = stat(machine, &found.stat, Some(found.link_target));
     }
     let _ = Answer::of(machine, &path.whole, bytes.to_vec()).and_then(|mut answer| answer.text(machine));
-    let listed = Answer::of(machine, &path.whole, bytes.to_vec()).and_then(|answer| look::entries(machine, answer));
+    let listed = Answer::of(machine, &path.whole, bytes.to_vec()).and_then(|answer| read::entries(machine, answer));
     let names = listed.ok().flatten().unwrap_or_default().into_iter().map(|entry| entry.name).collect();
     (names, content)
 }

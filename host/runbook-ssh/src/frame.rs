@@ -10,7 +10,7 @@ use std::io;
 use std::sync::Arc;
 
 use memchr::{memchr, memmem};
-use runbook_engine::backend::Progress;
+use runbook_traits::backend::Progress;
 
 use crate::lines::Lines;
 use crate::spool::Spool;

@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant, SystemTime};
 
-use runbook_engine::backend::{CallContext, Mark, Silent, Standing};
 use runbook_model::call::CallError;
+use runbook_traits::backend::{CallContext, ChangeMark, NoProgress, RunLiveness};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -65,7 +65,7 @@ struct Slot {
 /// A lease that was taken.
 struct Lease {
     held: Held,
-    mark: Mark,
+    mark: ChangeMark,
     connection: Weak<Connection>,
     /// By the clock that goes on while the controller sleeps; none: it is lost.
     renewed: Arc<Mutex<Option<SystemTime>>>,
@@ -142,7 +142,7 @@ impl Lease {
     }
 
     /// Whether the machine surely still is ours. A connection that was lost took the renewal with it.
-    fn is_good(&self, mark: &Mark, connection: &Arc<Connection>, ttl: Duration) -> bool {
+    fn is_good(&self, mark: &ChangeMark, connection: &Arc<Connection>, ttl: Duration) -> bool {
         let age = self.renewed().and_then(|then| SystemTime::now().duration_since(then).ok());
         (&self.mark.run, self.mark.session) == (&mark.run, mark.session)
             && Weak::ptr_eq(&self.connection, &Arc::downgrade(connection))
@@ -158,7 +158,7 @@ impl Lease {
 pub(crate) async fn acquire(
     machine: &Arc<Machine>,
     who: Who,
-    mark: &Mark,
+    mark: &ChangeMark,
     ctx: &CallContext,
 ) -> Result<Held, CallError> {
     plain(&mark.run)?;
@@ -186,8 +186,8 @@ pub(crate) async fn acquire(
             break (renewed, answer);
         };
         // Whose it is, the machine says. Whether that is one of ours and over, it does not.
-        let standing = session.parse().map_or(Standing::Foreign, |session| ctx.runs.standing(run, session));
-        if standing != Standing::Over || plain(run).is_err() || races == RACES {
+        let standing = session.parse().map_or(RunLiveness::Foreign, |session| ctx.runs.liveness(run, session));
+        if standing != RunLiveness::Over || plain(run).is_err() || races == RACES {
             return Err(taken(machine, &standing, &[path, run, left, owner]));
         }
         races += 1;
@@ -219,7 +219,7 @@ pub(crate) async fn acquire(
     let ctx = CallContext {
         cancel: CancellationToken::new(),
         read_only: false,
-        progress: Arc::new(Silent),
+        progress: Arc::new(NoProgress),
         mark: None,
         jail: None,
         ..ctx.clone()
@@ -290,7 +290,7 @@ impl Renewal {
             let what = "renewing the lease";
             // Boxed: each machine has such a task, and it mostly sleeps.
             let answer =
-                Box::pin(ask(&machine, self.who, Lane::Look, || script(what, RENEW, &self.arguments), &ctx)).await;
+                Box::pin(ask(&machine, self.who, Lane::ReadOp, || script(what, RENEW, &self.arguments), &ctx)).await;
             let renewed = match answer {
                 Ok(answer) if answer.first().is_some_and(|word| word == "K") => Some(now),
                 Ok(_) => None,
@@ -330,21 +330,21 @@ fn garbled(machine: &Machine) -> CallError {
     CallError::Unreachable(format!("{} gave a garbled answer about its lease", machine.name))
 }
 
-fn taken(machine: &Machine, standing: &Standing, [path, run, left, owner]: &[&str; 4]) -> CallError {
+fn taken(machine: &Machine, standing: &RunLiveness, [path, run, left, owner]: &[&str; 4]) -> CallError {
     let (path, run, owner) = (shown(path), shown(run), shown(owner));
     let minutes = left.parse::<u64>().map_or_else(|_| "some".to_owned(), |left| left.div_ceil(60).to_string());
     let name = &machine.name;
     let held = format!("{name} is held by the run {run} of {owner}");
     CallError::Conflict(match standing {
-        Standing::AtWork => {
+        RunLiveness::Running => {
             format!("{held}, which is still running on this computer: wait until it's done, or stop it with Ctrl-C")
         }
-        Standing::Unfinished => format!(
+        RunLiveness::Unfinished => format!(
             "{held}, which was interrupted: `runbook next {run}` shows what's left to do, `runbook resume {run}` continues it, and `runbook \
              undo {run}` reverses what it did"
         ),
         // One that is over, too, where others are faster all the time.
-        Standing::Foreign | Standing::Over => format!(
+        RunLiveness::Foreign | RunLiveness::Over => format!(
             "{held}, for {minutes} more minutes, or longer if it's still running: wait, or finish it on the computer that started it, with \
              `runbook resume {run}` or `runbook undo {run}`; if nobody can do that any more, remove {path} on {name}"
         ),
@@ -356,7 +356,7 @@ fn shown(text: &str) -> String {
     tail(text.as_bytes()).chars().map(|c| if c.is_control() { ' ' } else { c }).take(LONGEST).collect()
 }
 
-fn owner(mark: &Mark) -> String {
+fn owner(mark: &ChangeMark) -> String {
     let plain: String = mark.owner.chars().map(|c| if c.is_control() { ' ' } else { c }).take(LONGEST).collect();
     if plain.trim().is_empty() { "somebody".to_owned() } else { plain }
 }

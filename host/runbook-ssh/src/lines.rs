@@ -5,7 +5,7 @@
 use std::time::Instant;
 
 use memchr::{memchr2, memrchr2};
-use runbook_engine::backend::Progress;
+use runbook_traits::backend::Progress;
 
 /// Bytes: longer lines are not shown.
 const LONGEST_LINE: usize = 4 << 10;

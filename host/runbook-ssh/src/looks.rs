@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use runbook_engine::backend::CallContext;
 use runbook_model::call::CallError;
+use runbook_traits::backend::CallContext;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
@@ -165,7 +165,7 @@ fn ended(_: oneshot::error::RecvError) -> CallError {
 }
 
 async fn wait(machine: &Arc<Machine>, who: Who, one: Waiting, ctx: &CallContext) {
-    let one = if ctx.behind_changes { machine.behind.take(who, one, ctx) } else { Some(one) };
+    let one = if ctx.after_changes { machine.behind.take(who, one, ctx) } else { Some(one) };
     let first = one.and_then(|one| queue(machine, who, one, ctx));
     if first.is_some() {
         // Whoever is polled by the same task puts a look here before this one goes on.
@@ -208,7 +208,7 @@ impl Drop for Sender {
 /// Sends what waits as soon as a shell is there. Gives whether something is left that nobody else sends.
 async fn together(machine: &Arc<Machine>, who: Who, ctx: &CallContext) -> bool {
     let looks = machine.looks(who);
-    let (shell, seat, permit) = match machine.turn(who, Lane::Look, ctx).await {
+    let (shell, seat, permit) = match machine.turn(who, Lane::ReadOp, ctx).await {
         Ok(turn) => turn,
         Err(error) => {
             let all = std::mem::take(&mut *looks.all());

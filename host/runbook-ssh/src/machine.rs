@@ -4,8 +4,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use runbook_engine::backend::CallContext;
 use runbook_model::call::{Brief, CallError, Command, Facts, Input, Output, SourceRef, Target};
+use runbook_traits::backend::CallContext;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -274,7 +274,7 @@ impl Machine {
         if let Some(boot_id) = connection.boot_id.get() {
             return Ok(boot_id.clone());
         }
-        self.script(who, Lane::Look, || Item::script("asking for the boot id", ":", Vec::new()), ctx, &[]).await?;
+        self.script(who, Lane::ReadOp, || Item::script("asking for the boot id", ":", Vec::new()), ctx, &[]).await?;
         // Another connection may have taken the place of this one.
         Ok(self.connection(ctx).await?.boot_id.get().cloned().unwrap_or_default())
     }
@@ -347,7 +347,7 @@ impl Machine {
     ) -> Result<Vec<Frame>, CallError> {
         /// A shell that something was left behind on was found out before anything was run: the next one is a new one.
         const TRIES: usize = 4;
-        if lane == Lane::Look {
+        if lane == Lane::ReadOp {
             return looks::run(self, who, make()?, ctx).await;
         }
         for _ in 0..TRIES {
@@ -549,7 +549,7 @@ impl Machine {
         let mut rest = commands;
         while let Some(first) = rest.first() {
             if needs_channel(first, ctx)? {
-                outputs.push(self.one(std::slice::from_ref(first), Lane::Look, None, sources, ctx).await?);
+                outputs.push(self.one(std::slice::from_ref(first), Lane::ReadOp, None, sources, ctx).await?);
                 rest = &rest[1..];
                 continue;
             }
@@ -564,7 +564,7 @@ impl Machine {
             let (batch, later) = rest.split_at(count);
             rest = later;
             let items = || batch.iter().map(|c| Item::commands(std::slice::from_ref(c), ctx, false)).collect();
-            let frames = self.run(who, Lane::Look, items, ctx, &[]).await?;
+            let frames = self.run(who, Lane::ReadOp, items, ctx, &[]).await?;
             for (command, frame) in batch.iter().zip(frames) {
                 outputs.push(self.output(&crate::quote::describe(command.shown()), frame)?);
             }
@@ -580,7 +580,7 @@ impl Machine {
         ctx: &CallContext,
     ) -> Result<bool, CallError> {
         let command = Command { brief: Brief(true), ..command.clone() };
-        Ok(self.one(&[command], Lane::Look, None, sources, ctx).await?.exit.success())
+        Ok(self.one(&[command], Lane::ReadOp, None, sources, ctx).await?.exit.success())
     }
 
     /// Runs a command, or several joined by pipes.

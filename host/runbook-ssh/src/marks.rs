@@ -9,8 +9,8 @@
 
 use std::sync::Arc;
 
-use runbook_engine::backend::{CallContext, Mark};
 use runbook_model::call::{CallError, Output};
+use runbook_traits::backend::{CallContext, ChangeMark};
 
 use crate::command::{Item, Library, OUTPUT_LIMIT};
 use crate::frame::{FrameSpec, Frames, Room};
@@ -65,7 +65,7 @@ pub(crate) struct Marked {
 }
 
 impl Marked {
-    pub(crate) fn new(held: Held, mark: &Mark, keep: Option<u64>) -> Self {
+    pub(crate) fn new(held: Held, mark: &ChangeMark, keep: Option<u64>) -> Self {
         Self { folder: held.folder, session: mark.session, record: mark.record, boot_id: held.boot_id, keep }
     }
 
@@ -181,17 +181,17 @@ fn said(text: &str) -> Option<[Vec<u8>; 2]> {
 }
 
 /// Looks at the marks of a change.
-pub(crate) async fn look(
+pub(crate) async fn read(
     machine: &Arc<Machine>,
     who: Who,
     held: &Held,
-    mark: &Mark,
+    mark: &ChangeMark,
     ctx: &CallContext,
 ) -> Result<Marks, CallError> {
     let arguments = [held.folder.clone(), mark.record.to_string(), mark.session.to_string()];
     let arguments: Vec<Vec<u8>> = arguments.into_iter().map(String::into_bytes).collect();
     let item = || Item::script("looking at the marks of a change", LOOK, arguments.clone());
-    let answer = machine.script(who, Lane::Look, item, ctx, &[]).await?;
+    let answer = machine.script(who, Lane::ReadOp, item, ctx, &[]).await?;
     Marks::read(&answer)
         .ok_or_else(|| CallError::Unreachable(format!("{} gave a garbled answer about a change", machine.name)))
 }
@@ -225,7 +225,7 @@ pub(crate) async fn kept(
         room: Room::Most(OUTPUT_LIMIT + (1 << 20)),
         ..Item::script("reading kept output", OUTPUT, arguments())
     };
-    let frames = machine.run(who, Lane::Look, || Ok(vec![item()]), ctx, &[]).await?;
+    let frames = machine.run(who, Lane::ReadOp, || Ok(vec![item()]), ctx, &[]).await?;
     let Some(frame) = frames.into_iter().next() else { return Ok(Kept::Nothing) };
     let read = machine.output("reading kept output", frame)?;
     if !read.exit.success() {

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use runbook_engine::backend::CallContext;
 use runbook_model::call::{CallError, Command, Exit, HttpRequest, HttpResponse, Input, Output, Text};
+use runbook_traits::backend::CallContext;
 
 use crate::command::{Item, materialise_text};
 use crate::dns::{self, RecordType};
@@ -46,7 +46,7 @@ async fn tools(machine: &Arc<Machine>, ctx: &CallContext) -> Result<Tools, CallE
     let connection = machine.connection(ctx).await?;
     let ask = async {
         let item = || Item::script("looking for tools", TOOLS, Vec::new());
-        let names = machine.script(Who::Login, Lane::Look, item, ctx, &[]).await?;
+        let names = machine.script(Who::Login, Lane::ReadOp, item, ctx, &[]).await?;
         Ok::<_, CallError>(Tools(String::from_utf8_lossy(&names).into_owned()))
     };
     connection.tools.get_or_try_init(|| ask).await.cloned()
@@ -115,7 +115,7 @@ pub(crate) async fn http(
         _ if response.body.0.len() <= BODY => Ok(response),
         // It was carried out, and must not count as failed for what it was answered.
         Lane::Change => Ok(shortened(response)),
-        Lane::Look => Err(too_large(&what)),
+        Lane::ReadOp => Err(too_large(&what)),
     }
 }
 
@@ -288,7 +288,7 @@ impl Request {
             format!("max-time = {}", self.timeout),
             "suppress-connect-headers".to_owned(),
         ];
-        if lane == Lane::Look {
+        if lane == Lane::ReadOp {
             lines.push(format!("max-filesize = {BODY}"));
         }
         if self.method == "HEAD" {
@@ -438,7 +438,7 @@ pub(crate) async fn tcp(
         )));
     };
     let command = Command { argv: argv.into_iter().map(str::to_owned).collect(), ..Command::default() };
-    Ok(machine.one(&[command], Lane::Look, None, sources, ctx).await?.exit.success())
+    Ok(machine.one(&[command], Lane::ReadOp, None, sources, ctx).await?.exit.success())
 }
 
 /// Arguments: server (empty: the machine's own), port, the question as octal escapes.
@@ -470,7 +470,7 @@ pub(crate) async fn resolve(
         && tools(machine, ctx).await?.has("getent")
     {
         let argv = ["getent", database, name].map(str::to_owned).to_vec();
-        let output = machine.one(&[Command { argv, ..Command::default() }], Lane::Look, None, sources, ctx).await?;
+        let output = machine.one(&[Command { argv, ..Command::default() }], Lane::ReadOp, None, sources, ctx).await?;
         let mut found = Vec::new();
         for address in output.stdout.lossy().lines().filter_map(|line| line.split_whitespace().next()) {
             if !address.starts_with("::ffff:") && !found.iter().any(|known| known == address) {
@@ -488,7 +488,7 @@ pub(crate) async fn resolve(
     let mut why = "no answer".to_owned();
     for _ in 0..QUESTIONS {
         let item = || Item::script(format!("asking {asked} for {name}"), ASK, arguments.clone());
-        let answer = machine.script(Who::Login, Lane::Look, item, ctx, &[]).await?;
+        let answer = machine.script(Who::Login, Lane::ReadOp, item, ctx, &[]).await?;
         if answer.is_empty() {
             continue;
         }

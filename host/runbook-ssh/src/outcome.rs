@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use runbook_engine::backend::{CallContext, Mark};
 use runbook_model::bytes::Bytes;
-use runbook_model::call::{Answer, CallError, Command, Finding, Outcome, Output, Prior, SshAct, Undo};
+use runbook_model::call::{Answer, CallError, ChangeOutcome, Command, Outcome, Output, Prior, SshWrite, Undo};
+use runbook_traits::backend::{CallContext, ChangeMark};
 
 use crate::command::{OUTPUT_LIMIT, exit, room};
 use crate::doubt::{self, Doubt, Known, Settled, Word};
@@ -68,15 +68,15 @@ fn bytes(pipeline: &[Command]) -> u64 {
 
 /// How much of each stream of a change is kept, if anything: where it may take long, since it must not end because nobody listens any more;
 /// and where nothing else tells how it ended, and doing it again would not give its answer.
-pub(crate) fn kept(act: &SshAct) -> Option<u64> {
-    match act {
-        SshAct::Run { pipeline, done_when, undo, .. } => {
+pub(crate) fn kept(op: &SshWrite) -> Option<u64> {
+    match op {
+        SshWrite::Run { pipeline, done_when, undo, .. } => {
             let is_told = |command: &Command| command.follow || command.secret_output.is_some();
             let is_precious = pipeline.iter().any(is_told) || (done_when.is_none() && *undo != Undo::Harmless);
             is_precious.then(|| bytes(pipeline))
         }
-        SshAct::Http { undo, .. } => (*undo != Undo::Harmless).then_some(OUTPUT_LIMIT),
-        SshAct::Reboot { .. } | SshAct::Confirm { .. } => None,
+        SshWrite::Http { undo, .. } => (*undo != Undo::Harmless).then_some(OUTPUT_LIMIT),
+        SshWrite::Reboot { .. } | SshWrite::Confirm { .. } => None,
     }
 }
 
@@ -85,10 +85,10 @@ pub(crate) async fn marked(
     machine: &Arc<Machine>,
     change: &Change<'_>,
     prior: &Prior,
-    mark: &Mark,
+    mark: &ChangeMark,
     sources: &dyn Sources,
     ctx: &CallContext,
-) -> Result<Finding, CallError> {
+) -> Result<ChangeOutcome, CallError> {
     let held = lease::acquire(machine, change.who, mark, ctx).await?;
     let boot_id = machine.boot_id(change.who, ctx).await?;
     let known = Known {
@@ -100,9 +100,9 @@ pub(crate) async fn marked(
     let began = Instant::now();
     let mut moments = 0;
     let (doubt, marks) = loop {
-        let marks = marks::look(machine, change.who, &held, mark, ctx).await?;
+        let marks = marks::read(machine, change.who, &held, mark, ctx).await?;
         match doubt::word(&marks, known) {
-            Word::NeverRan => return Ok(Finding::NotDone),
+            Word::NeverRan => return Ok(ChangeOutcome::NotDone),
             Word::Ended(status) => return ended(machine, change, &marks, status, sources, ctx).await,
             Word::AtWork => at_work(machine, change, &marks, began, ctx).await?,
             Word::Open(Doubt::Vanished) if moments < MOMENTS => {
@@ -115,9 +115,9 @@ pub(crate) async fn marked(
     tracing::debug!(?doubt, ?marks, "the marks do not tell");
     let done = done(machine, change.done_when, sources, ctx).await?;
     Ok(match doubt::settled(doubt, done, *change.undo == Undo::Harmless) {
-        Settled::Already => Finding::Done(Answer::Outcome(Outcome::Already)),
-        Settled::NotDone => Finding::NotDone,
-        Settled::Unclear => Finding::Unclear(doubt::words(doubt, &change.what, &machine.name, done)),
+        Settled::Already => ChangeOutcome::Done(Answer::Outcome(Outcome::Already)),
+        Settled::NotDone => ChangeOutcome::NotDone,
+        Settled::Unclear => ChangeOutcome::Unclear(doubt::words(doubt, &change.what, &machine.name, done)),
     })
 }
 
@@ -154,12 +154,12 @@ async fn ended(
     status: i32,
     sources: &dyn Sources,
     ctx: &CallContext,
-) -> Result<Finding, CallError> {
+) -> Result<ChangeOutcome, CallError> {
     let (what, name) = (&change.what, &machine.name);
     let whole = |output| match (change.answer)(output) {
-        Some(output) => Finding::Done(Answer::Outcome(Outcome::Done(output))),
-        None if *change.undo == Undo::Harmless => Finding::NotDone,
-        None => Finding::Unclear(format!(
+        Some(output) => ChangeOutcome::Done(Answer::Outcome(Outcome::Done(output))),
+        None if *change.undo == Undo::Harmless => ChangeOutcome::NotDone,
+        None => ChangeOutcome::Unclear(format!(
             "{what} from {name} ended without an answer of the server: look there whether it was carried out"
         )),
     };
@@ -180,7 +180,7 @@ async fn ended(
                     "{said}\nrunbook: the connection to {name} was lost while {what} ran; the end of what it wrote is not known\n"
                 );
                 let output = Output { exit: exit(status), stderr: Bytes::from(text.as_str()), ..output };
-                return Ok(Finding::Done(Answer::Outcome(Outcome::Done(output))));
+                return Ok(ChangeOutcome::Done(Answer::Outcome(Outcome::Done(output))));
             }
             marks::Kept::Whole(output) => return Ok(whole(output)),
             marks::Kept::Part => {}
@@ -188,17 +188,17 @@ async fn ended(
         }
     }
     if done(machine, change.done_when, sources, ctx).await? == Some(true) {
-        return Ok(Finding::Done(Answer::Outcome(Outcome::Already)));
+        return Ok(ChangeOutcome::Done(Answer::Outcome(Outcome::Already)));
     }
     if *change.undo == Undo::Harmless {
         // Its end may be that nobody listened any more, and its answer is lost.
-        return Ok(Finding::NotDone);
+        return Ok(ChangeOutcome::NotDone);
     }
     let text = format!(
         "runbook: {what} ended on {name} after the connection to it was lost; what it wrote was lost with the connection\n"
     );
     let output = Output { exit: exit(status), stdout: Bytes::default(), stderr: Bytes::from(text.as_str()) };
-    Ok(Finding::Done(Answer::Outcome(Outcome::Done(output))))
+    Ok(ChangeOutcome::Done(Answer::Outcome(Outcome::Done(output))))
 }
 
 /// Settles what became of a reboot: waits until the machine answers.
@@ -206,20 +206,20 @@ pub(crate) async fn reboot(
     machine: &Arc<Machine>,
     timeout: Duration,
     prior: &Prior,
-    mark: &Mark,
+    mark: &ChangeMark,
     ctx: &CallContext,
-) -> Result<Finding, CallError> {
+) -> Result<ChangeOutcome, CallError> {
     let before = boot_id_of(prior);
     let boot_id = system::wait_for(machine, "", timeout, ctx).await?;
     lease::acquire(machine, machine.privileged(), mark, ctx).await?;
     Ok(if before.is_empty() {
-        Finding::Unclear(format!(
+        ChangeOutcome::Unclear(format!(
             "nobody noted the boot id of {} before its reboot: look there whether it has rebooted",
             machine.name
         ))
     } else if before == boot_id {
-        Finding::NotDone
+        ChangeOutcome::NotDone
     } else {
-        Finding::Done(Answer::Outcome(Outcome::Done(system::rebooted(&boot_id))))
+        ChangeOutcome::Done(Answer::Outcome(Outcome::Done(system::rebooted(&boot_id))))
     })
 }

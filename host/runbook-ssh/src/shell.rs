@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use runbook_engine::backend::CallContext;
 use runbook_model::call::CallError;
+use runbook_traits::backend::CallContext;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 

@@ -16,14 +16,14 @@ pub(crate) enum Lane {
     /// The one for changes.
     Change,
     /// One of those for observations.
-    Look,
+    ReadOp,
 }
 
 /// Helper shells of one user. One change and two observations run at once; whichever shell is idle serves them, so that what runs one
 /// after the other needs a single one.
 pub(crate) struct Shells {
     change: Arc<Semaphore>,
-    look: Arc<Semaphore>,
+    read: Arc<Semaphore>,
     idle: Mutex<Idle>,
     freed: Notify,
 }
@@ -53,7 +53,7 @@ impl Shells {
     pub(crate) fn new() -> Arc<Self> {
         Arc::new(Self {
             change: Arc::new(Semaphore::new(1)),
-            look: Arc::new(Semaphore::new(2)),
+            read: Arc::new(Semaphore::new(2)),
             idle: Mutex::default(),
             freed: Notify::new(),
         })
@@ -62,7 +62,7 @@ impl Shells {
     pub(crate) fn permits(&self, lane: Lane) -> Arc<Semaphore> {
         match lane {
             Lane::Change => self.change.clone(),
-            Lane::Look => self.look.clone(),
+            Lane::ReadOp => self.read.clone(),
         }
     }
 

@@ -5,8 +5,8 @@ use std::io::{self, ErrorKind, Read as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::sync::Arc;
 
-use runbook_engine::backend::CallContext;
 use runbook_model::call::{CallError, SourceRef, Target};
+use runbook_traits::backend::CallContext;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 

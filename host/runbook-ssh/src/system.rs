@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use runbook_engine::backend::CallContext;
 use runbook_model::bytes::Bytes;
 use runbook_model::call::{CallError, Exit, Facts, Output};
+use runbook_traits::backend::CallContext;
 
 use crate::command::Item;
 use crate::machine::{Machine, Who};
@@ -37,7 +37,7 @@ pub(crate) async fn facts(machine: &Arc<Machine>, ctx: &CallContext) -> Result<F
 async fn ask(machine: &Arc<Machine>, ctx: &CallContext) -> Result<Facts, CallError> {
     let boot_id_file = machine.ways.boot_id_file.as_bytes();
     let item = || Item::script("asking for facts", FACTS, vec![boot_id_file.to_vec()]);
-    let answer = machine.script(Who::Login, Lane::Look, item, ctx, &[]).await?;
+    let answer = machine.script(Who::Login, Lane::ReadOp, item, ctx, &[]).await?;
     let text = String::from_utf8_lossy(&answer);
     let mut fields = text.splitn(4, '\0');
     let mut next = || fields.next().unwrap_or_default().trim().to_owned();

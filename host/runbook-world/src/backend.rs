@@ -4,10 +4,10 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use runbook_engine::backend::{Backend, CallContext, Mark, Standing};
 use runbook_engine::clock;
-use runbook_engine::due::Due;
-use runbook_model::call::{Act, CallError, Finding, Look, Prior, Response, Target};
+use runbook_model::call::{CallError, ChangeOutcome, Prior, ReadOp, Response, Target, WriteOp};
+use runbook_traits::backend::DueNote;
+use runbook_traits::backend::{Backend, CallContext, ChangeMark, RunLiveness};
 
 use crate::World;
 use crate::files::{self, Place};
@@ -27,10 +27,10 @@ fn no_answer() -> CallError {
 
 impl State {
     /// Lets a session change a target, where no other run and no newer session is in charge of it.
-    fn lease(&mut self, target: &Target, mark: &Mark, ctx: &CallContext) -> Result<(), CallError> {
+    fn lease(&mut self, target: &Target, mark: &ChangeMark, ctx: &CallContext) -> Result<(), CallError> {
         match self.leases.get(&target.to_string()).filter(|lease| !lease.is_over(clock::now())) {
             Some(Lease { run, session, .. }) if *run != mark.run => {
-                if ctx.runs.standing(run, *session) != Standing::Over {
+                if ctx.runs.liveness(run, *session) != RunLiveness::Over {
                     return Err(CallError::Conflict(format!("{target} is leased to the run {run}")));
                 }
                 ctx.progress.took_over(&target.to_string(), run, *session);
@@ -46,10 +46,10 @@ impl State {
     }
 
     /// Notes which steps a change makes necessary.
-    fn owe(&mut self, target: &Target, mark: &Mark) {
+    fn owe(&mut self, target: &Target, mark: &ChangeMark) {
         for owed in mark.due.iter().filter(|owed| owed.is_at(target)) {
             let (step, after) = (owed.step.clone(), owed.after.clone());
-            let due = Due { step: step.clone(), after, run: mark.run.clone(), record: mark.record };
+            let due = DueNote { step: step.clone(), after, run: mark.run.clone(), record: mark.record };
             self.dues.insert((target.to_string(), step), due);
         }
     }
@@ -65,16 +65,16 @@ impl State {
     pub(crate) fn change(
         &mut self,
         target: &Target,
-        act: &Act,
+        op: &WriteOp,
         prior: &Prior,
         half: bool,
         ctx: &CallContext,
     ) -> Response {
         let before = self.clone();
-        let response = self.carry_out(target, act, prior, half, ctx);
+        let response = self.carry_out(target, op, prior, half, ctx);
         let done = Done {
             target: target.clone(),
-            act: act.clone(),
+            op: op.clone(),
             call: ctx.origin.as_ref().map(|origin| (origin.instance.clone(), origin.call)),
             is_undo: ctx.origin.as_ref().is_some_and(|origin| origin.is_undo),
             touched: differences(&before, self),
@@ -85,11 +85,11 @@ impl State {
         response
     }
 
-    fn carry_out(&mut self, target: &Target, act: &Act, prior: &Prior, half: bool, ctx: &CallContext) -> Response {
-        match act {
-            Act::Files(act) => self.change_file(&Place { target, secrets: &ctx.secrets }, act, prior),
-            Act::Ssh(act) => self.ssh_act(target, act, half, ctx),
-            Act::Kube(act) => self.kube_act(target, act, prior, half, ctx),
+    fn carry_out(&mut self, target: &Target, op: &WriteOp, prior: &Prior, half: bool, ctx: &CallContext) -> Response {
+        match op {
+            WriteOp::Files(op) => self.change_file(&Place { target, secrets: &ctx.secrets }, op, prior),
+            WriteOp::Ssh(op) => self.ssh_act(target, op, half, ctx),
+            WriteOp::Kube(op) => self.kube_act(target, op, prior, half, ctx),
         }
     }
 }
@@ -154,7 +154,7 @@ impl World {
     }
 
     /// Sends a change on its way, whatever came before it. `ends`: how often the process had ended when it was asked for.
-    async fn make(&self, target: &Target, act: &Act, prior: &Prior, ends: u64, ctx: &CallContext) -> Response {
+    async fn make(&self, target: &Target, op: &WriteOp, prior: &Prior, ends: u64, ctx: &CallContext) -> Response {
         let journey = {
             let mut power = self.power();
             if power.off {
@@ -169,10 +169,10 @@ impl World {
             return Err(no_answer());
         }
         let response = match journey.fate {
-            Fate::Arrives => return self.arrives(target, act, prior, None, ctx),
+            Fate::Arrives => return self.arrives(target, op, prior, None, ctx),
             Fate::Lost => Err(no_answer()),
-            Fate::Unheard => self.arrives(target, act, prior, None, ctx),
-            Fate::GoesOn(time) => self.arrives(target, act, prior, Some(time), ctx),
+            Fate::Unheard => self.arrives(target, op, prior, None, ctx),
+            Fate::GoesOn(time) => self.arrives(target, op, prior, Some(time), ctx),
         };
         self.state().disconnect(target);
         match response {
@@ -186,7 +186,7 @@ impl World {
     fn arrives(
         &self,
         target: &Target,
-        act: &Act,
+        op: &WriteOp,
         prior: &Prior,
         goes_on: Option<Duration>,
         ctx: &CallContext,
@@ -199,12 +199,12 @@ impl World {
             state.lease(target, mark, ctx)?;
             state.owe(target, mark);
         }
-        let Some(time) = goes_on else { return state.change(target, act, prior, power.cut, ctx) };
+        let Some(time) = goes_on else { return state.change(target, op, prior, power.cut, ctx) };
         let ends = clock::now() + time;
         state.at_work.push(Work {
             ends,
             target: target.clone(),
-            act: act.clone(),
+            op: op.clone(),
             prior: prior.clone(),
             ctx: ctx.clone(),
         });
@@ -214,46 +214,46 @@ impl World {
 
 #[async_trait]
 impl Backend for World {
-    async fn look(&self, target: &Target, look: &Look, ctx: &CallContext) -> Response {
+    async fn read(&self, target: &Target, read: &ReadOp, ctx: &CallContext) -> Response {
         self.reach(target, ctx).await?;
         let mut state = self.state();
-        match look {
-            Look::Files(look) => files::look(state.tree(target)?, target, look),
-            Look::Ssh(look) => state.ssh_look(target, look, &ctx.secrets),
-            Look::Kube(look) => state.kube_look(target, look, ctx),
+        match read {
+            ReadOp::Files(read) => files::read(state.tree(target)?, target, read),
+            ReadOp::Ssh(read) => state.ssh_look(target, read, &ctx.secrets),
+            ReadOp::Kube(read) => state.kube_look(target, read, ctx),
         }
     }
 
-    async fn prior(&self, target: &Target, act: &Act, ctx: &CallContext) -> Result<Prior, CallError> {
+    async fn prior(&self, target: &Target, op: &WriteOp, ctx: &CallContext) -> Result<Prior, CallError> {
         self.reach(target, ctx).await?;
         let mut state = self.state();
-        match act {
-            Act::Files(act) => state.file_prior(&Place { target, secrets: &ctx.secrets }, act).map(Prior::File),
-            Act::Ssh(act) => state.ssh_prior(target, act, &ctx.secrets),
-            Act::Kube(act) => state.kube_prior(target, act, ctx),
+        match op {
+            WriteOp::Files(op) => state.file_prior(&Place { target, secrets: &ctx.secrets }, op).map(Prior::File),
+            WriteOp::Ssh(op) => state.ssh_prior(target, op, &ctx.secrets),
+            WriteOp::Kube(op) => state.kube_prior(target, op, ctx),
         }
     }
 
-    async fn act(&self, target: &Target, act: &Act, prior: &Prior, ctx: &CallContext) -> Response {
+    async fn write(&self, target: &Target, op: &WriteOp, prior: &Prior, ctx: &CallContext) -> Response {
         if ctx.mark.is_none() || ctx.read_only {
             self.state().violations += 1;
             return Err(CallError::Denied("nothing may be changed".to_owned()));
         }
         let ends = self.power().ends;
-        let Target::Machine(name) = target else { return self.make(target, act, prior, ends, ctx).await };
+        let Target::Machine(name) = target else { return self.make(target, op, prior, ends, ctx).await };
         let turns = || self.turns.lock().unwrap_or_else(PoisonError::into_inner);
         let turn = Arc::clone(turns().entry(name.clone()).or_default());
         let _turn = turn.lock().await;
-        self.make(target, act, prior, ends, ctx).await
+        self.make(target, op, prior, ends, ctx).await
     }
 
     async fn find_outcome(
         &self,
         target: &Target,
-        act: &Act,
+        op: &WriteOp,
         prior: &Prior,
         ctx: &CallContext,
-    ) -> Result<Finding, CallError> {
+    ) -> Result<ChangeOutcome, CallError> {
         let journey = self.power().weather.of_change();
         wait(journey.takes, target, ctx).await?;
         if journey.fate != Fate::Arrives {
@@ -273,26 +273,26 @@ impl Backend for World {
             wait(ends.saturating_duration_since(clock::now()), target, ctx).await?;
         }
         let mut state = self.state();
-        match act {
-            Act::Files(act) => state.file_settled(&Place { target, secrets: &ctx.secrets }, act, prior),
-            Act::Ssh(act) => state.ssh_settled(target, act, prior, ctx),
-            Act::Kube(act) => state.kube_settled(target, act, prior, ctx),
+        match op {
+            WriteOp::Files(op) => state.file_settled(&Place { target, secrets: &ctx.secrets }, op, prior),
+            WriteOp::Ssh(op) => state.ssh_settled(target, op, prior, ctx),
+            WriteOp::Kube(op) => state.kube_settled(target, op, prior, ctx),
         }
     }
 
-    async fn take_charge(&self, target: &Target, _: &Act, ctx: &CallContext) -> Result<(), CallError> {
+    async fn adopt(&self, target: &Target, _: &WriteOp, ctx: &CallContext) -> Result<(), CallError> {
         match &ctx.mark {
             Some(mark) => self.state().lease(target, mark, ctx),
             None => Ok(()),
         }
     }
 
-    async fn due(&self, target: &Target, step: &str, ctx: &CallContext) -> Result<Option<Due>, CallError> {
+    async fn due(&self, target: &Target, step: &str, ctx: &CallContext) -> Result<Option<DueNote>, CallError> {
         self.reach(target, ctx).await?;
         Ok(self.state().dues.get(&(target.to_string(), step.to_owned())).cloned())
     }
 
-    async fn fulfilled(&self, target: &Target, due: &Due, ctx: &CallContext) -> Result<(), CallError> {
+    async fn clear_due(&self, target: &Target, due: &DueNote, ctx: &CallContext) -> Result<(), CallError> {
         self.reach(target, ctx).await?;
         if self.power().off {
             return Err(no_answer());
@@ -302,6 +302,10 @@ impl Backend for World {
             state.dues.remove(&key);
         }
         Ok(())
+    }
+
+    fn keeps_order(&self, _: &Target) -> bool {
+        false
     }
 
     async fn close(&self) {

@@ -1,13 +1,13 @@
 //! Looks at files and changes of them, as a real helper answers.
 
-use runbook_engine::backend::Secrets;
 use runbook_model::bytes::Bytes;
-use runbook_model::call::{Act, Change, Effect, Finding, Prior};
 use runbook_model::call::{
-    Answer, Attributes, CallError, Content, FileKind, FilePrior, FileWant, FilesAct, FilesLook, Response, SourceRef,
+    Answer, Attributes, CallError, Content, FileKind, FilePrior, FileWant, FilesRead, FilesWrite, Response, SourceRef,
     Target, Verdict,
 };
+use runbook_model::call::{Change, ChangeOutcome, Effect, Prior, WriteOp};
 use runbook_model::delta::{delta, sha256};
+use runbook_traits::backend::Secrets;
 
 use crate::machine::{Invocation, fill};
 use crate::state::State;
@@ -19,21 +19,21 @@ pub(crate) struct Place<'a> {
     pub(crate) secrets: &'a Secrets,
 }
 
-pub(crate) fn look(tree: &Tree, target: &Target, look: &FilesLook) -> Response {
-    let path = normal(look.path())?;
-    Ok(match look {
-        FilesLook::Stat { .. } => Answer::Stat(match path.as_str() {
+pub(crate) fn read(tree: &Tree, target: &Target, read: &FilesRead) -> Response {
+    let path = normal(read.path())?;
+    Ok(match read {
+        FilesRead::Stat { .. } => Answer::Stat(match path.as_str() {
             "/" => Some(Node::directory(0o755).stat()),
             path => tree.get(&tree.place(path)?).map(Node::stat),
         }),
-        FilesLook::Read { limit, .. } => {
+        FilesRead::Read { limit, .. } => {
             let content = tree.read(&path)?;
             if content.len() as u64 > *limit {
                 return Err(CallError::Invalid(format!("{path} is larger than {limit} bytes")));
             }
             Answer::Bytes(Bytes(content.to_vec()))
         }
-        FilesLook::List { .. } => {
+        FilesRead::List { .. } => {
             let end = tree.resolve(&path)?;
             match () {
                 () if tree.is_directory(&end) => Answer::Entries(tree.list(&end)),
@@ -41,8 +41,8 @@ pub(crate) fn look(tree: &Tree, target: &Target, look: &FilesLook) -> Response {
                 () => return Err(CallError::NotFound(format!("{path}: nothing is there"))),
             }
         }
-        FilesLook::Sha256 { .. } => Answer::Text(sha256(tree.read(&path)?)),
-        FilesLook::Source { .. } => {
+        FilesRead::Sha256 { .. } => Answer::Text(sha256(tree.read(&path)?)),
+        FilesRead::Source { .. } => {
             let content = tree.read(&path)?;
             let (target, size) = (target.clone(), content.len() as u64);
             Answer::Source(SourceRef { target, path, size, sha256: sha256(content) })
@@ -69,10 +69,10 @@ impl State {
         }
     }
 
-    pub(crate) fn file_prior(&self, place: &Place, act: &FilesAct) -> Result<FilePrior, CallError> {
+    pub(crate) fn file_prior(&self, place: &Place, op: &FilesWrite) -> Result<FilePrior, CallError> {
         let tree = &self.known(place.target)?.tree;
-        let path = tree.place(&normal(&act.path)?)?;
-        let wanted_sha256 = match &act.want {
+        let path = tree.place(&normal(&op.path)?)?;
+        let wanted_sha256 = match &op.want {
             FileWant::File { content: Content::CopyOf(source), .. } => Some(source.sha256.clone()),
             FileWant::File { content, .. } => Some(sha256(&self.wanted(content, place.secrets)?)),
             _ => None,
@@ -85,7 +85,7 @@ impl State {
                 let differs = prior.sha256 != prior.wanted_sha256;
                 prior.content = differs.then(|| Bytes(content.clone()));
             }
-            Some(Kind::Directory) if act.want == FileWant::Absent => prior.content = Some(Bytes(tree.archive(&path))),
+            Some(Kind::Directory) if op.want == FileWant::Absent => prior.content = Some(Bytes(tree.archive(&path))),
             Some(Kind::Directory | Kind::Link(_)) => {}
             None => {
                 if let Some(above) = parents(&path).find(|above| tree.has(above)).filter(|it| !tree.is_directory(it)) {
@@ -94,16 +94,16 @@ impl State {
                 prior.missing_parents = parents(&path).filter(|above| !tree.has(above)).count() as u32;
             }
         }
-        if let FileWant::File { attributes, .. } | FileWant::Directory { attributes } = &act.want {
+        if let FileWant::File { attributes, .. } | FileWant::Directory { attributes } = &op.want {
             prior.strangers = strangers(tree, attributes);
         }
         Ok(prior)
     }
 
-    pub(crate) fn change_file(&mut self, place: &Place, act: &FilesAct, prior: &Prior) -> Response {
-        let path = self.known(place.target)?.tree.place(&normal(&act.path)?)?;
-        let now = self.file_prior(place, act)?;
-        if matches!(act.want, FileWant::Absent | FileWant::AbsentIfEmpty) && now.stat.is_none() {
+    pub(crate) fn change_file(&mut self, place: &Place, op: &FilesWrite, prior: &Prior) -> Response {
+        let path = self.known(place.target)?.tree.place(&normal(&op.path)?)?;
+        let now = self.file_prior(place, op)?;
+        if matches!(op.want, FileWant::Absent | FileWant::AbsentIfEmpty) && now.stat.is_none() {
             return Ok(Answer::Verdict(Verdict::Unchanged));
         }
         if let Prior::File(prior) = prior
@@ -113,7 +113,7 @@ impl State {
         }
         let kind = now.stat.as_ref().map(|stat| stat.kind);
         let old = self.known(place.target)?.tree.get(&path).cloned();
-        let node = match &act.want {
+        let node = match &op.want {
             FileWant::File { content, attributes, validate } => {
                 self.parent_is_there(place.target, &path)?;
                 if kind == Some(FileKind::Directory) {
@@ -184,17 +184,22 @@ impl State {
     }
 
     /// What became of a change of files, by what lies at its path.
-    pub(crate) fn file_settled(&self, place: &Place, act: &FilesAct, prior: &Prior) -> Result<Finding, CallError> {
-        let now = self.file_prior(place, act)?;
+    pub(crate) fn file_settled(
+        &self,
+        place: &Place,
+        op: &FilesWrite,
+        prior: &Prior,
+    ) -> Result<ChangeOutcome, CallError> {
+        let now = self.file_prior(place, op)?;
         // The folders above it are no part of it.
         let is_as_before = matches!(prior, Prior::File(prior)
             if FilePrior { missing_parents: now.missing_parents, ..prior.clone() } == now);
         let now = Prior::File(now);
-        let change = Change { act: Act::Files(act.clone()), effect: Effect::default() };
+        let change = Change { op: WriteOp::Files(op.clone()), effect: Effect::default() };
         Ok(match delta(&change, &now) {
-            None => Finding::Done(Answer::Verdict(Verdict::Changed)),
-            Some(_) if is_as_before => Finding::NotDone,
-            Some(_) => Finding::Unclear(format!("{} is something else", act.path)),
+            None => ChangeOutcome::Done(Answer::Verdict(Verdict::Changed)),
+            Some(_) if is_as_before => ChangeOutcome::NotDone,
+            Some(_) => ChangeOutcome::Unclear(format!("{} is something else", op.path)),
         })
     }
 }

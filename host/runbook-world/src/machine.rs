@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use runbook_engine::backend::Secrets;
 use runbook_model::bytes::Bytes;
 use runbook_model::call::{CallError, Command, Exit, Facts, Input, Output, Text, TextPart};
 use runbook_model::delta::sha256;
+use runbook_traits::backend::Secrets;
 
 use crate::tree::Tree;
 

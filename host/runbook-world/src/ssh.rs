@@ -1,31 +1,31 @@
 //! Commands, looks over the network, reboots.
 
-use runbook_engine::backend::{CallContext, Secrets};
 use runbook_model::call::{
-    Answer, CallError, Command, Exit, Facts, Finding, HttpRequest, HttpResponse, Input, Outcome, Output, Prior,
-    Response, SshAct, SshLook, Target,
+    Answer, CallError, ChangeOutcome, Command, Exit, Facts, HttpRequest, HttpResponse, Input, Outcome, Output, Prior,
+    Response, SshRead, SshWrite, Target,
 };
+use runbook_traits::backend::{CallContext, Secrets};
 
 use crate::machine::{Invocation, fill, output};
 use crate::state::State;
 
 impl State {
-    pub(crate) fn ssh_look(&mut self, target: &Target, look: &SshLook, secrets: &Secrets) -> Response {
-        match look {
-            SshLook::Facts => {
+    pub(crate) fn ssh_look(&mut self, target: &Target, read: &SshRead, secrets: &Secrets) -> Response {
+        match read {
+            SshRead::Facts => {
                 let machine = self.known(target)?;
                 Ok(Answer::Facts(Facts { boot_id: machine.boot_id(), ..machine.facts.clone() }))
             }
-            SshLook::Observe { commands } => {
+            SshRead::Observe { commands } => {
                 let run = |command| self.observe(target, command, secrets);
                 commands.iter().map(run).collect::<Result<_, _>>().map(Answer::Outputs)
             }
-            SshLook::Http { request } => self.http(target, request, secrets).map(Answer::Http),
-            SshLook::Tcp { address, port, .. } => {
+            SshRead::Http { request } => self.http(target, request, secrets).map(Answer::Http),
+            SshRead::Tcp { address, port, .. } => {
                 let call = Invocation::pseudo(["(tcp)", &format!("{address}:{port}")]);
                 self.execute(target, &call, false).map(|output| Answer::Flag(output.exit.success()))
             }
-            SshLook::Resolve { name, record_type, .. } => {
+            SshRead::Resolve { name, record_type, .. } => {
                 let call = Invocation::pseudo(["(dns)", record_type, name]);
                 let output = self.execute(target, &call, false)?;
                 Ok(Answer::Names(output.stdout.lossy().lines().map(str::to_owned).collect()))
@@ -68,41 +68,41 @@ impl State {
         self.observe(target, command, secrets).map(|output| output.exit.success())
     }
 
-    pub(crate) fn ssh_prior(&mut self, target: &Target, act: &SshAct, secrets: &Secrets) -> Result<Prior, CallError> {
-        let done = match act {
-            SshAct::Run { done_when: Some(command), .. } => Some(self.holds(target, command, secrets)?),
-            SshAct::Run { done_when: None, .. }
-            | SshAct::Reboot { .. }
-            | SshAct::Confirm { .. }
-            | SshAct::Http { .. } => None,
+    pub(crate) fn ssh_prior(&mut self, target: &Target, op: &SshWrite, secrets: &Secrets) -> Result<Prior, CallError> {
+        let done = match op {
+            SshWrite::Run { done_when: Some(command), .. } => Some(self.holds(target, command, secrets)?),
+            SshWrite::Run { done_when: None, .. }
+            | SshWrite::Reboot { .. }
+            | SshWrite::Confirm { .. }
+            | SshWrite::Http { .. } => None,
         };
         Ok(Prior::Process { done, boot_id: self.known(target)?.boot_id() })
     }
 
     /// `half`: what is run is killed before its end, and nobody notes how it ended.
-    pub(crate) fn ssh_act(&mut self, target: &Target, act: &SshAct, half: bool, ctx: &CallContext) -> Response {
+    pub(crate) fn ssh_act(&mut self, target: &Target, op: &SshWrite, half: bool, ctx: &CallContext) -> Response {
         let secrets = &*ctx.secrets;
         let key = ctx.mark.as_ref().map(|mark| (target.to_string(), mark.run.clone(), mark.record));
         if let Some(key) = &key {
             self.marks.insert(key.clone(), None);
         }
-        let output = match act {
-            SshAct::Run { pipeline, .. } => self.pipeline(target, pipeline, half, secrets)?,
-            SshAct::Confirm { commit, revert, .. } => {
+        let output = match op {
+            SshWrite::Run { pipeline, .. } => self.pipeline(target, pipeline, half, secrets)?,
+            SshWrite::Confirm { commit, revert, .. } => {
                 let output = self.pipeline(target, std::slice::from_ref(commit.as_ref()), half, secrets)?;
                 if !output.exit.success() {
                     self.pipeline(target, std::slice::from_ref(revert.as_ref()), false, secrets)?;
                 }
                 output
             }
-            SshAct::Reboot { .. } => {
+            SshWrite::Reboot { .. } => {
                 let machine = self.change_machine(target)?;
                 machine.boots += 1;
                 // Programs that describe what a boot does.
                 machine.run(&Invocation::pseudo(["(boot)"]), false);
                 output(0, "")
             }
-            SshAct::Http { request, .. } => Output::of_http(self.http(target, request, secrets)?),
+            SshWrite::Http { request, .. } => Output::of_http(self.http(target, request, secrets)?),
         };
         if let Some(key) = key.filter(|_| !half) {
             self.marks.insert(key, Some(output.clone()));
@@ -132,30 +132,30 @@ impl State {
     pub(crate) fn ssh_settled(
         &mut self,
         target: &Target,
-        act: &SshAct,
+        op: &SshWrite,
         prior: &Prior,
         ctx: &CallContext,
-    ) -> Result<Finding, CallError> {
-        if let (SshAct::Reboot { .. }, Prior::Process { boot_id, .. }) = (act, prior) {
+    ) -> Result<ChangeOutcome, CallError> {
+        if let (SshWrite::Reboot { .. }, Prior::Process { boot_id, .. }) = (op, prior) {
             let machine = self.known(target)?;
             return Ok(match machine.boot_id() == *boot_id {
-                true => Finding::NotDone,
-                false => Finding::Done(Answer::Outcome(Outcome::Done(output(0, "")))),
+                true => ChangeOutcome::NotDone,
+                false => ChangeOutcome::Done(Answer::Outcome(Outcome::Done(output(0, "")))),
             });
         }
-        let Some(mark) = &ctx.mark else { return Ok(Finding::Unclear("it has no mark".to_owned())) };
+        let Some(mark) = &ctx.mark else { return Ok(ChangeOutcome::Unclear("it has no mark".to_owned())) };
         let noted = self.marks.get(&(target.to_string(), mark.run.clone(), mark.record)).cloned();
-        let done_when = match act {
-            SshAct::Run { done_when, .. } => done_when.as_deref(),
-            SshAct::Reboot { .. } | SshAct::Confirm { .. } | SshAct::Http { .. } => None,
+        let done_when = match op {
+            SshWrite::Run { done_when, .. } => done_when.as_deref(),
+            SshWrite::Reboot { .. } | SshWrite::Confirm { .. } | SshWrite::Http { .. } => None,
         };
         Ok(match (noted, done_when) {
-            (Some(Some(output)), _) => Finding::Done(Answer::Outcome(Outcome::Done(output))),
-            (None, _) => Finding::NotDone,
+            (Some(Some(output)), _) => ChangeOutcome::Done(Answer::Outcome(Outcome::Done(output))),
+            (None, _) => ChangeOutcome::NotDone,
             (Some(None), Some(command)) if self.holds(target, command, &ctx.secrets)? => {
-                Finding::Done(Answer::Outcome(Outcome::Already))
+                ChangeOutcome::Done(Answer::Outcome(Outcome::Already))
             }
-            (Some(None), _) => Finding::Unclear("it was begun, and has not ended".to_owned()),
+            (Some(None), _) => ChangeOutcome::Unclear("it was begun, and has not ended".to_owned()),
         })
     }
 }

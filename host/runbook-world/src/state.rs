@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use runbook_engine::backend::CallContext;
-use runbook_engine::due::Due;
-use runbook_model::call::{Act, CallError, Output, Prior, Target};
+use runbook_model::call::{CallError, Output, Prior, Target, WriteOp};
 use runbook_model::delta::comparable;
 use runbook_model::event::Instance;
+use runbook_traits::backend::CallContext;
+use runbook_traits::backend::DueNote;
 use serde_json::Value;
 
 use crate::kube::Cluster;
@@ -25,7 +25,7 @@ pub struct State {
     /// What was begun under the number of its intent, and its result where it has ended: (target, run, record).
     pub(crate) marks: BTreeMap<(String, String, u64), Option<Output>>,
     /// The notes that steps are due, by target and step.
-    pub(crate) dues: BTreeMap<(String, String), Due>,
+    pub(crate) dues: BTreeMap<(String, String), DueNote>,
     /// Who may change each target: a run, and the session of it that is in charge.
     pub(crate) leases: BTreeMap<String, Lease>,
     /// What goes on although nobody hears of it.
@@ -62,7 +62,7 @@ impl Lease {
 pub(crate) struct Work {
     pub(crate) ends: Instant,
     pub(crate) target: Target,
-    pub(crate) act: Act,
+    pub(crate) op: WriteOp,
     pub(crate) prior: Prior,
     pub(crate) ctx: CallContext,
 }
@@ -73,7 +73,7 @@ pub struct Done {
     /// Where.
     pub target: Target,
     /// What.
-    pub act: Act,
+    pub op: WriteOp,
     /// Whose, and the number of the call; none: the program's own.
     pub call: Option<(Instance, u32)>,
     /// Whether it took another one back.
@@ -200,7 +200,7 @@ impl State {
         {
             let work = self.at_work.remove(next);
             // Whoever asked does not hear it.
-            let _ = self.change(&work.target, &work.act, &work.prior, false, &work.ctx);
+            let _ = self.change(&work.target, &work.op, &work.prior, false, &work.ctx);
         }
     }
 

@@ -1,9 +1,8 @@
 //! What a manifest must fulfil beyond its shape. The host checks it again; here it is said to the author, at once.
 
+use runbook_manifest::{Action, Ask, Manifest, Pattern, Power, WantedLimits, is_script};
+use runbook_manifest::{duration, size};
 use serde_json::{Map, Value};
-
-use crate::manifest::{Action, Ask, Manifest, Pattern, Power, WantedLimits, is_script};
-use crate::{duration, size};
 
 /// What of an action the manifest leaves to the types of its function.
 #[derive(Debug, Clone, Copy, Default)]

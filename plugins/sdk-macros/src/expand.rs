@@ -4,11 +4,11 @@ use std::path::Path;
 
 use proc_macro2::{Span, TokenStream};
 use quote::quote;
+use runbook_manifest::files::with_files;
+use runbook_manifest::{Manifest, SECTION};
 use syn::LitStr;
 
 use crate::check::{self, Reference, Spread, Typed};
-use crate::manifest::{Manifest, SECTION};
-use crate::manifest_files::with_files;
 use crate::parse::{Handler, Plugin};
 
 /// The component's code, or what is wrong with manifest or handlers.
@@ -110,7 +110,7 @@ fn pieces(manifest: &mut Manifest, plugin: &Plugin, typed: &[Typed]) -> syn::Res
         let Some(handler) = plugin.actions.iter().find(|known| known.name.value() == action.name) else { continue };
         let converge = &handler.converge;
         if typed.inputs {
-            action.inputs = mark("inputs", index).into();
+            action.inputs = serde_json::Value::from(mark("inputs", index)).into();
             marks.push((action.inputs.to_string(), quote! { ::runbook_sdk::__private::inputs_of(&#converge) }));
         }
         if typed.outputs {

@@ -1,15 +1,11 @@
 //! Templates, rendered from data. Undefined names are errors, and the result is never rendered again.
 
-#[path = "../../../host/runbook-model/src/expr/common.rs"]
-mod common;
-
 use std::fmt;
 use std::sync::Arc;
 
 use minijinja::syntax::SyntaxConfig;
 use minijinja::value::{Enumerator, Object, ObjectRepr, Serde, Value, ValueKind};
 use minijinja::{AutoEscape, Environment, ErrorKind, UndefinedBehavior, escape_formatter};
-use regex_lite::Regex;
 use serde_json::Value as Json;
 
 use crate::placeholder::Placeholders;
@@ -39,7 +35,7 @@ use crate::{Error, Result, Text};
 /// [`Kind::Invalid`](crate::Kind::Invalid): a mistake in the template, with its line; a name that is not defined.
 pub fn render(name: &str, template: &str, vars: &Json) -> Result<Text> {
     let mut environment = Environment::new();
-    common::register(&mut environment);
+    runbook_filters::register::<Templates>(&mut environment);
     environment.set_undefined_behavior(UndefinedBehavior::Strict);
     // A file is made of text, whatever its name: nothing is quoted for HTML, JSON or YAML behind its author's back.
     environment.set_auto_escape_callback(|_| AutoEscape::None);
@@ -67,7 +63,7 @@ pub fn render(name: &str, template: &str, vars: &Json) -> Result<Text> {
 /// "NAME:LINE: what is wrong".
 fn explain(name: &str, error: &minijinja::Error, missing: &[String]) -> Error {
     let line = error.line().map(|line| format!(":{line}")).unwrap_or_default();
-    if let Some(limit) = common::exceeded_limit(error) {
+    if let Some(limit) = runbook_filters::exceeded_limit(error) {
         return Error::invalid(format!("{name}{line}: {limit}"));
     }
     let detail = error.detail().map(|detail| format!(": {detail}")).unwrap_or_default();
@@ -132,14 +128,23 @@ fn failure(message: impl Into<String>) -> minijinja::Error {
     minijinja::Error::new(ErrorKind::InvalidOperation, message.into())
 }
 
-/// A secret is no text here, so no text holds one.
-fn holds_secret(_text: &str) -> bool {
-    false
-}
+/// Values as templates represent them.
+struct Templates;
 
-fn to_data(value: &Value) -> std::result::Result<Json, minijinja::Error> {
-    refuse_references(value)?;
-    serde_json::to_value(value).map_err(|error| failure(error.to_string()))
+impl runbook_filters::Values for Templates {
+    /// A secret is a [`Reference`] here, never a string.
+    fn holds_secret(_text: &str) -> bool {
+        false
+    }
+
+    fn to_data(value: &Value) -> std::result::Result<Json, minijinja::Error> {
+        refuse_references(value)?;
+        serde_json::to_value(value).map_err(|error| failure(error.to_string()))
+    }
+
+    fn from_data(data: &Json) -> std::result::Result<Value, minijinja::Error> {
+        Ok(Value::from(Serde(data)))
+    }
 }
 
 fn refuse_references(value: &Value) -> std::result::Result<(), minijinja::Error> {
@@ -151,18 +156,6 @@ fn refuse_references(value: &Value) -> std::result::Result<(), minijinja::Error>
         ValueKind::Map => value.try_iter()?.try_for_each(|key| refuse_references(&value.get_item(&key)?)),
         _ => Ok(()),
     }
-}
-
-fn from_data(data: &Json) -> std::result::Result<Value, minijinja::Error> {
-    Ok(Value::from(Serde(data)))
-}
-
-fn to_yaml_text(data: &Json) -> std::result::Result<String, String> {
-    serde_yaml_ng::to_string(data).map_err(|error| error.to_string())
-}
-
-fn from_yaml_text(text: &str) -> std::result::Result<Json, String> {
-    serde_yaml_ng::from_str(text).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

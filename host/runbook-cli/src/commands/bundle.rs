@@ -7,8 +7,8 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use runbook_language::plan::Transport;
 use runbook_model::exit_code;
-use runbook_model::plan::Transport;
 
 use self::belongings::Belongings;
 pub(crate) use self::sealed::of_ssh_config;

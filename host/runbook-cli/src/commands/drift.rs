@@ -6,11 +6,11 @@ use std::sync::Arc;
 use jiff::civil::{Date, Time};
 use jiff::{Timestamp, ToSpan as _};
 use runbook_model::delta::sha256;
-use runbook_model::drift::{Accepted, Found, Known, lines};
 use runbook_model::event::RunOutcome;
 use runbook_model::exit_code;
-use runbook_model::sheet::word;
 use runbook_model::words::count;
+use runbook_report::drift::{AcceptedDifference, DriftFindings, DriftState, lines};
+use runbook_report::sheet::word;
 
 use crate::args;
 use crate::commands::exec::make_plan;
@@ -39,12 +39,12 @@ pub(crate) async fn run(args: args::Drift) -> Result<u8, CliError> {
         return Ok(exit_code::CANCELLED);
     }
     let now = Timestamp::now();
-    let found = Found::of(&records.take());
+    let found = DriftFindings::of(&records.take());
     let typed = typed(&args.inputs);
     if let (Some(step), Some((day, end))) = (&args.accept, until) {
         // What else is new is told by the next run.
         known.learn(found.only(step), milliseconds(now));
-        let accepted = Accepted { until: milliseconds(end), because: args.because.clone() };
+        let accepted = AcceptedDifference { until: milliseconds(end), because: args.because.clone() };
         let accepted = known.accept(step, &accepted);
         if accepted == 0 {
             let error = CliError::usage(format!("{step} has no difference now"));
@@ -103,7 +103,7 @@ fn end_of(day: Date) -> Result<Timestamp, CliError> {
     end.map(|end| end.timestamp()).map_err(|error| CliError::usage(format!("{day}: {error}")))
 }
 
-fn list(known: &Known, now: Timestamp) {
+fn list(known: &DriftState, now: Timestamp) {
     if known.differences.is_empty() {
         print("everything is as the runbook says");
     }
@@ -128,18 +128,18 @@ fn place(inputs: &args::Inputs) -> Result<PathBuf, CliError> {
     Ok(runs_dir::state()?.join("drift").join(format!("{stem}-{}.json", &sha256(asked.as_bytes())[..12])))
 }
 
-fn load(place: &Path) -> Result<Known, CliError> {
+fn load(place: &Path) -> Result<DriftState, CliError> {
     match std::fs::read(place) {
         Ok(text) => serde_json::from_slice(&text).map_err(|error| {
             CliError::invalid(format!("{}: {error}", place.display()))
                 .hint("remove it: then all differences are told again")
         }),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Known::default()),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(DriftState::default()),
         Err(error) => Err(CliError::internal(format!("{}: {error}", place.display()))),
     }
 }
 
-fn save(place: &Path, known: &Known) -> Result<(), CliError> {
+fn save(place: &Path, known: &DriftState) -> Result<(), CliError> {
     let text = serde_json::to_vec(known).map_err(CliError::internal)?;
     runs_dir::write_private(place, &text).map_err(|error| CliError::internal(format!("{}: {error}", place.display())))
 }

@@ -9,8 +9,8 @@ use runbook_engine::run::Ended;
 use runbook_model::event::{RunOutcome, Verb};
 use runbook_model::exit_code;
 use runbook_model::history::History;
-use runbook_model::report::Report;
 use runbook_model::summary::last_line;
+use runbook_report::report::Report;
 
 use crate::args;
 use crate::asks::Afterwards;

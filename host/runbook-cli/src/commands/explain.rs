@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use runbook_model::diagnostic::name_help;
+use runbook_language::diagnostic::name_help;
 use runbook_model::exit_code;
 use runbook_model::manifest::{Action, Arity, Manifest, Need};
 use serde_json::Value;
@@ -19,7 +19,7 @@ const WIDTH: usize = 100;
 /// Explains an action, or lists those that there are.
 pub(crate) fn run(args: &args::Explain) -> Result<u8, CliError> {
     let standard = Catalog::standard()?;
-    let brought = args.file.as_deref().map(|file| session::load(file, session::Look::No)).transpose()?;
+    let brought = args.file.as_deref().map(|file| session::load(file, session::ReadOp::No)).transpose()?;
     let brought = brought.iter().flat_map(|loaded| loaded.catalog.manifests());
     let manifests: Vec<&Manifest> =
         standard.manifests().chain(brought.filter(|it| standard.loaded(&it.name).is_none())).collect();

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::path::Path;
 
-use runbook_model::consent::{self, Granted};
+use runbook_language::plan::{Runbook, Uses};
+use runbook_model::consent::{self, GrantedPower};
 use runbook_model::exit_code;
 use runbook_model::manifest::Ask;
-use runbook_model::plan::{Runbook, Uses};
 use runbook_packs::lock::{Lock, LockedPlugin, Use, not_older};
 
 use crate::args;
@@ -18,7 +18,7 @@ use crate::elsewhere::{self, Beside};
 use crate::error::CliError;
 use crate::gate;
 use crate::runs_dir::{self, Begun};
-use crate::session::{self, Loaded, Look, walk};
+use crate::session::{self, Loaded, ReadOp, walk};
 
 /// Shows what plugins from elsewhere ask for, asks, and writes the lock.
 pub(crate) fn run(args: &args::Grant) -> Result<u8, CliError> {
@@ -30,7 +30,7 @@ pub(crate) fn run(args: &args::Grant) -> Result<u8, CliError> {
 }
 
 fn grant(args: &args::Grant, file: &Path) -> Result<u8, CliError> {
-    let Loaded { runbook, catalog, .. } = session::load(file, Look::No)?;
+    let Loaded { runbook, catalog, .. } = session::load(file, ReadOp::No)?;
     let signers = elsewhere::signers(&args.signers)?;
     let uses = elsewhere::uses(&runbook, &catalog, elsewhere::signer_of(&args.signers, &signers))?;
     let mut beside = Beside::of(file)?;
@@ -143,9 +143,9 @@ fn show(
     writeln!(out)
 }
 
-fn show_ask(out: &mut impl Write, action: &str, ask: &Ask, granted: &[Granted]) -> io::Result<()> {
+fn show_ask(out: &mut impl Write, action: &str, ask: &Ask, granted: &[GrantedPower]) -> io::Result<()> {
     let (dim, good, perhaps) = (Styles::DIM, Styles::CHANGE, Styles::PERHAPS);
-    let power = Granted::of(action, ask);
+    let power = GrantedPower::of(action, ask);
     let words = safe(&consent::words(ask.call, &ask.on, ask.privileged));
     let is_new = consent::missing(std::slice::from_ref(&power), granted).len() == 1;
     if is_new {

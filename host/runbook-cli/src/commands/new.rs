@@ -5,7 +5,7 @@ use std::fs::OpenOptions;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::path::Path;
 
-use runbook_model::diagnostic::name_help;
+use runbook_language::diagnostic::name_help;
 use runbook_model::exit_code;
 use toml::{Table, Value};
 

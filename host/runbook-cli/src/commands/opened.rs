@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use runbook_engine::journal;
 use runbook_engine::scope::Location;
+use runbook_language::plan::InputType;
 use runbook_model::delta::sha256;
 use runbook_model::event::Verb;
 use runbook_model::history::History;
-use runbook_model::plan::InputType;
 
 use crate::args::Moved;
 use crate::display::hint;

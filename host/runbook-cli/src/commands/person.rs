@@ -7,7 +7,7 @@ use runbook_engine::journal::{Journal, Start};
 use runbook_engine::run::ByHand;
 use runbook_model::event::{Event, Instance, RunOutcome, StepOutcome, Verb};
 use runbook_model::exit_code;
-use runbook_model::history::{Entry, History};
+use runbook_model::history::{History, StackEntry};
 use runbook_model::redact::Redactor;
 use runbook_model::words::count;
 
@@ -144,7 +144,7 @@ fn undo_again(run: &str, history: &History) -> String {
 fn open_things(history: &History) -> impl Iterator<Item = String> + '_ {
     let state = &history.state;
     let last = |id: &(Instance, u32)| history.stack.iter().rev().find(|entry| entry.id() == *id);
-    let words = |entry: Option<&Entry>| match entry {
+    let words = |entry: Option<&StackEntry>| match entry {
         Some(entry) => match entry.made() {
             Some(made) => made.diff.summary.clone(),
             None => entry.change().map(|change| change.effect.summary.clone()).unwrap_or_default(),

@@ -4,9 +4,9 @@ use std::io::Write as _;
 use std::sync::Arc;
 
 use runbook_engine::run::Actions as _;
+use runbook_language::expr::{self, Scope};
 use runbook_model::exit_code;
-use runbook_model::expr::{self, Scope};
-use runbook_model::sheet::{Imprint, Sheet};
+use runbook_report::sheet::{Sheet, SheetHeader};
 
 use crate::args;
 use crate::commands::exec::make_plan;
@@ -35,7 +35,7 @@ pub(crate) async fn run(args: &args::Print) -> Result<u8, CliError> {
         Err(_) => text.to_owned(),
     };
     let made = jiff::Timestamp::now().to_zoned(runs_dir::local_time()).strftime("%Y-%m-%d").to_string();
-    let imprint = Imprint { made, program: env!("CARGO_PKG_VERSION"), about: &about, say: &say };
+    let imprint = SheetHeader { made, program: env!("CARGO_PKG_VERSION"), about: &about, say: &say };
     let sheet = Sheet::new(&runbook, &hosts, &clusters, &records.take(), &imprint);
     match &args.html {
         Some(file) => {

@@ -7,9 +7,9 @@ use std::path::Path;
 use runbook_engine::receipts::Receipts;
 use runbook_model::delta::sha256;
 use runbook_model::event::Receipt;
-use runbook_model::report::{Report, Standing};
 use runbook_model::words::count;
 use runbook_model::{duration, exit_code, journal};
+use runbook_report::report::{Report, RunStatus};
 
 use crate::display::print;
 use crate::error::CliError;
@@ -122,7 +122,7 @@ fn has_artifacts(folder: &Path) -> bool {
 /// True if the run succeeded and wasn't undone.
 fn is_in_effect(run: &str) -> bool {
     let report = runs_dir::read(run).ok().and_then(|records| Report::of(records).ok());
-    report.is_some_and(|report| matches!(report.standing, Standing::Succeeded | Standing::Redone))
+    report.is_some_and(|report| matches!(report.standing, RunStatus::Succeeded | RunStatus::Redone))
 }
 
 /// For the recorded start times of runs, the newest run first: the latest time at which each can really have started.

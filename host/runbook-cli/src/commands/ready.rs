@@ -8,9 +8,10 @@ use std::io::Write as _;
 use std::path::Path;
 
 use runbook_engine::receipts::Receipts;
+use runbook_language::plan::{InputFrom, InputType, Runbook, Step};
 use runbook_model::event::Receipt;
 use runbook_model::exit_code;
-use runbook_model::plan::{InputFrom, InputType, NeedsReceipt, Runbook, Step};
+use runbook_model::grant::NeedsReceipt;
 use runbook_model::words::{age, safe};
 use serde::Serialize;
 use serde_json::Value;
@@ -21,7 +22,7 @@ use crate::error::CliError;
 use crate::gate::can_ask;
 use crate::inputs::{self, Values};
 use crate::runs_dir;
-use crate::session::{self, Loaded, Look, Selection, walk};
+use crate::session::{self, Loaded, ReadOp, Selection, walk};
 
 /// How far the clocks of two computers may differ, in milliseconds.
 const SKEW: u64 = 5 * 60 * 1000;
@@ -63,7 +64,7 @@ impl Check {
 pub(crate) async fn run(args: args::Ready) -> Result<u8, CliError> {
     let file = &args.given.file;
     // The runbook itself, its files and its plugins: mistakes are shown as `validate` shows them.
-    let loaded = session::load(file, Look::Strictly)?;
+    let loaded = session::load(file, ReadOp::Strictly)?;
     let (name, runbook) = (loaded.runbook.name.clone(), loaded.runbook.clone());
     let mut values = Values { given: args.given.vars.iter().cloned().collect(), ..Values::default() };
     let mut checks = vec![Check::good("runbook", "no mistakes")];

@@ -23,7 +23,7 @@ use crate::commands::report;
 use crate::display::{hint, print};
 use crate::error::CliError;
 use crate::runs_dir;
-use crate::session::{self, Look, Selection, Session};
+use crate::session::{self, ReadOp, Selection, Session};
 use crate::signals::asked_to_end;
 
 /// The file that tells the inner program who stands for whom.
@@ -47,7 +47,7 @@ async fn outside(args: args::Rehearse) -> Result<u8, CliError> {
 
 async fn rehearse(args: &args::Rehearse) -> Result<u8, CliError> {
     let file = &args.given.file;
-    let loaded = session::load(file, Look::Yes)?;
+    let loaded = session::load(file, ReadOp::Yes)?;
     // What can't be rehearsed is said before anything is made.
     house::steps(&loaded.runbook)?;
     let rehearse = loaded.runbook.rehearse.clone().unwrap_or_default();
@@ -184,7 +184,7 @@ async fn inside(args: &args::Rehearse, folder: &Path) -> Result<u8, CliError> {
     let house: House = serde_json::from_slice(&text).map_err(CliError::internal)?;
     machines::are_up(&house, folder).await?;
     // Its files were looked at outside.
-    let mut loaded = session::load(&args.given.file, Look::No)?;
+    let mut loaded = session::load(&args.given.file, ReadOp::No)?;
     loaded.home.clone_from(&house.home);
     let selection = Selection { only: house::steps(&loaded.runbook)?, from: None };
     let mut given = house::inputs(&loaded.runbook, &[]);

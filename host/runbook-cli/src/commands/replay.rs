@@ -5,21 +5,21 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
-use runbook_engine::backend::NoRuns;
 use runbook_engine::compare::{self, Nowhere};
 use runbook_engine::journal::{Journal, Start};
 use runbook_engine::receipts::Receipts;
 use runbook_engine::shared::Shared;
 use runbook_engine::vault::Vault;
+use runbook_language::plan::Runbook;
 use runbook_model::call::Request;
 use runbook_model::consent;
 use runbook_model::event::{Event, Instance, Record};
 use runbook_model::exit_code;
 use runbook_model::history::{self, History};
 use runbook_model::manifest::Ask;
-use runbook_model::plan::Runbook;
 use runbook_model::redact::Redactor;
 use runbook_model::words;
+use runbook_traits::backend::NoRuns;
 use tokio_util::sync::CancellationToken;
 
 use crate::args;

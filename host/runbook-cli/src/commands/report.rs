@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::path::Path;
 
 use runbook_model::exit_code;
-use runbook_model::report::{Report, html, markdown};
+use runbook_report::report::{Report, html, markdown};
 
 use crate::args::{self, Format};
 use crate::display::hint;

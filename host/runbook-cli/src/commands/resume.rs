@@ -1,7 +1,7 @@
 //! `runbook resume`.
 
+use runbook_language::edits;
 use runbook_model::delta::sha256;
-use runbook_model::edits;
 use runbook_model::event::Verb;
 
 use crate::args;
@@ -14,7 +14,7 @@ use crate::gate::Gatekeeper;
 use crate::locks::Locks;
 use crate::prompts::Terminal;
 use crate::runs_dir::{self, Begun};
-use crate::session::{self, Loaded, Look};
+use crate::session::{self, Loaded, ReadOp};
 
 /// Goes on with a run.
 pub(crate) async fn resume(args: args::Resume) -> Result<u8, CliError> {
@@ -72,7 +72,7 @@ fn newest(begun: &Begun) -> Result<(Loaded, Vec<String>), CliError> {
     if is_same {
         return Ok((session::of_begun(begun)?, Vec::new()));
     }
-    let loaded = session::load(&begun.path, Look::No)?;
+    let loaded = session::load(&begun.path, ReadOp::No)?;
     let edits = edits::between(&begun.runbook, &loaded.runbook);
     Ok((loaded, edits))
 }

@@ -8,15 +8,15 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use runbook_engine::run::Actions as _;
+use runbook_language::plan::{Confirm, InputDef, InputFrom, Uses};
 use runbook_model::exit_code;
-use runbook_model::plan::{Confirm, InputDef, InputFrom, Uses};
 
 use crate::args;
 use crate::commands::notify;
 use crate::commands::prune::SHORTEST_RETENTION;
 use crate::display::{hint, print};
 use crate::error::CliError;
-use crate::session::{self, Loaded, Look, walk};
+use crate::session::{self, Loaded, ReadOp, walk};
 
 /// When it runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,7 +77,7 @@ pub(crate) async fn run(args: &args::Schedule) -> Result<u8, CliError> {
         print(cronjob::manifest(args, image, &when.cron())?.trim_end());
         return Ok(exit_code::SUCCESS);
     }
-    let loaded = session::load(&args.given.file, Look::Yes)?;
+    let loaded = session::load(&args.given.file, ReadOp::Yes)?;
     nobody_is_asked(&loaded, args)?;
     let is_root = rustix::process::geteuid().is_root();
     let folder = match &args.output {

@@ -2,19 +2,19 @@
 
 use std::io::Write as _;
 
-use runbook_model::diagnostic::has_errors;
+use runbook_language::diagnostic::has_errors;
 use runbook_model::exit_code;
 
 use crate::args;
 use crate::elsewhere;
 use crate::error::CliError;
-use crate::session::{self, Look};
+use crate::session::{self, ReadOp};
 
 /// Reports every mistake, and what is not granted yet.
 pub(crate) fn run(args: &args::Validate) -> Result<u8, CliError> {
     let mut code = exit_code::SUCCESS;
     for file in &args.files {
-        let (loaded, mut diagnostics) = session::check(file, Look::Strictly)?;
+        let (loaded, mut diagnostics) = session::check(file, ReadOp::Strictly)?;
         if let Some(loaded) = &loaded {
             diagnostics.extend(elsewhere::notes(&loaded.runbook, &loaded.catalog));
         }

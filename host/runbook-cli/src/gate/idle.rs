@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use runbook_engine::journal::Watcher;
+use runbook_language::expr;
 use runbook_model::event::{Event, Record, RunOutcome, StepOutcome};
+use runbook_model::exit_code;
 use runbook_model::history::History;
-use runbook_model::{exit_code, expr};
 
 use crate::error::CliError;
 use crate::launch;

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use runbook_engine::scope::Location;
 use runbook_engine::vault::Vault;
+use runbook_language::plan::Runbook;
 use runbook_model::journal;
-use runbook_model::plan::Runbook;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

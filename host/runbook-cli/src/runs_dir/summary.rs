@@ -13,8 +13,8 @@ use runbook_engine::journal::Watcher;
 use runbook_model::delta::sha256;
 use runbook_model::event::{Event, Record, RunOutcome, Verb};
 use runbook_model::journal;
-use runbook_model::report::Report;
 use runbook_model::state::State;
+use runbook_report::report::Report;
 use serde::{Deserialize, Serialize};
 
 use super::{read_in, root};

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use runbook_model::expr::{self, Scope};
-use runbook_model::plan::{Runbook, Step};
+use runbook_language::expr::{self, Scope};
+use runbook_language::plan::{Runbook, Step};
 
 use super::Session;
 use crate::args;
@@ -25,7 +25,7 @@ pub(super) fn selected(runbook: &Runbook, args: &args::Inputs) -> Result<BTreeSe
     let known: BTreeSet<&str> = runbook.steps.iter().flat_map(|step| &step.tags).map(String::as_str).collect();
     if let Some(unknown) = args.tags.iter().chain(&args.skip_tags).find(|tag| !known.contains(tag.as_str())) {
         let error = CliError::usage(format!("no step has the tag `{unknown}`"));
-        let help = runbook_model::diagnostic::name_help(unknown, "tags", known.iter().copied());
+        let help = runbook_language::diagnostic::name_help(unknown, "tags", known.iter().copied());
         return Err(help.into_iter().fold(error, CliError::hint));
     }
     let has = |step: &Step, tags: &[String]| step.tags.iter().any(|tag| tags.contains(tag));
@@ -44,7 +44,7 @@ pub(super) fn check_selection(runbook: &Runbook, args: &args::Inputs) -> Result<
     let steps: Vec<&str> = runbook.steps.iter().map(|step| step.id.as_str()).collect();
     for name in args.only.iter().chain(&args.from) {
         if !steps.contains(&name.as_str()) {
-            let help = runbook_model::diagnostic::name_help(name, "steps", steps.iter().copied());
+            let help = runbook_language::diagnostic::name_help(name, "steps", steps.iter().copied());
             let error = CliError::usage(format!("the runbook has no step `{name}`"));
             return Err(match help {
                 Some(help) => error.hint(help),

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use runbook_language::plan::OnUnreachable;
 use runbook_model::call::CallError;
 use runbook_model::event::StepOutcome;
-use runbook_model::plan::OnUnreachable;
+use runbook_traits::plugin::PluginError;
 use serde_json::Value;
 
 use crate::attempt::Task;
-use crate::broker::Broker;
+use crate::broker::StepBroker;
 use crate::deferred::Deferred;
-use crate::plugin::PluginError;
 
 /// How an instance ended.
 pub(crate) struct Finished {
@@ -21,7 +21,7 @@ pub(crate) struct Finished {
     pub(crate) secrets: BTreeSet<String>,
     pub(crate) reason: Option<String>,
     /// What waits for the end of the block or run.
-    pub(crate) later: Vec<(Arc<Broker>, Deferred)>,
+    pub(crate) later: Vec<(Arc<StepBroker>, Deferred)>,
     /// It ended so in an earlier session.
     pub(crate) kept: bool,
     /// How it ended for later steps that ask, where its failure is an answer.

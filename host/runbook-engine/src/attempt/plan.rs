@@ -7,13 +7,13 @@ use runbook_model::event::StepOutcome;
 use runbook_model::grant::can_change;
 use runbook_model::manifest::{Action, Power};
 use runbook_model::overlay::Overlay;
+use runbook_traits::plugin::PluginError;
 use serde_json::Value;
 
 use crate::attempt::outcome::went_on_without;
 use crate::attempt::{Finished, Outputs, Task};
 use crate::broker::{Mode, Tally};
 use crate::clock;
-use crate::plugin::PluginError;
 use crate::prefetch::{Role, Turn};
 use crate::shared::lock;
 
@@ -89,13 +89,13 @@ impl Task<'_> {
     /// How the step would end, and whether it asked for all that it would change: else it broke off at something that is not known yet.
     async fn look_only(&self, role: Role, mode: Mode, pending: Option<Pending>) -> (Finished, bool) {
         let deadline = clock::now() + self.timeout();
-        let road = self.broker(role, mode, deadline);
-        let result = self.plugins.converge(self.call(&road, deadline)).await;
+        let broker = self.broker(role, mode, deadline);
+        let result = self.plugins.converge(self.call(&broker, deadline)).await;
         let result = match result {
-            Ok(outputs) => road.finish().await.1.map(|()| outputs).map_err(PluginError::Call),
+            Ok(outputs) => broker.finish().await.1.map(|()| outputs).map_err(PluginError::Call),
             Err(error) => Err(error),
         };
-        let tally = road.tally();
+        let tally = broker.tally();
         let result = match &tally.denied_change {
             Some(denied) => result.and_then(|_| Err(went_on_without(denied).into())),
             None => result,

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use runbook_language::plan::OnUnreachable;
 use runbook_model::call::CallError;
 use runbook_model::event::{Event, StepOutcome};
-use runbook_model::plan::OnUnreachable;
+use runbook_traits::plugin::PluginError;
 
 use crate::attempt::{Broke, Finished, Task};
 use crate::clock;
-use crate::plugin::PluginError;
 use crate::prefetch::Turn;
 
 /// Between two looks at a host that does not answer, where the step waits for it.

@@ -4,21 +4,22 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use runbook_language::plan::Step;
+use runbook_language::secret_outputs;
 use runbook_model::call::{Target, secrets_of_inputs};
 use runbook_model::consent::Consent;
 use runbook_model::duration;
 use runbook_model::event::{Event, Instance, StepOutcome};
-use runbook_model::grant::{Grants, Terms};
-use runbook_model::history::{Past, Started};
+use runbook_model::grant::NeedsReceipt;
+use runbook_model::grant::{GrantTerms, Grants};
+use runbook_model::history::{AttemptStart, InstanceHistory};
 use runbook_model::manifest::Action;
-use runbook_model::plan::{NeedsReceipt, Step};
-use runbook_model::secret_outputs;
+use runbook_traits::plugin::{PluginCall, Plugins};
 use serde_json::Value;
 
 use crate::attempt::{Finished, Outputs};
-use crate::broker::{self, Broker, Mode, Pulse, Setup};
+use crate::broker::{self, Mode, Pulse, Setup, StepBroker};
 use crate::journal::JournalError;
-use crate::plugin::{PluginCall, Plugins};
 use crate::prefetch::Role;
 use crate::resume::{Moves, Replay};
 use crate::run::Gate;
@@ -59,18 +60,18 @@ impl Task<'_> {
             .collect()
     }
 
-    pub(crate) fn broker(&self, role: Role, mode: Mode, deadline: Instant) -> Arc<Broker> {
-        self.road(role, mode, deadline, Pulse::after(None, self.shared.now_ms()), None)
+    pub(crate) fn broker(&self, role: Role, mode: Mode, deadline: Instant) -> Arc<StepBroker> {
+        self.broker_with(role, mode, deadline, Pulse::after(None, self.shared.now_ms()), None)
     }
 
-    pub(super) fn road(
+    pub(super) fn broker_with(
         &self,
         role: Role,
         mode: Mode,
         deadline: Instant,
         pulse: Arc<Pulse>,
         replay: Option<Arc<Replay>>,
-    ) -> Arc<Broker> {
+    ) -> Arc<StepBroker> {
         let setup = Setup {
             shared: Arc::clone(self.shared),
             world: Arc::clone(&self.shared.backend),
@@ -86,11 +87,11 @@ impl Task<'_> {
             as_user: self.step.as_user.clone(),
             quorum_lost: self.step.quorum_lost.clone(),
         };
-        Broker::in_role(setup, replay, role, self.is_unconfirmed)
+        StepBroker::in_role(setup, replay, role, self.is_unconfirmed)
     }
 
     fn grants(&self) -> Grants {
-        Grants::new(Terms {
+        Grants::new(GrantTerms {
             targets: &broker::targets(&self.roles, self.step.cluster.as_deref()),
             action: self.action,
             inputs: &self.inputs,
@@ -100,12 +101,12 @@ impl Task<'_> {
         })
     }
 
-    pub(crate) fn call(&self, road: &Arc<Broker>, deadline: Instant) -> PluginCall {
+    pub(crate) fn call(&self, broker: &Arc<StepBroker>, deadline: Instant) -> PluginCall {
         PluginCall {
             plugin: self.plugin.to_owned(),
             action: self.action.name.clone(),
             inputs: self.inputs.clone(),
-            road: Arc::clone(road) as Arc<dyn crate::plugin::Road>,
+            broker: Arc::clone(broker) as Arc<dyn runbook_traits::plugin::Broker>,
             deadline,
         }
     }
@@ -122,7 +123,7 @@ impl Task<'_> {
     }
 
     /// True if a recorded attempt had the same inputs, here or where an earlier session had its files.
-    pub(crate) fn is_as_started(&self, started: &Started) -> bool {
+    pub(crate) fn is_as_started(&self, started: &AttemptStart) -> bool {
         let mut inputs = std::iter::once(&self.inputs).chain(&self.moves.earlier_inputs);
         inputs.any(|inputs| started.fingerprint == self.fingerprint_with(inputs))
     }
@@ -143,7 +144,7 @@ impl Task<'_> {
         secret_outputs::names(&self.action.outputs, &self.inputs)
     }
 
-    pub(crate) fn past(&self) -> Option<&Past> {
+    pub(crate) fn past(&self) -> Option<&InstanceHistory> {
         self.shared.past.past(&self.instance)
     }
 

@@ -6,11 +6,11 @@ use std::time::Instant;
 use runbook_model::call::CallError;
 use runbook_model::event::{Event, StepOutcome};
 use runbook_model::overlay::Overlay;
+use runbook_traits::plugin::PluginError;
 
 use crate::attempt::{Broke, Going, Task};
-use crate::broker::{Broker, Mode};
+use crate::broker::{Mode, StepBroker};
 use crate::clock;
-use crate::plugin::PluginError;
 use crate::prefetch::Role;
 use crate::resume::Replay;
 use crate::shared::lock;
@@ -20,14 +20,14 @@ impl Task<'_> {
     pub(super) async fn check(&self, role: Role) -> Result<(), PluginError> {
         let deadline = clock::now() + self.timeout();
         let overlay = Arc::new(Mutex::new(Overlay::default()));
-        let road = self.broker(role, Mode::Check(overlay), deadline);
-        let result = self.plugins.converge(self.call(&road, deadline)).await;
+        let broker = self.broker(role, Mode::Check(overlay), deadline);
+        let result = self.plugins.converge(self.call(&broker, deadline)).await;
         let mut left: Vec<String> =
-            road.tally().planned.into_iter().filter(|p| !p.repeats && !p.perhaps).map(|it| it.summary).collect();
+            broker.tally().planned.into_iter().filter(|p| !p.repeats && !p.perhaps).map(|it| it.summary).collect();
         match result {
             Ok(_) => {}
             // Behind a change that repeats by nature, a plan cannot see.
-            Err(PluginError::Call(CallError::Unknown(_))) if road.tally().planned.iter().any(|p| p.repeats) => {}
+            Err(PluginError::Call(CallError::Unknown(_))) if broker.tally().planned.iter().any(|p| p.repeats) => {}
             Err(error) => left.push(format!("the look afterwards failed: {error}")),
         }
         self.tell(Event::Checked { instance: self.instance.clone(), left: left.clone() }).await?;
@@ -40,25 +40,25 @@ impl Task<'_> {
 
     /// The post-conditions: also where nothing was changed, since an earlier run may have left them unfulfilled. Then only by
     /// looking; a proof that needs a change (a pod that pulls) was given when something was changed. `before`: the road of `converge`.
-    pub(super) async fn verify(&self, going: &mut Going, before: &Broker, deadline: Instant) -> Result<(), Broke> {
+    pub(super) async fn verify(&self, going: &mut Going, before: &StepBroker, deadline: Instant) -> Result<(), Broke> {
         if !self.action.verifies {
             return Ok(());
         }
-        let road = if going.changed {
+        let broker = if going.changed {
             self.tell(Event::Verifying { instance: self.instance.clone() }).await?;
-            self.road(going.role(), Mode::Apply, deadline, Arc::clone(&going.pulse), going.replay.clone())
+            self.broker_with(going.role(), Mode::Apply, deadline, Arc::clone(&going.pulse), going.replay.clone())
         } else {
             self.broker(going.role(), Mode::Check(Arc::default()), deadline)
         };
         // It does not wait for turns that the step has already.
-        *lock(&road.turns) = std::mem::take(&mut *lock(&before.turns));
-        let wrong = self.plugins.verify(self.call(&road, deadline)).await;
-        if let Some((call, why)) = road.replay().and_then(Replay::diverged) {
+        *lock(&broker.turns) = std::mem::take(&mut *lock(&before.turns));
+        let wrong = self.plugins.verify(self.call(&broker, deadline)).await;
+        if let Some((call, why)) = broker.replay().and_then(Replay::diverged) {
             return Err(Broke::Diverged { call, why });
         }
-        let finished = road.finish().await.1;
+        let finished = broker.finish().await.1;
         going.is_open |= finished.is_err();
-        let tally = road.tally();
+        let tally = broker.tally();
         if let Some(why) = tally.stuck {
             return Err(Broke::Stuck(why));
         }
@@ -88,8 +88,8 @@ impl Task<'_> {
         };
         if wrong.is_empty() && self.action.verifies {
             let deadline = clock::now() + self.timeout();
-            let road = self.broker(Role::default(), Mode::Check(Arc::default()), deadline);
-            match self.plugins.verify(self.call(&road, deadline)).await {
+            let broker = self.broker(Role::default(), Mode::Check(Arc::default()), deadline);
+            match self.plugins.verify(self.call(&broker, deadline)).await {
                 Ok(found) => wrong = found,
                 // A proof that needs a change cannot be given by looking.
                 Err(PluginError::Call(CallError::Unknown(_))) => {}

@@ -1,13 +1,15 @@
 //! In a plan, the broker also decides which errors an earlier step may still remove, and warns of changes without an undo.
 
-use runbook_model::call::{Act, Call, CallError, Command, FilesLook, Level, Look, Prior, SshAct, SshLook, Target};
+use runbook_model::call::{
+    Call, CallError, Command, FilesRead, Level, Prior, ReadOp, SshRead, SshWrite, Target, WriteOp,
+};
 use runbook_model::no_undo;
 
-use crate::broker::{Broker, Mode};
+use crate::broker::{Mode, StepBroker};
 use crate::change::Passage;
 use crate::shared::lock;
 
-impl Broker {
+impl StepBroker {
     /// Logs in to a host for which the plan has planned something, as root if the call needs that. The plan may answer all calls there by
     /// itself, and would then never notice that the host is down or refuses the password.
     pub(super) async fn check_login(&self, target: &Target, call: &Call) -> Result<(), CallError> {
@@ -16,9 +18,9 @@ impl Broker {
         if !lock(overlay).needs_login(target, as_root) {
             return Ok(());
         }
-        let look =
-            if as_root { Look::Files(FilesLook::Stat { path: "/".to_owned() }) } else { Look::Ssh(SshLook::Facts) };
-        match self.world.look(target, &look, &self.context(None, 0, None)).await {
+        let read =
+            if as_root { ReadOp::Files(FilesRead::Stat { path: "/".to_owned() }) } else { ReadOp::Ssh(SshRead::Facts) };
+        match self.world.read(target, &read, &self.context(None, 0, None)).await {
             Ok(_) | Err(CallError::Unknown(_) | CallError::NotFound(_) | CallError::Invalid(_)) => {
                 lock(overlay).logged_in(target, as_root);
                 Ok(())
@@ -67,13 +69,15 @@ impl Broker {
 fn needs_root(call: &Call) -> bool {
     let any = |commands: &[Command]| commands.iter().any(|command| command.privileged || command.as_user.is_some());
     match call {
-        Call::Look(Look::Files(_)) => true,
-        Call::Look(Look::Ssh(SshLook::Observe { commands })) => any(commands),
-        Call::Change(change) => match &change.act {
-            Act::Ssh(SshAct::Run { pipeline, .. }) => any(pipeline),
-            Act::Ssh(SshAct::Http { .. }) => false,
-            Act::Ssh(SshAct::Reboot { .. } | SshAct::Confirm { .. }) | Act::Files(_) | Act::Kube(_) => true,
+        Call::Read(ReadOp::Files(_)) => true,
+        Call::Read(ReadOp::Ssh(SshRead::Observe { commands })) => any(commands),
+        Call::Change(change) => match &change.op {
+            WriteOp::Ssh(SshWrite::Run { pipeline, .. }) => any(pipeline),
+            WriteOp::Ssh(SshWrite::Http { .. }) => false,
+            WriteOp::Ssh(SshWrite::Reboot { .. } | SshWrite::Confirm { .. }) | WriteOp::Files(_) | WriteOp::Kube(_) => {
+                true
+            }
         },
-        Call::Look(_) | Call::Note(_) => false,
+        Call::Read(_) | Call::Note(_) => false,
     }
 }

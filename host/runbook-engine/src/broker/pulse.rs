@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
-use runbook_model::history::Past;
+use runbook_model::history::InstanceHistory;
 
 /// The count of calls of an instance, and its clock: both go on through its attempts.
 #[derive(Debug, Default)]
@@ -17,7 +17,7 @@ pub struct Pulse {
 impl Pulse {
     /// For an instance with this past. A guest that reads the clock before its first call must not find 1970 there: its waits would be
     /// over at once.
-    pub fn after(past: Option<&Past>, now_ms: u64) -> Arc<Self> {
+    pub fn after(past: Option<&InstanceHistory>, now_ms: u64) -> Arc<Self> {
         let calls = past.map_or(0, |past| past.calls);
         Arc::new(Self { calls: AtomicU32::new(calls), now_ms: AtomicU64::new(now_ms), acts: AtomicBool::new(false) })
     }

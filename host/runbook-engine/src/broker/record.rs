@@ -6,14 +6,14 @@ use std::time::Instant;
 use runbook_model::call::{Answer, CallError, Request, Response};
 use runbook_model::event::{Event, Instance};
 use runbook_model::redact;
+use runbook_traits::backend::Progress;
 use serde_json::Value;
 
-use crate::backend::Progress;
-use crate::broker::{Broker, Mode};
+use crate::broker::{Mode, StepBroker};
 use crate::clock;
 use crate::journal::{Journal, JournalError, Place};
 
-impl Broker {
+impl StepBroker {
     /// Writes an event. In a check, calls leave no trace.
     pub(crate) async fn note(&self, event: Event, durable: bool) -> Result<Place, CallError> {
         if matches!(self.mode, Mode::Check(_)) {

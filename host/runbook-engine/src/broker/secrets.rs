@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use runbook_model::call::Response;
 use runbook_model::redact;
+use runbook_traits::backend::Secrets;
 
-use crate::backend::Secrets;
-use crate::broker::Broker;
+use crate::broker::StepBroker;
 use crate::shared::lock;
 
 /// The secrets that a step holds.
@@ -24,7 +24,7 @@ impl Held {
     }
 }
 
-impl Broker {
+impl StepBroker {
     /// The secrets that the step holds.
     pub(crate) fn held(&self) -> Arc<Secrets> {
         Arc::clone(&lock(&self.secrets).values)

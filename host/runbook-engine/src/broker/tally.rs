@@ -6,7 +6,7 @@ use runbook_model::call::{Answer, Call, CallError, Change, Request, Response, Ta
 use runbook_model::state::may_have_changed;
 use runbook_model::words;
 
-use crate::broker::Broker;
+use crate::broker::StepBroker;
 use crate::deferred::Deferred;
 use crate::shared::lock;
 
@@ -57,7 +57,7 @@ pub struct Planned {
     pub perhaps: bool,
 }
 
-impl Broker {
+impl StepBroker {
     /// What the attempt came to so far.
     pub fn tally(&self) -> Tally {
         lock(&self.tally).clone()

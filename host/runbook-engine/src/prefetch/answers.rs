@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use runbook_model::call::{
-    Act, Answer, CallError, Content, FileWant, FilesAct, Look, Prior, Response, Target, TextPart,
+    Answer, CallError, Content, FileWant, FilesWrite, Prior, ReadOp, Response, Target, TextPart, WriteOp,
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -39,13 +39,13 @@ pub(super) struct Question {
 
 #[derive(Debug, PartialEq)]
 pub(super) enum Read {
-    Look(Look),
-    Prior(Act),
+    ReadOp(ReadOp),
+    Prior(WriteOp),
 }
 
 #[derive(Debug)]
 pub(super) enum Reply {
-    Look(Response),
+    ReadOp(Response),
     Prior(Box<Result<Prior, CallError>>),
 }
 
@@ -116,13 +116,13 @@ impl Question {
         };
         SMALL
             + match &self.read {
-                Read::Prior(Act::Files(FilesAct { want: FileWant::File { content, .. }, .. })) => match content {
+                Read::Prior(WriteOp::Files(FilesWrite { want: FileWant::File { content, .. }, .. })) => match content {
                     Content::Bytes(bytes) => bytes.0.len(),
                     Content::Text(text) => text.0.iter().map(length).sum(),
                     Content::CopyOf(_) => 0,
                 },
-                Read::Prior(Act::Kube(_)) => 16 * SMALL,
-                Read::Prior(_) | Read::Look(_) => 0,
+                Read::Prior(WriteOp::Kube(_)) => 16 * SMALL,
+                Read::Prior(_) | Read::ReadOp(_) => 0,
             }
     }
 }
@@ -131,7 +131,7 @@ impl Reply {
     /// True if the target has really answered. After any other error, the step asks again.
     fn is_certain(&self) -> bool {
         match self {
-            Self::Look(response) => matches!(response, Ok(_) | Err(CallError::NotFound(_))),
+            Self::ReadOp(response) => matches!(response, Ok(_) | Err(CallError::NotFound(_))),
             Self::Prior(prior) => prior.is_ok(),
         }
     }
@@ -141,14 +141,14 @@ impl Reply {
         const SMALL: usize = 256;
         SMALL
             + match self {
-                Self::Look(Ok(Answer::Bytes(bytes))) => bytes.0.len(),
-                Self::Look(Ok(Answer::Outputs(outputs))) => {
+                Self::ReadOp(Ok(Answer::Bytes(bytes))) => bytes.0.len(),
+                Self::ReadOp(Ok(Answer::Outputs(outputs))) => {
                     outputs.iter().map(|output| output.stdout.0.len() + output.stderr.0.len()).sum()
                 }
-                Self::Look(Ok(Answer::Entries(entries))) => entries.len() * SMALL,
-                Self::Look(Ok(Answer::Object(_))) => 16 * SMALL,
-                Self::Look(Ok(Answer::Objects(objects))) => objects.len() * 16 * SMALL,
-                Self::Look(_) => 0,
+                Self::ReadOp(Ok(Answer::Entries(entries))) => entries.len() * SMALL,
+                Self::ReadOp(Ok(Answer::Object(_))) => 16 * SMALL,
+                Self::ReadOp(Ok(Answer::Objects(objects))) => objects.len() * 16 * SMALL,
+                Self::ReadOp(_) => 0,
                 Self::Prior(prior) => match prior.as_ref() {
                     Ok(Prior::File(file)) => file.content.as_ref().map_or(0, |content| content.0.len()),
                     Ok(Prior::Object { .. }) => 32 * SMALL,

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 
-use runbook_model::call::{Act, CallError, Finding, Look, Prior, Response, SshAct, Target};
+use runbook_model::call::{CallError, ChangeOutcome, Prior, ReadOp, Response, SshWrite, Target, WriteOp};
 use runbook_model::event::Instance;
+use runbook_traits::backend::{Backend, CallContext, NoProgress};
 use tokio::sync::Notify;
 
 use super::answers::{Answers, Question, Read, Reply};
 use super::reads::{is_read, prior_is_read};
 use super::{Activity, Prefetch};
-use crate::backend::{Backend, CallContext, Silent};
 use crate::shared::lock;
 
 /// Says whether a plugin is called at its step's turn or before it.
@@ -104,48 +104,48 @@ impl StepBackend {
         self.prefetch.begin()
     }
 
-    /// See [`Backend::look`].
-    pub(crate) async fn look(&self, target: &Target, look: &Look, ctx: &CallContext) -> Response {
-        let question = || Question { target: target.clone(), jail: ctx.jail.clone(), read: Read::Look(look.clone()) };
+    /// See [`Backend::read`].
+    pub(crate) async fn read(&self, target: &Target, read: &ReadOp, ctx: &CallContext) -> Response {
+        let question = || Question { target: target.clone(), jail: ctx.jail.clone(), read: Read::ReadOp(read.clone()) };
         match &self.role {
             Role::AtTurn(turn) => {
-                if let Some(Reply::Look(response)) = turn.answer(question) {
+                if let Some(Reply::ReadOp(response)) = turn.answer(question) {
                     return response;
                 }
                 let checking = turn.checking(ctx);
-                let _command = (!is_read(look)).then(|| self.waiting());
-                self.backend.look(target, look, checking.as_ref().unwrap_or(ctx)).await
+                let _command = (!is_read(read)).then(|| self.waiting());
+                self.backend.read(target, read, checking.as_ref().unwrap_or(ctx)).await
             }
             // Files of this computer cost no round trip, so the step reads them again at its turn.
-            Role::Early(_) if *target == Target::Controller && is_read(look) => {
-                self.backend.look(target, look, ctx).await
+            Role::Early(_) if *target == Target::Controller && is_read(read) => {
+                self.backend.read(target, read, ctx).await
             }
             Role::Early(early) => {
-                let ctx = self.early_context(early, is_read(look), target, ctx)?;
-                let response = self.backend.look(target, look, &ctx).await;
-                early.answers.keep(question(), Reply::Look(response.clone()));
+                let ctx = self.early_context(early, is_read(read), target, ctx)?;
+                let response = self.backend.read(target, read, &ctx).await;
+                early.answers.keep(question(), Reply::ReadOp(response.clone()));
                 response
             }
         }
     }
 
     /// See [`Backend::prior`].
-    pub(crate) async fn prior(&self, target: &Target, act: &Act, ctx: &CallContext) -> Result<Prior, CallError> {
-        let question = || Question { target: target.clone(), jail: ctx.jail.clone(), read: Read::Prior(act.clone()) };
+    pub(crate) async fn prior(&self, target: &Target, op: &WriteOp, ctx: &CallContext) -> Result<Prior, CallError> {
+        let question = || Question { target: target.clone(), jail: ctx.jail.clone(), read: Read::Prior(op.clone()) };
         match &self.role {
             Role::AtTurn(turn) => {
                 if let Some(Reply::Prior(prior)) = turn.answer(question) {
                     return *prior;
                 }
                 let checking = turn.checking(ctx);
-                let _command = (!prior_is_read(act)).then(|| self.waiting());
-                self.backend.prior(target, act, checking.as_ref().unwrap_or(ctx)).await
+                let _command = (!prior_is_read(op)).then(|| self.waiting());
+                self.backend.prior(target, op, checking.as_ref().unwrap_or(ctx)).await
             }
             Role::Early(early) => {
                 // A command without a guard has nothing to read, and runs every time.
-                let is_unguarded = matches!(act, Act::Ssh(SshAct::Run { done_when: None, .. }));
-                let ctx = self.early_context(early, prior_is_read(act) && !is_unguarded, target, ctx)?;
-                let prior = self.backend.prior(target, act, &ctx).await;
+                let is_unguarded = matches!(op, WriteOp::Ssh(SshWrite::Run { done_when: None, .. }));
+                let ctx = self.early_context(early, prior_is_read(op) && !is_unguarded, target, ctx)?;
+                let prior = self.backend.prior(target, op, &ctx).await;
                 early.answers.keep(question(), Reply::Prior(Box::new(prior.clone())));
                 prior
             }
@@ -162,18 +162,18 @@ impl StepBackend {
     ) -> Result<CallContext, CallError> {
         early.met_a_command.fetch_or(!is_read, Ordering::Relaxed);
         let state = lock(&self.prefetch.state);
-        let behind_changes = state.sole_change.as_ref() == Some(target);
-        if !is_read || !early.answers.are_valid() || (state.running > 0 && !behind_changes) {
+        let after_changes = state.sole_change.as_ref() == Some(target);
+        if !is_read || !early.answers.are_valid() || (state.running > 0 && !after_changes) {
             return Err(too_early());
         }
-        Ok(CallContext { progress: Arc::new(Silent), behind_changes, ..ctx.clone() })
+        Ok(CallContext { progress: Arc::new(NoProgress), after_changes, ..ctx.clone() })
     }
 
-    /// See [`Backend::act`].
-    pub(crate) async fn act(&self, target: &Target, act: &Act, prior: &Prior, ctx: &CallContext) -> Response {
+    /// See [`Backend::op`].
+    pub(crate) async fn write(&self, target: &Target, op: &WriteOp, prior: &Prior, ctx: &CallContext) -> Response {
         let Role::AtTurn(turn) = &self.role else { return Err(too_early()) };
         let mut change = self.prefetch.begin();
-        let mut acting = self.backend.act(target, act, prior, ctx);
+        let mut acting = self.backend.write(target, op, prior, ctx);
         let response = match futures::poll!(&mut acting) {
             Poll::Ready(response) => response,
             Poll::Pending => {
@@ -189,8 +189,8 @@ impl StepBackend {
         turn.change_was_last.store(response.is_ok(), Ordering::Relaxed);
         // Later changes are based on fresh reads.
         let was_prefetched = turn.used_an_answer.swap(false, Ordering::Relaxed);
-        if was_prefetched && matches!((act, &response), (Act::Files(_), Err(CallError::Conflict(_)))) {
-            let now = self.backend.prior(target, act, ctx).await;
+        if was_prefetched && matches!((op, &response), (WriteOp::Files(_), Err(CallError::Conflict(_)))) {
+            let now = self.backend.prior(target, op, ctx).await;
             turn.was_outdated.store(now.is_ok_and(|now| now != *prior), Ordering::Relaxed);
         }
         response
@@ -200,12 +200,12 @@ impl StepBackend {
     pub(crate) async fn find_outcome(
         &self,
         target: &Target,
-        act: &Act,
+        op: &WriteOp,
         prior: &Prior,
         ctx: &CallContext,
-    ) -> Result<Finding, CallError> {
+    ) -> Result<ChangeOutcome, CallError> {
         let _wait = self.waiting();
-        self.backend.find_outcome(target, act, prior, ctx).await
+        self.backend.find_outcome(target, op, prior, ctx).await
     }
 }
 

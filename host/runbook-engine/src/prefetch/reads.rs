@@ -1,23 +1,26 @@
 //! Tells plain reads from calls that run a command or wait. Whatever isn't listed here counts as a command.
 
-use runbook_model::call::{Act, Command, Input, KubeAct, KubeLook, Look, SshAct, SshLook};
+use runbook_model::call::{Command, Input, KubeRead, KubeWrite, ReadOp, SshRead, SshWrite, WriteOp};
 
 /// True if the observation neither waits for anything nor runs a program that could.
-pub(super) fn is_read(look: &Look) -> bool {
-    match look {
-        Look::Files(_)
-        | Look::Kube(KubeLook::Uid | KubeLook::Namespace { .. } | KubeLook::Get { .. } | KubeLook::List { .. }) => true,
-        Look::Ssh(SshLook::Observe { commands }) => commands.iter().all(is_path_test),
-        Look::Ssh(_) | Look::Kube(_) => false,
+pub(super) fn is_read(read: &ReadOp) -> bool {
+    match read {
+        ReadOp::Files(_)
+        | ReadOp::Kube(KubeRead::Uid | KubeRead::Namespace { .. } | KubeRead::Get { .. } | KubeRead::List { .. }) => {
+            true
+        }
+        ReadOp::Ssh(SshRead::Observe { commands }) => commands.iter().all(is_path_test),
+        ReadOp::Ssh(_) | ReadOp::Kube(_) => false,
     }
 }
 
 /// True if a plain read finds out what the change would meet.
-pub(super) fn prior_is_read(act: &Act) -> bool {
-    match act {
-        Act::Files(_) | Act::Kube(KubeAct::Apply { .. } | KubeAct::Patch { .. } | KubeAct::Delete { .. }) => true,
-        Act::Ssh(SshAct::Run { done_when, .. }) => done_when.as_deref().is_none_or(is_path_test),
-        Act::Ssh(_) | Act::Kube(_) => false,
+pub(super) fn prior_is_read(op: &WriteOp) -> bool {
+    match op {
+        WriteOp::Files(_)
+        | WriteOp::Kube(KubeWrite::Apply { .. } | KubeWrite::Patch { .. } | KubeWrite::Delete { .. }) => true,
+        WriteOp::Ssh(SshWrite::Run { done_when, .. }) => done_when.as_deref().is_none_or(is_path_test),
+        WriteOp::Ssh(_) | WriteOp::Kube(_) => false,
     }
 }
 
@@ -34,9 +37,9 @@ mod tests {
 
     use super::*;
 
-    fn observe(argv: &[&str], env: Vec<(String, Text)>) -> Look {
+    fn observe(argv: &[&str], env: Vec<(String, Text)>) -> ReadOp {
         let argv = argv.iter().map(|word| (*word).to_owned()).collect();
-        Look::Ssh(SshLook::Observe { commands: vec![Command { argv, env, ..Command::default() }] })
+        ReadOp::Ssh(SshRead::Observe { commands: vec![Command { argv, env, ..Command::default() }] })
     }
 
     #[test]

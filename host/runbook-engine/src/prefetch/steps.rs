@@ -9,8 +9,8 @@ use std::task::Poll;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use runbook_language::plan::{On, RoleOn, Step, Uses};
 use runbook_model::event::StepOutcome;
-use runbook_model::plan::{On, RoleOn, Step, Uses};
 
 use super::answers::Answers;
 use super::backend::EarlyCall;
@@ -162,9 +162,9 @@ async fn call_early(task: Task<'_>, answers: Arc<Answers>, kind: String) {
     }
     let early = Arc::new(EarlyCall { answers, met_a_command: AtomicBool::new(false) });
     let deadline = clock::now() + task.timeout();
-    let road = task.broker(Role::Early(Arc::clone(&early)), Mode::Check(Arc::default()), deadline);
+    let broker = task.broker(Role::Early(Arc::clone(&early)), Mode::Check(Arc::default()), deadline);
     // The step meets any error again at its turn.
-    let _ = task.plugins.converge(task.call(&road, deadline)).await;
+    let _ = task.plugins.converge(task.call(&broker, deadline)).await;
     if early.met_a_command.load(Ordering::Relaxed) {
         lock(&task.shared.prefetch.kinds_with_commands).insert(kind);
     }

@@ -1,8 +1,8 @@
 //! Works out which member of a quorum a change concerns, and what it does to it.
 
-use runbook_model::call::{Act, Change, FileWant, KubeAct, ObjectRef, SshAct, Target};
+use runbook_language::plan::Quorum;
+use runbook_model::call::{Change, FileWant, KubeWrite, ObjectRef, SshWrite, Target, WriteOp};
 use runbook_model::facet::{Facet, at_or_below, plain};
-use runbook_model::plan::Quorum;
 use serde_json::Value;
 
 /// In `alters`: the change only starts what its other facets name.
@@ -29,8 +29,8 @@ pub(super) enum Impact {
 
 /// Returns the member that a change concerns.
 pub(super) fn impact(quorum: &Quorum, target: &Target, change: &Change) -> Option<(String, Impact)> {
-    let (member, impact) = match (target, &change.act) {
-        (Target::Cluster(_), Act::Kube(act)) => (leaving_node(act)?, Impact::TakesMachine),
+    let (member, impact) = match (target, &change.op) {
+        (Target::Cluster(_), WriteOp::Kube(op)) => (leaving_node(op)?, Impact::TakesMachine),
         (Target::Machine(name), _) => (name.clone(), on_machine(quorum, target, change)?),
         _ => return None,
     };
@@ -43,16 +43,16 @@ fn on_machine(quorum: &Quorum, target: &Target, change: &Change) -> Option<Impac
     let hits = |part: &String| quorum.alters.iter().any(|own| facet(target, own).overlaps(&facet(target, part)));
     // Any service says that it writes below /var. Only its name tells that it's the member.
     let names_it = alters.iter().any(|part| !part.starts_with("path:") && hits(part));
-    match &change.act {
-        Act::Ssh(SshAct::Reboot { .. }) => Some(Impact::TakesMachine),
+    match &change.op {
+        WriteOp::Ssh(SshWrite::Reboot { .. }) => Some(Impact::TakesMachine),
         _ if says(NONE) => None,
         _ if says(UP) => names_it.then_some(Impact::Starts),
         _ if says(DOWN) && names_it => Some(Impact::Stops),
-        Act::Ssh(SshAct::Run { .. } | SshAct::Confirm { .. }) if alters.iter().all(|part| part == DOWN) => {
+        WriteOp::Ssh(SshWrite::Run { .. } | SshWrite::Confirm { .. }) if alters.iter().all(|part| part == DOWN) => {
             Some(if says(DOWN) { Impact::Stops } else { Impact::Unknown })
         }
-        Act::Files(act) if act.want == FileWant::Absent && removes_it(quorum, &act.path) => Some(Impact::Stops),
-        Act::Files(act) if hits(&format!("path:{}", act.path)) => Some(Impact::Alters),
+        WriteOp::Files(op) if op.want == FileWant::Absent && removes_it(quorum, &op.path) => Some(Impact::Stops),
+        WriteOp::Files(op) if hits(&format!("path:{}", op.path)) => Some(Impact::Alters),
         _ => alters.iter().any(hits).then_some(Impact::Alters),
     }
 }
@@ -77,18 +77,18 @@ pub(super) fn services(quorum: &Quorum) -> impl Iterator<Item = &str> {
 }
 
 /// The node that is cordoned or removed, which has the name of its host. One that is uncordoned comes back.
-fn leaving_node(act: &KubeAct) -> Option<String> {
-    match act {
-        KubeAct::Delete { object, .. } => node_name(object.clone()),
-        act => cordoned_node(act),
+fn leaving_node(op: &KubeWrite) -> Option<String> {
+    match op {
+        KubeWrite::Delete { object, .. } => node_name(object.clone()),
+        op => cordoned_node(op),
     }
 }
 
 /// Returns the node that a change cordons.
-pub(crate) fn cordoned_node(act: &KubeAct) -> Option<String> {
-    match act {
-        KubeAct::Patch { object, patch, .. } if cordons(patch) => node_name(object.clone()),
-        KubeAct::Apply { manifest, .. } if cordons(manifest) => node_name(ObjectRef::of(manifest).ok()?),
+pub(crate) fn cordoned_node(op: &KubeWrite) -> Option<String> {
+    match op {
+        KubeWrite::Patch { object, patch, .. } if cordons(patch) => node_name(object.clone()),
+        KubeWrite::Apply { manifest, .. } if cordons(manifest) => node_name(ObjectRef::of(manifest).ok()?),
         _ => None,
     }
 }
@@ -132,10 +132,13 @@ mod tests {
             (&["path:/srv"], None),
         ];
         for (alters, expected) in cases {
-            let act =
-                Act::Ssh(SshAct::Run { pipeline: vec![Command::default()], done_when: None, undo: Undo::Harmless });
+            let op = WriteOp::Ssh(SshWrite::Run {
+                pipeline: vec![Command::default()],
+                done_when: None,
+                undo: Undo::Harmless,
+            });
             let effect = Effect { alters: alters.iter().map(|part| (*part).to_owned()).collect(), ..Effect::default() };
-            let found = impact(&quorum, &Target::Machine("n1".to_owned()), &Change { act, effect });
+            let found = impact(&quorum, &Target::Machine("n1".to_owned()), &Change { op, effect });
             assert_eq!(found.map(|(_, impact)| impact), expected, "{alters:?}");
         }
     }
@@ -144,8 +147,9 @@ mod tests {
     fn a_node_leaves_however_it_is_cordoned() {
         let node = |spec: Value| json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}, "spec": spec});
         let object = ObjectRef::of(&node(json!({}))).expect("it is one");
-        let patch = |patch_type, patch| KubeAct::Patch { object: object.clone(), patch_type, patch, subresource: None };
-        let apply = |unschedulable: bool| KubeAct::Apply {
+        let patch =
+            |patch_type, patch| KubeWrite::Patch { object: object.clone(), patch_type, patch, subresource: None };
+        let apply = |unschedulable: bool| KubeWrite::Apply {
             manifest: node(json!({"unschedulable": unschedulable})),
             force: false,
         };
@@ -154,8 +158,8 @@ mod tests {
         for value in [true, false] {
             let acts =
                 [patch(PatchType::Merge, merge(value)), patch(PatchType::JsonPatch, change(value)), apply(value)];
-            for act in acts {
-                assert_eq!(leaving_node(&act).as_deref(), value.then_some("n1"), "{act:?}");
+            for op in acts {
+                assert_eq!(leaving_node(&op).as_deref(), value.then_some("n1"), "{op:?}");
             }
         }
     }

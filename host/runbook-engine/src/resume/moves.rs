@@ -3,8 +3,8 @@
 //! Paths on the controller are absolute by the time that a plugin sees them, so they are in the recorded inputs and requests. Without
 //! this, every step with such a path would look edited, and would run again.
 
+use runbook_language::prepare;
 use runbook_model::call::{Request, Response};
-use runbook_model::prepare;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

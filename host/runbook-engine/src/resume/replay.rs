@@ -7,9 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use runbook_model::call::{Act, Call, Change, Command, Look, Note, Prior, Request, SshAct, SshLook};
+use runbook_model::call::{Call, Change, Command, Note, Prior, ReadOp, Request, SshRead, SshWrite, WriteOp};
 use runbook_model::event::Instance;
-use runbook_model::history::{Entry, Heard, History, Made, Past, Tape, Taped, What};
+use runbook_model::history::{
+    CallLog, CallResult, History, InstanceHistory, RecordedCall, SentChange, StackEntry, StackEntryKind,
+};
 use runbook_model::journal;
 use runbook_model::redact::Redactor;
 use runbook_model::words;
@@ -20,7 +22,7 @@ use crate::vault::Vault;
 
 /// The part of an attempt that the journal knows.
 pub(crate) struct Replay {
-    tape: Tape,
+    call_log: CallLog,
     first: u32,
     began_at: u64,
     last: u32,
@@ -50,7 +52,7 @@ pub(crate) enum Replayed {
     /// Nothing: it is asked of the world.
     Live,
     /// This.
-    Heard(Box<Taped>),
+    Heard(Box<RecordedCall>),
     /// A word to the run, which was said already.
     Said,
     /// Something else was asked at this place.
@@ -58,7 +60,7 @@ pub(crate) enum Replayed {
 }
 
 impl Doubt {
-    pub(crate) fn of(entry: &Entry, made: &Made, vault: &Vault) -> Self {
+    pub(crate) fn of(entry: &StackEntry, made: &SentChange, vault: &Vault) -> Self {
         // Without the key, what the journal says in plain has to do.
         let prior = entry.kept.as_ref().and_then(|kept| vault.recall(kept).ok());
         Self {
@@ -85,22 +87,22 @@ impl Replay {
         for entry in own() {
             let id = entry.id();
             match &entry.what {
-                What::Change(made) if history.state.is_in_doubt(&id) => {
+                StackEntryKind::Change(made) if history.state.is_in_doubt(&id) => {
                     doubts.insert(entry.call, Doubt::of(entry, made, vault));
                 }
-                What::Change(_) => {}
-                What::Deferred if !history.state.is_deferred(&id) => {
+                StackEntryKind::Change(_) => {}
+                StackEntryKind::Deferred if !history.state.is_deferred(&id) => {
                     carried.insert(entry.call, history.state.is_in_effect(&id));
                 }
-                What::Deferred => {}
+                StackEntryKind::Deferred => {}
             }
         }
-        let tape = unsealed(past, vault);
+        let call_log = unsealed(past, vault);
         Some(Self {
             first,
             began_at,
-            last: last_change(&tape),
-            tape,
+            last: last_change(&call_log),
+            call_log,
             doubts,
             carried,
             diverged: Mutex::default(),
@@ -111,8 +113,8 @@ impl Replay {
 
     /// Adapts the recording to paths on the controller that have moved since.
     pub(crate) fn after(mut self, moves: &Moves) -> Self {
-        for taped in self.tape.0.values_mut() {
-            if let Heard::Looked { response, .. } = &mut taped.what {
+        for recorded in self.call_log.0.values_mut() {
+            if let CallResult::Looked { response, .. } = &mut recorded.what {
                 moves.update(response);
             }
         }
@@ -120,19 +122,19 @@ impl Replay {
     }
 
     /// True if the request is the recorded one, apart from paths that have moved.
-    fn has_moved(&self, taped: &Taped, request: &Request, redactor: &Redactor) -> bool {
-        journal::cleaned(request, redactor).is_some_and(|clean| self.moves.is_same(&taped.request, &clean))
+    fn has_moved(&self, recorded: &RecordedCall, request: &Request, redactor: &Redactor) -> bool {
+        journal::cleaned(request, redactor).is_some_and(|clean| self.moves.is_same(&recorded.request, &clean))
     }
 
     /// A recorded attempt that a plugin is compared with.
-    pub(crate) fn compared(past: &Past, vault: &Vault) -> Self {
+    pub(crate) fn compared(past: &InstanceHistory, vault: &Vault) -> Self {
         let (first, began_at) = past.started.as_ref().map_or((0, 0), |started| (started.calls, started.at));
-        let tape = unsealed(past, vault);
+        let call_log = unsealed(past, vault);
         Self {
             first,
             began_at,
-            last: tape.last(),
-            tape,
+            last: call_log.last(),
+            call_log,
             doubts: BTreeMap::new(),
             carried: BTreeMap::new(),
             diverged: Mutex::default(),
@@ -142,8 +144,8 @@ impl Replay {
     }
 
     /// The call of a compared recording that would be next.
-    pub(crate) fn next(&self) -> Option<&Taped> {
-        self.tape.0.values().nth(self.compared.as_ref()?.load(Ordering::Relaxed)).map(Box::as_ref)
+    pub(crate) fn next(&self) -> Option<&RecordedCall> {
+        self.call_log.0.values().nth(self.compared.as_ref()?.load(Ordering::Relaxed)).map(Box::as_ref)
     }
 
     /// How many calls of a compared recording were asked.
@@ -165,20 +167,20 @@ impl Replay {
                 ),
             ) => Replayed::Said,
             (_, Call::Note(Note::Baseline { .. })) => Replayed::Live,
-            (Some(taped), _) if is_same(taped, request, redactor) => {
+            (Some(recorded), _) if is_same(recorded, request, redactor) => {
                 asked.fetch_add(1, Ordering::Relaxed);
-                match taped.what {
+                match recorded.what {
                     // Its answer was never heard: there the recording ends.
-                    Heard::InDoubt => self.diverge(call, request, None),
-                    _ => Replayed::Heard(Box::new(taped.clone())),
+                    CallResult::InDoubt => self.diverge(call, request, None),
+                    _ => Replayed::Heard(Box::new(recorded.clone())),
                 }
             }
-            (taped, _) => self.diverge(call, request, taped),
+            (recorded, _) => self.diverge(call, request, recorded),
         }
     }
 
-    fn diverge(&self, call: u32, request: &Request, taped: Option<&Taped>) -> Replayed {
-        let asked = taped.map_or("nothing".to_owned(), |taped| words::request(&taped.request));
+    fn diverge(&self, call: u32, request: &Request, recorded: Option<&RecordedCall>) -> Replayed {
+        let asked = recorded.map_or("nothing".to_owned(), |recorded| words::request(&recorded.request));
         let mut now = words::request(request);
         if now == asked {
             now.push_str(", with other details");
@@ -199,13 +201,13 @@ impl Replay {
         if call > self.last {
             return Replayed::Live;
         }
-        match (self.tape.0.get(&call).map(Box::as_ref), &request.call) {
-            (Some(taped), _)
-                if is_same(taped, request, redactor)
-                    || is_alike(taped, request, redactor)
-                    || self.has_moved(taped, request, redactor) =>
+        match (self.call_log.0.get(&call).map(Box::as_ref), &request.call) {
+            (Some(recorded), _)
+                if is_same(recorded, request, redactor)
+                    || is_alike(recorded, request, redactor)
+                    || self.has_moved(recorded, request, redactor) =>
             {
-                Replayed::Heard(Box::new(taped.clone()))
+                Replayed::Heard(Box::new(recorded.clone()))
             }
             (None, Call::Note(Note::Log { .. } | Note::Progress { .. } | Note::Pause { .. })) => Replayed::Said,
             // The values of earlier sessions are known.
@@ -213,7 +215,7 @@ impl Replay {
                 None,
                 Call::Note(Note::Baseline { .. } | Note::Receipt { .. } | Note::Proof { .. } | Note::ByHand { .. }),
             ) => Replayed::Live,
-            (taped, _) => self.diverge(call, request, taped),
+            (recorded, _) => self.diverge(call, request, recorded),
         }
     }
 
@@ -244,23 +246,24 @@ impl Replay {
 }
 
 /// The number of the last call that changed something, or is to; 0 where there is none.
-fn last_change(tape: &Tape) -> u32 {
-    let is_change = |what: &Heard| matches!(what, Heard::Deferred | Heard::Changed(_) | Heard::InDoubt);
-    tape.0.iter().rev().find(|(_, taped)| is_change(&taped.what)).map_or(0, |(call, _)| *call)
+fn last_change(call_log: &CallLog) -> u32 {
+    let is_change =
+        |what: &CallResult| matches!(what, CallResult::Deferred | CallResult::Changed(_) | CallResult::InDoubt);
+    call_log.0.iter().rev().find(|(_, recorded)| is_change(&recorded.what)).map_or(0, |(call, _)| *call)
 }
 
 /// The journal has requests without secrets.
-fn is_same(taped: &Taped, request: &Request, redactor: &Redactor) -> bool {
-    taped.request == *request || journal::cleaned(request, redactor).as_ref() == Some(&taped.request)
+fn is_same(recorded: &RecordedCall, request: &Request, redactor: &Redactor) -> bool {
+    recorded.request == *request || journal::cleaned(request, redactor).as_ref() == Some(&recorded.request)
 }
 
 /// Whether the same commands are asked for, with other details. A step has the same inputs as before, or it is not answered from the
 /// journal at all: so these are of another version of its plugin, which must not run again what has run.
-fn is_alike(taped: &Taped, request: &Request, redactor: &Redactor) -> bool {
+fn is_alike(recorded: &RecordedCall, request: &Request, redactor: &Redactor) -> bool {
     let clean = journal::cleaned(request, redactor);
     let request = clean.as_ref().unwrap_or(request);
-    taped.request.target == request.target
-        && commands(&taped.request.call).is_some_and(|(before, changed)| {
+    recorded.request.target == request.target
+        && commands(&recorded.request.call).is_some_and(|(before, changed)| {
             commands(&request.call).is_some_and(|(now, changes)| {
                 changed == changes && now.iter().map(|it| &it.argv).eq(before.iter().map(|it| &it.argv))
             })
@@ -270,21 +273,21 @@ fn is_alike(taped: &Taped, request: &Request, redactor: &Redactor) -> bool {
 /// The commands of a call, and whether they change something.
 fn commands(call: &Call) -> Option<(&[Command], bool)> {
     match call {
-        Call::Change(Change { act: Act::Ssh(SshAct::Run { pipeline, .. }), .. }) => Some((pipeline, true)),
-        Call::Look(Look::Ssh(SshLook::Observe { commands })) => Some((commands, false)),
+        Call::Change(Change { op: WriteOp::Ssh(SshWrite::Run { pipeline, .. }), .. }) => Some((pipeline, true)),
+        Call::Read(ReadOp::Ssh(SshRead::Observe { commands })) => Some((commands, false)),
         _ => None,
     }
 }
 
 /// The calls of an attempt, with the answers that the journal hides.
-fn unsealed(past: &Past, vault: &Vault) -> Tape {
-    let mut tape = past.tape.clone();
-    for taped in tape.0.values_mut() {
-        if let Heard::Looked { response, kept } = &mut taped.what
+fn unsealed(past: &InstanceHistory, vault: &Vault) -> CallLog {
+    let mut call_log = past.call_log.clone();
+    for recorded in call_log.0.values_mut() {
+        if let CallResult::Looked { response, kept } = &mut recorded.what
             && let Some(seen) = kept.take().and_then(|kept| vault.recall(&kept).ok())
         {
             *response = seen;
         }
     }
-    tape
+    call_log
 }

@@ -2,9 +2,9 @@
 
 use std::sync::Mutex;
 
+use runbook_language::plan::{Block, BlockOnFailure, Runbook, Uses};
 use runbook_model::event::{BlockEnd, Event, Instance, StepOutcome};
-use runbook_model::history::Past;
-use runbook_model::plan::{Block, BlockOnFailure, Runbook, Uses};
+use runbook_model::history::InstanceHistory;
 
 use crate::deferred::Later;
 use crate::journal::JournalError;
@@ -37,7 +37,7 @@ impl Engine {
         let block = step.block.as_ref()?;
         let rescue = level.runbook.steps.iter().filter(|other| other.rescues.as_ref() == Some(block));
         let paths: Vec<String> = rescue.map(|step| level.path(&step.id)).collect();
-        let has_begun = |(instance, past): (&Instance, &Past)| {
+        let has_begun = |(instance, past): (&Instance, &InstanceHistory)| {
             past.started.is_some() && paths.iter().any(|path| instance.is_of(path))
         };
         let is_over = !paths.is_empty() && self.shared.past.past.iter().any(has_begun);

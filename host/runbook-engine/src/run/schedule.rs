@@ -9,8 +9,8 @@ use std::sync::Mutex;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use runbook_language::plan::{OnFailure, StepOnFailure};
 use runbook_model::event::{Instance, StepOutcome};
-use runbook_model::plan::{OnFailure, StepOnFailure};
 
 use crate::attempt::Finished;
 use crate::clock;

@@ -1,6 +1,6 @@
 //! A person did what a step is for: it is looked at whether that is so, and recorded.
 
-use runbook_model::plan::Uses;
+use runbook_language::plan::Uses;
 
 use crate::clock;
 use crate::deferred::Later;

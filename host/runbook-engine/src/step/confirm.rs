@@ -1,7 +1,7 @@
 //! When a person is asked before a step, and what their answer means for it.
 
+use runbook_language::plan::Confirm;
 use runbook_model::event::{Event, StepOutcome};
-use runbook_model::plan::Confirm;
 use serde_json::Value;
 
 use crate::attempt::Finished;

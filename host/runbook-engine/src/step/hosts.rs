@@ -2,10 +2,10 @@
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use runbook_language::expr::{self, Needs};
+use runbook_language::plan::{On, OnUnreachable, RoleOn, StepOnFailure};
 use runbook_model::event::StepOutcome;
-use runbook_model::expr::{self, Needs};
 use runbook_model::manifest::{Action, Arity};
-use runbook_model::plan::{On, OnUnreachable, RoleOn, StepOnFailure};
 
 use crate::attempt::{Finished, may_change};
 use crate::clock;

@@ -2,10 +2,10 @@
 
 use std::time::Instant;
 
+use runbook_language::plan::{StepOnFailure, Uses};
+use runbook_language::secret_outputs;
 use runbook_model::call::Target;
 use runbook_model::event::{Event, StepOutcome};
-use runbook_model::plan::{StepOnFailure, Uses};
-use runbook_model::secret_outputs;
 use serde_json::Value;
 
 use crate::attempt::{Finished, Outputs, may_change};

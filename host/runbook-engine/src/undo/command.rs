@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use runbook_model::call::{Act, Answer, CallError, Command, KubeAct, Look, Response, SshAct, UndoCheck};
-use runbook_model::history::Entry;
-use runbook_model::undo::{self, Since, States};
+use runbook_model::call::{Answer, CallError, Command, KubeWrite, ReadOp, Response, SshWrite, UndoCheck, WriteOp};
+use runbook_model::history::StackEntry;
+use runbook_model::undo::{self, StateComparison, StateDigests};
 
 use super::change::{Back, Fate, Obstacle};
 use super::state::Digest;
@@ -21,11 +21,11 @@ impl Back<'_> {
     /// `only_if` and `unless_undone`: see [`undo::Inverse::Command`].
     pub(super) async fn command(
         &self,
-        mut act: Act,
+        mut op: WriteOp,
         only_if: Option<Command>,
         unless_undone: Option<Command>,
     ) -> Result<Fate, Obstacle> {
-        let manual = vec![self.by_hand(&act)];
+        let manual = vec![self.by_hand(&op)];
         let failed = |error: CallError| Obstacle::new(error.to_string(), manual.clone());
         let now = self.read().await.map_err(failed)?;
         let is_back = now.as_ref().is_some_and(|now| self.states().is_back(&now.hash));
@@ -59,19 +59,21 @@ impl Back<'_> {
             && (check.overwrites || (self.is_redo() && self.states().after.is_some()))
         {
             match self.states().since(&now.hash) {
-                Since::AsLeft => {}
-                Since::Back => return Ok(Fate::taken_back("it was so already")),
-                since @ (Since::Changed | Since::Unknown) => self.make_safe(check, since, &mut act).await?,
+                StateComparison::AsLeft => {}
+                StateComparison::Back => return Ok(Fate::taken_back("it was so already")),
+                since @ (StateComparison::Changed | StateComparison::Unknown) => {
+                    self.make_safe(check, since, &mut op).await?
+                }
             }
         }
 
-        let mut passage = self.passage(act, format!("take back: {}", self.summary));
+        let mut passage = self.passage(op, format!("take back: {}", self.summary));
         passage.change.effect.undo_check = self.check().cloned().map(Box::new);
         let call = passage.call;
         if let Some(now) = now {
-            self.road.record_state(call, false, now.hash).await.map_err(failed)?;
+            self.broker.record_state(call, false, now.hash).await.map_err(failed)?;
         }
-        let response = self.road.pass(passage).await;
+        let response = self.broker.pass(passage).await;
         let mut notes = undo::notes(&response);
         if let Err(error) = judged("the inverse", response.clone()) {
             // Somebody has undone it already, and the command objects to that.
@@ -83,14 +85,14 @@ impl Back<'_> {
         }
         let now = self.read_settled().await.map_err(failed)?;
         if let Some(now) = &now {
-            self.road.record_state(call, true, now.hash.clone()).await.map_err(failed)?;
+            self.broker.record_state(call, true, now.hash.clone()).await.map_err(failed)?;
         }
         self.conclude(now, notes, manual).await
     }
 
     /// Checks what the command of an earlier undo has done. It isn't run again.
-    pub(super) async fn check_earlier(&self, inverse: &Entry, response: &Response) -> Result<Fate, Obstacle> {
-        let manual: Vec<String> = inverse.change().map(|change| self.by_hand(&change.act)).into_iter().collect();
+    pub(super) async fn check_earlier(&self, inverse: &StackEntry, response: &Response) -> Result<Fate, Obstacle> {
+        let manual: Vec<String> = inverse.change().map(|change| self.by_hand(&change.op)).into_iter().collect();
         let recorded = self.unwinding.history.states.get(&inverse.id()).and_then(|states| states.after.clone());
         let now = match recorded.filter(|hash| self.states().is_back(hash)) {
             Some(hash) => Some(Digest { hash, has_run: true }),
@@ -100,17 +102,17 @@ impl Back<'_> {
     }
 
     /// Decides about a state that may be somebody else's: the undo stops, moves it aside, or was told to overwrite it.
-    async fn make_safe(&self, check: &UndoCheck, since: Since, act: &mut Act) -> Result<(), Obstacle> {
+    async fn make_safe(&self, check: &UndoCheck, since: StateComparison, op: &mut WriteOp) -> Result<(), Obstacle> {
         let (summary, target, force) = (self.summary, &self.entry.request.target, self.unwinding.scope.force);
         let aside = check.aside.as_ref().filter(|_| !self.is_redo());
-        if let (Some(aside), Act::Ssh(SshAct::Run { pipeline, .. })) = (aside, &mut *act)
-            && (force || since == Since::Unknown)
+        if let (Some(aside), WriteOp::Ssh(SshWrite::Run { pipeline, .. })) = (aside, &mut *op)
+            && (force || since == StateComparison::Unknown)
         {
             *pipeline = vec![aside.clone()];
             return Ok(());
         }
         let conflict = match since {
-            Since::Unknown => format!(
+            StateComparison::Unknown => format!(
                 "the run was interrupted before it could record the result of `{summary}` on {target}, so somebody may have changed it since"
             ),
             _ => format!("the result of `{summary}` on {target} is not as it was left: somebody has changed it since"),
@@ -161,8 +163,8 @@ impl Back<'_> {
         self.entry.change()?.effect.undo_check.as_deref().filter(|_| self.states().before.is_some())
     }
 
-    fn states(&self) -> &States {
-        const NONE: &States = &States { before: None, after: None };
+    fn states(&self) -> &StateDigests {
+        const NONE: &StateDigests = &StateDigests { before: None, after: None };
         self.unwinding.history.states.get(&self.entry.id()).unwrap_or(NONE)
     }
 
@@ -173,8 +175,8 @@ impl Back<'_> {
     /// Reads the state, if the change has a check.
     async fn read(&self) -> Result<Option<Digest>, CallError> {
         let Some(check) = self.check() else { return Ok(None) };
-        let context = self.road.context(None, self.entry.call, None);
-        self.road.read_state(&self.entry.request.target, check, context).await.map(Some)
+        let context = self.broker.context(None, self.entry.call, None);
+        self.broker.read_state(&self.entry.request.target, check, context).await.map(Some)
     }
 
     /// Reads the state after an undo command. A cluster or a device may need a moment to show what the command has done.
@@ -194,8 +196,8 @@ impl Back<'_> {
 
     /// True if the `done_when` of the change holds after its undo.
     async fn still_looks_done(&self) -> bool {
-        match self.entry.change().map(|change| &change.act) {
-            Some(Act::Ssh(SshAct::Run { done_when: Some(command), .. })) => {
+        match self.entry.change().map(|change| &change.op) {
+            Some(WriteOp::Ssh(SshWrite::Run { done_when: Some(command), .. })) => {
                 self.holds(command.as_ref().clone()).await == Ok(true)
             }
             _ => false,
@@ -204,24 +206,24 @@ impl Back<'_> {
 
     /// True if a command that only looks ends with exit code 0.
     async fn holds(&self, command: Command) -> Result<bool, CallError> {
-        let context = self.road.context(None, self.entry.call, None);
-        match self.road.world.look(&self.entry.request.target, &Look::command(command), &context).await? {
+        let context = self.broker.context(None, self.entry.call, None);
+        match self.broker.world.read(&self.entry.request.target, &ReadOp::command(command), &context).await? {
             Answer::Outputs(outputs) => Ok(outputs.first().is_some_and(|output| output.exit.success())),
             _ => Err(CallError::Failed("a command that looks gave something else".to_owned())),
         }
     }
 
     /// The undo command as a person would type it.
-    fn by_hand(&self, act: &Act) -> String {
+    fn by_hand(&self, op: &WriteOp) -> String {
         let target = &self.entry.request.target;
-        match act {
-            Act::Ssh(SshAct::Run { pipeline, .. }) => {
+        match op {
+            WriteOp::Ssh(SshWrite::Run { pipeline, .. }) => {
                 let words: Vec<String> = pipeline.iter().map(|command| command.argv.join(" ")).collect();
                 let root = if pipeline.iter().any(|command| command.privileged) { "as root " } else { "" };
                 format!("on {target} {root}run: {}", words.join(" | "))
             }
-            Act::Kube(KubeAct::Exec { pod, argv, .. }) => format!("in {pod} of {target} run: {}", argv.join(" ")),
-            Act::Ssh(_) | Act::Kube(_) | Act::Files(_) => format!("look at {target}"),
+            WriteOp::Kube(KubeWrite::Exec { pod, argv, .. }) => format!("in {pod} of {target} run: {}", argv.join(" ")),
+            WriteOp::Ssh(_) | WriteOp::Kube(_) | WriteOp::Files(_) => format!("look at {target}"),
         }
     }
 }

@@ -5,11 +5,11 @@ use std::time::Duration;
 use runbook_model::call::{CallError, Change, Response, Target, UndoCheck};
 use runbook_model::event::Event;
 use runbook_model::state::may_have_changed;
-use runbook_model::undo::Reading;
+use runbook_model::undo::StateReading;
+use runbook_traits::backend::CallContext;
 use tokio_util::sync::CancellationToken;
 
-use crate::backend::CallContext;
-use crate::broker::Broker;
+use crate::broker::StepBroker;
 use crate::change::Passage;
 use crate::clock;
 
@@ -24,7 +24,7 @@ pub(super) struct Digest {
     pub(super) has_run: bool,
 }
 
-impl Broker {
+impl StepBroker {
     /// Records the state that an undo of this change has to bring back. The intent that follows makes the record durable.
     ///
     /// An undo records the states around its own commands itself.
@@ -80,8 +80,8 @@ impl Broker {
         context: CallContext,
     ) -> Result<Digest, CallError> {
         let context = CallContext { origin: None, ..context };
-        let answer = self.world.look(target, &check.state, &context).await;
-        let reading = Reading::of(&answer.map_err(|error| self.shared.redactor.error(error))?)
+        let answer = self.world.read(target, &check.state, &context).await;
+        let reading = StateReading::of(&answer.map_err(|error| self.shared.redactor.error(error))?)
             .map_err(|why| CallError::Failed(format!("the state that an undo compares can't be read: {why}")))?;
         Ok(Digest { hash: self.shared.vault.fingerprint(&reading.bytes), has_run: reading.has_run })
     }

@@ -4,21 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
-use runbook_engine::backend::{Backend, NoRuns};
 use runbook_engine::journal::Journal;
 use runbook_engine::run::{Actions, Gate, Header, Options, Verdict};
 use runbook_engine::scope::Inputs;
 use runbook_engine::shared::Shared;
 use runbook_engine::vault::Vault;
+use runbook_language::expr::HostView;
+use runbook_language::plan::Runbook;
+use runbook_language::{diagnostic, parse};
 use runbook_model::call::Command;
 use runbook_model::consent::Consent;
 use runbook_model::event::Verb;
-use runbook_model::expr::HostView;
 use runbook_model::history::History;
 use runbook_model::manifest::{Action, Manifest};
-use runbook_model::plan::Runbook;
 use runbook_model::redact::Redactor;
-use runbook_model::{diagnostic, parse};
+use runbook_traits::backend::{Backend, NoRuns};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 

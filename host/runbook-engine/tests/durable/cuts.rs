@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use runbook_engine::backend::{Runs, Standing};
+use runbook_language::plan::Runbook;
 use runbook_model::event::{Event, RunOutcome, Verb};
-use runbook_model::plan::Runbook;
 use runbook_model::redact::Redactor;
+use runbook_traits::backend::{RunLiveness, RunRegistry};
 use runbook_world::Node;
 
 use super::programs::{Things, world};
@@ -130,8 +130,8 @@ async fn what_somebody_writes_between_a_crash_and_the_resume_stays() {
     let read = in_a_folder(world(), &runbook, async |run| {
         run.succeeds(Verb::Exec).await;
         let records = run.records();
-        let look = records.iter().find(|record| matches!(record.event, Event::Looked { .. }));
-        look.expect("it reads what is there").seq
+        let read = records.iter().find(|record| matches!(record.event, Event::Looked { .. }));
+        read.expect("it reads what is there").seq
     })
     .await;
     in_a_folder(world(), &runbook, async |run| {
@@ -234,10 +234,10 @@ async fn a_program_that_was_cut_off_itself_is_never_run_again_on_a_guess() {
 }
 
 /// Every run that is met stands so.
-struct All(Standing);
+struct All(RunLiveness);
 
-impl Runs for All {
-    fn standing(&self, _: &str, _: u32) -> Standing {
+impl RunRegistry for All {
+    fn liveness(&self, _: &str, _: u32) -> RunLiveness {
         self.0.clone()
     }
 }
@@ -250,9 +250,11 @@ async fn a_run_that_died_in_its_goodbye_holds_nobody_up() {
         // It does not come to give its targets back.
         run.succeeds(Verb::Exec).await;
         for (number, standing) in
-            [Standing::Foreign, Standing::AtWork, Standing::Unfinished, Standing::Over].into_iter().enumerate()
+            [RunLiveness::Foreign, RunLiveness::Running, RunLiveness::Unfinished, RunLiveness::Over]
+                .into_iter()
+                .enumerate()
         {
-            let is_over = standing == Standing::Over;
+            let is_over = standing == RunLiveness::Over;
             let folder = run.folder.with_extension(number.to_string());
             let next = Run { runs: Arc::new(All(standing)), ..run.another(&folder, &next_runbook, "next") };
             let before = run.end();

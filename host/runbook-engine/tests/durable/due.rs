@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use runbook_engine::run::Undo;
+use runbook_language::plan::Runbook;
 use runbook_model::event::{RunOutcome, StepOutcome, Verb};
-use runbook_model::plan::Runbook;
 
 use super::programs::world;
 use super::{How, Run, in_a_folder, runbook};

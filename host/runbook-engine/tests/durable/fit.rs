@@ -1,7 +1,7 @@
 //! Actions that are fit for being begun again: each change is only made where it is not so yet.
 
-use runbook_engine::plugin::{PluginCall, PluginError};
 use runbook_model::call::*;
+use runbook_traits::plugin::{PluginCall, PluginError};
 use serde_json::{Value, json};
 
 use super::common::command;
@@ -14,8 +14,8 @@ impl Machine<'_> {
     /// A command that is only run where another one does not say that it was.
     async fn guarded(&self, argv: &[&str], done_when: &[&str], undo: Undo) -> Result<(), CallError> {
         let done_when = Some(Box::new(command(done_when)));
-        let act = Act::Ssh(SshAct::Run { pipeline: vec![command(argv)], done_when, undo });
-        self.change(act, Timing::Now, false).await.map(drop)
+        let op = WriteOp::Ssh(SshWrite::Run { pipeline: vec![command(argv)], done_when, undo });
+        self.change(op, Timing::Now, false).await.map(drop)
     }
 }
 
@@ -28,8 +28,11 @@ pub(crate) async fn machine(machine: &Machine<'_>, inputs: &Value) -> Result<Val
     let list = format!("/etc/{name}.list");
     let folder = format!("/srv/{name}");
     machine.files(&folder, FileWant::Directory { attributes: Attributes::default() }).await?;
-    let restart =
-        Act::Ssh(SshAct::Run { pipeline: vec![command(&["restart", name])], done_when: None, undo: Undo::Harmless });
+    let restart = WriteOp::Ssh(SshWrite::Run {
+        pipeline: vec![command(&["restart", name])],
+        done_when: None,
+        undo: Undo::Harmless,
+    });
     machine.change(restart, Timing::StepEndIfChanged, true).await?;
     let back = Undo::Inverse { command: Box::new(command(&["unappend", &list, name])), only_if: None };
     machine.guarded(&["append", &list, name], &["holds", &list, name], back).await?;
@@ -54,10 +57,11 @@ pub(crate) async fn machine(machine: &Machine<'_>, inputs: &Value) -> Result<Val
 async fn create(machine: &Machine<'_>, path: &str) -> Result<Value, PluginError> {
     let undo = Undo::Inverse { command: Box::new(command(&["rm", "-f", path])), only_if: None };
     let done_when = Some(Box::new(command(&["holds", path, "ours"])));
-    let act = Act::Ssh(SshAct::Run { pipeline: vec![command(&["append", path, "ours"])], done_when, undo });
-    let check = UndoCheck { state: Look::command(command(&["cat", path])), overwrites: true, aside: None, loses: None };
+    let op = WriteOp::Ssh(SshWrite::Run { pipeline: vec![command(&["append", path, "ours"])], done_when, undo });
+    let check =
+        UndoCheck { state: ReadOp::command(command(&["cat", path])), overwrites: true, aside: None, loses: None };
     let effect = Effect { undo_check: Some(Box::new(check)), ..Effect::default() };
-    machine.ask(Call::Change(Change { act, effect })).await?;
+    machine.ask(Call::Change(Change { op, effect })).await?;
     Ok(json!({}))
 }
 
@@ -65,30 +69,30 @@ async fn create(machine: &Machine<'_>, path: &str) -> Result<Value, PluginError>
 pub(crate) async fn backup(machine: &Machine<'_>, name: &str) -> Result<Value, PluginError> {
     let path = "/srv/backup";
     machine.files(path, text("all of it")).await?;
-    let look = Look::Files(FilesLook::Source { path: path.into() });
-    let place = match machine.ask(Call::Look(look)).await {
+    let read = ReadOp::Files(FilesRead::Source { path: path.into() });
+    let place = match machine.ask(Call::Read(read)).await {
         Ok(Answer::Source(place)) => place,
         Ok(other) => panic!("{other:?}"),
         Err(error) => return Err(error.into()),
     };
-    let (kind, subject, made_at) = ("backup".to_owned(), name.to_owned(), machine.road.now_ms());
+    let (kind, subject, made_at) = ("backup".to_owned(), name.to_owned(), machine.broker.now_ms());
     machine.word(Note::Receipt { kind, subject, place, made_at, known_by: None }).await?;
     Ok(json!({}))
 }
 
 /// Objects of a cluster.
 pub(crate) async fn shop(call: &PluginCall) -> Result<Value, PluginError> {
-    let target = Target::Cluster(call.road.cluster().expect("a cluster"));
-    let change = async |act: KubeAct| {
-        let what = Call::Change(Change { act: Act::Kube(act), effect: Effect::default() });
-        call.road.call(Request { target: target.clone(), call: what }).await.map(drop)
+    let target = Target::Cluster(call.broker.cluster().expect("a cluster"));
+    let change = async |op: KubeWrite| {
+        let what = Call::Change(Change { op: WriteOp::Kube(op), effect: Effect::default() });
+        call.broker.call(Request { target: target.clone(), call: what }).await.map(drop)
     };
     let mut deployment = ObjectRef::of(&config("web", json!({}))).expect("a name");
     deployment.kind = ResourceKind { group: "apps".into(), version: "v1".into(), kind: "Deployment".into() };
-    change(KubeAct::Scale { object: deployment, replicas: 0 }).await?;
-    change(KubeAct::Apply { manifest: config("new", json!({"list": "of shop"})), force: false }).await?;
+    change(KubeWrite::Scale { object: deployment, replicas: 0 }).await?;
+    change(KubeWrite::Apply { manifest: config("new", json!({"list": "of shop"})), force: false }).await?;
     let old = ObjectRef::of(&config("old", json!({}))).expect("a name");
-    change(KubeAct::Delete { object: old, options: DeleteOptions::default() }).await?;
-    change(KubeAct::Apply { manifest: config("done", json!({})), force: false }).await?;
+    change(KubeWrite::Delete { object: old, options: DeleteOptions::default() }).await?;
+    change(KubeWrite::Apply { manifest: config("done", json!({})), force: false }).await?;
     Ok(json!({}))
 }

@@ -20,21 +20,22 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use common::{Catalog, HOSTS, Included, Person};
-use plugin::Odd;
-use runbook_engine::backend::{NoRuns, Runs};
 use runbook_engine::clock::Clock;
 use runbook_engine::journal::{self, Journal, JournalError, Start, Watcher};
 use runbook_engine::receipts::Receipts;
 use runbook_engine::run::{Ended, Engine, Undo, Unwound};
 use runbook_engine::shared::Shared;
 use runbook_engine::vault::Vault;
+use runbook_language::plan::Runbook;
 use runbook_model::event::{Record, RunOutcome, Verb};
 use runbook_model::history::History;
 use runbook_model::journal::{FILE, decode_with};
-use runbook_model::plan::Runbook;
 use runbook_model::redact::Redactor;
+use runbook_traits::backend::{NoRuns, RunRegistry};
 use runbook_world::{Crash, How, World};
+
+use common::{Catalog, HOSTS, Included, Person};
+use plugin::Odd;
 
 const CLUSTER: &str = "[clusters.c]\nkubeconfig = \"/kubeconfig\"\n";
 
@@ -58,7 +59,7 @@ struct Run<'a> {
     watcher: Option<Arc<dyn Watcher>>,
     name: &'a str,
     /// What its controller knows of others.
-    runs: Arc<dyn Runs>,
+    runs: Arc<dyn RunRegistry>,
     redactor: Redactor,
 }
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use runbook_engine::plugin::{PluginCall, PluginError, Plugins, Road};
 use runbook_model::call::*;
+use runbook_traits::plugin::{Broker, PluginCall, PluginError, Plugins};
 use serde_json::{Value, json};
 
 use super::common::{Catalog, action, command};
@@ -13,17 +13,17 @@ use super::fit;
 pub(crate) struct Odd;
 
 pub(crate) struct Machine<'a> {
-    pub(crate) road: &'a Arc<dyn Road>,
+    pub(crate) broker: &'a Arc<dyn Broker>,
     pub(crate) target: Target,
 }
 
 impl Machine<'_> {
     pub(crate) async fn ask(&self, call: Call) -> Response {
-        self.road.call(Request { target: self.target.clone(), call }).await
+        self.broker.call(Request { target: self.target.clone(), call }).await
     }
 
     async fn read(&self, path: &str) -> Result<String, CallError> {
-        match self.ask(Call::Look(Look::Files(FilesLook::Read { path: path.into(), limit: 1 << 20 }))).await {
+        match self.ask(Call::Read(ReadOp::Files(FilesRead::Read { path: path.into(), limit: 1 << 20 }))).await {
             Ok(Answer::Bytes(bytes)) => Ok(bytes.lossy().into_owned()),
             Err(CallError::NotFound(_)) => Ok(String::new()),
             Ok(other) => panic!("{other:?}"),
@@ -32,26 +32,26 @@ impl Machine<'_> {
     }
 
     pub(crate) async fn holds(&self, argv: &[&str]) -> Result<bool, CallError> {
-        let look = Look::Ssh(SshLook::Observe { commands: vec![command(argv)] });
-        match self.ask(Call::Look(look)).await? {
+        let read = ReadOp::Ssh(SshRead::Observe { commands: vec![command(argv)] });
+        match self.ask(Call::Read(read)).await? {
             Answer::Outputs(outputs) => Ok(outputs[0].exit.success()),
             other => panic!("{other:?}"),
         }
     }
 
-    pub(crate) async fn change(&self, act: Act, timing: Timing, repeats: bool) -> Response {
+    pub(crate) async fn change(&self, op: WriteOp, timing: Timing, repeats: bool) -> Response {
         let effect = Effect { timing, repeats, ..Effect::default() };
-        self.ask(Call::Change(Change { act, effect })).await
+        self.ask(Call::Change(Change { op, effect })).await
     }
 
     pub(crate) async fn files(&self, path: &str, want: FileWant) -> Result<(), CallError> {
-        self.change(Act::Files(FilesAct { path: path.into(), want }), Timing::Now, false).await.map(drop)
+        self.change(WriteOp::Files(FilesWrite { path: path.into(), want }), Timing::Now, false).await.map(drop)
     }
 
     /// Its output, where it ran.
     async fn run(&self, argv: &[&str], undo: Undo, timing: Timing) -> Result<Option<String>, CallError> {
-        let act = Act::Ssh(SshAct::Run { pipeline: vec![command(argv)], done_when: None, undo });
-        match self.change(act, timing, true).await? {
+        let op = WriteOp::Ssh(SshWrite::Run { pipeline: vec![command(argv)], done_when: None, undo });
+        match self.change(op, timing, true).await? {
             Answer::Outcome(Outcome::Done(output)) => Ok(Some(output.stdout.lossy().into_owned())),
             Answer::Outcome(Outcome::Planned) => Err(CallError::Unknown("what it says is not known".into())),
             _ => Ok(None),
@@ -59,7 +59,7 @@ impl Machine<'_> {
     }
 
     pub(crate) async fn word(&self, note: Note) -> Response {
-        self.road.call(Request { target: Target::Run, call: Call::Note(note) }).await
+        self.broker.call(Request { target: Target::Run, call: Call::Note(note) }).await
     }
 }
 
@@ -78,16 +78,16 @@ pub(crate) fn config(name: &str, data: Value) -> Value {
 
 /// A change of each kind in a cluster; done where the last object is there.
 async fn shop(call: &PluginCall) -> Result<Value, PluginError> {
-    let target = Target::Cluster(call.road.cluster().expect("a cluster"));
-    let ask = async |what: Call| call.road.call(Request { target: target.clone(), call: what }).await;
+    let target = Target::Cluster(call.broker.cluster().expect("a cluster"));
+    let ask = async |what: Call| call.broker.call(Request { target: target.clone(), call: what }).await;
     let object = |manifest: &Value| ObjectRef::of(manifest).expect("a name");
-    let change = async |act: KubeAct| {
+    let change = async |op: KubeWrite| {
         let effect = Effect::default();
-        ask(Call::Change(Change { act: Act::Kube(act), effect })).await.map(drop)
+        ask(Call::Change(Change { op: WriteOp::Kube(op), effect })).await.map(drop)
     };
     let done = config("done", json!({}));
-    let look = Look::Kube(KubeLook::Get { object: object(&done) });
-    if let Answer::Object(Some(_)) = ask(Call::Look(look)).await? {
+    let read = ReadOp::Kube(KubeRead::Get { object: object(&done) });
+    if let Answer::Object(Some(_)) = ask(Call::Read(read)).await? {
         return Ok(json!({}));
     }
     let mut deployment = object(&config("web", json!({})));
@@ -95,35 +95,35 @@ async fn shop(call: &PluginCall) -> Result<Value, PluginError> {
     let list = object(&config("list", json!({})));
     let patch = |patch_type: PatchType, patch: Value| {
         let object = list.clone();
-        KubeAct::Patch { object, patch_type, patch, subresource: None }
+        KubeWrite::Patch { object, patch_type, patch, subresource: None }
     };
-    change(KubeAct::Scale { object: deployment, replicas: 0 }).await?;
+    change(KubeWrite::Scale { object: deployment, replicas: 0 }).await?;
     change(patch(PatchType::JsonPatch, json!([{"op": "add", "path": "/items/-", "value": "shop"}]))).await?;
     change(patch(PatchType::Merge, json!({"data": {"a": "b"}}))).await?;
-    change(KubeAct::Apply { manifest: config("new", json!({"list": "of shop"})), force: false }).await?;
+    change(KubeWrite::Apply { manifest: config("new", json!({"list": "of shop"})), force: false }).await?;
     let old = object(&config("old", json!({})));
-    change(KubeAct::Delete { object: old, options: DeleteOptions::default() }).await?;
-    change(KubeAct::Apply { manifest: done, force: false }).await?;
+    change(KubeWrite::Delete { object: old, options: DeleteOptions::default() }).await?;
+    change(KubeWrite::Apply { manifest: done, force: false }).await?;
     Ok(json!({}))
 }
 
 /// A claim is deleted and made anew, between two other objects; done where the last one is there. What an input names is left out.
 async fn renew(call: &PluginCall) -> Result<Value, PluginError> {
-    let target = Target::Cluster(call.road.cluster().expect("a cluster"));
-    let ask = async |what: Call| call.road.call(Request { target: target.clone(), call: what }).await;
+    let target = Target::Cluster(call.broker.cluster().expect("a cluster"));
+    let ask = async |what: Call| call.broker.call(Request { target: target.clone(), call: what }).await;
     let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data", "namespace": "shop"},
         "spec": {"storageClassName": "new"}});
     let object = |manifest: &Value| ObjectRef::of(manifest).expect("a name");
     let last = config("last", json!({}));
-    let look = Look::Kube(KubeLook::Get { object: object(&last) });
-    if let Answer::Object(Some(_)) = ask(Call::Look(look)).await? {
+    let read = ReadOp::Kube(KubeRead::Get { object: object(&last) });
+    if let Answer::Object(Some(_)) = ask(Call::Read(read)).await? {
         return Ok(json!({}));
     }
-    let apply = |manifest: &Value| KubeAct::Apply { manifest: manifest.clone(), force: false };
-    let delete = KubeAct::Delete { object: object(&claim), options: DeleteOptions::default() };
+    let apply = |manifest: &Value| KubeWrite::Apply { manifest: manifest.clone(), force: false };
+    let delete = KubeWrite::Delete { object: object(&claim), options: DeleteOptions::default() };
     let anew = if call.inputs["anew"] == false { config("other", json!({})) } else { claim.clone() };
-    for act in [apply(&config("first", json!({}))), delete, apply(&anew), apply(&last)] {
-        ask(Call::Change(Change { act: Act::Kube(act), effect: Effect::default() })).await?;
+    for op in [apply(&config("first", json!({}))), delete, apply(&anew), apply(&last)] {
+        ask(Call::Change(Change { op: WriteOp::Kube(op), effect: Effect::default() })).await?;
     }
     Ok(json!({}))
 }
@@ -140,8 +140,8 @@ impl Plugins for Odd {
         if call.action == "renew" {
             return renew(&call).await;
         }
-        let host = call.road.targets("host").first().cloned().expect("a host");
-        let machine = Machine { road: &call.road, target: Target::Machine(host) };
+        let host = call.broker.targets("host").first().cloned().expect("a host");
+        let machine = Machine { broker: &call.broker, target: Target::Machine(host) };
         let name = call.inputs["name"].as_str().unwrap_or("x");
         let folder = format!("/srv/{name}");
         let list = call.inputs["list"].as_str().unwrap_or("/etc/list");
@@ -149,7 +149,7 @@ impl Plugins for Odd {
             // One file, or a folder where it has no content; `more` goes to the end of what is there, `from` is a file of this computer.
             "write" => {
                 let path = call.inputs["path"].as_str().unwrap_or_default();
-                let here = Machine { road: &call.road, target: Target::Controller };
+                let here = Machine { broker: &call.broker, target: Target::Controller };
                 let copied = match call.inputs["from"].as_str() {
                     Some(from) => Some(here.read(from).await?),
                     None => None,
@@ -211,7 +211,7 @@ impl Plugins for Odd {
                 if !machine.holds(&["holds", "/etc/paused", name]).await? {
                     machine.run(&["append", "/etc/paused", name], back, Timing::Now).await?;
                 }
-                let resume = Act::Ssh(SshAct::Run {
+                let resume = WriteOp::Ssh(SshWrite::Run {
                     pipeline: vec![command(&["resume", "/etc/paused", name])],
                     done_when: None,
                     undo: Undo::Harmless,
@@ -227,8 +227,8 @@ impl Plugins for Odd {
         if matches!(call.action.as_str(), "shop" | "fitshop" | "renew") {
             return Ok(Vec::new());
         }
-        let host = call.road.targets("host").first().cloned().expect("a host");
-        let machine = Machine { road: &call.road, target: Target::Machine(host) };
+        let host = call.broker.targets("host").first().cloned().expect("a host");
+        let machine = Machine { broker: &call.broker, target: Target::Machine(host) };
         let name = call.inputs["name"].as_str().unwrap_or("x");
         if call.action == "odd" && !machine.holds(&["test", "-e", &format!("/srv/{name}/done")]).await? {
             return Ok(vec!["it is not done".into()]);

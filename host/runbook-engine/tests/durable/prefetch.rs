@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use runbook_engine::backend::{Backend, CallContext};
 use runbook_engine::journal::Watcher;
-use runbook_engine::plugin::{PluginCall, PluginError, Plugins};
 use runbook_engine::run::{Engine, Undo};
-use runbook_model::call::{Act, Answer, CallError, Look, Note, Prior, Response, SshLook, Target};
+use runbook_model::call::{Answer, CallError, ChangeOutcome, Note, Prior, ReadOp, Response, SshRead, Target, WriteOp};
 use runbook_model::event::{Event, Record, RunOutcome, StepOutcome, Verb};
+use runbook_traits::backend::{Backend, CallContext, DueNote};
+use runbook_traits::plugin::{PluginCall, PluginError, Plugins};
 use runbook_world::{Node, Pace, Weather, World, output};
 use serde_json::{Value, json};
 use tokio::sync::RwLock;
@@ -58,7 +58,7 @@ struct Here {
 
 impl Here {
     async fn in_order(&self, target: &Target, ctx: &CallContext) {
-        if ctx.behind_changes {
+        if ctx.after_changes {
             drop(self.changing[&target.to_string()].read().await);
         }
     }
@@ -66,38 +66,62 @@ impl Here {
 
 #[async_trait]
 impl Backend for Here {
-    async fn look(&self, target: &Target, look: &Look, ctx: &CallContext) -> Response {
+    async fn read(&self, target: &Target, read: &ReadOp, ctx: &CallContext) -> Response {
         self.in_order(target, ctx).await;
         // The only command blocks until the outside process has written its file.
-        if let Look::Ssh(SshLook::Observe { commands }) = look {
+        if let ReadOp::Ssh(SshRead::Observe { commands }) = read {
             self.commands.fetch_add(1, Ordering::Relaxed);
             tokio::time::sleep(Duration::from_millis(500)).await;
             write_outside(&self.world, &commands[0].argv[1], &commands[0].argv[2]);
             return Ok(Answer::Outputs(vec![output(0, "")]));
         }
         let n1 = Target::Machine(HOSTS[0].into());
-        self.world.look(if *target == Target::Controller { &n1 } else { target }, look, ctx).await
+        self.world.read(if *target == Target::Controller { &n1 } else { target }, read, ctx).await
     }
 
-    async fn prior(&self, target: &Target, act: &Act, ctx: &CallContext) -> Result<Prior, CallError> {
+    async fn prior(&self, target: &Target, op: &WriteOp, ctx: &CallContext) -> Result<Prior, CallError> {
         self.in_order(target, ctx).await;
         self.waits.fetch_add(usize::from(!ctx.read_only), Ordering::Relaxed);
-        self.world.prior(target, act, ctx).await
+        self.world.prior(target, op, ctx).await
     }
 
-    async fn act(&self, target: &Target, act: &Act, prior: &Prior, ctx: &CallContext) -> Response {
+    async fn write(&self, target: &Target, op: &WriteOp, prior: &Prior, ctx: &CallContext) -> Response {
         let _changing = self.changing[&target.to_string()].try_write().expect("one change at a time");
         tokio::time::sleep(Duration::from_millis(20)).await;
-        match act {
-            Act::Files(act) if act.path == TOO_MUCH => Err(CallError::Failed("the disk says no".to_owned())),
-            Act::Files(act) if act.path == TAKEN => Err(CallError::Conflict("the lease says no".to_owned())),
-            _ => self.world.act(target, act, prior, ctx).await,
+        match op {
+            WriteOp::Files(op) if op.path == TOO_MUCH => Err(CallError::Failed("the disk says no".to_owned())),
+            WriteOp::Files(op) if op.path == TAKEN => Err(CallError::Conflict("the lease says no".to_owned())),
+            _ => self.world.write(target, op, prior, ctx).await,
         }
     }
 
     fn keeps_order(&self, _: &Target) -> bool {
         true
     }
+
+    async fn find_outcome(
+        &self,
+        target: &Target,
+        _: &WriteOp,
+        _: &Prior,
+        _: &CallContext,
+    ) -> Result<ChangeOutcome, CallError> {
+        Ok(ChangeOutcome::Unclear(format!("{target} keeps no notes of what was carried out")))
+    }
+
+    async fn adopt(&self, _: &Target, _: &WriteOp, _: &CallContext) -> Result<(), CallError> {
+        Ok(())
+    }
+
+    async fn due(&self, _: &Target, _: &str, _: &CallContext) -> Result<Option<DueNote>, CallError> {
+        Ok(None)
+    }
+
+    async fn clear_due(&self, _: &Target, _: &DueNote, _: &CallContext) -> Result<(), CallError> {
+        Ok(())
+    }
+
+    async fn close(&self) {}
 }
 
 /// The plugin of the other tests, whose action `reload` waits for the outside process here: with a command, or with a pause.
@@ -109,7 +133,7 @@ impl Plugins for Waiting {
         if call.action != "reload" {
             return Odd.converge(call).await;
         }
-        let machine = Machine { road: &call.road, target: Target::Machine(call.road.targets("host").remove(0)) };
+        let machine = Machine { broker: &call.broker, target: Target::Machine(call.broker.targets("host").remove(0)) };
         let [path, content] = ["path", "content"].map(|name| call.inputs[name].as_str().expect("a text"));
         if call.inputs["pauses"] == true {
             machine.word(Note::Pause { milliseconds: 500 }).await?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use runbook_engine::clock;
-use runbook_model::call::{Act, Output, SshAct};
+use runbook_model::call::{Output, SshWrite, WriteOp};
 use runbook_world::kube::Cluster;
 use runbook_world::{Invocation, Is, Machine, Node, Program, State, Thing, World, output};
 use serde_json::json;
@@ -35,8 +35,10 @@ pub(crate) fn end(world: &World) -> Things {
 /// The programs that were run, in their order.
 pub(crate) fn ran(world: &World) -> Vec<String> {
     let state = world.state();
-    let lines = state.done.iter().filter_map(|done| match &done.act {
-        Act::Ssh(SshAct::Run { pipeline, .. }) => Some(format!("{}: {}", done.target, pipeline[0].argv.join(" "))),
+    let lines = state.done.iter().filter_map(|done| match &done.op {
+        WriteOp::Ssh(SshWrite::Run { pipeline, .. }) => {
+            Some(format!("{}: {}", done.target, pipeline[0].argv.join(" ")))
+        }
         _ => None,
     });
     lines.collect()

@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex};
 use async_trait::async_trait;
 use runbook_engine::compare::{self, Nowhere};
 use runbook_engine::journal::{Journal, Start};
-use runbook_engine::plugin::{PluginCall, PluginError, Plugins};
 use runbook_engine::shared::Shared;
 use runbook_engine::vault::Vault;
+use runbook_language::plan::Runbook;
 use runbook_model::call::{Call, Level, Note, Request, Target};
 use runbook_model::event::Verb;
 use runbook_model::history::{self, History};
-use runbook_model::plan::Runbook;
+use runbook_traits::plugin::{PluginCall, PluginError, Plugins};
 use serde_json::{Value, json};
 
 use super::common::{self, Catalog};
@@ -39,7 +39,7 @@ impl Plugins for Newer {
             Self::Same | Self::SaysOther => {}
             Self::Talks => {
                 let note = Note::Log { level: Level::Info, message: "hello".into() };
-                let said = call.road.call(Request { target: Target::Run, call: Call::Note(note) }).await;
+                let said = call.broker.call(Request { target: Target::Run, call: Call::Note(note) }).await;
                 said.expect("a message is always taken");
             }
             Self::BurnsNot => call.inputs["burns"] = json!(false),

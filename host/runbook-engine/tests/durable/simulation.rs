@@ -269,7 +269,7 @@ async fn hours(run: &Run<'_>, seed: u64, figures: &mut Figures) {
             let place = SourceRef { target: Target::Machine("n2".into()), path, size, sha256: sha256(content) };
             let made_at = run.clock.now_ms();
             let receipt =
-                Receipt { kind: "backup".into(), subject: "db".into(), place, made_at, known_by: None, look: None };
+                Receipt { kind: "backup".into(), subject: "db".into(), place, made_at, known_by: None, read: None };
             run.receipts.add(&receipt).expect("our own file");
         }
     }

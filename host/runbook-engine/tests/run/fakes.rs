@@ -5,14 +5,14 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
-use runbook_engine::backend::{Backend, CallContext};
 use runbook_engine::journal::Start;
-use runbook_engine::plugin::{PluginCall, PluginError, Plugins, Road};
 use runbook_model::bytes::Bytes;
 use runbook_model::call::*;
 use runbook_model::delta;
 use runbook_model::event::{Event, Instance, VERSION, Verb};
 use runbook_model::state;
+use runbook_traits::backend::{Backend, CallContext, DueNote};
+use runbook_traits::plugin::{Broker, PluginCall, PluginError, Plugins};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
@@ -87,22 +87,22 @@ impl World {
 
 #[async_trait]
 impl Backend for World {
-    async fn look(&self, target: &Target, look: &Look, _: &CallContext) -> Response {
+    async fn read(&self, target: &Target, read: &ReadOp, _: &CallContext) -> Response {
         self.reach(target)?;
-        match look {
-            Look::Files(FilesLook::Stat { path }) => Ok(Answer::Stat(self.stat(target, path))),
-            Look::Files(FilesLook::Read { path, .. }) => {
+        match read {
+            ReadOp::Files(FilesRead::Stat { path }) => Ok(Answer::Stat(self.stat(target, path))),
+            ReadOp::Files(FilesRead::Read { path, .. }) => {
                 let content = self.state().files.get(&(target.clone(), path.clone())).cloned();
                 content.map(|c| Answer::Bytes(Bytes::from(c.as_str()))).ok_or_else(|| CallError::NotFound(path.clone()))
             }
-            Look::Ssh(SshLook::Facts) => Ok(Answer::Facts(Facts {
+            ReadOp::Ssh(SshRead::Facts) => Ok(Answer::Facts(Facts {
                 hostname: target.to_string(),
                 os_id: "debian".into(),
                 os_version: "12".into(),
                 arch: "x86_64".into(),
                 boot_id: String::new(),
             })),
-            Look::Ssh(SshLook::Observe { commands }) => Ok(Answer::Outputs(
+            ReadOp::Ssh(SshRead::Observe { commands }) => Ok(Answer::Outputs(
                 commands
                     .iter()
                     .map(|command| {
@@ -119,10 +119,10 @@ impl Backend for World {
         }
     }
 
-    async fn prior(&self, target: &Target, act: &Act, _: &CallContext) -> Result<Prior, CallError> {
+    async fn prior(&self, target: &Target, op: &WriteOp, _: &CallContext) -> Result<Prior, CallError> {
         self.reach(target)?;
-        Ok(match act {
-            Act::Files(FilesAct { path, want }) => {
+        Ok(match op {
+            WriteOp::Files(FilesWrite { path, want }) => {
                 let wanted_sha256 = match want {
                     FileWant::File { content, .. } => Some(runbook_model::overlay::plain_sha256(content)),
                     _ => None,
@@ -136,14 +136,14 @@ impl Backend for World {
                     ..FilePrior::default()
                 })
             }
-            Act::Ssh(SshAct::Run { done_when: Some(command), .. }) => {
+            WriteOp::Ssh(SshWrite::Run { done_when: Some(command), .. }) => {
                 Prior::DoneWhen(self.stat(target, &command.argv[2]).is_some())
             }
             _ => Prior::None,
         })
     }
 
-    async fn act(&self, target: &Target, act: &Act, _: &Prior, ctx: &CallContext) -> Response {
+    async fn write(&self, target: &Target, op: &WriteOp, _: &Prior, ctx: &CallContext) -> Response {
         self.reach(target)?;
         if ctx.cancel.is_cancelled() {
             return Err(CallError::Failed("cancelled".into()));
@@ -154,8 +154,8 @@ impl Backend for World {
         if ctx.read_only || intents.is_some_and(|intents| intents <= state.done.len()) {
             state.violations += 1;
         }
-        match act {
-            Act::Files(FilesAct { path, want: FileWant::File { content, .. } }) => {
+        match op {
+            WriteOp::Files(FilesWrite { path, want: FileWant::File { content, .. } }) => {
                 let text = String::from_utf8(delta::visible(content).unwrap_or_default()).expect("text");
                 state.done.push(format!("{target}: write {path}"));
                 state.files.insert((target.clone(), path.clone()), text);
@@ -166,7 +166,7 @@ impl Backend for World {
                 }
                 Ok(Answer::Verdict(Verdict::Changed))
             }
-            Act::Ssh(SshAct::Run { pipeline, .. }) => {
+            WriteOp::Ssh(SshWrite::Run { pipeline, .. }) => {
                 let argv = &pipeline[0].argv;
                 state.done.push(format!("{target}: {}", argv.join(" ")));
                 if argv[0] == "touch" {
@@ -178,6 +178,34 @@ impl Backend for World {
             other => Err(CallError::Invalid(format!("{other:?}"))),
         }
     }
+
+    fn keeps_order(&self, _: &Target) -> bool {
+        false
+    }
+
+    async fn find_outcome(
+        &self,
+        target: &Target,
+        _: &WriteOp,
+        _: &Prior,
+        _: &CallContext,
+    ) -> Result<ChangeOutcome, CallError> {
+        Ok(ChangeOutcome::Unclear(format!("{target} keeps no notes of what was carried out")))
+    }
+
+    async fn adopt(&self, _: &Target, _: &WriteOp, _: &CallContext) -> Result<(), CallError> {
+        Ok(())
+    }
+
+    async fn due(&self, _: &Target, _: &str, _: &CallContext) -> Result<Option<DueNote>, CallError> {
+        Ok(None)
+    }
+
+    async fn clear_due(&self, _: &Target, _: &DueNote, _: &CallContext) -> Result<(), CallError> {
+        Ok(())
+    }
+
+    async fn close(&self) {}
 }
 
 /// Plugins as functions.
@@ -188,34 +216,34 @@ pub(crate) struct Functions {
     pub(crate) called: Mutex<Vec<String>>,
 }
 
-async fn look(road: &Arc<dyn Road>, target: &Target, look: Look) -> Response {
-    road.call(Request { target: target.clone(), call: Call::Look(look) }).await
+async fn read(broker: &Arc<dyn Broker>, target: &Target, read: ReadOp) -> Response {
+    broker.call(Request { target: target.clone(), call: Call::Read(read) }).await
 }
 
-async fn change(road: &Arc<dyn Road>, target: &Target, act: Act, effect: Effect) -> Response {
-    road.call(Request { target: target.clone(), call: Call::Change(Change { act, effect }) }).await
+async fn change(broker: &Arc<dyn Broker>, target: &Target, op: WriteOp, effect: Effect) -> Response {
+    broker.call(Request { target: target.clone(), call: Call::Change(Change { op, effect }) }).await
 }
 
-fn run(argv: &[&str], creates: Option<&str>) -> Act {
-    Act::Ssh(SshAct::Run {
+fn run(argv: &[&str], creates: Option<&str>) -> WriteOp {
+    WriteOp::Ssh(SshWrite::Run {
         pipeline: vec![command(argv)],
         done_when: creates.map(|path| Box::new(command(&["test", "-e", path]))),
         undo: Undo::Harmless,
     })
 }
 
-fn write(path: &str, content: &str) -> Act {
+fn write(path: &str, content: &str) -> WriteOp {
     let content = Content::Text(Text::plain(content));
     let want = FileWant::File { content, attributes: Attributes::default(), validate: Vec::new() };
-    Act::Files(FilesAct { path: path.to_owned(), want })
+    WriteOp::Files(FilesWrite { path: path.to_owned(), want })
 }
 
 #[async_trait]
 impl Plugins for Functions {
     async fn converge(&self, call: PluginCall) -> Result<Value, PluginError> {
-        let road = &call.road;
+        let broker = &call.broker;
         let input = |name: &str| call.inputs[name].as_str().unwrap_or_default().to_owned();
-        let host = road.targets("host").first().map(|name| Target::Machine(name.clone()));
+        let host = broker.targets("host").first().map(|name| Target::Machine(name.clone()));
         let host = host.unwrap_or(Target::Controller);
         let (path, content) = (input("path"), input("content"));
         self.called.lock().expect("sound").push(path.clone());
@@ -224,10 +252,10 @@ impl Plugins for Functions {
         }
         match call.action.as_str() {
             "write" | "put" => {
-                change(road, &host, write(&path, &content), Effect::default()).await?;
+                change(broker, &host, write(&path, &content), Effect::default()).await?;
             }
             "read" | "ask" => {
-                return match look(road, &host, Look::Files(FilesLook::Read { path, limit: 1 << 20 })).await? {
+                return match read(broker, &host, ReadOp::Files(FilesRead::Read { path, limit: 1 << 20 })).await? {
                     Answer::Bytes(bytes) => Ok(json!({"content": bytes.lossy()})),
                     other => panic!("{other:?}"),
                 };
@@ -235,16 +263,16 @@ impl Plugins for Functions {
             // Goes on without an answer, as if nothing were there.
             "empty" => {
                 let found =
-                    look(road, &host, Look::Files(FilesLook::Read { path: path.clone(), limit: 1 << 20 })).await;
+                    read(broker, &host, ReadOp::Files(FilesRead::Read { path: path.clone(), limit: 1 << 20 })).await;
                 if matches!(&found, Ok(Answer::Bytes(bytes)) if !bytes.0.is_empty()) {
-                    change(road, &host, write(&path, ""), Effect::default()).await?;
+                    change(broker, &host, write(&path, ""), Effect::default()).await?;
                 }
             }
             "touch" => {
                 let repeats = call.inputs["repeats"] == true;
                 let creates = (!repeats).then_some(path.as_str());
                 let effect = Effect { repeats, alters: vec![format!("path:{path}")], ..Effect::default() };
-                change(road, &host, run(&["touch", &path], creates), effect).await?;
+                change(broker, &host, run(&["touch", &path], creates), effect).await?;
             }
             // Writes a file, and restarts a service at the end of the step where that changed something.
             "configure" => {
@@ -254,17 +282,17 @@ impl Plugins for Functions {
                     _ => Timing::StepEndIfChanged,
                 };
                 let effect = Effect { summary: "restart".into(), timing, repeats: true, ..Effect::default() };
-                change(road, &host, run(&["restart"], None), effect).await?;
-                change(road, &host, write(&path, &content), Effect::default()).await?;
+                change(broker, &host, run(&["restart"], None), effect).await?;
+                change(broker, &host, write(&path, &content), Effect::default()).await?;
                 if call.inputs["fail"] == true {
                     return Err(CallError::Failed("as asked".into()).into());
                 }
             }
             // Restarts a service on all of its hosts.
             "restart" => {
-                for host in road.targets("host") {
+                for host in broker.targets("host") {
                     let effect = Effect { summary: "restart".into(), repeats: true, ..Effect::default() };
-                    change(road, &Target::Machine(host), run(&["restart"], None), effect).await?;
+                    change(broker, &Target::Machine(host), run(&["restart"], None), effect).await?;
                 }
             }
             "flaky" => {
@@ -282,16 +310,16 @@ impl Plugins for Functions {
                     *count += 1;
                     *count
                 };
-                change(road, &host, write(&path, &format!("{count}")), Effect::default()).await?;
+                change(broker, &host, write(&path, &format!("{count}")), Effect::default()).await?;
             }
             "trespass" => {
-                let written = change(road, &host, write("/etc/passwd", "x"), Effect::default()).await;
+                let written = change(broker, &host, write("/etc/passwd", "x"), Effect::default()).await;
                 if call.inputs["goes_on"] != true {
                     written?;
                 }
             }
             "scale" => {
-                let first = road
+                let first = broker
                     .call(Request {
                         target: Target::Run,
                         call: Call::Note(Note::Baseline {
@@ -304,7 +332,8 @@ impl Plugins for Functions {
                 return Ok(json!({"first": first}));
             }
             "wait" => {
-                road.call(Request { target: Target::Run, call: Call::Note(Note::Pause { milliseconds: 60_000 }) })
+                broker
+                    .call(Request { target: Target::Run, call: Call::Note(Note::Pause { milliseconds: 60_000 }) })
                     .await?;
             }
             other => panic!("no action {other}"),
@@ -315,9 +344,9 @@ impl Plugins for Functions {
     async fn verify(&self, call: PluginCall) -> Result<Vec<String>, PluginError> {
         // A proof that takes the machine away once more.
         if call.inputs["proves"] == true {
-            let host = Target::Machine(call.road.targets("host").remove(0));
+            let host = Target::Machine(call.broker.targets("host").remove(0));
             let effect = Effect { summary: "restart".into(), repeats: true, ..Effect::default() };
-            change(&call.road, &host, run(&["restart"], None), effect).await?;
+            change(&call.broker, &host, run(&["restart"], None), effect).await?;
         }
         Ok(call.inputs["wrong"].as_str().map(str::to_owned).into_iter().collect())
     }

@@ -8,16 +8,18 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use runbook_engine::backend::{Backend, CallContext};
-use runbook_engine::broker::{Broker, Mode, Pulse, Setup};
+use runbook_engine::broker::{Mode, Pulse, Setup, StepBroker};
 use runbook_engine::journal::{Journal, Place, Watcher, create};
-use runbook_engine::plugin::Road as _;
 use runbook_engine::shared::Shared;
-use runbook_model::call::{Act, Answer, Call, CallError, KubeLook, Look, Prior, Request, Response, Target};
+use runbook_model::call::{
+    Answer, Call, CallError, ChangeOutcome, KubeRead, Prior, ReadOp, Request, Response, Target, WriteOp,
+};
 use runbook_model::event::{Event, Instance, Record, Verb};
 use runbook_model::grant::Grants;
 use runbook_model::journal::decode;
 use runbook_model::redact::{self, Redactor};
+use runbook_traits::backend::{Backend, CallContext, DueNote};
+use runbook_traits::plugin::Broker as _;
 use serde_json::{Value, json};
 
 use super::fakes::{begun, step_started};
@@ -166,17 +168,45 @@ struct Door;
 
 #[async_trait]
 impl Backend for Door {
-    async fn look(&self, _: &Target, _: &Look, _: &CallContext) -> Response {
+    async fn read(&self, _: &Target, _: &ReadOp, _: &CallContext) -> Response {
         Ok(Answer::Object(Some(json!({"kind": "Door", "spec": {"pin": 4711, "height": 2}}))))
     }
 
-    async fn prior(&self, _: &Target, _: &Act, _: &CallContext) -> Result<Prior, CallError> {
+    async fn prior(&self, _: &Target, _: &WriteOp, _: &CallContext) -> Result<Prior, CallError> {
         Ok(Prior::None)
     }
 
-    async fn act(&self, _: &Target, _: &Act, _: &Prior, _: &CallContext) -> Response {
+    async fn write(&self, _: &Target, _: &WriteOp, _: &Prior, _: &CallContext) -> Response {
         Err(CallError::Failed("nobody opens it".into()))
     }
+
+    fn keeps_order(&self, _: &Target) -> bool {
+        false
+    }
+
+    async fn find_outcome(
+        &self,
+        target: &Target,
+        _: &WriteOp,
+        _: &Prior,
+        _: &CallContext,
+    ) -> Result<ChangeOutcome, CallError> {
+        Ok(ChangeOutcome::Unclear(format!("{target} keeps no notes of what was carried out")))
+    }
+
+    async fn adopt(&self, _: &Target, _: &WriteOp, _: &CallContext) -> Result<(), CallError> {
+        Ok(())
+    }
+
+    async fn due(&self, _: &Target, _: &str, _: &CallContext) -> Result<Option<DueNote>, CallError> {
+        Ok(None)
+    }
+
+    async fn clear_due(&self, _: &Target, _: &DueNote, _: &CallContext) -> Result<(), CallError> {
+        Ok(())
+    }
+
+    async fn close(&self) {}
 }
 
 #[tokio::test]
@@ -187,7 +217,7 @@ async fn a_number_that_is_a_secret_is_shown_to_the_plugin_alone_and_again_after_
     journal.append(started(1), false).await.expect("taken");
     let shared = Arc::new(Shared { redactor, ..common::shared(Arc::new(Door), journal.clone()) });
     let target = Target::Cluster("c".into());
-    let road = Broker::new(Setup {
+    let broker = StepBroker::new(Setup {
         shared: Arc::clone(&shared),
         world: Arc::clone(&shared.backend),
         instance: instance(),
@@ -202,7 +232,7 @@ async fn a_number_that_is_a_secret_is_shown_to_the_plugin_alone_and_again_after_
         as_user: None,
         quorum_lost: None,
     });
-    let answer = road.call(Request { target, call: Call::Look(Look::Kube(KubeLook::Uid)) }).await;
+    let answer = broker.call(Request { target, call: Call::Read(ReadOp::Kube(KubeRead::Uid)) }).await;
     let object = |spec: Value| Answer::Object(Some(json!({"kind": "Door", "spec": spec})));
     assert_eq!(answer, Ok(object(json!({"pin": 4711, "height": 2}))));
 

@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use runbook_engine::backend::{CallContext, Mark, NoRuns, Progress, Secrets};
 use runbook_kube::{ClusterAccess, KubeBackend, KubeconfigSource};
-use runbook_model::call::{Act, CallError, KubeAct, KubeLook, Look, ObjectRef, ResourceKind, Target};
+use runbook_model::call::{CallError, KubeRead, KubeWrite, ObjectRef, ReadOp, ResourceKind, Target, WriteOp};
+use runbook_traits::backend::{CallContext, ChangeMark, NoRuns, Progress, Secrets};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) mod room;
@@ -32,12 +32,12 @@ pub(crate) fn pod(name: &str) -> ObjectRef {
     object("", "Pod", Some("d"), name)
 }
 
-pub(crate) fn look(look: KubeLook) -> Look {
-    Look::Kube(look)
+pub(crate) fn read(read: KubeRead) -> ReadOp {
+    ReadOp::Kube(read)
 }
 
-pub(crate) fn act(act: KubeAct) -> Act {
-    Act::Kube(act)
+pub(crate) fn write(op: KubeWrite) -> WriteOp {
+    WriteOp::Kube(op)
 }
 
 /// Remembers what it is told.
@@ -70,7 +70,7 @@ pub(crate) fn context(seconds: f64) -> CallContext {
         mark: None,
         origin: None,
         runs: Arc::new(NoRuns),
-        behind_changes: false,
+        after_changes: false,
         checks_last_change: false,
     }
 }
@@ -81,7 +81,7 @@ pub(crate) fn plan_context(seconds: f64) -> CallContext {
 
 /// Of a change of that run.
 pub(crate) fn change_context(run: &str, session: u32) -> CallContext {
-    let mark = Mark {
+    let mark = ChangeMark {
         run: run.to_owned(),
         session,
         record: 1,

@@ -7,15 +7,15 @@
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use runbook_engine::backend::Backend as _;
 use runbook_kube::{ClusterAccess, KubeBackend, Origin};
 use runbook_model::call::{
-    Answer, CallError, Condition, DeleteOptions, KubeAct, KubeLook, ObjectRef, Outcome, PodOutput, PodUndo, Prior,
+    Answer, CallError, Condition, DeleteOptions, KubeRead, KubeWrite, ObjectRef, Outcome, PodOutput, PodUndo, Prior,
     Response, Verdict,
 };
+use runbook_traits::backend::Backend as _;
 use serde_json::{Value, json};
 
-use super::{act, backend, context, home, look, object, plan_context};
+use super::{backend, context, home, object, plan_context, read, write};
 
 /// A namespace of one test.
 pub(crate) struct Room {
@@ -47,7 +47,7 @@ impl Room {
         let namespace = format!("rb-{}-{serial}", std::process::id());
         let room = Self { backend, namespace: namespace.clone() };
         let manifest = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
-        assert_eq!(room.change(KubeAct::Apply { manifest, force: false }).await, Ok(Verdict::Changed));
+        assert_eq!(room.change(KubeWrite::Apply { manifest, force: false }).await, Ok(Verdict::Changed));
         // Pods are refused before the account is there.
         let account = room.object("", "ServiceAccount", "default");
         room.wait(account, Condition::Exists, 60.0).await.expect("a service account");
@@ -61,7 +61,7 @@ impl Room {
         }
         let room = Self::new().await?;
         let manifest = room.pod_manifest(name, "docker.io/library/busybox:1.35");
-        assert_eq!(room.change(KubeAct::Apply { manifest, force: false }).await, Ok(Verdict::Changed));
+        assert_eq!(room.change(KubeWrite::Apply { manifest, force: false }).await, Ok(Verdict::Changed));
         let ready = Condition::Status("Ready".into(), "True".into());
         room.wait(room.pod(name), ready, 120.0).await.expect("the pod is ready");
         Some(room)
@@ -82,27 +82,27 @@ impl Room {
         self.object("", "Pod", name)
     }
 
-    pub(crate) async fn look(&self, call: KubeLook) -> Response {
-        self.backend.look(&home(), &look(call), &plan_context(30.0)).await
+    pub(crate) async fn read(&self, call: KubeRead) -> Response {
+        self.backend.read(&home(), &read(call), &plan_context(30.0)).await
     }
 
     pub(crate) async fn get(&self, object: ObjectRef) -> Option<Value> {
-        match self.look(KubeLook::Get { object }).await {
+        match self.read(KubeRead::Get { object }).await {
             Ok(Answer::Object(live)) => live,
             other => panic!("{other:?}"),
         }
     }
 
-    pub(crate) async fn prior(&self, change: KubeAct) -> Result<Prior, CallError> {
-        self.backend.prior(&home(), &act(change), &plan_context(30.0)).await
+    pub(crate) async fn prior(&self, change: KubeWrite) -> Result<Prior, CallError> {
+        self.backend.prior(&home(), &write(change), &plan_context(30.0)).await
     }
 
     /// As the engine does it: looks, then acts.
-    pub(crate) async fn change(&self, change: KubeAct) -> Result<Verdict, CallError> {
-        let change = act(change);
+    pub(crate) async fn change(&self, change: KubeWrite) -> Result<Verdict, CallError> {
+        let change = write(change);
         let ctx = context(60.0);
         let prior = self.backend.prior(&home(), &change, &ctx).await?;
-        match self.backend.act(&home(), &change, &prior, &ctx).await? {
+        match self.backend.write(&home(), &change, &prior, &ctx).await? {
             Answer::Verdict(verdict) => Ok(verdict),
             other => panic!("{other:?}"),
         }
@@ -110,13 +110,13 @@ impl Room {
 
     pub(crate) async fn wait(&self, object: ObjectRef, condition: Condition, seconds: f64) -> Result<(), CallError> {
         let timeout_ms = (seconds * 1000.0) as u32;
-        let wait = look(KubeLook::Wait { object, condition, timeout_ms });
-        self.backend.look(&home(), &wait, &context(seconds + 10.0)).await.map(|_| ())
+        let wait = read(KubeRead::Wait { object, condition, timeout_ms });
+        self.backend.read(&home(), &wait, &context(seconds + 10.0)).await.map(|_| ())
     }
 
     pub(crate) async fn run(&self, pod: &str, argv: &[&str], stdin: &[u8]) -> Result<PodOutput, CallError> {
         let argv = argv.iter().map(|&word| word.to_owned()).collect();
-        let exec = KubeAct::Exec {
+        let exec = KubeWrite::Exec {
             pod: self.pod(pod),
             container: None,
             argv,
@@ -124,7 +124,7 @@ impl Room {
             done_when: None,
             undo: PodUndo::Harmless,
         };
-        match self.backend.act(&home(), &act(exec), &Prior::None, &context(60.0)).await? {
+        match self.backend.write(&home(), &write(exec), &Prior::None, &context(60.0)).await? {
             Answer::Outcome(Outcome::PodDone(output)) => Ok(output),
             other => panic!("{other:?}"),
         }
@@ -133,7 +133,7 @@ impl Room {
     /// Takes the namespace away; nobody waits for it.
     pub(crate) async fn leave(self) {
         let object = object("", "Namespace", None, &self.namespace);
-        let delete = KubeAct::Delete { object, options: DeleteOptions::default() };
+        let delete = KubeWrite::Delete { object, options: DeleteOptions::default() };
         assert_eq!(self.change(delete).await, Ok(Verdict::Changed));
         assert_eq!(self.backend.traffic().refused, 0);
         self.backend.close().await;

@@ -15,35 +15,35 @@ use crate::bytes::Bytes;
 pub enum Answer {
     /// Nothing to say.
     Unit,
-    /// To [`SshLook::Facts`].
+    /// To [`SshRead::Facts`].
     Facts(Facts),
-    /// To [`SshLook::Observe`], in its order.
+    /// To [`SshRead::Observe`], in its order.
     Outputs(Vec<Output>),
-    /// To [`SshLook::Http`].
+    /// To [`SshRead::Http`].
     Http(HttpResponse),
-    /// To [`SshLook::Tcp`].
+    /// To [`SshRead::Tcp`].
     Flag(bool),
-    /// To [`SshLook::Resolve`].
+    /// To [`SshRead::Resolve`].
     Names(Vec<String>),
-    /// To [`FilesLook::Stat`].
+    /// To [`FilesRead::Stat`].
     Stat(Option<Stat>),
-    /// To [`FilesLook::Read`].
+    /// To [`FilesRead::Read`].
     Bytes(Bytes),
-    /// To [`FilesLook::List`].
+    /// To [`FilesRead::List`].
     Entries(Vec<Entry>),
-    /// To [`FilesLook::Sha256`], [`KubeLook::Uid`] and [`KubeLook::Logs`].
+    /// To [`FilesRead::Sha256`], [`KubeRead::Uid`] and [`KubeRead::Logs`].
     Text(String),
-    /// To [`FilesLook::Source`] and [`KubeLook::CopyOut`].
+    /// To [`FilesRead::Source`] and [`KubeRead::CopyOut`].
     Source(SourceRef),
-    /// To [`KubeLook::Get`].
+    /// To [`KubeRead::Get`].
     Object(Option<Value>),
-    /// To [`KubeLook::List`].
+    /// To [`KubeRead::List`].
     Objects(Vec<Value>),
-    /// To [`KubeLook::Exec`].
+    /// To [`KubeRead::Exec`].
     Pod(PodOutput),
     /// To a change of state.
     Verdict(Verdict),
-    /// To a change that is a process: [`SshAct`] and [`KubeAct::Exec`].
+    /// To a change that is a process: [`SshWrite`] and [`KubeWrite::Exec`].
     Outcome(Outcome),
     /// To [`Note::Baseline`].
     Value(Value),
@@ -237,7 +237,7 @@ pub enum CallError {
 
 /// What became of a change whose answer was lost, by what is found at the target.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Finding {
+pub enum ChangeOutcome {
     /// It was carried out, with this answer.
     Done(Answer),
     /// It was not, and what could still have carried it out is gone.

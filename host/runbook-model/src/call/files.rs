@@ -8,7 +8,7 @@ use crate::bytes::Bytes;
 /// An observation in a tree of files.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "look", rename_all = "snake_case")]
-pub enum FilesLook {
+pub enum FilesRead {
     /// What lies at a path.
     Stat {
         /// Absolute path.
@@ -38,7 +38,7 @@ pub enum FilesLook {
     },
 }
 
-impl FilesLook {
+impl FilesRead {
     /// The path that is looked at.
     pub fn path(&self) -> &str {
         match self {
@@ -53,7 +53,7 @@ impl FilesLook {
 
 /// A change in a tree of files.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct FilesAct {
+pub struct FilesWrite {
     /// Absolute path.
     pub path: String,
     /// What is to be there.

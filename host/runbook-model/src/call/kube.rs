@@ -11,7 +11,7 @@ use crate::bytes::Bytes;
 /// An observation in a cluster.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "look", rename_all = "snake_case")]
-pub enum KubeLook {
+pub enum KubeRead {
     /// UID of the kube-system namespace.
     Uid,
     /// The namespace of objects of a kind that name none; empty where the kind has none.
@@ -94,7 +94,7 @@ pub enum KubeLook {
 /// A change in a cluster.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "act", rename_all = "snake_case")]
-pub enum KubeAct {
+pub enum KubeWrite {
     /// Server-side apply. If it creates the object, the `metadata.managedFields` of the manifest become its managers.
     Apply {
         /// The fields that we want, as an object.
@@ -161,7 +161,7 @@ pub enum KubeAct {
         /// Path in the container.
         path: String,
     },
-    /// Puts a file of a pod back to what it was. No plugin can ask for it: it takes back a [`KubeAct::CopyIn`].
+    /// Puts a file of a pod back to what it was. No plugin can ask for it: it takes back a [`KubeWrite::CopyIn`].
     PutBack {
         /// The pod.
         pod: ObjectRef,

@@ -62,7 +62,8 @@ pub enum Note {
         /// The machine that it is on.
         on: Target,
         /// Only looks, and prints the same as long as the thing is there.
-        look: Box<Command>,
+        #[serde(rename = "look")]
+        read: Box<Command>,
         /// When it was made, in milliseconds since 1970.
         made_at: u64,
         /// How that is known.

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::{
-    Act, Call, Command, Content, FileWant, FilesAct, HttpRequest, Input, KubeAct, KubeLook, Look, Request, SshAct,
-    SshLook, Text, TextPart, Undo,
+    Call, Command, Content, FileWant, FilesWrite, HttpRequest, Input, KubeRead, KubeWrite, ReadOp, Request, SshRead,
+    SshWrite, Text, TextPart, Undo, WriteOp,
 };
 
 impl Request {
@@ -14,32 +14,34 @@ impl Request {
     pub fn secrets(&self) -> BTreeSet<String> {
         let mut names: BTreeSet<String> = self.of_undo_check().flat_map(|request| request.secrets()).collect();
         match &self.call {
-            Call::Look(Look::Ssh(SshLook::Observe { commands })) => commands.iter().for_each(|c| c.secrets(&mut names)),
-            Call::Look(Look::Ssh(SshLook::Http { request })) => request.secrets(&mut names),
-            Call::Look(Look::Kube(KubeLook::Check { manifest, .. })) => secrets_of_json(manifest, &mut names),
-            Call::Look(_) | Call::Note(_) => {}
-            Call::Change(change) => match &change.act {
-                Act::Ssh(SshAct::Run { pipeline, done_when, undo }) => {
+            Call::Read(ReadOp::Ssh(SshRead::Observe { commands })) => {
+                commands.iter().for_each(|c| c.secrets(&mut names))
+            }
+            Call::Read(ReadOp::Ssh(SshRead::Http { request })) => request.secrets(&mut names),
+            Call::Read(ReadOp::Kube(KubeRead::Check { manifest, .. })) => secrets_of_json(manifest, &mut names),
+            Call::Read(_) | Call::Note(_) => {}
+            Call::Change(change) => match &change.op {
+                WriteOp::Ssh(SshWrite::Run { pipeline, done_when, undo }) => {
                     pipeline.iter().chain(done_when.as_deref()).for_each(|command| command.secrets(&mut names));
                     undo.secrets(&mut names);
                 }
-                Act::Ssh(SshAct::Http { request, undo }) => {
+                WriteOp::Ssh(SshWrite::Http { request, undo }) => {
                     request.secrets(&mut names);
                     undo.secrets(&mut names);
                 }
-                Act::Ssh(SshAct::Confirm { commit, revert, .. }) => {
+                WriteOp::Ssh(SshWrite::Confirm { commit, revert, .. }) => {
                     commit.secrets(&mut names);
                     revert.secrets(&mut names);
                 }
-                Act::Ssh(SshAct::Reboot { .. }) => {}
-                Act::Files(FilesAct { want: FileWant::File { content: Content::Text(text), .. }, .. }) => {
+                WriteOp::Ssh(SshWrite::Reboot { .. }) => {}
+                WriteOp::Files(FilesWrite { want: FileWant::File { content: Content::Text(text), .. }, .. }) => {
                     text.secrets(&mut names);
                 }
-                Act::Files(_) => {}
-                Act::Kube(KubeAct::Apply { manifest: json, .. } | KubeAct::Patch { patch: json, .. }) => {
+                WriteOp::Files(_) => {}
+                WriteOp::Kube(KubeWrite::Apply { manifest: json, .. } | KubeWrite::Patch { patch: json, .. }) => {
                     secrets_of_json(json, &mut names);
                 }
-                Act::Kube(_) => {}
+                WriteOp::Kube(_) => {}
             },
         }
         names

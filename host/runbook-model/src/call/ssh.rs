@@ -8,7 +8,7 @@ use crate::bytes::Bytes;
 /// An observation on a machine.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "look", rename_all = "snake_case")]
-pub enum SshLook {
+pub enum SshRead {
     /// What the machine says of itself.
     Facts,
     /// Commands that only look, in one round trip.
@@ -44,7 +44,7 @@ pub enum SshLook {
 /// A change on a machine.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "act", rename_all = "snake_case")]
-pub enum SshAct {
+pub enum SshWrite {
     /// A command, or several joined by pipes.
     Run {
         /// At least one.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::call::{Act, Answer, Call, FileKind, FileWant, FilesLook, Look, Prior, Request, Stat, Target};
+use crate::call::{Answer, Call, FileKind, FileWant, FilesRead, Prior, ReadOp, Request, Stat, Target, WriteOp};
 use crate::event::{Event, Record};
 use crate::hide::is_private_mode;
 
@@ -50,19 +50,19 @@ struct FileCall<'a> {
 impl<'a> FileCall<'a> {
     fn of(request: &'a Request) -> Option<Self> {
         match &request.call {
-            Call::Look(Look::Files(look)) => {
-                Some(Self { path: look.path(), has_content: matches!(look, FilesLook::Read { .. }), mode: None })
+            Call::Read(ReadOp::Files(read)) => {
+                Some(Self { path: read.path(), has_content: matches!(read, FilesRead::Read { .. }), mode: None })
             }
-            Call::Change(change) => match &change.act {
-                Act::Files(act) => match &act.want {
+            Call::Change(change) => match &change.op {
+                WriteOp::Files(op) => match &op.want {
                     FileWant::File { attributes, .. } => {
-                        Some(Self { path: &act.path, has_content: true, mode: attributes.mode })
+                        Some(Self { path: &op.path, has_content: true, mode: attributes.mode })
                     }
                     _ => None,
                 },
-                Act::Ssh(_) | Act::Kube(_) => None,
+                WriteOp::Ssh(_) | WriteOp::Kube(_) => None,
             },
-            Call::Look(_) | Call::Note(_) => None,
+            Call::Read(_) | Call::Note(_) => None,
         }
     }
 }

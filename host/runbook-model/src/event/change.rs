@@ -44,6 +44,6 @@ pub struct Receipt {
     pub known_by: Option<String>,
     /// Where it is no file: a command that only looks, and prints the same as long as the thing is there. The digest of `place` is that of
     /// what it prints.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub look: Option<Box<Command>>,
+    #[serde(rename = "look", default, skip_serializing_if = "Option::is_none")]
+    pub read: Option<Box<Command>>,
 }

@@ -4,8 +4,8 @@ use serde_json::Value;
 
 use super::Event;
 use crate::call::{
-    Act, Answer, Call, Content, FileWant, FilesAct, Input, KubeAct, Outcome, Prior, Request, Response, SshAct, Text,
-    TextPart,
+    Answer, Call, Content, FileWant, FilesWrite, Input, KubeWrite, Outcome, Prior, Request, Response, SshWrite, Text,
+    TextPart, WriteOp,
 };
 
 impl Event {
@@ -79,13 +79,13 @@ fn of_text(text: &Text) -> usize {
 
 fn of_request(request: &Request) -> usize {
     let Call::Change(change) = &request.call else { return 0 };
-    match &change.act {
-        Act::Files(FilesAct { want: FileWant::File { content, .. }, .. }) => match content {
+    match &change.op {
+        WriteOp::Files(FilesWrite { want: FileWant::File { content, .. }, .. }) => match content {
             Content::Bytes(bytes) => bytes.0.len(),
             Content::Text(text) => of_text(text),
             Content::CopyOf(_) => 0,
         },
-        Act::Ssh(SshAct::Run { pipeline, .. }) => pipeline
+        WriteOp::Ssh(SshWrite::Run { pipeline, .. }) => pipeline
             .iter()
             .map(|command| match &command.stdin {
                 Input::Text(text) => of_text(text),
@@ -93,9 +93,9 @@ fn of_request(request: &Request) -> usize {
                 Input::None | Input::CopyOf(_) => 0,
             })
             .sum(),
-        Act::Kube(KubeAct::Apply { manifest: json, .. } | KubeAct::Patch { patch: json, .. }) => of_json(json),
-        Act::Kube(KubeAct::PutBack { before: Some(bytes), .. }) => bytes.0.len(),
-        Act::Files(_) | Act::Ssh(_) | Act::Kube(_) => 0,
+        WriteOp::Kube(KubeWrite::Apply { manifest: json, .. } | KubeWrite::Patch { patch: json, .. }) => of_json(json),
+        WriteOp::Kube(KubeWrite::PutBack { before: Some(bytes), .. }) => bytes.0.len(),
+        WriteOp::Files(_) | WriteOp::Ssh(_) | WriteOp::Kube(_) => 0,
     }
 }
 

@@ -4,13 +4,12 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::GrantTerms;
 use crate::call::ResourceKind;
 use crate::duration;
 use crate::facet::at_or_below;
+use crate::grant::{NeedsReceipt, Permit};
 use crate::manifest::{Ask, AskReceipt, Pattern, Power};
-use crate::plan::{NeedsReceipt, Permit};
-
-use super::Terms;
 
 #[derive(Debug, Clone)]
 pub(super) struct Rule {
@@ -64,7 +63,7 @@ pub(super) struct Path {
 
 impl Rule {
     /// None where an input that it refers to is not given: then there is nothing to grant.
-    pub(super) fn of_ask(ask: &Ask, terms: Terms<'_>) -> Option<Self> {
+    pub(super) fn of_ask(ask: &Ask, terms: GrantTerms<'_>) -> Option<Self> {
         let mut rule = Self::build(ask.call, &ask.on, ask.privileged, ask.irreversible.is_some(), terms)?;
         rule.needs_receipt = match &ask.needs_receipt {
             Some(needs) => Some(receipt(needs, terms)?),
@@ -74,7 +73,7 @@ impl Rule {
     }
 
     /// A permit without a pattern stands for whatever is asked for with this call.
-    pub(super) fn of_permit(permit: &Permit, terms: Terms<'_>) -> Vec<Self> {
+    pub(super) fn of_permit(permit: &Permit, terms: GrantTerms<'_>) -> Vec<Self> {
         if permit.on.is_empty() {
             let asks = terms.action.asks.iter().filter(|ask| ask.call == permit.call);
             return asks
@@ -90,7 +89,7 @@ impl Rule {
         Self::build(permit.call, &pattern, permit.privileged, true, terms).into_iter().collect()
     }
 
-    fn build(power: Power, on: &Pattern, privileged: bool, irreversible: bool, terms: Terms<'_>) -> Option<Self> {
+    fn build(power: Power, on: &Pattern, privileged: bool, irreversible: bool, terms: GrantTerms<'_>) -> Option<Self> {
         let mut fill = Fill { inputs: terms.inputs, computed_names: terms.computed, computed: false };
         let argv = match &on.argv {
             Some(elements) => Some(fill.argv(elements)?),
@@ -153,7 +152,7 @@ impl Rule {
 }
 
 /// None where an input that it refers to is not given.
-fn receipt(needs: &AskReceipt, terms: Terms<'_>) -> Option<NeedsReceipt> {
+fn receipt(needs: &AskReceipt, terms: GrantTerms<'_>) -> Option<NeedsReceipt> {
     let mut fill = Fill { inputs: terms.inputs, computed_names: terms.computed, computed: false };
     let subject = match &needs.subject {
         Some(subject) => match fill.name(subject)? {

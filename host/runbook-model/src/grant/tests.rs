@@ -1,7 +1,7 @@
 use serde_json::json;
 
 use super::*;
-use crate::call::{Attributes, Content, Effect, FilesLook, Propagation, Text};
+use crate::call::{Attributes, Content, Effect, FilesRead, Propagation, Text};
 use crate::manifest::Pattern;
 
 fn action(asks: Value) -> Action {
@@ -27,11 +27,11 @@ fn machine() -> Target {
 }
 
 impl Case {
-    fn check(&self, target: Target, call: Call) -> Result<Passed, Refused> {
+    fn check(&self, target: Target, call: Call) -> Result<Clearance, Denial> {
         let action = action(self.asks.clone());
         let targets = [machine(), Target::Controller, Target::Cluster("home".into())].into();
         let computed = self.computed.iter().map(|&name| name.to_owned()).collect();
-        let grants = Grants::new(Terms {
+        let grants = Grants::new(GrantTerms {
             targets: &targets,
             action: &action,
             inputs: &self.inputs,
@@ -43,7 +43,7 @@ impl Case {
     }
 
     fn observes(&self, argv: &[&str]) -> bool {
-        self.check(machine(), Call::Look(Look::Ssh(SshLook::Observe { commands: vec![command(argv)] }))).is_ok()
+        self.check(machine(), Call::Read(ReadOp::Ssh(SshRead::Observe { commands: vec![command(argv)] }))).is_ok()
     }
 
     fn writes(&self, path: &str) -> bool {
@@ -57,8 +57,8 @@ impl Case {
             name: name.into(),
         };
         let options = crate::call::DeleteOptions { propagation: Propagation::Background, ..Default::default() };
-        let act = Act::Kube(KubeAct::Delete { object, options });
-        self.check(Target::Cluster("home".into()), Call::Change(Change { act, effect: Effect::default() })).is_ok()
+        let op = WriteOp::Kube(KubeWrite::Delete { object, options });
+        self.check(Target::Cluster("home".into()), Call::Change(Change { op, effect: Effect::default() })).is_ok()
     }
 }
 
@@ -72,7 +72,7 @@ fn write(path: &str) -> Call {
         attributes: Attributes::default(),
         validate: Vec::new(),
     };
-    Call::Change(Change { act: Act::Files(FilesAct { path: path.into(), want }), effect: Effect::default() })
+    Call::Change(Change { op: WriteOp::Files(FilesWrite { path: path.into(), want }), effect: Effect::default() })
 }
 
 fn ask(call: &str, on: Value) -> Value {
@@ -91,9 +91,9 @@ fn nothing_is_granted_by_default() {
 fn another_target_is_denied_whatever_was_asked() {
     let case = Case { asks: ask("ssh.observe", json!({"argv": ["**"]})), ..Case::default() };
     assert!(case.observes(&["true"]));
-    let look = Call::Look(Look::Ssh(SshLook::Observe { commands: vec![command(&["true"])] }));
-    assert!(case.check(Target::Machine("n2".into()), look.clone()).is_err());
-    assert!(case.check(Target::Controller, look).is_err(), "commands on the controller need a host");
+    let read = Call::Read(ReadOp::Ssh(SshRead::Observe { commands: vec![command(&["true"])] }));
+    assert!(case.check(Target::Machine("n2".into()), read.clone()).is_err());
+    assert!(case.check(Target::Controller, read).is_err(), "commands on the controller need a host");
 }
 
 #[test]
@@ -102,8 +102,8 @@ fn a_refusal_names_the_part_that_does_not_fit() {
     let refused = |argv: &[&str], change: fn(&mut Command)| {
         let mut command = command(argv);
         change(&mut command);
-        let look = Call::Look(Look::Ssh(SshLook::Observe { commands: vec![command] }));
-        case.check(machine(), look).expect_err("it is not granted").0
+        let read = Call::Read(ReadOp::Ssh(SshRead::Observe { commands: vec![command] }));
+        case.check(machine(), read).expect_err("it is not granted").0
     };
     let same = |_: &mut Command| {};
     for (argv, part) in [
@@ -161,19 +161,19 @@ fn argv_patterns() {
 fn privileges_and_variables_are_asked_for() {
     let mut sudo = command(&["id"]);
     sudo.privileged = true;
-    let look = |command: Command| Call::Look(Look::Ssh(SshLook::Observe { commands: vec![command] }));
+    let read = |command: Command| Call::Read(ReadOp::Ssh(SshRead::Observe { commands: vec![command] }));
     let plain = Case { asks: ask("ssh.observe", json!({"argv": ["id"]})), ..Case::default() };
-    assert!(plain.check(machine(), look(sudo)).is_err());
+    assert!(plain.check(machine(), read(sudo)).is_err());
 
     let mut with_env = command(&["id"]);
     with_env.env = vec![("LD_PRELOAD".into(), Text::plain("/tmp/x.so"))];
-    assert!(plain.check(machine(), look(with_env.clone())).is_err());
+    assert!(plain.check(machine(), read(with_env.clone())).is_err());
     let granted = Case {
         asks: ask("ssh.observe", json!({"argv": ["id"], "env": ["${input.env...}"]})),
         inputs: json!({"env": {"LD_PRELOAD": "/tmp/x.so"}}),
         ..Case::default()
     };
-    assert!(granted.check(machine(), look(with_env)).is_ok());
+    assert!(granted.check(machine(), read(with_env)).is_ok());
 }
 
 #[test]
@@ -190,7 +190,7 @@ fn paths_stay_below_their_prefix() {
     }
     let passed = case.check(machine(), write("/srv/app/x")).expect("granted");
     assert_eq!(passed.jail.as_deref(), Some("/srv/app"));
-    let read = Call::Look(Look::Files(FilesLook::Stat { path: "/srv/app/x".into() }));
+    let read = Call::Read(ReadOp::Files(FilesRead::Stat { path: "/srv/app/x".into() }));
     assert!(case.check(machine(), read.clone()).is_ok(), "who may write may look");
     assert!(case.check(Target::Controller, read).is_err());
 }
@@ -199,7 +199,7 @@ fn paths_stay_below_their_prefix() {
 fn a_granted_folder_cannot_become_a_link() {
     let link = |path: &str| {
         let want = FileWant::Link { target: "/etc".into() };
-        Call::Change(Change { act: Act::Files(FilesAct { path: path.into(), want }), effect: Effect::default() })
+        Call::Change(Change { op: WriteOp::Files(FilesWrite { path: path.into(), want }), effect: Effect::default() })
     };
     let below = Case { asks: ask("files.write", json!({"path": "/srv/app/**"})), ..Case::default() };
     assert!(below.check(machine(), link("/srv/app/current")).is_ok());
@@ -311,8 +311,8 @@ fn validators_are_commands_too() {
             attributes: Attributes::default(),
             validate: validate.iter().map(|&a| a.to_owned()).collect(),
         };
-        let act = Act::Files(FilesAct { path: "/etc/sudoers".into(), want });
-        Call::Change(Change { act, effect: Effect::default() })
+        let op = WriteOp::Files(FilesWrite { path: "/etc/sudoers".into(), want });
+        Call::Change(Change { op, effect: Effect::default() })
     };
     assert!(case.check(machine(), write(&["visudo", "-cf", "{}"])).is_ok());
     assert!(case.check(machine(), write(&["rm", "{}"])).is_err());

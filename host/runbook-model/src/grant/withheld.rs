@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{Refused, power_name};
+use super::{Denial, power_name};
+use crate::grant::Allow;
 use crate::manifest::{Action, Pattern, Power};
-use crate::plan::Allow;
 
 /// What to write into a step whose computed inputs give it no power.
 pub(super) const CURE: &str = "write `allow = \"asked\"` into the step, or name it there: `allow = [{ call = \"files.write\", path = \"/srv/**\" }]`";
@@ -32,7 +32,7 @@ pub fn can_change(action: &Action) -> bool {
 
 /// Why a step will be refused that has no `allow`: all that lets it change something depends on inputs that are computed from outputs of
 /// other steps. `with`: what the step gives; `computed`: the names of those inputs.
-pub fn withheld(action: &Action, with: &Value, computed: &BTreeSet<String>, allow: &Allow) -> Option<Refused> {
+pub fn withheld(action: &Action, with: &Value, computed: &BTreeSet<String>, allow: &Allow) -> Option<Denial> {
     if *allow != Allow::Unsaid {
         return None;
     }
@@ -45,7 +45,7 @@ pub fn withheld(action: &Action, with: &Value, computed: &BTreeSet<String>, allo
         let depends = |names: &[String]| names.iter().any(|name| computed.contains(name));
         let name = asks.first()?.iter().find(|name| computed.contains(*name))?;
         asks.iter().all(|names| depends(names)).then(|| {
-            Refused(format!(
+            Denial(format!(
                 "an input was computed from outputs (`{name}`), and `allow` of the step does not give: {}; {CURE}",
                 power_name(power)
             ))

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{At, Overlay, Seen, unknown, unknown_error};
+use super::{At, Overlay, OverlayRead, unknown, unknown_error};
 use crate::bytes::Bytes;
 use crate::call::{
-    Answer, Attributes, CallError, Content, Entry, FileKind, FilePrior, FileWant, FilesAct, FilesLook, Response,
+    Answer, Attributes, CallError, Content, Entry, FileKind, FilePrior, FileWant, FilesRead, FilesWrite, Response,
     SourceRef, Stat, Target,
 };
 use crate::facet::{ACCOUNTS, Facet, at_or_below, plain};
@@ -165,21 +165,21 @@ impl Overlay {
     pub(super) fn file_prior(
         &self,
         target: &Target,
-        act: &FilesAct,
+        op: &FilesWrite,
         wanted: impl Fn(&Content) -> String,
     ) -> Option<Result<FilePrior, CallError>> {
-        let path = plain(&act.path);
+        let path = plain(&op.path);
         let node = self.node(target, &path);
         if let Some(step) = self.overtaken(target, &path, node.as_ref()) {
             return Some(Err(unknown_error(step)));
         }
-        let wanted_sha256 = wanted_sha256(&act.want, wanted);
+        let wanted_sha256 = wanted_sha256(&op.want, wanted);
         let same = |sha256: &Option<String>| sha256.is_some() && *sha256 == wanted_sha256;
         let prior = FilePrior { wanted_sha256: wanted_sha256.clone(), ..FilePrior::default() };
         let (stat, is_in_doubt) = match node?.what {
             Node::Absent => {
                 // That something is removed does not tell whether its folder is still there.
-                let needs_folder = matches!(act.want, FileWant::File { .. } | FileWant::Link { .. });
+                let needs_folder = matches!(op.want, FileWant::File { .. } | FileWant::Link { .. });
                 let lacks_folder = self.may_lack_its_folder(target, &path).filter(|_| needs_folder);
                 return Some(match (self.above(target, &path), lacks_folder) {
                     (Above::Fine, Some(step)) => Err(unknown_error(step)),
@@ -199,21 +199,21 @@ impl Overlay {
                 };
                 // Whoever edits it writes secrets back whose values it does not know.
                 let is_written_back =
-                    content.as_ref().is_some_and(|bytes| visible(&act.want).as_ref() == Some(&bytes.0));
+                    content.as_ref().is_some_and(|bytes| visible(&op.want).as_ref() == Some(&bytes.0));
                 let sha256 = if is_written_back { wanted_sha256.clone() } else { sha256 };
-                let (stat, is_in_doubt) = doubt.applied(stat, &attributes(&act.want));
+                let (stat, is_in_doubt) = doubt.applied(stat, &attributes(&op.want));
                 let is_in_doubt = is_in_doubt && same(&sha256);
                 let prior = FilePrior { stat: Some(stat), sha256, content, ..prior };
                 return Some(if is_in_doubt { Err(unknown_error(self.step_of(target))) } else { Ok(prior) });
             }
             Node::Directory { doubt, .. }
-                if doubt.kind && matches!(act.want, FileWant::File { .. } | FileWant::Link { .. }) =>
+                if doubt.kind && matches!(op.want, FileWant::File { .. } | FileWant::Link { .. }) =>
             {
                 return Some(Err(unknown_error(self.step_of(target))));
             }
-            Node::Directory { stat, doubt, .. } => doubt.applied(stat, &attributes(&act.want)),
+            Node::Directory { stat, doubt, .. } => doubt.applied(stat, &attributes(&op.want)),
         };
-        let is_in_doubt = is_in_doubt && matches!(act.want, FileWant::Directory { .. });
+        let is_in_doubt = is_in_doubt && matches!(op.want, FileWant::Directory { .. });
         Some(match is_in_doubt {
             true => Err(unknown_error(self.step_of(target))),
             false => Ok(FilePrior { stat: Some(stat), ..prior }),
@@ -224,13 +224,13 @@ impl Overlay {
     pub(super) fn file_beside(
         &self,
         target: &Target,
-        act: &FilesAct,
+        op: &FilesWrite,
         mut prior: FilePrior,
     ) -> Result<FilePrior, CallError> {
-        let path = plain(&act.path);
+        let path = plain(&op.path);
         if let Some(above) = parent(&path).filter(|_| prior.missing_parents > 0) {
             let node = self.node(target, above);
-            let makes_them = matches!(act.want, FileWant::Directory { .. } | FileWant::Tree { .. });
+            let makes_them = matches!(op.want, FileWant::Directory { .. } | FileWant::Tree { .. });
             match (self.overtaken(target, above, node.as_ref()), node) {
                 (Some(step), _) if !makes_them => return Err(unknown_error(step)),
                 (_, Some(At { what: Node::Directory { .. }, .. })) => prior.missing_parents = 0,
@@ -249,13 +249,13 @@ impl Overlay {
     }
 
     /// `is_known`: the prior says what lies there; else it says what is wanted alone.
-    pub(super) fn record_file(&mut self, target: &Target, act: &FilesAct, prior: &FilePrior, is_known: bool) {
-        let path = plain(&act.path);
-        if !is_known && !matches!(act.want, FileWant::Absent | FileWant::AbsentIfEmpty) {
+    pub(super) fn record_file(&mut self, target: &Target, op: &FilesWrite, prior: &FilePrior, is_known: bool) {
+        let path = plain(&op.path);
+        if !is_known && !matches!(op.want, FileWant::Absent | FileWant::AbsentIfEmpty) {
             self.keep_above(target, &path);
         }
         let own = self.files.get(&(target.clone(), path.clone())).map(|node| node.what.clone());
-        let what = match &act.want {
+        let what = match &op.want {
             FileWant::File { content, attributes, .. } => {
                 let old = prior.stat.as_ref().filter(|stat| stat.kind == FileKind::File);
                 let same = prior.sha256.is_some() && prior.sha256 == prior.wanted_sha256;
@@ -345,10 +345,10 @@ impl Overlay {
         }
     }
 
-    pub(super) fn file_look(&self, target: &Target, look: &FilesLook) -> Seen {
-        let path = plain(look.path());
+    pub(super) fn file_look(&self, target: &Target, read: &FilesRead) -> OverlayRead {
+        let path = plain(read.path());
         let node = self.node(target, &path);
-        let is_listed = matches!(look, FilesLook::List { .. });
+        let is_listed = matches!(read, FilesRead::List { .. });
         let facet = [Facet::path(target, &path)];
         let since = node.as_ref().map_or(0, |node| node.at);
         let altered = match is_listed {
@@ -360,63 +360,63 @@ impl Overlay {
         }
         let Some(At { what: node, .. }) = node else {
             let any_below = self.files.keys().any(|(t, p)| t == target && *p != path && at_or_below(p, &path));
-            return match look {
-                FilesLook::List { .. } | FilesLook::Stat { .. } if any_below => Seen::Merge,
-                _ => Seen::Through,
+            return match read {
+                FilesRead::List { .. } | FilesRead::Stat { .. } if any_below => OverlayRead::Merge,
+                _ => OverlayRead::Through,
             };
         };
-        let missing = || Seen::Answer(Err(CallError::NotFound(path.clone())));
-        match (look, node) {
+        let missing = || OverlayRead::Answer(Err(CallError::NotFound(path.clone())));
+        match (read, node) {
             (_, Node::Beyond) => unknown(self.step_of(target)),
-            (FilesLook::Stat { .. }, Node::Absent) => Seen::Answer(Ok(Answer::Stat(None))),
-            (FilesLook::Stat { .. }, Node::File { stat, .. } | Node::Directory { stat, .. } | Node::Link { stat }) => {
-                Seen::Answer(Ok(Answer::Stat(Some(stat))))
+            (FilesRead::Stat { .. }, Node::Absent) => OverlayRead::Answer(Ok(Answer::Stat(None))),
+            (FilesRead::Stat { .. }, Node::File { stat, .. } | Node::Directory { stat, .. } | Node::Link { stat }) => {
+                OverlayRead::Answer(Ok(Answer::Stat(Some(stat))))
             }
-            (FilesLook::List { .. }, Node::Directory { fresh: true, .. }) => {
-                Seen::Answer(Ok(self.merge_entries(target, &path, Vec::new())))
+            (FilesRead::List { .. }, Node::Directory { fresh: true, .. }) => {
+                OverlayRead::Answer(Ok(self.merge_entries(target, &path, Vec::new())))
             }
-            (FilesLook::List { .. }, Node::Directory { fresh: false, .. }) => Seen::Merge,
-            (FilesLook::Read { limit, .. }, Node::File { content: Kept::Bytes(bytes), .. }) => {
+            (FilesRead::List { .. }, Node::Directory { fresh: false, .. }) => OverlayRead::Merge,
+            (FilesRead::Read { limit, .. }, Node::File { content: Kept::Bytes(bytes), .. }) => {
                 if bytes.0.len() as u64 > *limit {
-                    Seen::Answer(Err(CallError::Invalid(format!("{path} is larger than {limit} bytes"))))
+                    OverlayRead::Answer(Err(CallError::Invalid(format!("{path} is larger than {limit} bytes"))))
                 } else {
-                    Seen::Answer(Ok(Answer::Bytes(bytes)))
+                    OverlayRead::Answer(Ok(Answer::Bytes(bytes)))
                 }
             }
-            (FilesLook::Sha256 { .. }, Node::File { sha256: Some(sha256), .. }) => {
-                Seen::Answer(Ok(Answer::Text(sha256)))
+            (FilesRead::Sha256 { .. }, Node::File { sha256: Some(sha256), .. }) => {
+                OverlayRead::Answer(Ok(Answer::Text(sha256)))
             }
-            (FilesLook::Read { .. } | FilesLook::Source { .. }, Node::File { content: Kept::Real, .. }) => {
-                Seen::Through
+            (FilesRead::Read { .. } | FilesRead::Source { .. }, Node::File { content: Kept::Real, .. }) => {
+                OverlayRead::Through
             }
-            (FilesLook::Source { .. }, Node::File { content, stat, sha256: Some(sha256), .. })
+            (FilesRead::Source { .. }, Node::File { content, stat, sha256: Some(sha256), .. })
                 if content.is_whole(&sha256) =>
             {
                 let source = SourceRef { target: target.clone(), path: path.clone(), size: stat.size, sha256 };
-                Seen::Answer(Ok(Answer::Source(source)))
+                OverlayRead::Answer(Ok(Answer::Source(source)))
             }
             (
-                FilesLook::Read { .. } | FilesLook::Source { .. } | FilesLook::Sha256 { .. },
+                FilesRead::Read { .. } | FilesRead::Source { .. } | FilesRead::Sha256 { .. },
                 Node::File { .. } | Node::Link { .. },
             )
-            | (FilesLook::List { .. }, Node::Link { .. }) => unknown(self.step_of(target)),
+            | (FilesRead::List { .. }, Node::Link { .. }) => unknown(self.step_of(target)),
             (_, Node::Absent) => missing(),
-            (FilesLook::List { .. }, Node::File { .. }) => {
-                Seen::Answer(Err(CallError::Invalid(format!("{path} is not a directory"))))
+            (FilesRead::List { .. }, Node::File { .. }) => {
+                OverlayRead::Answer(Err(CallError::Invalid(format!("{path} is not a directory"))))
             }
-            (FilesLook::Read { .. } | FilesLook::Sha256 { .. } | FilesLook::Source { .. }, Node::Directory { .. }) => {
-                Seen::Answer(Err(CallError::Invalid(format!("{path} is not a regular file"))))
+            (FilesRead::Read { .. } | FilesRead::Sha256 { .. } | FilesRead::Source { .. }, Node::Directory { .. }) => {
+                OverlayRead::Answer(Err(CallError::Invalid(format!("{path} is not a regular file"))))
             }
         }
     }
 
-    pub(super) fn merge_files(&self, target: &Target, look: &FilesLook, response: Response) -> Response {
-        let path = plain(look.path());
-        match (look, response) {
-            (FilesLook::List { .. }, Ok(Answer::Entries(entries))) => Ok(self.merge_entries(target, &path, entries)),
+    pub(super) fn merge_files(&self, target: &Target, read: &FilesRead, response: Response) -> Response {
+        let path = plain(read.path());
+        match (read, response) {
+            (FilesRead::List { .. }, Ok(Answer::Entries(entries))) => Ok(self.merge_entries(target, &path, entries)),
             // A directory that is only planned through what lies in it: its parents are made with it.
-            (FilesLook::List { .. }, Err(CallError::NotFound(_))) => Ok(self.merge_entries(target, &path, Vec::new())),
-            (FilesLook::Stat { .. }, Ok(Answer::Stat(None))) => {
+            (FilesRead::List { .. }, Err(CallError::NotFound(_))) => Ok(self.merge_entries(target, &path, Vec::new())),
+            (FilesRead::Stat { .. }, Ok(Answer::Stat(None))) => {
                 Ok(Answer::Stat(Some(stat(FileKind::Directory, 0, 0o755, &Attributes::default(), None))))
             }
             (_, response) => response,

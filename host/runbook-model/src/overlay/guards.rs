@@ -1,7 +1,7 @@
 //! Commands that only look, as far as planned changes decide what they say.
 
 use super::files::Node;
-use super::{At, Overlay, Seen, unknown};
+use super::{At, Overlay, OverlayRead, unknown};
 use crate::bytes::Bytes;
 use crate::call::{Answer, Command, Exit, Output, Target};
 use crate::facet::{self, Facet};
@@ -95,7 +95,7 @@ impl Overlay {
         }
     }
 
-    pub(super) fn commands(&self, target: &Target, commands: &[Command]) -> Seen {
+    pub(super) fn commands(&self, target: &Target, commands: &[Command]) -> OverlayRead {
         let mut decided = 0;
         for command in commands {
             match self.test(target, command) {
@@ -109,12 +109,12 @@ impl Overlay {
             }
         }
         match decided {
-            0 => Seen::Through,
+            0 => OverlayRead::Through,
             all if all == commands.len() => {
                 let outputs = commands.iter().filter_map(|command| self.said(target, command)).collect();
-                Seen::Answer(Ok(Answer::Outputs(outputs)))
+                OverlayRead::Answer(Ok(Answer::Outputs(outputs)))
             }
-            _ => Seen::Merge,
+            _ => OverlayRead::Merge,
         }
     }
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::{At, Overlay, Seen, Sure, unknown, unknown_error};
+use super::{At, Certainty, Overlay, OverlayRead, unknown, unknown_error};
 use crate::call::{
-    Answer, CallError, Condition, KubeAct, KubeLook, Look, ObjectRef, PatchType, Prior, Response, Selector, Target,
+    Answer, CallError, Condition, KubeRead, KubeWrite, ObjectRef, PatchType, Prior, ReadOp, Response, Selector, Target,
 };
 use crate::facet::{self, Facet};
 
@@ -47,18 +47,18 @@ impl Overlay {
         self.objects.keys().any(belongs).then(|| self.step_of(target))
     }
 
-    pub(super) fn kube_look(&self, target: &Target, look: &KubeLook) -> Seen {
-        let reads = facet::reads(target, &Look::Kube(look.clone()));
-        let (KubeLook::Get { object } | KubeLook::Wait { object, .. }) = look else {
+    pub(super) fn kube_look(&self, target: &Target, read: &KubeRead) -> OverlayRead {
+        let reads = facet::reads(target, &ReadOp::Kube(read.clone()));
+        let (KubeRead::Get { object } | KubeRead::Wait { object, .. }) = read else {
             if let Some(step) = self.altered(&reads, 0) {
                 return unknown(step);
             }
-            return match look {
-                KubeLook::List { .. } => Seen::Merge,
-                KubeLook::WaitNone { .. } if self.objects.keys().any(|(t, _)| t == target) => {
+            return match read {
+                KubeRead::List { .. } => OverlayRead::Merge,
+                KubeRead::WaitNone { .. } if self.objects.keys().any(|(t, _)| t == target) => {
                     unknown(self.step_of(target))
                 }
-                _ => Seen::Through,
+                _ => OverlayRead::Through,
             };
         };
         let planned = self.object(target, object);
@@ -66,22 +66,22 @@ impl Overlay {
             return unknown(step);
         }
         let planned = planned.map(|planned| &planned.what);
-        match (look, planned) {
-            (KubeLook::Get { .. }, Some(Object { value, is_whole: true })) => {
-                Seen::Answer(Ok(Answer::Object(value.clone())))
+        match (read, planned) {
+            (KubeRead::Get { .. }, Some(Object { value, is_whole: true })) => {
+                OverlayRead::Answer(Ok(Answer::Object(value.clone())))
             }
-            (KubeLook::Get { .. }, None) if self.pending_namespace(target, object.namespace.as_deref()) => {
-                Seen::Answer(Ok(Answer::Object(None)))
+            (KubeRead::Get { .. }, None) if self.pending_namespace(target, object.namespace.as_deref()) => {
+                OverlayRead::Answer(Ok(Answer::Object(None)))
             }
-            (KubeLook::Wait { condition, .. }, Some(Object { value, .. })) => match (value, condition) {
-                (Some(_), Condition::Exists) | (None, Condition::Absent) => Seen::Answer(Ok(Answer::Unit)),
+            (KubeRead::Wait { condition, .. }, Some(Object { value, .. })) => match (value, condition) {
+                (Some(_), Condition::Exists) | (None, Condition::Absent) => OverlayRead::Answer(Ok(Answer::Unit)),
                 (Some(value), Condition::Equals(pointer, wanted)) if value.pointer(pointer) == Some(wanted) => {
-                    Seen::Answer(Ok(Answer::Unit))
+                    OverlayRead::Answer(Ok(Answer::Unit))
                 }
                 _ => unknown(self.step_of(target)),
             },
             (_, Some(_)) => unknown(self.step_of(target)),
-            (_, None) => Seen::Through,
+            (_, None) => OverlayRead::Through,
         }
     }
 
@@ -122,19 +122,19 @@ impl Overlay {
         })
     }
 
-    pub(super) fn kube_prior(&self, target: &Target, act: &KubeAct) -> Option<Result<Prior, CallError>> {
-        let object = match act {
-            KubeAct::Apply { manifest, .. } => match ObjectRef::of(manifest) {
+    pub(super) fn kube_prior(&self, target: &Target, op: &KubeWrite) -> Option<Result<Prior, CallError>> {
+        let object = match op {
+            KubeWrite::Apply { manifest, .. } => match ObjectRef::of(manifest) {
                 Ok(object) => object,
                 Err(message) => return Some(Err(CallError::Invalid(message))),
             },
-            KubeAct::Patch { object, .. } | KubeAct::Delete { object, .. } | KubeAct::Scale { object, .. } => {
+            KubeWrite::Patch { object, .. } | KubeWrite::Delete { object, .. } | KubeWrite::Scale { object, .. } => {
                 object.clone()
             }
-            KubeAct::Exec { pod, done_when: None, .. } | KubeAct::Evict { pod, .. } => {
+            KubeWrite::Exec { pod, done_when: None, .. } | KubeWrite::Evict { pod, .. } => {
                 return self.pod_altered(target, pod).map(|_| Ok(Prior::None));
             }
-            KubeAct::Exec { pod, .. } | KubeAct::CopyIn { pod, .. } | KubeAct::PutBack { pod, .. } => {
+            KubeWrite::Exec { pod, .. } | KubeWrite::CopyIn { pod, .. } | KubeWrite::PutBack { pod, .. } => {
                 return self.pod_altered(target, pod).map(|step| Err(unknown_error(step)));
             }
         };
@@ -148,67 +148,74 @@ impl Overlay {
             None if self.pending_namespace(target, object.namespace.as_deref()) => (None, true),
             None => return None,
         };
-        let would = match (act, live.clone()) {
-            (KubeAct::Apply { manifest, .. }, None) => Some(planned_object(manifest)),
-            (KubeAct::Apply { manifest, .. }, Some(mut live)) => {
+        let would = match (op, live.clone()) {
+            (KubeWrite::Apply { manifest, .. }, None) => Some(planned_object(manifest)),
+            (KubeWrite::Apply { manifest, .. }, Some(mut live)) => {
                 merge_patch(&mut live, manifest);
                 Some(live)
             }
-            (KubeAct::Delete { .. }, _) => None,
+            (KubeWrite::Delete { .. }, _) => None,
             (_, None) => return Some(Err(CallError::NotFound(object.to_string()))),
-            (KubeAct::Scale { replicas, .. }, Some(mut live)) => {
+            (KubeWrite::Scale { replicas, .. }, Some(mut live)) => {
                 live["spec"]["replicas"] = Value::from(*replicas);
                 Some(live)
             }
-            (KubeAct::Patch { patch, patch_type: PatchType::Merge | PatchType::Strategic, .. }, Some(mut live)) => {
+            (KubeWrite::Patch { patch, patch_type: PatchType::Merge | PatchType::Strategic, .. }, Some(mut live)) => {
                 merge_patch(&mut live, patch);
                 Some(live)
             }
-            (KubeAct::Patch { patch_type: PatchType::JsonPatch, .. }, Some(_)) => {
+            (KubeWrite::Patch { patch_type: PatchType::JsonPatch, .. }, Some(_)) => {
                 return Some(Err(unknown_error(self.step_of(target))));
             }
             (
-                KubeAct::Evict { .. } | KubeAct::Exec { .. } | KubeAct::CopyIn { .. } | KubeAct::PutBack { .. },
+                KubeWrite::Evict { .. } | KubeWrite::Exec { .. } | KubeWrite::CopyIn { .. } | KubeWrite::PutBack { .. },
                 Some(live),
             ) => Some(live),
         };
         // Of one that is not known whole, only that nothing differs is sure; and that a deletion does. Fields that another step applied are
         // not given away: whether it comes to that, the API server says.
-        let may_clash = matches!(act, KubeAct::Apply { force: false, .. }) && live.is_some();
+        let may_clash = matches!(op, KubeWrite::Apply { force: false, .. }) && live.is_some();
         if (!is_whole || may_clash) && would.is_some() && would != live {
             return Some(Err(unknown_error(self.step_of(target))));
         }
         Some(Ok(Prior::Object { live, would }))
     }
 
-    pub(super) fn record_object(&mut self, target: &Target, act: &KubeAct, prior: &Prior, sure: Sure, step: &str) {
-        let object = match act {
-            KubeAct::Apply { manifest, .. } => match ObjectRef::of(manifest) {
+    pub(super) fn record_object(
+        &mut self,
+        target: &Target,
+        op: &KubeWrite,
+        prior: &Prior,
+        sure: Certainty,
+        step: &str,
+    ) {
+        let object = match op {
+            KubeWrite::Apply { manifest, .. } => match ObjectRef::of(manifest) {
                 Ok(object) => object,
                 Err(_) => return,
             },
-            KubeAct::Patch { object, .. } | KubeAct::Delete { object, .. } | KubeAct::Scale { object, .. } => {
+            KubeWrite::Patch { object, .. } | KubeWrite::Delete { object, .. } | KubeWrite::Scale { object, .. } => {
                 object.clone()
             }
-            KubeAct::Evict { pod, .. } => pod.clone(),
-            KubeAct::Exec { pod, .. } | KubeAct::CopyIn { pod, .. } | KubeAct::PutBack { pod, .. } => {
+            KubeWrite::Evict { pod, .. } => pod.clone(),
+            KubeWrite::Exec { pod, .. } | KubeWrite::CopyIn { pod, .. } | KubeWrite::PutBack { pod, .. } => {
                 self.soil(Facet::part(target, "objects"), step);
                 return self.alter(Facet::pod(target, pod), step);
             }
         };
         self.soil(Facet::object(target, &object), step);
-        let (value, is_whole) = match (act, prior, sure) {
-            (_, _, Sure::Perhaps) => return self.alter(Facet::object(target, &object), step),
-            (KubeAct::Delete { .. } | KubeAct::Evict { .. }, ..) => (None, true),
-            (KubeAct::Apply { manifest, .. }, _, Sure::UnlessSo) => (Some(manifest.clone()), false),
-            (_, _, Sure::UnlessSo) => return self.alter(Facet::object(target, &object), step),
-            (KubeAct::Apply { .. }, Prior::Object { live: Some(_), would: Some(would) }, _) => {
+        let (value, is_whole) = match (op, prior, sure) {
+            (_, _, Certainty::Perhaps) => return self.alter(Facet::object(target, &object), step),
+            (KubeWrite::Delete { .. } | KubeWrite::Evict { .. }, ..) => (None, true),
+            (KubeWrite::Apply { manifest, .. }, _, Certainty::UnlessSo) => (Some(manifest.clone()), false),
+            (_, _, Certainty::UnlessSo) => return self.alter(Facet::object(target, &object), step),
+            (KubeWrite::Apply { .. }, Prior::Object { live: Some(_), would: Some(would) }, _) => {
                 (Some(would.clone()), true)
             }
-            (KubeAct::Apply { .. }, Prior::Object { live: None, would: Some(would) }, _) => {
+            (KubeWrite::Apply { .. }, Prior::Object { live: None, would: Some(would) }, _) => {
                 (Some(planned_object(would)), true)
             }
-            (KubeAct::Apply { manifest, .. }, ..) => (Some(planned_object(manifest)), true),
+            (KubeWrite::Apply { manifest, .. }, ..) => (Some(planned_object(manifest)), true),
             (_, Prior::Object { would, .. }, _) => (would.clone(), true),
             _ => return,
         };

@@ -3,8 +3,8 @@ use serde_json::Value;
 use super::*;
 use crate::bytes::Bytes;
 use crate::call::{
-    Attributes, Command, Effect, FileKind, FileWant, FilesAct, FilesLook, KubeAct, ObjectRef, ResourceKind, SshAct,
-    SshLook, Stat, Text, Undo,
+    Attributes, Command, Effect, FileKind, FileWant, FilesRead, FilesWrite, KubeWrite, ObjectRef, ResourceKind,
+    SshRead, SshWrite, Stat, Text, Undo,
 };
 
 fn machine() -> Target {
@@ -12,7 +12,7 @@ fn machine() -> Target {
 }
 
 fn file(path: &str, want: FileWant) -> Change {
-    Change { act: Act::Files(FilesAct { path: path.into(), want }), effect: Effect::default() }
+    Change { op: WriteOp::Files(FilesWrite { path: path.into(), want }), effect: Effect::default() }
 }
 
 fn text_file(path: &str, text: &str) -> Change {
@@ -22,21 +22,21 @@ fn text_file(path: &str, text: &str) -> Change {
 
 /// Plans a change of a file as a broker does. `world`: what lies there today.
 fn plan_over(overlay: &mut Overlay, step: &str, change: &Change, world: FilePrior) -> Option<Prior> {
-    let prior = overlay.prior(&machine(), &change.act, plain_sha256).unwrap_or_else(|| {
-        let Prior::File(wanted) = unseen(&change.act, plain_sha256) else { panic!("a change of a file") };
+    let prior = overlay.prior(&machine(), &change.op, plain_sha256).unwrap_or_else(|| {
+        let Prior::File(wanted) = unseen(&change.op, plain_sha256) else { panic!("a change of a file") };
         let world = Prior::File(FilePrior { wanted_sha256: wanted.wanted_sha256, ..world });
-        overlay.beside(&machine(), &change.act, world)
+        overlay.beside(&machine(), &change.op, world)
     });
     match prior {
         Ok(prior) => {
             if crate::delta::delta(change, &prior).is_some() {
-                overlay.record(step, &machine(), change, &prior, Sure::Certain);
+                overlay.record(step, &machine(), change, &prior, Certainty::Certain);
             }
             Some(prior)
         }
         Err(CallError::Unknown(_)) => {
-            let prior = unseen(&change.act, plain_sha256);
-            overlay.record(step, &machine(), change, &prior, Sure::UnlessSo);
+            let prior = unseen(&change.op, plain_sha256);
+            overlay.record(step, &machine(), change, &prior, Certainty::UnlessSo);
             None
         }
         Err(error) => panic!("{error}"),
@@ -48,12 +48,12 @@ fn plan(overlay: &mut Overlay, step: &str, change: &Change) {
 }
 
 fn run(overlay: &mut Overlay, step: &str, change: &Change) {
-    overlay.record(step, &machine(), change, &Prior::None, Sure::Certain);
+    overlay.record(step, &machine(), change, &Prior::None, Certainty::Certain);
 }
 
 /// What a plan says of a change: none, where that cannot be known.
 fn differs(overlay: &Overlay, change: &Change) -> Option<bool> {
-    match overlay.prior(&machine(), &change.act, plain_sha256).expect("decided by the overlay") {
+    match overlay.prior(&machine(), &change.op, plain_sha256).expect("decided by the overlay") {
         Ok(prior) => Some(crate::delta::delta(change, &prior).is_some()),
         Err(CallError::Unknown(_)) => None,
         Err(error) => panic!("{error}"),
@@ -62,7 +62,7 @@ fn differs(overlay: &Overlay, change: &Change) -> Option<bool> {
 
 fn command(alters: &[&str]) -> Change {
     Change {
-        act: Act::Ssh(SshAct::Run {
+        op: WriteOp::Ssh(SshWrite::Run {
             pipeline: vec![Command { argv: vec!["make".into()], ..Command::default() }],
             done_when: None,
             undo: Undo::Harmless,
@@ -71,34 +71,34 @@ fn command(alters: &[&str]) -> Change {
     }
 }
 
-fn stat(path: &str) -> Look {
-    Look::Files(FilesLook::Stat { path: path.into() })
+fn stat(path: &str) -> ReadOp {
+    ReadOp::Files(FilesRead::Stat { path: path.into() })
 }
 
-fn observe(reads: &[&str]) -> Look {
+fn observe(reads: &[&str]) -> ReadOp {
     let reads = reads.iter().map(|&r| r.to_owned()).collect();
-    Look::Ssh(SshLook::Observe { commands: vec![Command { argv: vec!["ls".into()], reads, ..Command::default() }] })
+    ReadOp::Ssh(SshRead::Observe { commands: vec![Command { argv: vec!["ls".into()], reads, ..Command::default() }] })
 }
 
-fn source(path: &str) -> Look {
-    Look::Files(FilesLook::Source { path: path.into() })
+fn source(path: &str) -> ReadOp {
+    ReadOp::Files(FilesRead::Source { path: path.into() })
 }
 
-fn is_unknown(seen: &Seen) -> bool {
-    matches!(seen, Seen::Answer(Err(CallError::Unknown(_))))
+fn is_unknown(seen: &OverlayRead) -> bool {
+    matches!(seen, OverlayRead::Answer(Err(CallError::Unknown(_))))
 }
 
 #[test]
 fn a_planned_file_is_seen_by_later_looks() {
     let mut overlay = Overlay::default();
     plan(&mut overlay, "conf", &text_file("/etc/x", "a\n"));
-    let read = Look::Files(FilesLook::Read { path: "/etc/x".into(), limit: 100 });
-    assert_eq!(overlay.look(&machine(), &read), Seen::Answer(Ok(Answer::Bytes(Bytes::from("a\n")))));
-    assert_eq!(overlay.look(&machine(), &stat("/etc/y")), Seen::Through);
-    assert_eq!(overlay.look(&Target::Controller, &stat("/etc/x")), Seen::Through);
+    let read = ReadOp::Files(FilesRead::Read { path: "/etc/x".into(), limit: 100 });
+    assert_eq!(overlay.read(&machine(), &read), OverlayRead::Answer(Ok(Answer::Bytes(Bytes::from("a\n")))));
+    assert_eq!(overlay.read(&machine(), &stat("/etc/y")), OverlayRead::Through);
+    assert_eq!(overlay.read(&Target::Controller, &stat("/etc/x")), OverlayRead::Through);
 
     let again = text_file("/etc/x", "a\n");
-    let prior = overlay.prior(&machine(), &again.act, plain_sha256).expect("decided").expect("known");
+    let prior = overlay.prior(&machine(), &again.op, plain_sha256).expect("decided").expect("known");
     assert_eq!(crate::delta::delta(&again, &prior), None, "planning the same again finds nothing to do");
 }
 
@@ -106,7 +106,7 @@ fn a_planned_file_is_seen_by_later_looks() {
 fn a_planned_file_gets_another_mode_and_keeps_its_content() {
     let mut overlay = Overlay::default();
     plan(&mut overlay, "conf", &text_file("/etc/x", "a\n"));
-    let Seen::Answer(Ok(Answer::Source(found))) = overlay.look(&machine(), &source("/etc/x")) else {
+    let OverlayRead::Answer(Ok(Answer::Source(found))) = overlay.read(&machine(), &source("/etc/x")) else {
         panic!("what is planned whole can be copied")
     };
     assert_eq!((found.size, found.sha256.clone()), (2, sha256(b"a\n")));
@@ -115,8 +115,8 @@ fn a_planned_file_gets_another_mode_and_keeps_its_content() {
     assert_eq!(differs(&overlay, &private), Some(true));
     plan(&mut overlay, "mode", &private);
     assert_eq!(differs(&overlay, &private), Some(false));
-    let read = Look::Files(FilesLook::Read { path: "/etc/x".into(), limit: 100 });
-    assert_eq!(overlay.look(&machine(), &read), Seen::Answer(Ok(Answer::Bytes(Bytes::from("a\n")))));
+    let read = ReadOp::Files(FilesRead::Read { path: "/etc/x".into(), limit: 100 });
+    assert_eq!(overlay.read(&machine(), &read), OverlayRead::Answer(Ok(Answer::Bytes(Bytes::from("a\n")))));
 }
 
 #[test]
@@ -125,8 +125,8 @@ fn secrets_that_are_written_back_are_no_change() {
     let conf = text_file("/etc/x", "password = \u{27E6}secret:pw\u{27E7}\n");
     // Who plans it knows the value, and who edits it does not.
     let prior = Prior::File(FilePrior { wanted_sha256: Some("with the value".into()), ..FilePrior::default() });
-    overlay.record("conf", &machine(), &conf, &prior, Sure::Certain);
-    assert!(is_unknown(&overlay.look(&machine(), &source("/etc/x"))), "how long it is, only the value tells");
+    overlay.record("conf", &machine(), &conf, &prior, Certainty::Certain);
+    assert!(is_unknown(&overlay.read(&machine(), &source("/etc/x"))), "how long it is, only the value tells");
     assert_eq!(differs(&overlay, &conf), Some(false));
     assert_eq!(differs(&overlay, &text_file("/etc/x", "password = \u{27E6}secret:pw\u{27E7}\nx\n")), Some(true));
 }
@@ -136,28 +136,28 @@ fn below_a_planned_directory_is_only_what_was_planned() {
     let mut overlay = Overlay::default();
     plan(&mut overlay, "dir", &file("/srv/a", FileWant::Directory { attributes: Attributes::default() }));
     plan(&mut overlay, "conf", &text_file("/srv/a/x", "1"));
-    assert_eq!(overlay.look(&machine(), &stat("/srv/a/other")), Seen::Answer(Ok(Answer::Stat(None))));
-    let list = Look::Files(FilesLook::List { path: "/srv/a".into() });
-    match overlay.look(&machine(), &list) {
-        Seen::Answer(Ok(Answer::Entries(entries))) => assert_eq!(entries[0].name, "x"),
+    assert_eq!(overlay.read(&machine(), &stat("/srv/a/other")), OverlayRead::Answer(Ok(Answer::Stat(None))));
+    let list = ReadOp::Files(FilesRead::List { path: "/srv/a".into() });
+    match overlay.read(&machine(), &list) {
+        OverlayRead::Answer(Ok(Answer::Entries(entries))) => assert_eq!(entries[0].name, "x"),
         other => panic!("{other:?}"),
     }
     plan(&mut overlay, "gone", &file("/srv/a", FileWant::Absent));
-    assert_eq!(overlay.look(&machine(), &stat("/srv/a/x")), Seen::Answer(Ok(Answer::Stat(None))));
+    assert_eq!(overlay.read(&machine(), &stat("/srv/a/x")), OverlayRead::Answer(Ok(Answer::Stat(None))));
 }
 
 #[test]
 fn a_planned_command_makes_unknown_what_it_alters() {
     let mut overlay = Overlay::default();
     run(&mut overlay, "build", &command(&["path:/opt/app", "service:app"]));
-    assert!(is_unknown(&overlay.look(&machine(), &stat("/opt/app/bin"))));
-    assert!(is_unknown(&overlay.look(&machine(), &observe(&["service:app"]))));
-    assert!(is_unknown(&overlay.look(&machine(), &observe(&[]))), "a command that may read anything");
-    assert_eq!(overlay.look(&machine(), &observe(&["version"])), Seen::Through);
-    assert_eq!(overlay.look(&machine(), &stat("/etc/x")), Seen::Through);
+    assert!(is_unknown(&overlay.read(&machine(), &stat("/opt/app/bin"))));
+    assert!(is_unknown(&overlay.read(&machine(), &observe(&["service:app"]))));
+    assert!(is_unknown(&overlay.read(&machine(), &observe(&[]))), "a command that may read anything");
+    assert_eq!(overlay.read(&machine(), &observe(&["version"])), OverlayRead::Through);
+    assert_eq!(overlay.read(&machine(), &stat("/etc/x")), OverlayRead::Through);
 
     run(&mut overlay, "all", &command(&[]));
-    assert!(is_unknown(&overlay.look(&machine(), &stat("/etc/x"))));
+    assert!(is_unknown(&overlay.read(&machine(), &stat("/etc/x"))));
     assert!(overlay.is_untouched(&Target::Controller));
 }
 
@@ -173,7 +173,7 @@ fn the_latest_that_touches_a_path_decides() {
     run(&mut overlay, "edit", &command(&["path:/etc"]));
     assert_eq!(differs(&overlay, &write), None, "a later command may have rewritten it");
     plan_over(&mut overlay, "gone", &file("/etc/x", FileWant::Absent), FilePrior::default());
-    assert_eq!(overlay.look(&machine(), &stat("/etc/x")), Seen::Answer(Ok(Answer::Stat(None))));
+    assert_eq!(overlay.read(&machine(), &stat("/etc/x")), OverlayRead::Answer(Ok(Answer::Stat(None))));
 }
 
 fn test(words: &[&str]) -> Command {
@@ -184,7 +184,7 @@ fn test(words: &[&str]) -> Command {
 /// A command that is done where another one says so.
 fn guarded(done_when: Command, alters: &[&str]) -> Change {
     let mut change = command(alters);
-    if let Act::Ssh(SshAct::Run { done_when: guard, .. }) = &mut change.act {
+    if let WriteOp::Ssh(SshWrite::Run { done_when: guard, .. }) = &mut change.op {
         *guard = Some(Box::new(done_when));
     }
     change
@@ -194,7 +194,7 @@ fn guarded(done_when: Command, alters: &[&str]) -> Change {
 fn a_guard_sees_what_is_planned() {
     let mut overlay = Overlay::default();
     let creates = guarded(test(&["-e", "/srv/x"]), &["path:/srv/x"]);
-    assert_eq!(overlay.prior(&machine(), &creates.act, plain_sha256), None, "the machine knows");
+    assert_eq!(overlay.prior(&machine(), &creates.op, plain_sha256), None, "the machine knows");
     let there = FilePrior {
         stat: Some(Stat {
             kind: FileKind::File,
@@ -210,8 +210,8 @@ fn a_guard_sees_what_is_planned() {
     assert_eq!(differs(&overlay, &creates), Some(true), "what is removed is made again");
     run(&mut overlay, "make", &creates);
     assert_eq!(differs(&overlay, &creates), Some(false), "and is there from then on");
-    let look = Look::Ssh(SshLook::Observe { commands: vec![test(&["-e", "/srv/x"]), test(&["-e", "/etc/y"])] });
-    assert_eq!(overlay.look(&machine(), &look), Seen::Merge, "one of them the machine knows");
+    let read = ReadOp::Ssh(SshRead::Observe { commands: vec![test(&["-e", "/srv/x"]), test(&["-e", "/etc/y"])] });
+    assert_eq!(overlay.read(&machine(), &read), OverlayRead::Merge, "one of them the machine knows");
     assert_eq!(differs(&overlay, &text_file("/srv/x", "a")), None, "nobody knows what the command left there");
     run(&mut overlay, "clean", &command(&["path:/srv"]));
     assert_eq!(differs(&overlay, &creates), None);
@@ -239,7 +239,7 @@ fn what_shows_that_a_command_is_done_holds_after_it() {
     let mut overlay = Overlay::default();
     run(&mut overlay, "start", &start("web"));
     assert_eq!(differs(&overlay, &start("web")), Some(false));
-    assert_eq!(overlay.prior(&machine(), &start("db").act, plain_sha256), None);
+    assert_eq!(overlay.prior(&machine(), &start("db").op, plain_sha256), None);
     run(&mut overlay, "stop", &command(&["service:web"]));
     assert_eq!(differs(&overlay, &start("web")), None);
 }
@@ -263,8 +263,8 @@ fn directories_above_a_path_are_those_of_the_plan() {
     let missing = FilePrior { missing_parents: 2, ..FilePrior::default() };
     let refused = |overlay: &Overlay, change: &Change| {
         let prior = overlay
-            .prior(&machine(), &change.act, plain_sha256)
-            .unwrap_or_else(|| overlay.beside(&machine(), &change.act, Prior::File(missing.clone())));
+            .prior(&machine(), &change.op, plain_sha256)
+            .unwrap_or_else(|| overlay.beside(&machine(), &change.op, Prior::File(missing.clone())));
         prior.map(|prior| crate::delta::refusal(&machine(), change, &prior).is_some())
     };
     let mut overlay = Overlay::default();
@@ -288,26 +288,26 @@ fn a_user_whom_nobody_knows_may_come_with_a_planned_command() {
     let prior = Prior::File(FilePrior { strangers: vec!["user `app`".into()], ..FilePrior::default() });
     let mut overlay = Overlay::default();
     run(&mut overlay, "conf", &command(&["path:/srv/b"]));
-    assert_eq!(overlay.beside(&machine(), &change.act, prior.clone()), Ok(prior.clone()));
+    assert_eq!(overlay.beside(&machine(), &change.op, prior.clone()), Ok(prior.clone()));
     assert!(crate::delta::refusal(&machine(), &change, &prior).is_some());
     run(&mut overlay, "adduser", &command(&["path:/etc/passwd"]));
-    assert!(matches!(overlay.beside(&machine(), &change.act, prior), Err(CallError::Unknown(_))));
+    assert!(matches!(overlay.beside(&machine(), &change.op, prior), Err(CallError::Unknown(_))));
 }
 
 #[test]
 fn below_a_planned_link_nobody_has_looked() {
     let mut overlay = Overlay::default();
     plan(&mut overlay, "now", &file("/srv/now", FileWant::Link { target: "v2".into() }));
-    assert!(is_unknown(&overlay.look(&machine(), &stat("/srv/now/conf"))));
-    assert!(is_unknown(&overlay.look(&machine(), &observe(&["path:/srv/now"]))));
+    assert!(is_unknown(&overlay.read(&machine(), &stat("/srv/now/conf"))));
+    assert!(is_unknown(&overlay.read(&machine(), &observe(&["path:/srv/now"]))));
 }
 
 #[test]
 fn commands_that_read_planned_files_are_unknown() {
     let mut overlay = Overlay::default();
     plan(&mut overlay, "conf", &text_file("/etc/x", "a"));
-    assert!(is_unknown(&overlay.look(&machine(), &observe(&["path:/etc"]))));
-    assert_eq!(overlay.look(&machine(), &observe(&["path:/var"])), Seen::Through);
+    assert!(is_unknown(&overlay.read(&machine(), &observe(&["path:/etc"]))));
+    assert_eq!(overlay.read(&machine(), &observe(&["path:/var"])), OverlayRead::Through);
 }
 
 #[test]
@@ -315,31 +315,31 @@ fn objects_in_a_planned_namespace_need_no_api_server() {
     let cluster = Target::Cluster("home".into());
     let namespace = serde_json::json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "web"}});
     let apply = |manifest: Value| Change {
-        act: Act::Kube(KubeAct::Apply { manifest, force: false }),
+        op: WriteOp::Kube(KubeWrite::Apply { manifest, force: false }),
         effect: Effect::default(),
     };
     let mut overlay = Overlay::default();
     let change = apply(namespace.clone());
-    assert_eq!(overlay.prior(&cluster, &change.act, plain_sha256), None);
+    assert_eq!(overlay.prior(&cluster, &change.op, plain_sha256), None);
     let prior = Prior::Object { live: None, would: Some(namespace) };
-    overlay.record("ns", &cluster, &change, &prior, Sure::Certain);
+    overlay.record("ns", &cluster, &change, &prior, Certainty::Certain);
 
     let map = serde_json::json!({"apiVersion": "v1", "kind": "ConfigMap",
         "metadata": {"name": "c", "namespace": "web"}, "data": {"a": "1"}});
     let change = apply(map);
-    let prior = overlay.prior(&cluster, &change.act, plain_sha256).expect("decided").expect("known");
+    let prior = overlay.prior(&cluster, &change.op, plain_sha256).expect("decided").expect("known");
     assert!(matches!(prior, Prior::Object { live: None, would: Some(_) }));
-    overlay.record("map", &cluster, &change, &prior, Sure::Certain);
+    overlay.record("map", &cluster, &change, &prior, Certainty::Certain);
 
-    let get = Look::Kube(KubeLook::Get {
+    let get = ReadOp::Kube(KubeRead::Get {
         object: ObjectRef {
             kind: ResourceKind { group: String::new(), version: "v1".into(), kind: "ConfigMap".into() },
             namespace: Some("web".into()),
             name: "c".into(),
         },
     });
-    match overlay.look(&cluster, &get) {
-        Seen::Answer(Ok(Answer::Object(Some(object)))) => assert_eq!(object["data"]["a"], "1"),
+    match overlay.read(&cluster, &get) {
+        OverlayRead::Answer(Ok(Answer::Object(Some(object)))) => assert_eq!(object["data"]["a"], "1"),
         other => panic!("{other:?}"),
     }
 }
@@ -350,13 +350,13 @@ fn an_object_of_an_unseen_cluster_is_known_as_far_as_it_was_applied() {
     let map = |data: &str| {
         let manifest = serde_json::json!({"apiVersion": "v1", "kind": "ConfigMap",
             "metadata": {"name": "c", "namespace": "web"}, "data": {"a": data}});
-        Change { act: Act::Kube(KubeAct::Apply { manifest, force: false }), effect: Effect::default() }
+        Change { op: WriteOp::Kube(KubeWrite::Apply { manifest, force: false }), effect: Effect::default() }
     };
     let mut overlay = Overlay::default();
     overlay.cover(&cluster, "install");
-    let prior = |overlay: &Overlay, change: &Change| overlay.prior(&cluster, &change.act, plain_sha256);
+    let prior = |overlay: &Overlay, change: &Change| overlay.prior(&cluster, &change.op, plain_sha256);
     assert!(matches!(prior(&overlay, &map("1")), Some(Err(CallError::Unknown(_)))));
-    overlay.record("map", &cluster, &map("1"), &Prior::None, Sure::UnlessSo);
+    overlay.record("map", &cluster, &map("1"), &Prior::None, Certainty::UnlessSo);
     let again = prior(&overlay, &map("1")).expect("decided").expect("known");
     assert_eq!(crate::delta::delta(&map("1"), &again), None);
     assert!(matches!(prior(&overlay, &map("2")), Some(Err(CallError::Unknown(_)))), "what else is in it, nobody knows");

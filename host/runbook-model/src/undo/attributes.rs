@@ -1,6 +1,6 @@
 //! Tells whether somebody has set the owner, group or mode of a file since the run.
 
-use crate::call::{Attributes, Command, FileKind, FilePrior, FileWant, FilesAct, Stat};
+use crate::call::{Attributes, Command, FileKind, FilePrior, FileWant, FilesWrite, Stat};
 
 /// The mode of a new file if its change names none.
 const DEFAULT_MODE: u32 = 0o644;
@@ -9,8 +9,8 @@ const DEFAULT_MODE: u32 = 0o644;
 const CREATOR: &str = r#"echo "$(id -un) $(id -u)"; echo "$(id -gn) $(id -g) $(stat -c '%G %g' "$1")""#;
 
 /// The attributes that a change has left, as far as they are known. None if its undo can't take any back.
-pub fn left(act: &FilesAct, prior: &FilePrior) -> Option<Attributes> {
-    let (wanted, kind) = match &act.want {
+pub fn left(op: &FilesWrite, prior: &FilePrior) -> Option<Attributes> {
+    let (wanted, kind) = match &op.want {
         FileWant::File { attributes, .. } => (attributes, FileKind::File),
         // A new directory is only removed if it's empty.
         FileWant::Directory { attributes } if prior.stat.is_some() => (attributes, FileKind::Directory),

@@ -7,7 +7,7 @@ const NOTE: &str = "note: ";
 
 /// Digests of the state before and after a change.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct States {
+pub struct StateDigests {
     /// The state that an undo has to bring back.
     pub before: Option<String>,
     /// The state that the change left. None if it wasn't read right after the change: a later reading may include somebody else's work.
@@ -16,7 +16,7 @@ pub struct States {
 
 /// The state of a target, compared with the states around a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Since {
+pub enum StateComparison {
     /// It's as the change left it.
     AsLeft,
     /// It's as before the change.
@@ -27,7 +27,7 @@ pub enum Since {
     Unknown,
 }
 
-impl States {
+impl StateDigests {
     /// Takes a reading in. A reading before a change starts over, since the change may be sent again under the same number.
     pub fn record(&mut self, after: bool, digest: String) {
         match after {
@@ -37,12 +37,12 @@ impl States {
     }
 
     /// Compares the state of now with them.
-    pub fn since(&self, now: &str) -> Since {
+    pub fn since(&self, now: &str) -> StateComparison {
         match self.after.as_deref() {
-            Some(after) if after == now => Since::AsLeft,
-            _ if self.is_back(now) => Since::Back,
-            Some(_) => Since::Changed,
-            None => Since::Unknown,
+            Some(after) if after == now => StateComparison::AsLeft,
+            _ if self.is_back(now) => StateComparison::Back,
+            Some(_) => StateComparison::Changed,
+            None => StateComparison::Unknown,
         }
     }
 
@@ -59,14 +59,14 @@ impl States {
 
 /// The answer to a read of the state.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Reading {
+pub struct StateReading {
     /// Exit code or HTTP status, and the output. They may be private: only a keyed hash of them is kept.
     pub bytes: Vec<u8>,
     /// False if the program is missing or can't be executed.
     pub has_run: bool,
 }
 
-impl Reading {
+impl StateReading {
     /// Takes the state from an answer.
     ///
     /// # Errors

@@ -15,8 +15,8 @@ fn file(content: &str, mode: Option<u32>) -> FileWant {
 }
 
 fn take_back(want: FileWant, prior: FilePrior) -> Inverse {
-    let act = Act::Files(FilesAct { path: "/a/b/c".into(), want });
-    inverse(&Target::Controller, &Change { act, effect: Effect::default() }, &Prior::File(prior), &OK)
+    let op = WriteOp::Files(FilesWrite { path: "/a/b/c".into(), want });
+    inverse(&Target::Controller, &Change { op, effect: Effect::default() }, &Prior::File(prior), &OK)
 }
 
 fn wanted(content: &str) -> Option<String> {
@@ -30,14 +30,14 @@ fn what_was_made_where_nothing_was_goes_with_the_parents_that_were_made_for_it()
     else {
         panic!("files")
     };
-    assert_eq!(left, Left::Directory);
-    let paths: Vec<_> = acts.iter().map(|act| (act.path.as_str(), &act.want)).collect();
+    assert_eq!(left, ExpectedFile::Directory);
+    let paths: Vec<_> = acts.iter().map(|op| (op.path.as_str(), &op.want)).collect();
     assert_eq!(paths, [("/a/b/c", &FileWant::AbsentIfEmpty), ("/a/b", &FileWant::AbsentIfEmpty)]);
 
     let made = FilePrior { wanted_sha256: wanted("new"), ..FilePrior::default() };
     let Inverse::Files { acts, left } = take_back(file("new", Some(0o600)), made) else { panic!("files") };
     assert_eq!(acts[0].want, FileWant::Absent);
-    assert_eq!(left, Left::File { sha256: sha256(b"new"), mode: Some(0o600) });
+    assert_eq!(left, ExpectedFile::File { sha256: sha256(b"new"), mode: Some(0o600) });
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn links_directories_and_special_files() {
     let link = Stat { link_target: Some("/old".into()), ..stat(FileKind::Link, 0o777) };
     let prior = FilePrior { stat: Some(link), ..FilePrior::default() };
     let Inverse::Files { acts, left } = take_back(FileWant::Link { target: "/new".into() }, prior) else { panic!() };
-    assert_eq!((&acts[0].want, left), (&FileWant::Link { target: "/old".into() }, Left::Link("/new".into())));
+    assert_eq!((&acts[0].want, left), (&FileWant::Link { target: "/old".into() }, ExpectedFile::Link("/new".into())));
 
     let tree = |content| FilePrior { stat: Some(stat(FileKind::Directory, 0o755)), content, ..FilePrior::default() };
     let Inverse::Files { acts, .. } = take_back(FileWant::Absent, tree(Some(Bytes::from("tar")))) else { panic!() };
@@ -82,30 +82,32 @@ fn links_directories_and_special_files() {
 
 #[test]
 fn a_path_is_compared_with_what_was_left_there() {
-    let left = Left::File { sha256: sha256(b"new"), mode: Some(0o644) };
-    let undo = FilesAct { path: "/x".into(), want: file("old", Some(0o644)) };
+    let left = ExpectedFile::File { sha256: sha256(b"new"), mode: Some(0o644) };
+    let undo = FilesWrite { path: "/x".into(), want: file("old", Some(0o644)) };
     let now = |content: &str, mode| FilePrior {
         stat: Some(stat(FileKind::File, mode)),
         sha256: wanted(content),
         wanted_sha256: wanted("old"),
         ..FilePrior::default()
     };
-    assert_eq!(compare(&left, &undo, &now("new", 0o644)), Now::AsLeft);
-    assert_eq!(compare(&left, &undo, &now("old", 0o644)), Now::Back);
+    assert_eq!(compare(&left, &undo, &now("new", 0o644)), FileStatus::AsLeft);
+    assert_eq!(compare(&left, &undo, &now("old", 0o644)), FileStatus::Back);
     for other in [now("mine", 0o644), now("new", 0o600), FilePrior::default()] {
-        assert!(matches!(compare(&left, &undo, &other), Now::Other(text) if text.contains("/x is not as it was left")));
+        assert!(
+            matches!(compare(&left, &undo, &other), FileStatus::Other(text) if text.contains("/x is not as it was left"))
+        );
     }
 }
 
 fn run(undo: Undo, done_when: Option<&str>, response: &Response) -> Inverse {
     let command = |argv: &str| Command { argv: argv.split(' ').map(str::to_owned).collect(), ..Command::default() };
-    let act = Act::Ssh(SshAct::Run {
+    let op = WriteOp::Ssh(SshWrite::Run {
         pipeline: vec![command("zpool create tank")],
         done_when: done_when.map(|argv| Box::new(command(argv))),
         undo,
     });
     let effect = Effect { summary: "make the pool".into(), ..Effect::default() };
-    inverse(&Target::Machine("n".into()), &Change { act, effect }, &Prior::None, response)
+    inverse(&Target::Machine("n".into()), &Change { op, effect }, &Prior::None, response)
 }
 
 fn ended(code: i32) -> Response {
@@ -125,7 +127,7 @@ fn commands_are_taken_back_as_they_said() {
         command: Box::new(Command { argv: vec!["zpool".into(), "destroy".into()], ..Command::default() }),
         only_if: None,
     };
-    let Inverse::Command { act: SshAct::Run { pipeline, undo, .. }, unless_undone: None, .. } =
+    let Inverse::Command { op: SshWrite::Run { pipeline, undo, .. }, unless_undone: None, .. } =
         run(destroy(), Some("test -d /tank"), &ended(0))
     else {
         panic!("a command")
@@ -154,13 +156,13 @@ fn a_request_takes_another_one_back() {
     };
     let answered = |status| {
         let undo = Undo::Request(Box::new(request("DELETE")));
-        let act = Act::Ssh(SshAct::Http { request: request("PUT"), undo });
+        let op = WriteOp::Ssh(SshWrite::Http { request: request("PUT"), undo });
         let response = Output::of_http(HttpResponse { status, headers: Vec::new(), body: Bytes::default() });
         let response = Ok(Answer::Outcome(Outcome::Done(response)));
-        inverse(&Target::Machine("n".into()), &Change { act, effect: Effect::default() }, &Prior::None, &response)
+        inverse(&Target::Machine("n".into()), &Change { op, effect: Effect::default() }, &Prior::None, &response)
     };
     for status in [201, 500] {
-        let Inverse::Command { act: SshAct::Http { request: back, undo }, .. } = answered(status) else {
+        let Inverse::Command { op: SshWrite::Http { request: back, undo }, .. } = answered(status) else {
             panic!("a request")
         };
         assert_eq!((back, undo), (request("DELETE"), Undo::Request(Box::new(request("PUT")))));

@@ -41,14 +41,14 @@ fn recorded(live: Option<&Value>, would: Option<&Value>) -> Prior {
     Prior::Object { live: live.cloned(), would: would.cloned() }
 }
 
-fn apply(fields: &Value) -> KubeAct {
+fn apply(fields: &Value) -> KubeWrite {
     let mut manifest = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c", "namespace": "d"}});
     merge(&mut manifest, fields);
-    KubeAct::Apply { manifest, force: false }
+    KubeWrite::Apply { manifest, force: false }
 }
 
-fn delete(kind: &ObjectRef) -> KubeAct {
-    KubeAct::Delete { object: kind.clone(), options: DeleteOptions::default() }
+fn delete(kind: &ObjectRef) -> KubeWrite {
+    KubeWrite::Delete { object: kind.clone(), options: DeleteOptions::default() }
 }
 
 /// Takes a change of `before` to `left` back where there is `now` by this time; gives the patch.
@@ -57,7 +57,7 @@ fn patch(before: &Value, left: &Value, now: &Value) -> Result<Option<Value>, Con
     let acts = take_back(&apply(&json!({})), &prior, Some(&map("u", "9", now)))?;
     Ok(match &acts[..] {
         [] => None,
-        [KubeAct::Patch { patch_type: PatchType::Merge, patch, subresource: None, .. }] => Some(patch.clone()),
+        [KubeWrite::Patch { patch_type: PatchType::Merge, patch, subresource: None, .. }] => Some(patch.clone()),
         other => panic!("{other:?}"),
     })
 }
@@ -163,7 +163,7 @@ fn what_was_made_is_deleted_as_long_as_it_is_ours() {
     let now = map("u", "4", &json!({"data": {"a": "1", "theirs": "x"}, "spec": {"port": 30002}}));
     let prior = recorded(None, Some(&would));
     let options = DeleteOptions { uid: Some("u".into()), ..DeleteOptions::default() };
-    let gone = KubeAct::Delete { object: object("", "ConfigMap"), options };
+    let gone = KubeWrite::Delete { object: object("", "ConfigMap"), options };
     assert_eq!(take_back(&apply(&wanted), &prior, Some(&now)), Ok(vec![gone]));
     assert_eq!(take_back(&apply(&wanted), &prior, None), Ok(vec![]));
     let mut leaving = now.clone();
@@ -182,7 +182,7 @@ fn what_was_deleted_is_made_again_without_what_the_server_keeps() {
     let manifest = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"a": "1"},
         "metadata": {"name": "c", "namespace": "d", "labels": {"l": "x"}}});
     let config_map = object("", "ConfigMap");
-    let again = vec![KubeAct::Apply { manifest, force: true }];
+    let again = vec![KubeWrite::Apply { manifest, force: true }];
     assert_eq!(take_back(&delete(&config_map), &prior, None), Ok(again));
     // It never went; somebody made the same again; it is on its way; another one is there.
     assert_eq!(take_back(&delete(&config_map), &prior, Some(&live)), Ok(vec![]));
@@ -203,13 +203,13 @@ fn what_others_make_again_and_what_is_lost_for_good() {
     let controller = json!({"metadata": {"ownerReferences": [{"kind": "ReplicaSet", "controller": true}]}});
     let pod = json!({"kind": "Pod", "metadata": {"ownerReferences": [{"kind": "Node"}]}, "spec": {"nodeName": "n1"}});
     let ended = json!({"kind": "Pod", "status": {"phase": "Succeeded"}});
-    let evict = KubeAct::Evict { pod: object("", "Pod"), timeout_ms: 1 };
+    let evict = KubeWrite::Evict { pod: object("", "Pod"), timeout_ms: 1 };
     let back = |fields: &Value| take_back(&evict, &recorded(Some(&map("u", "1", fields)), None), None);
     assert_eq!(back(&controller), Ok(vec![]));
     assert!(matches!(back(&ended), Err(Conflict::Irreversible(why)) if why.contains("had ended")));
     let Ok(acts) = back(&pod) else { panic!("made again") };
     assert!(
-        matches!(&acts[..], [KubeAct::Apply { manifest, force: true }] if manifest["spec"] == json!({})),
+        matches!(&acts[..], [KubeWrite::Apply { manifest, force: true }] if manifest["spec"] == json!({})),
         "{acts:?}"
     );
     for (group, kind) in [
@@ -228,9 +228,9 @@ fn what_others_make_again_and_what_is_lost_for_good() {
 fn a_number_of_replicas_is_set_back() {
     let of =
         |replicas: u32, version: &str| map("u", version, &json!({"spec": {"replicas": replicas, "paused": false}}));
-    let scale = KubeAct::Scale { object: object("apps", "Deployment"), replicas: 0 };
+    let scale = KubeWrite::Scale { object: object("apps", "Deployment"), replicas: 0 };
     let prior = recorded(Some(&of(3, "1")), Some(&of(0, "1")));
-    let back = KubeAct::Scale { object: object("apps", "Deployment"), replicas: 3 };
+    let back = KubeWrite::Scale { object: object("apps", "Deployment"), replicas: 3 };
     assert_eq!(take_back(&scale, &prior, Some(&of(0, "5"))), Ok(vec![back]));
     assert_eq!(take_back(&scale, &prior, Some(&of(3, "5"))), Ok(vec![]));
     let conflict = take_back(&scale, &prior, Some(&of(1, "5"))).unwrap_err();
@@ -240,7 +240,7 @@ fn a_number_of_replicas_is_set_back() {
 
 #[test]
 fn processes_say_themselves_what_undo_means() {
-    let exec = |undo: PodUndo| KubeAct::Exec {
+    let exec = |undo: PodUndo| KubeWrite::Exec {
         pod: object("", "Pod"),
         container: Some("main".into()),
         argv: vec!["freeze".into()],
@@ -250,7 +250,7 @@ fn processes_say_themselves_what_undo_means() {
     };
     let back = |undo| take_back(&exec(undo), &Prior::None, None);
     let Ok(acts) = back(PodUndo::Inverse(vec!["thaw".into()])) else { panic!("an inverse") };
-    assert!(matches!(&acts[..], [KubeAct::Exec { argv, container: Some(c), stdin, .. }]
+    assert!(matches!(&acts[..], [KubeWrite::Exec { argv, container: Some(c), stdin, .. }]
         if argv == &["thaw"] && c == "main" && stdin.0.is_empty()));
     assert_eq!(back(PodUndo::Harmless), Ok(vec![]));
     assert_eq!(back(PodUndo::Irreversible("gone".into())), Err(Conflict::Irreversible("gone".into())));
@@ -260,11 +260,11 @@ fn processes_say_themselves_what_undo_means() {
 #[test]
 fn files_of_pods_are_put_back() {
     let source = SourceRef { target: Target::Controller, path: "/x".into(), size: 3, sha256: sha256(b"new") };
-    let copy = KubeAct::CopyIn { pod: object("", "Pod"), container: None, source, path: "/data/f".into() };
+    let copy = KubeWrite::CopyIn { pod: object("", "Pod"), container: None, source, path: "/data/f".into() };
     let put_back = |before: Option<&str>| {
         let before = before.map(Into::into);
         let (pod, path, left) = (object("", "Pod"), "/data/f".into(), sha256(b"new"));
-        Ok(vec![KubeAct::PutBack { pod, container: None, path, before, left }])
+        Ok(vec![KubeWrite::PutBack { pod, container: None, path, before, left }])
     };
     let file = |content: &str, kept: bool| Prior::PodFile {
         sha256: Some(sha256(content.as_bytes())),
@@ -381,8 +381,8 @@ proptest! {
 fn a_pod_that_ran_has_to_run_again_before_anything_is_taken_back_in_it() {
     let pod = object("", "Pod");
     let ready = |status: &str| json!({"kind": "Pod", "status": {"conditions": [{"type": "Ready", "status": status}]}});
-    let awaited = |act: &KubeAct, live: &Value| awaited(act, &recorded(Some(live), None));
-    let Some(KubeLook::Wait { object: waited, condition: Condition::Status(kind, status), .. }) =
+    let awaited = |op: &KubeWrite, live: &Value| awaited(op, &recorded(Some(live), None));
+    let Some(KubeRead::Wait { object: waited, condition: Condition::Status(kind, status), .. }) =
         awaited(&delete(&pod), &ready("True"))
     else {
         panic!("it is not waited for");
@@ -392,7 +392,7 @@ fn a_pod_that_ran_has_to_run_again_before_anything_is_taken_back_in_it() {
     assert_eq!(awaited(&delete(&pod), &ready("False")), None);
     let mut controlled = ready("True");
     controlled["metadata"]["ownerReferences"] = json!([{"controller": true}]);
-    assert_eq!(awaited(&KubeAct::Evict { pod, timeout_ms: 1 }, &controlled), None);
+    assert_eq!(awaited(&KubeWrite::Evict { pod, timeout_ms: 1 }, &controlled), None);
     assert_eq!(awaited(&delete(&object("", "ConfigMap")), &map("u", "1", &json!({}))), None);
 }
 
@@ -402,7 +402,7 @@ fn a_volume_that_was_let_go_keeps_its_data() {
         json!({"kind": "PersistentVolume", "metadata": {"resourceVersion": "1"}, "status": {"phase": phase},
             "spec": {"persistentVolumeReclaimPolicy": policy}})
     };
-    let patch = KubeAct::Patch {
+    let patch = KubeWrite::Patch {
         object: object("", "PersistentVolume"),
         patch_type: PatchType::Merge,
         patch: json!({}),

@@ -1,14 +1,15 @@
 //! Calls in a few words, for people.
 
 use crate::call::{
-    Act, Call, FileWant, FilesLook, KubeAct, KubeLook, Look, Note, ObjectRef, Request, Selector, SshAct, SshLook,
+    Call, FileWant, FilesRead, KubeRead, KubeWrite, Note, ObjectRef, ReadOp, Request, Selector, SshRead, SshWrite,
+    WriteOp,
 };
 
 /// What is asked, and of which target, in one line.
 pub fn request(request: &Request) -> String {
     let Request { target, call } = request;
     match call {
-        Call::Look(_) | Call::Change(_) => format!("{} on {target}", self::call(call)),
+        Call::Read(_) | Call::Change(_) => format!("{} on {target}", self::call(call)),
         Call::Note(_) => self::call(call),
     }
 }
@@ -16,10 +17,10 @@ pub fn request(request: &Request) -> String {
 /// What is asked, in one line.
 pub fn call(call: &Call) -> String {
     match call {
-        Call::Look(Look::Ssh(look)) => ssh_look(look),
-        Call::Look(Look::Files(look)) => files_look(look),
-        Call::Look(Look::Kube(look)) => kube_look(look),
-        Call::Change(change) => act(&change.act),
+        Call::Read(ReadOp::Ssh(read)) => ssh_look(read),
+        Call::Read(ReadOp::Files(read)) => files_look(read),
+        Call::Read(ReadOp::Kube(read)) => kube_look(read),
+        Call::Change(change) => write(&change.op),
         Call::Note(note) => self::note(note),
     }
 }
@@ -28,90 +29,90 @@ fn argv(argv: &[String]) -> String {
     argv.join(" ")
 }
 
-fn ssh_look(look: &SshLook) -> String {
-    match look {
-        SshLook::Facts => "facts".to_owned(),
-        SshLook::Observe { commands } => {
+fn ssh_look(read: &SshRead) -> String {
+    match read {
+        SshRead::Facts => "facts".to_owned(),
+        SshRead::Observe { commands } => {
             let all: Vec<String> = commands.iter().map(|command| argv(&command.argv)).collect();
             all.join("; ")
         }
-        SshLook::Http { request } => format!("{} {}", request.method, request.url),
-        SshLook::Tcp { address, port, .. } => format!("connect to {address}:{port}"),
-        SshLook::Resolve { name, .. } => format!("resolve {name}"),
+        SshRead::Http { request } => format!("{} {}", request.method, request.url),
+        SshRead::Tcp { address, port, .. } => format!("connect to {address}:{port}"),
+        SshRead::Resolve { name, .. } => format!("resolve {name}"),
     }
 }
 
-fn files_look(look: &FilesLook) -> String {
-    let verb = match look {
-        FilesLook::Stat { .. } => "stat",
-        FilesLook::Read { .. } => "read",
-        FilesLook::List { .. } => "list",
-        FilesLook::Sha256 { .. } => "digest of",
-        FilesLook::Source { .. } => "open",
+fn files_look(read: &FilesRead) -> String {
+    let verb = match read {
+        FilesRead::Stat { .. } => "stat",
+        FilesRead::Read { .. } => "read",
+        FilesRead::List { .. } => "list",
+        FilesRead::Sha256 { .. } => "digest of",
+        FilesRead::Source { .. } => "open",
     };
-    format!("{verb} {}", look.path())
+    format!("{verb} {}", read.path())
 }
 
-fn kube_look(look: &KubeLook) -> String {
+fn kube_look(read: &KubeRead) -> String {
     let selected = |selector: &Selector| {
         let namespace = selector.namespace.as_deref().unwrap_or("all namespaces");
         let labels = selector.labels.as_deref().map(|labels| format!(" with {labels}")).unwrap_or_default();
         format!("{} of {namespace}{labels}", selector.kind.kind)
     };
-    match look {
-        KubeLook::Uid => "its uid".to_owned(),
-        KubeLook::Namespace { kind } => format!("the namespace for {} objects", kind.kind),
-        KubeLook::Check { manifest, .. } | KubeLook::CheckCreate { manifest } => {
+    match read {
+        KubeRead::Uid => "its uid".to_owned(),
+        KubeRead::Namespace { kind } => format!("the namespace for {} objects", kind.kind),
+        KubeRead::Check { manifest, .. } | KubeRead::CheckCreate { manifest } => {
             let object = ObjectRef::of(manifest).map_or_else(|_| "an object".to_owned(), |object| object.to_string());
             format!("check {object}")
         }
-        KubeLook::CheckDelete { object } => format!("check the deletion of {object}"),
-        KubeLook::Get { object } => format!("get {object}"),
-        KubeLook::List { selector } => format!("list {}", selected(selector)),
-        KubeLook::Logs { pod, .. } => format!("logs of {pod}"),
-        KubeLook::Wait { object, .. } => format!("wait for {object}"),
-        KubeLook::WaitNone { selector, .. } => format!("wait until there is no {}", selected(selector)),
-        KubeLook::Exec { pod, argv: command, .. } => format!("look in {pod}: {}", argv(command)),
-        KubeLook::CopyOut { pod, path, .. } => format!("copy {path} out of {pod}"),
+        KubeRead::CheckDelete { object } => format!("check the deletion of {object}"),
+        KubeRead::Get { object } => format!("get {object}"),
+        KubeRead::List { selector } => format!("list {}", selected(selector)),
+        KubeRead::Logs { pod, .. } => format!("logs of {pod}"),
+        KubeRead::Wait { object, .. } => format!("wait for {object}"),
+        KubeRead::WaitNone { selector, .. } => format!("wait until there is no {}", selected(selector)),
+        KubeRead::Exec { pod, argv: command, .. } => format!("look in {pod}: {}", argv(command)),
+        KubeRead::CopyOut { pod, path, .. } => format!("copy {path} out of {pod}"),
     }
 }
 
-fn act(act: &Act) -> String {
-    match act {
-        Act::Ssh(SshAct::Run { pipeline, .. }) => {
+fn write(op: &WriteOp) -> String {
+    match op {
+        WriteOp::Ssh(SshWrite::Run { pipeline, .. }) => {
             let all: Vec<String> = pipeline.iter().map(|command| argv(&command.argv)).collect();
             format!("run: {}", all.join(" | "))
         }
-        Act::Ssh(SshAct::Reboot { .. }) => "reboot".to_owned(),
-        Act::Ssh(SshAct::Confirm { commit, .. }) => format!("run, and confirm anew: {}", argv(&commit.argv)),
-        Act::Ssh(SshAct::Http { request, .. }) => format!("{} {}", request.method, request.url),
-        Act::Files(act) => {
-            let verb = match &act.want {
+        WriteOp::Ssh(SshWrite::Reboot { .. }) => "reboot".to_owned(),
+        WriteOp::Ssh(SshWrite::Confirm { commit, .. }) => format!("run, and confirm anew: {}", argv(&commit.argv)),
+        WriteOp::Ssh(SshWrite::Http { request, .. }) => format!("{} {}", request.method, request.url),
+        WriteOp::Files(op) => {
+            let verb = match &op.want {
                 FileWant::File { .. } => "write",
                 FileWant::Directory { .. } => "make the directory",
                 FileWant::Link { .. } => "link",
                 FileWant::Absent | FileWant::AbsentIfEmpty => "remove",
                 FileWant::Tree { .. } => "put back",
             };
-            format!("{verb} {}", act.path)
+            format!("{verb} {}", op.path)
         }
-        Act::Kube(act) => kube_act(act),
+        WriteOp::Kube(op) => kube_act(op),
     }
 }
 
-fn kube_act(act: &KubeAct) -> String {
-    match act {
-        KubeAct::Apply { manifest, .. } => match crate::call::ObjectRef::of(manifest) {
+fn kube_act(op: &KubeWrite) -> String {
+    match op {
+        KubeWrite::Apply { manifest, .. } => match crate::call::ObjectRef::of(manifest) {
             Ok(object) => format!("apply {object}"),
             Err(_) => "apply an object".to_owned(),
         },
-        KubeAct::Patch { object, .. } => format!("patch {object}"),
-        KubeAct::Delete { object, .. } => format!("delete {object}"),
-        KubeAct::Scale { object, replicas } => format!("scale {object} to {replicas}"),
-        KubeAct::Evict { pod, .. } => format!("evict {pod}"),
-        KubeAct::Exec { pod, argv: command, .. } => format!("run in {pod}: {}", argv(command)),
-        KubeAct::CopyIn { pod, path, .. } => format!("copy {path} into {pod}"),
-        KubeAct::PutBack { pod, path, .. } => format!("put back {path} in {pod}"),
+        KubeWrite::Patch { object, .. } => format!("patch {object}"),
+        KubeWrite::Delete { object, .. } => format!("delete {object}"),
+        KubeWrite::Scale { object, replicas } => format!("scale {object} to {replicas}"),
+        KubeWrite::Evict { pod, .. } => format!("evict {pod}"),
+        KubeWrite::Exec { pod, argv: command, .. } => format!("run in {pod}: {}", argv(command)),
+        KubeWrite::CopyIn { pod, path, .. } => format!("copy {path} into {pod}"),
+        KubeWrite::PutBack { pod, path, .. } => format!("put back {path} in {pod}"),
     }
 }
 

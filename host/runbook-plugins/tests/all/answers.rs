@@ -1,10 +1,10 @@
 //! What a plugin gives back: errors, outputs, post-conditions; and answers that make no sense.
 
-use runbook_engine::plugin::PluginError;
 use runbook_model::call::{Answer, CallError};
+use runbook_traits::plugin::PluginError;
 use serde_json::json;
 
-use crate::road::FakeRoad;
+use crate::broker::FakeRoad;
 use crate::support::{SOON, call, host, limits, misbehave};
 
 #[tokio::test]
@@ -23,18 +23,18 @@ async fn errors_pass_through_a_guest_unchanged() {
     for kind in kinds {
         let error = kind("because".to_owned());
         let given = error.clone();
-        let road = FakeRoad::with(move |_| Some(Err(given.clone()))).into_arc();
-        let converged = plugins.converge(call("fail", "", road.clone(), SOON)).await;
+        let broker = FakeRoad::with(move |_| Some(Err(given.clone()))).into_arc();
+        let converged = plugins.converge(call("fail", "", broker.clone(), SOON)).await;
         assert_eq!(converged, Err(PluginError::Call(error.clone())));
-        let verified = plugins.verify(call("fail", "", road, SOON)).await;
+        let verified = plugins.verify(call("fail", "", broker, SOON)).await;
         assert_eq!(verified, Err(PluginError::Call(error)));
     }
 }
 
 #[tokio::test]
 async fn an_answer_of_the_wrong_kind_is_said_to_be_our_fault() {
-    let road = FakeRoad::with(|_| Some(Ok(Answer::Flag(true)))).into_arc();
-    let error = host(limits()).plugins().converge(call("fail", "", road, SOON)).await.unwrap_err();
+    let broker = FakeRoad::with(|_| Some(Ok(Answer::Flag(true)))).into_arc();
+    let error = host(limits()).plugins().converge(call("fail", "", broker, SOON)).await.unwrap_err();
     assert!(
         matches!(&error, PluginError::Call(CallError::Failed(text)) if text.starts_with("internal error")),
         "{error}"
@@ -43,8 +43,8 @@ async fn an_answer_of_the_wrong_kind_is_said_to_be_our_fault() {
 
 #[tokio::test]
 async fn a_call_that_breaks_off_is_said_to_be_our_fault() {
-    let road = FakeRoad::with(|_| panic!("a defect of a backend")).into_arc();
-    let error = host(limits()).plugins().converge(call("fail", "", road, SOON)).await.unwrap_err();
+    let broker = FakeRoad::with(|_| panic!("a defect of a backend")).into_arc();
+    let error = host(limits()).plugins().converge(call("fail", "", broker, SOON)).await.unwrap_err();
     assert!(
         matches!(&error, PluginError::Call(CallError::Failed(text)) if text.starts_with("internal error")),
         "{error}"
@@ -79,12 +79,12 @@ async fn verify_says_what_is_wrong() {
 #[tokio::test]
 async fn unknown_plugins_and_actions_are_named() {
     let plugins = host(limits()).plugins();
-    let road = FakeRoad::new().into_arc();
-    let mut other = call("everything", "", road.clone(), SOON);
+    let broker = FakeRoad::new().into_arc();
+    let mut other = call("everything", "", broker.clone(), SOON);
     other.plugin = "nothing".to_owned();
     let error = plugins.converge(other).await.unwrap_err();
     assert!(error.to_string().contains("there is no plugin named `nothing`"), "{error}");
-    let error = plugins.verify(call("nothing", "", road, SOON)).await.unwrap_err();
+    let error = plugins.verify(call("nothing", "", broker, SOON)).await.unwrap_err();
     assert!(error.to_string().contains("`probe` has no action `nothing`"), "{error}");
 }
 

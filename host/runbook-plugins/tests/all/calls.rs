@@ -4,8 +4,8 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use runbook_engine::plugin::Road;
 use runbook_model::call::{Answer, CallError, Request, Response};
+use runbook_traits::plugin::Broker;
 use serde_json::Value;
 use tokio::net::{TcpListener, TcpStream};
 
@@ -22,7 +22,7 @@ enum Does {
 struct Odd(Does);
 
 #[async_trait]
-impl Road for Odd {
+impl Broker for Odd {
     async fn call(&self, _: Request) -> Response {
         match self.0 {
             Does::Connect => {

@@ -1,6 +1,6 @@
 //! What breaks a guest, and what is said of it.
 
-use runbook_engine::plugin::PluginError;
+use runbook_traits::plugin::PluginError;
 
 use crate::support::misbehave;
 

@@ -1,20 +1,20 @@
 //! Every function of the world: what arrives on the road, and what comes back to the guest.
 
 use runbook_model::call::{
-    Act, Attributes, Call, Change, Command, Condition, Content, DeleteOptions, Effect, FileWant, FilesAct, FilesLook,
-    HttpRequest, Input, KubeAct, KubeLook, Level, Login, Look, Note, ObjectRef, PatchType, PodUndo, Propagation,
-    Request, ResourceKind, Selector, SshAct, SshLook, Target, Text, TextPart, Timing, Undo, UndoCheck,
+    Attributes, Call, Change, Command, Condition, Content, DeleteOptions, Effect, FileWant, FilesRead, FilesWrite,
+    HttpRequest, Input, KubeRead, KubeWrite, Level, Login, Note, ObjectRef, PatchType, PodUndo, Propagation, ReadOp,
+    Request, ResourceKind, Selector, SshRead, SshWrite, Target, Text, TextPart, Timing, Undo, UndoCheck, WriteOp,
 };
 use serde_json::json;
 
-use crate::road::{FakeRoad, source};
+use crate::broker::{FakeRoad, source};
 use crate::support::{SOON, call, host, limits, results};
 
 #[tokio::test]
 async fn every_call_arrives_as_it_was_made() {
-    let road = FakeRoad::new().into_arc();
-    host(limits()).plugins().converge(call("everything", "", road.clone(), SOON)).await.unwrap();
-    let arrived = road.requests();
+    let broker = FakeRoad::new().into_arc();
+    host(limits()).plugins().converge(call("everything", "", broker.clone(), SOON)).await.unwrap();
+    let arrived = broker.requests();
     let expected = expected();
     for (i, (arrived, expected)) in arrived.iter().zip(&expected).enumerate() {
         assert_eq!(arrived, expected, "call {i}");
@@ -24,8 +24,8 @@ async fn every_call_arrives_as_it_was_made() {
 
 #[tokio::test]
 async fn every_answer_comes_back_as_it_was_given() {
-    let road = FakeRoad::new().into_arc();
-    let outputs = host(limits()).plugins().converge(call("everything", "", road, SOON)).await.unwrap();
+    let broker = FakeRoad::new().into_arc();
+    let outputs = host(limits()).plugins().converge(call("everything", "", broker, SOON)).await.unwrap();
     let results = results(&outputs);
     let expected = include_str!("everything.txt").lines().collect::<Vec<_>>();
     for (result, expected) in results.iter().zip(&expected) {
@@ -56,23 +56,23 @@ fn effect(summary: &str, timing: Timing) -> Effect {
     }
 }
 
-fn checked(mut request: Request, state: Look, overwrites: bool, aside: Option<&str>, loses: Option<&str>) -> Request {
+fn checked(mut request: Request, state: ReadOp, overwrites: bool, aside: Option<&str>, loses: Option<&str>) -> Request {
     let Call::Change(change) = &mut request.call else { panic!("only changes have an undo") };
     let check = UndoCheck { state, overwrites, aside: aside.map(command), loses: loses.map(str::to_owned) };
     change.effect.undo_check = Some(Box::new(check));
     request
 }
 
-fn files_look(look: FilesLook) -> Request {
-    Request { target: Target::Controller, call: Call::Look(Look::Files(look)) }
+fn files_look(read: FilesRead) -> Request {
+    Request { target: Target::Controller, call: Call::Read(ReadOp::Files(read)) }
 }
 
-fn change(target: Target, act: Act, effect: Effect) -> Request {
-    Request { target, call: Call::Change(Change { act, effect }) }
+fn change(target: Target, op: WriteOp, effect: Effect) -> Request {
+    Request { target, call: Call::Change(Change { op, effect }) }
 }
 
 fn ensure(path: &str, want: FileWant, summary: &str, timing: Timing) -> Request {
-    change(n2(), Act::Files(FilesAct { path: path.to_owned(), want }), effect(summary, timing))
+    change(n2(), WriteOp::Files(FilesWrite { path: path.to_owned(), want }), effect(summary, timing))
 }
 
 fn file(path: &str, content: Content, mode: Option<u32>, validate: &[&str], summary: &str, timing: Timing) -> Request {
@@ -103,21 +103,21 @@ fn full() -> Command {
     }
 }
 
-fn ssh_look(look: SshLook) -> Request {
-    Request { target: n2(), call: Call::Look(Look::Ssh(look)) }
+fn ssh_look(read: SshRead) -> Request {
+    Request { target: n2(), call: Call::Read(ReadOp::Ssh(read)) }
 }
 
 fn observe(commands: Vec<Command>) -> Request {
-    ssh_look(SshLook::Observe { commands })
+    ssh_look(SshRead::Observe { commands })
 }
 
-fn ssh_act(act: SshAct, summary: &str) -> Request {
-    change(n2(), Act::Ssh(act), effect(summary, Timing::Now))
+fn ssh_act(op: SshWrite, summary: &str) -> Request {
+    change(n2(), WriteOp::Ssh(op), effect(summary, Timing::Now))
 }
 
 fn run(pipeline: &[&str], done_when: Option<&str>, undo: Undo) -> Request {
     let pipeline = pipeline.iter().map(|program| command(program)).collect();
-    ssh_act(SshAct::Run { pipeline, done_when: done_when.map(command).map(Box::new), undo }, "write")
+    ssh_act(SshWrite::Run { pipeline, done_when: done_when.map(command).map(Box::new), undo }, "write")
 }
 
 /// The same by somebody who is known there.
@@ -142,12 +142,12 @@ fn home() -> Target {
     Target::Cluster("home".to_owned())
 }
 
-fn kube_look(look: KubeLook) -> Request {
-    Request { target: home(), call: Call::Look(Look::Kube(look)) }
+fn kube_look(read: KubeRead) -> Request {
+    Request { target: home(), call: Call::Read(ReadOp::Kube(read)) }
 }
 
-fn kube_act(act: KubeAct) -> Request {
-    change(home(), Act::Kube(act), effect("write", Timing::Now))
+fn kube_act(op: KubeWrite) -> Request {
+    change(home(), WriteOp::Kube(op), effect("write", Timing::Now))
 }
 
 fn object(group: &str, kind: &str, namespace: Option<&str>, name: &str) -> ObjectRef {
@@ -170,7 +170,7 @@ fn pod_exec(
     undo: PodUndo,
 ) -> Request {
     let words = |argv: &[&str]| argv.iter().map(|&word| word.to_owned()).collect();
-    kube_act(KubeAct::Exec {
+    kube_act(KubeWrite::Exec {
         pod: pod(),
         container,
         argv: words(argv),
@@ -200,13 +200,13 @@ fn expected() -> Vec<Request> {
         note(Note::Progress { message: "waiting".to_owned(), done: 0, total: None, unit: String::new() }),
         note(Note::Pause { milliseconds: 250 }),
         note(Note::Baseline { key: "replicas".to_owned(), value: json!({ "n": 3 }) }),
-        files_look(FilesLook::Stat { path: "/c/file".to_owned() }),
-        files_look(FilesLook::Stat { path: "/c/missing".to_owned() }),
-        files_look(FilesLook::Read { path: "/c/read".to_owned(), limit: 99 }),
-        files_look(FilesLook::Read { path: "/c/read".to_owned(), limit: 64 << 20 }),
-        files_look(FilesLook::List { path: "/c".to_owned() }),
-        files_look(FilesLook::Sha256 { path: "/c/sha".to_owned() }),
-        files_look(FilesLook::Source { path: "/c/source".to_owned() }),
+        files_look(FilesRead::Stat { path: "/c/file".to_owned() }),
+        files_look(FilesRead::Stat { path: "/c/missing".to_owned() }),
+        files_look(FilesRead::Read { path: "/c/read".to_owned(), limit: 99 }),
+        files_look(FilesRead::Read { path: "/c/read".to_owned(), limit: 64 << 20 }),
+        files_look(FilesRead::List { path: "/c".to_owned() }),
+        files_look(FilesRead::Sha256 { path: "/c/sha".to_owned() }),
+        files_look(FilesRead::Source { path: "/c/source".to_owned() }),
         note(Note::Receipt {
             kind: "backup".to_owned(),
             subject: "db".to_owned(),
@@ -214,7 +214,7 @@ fn expected() -> Vec<Request> {
             made_at: 1700,
             known_by: None,
         }),
-        ssh_look(SshLook::Facts),
+        ssh_look(SshRead::Facts),
         file("/m/a", Content::Bytes(vec![1, 255].into()), Some(0o4755), &[], "write", Timing::Now),
         file(
             "/m/b",
@@ -243,28 +243,28 @@ fn expected() -> Vec<Request> {
         run(&["planned"], None, Undo::Harmless),
         run(&["already"], None, Undo::ByHand("put it back".to_owned())),
         run(&["deferred", "gzip"], None, Undo::Irreversible("gone".to_owned())),
-        ssh_act(SshAct::Reboot { timeout_ms: day }, "reboot"),
-        ssh_look(SshLook::Http { request: http("GET") }),
-        ssh_act(SshAct::Http { request: http("POST"), undo: Undo::Harmless }, "write"),
-        ssh_look(SshLook::Http { request: known("GET") }),
-        ssh_act(SshAct::Http { request: known("POST"), undo: Undo::Request(Box::new(known("DELETE"))) }, "write"),
+        ssh_act(SshWrite::Reboot { timeout_ms: day }, "reboot"),
+        ssh_look(SshRead::Http { request: http("GET") }),
+        ssh_act(SshWrite::Http { request: http("POST"), undo: Undo::Harmless }, "write"),
+        ssh_look(SshRead::Http { request: known("GET") }),
+        ssh_act(SshWrite::Http { request: known("POST"), undo: Undo::Request(Box::new(known("DELETE"))) }, "write"),
         checked(
             run(&["planned"], None, Undo::Inverse { command: Box::new(command("back")), only_if: None }),
-            Look::command(command("state")),
+            ReadOp::command(command("state")),
             true,
             Some("aside"),
             Some("a password"),
         ),
         run(&["planned"], None, Undo::Harmless),
         checked(
-            ssh_act(SshAct::Http { request: known("POST"), undo: Undo::Request(Box::new(known("DELETE"))) }, "write"),
-            Look::Ssh(SshLook::Http { request: known("GET") }),
+            ssh_act(SshWrite::Http { request: known("POST"), undo: Undo::Request(Box::new(known("DELETE"))) }, "write"),
+            ReadOp::Ssh(SshRead::Http { request: known("GET") }),
             false,
             None,
             None,
         ),
-        ssh_look(SshLook::Tcp { address: "10.0.0.1".to_owned(), port: 22, timeout_ms: 500 }),
-        ssh_look(SshLook::Resolve {
+        ssh_look(SshRead::Tcp { address: "10.0.0.1".to_owned(), port: 22, timeout_ms: 500 }),
+        ssh_look(SshRead::Resolve {
             name: "n1.lan".to_owned(),
             record_type: "A".to_owned(),
             server: Some("10.0.0.53".to_owned()),
@@ -279,23 +279,23 @@ fn expected_in_the_cluster() -> Vec<Request> {
     let ls = || vec!["ls".to_owned(), "/".to_owned()];
     let deployment = || object("apps", "Deployment", Some("ns"), "d");
     let mut all = vec![
-        kube_look(KubeLook::Uid),
-        kube_look(KubeLook::Get { object: deployment() }),
-        kube_look(KubeLook::Get { object: object("", "Node", None, "missing") }),
-        kube_look(KubeLook::List { selector: selector() }),
-        kube_look(KubeLook::Logs { pod: pod(), container: main(), lines: 100_000 }),
-        kube_act(KubeAct::Apply { manifest: json!({ "kind": "ConfigMap" }), force: true }),
+        kube_look(KubeRead::Uid),
+        kube_look(KubeRead::Get { object: deployment() }),
+        kube_look(KubeRead::Get { object: object("", "Node", None, "missing") }),
+        kube_look(KubeRead::List { selector: selector() }),
+        kube_look(KubeRead::Logs { pod: pod(), container: main(), lines: 100_000 }),
+        kube_act(KubeWrite::Apply { manifest: json!({ "kind": "ConfigMap" }), force: true }),
     ];
     for patch_type in [PatchType::Merge, PatchType::Strategic, PatchType::JsonPatch] {
         let subresource = Some("status".to_owned());
-        all.push(kube_act(KubeAct::Patch { object: pod(), patch_type, patch: json!([]), subresource }));
+        all.push(kube_act(KubeWrite::Patch { object: pod(), patch_type, patch: json!([]), subresource }));
     }
     for propagation in [Propagation::Background, Propagation::Foreground, Propagation::Orphan] {
         let options = DeleteOptions { grace_seconds: Some(7), propagation, uid: Some("u-1".to_owned()) };
-        all.push(kube_act(KubeAct::Delete { object: pod(), options }));
+        all.push(kube_act(KubeWrite::Delete { object: pod(), options }));
     }
-    all.push(kube_act(KubeAct::Scale { object: deployment(), replicas: 0 }));
-    all.push(kube_act(KubeAct::Evict { pod: pod(), timeout_ms: 9000 }));
+    all.push(kube_act(KubeWrite::Scale { object: deployment(), replicas: 0 }));
+    all.push(kube_act(KubeWrite::Evict { pod: pod(), timeout_ms: 9000 }));
     for condition in [
         Condition::Exists,
         Condition::Absent,
@@ -303,31 +303,31 @@ fn expected_in_the_cluster() -> Vec<Request> {
         Condition::Equals("/status/n".to_owned(), json!(3)),
         Condition::RolledOut,
     ] {
-        all.push(kube_look(KubeLook::Wait { object: pod(), condition, timeout_ms: 1000 }));
+        all.push(kube_look(KubeRead::Wait { object: pod(), condition, timeout_ms: 1000 }));
     }
     all.extend([
-        kube_look(KubeLook::WaitNone { selector: selector(), timeout_ms: 2000 }),
-        kube_look(KubeLook::Exec { pod: pod(), container: None, argv: ls() }),
+        kube_look(KubeRead::WaitNone { selector: selector(), timeout_ms: 2000 }),
+        kube_look(KubeRead::Exec { pod: pod(), container: None, argv: ls() }),
         pod_exec(main(), &["ls", "/"], b"in", Some(&["test", "-e", "/x"]), PodUndo::Irreversible("lost".to_owned())),
         pod_exec(None, &["planned"], b"", None, PodUndo::Inverse(vec!["thaw".to_owned(), "/".to_owned()])),
         pod_exec(None, &["already"], b"", None, PodUndo::Harmless),
         pod_exec(None, &["deferred"], b"", None, PodUndo::ByHand("thaw it".to_owned())),
         checked(
             pod_exec(main(), &["planned"], b"", None, PodUndo::Inverse(vec!["thaw".to_owned()])),
-            Look::Kube(KubeLook::Exec { pod: pod(), container: main(), argv: ls() }),
+            ReadOp::Kube(KubeRead::Exec { pod: pod(), container: main(), argv: ls() }),
             true,
             None,
             Some("the cache"),
         ),
-        kube_act(KubeAct::CopyIn {
+        kube_act(KubeWrite::CopyIn {
             pod: pod(),
             container: None,
             source: source(Target::Controller, "/c/source"),
             path: "/p/in".to_owned(),
         }),
-        kube_look(KubeLook::CopyOut { pod: pod(), container: main(), path: "/p/out".to_owned() }),
-        kube_look(KubeLook::CheckCreate { manifest: json!({ "kind": "Pod" }) }),
-        kube_look(KubeLook::CheckDelete { object: pod() }),
+        kube_look(KubeRead::CopyOut { pod: pod(), container: main(), path: "/p/out".to_owned() }),
+        kube_look(KubeRead::CheckCreate { manifest: json!({ "kind": "Pod" }) }),
+        kube_look(KubeRead::CheckDelete { object: pod() }),
     ]);
     all
 }

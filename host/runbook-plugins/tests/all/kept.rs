@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use runbook_plugins::{Host, Options};
 
-use crate::road::FakeRoad;
+use crate::broker::FakeRoad;
 use crate::support::{SOON, cache, call, limits, results};
 
 fn root() -> PathBuf {
@@ -31,8 +31,8 @@ async fn a_plugin_of_each_version_calls_all_that_there_was() {
         let folder = root().join("tests/kept").join(&version);
         let host = Host::new(Options { cache_dir: Some(cache()), limits: limits(), ..Options::default() }).unwrap();
         host.load("probe", fs::read(folder.join("probe.wasm")).unwrap()).unwrap();
-        let road = FakeRoad::new().into_arc();
-        let outputs = host.plugins().converge(call("everything", "", road, SOON)).await.unwrap();
+        let broker = FakeRoad::new().into_arc();
+        let outputs = host.plugins().converge(call("everything", "", broker, SOON)).await.unwrap();
         let answers = fs::read_to_string(folder.join("everything.txt")).unwrap();
         assert_eq!(results(&outputs), answers.lines().collect::<Vec<_>>(), "{version}");
     }

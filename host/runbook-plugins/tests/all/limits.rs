@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use runbook_engine::plugin::PluginError;
 use runbook_model::call::{Answer, CallError, Level};
 use runbook_plugins::{Host, Limits, Options};
+use runbook_traits::plugin::PluginError;
 
-use crate::road::FakeRoad;
+use crate::broker::FakeRoad;
 use crate::support::{SOON, cache, call, host, limits, misbehave, misbehave_on, probe};
 
 /// Time for a guest that uses all of it.
@@ -48,33 +48,33 @@ async fn the_memory_of_all_guests_together() {
     }
     // What they had is there again, more often than it would last if it were not.
     for _ in 0..30 {
-        let road = FakeRoad::with(|_| Some(Ok(Answer::Stat(None)))).into_arc();
-        host.plugins().converge(call("fail", "", road, SOON)).await.unwrap();
+        let broker = FakeRoad::with(|_| Some(Ok(Answer::Stat(None)))).into_arc();
+        host.plugins().converge(call("fail", "", broker, SOON)).await.unwrap();
     }
 }
 
 #[tokio::test]
 async fn a_plugin_that_does_not_even_start_in_its_memory() {
-    let road = FakeRoad::new().into_arc();
-    let error = host(Limits { memory: 1 << 20, ..limits() }).plugins().converge(call("fail", "", road, SOON)).await;
+    let broker = FakeRoad::new().into_arc();
+    let error = host(Limits { memory: 1 << 20, ..limits() }).plugins().converge(call("fail", "", broker, SOON)).await;
     assert!(limit(error.unwrap_err()).starts_with("memory: it wanted 2 MiB"), "a Rust guest needs 17 pages");
 }
 
 #[tokio::test]
 async fn messages() {
-    let road = FakeRoad::new().into_arc();
-    let error = misbehave_on("log", limits(), road.clone(), SOON).await.unwrap_err();
+    let broker = FakeRoad::new().into_arc();
+    let error = misbehave_on("log", limits(), broker.clone(), SOON).await.unwrap_err();
     assert_eq!(limit(error), "log: it wrote more than 1024 KiB of messages");
-    assert!(road.logged(Level::Info).len() <= 1049);
+    assert!(broker.logged(Level::Info).len() <= 1049);
     assert!(limit(misbehave("progress").await.unwrap_err()).starts_with("log:"));
 }
 
 #[tokio::test]
 async fn calls() {
-    let road = FakeRoad::new().into_arc();
-    let error = misbehave_on("calls", Limits { calls: 500, ..limits() }, road.clone(), SOON).await.unwrap_err();
+    let broker = FakeRoad::new().into_arc();
+    let error = misbehave_on("calls", Limits { calls: 500, ..limits() }, broker.clone(), SOON).await.unwrap_err();
     assert_eq!(limit(error), "calls: it made more than 500");
-    assert_eq!(road.requests().len(), 500);
+    assert_eq!(broker.requests().len(), 500);
 }
 
 #[tokio::test]
@@ -85,11 +85,11 @@ async fn handles() {
 #[tokio::test]
 async fn data() {
     let limits = Limits { sent: 10 << 20, one_call: 32 << 20, ..limits() };
-    let road = FakeRoad::new().into_arc();
-    let error = misbehave_on("send", limits.clone(), road.clone(), SOON).await.unwrap_err();
+    let broker = FakeRoad::new().into_arc();
+    let error = misbehave_on("send", limits.clone(), broker.clone(), SOON).await.unwrap_err();
     assert_eq!(limit(error), "data: it sent more than 10 MiB");
-    assert_eq!(road.requests().len(), 9);
-    let error = misbehave_on("huge call", limits, road, SOON).await.unwrap_err();
+    assert_eq!(broker.requests().len(), 9);
+    let error = misbehave_on("huge call", limits, broker, SOON).await.unwrap_err();
     assert_eq!(limit(error), "data: one call carried more than 32 MiB");
 }
 
@@ -105,20 +105,20 @@ async fn time_of_a_guest_that_computes_or_sleeps() {
 
 #[tokio::test]
 async fn a_guest_that_computes_ends_with_the_run() {
-    let road = FakeRoad::new().into_arc();
-    road.cancel.cancel();
+    let broker = FakeRoad::new().into_arc();
+    broker.cancel.cancel();
     let hours = Duration::from_secs(2 * 60 * 60);
-    let error = misbehave_on("loop", limits(), road, hours).await.unwrap_err();
+    let error = misbehave_on("loop", limits(), broker, hours).await.unwrap_err();
     assert_eq!(error, PluginError::Call(CallError::Failed("the run was cancelled".to_owned())));
 }
 
 #[tokio::test]
 async fn time_of_a_call_that_never_comes_back() {
-    let road = FakeRoad::with(|_| None).into_arc();
+    let broker = FakeRoad::with(|_| None).into_arc();
     let host = host(limits());
     host.prepare("probe").await.unwrap();
     let started = Instant::now();
-    let call = call("misbehave", "pause", road, SHORT);
+    let call = call("misbehave", "pause", broker, SHORT);
     // Its output is not kept either: this road takes nothing.
     let error = tokio::time::timeout(SOON, host.plugins().converge(call)).await.unwrap().unwrap_err();
     let expected = CallError::TimedOut("the step's time was over while waiting for a pause".to_owned());
@@ -131,7 +131,7 @@ async fn a_call_that_ends_at_the_deadline_may_still_say_what_it_waited_for() {
     // The answer comes a little late, as that of a backend that first cleans up behind itself.
     struct Late(Instant);
     #[async_trait::async_trait]
-    impl runbook_engine::plugin::Road for Late {
+    impl runbook_traits::plugin::Broker for Late {
         async fn call(&self, _: runbook_model::call::Request) -> runbook_model::call::Response {
             tokio::time::sleep_until(tokio::time::Instant::from_std(self.0 + Duration::from_millis(100))).await;
             Err(CallError::TimedOut("waiting for the moon".to_owned()))
@@ -153,7 +153,7 @@ async fn a_call_that_ends_at_the_deadline_may_still_say_what_it_waited_for() {
     host.prepare("probe").await.unwrap();
     for (how, waited) in [("pause", "waiting for the moon"), ("swallow", "")] {
         let mut call = call("misbehave", how, FakeRoad::new().into_arc(), SHORT);
-        call.road = Arc::new(Late(call.deadline));
+        call.broker = Arc::new(Late(call.deadline));
         let error = tokio::time::timeout(SOON, host.plugins().converge(call)).await.unwrap().unwrap_err();
         match how {
             "pause" => assert_eq!(error, PluginError::Call(CallError::TimedOut(waited.to_owned()))),
@@ -182,8 +182,8 @@ async fn guests_that_compute_starve_nobody() {
     }
     assert!(started.elapsed() < time / 4, "20 short sleeps took {:?}", started.elapsed());
     // Another guest comes to its turn, too.
-    let road = FakeRoad::with(|_| Some(Ok(Answer::Stat(None)))).into_arc();
-    host.plugins().converge(call("fail", "", road, SOON)).await.unwrap();
+    let broker = FakeRoad::with(|_| Some(Ok(Answer::Stat(None)))).into_arc();
+    host.plugins().converge(call("fail", "", broker, SOON)).await.unwrap();
     assert!(started.elapsed() < time, "took {:?}", started.elapsed());
     for spinner in spinners {
         limit(spinner.await.unwrap().unwrap_err());
@@ -194,11 +194,11 @@ async fn guests_that_compute_starve_nobody() {
 async fn a_guest_ends_when_nobody_waits_for_it() {
     let host = host(limits());
     host.prepare("probe").await.unwrap();
-    let road = FakeRoad::new().into_arc();
-    let call = call("misbehave", "loop", road.clone(), SOON);
+    let broker = FakeRoad::new().into_arc();
+    let call = call("misbehave", "loop", broker.clone(), SOON);
     tokio::time::timeout(SHORT, host.plugins().converge(call)).await.expect_err("it computes on");
     let started = Instant::now();
-    while Arc::strong_count(&road) > 1 {
+    while Arc::strong_count(&broker) > 1 {
         assert!(started.elapsed() < SOON / 2, "its store is still there");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
@@ -208,7 +208,7 @@ async fn a_guest_ends_when_nobody_waits_for_it() {
 async fn a_call_under_way_comes_to_its_end_without_the_guest() {
     struct Slow(Arc<AtomicBool>);
     #[async_trait::async_trait]
-    impl runbook_engine::plugin::Road for Slow {
+    impl runbook_traits::plugin::Broker for Slow {
         async fn call(&self, _: runbook_model::call::Request) -> runbook_model::call::Response {
             tokio::time::sleep(SHORT).await;
             self.0.store(true, Ordering::SeqCst);
@@ -231,7 +231,7 @@ async fn a_call_under_way_comes_to_its_end_without_the_guest() {
     host.prepare("probe").await.unwrap();
     let ended = Arc::new(AtomicBool::new(false));
     let mut call = call("misbehave", "pause", FakeRoad::new().into_arc(), SOON);
-    call.road = Arc::new(Slow(Arc::clone(&ended)));
+    call.broker = Arc::new(Slow(Arc::clone(&ended)));
     tokio::time::timeout(SHORT / 2, host.plugins().converge(call)).await.expect_err("it waits");
     assert!(!ended.load(Ordering::SeqCst));
     tokio::time::sleep(SHORT * 4).await;

@@ -2,13 +2,13 @@
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 mod answers;
+mod broker;
 mod calls;
 mod crashes;
 mod everything;
 mod kept;
 mod limits;
 mod probe;
-mod road;
 mod sandbox;
 mod slots;
 mod support;

@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use runbook_engine::plugin::PluginError;
 use runbook_plugins::{Host, Options, Own};
+use runbook_traits::plugin::PluginError;
 use tokio::task::JoinSet;
 
-use crate::road::FakeRoad;
+use crate::broker::FakeRoad;
 use crate::support::{SOON, cache, call, limits, probe, results};
 
 /// More than the calls before a plugin gets slots, and more than there are slots.

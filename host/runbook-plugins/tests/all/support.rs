@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use runbook_engine::plugin::{PluginCall, PluginError, Road};
 use runbook_plugins::{Host, Limits, Options};
+use runbook_traits::plugin::{Broker, PluginCall, PluginError};
 use serde_json::{Value, json};
 
+use crate::broker::FakeRoad;
 pub(crate) use crate::probe::{cache, probe};
-use crate::road::FakeRoad;
 
 /// Long enough for a busy machine, where nothing is expected to take long.
 pub(crate) const SOON: Duration = Duration::from_secs(60);
@@ -24,12 +24,12 @@ pub(crate) fn host(limits: Limits) -> Host {
     host
 }
 
-pub(crate) fn call(action: &str, how: &str, road: Arc<dyn Road>, time: Duration) -> PluginCall {
+pub(crate) fn call(action: &str, how: &str, broker: Arc<dyn Broker>, time: Duration) -> PluginCall {
     PluginCall {
         plugin: "probe".to_owned(),
         action: action.to_owned(),
         inputs: json!({ "how": how }),
-        road,
+        broker,
         deadline: Instant::now() + time,
     }
 }
@@ -42,12 +42,12 @@ pub(crate) async fn misbehave(how: &str) -> Result<Value, PluginError> {
 pub(crate) async fn misbehave_on(
     how: &str,
     limits: Limits,
-    road: Arc<FakeRoad>,
+    broker: Arc<FakeRoad>,
     time: Duration,
 ) -> Result<Value, PluginError> {
     let host = host(limits);
     host.prepare("probe").await.unwrap();
-    host.plugins().converge(call("misbehave", how, road, time)).await
+    host.plugins().converge(call("misbehave", how, broker, time)).await
 }
 
 /// The strings of the outputs.

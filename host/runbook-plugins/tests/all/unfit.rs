@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use runbook_engine::plugin::PluginError;
 use runbook_plugins::{Host, LoadError, Options};
+use runbook_traits::plugin::PluginError;
 
 use crate::support::{cache, host, limits, probe};
 

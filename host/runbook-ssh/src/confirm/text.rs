@@ -1,7 +1,7 @@
 //! A command as a program of its own, for whoever runs it when nobody is connected.
 
-use runbook_engine::backend::CallContext;
 use runbook_model::call::{CallError, Command, Input};
+use runbook_traits::backend::CallContext;
 
 use crate::command::{Piece, Prepared, Stdin, Word, prepare};
 use crate::quote::{describe, quote};

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use runbook_engine::backend::CallContext;
 use runbook_model::call::{
-    Answer as Reply, Attributes, CallError, Content, Exit, FileKind, FilePrior, FileWant, FilesAct,
+    Answer as Reply, Attributes, CallError, Content, Exit, FileKind, FilePrior, FileWant, FilesWrite,
 };
 use runbook_model::call::{Response, Verdict};
+use runbook_traits::backend::CallContext;
 
 use super::prior::wanted;
 use super::{Answer, Path, SHARED, jail};
@@ -52,22 +52,22 @@ const UNREAD: i32 = 3;
 const LIBRARIES: &[Library] = &[SHARED, CHANGES, WRITE, DIRECTORY];
 
 /// Carries a change out.
-pub(crate) async fn act(
+pub(crate) async fn write(
     machine: &Arc<Machine>,
-    act: &FilesAct,
+    op: &FilesWrite,
     prior: &FilePrior,
     sources: &dyn Sources,
     ctx: &CallContext,
 ) -> Response {
-    let path = Path::new(&act.path)?;
+    let path = Path::new(&op.path)?;
     if path.name.is_empty() {
         return Err(CallError::Denied(format!("/ of {} is no place for a change", machine.name)));
     }
     let mut script = Script { machine, arguments: head(&path, prior, ctx)?, path, ctx };
     let is_file = prior.stat.as_ref().is_some_and(|stat| stat.kind == FileKind::File);
-    match &act.want {
+    match &op.want {
         FileWant::File { content, attributes, validate } => {
-            if is_file && prior.sha256 == wanted(act, ctx)? {
+            if is_file && prior.sha256 == wanted(op, ctx)? {
                 script.attributes(attributes);
                 return script.run(SET, Some("set")).await;
             }
@@ -96,7 +96,7 @@ pub(crate) async fn act(
         }
         FileWant::Tree { .. } if prior.stat.is_some() => Err(CallError::Conflict(format!(
             "{} on {}: something is there, where a directory is to be put back",
-            act.path, machine.name
+            op.path, machine.name
         ))),
         FileWant::Tree { archive } => script.tree(materialise_bytes(&archive.0, &ctx.secrets)).await,
     }

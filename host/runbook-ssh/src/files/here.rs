@@ -9,8 +9,8 @@ use std::path::Path as OsPath;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use runbook_engine::backend::CallContext;
-use runbook_model::call::{Answer, CallError, Entry, FileKind, FilesLook, Response, SourceRef, Stat, Target};
+use runbook_model::call::{Answer, CallError, Entry, FileKind, FilesRead, Response, SourceRef, Stat, Target};
+use runbook_traits::backend::CallContext;
 use sha2::{Digest as _, Sha256};
 
 use super::{Path, jail};
@@ -30,14 +30,14 @@ const SETTLED: Duration = Duration::from_secs(2);
 static SEEN: Mutex<BTreeMap<Identity, String>> = Mutex::new(BTreeMap::new());
 
 /// Answers a look.
-pub(super) async fn look(look: &FilesLook, ctx: &CallContext) -> Response {
-    let (look, path, jail) = (look.clone(), Path::new(look.path())?, jail(ctx.jail.as_deref())?);
+pub(super) async fn read(read: &FilesRead, ctx: &CallContext) -> Response {
+    let (read, path, jail) = (read.clone(), Path::new(read.path())?, jail(ctx.jail.as_deref())?);
     let is_small = |metadata: Metadata| metadata.is_file() && metadata.len() <= SMALL;
-    if matches!(look, FilesLook::Stat { .. }) || fs::metadata(&path.whole).is_ok_and(is_small) {
+    if matches!(read, FilesRead::Stat { .. }) || fs::metadata(&path.whole).is_ok_and(is_small) {
         // It takes less than handing it to a thread; and what is asked right after it goes along with what others ask.
-        return answer(&look, &path, &jail);
+        return answer(&read, &path, &jail);
     }
-    let work = tokio::task::spawn_blocking(move || answer(&look, &path, &jail));
+    let work = tokio::task::spawn_blocking(move || answer(&read, &path, &jail));
     tokio::select! {
         biased;
         () = ctx.cancel.cancelled() => Err(CallError::Failed("cancelled while a file of the controller was read".to_owned())),
@@ -48,9 +48,9 @@ pub(super) async fn look(look: &FilesLook, ctx: &CallContext) -> Response {
     }
 }
 
-fn answer(look: &FilesLook, path: &Path, jail: &str) -> Response {
+fn answer(read: &FilesRead, path: &Path, jail: &str) -> Response {
     let failed = |error: io::Error| explain(path, &error);
-    if let FilesLook::Stat { .. } = look {
+    if let FilesRead::Stat { .. } = read {
         let place = match OsPath::new(&path.parent).canonicalize() {
             Ok(parent) => parent.join(&path.name),
             Err(error) if is_absent(&error) => return Ok(Answer::Stat(None)),
@@ -66,7 +66,7 @@ fn answer(look: &FilesLook, path: &Path, jail: &str) -> Response {
     let place = OsPath::new(&path.whole).canonicalize().map_err(failed)?;
     within(path, &place, jail)?;
     let metadata = fs::metadata(&place).map_err(failed)?;
-    if let FilesLook::List { .. } = look {
+    if let FilesRead::List { .. } = read {
         if !metadata.is_dir() {
             return Err(CallError::Invalid(words(path, "it is not a directory")));
         }
@@ -75,8 +75,8 @@ fn answer(look: &FilesLook, path: &Path, jail: &str) -> Response {
     if !metadata.is_file() {
         return Err(CallError::Invalid(words(path, "it is not a regular file")));
     }
-    match look {
-        FilesLook::Read { limit, .. } => {
+    match read {
+        FilesRead::Read { limit, .. } => {
             let limit = (*limit).min(OUTPUT_LIMIT);
             let mut bytes = Vec::new();
             let file = File::open(&place).map_err(failed)?;
@@ -86,12 +86,12 @@ fn answer(look: &FilesLook, path: &Path, jail: &str) -> Response {
             }
             Ok(Answer::Bytes(bytes.into()))
         }
-        FilesLook::Sha256 { .. } => hash(&place).map(|(sha256, _)| Answer::Text(sha256)).map_err(failed),
-        FilesLook::Source { .. } => {
+        FilesRead::Sha256 { .. } => hash(&place).map(|(sha256, _)| Answer::Text(sha256)).map_err(failed),
+        FilesRead::Source { .. } => {
             let (sha256, size) = hash(&place).map_err(failed)?;
             Ok(Answer::Source(SourceRef { target: Target::Controller, path: path.whole.clone(), size, sha256 }))
         }
-        FilesLook::Stat { .. } | FilesLook::List { .. } => Err(CallError::Failed("answered above".to_owned())),
+        FilesRead::Stat { .. } | FilesRead::List { .. } => Err(CallError::Failed("answered above".to_owned())),
     }
 }
 

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use runbook_engine::backend::{CallContext, Secrets};
 use runbook_model::call::{
-    Act, Answer, CallError, Change, Effect, FileKind, FilePrior, FileWant, FilesAct, Finding, Prior, Verdict,
+    Answer, CallError, Change, ChangeOutcome, Effect, FileKind, FilePrior, FileWant, FilesWrite, Prior, Verdict,
+    WriteOp,
 };
 use runbook_model::delta::delta;
+use runbook_traits::backend::{CallContext, Secrets};
 
 use crate::command::materialise_bytes;
 use crate::machine::Machine;
@@ -14,29 +15,29 @@ use crate::machine::Machine;
 /// Looks at the path once more.
 pub(crate) async fn find_outcome(
     machine: &Arc<Machine>,
-    act: &FilesAct,
+    op: &FilesWrite,
     prior: &Prior,
     ctx: &CallContext,
-) -> Result<Finding, CallError> {
-    let (path, name) = (&act.path, &machine.name);
+) -> Result<ChangeOutcome, CallError> {
+    let (path, name) = (&op.path, &machine.name);
     let before = match prior {
         Prior::File(before) => before,
         Prior::None | Prior::DoneWhen(_) | Prior::Process { .. } | Prior::Object { .. } | Prior::PodFile { .. } => {
             return Err(CallError::Invalid(format!("{path} was not looked at before it was changed")));
         }
     };
-    let now = match super::prior(machine, act, ctx).await {
+    let now = match super::prior(machine, op, ctx).await {
         Ok(now) => now,
         // Something of another kind has come there.
-        Err(CallError::Conflict(text)) => return Ok(Finding::Unclear(text)),
+        Err(CallError::Conflict(text)) => return Ok(ChangeOutcome::Unclear(text)),
         Err(error) => return Err(error),
     };
-    Ok(match found(act, before, &now, &ctx.secrets) {
-        Found::AsWanted => Finding::Done(Answer::Verdict(Verdict::Changed)),
-        Found::AsBefore => Finding::NotDone,
+    Ok(match found(op, before, &now, &ctx.secrets) {
+        Found::AsWanted => ChangeOutcome::Done(Answer::Verdict(Verdict::Changed)),
+        Found::AsBefore => ChangeOutcome::NotDone,
         Found::Otherwise => {
             let is = is(&now);
-            Finding::Unclear(format!(
+            ChangeOutcome::Unclear(format!(
                 "{path} on {name} is neither as it was before this change nor as it should be after it: {is}; look at it"
             ))
         }
@@ -51,8 +52,8 @@ enum Found {
 }
 
 /// Holds what lies there now against what did before, and what should.
-fn found(act: &FilesAct, before: &FilePrior, now: &FilePrior, secrets: &Secrets) -> Found {
-    let change = Change { act: Act::Files(act.clone()), effect: Effect::default() };
+fn found(op: &FilesWrite, before: &FilePrior, now: &FilePrior, secrets: &Secrets) -> Found {
+    let change = Change { op: WriteOp::Files(op.clone()), effect: Effect::default() };
     if delta(&change, &Prior::File(now.clone())).is_none() {
         return Found::AsWanted;
     }
@@ -65,7 +66,7 @@ fn found(act: &FilesAct, before: &FilePrior, now: &FilePrior, secrets: &Secrets)
         return Found::Otherwise;
     }
     let is_directory = now.stat.as_ref().is_some_and(|stat| stat.kind == FileKind::Directory);
-    match (&act.want, &before.content, &now.content) {
+    match (&op.want, &before.content, &now.content) {
         // Its removal may have begun: then what is left is not what was kept of it, and must not be taken for it.
         (FileWant::Absent, Some(kept), left) if is_directory => {
             let kept = materialise_bytes(&kept.0, secrets);
@@ -149,8 +150,8 @@ mod tests {
             (FileWant::AbsentIfEmpty, directory(None), directory(None), Found::AsBefore),
         ];
         for (want, before, now, expected) in cases {
-            let act = FilesAct { path: "/x".to_owned(), want };
-            assert_eq!(found(&act, &before, &now, &Secrets::default()), expected, "{act:?}\n{before:?}\n{now:?}");
+            let op = FilesWrite { path: "/x".to_owned(), want };
+            assert_eq!(found(&op, &before, &now, &Secrets::default()), expected, "{op:?}\n{before:?}\n{now:?}");
         }
     }
 }

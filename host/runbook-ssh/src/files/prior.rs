@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use runbook_engine::backend::CallContext;
-use runbook_model::call::{Attributes, CallError, Content, FilePrior, FileWant, FilesAct};
+use runbook_model::call::{Attributes, CallError, Content, FilePrior, FileWant, FilesWrite};
 use runbook_model::delta::sha256;
+use runbook_traits::backend::CallContext;
 
 use super::ask::Asked;
 use super::{Path, jail, stat};
@@ -14,18 +14,18 @@ use crate::looks;
 use crate::machine::Machine;
 
 /// What is asked of a machine before a change.
-pub(crate) fn question(act: &FilesAct, ctx: &CallContext) -> Result<Asked, CallError> {
-    let path = Path::new(&act.path)?;
-    let attributes = attributes(act);
+pub(crate) fn question(op: &FilesWrite, ctx: &CallContext) -> Result<Asked, CallError> {
+    let path = Path::new(&op.path)?;
+    let attributes = attributes(op);
     check(attributes)?;
-    let wanted_sha256 = wanted(act, ctx)?;
-    let compare = match &act.want {
+    let wanted_sha256 = wanted(op, ctx)?;
+    let compare = match &op.want {
         FileWant::Directory { .. } => "-",
         _ => wanted_sha256.as_deref().unwrap_or_default(),
     };
     Ok(Asked {
         // Also in plans, which say whether a removal can be undone.
-        what: if act.want == FileWant::Absent { "tree" } else { "prior" },
+        what: if op.want == FileWant::Absent { "tree" } else { "prior" },
         path,
         jail: jail(ctx.jail.as_deref())?,
         wanted: compare.to_owned(),
@@ -36,17 +36,17 @@ pub(crate) fn question(act: &FilesAct, ctx: &CallContext) -> Result<Asked, CallE
     })
 }
 
-fn attributes(act: &FilesAct) -> &Attributes {
+fn attributes(op: &FilesWrite) -> &Attributes {
     const NONE: &Attributes = &Attributes { mode: None, owner: None, group: None };
-    match &act.want {
+    match &op.want {
         FileWant::File { attributes, .. } | FileWant::Directory { attributes } => attributes,
         FileWant::Link { .. } | FileWant::Absent | FileWant::AbsentIfEmpty | FileWant::Tree { .. } => NONE,
     }
 }
 
 /// SHA-256 of the content that a file is to have.
-pub(super) fn wanted(act: &FilesAct, ctx: &CallContext) -> Result<Option<String>, CallError> {
-    Ok(match &act.want {
+pub(super) fn wanted(op: &FilesWrite, ctx: &CallContext) -> Result<Option<String>, CallError> {
+    Ok(match &op.want {
         FileWant::File { content: Content::CopyOf(source), .. } => Some(source.sha256.clone()),
         FileWant::File { content, .. } => materialise(content, &ctx.secrets)?.map(|bytes| sha256(&bytes)),
         FileWant::Directory { .. }
@@ -58,10 +58,10 @@ pub(super) fn wanted(act: &FilesAct, ctx: &CallContext) -> Result<Option<String>
 }
 
 /// Looks at what a change would meet, in one round trip; in none where that came along with the change that was made just now.
-pub(crate) async fn prior(machine: &Arc<Machine>, act: &FilesAct, ctx: &CallContext) -> Result<FilePrior, CallError> {
-    let asked = question(act, ctx)?;
-    let attributes = attributes(act);
-    let wanted_sha256 = matches!(act.want, FileWant::File { .. }).then(|| asked.wanted.clone());
+pub(crate) async fn prior(machine: &Arc<Machine>, op: &FilesWrite, ctx: &CallContext) -> Result<FilePrior, CallError> {
+    let asked = question(op, ctx)?;
+    let attributes = attributes(op);
+    let wanted_sha256 = matches!(op.want, FileWant::File { .. }).then(|| asked.wanted.clone());
     let known = if ctx.read_only { machine.behind.found(&asked, ctx).await } else { None };
     let found = match known {
         Some(found) => found,

@@ -3,11 +3,11 @@
 use std::time::{Duration, Instant};
 
 use proptest::prelude::*;
-use runbook_engine::backend::Backend as _;
 use runbook_model::bytes::Bytes;
 use runbook_model::call::{
-    Act, Answer, CallError, Command, Exit, Input, Look, Prior, SshAct, SshLook, Target, Text, TextPart, Undo,
+    Answer, CallError, Command, Exit, Input, Prior, ReadOp, SshRead, SshWrite, Target, Text, TextPart, Undo, WriteOp,
 };
+use runbook_traits::backend::Backend as _;
 
 use crate::world::{FLAVOURS, Flavour, World, argv, node, running, sh};
 
@@ -188,14 +188,14 @@ async fn a_plan_changes_nothing() {
 #[tokio::test]
 async fn done_when_is_looked_at() {
     let world = World::new(Flavour::Dash);
-    let act = |command| {
-        Act::Ssh(SshAct::Run {
+    let write = |command| {
+        WriteOp::Ssh(SshWrite::Run {
             pipeline: vec![argv(&["true"])],
             done_when: Some(Box::new(command)),
             undo: Undo::Harmless,
         })
     };
-    let prior = async |command| world.backend.prior(&node(), &act(command), &world.ctx).await.unwrap();
+    let prior = async |command| world.backend.prior(&node(), &write(command), &world.ctx).await.unwrap();
     let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap().trim().to_owned();
     let done = |done| Prior::Process { done: Some(done), boot_id: boot_id.clone() };
     assert_eq!(prior(argv(&["true"])).await, done(true));
@@ -205,12 +205,13 @@ async fn done_when_is_looked_at() {
 #[tokio::test]
 async fn the_controller_is_a_machine_without_become() {
     let world = World::new(Flavour::Dash);
-    let look = Look::Ssh(SshLook::Observe { commands: vec![Command { privileged: true, ..argv(&["echo", "here"]) }] });
-    match world.backend.look(&Target::Controller, &look, &world.ctx).await.unwrap() {
+    let read =
+        ReadOp::Ssh(SshRead::Observe { commands: vec![Command { privileged: true, ..argv(&["echo", "here"]) }] });
+    match world.backend.read(&Target::Controller, &read, &world.ctx).await.unwrap() {
         Answer::Outputs(outputs) => assert_eq!(outputs[0].stdout.0, b"here\n"),
         other => panic!("{other:?}"),
     }
-    let error = world.backend.look(&Target::Cluster("home".into()), &look, &world.ctx).await.unwrap_err();
+    let error = world.backend.read(&Target::Cluster("home".into()), &read, &world.ctx).await.unwrap_err();
     assert!(matches!(error, CallError::Invalid(_)));
 }
 
@@ -219,7 +220,7 @@ async fn facts_are_asked_once() {
     for flavour in FLAVOURS {
         let world = World::new(flavour);
         let facts = || async {
-            match world.backend.look(&node(), &Look::Ssh(SshLook::Facts), &world.ctx).await.unwrap() {
+            match world.backend.read(&node(), &ReadOp::Ssh(SshRead::Facts), &world.ctx).await.unwrap() {
                 Answer::Facts(facts) => facts,
                 other => panic!("{other:?}"),
             }

@@ -8,14 +8,14 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use runbook_engine::backend::{Backend as _, CallContext, Mark};
-use runbook_model::call::{Act, Answer, CallError, Command, Exit, Finding, Outcome, Output, Prior, SshAct};
+use runbook_model::call::{Answer, CallError, ChangeOutcome, Command, Exit, Outcome, Output, Prior, SshWrite, WriteOp};
 use runbook_ssh::backend::SshBackend;
 use runbook_ssh::r#become::Become;
 use runbook_ssh::connect::{ConnectOptions, Endpoint, connect};
 use runbook_ssh::local::LocalTransport;
 use runbook_ssh::machine::Connector;
 use runbook_ssh::transport::Transport;
+use runbook_traits::backend::{Backend as _, CallContext, ChangeMark};
 
 use crate::sshd::{Lab, run};
 use crate::world::{Told, World, argv, context, node, sh};
@@ -150,7 +150,7 @@ impl House {
     }
 
     /// A change of the address.
-    fn moves(&self, from: u8, to: u8, window: Duration) -> Act {
+    fn moves(&self, from: u8, to: u8, window: Duration) -> WriteOp {
         let set = |gone: &str, here: &str| {
             privileged(sh(&format!(
                 "echo moving; ip addr del {gone}/24 dev eth0; ip addr add {here}/24 dev eth0; ip addr show dev eth0 | grep -q {here}"
@@ -161,7 +161,7 @@ impl House {
     }
 
     /// A change after which nothing leads to the machine.
-    fn loses(&self, from: u8, window: Duration, addresses: &[&str]) -> Act {
+    fn loses(&self, from: u8, window: Duration, addresses: &[&str]) -> WriteOp {
         let back = format!("ip addr flush dev eth0; ip addr add {}/24 dev eth0", self.at(from));
         confirmed(privileged(sh("ip addr flush dev eth0")), privileged(sh(&back)), window, addresses)
     }
@@ -192,8 +192,8 @@ fn privileged(command: Command) -> Command {
     Command { privileged: true, ..command }
 }
 
-fn confirmed(commit: Command, revert: Command, window: Duration, addresses: &[&str]) -> Act {
-    Act::Ssh(SshAct::Confirm {
+fn confirmed(commit: Command, revert: Command, window: Duration, addresses: &[&str]) -> WriteOp {
+    WriteOp::Ssh(SshWrite::Confirm {
         commit: Box::new(commit),
         revert: Box::new(revert),
         window_ms: u32::try_from(window.as_millis()).unwrap(),
@@ -255,7 +255,7 @@ impl Connector for Moving {
 
 fn marked(session: u32) -> CallContext {
     let told = Arc::new(Told::default());
-    let mark = Mark {
+    let mark = ChangeMark {
         run: "20261126-move".to_owned(),
         session,
         record: 7,
@@ -266,15 +266,15 @@ fn marked(session: u32) -> CallContext {
     CallContext { mark: Some(mark), deadline: Instant::now() + Duration::from_secs(300), ..context(&told) }
 }
 
-async fn make(world: &World, act: &Act, session: u32) -> Result<Output, CallError> {
-    match world.backend.act(&node(), act, &Prior::None, &marked(session)).await? {
+async fn make(world: &World, op: &WriteOp, session: u32) -> Result<Output, CallError> {
+    match world.backend.write(&node(), op, &Prior::None, &marked(session)).await? {
         Answer::Outcome(Outcome::Done(output)) => Ok(output),
         other => panic!("{other:?}"),
     }
 }
 
-async fn find_outcome(world: &World, act: &Act, session: u32) -> Finding {
-    world.backend.find_outcome(&node(), act, &Prior::None, &marked(session)).await.unwrap()
+async fn find_outcome(world: &World, op: &WriteOp, session: u32) -> ChangeOutcome {
+    world.backend.find_outcome(&node(), op, &Prior::None, &marked(session)).await.unwrap()
 }
 
 fn failed(result: Result<Output, CallError>) -> String {
@@ -285,11 +285,11 @@ fn failed(result: Result<Output, CallError>) -> String {
 }
 
 /// The change is begun, and this end dies once the machine has done it.
-async fn die_after(house: &House, name: &str, act: &Act, to: u8) {
+async fn die_after(house: &House, name: &str, op: &WriteOp, to: u8) {
     let world = house.session(name, 10);
     let (ctx, node) = (marked(1), node());
     tokio::select! {
-        answer = world.backend.act(&node, act, &Prior::None, &ctx) => panic!("{answer:?}"),
+        answer = world.backend.write(&node, op, &Prior::None, &ctx) => panic!("{answer:?}"),
         () = async {
             let wanted = format!("{}/24", house.at(to));
             while !house.addresses(name).contains(&wanted) {
@@ -330,9 +330,9 @@ async fn it_is_confirmed_at_the_new_address_and_the_machine_is_found_there_from_
 }
 
 /// What the commit wrote, where it was made and stays.
-fn done(finding: Finding) -> String {
+fn done(finding: ChangeOutcome) -> String {
     match finding {
-        Finding::Done(Answer::Outcome(Outcome::Done(output))) => output.stdout.lossy().into_owned(),
+        ChangeOutcome::Done(Answer::Outcome(Outcome::Done(output))) => output.stdout.lossy().into_owned(),
         other => panic!("{other:?}"),
     }
 }
@@ -342,12 +342,12 @@ async fn a_machine_that_nobody_can_reach_takes_it_back_by_itself() {
     let mut house = House::new();
     let name = house.machine(10, "");
     let world = house.session(&name, 10);
-    let act = house.loses(10, SHORT, &[&house.at(11)]);
-    let text = failed(make(&world, &act, 1).await);
+    let op = house.loses(10, SHORT, &[&house.at(11)]);
+    let text = failed(make(&world, &op, 1).await);
     assert!(text.contains("nobody could reach node in time") && text.contains("took it back"), "{text}");
     house.until_it_has(&name, 10);
     assert_eq!(world.text(argv(&["echo", "back"])).await, "back\n");
-    assert_eq!(find_outcome(&world, &act, 2).await, Finding::NotDone);
+    assert_eq!(find_outcome(&world, &op, 2).await, ChangeOutcome::NotDone);
     // What was taken back can be made again.
     make(&world, &house.moves(10, 11, WINDOW), 2).await.unwrap();
     house.until_it_has(&name, 11);
@@ -362,16 +362,16 @@ async fn a_commit_that_fails_is_taken_back_at_once() {
     let write = |text: &str| format!("echo {text} >{file}");
     let commit = sh(&format!("{}; echo no such thing >&2; exit 78", write("new")));
     // The window is so long that nobody waits for its end.
-    let act = confirmed(privileged(commit), privileged(sh(&write("old"))), Duration::from_secs(150), &[]);
-    let text = failed(make(&world, &act, 1).await);
+    let op = confirmed(privileged(commit), privileged(sh(&write("old"))), Duration::from_secs(150), &[]);
+    let text = failed(make(&world, &op, 1).await);
     assert!(text.contains("exit code 78: no such thing; the machine took it back"), "{text}");
     assert_eq!(fs::read_to_string(&file).unwrap(), "old\n");
     // The same where even that fails.
-    let act =
+    let op =
         confirmed(privileged(sh("exit 1")), privileged(sh("echo hopeless >&2; exit 9")), Duration::from_secs(150), &[]);
-    let text = failed(make(&world, &act, 1).await);
+    let text = failed(make(&world, &op, 1).await);
     assert!(text.contains("taking it back ended with exit code 9: hopeless; look at node"), "{text}");
-    assert!(matches!(find_outcome(&world, &act, 2).await, Finding::Unclear(text) if text.contains("hopeless")));
+    assert!(matches!(find_outcome(&world, &op, 2).await, ChangeOutcome::Unclear(text) if text.contains("hopeless")));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -381,8 +381,8 @@ async fn who_shows_another_host_key_confirms_nothing() {
     let other = house.machine(20, "");
     let world = house.session(&name, 10);
     let (mine, theirs) = (house.lab.fingerprint(&name), house.lab.fingerprint(&other));
-    let act = house.loses(10, SHORT, &[&house.at(20)]);
-    let text = failed(make(&world, &act, 1).await);
+    let op = house.loses(10, SHORT, &[&house.at(20)]);
+    let text = failed(make(&world, &op, 1).await);
     assert!(text.contains("took it back"), "{text}");
     assert!(text.contains(&mine) && text.contains(&theirs), "{text}");
     house.until_it_has(&name, 10);
@@ -392,14 +392,14 @@ async fn who_shows_another_host_key_confirms_nothing() {
 async fn when_this_end_dies_the_machine_takes_it_back_by_itself() {
     let mut house = House::new();
     let name = house.machine(10, "");
-    let act = house.moves(10, 11, SHORT);
-    die_after(&house, &name, &act, 11).await;
+    let op = house.moves(10, 11, SHORT);
+    die_after(&house, &name, &op, 11).await;
     house.until_it_has(&name, 10);
-    assert_eq!(find_outcome(&house.session(&name, 10), &act, 2).await, Finding::NotDone);
+    assert_eq!(find_outcome(&house.session(&name, 10), &op, 2).await, ChangeOutcome::NotDone);
     // The same when the run is cancelled; it says so.
     let world = house.session(&name, 10);
-    let (ctx, node, act) = (marked(2), node(), house.loses(10, SHORT, &[]));
-    let (answer, ()) = tokio::join!(world.backend.act(&node, &act, &Prior::None, &ctx), async {
+    let (ctx, node, op) = (marked(2), node(), house.loses(10, SHORT, &[]));
+    let (answer, ()) = tokio::join!(world.backend.write(&node, &op, &Prior::None, &ctx), async {
         while !house.addresses(&name).is_empty() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -422,10 +422,10 @@ async fn what_a_reboot_interrupted_is_taken_back_by_the_next_look() {
     let world = house.session(&name, 10);
     let file = world.path("state");
     let write = |text: &str| privileged(sh(&format!("echo {text} >{file}; test {text} = old || sleep 600")));
-    let act = confirmed(write("new"), write("old"), Duration::from_secs(150), &[]);
+    let op = confirmed(write("new"), write("old"), Duration::from_secs(150), &[]);
     let (ctx, node) = (marked(1), node());
     tokio::select! {
-        answer = world.backend.act(&node, &act, &Prior::None, &ctx) => panic!("{answer:?}"),
+        answer = world.backend.write(&node, &op, &Prior::None, &ctx) => panic!("{answer:?}"),
         () = async {
             while fs::read_to_string(&file).unwrap_or_default() != "new\n" {
                 tokio::time::sleep(Duration::from_millis(5)).await;
@@ -439,7 +439,7 @@ async fn what_a_reboot_interrupted_is_taken_back_by_the_next_look() {
         run(Process::new("kill").args(["-9", "--", &format!("-{}", pid.trim())]));
     }
     fs::write(change.join("boot"), "another\n").unwrap();
-    assert_eq!(find_outcome(&house.session(&name, 10), &act, 2).await, Finding::NotDone);
+    assert_eq!(find_outcome(&house.session(&name, 10), &op, 2).await, ChangeOutcome::NotDone);
     assert_eq!(fs::read_to_string(&file).unwrap(), "old\n");
 }
 
@@ -447,19 +447,19 @@ async fn what_a_reboot_interrupted_is_taken_back_by_the_next_look() {
 async fn the_next_session_confirms_what_ended_well() {
     let mut house = House::new();
     let name = house.machine(10, "");
-    let act = house.moves(10, 11, WINDOW);
-    die_after(&house, &name, &act, 11).await;
+    let op = house.moves(10, 11, WINDOW);
+    die_after(&house, &name, &op, 11).await;
     // Meanwhile nobody else begins such a thing.
     let world = house.session(&name, 11);
     let text = failed(make(&world, &house.moves(11, 12, WINDOW), 1).await);
     assert!(text.contains("begun before"), "{text}");
     let other = CallContext { mark: None, ..marked(1) };
-    let answer = world.backend.act(&node(), &house.moves(11, 12, WINDOW), &Prior::None, &other).await;
+    let answer = world.backend.write(&node(), &house.moves(11, 12, WINDOW), &Prior::None, &other).await;
     assert!(
         matches!(&answer, Err(CallError::Failed(text)) if text.contains("waits for its confirmation")),
         "{answer:?}"
     );
-    assert_eq!(done(find_outcome(&house.session(&name, 10), &act, 2).await), "moving\n");
+    assert_eq!(done(find_outcome(&house.session(&name, 10), &op, 2).await), "moving\n");
     assert_eq!(house.addresses(&name), [format!("{}/24", house.at(11))]);
 }
 
@@ -468,22 +468,23 @@ async fn what_was_never_begun_is_never_begun_by_an_earlier_session() {
     let mut house = House::new();
     let name = house.machine(10, "");
     let world = house.session(&name, 10);
-    let act = house.moves(10, 11, WINDOW);
-    assert_eq!(find_outcome(&world, &act, 2).await, Finding::NotDone);
-    let text = failed(make(&world, &act, 1).await);
+    let op = house.moves(10, 11, WINDOW);
+    assert_eq!(find_outcome(&world, &op, 2).await, ChangeOutcome::NotDone);
+    let text = failed(make(&world, &op, 1).await);
     assert!(text.contains("begun before"), "{text}");
     assert_eq!(house.addresses(&name), [format!("{}/24", house.at(10))]);
-    make(&world, &act, 2).await.unwrap();
+    make(&world, &op, 2).await.unwrap();
     house.until_it_has(&name, 11);
 }
 
 #[tokio::test]
 async fn what_cannot_be_watched_over_is_refused() {
     let house = World::new(crate::world::Flavour::Dash);
-    let refused = async |act: Act, ctx: CallContext| match house.backend.act(&node(), &act, &Prior::None, &ctx).await {
-        Err(CallError::Invalid(text)) => text,
-        other => panic!("{other:?}"),
-    };
+    let refused =
+        async |op: WriteOp, ctx: CallContext| match house.backend.write(&node(), &op, &Prior::None, &ctx).await {
+            Err(CallError::Invalid(text)) => text,
+            other => panic!("{other:?}"),
+        };
     let yes = || privileged(argv(&["true"]));
     let text = refused(confirmed(argv(&["true"]), yes(), WINDOW, &[]), marked(1)).await;
     assert!(text.contains("privileged"), "{text}");

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use runbook_engine::backend::{Backend as _, CallContext};
-use runbook_model::call::{Act, Answer, CallError, Command, Exit, Finding, Outcome, Prior, SshAct, Undo};
+use runbook_model::call::{Answer, CallError, ChangeOutcome, Command, Exit, Outcome, Prior, SshWrite, Undo, WriteOp};
 use runbook_ssh::r#become::Become;
+use runbook_traits::backend::{Backend as _, CallContext};
 
 use crate::remote::world;
 use crate::sshd::{Lab, Server};
@@ -52,7 +52,7 @@ impl Crash {
     }
 
     /// Cuts the connection while the change runs. Gives what was there before it.
-    async fn cut(&mut self, perl: bool, change: &Act) -> Prior {
+    async fn cut(&mut self, perl: bool, change: &WriteOp) -> Prior {
         let world = self.world(perl);
         let before = world.backend.prior(&node(), change, &world.ctx).await.unwrap();
         let (target, ctx, started) = (node(), session(&world, 1, 7), self.path("started"));
@@ -61,7 +61,7 @@ impl Crash {
             until("it runs", || Path::new(&started).exists()).await;
             server.kill();
         };
-        let (lost, ()) = tokio::join!(world.backend.act(&target, change, &before, &ctx), cutting);
+        let (lost, ()) = tokio::join!(world.backend.write(&target, change, &before, &ctx), cutting);
         assert!(matches!(&lost, Err(CallError::Unreachable(text)) if text.contains("in doubt")), "{lost:?}");
         self.server.start();
         before
@@ -72,8 +72,8 @@ impl Crash {
     }
 }
 
-fn run(pipeline: Vec<Command>, undo: Undo) -> Act {
-    Act::Ssh(SshAct::Run { pipeline, done_when: None, undo })
+fn run(pipeline: Vec<Command>, undo: Undo) -> WriteOp {
+    WriteOp::Ssh(SshWrite::Run { pipeline, done_when: None, undo })
 }
 
 #[tokio::test]
@@ -100,7 +100,7 @@ async fn a_precious_command_runs_once_and_its_output_comes_with_the_next_session
             fs::write(&go, "").unwrap();
         };
         let (finding, ()) = tokio::join!(settling, going);
-        let Ok(Finding::Done(Answer::Outcome(Outcome::Done(output)))) = finding else { panic!("{finding:?}") };
+        let Ok(ChangeOutcome::Done(Answer::Outcome(Outcome::Done(output)))) = finding else { panic!("{finding:?}") };
         let lines = |word: &str| (0..5000).map(|n| format!("{word} {n}\n")).collect::<String>();
         assert_eq!(output.exit, Exit::Code(3), "perl: {perl}");
         assert_eq!(output.stdout.lossy(), format!("first{}last", lines("line")));
@@ -126,9 +126,11 @@ async fn one_that_ended_meanwhile_is_found_ended() {
         let next = crash.world(perl);
         let finding = next.backend.find_outcome(&node(), &change, &before, &session(&next, 2, 7)).await;
         if undo == Undo::Harmless {
-            assert_eq!(finding, Ok(Finding::NotDone), "its answer is lost, and it may be done again");
+            assert_eq!(finding, Ok(ChangeOutcome::NotDone), "its answer is lost, and it may be done again");
         } else {
-            let Ok(Finding::Done(Answer::Outcome(Outcome::Done(output)))) = finding else { panic!("{finding:?}") };
+            let Ok(ChangeOutcome::Done(Answer::Outcome(Outcome::Done(output)))) = finding else {
+                panic!("{finding:?}")
+            };
             assert_eq!(output.exit, Exit::Code(4), "perl: {perl}");
             assert_eq!((output.stdout.lossy(), output.stderr.lossy()), ("".into(), "in".into()));
         }
@@ -172,19 +174,19 @@ async fn marks_stay_while_a_change_has_no_known_end() {
     }
     let next = crash.world(true);
     let finding = next.backend.find_outcome(&node(), &change, &before, &session(&next, 3, 7)).await.unwrap();
-    assert!(matches!(&finding, Finding::Unclear(text) if text.contains("was it killed")), "{finding:?}");
+    assert!(matches!(&finding, ChangeOutcome::Unclear(text) if text.contains("was it killed")), "{finding:?}");
     next.backend.close().await;
     assert!(Path::new(&marks).exists(), "what is unclear was forgotten");
     let next = crash.world(true);
     let harmless = run(vec![argv(&["true"])], Undo::Harmless);
     assert_eq!(
         next.backend.find_outcome(&node(), &harmless, &before, &session(&next, 4, 7)).await,
-        Ok(Finding::NotDone)
+        Ok(ChangeOutcome::NotDone)
     );
     next.backend.close().await;
     crash.nothing_is_left();
     // Where notes were cleared by a session that came to its end, their absence tells nothing.
     let next = crash.world(true);
     let finding = next.backend.find_outcome(&node(), &change, &before, &session(&next, 5, 7)).await.unwrap();
-    assert!(matches!(&finding, Finding::Unclear(text) if text.contains("cleared")), "{finding:?}");
+    assert!(matches!(&finding, ChangeOutcome::Unclear(text) if text.contains("cleared")), "{finding:?}");
 }

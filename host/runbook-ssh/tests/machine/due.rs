@@ -2,24 +2,24 @@
 
 use std::path::Path;
 
-use runbook_engine::backend::{Backend as _, CallContext, Mark};
-use runbook_engine::due::{Due, Owed};
-use runbook_model::call::{Act, Prior, SshAct, Target, Undo};
+use runbook_model::call::{Prior, SshWrite, Target, Undo, WriteOp};
+use runbook_traits::backend::{Backend as _, CallContext, ChangeMark};
+use runbook_traits::backend::{DueNote, FollowUp};
 
 use crate::world::{FLAVOURS, World, argv, mark, node};
 
-fn owed(step: &str, on: &str) -> Owed {
-    Owed { step: step.to_owned(), after: "conf".to_owned(), on: [on.to_owned()].into() }
+fn owed(step: &str, on: &str) -> FollowUp {
+    FollowUp { step: step.to_owned(), after: "conf".to_owned(), on: [on.to_owned()].into() }
 }
 
-async fn change(world: &World, run: &str, record: u64, due: Vec<Owed>) {
-    let act = Act::Ssh(SshAct::Run { pipeline: vec![argv(&["true"])], done_when: None, undo: Undo::Harmless });
-    let mark = mark(run, 1, record).map(|mark| Mark { due, ..mark });
+async fn change(world: &World, run: &str, record: u64, due: Vec<FollowUp>) {
+    let op = WriteOp::Ssh(SshWrite::Run { pipeline: vec![argv(&["true"])], done_when: None, undo: Undo::Harmless });
+    let mark = mark(run, 1, record).map(|mark| ChangeMark { due, ..mark });
     let ctx = CallContext { mark, ..world.ctx.clone() };
-    world.backend.act(&node(), &act, &Prior::None, &ctx).await.expect("it is carried out");
+    world.backend.write(&node(), &op, &Prior::None, &ctx).await.expect("it is carried out");
 }
 
-async fn due(world: &World, step: &str) -> Option<Due> {
+async fn due(world: &World, step: &str) -> Option<DueNote> {
     world.backend.due(&node(), step, &world.ctx).await.expect("the machine answers")
 }
 
@@ -32,7 +32,7 @@ async fn what_is_due_stays_due_until_it_is_done() {
         change(&first, "r1", 3, vec![owed("home.reload", &name), owed("home.other", "elsewhere")]).await;
         // The first change that makes it due is the one that is noted.
         change(&first, "r1", 7, vec![owed("home.reload", &name)]).await;
-        let noted = Due { step: "home.reload".into(), after: "conf".into(), run: "r1".into(), record: 3 };
+        let noted = DueNote { step: "home.reload".into(), after: "conf".into(), run: "r1".into(), record: 3 };
         assert_eq!(due(&first, "home.reload").await, Some(noted.clone()), "{flavour:?}");
         assert_eq!(due(&first, "home.other").await, None);
         first.backend.close().await;
@@ -40,11 +40,11 @@ async fn what_is_due_stays_due_until_it_is_done() {
         let second = first.again();
         assert_eq!(due(&second, "home.reload").await, Some(noted.clone()), "{flavour:?}: it outlives its run");
         // One that has changed meanwhile stays.
-        let older = Due { record: 2, ..noted.clone() };
-        second.backend.fulfilled(&node(), &older, &second.ctx).await.expect("the machine answers");
+        let older = DueNote { record: 2, ..noted.clone() };
+        second.backend.clear_due(&node(), &older, &second.ctx).await.expect("the machine answers");
         let third = second.again();
         assert_eq!(due(&third, "home.reload").await, Some(noted.clone()), "{flavour:?}");
-        third.backend.fulfilled(&node(), &noted, &third.ctx).await.expect("the machine answers");
+        third.backend.clear_due(&node(), &noted, &third.ctx).await.expect("the machine answers");
         assert_eq!(due(&third, "home.reload").await, None);
         assert!(!Path::new(&first.path("state")).exists(), "{flavour:?}: what was made for the notes was left behind");
         // From then on a change makes it due anew.

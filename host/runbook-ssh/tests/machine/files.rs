@@ -5,63 +5,63 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::Path;
 use std::process::Command as Process;
 
-use runbook_engine::backend::Backend as _;
 use runbook_model::bytes::Bytes;
 use runbook_model::call::{
-    Act, Answer, Attributes, CallError, Change, Content, Effect, Entry, FileKind, FileWant, FilesAct, FilesLook, Prior,
-    SourceRef, Stat, Target, Text, TextPart, Verdict,
+    Answer, Attributes, CallError, Change, Content, Effect, Entry, FileKind, FileWant, FilesRead, FilesWrite, Prior,
+    SourceRef, Stat, Target, Text, TextPart, Verdict, WriteOp,
 };
 use runbook_model::delta::{refusal, sha256};
+use runbook_traits::backend::Backend as _;
 
 use crate::world::{FLAVOURS, Flavour, World};
 
-fn file(path: &str, content: &str) -> FilesAct {
+fn file(path: &str, content: &str) -> FilesWrite {
     with(path, Content::Text(Text::plain(content)), Attributes::default(), &[])
 }
 
-fn with(path: &str, content: Content, attributes: Attributes, validate: &[&str]) -> FilesAct {
+fn with(path: &str, content: Content, attributes: Attributes, validate: &[&str]) -> FilesWrite {
     let validate = validate.iter().map(|word| (*word).to_owned()).collect();
-    FilesAct { path: path.to_owned(), want: FileWant::File { content, attributes, validate } }
+    FilesWrite { path: path.to_owned(), want: FileWant::File { content, attributes, validate } }
 }
 
-fn directory(path: &str, mode: Option<u32>) -> FilesAct {
-    FilesAct {
+fn directory(path: &str, mode: Option<u32>) -> FilesWrite {
+    FilesWrite {
         path: path.to_owned(),
         want: FileWant::Directory { attributes: Attributes { mode, ..Attributes::default() } },
     }
 }
 
-fn link(path: &str, target: &str) -> FilesAct {
-    FilesAct { path: path.to_owned(), want: FileWant::Link { target: target.to_owned() } }
+fn link(path: &str, target: &str) -> FilesWrite {
+    FilesWrite { path: path.to_owned(), want: FileWant::Link { target: target.to_owned() } }
 }
 
-fn absent(path: &str) -> FilesAct {
-    FilesAct { path: path.to_owned(), want: FileWant::Absent }
+fn absent(path: &str) -> FilesWrite {
+    FilesWrite { path: path.to_owned(), want: FileWant::Absent }
 }
 
 async fn stat(world: &World, path: &str) -> Result<Option<Stat>, CallError> {
-    match world.files(FilesLook::Stat { path: path.to_owned() }).await? {
+    match world.files(FilesRead::Stat { path: path.to_owned() }).await? {
         Answer::Stat(stat) => Ok(stat),
         other => panic!("{other:?}"),
     }
 }
 
 async fn read(world: &World, path: &str, limit: u64) -> Result<Vec<u8>, CallError> {
-    match world.files(FilesLook::Read { path: path.to_owned(), limit }).await? {
+    match world.files(FilesRead::Read { path: path.to_owned(), limit }).await? {
         Answer::Bytes(bytes) => Ok(bytes.0),
         other => panic!("{other:?}"),
     }
 }
 
 async fn list(world: &World, path: &str) -> Result<Vec<Entry>, CallError> {
-    match world.files(FilesLook::List { path: path.to_owned() }).await? {
+    match world.files(FilesRead::List { path: path.to_owned() }).await? {
         Answer::Entries(entries) => Ok(entries),
         other => panic!("{other:?}"),
     }
 }
 
 async fn source(world: &World, path: &str) -> SourceRef {
-    match world.files(FilesLook::Source { path: path.to_owned() }).await.unwrap() {
+    match world.files(FilesRead::Source { path: path.to_owned() }).await.unwrap() {
         Answer::Source(source) => source,
         other => panic!("{other:?}"),
     }
@@ -103,7 +103,7 @@ async fn looks_tell_absent_from_unknown() {
         assert!(matches!(read(&world, "/", 8).await, Err(CallError::Invalid(_))));
         assert!(matches!(read(&world, "relative", 8).await, Err(CallError::Invalid(_))));
         assert!(matches!(read(&world, "/etc/../etc/passwd", 8).await, Err(CallError::Denied(_))));
-        match world.files(FilesLook::Sha256 { path: path.clone() }).await.unwrap() {
+        match world.files(FilesRead::Sha256 { path: path.clone() }).await.unwrap() {
             Answer::Text(hash) => assert_eq!(hash, sha256(b"content\0\n")),
             other => panic!("{other:?}"),
         }
@@ -169,30 +169,30 @@ async fn a_file_is_written_whole_with_its_attributes() {
 
         // Attributes alone: the file is the same one.
         let wanted = Attributes { mode: Some(0o750), owner: Some("daemon".into()), group: Some("0".into()) };
-        let act = with(&path, Content::Text(Text::plain("new")), wanted, &[]);
+        let op = with(&path, Content::Text(Text::plain("new")), wanted, &[]);
         let inode = meta.ino();
-        assert_eq!(world.apply(&act).await.unwrap(), Verdict::Changed);
+        assert_eq!(world.apply(&op).await.unwrap(), Verdict::Changed);
         let meta = fs::metadata(&path).unwrap();
         assert_eq!((meta.mode() & 0o7777, meta.uid(), meta.gid(), meta.ino()), (0o750, 1, 0, inode));
-        assert_eq!(world.apply(&act).await.unwrap(), Verdict::Unchanged);
-        let prior = world.prior(&act).await.unwrap();
+        assert_eq!(world.apply(&op).await.unwrap(), Verdict::Unchanged);
+        let prior = world.prior(&op).await.unwrap();
         assert_eq!(prior.content, None);
         assert_eq!(prior.ids["user:daemon"], "daemon");
         assert_eq!(prior.ids["group:0"], "root");
 
         // A redacted read that is written back keeps its secret.
         let token = format!("p={}\nx", runbook_model::redact::token("token"));
-        let act = with(&path, Content::Bytes(Bytes::from(token.as_str())), Attributes::default(), &[]);
-        world.apply(&act).await.unwrap();
+        let op = with(&path, Content::Bytes(Bytes::from(token.as_str())), Attributes::default(), &[]);
+        world.apply(&op).await.unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"p=s3cr3t-VALUE-77\nx");
 
-        let act = with(
+        let op = with(
             &path,
             Content::Text(Text::plain("z")),
             Attributes { owner: Some("nobody-there".into()), ..Attributes::default() },
             &[],
         );
-        let error = world.apply(&act).await.unwrap_err();
+        let error = world.apply(&op).await.unwrap_err();
         assert!(matches!(&error, CallError::Failed(text) if text.contains("nobody-there")), "{error}");
         no_leftovers(&world.path(""));
     }
@@ -204,8 +204,8 @@ async fn large_content_is_streamed_and_checked() {
         let world = World::new(flavour);
         let big: Vec<u8> = (0..20_000_000u32).map(|n| ((n * 31) >> 3) as u8).collect();
         let (from, to) = (world.path("from"), world.path("to"));
-        let act = with(&from, Content::Bytes(Bytes(big.clone())), Attributes::default(), &[]);
-        assert_eq!(world.apply(&act).await.unwrap(), Verdict::Changed, "{flavour:?}");
+        let op = with(&from, Content::Bytes(Bytes(big.clone())), Attributes::default(), &[]);
+        assert_eq!(world.apply(&op).await.unwrap(), Verdict::Changed, "{flavour:?}");
         assert!(fs::read(&from).unwrap() == big);
         // From machine to machine, and from the controller.
         let source = source(&world, &from).await;
@@ -233,11 +233,11 @@ async fn a_validator_decides() {
         let path = world.path("v");
         fs::write(&path, "old").unwrap();
         let check = ["sh", "-c", "grep good \"$1\" || { echo no good in it; exit 9; }", "sh", "{}"];
-        let act = |text: &str| with(&path, Content::Text(Text::plain(text)), Attributes::default(), &check);
-        let error = world.apply(&act("bad")).await.unwrap_err();
+        let write = |text: &str| with(&path, Content::Text(Text::plain(text)), Attributes::default(), &check);
+        let error = world.apply(&write("bad")).await.unwrap_err();
         assert!(matches!(&error, CallError::Failed(text) if text.contains("no good in it")), "{flavour:?}: {error}");
         assert_eq!(fs::read(&path).unwrap(), b"old");
-        assert_eq!(world.apply(&act("good")).await.unwrap(), Verdict::Changed);
+        assert_eq!(world.apply(&write("good")).await.unwrap(), Verdict::Changed);
         assert_eq!(fs::read(&path).unwrap(), b"good");
         no_leftovers(&world.path(""));
     }
@@ -248,21 +248,21 @@ async fn what_changed_meanwhile_is_a_conflict() {
     for flavour in FLAVOURS {
         let world = World::new(flavour);
         let path = world.path("file");
-        let act = file(&path, "mine");
-        let prior = world.prior(&act).await.unwrap();
+        let op = file(&path, "mine");
+        let prior = world.prior(&op).await.unwrap();
         fs::write(&path, "theirs").unwrap();
-        let error = world.apply_with(&act, prior).await.unwrap_err();
+        let error = world.apply_with(&op, prior).await.unwrap_err();
         assert!(matches!(error, CallError::Conflict(_)), "{flavour:?}: {error}");
-        let prior = world.prior(&act).await.unwrap();
+        let prior = world.prior(&op).await.unwrap();
         fs::write(&path, "others").unwrap();
-        for act in [act, absent(&path), link(&path, "x")] {
-            let error = world.apply_with(&act, prior.clone()).await.unwrap_err();
+        for op in [op, absent(&path), link(&path, "x")] {
+            let error = world.apply_with(&op, prior.clone()).await.unwrap_err();
             assert!(matches!(error, CallError::Conflict(_)), "{flavour:?}: {error}");
         }
         assert_eq!(fs::read(&path).unwrap(), b"others");
         // Kinds are not exchanged behind anybody's back.
-        for (act, is) in [(directory(&path, None), "is a file"), (file(&world.path(""), "x"), "is a directory")] {
-            let refused = refused(&world, act).await;
+        for (op, is) in [(directory(&path, None), "is a file"), (file(&world.path(""), "x"), "is a directory")] {
+            let refused = refused(&world, op).await;
             assert!(matches!(&refused, Some(CallError::Conflict(text)) if text.contains(is)), "{refused:?}");
         }
         no_leftovers(&world.path(""));
@@ -270,9 +270,9 @@ async fn what_changed_meanwhile_is_a_conflict() {
 }
 
 /// What stands against a change, as a broker sees it before the change leaves.
-async fn refused(world: &World, act: FilesAct) -> Option<CallError> {
-    let prior = Prior::File(world.prior(&act).await.unwrap());
-    let change = Change { act: Act::Files(act), effect: Effect::default() };
+async fn refused(world: &World, op: FilesWrite) -> Option<CallError> {
+    let prior = Prior::File(world.prior(&op).await.unwrap());
+    let change = Change { op: WriteOp::Files(op), effect: Effect::default() };
     refusal(&Target::Machine("node".to_owned()), &change, &prior)
 }
 
@@ -284,9 +284,9 @@ async fn what_a_change_needs_and_is_not_there_is_seen_before_it() {
         let with = |owner: &str, group: &str| {
             let name = |name: &str| Some(name.to_owned()).filter(|name| !name.is_empty());
             let attributes = Attributes { mode: None, owner: name(owner), group: name(group) };
-            FilesAct { path: path.clone(), want: FileWant::Directory { attributes } }
+            FilesWrite { path: path.clone(), want: FileWant::Directory { attributes } }
         };
-        let words = async |act: FilesAct| refused(&world, act).await.map(|error| error.to_string()).unwrap_or_default();
+        let words = async |op: FilesWrite| refused(&world, op).await.map(|error| error.to_string()).unwrap_or_default();
         for _ in 0..2 {
             assert!(words(with("nobody-here", "")).await.contains("no user `nobody-here`"), "{flavour:?}");
             assert!(words(with("", "nobody-here")).await.contains("no group `nobody-here`"), "{flavour:?}");
@@ -349,7 +349,7 @@ async fn a_directory_has_the_bits_of_its_mode_and_no_others() {
         let (plain, owned) = (format!("{shared}/plain"), format!("{shared}/owned"));
         let attributes = Attributes { owner: Some("daemon".to_owned()), ..Attributes::default() };
         world.apply(&directory(&plain, None)).await.unwrap();
-        world.apply(&act(&owned, FileWant::Directory { attributes })).await.unwrap();
+        world.apply(&write(&owned, FileWant::Directory { attributes })).await.unwrap();
         assert_eq!((mode(&plain), mode(&owned)), (0o2755, 0o2755), "{flavour:?}");
         // A new one has it from above, the others have it already.
         for path in [format!("{shared}/new"), plain, owned, shared] {
@@ -387,17 +387,17 @@ async fn nobody_leaves_the_jail() {
                 assert!(matches!(error, CallError::Denied(_)), "{path}: {error}");
             }
             assert!(matches!(list(&world, &format!("{jail}/dir")).await, Err(CallError::Denied(_))));
-            for act in [
+            for op in [
                 file(&format!("{jail}/dir/new"), "x"),
                 directory(&format!("{jail}/dir/new/deep"), None),
                 link(&format!("{jail}/dir/new"), "x"),
                 absent(&format!("{jail}/dir/secret")),
                 absent(&outside),
             ] {
-                let error = world.prior(&act).await.unwrap_err();
-                assert!(matches!(error, CallError::Denied(_)), "{flavour:?} {act:?}: {error}");
-                let error = world.apply_with(&act, Default::default()).await.unwrap_err();
-                assert!(matches!(error, CallError::Denied(_)), "{flavour:?} {act:?}: {error}");
+                let error = world.prior(&op).await.unwrap_err();
+                assert!(matches!(error, CallError::Denied(_)), "{flavour:?} {op:?}: {error}");
+                let error = world.apply_with(&op, Default::default()).await.unwrap_err();
+                assert!(matches!(error, CallError::Denied(_)), "{flavour:?} {op:?}: {error}");
             }
             assert_eq!(world.apply(&file(&format!("{jail}/new"), "x")).await.unwrap(), Verdict::Changed);
             assert_eq!(world.apply(&directory(&format!("{jail}/n/e/w"), None)).await.unwrap(), Verdict::Changed);
@@ -458,13 +458,13 @@ async fn full_and_read_only_disks_are_named_and_left_clean() {
 
         let status = Process::new("mount").args(["-o", "remount,ro", &full.0]).status().unwrap();
         assert!(status.success());
-        for act in [
+        for op in [
             file(&path, "new"),
             absent(&path),
             link(&format!("{}/l", full.0), "x"),
             directory(&format!("{}/d", full.0), None),
         ] {
-            let error = world.apply(&act).await.unwrap_err();
+            let error = world.apply(&op).await.unwrap_err();
             assert!(matches!(&error, CallError::Failed(text) if text.contains("read-only")), "{flavour:?}: {error}");
         }
         assert_eq!(fs::read(&path).unwrap(), b"old");
@@ -475,15 +475,15 @@ async fn full_and_read_only_disks_are_named_and_left_clean() {
 async fn the_controller_has_files_too() {
     let world = World::new(Flavour::Dash);
     fs::write(world.path("f"), "here").unwrap();
-    let look = runbook_model::call::Look::Files(FilesLook::Read { path: world.path("f"), limit: 10 });
-    match world.backend.look(&Target::Controller, &look, &world.ctx).await.unwrap() {
+    let read = runbook_model::call::ReadOp::Files(FilesRead::Read { path: world.path("f"), limit: 10 });
+    match world.backend.read(&Target::Controller, &read, &world.ctx).await.unwrap() {
         Answer::Bytes(bytes) => assert_eq!(bytes.0, b"here"),
         other => panic!("{other:?}"),
     }
 }
 
-fn act(path: &str, want: FileWant) -> FilesAct {
-    FilesAct { path: path.to_owned(), want }
+fn write(path: &str, want: FileWant) -> FilesWrite {
+    FilesWrite { path: path.to_owned(), want }
 }
 
 #[tokio::test]
@@ -495,18 +495,18 @@ async fn made_directories_are_taken_back_when_they_are_empty() {
         assert_eq!(world.prior(&file(&world.path("x"), "y")).await.unwrap().missing_parents, 0);
         world.apply(&directory(&deep, None)).await.unwrap();
         assert_eq!(world.prior(&directory(&deep, None)).await.unwrap().missing_parents, 0);
-        let parent = act(&world.path("a/b c"), FileWant::AbsentIfEmpty);
+        let parent = write(&world.path("a/b c"), FileWant::AbsentIfEmpty);
         let error = world.apply(&parent).await.unwrap_err();
         assert!(matches!(&error, CallError::Conflict(text) if text.contains("not empty")), "{flavour:?}: {error}");
         for path in ["a/b c/d", "a/b c", "a"] {
-            let back = act(&world.path(path), FileWant::AbsentIfEmpty);
+            let back = write(&world.path(path), FileWant::AbsentIfEmpty);
             assert_eq!(world.apply(&back).await.unwrap(), Verdict::Changed, "{flavour:?} {path}");
             assert_eq!(world.apply(&back).await.unwrap(), Verdict::Unchanged);
         }
         fs::write(world.path("f"), "x").unwrap();
-        let error = world.apply(&act(&world.path("f"), FileWant::AbsentIfEmpty)).await.unwrap_err();
+        let error = world.apply(&write(&world.path("f"), FileWant::AbsentIfEmpty)).await.unwrap_err();
         assert!(matches!(error, CallError::Conflict(_)), "{error}");
-        let error = world.apply(&act("/etc", FileWant::AbsentIfEmpty)).await.unwrap_err();
+        let error = world.apply(&write("/etc", FileWant::AbsentIfEmpty)).await.unwrap_err();
         assert!(matches!(error, CallError::Denied(_)), "{error}");
     }
 }
@@ -539,7 +539,7 @@ async fn a_removed_directory_is_put_back_as_it_was() {
         }));
         let runbook_model::call::Prior::File(kept) = kept else { panic!("{kept:?}") };
         let archive = kept.content.unwrap();
-        let back = act(&dir, FileWant::Tree { archive });
+        let back = write(&dir, FileWant::Tree { archive });
         assert_eq!(world.apply(&back).await.unwrap(), Verdict::Changed, "{flavour:?}");
         assert_eq!(fs::read(format!("{sub}/file\n")).unwrap(), b"content\0\n");
         let meta = fs::metadata(format!("{sub}/file\n")).unwrap();
@@ -554,7 +554,7 @@ async fn a_removed_directory_is_put_back_as_it_was() {
         assert!(matches!(&error, CallError::Conflict(text) if text.contains("something is there")), "{error}");
         let error = world.apply_with(&back, Default::default()).await.unwrap_err();
         assert!(matches!(error, CallError::Conflict(_)), "{flavour:?}: {error}");
-        let broken = act(&world.path("new"), FileWant::Tree { archive: Bytes::from("no archive") });
+        let broken = write(&world.path("new"), FileWant::Tree { archive: Bytes::from("no archive") });
         assert!(matches!(world.apply(&broken).await, Err(CallError::Failed(_))), "{flavour:?}");
         assert!(!Path::new(&world.path("new")).exists());
         no_leftovers(&world.path(""));

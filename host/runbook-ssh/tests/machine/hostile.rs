@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use runbook_model::call::{Attributes, CallError, Command, Exit, FileWant, FilesAct, Verdict};
+use runbook_model::call::{Attributes, CallError, Command, Exit, FileWant, FilesWrite, Verdict};
 
 use crate::world::{FLAVOURS, Flavour, World, argv, running, sh, unique_seconds};
 
@@ -194,13 +194,13 @@ async fn waiting_for_the_shell_has_a_deadline_too() {
         tokio::time::sleep(Duration::from_millis(300)).await;
         let mut ctx = world.ctx.clone();
         ctx.deadline = Instant::now() + Duration::from_millis(500);
-        let act = runbook_model::call::Act::Ssh(runbook_model::call::SshAct::Run {
+        let op = runbook_model::call::WriteOp::Ssh(runbook_model::call::SshWrite::Run {
             pipeline: vec![argv(&["true"])],
             done_when: None,
             undo: runbook_model::call::Undo::Harmless,
         });
-        use runbook_engine::backend::Backend as _;
-        world.backend.act(&crate::world::node(), &act, &runbook_model::call::Prior::None, &ctx).await
+        use runbook_traits::backend::Backend as _;
+        world.backend.write(&crate::world::node(), &op, &runbook_model::call::Prior::None, &ctx).await
     };
     let (_, second) = tokio::join!(long, second);
     assert!(second.unwrap_err().to_string().contains("another change"));
@@ -218,8 +218,8 @@ async fn a_shell_whose_streams_somebody_holds_is_not_used_again() {
         let talk = format!("f={stop}; (while [ -d ${{f%/*}} ] && ! [ -e $f ]; do printf xxxx; sleep 0.01; done) &");
         world.change(vec![sh(&talk)]).await.unwrap();
         let want = FileWant::Directory { attributes: Attributes::default() };
-        let act = FilesAct { path: world.path("made"), want };
-        assert_eq!(world.apply(&act).await, Ok(Verdict::Changed), "{flavour:?}");
+        let op = FilesWrite { path: world.path("made"), want };
+        assert_eq!(world.apply(&op).await, Ok(Verdict::Changed), "{flavour:?}");
         // What the worker starts never holds its streams.
         assert_eq!(before == shell().await, flavour == Flavour::Perl, "{flavour:?}");
         std::fs::write(stop, "").unwrap();

@@ -5,15 +5,17 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use runbook_engine::backend::{Backend as _, CallContext, Runs, Standing};
-use runbook_model::call::{Act, Answer, CallError, Exit, FileWant, FilesAct, Outcome, Prior, Response, SshAct, Undo};
+use runbook_model::call::{
+    Answer, CallError, Exit, FileWant, FilesWrite, Outcome, Prior, Response, SshWrite, Undo, WriteOp,
+};
+use runbook_traits::backend::{Backend as _, CallContext, RunLiveness, RunRegistry};
 
 use crate::world::{FLAVOURS, Flavour, World, argv, mark, node};
 
 async fn change(world: &World, run: &str, session: u32) -> Response {
-    let act = Act::Ssh(SshAct::Run { pipeline: vec![argv(&["true"])], done_when: None, undo: Undo::Harmless });
+    let op = WriteOp::Ssh(SshWrite::Run { pipeline: vec![argv(&["true"])], done_when: None, undo: Undo::Harmless });
     let ctx = CallContext { mark: mark(run, session, 1), ..world.ctx.clone() };
-    world.backend.act(&node(), &act, &Prior::None, &ctx).await
+    world.backend.write(&node(), &op, &Prior::None, &ctx).await
 }
 
 fn is_done(response: &Response) -> bool {
@@ -46,10 +48,10 @@ async fn a_machine_has_one_run_at_a_time() {
             assert!(text.contains(words), "{text} should say {words}");
         }
         // Files, too.
-        let act = FilesAct { path: first.path("x"), want: FileWant::Directory { attributes: Default::default() } };
+        let op = FilesWrite { path: first.path("x"), want: FileWant::Directory { attributes: Default::default() } };
         let ctx = CallContext { mark: mark("r2", 1, 2), ..second.ctx.clone() };
-        let prior = Prior::File(second.prior(&act).await.unwrap());
-        let error = second.backend.act(&node(), &Act::Files(act), &prior, &ctx).await.unwrap_err();
+        let prior = Prior::File(second.prior(&op).await.unwrap());
+        let error = second.backend.write(&node(), &WriteOp::Files(op), &prior, &ctx).await.unwrap_err();
         assert!(matches!(error, CallError::Conflict(_)), "{error}");
         // Looks are free.
         assert_eq!(second.text(argv(&["echo", "seen"])).await, "seen\n");
@@ -151,17 +153,17 @@ async fn names_of_runs_stay_names() {
 /// Knows the run `r0` up to its session 2, whatever it is asked.
 struct Knows<F>(F);
 
-impl<F: Fn() -> Standing + Send + Sync> Runs for Knows<F> {
-    fn standing(&self, run: &str, session: u32) -> Standing {
-        if run == "r0" && session <= 2 { (self.0)() } else { Standing::Foreign }
+impl<F: Fn() -> RunLiveness + Send + Sync> RunRegistry for Knows<F> {
+    fn liveness(&self, run: &str, session: u32) -> RunLiveness {
+        if run == "r0" && session <= 2 { (self.0)() } else { RunLiveness::Foreign }
     }
 }
 
 /// A change of the run `r1`, whose controller knows `r0` to stand so.
-async fn change_knowing(world: &World, standing: impl Fn() -> Standing + Send + Sync + 'static) -> Response {
-    let act = Act::Ssh(SshAct::Run { pipeline: vec![argv(&["true"])], done_when: None, undo: Undo::Harmless });
+async fn change_knowing(world: &World, standing: impl Fn() -> RunLiveness + Send + Sync + 'static) -> Response {
+    let op = WriteOp::Ssh(SshWrite::Run { pipeline: vec![argv(&["true"])], done_when: None, undo: Undo::Harmless });
     let ctx = CallContext { mark: mark("r1", 1, 1), runs: Arc::new(Knows(standing)), ..world.ctx.clone() };
-    world.backend.act(&node(), &act, &Prior::None, &ctx).await
+    world.backend.write(&node(), &op, &Prior::None, &ctx).await
 }
 
 fn in_an_hour() -> u64 {
@@ -182,20 +184,20 @@ async fn what_a_run_holds_that_is_over_is_taken_over() {
         };
         leave();
         for (standing, words) in [
-            (Standing::Foreign, "60 more minutes"),
-            (Standing::AtWork, "is still running on this computer"),
-            (Standing::Unfinished, "`runbook resume r0` continues it"),
+            (RunLiveness::Foreign, "60 more minutes"),
+            (RunLiveness::Running, "is still running on this computer"),
+            (RunLiveness::Unfinished, "`runbook resume r0` continues it"),
         ] {
             let error = change_knowing(&world, move || standing.clone()).await.unwrap_err();
             assert!(matches!(&error, CallError::Conflict(text) if text.contains(words)), "{flavour:?}: {error}");
             assert_eq!(fs::read_to_string(lock(&world)).unwrap(), held, "{flavour:?}");
         }
-        assert!(is_done(&change_knowing(&world, || Standing::Over).await), "{flavour:?}");
+        assert!(is_done(&change_knowing(&world, || RunLiveness::Over).await), "{flavour:?}");
         assert!(fs::read_to_string(lock(&world)).unwrap().starts_with("r1 1 "), "{flavour:?}");
         assert!(!Path::new(&notes).exists(), "{flavour:?}: nobody asks for its notes any more");
         assert_eq!(*world.told.taken_over.lock().unwrap(), [("node".to_owned(), "r0".to_owned(), 2)], "{flavour:?}");
         // It is ours now: said once.
-        assert!(is_done(&change_knowing(&world, || Standing::Over).await));
+        assert!(is_done(&change_knowing(&world, || RunLiveness::Over).await));
         assert_eq!(world.told.taken_over.lock().unwrap().len(), 1, "{flavour:?}");
         world.backend.close().await;
         nothing_is_left(&world);
@@ -205,7 +207,7 @@ async fn what_a_run_holds_that_is_over_is_taken_over() {
             fs::create_dir_all(Path::new(&lock(&world)).parent().unwrap()).unwrap();
             let held = format!("{strange} {} bob@desk\n", in_an_hour());
             fs::write(lock(&world), &held).unwrap();
-            let answer = change_knowing(&world, || Standing::Over).await;
+            let answer = change_knowing(&world, || RunLiveness::Over).await;
             if strange == "r0 x" {
                 // What cannot be read holds nothing.
                 assert!(is_done(&answer), "{flavour:?}: {answer:?}");
@@ -231,7 +233,7 @@ async fn what_is_taken_over_is_what_was_read() {
             let now = fs::read_to_string(&path).unwrap();
             let next = if now.starts_with("r0 1 ") { "r0 2" } else { "r5 1" };
             fs::write(&path, format!("{next} {} bob@desk\n", in_an_hour())).unwrap();
-            Standing::Over
+            RunLiveness::Over
         });
         let error = answer.await.unwrap_err();
         assert!(matches!(&error, CallError::Conflict(text) if text.contains("the run r5 of bob@desk")), "{error}");

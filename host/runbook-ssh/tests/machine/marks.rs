@@ -6,47 +6,47 @@ use std::path::Path;
 use std::process::Command as Process;
 use std::time::{Duration, Instant};
 
-use runbook_engine::backend::{Backend as _, CallContext};
 use runbook_model::bytes::Bytes;
 use runbook_model::call::{
-    Act, Answer, Attributes, CallError, Command, Content, Exit, FileWant, FilesAct, Finding, Input, Outcome, Output,
-    Prior, SshAct, Text, Undo, Verdict,
+    Answer, Attributes, CallError, ChangeOutcome, Command, Content, Exit, FileWant, FilesWrite, Input, Outcome, Output,
+    Prior, SshWrite, Text, Undo, Verdict, WriteOp,
 };
+use runbook_traits::backend::{Backend as _, CallContext};
 
 use crate::world::{FLAVOURS, Flavour, World, argv, mark, node, running, sh, unique_seconds};
 
 /// A change that only a person can take back, and that nothing tells the end of.
-fn precious(script: &str) -> Act {
+fn precious(script: &str) -> WriteOp {
     run(vec![sh(script)], None, Undo::ByHand("look".into()))
 }
 
-fn run(pipeline: Vec<Command>, done_when: Option<Command>, undo: Undo) -> Act {
-    Act::Ssh(SshAct::Run { pipeline, done_when: done_when.map(Box::new), undo })
+fn run(pipeline: Vec<Command>, done_when: Option<Command>, undo: Undo) -> WriteOp {
+    WriteOp::Ssh(SshWrite::Run { pipeline, done_when: done_when.map(Box::new), undo })
 }
 
 fn session(world: &World, session: u32, record: u64) -> CallContext {
     CallContext { mark: mark("r1", session, record), ..world.ctx.clone() }
 }
 
-async fn prior(world: &World, act: &Act) -> Prior {
-    world.backend.prior(&node(), act, &world.ctx).await.unwrap()
+async fn prior(world: &World, op: &WriteOp) -> Prior {
+    world.backend.prior(&node(), op, &world.ctx).await.unwrap()
 }
 
-async fn act(world: &World, act: &Act, ctx: &CallContext) -> Result<Output, CallError> {
-    match world.backend.act(&node(), act, &prior(world, act).await, ctx).await? {
+async fn write(world: &World, op: &WriteOp, ctx: &CallContext) -> Result<Output, CallError> {
+    match world.backend.write(&node(), op, &prior(world, op).await, ctx).await? {
         Answer::Outcome(Outcome::Done(output)) => Ok(output),
         other => panic!("{other:?}"),
     }
 }
 
 /// What another controller makes of it, later.
-async fn find_outcome(world: &World, change: &Act, prior: &Prior, ctx: &CallContext) -> Finding {
+async fn find_outcome(world: &World, change: &WriteOp, prior: &Prior, ctx: &CallContext) -> ChangeOutcome {
     world.backend.find_outcome(&node(), change, prior, ctx).await.unwrap()
 }
 
-fn done(finding: Finding) -> Output {
+fn done(finding: ChangeOutcome) -> Output {
     match finding {
-        Finding::Done(Answer::Outcome(Outcome::Done(output))) => output,
+        ChangeOutcome::Done(Answer::Outcome(Outcome::Done(output))) => output,
         other => panic!("{other:?}"),
     }
 }
@@ -76,24 +76,24 @@ async fn marked_commands_answer_as_others_do() {
         for undo in [Undo::Harmless, Undo::Irreversible("gone".into())] {
             let one = |command| run(vec![command], None, undo.clone());
             let output =
-                act(&world, &one(sh("printf 'no newline'; printf 'err\\n' >&2; exit 3")), &ctx()).await.unwrap();
+                write(&world, &one(sh("printf 'no newline'; printf 'err\\n' >&2; exit 3")), &ctx()).await.unwrap();
             assert_eq!(output.exit, Exit::Code(3), "{flavour:?}");
             assert_eq!((output.stdout.0.as_slice(), output.stderr.0.as_slice()), (&b"no newline"[..], &b"err\n"[..]));
-            let output = act(&world, &one(sh("kill -KILL $$")), &ctx()).await.unwrap();
+            let output = write(&world, &one(sh("kill -KILL $$")), &ctx()).await.unwrap();
             assert_eq!((output.exit, output.stderr.0), (Exit::Signal("KILL".into()), Vec::new()), "{flavour:?}");
             let input = Command { stdin: Input::Text(Text::plain("b\na\n")), ..argv(&["cat"]) };
             let pipeline = run(vec![input, argv(&["sort"]), sh("cat; echo oops >&2; exit 5")], None, undo.clone());
-            let output = act(&world, &pipeline, &ctx()).await.unwrap();
+            let output = write(&world, &pipeline, &ctx()).await.unwrap();
             assert_eq!(output.exit, Exit::Code(5), "{flavour:?}");
             assert_eq!((output.stdout.0.as_slice(), output.stderr.0.as_slice()), (&b"a\nb\n"[..], &b"oops\n"[..]));
             let big: Vec<u8> = (0..3_000_000u32).map(|n| (n * 7 % 256).to_le_bytes()[0]).collect();
             let fed = Command { stdin: Input::Bytes(Bytes(big.clone())), ..argv(&["cat"]) };
-            assert!(act(&world, &one(fed), &ctx()).await.unwrap().stdout.0 == big, "{flavour:?}");
+            assert!(write(&world, &one(fed), &ctx()).await.unwrap().stdout.0 == big, "{flavour:?}");
             let files = vec![("f".into(), Text::plain("kept"))];
-            let output = act(&world, &one(Command { files, ..argv(&["cat", "{f}"]) }), &ctx()).await.unwrap();
+            let output = write(&world, &one(Command { files, ..argv(&["cat", "{f}"]) }), &ctx()).await.unwrap();
             assert_eq!(output.stdout.0, b"kept");
             let lost = Command { cwd: Some("/nowhere".into()), ..argv(&["true"]) };
-            let error = act(&world, &one(lost), &ctx()).await.unwrap_err();
+            let error = write(&world, &one(lost), &ctx()).await.unwrap_err();
             assert!(error.to_string().contains("working directory"), "{error}");
         }
         world.backend.close().await;
@@ -107,14 +107,14 @@ async fn something_left_running_holds_up_no_kept_output() {
         let world = World::new(flavour);
         let seconds = unique_seconds();
         let daemon = precious(&format!("echo up; sleep {seconds} & echo well >&2"));
-        let output = act(&world, &daemon, &session(&world, 1, 1)).await.unwrap();
+        let output = write(&world, &daemon, &session(&world, 1, 1)).await.unwrap();
         assert_eq!(
             (output.stdout.0.as_slice(), output.stderr.0.as_slice()),
             (&b"up\n"[..], &b"well\n"[..]),
             "{flavour:?}"
         );
         assert_eq!(world.text(argv(&["echo", "on"])).await, "on\n");
-        let output = act(&world, &precious("echo next"), &session(&world, 1, 2)).await.unwrap();
+        let output = write(&world, &precious("echo next"), &session(&world, 1, 2)).await.unwrap();
         assert_eq!(output.stdout.0, b"next\n", "{flavour:?}");
         let _ = Process::new("pkill").args(["-f", &format!("^sleep {seconds}")]).status();
     }
@@ -133,7 +133,7 @@ async fn a_marked_command_costs_one_fork() {
         let change = run(vec![sh("echo $$")], None, undo);
         let mut pids: Vec<u32> = Vec::new();
         for record in 1..6 {
-            let output = act(&world, &change, &session(&world, 1, record)).await.unwrap();
+            let output = write(&world, &change, &session(&world, 1, record)).await.unwrap();
             pids.push(output.stdout.lossy().trim().parse().unwrap());
         }
         assert!(pids.windows(2).all(|pair| pair[1] == pair[0] + 1), "{flavour:?}: {pids:?}");
@@ -153,7 +153,7 @@ async fn what_left_no_word_is_unclear_unless_something_else_tells() {
         assert_eq!(before, Prior::Process { done: None, boot_id: boot_id() });
         let ctx = session(&world, 1, 7);
         let target = node();
-        let first = world.backend.act(&target, &change, &before, &ctx);
+        let first = world.backend.write(&target, &change, &before, &ctx);
         let lost = async {
             until("it runs", || Path::new(&format!("{go}.pid")).exists()).await;
             let started = world.path("state/runbook-target/runs/r1/marks");
@@ -168,20 +168,29 @@ async fn what_left_no_word_is_unclear_unless_something_else_tells() {
         until("it is stopped", || running(&go).is_empty()).await;
         let finding = find_outcome(&world.again(), &change, &before, &session(&world, 2, 7)).await;
         assert!(
-            matches!(&finding, Finding::Unclear(text) if text.contains("was it killed")),
+            matches!(&finding, ChangeOutcome::Unclear(text) if text.contains("was it killed")),
             "{flavour:?}: {finding:?}"
         );
         let harmless = run(vec![sh(&script)], None, Undo::Harmless);
-        assert_eq!(find_outcome(&world.again(), &harmless, &before, &session(&world, 2, 7)).await, Finding::NotDone);
+        assert_eq!(
+            find_outcome(&world.again(), &harmless, &before, &session(&world, 2, 7)).await,
+            ChangeOutcome::NotDone
+        );
         let already = run(vec![sh(&script)], Some(argv(&["true"])), Undo::ByHand("x".into()));
         let finding = find_outcome(&world.again(), &already, &before, &session(&world, 2, 7)).await;
-        assert_eq!(finding, Finding::Done(Answer::Outcome(Outcome::Already)));
+        assert_eq!(finding, ChangeOutcome::Done(Answer::Outcome(Outcome::Already)));
         // A change that never left.
-        assert_eq!(find_outcome(&world.again(), &change, &before, &session(&world, 2, 8)).await, Finding::NotDone);
+        assert_eq!(
+            find_outcome(&world.again(), &change, &before, &session(&world, 2, 8)).await,
+            ChangeOutcome::NotDone
+        );
         let rebooted = Prior::Process { done: None, boot_id: "another-boot".into() };
         let finding = find_outcome(&world.again(), &change, &rebooted, &session(&world, 2, 8)).await;
-        assert!(matches!(&finding, Finding::Unclear(text) if text.contains("lost the note")), "{finding:?}");
-        assert_eq!(find_outcome(&world.again(), &harmless, &rebooted, &session(&world, 2, 8)).await, Finding::NotDone);
+        assert!(matches!(&finding, ChangeOutcome::Unclear(text) if text.contains("lost the note")), "{finding:?}");
+        assert_eq!(
+            find_outcome(&world.again(), &harmless, &rebooted, &session(&world, 2, 8)).await,
+            ChangeOutcome::NotDone
+        );
     }
 }
 
@@ -192,24 +201,27 @@ async fn an_answer_is_never_made_up_of_what_was_not_kept() {
         // Whether its end is its own, or that nobody listened any more, nobody knows.
         let change = run(vec![sh("echo out; exit 4")], None, Undo::Harmless);
         let before = prior(&world, &change).await;
-        act(&world, &change, &session(&world, 1, 1)).await.unwrap();
-        assert_eq!(find_outcome(&world.again(), &change, &before, &session(&world, 2, 1)).await, Finding::NotDone);
+        write(&world, &change, &session(&world, 1, 1)).await.unwrap();
+        assert_eq!(
+            find_outcome(&world.again(), &change, &before, &session(&world, 2, 1)).await,
+            ChangeOutcome::NotDone
+        );
         // What somebody watches is kept, although doing it again were harmless.
         let followed = Command { follow: true, ..sh("echo out; exit 4") };
         let change = run(vec![followed], None, Undo::Harmless);
-        let first = act(&world.again(), &change, &session(&world, 2, 3)).await.unwrap();
+        let first = write(&world.again(), &change, &session(&world, 2, 3)).await.unwrap();
         let second = done(find_outcome(&world.again(), &change, &before, &session(&world, 3, 3)).await);
         assert_eq!(second, first, "{flavour:?}");
 
         let world = World::new(flavour);
         let change = run(vec![sh("echo out; exit 4")], Some(argv(&["false"])), Undo::ByHand("x".into()));
-        act(&world, &change, &session(&world, 1, 1)).await.unwrap();
+        write(&world, &change, &session(&world, 1, 1)).await.unwrap();
         let output = done(find_outcome(&world.again(), &change, &before, &session(&world, 2, 1)).await);
         assert_eq!((output.exit, output.stdout.0.as_slice()), (Exit::Code(4), &b""[..]), "{flavour:?}");
         assert!(output.stderr.lossy().contains("lost with the connection"));
         // Kept output comes as it was, also of a pipeline.
         let pipeline = run(vec![sh("echo x; exit 4"), sh("echo oops >&2; cat")], None, Undo::ByHand("x".into()));
-        let first = act(&world.again(), &pipeline, &session(&world, 2, 2)).await.unwrap();
+        let first = write(&world.again(), &pipeline, &session(&world, 2, 2)).await.unwrap();
         assert_eq!(first.exit, Exit::Code(4));
         let second = done(find_outcome(&world.again(), &pipeline, &before, &session(&world, 3, 2)).await);
         assert_eq!(second, first, "{flavour:?}");
@@ -220,17 +232,17 @@ async fn an_answer_is_never_made_up_of_what_was_not_kept() {
 async fn a_late_text_of_an_older_session_refuses_itself() {
     for flavour in FLAVOURS {
         let world = World::new(flavour);
-        act(&world, &precious("true"), &session(&world, 1, 1)).await.unwrap();
+        write(&world, &precious("true"), &session(&world, 1, 1)).await.unwrap();
         // The next session takes over while the first one still has its connection.
         let change = precious(&format!("touch {}", world.path("late")));
         let before = prior(&world, &change).await;
         let next = world.again();
-        assert_eq!(find_outcome(&next, &change, &before, &session(&world, 2, 2)).await, Finding::NotDone);
+        assert_eq!(find_outcome(&next, &change, &before, &session(&world, 2, 2)).await, ChangeOutcome::NotDone);
         for change in [
             change.clone(),
             run(vec![sh(&format!("touch {}", world.path("late"))), argv(&["cat"])], None, Undo::Harmless),
         ] {
-            let error = act(&world, &change, &session(&world, 1, 2)).await.unwrap_err();
+            let error = write(&world, &change, &session(&world, 1, 2)).await.unwrap_err();
             assert!(
                 matches!(&error, CallError::Conflict(text) if text.contains("newer session")),
                 "{flavour:?}: {error}"
@@ -238,7 +250,7 @@ async fn a_late_text_of_an_older_session_refuses_itself() {
         }
         assert!(!Path::new(&world.path("late")).exists());
         // Its note tells that it did nothing.
-        assert_eq!(find_outcome(&next, &change, &before, &session(&world, 2, 2)).await, Finding::NotDone);
+        assert_eq!(find_outcome(&next, &change, &before, &session(&world, 2, 2)).await, ChangeOutcome::NotDone);
         next.backend.close().await;
         assert!(!Path::new(&world.path("state")).exists());
     }
@@ -252,20 +264,23 @@ async fn files_are_settled_by_what_lies_there() {
         fs::write(&path, "old").unwrap();
         let content = Content::Text(Text::plain("new"));
         let want = FileWant::File { content, attributes: Attributes::default(), validate: Vec::new() };
-        let change = Act::Files(FilesAct { path: path.clone(), want });
+        let change = WriteOp::Files(FilesWrite { path: path.clone(), want });
         let before = prior(&world, &change).await;
         let later = async || find_outcome(&world.again(), &change, &before, &session(&world, 2, 1)).await;
-        assert_eq!(later().await, Finding::NotDone, "{flavour:?}");
-        let answer = world.backend.act(&node(), &change, &before, &session(&world, 2, 1)).await;
+        assert_eq!(later().await, ChangeOutcome::NotDone, "{flavour:?}");
+        let answer = world.backend.write(&node(), &change, &before, &session(&world, 2, 1)).await;
         assert_eq!(answer, Ok(Answer::Verdict(Verdict::Changed)));
-        assert_eq!(later().await, Finding::Done(Answer::Verdict(Verdict::Changed)));
+        assert_eq!(later().await, ChangeOutcome::Done(Answer::Verdict(Verdict::Changed)));
         fs::write(&path, "odd").unwrap();
         let finding = later().await;
-        assert!(matches!(&finding, Finding::Unclear(text) if text.contains("a file of 3 bytes")), "{finding:?}");
+        assert!(matches!(&finding, ChangeOutcome::Unclear(text) if text.contains("a file of 3 bytes")), "{finding:?}");
         fs::remove_file(&path).unwrap();
         fs::create_dir(&path).unwrap();
         let finding = later().await;
-        assert!(matches!(&finding, Finding::Unclear(text) if text.contains("a directory is there")), "{finding:?}");
+        assert!(
+            matches!(&finding, ChangeOutcome::Unclear(text) if text.contains("a directory is there")),
+            "{finding:?}"
+        );
     }
     let world = World::new(Flavour::Dash);
     let change = precious("true");
@@ -286,7 +301,7 @@ async fn a_reboot_is_settled_by_the_boot_id() {
             fs::set_permissions(&stand_in, fs::Permissions::from_mode(0o755)).unwrap();
         }
         let again = || world.again_with(|backend| backend.with_boot_id(&file));
-        let change = Act::Ssh(SshAct::Reboot { timeout_ms: 60_000 });
+        let change = WriteOp::Ssh(SshWrite::Reboot { timeout_ms: 60_000 });
         let before = again().backend.prior(&node(), &change, &world.ctx).await.unwrap();
         assert_eq!(before, Prior::Process { done: None, boot_id: "b1".into() }, "{flavour:?}");
         let later = async |session_number, before: &Prior| {
@@ -295,13 +310,13 @@ async fn a_reboot_is_settled_by_the_boot_id() {
             next.backend.close().await;
             finding
         };
-        assert_eq!(later(2, &before).await, Finding::NotDone, "{flavour:?}");
+        assert_eq!(later(2, &before).await, ChangeOutcome::NotDone, "{flavour:?}");
         fs::write(&file, "b2\n").unwrap();
         assert_eq!(done(later(3, &before).await).stdout.0, b"b2\n");
-        assert!(matches!(later(4, &Prior::None).await, Finding::Unclear(_)));
+        assert!(matches!(later(4, &Prior::None).await, ChangeOutcome::Unclear(_)));
         // One that came about meanwhile is not asked for again.
         let next = again();
-        let answer = next.backend.act(&node(), &change, &before, &session(&world, 5, 1)).await.unwrap();
+        let answer = next.backend.write(&node(), &change, &before, &session(&world, 5, 1)).await.unwrap();
         assert!(matches!(&answer, Answer::Outcome(Outcome::Done(output)) if output.stdout.0 == b"b2\n"), "{answer:?}");
         assert!(!Path::new(&world.path("told")).exists(), "{flavour:?}: it was told to reboot");
     }
@@ -314,7 +329,7 @@ async fn output_is_kept_only_where_there_are_tools_for_it() {
         let world = World::with_tools(&[&tools[..], more].concat());
         let change = precious("echo out; echo err >&2");
         let before = prior(&world, &change).await;
-        let output = act(&world, &change, &session(&world, 1, 1)).await.unwrap();
+        let output = write(&world, &change, &session(&world, 1, 1)).await.unwrap();
         assert_eq!(
             (output.stdout.0.as_slice(), output.stderr.0.as_slice()),
             (&b"out\n"[..], &b"err\n"[..]),
@@ -330,10 +345,10 @@ async fn output_is_kept_only_where_there_are_tools_for_it() {
 async fn a_change_that_cannot_be_noted_is_not_made() {
     for flavour in FLAVOURS {
         let world = World::new(flavour);
-        act(&world, &precious("true"), &session(&world, 1, 1)).await.unwrap();
+        write(&world, &precious("true"), &session(&world, 1, 1)).await.unwrap();
         // The state folder is lost while the lease is held: it's made again.
         fs::remove_dir_all(world.path("state/runbook-target/runs")).unwrap();
-        act(&world, &precious("true"), &session(&world, 1, 2)).await.unwrap();
+        write(&world, &precious("true"), &session(&world, 1, 2)).await.unwrap();
         let marks = world.path("state/runbook-target/runs/r1/marks");
         assert!(fs::read_to_string(&marks).unwrap().contains("2.1 start"), "{flavour:?}");
         // Nobody can append to a directory, not even root.
@@ -341,7 +356,7 @@ async fn a_change_that_cannot_be_noted_is_not_made() {
         fs::create_dir(&marks).unwrap();
         for undo in [Undo::Harmless, Undo::ByHand("look".into())] {
             let change = run(vec![argv(&["touch", &world.path("made")])], None, undo);
-            let error = act(&world, &change, &session(&world, 1, 3)).await.unwrap_err();
+            let error = write(&world, &change, &session(&world, 1, 3)).await.unwrap_err();
             assert!(error.to_string().contains("could not be noted"), "{flavour:?}: {error}");
         }
         assert!(!Path::new(&world.path("made")).exists());
@@ -372,8 +387,8 @@ async fn only_whole_lines_tell() {
             let finding = find_outcome(&world, &change, &before, &session(&world, 2, 7)).await;
             match (ended, finding) {
                 (Some(status), finding) => assert_eq!(done(finding).exit, Exit::Code(status), "{flavour:?}: {marks:?}"),
-                (None, Finding::Unclear(_)) => assert!(marks.starts_with(&start(7)), "{flavour:?}: {marks:?}"),
-                (None, Finding::NotDone) => assert!(!marks.contains("7.1 start"), "{flavour:?}: {marks:?}"),
+                (None, ChangeOutcome::Unclear(_)) => assert!(marks.starts_with(&start(7)), "{flavour:?}: {marks:?}"),
+                (None, ChangeOutcome::NotDone) => assert!(!marks.contains("7.1 start"), "{flavour:?}: {marks:?}"),
                 (None, finding) => panic!("{flavour:?}: {marks:?}: {finding:?}"),
             }
         }

@@ -4,11 +4,11 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, UdpSocket};
 use std::sync::{Arc, Mutex};
 
-use runbook_engine::backend::{Backend as _, CallContext};
 use runbook_model::call::{
-    Act, Answer, CallError, Exit, Finding, HttpRequest, Login, Look, Outcome, Prior, SshAct, SshLook, Text, TextPart,
-    Undo,
+    Answer, CallError, ChangeOutcome, Exit, HttpRequest, Login, Outcome, Prior, ReadOp, SshRead, SshWrite, Text,
+    TextPart, Undo, WriteOp,
 };
+use runbook_traits::backend::{Backend as _, CallContext};
 
 use crate::world::{World, mark, node};
 
@@ -65,7 +65,7 @@ fn request(method: &str, url: String) -> HttpRequest {
 }
 
 async fn get(world: &World, request: HttpRequest) -> Result<runbook_model::call::HttpResponse, CallError> {
-    match world.backend.look(&node(), &Look::Ssh(SshLook::Http { request }), &world.ctx).await? {
+    match world.backend.read(&node(), &ReadOp::Ssh(SshRead::Http { request }), &world.ctx).await? {
         Answer::Http(response) => Ok(response),
         other => panic!("{other:?}"),
     }
@@ -96,8 +96,8 @@ async fn http_with_whatever_is_there() {
         let secret = || TextPart::Secret("token".into());
         post.headers = vec![("Authorization".into(), Text(vec![TextPart::Plain("Bearer \"".into()), secret()]))];
         post.body = Text(vec![TextPart::Plain("@a\n\\\"".into()), secret()]);
-        let act = Act::Ssh(SshAct::Http { request: post.clone(), undo: Undo::Harmless });
-        let answer = world.backend.act(&node(), &act, &Prior::None, &world.ctx).await.unwrap();
+        let op = WriteOp::Ssh(SshWrite::Http { request: post.clone(), undo: Undo::Harmless });
+        let answer = world.backend.write(&node(), &op, &Prior::None, &world.ctx).await.unwrap();
         let Answer::Outcome(Outcome::Done(output)) = answer else { panic!("{answer:?}") };
         assert_eq!((output.exit, output.stdout.0.as_slice()), (Exit::Code(22), &b"line\r\n\r\nend"[..]));
         let got = seen.lock().unwrap().last().unwrap().clone();
@@ -130,8 +130,8 @@ async fn tcp_says_yes_or_no() {
     for tools in [&["bash", "timeout"][..], &["python3"], &["nc"], &["nc=busybox"]] {
         let world = World::with_tools(tools);
         let tcp = async |address: &str, port| {
-            let look = SshLook::Tcp { address: address.into(), port, timeout_ms: 2000 };
-            match world.backend.look(&node(), &Look::Ssh(look), &world.ctx).await? {
+            let read = SshRead::Tcp { address: address.into(), port, timeout_ms: 2000 };
+            match world.backend.read(&node(), &ReadOp::Ssh(read), &world.ctx).await? {
                 Answer::Flag(flag) => Ok(flag),
                 other => panic!("{other:?}"),
             }
@@ -171,9 +171,9 @@ async fn names_are_resolved_by_the_machine() {
     for tools in [&["bash", "timeout"][..], &["python3"], &["nc"]] {
         let world = World::with_tools(tools);
         let resolve = async |name: &str, server: Option<&str>| {
-            let look =
-                SshLook::Resolve { name: name.into(), record_type: "A".into(), server: server.map(str::to_owned) };
-            match world.backend.look(&node(), &Look::Ssh(look), &world.ctx).await? {
+            let read =
+                SshRead::Resolve { name: name.into(), record_type: "A".into(), server: server.map(str::to_owned) };
+            match world.backend.read(&node(), &ReadOp::Ssh(read), &world.ctx).await? {
                 Answer::Names(names) => Ok(names),
                 other => panic!("{other:?}"),
             }
@@ -183,13 +183,13 @@ async fn names_are_resolved_by_the_machine() {
         let error = resolve("broken.lan", Some(&server)).await.unwrap_err();
         assert!(matches!(&error, CallError::Unreachable(text) if text.contains("SERVFAIL")), "{tools:?}: {error}");
     }
-    let look = SshLook::Resolve { name: "a.lan".into(), record_type: "MX".into(), server: Some(server) };
+    let read = SshRead::Resolve { name: "a.lan".into(), record_type: "MX".into(), server: Some(server) };
     let bare = World::with_tools(&["nc=busybox"]);
-    let error = bare.backend.look(&node(), &Look::Ssh(look), &bare.ctx).await.unwrap_err();
+    let error = bare.backend.read(&node(), &ReadOp::Ssh(read), &bare.ctx).await.unwrap_err();
     assert!(error.to_string().contains("is there to ask"), "{error}");
     let world = World::with_tools(&["getent"]);
-    let look = SshLook::Resolve { name: "localhost".into(), record_type: "A".into(), server: None };
-    let names = world.backend.look(&node(), &Look::Ssh(look), &world.ctx).await.unwrap();
+    let read = SshRead::Resolve { name: "localhost".into(), record_type: "A".into(), server: None };
+    let names = world.backend.read(&node(), &ReadOp::Ssh(read), &world.ctx).await.unwrap();
     assert_eq!(names, Answer::Names(vec!["127.0.0.1".into()]));
 }
 
@@ -201,18 +201,18 @@ async fn what_a_server_answered_comes_with_the_next_session() {
         for (path, code) in [("/", 0), ("/gone", 22)] {
             let request = HttpRequest { body: Text::plain("x"), ..request("POST", format!("{address}{path}")) };
             let undo = Undo::ByHand("look".into());
-            let change = Act::Ssh(SshAct::Http { request, undo });
+            let change = WriteOp::Ssh(SshWrite::Http { request, undo });
             let before = world.backend.prior(&node(), &change, &world.ctx).await.unwrap();
             let ctx = |session| CallContext { mark: mark("r1", session, 1), ..world.ctx.clone() };
             let (first, second) = (world.again(), world.again());
-            let answer = first.backend.act(&node(), &change, &before, &ctx(1)).await.unwrap();
+            let answer = first.backend.write(&node(), &change, &before, &ctx(1)).await.unwrap();
             assert!(
                 matches!(&answer, Answer::Outcome(Outcome::Done(output)) if output.exit == Exit::Code(code)),
                 "{tool}: {answer:?}"
             );
             let asked = seen.lock().unwrap().len();
             let finding = second.backend.find_outcome(&node(), &change, &before, &ctx(2)).await.unwrap();
-            assert_eq!(finding, Finding::Done(answer), "{tool}");
+            assert_eq!(finding, ChangeOutcome::Done(answer), "{tool}");
             assert_eq!(seen.lock().unwrap().len(), asked, "it was sent again");
             second.backend.close().await;
         }

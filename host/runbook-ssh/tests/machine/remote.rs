@@ -8,11 +8,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use runbook_engine::backend::{Backend as _, Secrets};
 use runbook_model::bytes::Bytes;
 use runbook_model::call::{
-    Act, Answer, Attributes, CallError, Command, Content, FileWant, FilesAct, FilesLook, Input, Outcome, Prior, SshAct,
-    Target, Text, TextPart, Verdict,
+    Answer, Attributes, CallError, Command, Content, FileWant, FilesRead, FilesWrite, Input, Outcome, Prior, SshWrite,
+    Target, Text, TextPart, Verdict, WriteOp,
 };
 use runbook_ssh::backend::SshBackend;
 use runbook_ssh::r#become::Become;
@@ -20,6 +19,7 @@ use runbook_ssh::connect::{ConnectOptions, Endpoint, connect};
 use runbook_ssh::local::LocalTransport;
 use runbook_ssh::machine::Connector;
 use runbook_ssh::transport::Transport;
+use runbook_traits::backend::{Backend as _, Secrets};
 
 use crate::sshd::Lab;
 use crate::world::{World, argv, node, running, sh, unique_seconds};
@@ -139,13 +139,13 @@ async fn one_connection_serves_all_calls_in_spite_of_noise() {
         attributes: Attributes::default(),
         validate: vec![],
     };
-    let act = FilesAct { path: world.path("big"), want };
-    assert_eq!(world.apply(&act).await.unwrap(), Verdict::Changed);
-    let Answer::Source(source) = world.files(FilesLook::Source { path: world.path("big") }).await.unwrap() else {
+    let op = FilesWrite { path: world.path("big"), want };
+    assert_eq!(world.apply(&op).await.unwrap(), Verdict::Changed);
+    let Answer::Source(source) = world.files(FilesRead::Source { path: world.path("big") }).await.unwrap() else {
         panic!()
     };
     let want = FileWant::File { content: Content::CopyOf(source), attributes: Attributes::default(), validate: vec![] };
-    assert_eq!(world.apply(&FilesAct { path: world.path("copy"), want }).await.unwrap(), Verdict::Changed);
+    assert_eq!(world.apply(&FilesWrite { path: world.path("copy"), want }).await.unwrap(), Verdict::Changed);
     assert!(fs::read(world.path("copy")).unwrap() == big);
     world.backend.close().await;
 }
@@ -177,7 +177,7 @@ async fn sudo_with_a_password() {
     let path = world.path("root-file");
     let attributes = Attributes { mode: Some(0o600), ..Attributes::default() };
     let want = FileWant::File { content: Content::Text(Text::plain("x")), attributes, validate: vec![] };
-    assert_eq!(world.apply(&FilesAct { path: path.clone(), want }).await.unwrap(), Verdict::Changed);
+    assert_eq!(world.apply(&FilesWrite { path: path.clone(), want }).await.unwrap(), Verdict::Changed);
     assert_eq!(std::os::unix::fs::MetadataExt::uid(&fs::metadata(&path).unwrap()), 0);
     // What runs as root can be stopped.
     let seconds = unique_seconds();
@@ -213,13 +213,13 @@ async fn sudo_without_a_password_and_no_right_to_it() {
     let dir = plain.path("");
     fs::set_permissions(&dir, fs::Permissions::from_mode(0o700)).unwrap();
     let path = plain.path("private");
-    let error = plain.files(FilesLook::Stat { path: path.clone() }).await.unwrap_err();
+    let error = plain.files(FilesRead::Stat { path: path.clone() }).await.unwrap_err();
     assert!(matches!(&error, CallError::Failed(text) if text.contains("no permission")), "{error}");
     fs::set_permissions(&dir, fs::Permissions::from_mode(0o755)).unwrap();
-    assert_eq!(plain.files(FilesLook::Stat { path: path.clone() }).await, Ok(Answer::Stat(None)));
+    assert_eq!(plain.files(FilesRead::Stat { path: path.clone() }).await, Ok(Answer::Stat(None)));
     let content = Content::Text(Text(vec![TextPart::Plain("x".into())]));
     let want = FileWant::File { content, attributes: Attributes::default(), validate: vec![] };
-    let error = plain.apply(&FilesAct { path, want }).await.unwrap_err();
+    let error = plain.apply(&FilesWrite { path, want }).await.unwrap_err();
     assert!(matches!(&error, CallError::Failed(text) if text.contains("no permission")), "{error}");
     // Login as root: sudo is not asked at all.
     let (root, _) = world(&lab, lab.endpoint(&server), Become::Sudo { password: None });
@@ -273,13 +273,13 @@ async fn a_reboot_is_over_when_the_boot_id_is_another() {
     let (ssh, file) = (Arc::new(ssh), boot_id.display().to_string());
     let backend = move || SshBackend::new(ssh.clone(), Arc::new(LocalTransport::new(None))).with_boot_id(&file);
     let world = World::of(tempfile::tempdir().unwrap(), backend);
-    let act = |timeout_ms| Act::Ssh(SshAct::Reboot { timeout_ms });
-    let answer = world.backend.act(&node(), &act(60_000), &Prior::None, &world.ctx).await.unwrap();
+    let write = |timeout_ms| WriteOp::Ssh(SshWrite::Reboot { timeout_ms });
+    let answer = world.backend.write(&node(), &write(60_000), &Prior::None, &world.ctx).await.unwrap();
     let Answer::Outcome(Outcome::Done(output)) = answer else { panic!("{answer:?}") };
     assert_eq!(output.stdout.0, b"second-boot\n");
     fs::write(lab.path("bin/systemctl"), "#!/bin/sh\nexit 0\n").unwrap();
-    let error = world.backend.act(&node(), &act(3_000), &Prior::None, &world.ctx).await.unwrap_err();
+    let error = world.backend.write(&node(), &write(3_000), &Prior::None, &world.ctx).await.unwrap_err();
     assert!(matches!(&error, CallError::TimedOut(text) if text.contains("still runs as before")), "{error}");
-    let error = world.backend.act(&Target::Controller, &act(3_000), &Prior::None, &world.ctx).await.unwrap_err();
+    let error = world.backend.write(&Target::Controller, &write(3_000), &Prior::None, &world.ctx).await.unwrap_err();
     assert!(matches!(error, CallError::Invalid(_)));
 }

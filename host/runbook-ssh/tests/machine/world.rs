@@ -9,10 +9,9 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use runbook_engine::backend::{Backend, CallContext, Mark, NoRuns, Progress, Secrets};
 use runbook_model::call::{
-    Act, Answer, CallError, Change, Command, Effect, FilePrior, FilesAct, FilesLook, Look, Outcome, Output, Prior,
-    Response, SshAct, SshLook, Target, Undo, Verdict,
+    Answer, CallError, Change, Command, Effect, FilePrior, FilesRead, FilesWrite, Outcome, Output, Prior, ReadOp,
+    Response, SshRead, SshWrite, Target, Undo, Verdict, WriteOp,
 };
 use runbook_model::delta::delta;
 use runbook_ssh::backend::SshBackend;
@@ -20,6 +19,7 @@ use runbook_ssh::r#become::Become;
 use runbook_ssh::local::LocalTransport;
 use runbook_ssh::machine::Connector;
 use runbook_ssh::transport::{Process as Started, Transport};
+use runbook_traits::backend::{Backend, CallContext, ChangeMark, NoRuns, Progress, Secrets};
 
 /// Which system the machine looks like.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -123,8 +123,8 @@ pub(crate) fn sh(script: &str) -> Command {
 }
 
 /// A mark of the run `run`, made by `ann`.
-pub(crate) fn mark(run: &str, session: u32, record: u64) -> Option<Mark> {
-    Some(Mark {
+pub(crate) fn mark(run: &str, session: u32, record: u64) -> Option<ChangeMark> {
+    Some(ChangeMark {
         run: run.to_owned(),
         session,
         record,
@@ -148,7 +148,7 @@ pub(crate) fn context(told: &Arc<Told>) -> CallContext {
         mark: None,
         origin: None,
         runs: Arc::new(NoRuns),
-        behind_changes: false,
+        after_changes: false,
         checks_last_change: false,
     }
 }
@@ -254,8 +254,8 @@ impl World {
     }
 
     pub(crate) async fn observe_all(&self, commands: Vec<Command>) -> Result<Vec<Output>, CallError> {
-        let look = Look::Ssh(SshLook::Observe { commands });
-        match self.backend.look(&node(), &look, &self.ctx).await? {
+        let read = ReadOp::Ssh(SshRead::Observe { commands });
+        match self.backend.read(&node(), &read, &self.ctx).await? {
             Answer::Outputs(outputs) => Ok(outputs),
             other => panic!("{other:?}"),
         }
@@ -273,42 +273,42 @@ impl World {
     }
 
     pub(crate) async fn change(&self, pipeline: Vec<Command>) -> Result<Output, CallError> {
-        let act = Act::Ssh(SshAct::Run { pipeline, done_when: None, undo: Undo::Harmless });
-        let prior = self.backend.prior(&node(), &act, &self.ctx).await?;
-        match self.backend.act(&node(), &act, &prior, &self.ctx).await? {
+        let op = WriteOp::Ssh(SshWrite::Run { pipeline, done_when: None, undo: Undo::Harmless });
+        let prior = self.backend.prior(&node(), &op, &self.ctx).await?;
+        match self.backend.write(&node(), &op, &prior, &self.ctx).await? {
             Answer::Outcome(Outcome::Done(output)) => Ok(output),
             other => panic!("{other:?}"),
         }
     }
 
-    pub(crate) async fn files(&self, look: FilesLook) -> Response {
-        self.backend.look(&node(), &Look::Files(look), &self.ctx).await
+    pub(crate) async fn files(&self, read: FilesRead) -> Response {
+        self.backend.read(&node(), &ReadOp::Files(read), &self.ctx).await
     }
 
-    pub(crate) async fn prior(&self, act: &FilesAct) -> Result<FilePrior, CallError> {
-        match self.backend.prior(&node(), &Act::Files(act.clone()), &self.ctx).await? {
+    pub(crate) async fn prior(&self, op: &FilesWrite) -> Result<FilePrior, CallError> {
+        match self.backend.prior(&node(), &WriteOp::Files(op.clone()), &self.ctx).await? {
             Prior::File(prior) => Ok(prior),
             other => panic!("{other:?}"),
         }
     }
 
-    pub(crate) async fn apply(&self, act: &FilesAct) -> Result<Verdict, CallError> {
-        let prior = self.prior(act).await?;
-        self.apply_with(act, prior).await
+    pub(crate) async fn apply(&self, op: &FilesWrite) -> Result<Verdict, CallError> {
+        let prior = self.prior(op).await?;
+        self.apply_with(op, prior).await
     }
 
     /// Whether there was something to do.
-    pub(crate) async fn apply_if_needed(&self, act: &FilesAct) -> Result<bool, CallError> {
-        let (prior, effect) = (Prior::File(self.prior(act).await?), Effect::default());
-        let change = Change { act: Act::Files(act.clone()), effect };
+    pub(crate) async fn apply_if_needed(&self, op: &FilesWrite) -> Result<bool, CallError> {
+        let (prior, effect) = (Prior::File(self.prior(op).await?), Effect::default());
+        let change = Change { op: WriteOp::Files(op.clone()), effect };
         if delta(&change, &prior).is_none() {
             return Ok(false);
         }
-        self.apply(act).await.map(|_| true)
+        self.apply(op).await.map(|_| true)
     }
 
-    pub(crate) async fn apply_with(&self, act: &FilesAct, prior: FilePrior) -> Result<Verdict, CallError> {
-        match self.backend.act(&node(), &Act::Files(act.clone()), &Prior::File(prior), &self.ctx).await? {
+    pub(crate) async fn apply_with(&self, op: &FilesWrite, prior: FilePrior) -> Result<Verdict, CallError> {
+        match self.backend.write(&node(), &WriteOp::Files(op.clone()), &Prior::File(prior), &self.ctx).await? {
             Answer::Verdict(verdict) => Ok(verdict),
             other => panic!("{other:?}"),
         }

@@ -1,14 +1,14 @@
 //! Calls to a cluster, answered as the real backend answers them.
 
-use runbook_engine::backend::{CallContext, Secrets};
 use runbook_model::bytes::Bytes;
 use runbook_model::call::{
-    Answer, CallError, Condition, FilePrior, Finding, KubeAct, KubeLook, ObjectRef, Outcome, PatchType, Prior,
+    Answer, CallError, ChangeOutcome, Condition, FilePrior, KubeRead, KubeWrite, ObjectRef, Outcome, PatchType, Prior,
     Propagation, Response, Target, Verdict,
 };
-use runbook_model::condition::{self, Standing};
+use runbook_model::condition::{self, ConditionStatus};
 use runbook_model::delta::{comparable, pod_file_wanted, sha256};
-use runbook_model::evidence::{Word, done, gone, word};
+use runbook_model::evidence::{WriteEvidence, done, gone, word};
+use runbook_traits::backend::{CallContext, Secrets};
 use serde_json::{Value, json};
 
 use super::Cluster;
@@ -32,28 +32,28 @@ impl State {
         })
     }
 
-    pub(crate) fn kube_look(&mut self, target: &Target, look: &KubeLook, ctx: &CallContext) -> Response {
+    pub(crate) fn kube_look(&mut self, target: &Target, read: &KubeRead, ctx: &CallContext) -> Response {
         let cluster = self.cluster(target)?;
-        match look {
-            KubeLook::Uid => Ok(Answer::Text(cluster.uid.clone())),
-            KubeLook::Namespace { kind } => {
+        match read {
+            KubeRead::Uid => Ok(Answer::Text(cluster.uid.clone())),
+            KubeRead::Namespace { kind } => {
                 cluster.check_kind(kind)?;
                 Ok(Answer::Text(cluster.namespace_of(&kind.kind).to_owned()))
             }
-            KubeLook::Check { .. } if ctx.read_only => Ok(Answer::Unit),
-            KubeLook::Check { manifest, force } => {
-                let act = KubeAct::Apply { manifest: manifest.clone(), force: *force };
-                written(&mut cluster.clone(), &act, ctx).map(|_| Answer::Unit)
+            KubeRead::Check { .. } if ctx.read_only => Ok(Answer::Unit),
+            KubeRead::Check { manifest, force } => {
+                let op = KubeWrite::Apply { manifest: manifest.clone(), force: *force };
+                written(&mut cluster.clone(), &op, ctx).map(|_| Answer::Unit)
             }
             // This cluster has no admission and no quotas.
-            KubeLook::CheckCreate { manifest } => {
+            KubeRead::CheckCreate { manifest } => {
                 cluster.get(&ObjectRef::of(manifest).map_err(CallError::Invalid)?).map(|_| Answer::Unit)
             }
-            KubeLook::CheckDelete { object } => cluster.get(object).map(|_| Answer::Unit),
-            KubeLook::Get { object } => cluster.get(object).map(|object| Answer::Object(object.cloned())),
-            KubeLook::List { selector } => cluster.list(selector).map(Answer::Objects),
-            KubeLook::Wait { object, condition, .. } => waited(cluster, target, object, condition, ctx.read_only),
-            KubeLook::WaitNone { selector, .. } => match cluster.list(selector)?.first() {
+            KubeRead::CheckDelete { object } => cluster.get(object).map(|_| Answer::Unit),
+            KubeRead::Get { object } => cluster.get(object).map(|object| Answer::Object(object.cloned())),
+            KubeRead::List { selector } => cluster.list(selector).map(Answer::Objects),
+            KubeRead::Wait { object, condition, .. } => waited(cluster, target, object, condition, ctx.read_only),
+            KubeRead::WaitNone { selector, .. } => match cluster.list(selector)?.first() {
                 None => Ok(Answer::Unit),
                 Some(_) if ctx.read_only => Err(CallError::Unknown(format!("{target}: some are left"))),
                 Some(left) => Err(CallError::TimedOut(format!(
@@ -61,28 +61,33 @@ impl State {
                     condition::leaving(left)
                 ))),
             },
-            KubeLook::Logs { pod, .. } => {
+            KubeRead::Logs { pod, .. } => {
                 let run = cluster.execute(pod, &Invocation::pseudo(["(logs)"]), false);
                 self.noted(run).map(|output| Answer::Text(output.stdout.lossy().into_owned()))
             }
-            KubeLook::Exec { pod, argv, .. } => {
+            KubeRead::Exec { pod, argv, .. } => {
                 let run = cluster.execute(pod, &Invocation { argv: argv.clone(), ..Invocation::default() }, false);
                 self.noted(run).map(Answer::Pod)
             }
-            KubeLook::CopyOut { .. } => Err(self.gap(format!("{target} cannot copy files of pods to the artifacts"))),
+            KubeRead::CopyOut { .. } => Err(self.gap(format!("{target} cannot copy files of pods to the artifacts"))),
         }
     }
 
-    pub(crate) fn kube_prior(&mut self, target: &Target, act: &KubeAct, ctx: &CallContext) -> Result<Prior, CallError> {
+    pub(crate) fn kube_prior(
+        &mut self,
+        target: &Target,
+        op: &KubeWrite,
+        ctx: &CallContext,
+    ) -> Result<Prior, CallError> {
         let cluster = self.cluster(target)?;
-        match act {
-            KubeAct::Apply { .. } | KubeAct::Patch { .. } => {
-                let live = current(cluster, act)?;
-                let patched = matches!(act, KubeAct::Patch { .. });
-                if let (None, KubeAct::Patch { object, .. }) = (&live, act) {
+        match op {
+            KubeWrite::Apply { .. } | KubeWrite::Patch { .. } => {
+                let live = current(cluster, op)?;
+                let patched = matches!(op, KubeWrite::Patch { .. });
+                if let (None, KubeWrite::Patch { object, .. }) = (&live, op) {
                     return Err(CallError::NotFound(format!("patch {object}: it is not there")));
                 }
-                let mut would = written(&mut cluster.clone(), act, ctx)?;
+                let mut would = written(&mut cluster.clone(), op, ctx)?;
                 // A dry run has the version of what it was made on, and none where that was not there.
                 match &live {
                     Some(live) => would["metadata"]["resourceVersion"] = live["metadata"]["resourceVersion"].clone(),
@@ -95,7 +100,7 @@ impl State {
                 }
                 Ok(Prior::Object { live, would: Some(would) })
             }
-            KubeAct::Scale { object, replicas } => {
+            KubeWrite::Scale { object, replicas } => {
                 let Some(live) = cluster.get(object)?.cloned() else {
                     return Err(CallError::NotFound(format!("scale {object}: it is not there")));
                 };
@@ -103,7 +108,7 @@ impl State {
                 would["spec"]["replicas"] = json!(replicas);
                 Ok(Prior::Object { live: Some(live), would: Some(would) })
             }
-            KubeAct::Delete { object, options } => {
+            KubeWrite::Delete { object, options } => {
                 let live = cluster.get(object)?.cloned();
                 if let (Some(live), Some(uid)) = (&live, &options.uid)
                     && live["metadata"]["uid"] != **uid
@@ -112,20 +117,20 @@ impl State {
                 }
                 Ok(Prior::Object { live, would: None })
             }
-            KubeAct::Evict { pod, .. } => Ok(Prior::Object { live: cluster.get(pod)?.cloned(), would: None }),
-            KubeAct::Exec { done_when: None, .. } => Ok(Prior::None),
-            KubeAct::Exec { pod, done_when: Some(argv), .. } => {
+            KubeWrite::Evict { pod, .. } => Ok(Prior::Object { live: cluster.get(pod)?.cloned(), would: None }),
+            KubeWrite::Exec { done_when: None, .. } => Ok(Prior::None),
+            KubeWrite::Exec { pod, done_when: Some(argv), .. } => {
                 let run = cluster.execute(pod, &Invocation { argv: argv.clone(), ..Invocation::default() }, false);
                 self.noted(run).map(|output| Prior::DoneWhen(output.exit_code == 0))
             }
-            KubeAct::CopyIn { pod, path, source, .. } => {
+            KubeWrite::CopyIn { pod, path, source, .. } => {
                 let content = cluster.read(pod, path)?;
                 let sha = content.as_deref().map(sha256);
                 let kept = content
                     .filter(|bytes| sha.as_ref() != Some(&source.sha256) && bytes.len() as u64 <= FilePrior::KEEP);
                 Ok(Prior::PodFile { sha256: sha, content: kept.map(Bytes) })
             }
-            KubeAct::PutBack { pod, path, .. } => {
+            KubeWrite::PutBack { pod, path, .. } => {
                 let sha = cluster.read(pod, path)?.as_deref().map(sha256);
                 Ok(Prior::PodFile { sha256: sha, content: None })
             }
@@ -135,13 +140,13 @@ impl State {
     pub(crate) fn kube_act(
         &mut self,
         target: &Target,
-        act: &KubeAct,
+        op: &KubeWrite,
         prior: &Prior,
         half: bool,
         ctx: &CallContext,
     ) -> Response {
-        let copied = match act {
-            KubeAct::CopyIn { source, .. } => Some(self.source(source)?),
+        let copied = match op {
+            KubeWrite::CopyIn { source, .. } => Some(self.source(source)?),
             _ => None,
         };
         let cluster = self.cluster(target)?;
@@ -150,33 +155,33 @@ impl State {
             _ => (None, None),
         };
         let verdict = |changed: bool| Ok(Answer::Verdict(if changed { Verdict::Changed } else { Verdict::Unchanged }));
-        match act {
-            KubeAct::Apply { .. } | KubeAct::Patch { .. } | KubeAct::Scale { .. } => {
-                let after = written(cluster, act, ctx)?;
-                let same = match act {
-                    KubeAct::Scale { .. } => {
+        match op {
+            KubeWrite::Apply { .. } | KubeWrite::Patch { .. } | KubeWrite::Scale { .. } => {
+                let after = written(cluster, op, ctx)?;
+                let same = match op {
+                    KubeWrite::Scale { .. } => {
                         live.is_some_and(|live| live["spec"]["replicas"] == after["spec"]["replicas"])
                     }
                     _ => live.map(comparable) == Some(comparable(&after)),
                 };
                 verdict(!same)
             }
-            KubeAct::Delete { object, options } => {
+            KubeWrite::Delete { object, options } => {
                 let uid = options.uid.as_deref().or(seen);
                 verdict(cluster.delete(object, uid, options.propagation == Propagation::Orphan)?)
             }
-            KubeAct::Evict { pod, .. } => verdict(cluster.delete(pod, seen, false)?),
-            KubeAct::Exec { pod, argv, stdin, .. } => {
+            KubeWrite::Evict { pod, .. } => verdict(cluster.delete(pod, seen, false)?),
+            KubeWrite::Exec { pod, argv, stdin, .. } => {
                 let call = Invocation { argv: argv.clone(), stdin: stdin.0.clone(), ..Invocation::default() };
                 let run = cluster.execute(pod, &call, half);
                 self.noted(run).map(|output| Answer::Outcome(Outcome::PodDone(output)))
             }
-            KubeAct::CopyIn { pod, path, .. } => {
+            KubeWrite::CopyIn { pod, path, .. } => {
                 let file = Node::file(copied.unwrap_or_default(), 0o644);
                 cluster.within(pod, |machine| machine.tree.put(path, file))?;
                 verdict(true)
             }
-            KubeAct::PutBack { pod, path, before, left, .. } => {
+            KubeWrite::PutBack { pod, path, before, left, .. } => {
                 if cluster.read(pod, path)?.as_deref().map(sha256).as_ref() != Some(left) {
                     return Err(CallError::Conflict(format!("{path} in {pod} is not as it was left")));
                 }
@@ -193,61 +198,65 @@ impl State {
     pub(crate) fn kube_settled(
         &mut self,
         target: &Target,
-        act: &KubeAct,
+        op: &KubeWrite,
         prior: &Prior,
         ctx: &CallContext,
-    ) -> Result<Finding, CallError> {
+    ) -> Result<ChangeOutcome, CallError> {
         let cluster = self.cluster(target)?;
-        match act {
-            KubeAct::Apply { .. } | KubeAct::Patch { .. } | KubeAct::Scale { .. } => {
-                let now = current(cluster, act)?;
-                let once = matches!(act, KubeAct::Patch { patch_type: PatchType::JsonPatch, .. });
+        match op {
+            KubeWrite::Apply { .. } | KubeWrite::Patch { .. } | KubeWrite::Scale { .. } => {
+                let now = current(cluster, op)?;
+                let once = matches!(op, KubeWrite::Patch { patch_type: PatchType::JsonPatch, .. });
                 match word(prior, now.as_ref(), &ctx.field_manager) {
-                    Word::Made => Ok(done()),
-                    Word::NotMade => Ok(Finding::NotDone),
-                    Word::Between if once => {
-                        Ok(Finding::Unclear("a JSON patch that is issued twice may act twice".to_owned()))
+                    WriteEvidence::Made => Ok(done()),
+                    WriteEvidence::NotMade => Ok(ChangeOutcome::NotDone),
+                    WriteEvidence::Between if once => {
+                        Ok(ChangeOutcome::Unclear("a JSON patch that is issued twice may act twice".to_owned()))
                     }
-                    Word::Between => Ok(match self.kube_prior(target, act, ctx) {
+                    WriteEvidence::Between => Ok(match self.kube_prior(target, op, ctx) {
                         Ok(Prior::Object { live, would })
                             if live.as_ref().map(comparable) == would.as_ref().map(comparable) =>
                         {
                             done()
                         }
-                        _ => Finding::NotDone,
+                        _ => ChangeOutcome::NotDone,
                     }),
                 }
             }
-            KubeAct::Delete { object, .. } | KubeAct::Evict { pod: object, .. } => {
+            KubeWrite::Delete { object, .. } | KubeWrite::Evict { pod: object, .. } => {
                 Ok(gone(object, prior, cluster.get(object)?))
             }
-            KubeAct::Exec { pod, argv, done_when, .. } => {
+            KubeWrite::Exec { pod, argv, done_when, .. } => {
                 if let Some(done_when) = done_when {
                     let run =
                         cluster.execute(pod, &Invocation { argv: done_when.clone(), ..Invocation::default() }, false);
                     if self.noted(run)?.exit_code == 0 {
-                        return Ok(Finding::Done(Answer::Outcome(Outcome::Already)));
+                        return Ok(ChangeOutcome::Done(Answer::Outcome(Outcome::Already)));
                     }
                 }
                 let program = argv.first().map_or("", String::as_str);
-                Ok(Finding::Unclear(format!(
+                Ok(ChangeOutcome::Unclear(format!(
                     "a process in a pod leaves no mark: whether {program} was run in {pod}, nobody kept"
                 )))
             }
-            KubeAct::CopyIn { pod, path, .. } | KubeAct::PutBack { pod, path, .. } => {
+            KubeWrite::CopyIn { pod, path, .. } | KubeWrite::PutBack { pod, path, .. } => {
                 let sum = cluster.read(pod, path)?.as_deref().map(sha256);
-                Ok(if pod_file_wanted(act).is_some_and(|wanted| wanted == sum) { done() } else { Finding::NotDone })
+                Ok(if pod_file_wanted(op).is_some_and(|wanted| wanted == sum) {
+                    done()
+                } else {
+                    ChangeOutcome::NotDone
+                })
             }
         }
     }
 }
 
 /// What a write is made on, in the form that a prior of it has it in.
-fn current(cluster: &Cluster, act: &KubeAct) -> Result<Option<Value>, CallError> {
-    let (object, scale) = match act {
-        KubeAct::Apply { manifest, .. } => (ObjectRef::of(manifest).map_err(CallError::Invalid)?, false),
-        KubeAct::Patch { object, subresource, .. } => (object.clone(), subresource.as_deref() == Some("scale")),
-        KubeAct::Scale { object, .. } => (object.clone(), false),
+fn current(cluster: &Cluster, op: &KubeWrite) -> Result<Option<Value>, CallError> {
+    let (object, scale) = match op {
+        KubeWrite::Apply { manifest, .. } => (ObjectRef::of(manifest).map_err(CallError::Invalid)?, false),
+        KubeWrite::Patch { object, subresource, .. } => (object.clone(), subresource.as_deref() == Some("scale")),
+        KubeWrite::Scale { object, .. } => (object.clone(), false),
         other => return Err(CallError::Invalid(format!("{other:?} writes no object"))),
     };
     let live = cluster.get(&object)?.cloned();
@@ -255,16 +264,16 @@ fn current(cluster: &Cluster, act: &KubeAct) -> Result<Option<Value>, CallError>
 }
 
 /// Makes a write; gives what was written as it is then.
-fn written(cluster: &mut Cluster, act: &KubeAct, ctx: &CallContext) -> Result<Value, CallError> {
+fn written(cluster: &mut Cluster, op: &KubeWrite, ctx: &CallContext) -> Result<Value, CallError> {
     let manager = if ctx.field_manager.is_empty() { "runbook" } else { &ctx.field_manager };
-    match act {
-        KubeAct::Apply { manifest, force } => cluster.apply(&fill(manifest, &ctx.secrets)?, *force, manager),
-        KubeAct::Patch { object, patch_type, patch, subresource } => {
+    match op {
+        KubeWrite::Apply { manifest, force } => cluster.apply(&fill(manifest, &ctx.secrets)?, *force, manager),
+        KubeWrite::Patch { object, patch_type, patch, subresource } => {
             let body = fill(patch, &ctx.secrets)?;
             cluster
                 .patch(&Patch { object, kind: *patch_type, body: &body, subresource: subresource.as_deref() }, manager)
         }
-        KubeAct::Scale { object, replicas } => {
+        KubeWrite::Scale { object, replicas } => {
             let body = json!({"spec": {"replicas": replicas}});
             cluster.patch(&Patch { object, kind: PatchType::Merge, body: &body, subresource: Some("scale") }, manager)
         }
@@ -282,14 +291,16 @@ fn waited(cluster: &Cluster, target: &Target, object: &ObjectRef, condition: &Co
         Err(error) => return Err(error),
     };
     match condition::standing(object, condition, live)? {
-        Standing::Met => Ok(Answer::Unit),
-        Standing::NotYet { now, .. } | Standing::Never(now) if read_only => {
+        ConditionStatus::Met => Ok(Answer::Unit),
+        ConditionStatus::NotYet { now, .. } | ConditionStatus::Never(now) if read_only => {
             Err(CallError::Unknown(format!("cluster {target}: waits for {described}; now: {now}")))
         }
-        Standing::NotYet { now, .. } => {
+        ConditionStatus::NotYet { now, .. } => {
             Err(CallError::TimedOut(format!("cluster {target}: waited for {described}: {now}")))
         }
-        Standing::Never(why) => Err(CallError::Failed(format!("cluster {target}: waited for {described}: {why}"))),
+        ConditionStatus::Never(why) => {
+            Err(CallError::Failed(format!("cluster {target}: waited for {described}: {why}")))
+        }
     }
 }
 

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
+use runbook_language::parse::{join_path, join_source};
+use runbook_language::plan::InputFrom;
 use runbook_model::pack_source::PackSource;
-use runbook_model::parse::{join_path, join_source};
-use runbook_model::plan::InputFrom;
 
 use crate::args;
 use crate::error::CliError;
-use crate::session::{self, Loaded, Look};
+use crate::session::{self, Loaded, ReadOp};
 
 /// A runbook with its files.
 pub(crate) struct Belongings {
@@ -33,7 +33,7 @@ pub(crate) fn gather(given: &args::Given) -> Result<(Loaded, Belongings), CliErr
     // A path that begins at the runbook is told from an absolute one that way.
     std::env::set_current_dir(folder).map_err(|error| CliError::usage(format!("{}: {error}", folder.display())))?;
     let name = Path::new(name);
-    let loaded = session::load(name, Look::Yes)?;
+    let loaded = session::load(name, ReadOp::Yes)?;
     let mut named = loaded.files.clone();
     named.insert(name.to_string_lossy().into_owned());
     for level in loaded.runbook.with_includes() {
@@ -44,7 +44,7 @@ pub(crate) fn gather(given: &args::Given) -> Result<(Loaded, Belongings), CliErr
             }
         }
     }
-    let inputs = loaded.runbook.inputs.iter().filter(|input| input.kind != runbook_model::plan::InputType::Secret);
+    let inputs = loaded.runbook.inputs.iter().filter(|input| input.kind != runbook_language::plan::InputType::Secret);
     for from in inputs.filter_map(|input| input.from.as_ref()) {
         if let InputFrom::File(path) = from {
             named.insert(path.clone());

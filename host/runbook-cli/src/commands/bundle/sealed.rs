@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use runbook_engine::vault::Vault;
-use runbook_model::plan::{InputFrom, InputType, Kubeconfig, Transport};
+use runbook_language::plan::{InputFrom, InputType, Kubeconfig, Transport};
 use runbook_ssh::config::{Local, SshConfig, Wanted};
 use serde::{Deserialize, Serialize};
 

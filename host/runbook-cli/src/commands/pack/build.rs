@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use runbook_model::diagnostic::has_errors;
+use runbook_language::diagnostic::has_errors;
+use runbook_language::parse::{Document, Files};
+use runbook_language::plan::Runbook;
 use runbook_model::exit_code;
-use runbook_model::parse::{Document, Files};
-use runbook_model::plan::Runbook;
 use runbook_packs::config::FileKind;
 use runbook_packs::layout;
 use runbook_packs::pack::Pack;

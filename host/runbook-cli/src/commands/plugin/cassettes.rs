@@ -6,9 +6,9 @@ use std::sync::Arc;
 use runbook_engine::compare::{self, Use};
 use runbook_engine::run::Actions;
 use runbook_engine::vault::Vault;
+use runbook_language::parse::{Component, Mentions};
 use runbook_model::cassette::{Cassette, LARGEST, manifest_digest};
 use runbook_model::exit_code;
-use runbook_model::parse::{Component, Mentions};
 
 use crate::catalog::Catalog;
 use crate::commands::replay;

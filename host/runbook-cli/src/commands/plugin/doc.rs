@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::{env, fs};
 
-use runbook_model::diagnostic::has_errors;
+use runbook_language::diagnostic::has_errors;
+use runbook_language::plan::{Runbook, Transport};
 use runbook_model::exit_code;
-use runbook_model::plan::{Runbook, Transport};
 use runbook_plugins::Loaded;
 
 use super::page::{self, Example};
@@ -85,7 +85,7 @@ fn try_out(file: &Path) -> Result<Example, CliError> {
         return Err(CliError::invalid(format!("{} is too large for an example", file.display())));
     }
     let text = fs::read_to_string(file).map_err(wrong)?;
-    let (loaded, diagnostics) = session::check(file, session::Look::No)?;
+    let (loaded, diagnostics) = session::check(file, session::ReadOp::No)?;
     session::show(&diagnostics);
     let Some(loaded) = loaded.filter(|_| !has_errors(&diagnostics)) else {
         return Err(CliError::after_diagnostics(&file.display().to_string(), diagnostics.len()));

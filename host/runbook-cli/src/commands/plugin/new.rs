@@ -190,10 +190,8 @@ mod tests {
             "plugins/Cargo.toml",
             "plugins/sdk/src/lib.rs",
             "plugins/sdk-macros/src/lib.rs",
-            "host/runbook-model/src/duration.rs",
-            "host/runbook-model/src/manifest.rs",
-            "host/runbook-model/src/manifest_files.rs",
-            "host/runbook-model/src/size.rs",
+            "plugins/manifest/src/lib.rs",
+            "plugins/filters/src/lib.rs",
             "wit/world.wit",
         ] {
             assert!(has(path), "{path}");

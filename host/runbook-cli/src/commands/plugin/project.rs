@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use std::{env, fs};
 
 use runbook_model::exit_code;
-use runbook_model::manifest_files::with_files;
+use runbook_model::manifest::files::with_files;
 use runbook_packs::ReadError;
 use serde::Deserialize;
 

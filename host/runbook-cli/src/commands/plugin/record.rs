@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
-use runbook_model::cassette::{self, Cassette};
+use runbook_language::plan::Uses;
+use runbook_model::cassette::{self, Cassette, RecordedStep};
 use runbook_model::event::{Event, PluginPin, Record};
 use runbook_model::exit_code;
-use runbook_model::plan::Uses;
 
 use crate::args;
 use crate::catalog::Catalog;
@@ -27,7 +27,7 @@ pub(crate) fn run(args: &args::Record) -> Result<u8, CliError> {
     let Some(of) = trail.last() else {
         return Err(CliError::invalid(format!("the runbook of {run} has no step `{step}`")));
     };
-    let Uses::Action { plugin, .. } = &of.uses else {
+    let Uses::Action { plugin, action } = &of.uses else {
         return Err(CliError::usage(format!("the step `{step}` includes a runbook: name one of its steps")));
     };
     let (pin, loaded) = (pinned(&records, plugin, &catalog), catalog.loaded(plugin));
@@ -37,7 +37,8 @@ pub(crate) fn run(args: &args::Record) -> Result<u8, CliError> {
     let mode_here = |path: &str| std::fs::metadata(path).ok().map(|metadata| metadata.mode());
     let private =
         if args.with_private { Vec::new() } else { cassette::leave_out_private(&mut records, &step, &mode_here) };
-    let cassette = Cassette::record(&records, &step, of, pin, &loaded.manifest, &begun.home)
+    let recorded = RecordedStep { path: &step, action, cluster: of.cluster.as_deref(), allow: &of.allow };
+    let cassette = Cassette::record(&records, recorded, pin, &loaded.manifest, &begun.home)
         .map_err(|error| CliError::invalid(format!("{run}: {error}")))?;
     let text = cassette.text().map_err(|error| CliError::invalid(format!("{run}: {error}")))?;
     let file = args.output.clone().unwrap_or_else(|| PathBuf::from(format!("{}.json", step.replace('/', "-"))));

@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use runbook_engine::run::Actions;
+use runbook_language::parse::{Component, Mentions};
 use runbook_laws::{Breach, Case, CaseError, Harness, Judgement, Law};
 use runbook_model::consent::Consent;
 use runbook_model::exit_code;
 use runbook_model::manifest::{Action, Manifest};
-use runbook_model::parse::{Component, Mentions};
 
 use super::project::Project;
 use crate::args;
@@ -325,7 +325,7 @@ impl Actions for Trusted {
     }
 }
 
-impl runbook_model::parse::Catalog for Trusted {
+impl runbook_language::parse::Catalog for Trusted {
     fn manifest(&self, plugin: &str) -> Option<&Manifest> {
         self.0.manifest(plugin)
     }

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use runbook_model::call::{Answer, Command, Look, SshLook, Target};
-use runbook_model::expr::{self, Scope};
-use runbook_model::plan::{Step, Uses};
-use runbook_model::prepare;
+use runbook_language::expr::{self, Scope};
+use runbook_language::plan::{Step, Uses};
+use runbook_language::prepare;
+use runbook_model::call::{Answer, Command, ReadOp, SshRead, Target};
 use runbook_packs::registry::{Client, Credentials, Options, Reference};
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -180,8 +180,8 @@ async fn asked_there(looks: &Looks, target: &Target, names: &BTreeSet<String>, d
     }
     let argv = ["sh", "-c", SCRIPT, "images"].map(str::to_owned).into_iter().chain(names.iter().cloned());
     let command = Command { argv: argv.collect(), privileged: true, ..Command::default() };
-    let look = Look::Ssh(SshLook::Observe { commands: vec![command] });
-    let Ok(Answer::Outputs(outputs)) = looks.look(target, &look, deadline).await else { return None };
+    let read = ReadOp::Ssh(SshRead::Observe { commands: vec![command] });
+    let Ok(Answer::Outputs(outputs)) = looks.read(target, &read, deadline).await else { return None };
     let output = outputs.first().filter(|output| output.exit.success())?;
     Some(output.stdout.lossy().into_owned())
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use runbook_language::plan::Runbook;
 use runbook_model::event::{Event, Record, StepOutcome};
-use runbook_model::plan::Runbook;
 use runbook_model::words::age;
 
 use super::{Check, SKEW, State, shown};

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use runbook_model::call::{Answer, Command, FilesLook, KubeLook, Look, Output, SshLook, Target};
+use runbook_language::plan::{Host, Transport};
+use runbook_model::call::{Answer, Command, FilesRead, KubeRead, Output, ReadOp, SshRead, Target};
 use runbook_model::delta::sha256;
 use runbook_model::event::Receipt;
-use runbook_model::plan::{Host, Transport};
 use runbook_ssh::r#become::Become;
 
 use super::{Check, State, images};
@@ -77,7 +77,7 @@ pub(super) async fn looked_at(
             if let Some(step) = created_by {
                 return Check::good(what, format!("the step {step} makes it"));
             }
-            match looks.look(&Target::Cluster(name), &Look::Kube(KubeLook::Uid), now + PATIENCE).await {
+            match looks.read(&Target::Cluster(name), &ReadOp::Kube(KubeRead::Uid), now + PATIENCE).await {
                 Ok(_) => Check::good(what, "answers"),
                 Err(error) => Check::bad(State::Missing, what, error.to_string(), "check its kubeconfig with kubectl"),
             }
@@ -108,16 +108,16 @@ enum Root {
 
 /// Whether what a receipt is a proof of is certainly not there any more.
 async fn is_gone(looks: &Looks, receipt: Option<&Receipt>, deadline: Instant) -> bool {
-    let Some(Receipt { place, look, .. }) = receipt else { return false };
+    let Some(Receipt { place, read, .. }) = receipt else { return false };
     // Without its key, a repository says nothing.
-    let needs_key = look.as_ref().is_some_and(|command| !command.env.is_empty());
-    let asked = match look {
-        Some(command) => Look::Ssh(SshLook::Observe {
+    let needs_key = read.as_ref().is_some_and(|command| !command.env.is_empty());
+    let asked = match read {
+        Some(command) => ReadOp::Ssh(SshRead::Observe {
             commands: vec![Command { timeout_ms: command.timeout_ms.or_else(limit), ..Command::clone(command) }],
         }),
-        None => Look::Files(FilesLook::Stat { path: place.path.clone() }),
+        None => ReadOp::Files(FilesRead::Stat { path: place.path.clone() }),
     };
-    match looks.look(&place.target, &asked, deadline).await {
+    match looks.read(&place.target, &asked, deadline).await {
         Ok(Answer::Stat(found)) => found.is_none_or(|found| found.size != place.size),
         Ok(Answer::Outputs(outputs)) => outputs.first().is_some_and(|said| match said.exit.success() {
             true => sha256(&said.stdout.0) != place.sha256,
@@ -133,14 +133,14 @@ fn limit() -> Option<u32> {
     u32::try_from(PATIENCE.as_millis()).ok()
 }
 
-fn observe(commands: &[&[&str]], privileged: bool) -> Look {
+fn observe(commands: &[&[&str]], privileged: bool) -> ReadOp {
     let commands = commands.iter().map(|argv| Command {
         argv: argv.iter().map(|word| (*word).to_owned()).collect(),
         privileged,
         timeout_ms: limit(),
         ..Command::default()
     });
-    Look::Ssh(SshLook::Observe { commands: commands.collect() })
+    ReadOp::Ssh(SshRead::Observe { commands: commands.collect() })
 }
 
 async fn look_at_host(looks: &Looks, host: &Host, root: Root, deadline: Instant) -> Check {
@@ -153,7 +153,7 @@ async fn look_at_host(looks: &Looks, host: &Host, root: Root, deadline: Instant)
     }
     let target = Target::Machine(host.name.clone());
     let here = jiff::Timestamp::now().as_second();
-    let found = looks.look(&target, &observe(&[&["df", "-Pk", "/"], &["date", "+%s"]], false), deadline).await;
+    let found = looks.read(&target, &observe(&[&["df", "-Pk", "/"], &["date", "+%s"]], false), deadline).await;
     let check = match found {
         Ok(Answer::Outputs(outputs)) => judged(what, &outputs, here),
         Ok(_) => return Check::bad(State::Missing, what, "an answer of another kind", "log in by ssh and look"),
@@ -164,7 +164,7 @@ async fn look_at_host(looks: &Looks, host: &Host, root: Root, deadline: Instant)
     };
     match root {
         Root::Unused => check,
-        Root::Wanted => match looks.look(&target, &observe(&[&["true"]], true), deadline).await {
+        Root::Wanted => match looks.read(&target, &observe(&[&["true"]], true), deadline).await {
             Ok(_) => check,
             Err(error) => {
                 let found = format!("lets you in, but not as root: {error}");

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use runbook_model::call::{Answer, Command, Look, SshLook, Target};
-use runbook_model::plan::Transport;
+use runbook_language::plan::Transport;
+use runbook_model::call::{Answer, Command, ReadOp, SshRead, Target};
 
 use crate::display::hint;
 use crate::looks::Looks;
@@ -28,8 +28,8 @@ pub(super) async fn from_the_real_hosts(session: Session, paths: &[String], fold
     argv.extend(paths.iter().map(|path| path.trim_start_matches('/').to_owned()));
     for host in hosts.values().filter(|host| host.transport != Transport::None && host.created_by.is_none()) {
         let command = Command { argv: argv.clone(), privileged: true, ..Command::default() };
-        let look = Look::Ssh(SshLook::Observe { commands: vec![command] });
-        let archive = match looks.look(&Target::Machine(host.name.clone()), &look, Instant::now() + PATIENCE).await {
+        let read = ReadOp::Ssh(SshRead::Observe { commands: vec![command] });
+        let archive = match looks.read(&Target::Machine(host.name.clone()), &read, Instant::now() + PATIENCE).await {
             // Where some paths aren't there, its exit code is 2, and the others are in it.
             Ok(Answer::Outputs(outputs)) => match outputs.into_iter().next() {
                 Some(output) if !output.stdout.0.is_empty() => Ok(output.stdout.0),

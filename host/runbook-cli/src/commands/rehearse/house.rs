@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
-use runbook_model::plan::{Become, BecomeMethod, Host, InputType, Kubeconfig, Runbook, Step, Transport, Uses};
+use runbook_language::plan::{Become, BecomeMethod, Host, InputType, Kubeconfig, Runbook, Step, Transport, Uses};
 use runbook_ssh::config::{Local, SshConfig, Wanted};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};

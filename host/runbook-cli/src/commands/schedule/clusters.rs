@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use runbook_model::plan::{Kubeconfig, Runbook};
+use runbook_language::plan::{Kubeconfig, Runbook};
 use serde_json::{Value, json};
 
 use crate::inputs;

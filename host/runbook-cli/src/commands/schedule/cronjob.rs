@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use runbook_model::plan::{InputDef, InputType};
-use runbook_model::prepare;
+use runbook_language::plan::{InputDef, InputType};
+use runbook_language::prepare;
 use serde_json::{Map, Value, json};
 
 use super::files::{self, Files};

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use runbook_language::plan::Transport;
 use runbook_model::pack_source::PackSource;
-use runbook_model::plan::Transport;
 use runbook_packs::image::Digest;
 use serde_json::{Map, Value, json};
 

@@ -7,8 +7,8 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use runbook_engine::run::Actions;
+use runbook_language::diagnostic;
 use runbook_laws::{Case, CaseError, Harness, Judgement};
-use runbook_model::diagnostic;
 
 use super::Trusted;
 use crate::catalog::Catalog;

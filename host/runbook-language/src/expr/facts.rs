@@ -1,0 +1,174 @@
+//! What expressions know of a host beside the inventory: `host.os`, `host.default_address`. The host is asked once a run.
+//!
+//! What it answers is checked by its form, so that it can stand in paths and names: it decides about nothing but itself.
+
+use std::net::IpAddr;
+
+use runbook_model::call::Facts;
+use serde_json::{Map, Value};
+
+use super::syntax::{Reference, analyse, bare, uses};
+use crate::plan::Step;
+
+/// The names behind `host.` that a host must be asked for. The first ones are known as soon as it is connected.
+pub const FACTS: [&str; 16] = [
+    "os",
+    "os_version",
+    "os_family",
+    "arch",
+    "package_arch",
+    "hostname",
+    "os_codename",
+    "kernel",
+    "user",
+    "uid",
+    "gid",
+    "default_address",
+    "default_interface",
+    "default_gateway",
+    "cpus",
+    "memory_mib",
+];
+
+/// How many of them [`read_system`] gives.
+const OF_SYSTEM: usize = 6;
+
+/// Prints the others, each as `name=value`. It only looks; the address is one that belongs to nobody, and nothing is sent there.
+pub const SCRIPT: &str = r#"say() { printf '%s=%s\n' "$1" "$2"; }
+say user "$(id -un)"; say uid "$(id -u)"; say gid "$(id -g)"; say kernel "$(uname -r)"
+say os_codename "$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release | tr -d \"\')"
+say cpus "$(grep -c '^processor' /proc/cpuinfo)"
+say memory_mib "$(($(sed -n 's/^MemTotal:[^0-9]*\([0-9]*\).*/\1/p' /proc/meminfo) / 1024))"
+set -- $(ip -4 route get 192.0.2.1 2>/dev/null || ip -6 route get 2001:db8::1 2>/dev/null)
+while [ $# -gt 1 ]; do
+case $1 in via) say default_gateway "$2" ;; dev) say default_interface "$2" ;; src) say default_address "$2" ;; esac
+shift
+done"#;
+
+/// What a step needs to know of its host.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Needs {
+    /// Nothing that it must be asked for.
+    #[default]
+    Nothing,
+    /// What [`read_system`] gives.
+    System,
+    /// What [`read_facts`] gives, too.
+    All,
+}
+
+/// What the expressions of a step need to know of its host.
+pub fn needs_facts(step: &Step) -> Needs {
+    let mut needs = Needs::Nothing;
+    for condition in [&step.when, &step.unless].into_iter().flatten().filter(|text| text.contains("host")) {
+        if let Ok(found) = bare(condition).and_then(|(expr, _)| analyse(expr)) {
+            needs = needs.max(of_names(&found.references));
+        }
+    }
+    let mut of_text = |text: &str| needs = needs.max(of_text(text));
+    each_text(&step.with, &mut of_text);
+    step.needs_receipt.iter().filter_map(|needs| needs.subject.as_ref()).for_each(|subject| of_text(subject));
+    needs
+}
+
+/// Whether a text is made of what a host says of itself.
+pub fn uses_facts(text: &str) -> bool {
+    of_text(text) != Needs::Nothing
+}
+
+fn of_text(text: &str) -> Needs {
+    if !text.contains("host") {
+        return Needs::Nothing;
+    }
+    uses(text).unwrap_or_default().iter().map(|(found, _)| of_names(&found.references)).max().unwrap_or_default()
+}
+
+fn of_names(names: &[Reference]) -> Needs {
+    let facts = names.iter().filter(|name| name.root == "host").filter_map(|name| name.key(0));
+    let places = facts.filter_map(|fact| FACTS.iter().position(|known| *known == fact));
+    places.map(|place| if place < OF_SYSTEM { Needs::System } else { Needs::All }).max().unwrap_or_default()
+}
+
+pub(super) fn each_text(value: &Value, tell: &mut dyn FnMut(&str)) {
+    match value {
+        Value::String(text) => tell(text),
+        Value::Array(items) => items.iter().for_each(|item| each_text(item, tell)),
+        Value::Object(map) => map.values().for_each(|item| each_text(item, tell)),
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
+    }
+}
+
+/// The facts that are known of each host that is connected.
+pub fn read_system(facts: &Facts) -> Map<String, Value> {
+    let package_arch = match facts.arch.as_str() {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        "armv7l" | "armv6l" => "armhf",
+        "i386" | "i586" | "i686" => "i386",
+        other => other,
+    };
+    let family = match facts.os_id.as_str() {
+        "debian" | "ubuntu" | "raspbian" | "linuxmint" | "pop" | "kali" | "devuan" | "armbian" => "debian",
+        "fedora" | "rhel" | "centos" | "rocky" | "almalinux" | "ol" | "amzn" => "redhat",
+        "arch" | "manjaro" | "endeavouros" | "archarm" => "arch",
+        "opensuse-leap" | "opensuse-tumbleweed" | "sles" | "suse" => "suse",
+        "postmarketos" => "alpine",
+        other => other,
+    };
+    let known = [
+        ("os", facts.os_id.as_str()),
+        ("os_version", &facts.os_version),
+        ("os_family", family),
+        ("arch", &facts.arch),
+        ("package_arch", package_arch),
+        ("hostname", &facts.hostname),
+    ];
+    known.into_iter().filter(|(_, text)| is_word(text)).map(|(name, text)| (name.to_owned(), text.into())).collect()
+}
+
+/// What [`SCRIPT`] printed, as far as it has the form of such a thing.
+pub fn read_facts(printed: &str) -> Map<String, Value> {
+    let mut facts = Map::new();
+    for (name, text) in printed.lines().filter_map(|line| line.split_once('=')) {
+        let value = match name {
+            "uid" | "gid" | "cpus" | "memory_mib" => text.parse::<u64>().ok().map(Value::from),
+            "default_address" | "default_gateway" => text.parse::<IpAddr>().ok().map(|_| text.into()),
+            _ => is_word(text).then(|| text.into()),
+        };
+        if let Some(value) = value.filter(|_| FACTS[OF_SYSTEM..].contains(&name)) {
+            facts.insert(name.to_owned(), value);
+        }
+    }
+    facts
+}
+
+/// Whether a text is harmless in a path, a name or a command.
+fn is_word(text: &str) -> bool {
+    let good = |c: char| c.is_ascii_alphanumeric() || "._+:~-".contains(c);
+    !text.is_empty() && text.len() <= 255 && !text.starts_with(['.', '-']) && text.chars().all(good)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn what_a_host_says_is_checked_by_its_form() {
+        let printed = "user=ops\nuid=1000\nkernel=6.1.0-18-amd64\ndefault_address=192.0.2.7\ndefault_gateway=here\n\
+                       os_codename=../../etc\ncpus=-1\nos=evil\nhostname=x\n";
+        let facts = Value::Object(read_facts(printed));
+        let known = json!({ "user": "ops", "uid": 1000, "kernel": "6.1.0-18-amd64", "default_address": "192.0.2.7" });
+        assert_eq!(facts, known);
+        let system = Facts {
+            hostname: "..".to_owned(),
+            os_id: "raspbian".to_owned(),
+            os_version: String::new(),
+            arch: "aarch64".to_owned(),
+            boot_id: "b".to_owned(),
+        };
+        let known = json!({ "os": "raspbian", "os_family": "debian", "arch": "aarch64", "package_arch": "arm64" });
+        assert_eq!(Value::Object(read_system(&system)), known);
+    }
+}

@@ -1,0 +1,170 @@
+//! Files of the controller that steps name (a source, a template, a manifest): whether they are there, before anything is touched.
+
+use runbook_model::manifest::{Action, Power};
+use serde_json::{Map, Value};
+
+use crate::diagnostic::Diagnostic;
+use crate::expr::syntax::{is_template, uses};
+use crate::expr::{self, Items, Scope};
+use crate::parse::load::join_path;
+use crate::parse::steps::Checks;
+use crate::plan::{Step, Transport, Uses};
+use crate::prepare::controller_paths;
+use crate::schema::v1_block::Block as RawBlock;
+use crate::schema::v1_step::Step as RawStep;
+
+/// What steps above one may have made here by the time that it begins.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Made {
+    /// Nothing.
+    Not,
+    /// Nobody can tell: a command ran on this machine.
+    Perhaps,
+    /// One of them names it.
+    Named,
+}
+
+impl Checks<'_> {
+    /// The vars whose values are the same in each run.
+    pub(super) fn constants(&self) -> Map<String, Value> {
+        let mut scope = Scope::default();
+        for entry in self.known.vars {
+            let value = entry.value.to_json();
+            if is_constant(&value, &scope)
+                && let Ok(rendered) = expr::render(&value, &scope)
+            {
+                scope.vars.insert(entry.key.clone(), rendered.value);
+            }
+        }
+        scope.vars
+    }
+
+    /// Checks that the files are there that a step names. `above`: the steps before it.
+    pub(super) fn check_files(
+        &self,
+        step: &RawStep,
+        block: Option<&RawBlock>,
+        action: &Action,
+        above: &[Step],
+        constants: &Map<String, Value>,
+    ) {
+        let Some(with) = &step.with else { return };
+        let value = with.to_json();
+        let of_block = block.is_some_and(|block| block.when.is_some() || block.unless.is_some());
+        let may_be_skipped = step.when.is_some() || step.unless.is_some() || of_block;
+        for (pointer, text) in controller_paths(&action.inputs, &value) {
+            let mut paths = paths(step, &text, constants).into_iter();
+            let missing = paths.find_map(|path| {
+                let why = self.loader.files.check_exists(&join_path(&self.r.source.name, &path)).err()?;
+                Some((path, why))
+            });
+            let Some((path, why)) = missing else { continue };
+            let message = format!("`{path}` cannot be read on this machine: {why}");
+            let made = above.iter().map(|step| self.makes(step, &path)).max().unwrap_or(Made::Not);
+            let diagnostic = match made {
+                Made::Named => continue,
+                Made::Perhaps if !self.loader.files.is_strict() => Diagnostic::warning("missing-file", message)
+                    .help("a step above must have made it by the time that this one begins"),
+                Made::Perhaps | Made::Not if may_be_skipped => Diagnostic::warning("missing-file", message)
+                    .help("it must be there in a run that does not skip this step"),
+                Made::Perhaps => Diagnostic::error("missing-file", message)
+                    .help("put it there; or, where a command above makes it, name it there: `creates = \"PATH\"`"),
+                Made::Not => Diagnostic::error("missing-file", message)
+                    .help("put it there; paths begin at the runbook's folder, unless they begin with `/` or `~/`"),
+            };
+            self.r.report(&with.at(&pointer).span, diagnostic);
+        }
+    }
+
+    /// Whether a step may make a file on the machine that the program runs on.
+    fn makes(&self, step: &Step, path: &str) -> Made {
+        let (plugin, name) = match &step.uses {
+            Uses::Action { plugin, action } => (plugin, action),
+            Uses::Include { runbook, .. } => {
+                return runbook.steps.iter().map(|step| self.makes(step, path)).max().unwrap_or(Made::Not);
+            }
+        };
+        let Some(action) = self.loader.catalog.manifest(plugin).and_then(|plugin| plugin.action(name)) else {
+            return Made::Perhaps;
+        };
+        let hosts = step.hosts();
+        let here =
+            |name: &String| self.hosts.iter().any(|host| host.name == *name && host.transport == Transport::Local);
+        let is_here = hosts.iter().any(here);
+        let asks = |power: Power| action.asks.iter().any(|ask| ask.call == power);
+        // What it reads here, it does not make.
+        let mut with = step.with.clone();
+        for (pointer, _) in controller_paths(&action.inputs, &step.with) {
+            with.pointer_mut(&pointer).map(Value::take);
+        }
+        let by_a_person = hosts.is_empty() && step.cluster.is_none() && !asks(Power::ControllerRead);
+        let file = path.rsplit('/').next().unwrap_or(path);
+        // A host of the inventory may be this machine, under its own address.
+        let is_named = path.starts_with('/') && mentions(&with, path)
+            || (is_here || by_a_person || asks(Power::ControllerWrite)) && mentions(&with, file);
+        if is_named {
+            Made::Named
+        } else if is_here && asks(Power::SshChange) || asks(Power::ControllerWrite) {
+            Made::Perhaps
+        } else {
+            Made::Not
+        }
+    }
+}
+
+/// What a text comes to, as far as that is the same in each run: for each item of the step.
+fn paths(step: &RawStep, text: &str, constants: &Map<String, Value>) -> Vec<String> {
+    if !is_template(text) {
+        return vec![text.to_owned()];
+    }
+    let mut scope = Scope { vars: constants.clone(), ..Scope::default() };
+    let mut items = vec![None];
+    if let Some(for_each) = &step.for_each {
+        let for_each = for_each.to_json();
+        let known = is_constant(&for_each, &scope).then(|| expr::items(&for_each, None, &scope));
+        let Some(Ok(Items::Known(known))) = known else { return Vec::new() };
+        items = known.into_iter().map(|item| Some(item.value)).collect();
+    }
+    let mut paths = Vec::new();
+    for item in items {
+        scope.item = item;
+        if is_constant(&Value::String(text.to_owned()), &scope)
+            && let Ok(Some(path)) = expr::text(text, &scope)
+        {
+            paths.push(path);
+        }
+    }
+    paths
+}
+
+/// Whether all names in a value are known before any run.
+fn is_constant(value: &Value, scope: &Scope) -> bool {
+    match value {
+        Value::String(text) => uses(text).is_ok_and(|all| {
+            all.iter().all(|(found, _)| {
+                found.functions.is_empty()
+                    && found.references.iter().all(|reference| match (reference.root.as_str(), reference.key(0)) {
+                        ("vars", Some(name)) => scope.vars.contains_key(name),
+                        ("item", _) => scope.item.is_some(),
+                        _ => false,
+                    })
+            })
+        }),
+        Value::Array(items) => items.iter().all(|item| is_constant(item, scope)),
+        Value::Object(map) => map.values().all(|value| is_constant(value, scope)),
+        Value::Null | Value::Bool(_) | Value::Number(_) => true,
+    }
+}
+
+/// Whether a path or a file's name stands somewhere in a value, not only as a part of another one.
+fn mentions(value: &Value, name: &str) -> bool {
+    let goes_on = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-' | '.');
+    match value {
+        Value::String(text) => text
+            .match_indices(name)
+            .any(|(at, _)| !text[..at].ends_with(goes_on) && !text[at + name.len()..].starts_with(goes_on)),
+        Value::Array(items) => items.iter().any(|item| mentions(item, name)),
+        Value::Object(map) => map.values().any(|value| mentions(value, name)),
+        Value::Null | Value::Bool(_) | Value::Number(_) => false,
+    }
+}

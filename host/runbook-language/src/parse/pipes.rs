@@ -1,0 +1,59 @@
+//! Warns about pipes that hide an exit code, in the scripts and command lines of steps.
+
+use std::collections::BTreeSet;
+
+use runbook_model::manifest::Action;
+
+use crate::diagnostic::Diagnostic;
+use crate::parse::names::inner_span;
+use crate::parse::shell::{hidden_exit_codes, script_argument};
+use crate::schema::node::{Data, Node};
+use crate::schema::read::Reading;
+
+/// The code of the warning.
+pub const HIDDEN_EXIT_CODE: &str = "hidden-exit-code";
+
+/// Checks the inputs of a step that its action runs as a script or as a command line. The action's asks say which ones those are.
+pub(super) fn check_step(r: &Reading<'_>, with: &Node, action: &Action) {
+    let (mut scripts, mut command_lines) = (BTreeSet::new(), BTreeSet::new());
+    for argv in action.asks.iter().filter_map(|ask| ask.on.argv.as_ref()) {
+        let argv: Vec<&str> = argv.iter().map(String::as_str).collect();
+        scripts.extend(script_argument(&argv).and_then(|index| input_name(argv[index], "}")));
+        command_lines.extend(argv.first().and_then(|first| input_name(first, "...}")));
+    }
+    let input = |name: &str| name.split('.').try_fold(with, |node, key| Some(&node.entry(key)?.value));
+    // An undo is no check.
+    let inputs = |names: BTreeSet<&str>| names.into_iter().filter(|name| *name != "undo").filter_map(input).collect();
+    let (scripts, command_lines): (Vec<&Node>, Vec<&Node>) = (inputs(scripts), inputs(command_lines));
+    if input("pipefail").is_none_or(|node| matches!(node.data, Data::Bool(false))) {
+        let has_option = action.inputs.pointer("/properties/pipefail").is_some();
+        for script in scripts {
+            check_script(r, script, has_option);
+        }
+    }
+    for command_line in command_lines {
+        let Data::List(items) = &command_line.data else { continue };
+        let argv: Vec<&str> = items.iter().map(|item| item.as_str().unwrap_or_default()).collect();
+        if let Some(index) = script_argument(&argv) {
+            check_script(r, &items[index], false);
+        }
+    }
+}
+
+/// The name in `${input.NAME}` or `${input.NAME...}`.
+fn input_name<'p>(pattern: &'p str, end: &str) -> Option<&'p str> {
+    pattern.strip_prefix("${input.")?.strip_suffix(end)
+}
+
+/// `has_option`: the action has the input `pipefail`.
+fn check_script(r: &Reading<'_>, node: &Node, has_option: bool) {
+    let Some(script) = node.as_str() else { return };
+    for found in hidden_exit_codes(script) {
+        let (hidden, filter) = (&found.hidden, &found.filter);
+        let message = format!("the pipe hides the exit code of `{hidden}`: if it fails, `{filter}` still succeeds");
+        let by_hand = format!("run it first, as in `output=$({hidden} ...)`; add `|| true` if it may fail");
+        let help = if has_option { format!("set `pipefail = true`, or {by_hand}") } else { by_hand };
+        let span = inner_span(&r.source, &node.span, script, &found.range).unwrap_or(node.span.clone());
+        r.report(&span, Diagnostic::warning(HIDDEN_EXIT_CODE, message).help(help));
+    }
+}

@@ -1,0 +1,7 @@
+//! Documents for people: the report of a run, the printable sheet of a runbook, and drift summaries.
+//!
+//! Nothing here does I/O or reads a clock.
+
+pub mod drift;
+pub mod report;
+pub mod sheet;

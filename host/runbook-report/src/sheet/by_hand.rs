@@ -1,0 +1,375 @@
+//! A change as a person makes it by hand: lines for root's shell on the machine, or for one with kubectl.
+
+use std::fmt::Write as _;
+
+use runbook_model::call::{
+    Attributes, Change, Command, Content, FileWant, FilesWrite, HttpRequest, Input, KubeWrite, ObjectRef, PatchType,
+    SourceRef, SshWrite, Target, WriteOp,
+};
+use runbook_model::delta::{self, visible_text};
+use runbook_model::hide;
+use runbook_model::redact::{self, HIDDEN};
+use serde_json::Value;
+
+/// Bytes: nobody types more than that.
+const LONGEST: usize = 32 << 10;
+
+/// Lines for a shell. `edits`: the step read the file before, so that what it writes is that text with a change in it, and only a person can
+/// put the two together.
+pub(super) fn lines(change: &Change, edits: bool) -> String {
+    let text = match &change.op {
+        WriteOp::Ssh(op) => ssh(op),
+        WriteOp::Files(op) => files(op, edits, &change.effect.summary),
+        WriteOp::Kube(op) => kube(op),
+    };
+    let text = without_tokens(text.trim_end());
+    // Nobody is to type the word itself.
+    let note = if text.contains(HIDDEN) { "# What is (hidden) here stands in the runbook's files.\n" } else { "" };
+    format!("{note}{text}")
+}
+
+/// Secrets under their names, as the list of keys has them.
+fn without_tokens(text: &str) -> String {
+    redact::names(text).iter().fold(text.to_owned(), |text, name| text.replace(&redact::token(name), &secret(name)))
+}
+
+fn secret(name: &str) -> String {
+    format!("<{name}>")
+}
+
+fn ssh(op: &SshWrite) -> String {
+    match op {
+        SshWrite::Run { pipeline, .. } => run(pipeline),
+        SshWrite::Reboot { .. } => "reboot".to_owned(),
+        SshWrite::Confirm { commit, revert, .. } => {
+            let revert = run(std::slice::from_ref(revert.as_ref()));
+            format!(
+                "{}\n# If you can't reach the machine any more, at its console:\n{revert}",
+                run(std::slice::from_ref(commit.as_ref()))
+            )
+        }
+        SshWrite::Http { request, .. } => http(request),
+    }
+}
+
+fn run(pipeline: &[Command]) -> String {
+    let (mut before, mut after, mut line) = (String::new(), String::new(), String::new());
+    for (number, command) in pipeline.iter().enumerate() {
+        if number > 0 {
+            line.push_str(" | ");
+        }
+        for (name, content) in &command.files {
+            let _ = writeln!(before, "cat > /tmp/{name} {}", here_document(&visible_text(content)));
+        }
+        let with_files = |text: &str| {
+            command
+                .files
+                .iter()
+                .fold(text.to_owned(), |text, (name, _)| text.replace(&format!("{{{name}}}"), &format!("/tmp/{name}")))
+        };
+        if let Some(folder) = &command.cwd {
+            let _ = write!(line, "cd {} && ", word(folder));
+        }
+        if let Some(user) = &command.as_user {
+            let _ = write!(line, "runuser -u {} -- ", word(user));
+        }
+        let mut env =
+            command.env.iter().filter(|(name, _)| !OF_PROGRAMS.iter().any(|begin| name.starts_with(begin))).peekable();
+        if env.peek().is_some() && command.as_user.is_some() {
+            line.push_str("env ");
+        }
+        for (name, value) in env {
+            let _ = write!(line, "{name}={} ", word(&with_files(&visible_text(value))));
+        }
+        let argv = without_options(&command.argv);
+        let words: Vec<String> = argv.iter().map(|argument| word(&with_files(argument))).collect();
+        line.push_str(&words.join(" "));
+        match &command.stdin {
+            Input::None => {}
+            Input::Text(text) => {
+                let (head, body) = split_here(&visible_text(text));
+                let _ = write!(line, " {head}");
+                after.push_str(&body);
+            }
+            Input::Bytes(bytes) => match std::str::from_utf8(&bytes.0) {
+                Ok(text) => {
+                    let (head, body) = split_here(text);
+                    let _ = write!(line, " {head}");
+                    after.push_str(&body);
+                }
+                Err(_) => {
+                    let _ = writeln!(before, "# Its input is {} bytes that can't be printed.", bytes.0.len());
+                }
+            },
+            Input::CopyOf(source) => {
+                let _ = writeln!(before, "# Its input is {}.", place(source));
+                let _ = write!(line, " < {}", word(&source.path));
+            }
+        }
+    }
+    let files = pipeline.iter().flat_map(|command| &command.files);
+    let removal: String = files.map(|(name, _)| format!("\nrm /tmp/{name}")).collect();
+    format!("{before}{line}{after}{removal}")
+}
+
+/// Variables that only a program needs to understand the answers, or that keep a tool from asking it.
+const OF_PROGRAMS: [&str; 3] = ["LC_", "DEBIAN_FRONTEND", "NEEDRESTART_"];
+
+/// What a person types of a call of apt: they can answer its questions.
+fn without_options(argv: &[String]) -> Vec<&String> {
+    if argv.first().is_none_or(|program| program != "apt-get") {
+        return argv.iter().collect();
+    }
+    let mut kept = Vec::new();
+    let mut rest = argv.iter();
+    while let Some(word) = rest.next() {
+        match word.as_str() {
+            "--option" => drop(rest.next()),
+            "--yes" | "--no-remove" => {}
+            _ => kept.push(word),
+        }
+    }
+    kept
+}
+
+fn http(request: &HttpRequest) -> String {
+    let mut line = format!("curl --fail -X {}", request.method);
+    for (name, value) in &request.headers {
+        let _ = write!(line, " -H {}", word(&format!("{name}: {}", visible_text(value))));
+    }
+    if let Some(login) = &request.login {
+        let _ =
+            write!(line, " -u {}", word(&format!("{}:{}", visible_text(&login.user), visible_text(&login.password))));
+    }
+    if request.ca.as_deref() == Some("insecure") {
+        line.push_str(" --insecure");
+    }
+    let _ = write!(line, " {}", word(&request.url));
+    let body = visible_text(&request.body);
+    if !body.is_empty() {
+        let _ = write!(line, " --data-binary @- {}", here_document(&body));
+    }
+    line
+}
+
+fn files(op: &FilesWrite, edits: bool, summary: &str) -> String {
+    let path = word(&op.path);
+    match &op.want {
+        FileWant::File { content, attributes, .. } => {
+            let write = match (content, delta::visible(content)) {
+                (Content::CopyOf(source), _) => format!("# Copy {} to {}.", place(source), op.path),
+                (_, Some(bytes)) => match std::str::from_utf8(&bytes) {
+                    Ok(text) if edits => edit(&op.path, summary, text),
+                    Ok(text) if text.len() <= LONGEST => format!("cat > {path} {}", here_document(text)),
+                    _ => format!("# Write {}: {} bytes, which aren't printed here.", op.path, bytes.len()),
+                },
+                (_, None) => format!("# Write {}.", op.path),
+            };
+            // Who edits a file leaves its owner as it is.
+            if edits { write } else { format!("{write}{}", set(attributes, &path)) }
+        }
+        FileWant::Directory { attributes } => format!("mkdir -p {path}{}", set(attributes, &path)),
+        FileWant::Link { target } => format!("ln -sfn {} {path}", word(target)),
+        FileWant::Absent => format!("rm -rf {path}"),
+        FileWant::AbsentIfEmpty => format!("rmdir {path}"),
+        FileWant::Tree { .. } => format!("# Put {} back.", op.path),
+    }
+}
+
+fn edit(path: &str, summary: &str, text: &str) -> String {
+    let text = hidden(text);
+    let lines: String =
+        text.lines().filter(|line| !line.trim().is_empty()).map(|line| format!("\n#   {line}")).collect();
+    let place = if summary.contains(path) { String::new() } else { format!(" in {path}") };
+    format!("# With an editor, {summary}{place}:{lines}")
+}
+
+fn set(attributes: &Attributes, path: &str) -> String {
+    let mut lines = String::new();
+    let owner = match (&attributes.owner, &attributes.group) {
+        (Some(owner), Some(group)) => Some(format!("{owner}:{group}")),
+        (Some(owner), None) => Some(owner.clone()),
+        (None, Some(group)) => Some(format!(":{group}")),
+        (None, None) => None,
+    };
+    if let Some(owner) = owner {
+        let _ = write!(lines, "\nchown {} {path}", word(&owner));
+    }
+    if let Some(mode) = attributes.mode {
+        let _ = write!(lines, "\nchmod {mode:04o} {path}");
+    }
+    lines
+}
+
+fn kube(op: &KubeWrite) -> String {
+    match op {
+        KubeWrite::Apply { manifest, .. } => {
+            let yaml = serde_yaml_ng::to_string(manifest).unwrap_or_default();
+            format!("kubectl apply --server-side -f - {}", here_document(&yaml))
+        }
+        KubeWrite::Patch { object, patch_type, patch, subresource } => {
+            let kind = match patch_type {
+                PatchType::Merge => "merge",
+                PatchType::Strategic => "strategic",
+                PatchType::JsonPatch => "json",
+            };
+            let part = subresource.as_ref().map(|part| format!(" --subresource {part}")).unwrap_or_default();
+            format!("kubectl patch {}{part} --type {kind} -p {}", named(object), word(&json(patch)))
+        }
+        KubeWrite::Delete { object, .. } => format!("kubectl delete {}", named(object)),
+        KubeWrite::Scale { object, replicas } => format!("kubectl scale {} --replicas {replicas}", named(object)),
+        KubeWrite::Evict { pod, .. } => format!("kubectl delete {}", named(pod)),
+        KubeWrite::Exec { pod, container, argv, stdin, .. } => {
+            let words: Vec<String> = argv.iter().map(|argument| word(argument)).collect();
+            let input = std::str::from_utf8(&stdin.0).ok().filter(|text| !text.is_empty());
+            let (i, input) = input.map_or(("", String::new()), |text| (" -i", format!(" {}", here_document(text))));
+            format!("kubectl exec{i} {}{} -- {}{input}", in_pod(pod), of_container(container), words.join(" "))
+        }
+        KubeWrite::CopyIn { pod, container, source, path } => {
+            let to = format!("{}/{}:{path}", pod.namespace.as_deref().unwrap_or("default"), pod.name);
+            format!(
+                "# Copies {}.\nkubectl cp {} {}{}",
+                place(source),
+                word(&source.path),
+                word(&to),
+                of_container(container)
+            )
+        }
+        KubeWrite::PutBack { path, pod, .. } => format!("# Put {path} in {pod} back."),
+    }
+}
+
+fn json(value: &Value) -> String {
+    serde_json::to_string(value).unwrap_or_default()
+}
+
+fn of_container(container: &Option<String>) -> String {
+    container.as_ref().map(|name| format!(" -c {}", word(name))).unwrap_or_default()
+}
+
+fn in_pod(pod: &ObjectRef) -> String {
+    let namespace = pod.namespace.as_ref().map(|name| format!("-n {} ", word(name))).unwrap_or_default();
+    format!("{namespace}{}", word(&pod.name))
+}
+
+fn named(object: &ObjectRef) -> String {
+    // With its group, where another kind of that name may exist.
+    let group = if object.kind.group.is_empty() { String::new() } else { format!(".{}", object.kind.group) };
+    let namespace = object.namespace.as_ref().map(|name| format!(" -n {}", word(name))).unwrap_or_default();
+    format!("{}{group}/{}{namespace}", object.kind.kind.to_lowercase(), word(&object.name))
+}
+
+fn place(source: &SourceRef) -> String {
+    match &source.target {
+        Target::Controller | Target::Run => format!("{} of the computer that has the runbook", source.path),
+        other => format!("{} of {other}", source.path),
+    }
+}
+
+/// Without the values of what looks like a secret and isn't declared as one.
+fn hidden(text: &str) -> String {
+    let lines: String = text.split_inclusive('\n').map(|line| format!(" {line}")).collect();
+    hide::secrets(&lines).split_inclusive('\n').filter_map(|line| line.get(1..)).collect()
+}
+
+/// Text as the input of a command.
+fn here_document(text: &str) -> String {
+    let (head, body) = split_here(text);
+    format!("{head}{body}")
+}
+
+/// The same in two: what stands on the line of the command, and the lines below it.
+fn split_here(text: &str) -> (String, String) {
+    let text = without_tokens(&hidden(text));
+    let mut end = "END".to_owned();
+    while text.lines().any(|line| line == end) {
+        end.push('_');
+    }
+    let newline = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
+    (format!("<<'{end}'"), format!("\n{text}{newline}{end}"))
+}
+
+/// One word for a POSIX shell, as a person would type it.
+pub fn word(text: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "@%+=:,./-_".contains(c);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use runbook_model::call::{DeleteOptions, Effect, ResourceKind, Text, TextPart, Undo};
+
+    fn typed(op: WriteOp) -> String {
+        lines(&Change { op, effect: Effect { summary: "set the line \"a\"".into(), ..Effect::default() } }, false)
+    }
+
+    fn file(content: Content) -> FilesWrite {
+        let attributes = Attributes { mode: Some(0o600), owner: Some("app".into()), group: None };
+        FilesWrite { path: "/etc/a b".into(), want: FileWant::File { content, attributes, validate: Vec::new() } }
+    }
+
+    #[test]
+    fn files_are_written_with_their_owner_and_secrets_by_name() {
+        let text = Text(vec![TextPart::Plain("END\npw=".into()), TextPart::Secret("pw".into())]);
+        let written = "cat > '/etc/a b' <<'END_'\nEND\npw=<pw>\nEND_\nchown app '/etc/a b'\nchmod 0600 '/etc/a b'";
+        assert_eq!(typed(WriteOp::Files(file(Content::Text(text)))), written);
+        let link = FilesWrite { path: "/a".into(), want: FileWant::Link { target: "/b".into() } };
+        assert_eq!(typed(WriteOp::Files(link)), "ln -sfn /b /a");
+    }
+
+    #[test]
+    fn secrets_that_nobody_declared_are_not_printed() {
+        let text = Text(vec![
+            TextPart::Plain("user = ann\npassword = hunter2\ntoken = ".into()),
+            TextPart::Secret("api".into()),
+        ]);
+        let typed = typed(WriteOp::Files(file(Content::Text(text))));
+        assert!(typed.contains("\nuser = ann\npassword = (hidden)\ntoken = <api>\n"), "{typed}");
+        assert!(typed.starts_with("# What is (hidden) here"), "{typed}");
+    }
+
+    #[test]
+    fn a_file_that_is_edited_is_not_overwritten() {
+        let op = WriteOp::Files(file(Content::Text(Text::plain("a\n"))));
+        let change = Change { op, effect: Effect { summary: "set the line \"a\"".into(), ..Effect::default() } };
+        assert_eq!(lines(&change, true), "# With an editor, set the line \"a\" in /etc/a b:\n#   a");
+    }
+
+    #[test]
+    fn commands_can_be_pasted() {
+        let first = Command {
+            argv: vec!["psql".into(), "-f".into(), "{sql}".into()],
+            env: vec![
+                ("PGPASSWORD".into(), Text(vec![TextPart::Secret("db".into())])),
+                ("LC_ALL".into(), Text::plain("C")),
+            ],
+            files: vec![("sql".into(), Text::plain("select 1;"))],
+            ..Command::default()
+        };
+        let second = Command { argv: vec!["grep".into(), "it's".into()], ..Command::default() };
+        let op = SshWrite::Run { pipeline: vec![first, second], done_when: None, undo: Undo::Harmless };
+        let typed = typed(WriteOp::Ssh(op));
+        let expected =
+            "cat > /tmp/sql <<'END'\nselect 1;\nEND\nPGPASSWORD='<db>' psql -f /tmp/sql | grep 'it'\\''s'\nrm /tmp/sql";
+        assert_eq!(typed, expected);
+    }
+
+    #[test]
+    fn objects_have_their_kubectl() {
+        let kind = ResourceKind { group: "apps".into(), version: "v1".into(), kind: "Deployment".into() };
+        let object = ObjectRef { kind, namespace: Some("home".into()), name: "blog".into() };
+        let scale = KubeWrite::Scale { object: object.clone(), replicas: 0 };
+        assert_eq!(typed(WriteOp::Kube(scale)), "kubectl scale deployment.apps/blog -n home --replicas 0");
+        let delete = KubeWrite::Delete { object, options: DeleteOptions::default() };
+        assert_eq!(typed(WriteOp::Kube(delete)), "kubectl delete deployment.apps/blog -n home");
+        let apply = KubeWrite::Apply { manifest: json!({ "kind": "Namespace" }), force: false };
+        assert_eq!(typed(WriteOp::Kube(apply)), "kubectl apply --server-side -f - <<'END'\nkind: Namespace\nEND");
+    }
+}
