@@ -1,323 +1,276 @@
-//! The one road that every capability call takes: grant, mode, journal, backend, redaction.
+//! The broker: every capability call of a plugin passes its grant check, mode, journal, backend and redaction.
 //!
-//! A [`StepBroker`] stands for one attempt of one instance of a step. In apply, observations and changes go to the world, a change
-//! only after its intent is durable. In a plan or a check of convergence, observations go to the world through the overlay,
-//! and changes go into the overlay. What the journal already knows of an attempt is answered from there.
+//! A [`StepBroker`] serves one attempt of one step instance. When applying, it sends a change only after the intent is
+//! on disk. In a plan or a check, changes go into an overlay, and reads see that overlay on top of the real state.
+//! After a crash, it answers the calls that the journal already has from there.
 
+mod change;
+mod deferred;
+mod doubt;
+mod notes;
 mod planning;
-mod pulse;
-mod record;
-mod secrets;
-mod tally;
+mod quorum_check;
+mod receipt_check;
+mod result;
+mod undo_state;
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Instant;
 
 use async_trait::async_trait;
 use runbook_model::call::{
-    Answer, Call, CallError, FilesWrite, Outcome, ReadOp, Request, Response, Target, Timing, Verdict, WriteOp,
+    Answer, Call, CallError, KubeWrite, Outcome, ReadOp, Request, Response, Target, Timing, Verdict, WriteOp,
 };
-use runbook_model::event::Instance;
-use runbook_model::grant::NeedsReceipt;
-use runbook_model::grant::{Clearance, Denial, Grants};
-use runbook_model::history::{CallResult, RecordedCall};
-use runbook_model::overlay::{Overlay, OverlayRead};
-use runbook_model::{contents, delta};
-use runbook_traits::backend::{Backend, CallContext, CallOrigin, ChangeMark};
+use runbook_model::event::{Event, Instance};
+use runbook_model::grant::{Clearance, Grants, NeedsReceipt};
+use runbook_model::history::{CallResult, RecordedCall, StackEntry};
+use runbook_model::overlay::OverlayRead;
+use runbook_model::{contents, delta, redact};
 use runbook_traits::plugin::Broker;
+use serde_json::Value;
 use tokio::sync::RwLock;
 use tokio_util::sync::CancellationToken;
 
+use crate::caller::{CallCounter, Caller, CallerSetup, cancelled};
 use crate::clock;
-use crate::prefetch::{Role, StepBackend};
-use crate::quorum;
-use crate::resume::{Replay, Replayed};
-use crate::shared::{Shared, lock};
-use record::Reporter;
-use secrets::Held;
+use crate::prefetch::{CallTiming, StepBackend};
+use crate::replay::{Replay, Replayed};
+use crate::session::SessionContext;
+use crate::sync::lock;
+use quorum_check::QuorumTurn;
 
-pub use crate::deferred::Deferred;
-pub use pulse::Pulse;
-pub(crate) use record::micros;
-pub use tally::{Planned, Tally};
+pub(crate) use change::{ChangeRequest, expect_success};
+pub(crate) use deferred::DeferredChange;
+pub(crate) use result::AttemptResult;
+pub(crate) use undo_state::StateDigest;
 
-/// How long the changes may take that are carried out after their step: to start a workload again, to resume GitOps.
-const AFTERWARDS: Duration = Duration::from_secs(15 * 60);
+/// The names of a step's machines, by role of the action.
+pub type Roles = Vec<(String, Vec<String>)>;
 
-/// What a road does with changes.
+/// The permissions and restrictions of a step instance.
 #[derive(Clone)]
-pub enum Mode {
-    /// Carries them out.
-    Apply,
-    /// Puts them into the overlay of the plan.
-    Plan(Arc<Mutex<Overlay>>),
-    /// The same, for a check of convergence: nothing of it is shown or kept.
-    Check(Arc<Mutex<Overlay>>),
-}
-
-/// One attempt of one instance of a step.
-pub struct StepBroker {
-    pub(crate) shared: Arc<Shared>,
-    pub(crate) world: StepBackend,
-    pub(crate) instance: Instance,
-    grants: Arc<Grants>,
-    secrets: Mutex<Held>,
-    pub(crate) roles: Vec<(String, Vec<String>)>,
-    cluster: Option<String>,
-    pub(crate) mode: Mode,
-    pub(crate) deadline: Instant,
-    pub(crate) cancel: CancellationToken,
-    pulse: Arc<Pulse>,
-    replay: Option<Arc<Replay>>,
-    pub(crate) tally: Mutex<Tally>,
-    /// The receipt without which nothing is changed.
-    pub(crate) needs_receipt: Option<NeedsReceipt>,
-    /// The step's `confirm` wasn't asked, so it must not change anything.
-    pub(crate) is_unconfirmed: bool,
-    as_user: Option<String>,
-    /// The quorum that is lost, and that the step helps to bring back.
-    pub(crate) quorum_lost: Option<String>,
-    /// The members of quorums that the step takes away.
-    pub(crate) turns: Mutex<Vec<quorum::Held>>,
-    /// Read by each change that has left the process and not come back.
-    pub(crate) in_flight: Arc<RwLock<()>>,
-    pub(crate) this: std::sync::Weak<Self>,
-}
-
-/// Everything that a broker is made of.
-pub struct Setup {
-    /// What the run shares.
-    pub shared: Arc<Shared>,
-    /// Who answers: the run's backend, or what stands before it.
-    pub world: Arc<dyn Backend>,
-    /// Whose calls these are.
-    pub instance: Instance,
-    /// What they may do.
+pub struct StepPolicy {
+    /// The calls that it may make.
     pub grants: Arc<Grants>,
-    /// Names of the secrets in its inputs.
-    pub secrets: BTreeSet<String>,
-    /// The machines, by role.
-    pub roles: Vec<(String, Vec<String>)>,
-    /// The cluster.
+    /// Its machines.
+    pub roles: Roles,
+    /// Its cluster.
     pub cluster: Option<String>,
-    /// What becomes of changes.
-    pub mode: Mode,
-    /// When the attempt must be over.
-    pub deadline: Instant,
-    /// The count of the instance's calls.
-    pub pulse: Arc<Pulse>,
-    /// The receipt without which nothing is changed.
+    /// The receipt that must exist before it changes anything.
     pub needs_receipt: Option<NeedsReceipt>,
-    /// The user that acts there; none: the one that logs in, or root.
+    /// The user that runs its commands. By default, that is the login user or root.
     pub as_user: Option<String>,
-    /// The quorum that is lost, and that the step helps to bring back.
+    /// The lost quorum that it helps to restore.
     pub quorum_lost: Option<String>,
+    /// True if its `confirm` wasn't asked, so that it must not change anything.
+    pub is_unconfirmed: bool,
+}
+
+impl StepPolicy {
+    /// Returns a policy that restricts nothing beyond the grants.
+    pub fn new(grants: Grants, roles: Roles, cluster: Option<String>) -> Self {
+        let grants = Arc::new(grants);
+        Self { grants, roles, cluster, needs_receipt: None, as_user: None, quorum_lost: None, is_unconfirmed: false }
+    }
+}
+
+/// Answers the calls of one attempt of one step instance.
+pub struct StepBroker {
+    caller: Caller,
+    backend: StepBackend,
+    policy: StepPolicy,
+    /// The recorded part of the attempt, if it continues after a crash.
+    replay: Option<Arc<Replay>>,
+    result: Mutex<AttemptResult>,
+    /// The quorums whose members only this step may take down for now.
+    quorum_turns: Mutex<Vec<QuorumTurn>>,
+    /// Each change holds a read guard from when it's sent until its result is recorded.
+    in_flight: Arc<RwLock<()>>,
+    this: Weak<Self>,
 }
 
 impl StepBroker {
-    /// A road for one attempt.
-    pub fn new(setup: Setup) -> Arc<Self> {
-        Self::going_on(setup, None)
+    /// Creates the broker of an attempt that starts from the beginning.
+    pub fn new(caller: CallerSetup, policy: StepPolicy) -> Arc<Self> {
+        Self::with_replay(caller, policy, CallTiming::default(), None)
     }
 
-    /// A road for an attempt of which the journal knows a part.
-    pub(crate) fn going_on(setup: Setup, replay: Option<Arc<Replay>>) -> Arc<Self> {
-        Self::in_role(setup, replay, Role::default(), false)
-    }
-
-    /// Creates the broker of a call that prefetches reads, or may use prefetched ones.
-    pub(crate) fn in_role(setup: Setup, replay: Option<Arc<Replay>>, role: Role, is_unconfirmed: bool) -> Arc<Self> {
-        Arc::new_cyclic(|this| Self {
-            world: StepBackend::new(setup.world, Arc::clone(&setup.shared.prefetch), role),
-            instance: setup.instance,
-            grants: setup.grants,
-            secrets: Mutex::new(Held::new(setup.secrets, &setup.shared.secrets.all())),
-            roles: setup.roles,
-            cluster: setup.cluster,
-            mode: setup.mode,
-            deadline: setup.deadline,
-            cancel: setup.shared.cancel.clone(),
-            shared: setup.shared,
-            pulse: setup.pulse,
-            replay,
-            tally: Mutex::new(Tally::default()),
-            needs_receipt: setup.needs_receipt,
-            is_unconfirmed,
-            as_user: setup.as_user,
-            quorum_lost: setup.quorum_lost,
-            turns: Mutex::default(),
-            in_flight: Arc::default(),
-            this: this.clone(),
-        })
-    }
-
-    /// A road for requests that stand in the journal. It goes on although the run was cancelled.
-    pub(crate) fn of_journal(
-        shared: &Arc<Shared>,
-        instance: &Instance,
-        target: &Target,
-        jail: Option<String>,
-        pulse: Arc<Pulse>,
+    /// Creates the broker of an attempt that may be partly recorded, and may use or fill the prefetch cache.
+    pub(crate) fn with_replay(
+        caller: CallerSetup,
+        policy: StepPolicy,
+        timing: CallTiming,
+        replay: Option<Arc<Replay>>,
     ) -> Arc<Self> {
-        Self::new(Setup {
-            shared: Arc::clone(shared),
-            world: Arc::clone(&shared.backend),
-            instance: instance.clone(),
-            grants: Arc::new(Grants::of_journal(target, jail)),
-            secrets: shared.secrets.all().0.keys().cloned().collect(),
-            roles: Vec::new(),
-            cluster: None,
-            mode: Mode::Apply,
-            deadline: clock::now() + AFTERWARDS,
-            pulse,
-            needs_receipt: None,
-            as_user: None,
-            quorum_lost: None,
-        })
-        .afterwards()
+        let backend = caller.session.backend(timing);
+        Self::assemble(Caller::new(caller, backend.clone()), backend, policy, replay)
     }
 
-    /// The same road for what must be carried out although the step failed, was cancelled or used up its time.
-    pub fn afterwards(&self) -> Arc<Self> {
-        // What was changed before is brought to its end whatever became of the proof since.
-        let needs_receipt = self.needs_receipt.clone().filter(|_| !self.acts());
-        let tally = Tally { perhaps: lock(&self.tally).perhaps, ..Tally::default() };
+    /// Creates a broker that finishes or undoes a change from the journal, even if the run is cancelled.
+    pub(crate) fn for_entry(
+        session: &Arc<SessionContext>,
+        entry: &StackEntry,
+        counter: &Arc<CallCounter>,
+    ) -> Arc<Self> {
+        let backend = session.backend(CallTiming::default());
+        let caller = Caller::for_entry(session, backend.clone(), &entry.instance, Arc::clone(counter));
+        let grants = Grants::of_journal(&entry.request.target, entry.jail.clone());
+        Self::assemble(caller, backend, StepPolicy::new(grants, Vec::new(), None), None)
+    }
+
+    /// Creates a broker for the changes that must follow even a step that failed, was cancelled or timed out.
+    pub(crate) fn for_cleanup(&self) -> Arc<Self> {
+        // Once the step has changed something, it's finished even if the receipt has become invalid.
+        let needs_receipt = self.policy.needs_receipt.clone().filter(|_| !self.caller.counter().has_changed());
+        let policy = StepPolicy { needs_receipt, ..self.policy.clone() };
+
+        let cleanup = Self::assemble(self.caller.for_cleanup(), self.backend.clone(), policy, self.replay.clone());
+        lock(&cleanup.result).is_uncertain = lock(&self.result).is_uncertain;
+        cleanup.take_quorum_turns_of(self);
+        cleanup
+    }
+
+    fn assemble(caller: Caller, backend: StepBackend, policy: StepPolicy, replay: Option<Arc<Replay>>) -> Arc<Self> {
+        let (result, quorum_turns, in_flight) = Default::default();
         Arc::new_cyclic(|this| Self {
-            shared: Arc::clone(&self.shared),
-            world: self.world.clone(),
-            instance: self.instance.clone(),
-            grants: Arc::clone(&self.grants),
-            secrets: Mutex::new(lock(&self.secrets).clone()),
-            roles: self.roles.clone(),
-            cluster: self.cluster.clone(),
-            mode: self.mode.clone(),
-            deadline: clock::now() + AFTERWARDS,
-            cancel: CancellationToken::new(),
-            pulse: Arc::clone(&self.pulse),
-            replay: self.replay.clone(),
-            tally: Mutex::new(tally),
-            needs_receipt,
-            is_unconfirmed: self.is_unconfirmed,
-            as_user: self.as_user.clone(),
-            quorum_lost: self.quorum_lost.clone(),
-            turns: Mutex::new(std::mem::take(&mut lock(&self.turns))),
-            in_flight: Arc::default(),
+            caller,
+            backend,
+            policy,
+            replay,
+            result,
+            quorum_turns,
+            in_flight,
             this: this.clone(),
         })
     }
 
-    /// Whose calls these are.
-    pub fn instance(&self) -> &Instance {
-        &self.instance
+    /// Takes over the quorum turns of another broker of the same step, so that the step doesn't wait for itself.
+    pub(crate) fn take_quorum_turns_of(&self, other: &Self) {
+        let turns = std::mem::take(&mut *lock(&other.quorum_turns));
+        *lock(&self.quorum_turns) = turns;
     }
 
-    /// The number of a call that nobody has made yet.
-    pub(crate) fn next_call(&self) -> u32 {
-        self.pulse.next()
+    pub(crate) fn caller(&self) -> &Caller {
+        &self.caller
     }
 
-    /// What the journal knows of the attempt.
-    pub(crate) fn replay(&self) -> Option<&Replay> {
-        self.replay.as_deref()
+    pub(crate) fn instance(&self) -> &Instance {
+        self.caller.instance()
     }
 
-    /// Whether the attempt has changed something.
-    pub(crate) fn acts(&self) -> bool {
-        self.pulse.acts.load(Ordering::Relaxed)
+    /// Returns a summary of the calls so far.
+    pub(crate) fn result(&self) -> AttemptResult {
+        lock(&self.result).clone()
     }
 
-    pub(crate) fn passes(&self, request: &Request) -> Result<Clearance, CallError> {
-        let strange = request.secrets().into_iter().find(|name| !lock(&self.secrets).names.contains(name));
-        let checked = match strange {
-            Some(name) => Err(Denial(format!("the step was not given the secret `{name}`"))),
-            None => self.grants.check(request),
-        };
-        checked.map_err(|refused| CallError::Denied(refused.0))
-    }
-
-    /// The circumstances of a call. `change`: it is a change whose intent is this record.
-    pub(crate) fn context(&self, jail: Option<String>, call: u32, change: Option<u64>) -> CallContext {
-        CallContext {
-            deadline: self.deadline,
-            cancel: self.cancel.clone(),
-            read_only: !matches!(self.mode, Mode::Apply),
-            secrets: self.held(),
-            passwords: self.shared.secrets.all(),
-            progress: Arc::new(Reporter { journal: self.shared.journal.clone(), instance: self.instance.clone() }),
-            artifacts: self.shared.artifacts.clone(),
-            jail,
-            field_manager: format!("runbook-{}", self.instance.step.replace('/', "-")),
-            mark: change.map(|record| ChangeMark {
-                run: self.shared.run.clone(),
-                session: self.shared.session(),
-                record,
-                recorded_in: self.shared.past.session_of(record),
-                owner: self.shared.owner.clone(),
-                due: self.shared.dues.after(&self.instance),
-            }),
-            origin: Some(CallOrigin { instance: self.instance.clone(), call, is_undo: false }),
-            runs: Arc::clone(&self.shared.runs),
-            after_changes: false,
-            checks_last_change: false,
+    /// Checks that the step may make a call, and holds the secrets that it refers to.
+    fn check_grant(&self, request: &Request) -> Result<Clearance, CallError> {
+        match request.secrets().into_iter().find(|name| !self.caller.holds_secret(name)) {
+            Some(name) => Err(CallError::Denied(format!("the step was not given the secret `{name}`"))),
+            None => self.policy.grants.check(request).map_err(|denial| CallError::Denied(denial.0)),
         }
     }
 
+    /// Answers a read and records it.
     async fn read(&self, call: u32, target: Target, read: ReadOp, jail: Option<String>) -> Response {
         let started = clock::now();
-        let seen = match &self.mode {
-            Mode::Apply => OverlayRead::Through,
-            Mode::Plan(overlay) | Mode::Check(overlay) => lock(overlay).read(&target, &read),
-        };
-        let response = match seen {
+        let overlay = self.caller.mode().overlay();
+        let planned = overlay.map_or(OverlayRead::Through, |overlay| lock(overlay).read(&target, &read));
+
+        let response = match planned {
             OverlayRead::Answer(response) => response,
-            seen @ (OverlayRead::Through | OverlayRead::Merge) => {
-                let response = self.world.read(&target, &read, &self.context(jail, call, None)).await;
-                let response = self.secrets_of_look(&read, response).await;
-                let response = self.redact(response);
-                match (&self.mode, seen) {
-                    (Mode::Plan(overlay) | Mode::Check(overlay), OverlayRead::Merge) => {
-                        lock(overlay).merge(&target, &read, response)
-                    }
+            planned @ (OverlayRead::Through | OverlayRead::Merge) => {
+                let response = self.backend.read(&target, &read, &self.caller.context(call, jail)).await;
+                let response = self.caller.redact_read(&read, response).await;
+                match (overlay, planned) {
+                    (Some(overlay), OverlayRead::Merge) => lock(overlay).merge(&target, &read, response),
                     _ => response,
                 }
             }
         };
-        self.count_answer(&target, &response);
-        self.looked(call, Request { target, call: Call::Read(read) }, &response, started).await?;
+
+        lock(&self.result).count_read(&target, &response);
+        self.record_read(call, Request { target, call: Call::Read(read) }, &response, started).await?;
         response
     }
 
-    /// Answers a call as it was answered before.
-    async fn again(&self, call: u32, request: Request, recorded: RecordedCall) -> Response {
-        self.pulse.now_ms.store(recorded.at, Ordering::Relaxed);
-        match (recorded.what, request.call) {
+    /// Records the answer to a read, or the error of a change that wasn't sent.
+    async fn record_read(
+        &self,
+        call: u32,
+        request: Request,
+        response: &Response,
+        started: Instant,
+    ) -> Result<(), CallError> {
+        let instance = self.instance().clone();
+        let event = match response {
+            // A backend can deny a call, too: only the target knows where a symbolic link leads.
+            Err(error @ CallError::Denied(reason)) => {
+                lock(&self.result).count_denial(&request, reason);
+                Event::Denied { instance, call, request, reason: error.to_string() }
+            }
+            _ => {
+                let (kept, response) = (self.encrypt_if_hidden(response)?, response.clone());
+                Event::Looked { instance, call, request, response, elapsed_us: clock::micros_since(started), kept }
+            }
+        };
+        self.caller.record(event).await
+    }
+
+    /// Encrypts an answer whose values the journal hides. The plugin has seen them, so a replay needs them.
+    fn encrypt_if_hidden(&self, response: &Response) -> Result<Option<String>, CallError> {
+        let session = self.caller.session();
+        let hides = |object: &Value| redact::holds_kubernetes_secret(object) || session.redactor().has_number(object);
+        let is_hidden = match response {
+            Ok(Answer::Object(Some(object))) => hides(object),
+            Ok(Answer::Objects(objects)) => objects.iter().any(hides),
+            _ => false,
+        };
+
+        let encrypted = (is_hidden && self.caller.mode().is_apply()).then(|| session.vault().store(response));
+        encrypted.transpose().map_err(|error| CallError::Failed(format!("an answer cannot be kept: {error}")))
+    }
+
+    /// Records that a call is denied, and returns the error.
+    async fn deny(&self, call: u32, request: Request, error: CallError) -> Response {
+        let reason = match &error {
+            CallError::Denied(reason) => {
+                lock(&self.result).count_denial(&request, reason);
+                reason.clone()
+            }
+            error => error.to_string(),
+        };
+        self.caller.record(Event::Denied { instance: self.instance().clone(), call, request, reason }).await?;
+        Err(error)
+    }
+
+    /// Answers a call from the journal.
+    async fn replay_call(&self, call: u32, request: Request, recorded: RecordedCall) -> Response {
+        self.caller.counter().set_time(recorded.at);
+        let Request { target, call: asked } = request;
+        match (recorded.what, asked) {
             (CallResult::Looked { response, .. }, _) if contents::is_missing_in(&response) => Err(content_is_missing()),
             (CallResult::Looked { response, .. }, _) => {
-                self.hold_again(&response);
+                self.caller.hold_secrets_of(&response);
                 response
             }
-            (CallResult::Denied(reason), what) => {
-                self.was_denied(&Request { target: request.target, call: what }, &reason);
+            (CallResult::Denied(reason), asked) => {
+                lock(&self.result).count_denial(&Request { target, call: asked }, &reason);
                 Err(CallError::Denied(reason))
             }
             (CallResult::Changed(response), Call::Change(change)) => {
-                self.hold_again(&response);
-                self.count(&change, &response);
+                self.caller.hold_secrets_of(&response);
+                self.count_change(&change, &response);
                 response
             }
-            (CallResult::Unchanged, Call::Change(change)) => Ok(already(&change.op)),
-            (CallResult::Deferred, Call::Change(change)) => {
-                let answer = deferred(&change.op);
-                lock(&self.tally).deferred.push(Deferred { call, target: request.target, change });
-                Ok(answer)
-            }
-            (CallResult::InDoubt, Call::Change(change)) => self.find_outcome(call, request.target, change).await,
+            (CallResult::Unchanged, Call::Change(change)) => Ok(unchanged_answer(&change.op)),
+            (CallResult::Deferred, Call::Change(change)) => Ok(self.queue(DeferredChange { call, target, change })),
+            (CallResult::InDoubt, Call::Change(change)) => self.resume_in_doubt(call, target, change).await,
             (
                 CallResult::Changed(_) | CallResult::Unchanged | CallResult::Deferred | CallResult::InDoubt,
                 Call::Read(_) | Call::Note(_),
-            ) => Err(CallError::Failed("internal error: a look was recorded as a change".to_owned())),
+            ) => Err(CallError::Failed("internal error: a read was recorded as a change".to_owned())),
         }
     }
 }
@@ -325,110 +278,96 @@ impl StepBroker {
 #[async_trait]
 impl Broker for StepBroker {
     async fn call(&self, mut request: Request) -> Response {
-        let call = self.pulse.next();
-        if let Some(user) = &self.as_user {
+        let call = self.caller.counter().next();
+        if let Some(user) = &self.policy.as_user {
             request.set_user(user);
         }
+
         if let Some(replay) = &self.replay {
-            match replay.answer(call, &request, &self.shared.redactor) {
-                Replayed::Live => {}
-                Replayed::Said => return Ok(Answer::Unit),
-                Replayed::Heard(recorded) => return Box::pin(self.again(call, request, *recorded)).await,
+            match replay.answer(call, &request, self.caller.session().redactor()) {
+                Replayed::NotRecorded => {}
+                Replayed::Ignored => return Ok(Answer::Unit),
+                Replayed::Recorded(recorded) => return Box::pin(self.replay_call(call, request, *recorded)).await,
                 Replayed::Diverged(why) => return Err(CallError::Failed(format!("the replay broke off: {why}"))),
             }
         }
-        if self.cancel.is_cancelled() {
-            return Err(CallError::Failed("the run was cancelled".to_owned()));
+        if self.caller.cancel().is_cancelled() {
+            return Err(cancelled());
         }
-        let jail = match self.passes(&request) {
-            Ok(passed) => passed.jail,
+
+        let jail = match self.check_grant(&request) {
+            Ok(clearance) => clearance.jail,
             Err(error) => return self.deny(call, request, error).await,
         };
         if let Err(error) = Box::pin(self.check_login(&request.target, &request.call)).await {
-            self.looked(call, request, &Err(error.clone()), clock::now()).await?;
+            self.record_read(call, request, &Err(error.clone()), clock::now()).await?;
             return Err(error);
         }
-        let Request { target, call: what } = request;
-        match what {
+
+        let Request { target, call: asked } = request;
+        match asked {
             Call::Read(read) => {
-                let (asked, of_file) = (target.clone(), matches!(read, ReadOp::Files(_)));
-                match self.read(call, target, read, jail).await {
-                    Ok(answer) => Ok(answer),
-                    // What is planned at a path answers for itself: this is what lies there, and stays.
-                    Err(error @ CallError::Invalid(_)) if of_file => Err(error),
-                    // Absence is an answer; everything else may only be so because an earlier step has not run yet.
-                    Err(error @ CallError::NotFound(_)) => Err(error),
-                    Err(error) => {
-                        let error = self.before_its_time(&asked, error);
-                        if let CallError::Unknown(why) = &error {
-                            let mut tally = lock(&self.tally);
-                            tally.perhaps = true;
-                            tally.unknown.get_or_insert_with(|| why.clone());
-                        }
-                        Err(error)
-                    }
-                }
+                let is_of_file = matches!(read, ReadOp::Files(_));
+                let response = self.read(call, target.clone(), read, jail).await;
+                response.map_err(|error| self.read_error(&target, is_of_file, error))
             }
             Call::Change(change) => match change.effect.timing {
-                Timing::Now => self.change(call, target, change, jail).await,
+                Timing::Now => self.change(ChangeRequest { call, target, change, jail, undoes: None }).await,
                 Timing::StepEnd | Timing::StepEndIfChanged | Timing::BlockEnd => {
-                    Box::pin(self.defer(call, target, change, jail)).await
+                    Box::pin(self.defer(DeferredChange { call, target, change }, jail)).await
                 }
             },
-            Call::Note(note) => Box::pin(self.word(call, note)).await,
+            Call::Note(note) => Box::pin(self.note(call, note)).await,
         }
     }
 
     fn targets(&self, role: &str) -> Vec<String> {
-        self.roles.iter().find(|(name, _)| name == role).map(|(_, hosts)| hosts.clone()).unwrap_or_default()
+        let found = self.policy.roles.iter().find(|(name, _)| name == role);
+        found.map(|(_, hosts)| hosts.clone()).unwrap_or_default()
     }
 
     fn cluster(&self) -> Option<String> {
-        self.cluster.clone()
+        self.policy.cluster.clone()
     }
 
     fn cancel(&self) -> CancellationToken {
-        self.cancel.clone()
+        self.caller.cancel().clone()
     }
 
     fn now_ms(&self) -> u64 {
-        self.pulse.now_ms.load(Ordering::Relaxed)
+        self.caller.counter().now_ms()
     }
 
     fn seed(&self) -> u64 {
-        let digest = delta::sha256(format!("{} {}", self.shared.run, self.instance).as_bytes());
+        let digest = delta::sha256(format!("{} {}", self.caller.session().run(), self.instance()).as_bytes());
         u64::from_str_radix(&digest[..16], 16).unwrap_or_default()
     }
 }
 
-/// The targets of an instance: its machines, its cluster, and the controller's files.
+/// Returns the targets of a step instance: its machines, its cluster and the controller.
 pub fn targets(roles: &[(String, Vec<String>)], cluster: Option<&str>) -> BTreeSet<Target> {
     let machines = roles.iter().flat_map(|(_, hosts)| hosts).map(|host| Target::Machine(host.clone()));
-    // What of the controller may be read is for the path patterns to say.
+    // The controller is always a target. The granted paths decide which of its files the step can reach.
     machines.chain(cluster.map(|name| Target::Cluster(name.to_owned()))).chain([Target::Controller]).collect()
 }
 
-/// The error of a call that needs a content which the journal has only as a marker.
-pub(crate) fn content_is_missing() -> CallError {
-    CallError::Failed(
-        "the content of a file can't be read from the record of the run: it's encrypted with another key, damaged, or was left out".to_owned(),
-    )
-}
-
-/// Whether a change is a process, whose output nobody knows before.
+/// True if a write runs a process, whose output a plan can't know.
 pub(crate) fn is_process(op: &WriteOp) -> bool {
     match op {
         WriteOp::Ssh(_) => true,
-        WriteOp::Kube(op) => matches!(op, runbook_model::call::KubeWrite::Exec { .. }),
-        WriteOp::Files(FilesWrite { .. }) => false,
+        WriteOp::Kube(op) => matches!(op, KubeWrite::Exec { .. }),
+        WriteOp::Files(_) => false,
     }
 }
 
-/// What a change that is so already answers.
-pub(crate) fn already(op: &WriteOp) -> Answer {
+/// Returns the answer to a change that isn't needed.
+fn unchanged_answer(op: &WriteOp) -> Answer {
     if is_process(op) { Answer::Outcome(Outcome::Already) } else { Answer::Verdict(Verdict::Unchanged) }
 }
 
-pub(crate) fn deferred(op: &WriteOp) -> Answer {
-    if is_process(op) { Answer::Outcome(Outcome::Deferred) } else { Answer::Verdict(Verdict::Deferred) }
+/// Returns the error of a call that needs a file's content, for which the journal has only a marker.
+fn content_is_missing() -> CallError {
+    let why = "the content of a file can't be read from the record of the run: it's encrypted with another key, \
+               damaged, or was left out";
+    CallError::Failed(why.to_owned())
 }

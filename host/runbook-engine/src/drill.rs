@@ -1,7 +1,7 @@
-//! Faults on purpose: to practise with, and to make tests of.
+//! Injects faults on purpose, for practice and for tests.
 //!
-//! A [`Drill`] stands before the world and does harm where it is told to; everything else on the road is as always, so that what is
-//! practised is what will happen. Each fault is written into the journal.
+//! A [`Drill`] wraps the backend. Everything else works as usual, so a drill shows what a real fault would lead to.
+//! Each injected fault is recorded in the journal.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,48 +14,48 @@ use runbook_traits::backend::{Backend, CallContext, CallOrigin};
 
 use crate::journal::{Journal, Watcher};
 
-/// What goes wrong.
+/// The faults to inject.
 #[derive(Debug, Clone, Default)]
 pub struct Faults {
     /// Changes that fail before they reach their target.
     pub fail: Vec<Point>,
-    /// No change that takes another one back succeeds.
+    /// True if every change that undoes another one fails.
     pub undo_fails: bool,
     /// Machines and clusters that do not answer.
     pub unreachable: Vec<String>,
-    /// Where this process ends, as if it were killed.
+    /// The points at which this process kills itself.
     pub kill: Vec<Kill>,
 }
 
-/// A change of a step.
+/// Identifies a change of a step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Point {
     /// The step, as the journal names it.
     pub step: String,
-    /// The number of the call; none: its first change.
+    /// The number of the call. `None` means the step's first change.
     pub call: Option<u32>,
 }
 
-/// Where the process ends.
+/// A point at which the process kills itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Kill {
     /// After this record of the journal was written.
     Record(u64),
-    /// After the last record of the session: all is done, but for the goodbye to its targets.
+    /// After the last record of the session: all is done, but the locks on its targets are still held.
     Last,
-    /// After the intent of this change is on the disk, before it leaves.
+    /// After the intent of this change is on disk, before the change is sent.
     Before(Point),
-    /// After this change came back, before that is written.
+    /// After the result of this change has arrived, before it is recorded.
     After(Point),
 }
 
 impl Faults {
-    /// Whether nothing goes wrong.
+    /// True if there are no faults.
     pub fn is_empty(&self) -> bool {
         self.fail.is_empty() && !self.undo_fails && self.unreachable.is_empty() && self.kill.is_empty()
     }
 
-    /// What kills the process at a record.
+    /// Returns the journal watcher that kills the process at a record, if one is needed.
     pub fn watcher(&self) -> Option<Arc<dyn Watcher>> {
         let at_a_record = |kill: &Kill| matches!(kill, Kill::Record(_) | Kill::Last);
         self.kill.iter().any(at_a_record).then(|| Arc::new(Killer(self.kill.clone())) as _)
@@ -77,54 +77,54 @@ impl Watcher for Killer {
     }
 }
 
-/// Ends this process as a loss of power would, but for the disk: nothing is tidied up.
+/// Kills this process without any cleanup.
 fn kill() {
     let _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::KILL);
-    // The signal is on its way.
+    // The signal may take a moment, and nothing else may happen in this thread until then.
     std::thread::sleep(std::time::Duration::from_secs(60));
 }
 
-/// A world in which something goes wrong.
+/// A backend that injects faults.
 pub struct Drill {
-    world: Arc<dyn Backend>,
+    backend: Arc<dyn Backend>,
     journal: Journal,
     faults: Faults,
-    /// For each failure, whether it came already: a step that is tried again may succeed.
+    /// A flag for each entry of [`Faults::fail`]. Each is injected only once, so that a retry can succeed.
     failed: Vec<AtomicBool>,
 }
 
 impl Drill {
-    /// Puts faults before a world.
-    pub fn new(world: Arc<dyn Backend>, journal: Journal, faults: Faults) -> Self {
+    /// Wraps a backend.
+    pub fn new(backend: Arc<dyn Backend>, journal: Journal, faults: Faults) -> Self {
         let failed = faults.fail.iter().map(|_| AtomicBool::new(false)).collect();
-        Self { world, journal, faults, failed }
+        Self { backend, journal, faults, failed }
     }
 
-    fn answers(&self, target: &Target) -> Result<(), CallError> {
+    fn check_reachable(&self, target: &Target) -> Result<(), CallError> {
         if self.faults.unreachable.iter().any(|name| *name == target.to_string()) {
             return Err(CallError::Unreachable(format!("{target} does not answer (a drill)")));
         }
         Ok(())
     }
 
-    async fn drilled(&self, origin: &CallOrigin, fault: &str) {
+    async fn record_fault(&self, origin: &CallOrigin, fault: &str) {
         let event = Event::Drilled { instance: origin.instance.clone(), call: origin.call, fault: fault.to_owned() };
-        // Where the journal is broken, the change that follows says so.
+        // If the journal is broken, the next append reports that.
         let _ = self.journal.append(event, true).await;
     }
 
-    async fn fails(&self, origin: &CallOrigin) -> Result<(), CallError> {
+    async fn inject_failure(&self, origin: &CallOrigin) -> Result<(), CallError> {
         if origin.is_undo {
             if self.faults.undo_fails {
-                self.drilled(origin, "the change that takes it back fails").await;
+                self.record_fault(origin, "the change that takes it back fails").await;
                 return Err(CallError::Conflict("a drill: this undo fails".to_owned()));
             }
             return Ok(());
         }
         for (point, done) in self.faults.fail.iter().zip(&self.failed) {
             if point.is(origin) && !done.swap(true, Ordering::Relaxed) {
-                self.drilled(origin, "the change fails").await;
-                // Said in a way that nothing was done, and that another attempt may succeed.
+                self.record_fault(origin, "the change fails").await;
+                // A conflict tells the engine that nothing was changed, and that a retry may succeed.
                 return Err(CallError::Conflict("a drill: this change fails".to_owned()));
             }
         }
@@ -141,24 +141,24 @@ impl Point {
 #[async_trait]
 impl Backend for Drill {
     async fn read(&self, target: &Target, read: &ReadOp, ctx: &CallContext) -> Response {
-        self.answers(target)?;
-        self.world.read(target, read, ctx).await
+        self.check_reachable(target)?;
+        self.backend.read(target, read, ctx).await
     }
 
     async fn prior(&self, target: &Target, op: &WriteOp, ctx: &CallContext) -> Result<Prior, CallError> {
-        self.answers(target)?;
-        self.world.prior(target, op, ctx).await
+        self.check_reachable(target)?;
+        self.backend.prior(target, op, ctx).await
     }
 
     async fn write(&self, target: &Target, op: &WriteOp, prior: &Prior, ctx: &CallContext) -> Response {
-        self.answers(target)?;
+        self.check_reachable(target)?;
         if let Some(origin) = &ctx.origin {
-            self.fails(origin).await?;
+            self.inject_failure(origin).await?;
             if self.faults.kill.iter().any(|kill| matches!(kill, Kill::Before(point) if point.is(origin))) {
                 kill();
             }
         }
-        let response = self.world.write(target, op, prior, ctx).await;
+        let response = self.backend.write(target, op, prior, ctx).await;
         if let Some(origin) = &ctx.origin
             && self.faults.kill.iter().any(|kill| matches!(kill, Kill::After(point) if point.is(origin)))
         {
@@ -168,7 +168,7 @@ impl Backend for Drill {
     }
 
     fn keeps_order(&self, target: &Target) -> bool {
-        self.world.keeps_order(target)
+        self.backend.keeps_order(target)
     }
 
     async fn find_outcome(
@@ -178,26 +178,26 @@ impl Backend for Drill {
         prior: &Prior,
         ctx: &CallContext,
     ) -> Result<ChangeOutcome, CallError> {
-        self.answers(target)?;
-        self.world.find_outcome(target, op, prior, ctx).await
+        self.check_reachable(target)?;
+        self.backend.find_outcome(target, op, prior, ctx).await
     }
 
     async fn adopt(&self, target: &Target, op: &WriteOp, ctx: &CallContext) -> Result<(), CallError> {
-        self.answers(target)?;
-        self.world.adopt(target, op, ctx).await
+        self.check_reachable(target)?;
+        self.backend.adopt(target, op, ctx).await
     }
 
     async fn due(&self, target: &Target, step: &str, ctx: &CallContext) -> Result<Option<DueNote>, CallError> {
-        self.answers(target)?;
-        self.world.due(target, step, ctx).await
+        self.check_reachable(target)?;
+        self.backend.due(target, step, ctx).await
     }
 
     async fn clear_due(&self, target: &Target, due: &DueNote, ctx: &CallContext) -> Result<(), CallError> {
-        self.answers(target)?;
-        self.world.clear_due(target, due, ctx).await
+        self.check_reachable(target)?;
+        self.backend.clear_due(target, due, ctx).await
     }
 
     async fn close(&self) {
-        self.world.close().await;
+        self.backend.close().await;
     }
 }

@@ -2,54 +2,54 @@
 //!
 //! The rule: **an answer is dropped by any change, command or wait, on any host, that ends after it was fetched.**
 //!
-//! Only plain reads are prefetched (`reads.rs`). Commands never run before their turn, because one may wait for something, or depend on
-//! something that an earlier step waits for. To learn what a step will read, its plugin is called early, as a check (`steps.rs`). At its turn
-//! the plugin is called again as usual, and gets a prefetched answer where it asks the same question (`backend.rs`).
+//! Only plain reads are prefetched (`reads.rs`). Commands never run before their turn, because one may wait for
+//! something, or depend on something that an earlier step waits for. To learn what a step will read, its plugin is
+//! called early, as a check (`step/prefetch.rs`). At its turn the plugin is called again as usual, and gets a prefetched
+//! answer wherever it asks the same question (`backend.rs`).
 //!
-//! Reads can be sent right behind a change on the same machine. The machine answers them after the change has ended, so the rule lets them
-//! stand.
+//! Reads can be sent right after a change on the same machine, without waiting for its result. The machine answers them
+//! after the change has ended, so the rule keeps them.
 
 mod answers;
 mod backend;
 mod reads;
-mod steps;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use runbook_model::call::Target;
-use runbook_model::event::Instance;
+use runbook_model::event::{Instance, StepOutcome};
 use tokio_util::sync::CancellationToken;
 
-use crate::shared::lock;
+use crate::sync::lock;
 use answers::Answers;
 
-pub(crate) use backend::{Role, StepBackend, Turn};
-pub(crate) use steps::Prefetchers;
+pub(crate) use backend::{CallTiming, EarlyCall, StepBackend, Turn};
 
 /// The number of steps that are prefetched at the start of a run.
 const FIRST_WINDOW: usize = 4;
 /// The largest number of steps that are prefetched at once.
 const LARGEST_WINDOW: usize = 32;
-/// Roughly how many bytes of answers are kept for all steps together.
+/// The approximate limit, in bytes, of the answers that are kept for all steps together.
 const MEMORY_LIMIT: usize = 64 << 20;
 
-/// The prefetched answers of one run.
-pub struct Prefetch {
-    state: Mutex<State>,
-    /// How many steps to prefetch: none after a change, and twice as many after each step that changed nothing.
+/// The prefetched answers of one session.
+pub(crate) struct PrefetchCache {
+    state: Mutex<CacheState>,
+    /// The number of steps to prefetch: none after a change, and twice as many after each step that changed nothing.
     window: AtomicUsize,
-    /// The number of instances whose turn it is.
+    /// The number of step instances that are running.
     turns: AtomicUsize,
-    /// Bytes that all answers hold.
+    /// The size of all answers in bytes.
     bytes: Arc<AtomicUsize>,
-    /// Kinds of steps that were seen to run a command. Prefetching stops at such a step, since its command would drop the answers.
+    /// The kinds of steps that were seen to run a command. Prefetching stops at such a step, since its command would
+    /// drop the answers.
     kinds_with_commands: Mutex<HashSet<String>>,
 }
 
 #[derive(Default)]
-struct State {
+struct CacheState {
     answers: HashMap<Instance, Arc<Answers>>,
     /// Cancelled when the answers are dropped, and then replaced.
     dropped: CancellationToken,
@@ -57,11 +57,11 @@ struct State {
     generation: u64,
     /// The number of changes, commands and waits that are under way.
     running: usize,
-    /// The machine of the running change, if nothing else runs and reads can be sent behind it.
+    /// The machine of the running change, if nothing else runs and reads can be queued after that change.
     sole_change: Option<Target>,
 }
 
-impl State {
+impl CacheState {
     fn drop_all(&mut self) {
         std::mem::take(&mut self.dropped).cancel();
         self.answers.clear();
@@ -70,7 +70,7 @@ impl State {
     }
 }
 
-impl Default for Prefetch {
+impl Default for PrefetchCache {
     fn default() -> Self {
         Self {
             state: Mutex::default(),
@@ -82,10 +82,71 @@ impl Default for Prefetch {
     }
 }
 
-impl Prefetch {
-    /// Drops all answers. Call it when a wait has ended that no [`Activity`] covers.
+impl PrefetchCache {
+    /// Drops all answers. Call it after a wait that no [`Activity`] covers.
     pub(crate) fn drop_all(&self) {
         lock(&self.state).drop_all();
+    }
+
+    /// Returns a number that changes whenever the answers are dropped.
+    pub(crate) fn generation(&self) -> u64 {
+        lock(&self.state).generation
+    }
+
+    /// True if no change, command or wait is under way.
+    pub(crate) fn is_idle(&self) -> bool {
+        lock(&self.state).running == 0
+    }
+
+    /// Returns the number of steps to prefetch. A plan changes nothing, so it always gets the most.
+    pub(crate) fn window(&self, is_plan: bool) -> usize {
+        if is_plan { LARGEST_WINDOW } else { self.window.load(Ordering::Relaxed) }
+    }
+
+    /// True if a step of this kind has run a command before.
+    pub(crate) fn runs_commands(&self, kind: &str) -> bool {
+        lock(&self.kinds_with_commands).contains(kind)
+    }
+
+    /// Notes that a step of this kind runs commands.
+    pub(crate) fn note_commands(&self, kind: String) {
+        lock(&self.kinds_with_commands).insert(kind);
+    }
+
+    /// Counts a step instance that starts, until [`PrefetchCache::end_turn`].
+    pub(crate) fn count_turn(&self) {
+        self.turns.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// True if only one step instance is running.
+    pub(crate) fn has_one_turn(&self) -> bool {
+        self.turns.load(Ordering::Relaxed) == 1
+    }
+
+    /// Notes that a step instance has ended, and adapts the window to its outcome.
+    pub(crate) fn end_turn(&self, outcome: StepOutcome, is_plan: bool) {
+        self.turns.fetch_sub(1, Ordering::Relaxed);
+        let window = match outcome {
+            StepOutcome::Unchanged => (self.window(is_plan) * 2).clamp(1, LARGEST_WINDOW),
+            StepOutcome::Changed => 0,
+            _ => return,
+        };
+        self.window.store(window, Ordering::Relaxed);
+    }
+
+    /// Makes room for the answers of an instance, and returns the early call that collects them.
+    ///
+    /// Returns `None` if the instance has answers already, or if they would be dropped before they're used.
+    pub(crate) fn reserve(&self, instance: &Instance) -> Option<Arc<EarlyCall>> {
+        let mut state = lock(&self.state);
+        let is_quiet = state.running == 0 || state.sole_change.is_some();
+        if !is_quiet || state.answers.contains_key(instance) || self.bytes.load(Ordering::Relaxed) > MEMORY_LIMIT {
+            return None;
+        }
+
+        let answers = Arc::new(Answers::new(state.dropped.clone(), Arc::clone(&self.bytes)));
+        state.answers.insert(instance.clone(), Arc::clone(&answers));
+        Some(Arc::new(EarlyCall::new(answers)))
     }
 
     /// Notes that a change, a command or a wait begins. It ends when the guard is dropped.
@@ -93,19 +154,7 @@ impl Prefetch {
         let mut state = lock(&self.state);
         state.drop_all();
         state.running += 1;
-        Activity { prefetch: Arc::clone(self), generation: state.generation, has_succeeded: false }
-    }
-
-    /// Makes room for the answers of an instance. Returns `None` if it has some already, or if they'd be dropped before they're used.
-    fn reserve(&self, instance: &Instance) -> Option<Arc<Answers>> {
-        let mut state = lock(&self.state);
-        let is_quiet = state.running == 0 || state.sole_change.is_some();
-        if !is_quiet || state.answers.contains_key(instance) || self.bytes.load(Ordering::Relaxed) > MEMORY_LIMIT {
-            return None;
-        }
-        let answers = Arc::new(Answers::new(state.dropped.clone(), Arc::clone(&self.bytes)));
-        state.answers.insert(instance.clone(), Arc::clone(&answers));
-        Some(answers)
+        Activity { cache: Arc::clone(self), generation: state.generation, has_succeeded: false }
     }
 
     /// Takes the answers of an instance whose turn has come, and waits for those that are on their way.
@@ -114,7 +163,7 @@ impl Prefetch {
             let mut state = lock(&self.state);
             (state.answers.remove(instance)?, state.running > 0)
         };
-        // They'd arrive after a change of a step that runs beside this one, which may take hours.
+        // The answers would arrive after a change of a concurrent step, which may take hours.
         if is_busy {
             return None;
         }
@@ -125,15 +174,15 @@ impl Prefetch {
 
 /// A change, command or wait that is under way.
 pub(crate) struct Activity {
-    prefetch: Arc<Prefetch>,
+    cache: Arc<PrefetchCache>,
     generation: u64,
     has_succeeded: bool,
 }
 
 impl Activity {
-    /// Notes that this is a change that the backend has accepted, and behind which it answers reads of the same machine.
-    fn takes_reads_behind(&self, target: &Target) {
-        let mut state = lock(&self.prefetch.state);
+    /// Notes that this is a change which the backend has accepted, and after which it can queue reads of that machine.
+    fn allow_queued_reads(&self, target: &Target) {
+        let mut state = lock(&self.cache.state);
         if state.running == 1 && state.generation == self.generation {
             state.sole_change = Some(target.clone());
         }
@@ -142,9 +191,9 @@ impl Activity {
 
 impl Drop for Activity {
     fn drop(&mut self) {
-        let mut state = lock(&self.prefetch.state);
+        let mut state = lock(&self.cache.state);
         state.running -= 1;
-        // Since a sole change began, only reads behind it were sent: they are fetched after its end.
+        // All reads since a sole change began were queued after it. They see its result, so they stay valid.
         if state.sole_change.take().is_none() || !self.has_succeeded {
             state.drop_all();
         }

@@ -1,4 +1,4 @@
-//! Proofs that something lies somewhere, kept across runs: last night's backup lets tonight's migration begin.
+//! Stores receipts across runs. A receipt proves that a backup exists: last night's lets tonight's migration begin.
 
 use std::collections::HashMap;
 use std::io::Write as _;
@@ -7,50 +7,51 @@ use std::sync::Mutex;
 
 use runbook_model::event::Receipt;
 
-use crate::shared::lock;
+use crate::sync::lock;
 
-/// The receipts of this installation: JSON lines, appended to.
+/// The receipts of this installation, in an append-only file of JSON lines.
 #[derive(Default)]
 pub struct Receipts {
     file: Option<PathBuf>,
-    /// Those of this process, where nothing is kept.
-    here: Mutex<Vec<Receipt>>,
+    /// The receipts, if there is no file.
+    in_memory: Mutex<Vec<Receipt>>,
 }
 
 impl Receipts {
-    /// Receipts that lie in `file`, which is made with the first one.
+    /// Uses the receipts in `file`. The first receipt creates the file.
     pub fn at(file: PathBuf) -> Self {
-        Self { file: Some(file), here: Mutex::default() }
+        Self { file: Some(file), in_memory: Mutex::default() }
     }
 
-    /// Keeps a receipt.
+    /// Stores a receipt durably.
     ///
     /// # Errors
     ///
-    /// What the system says.
+    /// The file can't be written.
     pub fn add(&self, receipt: &Receipt) -> std::io::Result<()> {
         use std::os::unix::fs::OpenOptionsExt as _;
         let Some(file) = &self.file else {
-            lock(&self.here).push(receipt.clone());
+            lock(&self.in_memory).push(receipt.clone());
             return Ok(());
         };
         let mut line = serde_json::to_string(receipt).map_err(std::io::Error::other)?;
         line.push('\n');
         let mut file = std::fs::OpenOptions::new().create(true).read(true).append(true).mode(0o600).open(file)?;
         if is_cut(&file)? {
-            // Else it would be a part of that line, and lost with it.
+            // Otherwise the receipt would continue the broken line, and be lost with it.
             line.insert(0, '\n');
         }
         file.write_all(line.as_bytes())?;
         file.sync_data()
     }
 
-    /// The receipts of this kind, of this subject where one is named, in the order in which they were issued. A receipt is left out if a
-    /// later one found other content in the same place: that order holds whatever the clock said.
+    /// Returns the receipts of a kind, and of a subject if one is given, in the order in which they were issued.
+    ///
+    /// A receipt is left out if a later one found other content in the same place, whatever their timestamps say.
     ///
     /// # Errors
     ///
-    /// They cannot be read.
+    /// The file can't be read.
     pub fn of(&self, kind: &str, subject: Option<&str>) -> std::io::Result<Vec<Receipt>> {
         let mut receipts = self.all()?;
         receipts.retain(|receipt| receipt.kind == kind && subject.is_none_or(|s| s == receipt.subject));
@@ -60,16 +61,16 @@ impl Receipts {
         Ok(receipts)
     }
 
-    /// All receipts that were ever issued, in that order.
+    /// Returns all receipts in the order in which they were issued.
     ///
     /// # Errors
     ///
-    /// They cannot be read.
+    /// The file can't be read.
     pub fn all(&self) -> std::io::Result<Vec<Receipt>> {
         Ok(match &self.file {
-            None => lock(&self.here).clone(),
+            None => lock(&self.in_memory).clone(),
             Some(file) => match std::fs::read_to_string(file) {
-                // A line that was cut by a crash is none.
+                // A line that a crash has cut off is skipped.
                 Ok(text) => text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect(),
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
                 Err(error) => return Err(error),
@@ -78,7 +79,7 @@ impl Receipts {
     }
 }
 
-/// Whether a crash has cut the last line of a file.
+/// True if a crash has cut off the last line of a file.
 fn is_cut(file: &std::fs::File) -> std::io::Result<bool> {
     use std::os::unix::fs::FileExt as _;
     let Some(last) = file.metadata()?.len().checked_sub(1) else { return Ok(false) };

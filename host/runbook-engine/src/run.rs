@@ -1,323 +1,277 @@
-//! One run of a runbook, from the first event of a session to its last: carried out, planned, taken back, or gone on with.
+//! The entry points of the engine. Each runs one session of a run, from its first event to its last.
 
-mod block;
-mod gate;
-mod schedule;
-
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use runbook_language::plan::{Runbook, Step, UndoMode};
+use runbook_language::plan::{Runbook, Step};
 use runbook_model::call::Target;
-use runbook_model::consent::Consent;
 use runbook_model::event::{
     BlockEnd, Event, Instance, PluginPin, RunOutcome, StepOutcome, StepSketch, Summary, VERSION, Verb,
 };
-use runbook_model::manifest::Action;
 use runbook_model::overlay::Overlay;
-use runbook_model::summary::Counter;
 use runbook_traits::plugin::Plugins;
 use serde_json::Value;
 
+use crate::blocks::OpenBlocks;
+use crate::caller::SharedOverlay;
 use crate::clock;
-use crate::deferred::Later;
+use crate::gate::Gate;
 use crate::journal::JournalError;
+use crate::options::{Actions, Options};
+use crate::progress::RunProgress;
+use crate::schedule::Scheduler;
 use crate::scope::{Inputs, Level};
-use crate::shared::{Shared, lock};
-use crate::undo::{self, Scope};
-use block::members;
+use crate::session::SessionContext;
+use crate::step::{Services, StepRunner};
+use crate::undo::{self, UndoResult, UndoScope};
+use crate::unfinished;
 
-pub use crate::undo::Unwound;
-pub use gate::{Choice, Gate, Picked, Verdict};
-
-/// The actions that steps can use.
-pub trait Actions: Send + Sync {
-    /// What an action is, and whether the owner agreed to what it asks for.
-    fn action(&self, plugin: &str, action: &str) -> Option<(&Action, Consent)>;
+/// Runs one session of a run.
+pub struct Engine {
+    /// The journal, the backend and the other services of the session.
+    pub session: Arc<SessionContext>,
+    /// Calls the plugins.
+    pub plugins: Arc<dyn Plugins>,
+    /// The manifests of their actions.
+    pub actions: Arc<dyn Actions>,
+    /// Asks the user.
+    pub gate: Arc<dyn Gate>,
+    /// The options of the run.
+    pub options: Options,
 }
 
-/// What is to be done with a runbook.
-#[derive(Debug, Clone)]
-pub struct Options {
-    /// Plan or exec.
-    pub verb: Verb,
-    /// Only these steps; empty: all.
-    pub only: BTreeSet<String>,
-    /// Not before this step.
-    pub from: Option<String>,
-    /// Hosts of one step at once, where it does not say `serial`.
-    pub hosts_at_once: usize,
-    /// The user's home, for paths that begin with `~/`.
-    pub home: String,
-    /// Absolute path of the runbook's folder.
-    pub folder: String,
-}
-
-/// What the first event of a session says besides the steps.
+/// The details that the first event of a session records, besides the runbook.
 #[derive(Debug, Clone, Default)]
-pub struct Header {
-    /// Version of the program.
+pub struct SessionHeader {
+    /// The version of the program.
     pub program: String,
-    /// The plugins that are used.
+    /// The plugins that the runbook uses.
     pub plugins: Vec<PluginPin>,
-    /// Process id.
+    /// The id of this process.
     pub pid: u32,
-    /// Boot id of the controller.
+    /// The boot id of the controller.
     pub boot_id: String,
-    /// What became different in the runbook since the last session.
+    /// Descriptions of the edits to the runbook since the last session.
     pub edits: Vec<String>,
-    /// Conflicts do not keep an undo from going on.
+    /// True for an undo with `--force`.
     pub force: bool,
-    /// The step or block that an undo is for; none: the whole run.
+    /// The step or block that an undo is limited to.
     pub step: Option<String>,
 }
 
-/// Carries runs out.
-pub struct Engine {
-    /// What all steps share.
-    pub shared: Arc<Shared>,
-    /// The plugins.
-    pub plugins: Arc<dyn Plugins>,
-    /// Their actions.
-    pub actions: Arc<dyn Actions>,
-    /// Who is asked.
-    pub gate: Arc<dyn Gate>,
-    /// What is to be done.
-    pub options: Options,
-    /// Blocks that were entered and not left.
-    pub entered: Entered,
-}
-
-/// Blocks, with the paths of their steps.
-pub type Entered = Mutex<BTreeMap<String, Vec<String>>>;
-
-/// How a run ended.
+/// The result of a session.
 #[derive(Debug, Clone)]
-pub struct Ended {
-    /// In a word.
+pub struct RunResult {
+    /// The outcome of the run.
     pub outcome: RunOutcome,
-    /// The counts.
+    /// The counts of its steps.
     pub summary: Summary,
-    /// Something is still open, so nobody else may use its targets.
+    /// True if something is unfinished, so that the run keeps its targets locked.
     pub holds_targets: bool,
 }
 
-/// What the steps of a plan have planned so far.
-pub(crate) type SharedOverlay = Arc<Mutex<Overlay>>;
-
-/// What an undo is for.
+/// The options of an undo.
 #[derive(Debug, Clone, Default)]
-pub struct Undo {
-    /// This step or block alone.
+pub struct UndoOptions {
+    /// The step or block to undo. `None` means the whole run.
     pub step: Option<String>,
-    /// Conflicts do not keep it from going on.
+    /// True if the undo overwrites what others have changed since.
     pub force: bool,
-    /// What an undo did is taken back.
+    /// True if an earlier undo is undone.
     pub redo: bool,
 }
 
-/// What a person did in place of a step.
+/// A step that the user has done by hand.
 #[derive(Debug, Clone)]
 pub struct ByHand {
-    /// The step.
+    /// The id of the step.
     pub step: String,
-    /// In their words.
+    /// The user's explanation.
     pub because: String,
 }
 
+/// The state of a session between its first event and its last.
+struct OpenSession {
+    started: Instant,
+    progress: RunProgress,
+    blocks: OpenBlocks,
+}
+
 impl Engine {
-    /// Runs a runbook from the first event of the session to its last; goes on where earlier sessions ended.
+    /// Runs or plans a runbook. If the run has earlier sessions, this continues where they ended.
     ///
     /// # Errors
     ///
-    /// The journal cannot be written; nothing was done after it broke.
-    pub async fn run(&self, runbook: &Runbook, inputs: Inputs, header: Header) -> Result<Ended, JournalError> {
-        let started = clock::now();
-        let overlay = (self.options.verb == Verb::Plan).then(|| Arc::new(Mutex::new(Overlay::default())));
-        let progress = self.begin(runbook, Value::Object(inputs.visible()), header).await?;
-        if let Some(overlay) = &overlay {
-            self.cover_what_is_created(runbook, overlay);
-        }
-        let level = Level::new(runbook, inputs, &self.shared, &self.options.folder);
-        self.level(&level, overlay.as_ref(), &progress, true).await?;
-        self.end(&progress, started).await
+    /// The journal can't be written. No change was made after that.
+    pub async fn run(
+        &self,
+        runbook: &Runbook,
+        inputs: Inputs,
+        header: SessionHeader,
+    ) -> Result<RunResult, JournalError> {
+        let open = self.begin(runbook, Value::Object(inputs.values.clone()), header).await?;
+        let overlay = (self.options.verb == Verb::Plan).then(|| initial_overlay(runbook));
+        let level = Level::new(runbook, inputs, &self.session, &self.options);
+
+        Scheduler::new(self.services(&open, overlay.as_ref())).run_level(&level).await?;
+        self.end(&open).await
     }
 
-    /// Takes back what the run did, or a step of it (with what is included or stands in it).
+    /// Undoes the run, or one step or block of it with all that this includes.
     ///
     /// # Errors
     ///
-    /// The journal cannot be read or written.
-    pub async fn undo(&self, runbook: &Runbook, what: &Undo, header: Header) -> Result<(Ended, Unwound), JournalError> {
-        let started = clock::now();
-        let progress = self.begin(runbook, Value::Null, Header { step: what.step.clone(), ..header }).await?;
-        let block = what.step.as_deref().and_then(|step| runbook.block(step));
+    /// The journal can't be read or written.
+    pub async fn undo(
+        &self,
+        runbook: &Runbook,
+        options: &UndoOptions,
+        header: SessionHeader,
+    ) -> Result<(RunResult, UndoResult), JournalError> {
+        let UndoOptions { step, force, redo } = options;
+        let open = self.begin(runbook, Value::Null, SessionHeader { step: step.clone(), ..header }).await?;
+        let block = step.as_deref().and_then(|step| runbook.block(step));
         let of_block = block.map(|block| &runbook.steps[block.first..block.end]).unwrap_or_default();
-        let includes = |instance: &Instance| match &what.step {
+        let includes = |instance: &Instance| match step {
             None => true,
             Some(step) => instance.is_of(step) || of_block.iter().any(|inner| instance.is_of(&inner.id)),
         };
-        let scope = Scope { includes: &includes, spares: &|i| spares(runbook, i), force: what.force, redo: what.redo };
-        let unwound = undo::unwind(&self.shared, scope).await?;
-        if unwound.stuck.is_some() {
-            progress.worse(StepOutcome::Stuck);
-        } else {
-            for block in self.shared.past.state.blocks().map(str::to_owned).collect::<Vec<_>>() {
-                let is_undone = what.step.as_ref().is_none_or(|step| *step == block);
-                if is_undone && !what.redo {
-                    self.shared.journal.append(Event::Exited { block, how: BlockEnd::Undone }, false).await?;
+        let spares = |instance: &Instance| undo::is_spared(runbook, instance);
+
+        let scope = UndoScope { includes: &includes, spares: &spares, force: *force, redo: *redo };
+        let result = undo::undo(&self.session, scope).await?;
+        if result.stuck.is_some() {
+            open.progress.fail(StepOutcome::Stuck);
+        } else if !redo {
+            for block in self.session.past().state.blocks().map(str::to_owned).collect::<Vec<_>>() {
+                if step.as_ref().is_none_or(|step| *step == block) {
+                    self.session.journal().append(Event::Exited { block, how: BlockEnd::Undone }, false).await?;
                 }
             }
         }
-        Ok((self.end(&progress, started).await?, unwound))
+        Ok((self.end(&open).await?, result))
     }
 
-    /// Records what a person did in place of a step, where the step agrees: then it has nothing left to do. Else: what is wrong.
+    /// Records a step as done by hand if it has nothing left to do. Otherwise, this returns the problems.
     ///
     /// # Errors
     ///
-    /// The journal cannot be written.
+    /// The journal can't be written.
     pub async fn done_by_hand(
         &self,
         runbook: &Runbook,
         inputs: Inputs,
-        header: Header,
+        header: SessionHeader,
         by_hand: &ByHand,
-    ) -> Result<(Ended, Vec<String>), JournalError> {
-        let started = clock::now();
-        let progress = self.begin(runbook, Value::Object(inputs.visible()), header).await?;
-        let level = Level::new(runbook, inputs, &self.shared, &self.options.folder);
-        let wrong = self.judge(&level, &progress, by_hand).await?;
-        if !wrong.is_empty() {
-            progress.worse(StepOutcome::Failed);
+    ) -> Result<(RunResult, Vec<String>), JournalError> {
+        let open = self.begin(runbook, Value::Object(inputs.values.clone()), header).await?;
+        let level = Level::new(runbook, inputs, &self.session, &self.options);
+
+        let runner = StepRunner::new(self.services(&open, None));
+        let problems = runner.record_done_by_hand(&level, &by_hand.step, &by_hand.because).await?;
+        if !problems.is_empty() {
+            open.progress.fail(StepOutcome::Failed);
         }
-        Ok((self.end(&progress, started).await?, wrong))
+        Ok((self.end(&open).await?, problems))
     }
 
-    /// Carries out what a held block deferred to its end; what its steps did stays.
+    /// Makes the deferred changes of a held block. The changes of its steps stay.
     ///
     /// # Errors
     ///
-    /// The journal cannot be read or written.
-    pub async fn release(&self, runbook: &Runbook, block: &str, header: Header) -> Result<Ended, JournalError> {
-        let started = clock::now();
-        let progress = self.begin(runbook, Value::Null, header).await?;
-        let inner = lock(&self.entered).remove(block).unwrap_or_default();
-        let of_block = |instance: &Instance| inner.iter().any(|step| instance.is_of(step));
-        if self.carry_out_later(Later::default(), &of_block, false, &progress).await? {
-            let event = Event::Exited { block: block.to_owned(), how: BlockEnd::Released };
-            self.shared.journal.append(event, false).await?;
-        }
-        self.end(&progress, started).await
+    /// The journal can't be read or written.
+    pub async fn release(
+        &self,
+        runbook: &Runbook,
+        block: &str,
+        header: SessionHeader,
+    ) -> Result<RunResult, JournalError> {
+        let open = self.begin(runbook, Value::Null, header).await?;
+        Scheduler::new(self.services(&open, None)).release_block(block).await?;
+        self.end(&open).await
     }
 
-    async fn begin(&self, runbook: &Runbook, inputs: Value, header: Header) -> Result<Progress, JournalError> {
+    fn services<'a>(&'a self, open: &'a OpenSession, overlay: Option<&'a SharedOverlay>) -> Services<'a> {
+        Services {
+            session: &self.session,
+            plugins: self.plugins.as_ref(),
+            actions: self.actions.as_ref(),
+            gate: self.gate.as_ref(),
+            options: &self.options,
+            progress: &open.progress,
+            blocks: &open.blocks,
+            overlay,
+        }
+    }
+
+    /// Records the first event of the session.
+    async fn begin(
+        &self,
+        runbook: &Runbook,
+        inputs: Value,
+        header: SessionHeader,
+    ) -> Result<OpenSession, JournalError> {
+        let session = &self.session;
+        let blocks = OpenBlocks::of(runbook, session.past());
+        let open = OpenSession { started: clock::now(), progress: RunProgress::default(), blocks };
+        session.journal().encrypt_with(Arc::clone(session.vault()) as _);
+        session.follow_ups().load(runbook);
+        session.quorums().load(runbook);
+
+        let SessionHeader { program, plugins, pid, boot_id, edits, force, step } = header;
+        let (verb, sha256) = (self.options.verb, runbook.sha256.clone());
         let steps = runbook.steps.iter().map(sketch).collect();
-        self.shared.journal.encrypt_with(Arc::clone(&self.shared.vault) as _);
-        self.shared.dues.learn(runbook);
-        self.shared.quorums.learn(runbook);
-        let past = &self.shared.past;
-        let first = match past.state.sessions() {
-            0 => Event::RunStarted {
-                run: self.shared.run.clone(),
+        let first = match session.number() {
+            1 => Event::RunStarted {
+                run: session.run().to_owned(),
                 version: VERSION.to_owned(),
-                program: header.program,
-                verb: self.options.verb,
+                program,
+                verb,
                 runbook: runbook.name.clone(),
                 file: runbook.file.clone(),
-                sha256: runbook.sha256.clone(),
+                sha256,
                 steps,
-                plugins: header.plugins,
+                plugins,
                 inputs,
-                pid: header.pid,
-                boot_id: header.boot_id,
+                pid,
+                boot_id,
                 rto_ms: runbook.targets.rto_ms,
             },
-            _ => Event::Reopened {
-                verb: self.options.verb,
-                session: self.shared.session(),
-                program: header.program,
-                sha256: runbook.sha256.clone(),
-                steps,
-                plugins: header.plugins,
-                edits: header.edits,
-                force: header.force,
-                step: header.step,
-                pid: header.pid,
-                boot_id: header.boot_id,
-            },
-        };
-        let progress = Progress { counter: Mutex::new(Counter::default()), worst: Mutex::new(None) };
-        lock(&progress.counter).read(&first);
-        self.shared.journal.append(first, true).await?;
-        let open = past.state.blocks().map(|block| (block.to_owned(), members(runbook, block)));
-        lock(&self.entered).extend(open);
-        Ok(progress)
-    }
-
-    async fn end(&self, progress: &Progress, started: Instant) -> Result<Ended, JournalError> {
-        let outcome = match *lock(&progress.worst) {
-            None => RunOutcome::Succeeded,
-            Some(StepOutcome::Stuck) => RunOutcome::Stuck,
-            Some(StepOutcome::Cancelled) => RunOutcome::Cancelled,
-            Some(_) => RunOutcome::Failed,
-        };
-        let summary = lock(&progress.counter).summary();
-        let last = Event::RunFinished { outcome, summary: summary.clone(), elapsed_ms: millis(started) };
-        self.shared.journal.append(last, true).await?;
-        self.shared.journal.seen().await;
-        undo::adopt(&self.shared).await?;
-        Ok(Ended { outcome, summary, holds_targets: self.shared.journal.holds_targets() })
-    }
-
-    /// Machines and clusters that do not exist before a step of this run.
-    fn cover_what_is_created(&self, runbook: &Runbook, overlay: &SharedOverlay) {
-        let hosts = runbook.hosts.iter().map(|h| (Target::Machine(h.name.clone()), &h.created_by));
-        let clusters = runbook.clusters.iter().map(|c| (Target::Cluster(c.name.clone()), &c.created_by));
-        for (target, step) in hosts.chain(clusters) {
-            if let Some(step) = step.as_ref().filter(|step| runbook.step(step).is_some()) {
-                lock(overlay).absent_until(&target, step);
+            session => {
+                Event::Reopened { verb, session, program, sha256, steps, plugins, edits, force, step, pid, boot_id }
             }
-        }
-    }
-
-    async fn unwind(
-        &self,
-        level: &Level<'_>,
-        includes: &(dyn Fn(&Instance) -> bool + Sync),
-        progress: &Progress,
-    ) -> Result<Unwound, JournalError> {
-        let spares = |instance: &Instance| {
-            let inner = instance.step.strip_prefix(&level.prefix).unwrap_or(&instance.step);
-            spares(level.runbook, &Instance { step: inner.to_owned(), ..instance.clone() })
         };
-        let scope = Scope { includes, spares: &spares, force: false, redo: false };
-        let unwound = undo::unwind(&self.shared, scope).await?;
-        if unwound.stuck.is_some() {
-            progress.worse(StepOutcome::Stuck);
+
+        open.progress.count(&first);
+        session.journal().append(first, true).await?;
+        Ok(open)
+    }
+
+    /// Records the last event of the session.
+    async fn end(&self, open: &OpenSession) -> Result<RunResult, JournalError> {
+        let journal = self.session.journal();
+        let (outcome, summary) = (open.progress.outcome(), open.progress.summary());
+        let elapsed_ms = clock::millis_since(open.started);
+        journal.append(Event::RunFinished { outcome, summary: summary.clone(), elapsed_ms }, true).await?;
+        journal.flush().await;
+
+        unfinished::adopt_targets(&self.session).await?;
+        Ok(RunResult { outcome, summary, holds_targets: journal.holds_targets() })
+    }
+}
+
+/// Returns the overlay at the start of a plan. It knows which machines and clusters a step is yet to create.
+fn initial_overlay(runbook: &Runbook) -> SharedOverlay {
+    let hosts = runbook.hosts.iter().map(|host| (Target::Machine(host.name.clone()), &host.created_by));
+    let clusters = runbook.clusters.iter().map(|cluster| (Target::Cluster(cluster.name.clone()), &cluster.created_by));
+
+    let mut overlay = Overlay::default();
+    for (target, step) in hosts.chain(clusters) {
+        if let Some(step) = step.as_ref().filter(|step| runbook.step(step).is_some()) {
+            overlay.absent_until(&target, step);
         }
-        Ok(unwound)
     }
-}
-
-/// Whether an undo leaves what this instance did.
-fn spares(runbook: &Runbook, instance: &Instance) -> bool {
-    let trail = runbook.trail(&instance.step);
-    trail.is_some_and(|steps| steps.iter().any(|step| step.undo == UndoMode::None))
-}
-
-/// How the run is going.
-pub(crate) struct Progress {
-    pub(crate) counter: Mutex<Counter>,
-    worst: Mutex<Option<StepOutcome>>,
-}
-
-impl Progress {
-    pub(crate) fn worse(&self, outcome: StepOutcome) {
-        let mut worst = lock(&self.worst);
-        *worst = Some(worst.map_or(outcome, |known| known.max(outcome)));
-    }
+    Arc::new(Mutex::new(overlay))
 }
 
 fn sketch(step: &Step) -> StepSketch {
@@ -328,8 +282,4 @@ fn sketch(step: &Step) -> StepSketch {
         cluster: step.cluster.clone(),
         why: step.why.clone(),
     }
-}
-
-pub(crate) fn millis(since: Instant) -> u64 {
-    clock::whole_ms(clock::since(since))
 }

@@ -1,171 +1,222 @@
-//! One step in a run: whether it runs at all, its items, and the turn of each instance.
+//! Runs a step that uses an action, for one item of its `for_each`: asks for confirmation, then runs it on each host.
 
 mod by_hand;
 mod confirm;
-pub(crate) mod hosts;
+mod due;
+mod facts;
+mod hosts;
 mod outcome;
+mod prefetch;
 
 use std::sync::{Arc, Mutex, OnceLock};
 
-use runbook_language::expr;
-use runbook_language::plan::{BlockOnFailure, OnFailure, Runbook, Step, StepOnFailure, UndoMode, Uses};
+use runbook_language::plan::{BlockOnFailure, OnFailure, Step, StepOnFailure, UndoMode};
 use runbook_model::consent::Consent;
 use runbook_model::event::{Event, Instance, StepOutcome};
 use runbook_model::manifest::Action;
+use runbook_traits::plugin::Plugins;
 use serde_json::Value;
 
-use crate::attempt::{Finished, Outputs, Task};
+use crate::attempt::{InstanceResult, Outputs, Task, WaitingChange};
+use crate::blocks::{OpenBlocks, step_paths};
+use crate::caller::SharedOverlay;
 use crate::clock;
-use crate::deferred::Later;
-use crate::due::Duty;
+use crate::gate::Gate;
 use crate::journal::JournalError;
-use crate::prefetch::Prefetchers;
-use crate::run::{Engine, Progress, SharedOverlay};
-use crate::scope::{Item, Level, Trouble};
-use crate::shared::lock;
-use hosts::{Roles, host_of, members, roles};
-use outcome::since;
+use crate::options::{Actions, Options};
+use crate::progress::RunProgress;
+use crate::scope::{Item, Level, NotRun};
+use crate::session::SessionContext;
+use crate::sync::lock;
+use due::{DueState, DueTracker};
+use hosts::Placement;
 
-/// A step's place in a run. `'run` is the life of the level, `'a` that of the step's turn.
+pub(crate) use prefetch::Prefetcher;
+
+/// The changes that wait for the end of a block or level, oldest first.
+pub(crate) type WaitingChanges = Mutex<Vec<WaitingChange>>;
+
+/// The parts of the engine that a [`StepRunner`] uses.
 #[derive(Clone, Copy)]
-pub(crate) struct Spot<'a, 'run> {
+pub(crate) struct Services<'run> {
+    pub(crate) session: &'run Arc<SessionContext>,
+    pub(crate) plugins: &'run dyn Plugins,
+    pub(crate) actions: &'run dyn Actions,
+    pub(crate) gate: &'run dyn Gate,
+    pub(crate) options: &'run Options,
+    pub(crate) progress: &'run RunProgress,
+    pub(crate) blocks: &'run OpenBlocks,
+    /// The overlay, if this session is a plan.
+    pub(crate) overlay: Option<&'run SharedOverlay>,
+}
+
+/// Runs the steps of one session. The scheduler decides when.
+pub(crate) struct StepRunner<'run> {
+    services: Services<'run>,
+    due: DueTracker,
+    /// The index of the step that `--from` names, or 0.
+    first_selected: OnceLock<usize>,
+}
+
+/// A step at its place in a run. `'run` is the lifetime of its level, and `'a` that of its turn.
+#[derive(Clone, Copy)]
+pub(crate) struct StepRef<'a, 'run> {
     pub(crate) level: &'run Level<'run>,
     pub(crate) index: usize,
     pub(crate) step: &'run Step,
     pub(crate) item: Option<&'a Item>,
-    /// Of a plan.
-    pub(crate) overlay: Option<&'run SharedOverlay>,
-    pub(crate) progress: &'run Progress,
-    pub(crate) later: &'a Later,
-    pub(crate) prefetchers: &'a Prefetchers<'run>,
+    /// Collects the changes that the step defers beyond its own end.
+    pub(crate) waiting: &'a WaitingChanges,
+    pub(crate) prefetcher: &'a Prefetcher<'run>,
+}
+
+impl StepRef<'_, '_> {
+    pub(crate) fn instance(&self, host: Option<&str>) -> Instance {
+        self.level.instance(self.step, host, self.item)
+    }
+
+    /// Picks the reason to report for a step whose hosts or items can't be computed. A false or unknown condition
+    /// comes first, since a step that doesn't run needs neither.
+    pub(crate) fn condition_or(&self, reason: NotRun) -> NotRun {
+        match self.level.check_common_conditions(self.step, self.item) {
+            Err(condition @ (NotRun::Skipped(_) | NotRun::Unknown(_))) => condition,
+            Err(NotRun::Invalid(_)) | Ok(()) => reason,
+        }
+    }
 }
 
 /// The action that a step uses.
 #[derive(Clone, Copy)]
-pub(crate) struct Used<'a> {
-    pub(crate) plugin: &'a str,
-    pub(crate) action: &'a Action,
-    pub(crate) consent: Consent,
+struct UsedAction<'run> {
+    plugin: &'run str,
+    action: &'run Action,
+    consent: Consent,
 }
 
-impl Spot<'_, '_> {
-    fn instance(&self, host: Option<&str>) -> Instance {
-        self.level.instance(self.step, host, self.item)
-    }
-}
-
-impl Engine {
-    /// Gives the worst outcome of the step's instances.
-    pub(crate) async fn step<'run>(&'run self, spot: Spot<'_, 'run>) -> Result<StepOutcome, JournalError> {
-        let started = clock::now();
-        let skip = |reason: &str| Finished::without_outputs(StepOutcome::Skipped, reason);
-        if !self.selected(spot) {
-            return self.ended(spot, None, skip("it was not selected"), started).await;
-        }
-        if let Some(reason) = self.off_by_block(spot) {
-            return self.ended(spot, None, skip(&reason), started).await;
-        }
-        let items = match spot.level.items(spot.step) {
-            Ok(items) => items,
-            Err(trouble) => return self.ended(spot, None, self.in_trouble(off_or(trouble, spot), spot), started).await,
-        };
-        if items.is_empty() {
-            return self.ended(spot, None, skip("its `for_each` has no element"), started).await;
-        }
-        let mut worst = StepOutcome::Skipped;
-        let last = items.len() - 1;
-        for (place, item) in items.iter().enumerate() {
-            let spot = Spot { item: item.as_ref(), ..spot };
-            let outcome = match &spot.step.uses {
-                Uses::Action { plugin, action } => self.action(spot, plugin, action).await?,
-                Uses::Include { runbook, .. } => self.include(spot, runbook).await?,
-            };
-            worst = worst.max(outcome);
-            if place == last {
-                self.fulfil(spot).await?;
-            }
-            let goes_on = spot.step.on_failure != StepOnFailure::Stop && outcome != StepOutcome::Cancelled;
-            if !outcome.is_ok() && !goes_on && spot.overlay.is_none() {
-                break;
-            }
-        }
-        Ok(worst)
+impl<'run> StepRunner<'run> {
+    pub(crate) fn new(services: Services<'run>) -> Self {
+        Self { services, due: DueTracker::default(), first_selected: OnceLock::new() }
     }
 
-    pub(crate) fn selected(&self, spot: Spot<'_, '_>) -> bool {
-        if !spot.level.prefix.is_empty() {
+    /// True if `--only` and `--from` select the step. They apply to the main runbook alone.
+    pub(crate) fn is_selected(&self, at: StepRef<'_, '_>) -> bool {
+        if !at.level.prefix().is_empty() {
             return true;
         }
-        let named = self.options.only.is_empty() || self.options.only.contains(&spot.step.id);
-        named && spot.index >= spot.level.first_selected(&self.options)
+        let Options { only, from, .. } = self.services.options;
+        let index_of = |id: &String| at.level.runbook.steps.iter().position(|step| step.id == *id);
+        let first = *self.first_selected.get_or_init(|| from.as_ref().and_then(index_of).unwrap_or(0));
+        (only.is_empty() || only.contains(&at.step.id)) && at.index >= first
     }
 
-    async fn include(&self, spot: Spot<'_, '_>, runbook: &Runbook) -> Result<StepOutcome, JournalError> {
-        let Spot { level, step, item, overlay, progress, .. } = spot;
-        let is_on = at_all(spot).and_then(|()| level.condition(step, None, item));
-        let inner = is_on.and_then(|()| level.include(step, runbook, item, &self.options));
-        let inner = match inner {
-            Ok(inner) => inner,
-            Err(trouble) => return self.ended(spot, None, self.in_trouble(trouble, spot), clock::now()).await,
-        };
-        let well = self.level(&inner, overlay, progress, false).await?;
-        let outcome = if well { inner.worst() } else { inner.worst().max(StepOutcome::Failed) };
-        let outputs = Outputs::Known(Value::Object(serde_json::Map::new()));
-        level.remember(&spot.instance(None), outcome, outputs, Default::default());
-        Ok(outcome)
-    }
-
-    async fn action<'run>(
+    /// Runs a step on all its hosts, and returns the worst outcome.
+    pub(crate) async fn run_action(
         &'run self,
-        spot: Spot<'_, 'run>,
+        at: StepRef<'_, 'run>,
         plugin: &'run str,
         action: &str,
     ) -> Result<StepOutcome, JournalError> {
         let started = clock::now();
-        let Some((action, consent)) = self.actions.action(plugin, action) else {
+        let Some(used) = self.find_action(plugin, action) else {
             let reason = format!("there is no action {plugin}/{action}");
-            return self.ended(spot, None, Finished::without_outputs(StepOutcome::Failed, reason), started).await;
+            return self.finish(at, None, InstanceResult::without_outputs(StepOutcome::Failed, reason), started).await;
         };
-        let used = Used { plugin, action, consent };
-        let members = match roles(spot, action, None) {
-            Ok(roles) => members(action, roles),
-            Err(trouble) => return self.ended(spot, None, self.in_trouble(off_or(trouble, spot), spot), started).await,
+        let placements = match hosts::placements(at, used.action) {
+            Ok(placements) => placements,
+            Err(reason) => return self.finish(at, None, self.not_run(at, at.condition_or(reason)), started).await,
         };
-        if spot.step.confirm.is_some() {
-            self.learn_all(spot, &members).await;
+
+        if at.step.confirm.is_some() {
+            self.gather_facts_of_all(at, &placements).await;
         }
-        if let Some(refused) = self.ask(spot, used, &members).await? {
-            return self.ended(spot, None, refused, started).await;
+        if let Some(declined) = self.confirm(at, used, &placements).await? {
+            return self.finish(at, None, declined, started).await;
         }
-        self.fan_out(spot, used, members).await
+        self.fan_out(at, used, placements).await
     }
 
-    async fn one<'run>(&'run self, task: &Task<'run>, spot: Spot<'_, 'run>) -> Result<Finished, JournalError> {
-        let targets = task.targets();
-        let duty = match self.duty(spot, task).await {
-            Ok(duty) => duty,
-            Err(finished) => return Ok(finished),
-        };
-        let Some(overlay) = spot.overlay else {
-            if !matches!(duty, Duty::Due(_))
-                && !self.was_released(spot, &task.instance)
-                && !self.was_an_answer(spot, &task.instance)
-                && let Some(kept) = task.kept().await?
-            {
-                return Ok(kept);
-            }
-            if let Duty::None(why) = duty {
-                return Ok(Finished::without_outputs(StepOutcome::Skipped, why));
-            }
-            self.enter(spot).await?;
-            let finished = self.with_prefetching(spot, task, |turn| task.apply(turn)).await;
-            return Ok(match duty {
-                Duty::Due(why) if finished.outcome.is_ok() => since(why, finished),
-                _ => finished,
-            });
-        };
-        if let Duty::None(why) = duty {
-            return Ok(Finished::without_outputs(StepOutcome::Skipped, why));
+    fn find_action(&self, plugin: &'run str, action: &str) -> Option<UsedAction<'run>> {
+        let (action, consent) = self.services.actions.action(plugin, action)?;
+        Some(UsedAction { plugin, action, consent })
+    }
+
+    fn is_plan(&self) -> bool {
+        self.services.overlay.is_some()
+    }
+
+    async fn record(&self, event: Event) -> Result<(), JournalError> {
+        self.services.session.journal().append(event, false).await.map(drop)
+    }
+
+    /// Evaluates the conditions and inputs of one instance.
+    fn prepare(&self, at: StepRef<'_, 'run>, used: UsedAction<'run>, on: Placement) -> Result<Task<'run>, NotRun> {
+        let StepRef { level, step, item, .. } = at;
+        let host = on.scope_host();
+        level.check_conditions(step, host, item)?;
+        let needs_receipt = level.needs_receipt(step, host, item)?;
+        let inputs = level.render_inputs(step, used.action, host, item)?;
+
+        Ok(Task {
+            session: self.services.session,
+            plugins: self.services.plugins,
+            gate: self.services.gate,
+            step,
+            plugin: used.plugin,
+            action: used.action,
+            consent: used.consent,
+            instance: at.instance(on.host.as_deref()),
+            roles: on.roles,
+            inputs: inputs.values,
+            computed: inputs.computed,
+            needs_receipt,
+            moves: inputs.moves,
+            is_unconfirmed: level.is_unconfirmed(step, item),
+            is_undone_on_failure: is_undone_on_failure(at),
+            grants: OnceLock::new(),
+        })
+    }
+
+    /// Runs or plans one instance.
+    async fn run_instance(
+        &'run self,
+        at: StepRef<'_, 'run>,
+        task: &Task<'run>,
+    ) -> Result<InstanceResult, JournalError> {
+        match (self.due_state(at, task).await, self.services.overlay) {
+            (Err(result), _) => Ok(result),
+            (Ok(due), None) => self.apply(at, task, due).await,
+            (Ok(due), Some(overlay)) => self.plan(at, task, due, overlay).await,
+        }
+    }
+
+    async fn apply(
+        &'run self,
+        at: StepRef<'_, 'run>,
+        task: &Task<'run>,
+        due: DueState,
+    ) -> Result<InstanceResult, JournalError> {
+        let must_run = matches!(due, DueState::Due(_)) || self.was_released(at, task) || was_accepted_failure(task);
+        if !must_run && let Some(result) = task.reuse_result().await? {
+            return Ok(result);
+        }
+        if let DueState::NotDue(why) = due {
+            return Ok(InstanceResult::skipped(why));
+        }
+
+        self.open_block(at).await?;
+        let result = self.with_prefetching(at, task, |turn| task.apply(turn)).await;
+        Ok(due.explain(result))
+    }
+
+    async fn plan(
+        &'run self,
+        at: StepRef<'_, 'run>,
+        task: &Task<'run>,
+        due: DueState,
+        overlay: &SharedOverlay,
+    ) -> Result<InstanceResult, JournalError> {
+        if let DueState::NotDue(why) = due {
+            return Ok(InstanceResult::skipped(why));
         }
         let event = Event::StepStarted {
             instance: task.instance.clone(),
@@ -176,107 +227,78 @@ impl Engine {
             fingerprint: String::new(),
             ahead: false,
         };
-        self.shared.journal.append(event, false).await?;
-        let (why, overlay) = match duty {
-            Duty::Always | Duty::None(_) => return Ok(self.plan(spot, task, overlay).await),
-            Duty::Due(why) => (why, Arc::clone(overlay)),
-            // What it would do is shown, and is not the world of the steps after it.
-            Duty::Perhaps(why) => {
-                let apart = Arc::new(Mutex::new(lock(overlay).clone()));
-                let finished = self.plan(spot, task, &apart).await;
-                let mut overlay = lock(overlay);
-                overlay.may_issue(&lock(&apart));
-                let outcome = finished.outcome;
-                if outcome == StepOutcome::Unchanged {
-                    // It finds nothing to do, or is skipped: later steps cannot know which.
-                    let (answer, outputs) = (Some(StepOutcome::MayChange), Outputs::Unknown);
-                    return Ok(Finished { answer, outputs, ..finished });
-                }
-                // Where it is skipped, nothing stands against it.
-                let is_refused = matches!(outcome, StepOutcome::Failed | StepOutcome::Denied);
-                if !outcome.is_ok() && !is_refused {
-                    return Ok(finished);
-                }
-                targets.iter().for_each(|target| overlay.cover(target, &task.instance.step));
-                let refused = finished.reason.filter(|_| is_refused).map(|reason| format!("{why}, and then: {reason}"));
-                return Ok(Finished::without_outputs(StepOutcome::MayChange, refused.unwrap_or(why)));
-            }
-        };
-        let finished = self.plan(spot, task, &overlay).await;
-        Ok(if finished.outcome.is_ok() { since(why, finished) } else { finished })
-    }
+        self.record(event).await?;
 
-    async fn plan<'run>(&'run self, spot: Spot<'_, 'run>, task: &Task<'run>, overlay: &SharedOverlay) -> Finished {
-        self.with_prefetching(spot, task, |turn| task.plan(overlay, turn)).await
-    }
-
-    /// Whether it ended with a failure that is an answer: by now that may be another one.
-    fn was_an_answer(&self, spot: Spot<'_, '_>, instance: &Instance) -> bool {
-        let ended = self.shared.past.past(instance).and_then(|past| past.ended.as_ref());
-        spot.step.on_failure == StepOnFailure::Accept && ended.is_some_and(|ended| ended.outputs.is_null())
-    }
-
-    pub(crate) fn task<'run>(
-        &'run self,
-        spot: Spot<'_, 'run>,
-        used: Used<'run>,
-        host: Option<&str>,
-        roles: Roles,
-    ) -> Result<Task<'run>, Trouble> {
-        let Spot { level, step, item, .. } = spot;
-        let scope_host = host_of(host, &roles);
-        if let Some(block) = step.block.as_ref().and_then(|block| level.runbook.block(block)) {
-            level.holds(&block.when, &block.unless, None, None)?;
-        }
-        level.condition(step, scope_host.as_deref(), item)?;
-        let needs_receipt = level.needs_receipt(step, scope_host.as_deref(), item)?;
-        let (inputs, computed) = level.inputs(step, used.action, scope_host.as_deref(), item, &self.options)?;
-        Ok(Task {
-            shared: &self.shared,
-            plugins: &self.plugins,
-            gate: self.gate.as_ref(),
-            step,
-            plugin: used.plugin,
-            action: used.action,
-            consent: used.consent,
-            instance: spot.instance(host),
-            roles,
-            inputs,
-            computed,
-            needs_receipt,
-            moves: level.moves(step, used.action, scope_host.as_deref(), item, &self.options)?,
-            is_unconfirmed: level.is_unconfirmed(step, item),
-            unwinds: self.unwinds(spot),
-            grants: OnceLock::new(),
+        Ok(match due {
+            DueState::MaybeDue(why) => self.plan_if_due(at, task, why, overlay).await,
+            due => due.explain(self.with_prefetching(at, task, |turn| task.plan(overlay, turn)).await),
         })
     }
 
-    /// Whether a failure of the step is unwound.
-    fn unwinds(&self, spot: Spot<'_, '_>) -> bool {
-        let runbook = spot.level.runbook;
-        let block = spot.step.block.as_ref().and_then(|block| runbook.block(block));
-        let by_block = block.is_some_and(|block| block.on_failure == BlockOnFailure::Undo);
-        let by_runbook = runbook.on_failure != OnFailure::Stop && spot.step.on_failure == StepOnFailure::Stop;
-        (by_block || by_runbook) && spot.step.on_failure != StepOnFailure::Accept && spot.step.undo == UndoMode::Auto
+    /// Plans a step that may be skipped. Its changes are shown, but later steps can't rely on them.
+    async fn plan_if_due(
+        &'run self,
+        at: StepRef<'_, 'run>,
+        task: &Task<'run>,
+        why: String,
+        overlay: &SharedOverlay,
+    ) -> InstanceResult {
+        let copy = Arc::new(Mutex::new(lock(overlay).clone()));
+        let result = self.with_prefetching(at, task, |turn| task.plan(&copy, turn)).await;
+        let mut overlay = lock(overlay);
+        overlay.may_issue(&lock(&copy));
+
+        if result.outcome == StepOutcome::Unchanged {
+            // The step either finds nothing to do or is skipped, and later steps can't know which.
+            return InstanceResult {
+                visible_outcome: Some(StepOutcome::MayChange),
+                outputs: Outputs::Unknown,
+                ..result
+            };
+        }
+        // A refusal doesn't fail the plan, since the step may be skipped.
+        let is_refused = matches!(result.outcome, StepOutcome::Failed | StepOutcome::Denied);
+        if !result.outcome.is_ok() && !is_refused {
+            return result;
+        }
+
+        task.targets().iter().for_each(|target| overlay.cover(target, &task.instance.step));
+        let refusal = result.reason.filter(|_| is_refused).map(|reason| format!("{why}, and then: {reason}"));
+        InstanceResult::without_outputs(StepOutcome::MayChange, refusal.unwrap_or(why))
+    }
+
+    /// Opens the step's block, if this is its first step that does any work.
+    async fn open_block(&self, at: StepRef<'_, '_>) -> Result<(), JournalError> {
+        let Some(block) = at.level.block_of(at.step) else { return Ok(()) };
+        let path = at.level.path(&block.id);
+        if self.services.blocks.is_open(&path) {
+            return Ok(());
+        }
+        self.services.blocks.open(path.clone(), step_paths(at.level.runbook, block, at.level.prefix()));
+        self.record(Event::Entered { block: path }).await
+    }
+
+    /// True if the instance set up a state for the duration of its block, such as a cordon, and an earlier session
+    /// released that before the block had succeeded. The instance then has to set it up again.
+    fn was_released(&self, at: StepRef<'_, '_>, task: &Task<'_>) -> bool {
+        let past = self.services.session.past();
+        at.level.block_of(at.step).is_some_and(|block| {
+            let steps = step_paths(at.level.runbook, block, at.level.prefix());
+            past.was_put_back(&task.instance) && !steps.iter().all(|step| past.ended_well(step))
+        })
     }
 }
 
-/// Whether a step runs at all, whatever its hosts are: its block is not off, and neither is it itself, as far as that does not depend on the
-/// host.
-fn at_all(spot: Spot<'_, '_>) -> Result<(), Trouble> {
-    let Spot { level, step, item, .. } = spot;
-    if let Some(block) = step.block.as_ref().and_then(|block| level.runbook.block(block)) {
-        level.holds(&block.when, &block.unless, None, None)?;
-    }
-    let known = |root: &str| root != "host" && (root != "item" || item.is_some());
-    let general = |condition: &Option<String>| condition.clone().filter(|text| expr::uses_only(text, known));
-    level.holds(&general(&step.when), &general(&step.unless), None, item)
+/// True if an earlier session accepted a failure of the instance. It runs again, since it may succeed by now.
+fn was_accepted_failure(task: &Task<'_>) -> bool {
+    let ended = task.past().and_then(|past| past.ended.as_ref());
+    task.step.on_failure == StepOnFailure::Accept && ended.is_some_and(|ended| ended.outputs.is_null())
 }
 
-/// Why a step has no hosts or items; where it is off, that is why it needs none.
-fn off_or(trouble: Trouble, spot: Spot<'_, '_>) -> Trouble {
-    match at_all(spot) {
-        Err(off @ (Trouble::Skip(_) | Trouble::Unknown(_))) => off,
-        Err(Trouble::Wrong(_)) | Ok(()) => trouble,
-    }
+/// True if the step's block or runbook undoes the step when it fails.
+fn is_undone_on_failure(at: StepRef<'_, '_>) -> bool {
+    let StepRef { level, step, .. } = at;
+    let by_block = level.block_of(step).is_some_and(|block| block.on_failure == BlockOnFailure::Undo);
+    let by_runbook = level.runbook.on_failure != OnFailure::Stop && step.on_failure == StepOnFailure::Stop;
+    (by_block || by_runbook) && step.on_failure != StepOnFailure::Accept && step.undo == UndoMode::Auto
 }

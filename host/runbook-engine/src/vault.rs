@@ -1,8 +1,8 @@
-//! Keeps what was there before a change, so that only this installation can read it.
+//! Encrypts the old contents that an undo needs, so that only this installation can read them.
 //!
-//! Previous contents may hold anything, secrets among them. They are sealed under a key that never leaves the controller's state
-//! folder, and so can lie in a journal that is copied, or looked at by others: without the key they say nothing. The key also makes
-//! fingerprints, by which inputs are compared without being kept.
+//! Old contents may hold secrets. They are encrypted with a key that never leaves the controller's state directory, so
+//! a journal can be copied or shown to others. The key also makes fingerprints, which compare inputs without storing
+//! them.
 
 use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};
@@ -17,54 +17,54 @@ use runbook_model::journal::Cipher;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Bytes of the key.
-const KEY: usize = 32;
+/// The length of the key in bytes.
+const KEY_LEN: usize = 32;
 
-/// Bytes of a sealed text that stand in the journal itself; what is larger is a blob beside it.
-const INLINE: usize = 48 << 10;
+/// The size up to which encrypted data is stored in the journal itself. Larger data goes into a blob file.
+const MAX_INLINE: usize = 48 << 10;
 
-/// KiB, and how often they are gone through, to make a key of a passphrase: some tenths of a second for its owner, years for who guesses.
-const MEMORY: u32 = 64 << 10;
-const PASSES: u32 = 3;
+/// The memory in KiB, and the passes over it, that Argon2 takes to derive a key: some tenths of a second per guess.
+const ARGON2_MEMORY: u32 = 64 << 10;
+const ARGON2_PASSES: u32 = 3;
 
-/// What a reference to a blob begins with.
+/// The prefix of a reference to a blob.
 const BLOB: &str = "blob:";
 
-/// Why something cannot be kept, or read again.
+/// The reason why data can't be encrypted or decrypted.
 #[derive(Debug, thiserror::Error)]
 pub enum VaultError {
     /// The key, or a blob, cannot be read or written.
     #[error("{path}: {error}", path = .path.display())]
     Io {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// What the system says.
+        /// The operating system's error.
         error: std::io::Error,
     },
-    /// The key file is not one.
-    #[error("{path} is not a key: it must have {KEY} bytes", path = .0.display())]
+    /// The key file has the wrong length.
+    #[error("{path} is not a key: it must have {KEY_LEN} bytes", path = .0.display())]
     NotAKey(PathBuf),
-    /// It was sealed by another installation, or is damaged.
+    /// The data was encrypted by another installation, or is damaged.
     #[error("what was kept cannot be opened: it was kept under another key, or is damaged")]
     Sealed,
     /// The system gives no random bytes.
     #[error("no random bytes")]
     Random,
-    /// No key can be made of the passphrase.
+    /// No key can be derived from the passphrase.
     #[error("no key can be made of the passphrase: is there memory left?")]
     Passphrase,
 }
 
-/// Seals and opens.
+/// Encrypts and decrypts with one key.
 pub struct Vault {
     aead: LessSafeKey,
     mac: hmac::Key,
-    /// Where blobs lie; none: nothing is large here.
+    /// The directory of the blobs. Without one, all data is stored inline.
     blobs: Option<PathBuf>,
 }
 
 impl Vault {
-    /// The vault of this installation, with its key in `key`, which is made where it is not there. Blobs lie in the folder `blobs`.
+    /// Opens the vault of this installation. The file `key` is created if it's missing. Large data goes into `blobs`.
     ///
     /// # Errors
     ///
@@ -78,58 +78,58 @@ impl Vault {
         Self::of(&bytes, Some(blobs))
     }
 
-    /// A vault that dies with the process, for what is not kept.
+    /// Creates a vault with a random key that isn't stored, for plans and replays.
     ///
     /// # Errors
     ///
     /// The system gives no random bytes.
-    pub fn fleeting() -> Result<Self, VaultError> {
+    pub fn ephemeral() -> Result<Self, VaultError> {
         Self::of(&random()?, None)
     }
 
-    /// A vault that whoever knows the passphrase can open anywhere; `salt` lies in plain beside what is sealed.
+    /// Creates a vault from a passphrase, which works on any computer. The caller stores `salt` in plain text.
     ///
     /// # Errors
     ///
-    /// There is not enough memory, which makes guessing expensive.
+    /// There isn't enough memory to derive the key.
     pub fn with_passphrase(passphrase: &str, salt: &[u8]) -> Result<Self, VaultError> {
-        let params = Params::new(MEMORY, PASSES, 1, Some(KEY)).map_err(|_| VaultError::Passphrase)?;
-        let mut key = [0; KEY];
+        let params = Params::new(ARGON2_MEMORY, ARGON2_PASSES, 1, Some(KEY_LEN)).map_err(|_| VaultError::Passphrase)?;
+        let mut key = [0; KEY_LEN];
         Argon2::new(Algorithm::Argon2id, Version::V0x13, params)
             .hash_password_into(passphrase.as_bytes(), salt, &mut key)
             .map_err(|_| VaultError::Passphrase)?;
         Self::of(&key, None)
     }
 
-    fn of(key: &[u8; KEY], blobs: Option<PathBuf>) -> Result<Self, VaultError> {
+    fn of(key: &[u8; KEY_LEN], blobs: Option<PathBuf>) -> Result<Self, VaultError> {
         let aead = UnboundKey::new(&CHACHA20_POLY1305, key).map_err(|_| VaultError::Sealed)?;
-        // Another key than the one that seals.
+        // Fingerprints use a derived key, not the one that encrypts.
         let mac = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), b"runbook fingerprints");
         let mac = hmac::Key::new(hmac::HMAC_SHA256, mac.as_ref());
         Ok(Self { aead: LessSafeKey::new(aead), mac, blobs })
     }
 
-    /// A keyed hash, as lower-case hex: equal for equal bytes, and of no use to whoever wants to guess them.
+    /// Returns a keyed hash in lower-case hex. Without the key, it doesn't help to guess the bytes.
     pub fn fingerprint(&self, bytes: &[u8]) -> String {
         let tag = hmac::sign(&self.mac, bytes);
         tag.as_ref()[..16].iter().fold(String::new(), |hex, byte| hex + &format!("{byte:02x}"))
     }
 
-    /// Keeps something. Gives what stands for it in the journal.
+    /// Encrypts a value. Returns the text for the journal: the encrypted value, or a reference to its blob.
     ///
     /// # Errors
     ///
     /// A blob cannot be written.
-    pub fn keep<T: Serialize>(&self, thing: &T) -> Result<String, VaultError> {
-        self.seal(&serde_json::to_vec(thing).map_err(|_| VaultError::Sealed)?)
+    pub fn store<T: Serialize>(&self, value: &T) -> Result<String, VaultError> {
+        self.seal(&serde_json::to_vec(value).map_err(|_| VaultError::Sealed)?)
     }
 
-    /// What was kept.
+    /// Decrypts a value that [`Vault::store`] has encrypted.
     ///
     /// # Errors
     ///
-    /// It was kept under another key, or is damaged.
-    pub fn recall<T: DeserializeOwned>(&self, kept: &str) -> Result<T, VaultError> {
+    /// The value was encrypted with another key, or is damaged.
+    pub fn load<T: DeserializeOwned>(&self, kept: &str) -> Result<T, VaultError> {
         serde_json::from_slice(&self.unseal(kept)?).map_err(|_| VaultError::Sealed)
     }
 
@@ -146,12 +146,12 @@ impl Vault {
     fn seal(&self, plain: &[u8]) -> Result<String, VaultError> {
         let sealed = self.encrypted(plain)?;
         match &self.blobs {
-            Some(folder) if sealed.len() > INLINE => self.write_blob(folder, plain, &sealed),
+            Some(folder) if sealed.len() > MAX_INLINE => self.write_blob(folder, plain, &sealed),
             _ => Ok(STANDARD_NO_PAD.encode(&sealed)),
         }
     }
 
-    /// Content-addressed: what is kept twice lies there once. The name is keyed, so that it tells nothing either.
+    /// Writes a blob, named by the fingerprint of its content. So equal contents share a blob, and names reveal nothing.
     fn write_blob(&self, folder: &Path, plain: &[u8], sealed: &[u8]) -> Result<String, VaultError> {
         let name = self.fingerprint(plain);
         let path = folder.join(&name);
@@ -201,18 +201,18 @@ fn make_folder(folder: &Path) -> std::io::Result<()> {
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)
 }
 
-/// Two programs that start at once agree on the key of whoever came first.
-fn make_key(path: &Path) -> Result<[u8; KEY], VaultError> {
+/// Creates the key file. If two processes do so at once, both use the key of the first.
+fn make_key(path: &Path) -> Result<[u8; KEY_LEN], VaultError> {
     let failed = |error| VaultError::Io { path: path.to_owned(), error };
     let folder = path.parent().unwrap_or(Path::new("/"));
     make_folder(folder).map_err(failed)?;
-    write_new(folder, path, &random::<KEY>()?).map_err(failed)?;
-    let mut key = [0; KEY];
+    write_new(folder, path, &random::<KEY_LEN>()?).map_err(failed)?;
+    let mut key = [0; KEY_LEN];
     std::fs::File::open(path).and_then(|mut file| file.read_exact(&mut key)).map_err(failed)?;
     Ok(key)
 }
 
-/// Writes a file that is there whole or not at all, also after a loss of power; one that is there already stays.
+/// Creates a file atomically and durably. An existing file stays as it is.
 fn write_new(folder: &Path, path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     use std::os::unix::fs::OpenOptionsExt as _;
     let nonce: [u8; 8] = random().map_err(std::io::Error::other)?;
@@ -242,31 +242,31 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let (key, blobs) = (folder.path().join("state/key"), folder.path().join("run/blobs"));
         for size in [10, 100 << 10] {
-            let kept = Vault::open(&key, blobs.clone()).expect("a vault").keep(&prior(size)).expect("kept");
-            assert_eq!(kept.starts_with(BLOB), size > INLINE);
+            let kept = Vault::open(&key, blobs.clone()).expect("a vault").store(&prior(size)).expect("kept");
+            assert_eq!(kept.starts_with(BLOB), size > MAX_INLINE);
             let vault = Vault::open(&key, blobs.clone()).expect("a vault");
-            assert_eq!(vault.recall::<Prior>(&kept).expect("opens"), prior(size));
+            assert_eq!(vault.load::<Prior>(&kept).expect("opens"), prior(size));
             let other = Vault::open(&folder.path().join("other"), blobs.clone()).expect("a vault");
-            assert!(matches!(other.recall::<Prior>(&kept), Err(VaultError::Sealed)));
+            assert!(matches!(other.load::<Prior>(&kept), Err(VaultError::Sealed)));
         }
         for entry in std::fs::read_dir(&blobs).expect("blobs") {
             let bytes = std::fs::read(entry.expect("a blob").path()).expect("it can be read");
             assert!(!bytes.windows(16).any(|window| window == [b'x'; 16]), "nothing lies there in plain");
         }
-        assert!(Vault::open(&key, blobs).expect("a vault").recall::<Prior>("blob:../../key").is_err());
+        assert!(Vault::open(&key, blobs).expect("a vault").load::<Prior>("blob:../../key").is_err());
     }
 
     #[test]
     fn a_passphrase_opens_what_it_sealed_on_any_machine() {
         let vault = |passphrase| Vault::with_passphrase(passphrase, b"0123456789abcdef").expect("a vault");
-        let sealed = vault("correct horse").keep(&prior(100 << 10)).expect("kept");
-        assert_eq!(vault("correct horse").recall::<Prior>(&sealed).expect("opens"), prior(100 << 10));
-        assert!(matches!(vault("correct house").recall::<Prior>(&sealed), Err(VaultError::Sealed)));
+        let sealed = vault("correct horse").store(&prior(100 << 10)).expect("kept");
+        assert_eq!(vault("correct horse").load::<Prior>(&sealed).expect("opens"), prior(100 << 10));
+        assert!(matches!(vault("correct house").load::<Prior>(&sealed), Err(VaultError::Sealed)));
     }
 
     #[test]
     fn fingerprints_are_of_the_key_and_the_bytes() {
-        let (a, b) = (Vault::fleeting().expect("a vault"), Vault::fleeting().expect("a vault"));
+        let (a, b) = (Vault::ephemeral().expect("a vault"), Vault::ephemeral().expect("a vault"));
         assert_eq!(a.fingerprint(b"x"), a.fingerprint(b"x"));
         assert_ne!(a.fingerprint(b"x"), a.fingerprint(b"y"));
         assert_ne!(a.fingerprint(b"x"), b.fingerprint(b"x"));

@@ -1,4 +1,4 @@
-//! How an instance of a step ended: its outcome, what later steps may know of it, and which outcome an error is.
+//! The result of a step instance, and the outcome that each kind of error leads to.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,51 +9,61 @@ use runbook_model::event::StepOutcome;
 use runbook_traits::plugin::PluginError;
 use serde_json::Value;
 
-use crate::attempt::Task;
-use crate::broker::StepBroker;
-use crate::deferred::Deferred;
+use super::Task;
+use crate::broker::{DeferredChange, StepBroker};
 
-/// How an instance ended.
-pub(crate) struct Finished {
+/// The result of a step instance.
+pub(crate) struct InstanceResult {
     pub(crate) outcome: StepOutcome,
     pub(crate) outputs: Outputs,
-    /// Names of the outputs that are secret: references stand there.
+    /// The names of the secret outputs. `outputs` has references in their place.
     pub(crate) secrets: BTreeSet<String>,
     pub(crate) reason: Option<String>,
-    /// What waits for the end of the block or run.
-    pub(crate) later: Vec<(Arc<StepBroker>, Deferred)>,
-    /// It ended so in an earlier session.
-    pub(crate) kept: bool,
-    /// How it ended for later steps that ask, where its failure is an answer.
-    pub(crate) answer: Option<StepOutcome>,
+    /// The changes that wait for the end of the block or run.
+    pub(crate) waiting: Vec<WaitingChange>,
+    /// True if the result is that of an earlier session, and the instance didn't run again.
+    pub(crate) is_reused: bool,
+    /// The outcome that later steps see, if it differs: the failure behind `on_failure = "accept"`.
+    pub(crate) visible_outcome: Option<StepOutcome>,
 }
 
-/// What later steps may know of an instance.
+/// A change that waits for the end of its block or run, with the broker that has its grants and secrets.
+pub(crate) struct WaitingChange {
+    pub(crate) broker: Arc<StepBroker>,
+    pub(crate) change: DeferredChange,
+}
+
+/// The outputs of a step instance.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Outputs {
-    /// These.
     Known(Value),
-    /// Not before it ran.
+    /// A plan can't know them before the step has run.
     Unknown,
-    /// It was skipped, or failed.
+    /// The step was skipped, or failed.
     None,
 }
 
-impl Finished {
-    pub(crate) fn without_outputs(outcome: StepOutcome, reason: impl Into<String>) -> Self {
-        let outputs = if outcome == StepOutcome::MayChange { Outputs::Unknown } else { Outputs::None };
-        Self { reason: Some(reason.into()), ..Self::of(outcome, outputs) }
+impl InstanceResult {
+    pub(crate) fn new(outcome: StepOutcome, outputs: Outputs) -> Self {
+        let (secrets, waiting) = Default::default();
+        Self { outcome, outputs, secrets, reason: None, waiting, is_reused: false, visible_outcome: None }
     }
 
-    pub(crate) fn of(outcome: StepOutcome, outputs: Outputs) -> Self {
-        Self { outcome, outputs, secrets: BTreeSet::new(), reason: None, later: Vec::new(), kept: false, answer: None }
+    pub(crate) fn without_outputs(outcome: StepOutcome, reason: impl Into<String>) -> Self {
+        let outputs = if outcome == StepOutcome::MayChange { Outputs::Unknown } else { Outputs::None };
+        Self { reason: Some(reason.into()), ..Self::new(outcome, outputs) }
+    }
+
+    pub(crate) fn skipped(reason: impl Into<String>) -> Self {
+        Self::without_outputs(StepOutcome::Skipped, reason)
     }
 }
 
 impl Task<'_> {
-    pub(super) fn failed(&self, error: PluginError, denied: &Option<String>) -> Finished {
+    /// Turns a plugin's error into a result. `denied` is an earlier denial, which may be the real cause.
+    pub(super) fn failure(&self, error: PluginError, denied: Option<&str>) -> InstanceResult {
         let outcome = match &error {
-            _ if self.shared.cancel.is_cancelled() => StepOutcome::Cancelled,
+            _ if self.session.is_cancelled() => StepOutcome::Cancelled,
             PluginError::Call(CallError::Denied(_)) => StepOutcome::Denied,
             PluginError::Call(CallError::Unreachable(_)) if self.step.on_unreachable == OnUnreachable::Skip => {
                 StepOutcome::Skipped
@@ -65,15 +75,15 @@ impl Task<'_> {
             | PluginError::Unfit { .. }
             | PluginError::BadAnswer { .. } => StepOutcome::Failed,
         };
-        let mut reason = error.to_string();
-        if let (Some(denied), false) = (denied, outcome == StepOutcome::Denied) {
-            reason = format!("{reason} (a call was denied before: {denied})");
-        }
-        Finished::without_outputs(outcome, reason)
+        let reason = match denied.filter(|_| outcome != StepOutcome::Denied) {
+            Some(denied) => format!("{error} (a call was denied before: {denied})"),
+            None => error.to_string(),
+        };
+        InstanceResult::without_outputs(outcome, reason)
     }
 }
 
-/// A plugin that ends well although a change of it was denied has not done what it says.
-pub(super) fn went_on_without(denied: &str) -> CallError {
+/// Returns the error of a plugin that reports success although one of its changes was denied.
+pub(super) fn ignored_denial(denied: &str) -> CallError {
     CallError::Denied(format!("a change was denied, and the plugin went on without it: {denied}"))
 }

@@ -1,6 +1,6 @@
-//! Finds out what a step would do, without changing anything: in a plan, and before a person is asked.
+//! Finds out what a step would do without changing anything: for a plan, and before the user is asked to confirm.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use runbook_model::call::{CallError, Target};
 use runbook_model::event::StepOutcome;
@@ -10,16 +10,17 @@ use runbook_model::overlay::Overlay;
 use runbook_traits::plugin::PluginError;
 use serde_json::Value;
 
-use crate::attempt::outcome::went_on_without;
-use crate::attempt::{Finished, Outputs, Task};
-use crate::broker::{Mode, Tally};
+use super::outcome::ignored_denial;
+use super::{InstanceResult, Outputs, Task};
+use crate::broker::AttemptResult;
+use crate::caller::{Mode, SharedOverlay};
 use crate::clock;
-use crate::prefetch::{Role, Turn};
-use crate::shared::lock;
+use crate::prefetch::{CallTiming, Turn};
+use crate::sync::lock;
 
-/// Whether an action asks for more than to look, and these inputs don't say that it only does that.
+/// True if an action asks for a permission to write, and the inputs don't limit it to reading.
 pub(crate) fn may_change(action: &Action, inputs: &Value) -> bool {
-    let looks = |power| {
+    let only_reads = |power| {
         matches!(
             power,
             Power::SshObserve
@@ -31,20 +32,20 @@ pub(crate) fn may_change(action: &Action, inputs: &Value) -> bool {
                 | Power::KubeExecObserve
         )
     };
-    let only_looks = action.looks_if.iter().any(|(input, value)| inputs.get(input) == Some(value));
-    !only_looks && !action.asks.iter().all(|ask| looks(ask.call))
+    let is_limited = action.looks_if.iter().any(|(input, value)| inputs.get(input) == Some(value));
+    !is_limited && !action.asks.iter().all(|ask| only_reads(ask.call))
 }
 
-/// An earlier step that has only been planned for one of this step's targets.
-struct Pending {
+/// An earlier step whose changes to one of this step's targets are only planned.
+struct PendingStep {
     step: String,
-    /// True if a target is a cluster or is yet to be created: a plan knows little of those.
+    /// True if a target is a cluster or is yet to be created. A plan knows little about those.
     is_vague: bool,
     /// True if the earlier steps may change the answer of a command.
     may_fix_commands: bool,
 }
 
-impl Pending {
+impl PendingStep {
     fn of(overlay: &Overlay, targets: &[Target]) -> Option<Self> {
         let is_vague = |target: &Target| {
             overlay.creator(target).is_some() || (matches!(target, Target::Cluster(_)) && !overlay.is_untouched(target))
@@ -56,90 +57,107 @@ impl Pending {
         })
     }
 
-    /// True if the error may be gone after the earlier steps. If the step got only answers that they don't affect, it stays.
-    fn may_remove(&self, error: &CallError, tally: &Tally) -> bool {
+    /// True if the earlier steps may remove an error. They can't if the step got no answer that they affect.
+    fn may_remove(&self, error: &CallError, calls: &AttemptResult) -> bool {
         match error {
-            _ if tally.refused => false,
+            _ if calls.was_refused => false,
             CallError::Denied(_) => false,
-            CallError::Invalid(_) => tally.perhaps,
-            _ => tally.perhaps || self.is_vague || (tally.has_opaque_answer && self.may_fix_commands),
+            CallError::Invalid(_) => calls.is_uncertain,
+            _ => calls.is_uncertain || self.is_vague || (calls.has_opaque_answer && self.may_fix_commands),
         }
     }
 }
 
+/// The result of a call of the plugin that changes nothing.
+struct Prediction {
+    result: InstanceResult,
+    /// False if the plugin stopped at an unknown answer, so that the real run may make further changes.
+    is_complete: bool,
+}
+
 impl Task<'_> {
-    /// Finds the changes, makes none.
-    pub(crate) async fn plan(&self, overlay: &Arc<Mutex<Overlay>>, turn: Arc<Turn>) -> Finished {
-        let pending = Pending::of(&lock(overlay), &self.targets());
-        let (finished, ends) = self.look_only(Role::AtTurn(turn), Mode::Plan(Arc::clone(overlay)), pending).await;
-        if !ends {
-            // Nobody knows what else it will do: what it may alter is unknown until then.
+    /// Plans the step's changes into the overlay.
+    pub(crate) async fn plan(&self, overlay: &SharedOverlay, turn: Arc<Turn>) -> InstanceResult {
+        let pending = PendingStep::of(&lock(overlay), &self.targets());
+        let prediction = self.predict(CallTiming::AtTurn(turn), Mode::Plan(Arc::clone(overlay)), pending).await;
+        if !prediction.is_complete {
+            // The step may change anything on its targets, so later steps can't rely on what they read there.
             let targets = if may_change(self.action, &self.inputs) { self.targets() } else { Vec::new() };
             lock(overlay).give_up(targets, &self.instance.step);
         }
-        finished
+        prediction.result
     }
 
-    /// Whether the step would change something now, for the question to a person. Leaves no trace.
-    pub(crate) async fn is_due(&self) -> Finished {
-        let overlay = Arc::new(Mutex::new(Overlay::default()));
-        self.look_only(Role::default(), Mode::Check(overlay), None).await.0
+    /// Finds out whether the step would change something now. Nothing is recorded.
+    pub(crate) async fn dry_run(&self) -> InstanceResult {
+        self.predict(CallTiming::default(), Mode::check(), None).await.result
     }
 
-    /// How the step would end, and whether it asked for all that it would change: else it broke off at something that is not known yet.
-    async fn look_only(&self, role: Role, mode: Mode, pending: Option<Pending>) -> (Finished, bool) {
+    async fn predict(&self, timing: CallTiming, mode: Mode, pending: Option<PendingStep>) -> Prediction {
         let deadline = clock::now() + self.timeout();
-        let broker = self.broker(role, mode, deadline);
-        let result = self.plugins.converge(self.call(&broker, deadline)).await;
-        let result = match result {
-            Ok(outputs) => broker.finish().await.1.map(|()| outputs).map_err(PluginError::Call),
+        let broker = self.broker(timing, mode, deadline);
+        let converged = match self.plugins.converge(self.plugin_call(&broker, deadline)).await {
+            Ok(outputs) => broker.finish_step().await.1.map(|()| outputs).map_err(PluginError::Call),
             Err(error) => Err(error),
         };
-        let tally = broker.tally();
-        let result = match &tally.denied_change {
-            Some(denied) => result.and_then(|_| Err(went_on_without(denied).into())),
-            None => result,
+        let calls = broker.result();
+        let converged = match &calls.denied_change {
+            Some(denied) => converged.and_then(|_| Err(ignored_denial(denied).into())),
+            None => converged,
         };
-        let would_change = tally.planned.iter().any(|planned| !planned.perhaps);
-        match result {
-            Ok(outputs) => {
-                let made =
-                    self.secret_outputs().iter().any(|name| outputs.get(name).is_some_and(|value| !value.is_null()));
-                let known = !made && !tally.perhaps && !tally.planned.iter().any(|planned| planned.process);
-                // Of an action that can change something, the targets tell whether there is something left to ask about.
-                let word = self.action.typed_unless.as_ref().is_some_and(|input| self.inputs[input].is_null())
-                    && !can_change(self.action);
-                // It went on without an answer, and asked for nothing. With the answer it may.
-                let is_guess = tally.planned.is_empty()
-                    && tally.perhaps
-                    && !tally.settled
-                    && may_change(self.action, &self.inputs);
-                let outcome = match tally.planned.is_empty() {
-                    true if word || is_guess => StepOutcome::MayChange,
-                    true => StepOutcome::Unchanged,
-                    false if would_change => StepOutcome::Changed,
-                    false => StepOutcome::MayChange,
-                };
-                let outputs = if known { Outputs::Known(outputs) } else { Outputs::Unknown };
-                let unseen = tally.unseen.map(|why| format!("unless it is so already: {why}"));
-                let reason = tally.lacks.or(unseen).filter(|_| outcome == StepOutcome::MayChange);
-                let reason = reason.or(tally.unknown.filter(|_| is_guess));
-                let reason = reason.or_else(|| word.then(|| "only a person can tell, and is asked".to_owned()));
-                (Finished { reason, ..Finished::of(outcome, outputs) }, !is_guess)
+
+        match (converged, pending) {
+            (Ok(outputs), _) => self.prediction_with(outputs, calls),
+            (Err(PluginError::Call(CallError::Unknown(reason))), _) => {
+                let outcome = outcome_of_changes(&calls);
+                let reason = Some(calls.missing_receipt.unwrap_or(reason));
+                let result = InstanceResult { reason, ..InstanceResult::new(outcome, Outputs::Unknown) };
+                Prediction { result, is_complete: false }
             }
-            Err(PluginError::Call(CallError::Unknown(reason))) => {
-                let outcome = if would_change { StepOutcome::Changed } else { StepOutcome::MayChange };
-                let reason = Some(tally.lacks.unwrap_or(reason));
-                (Finished { reason, ..Finished::of(outcome, Outputs::Unknown) }, false)
-            }
-            Err(error) => match (&error, pending) {
-                // What fails on a target that is not ready yet, may be well when its time has come.
-                (PluginError::Call(call), Some(pending)) if pending.may_remove(call, &tally) => {
-                    let reason = format!("cannot be looked at before {} ({error})", pending.step);
-                    (Finished::without_outputs(StepOutcome::MayChange, reason), false)
+            // The step may well succeed once the earlier steps have prepared its target.
+            (Err(PluginError::Call(error)), Some(pending)) if pending.may_remove(&error, &calls) => {
+                let reason = format!("cannot be looked at before {} ({error})", pending.step);
+                Prediction {
+                    result: InstanceResult::without_outputs(StepOutcome::MayChange, reason),
+                    is_complete: false,
                 }
-                _ => (self.failed(error, &tally.denied), true),
-            },
+            }
+            (Err(error), _) => Prediction { result: self.failure(error, calls.denied.as_deref()), is_complete: true },
         }
     }
+
+    /// Returns the prediction for a plugin that ran to its end.
+    fn prediction_with(&self, outputs: Value, calls: AttemptResult) -> Prediction {
+        let makes_secret = self.secret_outputs().iter().any(|name| outputs.get(name).is_some_and(|it| !it.is_null()));
+        let are_known = !makes_secret && !calls.is_uncertain && !calls.planned.iter().any(|it| it.is_process);
+        let outputs = if are_known { Outputs::Known(outputs) } else { Outputs::Unknown };
+
+        // An action that can change something shows by its planned changes whether the user will be asked.
+        let only_asks_user = self.action.typed_unless.as_ref().is_some_and(|input| self.inputs[input].is_null())
+            && !can_change(self.action);
+        // The plugin got an unknown answer and planned nothing. With the real answer, it may change something.
+        let is_guess = calls.planned.is_empty()
+            && calls.is_uncertain
+            && !calls.has_needless_change
+            && may_change(self.action, &self.inputs);
+        let outcome = match calls.planned.is_empty() {
+            true if only_asks_user || is_guess => StepOutcome::MayChange,
+            true => StepOutcome::Unchanged,
+            false => outcome_of_changes(&calls),
+        };
+
+        let unreadable = calls.unreadable_target.map(|why| format!("unless it is so already: {why}"));
+        let reason = calls.missing_receipt.or(unreadable).filter(|_| outcome == StepOutcome::MayChange);
+        let reason = reason.or(calls.first_unknown.filter(|_| is_guess));
+        let reason = reason.or_else(|| only_asks_user.then(|| "only a person can tell, and is asked".to_owned()));
+        Prediction {
+            result: InstanceResult { reason, ..InstanceResult::new(outcome, outputs) },
+            is_complete: !is_guess,
+        }
+    }
+}
+
+/// Returns "changed" if any planned change is certain, and "may change" otherwise.
+fn outcome_of_changes(calls: &AttemptResult) -> StepOutcome {
+    if calls.planned.iter().any(|it| !it.is_uncertain) { StepOutcome::Changed } else { StepOutcome::MayChange }
 }

@@ -1,4 +1,4 @@
-//! One instance of a step, with everything that is known before it runs: who it is, what it is given, what its calls may do.
+//! A step instance that is ready to run: its inputs are rendered, and its machines and permissions are known.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -10,87 +10,118 @@ use runbook_model::call::{Target, secrets_of_inputs};
 use runbook_model::consent::Consent;
 use runbook_model::duration;
 use runbook_model::event::{Event, Instance, StepOutcome};
-use runbook_model::grant::NeedsReceipt;
-use runbook_model::grant::{GrantTerms, Grants};
+use runbook_model::grant::{GrantTerms, Grants, NeedsReceipt};
 use runbook_model::history::{AttemptStart, InstanceHistory};
 use runbook_model::manifest::Action;
-use runbook_traits::plugin::{PluginCall, Plugins};
+use runbook_traits::plugin::{Broker, PluginCall, Plugins};
 use serde_json::Value;
 
-use crate::attempt::{Finished, Outputs};
-use crate::broker::{self, Mode, Pulse, Setup, StepBroker};
+use super::{InstanceResult, Outputs};
+use crate::broker::{self, Roles, StepBroker, StepPolicy};
+use crate::caller::{CallCounter, CallerSetup, Mode};
+use crate::clock;
+use crate::gate::Gate;
 use crate::journal::JournalError;
-use crate::prefetch::Role;
-use crate::resume::{Moves, Replay};
-use crate::run::Gate;
-use crate::shared::Shared;
+use crate::prefetch::{CallTiming, EarlyCall};
+use crate::replay::{PathMoves, Replay};
+use crate::session::SessionContext;
 
-/// How long a step may take where it does not say: nothing hangs for ever, and a restore of a night still fits.
+/// The time limit of a step that sets none. It's long enough for a large restore, and nothing hangs forever.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2 * 60 * 60);
 
-/// One instance of a step, with everything that is known before it runs.
+/// A step instance that is ready to run.
 pub(crate) struct Task<'a> {
-    pub(crate) shared: &'a Arc<Shared>,
-    pub(crate) plugins: &'a Arc<dyn Plugins>,
+    pub(crate) session: &'a Arc<SessionContext>,
+    pub(crate) plugins: &'a dyn Plugins,
     pub(crate) gate: &'a dyn Gate,
     pub(crate) step: &'a Step,
     pub(crate) plugin: &'a str,
     pub(crate) action: &'a Action,
     pub(crate) consent: Consent,
     pub(crate) instance: Instance,
-    pub(crate) roles: Vec<(String, Vec<String>)>,
+    pub(crate) roles: Roles,
     pub(crate) inputs: Value,
+    /// The names of the inputs that were computed from outputs of steps, and so could come from a hostile host.
     pub(crate) computed: BTreeSet<String>,
     pub(crate) needs_receipt: Option<NeedsReceipt>,
-    /// How its paths on the controller have changed since earlier sessions.
-    pub(crate) moves: Moves,
-    /// Its `confirm` wasn't asked, so it must not change anything.
+    /// The paths on the controller that have moved since earlier sessions.
+    pub(crate) moves: PathMoves,
+    /// True if the step's `confirm` wasn't asked, so that it must not change anything.
     pub(crate) is_unconfirmed: bool,
-    /// A failure of it is unwound: what it deferred is carried out on the way.
-    pub(crate) unwinds: bool,
-    /// What its calls may do: the same in every attempt.
+    /// True if an undo follows when the step fails. That undo also makes the step's deferred changes.
+    pub(crate) is_undone_on_failure: bool,
+    /// The grants, which are computed once for all attempts.
     pub(crate) grants: OnceLock<Arc<Grants>>,
 }
 
 impl Task<'_> {
+    /// Returns the step's machines and cluster.
     pub(crate) fn targets(&self) -> Vec<Target> {
-        broker::targets(&self.roles, self.step.cluster.as_deref())
-            .into_iter()
-            .filter(|target| *target != Target::Controller)
-            .collect()
+        let targets = broker::targets(&self.roles, self.step.cluster.as_deref());
+        targets.into_iter().filter(|target| *target != Target::Controller).collect()
     }
 
-    pub(crate) fn broker(&self, role: Role, mode: Mode, deadline: Instant) -> Arc<StepBroker> {
-        self.broker_with(role, mode, deadline, Pulse::after(None, self.shared.now_ms()), None)
+    /// Returns the history of this instance in earlier sessions.
+    pub(crate) fn past(&self) -> Option<&InstanceHistory> {
+        self.session.past().past(&self.instance)
+    }
+
+    /// Returns the result of an earlier session, if the instance succeeded there with the same inputs.
+    pub(crate) async fn reuse_result(&self) -> Result<Option<InstanceResult>, JournalError> {
+        let Some(past) = self.past() else { return Ok(None) };
+        let (Some(ended), Some(started)) = (&past.ended, &past.started) else { return Ok(None) };
+        let is_done = matches!(ended.outcome, StepOutcome::Unchanged | StepOutcome::Changed)
+            && !self.session.past().is_partly_undone(&self.instance);
+        if !is_done || !self.has_same_inputs(started) {
+            return Ok(None);
+        }
+
+        let event = Event::Kept { instance: self.instance.clone(), outcome: ended.outcome };
+        self.session.journal().append(event, false).await?;
+        let mut outputs = ended.outputs.clone();
+        // The journal hides numbers that equal a secret, and later steps need them as numbers.
+        self.session.redactor().show_numbers(&mut outputs);
+        let result = InstanceResult::new(ended.outcome, Outputs::Known(outputs));
+        Ok(Some(InstanceResult { is_reused: true, secrets: self.secret_outputs(), ..result }))
+    }
+
+    /// Calls the plugin before the step's turn, as a check that leaves nothing but prefetched answers.
+    pub(crate) async fn prefetch(&self, early: Arc<EarlyCall>) {
+        let deadline = clock::now() + self.timeout();
+        let broker = self.broker(CallTiming::Early(early), Mode::check(), deadline);
+        // The step meets any error again at its turn.
+        let _ = self.plugins.converge(self.plugin_call(&broker, deadline)).await;
+    }
+
+    /// Returns a broker for a plan or a check, whose calls are numbered from 1.
+    pub(super) fn broker(&self, timing: CallTiming, mode: Mode, deadline: Instant) -> Arc<StepBroker> {
+        self.broker_with(timing, mode, deadline, CallCounter::after(None, self.session.now_ms()), None)
     }
 
     pub(super) fn broker_with(
         &self,
-        role: Role,
+        timing: CallTiming,
         mode: Mode,
         deadline: Instant,
-        pulse: Arc<Pulse>,
+        counter: Arc<CallCounter>,
         replay: Option<Arc<Replay>>,
     ) -> Arc<StepBroker> {
-        let setup = Setup {
-            shared: Arc::clone(self.shared),
-            world: Arc::clone(&self.shared.backend),
-            instance: self.instance.clone(),
-            grants: Arc::clone(self.grants.get_or_init(|| Arc::new(self.grants()))),
-            secrets: secrets_of_inputs(&self.inputs),
+        let (session, instance) = (Arc::clone(self.session), self.instance.clone());
+        let caller =
+            CallerSetup { session, instance, mode, deadline, counter, secrets: secrets_of_inputs(&self.inputs) };
+        let policy = StepPolicy {
+            grants: Arc::clone(self.grants.get_or_init(|| Arc::new(self.compute_grants()))),
             roles: self.roles.clone(),
             cluster: self.step.cluster.clone(),
-            mode,
-            deadline,
-            pulse,
             needs_receipt: self.needs_receipt.clone(),
             as_user: self.step.as_user.clone(),
             quorum_lost: self.step.quorum_lost.clone(),
+            is_unconfirmed: self.is_unconfirmed,
         };
-        StepBroker::in_role(setup, replay, role, self.is_unconfirmed)
+        StepBroker::with_replay(caller, policy, timing, replay)
     }
 
-    fn grants(&self) -> Grants {
+    fn compute_grants(&self) -> Grants {
         Grants::new(GrantTerms {
             targets: &broker::targets(&self.roles, self.step.cluster.as_deref()),
             action: self.action,
@@ -101,68 +132,43 @@ impl Task<'_> {
         })
     }
 
-    pub(crate) fn call(&self, broker: &Arc<StepBroker>, deadline: Instant) -> PluginCall {
+    pub(super) fn plugin_call(&self, broker: &Arc<StepBroker>, deadline: Instant) -> PluginCall {
         PluginCall {
             plugin: self.plugin.to_owned(),
             action: self.action.name.clone(),
             inputs: self.inputs.clone(),
-            broker: Arc::clone(broker) as Arc<dyn runbook_traits::plugin::Broker>,
+            broker: Arc::clone(broker) as Arc<dyn Broker>,
             deadline,
         }
     }
 
-    /// The step's own, else what the action wants.
-    pub(crate) fn timeout(&self) -> Duration {
-        let wanted = || self.action.limits.time.as_deref().and_then(|text| duration::parse(text).ok());
-        self.step.timeout_ms.or_else(wanted).map_or(DEFAULT_TIMEOUT, Duration::from_millis)
+    /// Returns the time limit of one attempt: the step's `timeout`, or else the one in the action's manifest.
+    pub(super) fn timeout(&self) -> Duration {
+        let of_action = || self.action.limits.time.as_deref().and_then(|text| duration::parse(text).ok());
+        self.step.timeout_ms.or_else(of_action).map_or(DEFAULT_TIMEOUT, Duration::from_millis)
     }
 
-    /// Keyed hash over all that it depends on: whether a finished instance would do the same again.
-    pub(crate) fn fingerprint(&self) -> String {
-        self.fingerprint_with(&self.inputs)
-    }
-
-    /// True if a recorded attempt had the same inputs, here or where an earlier session had its files.
-    pub(crate) fn is_as_started(&self, started: &AttemptStart) -> bool {
+    /// True if a recorded attempt had the same inputs, here or in the directory that an earlier session used.
+    pub(super) fn has_same_inputs(&self, started: &AttemptStart) -> bool {
         let mut inputs = std::iter::once(&self.inputs).chain(&self.moves.earlier_inputs);
-        inputs.any(|inputs| started.fingerprint == self.fingerprint_with(inputs))
+        inputs.any(|inputs| started.fingerprint == self.fingerprint(inputs))
     }
 
-    fn fingerprint_with(&self, inputs: &Value) -> String {
-        let all = self.shared.secrets.all();
+    /// Returns a keyed hash of action, inputs, secrets and targets. If it's unchanged, the step would do the same again.
+    pub(super) fn fingerprint(&self, inputs: &Value) -> String {
+        let all = self.session.keyring().all();
         let secrets: Vec<_> =
             secrets_of_inputs(&self.inputs).into_iter().map(|name| (name.clone(), all.0.get(&name).cloned())).collect();
         let uses = (self.plugin, &self.action.name);
-        let all = (uses, inputs, &self.roles, &self.step.cluster, secrets);
-        let mut all = serde_json::to_vec(&all).unwrap_or_default();
-        all.extend(self.step.as_user.iter().flat_map(|user| user.bytes()));
-        self.shared.vault.fingerprint(&all)
+
+        let mut bytes =
+            serde_json::to_vec(&(uses, inputs, &self.roles, &self.step.cluster, secrets)).unwrap_or_default();
+        bytes.extend(self.step.as_user.iter().flat_map(|user| user.bytes()));
+        self.session.vault().fingerprint(&bytes)
     }
 
-    /// Names of its outputs that are secret.
-    pub(crate) fn secret_outputs(&self) -> BTreeSet<String> {
+    /// Returns the names of the secret outputs.
+    pub(super) fn secret_outputs(&self) -> BTreeSet<String> {
         secret_outputs::names(&self.action.outputs, &self.inputs)
-    }
-
-    pub(crate) fn past(&self) -> Option<&InstanceHistory> {
-        self.shared.past.past(&self.instance)
-    }
-
-    /// How it ended in an earlier session, where it ended well and would do the same again.
-    pub(crate) async fn kept(&self) -> Result<Option<Finished>, JournalError> {
-        let Some(past) = self.past() else { return Ok(None) };
-        let (Some(ended), Some(started)) = (&past.ended, &past.started) else { return Ok(None) };
-        let is_done = matches!(ended.outcome, StepOutcome::Unchanged | StepOutcome::Changed)
-            && !self.shared.past.is_partly_undone(&self.instance);
-        if !is_done || !self.is_as_started(started) {
-            return Ok(None);
-        }
-        let event = Event::Kept { instance: self.instance.clone(), outcome: ended.outcome };
-        self.shared.journal.append(event, false).await?;
-        let mut outputs = ended.outputs.clone();
-        // The journal hides those that are secrets.
-        self.shared.redactor.show_numbers(&mut outputs);
-        let outputs = Outputs::Known(outputs);
-        Ok(Some(Finished { kept: true, secrets: self.secret_outputs(), ..Finished::of(ended.outcome, outputs) }))
     }
 }

@@ -1,101 +1,108 @@
-//! Whether a step has done what it is for: nothing is left to change, and its post-conditions hold.
+//! Checks that a step has done its job: nothing is left to change, and the plugin's own `verify` finds no problem.
 
-use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use runbook_model::call::CallError;
 use runbook_model::event::{Event, StepOutcome};
-use runbook_model::overlay::Overlay;
 use runbook_traits::plugin::PluginError;
 
-use crate::attempt::{Broke, Going, Task};
-use crate::broker::{Mode, StepBroker};
+use super::{AttemptError, AttemptState, Task};
+use crate::broker::StepBroker;
+use crate::caller::Mode;
 use crate::clock;
-use crate::prefetch::Role;
-use crate::resume::Replay;
-use crate::shared::lock;
+use crate::prefetch::CallTiming;
+use crate::replay::Replay;
 
 impl Task<'_> {
-    /// After a change, the same function in plan mode must find nothing left to do.
-    pub(super) async fn check(&self, role: Role) -> Result<(), PluginError> {
+    /// Calls `converge` again after a change, as a check. It must find nothing left to do.
+    pub(super) async fn check_convergence(&self, timing: CallTiming) -> Result<(), PluginError> {
         let deadline = clock::now() + self.timeout();
-        let overlay = Arc::new(Mutex::new(Overlay::default()));
-        let broker = self.broker(role, Mode::Check(overlay), deadline);
-        let result = self.plugins.converge(self.call(&broker, deadline)).await;
+        let broker = self.broker(timing, Mode::check(), deadline);
+        let converged = self.plugins.converge(self.plugin_call(&broker, deadline)).await;
+
+        let planned = broker.result().planned;
+        let has_repeating = planned.iter().any(|change| change.repeats);
         let mut left: Vec<String> =
-            broker.tally().planned.into_iter().filter(|p| !p.repeats && !p.perhaps).map(|it| it.summary).collect();
-        match result {
+            planned.into_iter().filter(|it| !it.repeats && !it.is_uncertain).map(|it| it.summary).collect();
+        match converged {
             Ok(_) => {}
-            // Behind a change that repeats by nature, a plan cannot see.
-            Err(PluginError::Call(CallError::Unknown(_))) if broker.tally().planned.iter().any(|p| p.repeats) => {}
+            // A check can't see past a change that runs every time, such as a command without a guard.
+            Err(PluginError::Call(CallError::Unknown(_))) if has_repeating => {}
             Err(error) => left.push(format!("the look afterwards failed: {error}")),
         }
-        self.tell(Event::Checked { instance: self.instance.clone(), left: left.clone() }).await?;
+
+        self.record(Event::Checked { instance: self.instance.clone(), left: left.clone() }).await?;
         if left.is_empty() {
             return Ok(());
         }
-        let text = format!("it was carried out, but a second look would still: {}", left.join("; "));
-        Err(PluginError::Call(CallError::Failed(text)))
+        Err(CallError::Failed(format!("it was carried out, but a second look would still: {}", left.join("; "))).into())
     }
 
-    /// The post-conditions: also where nothing was changed, since an earlier run may have left them unfulfilled. Then only by
-    /// looking; a proof that needs a change (a pod that pulls) was given when something was changed. `before`: the road of `converge`.
-    pub(super) async fn verify(&self, going: &mut Going, before: &StepBroker, deadline: Instant) -> Result<(), Broke> {
+    /// Calls the plugin's `verify`. `converge_broker` is the broker of the `converge` before it.
+    ///
+    /// This also runs if nothing has changed, since an earlier run may have failed here. It then only reads: a proof
+    /// that needs a change, such as a pod that pulls an image, was given when the step changed something.
+    pub(super) async fn verify(
+        &self,
+        state: &mut AttemptState,
+        converge_broker: &StepBroker,
+        deadline: Instant,
+    ) -> Result<(), AttemptError> {
         if !self.action.verifies {
             return Ok(());
         }
-        let broker = if going.changed {
-            self.tell(Event::Verifying { instance: self.instance.clone() }).await?;
-            self.broker_with(going.role(), Mode::Apply, deadline, Arc::clone(&going.pulse), going.replay.clone())
+        let broker = if state.has_changed {
+            self.record(Event::Verifying { instance: self.instance.clone() }).await?;
+            self.applying_broker(state, deadline)
         } else {
-            self.broker(going.role(), Mode::Check(Arc::default()), deadline)
+            self.broker(state.timing(), Mode::check(), deadline)
         };
-        // It does not wait for turns that the step has already.
-        *lock(&broker.turns) = std::mem::take(&mut *lock(&before.turns));
-        let wrong = self.plugins.verify(self.call(&broker, deadline)).await;
-        if let Some((call, why)) = broker.replay().and_then(Replay::diverged) {
-            return Err(Broke::Diverged { call, why });
+        broker.take_quorum_turns_of(converge_broker);
+
+        let problems = self.plugins.verify(self.plugin_call(&broker, deadline)).await;
+        if let Some(divergence) = state.replay.as_deref().filter(|_| state.has_changed).and_then(Replay::divergence) {
+            return Err(AttemptError::Diverged(divergence));
         }
-        let finished = broker.finish().await.1;
-        going.is_open |= finished.is_err();
-        let tally = broker.tally();
-        if let Some(why) = tally.stuck {
-            return Err(Broke::Stuck(why));
+        let finished = broker.finish_step().await.1;
+        state.has_unfinished |= finished.is_err();
+
+        let calls = broker.result();
+        if let Some(why) = calls.stuck {
+            return Err(AttemptError::Stuck(why));
         }
-        let wrong = match wrong {
-            Err(PluginError::Call(CallError::Unknown(_))) if !going.changed => return Ok(()),
-            Err(error) if tally.lost => return Err(Broke::Lost(error)),
-            wrong => wrong?,
+        let problems = match problems {
+            Err(PluginError::Call(CallError::Unknown(_))) if !state.has_changed => return Ok(()),
+            Err(error) if calls.has_lost_answer => return Err(AttemptError::LostAnswer(error)),
+            problems => problems?,
         };
         finished?;
-        if going.changed || !wrong.is_empty() {
-            self.tell(Event::Verified { instance: self.instance.clone(), wrong: wrong.clone() }).await?;
+
+        if state.has_changed || !problems.is_empty() {
+            self.record(Event::Verified { instance: self.instance.clone(), wrong: problems.clone() }).await?;
         }
-        if wrong.is_empty() {
+        if problems.is_empty() {
             return Ok(());
         }
-        let text = format!("it does not serve its purpose: {}", wrong.join("; "));
-        Err(PluginError::Call(CallError::Failed(text)).into())
+        Err(CallError::Failed(format!("it does not serve its purpose: {}", problems.join("; "))).into())
     }
 
-    /// Whether the step's purpose is fulfilled as things are: nothing left to do, and its post-conditions hold. What is wrong, in words.
-    pub(crate) async fn judge(&self) -> Vec<String> {
-        let due = self.is_due().await;
-        let mut wrong = match due.outcome {
-            StepOutcome::Unchanged => Vec::new(),
-            StepOutcome::Changed => vec!["the step would still change something".to_owned()],
-            _ => vec![due.reason.unwrap_or_else(|| "it cannot be looked at".to_owned())],
-        };
-        if wrong.is_empty() && self.action.verifies {
-            let deadline = clock::now() + self.timeout();
-            let broker = self.broker(Role::default(), Mode::Check(Arc::default()), deadline);
-            match self.plugins.verify(self.call(&broker, deadline)).await {
-                Ok(found) => wrong = found,
-                // A proof that needs a change cannot be given by looking.
-                Err(PluginError::Call(CallError::Unknown(_))) => {}
-                Err(error) => wrong.push(error.to_string()),
-            }
+    /// Checks, only by reading, that the step has nothing to do and passes its `verify`. Returns the problems.
+    pub(crate) async fn remaining_problems(&self) -> Vec<String> {
+        let dry_run = self.dry_run().await;
+        match dry_run.outcome {
+            StepOutcome::Unchanged if self.action.verifies => {}
+            StepOutcome::Unchanged => return Vec::new(),
+            StepOutcome::Changed => return vec!["the step would still change something".to_owned()],
+            _ => return vec![dry_run.reason.unwrap_or_else(|| "it cannot be looked at".to_owned())],
         }
-        wrong
+
+        let deadline = clock::now() + self.timeout();
+        let broker = self.broker(CallTiming::default(), Mode::check(), deadline);
+        match self.plugins.verify(self.plugin_call(&broker, deadline)).await {
+            Ok(problems) => problems,
+            // The proof needs a change, so reading can't give it.
+            Err(PluginError::Call(CallError::Unknown(_))) => Vec::new(),
+            Err(error) => vec![error.to_string()],
+        }
     }
 }

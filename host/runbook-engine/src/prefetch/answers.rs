@@ -11,9 +11,9 @@ use runbook_model::call::{
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::clock;
-use crate::shared::lock;
+use crate::sync::lock;
 
-/// Roughly how many bytes of answers are kept for one instance.
+/// The approximate limit, in bytes, of the answers that are kept for one instance.
 const SIZE_LIMIT: usize = 256 << 10;
 /// Older answers aren't used, since hosts also change by themselves.
 const AGE_LIMIT: Duration = Duration::from_secs(5);
@@ -34,18 +34,18 @@ pub(crate) struct Answers {
 pub(super) struct Question {
     pub(super) target: Target,
     pub(super) jail: Option<String>,
-    pub(super) read: Read,
+    pub(super) kind: QuestionKind,
 }
 
 #[derive(Debug, PartialEq)]
-pub(super) enum Read {
-    ReadOp(ReadOp),
+pub(super) enum QuestionKind {
+    Read(ReadOp),
     Prior(WriteOp),
 }
 
 #[derive(Debug)]
 pub(super) enum Reply {
-    ReadOp(Response),
+    Read(Response),
     Prior(Box<Result<Prior, CallError>>),
 }
 
@@ -93,7 +93,7 @@ impl Answers {
         }
     }
 
-    /// Removes the answer to a question and returns it. Earlier answers, which the step didn't ask for this time, are removed too.
+    /// Removes and returns the answer to a question. Earlier answers, which the step didn't ask for, are removed too.
     pub(super) fn take(&self, question: &Question) -> Option<Reply> {
         let mut list = lock(&self.list);
         let place = list.iter().position(|(asked, _)| asked == question).filter(|_| self.are_valid())?;
@@ -108,21 +108,23 @@ impl Drop for Answers {
 }
 
 impl Question {
-    /// Estimates its size in bytes.
+    /// Estimates the size in bytes.
     fn size(&self) -> usize {
         const SMALL: usize = 512;
         let length = |part: &TextPart| match part {
             TextPart::Plain(text) | TextPart::Secret(text) => text.len(),
         };
         SMALL
-            + match &self.read {
-                Read::Prior(WriteOp::Files(FilesWrite { want: FileWant::File { content, .. }, .. })) => match content {
-                    Content::Bytes(bytes) => bytes.0.len(),
-                    Content::Text(text) => text.0.iter().map(length).sum(),
-                    Content::CopyOf(_) => 0,
-                },
-                Read::Prior(WriteOp::Kube(_)) => 16 * SMALL,
-                Read::Prior(_) | Read::ReadOp(_) => 0,
+            + match &self.kind {
+                QuestionKind::Prior(WriteOp::Files(FilesWrite { want: FileWant::File { content, .. }, .. })) => {
+                    match content {
+                        Content::Bytes(bytes) => bytes.0.len(),
+                        Content::Text(text) => text.0.iter().map(length).sum(),
+                        Content::CopyOf(_) => 0,
+                    }
+                }
+                QuestionKind::Prior(WriteOp::Kube(_)) => 16 * SMALL,
+                QuestionKind::Prior(_) | QuestionKind::Read(_) => 0,
             }
     }
 }
@@ -131,24 +133,24 @@ impl Reply {
     /// True if the target has really answered. After any other error, the step asks again.
     fn is_certain(&self) -> bool {
         match self {
-            Self::ReadOp(response) => matches!(response, Ok(_) | Err(CallError::NotFound(_))),
+            Self::Read(response) => matches!(response, Ok(_) | Err(CallError::NotFound(_))),
             Self::Prior(prior) => prior.is_ok(),
         }
     }
 
-    /// Estimates its size in bytes.
+    /// Estimates the size in bytes.
     fn size(&self) -> usize {
         const SMALL: usize = 256;
         SMALL
             + match self {
-                Self::ReadOp(Ok(Answer::Bytes(bytes))) => bytes.0.len(),
-                Self::ReadOp(Ok(Answer::Outputs(outputs))) => {
+                Self::Read(Ok(Answer::Bytes(bytes))) => bytes.0.len(),
+                Self::Read(Ok(Answer::Outputs(outputs))) => {
                     outputs.iter().map(|output| output.stdout.0.len() + output.stderr.0.len()).sum()
                 }
-                Self::ReadOp(Ok(Answer::Entries(entries))) => entries.len() * SMALL,
-                Self::ReadOp(Ok(Answer::Object(_))) => 16 * SMALL,
-                Self::ReadOp(Ok(Answer::Objects(objects))) => objects.len() * 16 * SMALL,
-                Self::ReadOp(_) => 0,
+                Self::Read(Ok(Answer::Entries(entries))) => entries.len() * SMALL,
+                Self::Read(Ok(Answer::Object(_))) => 16 * SMALL,
+                Self::Read(Ok(Answer::Objects(objects))) => objects.len() * 16 * SMALL,
+                Self::Read(_) => 0,
                 Self::Prior(prior) => match prior.as_ref() {
                     Ok(Prior::File(file)) => file.content.as_ref().map_or(0, |content| content.0.len()),
                     Ok(Prior::Object { .. }) => 32 * SMALL,

@@ -1,8 +1,8 @@
-//! Tells plain reads from calls that run a command or wait. Whatever isn't listed here counts as a command.
+//! Tells plain reads from calls that run a command or wait. A call that isn't listed here counts as a command.
 
 use runbook_model::call::{Command, Input, KubeRead, KubeWrite, ReadOp, SshRead, SshWrite, WriteOp};
 
-/// True if the observation neither waits for anything nor runs a program that could.
+/// True if the read neither waits for anything nor runs a program that could.
 pub(super) fn is_read(read: &ReadOp) -> bool {
     match read {
         ReadOp::Files(_)
@@ -14,7 +14,7 @@ pub(super) fn is_read(read: &ReadOp) -> bool {
     }
 }
 
-/// True if a plain read finds out what the change would meet.
+/// True if a plain read is enough to find the state that a write would replace.
 pub(super) fn prior_is_read(op: &WriteOp) -> bool {
     match op {
         WriteOp::Files(_)

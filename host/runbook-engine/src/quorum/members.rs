@@ -14,16 +14,16 @@ const NONE: &str = "quorum:none";
 
 /// The effect of a change on a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Impact {
-    /// It starts the member.
+pub(crate) enum Impact {
+    /// The change starts the member.
     Starts,
-    /// It's a command that doesn't say what it alters.
+    /// The change is a command that doesn't say what it alters.
     Unknown,
-    /// It alters a part of the member, which may take it down.
+    /// The change alters a part of the member, which may take it down.
     Alters,
-    /// It stops the member and leaves it stopped.
+    /// The change stops the member and leaves it stopped.
     Stops,
-    /// It reboots the member's machine, or takes its node out of the cluster.
+    /// The change reboots the member's machine, or takes its node out of the cluster.
     TakesMachine,
 }
 
@@ -41,7 +41,7 @@ fn on_machine(quorum: &Quorum, target: &Target, change: &Change) -> Option<Impac
     let alters = &change.effect.alters;
     let says = |word: &str| alters.iter().any(|part| part == word);
     let hits = |part: &String| quorum.alters.iter().any(|own| facet(target, own).overlaps(&facet(target, part)));
-    // Any service says that it writes below /var. Only its name tells that it's the member.
+    // Every service declares that it writes below /var, so only a service's name shows that it is the member.
     let names_it = alters.iter().any(|part| !part.starts_with("path:") && hits(part));
     match &change.op {
         WriteOp::Ssh(SshWrite::Reboot { .. }) => Some(Impact::TakesMachine),
@@ -72,11 +72,11 @@ fn removes_it(quorum: &Quorum, path: &str) -> bool {
 }
 
 /// Returns the services that the quorum names in its `alters`.
-pub(super) fn services(quorum: &Quorum) -> impl Iterator<Item = &str> {
+pub(crate) fn services(quorum: &Quorum) -> impl Iterator<Item = &str> {
     quorum.alters.iter().filter_map(|part| part.strip_prefix("service:")?.split(':').next())
 }
 
-/// The node that is cordoned or removed, which has the name of its host. One that is uncordoned comes back.
+/// Returns the node that a change cordons or deletes. A node has the name of its host.
 fn leaving_node(op: &KubeWrite) -> Option<String> {
     match op {
         KubeWrite::Delete { object, .. } => node_name(object.clone()),

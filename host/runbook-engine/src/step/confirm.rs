@@ -1,91 +1,97 @@
-//! When a person is asked before a step, and what their answer means for it.
+//! Asks the user before a step with `confirm` runs.
 
 use runbook_language::plan::Confirm;
 use runbook_model::event::{Event, StepOutcome};
 use serde_json::Value;
 
-use crate::attempt::Finished;
-use crate::due::Duty;
+use super::due::DueState;
+use super::hosts::Placement;
+use super::{StepRef, StepRunner, UsedAction};
+use crate::attempt::InstanceResult;
 use crate::journal::JournalError;
-use crate::run::Engine;
-use crate::step::hosts::Member;
-use crate::step::{Spot, Used, at_all};
 
-impl Engine {
-    /// Asks the person, where the step wants that and would change something. Gives how the step ended, if it is not to run.
-    pub(super) async fn ask<'run>(
-        &'run self,
-        spot: Spot<'_, 'run>,
-        used: Used<'run>,
-        members: &[Member],
-    ) -> Result<Option<Finished>, JournalError> {
-        let (Some(confirm), None) = (&spot.step.confirm, spot.overlay) else { return Ok(None) };
+impl<'run> StepRunner<'run> {
+    /// Asks the user if the step has a `confirm` and would change something. Returns a result if it must not run.
+    pub(super) async fn confirm(
+        &self,
+        at: StepRef<'_, 'run>,
+        used: UsedAction<'run>,
+        placements: &[Placement],
+    ) -> Result<Option<InstanceResult>, JournalError> {
+        let Some(confirm) = at.step.confirm.as_ref().filter(|_| !self.is_plan()) else { return Ok(None) };
         if let Some(choose) = &confirm.choose {
-            return self.choose(spot, confirm, choose).await;
+            return self.choose(at, confirm, choose).await;
         }
-        if self.shared.past.confirmed.contains(&spot.instance(None).step) {
+        let (session, step) = (self.services.session, at.instance(None).step);
+        if session.past().confirmed.contains(&step) {
             return Ok(None);
         }
-        let mut due = false;
-        for (host, roles) in members {
-            if let Ok(task) = self.task(spot, used, host.as_deref(), roles.clone())
-                && matches!(self.duty(spot, &task).await, Ok(Duty::Always | Duty::Due(_)))
-            {
-                due |= !matches!(task.is_due().await.outcome, StepOutcome::Unchanged | StepOutcome::Skipped);
-            }
-        }
-        if !due {
-            // The hosts can change before the step looks again.
-            spot.level.leave_unconfirmed(spot.step, spot.item);
+        if !self.would_change(at, used, placements).await {
+            // The hosts can change before the step reads them again, and then it must not go ahead unasked.
+            at.level.leave_unconfirmed(at.step, at.item);
             return Ok(None);
         }
-        let (text, typed) = match spot.level.confirm_texts(confirm, spot.item) {
+
+        let (text, typed) = match at.level.confirm_texts(confirm, at.item) {
             Ok(texts) => texts,
-            Err(trouble) => return Ok(Some(self.in_trouble(trouble, spot))),
+            Err(reason) => return Ok(Some(self.not_run(at, reason))),
         };
-        let step = spot.instance(None).step;
-        let verdict = self.gate.confirm(&step, &text, typed.as_deref()).await;
-        // A person took their time, and may have done something in it.
-        self.shared.prefetch.drop_all();
-        let event = Event::Confirmed { step, by: verdict.by, approved: verdict.approved, chosen: None };
-        self.shared.journal.append(event, false).await?;
-        let refused = Finished::without_outputs(StepOutcome::Cancelled, "it was not confirmed");
-        Ok((!verdict.approved).then_some(refused))
+        let answer = self.services.gate.confirm(&step, &text, typed.as_deref()).await;
+        // The user may have changed something while the question was open.
+        session.prefetch().drop_all();
+
+        self.record(Event::Confirmed { step, by: answer.by, approved: answer.approved, chosen: None }).await?;
+        Ok((!answer.approved).then(|| InstanceResult::without_outputs(StepOutcome::Cancelled, "it was not confirmed")))
     }
 
-    /// Lets the person pick one of several. What was picked in an earlier session holds as long as it can be picked.
+    /// True unless a dry run of every instance finds nothing to do.
+    async fn would_change(&self, at: StepRef<'_, 'run>, used: UsedAction<'run>, placements: &[Placement]) -> bool {
+        let mut would_change = false;
+        for on in placements {
+            if let Ok(task) = self.prepare(at, used, on.clone())
+                && matches!(self.due_state(at, &task).await, Ok(DueState::Always | DueState::Due(_)))
+            {
+                would_change |= !matches!(task.dry_run().await.outcome, StepOutcome::Unchanged | StepOutcome::Skipped);
+            }
+        }
+        would_change
+    }
+
+    /// Lets the user pick from a list. The pick of an earlier session stays if it's still on the list.
     async fn choose(
         &self,
-        spot: Spot<'_, '_>,
+        at: StepRef<'_, '_>,
         confirm: &Confirm,
         choose: &Value,
-    ) -> Result<Option<Finished>, JournalError> {
-        if at_all(spot).is_err() {
+    ) -> Result<Option<InstanceResult>, JournalError> {
+        let StepRef { level, item, .. } = at;
+        if level.check_common_conditions(at.step, item).is_err() {
             return Ok(None);
         }
-        let asked = spot.level.choices(choose, spot.item).and_then(|found| {
-            let (text, _) = spot.level.confirm_texts(confirm, spot.item)?;
-            Ok((found, text))
-        });
-        let ((choices, computed), text) = match asked {
-            Ok(asked) => asked,
-            Err(trouble) => return Ok(Some(self.in_trouble(trouble, spot))),
+        let question =
+            level.choices(choose, item).and_then(|choices| Ok((choices, level.confirm_texts(confirm, item)?)));
+        let ((choices, is_computed), (text, _)) = match question {
+            Ok(question) => question,
+            Err(reason) => return Ok(Some(self.not_run(at, reason))),
         };
-        let step = spot.instance(None).to_string();
-        let known = self.shared.past.chosen.get(&step);
-        if let Some(known) = known.filter(|known| choices.iter().any(|choice| choice.value == **known)) {
-            spot.level.picked(&step, known.clone(), computed);
+
+        let (session, instance) = (self.services.session, at.instance(None));
+        let step = instance.to_string();
+        let earlier = session.past().chosen.get(&step);
+        if let Some(earlier) = earlier.filter(|earlier| choices.iter().any(|choice| choice.value == **earlier)) {
+            level.store_picked(instance, earlier.clone(), is_computed);
             return Ok(None);
         }
-        let picked = self.gate.choose(&step, &text, &choices).await;
-        self.shared.prefetch.drop_all();
-        let (by, chosen) = (picked.by, picked.value);
-        let event = Event::Confirmed { step: step.clone(), by, approved: chosen.is_some(), chosen: chosen.clone() };
-        self.shared.journal.append(event, false).await?;
-        let Some(chosen) = chosen else {
-            return Ok(Some(Finished::without_outputs(StepOutcome::Cancelled, "nothing was chosen")));
+
+        let picked = self.services.gate.choose(&step, &text, &choices).await;
+        session.prefetch().drop_all();
+        let (approved, chosen) = (picked.value.is_some(), picked.value.clone());
+        self.record(Event::Confirmed { step, by: picked.by, approved, chosen }).await?;
+
+        let Some(value) = picked.value else {
+            return Ok(Some(InstanceResult::without_outputs(StepOutcome::Cancelled, "nothing was chosen")));
         };
-        spot.level.picked(&step, chosen, computed);
+        level.store_picked(instance, value, is_computed);
         Ok(None)
     }
 }

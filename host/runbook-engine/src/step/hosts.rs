@@ -1,4 +1,4 @@
-//! The hosts of a step: the machines of each role, the instances that they make, and how many of those run at once.
+//! Works out the instances of a step from its hosts, and runs them side by side.
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -7,152 +7,165 @@ use runbook_language::plan::{On, OnUnreachable, RoleOn, StepOnFailure};
 use runbook_model::event::StepOutcome;
 use runbook_model::manifest::{Action, Arity};
 
-use crate::attempt::{Finished, may_change};
+use super::{StepRef, StepRunner, UsedAction};
+use crate::attempt::{InstanceResult, may_change};
+use crate::broker::Roles;
 use crate::clock;
 use crate::journal::JournalError;
-use crate::run::Engine;
-use crate::scope::Trouble;
-use crate::shared::lock;
-use crate::step::{Spot, Used, at_all};
+use crate::scope::NotRun;
+use crate::sync::lock;
 
-/// Names of the machines, by role of the action.
-pub(crate) type Roles = Vec<(String, Vec<String>)>;
+/// The machines of one step instance.
+#[derive(Clone)]
+pub(super) struct Placement {
+    /// The host that the instance is for, if the step has one instance per host.
+    pub(super) host: Option<String>,
+    pub(super) roles: Roles,
+}
 
-/// The host that an instance is for, where the step fans out, and its machines.
-pub(crate) type Member = (Option<String>, Roles);
+impl Placement {
+    /// Returns the machine that expressions call `host`: the instance's own, or else the step's only one.
+    pub(super) fn scope_host(&self) -> Option<&str> {
+        let mut machines = self.roles.iter().flat_map(|(_, hosts)| hosts);
+        let only = machines.next().filter(|_| machines.next().is_none());
+        self.host.as_ref().or(only).map(String::as_str)
+    }
+}
 
-impl Engine {
-    /// The hosts run beside each other; the first that fails lets the others finish and keeps new ones from starting.
-    pub(super) async fn fan_out<'run>(
+impl<'run> StepRunner<'run> {
+    /// Runs the instances side by side. After a failure, running ones finish and no new one starts.
+    pub(super) async fn fan_out(
         &'run self,
-        spot: Spot<'_, 'run>,
-        used: Used<'run>,
-        members: Vec<Member>,
+        at: StepRef<'_, 'run>,
+        used: UsedAction<'run>,
+        placements: Vec<Placement>,
     ) -> Result<StepOutcome, JournalError> {
-        let at_once = spot.step.serial.map_or(self.options.hosts_at_once, |n| n as usize).max(1);
-        let needs = expr::needs_facts(spot.step);
-        let mut waiting = members.into_iter();
+        let session = self.services.session;
+        let at_once = at.step.serial.map_or(self.services.options.hosts_at_once, |n| n as usize).max(1);
+        let needs = expr::needs_facts(at.step);
+        let mut queued = placements.into_iter();
         let mut running = FuturesUnordered::new();
-        let (mut worst, mut stopped) = (StepOutcome::Skipped, false);
+        let (mut worst, mut is_stopped) = (StepOutcome::Skipped, false);
+
         loop {
-            while running.len() < at_once && !stopped && !self.shared.cancel.is_cancelled() {
-                let Some((host, roles)) = waiting.next() else { break };
+            while running.len() < at_once && !is_stopped && !session.is_cancelled() {
+                let Some(on) = queued.next() else { break };
                 running.push(async move {
-                    let started = clock::now();
-                    let known = self.learn(spot, needs, host_of(host.as_deref(), &roles).as_deref()).await;
-                    let finished = match known.map(|()| self.task(spot, used, host.as_deref(), roles)) {
-                        Ok(Ok(task)) => {
-                            let finished = self.one(&task, spot).await?;
-                            self.answered(spot, finished).await?
-                        }
-                        Ok(Err(trouble)) => match self.login_fails(spot, used, host.as_deref(), &trouble).await {
-                            Some(finished) => self.answered(spot, finished).await?,
-                            None => self.in_trouble(trouble, spot),
-                        },
-                        Err(finished) => self.answered(spot, finished).await?,
-                    };
-                    Ok::<_, JournalError>((host, finished, started))
+                    let (host, started) = (on.host.clone(), clock::now());
+                    Ok::<_, JournalError>((host, self.run_on(at, used, on, needs).await?, started))
                 });
             }
-            let Some(result) = running.next().await else { break };
-            let (host, mut finished, started) = result?;
-            lock(spot.later).append(&mut finished.later);
-            let outcome = self.ended(spot, host.as_deref(), finished, started).await?;
+            let Some(ended) = running.next().await else { break };
+            let (host, mut result, started) = ended?;
+
+            lock(at.waiting).append(&mut result.waiting);
+            let outcome = self.finish(at, host.as_deref(), result, started).await?;
             worst = worst.max(outcome);
-            stopped |= !outcome.is_ok() && spot.step.on_failure == StepOnFailure::Stop && spot.overlay.is_none();
+            is_stopped |= !outcome.is_ok() && at.step.on_failure == StepOnFailure::Stop && !self.is_plan();
         }
-        for (host, _) in waiting {
-            let finished = if self.shared.cancel.is_cancelled() {
-                Finished::without_outputs(StepOutcome::Cancelled, "the run was cancelled")
+
+        for on in queued {
+            let result = if session.is_cancelled() {
+                InstanceResult::without_outputs(StepOutcome::Cancelled, "the run was cancelled")
             } else {
-                Finished::without_outputs(StepOutcome::Skipped, "another host did not end well")
+                InstanceResult::skipped("another host did not end well")
             };
-            worst = worst.max(self.ended(spot, host.as_deref(), finished, clock::now()).await?);
+            worst = worst.max(self.finish(at, on.host.as_deref(), result, clock::now()).await?);
         }
         Ok(worst)
     }
 
+    /// Gathers the facts that an instance needs, evaluates its inputs, and runs it.
+    async fn run_on(
+        &'run self,
+        at: StepRef<'_, 'run>,
+        used: UsedAction<'run>,
+        on: Placement,
+        needs: Needs,
+    ) -> Result<InstanceResult, JournalError> {
+        let host = on.host.clone();
+        let gathered = self.gather_facts(at, needs, on.scope_host()).await;
+        let result = match gathered.map(|()| self.prepare(at, used, on)) {
+            Ok(Ok(task)) => self.run_instance(at, &task).await?,
+            Ok(Err(reason)) => match self.login_failure(at, used, host.as_deref(), &reason).await {
+                Some(result) => result,
+                None => return Ok(self.not_run(at, reason)),
+            },
+            Err(result) => result,
+        };
+        self.accept_failure(at, result).await
+    }
+
     /// In a plan, logs in to the host of a step that will certainly run, but whose inputs aren't known yet.
-    async fn login_fails(
+    async fn login_failure(
         &self,
-        spot: Spot<'_, '_>,
-        used: Used<'_>,
+        at: StepRef<'_, '_>,
+        used: UsedAction<'_>,
         host: Option<&str>,
-        trouble: &Trouble,
-    ) -> Option<Finished> {
-        let Spot { level, step, item, .. } = spot;
-        let will_run = matches!(trouble, Trouble::Unknown(_))
+        reason: &NotRun,
+    ) -> Option<InstanceResult> {
+        let StepRef { level, step, item, .. } = at;
+        let will_run = matches!(reason, NotRun::Unknown(_))
             && step.on_unreachable == OnUnreachable::Stop
             && may_change(used.action, &step.with)
-            && at_all(spot).and_then(|()| level.condition(step, host, item)).is_ok();
-        if will_run { self.learn(spot, Needs::System, host).await.err() } else { None }
-    }
-
-    /// Asks all hosts of a step for what it needs to know of them. Those that do not answer, it meets again.
-    pub(super) async fn learn_all(&self, spot: Spot<'_, '_>, members: &[Member]) {
-        let needs = expr::needs_facts(spot.step);
-        let all = members.iter().map(|(host, roles)| host_of(host.as_deref(), roles));
-        let learning = all.map(|host| async move { self.learn(spot, needs, host.as_deref()).await });
-        futures::future::join_all(learning).await;
+            && level.check_conditions(step, host, item).is_ok();
+        if will_run { self.gather_facts(at, Needs::System, host).await.err() } else { None }
     }
 }
 
-/// What an expression means by `host`: the one that the instance is for, else the only machine.
-pub(super) fn host_of(host: Option<&str>, roles: &Roles) -> Option<String> {
-    let mut machines = roles.iter().flat_map(|(_, hosts)| hosts);
-    let only = machines.next().filter(|_| machines.next().is_none());
-    host.or(only.map(String::as_str)).map(str::to_owned)
+/// Returns the placements of all instances of a step.
+pub(super) fn placements(at: StepRef<'_, '_>, action: &Action) -> Result<Vec<Placement>, NotRun> {
+    Ok(split_by_host(action, roles(at, action, None)?))
 }
 
-/// The instances of a step that are looked at together with one for this host: its own, or the only one.
-pub(crate) fn members_with(spot: Spot<'_, '_>, action: &Action, host: Option<&str>) -> Result<Vec<Member>, Trouble> {
-    let mut own = None;
-    if let (Some(RoleOn { role, on: On::Static(hosts), .. }), Some(host)) = (spot.step.fan_out(), host)
+/// Returns the placement of the step's instance for `host`, or that of its only instance.
+pub(super) fn placements_for(
+    at: StepRef<'_, '_>,
+    action: &Action,
+    host: Option<&str>,
+) -> Result<Vec<Placement>, NotRun> {
+    let mut only = None;
+    if let (Some(RoleOn { role, on: On::Static(hosts), .. }), Some(host)) = (at.step.fan_out(), host)
         && hosts.len() > 1
     {
         if !hosts.iter().any(|known| known == host) {
             return Ok(Vec::new());
         }
-        own = Some((role.as_str(), host));
+        only = Some((role.as_str(), host));
     }
-    let members = members(action, roles(spot, action, own)?);
-    let only = members.len() == 1;
-    Ok(members.into_iter().filter(|(of, _)| only || of.as_deref() == host).collect())
+
+    let mut placements = split_by_host(action, roles(at, action, only)?);
+    if placements.len() > 1 {
+        placements.retain(|on| on.host.as_deref() == host);
+    }
+    Ok(placements)
 }
 
-/// The machines of each role of the action; of the role in `own` that one alone, since there may be very many.
-pub(super) fn roles(spot: Spot<'_, '_>, action: &Action, own: Option<(&str, &str)>) -> Result<Roles, Trouble> {
+/// Returns the machines of each role. `only` limits one role to one host, which saves copying a very long list.
+fn roles(at: StepRef<'_, '_>, action: &Action, only: Option<(&str, &str)>) -> Result<Roles, NotRun> {
     let mut roles = Vec::new();
     for role in &action.roles {
-        let hosts = match spot.step.role(&role.name) {
-            None => Vec::new(),
-            Some(_) if own.is_some_and(|(name, _)| name == role.name) => own.iter().map(|(_, h)| (*h).into()).collect(),
-            Some(On::Static(hosts)) => hosts.clone(),
-            Some(On::Expression { expr, among }) => spot.level.hosts(expr, among, spot.item)?,
+        let hosts = match (at.step.role(&role.name), only) {
+            (None, _) => Vec::new(),
+            (Some(_), Some((name, host))) if name == role.name => vec![host.to_owned()],
+            (Some(On::Static(hosts)), _) => hosts.clone(),
+            (Some(On::Expression { expr, among }), _) => at.level.hosts(expr, among, at.item)?,
         };
         roles.push((role.name.clone(), hosts));
     }
     Ok(roles)
 }
 
-/// One instance for each host of the role that fans out; the other roles are the same for all.
-pub(super) fn members(action: &Action, roles: Roles) -> Vec<Member> {
-    let each = action
-        .roles
-        .iter()
-        .find(|role| role.arity == Arity::Each && roles.iter().any(|(n, h)| *n == role.name && !h.is_empty()));
-    let Some(each) = each else { return vec![(None, roles)] };
-    let hosts = roles.iter().find(|(name, _)| *name == each.name).map(|(_, hosts)| hosts.clone()).unwrap_or_default();
-    hosts
-        .into_iter()
-        .map(|host| {
-            let roles = roles
-                .iter()
-                .map(|(name, hosts)| {
-                    (name.clone(), if *name == each.name { vec![host.clone()] } else { hosts.clone() })
-                })
-                .collect();
-            (Some(host), roles)
-        })
-        .collect()
+/// Makes one placement for each host of the role that fans out. The other roles are the same in all of them.
+fn split_by_host(action: &Action, mut roles: Roles) -> Vec<Placement> {
+    let fans_out = |index: &usize| action.roles[*index].arity == Arity::Each && !roles[*index].1.is_empty();
+    let Some(index) = (0..roles.len()).find(fans_out) else { return vec![Placement { host: None, roles }] };
+
+    let hosts = std::mem::take(&mut roles[index].1);
+    let place = |host: String| {
+        let mut roles = roles.clone();
+        roles[index].1.push(host.clone());
+        Placement { host: Some(host), roles }
+    };
+    hosts.into_iter().map(place).collect()
 }

@@ -1,4 +1,4 @@
-//! What a step came to: whether a failure is an answer, what the journal says of it, and what later steps are told.
+//! Records the result of a step instance, and passes it on to later steps.
 
 use std::time::Instant;
 
@@ -8,51 +8,55 @@ use runbook_model::call::Target;
 use runbook_model::event::{Event, StepOutcome};
 use serde_json::Value;
 
-use crate::attempt::{Finished, Outputs, may_change};
+use super::{StepRef, StepRunner};
+use crate::attempt::{InstanceResult, Outputs, may_change};
+use crate::clock;
 use crate::journal::JournalError;
-use crate::run::{Engine, millis};
-use crate::scope::Trouble;
-use crate::shared::lock;
-use crate::step::Spot;
+use crate::scope::NotRun;
+use crate::sync::lock;
 
-impl Engine {
-    /// Where a step says so, its failure is an answer, unless it has changed something.
-    pub(super) async fn answered(&self, spot: Spot<'_, '_>, finished: Finished) -> Result<Finished, JournalError> {
-        let outcome = finished.outcome;
-        if spot.step.on_failure != StepOnFailure::Accept
-            || !matches!(outcome, StepOutcome::Failed | StepOutcome::Unreachable)
-        {
-            return Ok(finished);
-        }
-        if spot.overlay.is_none() {
-            let history = self.shared.history().await?;
-            let path = spot.level.path(&spot.step.id);
+impl StepRunner<'_> {
+    /// Applies `on_failure = "accept"`: a failure counts as "unchanged", unless the step has changed something.
+    pub(super) async fn accept_failure(
+        &self,
+        at: StepRef<'_, '_>,
+        result: InstanceResult,
+    ) -> Result<InstanceResult, JournalError> {
+        let word = match result.outcome {
+            _ if at.step.on_failure != StepOnFailure::Accept => return Ok(result),
+            StepOutcome::Failed => "failed",
+            StepOutcome::Unreachable => "unreachable",
+            _ => return Ok(result),
+        };
+        if !self.is_plan() {
+            let (history, path) = (self.services.session.history().await?, at.level.path(&at.step.id));
             if history.in_effect(false).any(|entry| entry.instance.step == path) {
-                return Ok(finished);
+                return Ok(result);
             }
         }
-        let word = if outcome == StepOutcome::Failed { "failed" } else { "unreachable" };
-        let reason = finished.reason.unwrap_or_default();
-        let reason = Some(format!("the answer is `{word}`: {reason}"));
-        Ok(Finished { outcome: StepOutcome::Unchanged, answer: Some(outcome), reason, ..finished })
+
+        let reason = Some(format!("the answer is `{word}`: {}", result.reason.unwrap_or_default()));
+        Ok(InstanceResult { outcome: StepOutcome::Unchanged, visible_outcome: Some(result.outcome), reason, ..result })
     }
 
-    /// Records how an instance ended. What it keeps of an earlier session is recorded already.
-    pub(crate) async fn ended(
+    /// Counts and records the result of an instance, and stores it for the expressions of later steps.
+    pub(crate) async fn finish(
         &self,
-        spot: Spot<'_, '_>,
+        at: StepRef<'_, '_>,
         host: Option<&str>,
-        finished: Finished,
+        result: InstanceResult,
         started: Instant,
     ) -> Result<StepOutcome, JournalError> {
-        let (instance, outcome) = (spot.instance(host), finished.outcome);
-        let outputs = spot.level.with_choice(&spot.instance(None), spot.step, finished.outputs);
-        let seen = finished.answer.unwrap_or(outcome);
-        if finished.kept {
-            lock(&spot.progress.counter).read(&Event::Kept { instance: instance.clone(), outcome });
-            spot.level.remember(&instance, seen, outputs, finished.secrets);
+        let (instance, outcome, progress) = (at.instance(host), result.outcome, self.services.progress);
+        let outputs = at.level.add_picked(at.step, at.item, result.outputs);
+        let visible_outcome = result.visible_outcome.unwrap_or(outcome);
+        if result.is_reused {
+            // `Task::reuse_result` has recorded this event.
+            progress.count(&Event::Kept { instance: instance.clone(), outcome });
+            at.level.store_result(&instance, visible_outcome, outputs, result.secrets);
             return Ok(outcome);
         }
+
         let event = Event::StepFinished {
             instance: instance.clone(),
             outcome,
@@ -60,61 +64,54 @@ impl Engine {
                 Outputs::Known(outputs) => outputs.clone(),
                 Outputs::Unknown | Outputs::None => Value::Null,
             },
-            reason: finished.reason,
-            elapsed_ms: millis(started),
+            reason: result.reason,
+            elapsed_ms: clock::millis_since(started),
         };
-        lock(&spot.progress.counter).read(&event);
-        if !outcome.is_ok() && (spot.overlay.is_some() || !spot.level.is_rescued(spot.step, outcome)) {
-            spot.progress.worse(outcome);
+        progress.count(&event);
+        if !outcome.is_ok() && (self.is_plan() || !at.level.is_rescued(at.step, outcome)) {
+            progress.fail(outcome);
         }
-        if spot.overlay.is_some() {
-            let on = host.map_or_else(|| spot.step.all_hosts(), |host| vec![host.to_owned()]);
-            self.shared.dues.plan(&instance, &on, outcome);
+
+        let mut secrets = result.secrets;
+        if self.is_plan() {
+            let machines = host.map_or_else(|| at.step.all_hosts(), |host| vec![host.to_owned()]);
+            self.plan_follow_ups(&instance, &machines, outcome);
+            // The manifest names the secret outputs, so later steps know them even though the step hasn't run.
+            if let Uses::Action { plugin, action } = &at.step.uses {
+                let action = self.services.actions.action(plugin, action);
+                secrets = action.map(|(it, _)| secret_outputs::names(&it.outputs, &at.step.with)).unwrap_or_default();
+            }
         }
-        let secrets = match (&spot.step.uses, spot.overlay) {
-            // Also of what has not run, so that later steps know what they will be given.
-            (Uses::Action { plugin, action }, Some(_)) => self
-                .actions
-                .action(plugin, action)
-                .map(|(action, _)| secret_outputs::names(&action.outputs, &spot.step.with))
-                .unwrap_or_default(),
-            _ => finished.secrets,
-        };
-        spot.level.remember(&instance, seen, outputs, secrets);
-        self.shared.journal.append(event, false).await?;
+        at.level.store_result(&instance, visible_outcome, outputs, secrets);
+
+        self.record(event).await?;
         Ok(outcome)
     }
-}
 
-/// Says why a step was due.
-pub(super) fn since(why: String, finished: Finished) -> Finished {
-    let reasons: Vec<String> =
-        [Some(why), finished.reason].into_iter().flatten().filter(|why| !why.is_empty()).collect();
-    Finished { reason: (!reasons.is_empty()).then(|| reasons.join("; ")), ..finished }
-}
-
-impl Engine {
-    /// How a step ends that is not called.
-    pub(super) fn in_trouble(&self, trouble: Trouble, spot: Spot<'_, '_>) -> Finished {
-        match trouble {
-            Trouble::Skip(reason) => Finished::without_outputs(StepOutcome::Skipped, reason),
-            Trouble::Unknown(reason) => {
-                if let Some(overlay) = spot.overlay {
-                    let machines = spot.step.hosts().into_iter().map(Target::Machine);
-                    let path = spot.level.path(&spot.step.id);
-                    let clusters = spot.step.cluster.iter().cloned().map(Target::Cluster);
-                    let may_change = match &spot.step.uses {
-                        Uses::Action { plugin, action } => {
-                            let action = self.actions.action(plugin, action);
-                            action.is_none_or(|(action, _)| may_change(action, &spot.step.with))
-                        }
-                        Uses::Include { .. } => true,
-                    };
-                    lock(overlay).give_up(machines.chain(clusters).filter(|_| may_change), &path);
-                }
-                Finished::without_outputs(StepOutcome::MayChange, reason)
+    /// Returns the result of an instance whose plugin isn't called.
+    pub(crate) fn not_run(&self, at: StepRef<'_, '_>, reason: NotRun) -> InstanceResult {
+        match reason {
+            NotRun::Skipped(reason) => InstanceResult::skipped(reason),
+            NotRun::Unknown(reason) => {
+                self.plan_unknown_changes(at);
+                InstanceResult::without_outputs(StepOutcome::MayChange, reason)
             }
-            Trouble::Wrong(reason) => Finished::without_outputs(StepOutcome::Failed, reason),
+            NotRun::Invalid(reason) => InstanceResult::without_outputs(StepOutcome::Failed, reason),
         }
+    }
+
+    /// Tells the overlay that a step which can't be planned may change anything on its targets.
+    fn plan_unknown_changes(&self, at: StepRef<'_, '_>) {
+        let Some(overlay) = self.services.overlay else { return };
+        let may_change = match &at.step.uses {
+            Uses::Action { plugin, action } => {
+                self.services.actions.action(plugin, action).is_none_or(|(action, _)| may_change(action, &at.step.with))
+            }
+            Uses::Include { .. } => true,
+        };
+
+        let machines = at.step.hosts().into_iter().map(Target::Machine);
+        let targets = machines.chain(at.step.cluster.iter().cloned().map(Target::Cluster));
+        lock(overlay).give_up(targets.filter(|_| may_change), &at.level.path(&at.step.id));
     }
 }

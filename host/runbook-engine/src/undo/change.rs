@@ -1,277 +1,312 @@
-//! One change on its way back: a look whether the target still is as it was left, then what takes the change back, through the same road.
+//! Undoes one change: finds out what it did, computes its inverse, and sends that through the broker like any change.
 
+use std::fmt::Display;
 use std::path::Path;
 use std::sync::Arc;
 
-use runbook_model::call::{
-    Answer, CallError, Change, Command, Effect, FileKind, FilePrior, FileWant, FilesWrite, KubeRead, KubeWrite,
-    ObjectRef, Prior, ReadOp, Target, WriteOp,
-};
+use runbook_model::call::{Answer, Change, Effect, KubeWrite, ObjectRef, Prior, Response, Target, WriteOp};
 use runbook_model::event::Event;
-use runbook_model::history::StackEntry;
-use runbook_model::undo::{self, ExpectedFile, FileStatus, attributes};
-use runbook_model::undo_kube::{self, Conflict};
-use runbook_traits::backend::CallContext;
-use serde_json::Value;
+use runbook_model::grant::holds_data;
+use runbook_model::history::{SentChange, StackEntry};
+use runbook_model::state::is_done;
+use runbook_model::undo::{self, Inverse};
 
-use crate::broker::StepBroker;
-use crate::change::{Passage, judged};
+use super::UndoPass;
+use crate::broker::{ChangeRequest, StepBroker, is_process};
+use crate::caller::{CallCounter, Inspector};
 use crate::journal::JournalError;
-use crate::quorum::cordoned_node;
-use crate::undo::{Unwinding, was_deferred};
+use crate::unfinished::{self, was_deferred};
 
-/// How often the undo of a change is tried while others write to its object.
-const RACES: u32 = 20;
-
-/// Why one change could not be taken back.
-pub(crate) struct Obstacle {
-    pub(crate) why: String,
-    /// What to do by hand.
-    pub(crate) manual: Vec<String>,
-    /// It stands in the journal already.
-    pub(crate) told: bool,
+/// The reason why a change can't be undone without the user.
+pub(super) struct Obstacle {
+    pub(super) why: String,
+    /// Instructions for the user.
+    pub(super) manual: Vec<String>,
+    /// True if the broker has recorded it already.
+    pub(super) is_recorded: bool,
 }
 
 impl Obstacle {
-    pub(crate) fn new(why: impl Into<String>, manual: Vec<String>) -> Self {
-        Self { why: why.into(), manual, told: false }
+    pub(super) fn new(why: impl Display, manual: Vec<String>) -> Self {
+        Self { why: why.to_string(), manual, is_recorded: false }
     }
 }
 
-/// What became of one change.
-pub(crate) enum Fate {
-    /// How, and the notes for a person.
-    TakenBack(String, Vec<String>),
+/// The reason why an undo stops.
+pub(super) enum UndoError {
+    Stuck(Obstacle),
+    Journal(JournalError),
+}
+
+impl From<Obstacle> for UndoError {
+    fn from(obstacle: Obstacle) -> Self {
+        Self::Stuck(obstacle)
+    }
+}
+
+impl From<JournalError> for UndoError {
+    fn from(error: JournalError) -> Self {
+        Self::Journal(error)
+    }
+}
+
+/// The outcome of undoing one change.
+pub(super) enum UndoOutcome {
+    /// The change is no longer in effect. `notes` are warnings for the user.
+    Undone { how: String, notes: Vec<String> },
+    /// The change stays in effect, for this reason.
     Left(String),
+    /// The change was in doubt, and turns out not to have happened.
+    NeverMade,
 }
 
-impl Fate {
-    pub(super) fn taken_back(how: &str) -> Self {
-        Self::TakenBack(how.to_owned(), Vec::new())
+impl UndoOutcome {
+    pub(super) fn undone(how: &str) -> Self {
+        Self::Undone { how: how.to_owned(), notes: Vec::new() }
+    }
+
+    pub(super) fn irreversible(consequence: &str) -> Self {
+        Self::Left(format!("it cannot be taken back: {consequence}"))
     }
 }
 
-/// One change on its way back.
-pub(crate) struct Back<'a> {
-    pub(crate) unwinding: &'a Unwinding<'a>,
-    pub(crate) entry: &'a StackEntry,
-    pub(crate) broker: &'a Arc<StepBroker>,
-    pub(crate) summary: &'a str,
+/// An inverse that an earlier undo has sent.
+pub(super) struct EarlierInverse<'a> {
+    pub(super) entry: &'a StackEntry,
+    change: &'a Change,
+    sent: &'a SentChange,
 }
 
-impl Back<'_> {
-    pub(super) fn passage(&self, op: WriteOp, summary: String) -> Passage {
-        Passage {
-            call: self.broker.next_call(),
-            target: self.entry.request.target.clone(),
+impl<'a> UndoPass<'a> {
+    /// Returns the last inverse that an earlier undo sent for a change.
+    pub(super) fn last_inverse(&self, of: &StackEntry) -> Option<EarlierInverse<'a>> {
+        self.history.stack.iter().rev().find_map(|entry| {
+            let sent = entry.made().filter(|sent| sent.undoes == Some(of.call) && entry.instance == of.instance)?;
+            Some(EarlierInverse { entry, change: entry.change()?, sent })
+        })
+    }
+
+    /// Returns the answer to an earlier inverse, if it was carried out.
+    pub(super) async fn answer_of(
+        &self,
+        inverse: &EarlierInverse<'_>,
+        counter: &Arc<CallCounter>,
+    ) -> Result<Option<Response>, Obstacle> {
+        let response = match &inverse.sent.response {
+            Some(response) => Some(response.clone()),
+            None => {
+                let broker = StepBroker::for_entry(self.session, inverse.entry, counter);
+                resolve(&broker, inverse.entry, inverse.change, inverse.sent).await?.map(Ok)
+            }
+        };
+        Ok(response.filter(is_done))
+    }
+}
+
+/// The undo of one change.
+pub(super) struct ChangeUndo<'a> {
+    pub(super) pass: &'a UndoPass<'a>,
+    pub(super) entry: &'a StackEntry,
+    pub(super) broker: Arc<StepBroker>,
+    sent: &'a SentChange,
+    counter: &'a Arc<CallCounter>,
+}
+
+impl<'a> ChangeUndo<'a> {
+    pub(super) fn new(
+        pass: &'a UndoPass<'a>,
+        entry: &'a StackEntry,
+        sent: &'a SentChange,
+        counter: &'a Arc<CallCounter>,
+    ) -> Self {
+        Self { pass, entry, broker: StepBroker::for_entry(pass.session, entry, counter), sent, counter }
+    }
+
+    pub(super) async fn run(&self) -> Result<UndoOutcome, UndoError> {
+        let (entry, sent) = (self.entry, self.sent);
+        if (self.pass.scope.spares)(&entry.instance) {
+            return Ok(self.spare().await);
+        }
+        if let Some(object) = self.replaced_object().filter(|_| !self.pass.scope.redo) {
+            return Ok(UndoOutcome::Left(format!(
+                "{object} was deleted and made anew, and the one that was deleted cannot come back: what belongs to it \
+                 stays"
+            )));
+        }
+
+        let Some(change) = entry.change() else { return Ok(UndoOutcome::NeverMade) };
+        let response = match &sent.response {
+            Some(response) => response.clone(),
+            None => match resolve(&self.broker, entry, change, sent).await? {
+                Some(answer) => Ok(answer),
+                None => return Ok(UndoOutcome::NeverMade),
+            },
+        };
+        let prior = self.prior()?;
+
+        self.resolve_earlier_inverses().await?;
+        if let Some((inverse, response)) = self.earlier_undo_command().await? {
+            return Ok(self.check_earlier_command(inverse, &response).await?);
+        }
+
+        match undo::inverse(self.target(), change, &prior, &response) {
+            Inverse::Nothing(why) => Ok(UndoOutcome::Left(why)),
+            Inverse::Irreversible(consequence) => Ok(UndoOutcome::irreversible(&consequence)),
+            Inverse::ByHand(instructions) => {
+                let instructions = match self.target() {
+                    Target::Machine(name) => format!("on {name}: {instructions}"),
+                    Target::Controller | Target::Cluster(_) | Target::Run => instructions,
+                };
+                Err(Obstacle::new("only a person can take this back", vec![instructions]).into())
+            }
+            Inverse::Files { acts, left } => self.undo_files(acts, &left, &prior).await,
+            Inverse::Command { op, only_if, unless_undone } => {
+                Ok(self.undo_command(WriteOp::Ssh(op), only_if, unless_undone).await?)
+            }
+            Inverse::Kube => Ok(self.undo_kube(change, &prior).await?),
+        }
+    }
+
+    pub(super) fn target(&self) -> &'a Target {
+        &self.entry.request.target
+    }
+
+    /// The description of the change that is undone.
+    pub(super) fn summary(&self) -> &'a str {
+        &self.sent.diff.summary
+    }
+
+    /// True if the change that is undone was itself part of an undo.
+    pub(super) fn is_redo(&self) -> bool {
+        self.sent.is_undo
+    }
+
+    pub(super) fn inspect(&self) -> Inspector<'_> {
+        self.broker.caller().inspect(self.entry.call)
+    }
+
+    /// Builds the request for an inverse.
+    pub(super) fn inverse_request(&self, op: WriteOp, summary: String) -> ChangeRequest {
+        ChangeRequest {
+            call: self.counter.next(),
+            target: self.target().clone(),
             jail: self.jail(&op),
             change: Change { op, effect: Effect { summary, repeats: true, ..Effect::default() } },
             undoes: Some(self.entry.call),
         }
     }
 
-    /// What the change was kept within. Directories that were made on the way there lie above it: each of them is its own bound.
+    /// Records that `--force` overrides a conflict.
+    pub(super) async fn record_override(&self, conflict: String) -> Result<(), JournalError> {
+        let (instance, call) = (self.entry.instance.clone(), self.entry.call);
+        self.pass.record(Event::Overridden { instance, call, conflict }).await
+    }
+
+    /// Returns the path that an inverse must stay within. That is the granted path of the change, except for the parent
+    /// directories that the change created above it: the removal of each is confined to that directory.
     fn jail(&self, op: &WriteOp) -> Option<String> {
         let granted = self.entry.jail.as_deref()?;
-        let above = match op {
-            WriteOp::Files(op) if Path::new(granted).starts_with(&op.path) => op.path.as_str(),
-            _ => granted,
-        };
-        Some(above.to_owned())
-    }
-
-    pub(crate) async fn files(
-        &self,
-        acts: Vec<FilesWrite>,
-        left: &ExpectedFile,
-        prior: &Prior,
-    ) -> Result<Result<Option<Fate>, Obstacle>, JournalError> {
-        let target = &self.entry.request.target;
-        for (place, op) in acts.into_iter().enumerate() {
-            let by_hand = match op.want {
-                FileWant::Absent | FileWant::AbsentIfEmpty => format!("on {target} remove {}", op.path),
-                _ => format!(
-                    "put {} on {target} back as it was: `runbook show {} --kept {}` prints it",
-                    op.path, self.unwinding.history.run, self.entry.record
-                ),
-            };
-            let by_hand = vec![by_hand];
-            if place == 0 {
-                let context = self.broker.context(self.entry.jail.clone(), self.entry.call, None);
-                let now = self.broker.world.prior(target, &WriteOp::Files(op.clone()), &context).await;
-                let now = match now {
-                    Ok(Prior::File(now)) => now,
-                    Ok(_) => return Ok(Err(Obstacle::new("a look at a file gave something else", by_hand))),
-                    Err(error) => return Ok(Err(Obstacle::new(error.to_string(), by_hand))),
-                };
-                let compared = match self.compare(left, &op, prior, &now).await {
-                    Ok(compared) => compared,
-                    Err(error) => return Ok(Err(Obstacle::new(error.to_string(), by_hand))),
-                };
-                match compared {
-                    FileStatus::AsLeft => {}
-                    // A saved directory is never merged into another one.
-                    FileStatus::Other(conflict) if self.unwinding.scope.force && is_in_the_way(&op, &now) => {
-                        return Ok(Ok(Some(Fate::Left(conflict))));
-                    }
-                    FileStatus::Back => return Ok(Ok(Some(Fate::taken_back("it was so already")))),
-                    FileStatus::Other(conflict) if self.unwinding.scope.force => self.overridden(conflict).await?,
-                    FileStatus::Other(conflict) => return Ok(Err(Obstacle::new(conflict, by_hand))),
-                }
-            }
-            let passage = self.passage(WriteOp::Files(op), String::new());
-            match self.broker.pass(passage).await {
-                Ok(_) => {}
-                // A directory above, in which something else lies by now: it is that one's now.
-                Err(CallError::Conflict(_)) if place > 0 => break,
-                Err(error) => return Ok(Err(Obstacle::new(error.to_string(), by_hand))),
-            }
+        match op {
+            WriteOp::Files(op) if Path::new(granted).starts_with(&op.path) => Some(op.path.clone()),
+            _ => Some(granted.to_owned()),
         }
-        Ok(Ok(Some(Fate::taken_back("what was there before is there again"))))
     }
 
-    async fn compare(
-        &self,
-        left: &ExpectedFile,
-        undo: &FilesWrite,
-        prior: &Prior,
-        now: &FilePrior,
-    ) -> Result<FileStatus, CallError> {
-        let other = |what: &str| FileStatus::Other(format!("{} is not as it was left: {what}", undo.path));
-        Ok(match (undo::compare(left, undo, now), self.entry.change().map(|change| &change.op), prior) {
-            (FileStatus::AsLeft, Some(WriteOp::Files(op)), Prior::File(prior)) => {
-                self.changed_attribute(op, prior, now).await?.map_or(FileStatus::AsLeft, |what| other(&what))
-            }
-            // Only an earlier undo can have put the saved directory there.
-            (FileStatus::Back, ..) if is_in_the_way(undo, now) && self.unwinding.last_inverse(self.entry).is_none() => {
-                other("it was removed, and another directory is there now")
-            }
-            (now, ..) => now,
+    /// Returns the state before the change, with its decrypted contents.
+    fn prior(&self) -> Result<Prior, Obstacle> {
+        let Some(encrypted) = &self.entry.kept else { return Ok(self.sent.prior.clone()) };
+        self.pass.session.vault().load(encrypted).map_err(|error| {
+            let manual = vec![format!("look at what was changed: {}", self.summary())];
+            Obstacle::new(format!("what was there before cannot be read: {error}"), manual)
         })
     }
 
-    /// Names an owner, group or mode that somebody has set since the change. The target is only asked more if it looks like that.
-    async fn changed_attribute(
-        &self,
-        op: &FilesWrite,
-        prior: &FilePrior,
-        now: &FilePrior,
-    ) -> Result<Option<String>, CallError> {
-        let (Some(left), Some(stat)) = (attributes::left(op, prior), &now.stat) else { return Ok(None) };
-        let (world, target) = (&self.broker.world, &self.entry.request.target);
-        let context = self.broker.context(self.entry.jail.clone(), self.entry.call, None);
-        if attributes::difference(&left, now).is_some() {
-            // It may only be a name in place of a number. The target tells that about wanted attributes.
-            let wanted = FilesWrite { path: op.path.clone(), want: FileWant::Directory { attributes: left.clone() } };
-            let named = match world.prior(target, &WriteOp::Files(wanted), &context).await? {
-                Prior::File(named) => named,
-                _ => now.clone(),
-            };
-            if let Some(difference) = attributes::difference(&left, &named) {
-                return Ok(Some(difference));
-            }
+    /// Leaves a change with `undo = "none"` in effect. If it's in doubt, this tries to resolve it, because otherwise it
+    /// would keep its target locked forever.
+    async fn spare(&self) -> UndoOutcome {
+        if let Some(change) = self.entry.change().filter(|_| self.sent.response.is_none())
+            && let Ok(None) = unfinished::resolve(&self.broker, self.entry, change, self.sent).await
+        {
+            return UndoOutcome::NeverMade;
         }
-        let command = attributes::ask_creator(&op.path, &left, stat);
-        let Some(command) = command.filter(|_| !now.ids.contains_key(FilePrior::FIXED)) else { return Ok(None) };
-        let command = Command { privileged: *target != Target::Controller, ..command };
-        Ok(match world.read(target, &ReadOp::command(command), &context).await? {
-            Answer::Outputs(outputs) => {
-                outputs.first().and_then(|said| attributes::difference_from_creator(&left, stat, &said.stdout.lossy()))
+        UndoOutcome::Left("its step says `undo = \"none\"`".to_owned())
+    }
+
+    /// Returns an object with data, such as a PVC, that the instance has deleted and then created again.
+    ///
+    /// The deletion can't be undone. Undoing the rest would leave neither the old object nor the new one.
+    fn replaced_object(&self) -> Option<ObjectRef> {
+        let history = self.pass.history;
+        let mut in_effect = history.stack.iter().filter(|entry| {
+            entry.instance == self.entry.instance
+                && entry.made().is_some_and(|sent| !sent.is_undo)
+                && history.state.is_in_effect(&entry.id())
+        });
+
+        let (mut created, mut deleted): (Vec<ObjectRef>, Vec<ObjectRef>) = Default::default();
+        let has = |objects: &[ObjectRef], object: &ObjectRef| objects.iter().any(|other| is_same(other, object));
+        in_effect.find_map(|entry| match &entry.change()?.op {
+            WriteOp::Kube(KubeWrite::Delete { object, .. }) if holds_data(&object.kind) && !has(&created, object) => {
+                deleted.push(object.clone());
+                None
             }
-            _ => None,
+            WriteOp::Kube(KubeWrite::Apply { manifest, .. }) => {
+                let object = ObjectRef::of(manifest).ok()?;
+                created.push(object.clone());
+                has(&deleted, &object).then_some(object)
+            }
+            WriteOp::Kube(_) | WriteOp::Ssh(_) | WriteOp::Files(_) => None,
         })
     }
 
-    /// What takes a change of a cluster back depends on the object as it is now.
-    pub(crate) async fn kube(&self, change: &Change, prior: &Prior) -> Result<Option<Fate>, Obstacle> {
-        let (target, summary) = (&self.entry.request.target, self.summary);
-        let by_hand = || vec![format!("on the cluster {target}, take back by hand: {summary}")];
-        let WriteOp::Kube(op) = &change.op else { return Ok(None) };
-        let context = self.broker.context(None, self.entry.call, None);
-        let failed = |error: CallError| Obstacle::new(error.to_string(), by_hand());
-        let mut current = self.current(op, &context).await.map_err(failed)?;
-        let mut tries = 1;
-        let nothing = loop {
-            let acts = match undo_kube::take_back(op, prior, current.as_ref()) {
-                Ok(acts) => acts,
-                Err(Conflict::Irreversible(consequence)) => {
-                    return Ok(Some(Fate::Left(format!("it cannot be taken back: {consequence}"))));
-                }
-                Err(conflict) => return Err(Obstacle::new(conflict.to_string(), by_hand())),
-            };
-            if let [program @ KubeWrite::Exec { .. }] = acts.as_slice() {
-                return self.command(WriteOp::Kube(program.clone()), None, None).await.map(Some);
+    /// Resolves the inverses on files and objects that an interrupted undo left in doubt, so that they don't stay so.
+    /// The state of the target then shows whether anything is left to undo.
+    async fn resolve_earlier_inverses(&self) -> Result<(), Obstacle> {
+        let history = self.pass.history;
+        for inverse in history.stack.iter().filter(|other| other.instance == self.entry.instance) {
+            let (Some(change), Some(sent)) = (inverse.change(), inverse.made()) else { continue };
+            let is_meant = sent.undoes == Some(self.entry.call) && !is_process(&change.op);
+            if !is_meant || !history.state.is_in_doubt(&inverse.id()) {
+                continue;
             }
-            // The uncordon at the end of a block stays: otherwise, an undo that stops halfway would leave the node cordoned.
-            if acts.iter().any(|op| cordoned_node(op).is_some()) && was_deferred(self.unwinding.history, self.entry) {
-                return Ok(Some(Fate::taken_back("the node goes on taking pods")));
-            }
-            let nothing = acts.is_empty();
-            match self.pass_all(acts).await {
-                Ok(()) => break nothing,
-                // If somebody wrote to the object after it was read, its fields are compared again.
-                Err(error @ CallError::Conflict(_)) if tries < RACES => {
-                    let now = self.current(op, &context).await.map_err(failed)?;
-                    if now == current {
-                        return Err(failed(error));
-                    }
-                    (current, tries) = (now, tries + 1);
-                }
-                Err(error) => return Err(failed(error)),
-            }
-        };
-        // Also where an earlier undo made it, and broke off.
-        if let Some(read) = undo_kube::awaited(op, prior) {
-            let seen = self.broker.world.read(target, &ReadOp::Kube(read), &context).await;
-            seen.map_err(|error| Obstacle::new(error.to_string(), by_hand()))?;
-        }
-        let how = if nothing { "there was nothing left to take back" } else { "what was there before is there again" };
-        Ok(Some(Fate::taken_back(how)))
-    }
 
-    async fn pass_all(&self, acts: Vec<KubeWrite>) -> Result<(), CallError> {
-        for op in acts {
-            let passage = self.passage(WriteOp::Kube(op), format!("take back: {}", self.summary));
-            judged("the inverse", self.broker.pass(passage).await)?;
+            let broker = StepBroker::for_entry(self.pass.session, inverse, self.counter);
+            if let Err(obstacle) = resolve(&broker, inverse, change, sent).await
+                && !self.pass.scope.force
+            {
+                return Err(obstacle);
+            }
         }
         Ok(())
     }
 
-    /// The object of a change as it is now, in the form that a prior of the change has it in.
-    async fn current(&self, op: &KubeWrite, context: &CallContext) -> Result<Option<Value>, CallError> {
-        match self.read_object(op, context).await {
-            Err(CallError::NotFound(_)) => Ok(None),
-            current => current,
+    /// Returns the undo command that an interrupted undo has already run, with its answer. It must not run twice.
+    async fn earlier_undo_command(&self) -> Result<Option<(&'a StackEntry, Response)>, Obstacle> {
+        // A deferred change runs once more when its step is undone. That looks like an inverse, but isn't one.
+        if was_deferred(self.pass.history, self.entry) {
+            return Ok(None);
         }
-    }
-
-    async fn read_object(&self, op: &KubeWrite, context: &CallContext) -> Result<Option<Value>, CallError> {
-        let (world, target) = (&self.broker.world, &self.entry.request.target);
-        // Not by a prior: the dry run in it may be refused for what became of the object since.
-        let object = match op {
-            KubeWrite::Apply { manifest, .. } => Some(ObjectRef::of(manifest).map_err(CallError::Invalid)?),
-            KubeWrite::Patch { object, subresource: None, .. } => Some(object.clone()),
-            _ => None,
+        let Some(inverse) = self.pass.last_inverse(self.entry).filter(|it| is_process(&it.change.op)) else {
+            return Ok(None);
         };
-        if let Some(object) = object {
-            return match world.read(target, &ReadOp::Kube(KubeRead::Get { object }), context).await? {
-                Answer::Object(object) => Ok(object),
-                _ => Err(CallError::Failed("a look at an object gave something else".to_owned())),
-            };
-        }
-        match world.prior(target, &WriteOp::Kube(op.clone()), context).await? {
-            Prior::Object { live, .. } => Ok(live),
-            _ => Ok(None),
-        }
-    }
-
-    pub(super) async fn overridden(&self, conflict: String) -> Result<(), JournalError> {
-        let (instance, call) = (self.entry.instance.clone(), self.entry.call);
-        self.unwinding.append(Event::Overridden { instance, call, conflict }).await
+        Ok(self.pass.answer_of(&inverse, self.counter).await?.map(|response| (inverse.entry, response)))
     }
 }
 
-/// True if a directory is there, where the undo would put a saved one.
-fn is_in_the_way(undo: &FilesWrite, now: &FilePrior) -> bool {
-    matches!(undo.want, FileWant::Tree { .. }) && now.stat.as_ref().is_some_and(|stat| stat.kind == FileKind::Directory)
+/// Finds out whether a change in doubt has happened. If that is unclear, the undo is stuck.
+async fn resolve(
+    broker: &StepBroker,
+    entry: &StackEntry,
+    change: &Change,
+    sent: &SentChange,
+) -> Result<Option<Answer>, Obstacle> {
+    let resolved = unfinished::resolve(broker, entry, change, sent).await;
+    resolved
+        .map_err(|error| Obstacle { is_recorded: broker.result().stuck.is_some(), ..Obstacle::new(error, Vec::new()) })
+}
+
+/// True if two references name one object, in whatever API version.
+fn is_same(one: &ObjectRef, other: &ObjectRef) -> bool {
+    (&one.kind.group, &one.kind.kind, &one.namespace, &one.name)
+        == (&other.kind.group, &other.kind.kind, &other.namespace, &other.name)
 }

@@ -1,34 +1,34 @@
-//! Undoes a change with a command: compares the state with the one that the change left, runs the command, and checks that the earlier
-//! state is back.
+//! Undoes a change with a command: compares the state with the one that the change left, runs the command, and checks
+//! that the earlier state is back.
 
 use std::time::Duration;
 
-use runbook_model::call::{Answer, CallError, Command, KubeWrite, ReadOp, Response, SshWrite, UndoCheck, WriteOp};
+use runbook_model::call::{CallError, Command, KubeWrite, Response, SshWrite, UndoCheck, WriteOp};
 use runbook_model::history::StackEntry;
 use runbook_model::undo::{self, StateComparison, StateDigests};
 
-use super::change::{Back, Fate, Obstacle};
-use super::state::Digest;
-use crate::change::judged;
+use super::change::{ChangeUndo, Obstacle, UndoOutcome};
+use crate::broker::{StateDigest, expect_success};
 
-/// How often the state is read after an undo command until it's the earlier one, and the pause in between.
-const READS: u32 = 4;
+/// The most reads of the state after an undo command, and the pause between them.
+const MAX_READS: u32 = 4;
 const BETWEEN_READS: Duration = Duration::from_secs(1);
 
 const FORCE: &str = "`runbook undo --force`";
 
-impl Back<'_> {
-    /// `only_if` and `unless_undone`: see [`undo::Inverse::Command`].
-    pub(super) async fn command(
+impl ChangeUndo<'_> {
+    /// Runs an undo command. See [`undo::Inverse::Command`] for `only_if` and `unless_undone`.
+    pub(super) async fn undo_command(
         &self,
         mut op: WriteOp,
         only_if: Option<Command>,
         unless_undone: Option<Command>,
-    ) -> Result<Fate, Obstacle> {
+    ) -> Result<UndoOutcome, Obstacle> {
         let manual = vec![self.by_hand(&op)];
-        let failed = |error: CallError| Obstacle::new(error.to_string(), manual.clone());
+        let failed = |error: CallError| Obstacle::new(error, manual.clone());
         let now = self.read().await.map_err(failed)?;
         let is_back = now.as_ref().is_some_and(|now| self.states().is_back(&now.hash));
+
         // A command that failed halfway is undone like any other.
         let is_half_done = self.check().is_some_and(|check| check.overwrites)
             && self.states().after.is_some()
@@ -37,45 +37,47 @@ impl Back<'_> {
             && !self.holds(command).await.map_err(failed)?
         {
             let left = now.is_some() && !is_back;
-            let note = left.then(|| format!("it had failed, and may have left something behind: {}", self.summary));
-            return Ok(Fate::TakenBack(
-                "it had failed, and there is nothing to take back".to_owned(),
-                Vec::from_iter(note),
-            ));
+            let note = left.then(|| format!("it had failed, and may have left something behind: {}", self.summary()));
+            return Ok(UndoOutcome::Undone {
+                how: "it had failed, and there is nothing to take back".to_owned(),
+                notes: Vec::from_iter(note),
+            });
         }
+
         if let Some(command) = only_if {
             let words = command.argv.join(" ");
             match self.holds(command).await.map_err(failed)? {
                 true => {}
-                false if is_back => return Ok(Fate::taken_back("it was so already")),
+                false if is_back => return Ok(UndoOutcome::undone("it was so already")),
                 false => {
                     let why = format!("`{words}` does not say that there is something to take back");
                     return Err(Obstacle::new(why, manual));
                 }
             }
         }
+
         if let (Some(check), Some(now)) = (self.check(), &now)
-            // An undo that destroys nothing says nothing about the command that a redo runs again.
+            // A redo runs the original command again, which may overwrite something even if its undo didn't.
             && (check.overwrites || (self.is_redo() && self.states().after.is_some()))
         {
             match self.states().since(&now.hash) {
                 StateComparison::AsLeft => {}
-                StateComparison::Back => return Ok(Fate::taken_back("it was so already")),
+                StateComparison::Back => return Ok(UndoOutcome::undone("it was so already")),
                 since @ (StateComparison::Changed | StateComparison::Unknown) => {
                     self.make_safe(check, since, &mut op).await?
                 }
             }
         }
 
-        let mut passage = self.passage(op, format!("take back: {}", self.summary));
-        passage.change.effect.undo_check = self.check().cloned().map(Box::new);
-        let call = passage.call;
+        let mut request = self.inverse_request(op, format!("take back: {}", self.summary()));
+        request.change.effect.undo_check = self.check().cloned().map(Box::new);
+        let call = request.call;
         if let Some(now) = now {
             self.broker.record_state(call, false, now.hash).await.map_err(failed)?;
         }
-        let response = self.broker.pass(passage).await;
+        let response = self.broker.change(request).await;
         let mut notes = undo::notes(&response);
-        if let Err(error) = judged("the inverse", response.clone()) {
+        if let Err(error) = expect_success("the inverse", response.clone()) {
             // Somebody has undone it already, and the command objects to that.
             let was_needless = is_back && response.is_ok() && self.is_back().await;
             if !was_needless {
@@ -91,19 +93,23 @@ impl Back<'_> {
     }
 
     /// Checks what the command of an earlier undo has done. It isn't run again.
-    pub(super) async fn check_earlier(&self, inverse: &StackEntry, response: &Response) -> Result<Fate, Obstacle> {
+    pub(super) async fn check_earlier_command(
+        &self,
+        inverse: &StackEntry,
+        response: &Response,
+    ) -> Result<UndoOutcome, Obstacle> {
         let manual: Vec<String> = inverse.change().map(|change| self.by_hand(&change.op)).into_iter().collect();
-        let recorded = self.unwinding.history.states.get(&inverse.id()).and_then(|states| states.after.clone());
+        let recorded = self.pass.history.states.get(&inverse.id()).and_then(|states| states.after.clone());
         let now = match recorded.filter(|hash| self.states().is_back(hash)) {
-            Some(hash) => Some(Digest { hash, has_run: true }),
-            None => self.read().await.map_err(|error| Obstacle::new(error.to_string(), manual.clone()))?,
+            Some(hash) => Some(StateDigest { hash, has_run: true }),
+            None => self.read().await.map_err(|error| Obstacle::new(error, manual.clone()))?,
         };
         self.conclude(now, undo::notes(response), manual).await
     }
 
-    /// Decides about a state that may be somebody else's: the undo stops, moves it aside, or was told to overwrite it.
+    /// Handles a state that somebody else may have written: stops, moves it aside, or overwrites it with `--force`.
     async fn make_safe(&self, check: &UndoCheck, since: StateComparison, op: &mut WriteOp) -> Result<(), Obstacle> {
-        let (summary, target, force) = (self.summary, &self.entry.request.target, self.unwinding.scope.force);
+        let (summary, target, force) = (self.summary(), self.target(), self.pass.scope.force);
         let aside = check.aside.as_ref().filter(|_| !self.is_redo());
         if let (Some(aside), WriteOp::Ssh(SshWrite::Run { pipeline, .. })) = (aside, &mut *op)
             && (force || since == StateComparison::Unknown)
@@ -113,25 +119,26 @@ impl Back<'_> {
         }
         let conflict = match since {
             StateComparison::Unknown => format!(
-                "the run was interrupted before it could record the result of `{summary}` on {target}, so somebody may have changed it since"
+                "the run was interrupted before it could record the result of `{summary}` on {target}, so somebody may \
+                 have changed it since"
             ),
             _ => format!("the result of `{summary}` on {target} is not as it was left: somebody has changed it since"),
         };
         if force {
-            return self.overridden(conflict).await.map_err(|error| Obstacle::new(error.to_string(), Vec::new()));
+            return self.record_override(conflict).await.map_err(|error| Obstacle::new(error, Vec::new()));
         }
         let forced = if aside.is_some() { "moves it aside" } else { "overwrites it" };
         Err(Obstacle::new(conflict, vec![format!("on {target}, save what you want to keep; {FORCE} {forced}")]))
     }
 
-    /// Judges the state after the undo command.
+    /// Decides the outcome from the state after the undo command.
     async fn conclude(
         &self,
-        now: Option<Digest>,
+        now: Option<StateDigest>,
         mut notes: Vec<String>,
         mut manual: Vec<String>,
-    ) -> Result<Fate, Obstacle> {
-        let summary = self.summary;
+    ) -> Result<UndoOutcome, Obstacle> {
+        let summary = self.summary();
         let lost = self.check().and_then(|check| check.loses.as_ref()).filter(|_| !self.is_redo());
         notes.extend(lost.map(|lost| format!("not brought back: {lost}")));
         let states = self.states();
@@ -139,7 +146,7 @@ impl Back<'_> {
             Some(now) if !states.is_back(&now.hash) => {
                 let why = format!("the undo of `{summary}` ran, but the earlier state isn't back");
                 // A command that runs again may well make something else, such as another key.
-                if !self.is_redo() && !self.unwinding.scope.force {
+                if !self.is_redo() && !self.pass.scope.force {
                     manual.extend(notes);
                     manual.push(format!("{FORCE} accepts it as it is"));
                     return Err(Obstacle::new(why, manual));
@@ -156,7 +163,7 @@ impl Back<'_> {
                 "its inverse was carried out"
             }
         };
-        Ok(Fate::TakenBack(how.to_owned(), notes))
+        Ok(UndoOutcome::Undone { how: how.to_owned(), notes })
     }
 
     fn check(&self) -> Option<&UndoCheck> {
@@ -165,23 +172,18 @@ impl Back<'_> {
 
     fn states(&self) -> &StateDigests {
         const NONE: &StateDigests = &StateDigests { before: None, after: None };
-        self.unwinding.history.states.get(&self.entry.id()).unwrap_or(NONE)
-    }
-
-    fn is_redo(&self) -> bool {
-        self.entry.made().is_some_and(|made| made.is_undo)
+        self.pass.history.states.get(&self.entry.id()).unwrap_or(NONE)
     }
 
     /// Reads the state, if the change has a check.
-    async fn read(&self) -> Result<Option<Digest>, CallError> {
+    async fn read(&self) -> Result<Option<StateDigest>, CallError> {
         let Some(check) = self.check() else { return Ok(None) };
-        let context = self.broker.context(None, self.entry.call, None);
-        self.broker.read_state(&self.entry.request.target, check, context).await.map(Some)
+        self.broker.read_state(self.target(), check, self.inspect()).await.map(Some)
     }
 
     /// Reads the state after an undo command. A cluster or a device may need a moment to show what the command has done.
-    async fn read_settled(&self) -> Result<Option<Digest>, CallError> {
-        for _ in 1..READS {
+    async fn read_settled(&self) -> Result<Option<StateDigest>, CallError> {
+        for _ in 1..MAX_READS {
             match self.read().await {
                 Ok(Some(now)) if !self.states().is_back(&now.hash) => tokio::time::sleep(BETWEEN_READS).await,
                 now => return now,
@@ -204,18 +206,14 @@ impl Back<'_> {
         }
     }
 
-    /// True if a command that only looks ends with exit code 0.
+    /// True if a command that changes nothing ends with exit code 0.
     async fn holds(&self, command: Command) -> Result<bool, CallError> {
-        let context = self.broker.context(None, self.entry.call, None);
-        match self.broker.world.read(&self.entry.request.target, &ReadOp::command(command), &context).await? {
-            Answer::Outputs(outputs) => Ok(outputs.first().is_some_and(|output| output.exit.success())),
-            _ => Err(CallError::Failed("a command that looks gave something else".to_owned())),
-        }
+        Ok(self.inspect().command(self.target(), command).await?.exit.success())
     }
 
-    /// The undo command as a person would type it.
+    /// Tells the user how to run the undo command by hand.
     fn by_hand(&self, op: &WriteOp) -> String {
-        let target = &self.entry.request.target;
+        let target = self.target();
         match op {
             WriteOp::Ssh(SshWrite::Run { pipeline, .. }) => {
                 let words: Vec<String> = pipeline.iter().map(|command| command.argv.join(" ")).collect();

@@ -1,0 +1,266 @@
+//! The one way to make a change: read the old state, compare, check the guards, record the intent, send the change,
+//! record the result.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::future::BoxFuture;
+use runbook_model::call::{
+    Answer, Call, CallError, Change, Content, FileWant, FilesWrite, Outcome, Prior, Request, Response, Target, WriteOp,
+};
+use runbook_model::delta::{delta, refusal};
+use runbook_model::event::{Diff, Event};
+use runbook_model::state::may_have_changed;
+use runbook_model::{contents, hide};
+
+use super::quorum_check::QuorumCheck;
+use super::receipt_check::ReceiptCheck;
+use super::{StepBroker, content_is_missing, unchanged_answer};
+use crate::clock;
+use crate::sync::lock;
+
+/// The time that an interrupted change gets to report its result.
+const RESULT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A change that has passed the grant check.
+pub(crate) struct ChangeRequest {
+    /// The number of the call.
+    pub(crate) call: u32,
+    pub(crate) target: Target,
+    pub(crate) change: Change,
+    /// The granted path that allows the change.
+    pub(crate) jail: Option<String>,
+    /// The number of the call that this change undoes.
+    pub(crate) undoes: Option<u32>,
+}
+
+impl ChangeRequest {
+    pub(super) fn to_request(&self) -> Request {
+        Request { target: self.target.clone(), call: Call::Change(self.change.clone()) }
+    }
+}
+
+impl StepBroker {
+    /// Makes or plans a change, unless it isn't needed. The same refusals apply in every mode.
+    ///
+    /// The future is large. It's boxed, like its rare branches, so that its callers' futures stay small.
+    pub(crate) fn change(&self, request: ChangeRequest) -> BoxFuture<'_, Response> {
+        Box::pin(self.compare_and_change(request))
+    }
+
+    async fn compare_and_change(&self, request: ChangeRequest) -> Response {
+        let started = clock::now();
+        let ChangeRequest { call, target, change, .. } = &request;
+        let (session, overlay) = (self.caller.session(), self.caller.mode().overlay());
+        // Only a change from an earlier session's journal can lack its content.
+        if session.number() > 1 && contents::are_missing_in(&change.op) {
+            return Err(content_is_missing());
+        }
+
+        let context = self.caller.context(*call, request.jail.clone()).of_undo(request.undoes.is_some());
+        let prior = match overlay {
+            None => self.backend.prior(target, &change.op, &context).await,
+            Some(overlay) => self.planned_prior(overlay, target, &change.op, &context).await,
+        };
+        let prior = match (prior, overlay) {
+            (Ok(prior), _) => prior,
+            (Err(CallError::Unknown(why)), Some(overlay)) => {
+                return Box::pin(self.plan_without_prior(overlay, request, why)).await;
+            }
+            (Err(error), _) => return self.fail_unsent(&request, error, started).await,
+        };
+
+        let redacted = session.redactor().prior(prior.clone());
+        let Some(diff) = delta(change, &redacted) else {
+            lock(&self.result).has_needless_change = true;
+            let (instance, asked) = (self.instance().clone(), request.to_request());
+            self.caller.record(Event::Unchanged { instance, call: *call, request: asked }).await?;
+            return Ok(unchanged_answer(&change.op));
+        };
+        if let Some(error) = refusal(target, change, &redacted) {
+            lock(&self.result).was_refused = true;
+            return self.fail_unsent(&request, error, started).await;
+        }
+        if let Err(error) = self.check_guards(&request).await {
+            return self.deny(*call, request.to_request(), error).await;
+        }
+
+        let diff = self.diff_to_show(&request, &redacted, diff);
+        match overlay {
+            Some(overlay) => self.plan(overlay, &request, &redacted, diff).await,
+            None => Box::pin(self.apply(request, diff, prior, redacted)).await,
+        }
+    }
+
+    /// Records that a change failed before it was sent, and returns the redacted error.
+    pub(super) async fn fail_unsent<T>(
+        &self,
+        request: &ChangeRequest,
+        error: CallError,
+        started: Instant,
+    ) -> Result<T, CallError> {
+        let error = self.caller.session().redactor().error(error);
+        self.record_read(request.call, request.to_request(), &Err(error.clone()), started).await?;
+        Err(error)
+    }
+
+    /// Removes the text from a diff that people must not see.
+    pub(super) fn diff_to_show(&self, request: &ChangeRequest, prior: &Prior, diff: Diff) -> Diff {
+        match &request.change.op {
+            // The content that an undo restores may hold the old value of a secret, which the redactor doesn't know.
+            _ if request.undoes.is_some() => Diff { text: None, ..diff },
+            op if hide::is_private(op, prior) && !self.caller.session().shows_private() => hide::private_text(diff),
+            _ => diff,
+        }
+    }
+
+    /// Checks what every change needs beyond its grant: confirmation, receipts, and quorums that stay intact.
+    pub(super) async fn check_guards(&self, request: &ChangeRequest) -> Result<(), CallError> {
+        if self.policy.is_unconfirmed && self.caller.mode().is_apply() {
+            let why = "the step wasn't confirmed, because it had nothing to do a moment ago; `runbook resume` asks";
+            return Err(CallError::Denied(why.to_owned()));
+        }
+
+        let receipts = self.receipt_check();
+        receipts.require(self.check_grant(&request.to_request())?.needs_receipt.as_ref()).await?;
+
+        let quorums = QuorumCheck {
+            caller: &self.caller,
+            receipts,
+            turns: &self.quorum_turns,
+            declared_lost: self.policy.quorum_lost.as_deref(),
+            is_uncertain: lock(&self.result).is_uncertain,
+        };
+        Box::pin(quorums.require(&request.target, &request.change)).await
+    }
+
+    pub(super) fn receipt_check(&self) -> ReceiptCheck<'_> {
+        let (of_step, roles) = (self.policy.needs_receipt.as_ref(), &self.policy.roles);
+        ReceiptCheck { caller: &self.caller, result: &self.result, of_step, roles }
+    }
+
+    /// Records the intent, sends the change, and records the result. `redacted` is `prior` without secrets.
+    async fn apply(&self, request: ChangeRequest, diff: Diff, prior: Prior, redacted: Prior) -> Response {
+        let started = clock::now();
+        self.record_state_before(&request).await?;
+        let intent = Event::Intended {
+            instance: self.instance().clone(),
+            call: request.call,
+            request: request.to_request(),
+            prior: without_contents(&request.change.op, &prior, redacted),
+            diff,
+            jail: request.jail.clone(),
+            undoes: request.undoes,
+            kept: self.encrypt_prior(&prior)?,
+        };
+        let record = self.caller.record_durably(intent).await?;
+
+        let ChangeRequest { call, target, change, jail, undoes } = request;
+        let context = self.caller.write_context(call, jail, record).of_undo(undoes.is_some());
+        let this = self.this.upgrade().ok_or_else(|| CallError::Failed("the step has ended".to_owned()))?;
+        let in_flight = Arc::clone(&self.in_flight).read_owned().await;
+        // A task of its own records the result even if the plugin that asked for the change is gone by then.
+        let task = tokio::spawn(async move {
+            let _in_flight = in_flight;
+            let response = this.backend.write(&target, &change.op, &prior, &context).await;
+            let response = this.caller.redact_write(&change.op, response).await;
+            this.record_result(call, &change, &response, started).await?;
+            if undoes.is_none() {
+                this.record_state_after(call, &target, &change, &response).await?;
+            }
+            response
+        });
+        task.await.unwrap_or_else(|error| Err(CallError::Unreachable(format!("the call broke off: {error}"))))
+    }
+
+    /// Encrypts the old state for an undo. Returns `None` if the journal has all of it in plain text anyway.
+    fn encrypt_prior(&self, prior: &Prior) -> Result<Option<String>, CallError> {
+        match prior {
+            Prior::None | Prior::DoneWhen(_) | Prior::Process { .. } => Ok(None),
+            Prior::File(_) | Prior::Object { .. } | Prior::PodFile { .. } => {
+                let why = "the old content can't be saved for an undo, so nothing was changed";
+                let stored = self.caller.session().vault().store(prior);
+                stored.map(Some).map_err(|error| CallError::Failed(format!("{why}: {error}")))
+            }
+        }
+    }
+
+    /// Records the result of a change. If the target didn't answer, the change is in doubt from now on.
+    pub(super) async fn record_result(
+        &self,
+        call: u32,
+        change: &Change,
+        response: &Response,
+        started: Instant,
+    ) -> Result<(), CallError> {
+        let instance = self.instance().clone();
+        let event = match response {
+            Err(error @ CallError::Unreachable(_)) => {
+                lock(&self.result).has_lost_answer = true;
+                Event::Lost { instance, call, error: error.clone() }
+            }
+            _ => {
+                Event::Changed { instance, call, response: response.clone(), elapsed_us: clock::micros_since(started) }
+            }
+        };
+        self.count_change(change, response);
+        self.caller.record(event).await
+    }
+
+    pub(super) fn count_change(&self, change: &Change, response: &Response) {
+        if may_have_changed(response) {
+            self.caller.counter().note_change();
+            let mut result = lock(&self.result);
+            *(if change.effect.repeats { &mut result.repeated } else { &mut result.changed }) += 1;
+        }
+    }
+
+    /// Waits for the results of changes that were still running when the plugin timed out.
+    pub(crate) async fn wait_for_changes(&self) {
+        // A change without a result after this time stays in doubt.
+        let _ = tokio::time::timeout(RESULT_TIMEOUT, self.in_flight.write()).await;
+    }
+}
+
+/// Turns a nonzero exit code into an error, for changes that no plugin is there to judge: deferred ones and undos.
+pub(crate) fn expect_success(summary: &str, response: Response) -> Result<(), CallError> {
+    match response? {
+        Answer::Outcome(Outcome::Done(output)) if !output.exit.success() => {
+            let stderr = output.stderr.lossy();
+            let last_line = stderr.trim().lines().last().unwrap_or_default();
+            Err(CallError::Failed(format!("{summary}: {}: {last_line}", output.exit)))
+        }
+        Answer::Outcome(Outcome::PodDone(output)) if output.exit_code != 0 => {
+            Err(CallError::Failed(format!("{summary}: exit code {}", output.exit_code)))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns the part of the old state that the journal may have in plain text.
+///
+/// Contents are left out. So are the hashes of contents with secrets, from which a short secret could be guessed.
+fn without_contents(op: &WriteOp, prior: &Prior, redacted: Prior) -> Prior {
+    match (redacted, prior) {
+        (Prior::File(mut redacted), Prior::File(raw)) => {
+            let writes_secret = matches!(
+                op,
+                WriteOp::Files(FilesWrite { want: FileWant::File { content: Content::Text(text), .. }, .. })
+                    if text.has_secret()
+            );
+            let was_private = raw.stat.as_ref().is_some_and(|stat| hide::is_private_mode(stat.mode));
+            let is_secret = writes_secret || was_private || hide::is_private(op, prior);
+
+            if is_secret {
+                redacted.wanted_sha256 = None;
+            }
+            if is_secret || raw.content != redacted.content {
+                redacted.sha256 = None;
+            }
+            redacted.content = None;
+            Prior::File(redacted)
+        }
+        (Prior::Object { .. } | Prior::PodFile { .. }, _) => Prior::None,
+        (redacted, _) => redacted,
+    }
+}
