@@ -1,4 +1,4 @@
-//! What the language costs before a run (read and check a runbook) and in it (the inputs of one step).
+//! Measures the time to load a runbook, and to render the inputs of one step.
 #![expect(clippy::expect_used, clippy::unwrap_used, reason = "a benchmark may panic")]
 
 #[path = "../tests/common/mod.rs"]
@@ -17,7 +17,8 @@ use serde_json::{Value, json};
 
 use common::{Texts, catalog};
 
-/// A runbook whose steps are files with expressions in them, commands, and commands that use what an earlier one gave.
+/// Generates a runbook with three kinds of steps: files with expressions, commands, and commands that use an earlier
+/// output.
 fn runbook(steps: usize) -> String {
     let mut text = "schema = 1\nname = \"bench\"\n[inputs.ip]\ntype = \"string\"\ndefault = \"192.0.2.1\"\n[vars]\n\
                     folder = \"/srv/app\"\n[hosts.n1]\naddress = \"{{ inputs.ip }}\"\nlabels = [\"nodes\"]\n"
@@ -51,7 +52,7 @@ fn check_runbooks(criterion: &mut Criterion) {
         group.sample_size(if steps > 1000 { 10 } else { 100 });
         group.bench_function(format!("{steps} steps"), |bencher| {
             bencher.iter(|| {
-                // A new catalog: a process compiles the schemas that it uses once.
+                // Each iteration gets a new catalog, because a process compiles each schema only once.
                 let (runbook, diagnostics) = load("bench.toml", &text, &Texts::default(), &catalog());
                 assert!(diagnostics.is_empty(), "{diagnostics:?}");
                 black_box(runbook)

@@ -1,4 +1,4 @@
-//! What is wrong with a file: where, what, and how to put it right.
+//! Diagnostics: a message about a mistake, its position in a file, and help on how to correct it.
 
 use std::fmt::Write as _;
 use std::ops::Range;
@@ -7,17 +7,17 @@ use std::sync::{Arc, OnceLock};
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 use serde_json::{Value, json};
 
-/// Lines around a mistake of which the renderer may want to know.
+/// The number of lines before and after a diagnostic's span that the renderer is given.
 const NEIGHBOURS: usize = 2;
 
-/// A text that diagnostics point into.
+/// A file that diagnostics point into.
 #[derive(Debug)]
 pub struct Source {
-    /// The file as the user named it.
+    /// The path of the file as the user gave it.
     pub name: String,
-    /// All of its text.
+    /// The contents of the file.
     pub text: String,
-    /// Where each line begins. Found at the first question, since most texts have no mistake.
+    /// The offset of the start of each line. It is computed on first use, since most files have no mistakes.
     lines: OnceLock<Vec<usize>>,
 }
 
@@ -30,19 +30,19 @@ impl PartialEq for Source {
 impl Eq for Source {}
 
 impl Source {
-    /// A text, by the name of its file.
+    /// Creates a source from a file's name and contents.
     pub fn new(name: impl Into<String>, text: impl Into<String>) -> Self {
         Self { name: name.into(), text: text.into(), lines: OnceLock::new() }
     }
 
-    /// Line and column of a byte offset, both from 1; the column counts characters.
+    /// Returns the line and column of a byte offset. Both start at 1, and the column counts characters.
     pub fn position(&self, offset: usize) -> (usize, usize) {
         let offset = self.floor(offset);
         let line = self.line(offset);
         (line, self.text[self.lines()[line - 1]..offset].chars().count() + 1)
     }
 
-    /// Line of a byte offset, from 1.
+    /// Returns the line of a byte offset, starting at 1.
     pub fn line(&self, offset: usize) -> usize {
         self.lines().partition_point(|start| *start <= offset)
     }
@@ -51,7 +51,7 @@ impl Source {
         self.lines.get_or_init(|| std::iter::once(0).chain(self.text.match_indices('\n').map(|(i, _)| i + 1)).collect())
     }
 
-    /// The lines of a span with some neighbours: number of the first, place of its first byte, text.
+    /// Returns the lines around a span: the number of the first line, its byte offset, and the text.
     fn excerpt(&self, span: &Range<usize>) -> (usize, usize, &str) {
         let lines = self.lines();
         let first = self.line(span.start).saturating_sub(NEIGHBOURS).max(1);
@@ -60,49 +60,49 @@ impl Source {
         (first, start, &self.text[start..end])
     }
 
-    /// The nearest boundary of a character at or before an offset.
+    /// Rounds a byte offset down to a character boundary.
     fn floor(&self, offset: usize) -> usize {
         self.text.floor_char_boundary(offset)
     }
 }
 
-/// How bad it is.
+/// The severity of a diagnostic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Severity {
-    /// The runbook cannot run.
+    /// The runbook can't run.
     Error,
-    /// It can, but should be looked at.
+    /// The runbook can run, but may not do what its author intends.
     Warning,
-    /// Nothing is wrong with it; something is to be done before it can run.
+    /// The runbook is correct, but something must be done before it can run.
     Note,
 }
 
-/// One mistake.
+/// An error, warning or note.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Diagnostic {
-    /// Names the kind of mistake; never changes: "unknown-key".
+    /// A stable identifier for the kind of mistake, such as "unknown-key".
     pub code: &'static str,
-    /// How bad it is.
+    /// The severity.
     pub severity: Severity,
-    /// What is wrong.
+    /// A description of the mistake.
     pub message: String,
-    /// The file; none where the mistake is not in one (a value of the command line).
+    /// The file that contains the mistake. It is `None` for a mistake elsewhere, such as on the command line.
     pub file: Option<Arc<Source>>,
-    /// The place in the file, in bytes.
+    /// The byte range in the file.
     pub span: Range<usize>,
-    /// A word beside the caret; may be empty.
+    /// The text next to the caret. It may be empty.
     pub label: String,
-    /// How to put it right.
+    /// Advice on how to correct the mistake.
     pub help: Option<String>,
 }
 
 impl Diagnostic {
-    /// An error without a place.
+    /// Creates an error without a position.
     pub fn error(code: &'static str, message: impl Into<String>) -> Self {
         Self {
             code,
             severity: Severity::Error,
-            message: visible(&message.into()),
+            message: escape_controls(&message.into()),
             file: None,
             span: 0..0,
             label: String::new(),
@@ -110,17 +110,17 @@ impl Diagnostic {
         }
     }
 
-    /// A warning without a place.
+    /// Creates a warning without a position.
     pub fn warning(code: &'static str, message: impl Into<String>) -> Self {
         Self { severity: Severity::Warning, ..Self::error(code, message) }
     }
 
-    /// A note without a place.
+    /// Creates a note without a position.
     pub fn note(code: &'static str, message: impl Into<String>) -> Self {
         Self { severity: Severity::Note, ..Self::error(code, message) }
     }
 
-    /// Says where.
+    /// Sets the file and the position.
     #[must_use]
     pub fn at(mut self, file: &Arc<Source>, span: Range<usize>) -> Self {
         let start = file.floor(span.start);
@@ -129,33 +129,33 @@ impl Diagnostic {
         self
     }
 
-    /// Puts a word beside the caret.
+    /// Sets the text next to the caret.
     #[must_use]
     pub fn label(mut self, label: impl Into<String>) -> Self {
-        self.label = visible(&label.into());
+        self.label = escape_controls(&label.into());
         self
     }
 
-    /// Says how to put it right.
+    /// Sets the help.
     #[must_use]
     pub fn help(mut self, help: impl Into<String>) -> Self {
-        self.help = Some(visible(&help.into()));
+        self.help = Some(escape_controls(&help.into()));
         self
     }
 
-    /// Says how to put it right, where that is known.
+    /// Sets the help if there is any.
     #[must_use]
     pub fn maybe_help(mut self, help: Option<String>) -> Self {
-        self.help = help.map(|h| visible(&h)).or(self.help);
+        self.help = help.map(|h| escape_controls(&h)).or(self.help);
         self
     }
 
-    /// Line and column, both from 1.
+    /// Returns the line and column, both starting at 1.
     pub fn position(&self) -> Option<(usize, usize)> {
         self.file.as_ref().map(|f| f.position(self.span.start))
     }
 
-    /// For a person: message, place, the line with a caret, help. Ends without a newline.
+    /// Formats the message, position, source line and help for a terminal, without a final newline.
     pub fn render(&self, coloured: bool) -> String {
         let level = match self.severity {
             Severity::Error => Level::ERROR,
@@ -163,9 +163,10 @@ impl Diagnostic {
             Severity::Note => Level::NOTE,
         };
         let title = level.primary_title(&self.message).id(self.code);
+
         let mut group = match &self.file {
             Some(file) => {
-                // Not the whole text: with many mistakes in a large file it would be read as many times.
+                // Passing the whole file would make the renderer scan it again for each diagnostic.
                 let (line, start, text) = file.excerpt(&self.span);
                 let annotation = AnnotationKind::Primary.span(self.span.start - start..self.span.end - start);
                 let annotation = if self.label.is_empty() { annotation } else { annotation.label(&self.label) };
@@ -174,6 +175,7 @@ impl Diagnostic {
             }
             None => Group::with_title(title),
         };
+
         if let Some(help) = &self.help {
             group = group.element(Level::HELP.message(help));
         }
@@ -181,7 +183,7 @@ impl Diagnostic {
         renderer.render(&[group])
     }
 
-    /// For a program.
+    /// Converts the diagnostic to JSON.
     pub fn to_json(&self) -> Value {
         let mut out = json!({
             "code": self.code,
@@ -211,33 +213,32 @@ impl Diagnostic {
     }
 }
 
-/// Whether one of them keeps the runbook from running.
+/// True if any diagnostic is an error, so that the runbook can't run.
 pub fn has_errors(diagnostics: &[Diagnostic]) -> bool {
     diagnostics.iter().any(|d| d.severity == Severity::Error)
 }
 
-/// All of them for a person, a blank line between them.
+/// Formats diagnostics for a terminal, separated by blank lines.
 pub fn render_all(diagnostics: &[Diagnostic], coloured: bool) -> String {
     diagnostics.iter().map(|d| d.render(coloured)).collect::<Vec<_>>().join("\n\n")
 }
 
-/// The name that was probably meant.
+/// Returns the known name that is closest to `word`, if it is close enough to be a typo.
 pub fn did_you_mean<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let folded = word.to_lowercase().replace('-', "_");
     known
         .into_iter()
         .map(|candidate| (strsim::damerau_levenshtein(&folded, &candidate.to_lowercase().replace('-', "_")), candidate))
-        // One letter of a short name makes another name, not a slip.
+        // The limit grows with the length: changing one letter of a short name gives another name, not a typo.
         .filter(|(distance, candidate)| *distance <= candidate.len().max(word.len()) / 3)
         .min_by_key(|(distance, _)| *distance)
         .map(|(_, candidate)| candidate)
 }
 
-/// Help for a name that is not known: the one that was probably meant, else those that there are.
+/// Builds the help for an unknown name: the names that were probably meant, or else a list of the valid ones.
 pub fn name_help<'a>(word: &str, what: &str, known: impl IntoIterator<Item = &'a str> + Clone) -> Option<String> {
-    let begun: Vec<&str> = known.clone().into_iter().filter(|name| word.len() > 2 && name.starts_with(word)).collect();
-    if begun.len() > 1 && begun.len() <= 6 {
-        return Some(format!("did you mean one of {}?", list(&begun)));
+    if let Some(names) = completions(word, known.clone()) {
+        return Some(format!("did you mean one of {}?", list(&names)));
     }
     if let Some(best) = did_you_mean(word, known.clone()) {
         return Some(format!("did you mean `{best}`?"));
@@ -250,7 +251,18 @@ pub fn name_help<'a>(word: &str, what: &str, known: impl IntoIterator<Item = &'a
     }
 }
 
-/// Names in backticks, with commas.
+/// Returns the name that [`name_help`] suggests, if it suggests exactly one.
+pub(crate) fn single_suggestion<'a>(word: &str, known: impl IntoIterator<Item = &'a str> + Clone) -> Option<&'a str> {
+    if completions(word, known.clone()).is_some() { None } else { did_you_mean(word, known) }
+}
+
+/// Returns the known names that begin with `word`, if there are two to six of them.
+fn completions<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<Vec<&'a str>> {
+    let names: Vec<&str> = known.into_iter().filter(|name| word.len() > 2 && name.starts_with(word)).collect();
+    (2..=6).contains(&names.len()).then_some(names)
+}
+
+/// Formats names in backticks, separated by commas.
 pub fn list<S: AsRef<str>>(names: &[S]) -> String {
     let mut out = String::new();
     for (i, name) in names.iter().enumerate() {
@@ -259,8 +271,8 @@ pub fn list<S: AsRef<str>>(names: &[S]) -> String {
     out
 }
 
-/// A text of somebody else as it can go to a terminal: control characters become visible.
-fn visible(text: &str) -> String {
+/// Escapes control characters, so that untrusted text is safe to print on a terminal.
+fn escape_controls(text: &str) -> String {
     text.chars()
         .flat_map(|c| {
             let escaped = c.is_control() && c != '\n';

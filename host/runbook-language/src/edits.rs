@@ -1,4 +1,4 @@
-//! What became different between two versions of a runbook, for a person who goes on with a run.
+//! Compares two versions of a runbook, for a person who resumes a run after editing it.
 
 use std::collections::HashMap;
 
@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::plan::{Runbook, Step};
 
-/// The differences that matter to a run, one line each: steps that came, went or changed, in the order of the file.
+/// Lists the differences that affect a run, one per line. Added, changed and removed steps come first.
 pub fn between(old: &Runbook, new: &Runbook) -> Vec<String> {
     let mut lines = Vec::new();
     let (old_steps, new_steps) = (by_id(old), by_id(new));
@@ -14,7 +14,7 @@ pub fn between(old: &Runbook, new: &Runbook) -> Vec<String> {
         match old_steps.get(step.id.as_str()) {
             None => lines.push(format!("+ step {} ({})", step.id, step.uses)),
             Some(before) => {
-                changed(&format!("~ step {}: ", step.id), &comparable(before), &comparable(step), "", &mut lines)
+                diff_values(&format!("~ step {}: ", step.id), &comparable(before), &comparable(step), "", &mut lines)
             }
         }
     }
@@ -24,12 +24,14 @@ pub fn between(old: &Runbook, new: &Runbook) -> Vec<String> {
             .filter(|step| !new_steps.contains_key(step.id.as_str()))
             .map(|step| format!("- step {} ({})", step.id, step.uses)),
     );
+
     let order = |runbook: &Runbook, other: &HashMap<&str, &Step>| -> Vec<String> {
         runbook.steps.iter().filter(|step| other.contains_key(step.id.as_str())).map(|step| step.id.clone()).collect()
     };
     if order(old, &new_steps) != order(new, &old_steps) {
         lines.push("~ the order of the steps".to_owned());
     }
+
     let parts = |runbook: &Runbook| {
         let json = |value: Result<Value, _>| value.unwrap_or(Value::Null);
         [
@@ -58,7 +60,8 @@ fn comparable(step: &Step) -> Value {
     value
 }
 
-/// Takes out of a step what makes no difference: where it stands, and what is said for people; of an included runbook the same.
+/// Removes the fields that don't affect a run from a step and from the runbook that it includes: positions, and text
+/// for people.
 fn strip(step: &mut Value) {
     let remove = |value: &mut Value, keys: &[&str]| {
         if let Some(map) = value.as_object_mut() {
@@ -67,15 +70,16 @@ fn strip(step: &mut Value) {
     };
     remove(step, &["line", "why", "manual", "tags"]);
     if let Some(runbook) = step.pointer_mut("/uses/include/runbook") {
-        // The same file has another path for who names it from another folder.
+        // The path of a file depends on the folder from which the command was run.
         remove(runbook, &["file", "sha256", "description", "rehearse"]);
         runbook.get_mut("steps").and_then(Value::as_array_mut).into_iter().flatten().for_each(strip);
     }
 }
 
-fn changed(head: &str, before: &Value, after: &Value, path: &str, lines: &mut Vec<String>) {
-    /// Characters of a value.
-    const LONGEST: usize = 60;
+/// Appends a line for each field that differs between two values. Each line begins with `head`.
+fn diff_values(head: &str, before: &Value, after: &Value, path: &str, lines: &mut Vec<String>) {
+    /// Values are truncated to this many characters.
+    const MAX_VALUE_CHARS: usize = 60;
     match (before, after) {
         (before, after) if before == after => {}
         (Value::Object(a), Value::Object(b)) => {
@@ -84,13 +88,13 @@ fn changed(head: &str, before: &Value, after: &Value, path: &str, lines: &mut Ve
             for key in keys {
                 let inner = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
                 let (a, b) = (a.get(key).unwrap_or(&Value::Null), b.get(key).unwrap_or(&Value::Null));
-                changed(head, a, b, &inner, lines);
+                diff_values(head, a, b, &inner, lines);
             }
         }
         (before, after) => {
             let short = |value: &Value| {
                 let text = value.to_string();
-                match text.char_indices().nth(LONGEST) {
+                match text.char_indices().nth(MAX_VALUE_CHARS) {
                     Some((end, _)) => format!("{}...", &text[..end]),
                     None => text,
                 }
@@ -107,8 +111,10 @@ mod tests {
 
     #[test]
     fn an_included_file_is_the_same_wherever_it_is_named_from() {
-        let inner = "schema = 1\nname = \"y\"\n# A\n[[step]]\nid = \"a\"\nuses = \"core/file\"\non = \"n1\"\nwith = { path = \"/a\", content = \"x\" }\n";
-        let outer = "schema = 1\nname = \"x\"\n[hosts.n1]\naddress = \"192.0.2.1\"\n[[step]]\nid = \"i\"\ninclude = \"y.toml\"\n";
+        let inner = "schema = 1\nname = \"y\"\n# A\n[[step]]\nid = \"a\"\nuses = \"core/file\"\non = \"n1\"\n\
+                     with = { path = \"/a\", content = \"x\" }\n";
+        let outer = "schema = 1\nname = \"x\"\n[hosts.n1]\naddress = \"192.0.2.1\"\n\
+                     [[step]]\nid = \"i\"\ninclude = \"y.toml\"\n";
         let read = |folder: &str, inner: String| {
             let files = Texts(std::collections::BTreeMap::from([(format!("{folder}y.toml"), inner)]));
             let (runbook, diagnostics) = parse::load(&format!("{folder}x.toml"), outer, &files, &catalog());
@@ -130,7 +136,8 @@ mod tests {
         };
         let step = |id: &str, path: &str, why: &str| {
             format!(
-                "[[step]]\nid = \"{id}\"\nuses = \"core/file\"\non = \"n1\"\nwhy = \"{why}\"\nwith = {{ path = \"{path}\", content = \"x\" }}\n"
+                "[[step]]\nid = \"{id}\"\nuses = \"core/file\"\non = \"n1\"\nwhy = \"{why}\"\n\
+                 with = {{ path = \"{path}\", content = \"x\" }}\n"
             )
         };
         let old = read(&[step("a", "/a", ""), step("b", "/b", ""), step("c", "/c", "")].concat());

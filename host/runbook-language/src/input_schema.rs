@@ -1,4 +1,5 @@
-//! Values against the JSON Schema of an action's inputs: before the run with templates still in them, afterwards rendered.
+//! Validates the inputs of an action against its JSON Schema, both before the run, when they still contain templates,
+//! and after rendering.
 
 use std::collections::BTreeSet;
 
@@ -7,75 +8,87 @@ use jsonschema::{Draft, ValidationError, Validator};
 use runbook_model::manifest::Schema;
 use serde_json::{Map, Value};
 
-use crate::diagnostic::{list, name_help};
+use crate::diagnostic::{list, name_help, single_suggestion};
 use crate::expr::is_reference;
 use crate::expr::syntax::is_template;
+use crate::json_pointer::join_pointer;
+
+/// The reason why a plugin's schema can't be used.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum SchemaError {
+    /// The schema isn't a valid JSON Schema. The string is the validator's message.
+    #[error("{0}")]
+    Invalid(String),
+    /// The schema's cache holds something other than a validator.
+    #[error("internal error: the schema was compiled to another type")]
+    WrongCacheType,
+}
 
 /// Returns the validator of a schema, which is compiled on first use.
-fn validator(schema: &Schema) -> Result<&Validator, String> {
+fn validator(schema: &Schema) -> Result<&Validator, SchemaError> {
     match schema.compiled(compile) {
         Some(compiled) => compiled.as_ref().map_err(Clone::clone),
-        None => Err("internal error: the schema was compiled to another type".to_owned()),
+        None => Err(SchemaError::WrongCacheType),
     }
 }
 
-/// Something that the schema does not allow.
+/// A violation of the schema.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
-    /// JSON pointer to the value that is wrong, or that holds the wrong key.
+    /// The JSON pointer to the invalid value, or to the table with the unknown or missing key.
     pub path: String,
-    /// The key of that value which is wrong, or missing.
+    /// The unknown or missing key.
     pub key: Option<String>,
-    /// Names the kind of mistake.
+    /// The diagnostic code.
     pub code: &'static str,
-    /// What is wrong.
+    /// A description of the problem.
     pub message: String,
-    /// How to put it right.
+    /// Advice on how to correct it.
     pub help: Option<String>,
 }
 
-/// Checks inputs. A string that is a template may become anything, so nothing is said of it and of what it may decide.
-/// References to secrets are strings of which nothing else is known; they may stand where the schema says `x-secret` alone.
+/// Validates inputs and returns their problems.
+///
+/// A template may evaluate to anything, so problems that depend on its value aren't reported. A reference to a secret
+/// counts as a string with unknown contents, and is only allowed where the schema says `x-secret`.
 ///
 /// # Errors
 ///
-/// The schema itself is broken: a mistake of the plugin.
-pub fn check(schema: &Schema, inputs: &Value) -> Result<Vec<Problem>, String> {
+/// Fails if the schema itself is invalid, which is a mistake in the plugin.
+pub fn check(schema: &Schema, inputs: &Value) -> Result<Vec<Problem>, SchemaError> {
     let validator = validator(schema)?;
-    let mut open = BTreeSet::new();
+    let mut templates = BTreeSet::new();
     let mut secrets = BTreeSet::new();
-    let plain = without_references(inputs, "", &mut open, &mut secrets);
+    let plain = without_references(inputs, "", &mut templates, &mut secrets);
+
     let mut problems: Vec<Problem> = Vec::new();
+    let mut meant: Vec<(String, &str)> = Vec::new();
     for error in validator.iter_errors(&plain) {
         let path = error.instance_path().as_str().to_owned();
         let below = |set: &BTreeSet<String>| set.iter().any(|p| p == &path || p.starts_with(&format!("{path}/")));
         let inside = |set: &BTreeSet<String>| set.iter().any(|p| p == &path || path.starts_with(&format!("{p}/")));
-        if inside(&open) || (depends_on_values(error.kind()) && (below(&open) || below(&secrets))) {
+        if inside(&templates) || (depends_on_values(error.kind()) && (below(&templates) || below(&secrets))) {
             continue;
         }
         if inside(&secrets) && !matches!(error.kind(), ValidationErrorKind::Type { .. }) {
             continue;
         }
         problems.extend(explain(schema, &plain, &path, &error));
+        meant.extend(intended_keys(schema, &error).into_iter().map(|key| (path.clone(), key)));
     }
-    // A key that is written wrongly is not missing too.
-    let meant: Vec<(String, String)> = problems
-        .iter()
-        .filter(|p| p.code == "unknown-input")
-        .filter_map(|p| {
-            Some((p.path.clone(), p.help.as_ref()?.strip_prefix("did you mean `")?.strip_suffix("`?")?.to_owned()))
-        })
-        .collect();
+
+    // A misspelt key is reported as unknown, and not also as missing.
     problems.retain(|p| {
-        p.code != "missing-input" || !meant.iter().any(|(path, key)| p.path == *path && p.key.as_ref() == Some(key))
+        p.code != "missing-input" || !meant.iter().any(|(path, key)| p.path == *path && p.key.as_deref() == Some(*key))
     });
+
     for path in &secrets {
         if !may_be_secret(schema, path) {
             problems.push(Problem {
                 path: path.clone(),
                 key: None,
                 code: "secret-misplaced",
-                message: format!("{} cannot hold a secret", named(path)),
+                message: format!("{} cannot hold a secret", describe_path(path)),
                 help: Some(
                     "the plugin would have to see it; give the secret to an input that is made for one".to_owned(),
                 ),
@@ -85,12 +98,12 @@ pub fn check(schema: &Schema, inputs: &Value) -> Result<Vec<Problem>, String> {
     Ok(problems)
 }
 
-/// Reads a schema.
+/// Compiles a schema.
 ///
 /// # Errors
 ///
-/// What is wrong with it.
-pub fn compile(schema: &Value) -> Result<Validator, String> {
+/// Fails if the schema is invalid.
+pub fn compile(schema: &Value) -> Result<Validator, SchemaError> {
     jsonschema::options()
         .with_draft(Draft::Draft202012)
         .should_validate_formats(true)
@@ -98,15 +111,21 @@ pub fn compile(schema: &Value) -> Result<Validator, String> {
         .with_format("target-path", |path: &str| path.starts_with('/') && !path.contains('\0'))
         .with_format("controller-path", |path: &str| !path.is_empty() && !path.contains('\0'))
         .build(schema)
-        .map_err(|e| e.to_string())
+        .map_err(|error| SchemaError::Invalid(error.to_string()))
 }
 
-/// The value with a string in place of each reference; the places of templates and of references are noted.
-fn without_references(value: &Value, path: &str, open: &mut BTreeSet<String>, secrets: &mut BTreeSet<String>) -> Value {
+/// Replaces each reference to a secret with a placeholder string. Collects the JSON pointers of templates in
+/// `templates`, and those of references in `secrets`.
+fn without_references(
+    value: &Value,
+    path: &str,
+    templates: &mut BTreeSet<String>,
+    secrets: &mut BTreeSet<String>,
+) -> Value {
     match value {
         Value::String(text) => {
             if is_template(text) {
-                open.insert(path.to_owned());
+                templates.insert(path.to_owned());
             }
             value.clone()
         }
@@ -114,7 +133,7 @@ fn without_references(value: &Value, path: &str, open: &mut BTreeSet<String>, se
             items
                 .iter()
                 .enumerate()
-                .map(|(i, v)| without_references(v, &format!("{path}/{i}"), open, secrets))
+                .map(|(i, v)| without_references(v, &format!("{path}/{i}"), templates, secrets))
                 .collect(),
         ),
         Value::Object(_) if is_reference(value) => {
@@ -124,8 +143,8 @@ fn without_references(value: &Value, path: &str, open: &mut BTreeSet<String>, se
         Value::Object(map) => Value::Object(
             map.iter()
                 .map(|(k, v)| {
-                    let inner = crate::schema::node::join_pointer(path, k);
-                    (k.clone(), without_references(v, &inner, open, secrets))
+                    let inner = join_pointer(path, k);
+                    (k.clone(), without_references(v, &inner, templates, secrets))
                 })
                 .collect(),
         ),
@@ -133,7 +152,7 @@ fn without_references(value: &Value, path: &str, open: &mut BTreeSet<String>, se
     }
 }
 
-/// Whether a mistake of this kind may be one of values further down, which are not known yet.
+/// True if an error of this kind may be caused by nested values, which may not be known yet.
 fn depends_on_values(kind: &ValidationErrorKind) -> bool {
     matches!(
         kind,
@@ -149,7 +168,8 @@ fn depends_on_values(kind: &ValidationErrorKind) -> bool {
     )
 }
 
-fn named(path: &str) -> String {
+/// Names the input at a JSON pointer for messages.
+fn describe_path(path: &str) -> String {
     let name = path.rsplit('/').find(|p| p.parse::<usize>().is_err());
     match name {
         Some("") | None => "`with`".to_owned(),
@@ -157,12 +177,29 @@ fn named(path: &str) -> String {
     }
 }
 
-/// The subschema that holds the keyword which failed.
+/// Returns the subschema that contains the failed keyword.
 fn parent_schema<'s>(schema: &'s Value, error: &ValidationError<'_>) -> Option<&'s Value> {
     let path = error.schema_path().as_str();
     schema.pointer(path.rsplit_once('/')?.0)
 }
 
+/// Returns the keys that are declared next to the failed keyword.
+fn declared_keys<'s>(schema: &'s Value, error: &ValidationError<'_>) -> Vec<&'s str> {
+    parent_schema(schema, error).and_then(properties).into_iter().flat_map(Map::keys).map(String::as_str).collect()
+}
+
+/// For an error about unknown keys, returns the declared keys of which they are probably misspellings.
+fn intended_keys<'s>(schema: &'s Value, error: &ValidationError<'_>) -> Vec<&'s str> {
+    let (ValidationErrorKind::AdditionalProperties { unexpected }
+    | ValidationErrorKind::UnevaluatedProperties { unexpected }) = error.kind()
+    else {
+        return Vec::new();
+    };
+    let known = declared_keys(schema, error);
+    unexpected.iter().filter_map(|key| single_suggestion(key, known.iter().copied())).collect()
+}
+
+/// Converts an error of the validator to problems that are worded for the author of a runbook.
 fn explain(schema: &Value, inputs: &Value, path: &str, error: &ValidationError<'_>) -> Vec<Problem> {
     let problem = |key: Option<&str>, code, message: String, help: Option<String>| Problem {
         path: path.to_owned(),
@@ -171,15 +208,13 @@ fn explain(schema: &Value, inputs: &Value, path: &str, error: &ValidationError<'
         message,
         help,
     };
-    let what = named(path);
+    let what = describe_path(path);
     let one = |code, message: String| vec![problem(None, code, message, None)];
+
     match error.kind() {
         ValidationErrorKind::AdditionalProperties { unexpected }
         | ValidationErrorKind::UnevaluatedProperties { unexpected } => {
-            let known: Vec<&str> = parent_schema(schema, error)
-                .and_then(|s| s.get("properties")?.as_object())
-                .map(|p| p.keys().map(String::as_str).collect())
-                .unwrap_or_default();
+            let known = declared_keys(schema, error);
             unexpected
                 .iter()
                 .map(|key| {
@@ -209,15 +244,9 @@ fn explain(schema: &Value, inputs: &Value, path: &str, error: &ValidationError<'
             };
             vec![problem(Some(name), "missing-input", message, help)]
         }
-        ValidationErrorKind::Type { kind } => {
+        ValidationErrorKind::Type { .. } => {
             let found = inputs.pointer(path).map_or("nothing", type_of);
-            one(
-                "wrong-type",
-                format!(
-                    "{what} must be {}, not {found}",
-                    type_words(&serde_json::json!(format!("{kind:?}")), schema, error)
-                ),
-            )
+            one("wrong-type", format!("{what} must be {}, not {found}", expected_type(schema, error)))
         }
         ValidationErrorKind::Enum { options } => {
             let words: Vec<String> = options
@@ -261,7 +290,7 @@ fn explain(schema: &Value, inputs: &Value, path: &str, error: &ValidationError<'
     }
 }
 
-/// The keys that the alternatives of a `oneOf` or `anyOf` require, where that is what tells them apart.
+/// Returns the keys that the alternatives of a failed `oneOf` or `anyOf` require.
 fn required_names(schema: &Value, error: &ValidationError<'_>) -> Vec<String> {
     let alternatives = schema.pointer(error.schema_path().as_str()).and_then(Value::as_array);
     let mut names: Vec<String> = Vec::new();
@@ -277,7 +306,7 @@ fn required_names(schema: &Value, error: &ValidationError<'_>) -> Vec<String> {
     names
 }
 
-/// The type of a value, as it is called in messages.
+/// Names the type of a value for messages.
 pub(crate) fn type_of(value: &Value) -> &'static str {
     match value {
         Value::Null => "nothing",
@@ -290,8 +319,9 @@ pub(crate) fn type_of(value: &Value) -> &'static str {
     }
 }
 
-fn type_words(fallback: &Value, schema: &Value, error: &ValidationError<'_>) -> String {
-    let wanted = schema.pointer(error.schema_path().as_str()).unwrap_or(fallback);
+/// Names the type that a failed `type` keyword asks for.
+fn expected_type(schema: &Value, error: &ValidationError<'_>) -> String {
+    let wanted = schema.pointer(error.schema_path().as_str()).unwrap_or(&Value::Null);
     let word = |name: &str| match name {
         "string" => "a string",
         "integer" => "an integer",
@@ -308,7 +338,7 @@ fn type_words(fallback: &Value, schema: &Value, error: &ValidationError<'_>) -> 
     }
 }
 
-/// Whether the schema lets a secret stand at this place: it, or what is around it, says `x-secret`.
+/// True if a secret is allowed at a JSON pointer, because that value or an enclosing one is marked `x-secret`.
 pub fn may_be_secret(schema: &Value, path: &str) -> bool {
     let mut at: Vec<&Value> = vec![schema];
     for key in path.split('/').skip(1) {
@@ -321,7 +351,7 @@ pub fn may_be_secret(schema: &Value, path: &str) -> bool {
     false
 }
 
-/// A schema and those that it refers to or combines.
+/// Returns a schema and all schemas that it refers to or combines.
 fn alternatives<'s>(root: &'s Value, schema: &'s Value, depth: usize) -> Vec<&'s Value> {
     let mut out = vec![schema];
     if depth > 8 {
@@ -347,7 +377,7 @@ fn step_into<'s>(schema: &'s Value, key: &str) -> Vec<&'s Value> {
     [named, other, item].into_iter().flatten().collect()
 }
 
-/// Names of the top-level inputs of a schema; none: it does not list them.
+/// Returns the schemas of the top-level inputs by name, or `None` if the schema doesn't list them.
 pub fn properties(schema: &Value) -> Option<&Map<String, Value>> {
     schema.get("properties")?.as_object()
 }

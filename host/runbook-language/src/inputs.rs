@@ -1,18 +1,63 @@
-//! Values of inputs: texts of the command line and values that were read, checked and typed.
+//! Resolves the values of a runbook's inputs: parses the given strings, applies defaults and checks types.
 
 use std::collections::BTreeMap;
+use std::io;
 
 use serde_json::{Map, Number, Value};
 
-use crate::diagnostic::{Diagnostic, name_help};
+use crate::diagnostic::{Diagnostic, list, name_help};
 use crate::expr::{is_reference, is_reserved};
 use crate::input_schema::type_of;
 use crate::plan::{InputDef, InputFrom, InputType};
 
+/// The reason why a value is invalid for an input. The message is a fragment that follows "input `NAME`".
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ValueError {
+    /// A string can't be parsed as a boolean or number.
+    #[error("must be {}, not {text:?}", with_article(*expected))]
+    Unparsable {
+        /// The type of the input.
+        expected: InputType,
+        /// The string that was given.
+        text: String,
+    },
+    /// The string for a list or table isn't JSON.
+    #[error("must be JSON, such as {example}")]
+    NotJson {
+        /// An example of the expected JSON.
+        example: &'static str,
+    },
+    /// The value contains something that looks like a reference to a secret.
+    #[error("holds a key that is reserved for secrets (`$secret` or `$text`)")]
+    ReservedKey,
+    /// The value has another type than the input.
+    #[error("must be {}, not {found}", with_article(*expected))]
+    WrongType {
+        /// The type of the input.
+        expected: InputType,
+        /// The type of the value, such as "a string".
+        found: &'static str,
+    },
+    /// The value isn't one of these choices.
+    #[error("must be one of {}", list(.0))]
+    NotAChoice(Vec<String>),
+}
+
+/// The reason why an input of an included runbook has no value.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum IncludeInputError {
+    /// The including step doesn't give the input with this name, and it has no default.
+    #[error("input `{0}` is missing")]
+    Missing(String),
+    /// The including step gives an invalid value for the input with this name.
+    #[error("input `{0}` {1}")]
+    Invalid(String, ValueError),
+}
+
 /// The inputs of a run.
 #[derive(Clone, Default, PartialEq)]
 pub struct ResolvedInputs {
-    /// What expressions see; secrets are references.
+    /// The values that expressions see. A secret appears as a reference.
     pub values: Map<String, Value>,
     /// The values of the secrets, by name.
     pub secrets: BTreeMap<String, String>,
@@ -25,97 +70,102 @@ impl std::fmt::Debug for ResolvedInputs {
     }
 }
 
-/// The inputs whose value must be read where their `from` says: those that nobody gave.
+/// Returns the inputs that have a `from` and weren't given on the command line. The caller must read these.
 pub fn to_read<'d>(defs: &'d [InputDef], given: &BTreeMap<String, String>) -> Vec<(&'d InputDef, &'d InputFrom)> {
     defs.iter().filter(|d| !given.contains_key(&d.name)).filter_map(|d| d.from.as_ref().map(|from| (d, from))).collect()
 }
 
-/// The inputs of a run: from the command line, else as read, else the default.
+/// Resolves the inputs of a run. The command line takes precedence, then the input's `from`, then its default.
 ///
-/// `given`: `--var NAME=TEXT`. `read`: what reading the places of [`to_read`] gave; a name that is missing there had nothing
-/// to read (a variable that is not set).
+/// `given` holds the `--var NAME=TEXT` arguments. `read` holds the results of reading the inputs that [`to_read`]
+/// returned. An input that is absent from `read` had nothing to read, such as an unset environment variable.
 ///
 /// # Errors
 ///
-/// All that is wrong.
+/// Returns a diagnostic for every input that is unknown, missing, unreadable or invalid.
 pub fn resolve(
     defs: &[InputDef],
     given: &BTreeMap<String, String>,
-    read: &BTreeMap<String, Result<String, String>>,
+    read: &BTreeMap<String, io::Result<String>>,
 ) -> Result<ResolvedInputs, Vec<Diagnostic>> {
     let mut out = ResolvedInputs::default();
-    let mut wrong = Vec::new();
+    let mut errors = Vec::new();
     for name in given.keys().filter(|name| !defs.iter().any(|d| d.name == **name)) {
         let help = name_help(name, "inputs", defs.iter().map(|d| d.name.as_str()));
-        wrong.push(Diagnostic::error("unknown-input", format!("the runbook has no input `{name}`")).maybe_help(help));
+        errors.push(Diagnostic::error("unknown-input", format!("the runbook has no input `{name}`")).maybe_help(help));
     }
+
     for def in defs {
         let name = &def.name;
         if def.kind == InputType::Secret && given.contains_key(name) {
             let message = format!(
                 "the secret `{name}` cannot be given with `--var`, where everybody on this machine can read it"
             );
-            wrong.push(Diagnostic::error("secret-in-argv", message).help(from_help(def)));
+            errors.push(Diagnostic::error("secret-in-argv", message).help(from_help(def)));
             continue;
         }
+
         let text = match (given.get(name), read.get(name)) {
             (Some(text), _) => Some(text),
             (None, Some(Ok(text))) => Some(text),
             (None, Some(Err(reason))) => {
-                wrong
+                errors
                     .push(Diagnostic::error("input-unreadable", format!("input `{name}` could not be read: {reason}")));
                 continue;
             }
             (None, None) => None,
         };
+
         if def.kind == InputType::Secret {
             match text.filter(|text| !text.is_empty() || def.default.is_none()) {
-                // What is left out is no secret, and can be compared with "".
+                // An omitted optional secret is a plain empty string, so that expressions can compare it with "".
                 None if def.default.is_some() => drop(out.values.insert(name.clone(), String::new().into())),
                 Some(text) => {
                     out.secrets.insert(name.clone(), text.clone());
                     out.values.insert(name.clone(), crate::expr::secret_reference(name));
                 }
-                None => wrong.push(missing(def)),
+                None => errors.push(missing(def)),
             }
             continue;
         }
+
         let value = match (text, &def.default) {
             (Some(text), _) => from_text(def, text),
             (None, Some(default)) => Ok(default.clone()),
             (None, None) => {
-                wrong.push(missing(def));
+                errors.push(missing(def));
                 continue;
             }
         };
         match value {
             Ok(value) => drop(out.values.insert(name.clone(), value)),
-            Err(reason) => wrong.push(Diagnostic::error("bad-input", format!("input `{name}` {reason}"))),
+            Err(reason) => errors.push(Diagnostic::error("bad-input", format!("input `{name}` {reason}"))),
         }
     }
-    if wrong.is_empty() { Ok(out) } else { Err(wrong) }
+
+    if errors.is_empty() { Ok(out) } else { Err(errors) }
 }
 
-/// The inputs of an included runbook, from the rendered `with` of the step that includes it.
+/// Resolves the inputs of an included runbook from the rendered `with` of the including step.
 ///
 /// # Errors
 ///
-/// All that is wrong, in words.
-pub fn of_include(defs: &[InputDef], with: &Map<String, Value>) -> Result<Map<String, Value>, Vec<String>> {
+/// Returns an error for every input that is missing or invalid.
+pub fn of_include(defs: &[InputDef], with: &Map<String, Value>) -> Result<Map<String, Value>, Vec<IncludeInputError>> {
     let mut out = Map::new();
-    let mut wrong = Vec::new();
+    let mut errors = Vec::new();
     for def in defs {
         let name = &def.name;
         match (with.get(name), &def.default) {
             (Some(value), _) => match check_rendered(def, value.clone()) {
                 Ok(value) => drop(out.insert(name.clone(), value)),
-                Err(reason) => wrong.push(format!("input `{name}` {reason}")),
+                Err(error) => errors.push(IncludeInputError::Invalid(name.clone(), error)),
             },
             (None, Some(default)) => drop(out.insert(name.clone(), default.clone())),
-            (None, None) => wrong.push(format!("input `{name}` is missing")),
+            (None, None) => errors.push(IncludeInputError::Missing(name.clone())),
         }
     }
-    if wrong.is_empty() { Ok(out) } else { Err(wrong) }
+    if errors.is_empty() { Ok(out) } else { Err(errors) }
 }
 
 fn missing(def: &InputDef) -> Diagnostic {
@@ -131,56 +181,58 @@ fn from_help(def: &InputDef) -> String {
         Some(InputFrom::Command(argv)) => format!("it is what `{}` prints", argv.join(" ")),
         Some(InputFrom::Prompt(_)) => {
             format!(
-                "it is asked for at a terminal; without one, say in the runbook where it is read: `[inputs.{name}] from = ...`"
+                "it is asked for at a terminal; without one, say in the runbook where it is read: \
+                 `[inputs.{name}] from = ...`"
             )
         }
         None => format!("give it with `--var {name}=VALUE`"),
     }
 }
 
-/// The value that a text stands for.
+/// Parses a string as a value of the input's type, and checks it.
 ///
 /// # Errors
 ///
-/// What is wrong with it, as a fragment that reads after "input `x`".
-pub fn from_text(def: &InputDef, text: &str) -> Result<Value, String> {
+/// Fails if the string can't be parsed, or if [`check_value`] rejects the value.
+pub fn from_text(def: &InputDef, text: &str) -> Result<Value, ValueError> {
+    let unparsable = || ValueError::Unparsable { expected: def.kind, text: text.to_owned() };
     let value = match def.kind {
         InputType::String | InputType::Secret => Value::String(text.to_owned()),
         InputType::Bool => match text.trim() {
             "true" => Value::Bool(true),
             "false" => Value::Bool(false),
-            _ => return Err(format!("must be true or false, not {text:?}")),
+            _ => return Err(unparsable()),
         },
         InputType::Integer => match text.trim().parse::<i64>() {
             Ok(number) => Value::from(number),
-            Err(_) => return Err(format!("must be an integer, not {text:?}")),
+            Err(_) => return Err(unparsable()),
         },
         InputType::Number => match text.trim().parse::<f64>().ok().and_then(Number::from_f64) {
             Some(number) => text.trim().parse::<i64>().map_or(Value::Number(number), Value::from),
-            None => return Err(format!("must be a number, not {text:?}")),
+            None => return Err(unparsable()),
         },
         InputType::List | InputType::Map => {
             let example = if def.kind == InputType::List { r#"["a", "b"]"# } else { r#"{"a": 1}"# };
-            serde_json::from_str(text).map_err(|_| format!("must be JSON, such as {example}"))?
+            serde_json::from_str(text).map_err(|_| ValueError::NotJson { example })?
         }
     };
     check_value(def, value)
 }
 
-/// A value, if the input may have it.
+/// Returns the value if it is valid for the input.
 ///
 /// # Errors
 ///
-/// What is wrong with it, as a fragment that reads after "input `x`".
-pub fn check_value(def: &InputDef, value: Value) -> Result<Value, String> {
+/// Fails if the value has the wrong type, isn't one of the choices, or contains a key that is reserved for secrets.
+pub fn check_value(def: &InputDef, value: Value) -> Result<Value, ValueError> {
     if has_reserved_key(&value) {
-        return Err("holds a key that is reserved for secrets (`$secret` or `$text`)".to_owned());
+        return Err(ValueError::ReservedKey);
     }
     check_rendered(def, value)
 }
 
-/// As [`check_value`], for a value that the renderer made: a reference in it is a secret that the including runbook passes on.
-fn check_rendered(def: &InputDef, value: Value) -> Result<Value, String> {
+/// Like [`check_value`], but accepts references to secrets, which an including runbook may pass on in rendered values.
+fn check_rendered(def: &InputDef, value: Value) -> Result<Value, ValueError> {
     let is_secret = is_reference(&value);
     let fits = match def.kind {
         InputType::String | InputType::Secret => value.is_string() || is_secret,
@@ -191,12 +243,12 @@ fn check_rendered(def: &InputDef, value: Value) -> Result<Value, String> {
         InputType::Map => value.is_object() && !is_secret,
     };
     if !fits {
-        return Err(format!("must be {}, not {}", with_article(def.kind), describe(&value)));
+        return Err(ValueError::WrongType { expected: def.kind, found: describe(&value) });
     }
     if !def.choices.is_empty() && !def.choices.contains(&value) {
         let choices: Vec<String> =
             def.choices.iter().map(|c| c.as_str().map_or_else(|| c.to_string(), str::to_owned)).collect();
-        return Err(format!("must be one of {}", crate::diagnostic::list(&choices)));
+        return Err(ValueError::NotAChoice(choices));
     }
     Ok(value)
 }
@@ -285,7 +337,7 @@ mod tests {
             ("n".to_owned(), "x".to_owned()),
             ("mod".to_owned(), "a".to_owned()),
         ]);
-        let read = BTreeMap::from([("file".to_owned(), Err("no such file".to_owned()))]);
+        let read = BTreeMap::from([("file".to_owned(), Err(io::Error::other("no such file")))]);
         let wrong = resolve(&defs, &given, &read).expect_err("all are wrong");
         let codes: Vec<&str> = wrong.iter().map(|d| d.code).collect();
         assert_eq!(

@@ -1,7 +1,7 @@
-//! The validated runbook: what [`crate::parse::load`] makes of a file that has no mistake.
+//! The validated runbook, which [`crate::parse::load`] returns for a file without errors.
 //!
-//! Every name in it is resolved (hosts of a label, predecessors of a step, actions of plugins); what is left open are the
-//! templates (`{{ ... }}`) in [`Step::with`] and its neighbours, which [`crate::expr`] renders when their time has come.
+//! All names in it are resolved: labels to hosts, `needs` to steps, and `uses` to actions. Only the templates (`{{ ...
+//! }}`) in fields such as [`Step::with`] remain, and [`crate::expr`] renders them during the run.
 
 mod input;
 mod inventory;
@@ -16,90 +16,90 @@ pub use input::{InputDef, InputFrom, InputType};
 pub use inventory::{Become, BecomeMethod, Cluster, Host, Kubeconfig, Transport};
 pub use step::{Confirm, On, OnUnreachable, Retry, RoleOn, Step, StepOnFailure, UndoMode, Uses};
 
-/// A runbook, checked.
+/// A validated runbook.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Runbook {
-    /// Version of the language: 1.
+    /// The version of the language, which is 1.
     pub schema: u32,
-    /// Its name.
+    /// The name of the runbook.
     pub name: String,
-    /// What it is for.
+    /// The purpose of the runbook.
     pub description: Option<String>,
-    /// The file as it was named to [`crate::parse::load`]. Paths on the controller are relative to its folder.
+    /// The path that was given to [`crate::parse::load`]. Paths on the controller are relative to its folder.
     pub file: String,
-    /// SHA-256 of the file's text, lower-case hex.
+    /// The SHA-256 of the file, in lower-case hex.
     pub sha256: String,
-    /// What the owner wants of a run.
+    /// The recovery objectives.
     pub targets: Targets,
-    /// What becomes of the run when a step fails.
+    /// The reaction to a failed step.
     pub on_failure: OnFailure,
-    /// The inputs, in the order of the file.
+    /// The inputs, in file order.
     pub inputs: Vec<InputDef>,
-    /// Names with values; the values may hold templates over inputs and over vars above them.
+    /// Named values. Their templates may use the inputs and earlier vars.
     pub vars: Map<String, Value>,
-    /// Plugins that are not part of the program: name to path of the component, relative to the runbook's folder.
+    /// The plugins that aren't built in: the path of each component, relative to the runbook's folder, by name.
     pub plugins: BTreeMap<String, String>,
-    /// Packs, whose plugins can be used: name to where it comes from.
+    /// The source of each pack, by name.
     #[serde(default)]
     pub packs: BTreeMap<String, String>,
-    /// Plugins of packs that have another name in the runbook: by pack, their own names and those.
+    /// The renamed plugins of each pack, as a map from the plugin's own name to its name in the runbook.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub renamed: BTreeMap<String, BTreeMap<String, String>>,
-    /// The hosts, those of the inventory and of an including runbook among them.
+    /// The hosts, including those of the inventory and of an including runbook.
     pub hosts: Vec<Host>,
-    /// The clusters, those of the inventory and of an including runbook among them.
+    /// The clusters, including those of the inventory and of an including runbook.
     pub clusters: Vec<Cluster>,
-    /// The steps, in the order of the file, those of blocks among them; never empty.
+    /// The steps in file order, including those of blocks. There is at least one.
     pub steps: Vec<Step>,
     /// The blocks.
     #[serde(default)]
     pub blocks: Vec<Block>,
-    /// Which hosts decide together, so that only so many of them may be away.
+    /// The quorums, which limit how many hosts may be down at once.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub quorums: Vec<Quorum>,
-    /// What a rehearsal does otherwise.
+    /// The settings for rehearsals.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rehearse: Option<Rehearse>,
 }
 
 impl Runbook {
-    /// The step with this id.
+    /// Finds a step by its id.
     pub fn step(&self, id: &str) -> Option<&Step> {
         self.steps.iter().find(|s| s.id == id)
     }
 
-    /// The block with this id.
+    /// Finds a block by its id.
     pub fn block(&self, id: &str) -> Option<&Block> {
         self.blocks.iter().find(|block| block.id == id)
     }
 
-    /// Whether steps come after a block where that did not end well.
+    /// True if the block has `rescue` steps.
     pub fn is_rescued(&self, block: &str) -> bool {
         self.steps.iter().any(|step| step.rescues.as_deref() == Some(block))
     }
 
-    /// The host with this name.
+    /// Finds a host by its name.
     pub fn host(&self, name: &str) -> Option<&Host> {
         self.hosts.iter().find(|h| h.name == name)
     }
 
-    /// The cluster with this name.
+    /// Finds a cluster by its name.
     pub fn cluster(&self, name: &str) -> Option<&Cluster> {
         self.clusters.iter().find(|c| c.name == name)
     }
 
-    /// The input with this name.
+    /// Finds an input by its name.
     pub fn input(&self, name: &str) -> Option<&InputDef> {
         self.inputs.iter().find(|i| i.name == name)
     }
 
-    /// Names of the hosts with a label, in the order of the inventory.
+    /// Returns the names of the hosts that have a label, in inventory order.
     pub fn labelled(&self, label: &str) -> Vec<String> {
         self.hosts.iter().filter(|h| h.labels.iter().any(|l| l == label)).map(|h| h.name.clone()).collect()
     }
 
-    /// The step that an instance is of, after the steps that include it, the outermost first: `outer[item]/inner`. None where there is no
-    /// such step.
+    /// Resolves a path such as `outer[item]/inner` to its steps: the including steps from the outermost one on, then
+    /// the action's step. Returns `None` if there is no such step.
     pub fn trail(&self, instance: &str) -> Option<Vec<&Step>> {
         let (first, rest) = instance.split_once('/').map_or((instance, None), |(first, rest)| (first, Some(rest)));
         let step = self.step(first.split('[').next().unwrap_or(first))?;
@@ -110,7 +110,7 @@ impl Runbook {
         }
     }
 
-    /// This runbook and all that it includes, at any depth.
+    /// Returns this runbook and all that it includes, at any depth.
     pub fn with_includes(&self) -> Vec<&Self> {
         let mut all = vec![self];
         for step in &self.steps {
@@ -121,8 +121,9 @@ impl Runbook {
         all
     }
 
-    /// The steps that the step at `index` waits for: those that it `needs`; without `needs` all steps above it. So a step that
-    /// does not ask for concurrency never runs beside another one, not even beside one further up that lets others pass.
+    /// Returns the indices of the steps that the step at `index` waits for: its `needs`, or else all steps above it.
+    ///
+    /// So a step without `needs` never overlaps with an earlier step, even if that one has `needs` of its own.
     pub fn predecessors(&self, index: usize) -> Vec<usize> {
         let Some(step) = self.steps.get(index) else { return Vec::new() };
         match &step.needs {
@@ -131,7 +132,7 @@ impl Runbook {
         }
     }
 
-    /// [`Runbook::predecessors`] of all steps at once, in time and memory that grow with the length of the file alone.
+    /// Returns the [`Runbook::predecessors`] of all steps, in time and memory that are linear in the size of the file.
     pub fn waits(&self) -> Vec<Waits> {
         let mut above = BTreeMap::new();
         let mut waits = Vec::with_capacity(self.steps.len());
@@ -146,27 +147,27 @@ impl Runbook {
     }
 }
 
-/// What a step waits for.
+/// The steps that a step waits for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Waits {
     /// All steps above it.
     AllAbove,
-    /// These steps, by their places.
+    /// The steps with these indices.
     For(Vec<usize>),
 }
 
-/// What the owner wants of a run.
+/// The recovery objectives of a runbook.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Targets {
-    /// Recovery time objective: how long a run may take, in milliseconds.
+    /// The recovery time objective: the longest time that a run should take, in milliseconds.
     pub rto_ms: Option<u64>,
 }
 
-/// What becomes of a run when a step fails.
+/// The reaction of a run to a failed step.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OnFailure {
-    /// It ends; what was done stays.
+    /// The run ends and keeps its changes.
     #[default]
     Stop,
     /// The failed step is undone.
@@ -175,71 +176,77 @@ pub enum OnFailure {
     UndoRun,
 }
 
-/// Steps that belong together: what their changes defer to the end of the block is carried out when all of them have ended.
+/// A group of steps. Changes that they defer to the end of the block are applied after all of them have ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Block {
-    /// Its id.
+    /// The id of the block.
     pub id: String,
-    /// The place of its first step.
+    /// The index of its first step.
     pub first: usize,
-    /// The place behind its last step.
+    /// The index after its last step.
     pub end: usize,
-    /// Expression: its steps run only where this holds.
+    /// An expression that must be true for its steps to run.
     pub when: Option<String>,
-    /// Expression: its steps run only where this does not hold.
+    /// An expression that must be false for its steps to run.
     pub unless: Option<String>,
-    /// What becomes of it when a step of it fails.
+    /// The reaction to a failed step in the block.
     pub on_failure: BlockOnFailure,
-    /// Why it is there, for a person.
+    /// The reason for the block, for people.
     pub why: Option<String>,
 }
 
-/// What becomes of a block when a step of it fails.
+/// The reaction of a block to a failed step.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BlockOnFailure {
-    /// Its changes are taken back, its deferred changes carried out on the way.
+    /// The block's changes are undone, and its deferred changes are applied during the undo.
     #[default]
     Undo,
-    /// Its deferred changes are carried out; what was done stays.
+    /// The deferred changes are applied, and the other changes are kept.
     Release,
-    /// Everything stays as it is, until a person has looked.
+    /// Nothing is undone or applied until a person has intervened.
     Hold,
 }
 
-/// Hosts that decide together: more than half of them must be healthy.
+/// A group of hosts of which more than half must be healthy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quorum {
-    /// Its name.
+    /// The name of the quorum.
     pub name: String,
-    /// Its members.
+    /// The names of the members.
     pub hosts: Vec<String>,
-    /// A command that only looks, and ends with exit code 0 on a member that takes part.
+    /// A read-only command that exits with 0 on a healthy member.
     pub healthy: Vec<String>,
-    /// What a change of it takes a member away, as facets: "service:etcd". A reboot does so always, and a command that does not say what it
-    /// alters.
+    /// The resources (facets) whose change takes a member down, such as "service:etcd". A reboot always takes a member
+    /// down, and so does a command that doesn't declare what it alters.
     pub alters: Vec<String>,
-    /// Where a member keeps its data.
+    /// The path at which a member keeps its data.
     pub data: Option<String>,
-    /// How long the others may take to be healthy again, in milliseconds.
+    /// The longest time to wait for the other members to be healthy again, in milliseconds.
     pub within_ms: Option<u64>,
 }
 
-/// What a rehearsal does otherwise than the recovery.
+/// The differences between a rehearsal and a real run.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Rehearse {
-    /// Other values for inputs, so that nothing outside notices.
+    /// Other values for inputs, so that the rehearsal doesn't affect real systems.
     pub inputs: Map<String, Value>,
-    /// Steps that are left out.
+    /// The ids of steps to skip.
     pub skip: Vec<String>,
     /// Paths that are copied from the real hosts.
     pub copy: Vec<String>,
     /// Debian packages that the machines have from the start.
     pub packages: Vec<String>,
-    /// They reach the internet, but no private address.
+    /// True if the machines can reach the internet. They never reach private addresses.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub internet: bool,
-    /// They may run containers.
+    /// True if the machines may run containers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub containers: bool,
+}
+
+/// True if a string matches `[a-z][a-z0-9_]*`, the form of the names of steps, inputs, vars, hosts and clusters.
+pub(crate) fn is_id(text: &str) -> bool {
+    text.starts_with(|c: char| c.is_ascii_lowercase())
+        && text.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_')
 }

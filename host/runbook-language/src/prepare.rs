@@ -1,10 +1,10 @@
-//! A step's inputs on their way to the plugin: defaults put in, paths on the controller made absolute.
+//! Prepares a step's inputs for the plugin: fills in defaults, and makes paths on the controller absolute.
 
 use serde_json::Value;
 
-use crate::schema::node::join_pointer;
+use crate::json_pointer::join_pointer;
 
-/// Puts in the defaults that the schema states, so that plugin, grants and journal see the same inputs.
+/// Fills in the schema's defaults, so that the plugin, the grants and the journal see the same inputs.
 pub fn fill_defaults(schema: &Value, inputs: &mut Value) {
     let (Some(properties), Some(inputs)) =
         (schema.get("properties").and_then(Value::as_object), inputs.as_object_mut())
@@ -20,8 +20,8 @@ pub fn fill_defaults(schema: &Value, inputs: &mut Value) {
     }
 }
 
-/// Makes paths on the controller absolute: in every string whose schema has the format `controller-path`, `~/` is the user's
-/// home and anything relative lies below the runbook's folder.
+/// Makes every string with the format `controller-path` absolute. `~/` is the user's home, and a relative path starts
+/// at the runbook's folder.
 pub fn resolve_paths(schema: &Value, value: &mut Value, folder: &str, home: &str) {
     for (pointer, path) in controller_paths(schema, value) {
         if let Some(written) = value.pointer_mut(&pointer) {
@@ -30,7 +30,7 @@ pub fn resolve_paths(schema: &Value, value: &mut Value, folder: &str, home: &str
     }
 }
 
-/// The same strings as they are written, each with the JSON pointer to it.
+/// Returns the JSON pointer and the text of every string with the format `controller-path`.
 pub fn controller_paths(schema: &Value, value: &Value) -> Vec<(String, String)> {
     let mut found = Vec::new();
     gather_paths(schema, value, "", &mut found);
@@ -48,6 +48,7 @@ fn gather_paths(schema: &Value, value: &Value, pointer: &str, found: &mut Vec<(S
             gather_paths(schema, value, pointer, found);
         }
     }
+
     match value {
         Value::Object(map) => {
             for (key, value) in map {
@@ -60,8 +61,8 @@ fn gather_paths(schema: &Value, value: &Value, pointer: &str, found: &mut Vec<(S
         }
         Value::Array(items) => {
             if let Some(schema) = schema.get("items") {
-                for (place, item) in items.iter().enumerate() {
-                    gather_paths(schema, item, &format!("{pointer}/{place}"), found);
+                for (index, item) in items.iter().enumerate() {
+                    gather_paths(schema, item, &format!("{pointer}/{index}"), found);
                 }
             }
         }
@@ -69,7 +70,7 @@ fn gather_paths(schema: &Value, value: &Value, pointer: &str, found: &mut Vec<(S
     }
 }
 
-/// A path as the owner wrote it, made absolute. `..` is taken away here, since no plugin may use it.
+/// Makes a path from a runbook absolute. It also resolves `..`, which plugins aren't allowed to use.
 pub fn absolute(path: &str, folder: &str, home: &str) -> String {
     let joined = match path.strip_prefix("~/") {
         Some(rest) => format!("{home}/{rest}"),

@@ -1,15 +1,16 @@
-//! Vars, hosts and clusters with the values of a run in their templates.
+//! Renders the templates in vars, hosts and clusters with the inputs of a run.
 
 use serde_json::{Map, Value};
 
 use crate::expr::{ExprError, HostView, Scope, render, text};
 use crate::plan::{Cluster, Host, Kubeconfig, Runbook};
 
-/// Puts the runbook's vars into a scope whose inputs are there already. What is computed or unknown stays so.
+/// Renders the runbook's vars into a scope that already has its inputs. A var that depends on a computed or unknown
+/// value is marked as computed or unknown too.
 ///
 /// # Errors
 ///
-/// A var that has no value.
+/// Fails if a var can't be evaluated.
 pub fn vars(runbook: &Runbook, scope: &mut Scope) -> Result<(), ExprError> {
     scope.vars = Map::new();
     for (name, template) in &runbook.vars {
@@ -28,16 +29,17 @@ pub fn vars(runbook: &Runbook, scope: &mut Scope) -> Result<(), ExprError> {
     Ok(())
 }
 
-/// A host with the values of inputs and vars in its texts. Its vars and its password may hold secrets, as references.
+/// Renders the templates of a host. Its vars and passwords may contain references to secrets.
 ///
 /// # Errors
 ///
-/// A text that has no value, or must not hold a secret.
+/// Fails if a template can't be evaluated, or puts a secret into another field.
 pub fn host(host: &Host, scope: &Scope) -> Result<Host, ExprError> {
     let at = |field: &str, e: ExprError| ExprError { path: format!("hosts.{}.{field}{}", host.name, e.path), ..e };
     let optional = |field: &str, value: &Option<String>| {
         value.as_ref().map(|v| plain(v, scope).map_err(|e| at(field, e))).transpose()
     };
+
     let mut out = host.clone();
     out.addresses =
         host.addresses.iter().map(|a| plain(a, scope).map_err(|e| at("address", e))).collect::<Result<_, _>>()?;
@@ -58,16 +60,17 @@ pub fn host(host: &Host, scope: &Scope) -> Result<Host, ExprError> {
     Ok(out)
 }
 
-/// A cluster with the values of inputs and vars in its texts.
+/// Renders the templates of a cluster.
 ///
 /// # Errors
 ///
-/// A text that has no value, or holds a secret.
+/// Fails if a template can't be evaluated or contains a secret.
 pub fn cluster(cluster: &Cluster, scope: &Scope) -> Result<Cluster, ExprError> {
     let at = |field: &str, e: ExprError| ExprError { path: format!("clusters.{}.{field}", cluster.name), ..e };
     let optional = |field: &str, value: &Option<String>| {
         value.as_ref().map(|v| plain(v, scope).map_err(|e| at(field, e))).transpose()
     };
+
     let mut out = cluster.clone();
     out.context = optional("context", &cluster.context)?;
     out.server = optional("server", &cluster.server)?;
@@ -83,7 +86,7 @@ pub fn cluster(cluster: &Cluster, scope: &Scope) -> Result<Cluster, ExprError> {
     Ok(out)
 }
 
-/// A resolved host as expressions see it; `address` is the one that answered, if one did.
+/// Returns a rendered host as expressions see it. `address` is the address that answered, if any did.
 pub fn view(host: &Host, address: Option<&str>) -> HostView {
     HostView {
         name: host.name.clone(),

@@ -1,14 +1,15 @@
-//! Outputs that are secret: which ones, and how they stand in a run's journal.
+//! Finds the secret outputs of a step, and names them for the journal.
 //!
-//! An action says it in the schema of its outputs: `x-secret = true`, or `x-secret = "NAME"` where the step decides, by the input of that
-//! name being true. Later steps get such an output as they get any secret: by reference.
+//! An action marks an output in its output schema. `x-secret = true` makes it always secret, and `x-secret = "NAME"`
+//! makes it secret if the step sets the input NAME to true. Later steps get a reference to such an output, as they do
+//! for any other secret.
 
 use std::collections::BTreeSet;
 
 use runbook_model::event::Instance;
 use serde_json::Value;
 
-/// Names of the outputs that are secret, by the schema of an action's outputs and the inputs of the step.
+/// Returns the names of the secret outputs, given an action's output schema and the step's inputs.
 pub fn names(outputs: &Value, inputs: &Value) -> BTreeSet<String> {
     let properties = outputs.get("properties").and_then(Value::as_object);
     let is_secret = |schema: &Value| match schema.get("x-secret") {
@@ -19,9 +20,10 @@ pub fn names(outputs: &Value, inputs: &Value) -> BTreeSet<String> {
     properties.into_iter().flatten().filter(|(_, schema)| is_secret(schema)).map(|(name, _)| name.clone()).collect()
 }
 
-/// The name that a run gives to a secret which an instance of a step knows as `name`.
+/// Returns the name, unique in the run, of the secret that a step instance calls `name`.
 pub fn full_name(instance: &Instance, name: &str) -> String {
-    // A token ends with the bracket, and what follows a colon says in which form a secret stood somewhere.
+    // In a redaction token, the bracket ends the token and a colon introduces the secret's encoding, so the name must
+    // contain neither.
     format!("{instance}.{name}").replace(':', "%3A").replace(['\u{27E6}', '\u{27E7}'], "%")
 }
 

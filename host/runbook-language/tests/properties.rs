@@ -1,4 +1,4 @@
-//! Arbitrary files never stop the program: there are diagnostics, and each points into the file.
+//! Checks that arbitrary input never causes a panic, and that each diagnostic points into the file.
 
 mod common;
 
@@ -85,7 +85,7 @@ proptest! {
         check(&lines.join("\n"));
     }
 
-    /// A good runbook with a piece cut out or put in.
+    /// Deletes or inserts a few characters in a valid runbook.
     #[test]
     fn damaged_runbooks(at in 0usize..SEED.len(), cut in 0usize..12, put in "[\\[\\]{}\"'=a-z#\\n\u{e4}]{0,6}") {
         let end = (at + cut).min(SEED.len());

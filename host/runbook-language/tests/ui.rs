@@ -1,4 +1,5 @@
-//! What a person reads: every runbook in tests/ui gives exactly the `.err` or `.ok` beside it. `BLESS=1` rewrites those.
+//! Checks that each runbook in the repository's tests/ui gives exactly the output in the `.err` or `.ok` file next to
+//! it. `BLESS=1` rewrites those files.
 
 mod common;
 
@@ -11,13 +12,13 @@ use runbook_language::plan::{Runbook, Uses};
 
 use common::catalog;
 
-/// Files below the folder of the cases.
+/// Reads files from the folder of the test cases.
 struct Folder(PathBuf);
 
 impl Files for Folder {
-    fn read(&self, path: &str) -> Result<String, String> {
-        // The wording of the operating system is not ours to pin.
-        std::fs::read_to_string(self.0.join(path)).map_err(|_| "no such file".to_owned())
+    fn read(&self, path: &str) -> std::io::Result<String> {
+        // The error text of the operating system varies, so the expected output uses a fixed one.
+        std::fs::read_to_string(self.0.join(path)).map_err(|_| std::io::Error::other("no such file"))
     }
 }
 

@@ -1,4 +1,4 @@
-//! The values that an expression sees, made from a [`Scope`]: only the ones that it uses.
+//! Builds the minijinja context for an expression from a [`Scope`], with only the values that the expression uses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,42 +8,58 @@ use minijinja::{Error, ErrorKind, Value as Jinja};
 use runbook_model::event::StepOutcome;
 use serde_json::{Map, Value};
 
-use super::convert::{Absent, Importer, Origin};
-use super::scope::{Chosen, HostView, InstanceView, Outputs, Scope};
+use super::convert::{ConvertError, Importer, Origin, SkippedOutputs};
+use super::scope::{HostView, InstanceMatch, InstanceView, Outputs, Scope};
 use super::syntax::{Analysis, Reference, Segment};
 
-/// The values for one expression.
+/// The reason why a name in an expression has no value.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub(super) struct LookupError {
+    pub(super) message: String,
+    /// Advice on how to correct the expression.
+    pub(super) help: Option<String>,
+}
+
+impl LookupError {
+    fn new(message: impl Into<String>) -> Self {
+        Self { message: message.into(), help: None }
+    }
+}
+
+impl From<ConvertError> for LookupError {
+    fn from(error: ConvertError) -> Self {
+        Self::new(error.to_string())
+    }
+}
+
+/// Builds the context for one expression.
 ///
 /// # Errors
 ///
-/// A name that cannot be resolved, with how to put it right.
-pub(super) fn build(
-    scope: &Scope,
-    analysis: &Analysis,
-    importer: &mut Importer,
-) -> Result<Jinja, (String, Option<String>)> {
+/// Fails if a name can't be resolved, or if a value can't be converted.
+pub(super) fn build(scope: &Scope, analysis: &Analysis, importer: &mut Importer) -> Result<Jinja, LookupError> {
     let mut roots: Vec<(&str, Jinja)> = Vec::new();
     let uses = |root: &str| analysis.references.iter().any(|r| r.root == root);
-    let plain = |message: String| (message, None);
     for (root, values) in [("inputs", &scope.inputs), ("vars", &scope.vars)] {
         if uses(root) {
-            roots.push((root, named(values, analysis, root, importer).map_err(plain)?));
+            roots.push((root, used_values(values, analysis, root, importer)?));
         }
     }
     if uses("host")
         && let Some(host) = &scope.host
     {
-        roots.push(("host", host_value(host, importer).map_err(plain)?));
+        roots.push(("host", host_value(host, importer)?));
     }
     if uses("item")
         && let Some(item) = &scope.item
     {
-        roots.push(("item", importer.value(item, Origin::Owner).map_err(plain)?));
+        roots.push(("item", importer.value(item, Origin::Runbook)?));
     }
     if uses("chosen")
         && let Some(chosen) = &scope.chosen
     {
-        roots.push(("chosen", importer.value(&Value::String(chosen.clone()), Origin::World).map_err(plain)?));
+        roots.push(("chosen", importer.value(&Value::String(chosen.clone()), Origin::Untrusted)?));
     }
     if uses("run") {
         roots.push(("run", Jinja::from_pairs([("id", scope.run.id.clone()), ("dir", scope.run.dir.clone())])));
@@ -51,46 +67,47 @@ pub(super) fn build(
     if uses("steps") {
         roots.push(("steps", steps(scope, analysis, importer)?));
     }
+
     if analysis.functions.iter().any(|f| f.name == "hosts") {
         let mut all = Vec::with_capacity(scope.hosts.len());
         for host in scope.hosts.iter() {
-            all.push((host.labels.clone(), host_value(host, importer).map_err(plain)?));
+            all.push((host.labels.clone(), host_value(host, importer)?));
         }
         roots.push(("hosts", hosts_function(Arc::new(all))));
     }
     Ok(Jinja::from_pairs(roots))
 }
 
-/// The names behind a root that the expression uses; all, where it does not say which.
-fn wanted<'a>(analysis: &'a Analysis, root: &str) -> Option<BTreeSet<&'a str>> {
+/// Returns the keys of `root` that the expression uses, or `None` if it may use all of them.
+fn used_keys<'a>(analysis: &'a Analysis, root: &str) -> Option<BTreeSet<&'a str>> {
     analysis.references.iter().filter(|r| r.root == root).map(|r| r.key(0)).collect()
 }
 
-fn named(
+fn used_values(
     values: &Map<String, Value>,
     analysis: &Analysis,
     root: &str,
     importer: &mut Importer,
-) -> Result<Jinja, String> {
-    let wanted = wanted(analysis, root);
+) -> Result<Jinja, ConvertError> {
+    let wanted = used_keys(analysis, root);
     let mut entries = Vec::new();
     for (name, value) in values {
         if wanted.as_ref().is_none_or(|w| w.contains(name.as_str())) {
-            entries.push((name.clone(), importer.value(value, Origin::Owner)?));
+            entries.push((name.clone(), importer.value(value, Origin::Runbook)?));
         }
     }
     Ok(Jinja::from_pairs(entries))
 }
 
-fn host_value(host: &HostView, importer: &mut Importer) -> Result<Jinja, String> {
+fn host_value(host: &HostView, importer: &mut Importer) -> Result<Jinja, ConvertError> {
     let mut known = vec![
         ("name", Jinja::from(host.name.clone())),
         ("address", host.address.clone().map_or(Jinja::UNDEFINED, Jinja::from)),
         ("labels", Jinja::from(host.labels.clone())),
-        ("vars", importer.map(&host.vars, Origin::Owner)?),
+        ("vars", importer.map(&host.vars, Origin::Runbook)?),
     ];
     for (name, value) in &host.facts {
-        known.push((name, importer.value(value, Origin::World)?));
+        known.push((name, importer.value(value, Origin::Untrusted)?));
     }
     Ok(Jinja::from_pairs(known))
 }
@@ -107,16 +124,16 @@ fn hosts_function(all: Arc<Vec<(Vec<String>, Jinja)>>) -> Jinja {
     })
 }
 
-fn steps(scope: &Scope, analysis: &Analysis, importer: &mut Importer) -> Result<Jinja, (String, Option<String>)> {
+fn steps(scope: &Scope, analysis: &Analysis, importer: &mut Importer) -> Result<Jinja, LookupError> {
     let mut entries = Vec::new();
     let references: Vec<&Reference> = analysis.references.iter().filter(|r| r.root == "steps").collect();
-    let ids: BTreeSet<&str> = match wanted(analysis, "steps") {
+    let ids: BTreeSet<&str> = match used_keys(analysis, "steps") {
         Some(ids) => ids,
         None => scope.steps.keys().map(String::as_str).collect(),
     };
     for id in ids {
         let Some(instances) = scope.steps.get(id) else {
-            return Err((format!("step `{id}` has not run before this one"), None));
+            return Err(LookupError::new(format!("step `{id}` has not run before this one")));
         };
         let of_step: Vec<&&Reference> = references.iter().filter(|r| r.key(0).is_none_or(|k| k == id)).collect();
         let value = step_value(scope, id, instances, &of_step, importer)?;
@@ -131,32 +148,35 @@ fn step_value(
     instances: &[InstanceView],
     references: &[&&Reference],
     importer: &mut Importer,
-) -> Result<Jinja, (String, Option<String>)> {
+) -> Result<Jinja, LookupError> {
     let mut entries: Vec<(&str, Jinja)> = Vec::new();
     let worst =
         instances.iter().filter_map(|i| i.outcome).max().or(instances.is_empty().then_some(StepOutcome::Skipped));
     entries.push(("outcome", outcome_value(worst)));
-    match scope.choose(instances) {
-        Chosen::One(one) => {
+
+    match scope.select_instance(instances) {
+        InstanceMatch::One(one) => {
             entries.push(("outputs", outputs_value(one, importer)?));
             entries.push(("outcome_here", outcome_value(one.outcome)));
         }
-        Chosen::Skipped => {
-            entries.push(("outputs", Jinja::from_object(Absent)));
+        InstanceMatch::Skipped => {
+            entries.push(("outputs", Jinja::from_object(SkippedOutputs)));
             entries.push(("outcome_here", outcome_value(Some(StepOutcome::Skipped))));
         }
-        Chosen::Ambiguous => {
+        InstanceMatch::Ambiguous => {
             if references.iter().any(|r| !matches!(r.key(1), Some("outcome" | "on" | "all"))) {
                 let names: Vec<String> =
                     instances.iter().filter_map(|i| i.item.clone().or_else(|| i.host.clone())).collect();
                 let example = names.first().map_or("NAME", String::as_str);
-                return Err((
-                    format!("step `{id}` ran {} times, so `steps.{id}.outputs` could be any of them", instances.len()),
-                    Some(format!("name one: `steps.{id}.on[\"{example}\"].outputs`")),
-                ));
+                let count = instances.len();
+                return Err(LookupError {
+                    message: format!("step `{id}` ran {count} times, so `steps.{id}.outputs` could be any of them"),
+                    help: Some(format!("name one: `steps.{id}.on[\"{example}\"].outputs`")),
+                });
             }
         }
     }
+
     if references.iter().any(|r| matches!(r.key(1), Some("all") | None)) {
         let rows = instances.iter().map(|instance| row(instance, importer)).collect::<Result<Vec<_>, _>>()?;
         entries.push(("all", Jinja::from(rows)));
@@ -167,8 +187,8 @@ fn step_value(
     Ok(Jinja::from_pairs(entries))
 }
 
-/// `steps.ID.on`: the instances by their hosts and items. A name that stands for several instances is none.
-fn by_name(instances: &[InstanceView], importer: &mut Importer) -> Result<Jinja, (String, Option<String>)> {
+/// Builds `steps.ID.on`: the instances by host and by item. A name that matches several instances is left out.
+fn by_name(instances: &[InstanceView], importer: &mut Importer) -> Result<Jinja, ConvertError> {
     let named = || instances.iter().flat_map(|one| one.host.iter().chain(&one.item).map(move |name| (name, one)));
     let mut counts: BTreeMap<&String, usize> = BTreeMap::new();
     for (name, _) in named() {
@@ -182,8 +202,8 @@ fn by_name(instances: &[InstanceView], importer: &mut Importer) -> Result<Jinja,
     Ok(Jinja::from_pairs(on))
 }
 
-/// An instance as a row of the table of all of them. What gave no outputs has an empty table of them.
-fn row(instance: &InstanceView, importer: &mut Importer) -> Result<Jinja, (String, Option<String>)> {
+/// Builds one element of `steps.ID.all`. An instance without outputs gets an empty table of outputs.
+fn row(instance: &InstanceView, importer: &mut Importer) -> Result<Jinja, ConvertError> {
     let outputs = match &instance.outputs {
         Outputs::None => Jinja::from_pairs(std::iter::empty::<(String, Jinja)>()),
         _ => outputs_value(instance, importer)?,
@@ -200,29 +220,29 @@ fn outcome_value(outcome: Option<StepOutcome>) -> Jinja {
     word.and_then(|w| w.as_str().map(Jinja::from)).unwrap_or(Jinja::UNDEFINED)
 }
 
-fn outputs_value(instance: &InstanceView, importer: &mut Importer) -> Result<Jinja, (String, Option<String>)> {
+fn outputs_value(instance: &InstanceView, importer: &mut Importer) -> Result<Jinja, ConvertError> {
     match &instance.outputs {
         Outputs::Known(Value::Object(outputs)) if !instance.secrets.is_empty() => {
             let value = |(name, value): (&String, &Value)| {
-                let origin = if instance.secrets.contains(name) { Origin::Owner } else { Origin::World };
+                let origin = if instance.secrets.contains(name) { Origin::Runbook } else { Origin::Untrusted };
                 Ok((name.clone(), importer.value(value, origin)?))
             };
-            let entries: Result<Vec<_>, String> = outputs.iter().map(value).collect();
-            entries.map(Jinja::from_pairs).map_err(|m| (m, None))
+            let entries: Result<Vec<_>, ConvertError> = outputs.iter().map(value).collect();
+            entries.map(Jinja::from_pairs)
         }
-        Outputs::Known(value) => importer.value(value, Origin::World).map_err(|m| (m, None)),
-        Outputs::None => Ok(Jinja::from_object(Absent)),
-        // Not looked at: an expression that uses it was found to be unknown before.
+        Outputs::Known(value) => importer.value(value, Origin::Untrusted),
+        Outputs::None => Ok(Jinja::from_object(SkippedOutputs)),
+        // This is never used: an expression that refers to unknown outputs isn't evaluated.
         Outputs::Unknown => Ok(Jinja::UNDEFINED),
     }
 }
 
-/// Why one of these names is undefined, and how to put that right.
-pub(super) fn explain(scope: &Scope, references: &[Reference]) -> Option<(String, Option<String>)> {
+/// Finds the first reference that is undefined, and explains why.
+pub(super) fn explain(scope: &Scope, references: &[Reference]) -> Option<LookupError> {
     references.iter().find_map(|reference| explain_one(scope, reference))
 }
 
-fn explain_one(scope: &Scope, reference: &Reference) -> Option<(String, Option<String>)> {
+fn explain_one(scope: &Scope, reference: &Reference) -> Option<LookupError> {
     let path = &reference.path;
     let missing = |value: &Value, skip: usize, shown: &str| {
         let mut value = value;
@@ -236,31 +256,35 @@ fn explain_one(scope: &Scope, reference: &Reference) -> Option<(String, Option<S
                         let names: Vec<&str> = o.keys().map(String::as_str).collect();
                         crate::diagnostic::name_help(key, "names in it", names).unwrap_or_default()
                     });
-                    return Some((format!("`{shown}` has no `{key}`"), help.filter(|h| !h.is_empty())));
+                    return Some(LookupError {
+                        message: format!("`{shown}` has no `{key}`"),
+                        help: help.filter(|h| !h.is_empty()),
+                    });
                 }
             }
             shown = format!("{shown}.{key}");
         }
         None
     };
+
     match reference.root.as_str() {
         "inputs" => missing(&Value::Object(scope.inputs.clone()), 0, "inputs"),
         "vars" => missing(&Value::Object(scope.vars.clone()), 0, "vars"),
         "item" => match &scope.item {
             Some(item) => missing(item, 0, "item"),
-            None => Some(("`item` is known only in a step with `for_each`".to_owned(), None)),
+            None => Some(LookupError::new("`item` is known only in a step with `for_each`")),
         },
         "host" => match &scope.host {
-            None => Some(("`host` is not known: this step does not run on one host".to_owned(), None)),
+            None => Some(LookupError::new("`host` is not known: this step does not run on one host")),
             Some(host) if reference.key(0) == Some("vars") => {
                 missing(&Value::Object(host.vars.clone()), 1, "host.vars")
             }
             Some(host) if reference.key(0).is_some_and(|name| super::FACTS.contains(&name)) => {
                 let name = reference.key(0).filter(|name| !host.facts.contains_key(*name))?;
-                Some((format!("`host.{name}` is not known of {}: it does not say", host.name), None))
+                Some(LookupError::new(format!("`host.{name}` is not known of {}: it does not say", host.name)))
             }
             Some(host) if reference.key(0) == Some("address") && host.address.is_none() => {
-                Some((format!("host `{}` has no address", host.name), None))
+                Some(LookupError::new(format!("host `{}` has no address", host.name)))
             }
             Some(_) => None,
         },
@@ -269,13 +293,14 @@ fn explain_one(scope: &Scope, reference: &Reference) -> Option<(String, Option<S
             let instances = scope.steps.get(id)?;
             let skipped = || {
                 let message = format!("step `{id}` was skipped, so it has no outputs");
-                (message, Some(format!("say what to use instead: `{} | default(...)`", reference.display())))
+                let help = format!("say what to use instead: `{} | default(...)`", reference.display());
+                LookupError { message, help: Some(help) }
             };
             let (one, skip) = match reference.key(1)? {
-                "outputs" => match scope.choose(instances) {
-                    Chosen::One(one) => (one, 2),
-                    Chosen::Skipped => return Some(skipped()),
-                    Chosen::Ambiguous => return None,
+                "outputs" => match scope.select_instance(instances) {
+                    InstanceMatch::One(one) => (one, 2),
+                    InstanceMatch::Skipped => return Some(skipped()),
+                    InstanceMatch::Ambiguous => return None,
                 },
                 "on" => {
                     let name = reference.key(2)?;
@@ -283,9 +308,9 @@ fn explain_one(scope: &Scope, reference: &Reference) -> Option<(String, Option<S
                         instances.iter().filter(|i| i.host.as_deref() == Some(name) || i.item.as_deref() == Some(name));
                     match (matching.next(), matching.next()) {
                         (Some(one), None) => (one, 4),
-                        (None, _) => return Some((format!("step `{id}` did not run for `{name}`"), None)),
+                        (None, _) => return Some(LookupError::new(format!("step `{id}` did not run for `{name}`"))),
                         (Some(_), Some(_)) => {
-                            return Some((format!("step `{id}` ran more than once for `{name}`"), None));
+                            return Some(LookupError::new(format!("step `{id}` ran more than once for `{name}`")));
                         }
                     }
                 }
@@ -297,8 +322,8 @@ fn explain_one(scope: &Scope, reference: &Reference) -> Option<(String, Option<S
                 Outputs::Known(_) | Outputs::Unknown => None,
             }
         }
-        "chosen" => Some(("nothing was chosen for this step".to_owned(), None)),
+        "chosen" => Some(LookupError::new("nothing was chosen for this step")),
         "run" => None,
-        root => Some((format!("`{root}` is not defined"), None)),
+        root => Some(LookupError::new(format!("`{root}` is not defined"))),
     }
 }

@@ -1,87 +1,103 @@
-//! Rendering: templates and a scope in, values out.
+//! Evaluates templates and conditions in a [`Scope`].
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use minijinja::{ErrorKind, Value as Jinja};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
-use super::context::{build, explain};
-use super::convert::{Importer, export};
+use super::context::{LookupError, build, explain};
+use super::convert::{ConvertError, Importer, export};
 use super::filters::{environment, render_template};
 use super::scope::Scope;
-use super::secret::{from_marks, is_reference, is_reserved, is_tainted};
+use super::secret::{from_markers, has_marker, is_reference, is_reserved};
 use super::syntax::{
     Analysis, Piece, Reference, SyntaxError, analyse, analyse_template, bare, is_template, split, uses, whole,
 };
-use crate::schema::node::join_pointer;
+use crate::json_pointer::join_pointer;
 
-/// Help for an expression that computes with a secret.
+/// The help for an expression that transforms a secret.
 pub(crate) const SECRET_HELP: &str =
     "its value is put in at the very end, where it is needed; in expressions it can stand alone or beside other text";
 
-/// More items than this are a mistake.
-const MAX_ITEMS: usize = 10_000;
-
-/// Why an expression has no value.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{}{message}{}", if path.is_empty() { String::new() } else { format!("{path}: ") }, if expression.is_empty() { String::new() } else { format!(" (in `{expression}`)") })]
+/// An error in the evaluation of an expression.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExprError {
-    /// JSON pointer to the text in the template; empty for the template itself.
+    /// The JSON pointer to the failed string in the template. It is empty for the template itself.
     pub path: String,
-    /// The expression; may be empty.
+    /// The expression. It may be empty.
     pub expression: String,
-    /// What is wrong.
+    /// A description of the error.
     pub message: String,
-    /// How to put it right.
+    /// Advice on how to correct the error.
     pub help: Option<String>,
 }
 
+impl fmt::Display for ExprError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.path.is_empty() {
+            write!(f, "{}: ", self.path)?;
+        }
+        f.write_str(&self.message)?;
+        if !self.expression.is_empty() {
+            write!(f, " (in `{}`)", self.expression)?;
+        }
+        Ok(())
+    }
+}
+
+impl std::error::Error for ExprError {}
+
 impl ExprError {
-    fn new(expression: &str, message: impl Into<String>, help: Option<String>) -> Self {
+    pub(super) fn new(expression: &str, message: impl Into<String>, help: Option<String>) -> Self {
         Self { path: String::new(), expression: expression.trim().to_owned(), message: message.into(), help }
     }
 
-    fn syntax(expression: &str, error: SyntaxError) -> Self {
+    fn lookup(expression: &str, error: LookupError) -> Self {
+        Self::new(expression, error.message, error.help)
+    }
+
+    pub(super) fn syntax(expression: &str, error: SyntaxError) -> Self {
         Self::new(expression, error.message, error.help)
     }
 }
 
-/// A template with its values in it.
+/// The result of rendering a template.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Rendered {
-    /// The value; null at places that are unknown. Secrets are references.
+    /// The value. Unknown parts are null, and secrets are references.
     pub value: Value,
-    /// The places that are unknown in this plan.
+    /// The parts that are unknown in this plan.
     pub unknown: Vec<Unknown>,
-    /// Names of the top-level keys whose values depend on outputs of steps.
+    /// The top-level keys whose values depend on outputs of steps.
     pub computed: BTreeSet<String>,
 }
 
-/// A place that is unknown in this plan.
+/// A part of a value that is unknown in this plan.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unknown {
-    /// JSON pointer to it.
+    /// The JSON pointer to the part.
     pub path: String,
-    /// The step that it waits for.
+    /// The id of the step that must run before the part is known.
     pub step: String,
 }
 
-/// Puts values into a template. Keys are not templates; what is not a string stays as it is.
+/// Renders all strings in a value. Keys and other types are left unchanged.
 ///
 /// # Errors
 ///
-/// The first text that has no value.
+/// Fails at the first string that can't be evaluated.
 pub fn render(template: &Value, scope: &Scope) -> Result<Rendered, ExprError> {
     let mut renderer = Renderer { scope, unknown: Vec::new(), computed: BTreeSet::new() };
     let value = renderer.value(template, "")?;
     Ok(Rendered { value, unknown: renderer.unknown, computed: renderer.computed })
 }
 
-/// Renders a text for a person, such as a question. None: it is unknown in this plan.
+/// Renders a string for people, such as a question. Returns `None` if it is unknown in this plan.
 ///
 /// # Errors
 ///
-/// It has no value, or a secret stands in it.
+/// Fails if the template can't be evaluated, or if the result contains a secret or isn't a scalar.
 pub fn text(template: &str, scope: &Scope) -> Result<Option<String>, ExprError> {
     let rendered = render(&Value::String(template.to_owned()), scope)?;
     if !rendered.unknown.is_empty() {
@@ -98,16 +114,16 @@ pub fn text(template: &str, scope: &Scope) -> Result<Option<String>, ExprError> 
     }
 }
 
-/// Whether a condition holds. None: it is unknown in this plan.
+/// Evaluates a condition. Returns `None` if it is unknown in this plan.
 ///
 /// # Errors
 ///
-/// It has no value, or one that is neither true nor false.
+/// Fails if the condition can't be evaluated or isn't a boolean.
 pub fn condition(source: &str, scope: &Scope) -> Result<Option<bool>, ExprError> {
     let (expr, _) = bare(source).map_err(|e| ExprError::syntax(source, e))?;
     match Evaluation::of(expr, scope)? {
         Evaluation::Unknown { .. } => Ok(None),
-        Evaluation::Known { value, .. } => match finish(expr, &value, &BTreeSet::new())? {
+        Evaluation::Known { value, .. } => match restore_references(expr, &value, &BTreeSet::new())? {
             Value::Bool(flag) => Ok(Some(flag)),
             other => Err(ExprError::new(
                 expr,
@@ -118,22 +134,23 @@ pub fn condition(source: &str, scope: &Scope) -> Result<Option<bool>, ExprError>
     }
 }
 
-/// Whether all names in a bare expression begin with ones that are known.
+/// True if a condition is valid and `is_known` accepts the first name of each of its references.
 pub fn uses_only(source: &str, is_known: impl Fn(&str) -> bool) -> bool {
     let analysis = bare(source).and_then(|(expr, _)| analyse(expr));
     analysis.is_ok_and(|analysis| analysis.references.iter().all(|reference| is_known(&reference.root)))
 }
 
-/// The hosts that an expression of `on` names. None: unknown in this plan.
+/// Evaluates an expression in `on` to host names. Returns `None` if it is unknown in this plan.
 ///
 /// # Errors
 ///
-/// It has no value, or one that is not a name or a list of names of `among`.
+/// Fails if the expression can't be evaluated, or doesn't give one or more names from `among`.
 pub fn on_hosts(template: &str, among: &[String], scope: &Scope) -> Result<Option<Vec<String>>, ExprError> {
     let rendered = render(&Value::String(template.trim().to_owned()), scope)?;
     if !rendered.unknown.is_empty() {
         return Ok(None);
     }
+
     let given = match rendered.value {
         Value::Array(items) => items,
         other => vec![other],
@@ -160,122 +177,8 @@ pub fn on_hosts(template: &str, among: &[String], scope: &Scope) -> Result<Optio
     Ok(Some(names))
 }
 
-/// What `for_each` comes to.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Items {
-    /// These, in this order.
-    Known(Vec<Item>),
-    /// How many there are is unknown in this plan; it waits for this step.
-    Unknown(String),
-}
-
-/// One item of `for_each`.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Item {
-    /// Names the instance; unique.
-    pub name: String,
-    /// `item`.
-    pub value: Value,
-    /// It depends on outputs of steps: put "item" into [`Scope::computed`].
-    pub computed: bool,
-    /// It is unknown in this plan until this step has run: put it into [`Scope::unknown`] as "item".
-    pub unknown: Option<String>,
-}
-
-/// The items of a `for_each`, named by the expression `key`, else by their position from 0.
-///
-/// # Errors
-///
-/// It has no value, is neither list nor table, or two items have the same name.
-pub fn items(for_each: &Value, key: Option<&str>, scope: &Scope) -> Result<Items, ExprError> {
-    let mut found: Vec<Item> = Vec::new();
-    let mut add = |value: Value, computed: bool, unknown: Option<String>| {
-        found.push(Item { name: String::new(), value, computed, unknown });
-    };
-    match for_each {
-        Value::Array(elements) => {
-            for element in elements {
-                let rendered = render(element, scope)?;
-                let computed = is_computed(element, scope);
-                add(rendered.value, computed, rendered.unknown.into_iter().next().map(|u| u.step));
-            }
-        }
-        Value::Object(map) => {
-            for (name, element) in map {
-                let rendered = render(element, scope)?;
-                let computed = is_computed(element, scope);
-                let unknown = rendered.unknown.into_iter().next().map(|u| u.step);
-                add(json!({ "key": name, "value": rendered.value }), computed, unknown);
-            }
-        }
-        other => {
-            let trimmed = other.as_str().map_or_else(|| other.clone(), |text| Value::String(text.trim().to_owned()));
-            let rendered = render(&trimmed, scope)?;
-            if let Some(unknown) = rendered.unknown.into_iter().next() {
-                return Ok(Items::Unknown(unknown.step));
-            }
-            let computed = is_computed(other, scope);
-            match rendered.value {
-                Value::Array(elements) => elements.into_iter().for_each(|e| add(e, computed, None)),
-                Value::Object(map) if !map.keys().any(|k| is_reserved(k)) => {
-                    map.into_iter().for_each(|(name, e)| add(json!({ "key": name, "value": e }), computed, None));
-                }
-                value => {
-                    let source = other.as_str().unwrap_or_default();
-                    return Err(ExprError::new(
-                        source,
-                        format!("`for_each` needs a list or a table, not {}", kind(&value)),
-                        None,
-                    ));
-                }
-            }
-        }
-    }
-    if found.len() > MAX_ITEMS {
-        return Err(ExprError::new(
-            "",
-            format!("`for_each` has {} items; at most {MAX_ITEMS} are possible", found.len()),
-            None,
-        ));
-    }
-    let mut names = BTreeSet::new();
-    for (index, item) in found.iter_mut().enumerate() {
-        item.name = match key {
-            Some(source) => {
-                let mut inner = scope.clone();
-                inner.item = Some(item.value.clone());
-                inner.unknown.extend(item.unknown.clone().map(|step| ("item".to_owned(), step)));
-                self::key(source, &inner)?.unwrap_or_else(|| index.to_string())
-            }
-            None => index.to_string(),
-        };
-        if !names.insert(item.name.clone()) {
-            let message = format!("two items of `for_each` have the name `{}`", item.name);
-            return Err(ExprError::new(key.unwrap_or_default(), message, Some("let `key` tell them apart".to_owned())));
-        }
-    }
-    Ok(Items::Known(found))
-}
-
-/// The name of an item. None: unknown in this plan.
-///
-/// # Errors
-///
-/// It has no value, or one that cannot be a name.
-pub fn key(source: &str, scope: &Scope) -> Result<Option<String>, ExprError> {
-    let (expr, _) = bare(source).map_err(|e| ExprError::syntax(source, e))?;
-    let Some(name) = text(&format!("{{{{ {expr} }}}}"), scope)? else { return Ok(None) };
-    let ok =
-        !name.is_empty() && name.chars().count() <= 64 && !name.chars().any(|c| c.is_control() || "/[]".contains(c));
-    if ok {
-        return Ok(Some(name));
-    }
-    let help = "1 to 64 characters, none of them `/`, `[` or `]`".to_owned();
-    Err(ExprError::new(expr, format!("{name:?} cannot name an item"), Some(help)))
-}
-
-/// Whether something in a template depends on outputs of steps.
-fn is_computed(template: &Value, scope: &Scope) -> bool {
+/// True if any part of a template depends on outputs of steps.
+pub(super) fn is_computed(template: &Value, scope: &Scope) -> bool {
     match template {
         Value::String(text) => {
             uses(text).is_ok_and(|all| all.iter().any(|(found, _)| depends_on_steps(&found.references, scope)))
@@ -296,7 +199,7 @@ fn depends_on_steps<'r>(references: impl IntoIterator<Item = &'r Reference>, sco
     })
 }
 
-/// What became of an expression, before its marks are references again.
+/// The result of an expression, before its markers are turned back into references.
 enum Evaluation {
     Known { value: Value, issued: BTreeSet<String>, computed: bool },
     Unknown { step: String, computed: bool },
@@ -308,7 +211,7 @@ impl Evaluation {
         Self::with(expr, &analysis, scope, |context| environment().compile_expression(expr)?.eval(context))
     }
 
-    /// Of a text with statements: the text that it comes to.
+    /// Evaluates a template with statements to a string.
     fn of_template(text: &str, scope: &Scope) -> Result<Self, ExprError> {
         let analysis = analyse_template(text).map_err(|e| ExprError::syntax(first_line(text), e))?;
         Self::with(first_line(text), &analysis, scope, |context| render_template(text, context))
@@ -320,9 +223,9 @@ impl Evaluation {
         scope: &Scope,
         evaluate: impl FnOnce(Jinja) -> Result<Jinja, minijinja::Error>,
     ) -> Result<Self, ExprError> {
-        if let Some(step) = analysis.references.iter().flat_map(|r| scope.unknown_behind(r)).next() {
-            // A secret names nothing that a grant is given for.
-            let waits = |r: &Reference| depends_on_steps([r], scope) || !scope.unknown_behind(r).is_empty();
+        if let Some(step) = analysis.references.iter().flat_map(|r| scope.pending_steps(r)).next() {
+            // A secret doesn't count as computed, because it can't name anything that a grant covers.
+            let waits = |r: &Reference| depends_on_steps([r], scope) || !scope.pending_steps(r).is_empty();
             let computed = analysis.references.iter().any(|r| !scope.is_secret_output(r) && waits(r));
             return Ok(Self::Unknown { step, computed });
         }
@@ -330,26 +233,27 @@ impl Evaluation {
             let message = format!("`{}` is a secret: it can only be passed on, not computed with", reference.display());
             return Err(ExprError::new(expr, message, Some(SECRET_HELP.to_owned())));
         }
+
         let computed = depends_on_steps(&analysis.references, scope);
         let mut importer = Importer::default();
-        let context = build(scope, analysis, &mut importer).map_err(|(m, h)| ExprError::new(expr, m, h))?;
-        let value = evaluate(context).map_err(|error| broke(expr, &error, scope, analysis))?;
-        let value = export(&value).map_err(|m| {
-            let (message, help) =
-                if value.is_undefined() { explain(scope, &analysis.references) } else { None }.unwrap_or((m, None));
-            ExprError::new(expr, message, help)
+        let context = build(scope, analysis, &mut importer).map_err(|error| ExprError::lookup(expr, error))?;
+        let value = evaluate(context).map_err(|error| evaluation_error(expr, &error, scope, analysis))?;
+        let value = export(&value).map_err(|error| {
+            let explained = value.is_undefined().then(|| explain(scope, &analysis.references)).flatten();
+            ExprError::lookup(expr, explained.unwrap_or_else(|| error.into()))
         })?;
         Ok(Self::Known { value, issued: importer.issued, computed })
     }
 }
 
-/// Why an expression gave no value.
-fn broke(expr: &str, error: &minijinja::Error, scope: &Scope, analysis: &Analysis) -> ExprError {
+/// Converts an error from minijinja. For an undefined value, it finds out which name is missing.
+fn evaluation_error(expr: &str, error: &minijinja::Error, scope: &Scope, analysis: &Analysis) -> ExprError {
     let explained = (error.kind() == ErrorKind::UndefinedError).then(|| explain(scope, &analysis.references)).flatten();
-    let (message, help) = explained.unwrap_or_else(|| (describe(error), None));
+    let LookupError { message, help } =
+        explained.unwrap_or_else(|| LookupError { message: describe(error), help: None });
     let line =
         error.line().filter(|line| *line > 1).map(|line| format!("line {line} of the text: ")).unwrap_or_default();
-    ExprError::new(expr, format!("{line}{}", hide_marks(&message)), help)
+    ExprError::new(expr, format!("{line}{}", hide_markers(&message)), help)
 }
 
 fn first_line(text: &str) -> &str {
@@ -363,22 +267,24 @@ fn describe(error: &minijinja::Error) -> String {
     }
 }
 
-/// A message of the expression language may quote what it was given.
-fn hide_marks(message: &str) -> String {
-    if is_tainted(message) || message.contains("u{10f8f0}") {
+/// Replaces a message that contains a marker. Messages from minijinja may quote their operands.
+fn hide_markers(message: &str) -> String {
+    if has_marker(message) || message.contains("u{10f8f0}") {
         "a secret can only be passed on, not computed with".to_owned()
     } else {
         message.to_owned()
     }
 }
 
-/// Turns marks into references again, in all of a value.
-fn finish(expr: &str, value: &Value, issued: &BTreeSet<String>) -> Result<Value, ExprError> {
-    let mangled =
+/// Turns all markers in a value back into references.
+fn restore_references(expr: &str, value: &Value, issued: &BTreeSet<String>) -> Result<Value, ExprError> {
+    let damaged =
         || ExprError::new(expr, "a secret can only be passed on, not computed with", Some(SECRET_HELP.to_owned()));
     Ok(match value {
-        Value::String(text) => from_marks(text, issued).map_err(|_| mangled())?,
-        Value::Array(items) => Value::Array(items.iter().map(|v| finish(expr, v, issued)).collect::<Result<_, _>>()?),
+        Value::String(text) => from_markers(text, issued).map_err(|_| damaged())?,
+        Value::Array(items) => {
+            Value::Array(items.iter().map(|v| restore_references(expr, v, issued)).collect::<Result<_, _>>()?)
+        }
         Value::Object(map) => {
             let mut out = Map::new();
             for (key, inner) in map {
@@ -386,10 +292,10 @@ fn finish(expr: &str, value: &Value, issued: &BTreeSet<String>) -> Result<Value,
                     let message = format!("a value holds the key `{key}`, which is reserved for secrets");
                     return Err(ExprError::new(expr, message, None));
                 }
-                if is_tainted(key) {
-                    return Err(mangled());
+                if has_marker(key) {
+                    return Err(damaged());
                 }
-                out.insert(key.clone(), finish(expr, inner, issued)?);
+                out.insert(key.clone(), restore_references(expr, inner, issued)?);
             }
             Value::Object(out)
         }
@@ -417,8 +323,8 @@ impl Renderer<'_> {
             Value::Object(map) => {
                 let mut out = Map::new();
                 for (key, item) in map {
-                    if is_reserved(key) || is_tainted(key) {
-                        let message = format!("the key `{}` is reserved for secrets", hide_marks(key));
+                    if is_reserved(key) || has_marker(key) {
+                        let message = format!("the key `{}` is reserved for secrets", hide_markers(key));
                         return Err(ExprError { path: path.to_owned(), ..ExprError::new("", message, None) });
                     }
                     out.insert(key.clone(), self.value(item, &join_pointer(path, key))?);
@@ -430,7 +336,7 @@ impl Renderer<'_> {
     }
 
     fn text(&mut self, text: &str, path: &str) -> Result<Value, ExprError> {
-        if is_tainted(text) {
+        if has_marker(text) {
             return Err(ExprError::new(
                 "",
                 "this text holds a character that is reserved for secrets (U+10F8F0 or U+10F8F1)",
@@ -440,16 +346,18 @@ impl Renderer<'_> {
         if !is_template(text) {
             return Ok(Value::String(text.to_owned()));
         }
+
         if let Some((expr, _)) = whole(text).filter(|_| text.trim() == text) {
             return match Evaluation::of(expr, self.scope)? {
                 Evaluation::Unknown { step, computed } => Ok(self.set_unknown(path, step, computed)),
                 Evaluation::Known { value, issued, computed } => {
-                    let value = finish(expr, &value, &issued)?;
+                    let value = restore_references(expr, &value, &issued)?;
                     self.note_computed(path, computed && !is_reference(&value));
                     Ok(value)
                 }
             };
         }
+
         let mut out = String::new();
         let mut all_issued = BTreeSet::new();
         let (mut waits, mut is_computed) = (None, false);
@@ -480,11 +388,12 @@ impl Renderer<'_> {
                 },
             }
         }
+
         match waits {
             Some(step) => Ok(self.set_unknown(path, step, is_computed)),
             None => {
-                // What may be a secret names nothing that a grant is given for.
-                let value = finish(text, &Value::String(out), &all_issued)?;
+                // A secret doesn't count as computed, because it can't name anything that a grant covers.
+                let value = restore_references(text, &Value::String(out), &all_issued)?;
                 self.note_computed(path, is_computed && !is_reference(&value));
                 Ok(value)
             }
@@ -504,29 +413,30 @@ impl Renderer<'_> {
     }
 }
 
-/// A value as it stands in the middle of a text.
+/// Formats the value of an expression that is surrounded by other text.
 fn inside_text(expr: &str, value: &Value) -> Result<String, ExprError> {
-    in_text(value).map_err(|message| {
+    in_text(value).map_err(|error| {
         let help = if value.is_null() {
             "say what to write instead, with `| default(...)`"
         } else {
             "write `| to_json` or `| join(\",\")`"
         };
-        ExprError::new(expr, message, Some(help.to_owned()))
+        ExprError::new(expr, error.to_string(), Some(help.to_owned()))
     })
 }
 
-/// The same; or why it cannot stand there.
-pub(super) fn in_text(value: &Value) -> Result<String, String> {
+/// Formats a string, number or boolean as text. Other values can't be part of a string.
+pub(super) fn in_text(value: &Value) -> Result<String, ConvertError> {
     match value {
         Value::String(text) => Ok(text.clone()),
         Value::Number(number) => Ok(number.to_string()),
         Value::Bool(flag) => Ok(flag.to_string()),
-        other => Err(format!("{} cannot stand in the middle of a text", kind(other))),
+        other => Err(ConvertError::NotText(kind(other))),
     }
 }
 
-fn kind(value: &Value) -> &'static str {
+/// Names the type of a value for messages.
+pub(super) fn kind(value: &Value) -> &'static str {
     match value {
         Value::Null => "none",
         Value::Bool(_) => "a boolean",

@@ -1,6 +1,6 @@
-//! What expressions know of a host beside the inventory: `host.os`, `host.default_address`. The host is asked once a run.
+//! Facts about a host that don't come from the inventory, such as `host.os`. They are gathered once per run.
 //!
-//! What it answers is checked by its form, so that it can stand in paths and names: it decides about nothing but itself.
+//! The format of each answer is validated, so that it is safe in paths and names and a host can only affect itself.
 
 use std::net::IpAddr;
 
@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 use super::syntax::{Reference, analyse, bare, uses};
 use crate::plan::Step;
 
-/// The names behind `host.` that a host must be asked for. The first ones are known as soon as it is connected.
+/// The names after `host.` that are facts. The first ones are known as soon as the host is connected.
 pub const FACTS: [&str; 16] = [
     "os",
     "os_version",
@@ -30,10 +30,11 @@ pub const FACTS: [&str; 16] = [
     "memory_mib",
 ];
 
-/// How many of them [`read_system`] gives.
-const OF_SYSTEM: usize = 6;
+/// The number of leading [`FACTS`] that [`read_system`] returns.
+const SYSTEM_FACTS: usize = 6;
 
-/// Prints the others, each as `name=value`. It only looks; the address is one that belongs to nobody, and nothing is sent there.
+/// A read-only script that prints the other facts as `name=value`. It looks up the route to an address that is reserved
+/// for documentation, and sends nothing there.
 pub const SCRIPT: &str = r#"say() { printf '%s=%s\n' "$1" "$2"; }
 say user "$(id -un)"; say uid "$(id -u)"; say gid "$(id -g)"; say kernel "$(uname -r)"
 say os_codename "$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release | tr -d \"\')"
@@ -45,60 +46,65 @@ case $1 in via) say default_gateway "$2" ;; dev) say default_interface "$2" ;; s
 shift
 done"#;
 
-/// What a step needs to know of its host.
+/// The facts that a step needs about its host.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Needs {
-    /// Nothing that it must be asked for.
+    /// No facts.
     #[default]
     Nothing,
-    /// What [`read_system`] gives.
+    /// The facts that [`read_system`] returns.
     System,
-    /// What [`read_facts`] gives, too.
+    /// All facts, including those that [`read_facts`] returns.
     All,
 }
 
-/// What the expressions of a step need to know of its host.
+/// Returns the facts that the expressions of a step need about its host.
 pub fn needs_facts(step: &Step) -> Needs {
     let mut needs = Needs::Nothing;
     for condition in [&step.when, &step.unless].into_iter().flatten().filter(|text| text.contains("host")) {
         if let Ok(found) = bare(condition).and_then(|(expr, _)| analyse(expr)) {
-            needs = needs.max(of_names(&found.references));
+            needs = needs.max(needs_of_references(&found.references));
         }
     }
-    let mut of_text = |text: &str| needs = needs.max(of_text(text));
-    each_text(&step.with, &mut of_text);
-    step.needs_receipt.iter().filter_map(|needs| needs.subject.as_ref()).for_each(|subject| of_text(subject));
+    let mut add = |text: &str| needs = needs.max(needs_of_template(text));
+    visit_strings(&step.with, &mut add);
+    step.needs_receipt.iter().filter_map(|needs| needs.subject.as_ref()).for_each(|subject| add(subject));
     needs
 }
 
-/// Whether a text is made of what a host says of itself.
+/// True if a template uses a fact.
 pub fn uses_facts(text: &str) -> bool {
-    of_text(text) != Needs::Nothing
+    needs_of_template(text) != Needs::Nothing
 }
 
-fn of_text(text: &str) -> Needs {
+fn needs_of_template(text: &str) -> Needs {
     if !text.contains("host") {
         return Needs::Nothing;
     }
-    uses(text).unwrap_or_default().iter().map(|(found, _)| of_names(&found.references)).max().unwrap_or_default()
+    uses(text)
+        .unwrap_or_default()
+        .iter()
+        .map(|(found, _)| needs_of_references(&found.references))
+        .max()
+        .unwrap_or_default()
 }
 
-fn of_names(names: &[Reference]) -> Needs {
+fn needs_of_references(names: &[Reference]) -> Needs {
     let facts = names.iter().filter(|name| name.root == "host").filter_map(|name| name.key(0));
-    let places = facts.filter_map(|fact| FACTS.iter().position(|known| *known == fact));
-    places.map(|place| if place < OF_SYSTEM { Needs::System } else { Needs::All }).max().unwrap_or_default()
+    let indices = facts.filter_map(|fact| FACTS.iter().position(|known| *known == fact));
+    indices.map(|index| if index < SYSTEM_FACTS { Needs::System } else { Needs::All }).max().unwrap_or_default()
 }
 
-pub(super) fn each_text(value: &Value, tell: &mut dyn FnMut(&str)) {
+pub(super) fn visit_strings(value: &Value, visit: &mut dyn FnMut(&str)) {
     match value {
-        Value::String(text) => tell(text),
-        Value::Array(items) => items.iter().for_each(|item| each_text(item, tell)),
-        Value::Object(map) => map.values().for_each(|item| each_text(item, tell)),
+        Value::String(text) => visit(text),
+        Value::Array(items) => items.iter().for_each(|item| visit_strings(item, visit)),
+        Value::Object(map) => map.values().for_each(|item| visit_strings(item, visit)),
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
 
-/// The facts that are known of each host that is connected.
+/// Returns the facts that are known for every connected host.
 pub fn read_system(facts: &Facts) -> Map<String, Value> {
     let package_arch = match facts.arch.as_str() {
         "x86_64" => "amd64",
@@ -115,6 +121,7 @@ pub fn read_system(facts: &Facts) -> Map<String, Value> {
         "postmarketos" => "alpine",
         other => other,
     };
+
     let known = [
         ("os", facts.os_id.as_str()),
         ("os_version", &facts.os_version),
@@ -123,27 +130,27 @@ pub fn read_system(facts: &Facts) -> Map<String, Value> {
         ("package_arch", package_arch),
         ("hostname", &facts.hostname),
     ];
-    known.into_iter().filter(|(_, text)| is_word(text)).map(|(name, text)| (name.to_owned(), text.into())).collect()
+    known.into_iter().filter(|(_, text)| is_safe(text)).map(|(name, text)| (name.to_owned(), text.into())).collect()
 }
 
-/// What [`SCRIPT`] printed, as far as it has the form of such a thing.
+/// Parses the output of [`SCRIPT`]. Values with an invalid format are left out.
 pub fn read_facts(printed: &str) -> Map<String, Value> {
     let mut facts = Map::new();
     for (name, text) in printed.lines().filter_map(|line| line.split_once('=')) {
         let value = match name {
             "uid" | "gid" | "cpus" | "memory_mib" => text.parse::<u64>().ok().map(Value::from),
             "default_address" | "default_gateway" => text.parse::<IpAddr>().ok().map(|_| text.into()),
-            _ => is_word(text).then(|| text.into()),
+            _ => is_safe(text).then(|| text.into()),
         };
-        if let Some(value) = value.filter(|_| FACTS[OF_SYSTEM..].contains(&name)) {
+        if let Some(value) = value.filter(|_| FACTS[SYSTEM_FACTS..].contains(&name)) {
             facts.insert(name.to_owned(), value);
         }
     }
     facts
 }
 
-/// Whether a text is harmless in a path, a name or a command.
-fn is_word(text: &str) -> bool {
+/// True if a string is harmless in a path, a name or a command.
+fn is_safe(text: &str) -> bool {
     let good = |c: char| c.is_ascii_alphanumeric() || "._+:~-".contains(c);
     !text.is_empty() && text.len() <= 255 && !text.starts_with(['.', '-']) && text.chars().all(good)
 }

@@ -1,4 +1,4 @@
-//! The filters of the language beside minijinja's own, and what of those is left out.
+//! The minijinja environment: the filters, tests and functions that expressions can use.
 
 use std::cmp::Ordering;
 use std::sync::{Arc, LazyLock};
@@ -8,11 +8,11 @@ use minijinja::value::{DynObject, Object, ObjectRepr};
 use minijinja::{AutoEscape, Environment, Error, ErrorKind, UndefinedBehavior, Value as Jinja};
 use sha2::{Digest as _, Sha256};
 
-use super::convert::{Absent, Importer, Origin, export};
+use super::convert::{Importer, Origin, SkippedOutputs, export};
 use super::secret;
 use super::syntax::syntax_config;
 
-/// Filters that an expression may use beside those that template files know, too, in the order in which they are suggested.
+/// The filters that come from minijinja or from this module, in the order in which they are suggested.
 const FILTERS: [&str; 46] = [
     "default",
     "join",
@@ -62,7 +62,7 @@ const FILTERS: [&str; 46] = [
     "count",
 ];
 
-/// Tests of the same kind.
+/// The tests that come from minijinja or from this module.
 const TESTS: [&str; 33] = [
     "defined",
     "undefined",
@@ -99,7 +99,7 @@ const TESTS: [&str; 33] = [
     "containing",
 ];
 
-/// Filters that template files know, too: those of `runbook_filters`.
+/// The filters from `runbook_filters`, which template files can use too.
 const COMMON_FILTERS: [&str; 29] = [
     "to_json",
     "to_nice_json",
@@ -132,10 +132,10 @@ const COMMON_FILTERS: [&str; 29] = [
     "version_sort",
 ];
 
-/// Tests of the same kind.
+/// The tests from `runbook_filters`.
 const COMMON_TESTS: [&str; 7] = ["match", "search", "regex", "version", "subset", "superset", "contains"];
 
-/// Methods of Python that values know, such as `x.items()`.
+/// The Python methods that values support, such as `x.items()`.
 const METHODS: [&str; 29] = [
     "items",
     "keys",
@@ -168,45 +168,45 @@ const METHODS: [&str; 29] = [
     "isnumeric",
 ];
 
-/// Names of the filters that an expression may use.
+/// Returns the names of the filters that an expression may use.
 pub fn filter_names() -> &'static [&'static str] {
     static ALL: LazyLock<Vec<&'static str>> = LazyLock::new(|| [FILTERS.as_slice(), &COMMON_FILTERS].concat());
     &ALL
 }
 
-/// Names of the tests that an expression may use.
+/// Returns the names of the tests that an expression may use.
 pub fn test_names() -> &'static [&'static str] {
     static ALL: LazyLock<Vec<&'static str>> = LazyLock::new(|| [TESTS.as_slice(), &COMMON_TESTS].concat());
     &ALL
 }
 
-/// Names of the functions that an expression may use.
+/// Returns the names of the functions that an expression may use.
 pub fn function_names() -> &'static [&'static str] {
     &["hosts", "range", "dict"]
 }
 
-/// Names of the methods that values have.
+/// Returns the names of the methods that values have.
 pub fn method_names() -> &'static [&'static str] {
     &METHODS
 }
 
-/// The environment that all expressions run in.
+/// Returns the environment for single expressions.
 pub(super) fn environment() -> &'static Environment<'static> {
     static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(build);
     &ENVIRONMENT
 }
 
-/// Bytes that a text with statements can come to.
+/// The maximum size of the output of a template with statements, in bytes.
 const MAX_RENDERED: usize = 64 << 20;
 
-/// Collects a rendered text, up to [`MAX_RENDERED`].
+/// Collects the output of a template, up to [`MAX_RENDERED`] bytes.
 #[derive(Default)]
-struct Rendered {
+struct LimitedOutput {
     bytes: Vec<u8>,
     is_too_long: bool,
 }
 
-impl io::Write for Rendered {
+impl io::Write for LimitedOutput {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.is_too_long |= self.bytes.len() + bytes.len() > MAX_RENDERED;
         if self.is_too_long { Err(io::ErrorKind::FileTooLarge.into()) } else { self.bytes.write(bytes) }
@@ -217,9 +217,9 @@ impl io::Write for Rendered {
     }
 }
 
-/// Renders a text with statements.
+/// Renders a template with statements.
 pub(super) fn render_template(text: &str, context: Jinja) -> Result<Jinja, Error> {
-    let mut rendered = Rendered::default();
+    let mut rendered = LimitedOutput::default();
     let result = templates().template_from_str(text)?.render_captured_to(context, &mut rendered).map(drop);
     match result {
         Ok(()) => Ok(Jinja::from(String::from_utf8_lossy(&rendered.bytes).as_ref())),
@@ -230,19 +230,19 @@ pub(super) fn render_template(text: &str, context: Jinja) -> Result<Jinja, Error
     }
 }
 
-/// The one that texts with statements are rendered in.
+/// Returns the environment for templates with statements.
 fn templates() -> &'static Environment<'static> {
     static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
         let mut env = build();
         env.set_syntax(syntax_config());
-        // A file is made of text, whatever it is for: nothing is quoted behind its author's back.
+        // The output may be in any format, so nothing is escaped unless the template asks for it.
         env.set_auto_escape_callback(|_| AutoEscape::None);
         env.set_formatter(|out, _, value| {
             if value.is_undefined() {
                 return Err(ErrorKind::UndefinedError.into());
             }
             let text = super::eval::in_text(&export(value).map_err(failure)?).map_err(failure)?;
-            out.write_str(&text).map_err(|error| failure(error.to_string()))
+            out.write_str(&text).map_err(failure)
         });
         env
     });
@@ -252,13 +252,14 @@ fn templates() -> &'static Environment<'static> {
 fn build() -> Environment<'static> {
     let mut env = Environment::new();
     env.set_undefined_behavior(UndefinedBehavior::Strict);
-    // These show the whole scope, or hide the type of what they are given.
+    // These builtins would expose the whole scope, or hide the type of their argument.
     for name in ["debug", "namespace"] {
         env.remove_global(name);
     }
     for name in ["pprint", "safe", "escape", "e"] {
         env.remove_filter(name);
     }
+
     runbook_filters::register::<Expressions>(&mut env);
     env.add_filter("sha256", sha256);
     env.add_filter("semver", semver_filter);
@@ -268,31 +269,31 @@ fn build() -> Environment<'static> {
     env
 }
 
-fn failure(message: impl Into<String>) -> Error {
-    Error::new(ErrorKind::InvalidOperation, message.into())
+fn failure(message: impl fmt::Display) -> Error {
+    Error::new(ErrorKind::InvalidOperation, message.to_string())
 }
 
 fn refuse_secret(text: &str, filter: &str) -> Result<(), Error> {
-    if secret::is_tainted(text) {
+    if secret::has_marker(text) {
         return Err(failure(format!("`{filter}` cannot be used on a secret")));
     }
     Ok(())
 }
 
-/// As minijinja's own; the outputs of a skipped step count as undefined.
+/// Replaces minijinja's `default` filter, so that the outputs of a skipped step count as undefined too.
 fn default(value: &Jinja, other: Option<Jinja>, lax: Option<bool>) -> Jinja {
     let missing = value.is_undefined()
-        || value.downcast_object_ref::<Absent>().is_some()
+        || value.downcast_object_ref::<SkippedOutputs>().is_some()
         || (lax.unwrap_or_default() && !value.is_true());
     if missing { other.unwrap_or_else(|| Jinja::from("")) } else { value.clone() }
 }
 
-/// Values as expressions represent them.
+/// Tells `runbook_filters` how expressions represent data and secrets.
 struct Expressions;
 
 impl runbook_filters::Values for Expressions {
     fn holds_secret(text: &str) -> bool {
-        secret::is_tainted(text)
+        secret::has_marker(text)
     }
 
     fn to_data(value: &Jinja) -> Result<serde_json::Value, Error> {
@@ -300,7 +301,7 @@ impl runbook_filters::Values for Expressions {
     }
 
     fn from_data(data: &serde_json::Value) -> Result<Jinja, Error> {
-        Importer::default().value(data, Origin::World).map_err(failure)
+        Importer::default().value(data, Origin::Untrusted).map_err(failure)
     }
 }
 
@@ -310,10 +311,11 @@ fn sha256(value: &Jinja) -> Result<String, Error> {
     Ok(hex::encode(Sha256::digest(text.as_bytes())))
 }
 
-/// `x | semver`: a version that compares as versions do. `x | semver(">=1.30, <1.32")`: whether it matches.
+/// Implements `x | semver`, which returns a comparable version, and `x | semver(">=1.30, <1.32")`, which returns true
+/// if the version matches.
 fn semver_filter(text: &str, requirement: Option<&str>) -> Result<Jinja, Error> {
     refuse_secret(text, "semver")?;
-    let version = lenient(text).ok_or_else(|| failure(format!("\"{}\" is not a version", text.trim())))?;
+    let version = parse_version(text).ok_or_else(|| failure(format!("\"{}\" is not a version", text.trim())))?;
     match requirement {
         None => Ok(Jinja::from_object(Version(version))),
         Some(requirement) => {
@@ -324,8 +326,8 @@ fn semver_filter(text: &str, requirement: Option<&str>) -> Result<Jinja, Error> 
     }
 }
 
-/// Reads "v1.30", "1.30.2-rc.1", "1.28.15+k3s1" alike.
-fn lenient(text: &str) -> Option<semver::Version> {
+/// Parses a version that may have a leading `v` or lack parts, such as "v1.30", "1.30.2-rc.1" or "1.28.15+k3s1".
+fn parse_version(text: &str) -> Option<semver::Version> {
     let text = text.trim();
     let text = text.strip_prefix('v').unwrap_or(text);
     let tail = text.find(['-', '+']).unwrap_or(text.len());

@@ -1,30 +1,32 @@
-//! Expressions: `{{ ... }}` in texts, and the bare ones of `when`, `unless` and `key`.
+//! Expressions: `{{ ... }}` in strings, and those without braces in `when`, `unless` and `key`.
 //!
-//! The syntax is minijinja's, strict: an undefined name is an error. Special in a text are `{{ ... }}` and statements such as
-//! `{% for ... %}`; any other `{%`, and `{#`, are plain characters, since shell scripts contain them. Substitution is one pass, and
-//! results are never rendered again, so what a host answers is data for ever.
+//! The syntax is minijinja's, in strict mode: an undefined name is an error. Only `{{ ... }}` and statements such as
+//! `{% for ... %}` are special. Any other `{%`, and `{#`, are plain characters, since shell scripts contain them.
+//! Results are never rendered again, so output from a host can't become an expression.
 //!
-//! Three things are decided here for the whole program: when a value is *unknown* in a plan (conservatively, by the names that
-//! an expression uses), which inputs are *computed* from outputs (grants treat them otherwise), and that the value of a
-//! *secret* is never seen: in expressions a mark stands for it, afterwards a reference.
+//! This module makes three decisions for the whole program. A value is *unknown* in a plan if any name in its
+//! expression is unknown. An input is *computed* if it depends on outputs of steps, and grants treat it differently.
+//! The value of a *secret* is never visible: a marker replaces it in expressions, and a reference in their results.
 
 mod context;
 mod convert;
 mod eval;
 mod facts;
 mod filters;
+mod for_each;
+mod referenced_steps;
 mod scope;
 mod secret;
 pub mod syntax;
-mod wanted;
 
 pub(crate) use eval::SECRET_HELP;
-pub use eval::{ExprError, Item, Items, Rendered, Unknown, condition, items, key, on_hosts, render, text, uses_only};
+pub use eval::{ExprError, Rendered, Unknown, condition, on_hosts, render, text, uses_only};
 pub use facts::{FACTS, Needs, SCRIPT as FACTS_SCRIPT, needs_facts, read_facts, read_system, uses_facts};
 pub use filters::{filter_names, function_names, method_names, test_names};
+pub use for_each::{Item, Items, items, key};
+pub use referenced_steps::wanted_steps;
 pub use scope::{HostView, InstanceView, Outputs, RunView, Scope};
 pub use secret::{SECRET, TEXT, is_reference, is_reserved, reference as secret_reference};
-pub use wanted::wanted_steps;
 
 #[cfg(test)]
 mod tests;

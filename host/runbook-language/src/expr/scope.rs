@@ -1,4 +1,4 @@
-//! What the names of an expression stand for.
+//! The values of the names in expressions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,77 +8,79 @@ use serde_json::{Map, Value};
 
 use crate::expr::syntax::{Reference, Segment};
 
-/// What the names of an expression stand for, for one instance of a step.
+/// The values of the names in expressions, for one instance of a step.
 ///
-/// Values of inputs, vars, hosts and items may hold secrets as references (`{"$secret": "name"}`, `{"$text": [...]}`), as
-/// [`crate::inputs`], [`crate::resolve`] and [`super::render`] give them. Of outputs only those do that are named in
-/// [`InstanceView::secrets`]: what looks like a reference anywhere else in them came from a host, and is refused.
+/// Inputs, vars, hosts and items may contain references to secrets (`{"$secret": "name"}`, `{"$text": [...]}`), which
+/// [`crate::inputs`], [`crate::resolve`] and [`super::render`] create. Outputs may only contain them under the names in
+/// [`InstanceView::secrets`]. Anything else in outputs that looks like a reference came from a host, and is refused.
 #[derive(Debug, Clone, Default)]
 pub struct Scope {
-    /// `inputs.NAME`.
+    /// The values of `inputs.NAME`.
     pub inputs: Map<String, Value>,
-    /// `vars.NAME`.
+    /// The values of `vars.NAME`.
     pub vars: Map<String, Value>,
-    /// `host`: the one that this instance is for.
+    /// The value of `host`: the host of this instance.
     pub host: Option<HostView>,
-    /// What `hosts("label")` chooses from, in the order of the inventory.
+    /// The hosts from which `hosts("label")` selects, in inventory order.
     pub hosts: Arc<Vec<HostView>>,
-    /// `steps.ID`: the instances of the steps that have ended. A step that was left out (`--only`) or skipped must be here too.
+    /// The values of `steps.ID`: the instances of the steps that have ended. This must include steps that were skipped
+    /// or deselected by `--only`.
     pub steps: Arc<BTreeMap<String, Vec<InstanceView>>>,
-    /// `item`.
+    /// The value of `item`.
     pub item: Option<Value>,
-    /// `chosen`: what a person picked for this step.
+    /// The value of `chosen`: the option that a person picked for this step.
     pub chosen: Option<String>,
-    /// `run`.
+    /// The value of `run`.
     pub run: RunView,
-    /// Of "item", "inputs.NAME" and "vars.NAME" those that were computed from outputs of steps; and "host" where what a host says of
-    /// itself would decide about another one.
+    /// The names that were computed from outputs of steps, as "item", "inputs.NAME" or "vars.NAME". It contains "host"
+    /// if the facts of one host would decide about another host.
     pub computed: BTreeSet<String>,
-    /// Of the same those that are unknown in this plan, with the step that they wait for; and "host" where that cannot be asked yet.
+    /// The names that are unknown in this plan, in the same form, each with the step that it waits for. It contains
+    /// "host" if the facts of the host can't be gathered yet.
     pub unknown: BTreeMap<String, String>,
 }
 
 /// A host as expressions see it.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct HostView {
-    /// `host.name`.
+    /// The value of `host.name`.
     pub name: String,
-    /// `host.address`: the one that answered, else the first.
+    /// The value of `host.address`: the address that answered, or else the first one.
     pub address: Option<String>,
-    /// `host.labels`.
+    /// The value of `host.labels`.
     pub labels: Vec<String>,
-    /// `host.vars`.
+    /// The value of `host.vars`.
     pub vars: Map<String, Value>,
-    /// `host.os` and the like, as far as they were asked for: see [`super::FACTS`].
+    /// The [`super::FACTS`] that have been gathered, such as `host.os`.
     pub facts: Map<String, Value>,
 }
 
 /// The run as expressions see it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RunView {
-    /// `run.id`.
+    /// The value of `run.id`.
     pub id: String,
-    /// `run.dir`.
+    /// The value of `run.dir`.
     pub dir: String,
 }
 
 /// An instance of a step that has ended.
 #[derive(Debug, Clone, PartialEq)]
 pub struct InstanceView {
-    /// Its host, where the step fans out.
+    /// The name of its host, if the step runs once per host.
     pub host: Option<String>,
-    /// The name of its item, where it has one.
+    /// The name of its item, if the step has `for_each`.
     pub item: Option<String>,
-    /// How it ended; none: unknown in this plan.
+    /// The outcome, or `None` if it is unknown in this plan.
     pub outcome: Option<StepOutcome>,
-    /// What it gave.
+    /// The outputs.
     pub outputs: Outputs,
-    /// Names of those outputs that the run keeps as secrets: references stand there.
+    /// The names of the outputs that the run keeps as secrets. Their values in `outputs` are references.
     pub secrets: BTreeSet<String>,
 }
 
 impl InstanceView {
-    /// Whether a reference with this path into its outputs uses one that is secret, other than to pass it on.
+    /// True if a reference with this path into the outputs does more with a secret than pass it on.
     fn misuses_secret(&self, path: &[Segment], passed_on: bool) -> bool {
         let Outputs::Known(Value::Object(outputs)) = &self.outputs else { return false };
         let holds = |name: &String| outputs.get(name).is_some_and(super::is_reference);
@@ -91,47 +93,47 @@ impl InstanceView {
     }
 }
 
-/// What an instance of a step gave.
+/// The outputs of an instance of a step.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Outputs {
-    /// This.
+    /// The outputs are available.
     Known(Value),
-    /// None: it was skipped.
+    /// The instance was skipped and has no outputs.
     None,
-    /// In a plan: it would only be known afterwards.
+    /// The outputs are unknown in a plan, because the step would have to run first.
     Unknown,
 }
 
-/// The instance that a reference means.
-pub(super) enum Chosen<'s> {
-    /// This one.
+/// The instance of a step that a reference selects.
+pub(super) enum InstanceMatch<'s> {
+    /// Exactly one instance matches.
     One(&'s InstanceView),
-    /// The step has none, and was skipped as a whole.
+    /// The step has no instances, because it was skipped as a whole.
     Skipped,
-    /// Several could be meant.
+    /// Several instances match.
     Ambiguous,
 }
 
 impl Scope {
-    /// The instance that `steps.ID.outputs` means: the one of the same host, else the only one.
-    pub(super) fn choose<'s>(&self, instances: &'s [InstanceView]) -> Chosen<'s> {
+    /// Selects the instance for `steps.ID.outputs`: the one on the same host, or else the only one.
+    pub(super) fn select_instance<'s>(&self, instances: &'s [InstanceView]) -> InstanceMatch<'s> {
         if instances.is_empty() {
-            return Chosen::Skipped;
+            return InstanceMatch::Skipped;
         }
         if let Some(host) = &self.host {
             let mut same = instances.iter().filter(|i| i.host.as_ref() == Some(&host.name));
             if let Some(first) = same.next() {
-                return if same.next().is_none() { Chosen::One(first) } else { Chosen::Ambiguous };
+                return if same.next().is_none() { InstanceMatch::One(first) } else { InstanceMatch::Ambiguous };
             }
         }
         match instances {
-            [one] => Chosen::One(one),
-            _ => Chosen::Ambiguous,
+            [one] => InstanceMatch::One(one),
+            _ => InstanceMatch::Ambiguous,
         }
     }
 
-    /// Whether an expression computes with a secret by this reference: one lies there (or in what lies there), and it is not
-    /// only passed on, or a part of it is asked for.
+    /// True if a reference does more with a secret than pass it on: it computes with a value that contains a secret, or
+    /// accesses a part of a secret.
     pub(super) fn misuses_secret(&self, reference: &Reference) -> bool {
         let (mut value, path) = match (reference.root.as_str(), reference.key(0)) {
             ("inputs" | "vars", None) => {
@@ -155,7 +157,7 @@ impl Scope {
                     (Some("on"), [_, _, Segment::Key(what), path @ ..]) if what == "outputs" => (false, path),
                     (Some("outcome" | "outcome_here"), _) => return false,
                     (Some("on"), [_, _, Segment::Key(what), ..]) if what == "outcome" => return false,
-                    // All of it, such as the table `all`.
+                    // The reference covers all outputs, as `steps.ID.all` does.
                     _ => (true, &[][..]),
                 };
                 let instances = self.steps.get(id).map(Vec::as_slice).unwrap_or_default();
@@ -167,6 +169,7 @@ impl Scope {
             }
             _ => return false,
         };
+
         for segment in path {
             let Some(Value::Object(map)) = value else { break };
             if value.is_some_and(super::is_reference) {
@@ -180,7 +183,7 @@ impl Scope {
         !reference.passed_on && value.is_some_and(holds_secret)
     }
 
-    /// Whether a reference means an output that is a secret in any case, also where it is not known yet.
+    /// True if a reference names an output that is secret in every instance, even if its value isn't known yet.
     pub(super) fn is_secret_output(&self, reference: &Reference) -> bool {
         let (Some(id), "steps") = (reference.key(0), reference.root.as_str()) else { return false };
         let name = match (reference.key(1), &reference.path[1..]) {
@@ -192,8 +195,8 @@ impl Scope {
         !instances.is_empty() && instances.iter().all(|instance| instance.secrets.contains(name))
     }
 
-    /// The steps for which a reference has to wait in this plan.
-    pub(super) fn unknown_behind(&self, reference: &Reference) -> BTreeSet<String> {
+    /// Returns the steps that must run before the value of a reference is known in this plan.
+    pub(super) fn pending_steps(&self, reference: &Reference) -> BTreeSet<String> {
         let mut waits = BTreeSet::new();
         match reference.root.as_str() {
             "item" | "chosen" => waits.extend(self.unknown.get(&reference.root).cloned()),
@@ -223,7 +226,7 @@ impl Scope {
         waits
     }
 
-    /// Whether what lies at this path of a step is unknown.
+    /// True if the value at this path below `steps.ID` is unknown.
     fn is_unknown(&self, instances: &[InstanceView], path: &[Segment]) -> bool {
         let no_outputs = |i: &InstanceView| i.outputs == Outputs::Unknown;
         let no_outcome = |i: &InstanceView| i.outcome.is_none();
@@ -231,17 +234,18 @@ impl Scope {
             Some(Segment::Key(key)) => Some(key.as_str()),
             _ => None,
         };
+
         match key(0) {
             Some("outcome") => instances.iter().any(no_outcome),
-            Some("outputs") => match self.choose(instances) {
-                Chosen::One(one) => no_outputs(one),
-                Chosen::Skipped => false,
-                Chosen::Ambiguous => instances.iter().any(no_outputs),
+            Some("outputs") => match self.select_instance(instances) {
+                InstanceMatch::One(one) => no_outputs(one),
+                InstanceMatch::Skipped => false,
+                InstanceMatch::Ambiguous => instances.iter().any(no_outputs),
             },
-            Some("outcome_here") => match self.choose(instances) {
-                Chosen::One(one) => no_outcome(one),
-                Chosen::Skipped => false,
-                Chosen::Ambiguous => instances.iter().any(no_outcome),
+            Some("outcome_here") => match self.select_instance(instances) {
+                InstanceMatch::One(one) => no_outcome(one),
+                InstanceMatch::Skipped => false,
+                InstanceMatch::Ambiguous => instances.iter().any(no_outcome),
             },
             Some("on") => match key(1) {
                 Some(name) => instances
@@ -261,7 +265,7 @@ impl Scope {
     }
 }
 
-/// Whether a reference to a secret stands somewhere in a value.
+/// True if a value contains a reference to a secret, at any depth.
 fn holds_secret(value: &Value) -> bool {
     match value {
         Value::Array(items) => items.iter().any(holds_secret),

@@ -1,4 +1,4 @@
-//! Expressions: values, unknowns, skipped steps, secrets.
+//! Tests of expressions: values, unknown values, skipped steps and secrets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -372,7 +372,7 @@ fn deep_expressions_do_no_harm() {
     }
 }
 
-/// All strings in a value.
+/// Collects all strings in a value.
 fn strings(value: &Value, out: &mut Vec<String>) {
     match value {
         Value::String(text) => out.push(text.clone()),
@@ -395,7 +395,7 @@ proptest! {
         let _ = syntax::analyse(&text);
     }
 
-    /// Whatever is done with a secret: the result holds it as a reference alone, or there is none.
+    /// Any expression over a secret either fails, or returns the secret only as a reference.
     #[test]
     fn secrets_never_leave_as_text(
         filters in prop::collection::vec(prop::sample::select(filter_names().to_vec()), 0..3),
@@ -438,7 +438,7 @@ fn loops_of_a_template_are_limited() {
         let error = rendered(&template).expect_err("it is refused");
         assert!(error.message.contains(limit), "{error}");
     }
-    // Each text has the whole allowance.
+    // The limit applies to each template separately.
     let pairs = "{% for a in range(300) %}{% for b in range(300) %}x{% endfor %}{% endfor %}";
     assert_eq!(rendered(pairs), Ok(Some("x".repeat(90_000))));
 }

@@ -1,4 +1,4 @@
-//! Files of the controller that steps name (a source, a template, a manifest): whether they are there, before anything is touched.
+//! Checks before the run that the controller files which steps name, such as sources and templates, exist.
 
 use runbook_model::manifest::{Action, Power};
 use serde_json::{Map, Value};
@@ -6,29 +6,28 @@ use serde_json::{Map, Value};
 use crate::diagnostic::Diagnostic;
 use crate::expr::syntax::{is_template, uses};
 use crate::expr::{self, Items, Scope};
-use crate::parse::load::join_path;
-use crate::parse::steps::Checks;
+use crate::parse::paths::join_path;
+use crate::parse::steps::StepChecker;
 use crate::plan::{Step, Transport, Uses};
 use crate::prepare::controller_paths;
-use crate::schema::v1_block::Block as RawBlock;
-use crate::schema::v1_step::Step as RawStep;
+use crate::syntax::{Block as RawBlock, Step as RawStep};
 
-/// What steps above one may have made here by the time that it begins.
+/// The likelihood that earlier steps create a file on the controller.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Made {
-    /// Nothing.
-    Not,
-    /// Nobody can tell: a command ran on this machine.
-    Perhaps,
-    /// One of them names it.
+enum FileCreation {
+    /// No earlier step can create the file.
+    No,
+    /// An earlier step runs a command or writes on the controller, so it might create the file.
+    Maybe,
+    /// An earlier step names the file, and is assumed to create it.
     Named,
 }
 
-impl Checks<'_> {
-    /// The vars whose values are the same in each run.
+impl StepChecker<'_> {
+    /// Evaluates the vars that have the same value in every run.
     pub(super) fn constants(&self) -> Map<String, Value> {
         let mut scope = Scope::default();
-        for entry in self.known.vars {
+        for entry in self.declared.vars {
             let value = entry.value.to_json();
             if is_constant(&value, &scope)
                 && let Ok(rendered) = expr::render(&value, &scope)
@@ -39,7 +38,7 @@ impl Checks<'_> {
         scope.vars
     }
 
-    /// Checks that the files are there that a step names. `above`: the steps before it.
+    /// Checks that the controller files which a step names exist. `above` holds the steps before it.
     pub(super) fn check_files(
         &self,
         step: &RawStep,
@@ -52,6 +51,7 @@ impl Checks<'_> {
         let value = with.to_json();
         let of_block = block.is_some_and(|block| block.when.is_some() || block.unless.is_some());
         let may_be_skipped = step.when.is_some() || step.unless.is_some() || of_block;
+
         for (pointer, text) in controller_paths(&action.inputs, &value) {
             let mut paths = paths(step, &text, constants).into_iter();
             let missing = paths.find_map(|path| {
@@ -59,60 +59,66 @@ impl Checks<'_> {
                 Some((path, why))
             });
             let Some((path, why)) = missing else { continue };
+
             let message = format!("`{path}` cannot be read on this machine: {why}");
-            let made = above.iter().map(|step| self.makes(step, &path)).max().unwrap_or(Made::Not);
-            let diagnostic = match made {
-                Made::Named => continue,
-                Made::Perhaps if !self.loader.files.is_strict() => Diagnostic::warning("missing-file", message)
+            let created = above.iter().map(|step| self.creates(step, &path)).max().unwrap_or(FileCreation::No);
+            let diagnostic = match created {
+                FileCreation::Named => continue,
+                FileCreation::Maybe if !self.loader.files.is_strict() => Diagnostic::warning("missing-file", message)
                     .help("a step above must have made it by the time that this one begins"),
-                Made::Perhaps | Made::Not if may_be_skipped => Diagnostic::warning("missing-file", message)
-                    .help("it must be there in a run that does not skip this step"),
-                Made::Perhaps => Diagnostic::error("missing-file", message)
+                FileCreation::Maybe | FileCreation::No if may_be_skipped => {
+                    Diagnostic::warning("missing-file", message)
+                        .help("it must be there in a run that does not skip this step")
+                }
+                FileCreation::Maybe => Diagnostic::error("missing-file", message)
                     .help("put it there; or, where a command above makes it, name it there: `creates = \"PATH\"`"),
-                Made::Not => Diagnostic::error("missing-file", message)
+                FileCreation::No => Diagnostic::error("missing-file", message)
                     .help("put it there; paths begin at the runbook's folder, unless they begin with `/` or `~/`"),
             };
             self.r.report(&with.at(&pointer).span, diagnostic);
         }
     }
 
-    /// Whether a step may make a file on the machine that the program runs on.
-    fn makes(&self, step: &Step, path: &str) -> Made {
+    /// Estimates whether a step creates a file on the controller.
+    fn creates(&self, step: &Step, path: &str) -> FileCreation {
         let (plugin, name) = match &step.uses {
             Uses::Action { plugin, action } => (plugin, action),
             Uses::Include { runbook, .. } => {
-                return runbook.steps.iter().map(|step| self.makes(step, path)).max().unwrap_or(Made::Not);
+                return runbook.steps.iter().map(|step| self.creates(step, path)).max().unwrap_or(FileCreation::No);
             }
         };
         let Some(action) = self.loader.catalog.manifest(plugin).and_then(|plugin| plugin.action(name)) else {
-            return Made::Perhaps;
+            return FileCreation::Maybe;
         };
+
         let hosts = step.hosts();
         let here =
             |name: &String| self.hosts.iter().any(|host| host.name == *name && host.transport == Transport::Local);
         let is_here = hosts.iter().any(here);
         let asks = |power: Power| action.asks.iter().any(|ask| ask.call == power);
-        // What it reads here, it does not make.
+
+        // Ignore the controller files that the step reads, since it doesn't create them.
         let mut with = step.with.clone();
         for (pointer, _) in controller_paths(&action.inputs, &step.with) {
             with.pointer_mut(&pointer).map(Value::take);
         }
+
         let by_a_person = hosts.is_empty() && step.cluster.is_none() && !asks(Power::ControllerRead);
         let file = path.rsplit('/').next().unwrap_or(path);
-        // A host of the inventory may be this machine, under its own address.
+        // Any host of the inventory may be the controller under its network address, so an absolute path always counts.
         let is_named = path.starts_with('/') && mentions(&with, path)
             || (is_here || by_a_person || asks(Power::ControllerWrite)) && mentions(&with, file);
         if is_named {
-            Made::Named
+            FileCreation::Named
         } else if is_here && asks(Power::SshChange) || asks(Power::ControllerWrite) {
-            Made::Perhaps
+            FileCreation::Maybe
         } else {
-            Made::Not
+            FileCreation::No
         }
     }
 }
 
-/// What a text comes to, as far as that is the same in each run: for each item of the step.
+/// Renders a path for each item of the step. Paths that can differ between runs are left out.
 fn paths(step: &RawStep, text: &str, constants: &Map<String, Value>) -> Vec<String> {
     if !is_template(text) {
         return vec![text.to_owned()];
@@ -125,6 +131,7 @@ fn paths(step: &RawStep, text: &str, constants: &Map<String, Value>) -> Vec<Stri
         let Some(Ok(Items::Known(known))) = known else { return Vec::new() };
         items = known.into_iter().map(|item| Some(item.value)).collect();
     }
+
     let mut paths = Vec::new();
     for item in items {
         scope.item = item;
@@ -137,7 +144,7 @@ fn paths(step: &RawStep, text: &str, constants: &Map<String, Value>) -> Vec<Stri
     paths
 }
 
-/// Whether all names in a value are known before any run.
+/// True if a value only uses names whose values are known before any run.
 fn is_constant(value: &Value, scope: &Scope) -> bool {
     match value {
         Value::String(text) => uses(text).is_ok_and(|all| {
@@ -156,13 +163,13 @@ fn is_constant(value: &Value, scope: &Scope) -> bool {
     }
 }
 
-/// Whether a path or a file's name stands somewhere in a value, not only as a part of another one.
+/// True if a value contains a path or file name as a whole, not just as part of a longer name.
 fn mentions(value: &Value, name: &str) -> bool {
-    let goes_on = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-' | '.');
+    let is_name_char = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-' | '.');
     match value {
         Value::String(text) => text
             .match_indices(name)
-            .any(|(at, _)| !text[..at].ends_with(goes_on) && !text[at + name.len()..].starts_with(goes_on)),
+            .any(|(at, _)| !text[..at].ends_with(is_name_char) && !text[at + name.len()..].starts_with(is_name_char)),
         Value::Array(items) => items.iter().any(|item| mentions(item, name)),
         Value::Object(map) => map.values().any(|value| mentions(value, name)),
         Value::Null | Value::Bool(_) | Value::Number(_) => false,

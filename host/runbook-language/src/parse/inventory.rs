@@ -1,47 +1,49 @@
-//! Hosts and clusters: of the runbook, of its inventory, of the runbook that includes it.
+//! Merges and checks the hosts and clusters of a runbook, its inventory file and the including runbook.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::diagnostic::{Diagnostic, name_help};
 use crate::expr::syntax::is_template;
-use crate::parse::load::{Document, Loader, Outer, join_path};
-use crate::parse::names::{Known, Names};
+use crate::parse::load::{Document, IncludeContext, Loader};
+use crate::parse::names::{Declarations, Names};
+use crate::parse::paths::join_path;
 use crate::plan::{Cluster, Host, Kubeconfig, Step, Transport};
-use crate::schema::read::{Reading, Spanned};
-use crate::schema::v1;
+use crate::syntax::node::Entry;
+use crate::syntax::{self, InventoryFile, Reporter, RunbookFile, Spanned};
 
-/// The hosts and clusters that a runbook sees.
+/// The hosts and clusters that a runbook can use.
 pub(super) struct Inventory {
     pub(super) hosts: Vec<Host>,
     pub(super) clusters: Vec<Cluster>,
 }
 
-/// Gathers and checks them.
+/// Merges and checks the hosts and clusters from all three sources.
 pub(super) fn assemble(
     loader: &Loader<'_>,
-    r: &Reading<'_>,
-    file: &v1::File,
-    known: &Known<'_>,
-    outer: Option<&Outer<'_>>,
+    r: &Reporter<'_>,
+    file: &RunbookFile,
+    declared: &Declarations<'_>,
+    outer: Option<&IncludeContext<'_>>,
 ) -> Inventory {
-    let mut gathered = Gathered { hosts: Vec::new(), clusters: Vec::new(), outer };
+    let mut builder = InventoryBuilder { hosts: Vec::new(), clusters: Vec::new(), outer };
     let prefix = outer.map(|o| o.path.clone());
-    gathered.take(r, &file.hosts, &file.clusters, prefix.as_deref());
+    builder.add(r, &file.hosts, &file.clusters, prefix.as_deref());
     let mut parts = vec![(r.source.clone(), &file.hosts, &file.clusters)];
     let shared;
     if let Some(inventory) = &file.inventory
-        && let Some((reading, hosts, clusters)) = read_shared(loader, r, inventory)
+        && let Some((reporter, InventoryFile { hosts, clusters, .. })) = read_inventory(loader, r, inventory)
     {
-        // Paths in the inventory are relative to its own folder, all others to that of the runbook.
-        let seen = join_path(prefix.as_deref().unwrap_or_default(), &inventory.value);
-        gathered.take(&reading, &hosts, &clusters, Some(&seen));
-        shared = (reading.source.clone(), hosts, clusters);
+        // Paths in the inventory are relative to its own folder, and all others to the runbook's folder.
+        let relative_path = join_path(prefix.as_deref().unwrap_or_default(), &inventory.value);
+        builder.add(&reporter, &hosts, &clusters, Some(&relative_path));
+        shared = (reporter.source.clone(), hosts, clusters);
         parts.push((shared.0.clone(), &shared.1, &shared.2));
     }
+
     let mut inventory = Inventory {
-        hosts: gathered.hosts.into_iter().map(|(h, _)| h).collect(),
-        clusters: gathered.clusters.into_iter().map(|(c, _)| c).collect(),
+        hosts: builder.hosts.into_iter().map(|(h, _)| h).collect(),
+        clusters: builder.clusters.into_iter().map(|(c, _)| c).collect(),
     };
     if let Some(outer) = outer {
         let new_host = |h: &&Host| !inventory.hosts.iter().any(|own| own.name == h.name);
@@ -51,25 +53,27 @@ pub(super) fn assemble(
         let inherited: Vec<Cluster> = outer.clusters.iter().filter(new_cluster).cloned().collect();
         inventory.clusters.extend(inherited);
     }
+
     for (source, hosts, clusters) in parts {
-        let reading = Reading { source, out: &loader.out };
-        check_hosts(&reading, hosts, &inventory.hosts, known);
-        check_clusters(&reading, clusters, &inventory.hosts, known);
+        let reporter = Reporter { source, out: &loader.out };
+        check_hosts(&reporter, hosts, &inventory.hosts, declared);
+        check_clusters(&reporter, clusters, &inventory.hosts, declared);
     }
     inventory
 }
 
-fn read_shared<'l>(
+/// Reads the file that `inventory` names.
+fn read_inventory<'l>(
     loader: &'l Loader<'_>,
-    r: &Reading<'_>,
+    r: &Reporter<'_>,
     inventory: &Spanned<String>,
-) -> Option<(Reading<'l>, Vec<v1::Host>, Vec<v1::Cluster>)> {
+) -> Option<(Reporter<'l>, InventoryFile)> {
     let path = join_path(&r.source.name, &inventory.value);
     match loader.files.read(&path) {
         Ok(text) => {
-            let (root, reading) = loader.tree(Document::parse(&path, text), false);
-            let (hosts, clusters) = v1::read_inventory(&reading, &root?);
-            Some((reading, hosts, clusters))
+            let (root, reporter) = loader.open(Document::parse(&path, text), false);
+            let file = InventoryFile::read(&reporter, &root?)?;
+            Some((reporter, file))
         }
         Err(reason) => {
             r.report(
@@ -81,44 +85,53 @@ fn read_shared<'l>(
     }
 }
 
-struct Gathered<'o> {
+/// Merges the hosts and clusters of several files. Each is stored with the name of the file that declares it.
+struct InventoryBuilder<'o> {
     hosts: Vec<(Host, String)>,
     clusters: Vec<(Cluster, String)>,
-    outer: Option<&'o Outer<'o>>,
+    outer: Option<&'o IncludeContext<'o>>,
 }
 
-impl Gathered<'_> {
-    /// Takes in what one file declares. `seen`: that file as seen from the folder of the outermost runbook, if it is not there.
-    fn take(&mut self, r: &Reading<'_>, hosts: &[v1::Host], clusters: &[v1::Cluster], seen: Option<&str>) {
+impl InventoryBuilder<'_> {
+    /// Adds the hosts and clusters of one file. `relative_path` is that file's path from the folder of the outermost
+    /// runbook, or `None` for the outermost runbook itself.
+    fn add(
+        &mut self,
+        r: &Reporter<'_>,
+        hosts: &[Entry<syntax::Host>],
+        clusters: &[Entry<syntax::Cluster>],
+        relative_path: Option<&str>,
+    ) {
         for host in hosts {
-            let mut plan = host.host.clone();
+            let mut plan = host.value.to_plan(&host.key);
             for path in [&mut plan.identity_file, &mut plan.known_hosts].into_iter().flatten() {
-                rebase(path, seen);
+                rebase(path, relative_path);
             }
             let same = |known: &Host| *known == plan;
             let name = plan.name.clone();
             let own = self.hosts.iter().find(|(h, _)| h.name == name).map(|(_, file)| file.clone());
             let of_outer = self.outer.and_then(|o| o.hosts.iter().find(|h| h.name == name));
             match (own, of_outer) {
-                (Some(file), _) => report_twice(r, "host", &name, &host.span, &file),
-                (None, Some(known)) if !same(known) => report_other(r, "host", &name, &host.span),
+                (Some(file), _) => report_duplicate(r, "host", &name, &host.key_span, &file),
+                (None, Some(known)) if !same(known) => report_mismatch(r, "host", &name, &host.key_span),
                 (None, known) => {
                     if known.is_none() && self.outer.is_some() {
-                        refuse_templates(r, "host", &host.templates);
+                        refuse_templates(r, "host", &host.value.templates());
                     }
                     self.hosts.push((plan, r.source.name.clone()));
                 }
             }
         }
+
         for cluster in clusters {
-            let mut plan = cluster.cluster.clone();
+            let mut plan = cluster.value.to_plan(&cluster.key);
             if let Kubeconfig::File(paths) = &mut plan.kubeconfig {
                 if paths.contains("{{") {
-                    rebase(paths, seen);
+                    rebase(paths, relative_path);
                 } else {
-                    // It may be a list, as $KUBECONFIG has it.
+                    // Like $KUBECONFIG, the value may be a list of paths.
                     let mut all: Vec<String> = paths.split(':').map(str::to_owned).collect();
-                    all.iter_mut().for_each(|path| rebase(path, seen));
+                    all.iter_mut().for_each(|path| rebase(path, relative_path));
                     *paths = all.join(":");
                 }
             }
@@ -126,11 +139,11 @@ impl Gathered<'_> {
             let own = self.clusters.iter().find(|(c, _)| c.name == name).map(|(_, file)| file.clone());
             let of_outer = self.outer.and_then(|o| o.clusters.iter().find(|c| c.name == name));
             match (own, of_outer) {
-                (Some(file), _) => report_twice(r, "cluster", &name, &cluster.span, &file),
-                (None, Some(known)) if *known != plan => report_other(r, "cluster", &name, &cluster.span),
+                (Some(file), _) => report_duplicate(r, "cluster", &name, &cluster.key_span, &file),
+                (None, Some(known)) if *known != plan => report_mismatch(r, "cluster", &name, &cluster.key_span),
                 (None, known) => {
                     if known.is_none() && self.outer.is_some() {
-                        refuse_templates(r, "cluster", &cluster.templates);
+                        refuse_templates(r, "cluster", &cluster.value.templates());
                     }
                     self.clusters.push((plan, r.source.name.clone()));
                 }
@@ -139,28 +152,30 @@ impl Gathered<'_> {
     }
 }
 
-fn rebase(path: &mut String, seen: Option<&str>) {
-    if let Some(seen) = seen
+/// Makes a path relative to the outermost runbook, unless it begins with an expression.
+fn rebase(path: &mut String, relative_path: Option<&str>) {
+    if let Some(relative_path) = relative_path
         && !path.is_empty()
         && !path.trim_start().starts_with("{{")
     {
-        *path = join_path(seen, path);
+        *path = join_path(relative_path, path);
     }
 }
 
-fn report_twice(r: &Reading<'_>, what: &str, name: &str, span: &Range<usize>, file: &str) {
+fn report_duplicate(r: &Reporter<'_>, what: &str, name: &str, span: &Range<usize>, file: &str) {
     r.report(span, Diagnostic::error("duplicate", format!("the {what} `{name}` is declared in {file} already")));
 }
 
-fn report_other(r: &Reading<'_>, what: &str, name: &str, span: &Range<usize>) {
+fn report_mismatch(r: &Reporter<'_>, what: &str, name: &str, span: &Range<usize>) {
     let diagnostic =
         Diagnostic::error("conflict", format!("the including runbook declares the {what} `{name}` otherwise"))
             .help("let both use the same `inventory`, or leave the declaration out here");
     r.report(span, diagnostic);
 }
 
-/// The inputs of an included runbook may differ from one use to the next; a machine may not.
-fn refuse_templates(r: &Reading<'_>, what: &str, templates: &[Spanned<String>]) {
+/// Reports templates in a host or cluster of an included runbook. Its inputs may differ between includes, but a name
+/// must always mean the same machine.
+fn refuse_templates(r: &Reporter<'_>, what: &str, templates: &[Spanned<String>]) {
     for text in templates.iter().filter(|t| is_template(&t.value)) {
         let message = format!("a {what} of an included runbook cannot hold expressions");
         r.report(
@@ -170,9 +185,10 @@ fn refuse_templates(r: &Reading<'_>, what: &str, templates: &[Spanned<String>]) 
     }
 }
 
-fn check_hosts(r: &Reading<'_>, declared: &[v1::Host], all: &[Host], known: &Known<'_>) {
+fn check_hosts(r: &Reporter<'_>, entries: &[Entry<syntax::Host>], all: &[Host], declared: &Declarations<'_>) {
     let names = || all.iter().map(|h| h.name.as_str());
-    for host in declared {
+    for Entry { key: name, value: host, .. } in entries {
+        let plan = host.to_plan(name);
         for label in &host.labels {
             if names().any(|n| n == label.value) {
                 let diagnostic =
@@ -181,6 +197,7 @@ fn check_hosts(r: &Reading<'_>, declared: &[v1::Host], all: &[Host], known: &Kno
                 r.report(&label.span, diagnostic);
             }
         }
+
         for (key, reference) in [("jump", &host.jump), ("via", &host.via)] {
             let Some(reference) = reference else { continue };
             let Some(target) = all.iter().find(|h| h.name == reference.value) else {
@@ -195,39 +212,34 @@ fn check_hosts(r: &Reading<'_>, declared: &[v1::Host], all: &[Host], known: &Kno
             if let Some(wrong) = wrong {
                 let message = format!("`{key}` cannot be the host `{}`: {wrong}", reference.value);
                 r.report(&reference.span, Diagnostic::error("bad-value", message));
-            } else if let Some(cycle) = cycle_of(&host.host, all) {
+            } else if let Some(cycle) = cycle_of(&plan, all) {
                 r.report(
                     &reference.span,
                     Diagnostic::error("cycle", format!("hosts are reached through one another: {cycle}")),
                 );
             }
         }
-        let secret_ok: Vec<&str> = host
-            .host
-            .vars
-            .values()
-            .chain(&host.host.elevation.password)
-            .chain(&host.host.password)
-            .flat_map(texts)
-            .collect();
-        for text in &host.templates {
-            let names = Names::of_values(known, known.vars.len());
+
+        let secret_ok: Vec<&str> =
+            plan.vars.values().chain(&plan.elevation.password).chain(&plan.password).flat_map(strings_in).collect();
+        for text in &host.templates() {
+            let names = Names::of_values(declared, declared.vars.len());
             names.check_text(r, &text.value, &text.span, secret_ok.contains(&text.value.as_str()));
         }
     }
 }
 
-/// All strings in a value.
-fn texts(value: &serde_json::Value) -> Vec<&str> {
+/// Returns all strings in a value.
+fn strings_in(value: &serde_json::Value) -> Vec<&str> {
     match value {
         serde_json::Value::String(text) => vec![text],
-        serde_json::Value::Array(items) => items.iter().flat_map(texts).collect(),
-        serde_json::Value::Object(map) => map.values().flat_map(texts).collect(),
+        serde_json::Value::Array(items) => items.iter().flat_map(strings_in).collect(),
+        serde_json::Value::Object(map) => map.values().flat_map(strings_in).collect(),
         _ => Vec::new(),
     }
 }
 
-fn report_undefined(r: &Reading<'_>, key: &str, reference: &Spanned<String>, all: &[Host]) {
+fn report_undefined(r: &Reporter<'_>, key: &str, reference: &Spanned<String>, all: &[Host]) {
     let diagnostic = Diagnostic::error(
         "undefined-host",
         format!("`{key}` names the host `{}`, which is not declared", reference.value),
@@ -236,7 +248,7 @@ fn report_undefined(r: &Reading<'_>, key: &str, reference: &Spanned<String>, all
     r.report(&reference.span, diagnostic);
 }
 
-/// The hosts through which a host is reached, if they come back to it.
+/// Follows `jump` and `via` from a host. If they lead back to it, returns the cycle as text.
 fn cycle_of(start: &Host, all: &[Host]) -> Option<String> {
     let mut path = vec![start.name.clone()];
     let mut at = start;
@@ -253,9 +265,9 @@ fn cycle_of(start: &Host, all: &[Host]) -> Option<String> {
     None
 }
 
-fn check_clusters(r: &Reading<'_>, declared: &[v1::Cluster], all: &[Host], known: &Known<'_>) {
-    for cluster in declared {
-        let hosts = cluster.hosts.iter().map(|h| ("host", h));
+fn check_clusters(r: &Reporter<'_>, entries: &[Entry<syntax::Cluster>], all: &[Host], declared: &Declarations<'_>) {
+    for Entry { value: cluster, .. } in entries {
+        let hosts = cluster.kubeconfig_hosts().iter().map(|h| ("host", h));
         for (key, reference) in hosts.chain(cluster.via.iter().map(|v| ("via", v))) {
             match all.iter().find(|h| h.name == reference.value) {
                 None => report_undefined(r, key, reference, all),
@@ -266,17 +278,17 @@ fn check_clusters(r: &Reading<'_>, declared: &[v1::Cluster], all: &[Host], known
                 Some(_) => {}
             }
         }
-        for text in &cluster.templates {
-            Names::of_values(known, known.vars.len()).check_text(r, &text.value, &text.span, false);
+        for text in &cluster.templates() {
+            Names::of_values(declared, declared.vars.len()).check_text(r, &text.value, &text.span, false);
         }
     }
 }
 
-/// Checks `created_by` of the hosts and clusters that stand in the runbook itself. Those of an inventory may name a step of
-/// another runbook that shares it; here they are there already.
-pub(super) fn check_creators(r: &Reading<'_>, file: &v1::File, steps: &[Step]) {
-    let of_hosts = file.hosts.iter().filter_map(|h| h.created_by.as_ref());
-    for reference in of_hosts.chain(file.clusters.iter().filter_map(|c| c.created_by.as_ref())) {
+/// Checks `created_by` in the runbook's own hosts and clusters. Those of an inventory aren't checked: they may name a
+/// step of another runbook, and then count as existing already.
+pub(super) fn check_creators(r: &Reporter<'_>, file: &RunbookFile, steps: &[Step]) {
+    let of_hosts = file.hosts.iter().filter_map(|h| h.value.created_by.as_ref());
+    for reference in of_hosts.chain(file.clusters.iter().filter_map(|c| c.value.created_by.as_ref())) {
         if !steps.iter().any(|s| s.id == reference.value) {
             let diagnostic = Diagnostic::error(
                 "undefined-step",
@@ -288,7 +300,7 @@ pub(super) fn check_creators(r: &Reading<'_>, file: &v1::File, steps: &[Step]) {
     }
 }
 
-/// The hosts, without `created_by` where it names a step of another runbook.
+/// Clears `created_by` of the hosts where it names a step of another runbook.
 pub(super) fn without_foreign_creators(mut hosts: Vec<Host>, steps: &[Step]) -> Vec<Host> {
     for host in &mut hosts {
         host.created_by = host.created_by.take().filter(|id| steps.iter().any(|s| s.id == *id));
@@ -296,7 +308,7 @@ pub(super) fn without_foreign_creators(mut hosts: Vec<Host>, steps: &[Step]) -> 
     hosts
 }
 
-/// The clusters, without `created_by` where it names a step of another runbook.
+/// Clears `created_by` of the clusters where it names a step of another runbook.
 pub(super) fn clusters_without_foreign_creators(mut clusters: Vec<Cluster>, steps: &[Step]) -> Vec<Cluster> {
     for cluster in &mut clusters {
         cluster.created_by = cluster.created_by.take().filter(|id| steps.iter().any(|s| s.id == *id));
@@ -304,7 +316,8 @@ pub(super) fn clusters_without_foreign_creators(mut clusters: Vec<Cluster>, step
     clusters
 }
 
-/// Hosts and clusters that exist only after a step, by name, with the step.
+/// Returns the id of the step that creates each host and cluster. The key is a flag that is true for a cluster, and the
+/// name.
 pub(super) fn creators<'i>(hosts: &'i [Host], clusters: &'i [Cluster]) -> BTreeMap<(bool, &'i str), &'i str> {
     let hosts = hosts.iter().filter_map(|h| Some(((false, h.name.as_str()), h.created_by.as_deref()?)));
     let clusters = clusters.iter().filter_map(|c| Some(((true, c.name.as_str()), c.created_by.as_deref()?)));

@@ -1,19 +1,29 @@
-//! Text to runbook: all mistakes at once, each with its place, before anything is touched.
+//! Loads a runbook from text. All mistakes are reported at once, with their positions, before anything runs.
+//!
+//! The private module `syntax` reads each table on its own. This module then checks everything that involves more than
+//! one table, such as names, the order of steps, the inputs of actions and includes, and builds the [`crate::plan`].
 
 mod files;
 mod inventory;
 mod load;
+mod mentions;
 mod names;
 mod on;
+mod order;
+mod paths;
 mod pipes;
 mod quorum;
 mod rehearse;
-mod set;
+mod secrets;
 mod shell;
+mod step_set;
 mod steps;
+mod string_span;
 mod with;
 
-pub use load::{Catalog, Component, Document, Files, Mentions, PackMention, join_path, join_source, load};
+pub use load::{Catalog, Document, Files, load};
+pub use mentions::{Component, Mentions, PackMention};
+pub use paths::{join_path, join_source};
 pub use pipes::HIDDEN_EXIT_CODE;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `on`: which machines a step is for.
+//! Resolves `on` to the hosts of a step.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -8,26 +8,25 @@ use runbook_model::manifest::{Action, Arity, Role};
 use crate::diagnostic::{Diagnostic, did_you_mean, list, name_help};
 use crate::expr::syntax::{is_template, whole};
 use crate::plan::{Host, On, RoleOn, Transport};
-use crate::schema::node::{Data, Node};
-use crate::schema::read::Reading;
-use crate::schema::v1_step::Step;
+use crate::syntax::node::{Data, Node};
+use crate::syntax::{LabelSelector, Reporter, Step};
 
-/// An expression in `on`, to be checked with the names of its step.
+/// An expression in `on`. The caller checks its names later.
 pub(super) struct OnExpression {
     pub(super) text: String,
     pub(super) span: Range<usize>,
 }
 
-/// Resolves `on` for the roles of an action.
+/// Assigns hosts to the roles of an action. `outer` holds the default hosts from the including step.
 pub(super) fn resolve(
-    r: &Reading<'_>,
+    r: &Reporter<'_>,
     step: &Step,
     uses: &str,
     action: &Action,
     hosts: &[Host],
     outer: &[String],
 ) -> (Vec<RoleOn>, Vec<OnExpression>) {
-    let mut resolver = Resolver { r, step, hosts, outer, expressions: Vec::new(), used_among: false };
+    let mut resolver = RoleResolver { r, step, hosts, outer, expressions: Vec::new(), used_among: false };
     let roles = resolver.roles(uses, action);
     if let (Some(among), false) = (&step.among, resolver.used_among) {
         let diagnostic = Diagnostic::error("conflict", "`among` has no meaning without an expression in `on`");
@@ -36,8 +35,8 @@ pub(super) fn resolve(
     (roles, resolver.expressions)
 }
 
-/// The hosts that a step gives to the runbook that it includes; none where something is wrong with them.
-pub(super) fn names(r: &Reading<'_>, step: &Step, node: &Node, hosts: &[Host]) -> Vec<String> {
+/// Resolves the `on` of a step with `include`. Returns an empty list if it is invalid.
+pub(super) fn resolve_for_include(r: &Reporter<'_>, step: &Step, node: &Node, hosts: &[Host]) -> Vec<String> {
     if node.as_str().is_some_and(is_template) {
         let diagnostic = Diagnostic::error("bad-value", "`on` of an included runbook cannot be an expression");
         r.report(
@@ -46,14 +45,14 @@ pub(super) fn names(r: &Reading<'_>, step: &Step, node: &Node, hosts: &[Host]) -
         );
         return Vec::new();
     }
-    let resolver = Resolver { r, step, hosts, outer: &[], expressions: Vec::new(), used_among: false };
-    let found = resolver.machines(node).unwrap_or_default();
+    let resolver = RoleResolver { r, step, hosts, outer: &[], expressions: Vec::new(), used_among: false };
+    let found = resolver.resolve_hosts(node).unwrap_or_default();
     resolver.check_transport(&found, node);
     found
 }
 
-struct Resolver<'a> {
-    r: &'a Reading<'a>,
+struct RoleResolver<'a> {
+    r: &'a Reporter<'a>,
     step: &'a Step,
     hosts: &'a [Host],
     /// The hosts that the including step names.
@@ -62,7 +61,7 @@ struct Resolver<'a> {
     used_among: bool,
 }
 
-impl Resolver<'_> {
+impl RoleResolver<'_> {
     fn roles(&mut self, uses: &str, action: &Action) -> Vec<RoleOn> {
         let needed: Vec<&Role> = action.roles.iter().filter(|r| !r.optional).collect();
         let Some(node) = &self.step.on else {
@@ -71,7 +70,7 @@ impl Resolver<'_> {
                     let message =
                         format!("`{uses}` takes one machine, and the including step names {}", self.outer.len());
                     let help = format!("say here which one: `on = \"HOST\"`, of {}", list(self.outer));
-                    self.r.report(&self.step.span, Diagnostic::error("role", message).help(help));
+                    self.r.report(&self.step.spans.table, Diagnostic::error("role", message).help(help));
                     return Vec::new();
                 }
                 let on = On::Static(self.outer.to_vec());
@@ -85,17 +84,19 @@ impl Resolver<'_> {
                     format!("on = {{ {} }}", parts.join(", "))
                 };
                 let diagnostic =
-                    Diagnostic::error("role", format!("`{uses}` needs to know its machines ({})", role_words(role)))
+                    Diagnostic::error("role", format!("`{uses}` needs to know its machines ({})", describe_role(role)))
                         .help(format!("add `{what}`, with a host, a label or a list: {}", self.candidates()));
-                self.r.report(&self.step.span, diagnostic);
+                self.r.report(&self.step.spans.table, diagnostic);
             }
             return Vec::new();
         };
+
         if action.roles.is_empty() {
-            let span = self.step.key_span("on").unwrap_or(&node.span);
+            let span = self.step.spans.key("on").unwrap_or(&node.span);
             self.r.report(span, Diagnostic::error("role", format!("`{uses}` runs on no machine: leave `on` out")));
             return Vec::new();
         }
+
         let by_role = node.as_table().filter(|entries| !entries.iter().any(|e| e.key == "label"));
         let Some(entries) = by_role else {
             let only = match (action.roles.as_slice(), needed.as_slice()) {
@@ -111,6 +112,7 @@ impl Resolver<'_> {
             };
             return self.role(uses, only, node).into_iter().collect();
         };
+
         let mut out = Vec::new();
         let mut meant = Vec::new();
         for entry in entries {
@@ -125,12 +127,14 @@ impl Resolver<'_> {
                 }
             }
         }
+
         let given = |role: &Role| entries.iter().any(|e| e.key == role.name) || meant.contains(&role.name.as_str());
         for role in needed.iter().filter(|role| !given(role)) {
-            let message = format!("`{uses}` needs a machine for its role `{}` ({})", role.name, role_words(role));
+            let message = format!("`{uses}` needs a machine for its role `{}` ({})", role.name, describe_role(role));
             self.r.report(&node.span, Diagnostic::error("role", message));
         }
-        // In the order of the manifest, so that the plan does not depend on how it is written.
+
+        // Sort by the manifest's order, so that the plan doesn't depend on the order in the file.
         out.sort_by_key(|on| action.roles.iter().position(|r| r.name == on.role));
         out
     }
@@ -139,7 +143,7 @@ impl Resolver<'_> {
         let on = match node.as_str().filter(|t| is_template(t)) {
             Some(text) => self.expression(text, node)?,
             None => {
-                let hosts = self.machines(node)?;
+                let hosts = self.resolve_hosts(node)?;
                 self.check_transport(&hosts, node);
                 if role.arity == Arity::One && hosts.len() != 1 {
                     let message =
@@ -156,7 +160,7 @@ impl Resolver<'_> {
         Some(RoleOn { role: role.name.clone(), arity: role.arity, on })
     }
 
-    /// Nothing can be run on a host that has an API alone.
+    /// Reports a host with `transport = "none"`, which can't run anything.
     fn check_transport(&self, hosts: &[String], node: &Node) {
         let found = self.hosts.iter().find(|host| host.transport == Transport::None && hosts.contains(&host.name));
         let Some(host) = found else { return };
@@ -175,19 +179,22 @@ impl Resolver<'_> {
             self.r.report(&node.span, diagnostic);
             return None;
         }
+
         self.expressions.push(OnExpression { text: text.to_owned(), span: node.span.clone() });
         let Some(among) = &self.step.among else {
-            let diagnostic = Diagnostic::error("missing-key", "an expression in `on` needs `among`")
-                .help("say among which hosts it chooses: `among = \"LABEL\"`; access is settled for all of them before the start");
+            let diagnostic = Diagnostic::error("missing-key", "an expression in `on` needs `among`").help(
+                "say among which hosts it chooses: `among = \"LABEL\"`; \
+                       access is settled for all of them before the start",
+            );
             self.r.report(&node.span, diagnostic);
             return None;
         };
-        let among = self.machines(among)?;
+        let among = self.resolve_hosts(among)?;
         Some(On::Expression { expr: text.to_owned(), among })
     }
 
-    fn machines(&self, node: &Node) -> Option<Vec<String>> {
-        Inventory { r: self.r, hosts: self.hosts }.machines(node)
+    fn resolve_hosts(&self, node: &Node) -> Option<Vec<String>> {
+        HostResolver { r: self.r, hosts: self.hosts }.resolve_hosts(node)
     }
 
     fn candidates(&self) -> String {
@@ -196,15 +203,15 @@ impl Resolver<'_> {
     }
 }
 
-/// The hosts that names can stand for.
-pub(super) struct Inventory<'a> {
-    pub(super) r: &'a Reading<'a>,
+/// Resolves names of hosts and labels.
+pub(super) struct HostResolver<'a> {
+    pub(super) r: &'a Reporter<'a>,
     pub(super) hosts: &'a [Host],
 }
 
-impl Inventory<'_> {
-    /// The hosts of a host, label, list or `{ label, except }`. Never empty.
-    pub(super) fn machines(&self, node: &Node) -> Option<Vec<String>> {
+impl HostResolver<'_> {
+    /// Resolves a host, a label, a list or `{ label, except }` to at least one host, or reports why it can't.
+    pub(super) fn resolve_hosts(&self, node: &Node) -> Option<Vec<String>> {
         let hosts = match &node.data {
             Data::String(name) => self.named(name, &node.span)?,
             Data::List(nodes) => {
@@ -234,13 +241,10 @@ impl Inventory<'_> {
                 all
             }
             Data::Table(_) => {
-                let f = self.r.fields(node, "on", "`on`")?;
-                let label = f.required("label", "which hosts: `{ label = \"LABEL\", except = \"HOST\" }`");
-                let except = f.node("except");
-                f.finish();
-                let all = self.machines(label?)?;
-                let without = match except {
-                    Some(node) => self.machines(node)?,
+                let LabelSelector { label, except, .. } = LabelSelector::read(self.r, node)?;
+                let all = self.resolve_hosts(&label?)?;
+                let without = match &except {
+                    Some(node) => self.resolve_hosts(node)?,
                     None => Vec::new(),
                 };
                 if let Some(node) = except {
@@ -260,6 +264,7 @@ impl Inventory<'_> {
                 return None;
             }
         };
+
         let mut seen = HashSet::new();
         let unique: Vec<String> = hosts.into_iter().filter(|host| seen.insert(host.clone())).collect();
         if unique.is_empty() {
@@ -280,6 +285,7 @@ impl Inventory<'_> {
         if !labelled.is_empty() {
             return Some(labelled);
         }
+
         let labels = self.hosts.iter().flat_map(|h| h.labels.iter().map(String::as_str));
         let mut known: Vec<&str> = self.hosts.iter().map(|h| h.name.as_str()).chain(labels).collect();
         known.dedup();
@@ -292,7 +298,7 @@ impl Inventory<'_> {
     }
 }
 
-fn role_words(role: &Role) -> String {
+fn describe_role(role: &Role) -> String {
     let arity = match role.arity {
         Arity::Each => "one run for each",
         Arity::One => "exactly one",

@@ -5,26 +5,29 @@ use std::collections::BTreeSet;
 use runbook_model::manifest::Action;
 
 use crate::diagnostic::Diagnostic;
-use crate::parse::names::inner_span;
 use crate::parse::shell::{hidden_exit_codes, script_argument};
-use crate::schema::node::{Data, Node};
-use crate::schema::read::Reading;
+use crate::parse::string_span::inner_span;
+use crate::syntax::Reporter;
+use crate::syntax::node::{Data, Node};
 
-/// The code of the warning.
+/// The diagnostic code of the warning about such a pipe.
 pub const HIDDEN_EXIT_CODE: &str = "hidden-exit-code";
 
-/// Checks the inputs of a step that its action runs as a script or as a command line. The action's asks say which ones those are.
-pub(super) fn check_step(r: &Reading<'_>, with: &Node, action: &Action) {
+/// Checks the inputs that the action runs as a script or command line. The `asks` of its manifest say which inputs
+/// those are.
+pub(super) fn check_step(r: &Reporter<'_>, with: &Node, action: &Action) {
     let (mut scripts, mut command_lines) = (BTreeSet::new(), BTreeSet::new());
     for argv in action.asks.iter().filter_map(|ask| ask.on.argv.as_ref()) {
         let argv: Vec<&str> = argv.iter().map(String::as_str).collect();
         scripts.extend(script_argument(&argv).and_then(|index| input_name(argv[index], "}")));
         command_lines.extend(argv.first().and_then(|first| input_name(first, "...}")));
     }
+
     let input = |name: &str| name.split('.').try_fold(with, |node, key| Some(&node.entry(key)?.value));
-    // An undo is no check.
+    // The exit code of an `undo` script doesn't serve as a check, so that script is skipped.
     let inputs = |names: BTreeSet<&str>| names.into_iter().filter(|name| *name != "undo").filter_map(input).collect();
     let (scripts, command_lines): (Vec<&Node>, Vec<&Node>) = (inputs(scripts), inputs(command_lines));
+
     if input("pipefail").is_none_or(|node| matches!(node.data, Data::Bool(false))) {
         let has_option = action.inputs.pointer("/properties/pipefail").is_some();
         for script in scripts {
@@ -40,13 +43,14 @@ pub(super) fn check_step(r: &Reading<'_>, with: &Node, action: &Action) {
     }
 }
 
-/// The name in `${input.NAME}` or `${input.NAME...}`.
+/// Extracts the name from `${input.NAME}` or `${input.NAME...}`.
 fn input_name<'p>(pattern: &'p str, end: &str) -> Option<&'p str> {
     pattern.strip_prefix("${input.")?.strip_suffix(end)
 }
 
-/// `has_option`: the action has the input `pipefail`.
-fn check_script(r: &Reading<'_>, node: &Node, has_option: bool) {
+/// Warns about each pipe in a script that hides an exit code. `has_option` is true if the action has the input
+/// `pipefail`.
+fn check_script(r: &Reporter<'_>, node: &Node, has_option: bool) {
     let Some(script) = node.as_str() else { return };
     for found in hidden_exit_codes(script) {
         let (hidden, filter) = (&found.hidden, &found.filter);

@@ -1,30 +1,33 @@
-//! Quorums: their members, and the steps that bring a lost one back.
+//! Resolves the members of quorums, and checks the steps that have `quorum_lost`.
 
 use crate::diagnostic::{Diagnostic, name_help};
-use crate::parse::on::Inventory;
+use crate::parse::on::HostResolver;
 use crate::plan::{Host, Quorum};
-use crate::schema::read::Reading;
-use crate::schema::{v1, v1_quorum};
+use crate::syntax::node::Entry;
+use crate::syntax::{self, Reporter, RunbookFile};
 
-/// Resolves the members. Those of an including runbook are known to its steps, too.
-pub(super) fn resolve(r: &Reading<'_>, file: &v1::File, hosts: &[Host], outer: &[Quorum]) -> Vec<Quorum> {
-    let inventory = Inventory { r, hosts };
-    let resolve = |raw: &v1_quorum::Quorum| {
-        let members = inventory.machines(&raw.hosts)?;
+/// Returns the file's own quorums. Its steps may also name those in `outer`, which belong to an including runbook.
+pub(super) fn resolve(r: &Reporter<'_>, file: &RunbookFile, hosts: &[Host], outer: &[Quorum]) -> Vec<Quorum> {
+    let resolver = HostResolver { r, hosts };
+    let resolve = |entry: &Entry<syntax::Quorum>| {
+        let selector = entry.value.hosts.as_ref()?;
+        let members = resolver.resolve_hosts(selector)?;
         if members.len() < 3 {
             let why = match members.len() {
                 1 => "a single member has nobody to leave things to: nothing is checked before it goes",
                 _ => "of two members neither may be away: a third one would make room for that",
             };
-            r.report(&raw.hosts.span, Diagnostic::warning("quorum", why));
+            r.report(&selector.span, Diagnostic::warning("quorum", why));
         }
-        Some(Quorum { hosts: members, ..raw.quorum.clone() })
+        Some(entry.value.to_plan(&entry.key, members))
     };
     let quorums: Vec<Quorum> = file.quorums.iter().filter_map(resolve).collect();
-    for step in &file.steps {
+
+    // A step may also name a quorum whose members couldn't be resolved, without a second error.
+    let declared = file.quorums.iter().map(|entry| entry.value.to_plan(&entry.key, Vec::new()));
+    let all: Vec<Quorum> = declared.chain(outer.iter().cloned()).collect();
+    for step in &file.body.steps {
         let Some(name) = &step.quorum_lost else { continue };
-        let of_file = file.quorums.iter().map(|quorum| &quorum.quorum);
-        let all: Vec<&Quorum> = of_file.chain(outer).collect();
         let Some(quorum) = all.iter().find(|quorum| quorum.name == name.value) else {
             let known = all.iter().map(|quorum| quorum.name.as_str());
             let diagnostic = Diagnostic::error("undefined-quorum", format!("there is no quorum `{}`", name.value));

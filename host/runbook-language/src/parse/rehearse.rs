@@ -1,15 +1,15 @@
-//! `[rehearse]`: the inputs and steps that it names must be there.
+//! Checks `[rehearse]`: its inputs and steps must exist, and its paths and packages must be well-formed.
 
 use crate::diagnostic::{Diagnostic, name_help};
 use crate::inputs::check_value;
 use crate::plan::{InputDef, Rehearse};
-use crate::schema::read::Reading;
-use crate::schema::v1;
+use crate::syntax::{Reporter, RunbookFile};
 
-/// Resolves the names.
-pub(super) fn resolve(r: &Reading<'_>, file: &v1::File, inputs: &[InputDef]) -> Option<Rehearse> {
+/// Checks the file's `[rehearse]`, if it has one, and converts it.
+pub(super) fn resolve(r: &Reporter<'_>, file: &RunbookFile, inputs: &[InputDef]) -> Option<Rehearse> {
     let raw = file.rehearse.as_ref()?;
     let mut rehearse = Rehearse { internet: raw.internet, containers: raw.containers, ..Rehearse::default() };
+
     for entry in &raw.inputs {
         let Some(input) = inputs.iter().find(|input| input.name == entry.key) else {
             let known = inputs.iter().map(|input| input.name.as_str());
@@ -25,7 +25,8 @@ pub(super) fn resolve(r: &Reading<'_>, file: &v1::File, inputs: &[InputDef]) -> 
             }
         }
     }
-    let known = || file.steps.iter().map(|step| step.id.value.as_str());
+
+    let known = || file.body.steps.iter().map(|step| step.id.value.as_str());
     for id in &raw.skip {
         if !known().any(|known| known == id.value) {
             let diagnostic = Diagnostic::error("undefined-step", format!("there is no step `{}`", id.value));
@@ -33,6 +34,7 @@ pub(super) fn resolve(r: &Reading<'_>, file: &v1::File, inputs: &[InputDef]) -> 
         }
         rehearse.skip.push(id.value.clone());
     }
+
     for path in &raw.copy {
         if !path.value.starts_with('/') || path.value.split('/').any(|part| part == "..") {
             let diagnostic = Diagnostic::error("bad-value", format!("`{}` isn't an absolute path", path.value));
@@ -40,6 +42,7 @@ pub(super) fn resolve(r: &Reading<'_>, file: &v1::File, inputs: &[InputDef]) -> 
         }
         rehearse.copy.push(path.value.clone());
     }
+
     for package in &raw.packages {
         let fits = |c: char| c.is_ascii_alphanumeric() || "+-.:".contains(c);
         if !package.value.starts_with(|c: char| c.is_ascii_alphanumeric()) || !package.value.chars().all(fits) {

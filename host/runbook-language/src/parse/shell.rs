@@ -1,7 +1,7 @@
 //! Finds pipelines in a shell script whose last command hides the exit code of the ones before it.
 //!
-//! This is no full shell parser. It knows quoting, substitutions, here-documents and compound commands well enough to find the pipelines
-//! whose exit code counts, and reports nothing for what it doesn't understand.
+//! This isn't a full shell parser. It knows quoting, substitutions, here-documents and compound commands well enough to
+//! find the pipelines whose exit code counts, and reports nothing for code that it doesn't understand.
 
 mod lexer;
 #[cfg(test)]
@@ -20,7 +20,7 @@ const FILTERS: [&str; 26] = [
     "pigz", "rev", "sed", "sort", "tac", "tail", "tee", "tr", "uniq", "wc", "xz", "zstd",
 ];
 
-/// Commands whose exit code says nothing: they only produce or select text.
+/// Commands whose exit code doesn't matter, because they only produce or select text.
 const PRODUCERS: [&str; 12] =
     [":", "date", "echo", "env", "grep", "hostname", "printf", "pwd", "seq", "true", "uname", "yes"];
 
@@ -31,7 +31,7 @@ pub(super) struct HiddenExitCode {
     pub(super) hidden: String,
     /// The last command of the pipeline.
     pub(super) filter: String,
-    /// From the last `|` to the name of the last command, in bytes of the script.
+    /// The byte range in the script from the last `|` to the end of the last command's name.
     pub(super) range: Range<usize>,
 }
 
@@ -46,7 +46,8 @@ pub(super) fn hidden_exit_codes(script: &str) -> Vec<HiddenExitCode> {
     parser.found
 }
 
-/// The index of the script in a command line such as `sudo sh -ec SCRIPT`, unless the options turn `pipefail` on.
+/// Returns the index of the script in a command line such as `sudo sh -ec SCRIPT`, unless the options turn `pipefail`
+/// on.
 pub(super) fn script_argument(argv: &[&str]) -> Option<usize> {
     let is_shell = |word: &&str| matches!(basename(word), "sh" | "ash" | "bash" | "dash" | "ksh" | "zsh");
     let shell = argv.iter().position(is_shell)?;
@@ -72,9 +73,9 @@ fn basename(path: &str) -> &str {
 /// One command of a pipeline.
 #[derive(Default)]
 struct Command {
-    /// The program in it whose failure would matter.
+    /// The program in this command whose failure would matter.
     fallible: Option<String>,
-    /// Its name and the end of that name, if it is a filter.
+    /// The command's name and the offset of the name's end, if the command is a filter.
     filter: Option<(String, usize)>,
 }
 
@@ -110,7 +111,8 @@ impl<'t> Parser<'t> {
         while self.eat("\n") {}
     }
 
-    /// Reads commands up to and including the word `end`. Returns the last program among them whose failure would matter.
+    /// Reads commands up to and including the word `end`. Returns the last program among them whose failure would
+    /// matter.
     fn list(&mut self, end: Option<&str>, depth: usize) -> Option<String> {
         if depth > MAX_DEPTH {
             self.next = self.tokens.len();
@@ -134,7 +136,7 @@ impl<'t> Parser<'t> {
         fallible
     }
 
-    /// In a pattern, `|` is no pipe.
+    /// Skips a pattern of `case`, in which `|` isn't a pipe.
     fn skip_case_pattern(&mut self) {
         self.skip_newlines();
         if !self.next_is("esac") {
@@ -155,6 +157,7 @@ impl<'t> Parser<'t> {
             hidden = hidden.or(last.fallible);
             last = self.command(depth);
         }
+
         let is_ignored = self.next_is("&")
             || self.next_is("||") && self.tokens.get(self.next + 1).is_some_and(|t| matches!(t.text, "true" | ":"));
         if is_ignored {
@@ -187,7 +190,7 @@ impl<'t> Parser<'t> {
             self.skip_case_pattern();
         }
         let fallible = self.list(Some(end), depth + 1);
-        // Its redirections.
+        // Skip the redirections of the compound command.
         self.words();
         // Conditions and loops that are piped somewhere produce text.
         Command { fallible: fallible.filter(|_| matches!(end, "}" | ")")), filter: None }
@@ -209,7 +212,7 @@ impl<'t> Parser<'t> {
     fn simple_command(&mut self, depth: usize) -> Command {
         let words = self.words();
         if !words.is_empty() && depth < MAX_DEPTH && self.eat("(") {
-            // A function: only its callers know whether its exit code counts.
+            // This defines a function. Only its callers know whether its exit code counts.
             self.skip_past(")");
             self.skip_newlines();
             let found_before = self.found.len();
@@ -217,6 +220,7 @@ impl<'t> Parser<'t> {
             self.found.truncate(found_before);
             return Command::default();
         }
+
         let Some((program, arguments)) = without_wrappers(&words).split_first() else { return Command::default() };
         let arguments: Vec<&str> = arguments.iter().map(|token| token.text).collect();
         let name = basename(program.text.trim_matches(['"', '\'']));

@@ -1,4 +1,4 @@
-//! Runbooks in, plans or codes out. The wording of diagnostics is pinned by tests/ui.
+//! Tests that load runbooks and check the plan or the diagnostic codes. tests/ui checks the wording of diagnostics.
 
 use std::collections::BTreeMap;
 
@@ -178,7 +178,7 @@ with = { version = "{{ item }}", pw = "{{ inputs.pw }}" }
     );
     let Uses::Include { runbook: inner, .. } = &runbook.steps[0].uses else { panic!("an include") };
     assert_eq!(inner.steps[0].hosts(), ["n1", "n2"]);
-    // Seen from the folder of the outermost runbook, which is where all paths of hosts begin.
+    // All paths of hosts are relative to the folder of the outermost runbook.
     assert_eq!(inner.host("nas").and_then(|h| h.identity_file.as_deref()), Some("sub/../inv/keys/nas"));
     assert_eq!(inner.host("nas").and_then(|h| h.created_by.clone()), None);
     assert_eq!(
@@ -213,7 +213,7 @@ fn components_are_found_before_the_catalog_is_there() {
 
 #[test]
 fn vars_that_are_made_of_vars_are_looked_at_once() {
-    // Each of these would double the ways to the secret at the bottom.
+    // Each of these vars doubles the number of paths to the secret at the end of the chain.
     let chain: String =
         (1..40).map(|n| format!("v{n} = \"{{{{ vars.v{0} }}}}{{{{ vars.v{0} }}}}\"\n", n - 1)).collect();
     let head = HEAD.replace("[vars]\n", &format!("[vars]\nv0 = \"{{{{ inputs.pw }}}}\"\n{chain}"));
@@ -344,7 +344,7 @@ fn the_number_of_includes_is_limited() {
     /// Counts the files that are read.
     struct Counting(Texts, std::cell::Cell<usize>);
     impl Files for Counting {
-        fn read(&self, path: &str) -> Result<String, String> {
+        fn read(&self, path: &str) -> std::io::Result<String> {
             self.1.set(self.1.get() + 1);
             self.0.read(path)
         }
@@ -364,7 +364,7 @@ fn the_number_of_includes_is_limited() {
         document.mentions(&files);
         document.load(&files, &catalog()).1.into_iter().map(|found| found.message).collect::<Vec<_>>()
     };
-    // 20 to the power of 7.
+    // Without a limit, this would include 20 to the power of 7 files.
     assert_eq!(messages(including("1.toml", 20)), ["a runbook can have at most 1000 includes"]);
     assert!(files.1.get() <= 2 * 1001, "{} files were read", files.1.get());
     assert_eq!(messages(including("7.toml", 1000)), [""; 0]);

@@ -1,4 +1,4 @@
-//! `with`: the inputs of an action or of an included runbook.
+//! Checks `with`, which holds the inputs of an action or of an included runbook.
 
 use runbook_model::manifest::Action;
 use serde_json::Value;
@@ -9,13 +9,12 @@ use crate::input_schema::{self, may_be_secret};
 use crate::inputs::check_value;
 use crate::parse::names::Names;
 use crate::plan::InputDef;
-use crate::schema::node::Node;
-use crate::schema::read::Reading;
-use crate::schema::v1_step::Step;
+use crate::syntax::node::{Data, Node};
+use crate::syntax::{Reporter, Step};
 
 /// Checks the inputs of an action against its schema.
-pub(super) fn check_action(r: &Reading<'_>, step: &Step, uses: &str, action: &Action, names: &Names<'_>) {
-    let empty = Node { span: step.span.clone(), data: crate::schema::node::Data::Table(Vec::new()) };
+pub(super) fn check_action(r: &Reporter<'_>, step: &Step, uses: &str, action: &Action, names: &Names<'_>) {
+    let empty = Node { span: step.spans.table.clone(), data: Data::Table(Vec::new()) };
     let node = step.with.as_ref().unwrap_or(&empty);
     if node.as_table().is_none() {
         r.wrong_type("with", "a table", node);
@@ -24,11 +23,12 @@ pub(super) fn check_action(r: &Reading<'_>, step: &Step, uses: &str, action: &Ac
     if node.has_broken() {
         return;
     }
+
     match input_schema::check(&action.inputs, &node.to_json()) {
         Err(reason) => {
             let message = format!("the plugin declares the inputs of `{uses}` wrongly: {reason}");
             r.report(
-                &step.span,
+                &step.spans.table,
                 Diagnostic::error("bad-plugin", message).help("this is a mistake of the plugin, not of the runbook"),
             );
         }
@@ -37,18 +37,16 @@ pub(super) fn check_action(r: &Reading<'_>, step: &Step, uses: &str, action: &Ac
                 let at = node.at(&problem.path);
                 let key_span = problem.key.as_ref().and_then(|key| at.entry(key)).map(|e| e.key_span.clone());
                 let whole = problem.path.is_empty() && key_span.is_none();
-                let span = if whole {
-                    step.key_span("with").unwrap_or(&step.span).clone()
-                } else {
-                    key_span.unwrap_or(at.span.clone())
-                };
+                let span =
+                    if whole { step.spans.key_or_table("with").clone() } else { key_span.unwrap_or(at.span.clone()) };
                 let diagnostic =
                     Diagnostic::error(problem.code, format!("`{uses}`: {}", problem.message)).maybe_help(problem.help);
                 r.report(&span, diagnostic);
             }
         }
     }
-    node.strings("", &mut |pointer, at, text| {
+
+    node.visit_strings("", &mut |pointer, at, text| {
         if names.text_is_secret(text) && !may_be_secret(&action.inputs, pointer) {
             let diagnostic = Diagnostic::error("secret-misplaced", format!("`{uses}` does not take a secret here"))
                 .help("the plugin would have to see it; give the secret to an input that is made for one");
@@ -57,8 +55,8 @@ pub(super) fn check_action(r: &Reading<'_>, step: &Step, uses: &str, action: &Ac
     });
 }
 
-/// Checks the inputs that an included runbook is given.
-pub(super) fn check_include(r: &Reading<'_>, step: &Step, inputs: &[InputDef]) {
+/// Checks the inputs of an included runbook against its declarations.
+pub(super) fn check_include(r: &Reporter<'_>, step: &Step, inputs: &[InputDef]) {
     let entries = match &step.with {
         None => &[],
         Some(node) => match node.as_table() {
@@ -66,6 +64,7 @@ pub(super) fn check_include(r: &Reading<'_>, step: &Step, inputs: &[InputDef]) {
             None => return r.wrong_type("with", "a table", node),
         },
     };
+
     for entry in entries {
         let Some(def) = inputs.iter().find(|i| i.name == entry.key) else {
             let diagnostic =
@@ -80,9 +79,10 @@ pub(super) fn check_include(r: &Reading<'_>, step: &Step, inputs: &[InputDef]) {
             r.report(&entry.value.span, Diagnostic::error("wrong-type", format!("input `{}` {reason}", def.name)));
         }
     }
+
     for def in inputs.iter().filter(|d| d.default.is_none() && !entries.iter().any(|e| e.key == d.name)) {
         let help = def.description.as_ref().map(|d| format!("`{}`: {d}", def.name));
-        let span = step.key_span("with").unwrap_or(&step.span);
+        let span = step.spans.key_or_table("with");
         let message = format!("the included runbook needs the input `{}`", def.name);
         r.report(span, Diagnostic::error("missing-input", message).maybe_help(help));
     }

@@ -3,33 +3,33 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// An input.
+/// The declaration of an input.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct InputDef {
-    /// Its name: `inputs.NAME`.
+    /// The name, as in `inputs.NAME`.
     pub name: String,
-    /// What it holds.
+    /// The type of the value.
     #[serde(rename = "type")]
     pub kind: InputType,
-    /// Used where nobody gives a value. Of the right type; none: the input must be given.
+    /// The value to use if none is given. It has the right type. Without a default, the input is required.
     pub default: Option<Value>,
-    /// For the person who is asked for it.
+    /// An explanation for the person who is asked for the value.
     pub description: Option<String>,
-    /// Where the value is read, if `--var` does not say it.
+    /// The source from which the value is read, unless `--var` gives it.
     pub from: Option<InputFrom>,
-    /// The only values that it may have; empty: any.
+    /// The allowed values. If the list is empty, any value is allowed.
     pub choices: Vec<Value>,
 }
 
-/// What an input holds.
+/// The type of an input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum InputType {
-    /// Text.
+    /// A string.
     String,
     /// A number.
     Number,
-    /// A number without fraction.
+    /// An integer.
     Integer,
     /// True or false.
     Bool,
@@ -37,12 +37,12 @@ pub enum InputType {
     List,
     /// A table.
     Map,
-    /// Text that is never shown, written or handed to a plugin.
+    /// A string that is never shown, stored or given to a plugin.
     Secret,
 }
 
 impl InputType {
-    /// As it is written in a runbook.
+    /// Returns the keyword for this type in a runbook.
     pub fn word(self) -> &'static str {
         match self {
             Self::String => "string",
@@ -54,32 +54,25 @@ impl InputType {
             Self::Secret => "secret",
         }
     }
-
-    /// The type with this word.
-    pub fn from_word(word: &str) -> Option<Self> {
-        [Self::String, Self::Number, Self::Integer, Self::Bool, Self::List, Self::Map, Self::Secret]
-            .into_iter()
-            .find(|t| t.word() == word)
-    }
 }
 
-/// Where an input's value is read.
+/// The source of an input's value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum InputFrom {
-    /// From this environment variable.
+    /// An environment variable.
     Env(String),
-    /// From this file; one newline at its end is left out.
+    /// A file. One trailing newline is removed.
     File(String),
-    /// From this file, decrypted by age.
+    /// A file that is decrypted with age.
     Age {
         /// The encrypted file.
         file: String,
-        /// The identity file; age's own default where left out.
+        /// The identity file. Without one, age uses its default.
         identity: Option<String>,
     },
-    /// From the standard output of this program, run on the controller; one newline at its end is left out.
+    /// The standard output of a program that runs on the controller. One trailing newline is removed.
     Command(Vec<String>),
-    /// From the person at the terminal, asked with this text.
+    /// The answer to this question at the terminal.
     Prompt(String),
 }

@@ -1,114 +1,116 @@
-//! Hosts and clusters: where they are, and how they are entered.
+//! Hosts and clusters: their addresses and credentials.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-/// A host. Texts marked T may hold templates over inputs and vars: [`crate::resolve::host`] renders them.
+/// A host. Some fields may contain templates over inputs and vars, which [`crate::resolve::host`] renders.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Host {
-    /// Its name, under which its key is looked up first.
+    /// The name of the host. Its host key is first looked up under this name.
     pub name: String,
-    /// Tried in this order (T). Empty for `local` and `none`.
+    /// The addresses to try, in order (templates). The list is empty for the transports `local` and `none`.
     pub addresses: Vec<String>,
-    /// Where left out: what the SSH configuration says, else 22.
+    /// The SSH port. The default comes from the SSH configuration, or is 22.
     pub port: Option<u16>,
-    /// Where left out: what the SSH configuration says, else the name of the user here (T).
+    /// The login user (a template). The default comes from the SSH configuration, or is the local user.
     pub user: Option<String>,
-    /// Private key, relative to the runbook's folder (T).
+    /// The path of the private key, relative to the runbook's folder (a template).
     pub identity_file: Option<String>,
-    /// File of host keys to use instead of the user's (T).
+    /// A file of host keys to use instead of the user's (a template).
     pub known_hosts: Option<String>,
-    /// The one key to accept: `SHA256:...` (T).
+    /// The only host key to accept, as `SHA256:...` (a template).
     pub host_key: Option<String>,
-    /// The login password: a template; after [`crate::resolve::host`] as [`Become::password`]. None: keys, or the person is asked.
+    /// The login password, in the same forms as [`Become::password`]. Without one, keys are used or the user is asked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<Value>,
-    /// Name of the host to connect through.
+    /// The name of the jump host.
     pub jump: Option<String>,
-    /// How changes that need root get it.
+    /// The way to get root for changes that need it.
     #[serde(rename = "become")]
     pub elevation: Become,
-    /// Groups that it belongs to.
+    /// The groups that the host belongs to.
     pub labels: Vec<String>,
-    /// `host.vars.NAME` (T).
+    /// The values of `host.vars.NAME` (templates).
     pub vars: Map<String, Value>,
-    /// How it is reached.
+    /// The way to reach the host.
     pub transport: Transport,
-    /// Name of the host from which the API of this one is reached.
+    /// The name of the host from which this host's API is reached.
     pub via: Option<String>,
-    /// Id of the step before which it does not exist.
+    /// The id of the step that creates the host.
     pub created_by: Option<String>,
 }
 
-/// How a host is reached.
+/// The way to reach a host.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Transport {
-    /// By SSH.
+    /// The host is reached over SSH.
     #[default]
     Ssh,
-    /// It is the machine that the program runs on.
+    /// The host is the machine that the program runs on.
     Local,
-    /// It has an API alone; nothing runs on it.
+    /// The host only has an API, and runs no commands.
     None,
 }
 
-/// How changes that need root get it.
+/// The way to get root on a host.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Become {
-    /// By which program.
+    /// The program that gives root.
     pub method: BecomeMethod,
-    /// Its password: a template; after [`crate::resolve::host`] a string, `{"$secret": ..}` or `{"$text": ..}`. None: it asks for none.
+    /// The password for that program, if it needs one. This is a template, which [`crate::resolve::host`] renders to a
+    /// string, `{"$secret": ..}` or `{"$text": ..}`.
     pub password: Option<Value>,
 }
 
-/// By which program root is got.
+/// A program that gives root.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BecomeMethod {
-    /// By none: the user's own rights.
+    /// No program: commands have the login user's own rights.
     #[default]
     None,
-    /// By sudo.
+    /// `sudo`.
     Sudo,
-    /// By doas, without a password.
+    /// `doas`, without a password.
     Doas,
-    /// By su, with root's password.
+    /// `su`, with root's password.
     Su,
 }
 
-/// A Kubernetes cluster. Texts marked T may hold templates over inputs and vars: [`crate::resolve::cluster`] renders them.
+/// A Kubernetes cluster. Some fields may contain templates over inputs and vars, which [`crate::resolve::cluster`]
+/// renders.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Cluster {
-    /// Its name.
+    /// The name of the cluster.
     pub name: String,
-    /// How to find and enter it.
+    /// The source of the kubeconfig.
     pub kubeconfig: Kubeconfig,
-    /// Context of the kubeconfig; its current one where left out (T).
+    /// The context of the kubeconfig (a template). The default is its current context.
     pub context: Option<String>,
-    /// URL to use instead of the one in the kubeconfig (T).
+    /// A URL to use instead of the one in the kubeconfig (a template).
     pub server: Option<String>,
-    /// Name of the host through which its API is reached.
+    /// The name of the host through which the API is reached.
     pub via: Option<String>,
-    /// UID of its kube-system namespace; another cluster is refused (T).
+    /// The UID of the kube-system namespace (a template). A cluster with another UID is refused.
     pub uid: Option<String>,
-    /// Id of the step before which it does not exist.
+    /// The id of the step that creates the cluster.
     pub created_by: Option<String>,
 }
 
-/// How to find and enter a cluster.
+/// The source of a cluster's kubeconfig.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kubeconfig {
-    /// A file here, relative to the runbook's folder; may begin with `~/` (T).
+    /// A file on the controller (a template). The path is relative to the runbook's folder, or begins with `~/`.
     File(String),
-    /// What a command prints.
+    /// The output of a command on a host.
     Host {
-        /// The hosts to try, in this order; never empty.
+        /// The hosts to try, in order. There is at least one.
         hosts: Vec<String>,
-        /// Program and arguments (T).
+        /// The program and its arguments (templates).
         command: Vec<String>,
-        /// With the rights of `become`.
+        /// True if the command runs as root, through `become`.
         privileged: bool,
     },
 }

@@ -1,4 +1,4 @@
-//! A step: what it does, on which machines, under which conditions, and what the owner lets it do.
+//! A validated step: its action, hosts, conditions and permissions.
 
 use std::collections::HashSet;
 
@@ -9,88 +9,88 @@ use serde_json::Value;
 
 use super::Runbook;
 
-/// One step.
+/// A step of a runbook.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Step {
-    /// Its id, unique in its runbook.
+    /// The id of the step, unique in its runbook.
     pub id: String,
-    /// What it does.
+    /// The action to run, or the runbook to include.
     pub uses: Uses,
-    /// The machines, by role of the action; empty where the action needs none, and for an include.
+    /// The hosts for each role of the action. The list is empty for an include, and for an action without roles.
     pub on: Vec<RoleOn>,
-    /// Name of the cluster.
+    /// The name of the cluster.
     pub cluster: Option<String>,
-    /// The action's inputs, or those of the included runbook: an object, with templates.
+    /// The inputs of the action or the included runbook: an object that may contain templates.
     pub with: Value,
-    /// The steps that it waits for; none: all steps above it. See [`Runbook::predecessors`].
+    /// The steps to wait for. `None` means all steps above; see [`Runbook::predecessors`].
     pub needs: Option<Vec<String>>,
-    /// It is carried out only where one of these steps changed something on its host since it was carried out last.
+    /// Runs the step on a host only if one of these steps has changed something there since the step last ran.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub after_change_of: Vec<String>,
-    /// Expression: it runs only where this holds.
+    /// An expression that must be true for the step to run.
     pub when: Option<String>,
-    /// Expression: it runs only where this does not hold.
+    /// An expression that must be false for the step to run.
     pub unless: Option<String>,
-    /// Runs once for each element, in order: a list with templates, or a template that gives a list or a table. The
-    /// elements of a table are `{"key": .., "value": ..}`.
+    /// The items for which the step runs, in order: a list or table with templates, or a template that evaluates to
+    /// one. The items of a table are `{"key": .., "value": ..}`.
     pub for_each: Option<Value>,
-    /// Expression that names the instances of `for_each`; their position from 0 where left out.
+    /// An expression that names each item of `for_each`. By default, the name is the item's index, starting at 0.
     pub key: Option<String>,
-    /// How many hosts at once; none: no limit.
+    /// The largest number of hosts on which the step runs at the same time. `None` means no limit.
     pub serial: Option<u32>,
-    /// What to do when it fails.
+    /// The retries after a failure.
     pub retry: Option<Retry>,
-    /// How long one attempt may take, in milliseconds.
+    /// The time limit for one attempt, in milliseconds.
     pub timeout_ms: Option<u64>,
-    /// What to do when a host does not answer.
+    /// The reaction to a host that doesn't answer.
     pub on_unreachable: OnUnreachable,
-    /// What becomes of the run when it fails on a host.
+    /// The reaction to a failure on a host.
     pub on_failure: StepOnFailure,
-    /// What a person must agree to before it changes something.
+    /// The question that a person must answer before the step changes anything.
     pub confirm: Option<Confirm>,
-    /// The block that it stands in.
+    /// The id of the block whose `do` contains the step.
     #[serde(default)]
     pub block: Option<String>,
-    /// The block that it comes after where that did not end well.
+    /// The id of the block whose `rescue` contains the step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rescues: Option<String>,
-    /// Words by which it can be selected.
+    /// Tags by which the step can be selected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<String>,
-    /// The user that acts on its machines; none: the one that logs in, or root by `become`.
+    /// The user to run as on the hosts. By default, this is the login user, or root through `become`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub as_user: Option<String>,
-    /// The receipt without which it changes nothing.
+    /// A receipt without which the step changes nothing.
     #[serde(default)]
     pub needs_receipt: Option<NeedsReceipt>,
-    /// The quorum that is lost, and that it helps to bring back.
+    /// The name of a lost quorum that this step helps to restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum_lost: Option<String>,
-    /// Whether it takes part in undo.
+    /// Decides whether an undo includes this step.
     pub undo: UndoMode,
-    /// Why it is there, for a person.
+    /// The reason for the step, for people.
     pub why: Option<String>,
-    /// What to do by hand instead.
+    /// Instructions for doing the step by hand.
     pub manual: Option<String>,
-    /// What the owner lets it do.
+    /// The calls that the runbook allows the step to make.
     pub allow: Allow,
-    /// Line of the file where it begins, from 1.
+    /// The line on which the step begins, starting at 1.
     pub line: u32,
 }
 
 impl Step {
-    /// The machines of this role.
+    /// Returns the hosts of a role.
     pub fn role(&self, role: &str) -> Option<&On> {
         self.on.iter().find(|r| r.role == role).map(|r| &r.on)
     }
 
-    /// The role that it fans out over: one instance for each of these hosts.
+    /// Returns the role for which the step runs once per host.
     pub fn fan_out(&self) -> Option<&RoleOn> {
         self.on.iter().find(|r| r.arity == Arity::Each)
     }
 
-    /// The role whose machine is `host` in its expressions: the one that it fans out over, else the only one that takes
-    /// exactly one machine.
+    /// Returns the role that provides `host` in expressions: the [`Step::fan_out`] role, or else the only role that
+    /// takes exactly one host.
     pub fn host_role(&self) -> Option<&RoleOn> {
         self.fan_out().or_else(|| {
             let mut ones = self.on.iter().filter(|r| r.arity == Arity::One);
@@ -98,13 +98,13 @@ impl Step {
         })
     }
 
-    /// Names of all hosts that it may touch, each once.
+    /// Returns the names of all hosts that the step may use, without duplicates.
     pub fn hosts(&self) -> Vec<String> {
         let mut seen = HashSet::new();
         self.on.iter().flat_map(|r| r.on.candidates()).filter(|name| seen.insert(*name)).cloned().collect()
     }
 
-    /// The same with those of the steps that it includes.
+    /// Returns [`Step::hosts`] together with the hosts of all included steps.
     pub fn all_hosts(&self) -> Vec<String> {
         let mut seen = HashSet::new();
         let mut hosts = [self.hosts(), self.uses.hosts_within()].concat();
@@ -113,28 +113,28 @@ impl Step {
     }
 }
 
-/// What a step does.
+/// The action that a step runs, or the runbook that it includes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Uses {
-    /// An action of a plugin. Both exist.
+    /// An action of a plugin. Loading has checked that both exist.
     Action {
-        /// First half of `uses`.
+        /// The name of the plugin.
         plugin: String,
-        /// Second half of `uses`.
+        /// The name of the action.
         action: String,
     },
     /// Another runbook.
     Include {
-        /// The file, relative to the including runbook's folder, as it is written.
+        /// The path as written, relative to the including runbook's folder.
         file: String,
-        /// The runbook in it; its hosts and clusters contain those of the including one.
+        /// The loaded runbook. Its hosts and clusters include those of the including runbook.
         runbook: Box<Runbook>,
     },
 }
 
 impl Uses {
-    /// Names of all hosts that the steps of an included runbook may touch.
+    /// Returns the names of all hosts that the steps of an included runbook may use.
     fn hosts_within(&self) -> Vec<String> {
         match self {
             Self::Action { .. } => Vec::new(),
@@ -154,34 +154,34 @@ impl std::fmt::Display for Uses {
     }
 }
 
-/// The machines that a step gives to one role of its action.
+/// The hosts that a step assigns to one role of its action.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RoleOn {
     /// The role's name in the manifest.
     pub role: String,
-    /// How many machines it takes, as the manifest says.
+    /// The number of hosts that the role takes, according to the manifest.
     pub arity: Arity,
-    /// The machines.
+    /// The hosts.
     pub on: On,
 }
 
-/// Some machines.
+/// A selection of hosts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum On {
-    /// These hosts, each once; never empty.
+    /// A fixed list of hosts. It isn't empty and has no duplicates.
     Static(Vec<String>),
-    /// Those that an expression gives, by their names: a string or a list of strings.
+    /// The hosts that an expression names, as a string or a list of strings.
     Expression {
         /// A template that is one whole expression.
         expr: String,
-        /// The hosts of the label in `among`: what the expression gives must be one of them.
+        /// The hosts of `among`. The expression may only name these.
         among: Vec<String>,
     },
 }
 
 impl On {
-    /// The hosts that it may come to.
+    /// Returns all hosts that may be selected.
     pub fn candidates(&self) -> &[String] {
         match self {
             Self::Static(hosts) | Self::Expression { among: hosts, .. } => hosts,
@@ -189,60 +189,61 @@ impl On {
     }
 }
 
-/// Attempts after a failure.
+/// The retry policy of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retry {
-    /// Attempts in all, at least 1.
+    /// The total number of attempts, at least 1.
     pub attempts: u32,
-    /// Wait before the second attempt, in milliseconds.
+    /// The delay before the second attempt, in milliseconds.
     pub backoff_ms: u64,
 }
 
-/// What to do when a host does not answer.
+/// The reaction of a step to a host that doesn't answer.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OnUnreachable {
-    /// The step fails there.
+    /// The step fails on that host.
     #[default]
     Stop,
-    /// The step is skipped there.
+    /// The step is skipped on that host.
     Skip,
-    /// Wait for it, until the step's timeout.
+    /// The step waits for the host until its timeout.
     Wait,
 }
 
-/// What becomes of the run when a step fails on a host.
+/// The reaction of a run to a step that fails on a host.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StepOnFailure {
-    /// Hosts that are at work finish this step, no new one starts, the run stops.
+    /// The step finishes on hosts where it has started, starts on no others, and the run stops.
     #[default]
     Stop,
-    /// All hosts and all later steps are tried.
+    /// The remaining hosts and all later steps still run.
     Continue,
-    /// That it fails is an answer, which later steps can ask for. The run can succeed all the same.
+    /// The failure is a result that later steps can test for. The run can still succeed.
     Accept,
 }
 
-/// Whether a step takes part in undo.
+/// Decides whether an undo includes a step.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum UndoMode {
-    /// It is undone where an undo comes to it.
+    /// An undo reverts the step's changes.
     #[default]
     Auto,
-    /// It is left as it is.
+    /// An undo leaves the step's changes in place.
     None,
 }
 
-/// What a person must agree to.
+/// A question that a person must answer before a step changes anything.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Confirm {
     /// The question, a template.
     pub text: String,
-    /// What must be typed, a template; none: yes or no.
+    /// The text that the person must type, a template. Without it, the answer is yes or no.
     pub typed: Option<String>,
-    /// What a person picks one of: a list or a table with templates, or a template that gives one. None: it is a question for a yes.
+    /// The options from which the person picks one: a list or table with templates, or a template that evaluates to
+    /// one. Without it, the question asks for consent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub choose: Option<Value>,
 }

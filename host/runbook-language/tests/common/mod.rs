@@ -12,16 +12,16 @@ use serde_json::json;
 pub(crate) struct Texts(pub(crate) BTreeMap<String, String>);
 
 impl Files for Texts {
-    fn read(&self, path: &str) -> Result<String, String> {
-        self.0.get(path).cloned().ok_or_else(|| "no such file".to_owned())
+    fn read(&self, path: &str) -> std::io::Result<String> {
+        self.0.get(path).cloned().ok_or_else(|| std::io::Error::other("no such file"))
     }
 }
 
-/// Plugins of which only the manifests exist.
+/// A catalog of plugins that only have manifests.
 pub(crate) struct Fakes(Vec<Manifest>);
 
 impl Fakes {
-    /// All manifests.
+    /// Returns all manifests.
     #[allow(dead_code, reason = "each test program uses its own part of this module")]
     pub(crate) fn manifests(&self) -> &[Manifest] {
         &self.0
@@ -42,7 +42,7 @@ impl Catalog for Fakes {
     }
 }
 
-/// The plugins that the tests use.
+/// Returns the plugins that the tests use.
 pub(crate) fn catalog() -> Fakes {
     let text = |description: &str| json!({ "type": "string", "description": description });
     let secret = json!({ "type": "string", "x-secret": true });

@@ -1,6 +1,7 @@
-//! Splits a shell script into words and operators. Quotes, substitutions and the runbook's `{{ ... }}` stay inside their word.
+//! Splits a shell script into words and operators. Quotes, substitutions and the runbook's `{{ ... }}` stay inside
+//! their word.
 
-/// Longer operators come before their prefixes.
+/// The control operators. Longer ones come before their prefixes.
 const OPERATORS: [&str; 9] = ["&&", "||", ";;", "|", "&", ";", "(", ")", "\n"];
 const REDIRECTIONS: [&str; 12] = ["<<<", "<<-", "<<", "<&", "<>", "<", ">>", ">&", ">|", ">", "&>>", "&>"];
 
@@ -8,7 +9,7 @@ const REDIRECTIONS: [&str; 12] = ["<<<", "<<-", "<<", "<&", "<>", "<", ">>", ">&
 pub(super) enum Kind {
     Word,
     Operator,
-    /// The next word is its file.
+    /// A redirection, whose file is the next word.
     Redirection,
 }
 
@@ -16,11 +17,11 @@ pub(super) enum Kind {
 pub(super) struct Token<'s> {
     pub(super) kind: Kind,
     pub(super) text: &'s str,
-    /// Offset in the script, in bytes.
+    /// The byte offset in the script.
     pub(super) start: usize,
 }
 
-/// The tokens of a script, without comments, here-documents and `{% ... %}`.
+/// Splits a script into tokens, without comments, here-documents and `{% ... %}`.
 pub(super) fn tokens(script: &str) -> Vec<Token<'_>> {
     let mut tokens: Vec<Token<'_>> = Vec::new();
     let mut delimiters: Vec<&str> = Vec::new();
@@ -31,6 +32,7 @@ pub(super) fn tokens(script: &str) -> Vec<Token<'_>> {
             at += length;
             continue;
         }
+
         let descriptor = rest.bytes().take_while(u8::is_ascii_digit).count();
         let (kind, length) = if let Some(found) = REDIRECTIONS.iter().find(|r| rest[descriptor..].starts_with(**r)) {
             (Kind::Redirection, descriptor + found.len())
@@ -39,6 +41,7 @@ pub(super) fn tokens(script: &str) -> Vec<Token<'_>> {
         } else {
             (Kind::Word, word_length(rest))
         };
+
         let text = &rest[..length];
         if kind == Kind::Word && tokens.last().is_some_and(|token| matches!(token.text, "<<" | "<<-")) {
             delimiters.push(text.trim_matches(['\'', '"', '\\']));
@@ -54,7 +57,7 @@ pub(super) fn tokens(script: &str) -> Vec<Token<'_>> {
     tokens
 }
 
-/// The length of the blank, comment or template statement at the start of a text.
+/// Returns the length of the blank, comment or template statement at the start of a text.
 fn ignored(text: &str) -> Option<usize> {
     match text.as_bytes() {
         [b' ' | b'\t' | b'\r', ..] => Some(1),
@@ -76,7 +79,7 @@ fn here_document_length(text: &str, delimiter: &str) -> usize {
     length
 }
 
-/// The length of the word at the start of a text. A quote that isn't closed takes the rest of the text.
+/// Returns the length of the word at the start of a text. An unclosed quote extends to the end of the text.
 fn word_length(text: &str) -> usize {
     let bytes = text.as_bytes();
     // The characters that close the open quotes and substitutions, the innermost last.

@@ -1,4 +1,4 @@
-//! A TOML document as an owned tree in which every value and key knows its place.
+//! A TOML document as an owned tree in which every key and value has a span.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -8,51 +8,85 @@ use toml::Spanned as TomlSpanned;
 use toml::de::{DeTable, DeValue};
 
 use crate::diagnostic::{Diagnostic, Source};
+use crate::json_pointer::join_pointer;
 
-/// A value and its place in bytes.
-#[derive(Debug, Clone)]
-pub struct Node {
-    /// Where it stands; for a `[table]` its header.
-    pub span: Range<usize>,
-    /// What it is.
-    pub data: Data,
+/// A value and its position in the file.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Spanned<T> {
+    /// The value.
+    pub(crate) value: T,
+    /// The byte range of the value.
+    pub(crate) span: Range<usize>,
 }
 
-/// What a value is.
+impl<T> Spanned<T> {
+    /// Attaches a span to a value.
+    pub(crate) fn new(value: T, span: Range<usize>) -> Self {
+        Self { value, span }
+    }
+}
+
+/// Copies a list of strings without their spans.
+pub(crate) fn unspanned(texts: &[Spanned<String>]) -> Vec<String> {
+    texts.iter().map(|text| text.value.clone()).collect()
+}
+
+/// Copies an optional string without its span.
+pub(crate) fn unspanned_option(text: &Option<Spanned<String>>) -> Option<String> {
+    text.as_ref().map(|text| text.value.clone())
+}
+
+/// A TOML value and its position.
 #[derive(Debug, Clone)]
-pub enum Data {
+pub(crate) struct Node {
+    /// The byte range of the value. For a `[table]`, this is its header.
+    pub(crate) span: Range<usize>,
+    /// The value.
+    pub(crate) data: Data,
+}
+
+/// The types of TOML values.
+#[derive(Debug, Clone)]
+pub(crate) enum Data {
     /// A string.
     String(String),
-    /// A number without fraction.
+    /// An integer.
     Integer(i64),
-    /// A number.
+    /// A finite floating-point number.
     Float(f64),
     /// True or false.
     Bool(bool),
-    /// A date or time, as it is written.
+    /// A date or time, as written in the file.
     Date(String),
     /// A list.
     List(Vec<Node>),
-    /// A table, in the order of the file.
+    /// A table, with its entries in file order.
     Table(Vec<Entry>),
-    /// A value that could not be read; that was reported already.
+    /// A value that couldn't be parsed. Its error has already been reported.
     Broken,
 }
 
-/// A key of a table, and its value.
+/// A key of a table and its value: either a [`Node`], or the result of reading one.
 #[derive(Debug, Clone)]
-pub struct Entry {
+pub(crate) struct Entry<T = Node> {
     /// The key.
-    pub key: String,
-    /// Where it stands.
-    pub key_span: Range<usize>,
-    /// Its value.
-    pub value: Node,
+    pub(crate) key: String,
+    /// The byte range of the key.
+    pub(crate) key_span: Range<usize>,
+    /// The value.
+    pub(crate) value: T,
+}
+
+impl<T> Entry<T> {
+    /// Returns the key with its span.
+    pub(crate) fn name(&self) -> Spanned<String> {
+        Spanned::new(self.key.clone(), self.key_span.clone())
+    }
 }
 
 impl Node {
-    /// The kind of value, with its article.
-    pub fn kind(&self) -> &'static str {
+    /// Names the type for messages, such as "a string".
+    pub(crate) fn kind(&self) -> &'static str {
         match &self.data {
             Data::String(_) => "a string",
             Data::Integer(_) => "an integer",
@@ -65,29 +99,34 @@ impl Node {
         }
     }
 
-    /// The text, if it is a string.
-    pub fn as_str(&self) -> Option<&str> {
+    /// Returns the text if the value is a string.
+    pub(crate) fn as_str(&self) -> Option<&str> {
         match &self.data {
             Data::String(text) => Some(text),
             _ => None,
         }
     }
 
-    /// The entries, if it is a table.
-    pub fn as_table(&self) -> Option<&[Entry]> {
+    /// Returns the entries if the value is a table.
+    pub(crate) fn as_table(&self) -> Option<&[Entry]> {
         match &self.data {
             Data::Table(entries) => Some(entries),
             _ => None,
         }
     }
 
-    /// The entry of a table with this key.
-    pub fn entry(&self, key: &str) -> Option<&Entry> {
+    /// True if the value is a list without elements.
+    pub(crate) fn is_empty_list(&self) -> bool {
+        matches!(&self.data, Data::List(nodes) if nodes.is_empty())
+    }
+
+    /// Returns the entry with this key if the value is a table.
+    pub(crate) fn entry(&self, key: &str) -> Option<&Entry> {
         self.as_table()?.iter().find(|e| e.key == key)
     }
 
-    /// As JSON. Dates become strings.
-    pub fn to_json(&self) -> Value {
+    /// Converts the value to JSON. Dates become strings.
+    pub(crate) fn to_json(&self) -> Value {
         match &self.data {
             Data::String(text) | Data::Date(text) => Value::String(text.clone()),
             Data::Integer(number) => Value::from(*number),
@@ -99,8 +138,8 @@ impl Node {
         }
     }
 
-    /// The nearest node at or above a JSON pointer.
-    pub fn at(&self, pointer: &str) -> &Self {
+    /// Follows a JSON pointer as far as it exists, and returns the last node that it reached.
+    pub(crate) fn at(&self, pointer: &str) -> &Self {
         let mut node = self;
         for raw in pointer.split('/').skip(1) {
             let key = raw.replace("~1", "/").replace("~0", "~");
@@ -115,26 +154,26 @@ impl Node {
         node
     }
 
-    /// Calls `visit` with each string in it and the JSON pointer to it.
-    pub fn strings<'n>(&'n self, pointer: &str, visit: &mut dyn FnMut(&str, &'n Self, &'n str)) {
+    /// Calls `visit` with the JSON pointer, node and text of each string in the value.
+    pub(crate) fn visit_strings<'n>(&'n self, pointer: &str, visit: &mut dyn FnMut(&str, &'n Self, &'n str)) {
         match &self.data {
             Data::String(text) => visit(pointer, self, text),
             Data::List(nodes) => {
                 for (i, node) in nodes.iter().enumerate() {
-                    node.strings(&format!("{pointer}/{i}"), visit);
+                    node.visit_strings(&format!("{pointer}/{i}"), visit);
                 }
             }
             Data::Table(entries) => {
                 for entry in entries {
-                    entry.value.strings(&join_pointer(pointer, &entry.key), visit);
+                    entry.value.visit_strings(&join_pointer(pointer, &entry.key), visit);
                 }
             }
             _ => {}
         }
     }
 
-    /// Whether something in it could not be read.
-    pub fn has_broken(&self) -> bool {
+    /// True if the value, or any part of it, couldn't be parsed.
+    pub(crate) fn has_broken(&self) -> bool {
         match &self.data {
             Data::Broken => true,
             Data::List(nodes) => nodes.iter().any(Self::has_broken),
@@ -144,27 +183,19 @@ impl Node {
     }
 }
 
-/// A table's entries as JSON.
-pub fn table_to_json(entries: &[Entry]) -> Map<String, Value> {
+/// Converts the entries of a table to a JSON object.
+pub(crate) fn table_to_json(entries: &[Entry]) -> Map<String, Value> {
     entries.iter().map(|e| (e.key.clone(), e.value.to_json())).collect()
 }
 
-/// A JSON pointer, one key deeper.
-pub fn join_pointer(pointer: &str, key: &str) -> String {
-    if !key.contains(['~', '/']) {
-        return [pointer, "/", key].concat();
-    }
-    format!("{pointer}/{}", key.replace('~', "~0").replace('/', "~1"))
-}
-
-/// Reads a document: what could be read, and the syntax errors.
-pub fn parse(source: &Arc<Source>) -> (Node, Vec<Diagnostic>) {
+/// Parses a document. Returns everything that could be parsed, and the syntax errors.
+pub(crate) fn parse(source: &Arc<Source>) -> (Node, Vec<Diagnostic>) {
     let (table, errors) = DeTable::parse_recoverable(&source.text);
     let mut out: Vec<Diagnostic> = Vec::new();
     let mut broken: Vec<Range<usize>> = Vec::new();
     for error in errors {
         let span = error.span().unwrap_or(0..0);
-        // The parser may say several things of one place; the first is the cause.
+        // The parser may report several errors for one span. The first one is the cause.
         if out.iter().any(|known| known.span == span) {
             continue;
         }
@@ -172,6 +203,7 @@ pub fn parse(source: &Arc<Source>) -> (Node, Vec<Diagnostic>) {
         out.push(diagnostic.maybe_help(syntax_help(error.message(), &source.text, span.start)));
         broken.push(span);
     }
+
     let mut reader = TreeReader { source, broken: &broken, out: &mut out };
     let entries = reader.table(table.get_ref());
     (Node { span: 0..0, data: Data::Table(entries) }, out)

@@ -1,16 +1,17 @@
-//! Sets of steps.
+//! A compact set of steps.
 
-/// Steps by their places. Most sets are "all steps above", so the leading steps are stored as a count, and only the rest as bits.
+/// A set of step indices. Most sets are "all steps above", so the leading steps are stored as a count, and only the
+/// rest as bits.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct StepSet {
     /// The number of leading words whose 64 steps are all in the set.
     full: usize,
-    /// The words after those.
+    /// The bits of the following steps, 64 per word.
     words: Vec<u64>,
 }
 
 impl StepSet {
-    /// The first `count` steps.
+    /// Returns the set of the first `count` steps.
     pub(super) fn first(count: usize) -> Self {
         Self { full: count / 64, words: vec![(1 << (count % 64)) - 1] }
     }
@@ -31,7 +32,7 @@ impl StepSet {
         self.words[index] |= 1 << (step % 64);
     }
 
-    /// Takes in all steps of another set.
+    /// Adds all steps of another set.
     pub(super) fn insert_all(&mut self, other: &Self) {
         let end = (self.full + self.words.len()).max(other.full + other.words.len());
         let word = |index| self.word(index) | other.word(index);

@@ -1,25 +1,25 @@
-//! Whose outputs a run has to keep in memory: with many hosts, all of them would be much.
+//! Finds the steps whose outputs a run must keep in memory. With many hosts, keeping all outputs would be expensive.
 
 use std::collections::BTreeSet;
 
 use serde_json::json;
 
-use super::facts::each_text;
+use super::facts::visit_strings;
 use crate::plan::Runbook;
 
-/// The steps that expressions of a runbook may refer to; none: any of them.
+/// Returns the ids of the steps that the runbook's expressions may refer to, or `None` if they may refer to any step.
 ///
-/// All texts are searched, whether they are expressions or not, so that a new key of the language can't be forgotten here.
+/// All strings are searched, not only expressions, so that a new key of the language can't be forgotten here.
 pub fn wanted_steps(runbook: &Runbook) -> Option<BTreeSet<String>> {
     let mut wanted = BTreeSet::new();
     let steps = runbook.steps.iter().map(|step| json!(step));
     for part in steps.chain([json!(runbook.blocks), json!(runbook.vars)]) {
-        each_text(&part, &mut |text| wanted.extend(named(text).map(|id| id.map(str::to_owned))));
+        visit_strings(&part, &mut |text| wanted.extend(named(text).map(|id| id.map(str::to_owned))));
     }
     wanted.into_iter().collect()
 }
 
-/// For each `steps` in a text, the ID of `steps.ID`; none where it goes on in another way.
+/// Yields an item for each `steps` in a text: the ID of `steps.ID.`, or `None` if something else follows.
 fn named(text: &str) -> impl Iterator<Item = Option<&str>> {
     text.match_indices("steps").map(|(at, word)| {
         let rest = text[at + word.len()..].strip_prefix('.')?;

@@ -1,0 +1,154 @@
+//! The syntax of `[inputs.NAME]`.
+
+use serde_json::{Value, json};
+
+use super::node::{Data, Node, Spanned, unspanned};
+use super::table::table;
+use super::value_type::{Field, ValueType};
+use super::values::{ANY, RequiredStr, Str, StrList, StrOrTable, Unchecked};
+use crate::diagnostic::Diagnostic;
+use crate::inputs::check_value;
+use crate::plan::{InputDef, InputFrom, InputType};
+
+table! {
+    /// The declaration of an input.
+    struct Input("an input") {
+        /// The type of the value.
+        kind as "type": Option<InputType> = RequiredStr(TYPE_HELP).one_of(&TYPES),
+        /// The value to use if none is given.
+        default: Option<Node> = ANY,
+        /// The only values that are allowed.
+        choices: Option<Node> = Unchecked(|| json!({ "type": "array" })),
+        /// An explanation for the person who is asked for the value.
+        description: Option<Spanned<String>> = Str,
+        /// The source from which the value is read.
+        from: Option<InputFrom> = input_source(),
+    }
+}
+
+table! {
+    /// The `from` of an input. Exactly one key must be present.
+    struct InputSource("`from`") {
+        /// The name of an environment variable.
+        env: Option<Spanned<String>> = Str,
+        /// The path of a file.
+        file: Option<Spanned<String>> = Str,
+        /// A question for the person at the terminal.
+        prompt: Option<Spanned<String>> = Str,
+        /// A file that is encrypted with age.
+        age: Option<InputFrom> = age_file(),
+        /// A program and its arguments. It runs on this machine and prints the value.
+        command: Option<Vec<Spanned<String>>> = StrList,
+    }
+}
+
+table! {
+    /// The long form of `from.age`.
+    struct AgeFile("`age`") {
+        /// The path of the encrypted file.
+        file: Option<Spanned<String>> = RequiredStr("the path of the encrypted file"),
+        /// The path of the identity file.
+        identity: Option<Spanned<String>> = Str,
+    }
+}
+
+const TYPES: [(&str, InputType); 7] = [
+    ("string", InputType::String),
+    ("number", InputType::Number),
+    ("integer", InputType::Integer),
+    ("bool", InputType::Bool),
+    ("list", InputType::List),
+    ("map", InputType::Map),
+    ("secret", InputType::Secret),
+];
+
+const TYPE_HELP: &str =
+    "say what it holds: \"string\", \"number\", \"integer\", \"bool\", \"list\", \"map\" or \"secret\"";
+
+/// The value type of one input. The key is the input's name.
+pub(super) fn input() -> impl ValueType<Output = InputDef> {
+    Input::TABLE.and_then(check_input)
+}
+
+fn check_input(field: Field<'_>, mut input: Input) -> Option<InputDef> {
+    let (r, name) = (field.reporter, field.key);
+    let mut def = InputDef {
+        name: name.to_owned(),
+        kind: input.kind?,
+        default: None,
+        description: input.description.map(|text| text.value),
+        from: input.from,
+        choices: Vec::new(),
+    };
+
+    if def.kind == InputType::Secret {
+        // An empty default is allowed: it makes the secret optional.
+        if let Some(node) = input.default.take_if(|node| node.to_json() != "") {
+            let help =
+                "a secret never stands in a file: use `from = { env = \"NAME\" }`, or file, age, command, prompt";
+            let diagnostic = Diagnostic::error("secret-in-file", format!("the secret `{name}` has a default"));
+            r.report(&node.span, diagnostic.help(help));
+        }
+        if let Some(node) = &input.choices {
+            r.report(&node.span, Diagnostic::error("bad-value", format!("the secret `{name}` cannot have choices")));
+        }
+        let question = def.description.as_deref().unwrap_or(name);
+        def.from.get_or_insert_with(|| InputFrom::Prompt(question.to_owned()));
+    }
+
+    if let Some(node) = &input.choices {
+        match &node.data {
+            Data::List(nodes) => {
+                def.choices = nodes.iter().filter_map(|node| typed_value(Field { node, ..field }, &def)).collect();
+            }
+            _ => r.wrong_type("choices", "a list", node),
+        }
+    }
+    def.default = input.default.as_ref().and_then(|node| typed_value(Field { node, ..field }, &def));
+    Some(def)
+}
+
+/// Reads a default or a choice, and checks that it is a valid value of the input.
+fn typed_value(field: Field<'_>, def: &InputDef) -> Option<Value> {
+    if field.node.has_broken() {
+        return None;
+    }
+    match check_value(def, field.node.to_json()) {
+        Ok(value) => Some(value),
+        Err(error) => field.reject(Diagnostic::error("wrong-type", format!("input `{}` {error}", def.name))),
+    }
+}
+
+fn input_source() -> impl ValueType<Output = InputFrom> {
+    InputSource::TABLE.and_then(check_source).with_schema(|| json!({ "minProperties": 1, "maxProperties": 1 }))
+}
+
+fn check_source(field: Field<'_>, mut source: InputSource) -> Option<InputFrom> {
+    const HELP: &str = "one of { env = \"NAME\" }, { file = \"PATH\" }, { age = \"PATH\" }, \
+                        { command = [\"PROGRAM\", ..] }, { prompt = \"TEXT\" }";
+    if source.command.take_if(|argv| argv.is_empty()).is_some() {
+        field.report(Diagnostic::error("empty", "`command` names no program"));
+    }
+    if field.node.as_table()?.len() != 1 {
+        return field.reject(Diagnostic::error("bad-value", "`from` must name exactly one place").help(HELP));
+    }
+
+    let sources = [
+        source.env.map(|name| InputFrom::Env(name.value)),
+        source.file.map(|path| InputFrom::File(path.value)),
+        source.prompt.map(|question| InputFrom::Prompt(question.value)),
+        source.age,
+        source.command.map(|argv| InputFrom::Command(unspanned(&argv))),
+    ];
+    sources.into_iter().flatten().next()
+}
+
+fn age_file() -> impl ValueType<Output = InputFrom> {
+    StrOrTable {
+        string: Str.and_then(|_, file| Some(InputFrom::Age { file: file.value, identity: None })),
+        table: AgeFile::TABLE.and_then(|_, age| {
+            Some(InputFrom::Age { file: age.file?.value, identity: age.identity.map(|path| path.value) })
+        }),
+        expected: "a table",
+    }
+}
