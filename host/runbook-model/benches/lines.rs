@@ -1,4 +1,4 @@
-//! What it costs to keep secrets out of an answer, and to make a line of the journal of a record.
+//! Benchmarks of redacting secrets from an answer, and of encoding a record as a journal line.
 
 use std::collections::BTreeMap;
 use std::hint::black_box;
@@ -11,7 +11,7 @@ use runbook_model::event::{Event, Instance, Record};
 use runbook_model::journal;
 use runbook_model::redact::Redactor;
 
-/// Configuration text of about this many bytes.
+/// Returns configuration text of about this many bytes.
 fn text(bytes: usize) -> String {
     let line = "listen_addresses = '*'   # what \"it\" listens on\n";
     line.repeat(bytes / line.len())

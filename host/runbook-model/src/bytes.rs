@@ -5,12 +5,12 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-/// Bytes; in JSON a string where they are UTF-8, else `{"base64": "..."}`.
+/// A byte string. In JSON it is a string if it is valid UTF-8, and `{"base64": "..."}` otherwise.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Bytes(pub Vec<u8>);
 
 impl Bytes {
-    /// As text, with replacement characters where it is not UTF-8.
+    /// Returns the bytes as text, with replacement characters for invalid UTF-8.
     pub fn lossy(&self) -> std::borrow::Cow<'_, str> {
         String::from_utf8_lossy(&self.0)
     }

@@ -1,7 +1,7 @@
-//! Every call of a plugin as plain data: what is asked of the world, and what it answered.
+//! The calls that a plugin can make, and their answers, as plain data.
 //!
-//! A [`Request`] is either a [`ReadOp`] (an observation: it alters nothing and also runs in plans), a [`Change`], or a
-//! [`Note`] (something said to the run itself). The type alone decides which; nothing else in the program asks again.
+//! A [`Request`] holds a [`ReadOp`] (which changes nothing and also runs in plans), a [`Change`], or a [`Note`] (a
+//! message to the run itself). The type alone decides whether a call reads or writes; no other code decides that again.
 
 mod answer;
 mod files;
@@ -21,17 +21,17 @@ pub use note::*;
 pub use secrets::secrets_of_inputs;
 pub use ssh::*;
 
-/// One call, before it is answered.
+/// A call together with its target.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Request {
-    /// Where it goes.
+    /// The machine, cluster or other target that the call goes to.
     pub target: Target,
-    /// What is asked.
+    /// The read, change or note.
     pub call: Call,
 }
 
 impl Request {
-    /// The requests that the undo check of a change may lead to.
+    /// Returns the requests that the undo check of a change may make.
     pub fn of_undo_check(&self) -> impl Iterator<Item = Self> {
         let check = match &self.call {
             Call::Change(change) => change.effect.undo_check.as_deref(),
@@ -40,8 +40,9 @@ impl Request {
         check.into_iter().flat_map(UndoCheck::calls).map(|call| Self { target: self.target.clone(), call })
     }
 
-    /// The same for a step that acts as another user: its commands run as that one, and what it writes belongs to it. What takes a change
-    /// back stands in the change, and so does the user.
+    /// Makes the request act as another user: commands run as that user, and written files belong to that user.
+    ///
+    /// The undo command is part of the change, so it gets the user too.
     pub fn set_user(&mut self, user: &str) {
         let set = |command: &mut Command| command.as_user = Some(user.to_owned());
         let set_undo = |undo: &mut Undo| {
@@ -75,17 +76,17 @@ impl Request {
     }
 }
 
-/// Where a call goes.
+/// The destination of a call.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Target {
-    /// A host of the inventory, by its name there.
+    /// A host, by its name in the inventory.
     Machine(String),
-    /// The machine that runbook itself runs on, with the user's own rights.
+    /// The machine that runbook itself runs on. Calls have the rights of the user who started it.
     Controller,
-    /// A cluster of the inventory, by its name there.
+    /// A cluster, by its name in the inventory.
     Cluster(String),
-    /// The run itself.
+    /// The run itself, which receives notes.
     Run,
 }
 
@@ -99,62 +100,62 @@ impl fmt::Display for Target {
     }
 }
 
-/// What is asked.
+/// A read, a change or a note.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Call {
-    /// An observation.
+    /// A read, which changes nothing.
     #[serde(rename = "look")]
     Read(ReadOp),
-    /// A change.
+    /// A change to the target.
     Change(Change),
-    /// A word to the run.
+    /// A message or request to the run itself.
     Note(Note),
 }
 
-/// An observation.
+/// A call that only reads.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReadOp {
-    /// On a machine.
+    /// A read on a machine, other than of its files.
     Ssh(SshRead),
-    /// In a tree of files.
+    /// A read of a file or directory.
     Files(FilesRead),
-    /// In a cluster.
+    /// A read in a Kubernetes cluster.
     Kube(KubeRead),
 }
 
 impl ReadOp {
-    /// Runs one command that only looks.
+    /// Creates a read that runs one read-only command.
     pub fn command(command: Command) -> Self {
         Self::Ssh(SshRead::Observe { commands: vec![command] })
     }
 }
 
-/// Something that alters the world, with what a person, the plan and the journal should know of it.
+/// A write, together with the description that the user, the plan and the journal need.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Change {
-    /// What is done.
+    /// The write to carry out.
     #[serde(rename = "act")]
     pub op: WriteOp,
-    /// What to know of it.
+    /// The summary, timing and side effects of the write.
     pub effect: Effect,
 }
 
-/// What is done.
+/// A call that changes its target.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WriteOp {
-    /// On a machine.
+    /// A command, reboot or HTTP request on a machine.
     Ssh(SshWrite),
-    /// In a tree of files.
+    /// A write to a file, directory or link.
     Files(FilesWrite),
-    /// In a cluster.
+    /// A write in a Kubernetes cluster.
     Kube(KubeWrite),
 }
 
 impl WriteOp {
-    /// True if a command, a request or a program in a pod undoes it.
+    /// True if the write is undone by a command, an HTTP request or a program in a pod.
     pub fn has_undo_command(&self) -> bool {
         match self {
             Self::Ssh(SshWrite::Run { undo, .. } | SshWrite::Http { undo, .. }) => {
@@ -167,21 +168,21 @@ impl WriteOp {
     }
 }
 
-/// What a person, the plan and the journal should know of a change.
+/// The description of a change for the user, the plan and the journal.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Effect {
-    /// Imperative, short.
+    /// A short description in the imperative, such as "restart nginx".
     pub summary: String,
-    /// When it is carried out.
+    /// The point in the run at which the change is carried out.
     #[serde(default)]
     pub timing: Timing,
-    /// What it alters besides its own target, as facets.
+    /// The facets that the change alters besides the thing that it names.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub alters: Vec<String>,
-    /// Repeats by nature: left out of the convergence check.
+    /// True if the change is meant to happen in every run. The convergence check then ignores it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub repeats: bool,
-    /// How its undo command is checked. Without it, the command runs unchecked.
+    /// The check before and after the undo command. Without one, the command runs unchecked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo_check: Option<Box<UndoCheck>>,
 }
@@ -189,20 +190,21 @@ pub struct Effect {
 /// Tells an undo whether somebody has changed the target since the run, and whether the earlier state is back.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct UndoCheck {
-    /// Reads the state: one command or HTTP request on the machine, or one program in the pod. Its exit code and standard output count.
+    /// The read that returns the state: one command or HTTP request on the machine, or one program in the pod. The
+    /// state is its exit code and standard output.
     pub state: ReadOp,
     /// True if the undo command removes or overwrites, so that it may only run on the state that the change left.
     pub overwrites: bool,
-    /// Runs instead of the undo command if the state may be somebody else's: it moves that aside.
+    /// A command that moves data aside. It runs instead of the undo command if the state may be somebody else's work.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub aside: Option<Command>,
-    /// Names what the undo doesn't bring back.
+    /// A description of anything that the undo can't restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loses: Option<String>,
 }
 
 impl UndoCheck {
-    /// The calls that it may lead to. Each needs its grant and its secrets, like any other call.
+    /// Returns the calls that the check may make. Each needs its grant and its secrets, like any other call.
     pub fn calls(&self) -> impl Iterator<Item = Call> {
         let aside = self.aside.clone().map(|command| {
             let op = WriteOp::Ssh(SshWrite::Run { pipeline: vec![command], done_when: None, undo: Undo::Harmless });
@@ -212,22 +214,22 @@ impl UndoCheck {
     }
 }
 
-/// When a change is carried out.
+/// The point in a run at which a change is carried out.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Timing {
-    /// At once.
+    /// Immediately.
     #[default]
     Now,
-    /// At the end of the step, however it ends.
+    /// At the end of the step, whether or not the step succeeds.
     StepEnd,
-    /// At the end of the step, where it changed something.
+    /// At the end of the step, if the step changed something.
     StepEndIfChanged,
-    /// At the end of the block or run.
+    /// At the end of the enclosing block, or of the run if there is none.
     BlockEnd,
 }
 
-/// Text in which secrets stay references.
+/// A string that refers to secrets by name instead of containing their values.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Text(pub Vec<TextPart>);
@@ -236,36 +238,36 @@ pub struct Text(pub Vec<TextPart>);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TextPart {
-    /// Characters as they are.
+    /// Literal characters.
     Plain(String),
     /// The name of a secret.
     Secret(String),
 }
 
 impl Text {
-    /// A text without secrets.
+    /// Creates a text without secrets.
     pub fn plain(text: impl Into<String>) -> Self {
         Self(vec![TextPart::Plain(text.into())])
     }
 
-    /// Whether a secret stands in it.
+    /// True if the text refers to a secret.
     pub fn has_secret(&self) -> bool {
         self.0.iter().any(|p| matches!(p, TextPart::Secret(_)))
     }
 }
 
-/// Content that lies somewhere, pinned when it was opened.
+/// A reference to a file whose size and digest were pinned when it was opened.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceRef {
-    /// The tree that it lies in: a machine or the controller.
+    /// The machine or controller that has the file.
     pub target: Target,
-    /// Absolute path there.
+    /// The absolute path of the file.
     pub path: String,
-    /// Bytes.
+    /// The size in bytes.
     pub size: u64,
-    /// Lower-case hex.
+    /// The SHA-256 of the content, in lower-case hex.
     pub sha256: String,
 }
 
-/// What a call came back with.
+/// The answer to a call, or its error.
 pub type Response = Result<Answer, CallError>;

@@ -1,9 +1,9 @@
-//! Cassettes: what a step of a real run asked and was answered, in one file that plugin tests replay without hosts and clusters.
+//! Cassettes: the calls and answers of one step of a real run, in a file that plugin tests replay without hosts or
+//! clusters.
 //!
-//! A cassette holds what the journal shows in plain, and less: no sealed contents, nothing of other steps, no differences, nothing of what
-//! was there before a change. Secrets are names in it, as in the journal; addresses are in it. So are the contents of files, unless
-//! one of the files may be private.
-//! The user's home is written as `/home/user`.
+//! A cassette holds a subset of the journal's plain text. It has no encrypted values, no other steps, no diffs and no
+//! priors. As in the journal, secrets appear by name and addresses are included. So are the contents of files, unless
+//! one of the files may be private. The user's home directory is written as `/home/user`.
 
 mod privacy;
 
@@ -18,57 +18,57 @@ use crate::grant::Allow;
 use crate::history::{self, History, RecordedAttempt};
 use crate::manifest::Manifest;
 
-/// The version that is written, and the only one that is read.
+/// The format version that is written, and the only one that is read.
 const FORMAT: u32 = 1;
 
-/// Bytes: no cassette is larger.
+/// The maximum size of a cassette, in bytes.
 pub const LARGEST: usize = 32 << 20;
 
-/// What stands for the user's home.
+/// The path that replaces the user's home directory.
 const HOME: &str = "/home/user";
 
-/// Characters of a path, as systems have it.
+/// The maximum length of a path on common systems, in characters.
 const LONGEST_PATH: usize = 4096;
 
 /// A recorded step.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cassette {
-    /// Version of the format.
+    /// The version of the format.
     pub cassette: u32,
     /// The plugin that was recorded.
     pub plugin: PluginPin,
-    /// SHA-256 of its manifest as JSON, lower-case hex.
+    /// The SHA-256 of the plugin's manifest as JSON, in lower-case hex.
     pub manifest_sha256: String,
-    /// Name of the action.
+    /// The name of the action.
     pub action: String,
-    /// Name of the step.
+    /// The name of the step.
     pub step: String,
-    /// Name of the cluster.
+    /// The name of the step's cluster, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
-    /// What the step's owner gave.
+    /// The step's `allow` key.
     pub allow: Allow,
-    /// What was asked and answered.
+    /// The records of the step's calls and answers.
     pub records: Vec<Record>,
 }
 
-/// Why there is no cassette.
+/// The reason why a cassette can't be recorded, read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum CassetteError {
-    /// Nothing of it was recorded.
+    /// The journal has no records of this step.
     #[error("nothing of the step `{0}` is recorded")]
     Nothing(String),
-    /// It is too large.
+    /// The cassette exceeds the size limit.
     #[error("it is larger than {} MiB", LARGEST >> 20)]
     Large,
-    /// It is no cassette.
+    /// The text isn't a cassette.
     #[error("it is no cassette: {0}")]
     Unreadable(#[from] serde_json::Error),
-    /// Of another version.
+    /// The cassette has this unsupported version.
     #[error("it is a cassette of version {0}, and this program reads version {FORMAT}")]
     Version(u64),
-    /// Its records make no sense.
+    /// The records are in an impossible order.
     #[error("its records cannot follow each other: {0}")]
     Records(String),
 }
@@ -78,11 +78,11 @@ pub enum CassetteError {
 pub struct RecordedStep<'a> {
     /// The path of the step in the run, such as `outer/inner`.
     pub path: &'a str,
-    /// The action that it uses, without the plugin's name.
+    /// The action that the step uses, without the plugin's name.
     pub action: &'a str,
-    /// The cluster that it names.
+    /// The cluster that the step names.
     pub cluster: Option<&'a str>,
-    /// Its `allow` key.
+    /// The step's `allow` key.
     pub allow: &'a Allow,
 }
 
@@ -91,7 +91,7 @@ impl Cassette {
     ///
     /// # Errors
     ///
-    /// There is nothing to be recorded.
+    /// The step never started in this run.
     pub fn record(
         records: &[Record],
         step: RecordedStep<'_>,
@@ -103,7 +103,7 @@ impl Cassette {
         let mut kept = Vec::new();
         for record in records {
             match &record.event {
-                // What was taken back later is another story.
+                // A later undo, redo or manual completion isn't part of the recording.
                 Event::Reopened { verb: Verb::Undo | Verb::Redo | Verb::Done, .. } => break,
                 Event::RunStarted { .. } | Event::Reopened { .. } => {}
                 event if instance(event).is_some_and(|instance| instance.is_of(step)) => {}
@@ -132,11 +132,11 @@ impl Cassette {
         Ok(serde_json::from_value(plain)?)
     }
 
-    /// Reads one.
+    /// Parses the text of a cassette file.
     ///
     /// # Errors
     ///
-    /// It is none, or of another version.
+    /// The text isn't a cassette, is too large, or has another version.
     pub fn read(text: &str) -> Result<Self, CassetteError> {
         if text.len() > LARGEST {
             return Err(CassetteError::Large);
@@ -148,21 +148,21 @@ impl Cassette {
         }
     }
 
-    /// The text of its file.
+    /// Returns the text of the cassette file.
     ///
     /// # Errors
     ///
-    /// It is too large.
+    /// The text is too large.
     pub fn text(&self) -> Result<String, CassetteError> {
         let text = serde_json::to_string_pretty(self)? + "\n";
         if text.len() > LARGEST { Err(CassetteError::Large) } else { Ok(text) }
     }
 
-    /// What was recorded, attempt by attempt, and all of it.
+    /// Returns each recorded attempt, and the history of the whole recording.
     ///
     /// # Errors
     ///
-    /// The records make no sense.
+    /// The records are in an impossible order.
     pub fn attempts(&self) -> Result<(Vec<RecordedAttempt>, History), CassetteError> {
         let attempts = history::attempts(self.records.iter().cloned()).map_err(CassetteError::Records)?;
         let history = History::of(self.records.iter().cloned());
@@ -170,8 +170,8 @@ impl Cassette {
     }
 }
 
-/// Takes the contents of files out of the records of a step if one of its files may be private. Returns those files. `here` gives the mode of
-/// a file on this computer.
+/// Removes all file contents from the records if one of the step's files may be private, and returns those files.
+/// `local_mode` gives the mode of a file on this computer.
 pub fn leave_out_private(records: &mut [Record], step: &str, here: &dyn Fn(&str) -> Option<u32>) -> Vec<String> {
     let is_of_step = |record: &Record| instance(&record.event).is_some_and(|instance| instance.is_of(step));
     let own: Vec<Record> = records.iter().filter(|record| is_of_step(record)).cloned().collect();
@@ -182,7 +182,7 @@ pub fn leave_out_private(records: &mut [Record], step: &str, here: &dyn Fn(&str)
     private
 }
 
-/// What a manifest is pinned by.
+/// Returns the digest by which a cassette pins a manifest.
 pub fn manifest_digest(manifest: &Manifest) -> String {
     sha256(&serde_json::to_vec(manifest).unwrap_or_default())
 }
@@ -191,7 +191,7 @@ fn instance(event: &Event) -> Option<Instance> {
     serde_json::to_value(event).ok().and_then(|event| serde_json::from_value(event["instance"].clone()).ok())
 }
 
-/// An event without what a replay does not need.
+/// Strips an event of everything that a replay doesn't need. `None` if the whole event isn't needed.
 fn without_the_rest(event: Event) -> Option<Event> {
     Some(match event {
         Event::Log { .. }
@@ -244,7 +244,7 @@ fn without_the_rest(event: Event) -> Option<Event> {
     })
 }
 
-/// Writes the home of somebody as that of anybody, keys included.
+/// Replaces the user's home directory with [`HOME`] in all strings and keys.
 fn replace(value: &mut Value, home: &str) {
     match value {
         Value::String(text) if text.contains(home) => *text = anybodys(text, home),
@@ -259,8 +259,10 @@ fn replace(value: &mut Value, home: &str) {
     }
 }
 
-/// A text with another home in it. Paths that only have the same letters in them, such as `/rootfs` and `/srv/root`, stay: what the plugin's
-/// manifest asks for is not rewritten either.
+/// Replaces the user's home directory with [`HOME`] in a string.
+///
+/// Paths that merely contain the same letters stay, such as `/rootfs` and `/srv/root` for the home `/root`. They must
+/// still match the plugin's manifest, which isn't rewritten.
 fn anybodys(text: &str, home: &str) -> String {
     let (mut out, mut done) = (String::with_capacity(text.len()), 0);
     for (at, _) in text.match_indices(home) {
@@ -270,7 +272,7 @@ fn anybodys(text: &str, home: &str) -> String {
         let is_deeper = path.ends_with('/') && path.contains(|c| c != '/');
         let mut next = after.chars();
         let is_longer = match next.next() {
-            // Not the end of a sentence.
+            // A dot continues the name, unless it ends a sentence.
             Some('.') => next.next().is_some_and(char::is_alphanumeric),
             Some(c) => c.is_alphanumeric() || "_-".contains(c),
             None => false,

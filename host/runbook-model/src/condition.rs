@@ -1,22 +1,22 @@
-//! What is waited for, judged on one look at the object.
+//! Evaluates a wait condition against one snapshot of a Kubernetes object.
 
 use serde_json::Value;
 
 use crate::call::{CallError, Condition, ObjectRef};
 
-/// How an object stands to a condition.
+/// The result of evaluating a condition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConditionStatus {
-    /// It holds.
+    /// The condition holds.
     Met,
-    /// Not now.
+    /// The condition doesn't hold, but may later.
     NotYet {
-        /// How it is instead.
+        /// A description of the object's current state.
         now: String,
-        /// How far it is, and of how much, in replicas.
+        /// The numbers of ready and wanted replicas.
         progress: Option<(u64, u64)>,
     },
-    /// It will not come.
+    /// The condition can never hold. The string says why.
     Never(String),
 }
 
@@ -24,7 +24,7 @@ fn not_yet(now: impl Into<String>) -> ConditionStatus {
     ConditionStatus::NotYet { now: now.into(), progress: None }
 }
 
-/// "Deployment d/web to be rolled out".
+/// Describes a wait for a message: "Deployment d/web to be rolled out".
 pub fn described(object: &ObjectRef, condition: &Condition) -> String {
     match condition {
         Condition::Exists => format!("{object} to be there"),
@@ -35,11 +35,11 @@ pub fn described(object: &ObjectRef, condition: &Condition) -> String {
     }
 }
 
-/// Judges an object.
+/// Evaluates a condition. `live` is the object, or `None` if it doesn't exist.
 ///
 /// # Errors
 ///
-/// A condition that makes no sense for the kind.
+/// The condition makes no sense for the object's kind.
 pub fn standing(object: &ObjectRef, condition: &Condition, live: Option<&Value>) -> Result<ConditionStatus, CallError> {
     let Some(live) = live else {
         return Ok(if *condition == Condition::Absent { ConditionStatus::Met } else { not_yet("it is not there") });
@@ -57,7 +57,7 @@ pub fn standing(object: &ObjectRef, condition: &Condition, live: Option<&Value>)
     })
 }
 
-/// Why an object is still there.
+/// Explains why an object still exists.
 pub fn leaving(live: &Value) -> String {
     if live["metadata"]["deletionTimestamp"].is_null() {
         return "it is there, and nobody deleted it".to_owned();
@@ -94,7 +94,7 @@ fn has_status(live: &Value, kind: &str, wanted: &str) -> ConditionStatus {
     }
 }
 
-/// Ends from which a job or a pod does not come back.
+/// Explains why the condition can never hold, if a job or pod has reached a final state.
 fn hopeless(live: &Value, kind: &str, wanted: &str) -> Option<String> {
     let wants = |name: &str| kind == name && wanted.eq_ignore_ascii_case("True");
     match live["kind"].as_str()? {
@@ -111,12 +111,12 @@ fn hopeless(live: &Value, kind: &str, wanted: &str) -> Option<String> {
     }
 }
 
-/// A condition of `.status.conditions`.
+/// Finds the entry of `.status.conditions` with this type.
 pub fn condition<'a>(live: &'a Value, kind: &str) -> Option<&'a Value> {
     live.pointer("/status/conditions")?.as_array()?.iter().find(|c| c["type"] == kind)
 }
 
-/// As `kubectl rollout status` judges, for what has replicas.
+/// Evaluates the rollout of a workload with replicas, as `kubectl rollout status` does.
 fn rolled_out(object: &ObjectRef, live: &Value) -> Result<ConditionStatus, CallError> {
     let number = |pointer: &str| live.pointer(pointer).and_then(Value::as_u64);
     let status = |key: &str| number(&format!("/status/{key}")).unwrap_or(0);
@@ -163,7 +163,7 @@ fn rolled_out(object: &ObjectRef, live: &Value) -> Result<ConditionStatus, CallE
     Ok(ConditionStatus::NotYet { now, progress: Some((ready.min(updated), wanted)) })
 }
 
-/// A value for a message.
+/// Formats a value for a message, cut off after 120 characters.
 pub fn short(value: &Value) -> String {
     let text = value.to_string();
     match text.char_indices().nth(120) {

@@ -1,4 +1,5 @@
-//! The owner's consent: which powers were granted to the actions of plugins from elsewhere, and what a manifest asks for beyond them.
+//! The owner's consent to third-party plugins: the powers granted to their actions, and those that a manifest asks for
+//! in addition.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,32 +7,32 @@ use crate::facet::at_or_below;
 use crate::grant::power_name;
 use crate::manifest::{Action, Ask, AskReceipt, Pattern, Power};
 
-/// Whether the owner agreed to what an action asks for.
+/// The state of the owner's consent to the powers that an action asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Consent {
-    /// Its plugin is part of the program: the inputs that the owner wrote say enough.
+    /// The plugin is built in, so the inputs that the owner wrote are consent enough.
     Implied,
-    /// Its plugin is from elsewhere, and the lock grants all that it asks for.
+    /// The plugin is from a third party, and the lock file grants all that the action asks for.
     Granted,
-    /// Its plugin is from elsewhere, and nobody was asked.
+    /// The plugin is from a third party, and the owner hasn't been asked.
     Missing,
 }
 
-/// One power that was granted to an action: an ask of its manifest, without the words.
+/// One power that was granted to an action: an ask of its manifest, without the explanations.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GrantedPower {
-    /// The action.
+    /// The name of the action.
     pub action: String,
-    /// Which call.
+    /// The kind of call that is granted.
     pub call: Power,
-    /// What it may touch, as the manifest writes it.
+    /// The things that the call may touch, as the manifest writes them.
     #[serde(default, skip_serializing_if = "Pattern::is_empty")]
     pub on: Pattern,
-    /// With the rights of `become`.
+    /// True if the call may use the rights of `become`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub privileged: bool,
-    /// Also what cannot be taken back.
+    /// True if the call may be irreversible.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub irreversible: bool,
     /// The receipt without which such a call is denied.
@@ -40,7 +41,7 @@ pub struct GrantedPower {
 }
 
 impl GrantedPower {
-    /// The power that an ask is for.
+    /// Returns the power that an ask requests.
     pub fn of(action: &str, ask: &Ask) -> Self {
         Self {
             action: action.to_owned(),
@@ -52,7 +53,7 @@ impl GrantedPower {
         }
     }
 
-    /// All that an action asks for, each power once.
+    /// Returns all powers that an action asks for, without duplicates.
     pub fn of_action(action: &Action) -> Vec<Self> {
         let mut all: Vec<Self> = Vec::with_capacity(action.asks.len());
         for ask in &action.asks {
@@ -64,7 +65,7 @@ impl GrantedPower {
         all
     }
 
-    /// Whether who was granted this may do that: the same, or less. In doubt it is more.
+    /// True if `asked` is this power or a narrower one. False if that isn't certain.
     pub fn covers(&self, asked: &Self) -> bool {
         let receipt = self.needs_receipt.is_none() || self.needs_receipt == asked.needs_receipt;
         self.action == asked.action
@@ -77,7 +78,7 @@ impl GrantedPower {
 }
 
 fn pattern_covers(granted: &Pattern, asked: &Pattern) -> bool {
-    // Where nothing is said, everything is meant.
+    // A pattern that is left out matches everything.
     let any = |granted: &Option<String>, asked: &Option<String>| granted.is_none() || granted == asked;
     let env = asked.env.iter().flatten().all(|name| granted.env.iter().flatten().any(|known| known == name));
     granted.argv == asked.argv
@@ -99,7 +100,7 @@ fn path_covers(granted: Option<&str>, asked: Option<&str>) -> bool {
     }
 }
 
-/// What is asked for beyond what was granted, in its order.
+/// Returns the powers in `asked` that `granted` doesn't cover, in order.
 pub fn missing<'a>(asked: &'a [GrantedPower], granted: &[GrantedPower]) -> Vec<&'a GrantedPower> {
     asked.iter().filter(|power| !granted.iter().any(|known| known.covers(power))).collect()
 }
@@ -117,7 +118,7 @@ impl std::fmt::Display for GrantedPower {
     }
 }
 
-/// A power in words: "ssh.change as root zfs snapshot ${input.name}".
+/// Describes a power for a person: "ssh.change as root zfs snapshot ${input.name}".
 pub fn words(call: Power, on: &Pattern, privileged: bool) -> String {
     let mut parts = vec![power_name(call)];
     parts.extend(privileged.then(|| "as root".to_owned()));
@@ -134,8 +135,8 @@ pub fn words(call: Power, on: &Pattern, privileged: bool) -> String {
     parts.join(" ")
 }
 
-/// Whether calls with this power are also made while a plan is made: commands and looks at networks run somewhere, other looks only
-/// read.
+/// True if calls with this power execute something during a plan. Read-only commands and network probes do; other reads
+/// only fetch data.
 pub fn runs_during_plan(call: Power) -> bool {
     matches!(call, Power::SshObserve | Power::SshNet | Power::KubeExecObserve)
 }

@@ -1,7 +1,8 @@
 //! Finds the contents of files in events, so that the journal can encrypt them and `--json` can leave them out.
 //!
-//! Contents are what a step reads from a file or writes to one, what it gives a command as its input or as a temporary file, and any field
-//! named `content` in its inputs and outputs. An event without them keeps all its fields, with [`MARKER`] in their place.
+//! Contents are what a step reads from a file or writes to one, what it gives a command as its input or as a temporary
+//! file, and any field named `content` in its inputs and outputs. An event without them keeps all its fields, with
+//! [`MARKER`] in their place.
 
 use serde_json::Value;
 
@@ -12,7 +13,7 @@ use crate::call::{
 };
 use crate::event::Event;
 
-/// Stands in an event in place of a content.
+/// The text that replaces a file content in an event.
 pub const MARKER: &str = "\u{27E6}file content\u{27E7}";
 
 /// A field that holds a content.
@@ -32,7 +33,7 @@ impl Field<'_> {
         content.unwrap_or_default()
     }
 
-    /// A content of the wrong form leaves the marker in place.
+    /// Restores the content. A content of the wrong form leaves the marker in place.
     fn put(self, content: Value) {
         match self {
             Self::Bytes(bytes) => serde_json::from_value(content).into_iter().for_each(|content| *bytes = content),
@@ -50,12 +51,12 @@ impl Field<'_> {
     }
 }
 
-/// Takes the contents out of an event, and leaves markers.
+/// Replaces the file contents in an event with markers, and returns the contents.
 pub fn take(event: &mut Event) -> Vec<Value> {
     of_event(event).into_iter().map(Field::take).collect()
 }
 
-/// Puts back what [`take`] has returned. If it doesn't fit the event, the markers stay.
+/// Restores the contents that [`take`] has returned. If they don't fit the event, the markers stay.
 pub fn put_back(event: &mut Event, contents: Vec<Value>) {
     let fields = of_event(event);
     if fields.len() == contents.len() {
@@ -63,7 +64,8 @@ pub fn put_back(event: &mut Event, contents: Vec<Value>) {
     }
 }
 
-/// True if a change has a marker in place of a content: it comes from a journal that couldn't be decrypted, and must not be made.
+/// True if a change has a marker in place of a content: it comes from a journal that couldn't be decrypted, and must
+/// not be made.
 pub fn are_missing_in(op: &WriteOp) -> bool {
     of_act(&mut op.clone()).iter().any(Field::is_marker)
 }
@@ -136,7 +138,7 @@ fn of_act(op: &mut WriteOp) -> Vec<Field<'_>> {
 }
 
 fn of_command(command: &mut Command) -> Vec<Field<'_>> {
-    // The journal keeps nothing of what goes into such a command, not even encrypted.
+    // The journal stores none of the input of a command that prints a secret, not even encrypted.
     if command.secret_output.is_some() {
         return Vec::new();
     }

@@ -1,4 +1,4 @@
-//! From a change and what it would meet: whether anything differs, and what, in a person's words.
+//! Compares a change with the prior state of its target, and describes the difference for a person.
 
 use std::fmt::Write as _;
 
@@ -15,12 +15,12 @@ use crate::hide;
 use crate::overlay;
 use crate::redact;
 
-/// Bytes: no diff is made of texts larger than this.
+/// The size in bytes above which texts aren't diffed.
 const LARGEST_DIFF: usize = 256 << 10;
 
-/// What the change would alter; none: it is so already.
+/// Describes what a change would alter. `None` if the target is already in the wanted state.
 ///
-/// `prior` holds no secret: it was redacted, as the wanted content is here.
+/// `prior` must be redacted. The wanted content is redacted here, so the diff contains no secrets.
 pub fn delta(change: &Change, prior: &Prior) -> Option<Diff> {
     match (&change.op, prior) {
         (WriteOp::Files(op), Prior::File(prior)) => files(op, prior),
@@ -39,7 +39,7 @@ pub fn delta(change: &Change, prior: &Prior) -> Option<Diff> {
     }
 }
 
-/// What the change does where nobody can look yet: all of it.
+/// Describes a change whose prior state can't be read yet. The diff shows all of the wanted content as new.
 pub fn unseen(change: &Change) -> Diff {
     let summary = describe(&change.effect.summary, &change.op);
     let text = match &change.op {
@@ -52,7 +52,7 @@ pub fn unseen(change: &Change) -> Diff {
     Diff { summary, text }
 }
 
-/// Why a change cannot be made as things are, and what to do first. None: nothing that was seen is in its way.
+/// Returns an error with advice if the prior state prevents a change of files. `None` if it shows no obstacle.
 pub fn refusal(target: &Target, change: &Change, prior: &Prior) -> Option<CallError> {
     let (WriteOp::Files(op), Prior::File(prior)) = (&change.op, prior) else { return None };
     let path = &op.path;
@@ -64,7 +64,7 @@ pub fn refusal(target: &Target, change: &Change, prior: &Prior) -> Option<CallEr
             "{path} on {target} is a {is}, where a {wanted} is wanted; remove it first if it is not needed"
         )));
     }
-    // A directory is made with those above it.
+    // A directory is created with its parents, but a file or link needs an existing directory.
     let lies_in_one = matches!(op.want, FileWant::File { .. } | FileWant::Link { .. });
     if lies_in_one && prior.stat.is_none() && prior.missing_parents > 0 {
         let above = path.trim_end_matches('/').rsplit_once('/').map_or("/", |(above, _)| above);
@@ -76,7 +76,7 @@ pub fn refusal(target: &Target, change: &Change, prior: &Prior) -> Option<CallEr
     Some(CallError::Failed(format!("{path} on {target}: there is no {stranger}; make it first, or write a number")))
 }
 
-/// What is wanted, where it could only be had by destroying something of another kind.
+/// Names the wanted kind of entry, if creating it would destroy an entry of another kind.
 fn other_kind(is: FileKind, want: &FileWant) -> Option<&'static str> {
     let (wanted, fine) = match want {
         FileWant::File { .. } => ("file", matches!(is, FileKind::File | FileKind::Link)),
@@ -87,7 +87,7 @@ fn other_kind(is: FileKind, want: &FileWant) -> Option<&'static str> {
     (!fine).then_some(wanted)
 }
 
-/// The content that is wanted, as a person may see it: secrets as tokens. None for content that lies elsewhere.
+/// Returns the wanted content with tokens in place of secrets. `None` for a copy of another file.
 pub fn visible(content: &Content) -> Option<Vec<u8>> {
     match content {
         Content::Bytes(bytes) => Some(bytes.0.clone()),
@@ -96,7 +96,7 @@ pub fn visible(content: &Content) -> Option<Vec<u8>> {
     }
 }
 
-/// A text with secrets as tokens.
+/// Renders a text with tokens in place of secrets.
 pub fn visible_text(text: &Text) -> String {
     text.0.iter().fold(String::new(), |mut out, part| {
         match part {
@@ -107,12 +107,12 @@ pub fn visible_text(text: &Text) -> String {
     })
 }
 
-/// Lower-case hex of the SHA-256 of bytes.
+/// Returns the SHA-256 of the bytes, in lower-case hex.
 pub fn sha256(bytes: &[u8]) -> String {
     hex::encode(Sha256::digest(bytes))
 }
 
-/// What a change would do, in one line; empty for what is no change.
+/// Describes a change in one line. Returns an empty string for reads and notes.
 pub fn summary(request: &Request) -> String {
     match &request.call {
         Call::Change(change) => describe(&change.effect.summary, &change.op),
@@ -259,7 +259,8 @@ fn kube_summary(op: &KubeWrite) -> String {
     }
 }
 
-/// SHA-256 of what a file of a pod is to contain (none: it is to be gone); none of both: the change is of something else.
+/// Returns the wanted SHA-256 of a file in a pod, or `Some(None)` if the file is to be removed. `None` if the write
+/// isn't to a file in a pod.
 pub fn pod_file_wanted(op: &KubeWrite) -> Option<Option<String>> {
     match op {
         KubeWrite::CopyIn { source, .. } => Some(Some(source.sha256.clone())),
@@ -303,7 +304,7 @@ fn kube(said: &str, op: &KubeWrite, live: Option<&Value>, would: Option<&Value>)
     Some(Diff { summary, text })
 }
 
-/// The subresource that a patch is of.
+/// Returns the subresource that a write patches, if any.
 pub fn subresource(op: &KubeWrite) -> Option<&str> {
     match op {
         KubeWrite::Patch { subresource, .. } => subresource.as_deref(),
@@ -311,12 +312,12 @@ pub fn subresource(op: &KubeWrite) -> Option<&str> {
     }
 }
 
-/// An object without the fields that the API server changes by itself.
+/// Returns an object without the fields that the API server changes by itself.
 pub fn comparable(object: &Value) -> Value {
     comparable_part(object, None)
 }
 
-/// The same for a change of this subresource: who patches the status means it.
+/// Works like [`comparable`], but keeps `status` if that is the subresource being patched.
 pub fn comparable_part(object: &Value, subresource: Option<&str>) -> Value {
     let mut object = object.clone();
     if let Some(map) = object.as_object_mut() {
@@ -333,8 +334,10 @@ pub fn comparable_part(object: &Value, subresource: Option<&str>) -> Value {
     object
 }
 
-/// An object as it is shown: a Secret's data is nobody's to read in a diff, whether it differs is. What kubectl noted of its last
-/// `apply` is the whole object once more, a Secret's data included. `word` marks the values that differ from `other`.
+/// Prepares an object for display in a diff.
+///
+/// A Secret's values are hidden, and those that differ from `other` are marked with `word`. kubectl's last-applied
+/// annotation is removed, because it repeats the whole object, including a Secret's data.
 fn shown(object: &Value, other: Option<&Value>, word: &str) -> Value {
     let mut object = object.clone();
     if let Some(annotations) = object.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut) {

@@ -1,7 +1,7 @@
-//! The event stream of a run: the one vocabulary that journal, `--json`, display and reports read.
+//! The events of a run, which the journal, `--json`, the display and reports all share.
 //!
-//! The first event is [`Event::RunStarted`], the last [`Event::RunFinished`]; nothing follows it. A reader meets kinds that are
-//! newer than itself as [`Event::Unknown`].
+//! A session begins with [`Event::RunStarted`] or [`Event::Reopened`], and ends with [`Event::RunFinished`]. A reader
+//! sees kinds that are newer than itself as [`Event::Unknown`]. The names of variants and fields are the journal's.
 
 mod change;
 mod run;
@@ -17,487 +17,489 @@ pub use change::{Diff, Receipt, Settlement};
 pub use run::{BlockEnd, PluginPin, RunOutcome, Summary, Verb};
 pub use step::{Instance, StepOutcome, StepSketch};
 
-/// Version of the event stream: `major.minor`. The minor grows with each new kind or field, the major with a change that
-/// older readers would misread.
+/// The version of the event stream, as `major.minor`. The minor version grows with each new kind or field, the major
+/// version with a change that older readers would misread.
 pub const VERSION: &str = "1.4";
 
 /// One line of a journal.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Record {
-    /// Counts from 1.
+    /// The number of the record, from 1.
     pub seq: u64,
-    /// Milliseconds since 1970-01-01T00:00:00Z.
+    /// The time of the event, in milliseconds since 1970-01-01T00:00:00Z.
     pub at: u64,
-    /// What happened.
+    /// The event itself.
     pub event: Event,
 }
 
-/// What happened.
+/// Something that happened in a run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Event {
-    /// The first event.
+    /// The run begins. This is the first event of a journal.
     RunStarted {
-        /// Name of the run, also of its folder.
+        /// The name of the run and of its folder.
         run: String,
-        /// [`VERSION`] of the writer.
+        /// The [`VERSION`] of the program that wrote the journal.
         version: String,
-        /// Version of the program.
+        /// The version of the program.
         program: String,
-        /// What the run is for.
+        /// The command that started the run.
         verb: Verb,
-        /// Name of the runbook.
+        /// The name of the runbook.
         runbook: String,
-        /// Its file.
+        /// The path of the runbook's file.
         file: String,
-        /// SHA-256 of the file, lower-case hex.
+        /// The SHA-256 of that file, in lower-case hex.
         sha256: String,
         /// All steps, in the order of the file.
         steps: Vec<StepSketch>,
-        /// The plugins that they use.
+        /// The plugins that the steps use.
         plugins: Vec<PluginPin>,
-        /// The inputs; secrets by name.
+        /// The runbook's inputs. Secrets appear by name.
         inputs: Value,
-        /// Process id of the writer.
+        /// The id of the process that writes the journal.
         pid: u32,
-        /// Boot id of the controller.
+        /// The boot id of the controller.
         boot_id: String,
-        /// How long the run may take as the runbook wants it, in milliseconds.
+        /// The runbook's recovery time objective, in milliseconds.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         rto_ms: Option<u64>,
     },
     /// A later session of the run begins.
     Reopened {
-        /// What it is for.
+        /// The command that started the session.
         verb: Verb,
-        /// Counts the sessions of the run: the first of these is 2.
+        /// The number of the session. The first reopened session is 2.
         session: u32,
-        /// Version of the program.
+        /// The version of the program.
         program: String,
-        /// SHA-256 of the runbook's file as it is now.
+        /// The SHA-256 of the runbook's file as it is now.
         sha256: String,
         /// All steps, as the runbook has them now.
         steps: Vec<StepSketch>,
-        /// The plugins that they use.
+        /// The plugins that the steps use.
         plugins: Vec<PluginPin>,
-        /// What became different in the runbook, in words.
+        /// Descriptions of the edits to the runbook since the last session.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         edits: Vec<String>,
-        /// Conflicts do not keep an undo from going on.
+        /// True if an undo continues despite conflicts.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         force: bool,
-        /// The step or block that an undo is for; none: the whole run.
+        /// The step or block to undo. `None` means the whole run.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         step: Option<String>,
-        /// Process id of the writer.
+        /// The id of the process that writes the journal.
         pid: u32,
-        /// Boot id of the controller.
+        /// The boot id of the controller.
         boot_id: String,
     },
-    /// The run will not be gone on with: a person said so.
+    /// A person has declared that the run won't be continued.
     Abandoned {
-        /// Why.
+        /// The reason that the person gave.
         because: String,
     },
     /// An instance of a step begins.
     StepStarted {
-        /// Which.
+        /// The step instance.
         instance: Instance,
-        /// Counts from 1.
+        /// The number of the attempt, from 1.
         attempt: u32,
-        /// How many calls it has made before, in all attempts.
+        /// The number of calls that the instance made in all earlier attempts.
         #[serde(default)]
         calls: u32,
-        /// Its inputs, rendered; secrets by name.
+        /// The rendered inputs. Secrets appear by name.
         #[serde(default, skip_serializing_if = "Value::is_null")]
         inputs: Value,
-        /// The machines, by role.
+        /// The machines of each role.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         roles: Vec<(String, Vec<String>)>,
-        /// Keyed hash over action, inputs, values of secrets, machines and cluster.
+        /// A keyed hash over the action, inputs, values of secrets, machines and cluster.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         fingerprint: String,
-        /// Only in journals of version 1.3: it began before its turn, and its change was sent behind that of the step before it.
+        /// Only in journals of version 1.3: the step began early, and its change was sent right after that of the step
+        /// before it.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         ahead: bool,
     },
     /// A step that ended in an earlier session keeps its outcome and outputs.
     Kept {
-        /// Which.
+        /// The step instance.
         instance: Instance,
-        /// Its outcome.
+        /// The outcome from the earlier session.
         outcome: StepOutcome,
     },
-    /// What the plugin asks does not follow what it asked before: the step is looked at from its start.
+    /// On a resume, the plugin made another call than the recorded one. The step is evaluated again from its start.
     Diverged {
-        /// Which.
+        /// The step instance.
         instance: Instance,
-        /// The number of the call.
+        /// The number of the call that differs.
         call: u32,
-        /// What it asks now, and what it asked before.
+        /// A description of the new call and the recorded one.
         why: String,
     },
-    /// The calls that follow are those of the post-conditions.
+    /// The calls that follow check the step's post-conditions.
     Verifying {
-        /// Of which instance.
+        /// The step instance.
         instance: Instance,
     },
-    /// An observation was answered.
+    /// A read was answered.
     Looked {
-        /// By which instance.
+        /// The step instance that made the call.
         instance: Instance,
-        /// The number of the call within the attempt, from 1.
+        /// The number of the call within the instance, from 1.
         call: u32,
-        /// What was asked.
+        /// The read and its target.
         request: Request,
-        /// What was answered, secrets replaced.
+        /// The answer, with secrets redacted.
         response: Response,
-        /// How long it took.
+        /// The duration of the call, in microseconds.
         elapsed_us: u64,
-        /// The answer, sealed, where its values are hidden here.
+        /// The encrypted answer, if `response` hides some of its values.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         kept: Option<String>,
     },
-    /// A call that was not granted.
+    /// A call was denied by the step's grants.
     Denied {
-        /// By which instance.
+        /// The step instance that made the call.
         instance: Instance,
         /// The number of the call.
         call: u32,
-        /// What was asked.
+        /// The denied call and its target.
         request: Request,
-        /// Why not.
+        /// The reason for the denial.
         reason: String,
     },
     /// In a plan: a change would be made.
     Planned {
-        /// By which instance.
+        /// The step instance that made the call.
         instance: Instance,
         /// The number of the call.
         call: u32,
-        /// What would be done.
+        /// The change and its target.
         request: Request,
-        /// What it would alter.
+        /// The difference that the change would make.
         diff: Diff,
-        /// An answer before it was unknown, so it may come out otherwise.
+        /// True if an earlier answer was unknown, so the real run may make another change or none.
         perhaps: bool,
     },
-    /// A change is about to leave the process. Durable before it does.
+    /// A change is about to be sent. This record is on disk before that happens.
     Intended {
-        /// By which instance.
+        /// The step instance that made the call.
         instance: Instance,
         /// The number of the call.
         call: u32,
-        /// What will be done.
+        /// The change and its target.
         request: Request,
-        /// What was there before, without contents.
+        /// The state before the change, without file contents.
         prior: Prior,
-        /// What it alters.
+        /// The difference that the change makes.
         diff: Diff,
-        /// The granted path that let it pass.
+        /// The granted path that allowed the change.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         jail: Option<String>,
-        /// The call of this instance that it takes back.
+        /// The number of the instance's call that this change undoes.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         undoes: Option<u32>,
-        /// What was there before, with contents, sealed; see the engine's vault.
+        /// The state before the change, with file contents, encrypted by the engine's vault.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         kept: Option<String>,
     },
-    /// The answer to a change was lost: it is in doubt.
+    /// The answer to a change was lost, so the change is in doubt.
     Lost {
-        /// By which instance.
+        /// The step instance that made the call.
         instance: Instance,
         /// The number of the call.
         call: u32,
-        /// How.
+        /// The error that came instead of the answer.
         error: CallError,
     },
-    /// What was found of a change in doubt.
+    /// The target was examined to find the outcome of a change in doubt.
     Settled {
-        /// By which instance.
+        /// The step instance that made the call.
         instance: Instance,
         /// The number of the call.
         call: u32,
-        /// What.
+        /// The outcome that was found.
         finding: Settlement,
-        /// In words.
+        /// The evidence for that outcome.
         why: String,
     },
-    /// A person is needed.
+    /// The run can't continue without a person.
     Stuck {
-        /// For which instance.
+        /// The step instance that is stuck.
         instance: Instance,
-        /// For which of its calls.
+        /// The number of the call that is stuck, if it is a single call.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         call: Option<u32>,
-        /// Why.
+        /// The reason why a person is needed.
         why: String,
-        /// What to do by hand.
+        /// The instructions for that person.
         manual: Vec<String>,
     },
-    /// A person said what became of a call.
+    /// A person has stated the outcome of a change in doubt.
     Resolved {
-        /// By which instance.
+        /// The step instance that made the call.
         instance: Instance,
         /// The number of the call.
         call: u32,
-        /// Whether it is done.
+        /// True if the change was carried out.
         done: bool,
-        /// How the person knows.
+        /// The reason that the person gave.
         because: String,
     },
-    /// A change came back.
+    /// A change was answered.
     Changed {
-        /// By which instance.
+        /// The step instance that made the call.
         instance: Instance,
         /// The number of the call.
         call: u32,
-        /// What was answered, secrets replaced.
+        /// The answer, with secrets redacted.
         response: Response,
-        /// How long it took.
+        /// The duration of the call, in microseconds.
         elapsed_us: u64,
     },
-    /// A change was found to be made already.
+    /// A change wasn't needed, because the target was already in the wanted state.
     Unchanged {
-        /// By which instance.
+        /// The step instance that made the call.
         instance: Instance,
         /// The number of the call.
         call: u32,
-        /// What was asked.
+        /// The change and its target.
         request: Request,
     },
-    /// A change waits for the end of its step, block or run.
+    /// A change is deferred to the end of its step, block or run.
     Deferred {
-        /// By which instance.
+        /// The step instance that made the call.
         instance: Instance,
         /// The number of the call.
         call: u32,
-        /// What will be done.
+        /// The change and its target.
         request: Request,
-        /// The granted path that let it pass.
+        /// The granted path that allowed the change.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         jail: Option<String>,
-        /// The request, sealed, where its values are hidden here.
+        /// The encrypted request, if `request` hides some of its values.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         kept: Option<String>,
     },
-    /// A change that waited is not needed.
+    /// A deferred change turned out not to be needed.
     Lapsed {
-        /// By which instance.
+        /// The step instance that made the call.
         instance: Instance,
         /// The number of the call.
         call: u32,
     },
-    /// A change is about to be taken back.
+    /// The undo of a change begins.
     TakingBack {
-        /// By which instance it was made.
+        /// The step instance that made the change.
         instance: Instance,
-        /// The number of its call.
+        /// The number of the call that made the change.
         call: u32,
-        /// What it did.
+        /// The summary of the change.
         summary: String,
     },
-    /// A change is not in effect any more.
+    /// A change was undone, and is no longer in effect.
     TakenBack {
-        /// By which instance.
+        /// The step instance that made the call.
         instance: Instance,
         /// The number of the call.
         call: u32,
-        /// How, in words.
+        /// A description of how it was undone.
         how: String,
     },
     /// The state that an undo compares was read, before or after a change.
     StateRead {
-        /// By which instance the change is made.
+        /// The step instance that makes the change.
         instance: Instance,
-        /// The number of its call.
+        /// The number of the call that makes the change.
         call: u32,
         /// True after the change, false before it.
         after: bool,
-        /// Keyed hash of the state.
+        /// A keyed hash of the state.
         digest: String,
     },
-    /// A person should know this about a change that was undone: it wasn't checked, data were moved aside, or something didn't come back.
+    /// A note for the user about an undone change: the undo wasn't checked, data were moved aside, or something wasn't
+    /// restored.
     UndoNote {
-        /// By which instance the change was made.
+        /// The step instance that made the change.
         instance: Instance,
-        /// The number of its call.
+        /// The number of the call that made the change.
         call: u32,
-        /// The note.
+        /// The text of the note.
         note: String,
     },
-    /// An undo leaves a change as it is.
+    /// An undo leaves a change in place.
     Left {
-        /// By which instance.
+        /// The step instance that made the call.
         instance: Instance,
         /// The number of the call.
         call: u32,
-        /// Why.
+        /// The reason for leaving it.
         why: String,
     },
-    /// An undo goes on over a conflict, because a person said so.
+    /// An undo continues despite a conflict, because a person forced it.
     Overridden {
-        /// By which instance.
+        /// The step instance that made the call.
         instance: Instance,
         /// The number of the call.
         call: u32,
-        /// What is there in place of what was left.
+        /// A description of how the target differs from the state that the run left.
         conflict: String,
     },
     /// A block of steps begins.
     Entered {
-        /// Its id.
+        /// The id of the block.
         block: String,
     },
-    /// A block of steps ended, and nothing of it is open.
+    /// A block of steps has ended, and nothing in it is unfinished.
     Exited {
-        /// Its id.
+        /// The id of the block.
         block: String,
-        /// How.
+        /// The way in which the block ended.
         how: BlockEnd,
     },
-    /// A proof was issued.
+    /// A receipt was issued.
     Receipt {
-        /// By which instance.
+        /// The step instance that issued it.
         instance: Instance,
-        /// The proof.
+        /// The new receipt.
         receipt: Receipt,
     },
-    /// A person did what the step is for.
+    /// A person has done the step's work by hand.
     ByHand {
-        /// Which.
+        /// The step instance.
         instance: Instance,
-        /// In their words.
+        /// The explanation that the person gave.
         because: String,
     },
-    /// A fault was injected, since this is a drill.
+    /// A drill has injected a fault.
     Drilled {
-        /// Into which instance.
+        /// The step instance that got the fault.
         instance: Instance,
-        /// Which call.
+        /// The number of the call that got the fault.
         call: u32,
-        /// What.
+        /// A description of the fault.
         fault: String,
     },
-    /// The lease of a target was taken over from another run of this controller, which is over.
+    /// The lock of a target was taken over from a finished run of this controller.
     TookOver {
-        /// For a change of which instance.
+        /// The step instance whose change needed the lock.
         instance: Instance,
-        /// Of which target.
+        /// The name of the target.
         target: String,
-        /// From which run.
+        /// The run that held the lock.
         run: String,
-        /// From which session of it.
+        /// The session of that run.
         session: u32,
     },
-    /// The first value under a key.
+    /// A step has stored its first value under a key.
     Baseline {
-        /// By which instance.
+        /// The step instance.
         instance: Instance,
-        /// The key.
+        /// The key, which is private to the instance.
         key: String,
-        /// The value.
+        /// The stored value.
         value: Value,
     },
-    /// What a host said of itself, for the expressions of all steps: it is asked once a run.
+    /// A host has reported facts for the expressions of all steps. Each host is asked once per run.
     HostFacts {
-        /// Its name.
+        /// The name of the host.
         host: String,
-        /// The names behind `host.`, with their values.
+        /// The facts, by the names that follow `host.` in an expression.
         facts: Map<String, Value>,
     },
-    /// The run has made a secret: from here on it is known by its name.
+    /// The run has created a secret, which later records refer to by name.
     Secret {
-        /// Which instance made it.
+        /// The step instance that created it.
         instance: Instance,
-        /// Its name.
+        /// The name of the secret.
         name: String,
-        /// Its value, sealed.
+        /// The encrypted value.
         kept: String,
     },
-    /// A message of a plugin.
+    /// A plugin has logged a message.
     Log {
-        /// By which instance.
+        /// The step instance.
         instance: Instance,
-        /// How much it matters.
+        /// The severity of the message.
         level: Level,
-        /// The message.
+        /// The text of the message.
         message: String,
     },
-    /// How far a step is.
+    /// A step reports its progress.
     Progress {
-        /// By which instance.
+        /// The step instance.
         instance: Instance,
-        /// What it is doing.
+        /// A description of the current activity.
         message: String,
-        /// How much is done.
+        /// The amount that is done.
         done: u64,
-        /// How much there is.
+        /// The total amount, if it is known.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         total: Option<u64>,
-        /// Of what.
+        /// The unit of both amounts.
         unit: String,
     },
-    /// An attempt failed and another one follows.
+    /// An attempt has failed, and the step will be retried.
     Retrying {
-        /// Which.
+        /// The step instance.
         instance: Instance,
-        /// Why.
+        /// The error of the failed attempt.
         error: CallError,
-        /// When.
+        /// The delay before the retry, in milliseconds.
         after_ms: u64,
     },
-    /// The convergence check after a change: what it would still change (nothing, if all is well).
+    /// The convergence check has run after a change.
     Checked {
-        /// Of which instance.
+        /// The step instance.
         instance: Instance,
-        /// Summaries of the changes that are left.
+        /// Summaries of the changes that the step would still make. Empty if it has converged.
         left: Vec<String>,
     },
-    /// The post-conditions: what is wrong (nothing, if all is well).
+    /// The step's post-conditions were checked.
     Verified {
-        /// Of which instance.
+        /// The step instance.
         instance: Instance,
-        /// In words.
+        /// Descriptions of the post-conditions that failed. Empty if all hold.
         wrong: Vec<String>,
     },
-    /// A person confirmed a step, or did not.
+    /// A person has approved or declined a step.
     Confirmed {
-        /// Which step.
+        /// The id of the step.
         step: String,
-        /// How: "typed", "--approve", "--yes".
+        /// The source of the answer: "typed", "--approve" or "--yes".
         by: String,
-        /// Whether to go on.
+        /// True if the step may run.
         approved: bool,
-        /// What was picked, where there was something to pick from.
+        /// The option that the person picked, if there was a choice.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         chosen: Option<String>,
     },
-    /// An instance of a step ended.
+    /// An instance of a step has ended.
     StepFinished {
-        /// Which.
+        /// The step instance.
         instance: Instance,
-        /// How.
+        /// The outcome of the instance.
         outcome: StepOutcome,
-        /// Its outputs; null where there are none, secrets replaced.
+        /// The outputs with secrets redacted, or null if there are none.
         outputs: Value,
-        /// Why it failed, was skipped, or cannot be looked at.
+        /// The reason why the instance failed, was skipped, or can't be planned yet.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         reason: Option<String>,
-        /// All attempts together.
+        /// The duration of all attempts together, in milliseconds.
         elapsed_ms: u64,
     },
-    /// The last event.
+    /// The session ends. This is its last event.
     RunFinished {
-        /// How it ended.
+        /// The outcome of the run.
         outcome: RunOutcome,
-        /// The counts.
+        /// The counts of steps by outcome.
         summary: Summary,
-        /// From start to end.
+        /// The time from start to end, in milliseconds.
         elapsed_ms: u64,
     },
-    /// A kind that this reader does not know.
+    /// A kind of event that this program doesn't know.
     #[serde(other)]
     Unknown,
 }

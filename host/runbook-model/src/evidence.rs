@@ -1,36 +1,37 @@
-//! Evidence: what became of a write to an object, by what the object is now.
+//! Finds the outcome of a write to a Kubernetes object from the object's current state.
 //!
-//! An API server makes a write whole or not at all. So an object that bears one value which only the write gives it had it made,
-//! whoever altered the rest since; and one that is as it was before had not.
+//! An API server applies a write atomically. So if the object has one value that only this write gives it, the write
+//! was made, whoever has changed the rest since. If the object is as it was before, the write wasn't made.
 
 use serde_json::Value;
 
 use crate::call::{Answer, ChangeOutcome, ObjectRef, Prior, Verdict};
 use crate::undo_kube::{bears, lets_go};
 
-/// What an object says of a write.
+/// The conclusion that an object allows about a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WriteEvidence {
     /// The write was made.
     Made,
-    /// It was not.
+    /// The write wasn't made.
     NotMade,
-    /// It is neither as it was nor as it would be.
+    /// The object is neither as it was before nor as the write would leave it.
     Between,
 }
 
-/// It was carried out, and changed something.
+/// Returns the outcome of a write that was carried out and changed something.
 pub fn done() -> ChangeOutcome {
     ChangeOutcome::Done(Answer::Verdict(Verdict::Changed))
 }
 
-/// What an object says of a write to it, from what was recorded before the write. `manager` is whose fields the write sets.
+/// Judges a write by comparing the object's current state with the recorded prior. `manager` is the field manager of
+/// the write.
 pub fn word(prior: &Prior, now: Option<&Value>, manager: &str) -> WriteEvidence {
     let Prior::Object { live, would } = prior else { return WriteEvidence::Between };
     match (live, would, now) {
-        // The write let it go, and it went.
+        // The write set a reclaim policy that deletes the volume, and the volume is gone.
         (Some(live), Some(would), None) if lets_go(would) && !lets_go(live) => WriteEvidence::Made,
-        // Whoever deleted it since: there is nothing that bears the write.
+        // Whoever deleted the object, nothing is left that shows the write.
         (_, _, None) => WriteEvidence::NotMade,
         (None, _, Some(now)) if managed_by(now, manager) => WriteEvidence::Made,
         (None, _, Some(_)) | (Some(_), None, Some(_)) => WriteEvidence::Between,
@@ -46,7 +47,7 @@ pub fn word(prior: &Prior, now: Option<&Value>, manager: &str) -> WriteEvidence 
     }
 }
 
-/// What became of a deletion.
+/// Finds the outcome of a deletion from the object's current state.
 pub fn gone(object: &ObjectRef, prior: &Prior, now: Option<&Value>) -> ChangeOutcome {
     let live = match prior {
         Prior::Object { live, .. } => live.as_ref(),
@@ -63,7 +64,7 @@ pub fn gone(object: &ObjectRef, prior: &Prior, now: Option<&Value>) -> ChangeOut
     }
 }
 
-/// Whether both have the same text there.
+/// True if both objects have the same string at this JSON pointer.
 fn same(one: &Value, other: &Value, pointer: &str) -> bool {
     let text = |object: &Value| object.pointer(pointer).and_then(Value::as_str).map(str::to_owned);
     text(one).is_some() && text(one) == text(other)

@@ -1,8 +1,8 @@
 //! Exit codes of the program. They are a contract: scripts branch on them, so a number never changes its meaning.
 
-/// All went well.
+/// The command succeeded.
 pub const SUCCESS: u8 = 0;
-/// A step failed. What was done stays or was undone, as the summary says.
+/// A step failed. The summary says whether the changes so far remain or were undone.
 pub const STEP_FAILED: u8 = 1;
 /// The command line is wrong.
 pub const USAGE: u8 = 2;
@@ -10,16 +10,16 @@ pub const USAGE: u8 = 2;
 pub const INVALID: u8 = 3;
 /// A plugin or a grant was refused before anything ran.
 pub const REFUSED: u8 = 4;
-/// The run is stuck: a person is needed.
+/// The run is stuck and needs a person.
 pub const STUCK: u8 = 5;
 /// The run was cancelled.
 pub const CANCELLED: u8 = 6;
-/// The program itself is at fault.
+/// The program has a bug.
 pub const INTERNAL: u8 = 7;
-/// `plan --detailed-exitcode` and `drift`: there are changes.
+/// `plan --detailed-exitcode` or `drift` has found changes.
 pub const CHANGES: u8 = 10;
 
-/// The exit code that stands for how a run ended.
+/// Returns the exit code for the outcome of a run.
 pub fn of(outcome: crate::event::RunOutcome) -> u8 {
     use crate::event::RunOutcome;
     match outcome {

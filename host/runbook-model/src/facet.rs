@@ -1,27 +1,29 @@
-//! Facets: the parts of a target that changes alter and observations read, so that a plan knows what it cannot know yet.
+//! Facets: the parts of a target that changes alter and reads depend on. They tell a plan which answers it can't know
+//! yet.
 
 use crate::call::{Command, KubeRead, ObjectRef, ReadOp, SshRead, Target};
 
-/// A part of a target: a word with an optional `:name` ("path:/etc", "service:containerd", "version"), or all of it.
+/// A whole target, or a part of it named by a word and an optional `:name`, such as "path:/etc", "service:containerd"
+/// or "version".
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Facet {
-    /// Of which target.
+    /// The target that the facet belongs to.
     pub target: Target,
-    /// Which part; none: all of it.
+    /// The name of the part. `None` means the whole target.
     pub part: Option<String>,
 }
 
 impl Facet {
-    /// All of a target.
+    /// Returns the facet for a whole target.
     pub fn all(target: &Target) -> Self {
         Self { target: target.clone(), part: None }
     }
 
-    /// One part of a target.
+    /// Returns the facet for one part of a target, with paths and unit names normalised.
     pub fn part(target: &Target, part: impl Into<String>) -> Self {
         let part = part.into();
         let part = part.strip_prefix("path:").map(|path| format!("path:{}", plain(path))).unwrap_or(part);
-        // systemd takes `etcd` and `etcd.service` for the same unit.
+        // For systemd, `etcd` and `etcd.service` are the same unit.
         let part = match part.strip_prefix("service:").map(|rest| rest.split_at(rest.find(':').unwrap_or(rest.len()))) {
             Some((unit, rest)) => format!("service:{}{rest}", unit.strip_suffix(".service").unwrap_or(unit)),
             None => part,
@@ -29,31 +31,32 @@ impl Facet {
         Self { target: target.clone(), part: Some(part) }
     }
 
-    /// A path of a target.
+    /// Returns the facet for a path.
     pub fn path(target: &Target, path: &str) -> Self {
         Self::part(target, format!("path:{path}"))
     }
 
-    /// One object of a cluster.
+    /// Returns the facet for one object of a cluster.
     pub fn object(target: &Target, object: &ObjectRef) -> Self {
         let ObjectRef { kind, namespace, name } = object;
         let namespace = namespace.as_deref().unwrap_or_default();
         Self::part(target, format!("objects:{}.{}/{namespace}/{name}", kind.kind, kind.group))
     }
 
-    /// What is in a pod.
+    /// Returns the facet for the files and processes in a pod.
     pub fn pod(target: &Target, pod: &ObjectRef) -> Self {
         let namespace = pod.namespace.as_deref().unwrap_or_default();
         Self::part(target, format!("pod:{namespace}/{}", pod.name))
     }
 
-    /// Whether it is a path below this one.
+    /// True if the facet is a path strictly below `path`.
     pub fn is_below(&self, path: &str) -> bool {
         let below = self.part.as_deref().and_then(|part| part.strip_prefix("path:"));
         below.is_some_and(|below| below != path && at_or_below(below, path))
     }
 
-    /// Whether the two have something in common: one path at or below the other, the same word, a word and one of its names.
+    /// True if two facets overlap: one path is at or below the other, both are the same word, or one is `word` and the
+    /// other `word:name`.
     pub fn overlaps(&self, other: &Self) -> bool {
         if self.target != other.target {
             return false;
@@ -71,10 +74,10 @@ impl Facet {
     }
 }
 
-/// The files that say which number the name of a user or group stands for.
+/// The files that map the names of users and groups to numeric ids.
 pub const ACCOUNTS: [&str; 3] = ["/etc/passwd", "/etc/group", "/etc/nsswitch.conf"];
 
-/// An absolute path without doubled and trailing slashes, and without `.`.
+/// Removes doubled slashes, trailing slashes and `.` from an absolute path. A relative path is returned unchanged.
 pub fn plain(path: &str) -> String {
     if !path.starts_with('/') {
         return path.to_owned();
@@ -83,16 +86,17 @@ pub fn plain(path: &str) -> String {
     format!("/{}", parts.join("/"))
 }
 
-/// Whether `path` is `top` or lies below it. Both are normalised.
+/// True if `path` is `top` or below it. Both must be normalised.
 pub fn at_or_below(path: &str, top: &str) -> bool {
     let top = top.trim_end_matches('/');
     path == top || path.strip_prefix(top).is_some_and(|rest| rest.starts_with('/'))
 }
 
-/// In `reads`: the command asks something outside of its host, so no planned change there affects the answer.
+/// A value of [`Command::reads`]: the command queries something outside its host, so no planned change on the host
+/// affects the answer.
 const ELSEWHERE: &str = "elsewhere";
 
-/// What a command that only looks reads.
+/// Returns the facets that a read-only command depends on.
 pub fn of_command(target: &Target, command: &Command) -> Vec<Facet> {
     match command.reads.as_slice() {
         [] => vec![Facet::all(target)],
@@ -101,14 +105,14 @@ pub fn of_command(target: &Target, command: &Command) -> Vec<Facet> {
     }
 }
 
-/// What an observation reads.
+/// Returns the facets that a read depends on.
 pub fn reads(target: &Target, read: &ReadOp) -> Vec<Facet> {
     match read {
         ReadOp::Ssh(SshRead::Facts) => ["facts", "hostname"].map(|part| Facet::part(target, part)).into(),
         ReadOp::Ssh(SshRead::Observe { commands }) => {
             commands.iter().flat_map(|command| of_command(target, command)).collect()
         }
-        // What listens, or resolves, may depend on anything there.
+        // Open ports and DNS answers may depend on anything on the machine.
         ReadOp::Ssh(SshRead::Http { .. } | SshRead::Tcp { .. } | SshRead::Resolve { .. }) => vec![Facet::all(target)],
         ReadOp::Files(read) => vec![Facet::path(target, read.path())],
         ReadOp::Kube(KubeRead::Exec { pod, .. } | KubeRead::CopyOut { pod, .. } | KubeRead::Logs { pod, .. }) => {

@@ -1,7 +1,7 @@
-//! What a step may do: what its plugin asks for, within what the owner gives. Everything else is denied.
+//! Decides which calls a step may make: those that its plugin asks for and the owner allows. All others are denied.
 //!
-//! There is one door, [`Grants::check`], and one match in it, without a catch-all: a new call does not compile before it was
-//! decided here.
+//! Every call goes through [`Grants::check`]. Its matches have no catch-all, so a new kind of call doesn't compile
+//! until it has a rule here.
 
 mod allow;
 mod misfit;
@@ -24,14 +24,14 @@ pub use rule::normal_path;
 use rule::{Rule, argv_matches, shown};
 pub use withheld::{can_change, withheld};
 
-/// What a call is let through with.
+/// The conditions under which a call is allowed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Clearance {
-    /// The granted path: what the call's path resolves to at the target must lie at or below what this resolves to.
+    /// The granted path. After links are resolved on the target, the call's path must be at or below it.
     pub jail: Option<String>,
-    /// The number of the ask that lets it pass, among those of the action.
+    /// The index of the action's ask that allows the call.
     pub ask: Option<usize>,
-    /// The receipt without which it may not be carried out.
+    /// The receipt that must exist before the call is carried out.
     pub needs_receipt: Option<NeedsReceipt>,
 }
 
@@ -41,42 +41,42 @@ impl Clearance {
     }
 }
 
-/// Why a call is not let through: for the journal and the person.
+/// The reason why a call is denied, for the journal and the user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Denial(pub String);
 
-/// What one instance of a step may do.
+/// The calls that one instance of a step may make.
 #[derive(Debug, Clone)]
 pub struct Grants {
     targets: BTreeSet<Target>,
     asked: Vec<Rule>,
-    /// None: all that is asked for.
+    /// The rules that the owner allows. `None` allows everything that the action asks for.
     given: Option<Vec<Rule>>,
-    /// For what was computed from outputs, also where `given` is none.
+    /// The rules that allow calls which depend on computed inputs. They apply even if `given` is `None`.
     computed: Vec<Rule>,
-    /// Requests come from the journal.
+    /// Set if the requests come from the journal. All of them then get this clearance.
     journal: Option<Clearance>,
 }
 
-/// What the grants of a step are made of.
+/// The inputs from which the grants of a step are computed.
 #[derive(Debug, Clone, Copy)]
 pub struct GrantTerms<'a> {
-    /// The machines and the cluster that the step names, and the controller where the action asks for it.
+    /// The machines and the cluster that the step names, and the controller if the action asks for it.
     pub targets: &'a BTreeSet<Target>,
-    /// What the action asks for.
+    /// The action, with the powers that it asks for.
     pub action: &'a Action,
-    /// The step's inputs, rendered.
+    /// The step's rendered inputs.
     pub inputs: &'a Value,
-    /// Names of the inputs that were computed from outputs of other steps.
+    /// The names of the inputs that were computed from outputs of other steps.
     pub computed: &'a BTreeSet<String>,
-    /// What the owner wrote into the step.
+    /// The step's `allow` key.
     pub allow: &'a Allow,
-    /// Whether the owner agreed to what the action asks for.
+    /// The owner's consent to the powers that the action asks for.
     pub consent: Consent,
 }
 
 impl Grants {
-    /// The grants of an instance.
+    /// Computes the grants of a step instance.
     pub fn new(terms: GrantTerms<'_>) -> Self {
         let asks = terms.action.asks.iter().enumerate();
         let numbered = |(number, ask)| Rule::of_ask(ask, terms).map(|rule| Rule { ask: Some(number), ..rule });
@@ -86,18 +86,18 @@ impl Grants {
             Allow::Asked => (None, asked.clone()),
             Allow::Only(list) => {
                 let rules = permits(list);
-                // What the owner wrote for a plugin of the program narrows nothing but computed inputs.
+                // For a built-in plugin, `allow` only restricts calls that depend on computed inputs.
                 (if terms.consent == Consent::Implied { None } else { Some(rules.clone()) }, rules)
             }
             Allow::Unsaid => (None, Vec::new()),
         };
-        // The step's words give nothing that the lock does not.
+        // A step's `allow` can't give a power that the lock file doesn't grant.
         let given = if terms.consent == Consent::Missing { Some(Vec::new()) } else { given };
         Self { targets: terms.targets.clone(), asked, given, computed, journal: None }
     }
 
-    /// The grants of requests that stand in the journal, and of what takes them back: they were let through when they were written, for
-    /// this target and with this path.
+    /// Returns the grants for requests from the journal and for their undo. These were checked when they were recorded,
+    /// for this target and this granted path.
     pub fn of_journal(target: &Target, jail: Option<String>) -> Self {
         Self {
             targets: BTreeSet::from([target.clone()]),
@@ -108,11 +108,11 @@ impl Grants {
         }
     }
 
-    /// Whether a call may pass.
+    /// Checks that a call is allowed.
     ///
     /// # Errors
     ///
-    /// Why not.
+    /// The grants don't cover the call.
     pub fn check(&self, request: &Request) -> Result<Clearance, Denial> {
         if !self.targets.contains(&request.target) && request.target != Target::Run {
             return Err(Denial(format!("{} is not a target of this step", request.target)));
@@ -289,7 +289,7 @@ impl Grants {
                     rule.argv.as_ref().is_some_and(|tokens| argv_matches(tokens, &command.argv))
                 })?;
             }
-            // A link in place of a granted folder would move all that is granted below it to wherever the link points.
+            // A link in place of a granted folder would redirect the whole grant to the link's destination.
             FileWant::Link { .. } => {
                 let path = normal_path(&op.path);
                 let what = || format!("a link at {}", op.path);
@@ -314,7 +314,7 @@ impl Grants {
             KubeRead::Check { manifest, .. } => {
                 self.object(Power::KubeApply, &ObjectRef::of(manifest).map_err(Denial)?, false)
             }
-            // Such a dry run changes nothing, and its answer has no object.
+            // A dry run of a creation changes nothing and returns no object, so the power to read is enough.
             KubeRead::CheckCreate { manifest } => {
                 self.object(Power::KubeRead, &ObjectRef::of(manifest).map_err(Denial)?, false)
             }
@@ -386,13 +386,14 @@ impl Grants {
         let place = selector.namespace.as_deref().unwrap_or("all namespaces");
         let what = || format!("kube.read {} in {place}", selector.kind.kind);
         let rule = self.any(Power::KubeRead, what, |rule| {
-            // A rule for one name does not grant a list: it would show the others.
+            // A rule for one name doesn't grant a list, which would show other objects.
             rule.object_matches(&selector.kind, selector.namespace.as_deref(), None)
         });
         rule.map(Clearance::by)
     }
 
-    /// The first rule that lets a call pass: asked for, and given. `what` names the call, for whom it may concern that none does.
+    /// Finds the first rule that the action asks for, that the owner allows, and that matches the call. `describe`
+    /// names the call for the denial.
     fn any(&self, power: Power, what: impl Fn() -> String, matches: impl Fn(&Rule) -> bool) -> Result<&Rule, Denial> {
         let fits = |rule: &&Rule| rule.power == power && matches(rule);
         let Some(asked) = self.asked.iter().find(fits) else {
@@ -403,7 +404,7 @@ impl Grants {
         {
             return Err(Denial(format!("`allow` of the step does not give: {}", what())));
         }
-        // One rule that does without computed inputs is enough.
+        // The call is allowed if one matching rule doesn't depend on computed inputs.
         let literal = self.asked.iter().find(|rule| fits(rule) && !rule.computed);
         if literal.is_none() && !self.computed.iter().any(|rule| fits(&rule)) {
             return Err(Denial(format!(
@@ -416,7 +417,7 @@ impl Grants {
     }
 }
 
-/// Kinds whose objects take data with them when they go.
+/// True if deleting an object of this kind deletes data with it.
 pub fn holds_data(kind: &ResourceKind) -> bool {
     matches!(
         (kind.group.as_str(), kind.kind.as_str()),
@@ -425,7 +426,7 @@ pub fn holds_data(kind: &ResourceKind) -> bool {
     )
 }
 
-/// The name of a power as manifests write it.
+/// Returns the name of a power as manifests write it.
 pub fn power_name(power: Power) -> String {
     match serde_json::to_value(power) {
         Ok(Value::String(name)) => name,

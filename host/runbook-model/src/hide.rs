@@ -1,7 +1,7 @@
-//! Hides what looks like a secret in a diff.
+//! Hides values in a diff that look like secrets.
 //!
-//! Values that a runbook declares as secrets never get this far. But who edits one line of a file is shown its neighbours, and a diff
-//! may end up in a report for others. So passwords, keys and the like are left out by the names that they have.
+//! Declared secrets are redacted before they get here. But a diff also shows the lines around an edit, and may end up
+//! in a report for other people. So passwords, keys and the like are recognised by their names and left out.
 
 use std::sync::LazyLock;
 
@@ -13,7 +13,7 @@ use crate::redact;
 
 const HIDDEN: &str = "(hidden)";
 
-/// A name that says so, and the value behind it.
+/// Matches a name that suggests a secret, followed by its value.
 static NAMED: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let secret = "password|passwd|passphrase|secret|token|psk|(?:private|preshared|api|access|auth|encryption|secret)key|[_.-]key";
     let named = format!(
@@ -22,20 +22,21 @@ static NAMED: LazyLock<Option<Regex>> = LazyLock::new(|| {
     Regex::new(&named).ok()
 });
 
-/// An environment variable of a Kubernetes object or a Compose file, whose value stands in the next line.
+/// Matches the name of a secret environment variable in a Kubernetes object or Compose file. The value is on the next
+/// line.
 static ENTRY: LazyLock<Option<Regex>> = LazyLock::new(|| {
     Regex::new(r#"(?i)^[ +-]\s*(?:- )?name:\s*["']?[A-Z0-9_]*(?:password|passwd|secret|token|key)["']?$"#).ok()
 });
 
 static VALUE: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(r"^([ +-]\s*(?:- )?value:\s*)(\S.*)$").ok());
 
-/// What may stand there for all to see: an answer, a number, a place, or the name of something that has the value.
+/// Matches values that are safe to show: a boolean, a small number, a path, or a reference to the real value.
 static HARMLESS: LazyLock<Option<Regex>> = LazyLock::new(|| {
     Regex::new(r#"(?i)^["']?(?:yes|no|on|off|true|false|null|none|~|\d{1,5}[a-z]?|[|>][+-]?|[\[{].*|\$.*|<.*>|%.*|/[\w./-]+|\u{27E6}.*)?["']?[,;]?\s*(?:#.*)?$"#)
         .ok()
 });
 
-/// The password in a URL such as `postgres://app:PASSWORD@db`.
+/// Matches the password in a URL such as `postgres://app:PASSWORD@db`.
 static IN_URL: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(r"(://[^\s/:@]*:)[^\s/$\u{27E6}{][^\s/]*@").ok());
 
 /// True if only the owner can read a file with this mode.
@@ -43,7 +44,8 @@ pub fn is_private_mode(mode: u32) -> bool {
     mode & 0o044 == 0
 }
 
-/// True if a change writes a file that only its owner can read, before or afterwards. A link may lead to such a file.
+/// True if a change writes a file that only its owner can read, before or afterwards. A link counts too, because it may
+/// lead to such a file.
 pub fn is_private(op: &WriteOp, prior: &Prior) -> bool {
     let WriteOp::Files(FilesWrite { want: FileWant::File { attributes, .. }, .. }) = op else { return false };
     let before = if let Prior::File(prior) = prior { prior.stat.as_ref() } else { None };
@@ -57,18 +59,19 @@ pub fn private_text(diff: Diff) -> Diff {
     Diff { text: diff.text.map(|_| note()), ..diff }
 }
 
-/// Hides the removed lines of a unified diff if a secret comes into the text: they may hold its old value, which nobody knows any more.
+/// Hides the removed lines of a unified diff if the new text gains a secret. They may hold its old value, which the
+/// redactor doesn't know.
 pub(crate) fn old_secrets(diff: String, before: &str, after: &str) -> String {
     let count = |text: &str, name: &String| text.matches(&redact::token(name)).count();
     let is_new = |name: &String| count(after, name) > count(before, name) || !before.contains(name.as_str());
     if !redact::names(after).iter().any(is_new) {
         return diff;
     }
-    // The text in front of a secret, such as its key, is no secret in the old line either.
+    // The text before a secret, such as its key, is safe to show in the old line too.
     let added = diff.lines().filter_map(|line| line.strip_prefix('+'));
     let keys: Vec<&str> = added.filter_map(|line| Some(line.split_once('\u{27E6}')?.0)).collect();
     let hide = |(number, line): (usize, &str)| match line.strip_prefix('-') {
-        // The first line names the file.
+        // The first line is the header that names the file.
         Some(old) if number > 0 => {
             let key = keys.iter().filter(|key| old.starts_with(**key)).min_by_key(|key| key.len());
             format!("-{}{HIDDEN}\n", key.unwrap_or(&""))
@@ -78,10 +81,10 @@ pub(crate) fn old_secrets(diff: String, before: &str, after: &str) -> String {
     diff.split_inclusive('\n').enumerate().map(hide).collect()
 }
 
-/// Where none of these stands, there is nothing to hide.
+/// A diff that contains none of these words has no named secret to hide.
 const SIGNS: [&str; 6] = ["pass", "secret", "token", "psk", "key", "masterauth"];
 
-/// A diff without the values that look like secrets. Its lines begin with `+`, `-` or a space.
+/// Returns a diff with the values that look like secrets hidden. The diff's lines must begin with `+`, `-` or a space.
 pub fn secrets(diff: &str) -> String {
     let diff = IN_URL.as_ref().map_or(diff.into(), |url| url.replace_all(diff, format!("${{1}}{HIDDEN}@")));
     let lower = diff.to_ascii_lowercase();
@@ -104,7 +107,7 @@ pub fn secrets(diff: &str) -> String {
         }
         out.push_str(end);
         in_key = (in_key || begins) && !ends;
-        // The old value and the new one both stand behind it.
+        // Both the old and the new value follow the line with the name.
         is_entry = ENTRY.as_ref().is_some_and(|entry| entry.is_match(text))
             || (is_entry && VALUE.as_ref().is_some_and(|value| value.is_match(text)));
     }

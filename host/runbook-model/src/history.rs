@@ -1,5 +1,5 @@
-//! What a journal tells of a run, for those who go on with it: what each step came to, what its plugin asked and was answered, what
-//! is in effect and what is still open.
+//! The history of a run, rebuilt from its journal for resume and undo: the outcome and calls of each step, and the
+//! changes that are in effect or unfinished.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,104 +12,107 @@ use crate::event::{
 use crate::journal::{self, Cipher, ReadError};
 use crate::state::{CallId, State};
 
-/// A run, as its journal tells it.
+/// Everything that the journal says about a run.
 #[derive(Debug, Clone, Default)]
 pub struct History {
-    /// Where it is.
+    /// The state of the run after the last record.
     pub state: State,
-    /// How many records there are.
+    /// The number of records.
     pub records: u64,
-    /// Its name.
+    /// The name of the run.
     pub run: String,
-    /// SHA-256 of the runbook's file in the last session.
+    /// The SHA-256 of the runbook's file in the last session.
     pub sha256: String,
-    /// What the last session was for.
+    /// The command of the last session.
     pub verb: Option<Verb>,
-    /// The step or block that it was to undo; none: the whole run.
+    /// The step or block that the last session was to undo. `None` means the whole run.
     pub step: Option<String>,
     /// The steps of the runbook in the last session.
     pub steps: Vec<StepSketch>,
     /// The plugins of the last session.
     pub plugins: Vec<PluginPin>,
-    /// The inputs; secrets by name.
+    /// The runbook's inputs. Secrets appear by name.
     pub inputs: Value,
-    /// When it began, in milliseconds since 1970.
+    /// The start of the run, in milliseconds since 1970.
     pub began_at: u64,
-    /// When its last record was written, in milliseconds since 1970.
+    /// The time of the last record, in milliseconds since 1970.
     pub last_at: u64,
-    /// What each instance did.
+    /// The history of each step instance.
     pub past: BTreeMap<Instance, InstanceHistory>,
-    /// Changes and deferred changes in the order in which they came.
+    /// All sent and deferred changes, oldest first.
     pub stack: Vec<StackEntry>,
-    /// The first value under each key, by instance as text.
+    /// The first value stored under each key. The map's key is the instance as a string, and the step's key.
     pub baselines: BTreeMap<(String, String), Value>,
     /// The states that were read around changes with an undo check.
     pub states: BTreeMap<CallId, crate::undo::StateDigests>,
-    /// What hosts said of themselves, by name.
+    /// The facts that each host has reported, by host name.
     pub facts: BTreeMap<String, Map<String, Value>>,
-    /// Steps that a person agreed to.
+    /// The steps that a person has approved.
     pub confirmed: BTreeSet<String>,
-    /// What a person picked for a step.
+    /// The option that a person picked, by step.
     pub chosen: BTreeMap<String, String>,
-    /// Proofs that were issued.
+    /// The receipts that were issued.
     pub receipts: Vec<(Instance, Receipt)>,
-    /// The secrets that it has made, by name, each with its value as it was sealed; the last value of a name is the one that counts.
+    /// The names and encrypted values of the secrets that the run has created. If a name repeats, its last value
+    /// counts.
     pub secrets: Vec<(String, String)>,
-    /// Where a person is needed.
+    /// The instances that need a person, with the reasons.
     pub stuck: BTreeMap<Instance, StuckReason>,
-    /// How the last session ended that carried the runbook out; none where it did not, or where something was taken back since.
+    /// The outcome of the last `exec` or `resume` session. `None` if that session didn't finish, or a change was undone
+    /// since.
     pub carried_out: Option<RunOutcome>,
     /// The number of the first record of each session.
     pub session_starts: Vec<u64>,
 }
 
-/// Why a person is needed.
+/// The reason why an instance needs a person.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StuckReason {
-    /// For which call.
+    /// The number of the call that is stuck, if it is a single call.
     pub call: Option<u32>,
-    /// Why.
+    /// An explanation for the user.
     pub why: String,
-    /// What to do by hand.
+    /// The instructions for the user.
     pub manual: Vec<String>,
 }
 
-/// What one instance of a step did.
+/// The history of one step instance.
 #[derive(Debug, Clone, Default)]
 pub struct InstanceHistory {
-    /// Attempts so far.
+    /// The number of attempts so far.
     pub attempts: u32,
-    /// The highest number that a call of it has.
+    /// The highest call number that the instance has used.
     pub calls: u32,
-    /// How its last attempt began.
+    /// The start of the last attempt.
     pub started: Option<AttemptStart>,
-    /// What was asked and answered in its last attempt.
+    /// The calls and answers of the last attempt.
     pub call_log: CallLog,
-    /// How it ended. None where it did not, where a change of it is in doubt, and where what it did was taken back.
+    /// The end of the instance. `None` if it hasn't ended, has a change in doubt, or was undone.
     pub ended: Option<InstanceEnd>,
-    /// Something is in effect that it did in an attempt before the last one.
+    /// True if an attempt before the last one changed something.
     pub changed_before: bool,
-    /// The record that tells of the last change of it that was taken back.
+    /// The number of the record that reports the instance's latest undone change.
     pub taken_back: Option<u64>,
     changed: bool,
-    /// The highest number that a call has by which an undo took something of it back.
+    /// The highest number of a call that undid one of the instance's changes.
     inverse: u32,
 }
 
-/// One attempt of an instance, as it was recorded.
+/// One recorded attempt of a step instance.
 #[derive(Debug, Clone)]
 pub struct RecordedAttempt {
-    /// Of which instance.
+    /// The step instance.
     pub instance: Instance,
-    /// What it did.
+    /// The history of the instance at the end of this attempt.
     pub past: InstanceHistory,
 }
 
-/// All attempts of a run, in the order in which they ended, with those that did not end at the end.
+/// Returns all attempts of a run: first those that were retried or undone, in that order, then the last attempt of each
+/// instance.
 ///
 /// # Errors
 ///
-/// The records cannot follow each other.
+/// The records are in an impossible order.
 pub fn attempts(records: impl IntoIterator<Item = Record>) -> Result<Vec<RecordedAttempt>, String> {
     let (mut history, mut attempts) = (History::default(), Vec::new());
     let take = |history: &History, attempts: &mut Vec<RecordedAttempt>, instance: &Instance| {
@@ -129,135 +132,136 @@ pub fn attempts(records: impl IntoIterator<Item = Record>) -> Result<Vec<Recorde
     Ok(attempts)
 }
 
-/// How an attempt began.
+/// The start of an attempt.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AttemptStart {
-    /// How many calls the instance had made before.
+    /// The number of calls that the instance had made before.
     pub calls: u32,
-    /// Its inputs.
+    /// The rendered inputs.
     pub inputs: Value,
-    /// The machines, by role.
+    /// The machines of each role.
     pub roles: Vec<(String, Vec<String>)>,
-    /// Keyed hash over all that it depends on.
+    /// A keyed hash over everything that the attempt depends on.
     pub fingerprint: String,
-    /// When, in milliseconds since 1970.
+    /// The start time, in milliseconds since 1970.
     pub at: u64,
 }
 
-/// How an instance ended.
+/// The end of a step instance.
 #[derive(Debug, Clone, PartialEq)]
 pub struct InstanceEnd {
-    /// In a word.
+    /// The outcome of the instance.
     pub outcome: StepOutcome,
-    /// Its outputs.
+    /// The outputs of the instance.
     pub outputs: Value,
-    /// Why, where it did not end well.
+    /// The reason, if the instance didn't succeed.
     pub reason: Option<String>,
-    /// Number of the record that says so.
+    /// The number of the `StepFinished` record.
     pub record: u64,
 }
 
-/// Calls of one attempt, by their number.
+/// The calls of one attempt, by number.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct CallLog(pub BTreeMap<u32, Box<RecordedCall>>);
 
-/// A call, and what became of it.
+/// A call and its result.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RecordedCall {
-    /// What was asked.
+    /// The call and its target.
     pub request: Request,
-    /// When it was answered, in milliseconds since 1970.
+    /// The time of the answer, in milliseconds since 1970.
     pub at: u64,
-    /// What became of it.
+    /// The result of the call.
     pub what: CallResult,
 }
 
-/// What became of a call.
+/// The recorded result of a call.
 #[derive(Debug, Clone, PartialEq)]
 pub enum CallResult {
-    /// An observation.
+    /// A read was answered.
     Looked {
-        /// Its answer.
+        /// The answer, with secrets redacted.
         response: Response,
-        /// The same sealed, where its values are hidden.
+        /// The encrypted answer, if `response` hides some of its values.
         kept: Option<String>,
     },
-    /// It was not granted; why, as the guest was told.
+    /// The call was denied, with the reason that the plugin was given.
     Denied(String),
-    /// A change that was so already.
+    /// A change wasn't needed, because the target was already in the wanted state.
     Unchanged,
-    /// A change that waits for its time.
+    /// A change was deferred.
     Deferred,
-    /// A change: its answer.
+    /// A change was sent and got this answer.
     Changed(Response),
-    /// A change whose answer was lost.
+    /// A change was sent, and its answer was lost.
     InDoubt,
 }
 
 impl CallLog {
-    /// The number of the last call in it; 0 where there is none.
+    /// Returns the number of the last call, or 0 if there is none.
     pub fn last(&self) -> u32 {
         self.0.keys().next_back().copied().unwrap_or_default()
     }
 
-    /// Whether it ends in a change whose answer was lost.
+    /// True if the log has a change whose answer was lost.
     pub fn is_in_doubt(&self) -> bool {
         self.0.values().any(|recorded| recorded.what == CallResult::InDoubt)
     }
 }
 
-/// A change, or one that waits for its time.
+/// A change that was sent or deferred.
 #[derive(Debug, Clone)]
 pub struct StackEntry {
-    /// By which instance.
+    /// The step instance that made the call.
     pub instance: Instance,
-    /// The number of its call.
+    /// The number of the call.
     pub call: u32,
-    /// Number of the record that says so.
+    /// The number of the `Intended` or `Deferred` record.
     pub record: u64,
-    /// What was done, or will be.
+    /// The change and its target.
     pub request: Request,
-    /// The granted path that let it pass.
+    /// The granted path that allowed the change.
     pub jail: Option<String>,
-    /// Sealed: what was there before a change, with contents; the request of a change that waits, where its values are hidden.
+    /// An encrypted value. For a sent change it is the prior with file contents. For a deferred change it is the
+    /// request, if `request` hides some of its values.
     pub kept: Option<String>,
-    /// What it is.
+    /// Tells a sent change from a deferred one.
     pub what: StackEntryKind,
 }
 
-/// What an entry is.
+/// The two kinds of stack entry.
 #[derive(Debug, Clone)]
 pub enum StackEntryKind {
-    /// A change that left the process.
+    /// The change was sent to its target.
     Change(Box<SentChange>),
-    /// A change that waits for its time, or waited.
+    /// The change was deferred. It may have been carried out or dropped since.
     Deferred,
 }
 
-/// A change that left the process.
+/// A change that was sent to its target.
 #[derive(Debug, Clone)]
 pub struct SentChange {
-    /// What was there before, without contents.
+    /// The state before the change, without file contents.
     pub prior: Prior,
-    /// What it altered.
+    /// The difference that the change made.
     pub diff: Diff,
-    /// The call of the instance that it took back.
+    /// The number of the instance's call that this change undid.
     pub undoes: Option<u32>,
-    /// Whether it is a step of an undo: takes back what a step made, or what an undo of an undo did.
+    /// True if the change is part of an undo: it reverts a change that a step or a redo made.
     pub is_undo: bool,
-    /// Its answer; none while it is in doubt.
+    /// The answer. `None` while the change is in doubt.
     pub response: Option<Response>,
-    /// What a person said: whether it is done.
+    /// A person's statement on a change in doubt: true if it was carried out.
     pub resolved: Option<bool>,
 }
 
 impl StackEntry {
-    /// Its call.
+    /// Returns the id of the entry's call.
     pub fn id(&self) -> CallId {
         (self.instance.clone(), self.call)
     }
 
-    /// The change.
+    /// Returns the change in the entry's request.
     pub fn change(&self) -> Option<&Change> {
         match &self.request.call {
             crate::call::Call::Change(change) => Some(change),
@@ -265,7 +269,7 @@ impl StackEntry {
         }
     }
 
-    /// What was made, where something was.
+    /// Returns the details of a sent change. `None` for a deferred one.
     pub fn made(&self) -> Option<&SentChange> {
         match &self.what {
             StackEntryKind::Change(made) => Some(made),
@@ -275,29 +279,31 @@ impl StackEntry {
 }
 
 impl History {
-    /// Reads the records of a run.
+    /// Builds the history from the records of a run.
     ///
     /// # Errors
     ///
-    /// Events in an order that cannot be.
+    /// The records are in an impossible order.
     pub fn of(records: impl IntoIterator<Item = Record>) -> Result<Self, ReadError> {
         Self::of_all(records.into_iter().map(Ok))
     }
 
-    /// Reads a journal. The same as [`journal::decode`] and then [`Self::of`], but not all records are there at once.
+    /// Builds the history from the text of a journal. Unlike [`journal::decode`] followed by [`Self::of`], this doesn't
+    /// hold all records in memory at once.
     ///
     /// # Errors
     ///
-    /// As [`journal::decode`].
+    /// See [`journal::decode`].
     pub fn of_journal(text: &str) -> Result<Self, ReadError> {
         Self::of_journal_with(text, None)
     }
 
-    /// Reads a journal, with the contents of files as far as the cipher can decrypt them. Resume and undo need those.
+    /// Builds the history from the text of a journal, with the file contents that the cipher can decrypt. Resume and
+    /// undo need those.
     ///
     /// # Errors
     ///
-    /// As [`journal::decode`].
+    /// See [`journal::decode`].
     pub fn of_journal_with(text: &str, cipher: Option<&dyn Cipher>) -> Result<Self, ReadError> {
         Self::of_all(journal::records(text, cipher))
     }
@@ -312,19 +318,20 @@ impl History {
         Ok(history)
     }
 
-    /// Returns the session that wrote a record, counted from 1. A record that isn't there yet belongs to the next session.
+    /// Returns the session that wrote a record, counted from 1. A record that isn't written yet belongs to the next
+    /// session.
     pub fn session_of(&self, record: u64) -> u32 {
         let begun = self.session_starts.iter().filter(|first| **first <= record).count();
         u32::try_from(begun + usize::from(record > self.records)).unwrap_or(u32::MAX)
     }
 
-    /// What an instance did, where it did something.
+    /// Returns the history of an instance, if the journal mentions it.
     pub fn past(&self, instance: &Instance) -> Option<&InstanceHistory> {
         self.past.get(instance)
     }
 
-    /// Changes in effect that were made by steps, and those in doubt; the last one first. `undone`: instead of them the changes by
-    /// which an undo took others back.
+    /// Returns the changes that are in effect or in doubt, newest first. If `undone` is false, these are the changes of
+    /// steps; if true, the changes that an undo made.
     pub fn in_effect(&self, undone: bool) -> impl Iterator<Item = &StackEntry> {
         self.stack.iter().rev().filter(move |entry| {
             let made = entry.made().is_some_and(|made| made.is_undo == undone);
@@ -332,7 +339,8 @@ impl History {
         })
     }
 
-    /// Whether a state that this instance left for the time of its block was put back.
+    /// True if a change that the instance's last attempt deferred to the end of its block is no longer pending. Such a
+    /// change reverts a state that was meant to last only for the block.
     pub fn was_put_back(&self, instance: &Instance) -> bool {
         let first = self.past(instance).and_then(|past| past.started.as_ref()).map_or(0, |started| started.calls);
         let of_block = |entry: &&StackEntry| {
@@ -343,8 +351,8 @@ impl History {
         self.stack.iter().filter(of_block).any(|entry| !self.state.is_deferred(&entry.id()))
     }
 
-    /// Whether an undo that broke off has taken something of the last attempt of an instance back, or may have: then the attempt has not
-    /// left what the journal says.
+    /// True if an interrupted undo has, or may have, undone part of the instance's last attempt. The target then isn't
+    /// in the state that the attempt's records describe.
     pub fn is_partly_undone(&self, instance: &Instance) -> bool {
         let Some(past) = self.past(instance) else { return false };
         let Some(started) = past.started.as_ref().filter(|started| past.inverse > started.calls) else { return false };
@@ -354,19 +362,19 @@ impl History {
         })
     }
 
-    /// Whether a step was begun, and all of its instances ended well.
+    /// True if the step has started and all of its instances have succeeded.
     pub fn ended_well(&self, step: &str) -> bool {
         let mut ends = self.past.iter().filter(|(instance, _)| instance.step == step).map(|(_, past)| &past.ended);
         let is_well = |ended: &Option<InstanceEnd>| ended.as_ref().is_some_and(|ended| ended.outcome.is_ok());
         ends.next().is_some_and(is_well) && ends.all(is_well)
     }
 
-    /// Whether the runbook was carried out, and nothing of it is left to do.
+    /// True if the runbook was carried out successfully and nothing is left to do.
     pub fn is_complete(&self) -> bool {
         self.carried_out == Some(RunOutcome::Succeeded) && !self.state.holds_targets()
     }
 
-    /// Changes that still wait for their time, the last one first.
+    /// Returns the deferred changes that are still pending, newest first.
     pub fn waiting(&self) -> impl Iterator<Item = &StackEntry> {
         self.stack
             .iter()
@@ -374,11 +382,11 @@ impl History {
             .filter(|entry| matches!(entry.what, StackEntryKind::Deferred) && self.state.is_deferred(&entry.id()))
     }
 
-    /// Takes one record in.
+    /// Adds one record to the history.
     ///
     /// # Errors
     ///
-    /// Why it cannot follow.
+    /// The record can't follow the earlier ones.
     pub fn read(&mut self, record: Record) -> Result<(), String> {
         self.state = std::mem::take(&mut self.state).next(&record.event)?;
         let Record { seq, at, event } = record;
@@ -399,7 +407,8 @@ impl History {
                     self.carried_out = None;
                 }
             }
-            // What a person did or said is no end of the runbook, and a failed one goes on after it.
+            // Only `exec` and `resume` count. A session that records a person's statement doesn't finish the runbook,
+            // and a failed run continues after it.
             Event::RunFinished { outcome, .. } if matches!(self.verb, Some(Verb::Exec | Verb::Resume)) => {
                 self.carried_out = Some(outcome);
             }
@@ -474,7 +483,7 @@ impl History {
             Event::TakenBack { instance, .. } => {
                 self.stuck.remove(&instance);
                 self.carried_out = None;
-                // What it did is not there any more: a resume does it again.
+                // The instance's work is no longer in effect, so a resume runs it again.
                 let past = self.past.entry(instance).or_default();
                 past.taken_back = Some(seq);
                 past.ended = None;
@@ -534,10 +543,11 @@ impl History {
 
     fn heard(&mut self, instance: &Instance, call: u32, request: Request, at: u64, what: CallResult) {
         let call_log = &mut self.numbered(instance, call).call_log.0;
-        // What was deferred is asked once and carried out later, under the same number: the guest heard that it waits.
+        // A deferred change is carried out later under the same number. The log keeps the answer that the plugin got,
+        // which is "deferred".
         let waits = call_log.get(&call).is_some_and(|recorded| recorded.what == CallResult::Deferred);
         if !waits {
-            // After a crash it is asked again, and whatever came after it is, too, if at all.
+            // The call is being repeated after a crash. The later calls will be repeated too, if they are made at all.
             if call_log.contains_key(&call) {
                 call_log.retain(|known, _| *known < call);
             }
@@ -559,7 +569,7 @@ impl History {
         }
     }
 
-    /// Forgets a change that left the process and was not carried out: it may be intended again under the same number.
+    /// Forgets a change that was sent but not carried out. It may be sent again under the same number.
     fn never_was(&mut self, instance: &Instance, call: u32) {
         let is_it = |entry: &StackEntry| entry.made().is_some() && entry.call == call && entry.instance == *instance;
         if let Some(place) = self.stack.iter().rposition(is_it) {
@@ -579,7 +589,7 @@ impl History {
     }
 }
 
-/// What a call that was denied answers.
+/// Returns the error with which a recorded denial is replayed.
 pub fn denied(said: &str) -> CallError {
     CallError::Denied(said.to_owned())
 }

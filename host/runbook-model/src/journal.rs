@@ -1,10 +1,11 @@
-//! The journal's lines: a record as JSON, with a checksum.
+//! Encodes and decodes the lines of a journal. Each line is a record as JSON, with a checksum.
 //!
-//! A journal is read by newer programs for ever, and by older ones as far as they understand it: the version of its writer
-//! stands in the first record. A line that was cut by a crash is left out; a line in the middle that does not match its
-//! checksum is damage, and is refused with the number of the record.
+//! Newer programs must always be able to read a journal, and older ones read as much as they understand. The first
+//! record has the writer's version. A last line that a crash cut off is ignored. A line in the middle with a wrong
+//! checksum is damage, and the error gives its record number.
 //!
-//! Since version 1.4, a record has markers in place of the contents of files. The contents follow in the same line, encrypted.
+//! Since version 1.4, a record has markers in place of the contents of files. The contents follow in the same line,
+//! encrypted.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -16,32 +17,32 @@ use crate::event::{Event, Record, VERSION};
 use crate::redact::{self, Redactor};
 use crate::state::State;
 
-/// Name of the journal in the folder of a run.
+/// The name of the journal in the folder of a run.
 pub const FILE: &str = "journal.jsonl";
 
-/// Why a journal cannot be read.
+/// The reason why a journal can't be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// A record in the middle is damaged.
     #[error("record {seq} of the journal is damaged: {why}")]
     Damaged {
-        /// Which, counted from 1.
+        /// The number of the record, from 1.
         seq: u64,
-        /// What is wrong with it.
+        /// The kind of damage.
         why: String,
     },
-    /// The writer's major version is another one.
+    /// The journal has another major version.
     #[error("the journal was written in version {found}, this program reads {VERSION}")]
     Version {
         /// The writer's version.
         found: String,
     },
-    /// An event came where it cannot.
+    /// An event is impossible after the events before it.
     #[error("record {seq} of the journal cannot follow: {why}")]
     Illegal {
-        /// Which.
+        /// The number of the record, from 1.
         seq: u64,
-        /// Why not.
+        /// The rule that the event breaks.
         why: String,
     },
 }
@@ -58,24 +59,24 @@ struct Line<'a> {
 
 /// Encrypts and decrypts the contents of files in a journal.
 pub trait Cipher: Send + Sync {
-    /// Returns the encrypted bytes as a text that needs no escapes in JSON.
+    /// Returns the encrypted bytes as a string that needs no escapes in JSON.
     fn encrypt(&self, plain: &[u8]) -> Option<String>;
 
     /// Returns `None` if the text was encrypted with another key, or is damaged.
     fn decrypt(&self, encrypted: &str) -> Option<Vec<u8>>;
 }
 
-/// What stands in a line before the record's text; the zeros are replaced by its checksum.
+/// The start of a line, up to the record. The checksum replaces the zeros.
 const HEAD: &[u8] = b"{\"sum\":\"0000000000000000\",\"record\":";
-/// Ends a line.
+/// The end of a line.
 const END: &[u8] = b"}\n";
-/// Where in [`HEAD`] the checksum stands.
+/// The position of the checksum in [`HEAD`].
 const SUM: std::ops::Range<usize> = 8..24;
 
-/// Bytes that a line has besides what may be large in it, more often than not.
+/// The usual size in bytes of a line without its large fields, for reserving memory.
 const USUAL: usize = 512;
 
-/// A record as a line of the journal, its newline included.
+/// Encodes a record as a journal line, including the newline.
 pub fn encode(record: &Record) -> String {
     let mut line = HEAD.to_vec();
     if serde_json::to_writer(&mut line, record).is_err() {
@@ -86,15 +87,16 @@ pub fn encode(record: &Record) -> String {
     String::from_utf8_lossy(&line).into_owned()
 }
 
-/// Puts a record as a line behind `lines`, what a plugin or an error text may have brought of secrets taken out. Gives the record
-/// as it was written.
+/// Appends a record to `lines`, after redacting any secrets that a plugin or an error message brought into it. Returns
+/// the record as it was written.
 pub fn encode_clean(record: Record, redactor: &Redactor, lines: &mut Vec<u8>) -> Record {
     let start = lines.len();
     lines.reserve(HEAD.len() + record.event.weight() + USUAL);
     lines.extend_from_slice(HEAD);
     let text = lines.len();
     let written = serde_json::to_writer(&mut *lines, &record).is_ok();
-    // Nearly no record has one: its text is searched once, and it is taken apart only where there is something.
+    // Few records contain a secret. So the encoded text is searched once, and only a hit makes us redact field by
+    // field.
     if written && !redactor.may_be_in(&lines[text..]) && !redact::may_have_to_hide(&lines[text..]) {
         close(lines, start);
         return record;
@@ -105,7 +107,7 @@ pub fn encode_clean(record: Record, redactor: &Redactor, lines: &mut Vec<u8>) ->
     record
 }
 
-/// Does what [`encode_clean`] does, and encrypts the contents of files. The record that it returns still has them.
+/// Works like [`encode_clean`], and also encrypts the contents of files. The returned record still has them.
 pub fn encode_encrypted(mut record: Record, redactor: &Redactor, cipher: &dyn Cipher, lines: &mut Vec<u8>) -> Record {
     let mut taken = contents::take(&mut record.event);
     let mut record = encode_clean(record, redactor, lines);
@@ -127,7 +129,7 @@ pub fn encode_encrypted(mut record: Record, redactor: &Redactor, cipher: &dyn Ci
 }
 
 fn clean(mut record: Record, redactor: &Redactor) -> Record {
-    // Only where somebody else says what is a number: those of the event itself are no secrets.
+    // Only numbers from plugins and clusters can be secrets. The event's own numbers never are.
     match &mut record.event {
         Event::StepFinished { outputs, .. } => redactor.hide_numbers(outputs),
         Event::Looked { response: Ok(Answer::Object(Some(object))), .. } => redactor.hide_numbers(object),
@@ -144,8 +146,8 @@ fn clean(mut record: Record, redactor: &Redactor) -> Record {
     clean
 }
 
-/// What stands in an event sealed or hashed. It tells nobody anything, and with a piece taken out it is worth nothing: a short secret
-/// may stand in it by chance.
+/// Returns the encrypted or hashed field of an event, which must not be redacted. It reveals nothing, but may contain a
+/// short secret by chance, and redacting that would destroy it.
 fn sealed(event: &mut Event) -> Option<&mut String> {
     match event {
         Event::StepStarted { fingerprint: text, .. } | Event::Secret { kept: text, .. } => Some(text),
@@ -154,7 +156,8 @@ fn sealed(event: &mut Event) -> Option<&mut String> {
     }
 }
 
-/// Something as it stands in a journal: without secrets. None: it cannot be told without them.
+/// Returns a value as the journal stores it, with secrets redacted. `None` if the redacted value no longer fits its
+/// type.
 pub fn cleaned<T: Serialize + DeserializeOwned>(thing: &T, redactor: &Redactor) -> Option<T> {
     let mut clean = redactor.json(serde_json::to_value(thing).ok()?);
     redact::hide_kubernetes_secrets(&mut clean);
@@ -162,7 +165,7 @@ pub fn cleaned<T: Serialize + DeserializeOwned>(thing: &T, redactor: &Redactor) 
     serde_json::from_value(clean).ok()
 }
 
-/// Puts the checksum into the line that begins at `start`, and ends it.
+/// Writes the checksum into the line that begins at `start`, and ends the line.
 fn close(lines: &mut Vec<u8>, start: usize) {
     let sum = checksum(&lines[start + HEAD.len()..]);
     lines[start + SUM.start..start + SUM.end].copy_from_slice(sum.as_bytes());
@@ -177,16 +180,17 @@ fn checksum(text: &[u8]) -> String {
 ///
 /// # Errors
 ///
-/// Damage in the middle, another major version, or events in an order that cannot be. A torn tail is no error.
+/// The journal is damaged in the middle, has another major version, or has events in an impossible order. A last line
+/// that was cut off is no error.
 pub fn decode(text: &str) -> Result<Vec<Record>, ReadError> {
     decode_with(text, None)
 }
 
-/// Reads a journal, with the contents of files as far as the cipher can decrypt them.
+/// Reads a journal, with the file contents that the cipher can decrypt.
 ///
 /// # Errors
 ///
-/// As [`decode`].
+/// See [`decode`].
 pub fn decode_with(text: &str, cipher: Option<&dyn Cipher>) -> Result<Vec<Record>, ReadError> {
     let mut state = State::default();
     let follow = |record: Result<Record, ReadError>| {
@@ -198,7 +202,7 @@ pub fn decode_with(text: &str, cipher: Option<&dyn Cipher>) -> Result<Vec<Record
     records(text, cipher).map(follow).collect()
 }
 
-/// The records of a journal, one after the other. Whoever takes them in finds out whether they can follow each other.
+/// Decodes the records of a journal one by one. The caller must check that their order is possible.
 pub(crate) fn records(text: &str, cipher: Option<&dyn Cipher>) -> impl Iterator<Item = Result<Record, ReadError>> {
     let mut lines = (1..).zip(text.split_inclusive('\n')).peekable();
     std::iter::from_fn(move || {

@@ -1,15 +1,17 @@
-//! When something was made, as people and programs write it.
+//! Parses the timestamps that people and programs give for the creation of a backup.
 
 use jiff::civil::{Date, DateTime};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 
-/// Milliseconds since 1970 of a time: "2026-01-31T03:00:00Z", with any offset; without one it counts as UTC, a date as its beginning; or
-/// seconds since 1970, as `stat -c %Y` and `zfs get -p creation` print them.
+/// Parses a timestamp into milliseconds since 1970.
+///
+/// The text can be "2026-01-31T03:00:00Z" with any offset, a time without an offset (UTC), a date (midnight UTC), or
+/// seconds since 1970 as `stat -c %Y` and `zfs get -p creation` print them.
 ///
 /// # Errors
 ///
-/// What is wrong with it, as a fragment that reads after the text.
+/// The text is none of these, or is before 1970.
 pub fn parse(text: &str) -> Result<u64, &'static str> {
     let text = text.trim();
     let in_utc = |time: DateTime| time.to_zoned(TimeZone::UTC).map(|zoned: Zoned| zoned.timestamp());

@@ -5,8 +5,8 @@ use crate::call::{
 };
 use crate::undo_kube::{self, Conflict};
 
-/// Returns the warning for a plan, if the change can't be undone. `is_measured` is false for a prior that the plan has made up from earlier
-/// planned changes: that doesn't tell how large a directory is.
+/// Returns the warning for a plan, if the change can't be undone. `is_measured` is false for a prior that the plan has
+/// derived from earlier planned changes, which doesn't tell how large a directory is.
 pub fn warning(change: &Change, prior: &Prior, is_measured: bool) -> Option<String> {
     const BY_HAND: &str = "can only be undone by hand";
     let never = |why: &str| Some(format!("can't be undone: {why}"));
@@ -38,7 +38,7 @@ pub fn warning(change: &Change, prior: &Prior, is_measured: bool) -> Option<Stri
     }
 }
 
-/// Says why no copy is kept of what a change of files removes or overwrites.
+/// Explains why no copy is kept of the data that a change of files removes or overwrites. `None` if nothing is lost.
 fn lost(op: &FilesWrite, prior: &FilePrior, is_measured: bool) -> Option<String> {
     let stat = prior.stat.as_ref()?;
     let keeps_content = prior.sha256.is_some() && prior.sha256 == prior.wanted_sha256;

@@ -1,8 +1,9 @@
-//! What a plan has planned so far: later observations see it, so that a plugin needs no code for plans.
+//! The changes that a plan has planned so far. Later reads see them, so a plugin needs no special code for plans.
 //!
-//! Everything that is planned gets a number, and the latest that touches something decides what is known of it. Files are kept
-//! copy-on-write, objects as the API server's dry run answered them, and the guard of a planned command holds from then on. What a
-//! planned command alters cannot be known: an observation of it is answered `unknown`, with the step that has to run first.
+//! Each planned change gets a sequence number, and the latest one that touches something decides what is known about
+//! it. Files are stored copy-on-write, and objects as the API server's dry run returned them. The `done_when` command
+//! of a planned command succeeds from then on. The other effects of a planned command can't be known: a read of them is
+//! answered `unknown`, with the step that has to run first.
 
 mod files;
 mod guards;
@@ -20,53 +21,54 @@ use files::Node;
 pub(crate) use objects::PLANNED;
 use objects::{Key, Object};
 
-/// What the overlay knows about an observation.
+/// The overlay's decision on a read.
 #[derive(Debug, Clone, PartialEq)]
 pub enum OverlayRead {
-    /// It has the answer.
+    /// The overlay has the answer.
     Answer(Response),
-    /// It knows nothing of it: ask the world.
+    /// No planned change affects the read: ask the backend.
     Through,
-    /// Ask the world, then let [`Overlay::merge`] put in what was planned.
+    /// Ask the backend, then pass its answer through [`Overlay::merge`] to add the planned changes.
     Merge,
 }
 
-/// How sure it is that a planned change will be made.
+/// The certainty that a planned change will be made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Certainty {
-    /// It will be.
+    /// The change will be made.
     Certain,
-    /// Unless it is so already: afterwards it is so.
+    /// The change will be made unless the target is already in the wanted state. Either way it is in that state
+    /// afterwards.
     UnlessSo,
-    /// Its plugin went on without an answer, and may not ask for it then.
+    /// The plugin continued without an answer that it needed, so the real run may not ask for this change.
     Perhaps,
 }
 
 /// The planned state of all targets.
 #[derive(Debug, Clone, Default)]
 pub struct Overlay {
-    /// How much was planned.
+    /// The last sequence number that was given out.
     count: u64,
     files: BTreeMap<(Target, String), At<Node>>,
     objects: BTreeMap<(Target, Key), At<Object>>,
-    /// What planned commands alter, and the step that runs them.
+    /// The facets that planned commands alter, and the steps that run those commands.
     unknown: Vec<At<Altered>>,
-    /// What planned changes of files and objects alter, for commands that read it.
+    /// The facets that planned changes of files and objects alter. Commands that read them have unknown answers.
     dirty: Vec<At<Altered>>,
-    /// Commands that only look, and end with exit code 0 from then on.
+    /// The read-only commands that succeed once the planned changes are made.
     holds: Vec<At<(Target, Command)>>,
     receipts: BTreeSet<(String, String)>,
-    /// What does not exist yet, and the step that makes it.
+    /// The targets that don't exist yet, and the steps that create them.
     absent: Vec<(Target, String)>,
-    /// A step of which nobody knows what else it does.
+    /// True if some step couldn't be planned completely.
     unclear: bool,
-    /// Targets on which more is planned than new directories.
+    /// The targets on which more is planned than new directories.
     changed: BTreeSet<Target>,
-    /// Hosts that the plan has logged in to, and whether as root.
+    /// The hosts that the plan has logged in to, with true for a login as root.
     logins: BTreeSet<(Target, bool)>,
 }
 
-/// Something with its number.
+/// A value with the sequence number at which it was planned.
 #[derive(Debug, Clone, PartialEq)]
 struct At<T> {
     at: u64,
@@ -79,25 +81,25 @@ struct Altered {
     step: String,
 }
 
-/// The step of the latest of these that overlaps what is read, and came after `since`.
+/// Returns the step of the latest entry that overlaps `reads` and was planned after `since`.
 fn latest<'a>(altered: &'a [At<Altered>], reads: &[Facet], since: u64) -> Option<&'a str> {
     let overlaps = |entry: &&At<Altered>| reads.iter().any(|read| read.overlaps(&entry.what.facet));
     altered.iter().rev().take_while(|entry| entry.at > since).find(overlaps).map(|entry| entry.what.step.as_str())
 }
 
 impl Overlay {
-    /// Whether nothing is planned on this target.
+    /// True if nothing is planned on this target.
     pub fn is_untouched(&self, target: &Target) -> bool {
         self.pending(target).is_none()
     }
 
-    /// The step whose planned change on this target came first.
+    /// Returns the first step that has a planned change on this target. Planned commands take precedence.
     pub fn pending(&self, target: &Target) -> Option<&str> {
         let mut all = self.unknown.iter().chain(&self.dirty);
         all.find(|entry| entry.what.facet.target == *target).map(|entry| entry.what.step.as_str())
     }
 
-    /// Returns the step that creates a target which doesn't exist before.
+    /// Returns the step that creates the target, if it doesn't exist yet.
     pub fn creator(&self, target: &Target) -> Option<&str> {
         self.absent.iter().find(|(absent, _)| absent == target).map(|(_, step)| step.as_str())
     }
@@ -107,7 +109,8 @@ impl Overlay {
         self.changed.contains(target)
     }
 
-    /// True if the plan may answer calls for a host without it, and hasn't yet logged in there in this way.
+    /// True if the overlay may answer calls for a host without contacting it, and the plan hasn't yet tested this kind
+    /// of login there.
     pub fn needs_login(&self, target: &Target, as_root: bool) -> bool {
         !self.logins.contains(&(target.clone(), as_root))
             && !self.is_untouched(target)
@@ -124,13 +127,13 @@ impl Overlay {
         self.alter(Facet::all(target), step);
     }
 
-    /// The machine or cluster does not exist before this step has run.
+    /// Notes that a machine or cluster doesn't exist until the step has run.
     pub fn absent_until(&mut self, target: &Target, step: &str) {
         self.absent.push((target.clone(), step.to_owned()));
         self.cover(target, step);
     }
 
-    /// What a machine is, no command changes that does not say so.
+    /// Decides a read of a machine's facts. A planned command only affects them if it declares that it does.
     fn facts(&self, target: &Target) -> OverlayRead {
         let reads = facet::reads(target, &ReadOp::Ssh(SshRead::Facts));
         let named = |entry: &&At<Altered>| {
@@ -142,28 +145,28 @@ impl Overlay {
         step.map_or(OverlayRead::Through, unknown)
     }
 
-    /// A step did not say all that it will do: whatever it may alter on these targets is unknown until it has run.
+    /// Notes that a step couldn't be planned completely. Everything on these targets is unknown until it has run.
     pub fn give_up(&mut self, targets: impl IntoIterator<Item = Target>, step: &str) {
         targets.into_iter().for_each(|target| self.cover(&target, step));
         self.unclear = true;
     }
 
-    /// A planned step issues a receipt.
+    /// Notes that a planned step issues a receipt.
     pub fn issue(&mut self, kind: &str, subject: &str) {
         self.receipts.insert((kind.to_owned(), subject.to_owned()));
     }
 
-    /// A step that was planned apart may be carried out: receipts that it would issue may come.
+    /// Notes that a step which was planned in the separate overlay `apart` may run, and so may issue its receipts.
     pub fn may_issue(&mut self, apart: &Self) {
         self.unclear |= apart.unclear || apart.receipts != self.receipts;
     }
 
-    /// Whether a planned step issues such a receipt.
+    /// True if a planned step issues a receipt of this kind and subject.
     pub fn issues(&self, kind: &str, subject: Option<&str>) -> bool {
         self.receipts.iter().any(|(k, s)| k == kind && subject.is_none_or(|subject| subject == s))
     }
 
-    /// Whether there is a step of which nobody knows what else it does: it may issue receipts, too.
+    /// True if some step couldn't be planned completely, and so may issue further receipts.
     pub fn is_unclear(&self) -> bool {
         self.unclear
     }
@@ -184,12 +187,13 @@ impl Overlay {
         self.dirty.push(At { at, what: Altered { facet, step: step.to_owned() } });
     }
 
-    /// The step whose command may have altered one of these since then.
+    /// Returns the step whose planned command may have altered one of these facets after `since`.
     fn altered(&self, reads: &[Facet], since: u64) -> Option<&str> {
         latest(&self.unknown, reads, since)
     }
 
-    /// The same for a command that reads them: planned files and objects are not there for it yet.
+    /// Returns the step that makes a command's answer unknown. Planned files and objects count as well as planned
+    /// commands, because a real command can't see them.
     fn disturbed(&self, reads: &[Facet], since: u64) -> Option<&str> {
         self.altered(reads, since).or_else(|| latest(&self.dirty, reads, since))
     }
@@ -198,14 +202,15 @@ impl Overlay {
         self.pending(target).unwrap_or_default()
     }
 
-    /// Answers an observation, as far as planned changes decide it.
+    /// Answers a read, as far as planned changes decide it.
     pub fn read(&self, target: &Target, read: &ReadOp) -> OverlayRead {
         match read {
             ReadOp::Files(files) => self.file_look(target, files),
             ReadOp::Kube(KubeRead::Exec { pod, .. } | KubeRead::CopyOut { pod, .. } | KubeRead::Logs { pod, .. }) => {
                 self.pod_altered(target, pod).map_or(OverlayRead::Through, unknown)
             }
-            // The change that it stands before is looked at by itself, and what was planned before may be what that needs.
+            // The apply that follows the check gets its own dry run, and it may need something that is only planned so
+            // far.
             ReadOp::Kube(KubeRead::Check { .. }) => OverlayRead::Answer(Ok(Answer::Unit)),
             ReadOp::Kube(KubeRead::Namespace { .. }) => OverlayRead::Through,
             ReadOp::Kube(kube) => self.kube_look(target, kube),
@@ -215,7 +220,8 @@ impl Overlay {
         }
     }
 
-    /// What a change would meet, where planned changes decide it. `wanted` gives the SHA-256 of a content with its secrets.
+    /// Returns the prior of a write, if planned changes decide it. `wanted` gives the SHA-256 of a content with its
+    /// secrets filled in.
     pub fn prior(
         &self,
         target: &Target,
@@ -229,16 +235,16 @@ impl Overlay {
                 let holds = self.guard(target, command)?;
                 Some(holds.map(Prior::DoneWhen).map_err(|step| unknown_error(&step)))
             }
-            // Nothing keeps these from being made, also on a machine that is not there yet.
+            // A command without `done_when` is always planned, even on a machine that doesn't exist yet.
             WriteOp::Ssh(_) => self.altered(&[Facet::all(target)], 0).map(|_| Ok(Prior::None)),
         }
     }
 
-    /// What the world said that a change would meet, with what is planned beside it: directories above it, and who there is.
+    /// Adjusts a prior from the backend for planned changes around it: parent directories, users and groups.
     ///
     /// # Errors
     ///
-    /// [`CallError::Unknown`], where a planned command may decide whether the change can be made.
+    /// [`CallError::Unknown`] if a planned command may decide whether the change can be made.
     pub fn beside(&self, target: &Target, op: &WriteOp, prior: Prior) -> Result<Prior, CallError> {
         match (op, prior) {
             (WriteOp::Files(op), Prior::File(prior)) => self.file_beside(target, op, prior).map(Prior::File),
@@ -246,7 +252,8 @@ impl Overlay {
         }
     }
 
-    /// Remembers a planned change. `prior`: what it would meet; unless that is [`Certainty::Certain`], what [`unseen`] gives.
+    /// Records a planned change. For [`Certainty::Certain`], `prior` is the state before the change; otherwise it is
+    /// the result of [`unseen`].
     pub fn record(&mut self, step: &str, target: &Target, change: &Change, prior: &Prior, sure: Certainty) {
         for part in &change.effect.alters {
             self.alter(Facet::part(target, part), step);
@@ -257,7 +264,7 @@ impl Overlay {
                     self.cover(target, step);
                 }
                 if let SshWrite::Run { done_when: Some(command), .. } = op {
-                    // What shows that it was done, it must have altered.
+                    // The command must alter the path that its `done_when` tests.
                     if let Some(path) = guards::tested(command) {
                         self.alter(Facet::path(target, path), step);
                     }
@@ -270,7 +277,7 @@ impl Overlay {
             WriteOp::Files(op) => {
                 self.soil(Facet::path(target, &op.path), step);
                 if self.lies_beyond(target, &op.path) {
-                    // Wherever that link leads.
+                    // The link may lead anywhere on the machine.
                     self.alter(Facet::path(target, "/"), step);
                 }
                 let nothing = FilePrior::default();
@@ -289,7 +296,7 @@ impl Overlay {
         }
     }
 
-    /// Puts what was planned into an answer of the world.
+    /// Adds the planned changes to an answer from the backend.
     pub fn merge(&self, target: &Target, read: &ReadOp, response: Response) -> Response {
         match (read, response) {
             (ReadOp::Files(read), response) => self.merge_files(target, read, response),
@@ -312,7 +319,8 @@ fn unknown(step: &str) -> OverlayRead {
     OverlayRead::Answer(Err(unknown_error(step)))
 }
 
-/// The prior of a change whose target nobody can look at yet. `wanted` gives the SHA-256 of a content with its secrets.
+/// Returns a placeholder prior for a change whose target can't be read yet. `wanted` gives the SHA-256 of a content
+/// with its secrets filled in.
 pub fn unseen(op: &WriteOp, wanted: impl Fn(&Content) -> String) -> Prior {
     match op {
         WriteOp::Files(op) => {
@@ -322,7 +330,7 @@ pub fn unseen(op: &WriteOp, wanted: impl Fn(&Content) -> String) -> Prior {
     }
 }
 
-/// The hash of a content that holds no secret.
+/// Returns the SHA-256 of a content that has no secrets.
 pub fn plain_sha256(content: &Content) -> String {
     match content {
         Content::CopyOf(source) => source.sha256.clone(),

@@ -1,7 +1,7 @@
-//! Which manager owns which field of a Kubernetes object, as `metadata.managedFields` records it.
+//! The managers that own the fields of a Kubernetes object, as `metadata.managedFields` records them.
 //!
-//! The API server gives a field to whoever writes it last, and then refuses the server-side apply of its former manager. So a patch
-//! hands its fields back at once, and an object that is created again gets its former managers.
+//! The API server gives a field to whoever writes it last, and then refuses the server-side apply of its former
+//! manager. So a patch returns its fields to their managers at once, and a recreated object gets its former managers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,8 +59,8 @@ impl FieldOwners {
         self
     }
 
-    /// Reverts what a write did to the managers: it turned `wanted` into `left`. What others have gained or lost since stays, and
-    /// runbook's patches keep no fields.
+    /// Reverts the effect of a write on the managers: the write turned `wanted` into `left`. Fields that others have
+    /// gained or lost since stay as they are, and runbook's patches keep no fields.
     ///
     /// Returns the value for `managedFields`, or `None` if they are right already.
     pub fn handed_back(&self, wanted: &Self, left: &Self) -> Option<Value> {

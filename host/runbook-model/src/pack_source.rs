@@ -1,32 +1,32 @@
-//! Where a runbook takes a pack from: what stands on the right side under `[packs]`.
+//! Parses the source of a pack: a value under `[packs]` in a runbook.
 
-/// Where a pack comes from.
+/// The place that a pack comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PackSource {
-    /// A file or directory on this machine: it begins with `.`, `/` or `~`.
+    /// A file or directory on this machine. The path begins with `.`, `/` or `~`.
     Path(String),
-    /// A pack that is kept here, by the name that registries have it under.
+    /// A pack in the local store, by the name that it has in registries.
     Stored(Reference),
 }
 
-/// A pack by its name: `[REGISTRY/]NAME[:VERSION][@sha256:DIGEST]`.
+/// The name of a pack: `[REGISTRY/]NAME[:VERSION][@sha256:DIGEST]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reference {
-    /// `registry.home.example/bob/zfs`, `bob/zfs`.
+    /// The registry and name, such as `registry.home.example/bob/zfs` or `bob/zfs`.
     pub repository: String,
-    /// What stands behind the colon.
+    /// The tag after the colon.
     pub tag: Option<String>,
-    /// `sha256:` and 64 hex digits.
+    /// The digest: `sha256:` and 64 hex digits.
     pub digest: Option<String>,
 }
 
-/// Why a text names no pack.
+/// The error for a string that is neither a path nor the name of a pack.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{text}` names no pack")]
 pub struct WrongSource {
-    /// The text.
+    /// The invalid string.
     pub text: String,
-    /// How to write it.
+    /// Advice on how to write it.
     pub help: String,
 }
 
@@ -34,11 +34,11 @@ const HELP: &str = "write \"NAME:VERSION\" or \"NAME@sha256:DIGEST\", perhaps wi
                     with `./`, `/` or `~/`";
 
 impl PackSource {
-    /// Reads it.
+    /// Parses a value under `[packs]`.
     ///
     /// # Errors
     ///
-    /// When it is neither a path nor a name.
+    /// The value is neither a path nor the name of a pack.
     pub fn parse(text: &str) -> Result<Self, WrongSource> {
         let wrong = |help: &str| WrongSource { text: text.to_owned(), help: help.to_owned() };
         if text.starts_with(['.', '/', '~']) {
@@ -52,7 +52,7 @@ impl PackSource {
             Some(_) => return Err(wrong("a digest is `sha256:` and 64 lower-case hex digits")),
             None => (text, None),
         };
-        // A colon before the last slash is that of a port.
+        // A colon before the last slash belongs to a port.
         let at = rest.rfind(':').filter(|colon| rest.rfind('/').is_none_or(|slash| slash < *colon));
         let (repository, tag) = match at {
             Some(at) => (&rest[..at], Some(rest[at + 1..].to_owned())),
@@ -72,12 +72,13 @@ impl PackSource {
 }
 
 impl Reference {
-    /// Whether a pack with this name is meant.
+    /// True if the reference is to a pack with this name, in any registry or namespace.
     pub fn is_of(&self, name: &str) -> bool {
         self.repository.strip_suffix(name).is_some_and(|before| before.is_empty() || before.ends_with('/'))
     }
 
-    /// The version that it names: a tag with three numbers. Other tags are moved from one pack to another, as `latest` is.
+    /// Returns the tag if it is a version with three numbers. Other tags, such as `latest`, can move from one pack to
+    /// another.
     pub fn version(&self) -> Option<&str> {
         let tag = self.tag.as_deref()?;
         let numbers: Vec<&str> = tag.split('-').next()?.split('.').collect();

@@ -1,8 +1,8 @@
 //! Keeps the values of secrets out of everything that is answered, written or shown.
 //!
-//! A secret's value is replaced by a token that names it, in plain and in derived forms (base64, hex, URL and JSON escapes).
-//! A guest that writes a token of the plain form back gets the value put in by the host, so that editing one line of a file
-//! that holds a secret keeps the secret.
+//! A secret's value is replaced by a token that names it, both in plain form and in derived forms (base64, hex, URL and
+//! JSON escapes). If a plugin writes a token of the plain form back, the host fills in the value. So editing one line
+//! of a file that contains a secret preserves the secret.
 
 mod fields;
 mod forms;
@@ -24,7 +24,7 @@ pub use fields::{HIDDEN, hide_kubernetes_secrets, hide_makers, holds_kubernetes_
 pub use forms::{SHORTEST, SHORTEST_MADE};
 pub use tokens::{names, put_back, token};
 
-/// Replaces the values of secrets. Clones know the same ones, also those that are learnt later.
+/// Replaces the values of secrets with tokens. Clones share their secrets, including those that are added later.
 #[derive(Clone, Default)]
 pub struct Redactor(Arc<RwLock<Known>>);
 
@@ -35,14 +35,14 @@ impl std::fmt::Debug for Redactor {
 }
 
 impl Redactor {
-    /// Looks for these secrets, by name.
+    /// Creates a redactor for these secrets, given by name.
     pub fn new(secrets: &BTreeMap<String, String>) -> Self {
         let sought: Vec<_> = secrets.iter().flat_map(|(name, value)| sought(name, value)).collect();
         let search = Search::new(&sought).map(Arc::new);
         Self(Arc::new(RwLock::new(Known { sought, search })))
     }
 
-    /// Looks for one more secret from now on: one that the run has made. An older value of the same name is looked for as before.
+    /// Adds a secret that the run has created. An older value of the same name is still redacted.
     pub fn learn(&self, name: &str, value: &str) {
         let mut known = self.0.write().unwrap_or_else(PoisonError::into_inner);
         let before = known.sought.len();
@@ -60,41 +60,42 @@ impl Redactor {
         self.0.read().unwrap_or_else(PoisonError::into_inner).search.clone()
     }
 
-    /// A text without secrets.
+    /// Redacts a string.
     pub fn text(&self, text: &str) -> String {
         let mut text = text.to_owned();
         self.each(|search| search.text(&mut text, &mut BTreeSet::new()));
         text
     }
 
-    /// Bytes without secrets.
+    /// Redacts bytes.
     pub fn bytes(&self, mut bytes: Bytes) -> Bytes {
         self.each(|search| search.bytes(&mut bytes, &mut BTreeSet::new()));
         bytes
     }
 
-    /// A JSON value without secrets, keys included. Numbers stay as they are: see [`Self::hide_numbers`].
+    /// Redacts the strings and keys of a JSON value. For numbers, see [`Self::hide_numbers`].
     pub fn json(&self, mut value: Value) -> Value {
         self.each(|search| search.json(&mut value, &mut BTreeSet::new()));
         value
     }
 
-    /// Hides the numbers in a JSON value that are secrets: a PIN, a password of digits. Not for values of which a program needs the numbers.
+    /// Redacts the numbers in a JSON value that are secrets, such as a PIN. They become strings, so don't use this on
+    /// values whose numbers a program needs.
     pub fn hide_numbers(&self, value: &mut Value) {
         self.each(|search| search.hide_numbers(value));
     }
 
-    /// Puts back the numbers that [`Self::hide_numbers`] took out of a JSON value.
+    /// Restores the numbers that [`Self::hide_numbers`] replaced.
     pub fn show_numbers(&self, value: &mut Value) {
         self.each(|search| search.show_numbers(value));
     }
 
-    /// Whether a number in a JSON value is a secret.
+    /// True if a number in a JSON value is a secret.
     pub fn has_number(&self, value: &Value) -> bool {
         self.search().is_some_and(|search| !search.numbers.is_empty() && search.has_number(value))
     }
 
-    /// A response without secrets, and the names of those that stood in it in their plain form.
+    /// Redacts a response. Also returns the names of the secrets that it contained in plain form.
     pub fn response(&self, mut response: Response) -> (Response, BTreeSet<String>) {
         let mut found = BTreeSet::new();
         self.each(|search| match &mut response {
@@ -104,19 +105,19 @@ impl Redactor {
         (response, found)
     }
 
-    /// An error without secrets.
+    /// Redacts the message of an error.
     pub fn error(&self, mut error: CallError) -> CallError {
         self.each(|search| search.error(&mut error, &mut BTreeSet::new()));
         error
     }
 
-    /// What was there before a change, without secrets.
+    /// Redacts the state before a change.
     pub fn prior(&self, mut prior: Prior) -> Prior {
         self.each(|search| search.prior(&mut prior, &mut BTreeSet::new()));
         prior
     }
 
-    /// Whether a secret may stand in a value whose JSON text this is. "No" is certain.
+    /// True if this encoded JSON may contain a secret. False means that it certainly doesn't.
     pub(crate) fn may_be_in(&self, json: &[u8]) -> bool {
         self.search().is_some_and(|search| search.forms_in_json.is_match(json))
     }
@@ -131,17 +132,17 @@ impl Redactor {
 #[derive(Default)]
 struct Known {
     sought: Vec<(String, Token)>,
-    /// None: there is no secret that is looked for.
+    /// The compiled search. `None` if there are no secrets to search for.
     search: Option<Arc<Search>>,
 }
 
 struct Search {
     forms: AhoCorasick,
-    /// The same forms as they stand in a JSON text, where some characters are escaped.
+    /// Finds the forms in encoded JSON, where some characters are escaped.
     forms_in_json: AhoCorasick,
-    /// What stands for each form.
+    /// The token for each form, by pattern index.
     tokens: Vec<Token>,
-    /// The secrets that may stand somewhere as a number, with what stands for them.
+    /// The secrets that can appear as JSON numbers, with their tokens.
     numbers: BTreeMap<u64, String>,
 }
 
@@ -152,13 +153,13 @@ impl Search {
         }
         let (forms, tokens): (Vec<&String>, Vec<Token>) =
             sought.iter().map(|(form, token)| (form, token.clone())).unzip();
-        // "Leftmost" is also the kind that searches with vector instructions.
+        // The leftmost match kinds are also the ones that use vector instructions.
         let search = |forms: &[String]| AhoCorasick::builder().match_kind(MatchKind::LeftmostLongest).build(forms);
         let forms_in_json: Vec<String> = forms.iter().map(|form| json_escape(form)).collect();
         let forms: Vec<String> = forms.into_iter().cloned().collect();
         let number = |(form, found): (&String, &Token)| {
             let (name, number) = (found.plain.as_ref()?, form.parse::<u64>().ok()?);
-            // Another token than that of the text: it stands for a number again after a resume.
+            // A number has its own token, so that a resume can turn it back into a number.
             (number.to_string() == *form).then(|| (number, token(&format!("{name}:number"))))
         };
         let numbers = forms.iter().zip(&tokens).filter_map(number).collect();
@@ -166,18 +167,18 @@ impl Search {
     }
 }
 
-/// What was found, by name.
+/// The names of the secrets that were found in plain form.
 type Found = BTreeSet<String>;
 
 impl Search {
-    /// The bytes with tokens in place of secrets; none: there is no secret in them.
+    /// Returns the bytes with tokens in place of secrets. `None` if they contain no secret.
     fn replaced(&self, bytes: &[u8], found: &mut Found) -> Option<Vec<u8>> {
         let mut out = Vec::new();
         let mut copied = 0;
         for secret in self.forms.find_iter(bytes) {
             let token = &self.tokens[secret.pattern().as_usize()];
             let beside = |at: usize| usize::from(token.inside && bytes.get(at).copied().is_some_and(is_base64));
-            // The one before may have taken its first character along.
+            // The previous replacement may already have consumed the first character.
             let start = copied.max(secret.start() - secret.start().checked_sub(1).map_or(0, beside));
             out.extend_from_slice(&bytes[copied..start]);
             out.extend_from_slice(token.text.as_bytes());
@@ -195,7 +196,7 @@ impl Search {
 
     fn text(&self, text: &mut String, found: &mut Found) {
         if let Some(clean) = self.replaced(text.as_bytes(), found) {
-            // A form is text itself, so it begins and ends between two characters.
+            // Each form is valid UTF-8, so a replacement never splits a character.
             *text = String::from_utf8_lossy(&clean).into_owned();
         }
     }
@@ -282,7 +283,7 @@ impl Search {
             Prior::PodFile { sha256, content: Some(content) } => {
                 if let Some(clean) = self.replaced(&content.0, found) {
                     content.0 = clean;
-                    // The hash tells a short secret to whoever can guess.
+                    // The hash would let somebody guess a short secret.
                     *sha256 = None;
                 }
             }

@@ -1,104 +1,104 @@
-//! Where a run is, as its events tell: the one transition function that live run and recovery share.
+//! The state machine of a run. A live run and a recovery from the journal share its one transition function.
 
 use std::collections::BTreeSet;
 
 use crate::call::{Answer, CallError, Outcome, Response, Verdict};
 use crate::event::{Event, Instance, RunOutcome, Settlement};
 
-/// A call of an instance: its number counts on through all attempts.
+/// Identifies a call by its instance and number. The numbers continue through all attempts.
 pub type CallId = (Instance, u32);
 
-/// Where a run is.
+/// The state of a run after some of its events.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct State {
-    /// Sessions so far; the first one begins the run.
+    /// The number of sessions so far. It is 0 before the run begins.
     session: u32,
     finished: Option<RunOutcome>,
     abandoned: bool,
-    /// The steps at work.
+    /// The step instances that are running.
     open: BTreeSet<Instance>,
-    /// Changes that left the process and have not come back.
+    /// The changes that were sent and haven't been answered.
     in_flight: BTreeSet<CallId>,
-    /// Of those, the ones that only a person can settle.
+    /// The changes in flight that only a person can settle.
     unclear: BTreeSet<CallId>,
-    /// Changes that were carried out and not taken back.
+    /// The changes that were carried out and not undone.
     in_effect: BTreeSet<CallId>,
-    /// Changes that wait for their timing; they may outlive their step.
+    /// The deferred changes that are pending. They may outlive their step.
     deferred: BTreeSet<CallId>,
-    /// Blocks that were entered and not left.
+    /// The blocks that were entered and haven't ended.
     blocks: BTreeSet<String>,
-    /// The instances of which something is being taken back.
+    /// The instances that have a change being undone.
     unwinding: BTreeSet<Instance>,
 }
 
 impl State {
-    /// How the run ended; none: it has not, or nobody lived to write it.
+    /// Returns the outcome of the run. `None` if it is still running, or was killed before it could record one.
     pub fn finished(&self) -> Option<RunOutcome> {
         self.finished
     }
 
-    /// Whether a person said that the run will not be gone on with.
+    /// True if a person has declared that the run won't be continued.
     pub fn is_abandoned(&self) -> bool {
         self.abandoned
     }
 
-    /// How many sessions there were.
+    /// Returns the number of sessions so far.
     pub fn sessions(&self) -> u32 {
         self.session
     }
 
-    /// The steps that were begun and not ended, or ended with a change in doubt.
+    /// Returns the instances that have started and not ended, or have ended with a change in doubt.
     pub fn open(&self) -> impl Iterator<Item = &Instance> {
         self.open.iter()
     }
 
-    /// The changes in doubt: each left the process, and its result is not known.
+    /// Returns the changes in doubt: those that were sent and whose result isn't known.
     pub fn in_doubt(&self) -> impl Iterator<Item = &CallId> {
         self.in_flight.iter()
     }
 
-    /// Whether nobody but a person can say what became of this call.
+    /// True if only a person can state the outcome of this call.
     pub fn is_unclear(&self, call: &CallId) -> bool {
         self.unclear.contains(call)
     }
 
-    /// The changes that wait for their time.
+    /// Returns the deferred changes that are pending.
     pub fn deferred(&self) -> impl Iterator<Item = &CallId> {
         self.deferred.iter()
     }
 
-    /// The blocks that were entered and not left.
+    /// Returns the blocks that were entered and haven't ended.
     pub fn blocks(&self) -> impl Iterator<Item = &str> {
         self.blocks.iter().map(String::as_str)
     }
 
-    /// Whether this change is in effect: carried out, and not taken back.
+    /// True if this change was carried out and not undone.
     pub fn is_in_effect(&self, call: &CallId) -> bool {
         self.in_effect.contains(call)
     }
 
-    /// Whether a part of this change still waits for its time.
+    /// True if this change is deferred and still pending.
     pub fn is_deferred(&self, call: &CallId) -> bool {
         self.deferred.contains(call)
     }
 
-    /// Whether this change left the process and its result is not known.
+    /// True if this change was sent and its result isn't known.
     pub fn is_in_doubt(&self, call: &CallId) -> bool {
         self.in_flight.contains(call)
     }
 
-    /// Whether something is still open because of the run: nobody else may use its targets before it is resumed, undone or abandoned.
+    /// True if the run has unfinished work. No other run may use its targets until it is resumed, undone or abandoned.
     pub fn holds_targets(&self) -> bool {
         let ended = self.finished.is_some_and(|outcome| outcome != RunOutcome::Stuck);
         let settled = self.in_flight.is_empty() && self.deferred.is_empty() && self.blocks.is_empty();
         self.session > 0 && !self.abandoned && !(ended && settled)
     }
 
-    /// The state after an event.
+    /// Returns the state after an event.
     ///
     /// # Errors
     ///
-    /// Why the event cannot follow.
+    /// The event is impossible in this state.
     pub fn next(mut self, event: &Event) -> Result<Self, String> {
         if self.abandoned {
             return Err("the run was abandoned".to_owned());
@@ -110,7 +110,7 @@ impl State {
                 return Ok(self);
             }
             Event::Unknown => {
-                // It may be a newer program's word for going on.
+                // The event may be a newer program's way to reopen the run.
                 self.finished = None;
                 return Ok(self);
             }
@@ -135,14 +135,15 @@ impl State {
         Ok(self)
     }
 
-    /// The same for events within a session.
+    /// Applies an event that occurs within a session.
     fn within(&mut self, event: &Event) -> Result<(), String> {
         match event {
             Event::StepStarted { instance, .. } => {
                 self.open.insert(instance.clone());
             }
-            // A step that is not begun (skipped, not to be looked at yet) is ended all the same, so that all are accounted for.
-            // One with a change in doubt is gone on with in the middle, when it is known what became of that.
+            // A step that never started, because it was skipped or can't be planned yet, still gets this event, so that
+            // all steps are accounted for. A step with a change in doubt stays open: it continues from there once the
+            // outcome is known.
             Event::StepFinished { instance, .. } => {
                 if !self.in_flight.iter().any(|(of, _)| of == instance) {
                     self.open.remove(instance);
@@ -283,7 +284,7 @@ impl State {
     }
 }
 
-/// Whether a change came to its end as it was meant to.
+/// True if the response says that a change succeeded.
 pub fn is_done(response: &Response) -> bool {
     match response {
         Ok(Answer::Outcome(Outcome::Done(output))) => output.exit.success(),
@@ -293,12 +294,12 @@ pub fn is_done(response: &Response) -> bool {
     }
 }
 
-/// Whether the target may be another one after a change that came back so.
+/// True if the target may have changed, given this response to a change.
 pub fn may_have_changed(response: &Response) -> bool {
     match response {
         Ok(Answer::Verdict(Verdict::Unchanged) | Answer::Outcome(Outcome::Already)) => false,
         Ok(_) => true,
-        // It was not even begun.
+        // With these errors, the change never began.
         Err(
             CallError::Denied(_)
             | CallError::Unknown(_)

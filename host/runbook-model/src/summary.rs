@@ -1,22 +1,22 @@
-//! Events folded into the counts of the last line.
+//! Counts the outcomes of steps for the last line of a run.
 //!
-//! What is counted are steps, not their instances: the outcome of a step is the worst of its instances, and a step that never
-//! began is skipped, so that the counts always add up to the number of steps.
+//! The counts are of steps, not instances. A step has the worst outcome of its instances, and a step that never started
+//! is skipped, so the counts always add up to the number of steps.
 
 use std::collections::HashMap;
 
 use crate::event::{Event, RunOutcome, StepOutcome, Summary, Verb};
 
-/// Reads events, in their order, and counts. Duplicated events count once; a cut stream gives the counts so far.
+/// Counts steps from a stream of events. Duplicated events count once, and a cut-off stream gives the counts so far.
 #[derive(Debug, Clone, Default)]
 pub struct Counter {
     steps: Vec<Option<StepOutcome>>,
-    /// By the step's id.
+    /// The index into `steps`, by step id.
     places: HashMap<String, usize>,
 }
 
 impl Counter {
-    /// Takes one event in.
+    /// Counts one event.
     pub fn read(&mut self, event: &Event) {
         match event {
             Event::RunStarted { steps, .. } | Event::Reopened { steps, .. } => {
@@ -32,7 +32,8 @@ impl Counter {
         }
     }
 
-    /// Where the step is counted: as itself if the first event lists it, else as the include that holds it.
+    /// Returns the index under which a step is counted: its own if the first event lists it, otherwise that of the step
+    /// which includes it.
     fn index_of(&mut self, id: &str) -> usize {
         let mut name = id;
         loop {
@@ -47,18 +48,18 @@ impl Counter {
         self.steps.len() - 1
     }
 
-    /// The outcome of a step so far: the worst of its instances.
+    /// Returns the outcome of a step so far, which is the worst of its instances.
     pub fn outcome(&self, step: &str) -> Option<StepOutcome> {
         self.places.get(step).and_then(|place| self.steps[*place])
     }
 
-    /// The counts so far.
+    /// Returns the counts so far.
     pub fn summary(&self) -> Summary {
         count(self.steps.iter().copied())
     }
 }
 
-/// Counts the outcomes of steps; none: the step never began.
+/// Counts the outcomes of steps. `None` is a step that never started.
 pub fn count(outcomes: impl IntoIterator<Item = Option<StepOutcome>>) -> Summary {
     let mut summary = Summary::default();
     for outcome in outcomes {
@@ -80,7 +81,7 @@ pub fn count(outcomes: impl IntoIterator<Item = Option<StepOutcome>>) -> Summary
     summary
 }
 
-/// The last line of a run.
+/// Formats the last line of a run.
 pub fn last_line(verb: Verb, outcome: RunOutcome, summary: &Summary) -> String {
     let Summary { steps, changed, may_change, unchanged, skipped, failed } = summary;
     let word = match outcome {

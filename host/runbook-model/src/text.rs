@@ -1,17 +1,18 @@
-//! Text as people save it: runbooks, inventories, secrets, templates and manifests all come through here.
+//! Decodes text files that people edit: runbooks, inventories, secrets, templates and manifests.
 //!
-//! Editors put marks in front, end lines in two ways and write UTF-16. None of that is part of what somebody wrote.
+//! Editors add byte-order marks, use different line endings and write UTF-16. None of that is part of the author's
+//! text.
 
 use std::fmt;
 
-/// Why bytes are no text that can be read: where the first of them is that does not fit.
+/// The error for bytes that aren't valid text, with the position of the first invalid byte.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NotText {
-    /// From 1 on.
+    /// The number of the line, from 1.
     pub line: usize,
-    /// Within the line, from 1 on.
+    /// The position of the byte within the line, from 1.
     pub byte: usize,
-    /// What they were read as.
+    /// The encoding that the bytes were read in.
     encoding: Encoding,
 }
 
@@ -25,7 +26,7 @@ impl fmt::Display for NotText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { line, byte, encoding } = self;
         match encoding {
-            // The byte itself is not shown: it may be one of a password.
+            // The byte itself isn't shown, because it may be part of a password.
             Encoding::Utf8 => write!(
                 f,
                 "byte {byte} of line {line} is not UTF-8 (an umlaut or accent in Latin-1 or Windows-1252?): save the file as UTF-8"
@@ -37,11 +38,12 @@ impl fmt::Display for NotText {
 
 impl std::error::Error for NotText {}
 
-/// The text in the bytes of a file: UTF-8, or UTF-16 with or without its mark. The byte-order mark is no part of it, and lines end with `\n`.
+/// Decodes a file as UTF-8 or UTF-16, with or without a byte-order mark. The result has no such mark, and its lines end
+/// with `\n`.
 ///
 /// # Errors
 ///
-/// Where it is neither.
+/// The bytes are valid in neither encoding.
 pub fn read(bytes: &[u8]) -> Result<String, NotText> {
     let text = match utf16(bytes) {
         Some((units, rest)) => {
@@ -63,12 +65,14 @@ pub fn read(bytes: &[u8]) -> Result<String, NotText> {
     })
 }
 
-/// The units of a text in UTF-16 without its mark, and a byte that is left over; none where it is none.
+/// Splits UTF-16 text into its code units, without the byte-order mark, and any leftover byte. `None` if the text isn't
+/// UTF-16.
 fn utf16(bytes: &[u8]) -> Option<(Vec<u16>, &[u8])> {
     let (bytes, read): (_, fn([u8; 2]) -> u16) = match bytes {
         [0xff, 0xfe, rest @ ..] => (rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => (rest, u16::from_be_bytes),
-        // Without a mark it shows by its zeros: those of the letters, digits and signs that such files are made of.
+        // Without a mark, UTF-16 is recognised by the zero bytes of the ASCII characters that make up most of such
+        // files.
         _ => {
             let (pairs, _) = bytes.as_chunks::<2>();
             let zeros = |place: usize| pairs.iter().filter(|pair| pair[place] == 0).count();

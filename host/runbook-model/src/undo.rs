@@ -1,6 +1,7 @@
-//! What takes a change back, from the change, what was there before it, and what it answered.
+//! Computes the undo of a change from the change, its prior and its answer.
 //!
-//! Files and commands are decided here, Kubernetes objects in [`crate::undo_kube`], since those need the object as it is now.
+//! This module handles files and commands. Kubernetes objects are in [`crate::undo_kube`], because their undo also
+//! needs the current object.
 
 pub mod attributes;
 mod check;
@@ -15,55 +16,56 @@ use crate::state::may_have_changed;
 
 pub use check::{StateComparison, StateDigests, StateReading, notes};
 
-/// What takes a change back.
+/// The way to undo a change.
 #[derive(Debug, Clone, PartialEq)]
 #[expect(clippy::large_enum_variant, reason = "there is one at a time, and it is taken apart at once")]
 pub enum Inverse {
-    /// Nothing is to be done; why.
+    /// Nothing needs to be done. The string says why.
     Nothing(String),
-    /// These changes of files, after a look whether the first path is as it was left.
+    /// Writes to files undo the change, after a check that the first path is still as the change left it.
     Files {
-        /// One after the other. The first must succeed; those after it only where they can (parents that were made along the way).
+        /// The writes, in order. The first must succeed. The others remove parents that the change created, and may
+        /// fail.
         acts: Vec<FilesWrite>,
-        /// What was left at the path.
+        /// The state that the change left at its path.
         left: ExpectedFile,
     },
-    /// A command.
+    /// A command or HTTP request undoes the change.
     Command {
-        /// The command, as a change whose inverse is the original.
+        /// The undo, as a write whose own undo is the original change.
         op: SshWrite,
-        /// Must end with exit code 0 first; else nobody knows whether there is something to take back.
+        /// A command that must exit with code 0 first. Otherwise it is unknown whether there is anything to undo.
         only_if: Option<Command>,
-        /// Must end with exit code 0 first; else there is nothing to take back.
+        /// A command that must exit with code 0 first. Otherwise there is nothing to undo.
         unless_undone: Option<Command>,
     },
-    /// It is decided by the object as it is now.
+    /// The undo depends on the current state of the Kubernetes object.
     Kube,
-    /// Only a person can; what to do, in words.
+    /// Only a person can undo the change, with these instructions.
     ByHand(String),
-    /// It was for good; the consequence in words.
+    /// The change can't be undone. The string describes the consequence.
     Irreversible(String),
 }
 
-/// What a change of files left at its path.
+/// The state that a change of files left at its path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ExpectedFile {
-    /// Nothing.
+    /// The path doesn't exist.
     Nothing,
-    /// A file.
+    /// A regular file.
     File {
-        /// Of its content.
+        /// The SHA-256 of the content.
         sha256: String,
-        /// Permission bits, where they are known.
+        /// The permission bits, if they are known.
         mode: Option<u32>,
     },
     /// A directory.
     Directory,
-    /// A link, and where it points.
+    /// A link to this path.
     Link(String),
 }
 
-/// What takes a change back. `target` is where it was made, `prior` what was there, with contents.
+/// Computes the undo of a change that was made on `target`. `prior` must include the file contents.
 pub fn inverse(target: &Target, change: &Change, prior: &Prior, response: &Response) -> Inverse {
     if !may_have_changed(response) {
         return Inverse::Nothing("nothing was changed".to_owned());
@@ -91,7 +93,7 @@ pub fn inverse(target: &Target, change: &Change, prior: &Prior, response: &Respo
             command(safer.as_ref().unwrap_or(undo), original, done_when.as_deref(), response, &change.effect)
         }
         (WriteOp::Ssh(SshWrite::Http { request, undo: Undo::Request(back) }), _) => {
-            // What a server refuses as wrong, it has not done.
+            // A 4xx status means that the server didn't carry the request out.
             let status = match response {
                 Ok(Answer::Outcome(Outcome::Done(output))) => output.http().map(|response| response.status),
                 Ok(_) | Err(_) => None,
@@ -124,7 +126,7 @@ fn command(
             let what = if what.is_empty() { format!("take back by hand: {}", effect.summary) } else { what.clone() };
             match failure(response) {
                 None => Inverse::ByHand(what),
-                // To wait for a person here would keep all that was done before it from being taken back, more often than not for nothing.
+                // Waiting for a person here would block the undo of all earlier changes, usually for nothing.
                 Some(exit) => Inverse::Nothing(format!(
                     "it had failed ({exit}), and nothing says that it changed anything; if it did: {what}"
                 )),
@@ -132,20 +134,20 @@ fn command(
         }
         Undo::Request(request) => Inverse::ByHand(format!("send {} {}", request.method, request.url)),
         Undo::Inverse { command, only_if } => {
-            // Of what makes a secret, the journal has not all words.
+            // The journal doesn't have the arguments of a command that prints a secret, so a redo can't repeat it.
             let again = match original.filter(|original| original.secret_output.is_none()) {
                 Some(original) => Undo::Inverse { command: Box::new(original.clone()), only_if: None },
                 None => Undo::ByHand(format!("do by hand: {}", effect.summary)),
             };
             let op = SshWrite::Run { pipeline: vec![command.as_ref().clone()], done_when: None, undo: again };
-            // A command that failed may have done nothing: what says that it is done says so, too.
+            // A failed command may have done nothing. Its `done_when` command tells whether there is anything to undo.
             let unless_undone = done_when.filter(|_| !ended_well(response) && only_if.is_none()).cloned();
             Inverse::Command { op, only_if: only_if.as_deref().cloned(), unless_undone }
         }
     }
 }
 
-/// How a command ended by itself, where it did not end well.
+/// Returns the exit status of a command that exited by itself with a non-zero code.
 fn failure(response: &Response) -> Option<&Exit> {
     match response {
         Ok(Answer::Outcome(Outcome::Done(output))) => Some(&output.exit).filter(|exit| matches!(exit, Exit::Code(1..))),
@@ -185,7 +187,7 @@ fn files(target: &Target, op: &FilesWrite, prior: &FilePrior) -> Inverse {
     Inverse::Files { acts, left }
 }
 
-/// Takes away what was made where nothing was.
+/// Returns the writes that remove a newly created entry, and the parents that were created with it.
 fn removal(op: &FilesWrite, prior: &FilePrior) -> Vec<FilesWrite> {
     let mut acts = Vec::new();
     let want = match &op.want {
@@ -206,7 +208,7 @@ fn removal(op: &FilesWrite, prior: &FilePrior) -> Vec<FilesWrite> {
     acts
 }
 
-/// What was there before; else what a person has to do.
+/// Returns the earlier state of a path as a wanted state, or the instructions for a person if it can't be restored.
 fn restored(target: &Target, op: &FilesWrite, prior: &FilePrior, stat: &Stat) -> Result<FileWant, String> {
     let path = &op.path;
     let attributes =
@@ -215,7 +217,7 @@ fn restored(target: &Target, op: &FilesWrite, prior: &FilePrior, stat: &Stat) ->
         FileKind::File => {
             let content = match (&prior.content, &prior.sha256) {
                 (Some(content), _) => Content::Bytes(content.clone()),
-                // The content is the same, mode or owner were not: only they are put back.
+                // Only the mode or owner changed, so the content stays and only they are restored.
                 (None, Some(sha256)) if prior.wanted_sha256.as_ref() == Some(sha256) => Content::CopyOf(SourceRef {
                     target: target.clone(),
                     path: path.clone(),
@@ -245,18 +247,18 @@ fn restored(target: &Target, op: &FilesWrite, prior: &FilePrior, stat: &Stat) ->
     }
 }
 
-/// What is at the path of a change, as against what it left there.
+/// The current state of a path, compared with the state that a change left.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FileStatus {
-    /// What was left.
+    /// The path is as the change left it.
     AsLeft,
-    /// What is to be put back is there already.
+    /// The path is already in the state that the undo would restore.
     Back,
-    /// Something else; in words.
+    /// The path is in another state, which the string describes.
     Other(String),
 }
 
-/// Compares what is at a path with what was left there, and with what the undo wants there.
+/// Compares the current state of a path with the state that a change left, and with the state that its undo wants.
 pub fn compare(left: &ExpectedFile, undo: &FilesWrite, now: &FilePrior) -> FileStatus {
     let has = |attributes: &Attributes, stat: &Stat| {
         let is = |wanted: &Option<String>, found: &String| wanted.as_ref().is_none_or(|wanted| wanted == found);

@@ -1,7 +1,7 @@
-//! What takes a change of a cluster back, from what was there before it and what is there now.
+//! Computes the undo of a change in a cluster, from the object's state before the change and now.
 //!
-//! Only what the change itself altered is taken back, and only where it still is as the change left it. What others changed
-//! elsewhere in the same object stays. Where that cannot be said, or cannot be done, a [`Conflict`] says why.
+//! Only the fields that the change altered are restored, and only if they are still as the change left them. Changes by
+//! others to the rest of the object stay. If that can't be determined or done, a [`Conflict`] says why.
 
 use serde_json::{Value, json};
 
@@ -17,41 +17,41 @@ mod fields;
 pub use fields::{Field, bears};
 use fields::{back, differences, ours, shape};
 
-/// How long a pod may take to start that was made again, in milliseconds: its image may have to be pulled once more.
+/// The time in milliseconds that a recreated pod may take to start. Its image may have to be pulled again.
 const STARTS_MS: u32 = 5 * 60 * 1000;
 
-/// Why a change is not taken back.
+/// The reason why a change in a cluster can't be undone.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum Conflict {
-    /// Others changed what the change had set.
+    /// Somebody else has changed fields that the change had set.
     #[error("{object}: others changed it since: {}; set it as it should be, then tell that this is done", listed(.fields))]
     Fields {
-        /// Of which object.
+        /// The object that has the fields.
         object: Box<ObjectRef>,
-        /// What differs.
+        /// The fields that differ.
         fields: Vec<Field>,
     },
     /// The altered object was deleted.
     #[error("{0}: it is not there any more, so its fields cannot be put back")]
     Gone(ObjectRef),
-    /// The deleted object has not gone yet.
+    /// The deleted object is still terminating.
     #[error("{0}: it is still being deleted; wait until it is gone, then undo again")]
     Leaving(ObjectRef),
-    /// There is another object where one was deleted.
+    /// Another object has taken the name of the deleted one.
     #[error("{object}: another one is there by now, with the UID {uid}; delete it, or keep it instead of the old one")]
     Replaced {
-        /// Which.
+        /// The deleted object.
         object: Box<ObjectRef>,
-        /// Of the one that is there.
+        /// The UID of the new object.
         uid: String,
     },
-    /// It cannot be taken back; why, in words.
+    /// The change can't be undone. The string says why.
     #[error("it cannot be taken back: {0}")]
     Irreversible(String),
-    /// Only a person can take it back; what to do, in words.
+    /// Only a person can undo the change, with these instructions.
     #[error("only a person can take it back: {0}")]
     ByHand(String),
-    /// The journal does not say what was there before.
+    /// The journal doesn't have the state before the change.
     #[error("{0}: what was there before was not recorded")]
     Unrecorded(String),
 }
@@ -60,15 +60,14 @@ fn listed(fields: &[Field]) -> String {
     fields.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
 }
 
-/// What takes a change back; nothing where there is nothing to take back any more.
+/// Returns the writes that undo a change. The list is empty if nothing is left to undo.
 ///
-/// `prior` is what was recorded before the change, with the values of secrets in it. `current` is what the change was made on as
-/// it is now, in the form that a prior of the same change has it in (none: absent); it does not matter for processes and files
-/// in pods.
+/// `prior` is the recorded state before the change, with the values of secrets filled in. `current` is the object as it
+/// is now, in the same form as in a prior, or `None` if it doesn't exist. Programs and files in pods ignore `current`.
 ///
 /// # Errors
 ///
-/// Why it is not, or not now.
+/// The change can't be undone, or not yet.
 pub fn take_back(op: &KubeWrite, prior: &Prior, current: Option<&Value>) -> Result<Vec<KubeWrite>, Conflict> {
     match op {
         KubeWrite::Apply { manifest, .. } => {
@@ -119,8 +118,8 @@ pub fn take_back(op: &KubeWrite, prior: &Prior, current: Option<&Value>) -> Resu
     }
 }
 
-/// What is waited for when a change was taken back, before an earlier one is: a pod that ran, and was made again, has to run before
-/// anything can be taken back in it.
+/// Returns the wait that must follow the undo of this change, before earlier changes are undone. A recreated pod has to
+/// be ready before anything can be undone inside it.
 pub fn awaited(op: &KubeWrite, prior: &Prior) -> Option<KubeRead> {
     let (
         KubeWrite::Delete { object, .. } | KubeWrite::Evict { pod: object, .. },
@@ -148,7 +147,7 @@ fn recorded<'a>(prior: &'a Prior, object: &ObjectRef) -> Result<(Option<&'a Valu
     }
 }
 
-/// It was made by us: goes, as long as what we set in it is what we left.
+/// Undoes the creation of an object by deleting it, if the fields that the run set are unchanged.
 fn created(
     object: &ObjectRef,
     manifest: &Value,
@@ -157,7 +156,8 @@ fn created(
 ) -> Result<Vec<KubeWrite>, Conflict> {
     let Some(current) = current.filter(|current| !leaving(current)) else { return Ok(Vec::new()) };
     let Some(would) = would else { return Err(Conflict::Unrecorded(object.to_string())) };
-    // What the server filled in was not set by us, and is another in each dry run: ports, names of token volumes.
+    // Only the manifest's fields are compared. Those that the server fills in, such as ports and the names of token
+    // volumes, differ in each dry run.
     let shape = shape(manifest);
     let mut fields = Vec::new();
     differences(&ours(&shape, would), &ours(&shape, current), "", &mut fields);
@@ -168,7 +168,7 @@ fn created(
     Ok(vec![KubeWrite::Delete { object: object.clone(), options }])
 }
 
-/// Fields of it were altered by us: these are set as they were.
+/// Undoes an apply or patch of an existing object by restoring the fields that it altered.
 fn altered(
     object: &ObjectRef,
     subresource: Option<&String>,
@@ -189,7 +189,7 @@ fn altered(
     refuse_references(object, &patch)?;
     refuse_loss(object, &patch, current)?;
     if let Some(version) = current.pointer("/metadata/resourceVersion") {
-        // Whoever changes it between this look and the patch makes it a conflict.
+        // With this precondition, a change between our read and the patch is a conflict.
         patch["metadata"]["resourceVersion"] = version.clone();
     }
     let subresource = subresource.cloned();
@@ -223,7 +223,7 @@ fn scaled(
     }
 }
 
-/// It was deleted by us: made again, where nobody else does that and nothing was lost with it.
+/// Undoes a deletion by recreating the object, unless a controller does that or data were lost with it.
 fn deleted(object: &ObjectRef, live: &Value, current: Option<&Value>) -> Result<Vec<KubeWrite>, Conflict> {
     if controlled(live) {
         return Ok(Vec::new());
@@ -235,7 +235,7 @@ fn deleted(object: &ObjectRef, live: &Value, current: Option<&Value>) -> Result<
     let uid = |object: &Value| text(object, "/metadata/uid").map(str::to_owned);
     match current {
         Some(current) if uid(current) == uid(live) && leaving(current) => Err(Conflict::Leaving(object.clone())),
-        // It never went, or somebody made the same again.
+        // The object was never deleted, or somebody has created an equal one.
         Some(current) if uid(current) == uid(live) || manifest_of(current) == manifest => Ok(Vec::new()),
         Some(current) => Err(Conflict::Replaced {
             object: Box::new(object.clone()),
@@ -285,24 +285,24 @@ fn copied(
     }])
 }
 
-/// A live object as a manifest that makes it again.
+/// Converts a live object to a manifest that recreates it.
 fn manifest_of(live: &Value) -> Value {
     let mut manifest = comparable(live);
     if let Some(metadata) = manifest.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.remove("deletionTimestamp");
         metadata.remove("deletionGracePeriodSeconds");
         if let Some(Value::Array(finalizers)) = metadata.get_mut("finalizers") {
-            // They say how a deletion goes on.
+            // These finalizers only belong to a deletion in progress.
             finalizers.retain(|finalizer| finalizer != "foregroundDeletion" && finalizer != "orphan");
         }
     }
     match manifest["kind"].as_str() {
         Some("Pod") => {
-            // Where it runs is the scheduler's to say.
+            // The scheduler chooses the node.
             remove(&mut manifest, "/spec", "nodeName");
         }
         Some("Job") if manifest["spec"]["manualSelector"] != true => {
-            // The server makes them from the UID, and takes no others.
+            // The server derives the selector and these labels from the UID, and accepts no others.
             remove(&mut manifest, "/spec", "selector");
             for label in ["controller-uid", "job-name"] {
                 for labels in ["/metadata/labels", "/spec/template/metadata/labels"] {
@@ -322,7 +322,8 @@ fn remove(object: &mut Value, pointer: &str, key: &str) {
     }
 }
 
-/// A reference to a secret in what is put back would be replaced by the secret: whoever wrote it there would read it.
+/// Refuses to restore a value that contains a reference to a secret. The host would fill in the secret, and whoever put
+/// the reference there could read it.
 fn refuse_references(object: &ObjectRef, value: &Value) -> Result<(), Conflict> {
     fn holds_one(value: &Value) -> bool {
         match value {
@@ -339,15 +340,15 @@ fn refuse_references(object: &ObjectRef, value: &Value) -> Result<(), Conflict> 
     }
 }
 
-/// Where a volume says what becomes of it and its data when its claim is gone.
+/// The field that says what happens to a PersistentVolume and its data when its PVC is deleted.
 const POLICY: &str = "/spec/persistentVolumeReclaimPolicy";
 
-/// Whether it is a volume that goes with its data when no claim holds it.
+/// True if the object is a PersistentVolume that is deleted with its data once no PVC is bound to it.
 pub(crate) fn lets_go(volume: &Value) -> bool {
     volume["kind"] == "PersistentVolume" && text(volume, POLICY).is_some_and(|policy| policy != "Retain")
 }
 
-/// Why the fields of an object are not put back that is not there any more.
+/// Returns the conflict for an altered object that no longer exists.
 fn gone(object: &ObjectRef, left: &Value) -> Conflict {
     match lets_go(left) {
         true => Conflict::Irreversible(format!("{object} was let go, and its data with it")),
@@ -355,7 +356,7 @@ fn gone(object: &ObjectRef, left: &Value) -> Conflict {
     }
 }
 
-/// A volume that no claim holds any more would go with its data as soon as its policy says so again.
+/// Refuses to restore a reclaim policy that would at once delete the data of a volume without a PVC.
 fn refuse_loss(object: &ObjectRef, patch: &Value, current: &Value) -> Result<(), Conflict> {
     let is_held = !matches!(text(current, "/status/phase"), Some("Released" | "Failed"));
     match text(patch, POLICY) {
@@ -378,18 +379,18 @@ fn text<'a>(object: &'a Value, pointer: &str) -> Option<&'a str> {
     object.pointer(pointer).and_then(Value::as_str)
 }
 
-/// Whether it is being deleted.
+/// True if the object is being deleted.
 fn leaving(object: &Value) -> bool {
     text(object, "/metadata/deletionTimestamp").is_some()
 }
 
-/// Whether a controller makes it again by itself.
+/// True if a controller owns the object, and so recreates it.
 fn controlled(object: &Value) -> bool {
     let owners = object.pointer("/metadata/ownerReferences").and_then(Value::as_array);
     owners.into_iter().flatten().any(|owner| owner["controller"] == true)
 }
 
-/// Whether it is a pod or a job that had ended: made again, it would run again.
+/// True if the object is a finished pod or job, which would run again if it were recreated.
 fn ended(object: &Value) -> bool {
     match object["kind"].as_str() {
         Some("Pod") => matches!(text(object, "/status/phase"), Some("Succeeded" | "Failed")),

@@ -1,4 +1,4 @@
-//! Events and calls in a person's words, for displays and reports alike.
+//! Formats outcomes, times and calls for people. The display and the reports share these functions.
 
 mod calls;
 
@@ -6,7 +6,7 @@ use crate::event::{StepOutcome, Verb};
 
 pub use calls::{call, request};
 
-/// An outcome in a word.
+/// Returns the word for an outcome.
 pub fn outcome(outcome: StepOutcome, verb: Verb) -> &'static str {
     match (outcome, verb) {
         (StepOutcome::Skipped, _) => "skipped",
@@ -22,7 +22,7 @@ pub fn outcome(outcome: StepOutcome, verb: Verb) -> &'static str {
     }
 }
 
-/// A time span of so many milliseconds: "0.4s", "12s", "3m 20s", "1h 02m".
+/// Formats a duration in milliseconds: "0.4s", "12s", "3m 20s", "1h 02m".
 pub fn elapsed(ms: u64) -> String {
     let seconds = ms / 1000;
     match seconds {
@@ -33,7 +33,7 @@ pub fn elapsed(ms: u64) -> String {
     }
 }
 
-/// How old something is, or may be: "40 minutes", "5 hours", "12 days".
+/// Formats an age in milliseconds: "40 minutes", "5 hours", "12 days".
 pub fn age(ms: u64) -> String {
     let minutes = ms / 60_000;
     let (amount, unit) = match minutes {
@@ -44,12 +44,13 @@ pub fn age(ms: u64) -> String {
     count(usize::try_from(amount).unwrap_or(usize::MAX), unit)
 }
 
-/// "1 change", "3 changes".
+/// Formats a number with a noun: "1 change", "3 changes".
 pub fn count(number: usize, one: &str) -> String {
     format!("{number} {one}{}", if number == 1 { "" } else { "s" })
 }
 
-/// A text of a host or a plugin as a person may see it: nothing in it moves the cursor, changes colours or the direction.
+/// Makes text from a host or plugin safe to print, by replacing characters that move the cursor, change colours or
+/// change the writing direction.
 pub fn safe(text: &str) -> String {
     let harmful = |c: char| {
         (c.is_control() && c != '\n' && c != '\t') || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')

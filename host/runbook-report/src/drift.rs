@@ -1,4 +1,4 @@
-//! Drift: what a plan finds that isn't as the runbook says, compared with what was found before.
+//! Drift: the differences between the runbook and its targets that a plan finds, compared with those found before.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -9,35 +9,36 @@ use runbook_model::event::{Event, Instance, Record, StepOutcome, Verb};
 use runbook_model::words;
 use serde::{Deserialize, Serialize};
 
-/// Something that isn't as the runbook says.
+/// One way in which a target differs from the runbook.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Difference {
-    /// The step that found it.
+    /// The step instance that found the difference.
     pub instance: Instance,
-    /// What it would change, or why it can't tell.
+    /// Summaries of the changes that the step would make, or the reason why it can't tell.
     pub what: Vec<String>,
-    /// Digest of all of it: equal for the same difference.
+    /// A digest that identifies the difference across plans.
     pub digest: String,
-    /// When it was found first, in milliseconds since 1970.
+    /// The time at which the difference was first found, in milliseconds since 1970.
     #[serde(default)]
     pub since: u64,
-    /// A person accepts it until then.
+    /// Set if a person has accepted the difference for some time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted: Option<AcceptedDifference>,
 }
 
-/// A difference that nobody needs to be told of for a while.
+/// A person's decision that a difference needn't be reported for a while.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AcceptedDifference {
-    /// Until when, in milliseconds since 1970.
+    /// The end of the acceptance, in milliseconds since 1970.
     pub until: u64,
-    /// Why, in the person's words.
+    /// The reason that the person gave.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub because: String,
 }
 
 impl Difference {
-    /// Whether it was accepted, and the other one is no more than that: a file that is another one each night stays accepted.
+    /// True if this difference is accepted and `other` has no further summaries. So a file whose content changes every
+    /// night stays accepted.
     fn covers(&self, other: &Self) -> bool {
         self.accepted.is_some()
             && self.instance == other.instance
@@ -45,23 +46,25 @@ impl Difference {
     }
 }
 
-/// What one plan found.
+/// The differences that one plan found.
 #[derive(Debug, Default)]
 pub struct DriftFindings {
     differences: Vec<Difference>,
-    /// Steps that could tell: what they don't find any more is gone.
+    /// The instances that were evaluated completely. A difference that they no longer find is gone.
     looked: BTreeSet<Instance>,
-    /// Steps that couldn't: another one must run before, or their host may be away.
+    /// The instances that weren't evaluated, because another step must run first or their host may be down.
     open: BTreeSet<Instance>,
-    /// Some step didn't end well, so that others may be missing.
+    /// True if some step failed, so that other steps may be missing from the plan.
     has_gaps: bool,
-    /// Only this step counts.
+    /// If set, only this step counts.
     only: Option<String>,
 }
 
 impl DriftFindings {
-    /// Reads the events of a plan. Only what differs for certain counts: a command without a guard runs each time, and a step behind it can't
-    /// be looked at, whether anything differs or not.
+    /// Collects the differences from the records of a plan.
+    ///
+    /// Only certain differences count. A command without a guard runs every time, and the steps after it can't be
+    /// evaluated, whether or not anything differs.
     pub fn of(records: &[Record]) -> Self {
         let mut found = Self::default();
         let mut planned: BTreeMap<&Instance, Vec<(String, &str)>> = BTreeMap::new();
@@ -85,7 +88,7 @@ impl DriftFindings {
                     if outcome.is_ok() && changes.is_empty() {
                         continue;
                     }
-                    // The words of an error differ from time to time.
+                    // The text of an error varies between runs, so the digest only has the outcome.
                     let word = words::outcome(*outcome, Verb::Plan);
                     let all = if outcome.is_ok() { format!("{changes:?}") } else { String::new() };
                     let mut what: Vec<String> = changes.into_iter().map(|(summary, _)| summary).collect();
@@ -103,7 +106,7 @@ impl DriftFindings {
         found
     }
 
-    /// The same for one step. Of the others nothing is learned.
+    /// Restricts the findings to one step. They then say nothing about the other steps.
     #[must_use]
     pub fn only(mut self, step: &str) -> Self {
         self.differences.retain(|found| found.instance.is_of(step));
@@ -111,7 +114,7 @@ impl DriftFindings {
         self
     }
 
-    /// Whether a difference that wasn't found may be there all the same.
+    /// True if the instance may have a difference that this plan didn't find.
     fn may_miss(&self, instance: &Instance) -> bool {
         let counts = self.only.as_ref().is_none_or(|step| instance.is_of(step));
         let could_tell = if self.has_gaps { self.looked.contains(instance) } else { !self.open.contains(instance) };
@@ -119,15 +122,16 @@ impl DriftFindings {
     }
 }
 
-/// What is known of a house.
+/// The drift of one runbook, as remembered between plans.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct DriftState {
-    /// All differences that are there, the oldest first.
+    /// All current differences, oldest first.
     pub differences: Vec<Difference>,
 }
 
 impl DriftState {
-    /// Takes in what a plan found. Gives what a person hasn't been told of yet: what is new, and what isn't accepted any more.
+    /// Updates the state with the findings of a plan. Returns the differences to report: new ones, and those whose
+    /// acceptance has expired.
     pub fn learn(&mut self, found: DriftFindings, now: u64) -> Vec<Difference> {
         for new in &found.differences {
             if self.differences.iter().all(|known| known.digest != new.digest)
@@ -157,14 +161,14 @@ impl DriftState {
         news
     }
 
-    /// Accepts all that a step differs in now. Gives how many differences that are.
+    /// Accepts all current differences of a step, and returns their number.
     pub fn accept(&mut self, step: &str, accepted: &AcceptedDifference) -> usize {
         let of_step = self.differences.iter_mut().filter(|known| known.instance.is_of(step));
         of_step.map(|known| known.accepted = Some(accepted.clone())).count()
     }
 }
 
-/// Differences as lines, for a message.
+/// Formats differences as lines for a message.
 pub fn lines(differences: &[Difference]) -> String {
     differences.iter().fold(String::new(), |mut text, difference| {
         for (number, what) in difference.what.iter().enumerate() {

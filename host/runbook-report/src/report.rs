@@ -1,7 +1,7 @@
-//! What a run came to, for those who read of it later: who was at work when, what was changed and taken back, and how long the
-//! recovery took. Made of the journal alone; [`markdown`] and [`html`] write it down.
+//! The report of a run: its sessions, the changes that were made and undone, and the recovery time.
 //!
-//! Contents that a change replaced are sealed in the journal, and are no part of a report; secrets were never in the journal.
+//! A report is built from the journal alone, and [`markdown`] and [`html`] render it. It has neither the contents that
+//! a change replaced, which the journal encrypts, nor secrets, which are never in the journal.
 
 mod gather;
 pub mod html;
@@ -15,126 +15,127 @@ use runbook_model::event::{Instance, PluginPin, Receipt, Record, RunOutcome, Ste
 use runbook_model::journal::ReadError;
 use serde_json::Value;
 
-/// A run, as a person reads of it. Times are milliseconds since 1970.
+/// The data of a run's report. Times are in milliseconds since 1970.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Report {
-    /// Its name.
+    /// The name of the run.
     pub run: String,
-    /// Name of the runbook.
+    /// The name of the runbook.
     pub runbook: String,
-    /// Its file.
+    /// The path of the runbook's file.
     pub file: String,
-    /// SHA-256 of the file in the last sitting.
+    /// The SHA-256 of that file in the last session.
     pub sha256: String,
-    /// What the run was begun for.
+    /// The command that started the run.
     pub verb: Option<Verb>,
-    /// The plugins of the last sitting.
+    /// The plugins of the last session.
     pub plugins: Vec<PluginPin>,
-    /// The inputs; secrets by name.
+    /// The runbook's inputs. Secrets appear by name.
     pub inputs: Value,
-    /// When it began.
+    /// The start of the run.
     pub began_at: u64,
-    /// When the journal last says something.
+    /// The time of the last record.
     pub ended_at: u64,
-    /// What it came to.
+    /// The overall status of the run.
     pub standing: RunStatus,
-    /// The counts, of steps.
+    /// The counts of steps by outcome.
     pub summary: Summary,
-    /// How long it took, and how long it was to take.
+    /// The recovery time and its target.
     pub recovery: Recovery,
-    /// When somebody was at it, the first sitting first.
+    /// The sessions, oldest first.
     pub sittings: Vec<Session>,
-    /// The steps in the order of the file; included ones after those that include them.
+    /// The steps in the order of the file. Included steps follow the step that includes them.
     pub steps: Vec<Step>,
-    /// Where a person is needed.
+    /// The places where the run needs a person.
     pub needs: Vec<ActionNeeded>,
-    /// What is still open because of it.
+    /// The unfinished changes and blocks.
     pub open: Vec<OpenItem>,
     /// The blocks of steps that were entered.
     pub blocks: Vec<Block>,
-    /// What a person was asked.
+    /// The confirmations that a person was asked for.
     pub confirmed: Vec<Confirmed>,
-    /// Proofs that were issued.
+    /// The receipts that were issued.
     pub receipts: Vec<(Instance, Receipt)>,
-    /// Faults that were injected: it was a drill.
+    /// The number of injected faults. If there are any, the run was a drill.
     pub drilled: usize,
-    /// Records of a newer program that this one cannot tell of.
+    /// The number of records from a newer program that this one doesn't understand.
     pub unknown: usize,
 }
 
-/// What a run came to.
+/// The overall status of a run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum RunStatus {
-    /// It has no end: it was cut off, or is still at work.
+    /// The run has no end: it was interrupted, or is still running.
     #[default]
     Unfinished,
-    /// All steps went well.
+    /// All steps succeeded.
     Succeeded,
-    /// A step failed; what was done stays.
+    /// A step failed, and the changes so far remain.
     Failed,
-    /// A step failed, and what was done was taken back.
+    /// A step failed, and the changes were undone.
     FailedUndone {
-        /// How many changes were left as they are, each for a reason.
+        /// The number of changes that the undo left in place on purpose.
         left: usize,
     },
-    /// It was cancelled.
+    /// The run was cancelled.
     Cancelled,
-    /// It was cancelled, and what was done was taken back.
+    /// The run was cancelled, and the changes were undone.
     CancelledUndone {
-        /// How many changes were left as they are, each for a reason.
+        /// The number of changes that the undo left in place on purpose.
         left: usize,
     },
-    /// A person is needed.
+    /// The run can't continue without a person.
     Stuck,
-    /// It was taken back.
+    /// The run was undone.
     Undone {
-        /// How many changes were left as they are, each for a reason.
+        /// The number of changes that the undo left in place on purpose.
         left: usize,
     },
-    /// A part of it was taken back.
+    /// A part of the run was undone.
     PartlyUndone {
-        /// How many changes are still in effect.
+        /// The number of changes that are still in effect.
         stay: usize,
     },
-    /// An undo of it was taken back.
+    /// An undo of the run was reverted.
     Redone,
-    /// A person said that it will not be gone on with.
+    /// A person has declared that the run won't be continued.
     Abandoned {
-        /// Why.
+        /// The reason that the person gave.
         because: String,
     },
 }
 
-/// How long the recovery took. The clock runs from the first start on, in pauses, too: so does the clock of who waits for the house.
+/// The recovery time of a run, in milliseconds. It counts from the first start and includes pauses, because users wait
+/// during those too.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Recovery {
-    /// How long it may take, as the runbook says: milliseconds.
+    /// The runbook's recovery time objective.
     pub target_ms: Option<u64>,
-    /// From the first start to the end of the sitting after which all steps were well: milliseconds. None: it did not come to that.
+    /// The time from the first start to the end of the session in which the run succeeded. `None` if it never did.
     pub took_ms: Option<u64>,
-    /// From the first start to the end of the sitting that recovered, else of the last one that was to: milliseconds.
+    /// The time from the first start to the end of the session that succeeded, or else of the last session that tried.
     pub elapsed_ms: u64,
-    /// How much of that nobody was at it.
+    /// The part of `elapsed_ms` that was between sessions.
     pub paused_ms: u64,
 }
 
-/// The recovery time held against the target.
+/// The result of comparing the recovery time with its target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RtoVerdict {
-    /// Recovered with so many milliseconds to spare.
+    /// The run recovered with this many milliseconds to spare.
     Met(u64),
-    /// Recovered so many milliseconds too late.
+    /// The run recovered this many milliseconds too late.
     Missed(u64),
-    /// Recovered; no target was set.
+    /// The run recovered, and has no target.
     Untargeted,
-    /// Not recovered, and the time is over by so many milliseconds.
+    /// The run hasn't recovered, and is this many milliseconds past its target.
     Overdue(u64),
-    /// Not recovered; the time was not over, or no target was set.
+    /// The run hasn't recovered, and is within its target or has none.
     NotRecovered,
 }
 
 impl Recovery {
-    /// The recovery time held against the target.
+    /// Compares the recovery time with its target.
     pub fn verdict(&self) -> RtoVerdict {
         match (self.took_ms, self.target_ms) {
             (Some(_), None) => RtoVerdict::Untargeted,
@@ -149,65 +150,65 @@ impl Recovery {
 /// One session of a run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Session {
-    /// Counts from 1.
+    /// The number of the session, from 1.
     pub session: u32,
-    /// What it was for.
+    /// The command of the session.
     pub verb: Verb,
-    /// It noted what a person knew, and did nothing itself.
+    /// True if the session only recorded a person's statement, and ran nothing.
     pub is_note: bool,
-    /// Version of the program.
+    /// The version of the program.
     pub program: String,
-    /// When it began.
+    /// The start of the session.
     pub began_at: u64,
-    /// When it was last heard of.
+    /// The time of the session's last record.
     pub ended_at: u64,
-    /// How it ended. None: it was cut off, or is still at work.
+    /// The outcome. `None` if the session was interrupted or is still running.
     pub end: Option<RunOutcome>,
-    /// Its counts.
+    /// The counts of steps by outcome.
     pub summary: Summary,
-    /// What had become different in the runbook, in words.
+    /// Descriptions of the edits to the runbook since the session before.
     pub edits: Vec<String>,
-    /// Conflicts did not keep its undo from going on.
+    /// True if the session was an undo that continued despite conflicts.
     pub force: bool,
 }
 
-/// A step, with all that it was for.
+/// A step with all its instances.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Step {
-    /// Its id.
+    /// The id of the step.
     pub id: String,
-    /// `plugin/action`, or the file that it includes; empty where the step stands in such a file.
+    /// The action as `plugin/action`, or the file that the step includes. Empty for a step inside an included file.
     pub uses: String,
-    /// Why it is there, in the runbook's words.
+    /// The step's `why` key in the runbook.
     pub why: Option<String>,
-    /// The cluster that it is for.
+    /// The cluster that the step runs on.
     pub cluster: Option<String>,
-    /// The hosts that it is for.
+    /// The hosts that the step runs on.
     pub hosts: Vec<String>,
-    /// The worst of its instances. None: it never began.
+    /// The worst outcome of the step's instances. `None` if it never started.
     pub outcome: Option<StepOutcome>,
-    /// Its instances, as they came.
+    /// The instances, in order of appearance.
     pub rows: Vec<Row>,
 }
 
 /// One instance of a step.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Row {
-    /// Which.
+    /// The step, host and item.
     pub instance: Instance,
-    /// How it ended last. None: it did not.
+    /// The latest outcome. `None` if the instance hasn't ended.
     pub outcome: Option<StepOutcome>,
-    /// Why, where it did not end well.
+    /// The reason, if the instance didn't succeed.
     pub reason: Option<String>,
-    /// A person did what it is for; in their words.
+    /// The explanation of the person who did the instance's work by hand, if one did.
     pub by_hand: Option<String>,
-    /// How often it was tried.
+    /// The number of attempts.
     pub attempts: u32,
-    /// When it was at work.
+    /// The periods in which the instance was running or being undone.
     pub spans: Vec<Span>,
-    /// What it changed, and what took that back.
+    /// The instance's changes, and the changes that undid them.
     pub changes: Vec<Change>,
-    /// What else is to be said.
+    /// Log messages and other remarks.
     pub notes: Vec<Note>,
 }
 
@@ -225,13 +226,13 @@ impl Row {
         }
     }
 
-    /// Milliseconds of work, undoing left out.
+    /// Returns the milliseconds that the instance ran, without the time of undos.
     pub fn worked_ms(&self) -> u64 {
         let work = self.spans.iter().filter(|span| span.what != Activity::Undoing);
         work.map(|span| span.ended_at.saturating_sub(span.began_at)).sum()
     }
 
-    /// Whether all that it did was taken back.
+    /// True if the instance made changes and all of them were undone.
     pub fn is_undone(&self) -> bool {
         let mut counted = self.changes.iter().filter(|change| change.takes_back.is_none() && change.fate.was_begun());
         let is_back = |change: &Change| matches!(change.fate, ChangeStatus::TakenBack { .. });
@@ -239,82 +240,82 @@ impl Row {
     }
 }
 
-/// A time in which an instance was at work.
+/// A period in which an instance was running or being undone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Span {
-    /// When it began.
+    /// The start of the period.
     pub began_at: u64,
-    /// When it ended.
+    /// The end of the period.
     pub ended_at: u64,
-    /// What it was.
+    /// The activity during the period.
     pub what: Activity,
 }
 
-/// What an instance was doing.
+/// The activity of an instance during a [`Span`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Activity {
-    /// Its work, which came to this.
+    /// The instance ran, and ended with this outcome.
     Ended(StepOutcome),
-    /// Its work, until the run was cut off; or it is still at it.
+    /// The instance ran until the run was interrupted, or is still running.
     CutOff,
-    /// What it had done was taken back.
+    /// The instance's changes were being undone.
     Undoing,
 }
 
-/// A change that was made, was to be made, or waits.
+/// A change that was made, planned or deferred.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Change {
-    /// The number of its call.
+    /// The number of the call.
     pub call: u32,
-    /// When it was begun.
+    /// The time at which the change began.
     pub at: u64,
-    /// In one line.
+    /// A description of one line.
     pub summary: String,
-    /// A unified diff, where there is text to compare.
+    /// A unified diff, if there is text to compare.
     pub diff: Option<String>,
-    /// The call of the instance that it takes back.
+    /// The number of the instance's call that this change undoes.
     pub takes_back: Option<u32>,
-    /// What became of it.
+    /// The latest status of the change.
     pub fate: ChangeStatus,
-    /// What happened on the way.
+    /// Remarks on its course, such as a lost answer.
     pub notes: Vec<String>,
 }
 
-/// What became of a change.
+/// The status of a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ChangeStatus {
-    /// It is in effect.
+    /// The change is in effect.
     Made,
-    /// It was so already.
+    /// The target was already in the wanted state.
     Already,
-    /// It did not work, why; something of it may be there all the same.
+    /// The change failed for this reason. It may be partly in effect.
     Failed(String),
-    /// It left this machine, and nobody has heard what became of it.
+    /// The change was sent, and its outcome is unknown.
     InDoubt,
-    /// It turned out never to have been made.
+    /// The change turned out never to have been made. The string says why.
     NeverMade(String),
-    /// It waits for the end of its step, block or run.
+    /// The change is deferred to the end of its step, block or run.
     Waiting,
-    /// It waited, and was not needed.
+    /// The change was deferred, and then not needed.
     Lapsed,
-    /// It was taken back.
+    /// The change was undone.
     TakenBack {
-        /// When.
+        /// The time of the undo.
         at: u64,
-        /// How, in words.
+        /// A description of how it was undone.
         how: String,
     },
-    /// An undo left it as it is, why.
+    /// An undo left the change in place, for this reason.
     Left(String),
-    /// In a plan: it would be made.
+    /// In a plan: the change would be made.
     Planned {
-        /// An answer before it was unknown, so it may come out otherwise.
+        /// True if an earlier answer was unknown, so the real run may make another change or none.
         perhaps: bool,
     },
 }
 
 impl ChangeStatus {
-    /// Whether something was altered, or may have been; taken back or not.
+    /// True if the change altered something or may have, even if it was undone later.
     pub fn was_begun(&self) -> bool {
         match self {
             Self::Made | Self::TakenBack { .. } | Self::Left(_) | Self::InDoubt | Self::Failed(_) => true,
@@ -323,45 +324,45 @@ impl ChangeStatus {
     }
 }
 
-/// Something else that is to be said of an instance.
+/// A log message or other remark on an instance.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Note {
-    /// When it was noted.
+    /// The time of the note.
     pub at: u64,
-    /// How much it matters.
+    /// The severity of the note.
     pub tone: NoteLevel,
-    /// In words.
+    /// The text of the note.
     pub text: String,
 }
 
-/// How much a note matters.
+/// The severity of a note.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NoteLevel {
-    /// For those who want to know all.
+    /// The note is a detail.
     Quiet,
-    /// A person should see it.
+    /// The user should see the note.
     Warning,
-    /// It is why the run did not end well.
+    /// The note explains why the run didn't succeed.
     Bad,
 }
 
-/// Where a person is needed.
+/// A place where the run needs a person.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ActionNeeded {
-    /// For which instance.
+    /// The step instance that is stuck.
     pub instance: Instance,
-    /// Why.
+    /// The reason why a person is needed.
     pub why: String,
-    /// What to do by hand.
+    /// The instructions for that person.
     pub manual: Vec<String>,
 }
 
-/// What is still open because of a run.
+/// Something that a run has left unfinished.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OpenItem {
-    /// A change in doubt.
+    /// A change in doubt, with its summary.
     Doubt(Instance, String),
-    /// A change that waits for its time.
+    /// A pending deferred change, with its summary.
     Waits(Instance, String),
     /// A block that was entered and has not ended.
     Block(String),
@@ -370,61 +371,61 @@ pub enum OpenItem {
 /// A block of steps.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Block {
-    /// Its id.
+    /// The id of the block.
     pub id: String,
-    /// When it was entered.
+    /// The time at which the block was entered.
     pub entered_at: u64,
-    /// When it ended, and how.
+    /// The time and the way in which the block ended, if it has.
     pub exited: Option<(u64, runbook_model::event::BlockEnd)>,
 }
 
-/// What a person was asked, and said.
+/// A person's answer to a confirmation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Confirmed {
-    /// When.
+    /// The time of the answer.
     pub at: u64,
-    /// Which step.
+    /// The id of the step.
     pub step: String,
-    /// How: "typed", "--approve", "--yes".
+    /// The source of the answer: "typed", "--approve" or "--yes".
     pub by: String,
-    /// Whether to go on.
+    /// True if the step was allowed to run.
     pub approved: bool,
-    /// What was picked, where there was something to pick from.
+    /// The option that the person picked, if there was a choice.
     pub chosen: Option<String>,
 }
 
 impl Report {
-    /// Reads the records of a run.
+    /// Builds the report from the records of a run.
     ///
     /// # Errors
     ///
-    /// Events in an order that cannot be.
+    /// The records are in an impossible order.
     pub fn of(records: impl IntoIterator<Item = Record>) -> Result<Self, ReadError> {
         gather::gather(records)
     }
 
-    /// The times between sittings, as (end of one, start of the next).
+    /// Returns the pauses between sessions, as (end of one, start of the next).
     pub fn pauses(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
         self.sittings.windows(2).map(|pair| (pair[0].ended_at, pair[1].began_at)).filter(|(from, to)| to > from)
     }
 
-    /// What it came to, in a word or two: "succeeded", "undone in part".
+    /// Returns the status of the run in a word or two: "succeeded", "undone in part".
     pub fn outcome(&self) -> &'static str {
         phrase::standing(&self.standing, None).0
     }
 
-    /// The recovery time in a line: "Recovered in 12m 41s. Target 30m met, with 17m 19s to spare."
+    /// Describes the recovery time in one line: "Recovered in 12m 41s. Target 30m met, with 17m 19s to spare."
     pub fn recovery_line(&self) -> String {
         let (headline, detail, _) = phrase::recovery(self);
         format!("{headline}. {detail}")
     }
 
-    /// All instances.
+    /// Returns the instances of all steps.
     pub fn rows(&self) -> impl Iterator<Item = &Row> {
         self.steps.iter().flat_map(|step| &step.rows)
     }
 
-    /// How many changes steps began, and how many of those were taken back.
+    /// Returns the number of changes that steps began, and the number of those that were undone.
     pub fn changes(&self) -> (usize, usize) {
         let begun = self.rows().flat_map(|row| &row.changes);
         let begun = begun.filter(|change| change.takes_back.is_none() && change.fate.was_begun());

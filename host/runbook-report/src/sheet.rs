@@ -1,6 +1,7 @@
-//! A recovery on paper: what `runbook` would do, as commands that a person types when there is nothing to run it on.
+//! The printable sheet of a runbook: its steps as commands that a person can type when runbook itself isn't available.
 //!
-//! It is made of a plan in which nobody was asked: so it has all steps, whatever is so already today.
+//! The sheet is built from a plan that contacts no target. So it has all steps, whatever the state of the targets is
+//! today.
 
 mod by_hand;
 
@@ -23,7 +24,7 @@ const MARKDOWN: &str = include_str!("sheet/sheet.md.j2");
 const HTML: &str = include_str!("sheet/sheet.html.j2");
 const STYLE: &str = include_str!("sheet/sheet.css");
 
-/// All that is printed.
+/// The data of a printable sheet.
 #[derive(Debug, Serialize)]
 pub struct Sheet {
     name: String,
@@ -34,16 +35,16 @@ pub struct Sheet {
     program: String,
     hosts: Vec<Machine>,
     clusters: Vec<(String, String)>,
-    /// What must be known or opened: name, what it is, where it is. Never the thing itself.
+    /// The secrets and keys that the reader needs, with their locations. Their values are never printed.
     keys: Vec<Key>,
-    /// Steps that can begin at the same time stand together.
+    /// The steps in rows. The steps of one row can start at the same time.
     order: Vec<Vec<Mark>>,
     steps: Vec<Page>,
-    /// Steps that these inputs leave out.
+    /// The steps that are skipped with these inputs.
     left_out: Vec<String>,
 }
 
-/// A machine, and how to get there.
+/// A machine, and the way to reach it.
 #[derive(Debug, Serialize)]
 struct Machine {
     name: String,
@@ -58,7 +59,7 @@ struct Key {
     place: String,
 }
 
-/// A step in the picture of the order.
+/// A step in the diagram of the order.
 #[derive(Debug, Serialize)]
 struct Mark {
     number: usize,
@@ -77,33 +78,34 @@ struct Page {
     manual: Option<String>,
     parts: Vec<Part>,
     notes: Vec<String>,
-    /// What it does beyond that depends on what it finds.
+    /// True if the step may do more, depending on what it finds.
     open: bool,
 }
 
 /// Commands that are the same on some machines.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 struct Part {
-    /// The inner step, where the step includes a runbook.
+    /// The inner step, if the step includes a runbook.
     of: String,
     hosts: Vec<String>,
     shell: String,
 }
 
-/// What is printed besides the runbook and its plan.
+/// The data for a sheet that come from neither the runbook nor its plan.
 pub struct SheetHeader<'a> {
-    /// When it is printed, in words.
+    /// The formatted time of printing.
     pub made: String,
-    /// Version of the program.
+    /// The version of the program.
     pub program: &'a str,
-    /// What an action does, in a sentence.
+    /// Returns the summary of an action, given the names of its plugin and the action.
     pub about: &'a dyn Fn(&str, &str) -> Option<String>,
-    /// A text with the values of the inputs in it.
+    /// Fills the values of the inputs into a template string.
     pub say: &'a dyn Fn(&str) -> String,
 }
 
 impl Sheet {
-    /// A sheet of a runbook. `hosts` and `clusters` with the values of the inputs; `records`: a plan in which nobody was asked.
+    /// Builds the sheet of a runbook. `hosts` and `clusters` must have the inputs filled in, and `records` must come
+    /// from a plan that contacted no target.
     pub fn new(
         runbook: &Runbook,
         hosts: &BTreeMap<String, Host>,
@@ -135,11 +137,11 @@ impl Sheet {
         }
     }
 
-    /// As Markdown.
+    /// Renders the sheet as Markdown.
     ///
     /// # Errors
     ///
-    /// The text could not be made: the program is at fault.
+    /// The template fails, which is a bug in the program.
     pub fn markdown(&self) -> Result<String, Error> {
         let mut env = template::environment()?;
         markdown::prepare(&mut env);
@@ -147,11 +149,11 @@ impl Sheet {
         env.get_template("sheet")?.render(context! { s => Serde(self) })
     }
 
-    /// As a page to print.
+    /// Renders the sheet as an HTML page for printing.
     ///
     /// # Errors
     ///
-    /// The page could not be made: the program is at fault.
+    /// The template fails, which is a bug in the program.
     pub fn html(&self) -> Result<String, Error> {
         let mut env = template::environment()?;
         html::prepare(&mut env);
@@ -161,14 +163,14 @@ impl Sheet {
     }
 }
 
-/// What the plan says of one step of the runbook.
+/// The planned commands and warnings of one top-level step.
 #[derive(Default)]
 struct Of {
     parts: Vec<Part>,
     notes: Vec<String>,
-    /// Of these instances nothing was planned, or not all.
+    /// True if some instance planned nothing, or didn't finish planning.
     open: bool,
-    /// Instances in all, and those that were skipped.
+    /// The number of instances that ended, including the skipped ones.
     ended: usize,
     skipped: usize,
 }
@@ -179,12 +181,12 @@ impl Of {
     }
 }
 
-/// The commands of one step within an included runbook, on one machine.
+/// The commands of a top-level step, by inner step and machine.
 type Shells = BTreeMap<(String, Option<String>), Vec<String>>;
 
 fn gather(records: &[Record]) -> BTreeMap<String, Of> {
     let mut all: BTreeMap<String, Of> = BTreeMap::new();
-    // Files whose content a step wanted to know, and didn't.
+    // The files that a step tried to read and got no answer for.
     let mut unread: BTreeSet<(&Instance, &str)> = BTreeSet::new();
     let mut planned: BTreeMap<&Instance, Vec<String>> = BTreeMap::new();
     let mut shells: BTreeMap<String, Shells> = BTreeMap::new();
@@ -336,7 +338,7 @@ fn keys(runbook: &Runbook, hosts: &BTreeMap<String, Host>) -> Vec<Key> {
     of_inputs.chain(of_logins).collect()
 }
 
-/// Steps in rows: those of a row wait for the rows above alone.
+/// Arranges the steps in rows. A step only waits for steps in the rows above it.
 fn order(runbook: &Runbook, left_out: &[String]) -> Vec<Vec<Mark>> {
     let mut rows: Vec<Vec<Mark>> = Vec::new();
     let mut row_of: Vec<usize> = Vec::new();

@@ -1,7 +1,7 @@
 //! The Jinja filters and tests that runbook adds to minijinja's own. Runbook expressions and template files share them.
 //!
-//! To add one, write a function here and list it in [`register`]. Filters refuse secrets, so that nothing derived from
-//! a secret can reach the output.
+//! To add one, write a function in the module for its topic and list it in [`register`]. Filters refuse secrets, so
+//! that nothing derived from a secret can reach the output.
 
 use std::cmp::Ordering;
 use std::fmt::Write as _;
@@ -16,7 +16,7 @@ use regex::Regex;
 #[cfg(not(feature = "unicode"))]
 use regex_lite::Regex;
 
-/// How the user of the filters represents secrets and converts values.
+/// Tells the filters how their caller represents secrets and converts values.
 pub trait Values: 'static {
     /// True if the string contains a secret.
     fn holds_secret(text: &str) -> bool;
@@ -36,10 +36,12 @@ pub trait Values: 'static {
     fn from_data(data: &serde_json::Value) -> Result<Value, Error>;
 }
 
-/// Operations of one template, such as reading a name, calling a filter or writing a piece of text.
+/// The maximum number of operations in one template, such as reading a name, calling a filter or writing a piece of
+/// text.
 const MAX_OPERATIONS: u64 = 10_000_000;
 
-/// Numbers that the calls of `range` in one template can produce together. A filter goes through all of them in one operation.
+/// The maximum count of numbers that all calls of `range` in one template can produce. This needs its own limit,
+/// because a filter goes through all of them in one operation.
 const MAX_RANGE_ITEMS: usize = 2_000_000;
 
 /// Names the limit, if the error is that a template took too many operations.
@@ -52,7 +54,7 @@ pub fn exceeded_limit(error: &Error) -> Option<String> {
     })
 }
 
-/// minijinja's `range`, within [`MAX_RANGE_ITEMS`].
+/// Implements minijinja's `range`, limited by [`MAX_RANGE_ITEMS`].
 fn range(state: &mut State<'_, '_>, lower: isize, upper: Option<isize>, step: Option<isize>) -> Result<Value, Error> {
     struct Produced(usize);
     let numbers = minijinja::functions::range(lower, upper, step)?;
@@ -67,7 +69,7 @@ fn range(state: &mut State<'_, '_>, lower: isize, upper: Option<isize>, step: Op
     Ok(numbers)
 }
 
-/// Makes them known, and sets the limits.
+/// Adds all filters and tests to an environment, and sets its limits.
 pub fn register<V: Values>(env: &mut Environment<'_>) {
     env.set_fuel(Some(MAX_OPERATIONS));
     env.add_function("range", range);
@@ -151,14 +153,14 @@ fn no_secret<V: Values>(text: &str, filter: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// A text that is no secret.
+/// Returns the value as a string. Fails for other types and for secrets.
 fn text<'v, V: Values>(value: &'v Value, filter: &str) -> Result<&'v str, Error> {
     let text = value.as_str().ok_or_else(|| failure(format!("`{filter}` needs a text, not {}", value.kind())))?;
     no_secret::<V>(text, filter)?;
     Ok(text)
 }
 
-/// The same, or a number or boolean as it is written.
+/// Returns a string, number or boolean as a string. Fails for other types and for secrets.
 fn plain<V: Values>(value: &Value, filter: &str) -> Result<String, Error> {
     match value.kind() {
         ValueKind::Number | ValueKind::Bool => Ok(value.to_string()),
@@ -200,7 +202,7 @@ fn from_json<V: Values>(value: &Value) -> Result<Value, Error> {
     V::from_data(&data.map_err(|error| failure(format!("this is not JSON: {error}")))?)
 }
 
-/// Options such as `indent` are those of another writer: what is written means the same.
+/// Writes a value as YAML. Ansible's options such as `indent` are ignored, since they don't change the meaning.
 fn to_yaml<V: Values>(value: &Value, _options: Kwargs) -> Result<String, Error> {
     let text = serde_yaml_ng::to_string(&V::to_data(value)?).map_err(|error| failure(error.to_string()))?;
     no_secret::<V>(&text, "to_yaml")?;
@@ -212,7 +214,7 @@ fn from_yaml<V: Values>(value: &Value) -> Result<Value, Error> {
     V::from_data(&data.map_err(|error| failure(format!("this is not YAML: {error}")))?)
 }
 
-/// The names that `dict2items` and `items2dict` give key and value.
+/// Returns the field names that `dict2items` and `items2dict` use for key and value.
 fn key_and_value(options: &Kwargs) -> Result<(String, String), Error> {
     let name = |option: &str, usual: &str| -> Result<String, Error> {
         Ok(options.get::<Option<String>>(option)?.unwrap_or_else(|| usual.to_owned()))
@@ -299,7 +301,7 @@ fn searched<V: Values>(value: &Value, pattern: &str) -> Result<bool, Error> {
     Ok(regex(pattern, false)?.is_match(text::<V>(value, "search")?))
 }
 
-/// A replacement as Python writes it, `\1` and `\g<name>`, for this library.
+/// Converts a replacement in Python's syntax (`\1`, `\g<name>`) to that of the regex crate.
 fn replacement(text: &str) -> String {
     let mut out = String::new();
     let mut rest = text;
@@ -338,7 +340,7 @@ fn regex_replace<V: Values>(
     Ok(regex(pattern, ignores_case)?.replace_all(&plain::<V>(value, "regex_replace")?, with.as_str()).into_owned())
 }
 
-/// What matches; with `'\\1'` what the first group of it does.
+/// Returns the first match. With arguments such as `'\\1'`, returns a list of those groups instead.
 fn regex_search<V: Values>(
     value: &Value,
     pattern: &str,
@@ -360,7 +362,7 @@ fn regex_search<V: Values>(
     groups.iter().map(named).collect::<Result<Vec<_>, Error>>().map(Value::from)
 }
 
-/// All that matches; where the pattern has groups, what these do.
+/// Returns all matches. If the pattern has groups, returns the groups of each match instead.
 fn regex_findall<V: Values>(value: &Value, pattern: &str) -> Result<Value, Error> {
     let text = text::<V>(value, "regex_findall")?;
     let regex = regex(pattern, false)?;
@@ -386,7 +388,7 @@ fn escape(text: &str) -> String {
     out
 }
 
-/// One word of a POSIX shell.
+/// Quotes a string as one word for a POSIX shell.
 fn quote(text: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "@%+=:,./-_".contains(c);
     if !text.is_empty() && text.chars().all(is_plain) {
@@ -404,7 +406,7 @@ fn b64decode<V: Values>(value: &Value) -> Result<String, Error> {
     Ok(text)
 }
 
-/// Folder and name.
+/// Splits a path into its directory and file name.
 fn cut_path(path: &str) -> (&str, &str) {
     match path.rsplit_once('/') {
         Some(("", name)) => ("/", name),
@@ -432,7 +434,7 @@ fn comment<V: Values>(value: &Value, style: Option<&str>) -> Result<String, Erro
     Ok(text::<V>(value, "comment")?.lines().map(line).collect::<Vec<_>>().join("\n"))
 }
 
-/// Versions as people write them: numbers compare as numbers, everything else as text.
+/// Compares two versions. Runs of digits compare as numbers, everything else as text.
 fn compare(one: &str, other: &str) -> Ordering {
     let parts = |text: &str| {
         let mut parts: Vec<(u64, String)> = Vec::new();
@@ -459,7 +461,7 @@ fn compare(one: &str, other: &str) -> Ordering {
     parts(one).cmp(&parts(other))
 }
 
-/// As `sort`, where 9 comes before 12: versions, and names with numbers in them.
+/// Sorts like `sort`, but with 9 before 12, for versions and names that contain numbers.
 fn version_sort<V: Values>(value: &Value, options: Kwargs) -> Result<Value, Error> {
     let attribute = options.get::<Option<String>>("attribute")?;
     let is_reverse = options.get::<Option<bool>>("reverse")?.unwrap_or_default();
@@ -475,7 +477,7 @@ fn version_sort<V: Values>(value: &Value, options: Kwargs) -> Result<Value, Erro
     Ok(Value::from(if is_reverse { sorted.rev().collect::<Vec<_>>() } else { sorted.collect() }))
 }
 
-/// `x is version("1.30", ">=")`.
+/// Implements the test `x is version("1.30", ">=")`.
 fn version<V: Values>(value: &Value, other: &Value, operator: Option<&str>) -> Result<bool, Error> {
     let order = compare(&plain::<V>(value, "version")?, &plain::<V>(other, "version")?);
     Ok(match operator.unwrap_or("==") {

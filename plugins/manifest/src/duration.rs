@@ -1,10 +1,10 @@
-//! Durations as they are written in runbooks: "500ms", "5s", "10m", "1h30m", "2d".
+//! Parses durations as runbooks write them: "500ms", "5s", "10m", "1h30m", "2d".
 
-/// Milliseconds of a duration text.
+/// Parses a duration into milliseconds.
 ///
 /// # Errors
 ///
-/// What is wrong with it, as a fragment that reads after the text.
+/// The text isn't a duration, or is longer than a year.
 pub fn parse(text: &str) -> Result<u64, String> {
     const UNITS: [(&str, u64); 5] = [("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
     let mut rest = text;
@@ -34,7 +34,7 @@ pub fn parse(text: &str) -> Result<u64, String> {
         total = amount.checked_mul(*factor).and_then(|ms| total.checked_add(ms)).ok_or("is too long")?;
         rest = &rest[digits + letters..];
     }
-    // A deadline is added to a clock later on; a year is more than any run and far from overflow.
+    // Durations are added to a clock later. A year is longer than any run, and far from an overflow.
     if total > 366 * 86_400_000 { Err("is longer than a year".to_owned()) } else { Ok(total) }
 }
 

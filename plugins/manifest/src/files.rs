@@ -1,15 +1,16 @@
-//! Scripts that a `plugin.toml` names instead of repeating them: `"${file:scripts/x.sh}"` is the text of that file beside it.
+//! Includes scripts in a `plugin.toml`: `"${file:scripts/x.sh}"` is replaced by the text of that file, relative to the
+//! manifest.
 
 use std::fmt::Write as _;
 
 const OPEN: &str = "\"${file:";
 const CLOSE: &str = "}\"";
 
-/// The manifest with these texts in it, and the files that they are from.
+/// Returns the manifest with all included files filled in, and the names of those files.
 ///
 /// # Errors
 ///
-/// What is wrong with a name, or what `read` says of a file.
+/// A reference is malformed, or `read` fails.
 pub fn with_files(
     manifest: &str,
     read: impl Fn(&str) -> Result<String, String>,
@@ -31,7 +32,7 @@ pub fn with_files(
     Ok((whole, files))
 }
 
-/// A text as one line of TOML, so that a mistake further down is told with its own line.
+/// Appends text as a TOML string of one line, so that errors further down keep their line numbers.
 fn put(whole: &mut String, text: &str) {
     whole.push('"');
     for character in text.chars() {
@@ -39,7 +40,7 @@ fn put(whole: &mut String, text: &str) {
             '"' | '\\' => whole.extend(['\\', character]),
             '\n' => whole.push_str("\\n"),
             character if character.is_control() => {
-                // A text takes everything.
+                // Writing to a `String` can't fail.
                 let _ = write!(whole, "\\u{:04X}", u32::from(character));
             }
             character => whole.push(character),

@@ -1,7 +1,7 @@
-//! What a plugin says of itself: its actions, their inputs and outputs, and what they ask for.
+//! The manifest of a plugin: its actions, their inputs and outputs, and the powers that they ask for.
 //!
-//! Authors write it as `plugin.toml`; the build puts it as JSON into the component's custom section
-//! [`SECTION`], where it is read without running anything.
+//! Authors write it as `plugin.toml`. The build stores it as JSON in the component's custom section [`SECTION`], where
+//! the host reads it without running the plugin.
 
 pub mod duration;
 pub mod files;
@@ -15,26 +15,26 @@ use serde_json::Value;
 
 pub use schema::Schema;
 
-/// Name of the custom section.
+/// The name of the custom section that holds the manifest.
 pub const SECTION: &str = "runbook:manifest";
 
 /// A plugin's manifest.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
-    /// First half of `uses`.
+    /// The name of the plugin, which is the first half of a step's `uses`.
     pub name: String,
-    /// Semantic version.
+    /// The semantic version of the plugin.
     pub version: String,
-    /// One line.
+    /// A description of one line.
     pub summary: String,
-    /// What it can do.
+    /// The actions that the plugin offers.
     #[serde(rename = "action")]
     pub actions: Vec<Action>,
 }
 
 impl Manifest {
-    /// The action with this name.
+    /// Finds an action by name.
     pub fn action(&self, name: &str) -> Option<&Action> {
         self.actions.iter().find(|a| a.name == name)
     }
@@ -44,88 +44,91 @@ impl Manifest {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Action {
-    /// Second half of `uses`.
+    /// The name of the action, which is the second half of a step's `uses`.
     pub name: String,
-    /// One line.
+    /// A description of one line.
     pub summary: String,
-    /// The machines that it acts on; none: it needs no machine.
+    /// The roles of the machines that the action works on. Empty if it needs no machine.
     #[serde(default, rename = "role", skip_serializing_if = "Vec::is_empty")]
     pub roles: Vec<Role>,
-    /// Whether it needs a cluster.
+    /// Says if a step must, may or must not name a cluster.
     #[serde(default)]
     pub cluster: Need,
-    /// JSON Schema of `with`. Formats `controller-path` and `target-path` mark paths; `x-secret` marks values that may be
-    /// secret.
+    /// The JSON Schema of a step's `with`. The formats `controller-path` and `target-path` mark paths, and `x-secret`
+    /// marks values that may be secret.
     #[serde(default = "empty_inputs")]
     pub inputs: Schema,
-    /// JSON Schema of the outputs.
+    /// The JSON Schema of the outputs.
     #[serde(default = "empty_object_schema")]
     pub outputs: Value,
-    /// The powers that it asks for.
+    /// The powers that the action asks for.
     #[serde(default, rename = "ask", skip_serializing_if = "Vec::is_empty")]
     pub asks: Vec<Ask>,
-    /// Whether it has post-conditions of its own. The SDK says no where there is no function for them: then none is called.
+    /// True if the action checks post-conditions. The SDK sets it to false if there is no function for them, and the
+    /// host then doesn't call one.
     #[serde(default = "yes", skip_serializing_if = "is_yes")]
     pub verifies: bool,
-    /// What it leaves must not last: a step that uses it stands in a block, at whose end the action's own deferred changes put back
-    /// what was.
+    /// True if the action's effect must be temporary. Its step must be in a block, at whose end the action's deferred
+    /// changes restore the earlier state.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_block: bool,
-    /// A step that uses it needs the typed word of a person, unless it gives this input.
+    /// If set, a step needs a typed confirmation unless it gives the input of this name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub typed_unless: Option<String>,
-    /// Values of inputs with which it only looks: then a plan knows that nothing is another afterwards.
+    /// The input values with which the action only reads. A plan then knows that the step changes nothing.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub looks_if: BTreeMap<String, Value>,
-    /// What an undo does, for people.
+    /// A description of the action's undo, for people.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub undo: String,
-    /// A step that uses it, to be pasted into a runbook.
+    /// An example step that can be pasted into a runbook.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub example: String,
-    /// What it may use, where that is to be another amount than any action may.
+    /// The resource limits that differ from the defaults.
     #[serde(default, skip_serializing_if = "WantedLimits::is_empty")]
     pub limits: WantedLimits,
 }
 
-/// What one call into an action may use: more or less than where nothing is said. A host has ceilings, and refuses a plugin that wants more
-/// before a run. Sizes are written "512MiB", times "3h".
+/// The resource limits that an action wants for one invocation, above or below the defaults.
+///
+/// The host has ceilings, and refuses a plugin that wants more before the run starts. Sizes are written like "512MiB",
+/// and times like "3h".
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WantedLimits {
-    /// Linear memory, all memories together.
+    /// The total size of all linear memories.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory: Option<String>,
-    /// Entries of all tables together.
+    /// The total number of entries in all tables.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub table_entries: Option<u64>,
-    /// Capability calls, messages included.
+    /// The number of calls to the host, including log messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub calls: Option<u64>,
-    /// Messages to the run.
+    /// The total size of log messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log: Option<String>,
-    /// What leaves in calls, all of them together.
+    /// The total size of the data sent in all calls.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sent: Option<String>,
-    /// What one call carries, there or back.
+    /// The size of one call's request or answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub one_call: Option<String>,
-    /// The outputs as JSON.
+    /// The size of the outputs as JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outputs: Option<String>,
-    /// How long it may take, waits for calls included, where its step has no `timeout`.
+    /// The time limit, including waits for calls. It applies if the step has no `timeout`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<String>,
 }
 
 impl WantedLimits {
-    /// Whether nothing is said.
+    /// True if no limit is set.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Those that are sizes, as they are written, by name.
+    /// Returns the limits that are sizes, unparsed and with their names.
     pub fn sizes(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let sizes = [
             ("memory", &self.memory),
@@ -137,7 +140,7 @@ impl WantedLimits {
         sizes.into_iter().filter_map(|(name, size)| Some((name, size.as_deref()?)))
     }
 
-    /// Those that are counts, by name.
+    /// Returns the limits that are counts, with their names.
     pub fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let counts = [("table_entries", self.table_entries), ("calls", self.calls)];
         counts.into_iter().filter_map(|(name, count)| Some((name, count?)))
@@ -160,46 +163,46 @@ fn empty_object_schema() -> Value {
     serde_json::json!({ "type": "object", "properties": {}, "additionalProperties": false })
 }
 
-/// A part of an action that machines are given to.
+/// A role that a step assigns machines to, such as the source or destination of a copy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Role {
-    /// Key in `on = { ROLE = ... }`; a bare `on` fills the only role.
+    /// The key in `on = { ROLE = ... }`. A bare `on` fills the only role.
     pub name: String,
-    /// How many machines it takes.
+    /// The number of machines that the role takes.
     #[serde(default)]
     pub arity: Arity,
-    /// One line.
+    /// A description of one line.
     #[serde(default)]
     pub summary: String,
-    /// The step may leave it out.
+    /// True if a step may leave the role out.
     #[serde(default)]
     pub optional: bool,
 }
 
-/// How many machines a role takes.
+/// The number of machines that a role takes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Arity {
-    /// Any number, one instance of the step for each.
+    /// Any number of machines, with one instance of the step for each.
     #[default]
     Each,
-    /// Exactly one.
+    /// Exactly one machine.
     One,
-    /// Any number, all of them seen by one instance.
+    /// Any number of machines, all handled by one instance of the step.
     All,
 }
 
-/// Whether something is needed.
+/// Says if a step has to give something, such as a cluster.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Need {
-    /// It must not be given.
+    /// The step must not give it.
     #[default]
     None,
-    /// It may be given.
+    /// The step may give it.
     Optional,
-    /// It must be given.
+    /// The step must give it.
     Required,
 }
 
@@ -207,137 +210,144 @@ pub enum Need {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Ask {
-    /// Which call.
+    /// The kind of call.
     pub call: Power,
-    /// What it may touch. Left out only where the call has no object of its own (`ssh.facts`, `ssh.reboot`).
+    /// The things that the call may touch. It is left out only for calls without an object, such as `ssh.reboot`.
     #[serde(default, skip_serializing_if = "Pattern::is_empty")]
     pub on: Pattern,
-    /// With the rights of `become`.
+    /// True if the call may use the rights of `become`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub privileged: bool,
-    /// It cannot be taken back; the consequence in words.
+    /// If set, the call may be irreversible. The string describes the consequence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub irreversible: Option<String>,
-    /// The receipt without which such a call is denied; for what is irreversible.
+    /// The receipt without which such a call is denied. It is meant for irreversible calls.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub needs_receipt: Option<AskReceipt>,
-    /// Why it is asked for.
+    /// The reason why the action needs this power.
     pub reason: String,
 }
 
-/// A receipt that must be there before a call may be made.
+/// A receipt that must exist before a call may be made.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AskReceipt {
-    /// Of what sort: "backup".
+    /// The kind of receipt, such as "backup".
     pub kind: String,
-    /// Of what, such as "pvc/${input.namespace}"; left out: of anything.
+    /// The subject of the receipt, such as "pvc/${input.namespace}". `None` accepts any subject.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
-    /// How old it may be: "24h"; left out: of any age.
+    /// The maximum age, such as "24h". `None` accepts any age.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_age: Option<String>,
-    /// What it is a proof of must not lie on a machine of the step.
+    /// True if the backup or other item must not be on one of the step's machines.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub off_host: bool,
 }
 
-/// The calls that can be asked for.
+/// The kinds of call that an action can ask for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Power {
-    /// Commands that look.
+    /// Run read-only commands on a machine.
     #[serde(rename = "ssh.observe")]
     SshObserve,
-    /// Commands that change.
+    /// Run commands that change a machine.
     #[serde(rename = "ssh.change")]
     SshChange,
-    /// Reboot.
+    /// Reboot a machine.
     #[serde(rename = "ssh.reboot")]
     SshReboot,
-    /// HTTP requests that look, TCP connections and DNS questions, made from the machine.
+    /// Make read-only HTTP requests, TCP connections and DNS queries from a machine.
     #[serde(rename = "ssh.net")]
     SshNet,
-    /// HTTP requests that change.
+    /// Make HTTP requests that change something.
     #[serde(rename = "ssh.http-change")]
     SshHttpChange,
-    /// Files of a machine, to read.
+    /// Read files on a machine.
     #[serde(rename = "files.read")]
     FilesRead,
-    /// Files of a machine, to write (and read).
+    /// Write and read files on a machine.
     #[serde(rename = "files.write")]
     FilesWrite,
-    /// Files of the controller, to read.
+    /// Read files on the controller.
     #[serde(rename = "controller.read")]
     ControllerRead,
-    /// Files of the controller, to write (and read).
+    /// Write and read files on the controller.
     #[serde(rename = "controller.write")]
     ControllerWrite,
-    /// Objects: get, list, wait.
+    /// Get, list and wait for Kubernetes objects.
     #[serde(rename = "kube.read")]
     KubeRead,
-    /// Logs of pods.
+    /// Read the logs of pods.
     #[serde(rename = "kube.logs")]
     KubeLogs,
-    /// Server-side apply (and create).
+    /// Create or update objects by server-side apply.
     #[serde(rename = "kube.apply")]
     KubeApply,
-    /// Patch.
+    /// Patch objects.
     #[serde(rename = "kube.patch")]
     KubePatch,
-    /// Delete.
+    /// Delete objects.
     #[serde(rename = "kube.delete")]
     KubeDelete,
-    /// Scale.
+    /// Set the number of replicas of objects.
     #[serde(rename = "kube.scale")]
     KubeScale,
-    /// Evict.
+    /// Evict pods.
     #[serde(rename = "kube.evict")]
     KubeEvict,
-    /// Programs in pods that look, and files copied out.
+    /// Run read-only programs in pods, and copy files out of them.
     #[serde(rename = "kube.exec-observe")]
     KubeExecObserve,
-    /// Programs in pods that change, and files copied in.
+    /// Run programs that change something in pods, and copy files into them.
     #[serde(rename = "kube.exec-change")]
     KubeExecChange,
 }
 
-/// What a call may touch. Input references are written `${input.NAME}`; they are replaced by the step's own inputs, literally.
+/// The things that a call may touch. `${input.NAME}` is replaced by the step's input of that name, as a literal.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Pattern {
-    /// Program and arguments. An element is a literal, `${input.NAME}` (one argument), `${input.NAME...}` (each element of a list
-    /// input), `PREFIX*` (an argument that begins so), `*` (one argument that does not begin with `-`), or, as the last,
-    /// `**` (any further arguments). A text of several lines is a script: in it, only `${input.NAME}` has a meaning.
+    /// The program and its arguments. Each element is one of these:
+    ///
+    /// - a literal;
+    /// - `${input.NAME}`: one argument;
+    /// - `${input.NAME...}`: each element of a list input;
+    /// - `PREFIX*`: an argument with this prefix;
+    /// - `*`: one argument that doesn't begin with `-`;
+    /// - `**`, only as the last element: any further arguments.
+    ///
+    /// An element of several lines is a script, in which only `${input.NAME}` has a meaning.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub argv: Option<Vec<String>>,
-    /// Environment variables that the command may be given: names, perhaps ending in `*`, or `${input.NAME...}` for the keys of
-    /// a table input. Left out: none.
+    /// The environment variables that the command may get: names, which may end in `*`, or `${input.NAME...}` for the
+    /// keys of a table input. `None` allows no variables.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub env: Option<Vec<String>>,
-    /// An absolute path, perhaps with `${input.NAME}` at its beginning; ending in `/**`: and all that is below it.
+    /// An absolute path, which may begin with `${input.NAME}`. If it ends in `/**`, it includes everything below it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
-    /// `KIND` or `KIND.GROUP`, or `*` for any kind.
+    /// The kind of object: `KIND`, `KIND.GROUP`, or `*` for any kind.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kind: Option<String>,
-    /// A namespace; left out: any, `""`: only kinds without one.
+    /// The namespace. `None` allows any, and `""` only kinds that aren't namespaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,
-    /// A name, perhaps ending in `*`; left out: any.
+    /// The name of the object, which may end in `*`. `None` allows any name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// `HOST:PORT` or a URL, perhaps ending in `*`.
+    /// A `HOST:PORT` or URL, which may end in `*`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
 }
 
-/// Whether an element of `argv` is a script that stands for itself.
+/// True if an element of `argv` is a script without references to inputs.
 pub fn is_script(element: &str) -> bool {
     element.contains('\n') && !element.contains("${input.")
 }
 
 impl Pattern {
-    /// Whether it says nothing.
+    /// True if no field of the pattern is set.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

@@ -1,10 +1,10 @@
-//! Sizes as they are written in manifests: "512KiB", "64MiB", "2GiB".
+//! Parses and formats sizes as manifests write them: "512KiB", "64MiB", "2GiB".
 
-/// Bytes of a size text.
+/// Parses a size into bytes.
 ///
 /// # Errors
 ///
-/// What is wrong with it, as a fragment that reads after the text.
+/// The text isn't a size, or is too large.
 pub fn parse(text: &str) -> Result<u64, String> {
     const UNITS: [(&str, u64); 4] = [("B", 1), ("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30)];
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
@@ -19,7 +19,7 @@ pub fn parse(text: &str) -> Result<u64, String> {
     amount.checked_mul(*factor).ok_or_else(|| "is too long".to_owned())
 }
 
-/// Bytes in the largest unit that leaves no rest.
+/// Formats a size in the largest unit that divides it evenly.
 pub fn show(bytes: u64) -> String {
     let units = [("GiB", 30), ("MiB", 20), ("KiB", 10)];
     match units.iter().find(|(_, shift)| bytes > 0 && bytes.trailing_zeros() >= *shift) {

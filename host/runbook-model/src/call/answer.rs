@@ -1,4 +1,4 @@
-//! What calls are answered, and what is found before and after a change.
+//! The answers to calls, and the state of a target before and after a change.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,82 +13,82 @@ use crate::bytes::Bytes;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Answer {
-    /// Nothing to say.
+    /// The call has no result.
     Unit,
-    /// To [`SshRead::Facts`].
+    /// The answer to [`SshRead::Facts`](super::SshRead::Facts).
     Facts(Facts),
-    /// To [`SshRead::Observe`], in its order.
+    /// The answer to [`SshRead::Observe`](super::SshRead::Observe): one output for each command, in order.
     Outputs(Vec<Output>),
-    /// To [`SshRead::Http`].
+    /// The answer to [`SshRead::Http`](super::SshRead::Http).
     Http(HttpResponse),
-    /// To [`SshRead::Tcp`].
+    /// The answer to [`SshRead::Tcp`](super::SshRead::Tcp): true if the connection was accepted.
     Flag(bool),
-    /// To [`SshRead::Resolve`].
+    /// The answer to [`SshRead::Resolve`](super::SshRead::Resolve).
     Names(Vec<String>),
-    /// To [`FilesRead::Stat`].
+    /// The answer to [`FilesRead::Stat`](super::FilesRead::Stat). `None` if the path doesn't exist.
     Stat(Option<Stat>),
-    /// To [`FilesRead::Read`].
+    /// The answer to [`FilesRead::Read`](super::FilesRead::Read).
     Bytes(Bytes),
-    /// To [`FilesRead::List`].
+    /// The answer to [`FilesRead::List`](super::FilesRead::List).
     Entries(Vec<Entry>),
-    /// To [`FilesRead::Sha256`], [`KubeRead::Uid`] and [`KubeRead::Logs`].
+    /// The answer to `FilesRead::Sha256`, `KubeRead::Uid` and `KubeRead::Logs`.
     Text(String),
-    /// To [`FilesRead::Source`] and [`KubeRead::CopyOut`].
+    /// The answer to `FilesRead::Source` and `KubeRead::CopyOut`.
     Source(SourceRef),
-    /// To [`KubeRead::Get`].
+    /// The answer to [`KubeRead::Get`](super::KubeRead::Get). `None` if the object doesn't exist.
     Object(Option<Value>),
-    /// To [`KubeRead::List`].
+    /// The answer to [`KubeRead::List`](super::KubeRead::List).
     Objects(Vec<Value>),
-    /// To [`KubeRead::Exec`].
+    /// The answer to [`KubeRead::Exec`](super::KubeRead::Exec).
     Pod(PodOutput),
-    /// To a change of state.
+    /// The answer to a write that declares a state, such as that of a file or an object.
     Verdict(Verdict),
-    /// To a change that is a process: [`SshWrite`] and [`KubeWrite::Exec`].
+    /// The answer to a write that runs a process: `SshWrite` and `KubeWrite::Exec`.
     Outcome(Outcome),
-    /// To [`Note::Baseline`].
+    /// The answer to [`Note::Baseline`](super::Note::Baseline).
     Value(Value),
 }
 
-/// What became of a change of state.
+/// The result of a write that declares a state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
-    /// It was so already.
+    /// The target was already in the wanted state.
     Unchanged,
-    /// It was changed; in a plan: it would be.
+    /// The target was changed, or in a plan would be.
     Changed,
-    /// It will be carried out at its timing.
+    /// The write will be carried out later, as its timing says.
     Deferred,
 }
 
-/// What became of a process that changes something.
+/// The result of a write that runs a process.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// It ran on a machine and ended so.
+    /// The process ran on a machine and gave this output.
     Done(Output),
-    /// It ran in a pod and ended so.
+    /// The process ran in a pod and gave this output.
     PodDone(PodOutput),
-    /// `done_when` held.
+    /// The process didn't run, because its `done_when` command succeeded.
     Already,
-    /// In a plan: it would run.
+    /// In a plan: the process would run.
     Planned,
-    /// It will run at its timing.
+    /// The process will run later, as its timing says.
     Deferred,
 }
 
-/// How a command ended.
+/// The exit status of a command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Exit {
-    /// With this exit code.
+    /// The command exited with this code.
     Code(i32),
-    /// By this signal ("KILL").
+    /// The command was killed by this signal, such as "KILL".
     Signal(String),
 }
 
 impl Exit {
-    /// Whether it ended with code 0.
+    /// True if the command exited with code 0.
     pub fn success(&self) -> bool {
         matches!(self, Self::Code(0))
     }
@@ -103,10 +103,10 @@ impl fmt::Display for Exit {
     }
 }
 
-/// What a command gave.
+/// The exit status and output of a command.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Output {
-    /// How it ended.
+    /// The exit code or signal.
     pub exit: Exit,
     /// Standard output.
     pub stdout: Bytes,
@@ -114,12 +114,14 @@ pub struct Output {
     pub stderr: Bytes,
 }
 
-/// Begins the last line of what an HTTP response has as its standard error.
+/// The prefix of the last line of standard error when an HTTP response is stored as an [`Output`].
 const HTTP_STATUS: &str = "HTTP status ";
 
 impl Output {
-    /// An HTTP response as the outcome of a change: exit code 0 below status 400, else 22 as curl has it; the body as standard output; on
-    /// standard error the headers, and the status in the last line.
+    /// Converts an HTTP response to the output of a change.
+    ///
+    /// The exit code is 0 below status 400, and otherwise 22, as with curl. Standard output is the body. Standard error
+    /// has the headers, and the status in its last line.
     pub fn of_http(response: HttpResponse) -> Self {
         let exit = Exit::Code(if response.status >= 400 { 22 } else { 0 });
         let one_line = |value: &str| value.replace(['\r', '\n'], " ");
@@ -128,7 +130,7 @@ impl Output {
         Self { exit, stdout: response.body, stderr: Bytes::from(stderr.as_str()) }
     }
 
-    /// The HTTP response that [`Output::of_http`] made this of. None: what was answered is not known.
+    /// Recovers the HTTP response from the result of [`Output::of_http`]. `None` if the output doesn't hold one.
     pub fn http(&self) -> Option<HttpResponse> {
         let head = self.stderr.lossy();
         let mut lines = head.lines().rev();
@@ -139,33 +141,33 @@ impl Output {
     }
 }
 
-/// What a machine says of itself.
+/// Basic facts that a machine reports about itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Facts {
-    /// `uname -n`.
+    /// The output of `uname -n`.
     pub hostname: String,
-    /// `ID` of os-release.
+    /// The `ID` in os-release.
     pub os_id: String,
-    /// `VERSION_ID` of os-release, or empty.
+    /// The `VERSION_ID` in os-release, or empty.
     pub os_version: String,
-    /// `uname -m`.
+    /// The output of `uname -m`.
     pub arch: String,
-    /// Changes with each boot.
+    /// An identifier that changes with each boot.
     pub boot_id: String,
 }
 
 /// An HTTP response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct HttpResponse {
-    /// Status code.
+    /// The status code.
     pub status: u16,
-    /// Names in lower case, and values.
+    /// The headers as pairs of name and value. Names are in lower case.
     pub headers: Vec<(String, String)>,
-    /// At most 1 MiB.
+    /// The body, which has at most 1 MiB.
     pub body: Bytes,
 }
 
-/// What lies at a path.
+/// The type of a file system entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FileKind {
@@ -179,129 +181,129 @@ pub enum FileKind {
     Other,
 }
 
-/// A path's entry, links not followed.
+/// The metadata of a file system entry. Links aren't followed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stat {
-    /// What it is.
+    /// The type of the entry.
     pub kind: FileKind,
-    /// Bytes, for a regular file.
+    /// The size in bytes, for a regular file.
     pub size: u64,
-    /// Permission bits.
+    /// The permission bits.
     pub mode: u32,
-    /// Name of the owner, or the number.
+    /// The name of the owner, or the user id if it has no name.
     pub owner: String,
-    /// Name of the group, or the number.
+    /// The name of the group, or the group id if it has no name.
     pub group: String,
-    /// Where a link points.
+    /// The path that the entry points to, if it is a link.
     pub link_target: Option<String>,
 }
 
 /// One entry of a directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// Name within the directory.
+    /// The name within the directory.
     pub name: String,
-    /// What it is.
+    /// The metadata of the entry.
     pub stat: Stat,
 }
 
-/// Why a call gave no result.
+/// The reason why a call gave no result.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(tag = "error", content = "text", rename_all = "snake_case")]
 pub enum CallError {
-    /// Not granted.
+    /// The step's grants don't allow the call.
     #[error("denied: {0}")]
     Denied(String),
-    /// Only in plans: depends on a change that is only planned.
+    /// Only in plans: the answer depends on a change that is only planned.
     #[error("unknown until then: {0}")]
     Unknown(String),
-    /// Looked, with authority, and it is not there.
+    /// A reliable source says that the thing doesn't exist.
     #[error("not found: {0}")]
     NotFound(String),
-    /// Nobody answered, or the answer cannot be trusted.
+    /// The target didn't answer, or its answer can't be trusted.
     #[error("unreachable: {0}")]
     Unreachable(String),
-    /// The time is over.
+    /// The deadline has passed.
     #[error("timed out: {0}")]
     TimedOut(String),
-    /// The world is not as the call assumed.
+    /// The target isn't in the state that the call assumed.
     #[error("conflict: {0}")]
     Conflict(String),
-    /// The call makes no sense there.
+    /// The call makes no sense for its target.
     #[error("invalid: {0}")]
     Invalid(String),
-    /// It was tried and did not work.
+    /// The call was tried and failed.
     #[error("{0}")]
     Failed(String),
 }
 
-/// What became of a change whose answer was lost, by what is found at the target.
+/// The outcome of a change whose answer was lost, judged by the state of the target.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ChangeOutcome {
-    /// It was carried out, with this answer.
+    /// The change was carried out, with this answer.
     Done(Answer),
-    /// It was not, and what could still have carried it out is gone.
+    /// The change wasn't carried out, and nothing is left that could still carry it out.
     NotDone,
-    /// Nobody can tell; why, in words.
+    /// The outcome can't be determined. The string says why.
     Unclear(String),
 }
 
-/// What a change would meet: looked at before it, kept in the journal for undo.
+/// The state of a target before a change. It is read first, and stored in the journal for an undo.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Prior {
-    /// Nothing can be said before it.
+    /// The earlier state can't be described.
     None,
-    /// Whether it was so already: `done_when` held.
+    /// The result of the `done_when` check: true if the change is already made.
     DoneWhen(bool),
-    /// Before a process on a machine.
+    /// The state before a process runs on a machine.
     Process {
-        /// Whether `done_when` held; none: there is none.
+        /// True if the `done_when` command succeeded. `None` if the change has no such command.
         done: Option<bool>,
-        /// Of the machine, at that time; empty where it has none.
+        /// The boot id of the machine at that time, or empty if it has none.
         boot_id: String,
     },
-    /// What lies at the path.
+    /// The state of a path.
     File(FilePrior),
-    /// The live object, and what the API server answered to a dry run (none: it would be gone).
+    /// The state of a Kubernetes object, and the result of a dry run of the change.
     Object {
-        /// As it is; none: absent.
+        /// The object as it is. `None` if it doesn't exist.
         live: Option<Value>,
-        /// As it would be; none: absent.
+        /// The object as the API server's dry run returned it. `None` if it would be deleted.
         would: Option<Value>,
     },
-    /// A file of a pod.
+    /// The state of a file in a pod.
     PodFile {
-        /// Of its content, lower-case hex; none: there is no such file.
+        /// The SHA-256 of the content, in lower-case hex. `None` if the file doesn't exist.
         sha256: Option<String>,
-        /// Its content where it differs from what is wanted. Only up to [`FilePrior::KEEP`] bytes.
+        /// The content, if it differs from the wanted content and has at most [`FilePrior::KEEP`] bytes.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         content: Option<Bytes>,
     },
 }
 
-/// What lies at a path before a change.
+/// The state of a path before a change.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct FilePrior {
-    /// What is there; none: nothing.
+    /// The metadata of the entry. `None` if the path doesn't exist.
     pub stat: Option<Stat>,
-    /// Of a regular file's content, lower-case hex.
+    /// The SHA-256 of a regular file's content, in lower-case hex.
     pub sha256: Option<String>,
-    /// A regular file's content where it differs from what is wanted; where a directory is to be removed, a tar archive of it. Only
-    /// up to [`FilePrior::KEEP`] bytes.
+    /// The content of a regular file if it differs from the wanted content, or a tar archive of a directory that will
+    /// be removed. `None` above [`FilePrior::KEEP`] bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content: Option<Bytes>,
-    /// SHA-256 of the wanted content with its secrets put in, lower-case hex; none unless a file is wanted.
+    /// The SHA-256 of the wanted content with its secrets filled in, in lower-case hex. `None` unless a file is wanted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wanted_sha256: Option<String>,
-    /// What the wanted owner and group are called there in the way that `stat` names them, under the keys `user:WANTED` and
-    /// `group:WANTED`: a number may stand for a name, and the other way round.
+    /// The wanted owner and group as `stat` would report them on the machine, under the keys `user:WANTED` and
+    /// `group:WANTED`. This lets a numeric id match a name, and the other way round.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub ids: BTreeMap<String, String>,
-    /// Where nothing is there: how many directories above it are missing, too.
+    /// The number of parent directories that are missing too, if the path doesn't exist.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub missing_parents: u32,
-    /// Whom of the wanted owner and group the machine does not know, in words: "user `app`".
+    /// The wanted owner and group that the machine doesn't know, as phrases for a message: "user `app`".
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub strangers: Vec<String>,
 }
@@ -311,9 +313,9 @@ fn is_zero(number: &u32) -> bool {
 }
 
 impl FilePrior {
-    /// Bytes: previous contents up to this size are kept for diff and undo.
+    /// The size in bytes up to which earlier contents are stored for diff and undo.
     pub const KEEP: u64 = 8 << 20;
-    /// Among `ids`: the file system keeps neither modes nor owners (FAT), so that none can differ.
+    /// A key in `ids`. It says that the file system stores neither modes nor owners (FAT), so these never differ.
     pub const FIXED: &str = "fixed";
 }
 

@@ -1,45 +1,45 @@
-//! Calls to a tree of files.
+//! Calls that read and write files on a machine or the controller.
 
 use serde::{Deserialize, Serialize};
 
 use super::{SourceRef, Text};
 use crate::bytes::Bytes;
 
-/// An observation in a tree of files.
+/// A read of a file or directory.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "look", rename_all = "snake_case")]
 pub enum FilesRead {
-    /// What lies at a path.
+    /// Reads the metadata of a path.
     Stat {
-        /// Absolute path.
+        /// The absolute path.
         path: String,
     },
-    /// A file's content.
+    /// Reads the content of a file.
     Read {
-        /// Absolute path.
+        /// The absolute path.
         path: String,
-        /// More bytes are an error.
+        /// The maximum size in bytes. A larger file is an error.
         limit: u64,
     },
-    /// A directory's entries.
+    /// Lists the entries of a directory.
     List {
-        /// Absolute path.
+        /// The absolute path.
         path: String,
     },
-    /// SHA-256 of a file's content.
+    /// Computes the SHA-256 of a file's content.
     Sha256 {
-        /// Absolute path.
+        /// The absolute path.
         path: String,
     },
-    /// Opens a file as a source: pins size and SHA-256.
+    /// Opens a file as the source of a copy, and pins its size and SHA-256.
     Source {
-        /// Absolute path.
+        /// The absolute path.
         path: String,
     },
 }
 
 impl FilesRead {
-    /// The path that is looked at.
+    /// Returns the path that is read.
     pub fn path(&self) -> &str {
         match self {
             Self::Stat { path }
@@ -51,72 +51,74 @@ impl FilesRead {
     }
 }
 
-/// A change in a tree of files.
+/// A write that brings a path into a wanted state.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct FilesWrite {
-    /// Absolute path.
+    /// The absolute path.
     pub path: String,
-    /// What is to be there.
+    /// The wanted state of the path.
     pub want: FileWant,
 }
 
-/// What is to be at a path.
+/// The wanted state of a path.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "want", rename_all = "snake_case")]
 pub enum FileWant {
     /// A regular file.
     File {
-        /// What it contains.
+        /// The content of the file.
         content: Content,
-        /// Mode and owner.
+        /// The mode, owner and group.
         attributes: Attributes,
-        /// Run on the new file before it takes its place, `{}` standing for its path; empty: nothing is run.
+        /// A command that must accept the new file before it is moved into place, with `{}` for its path. Empty if
+        /// there is no such command.
         validate: Vec<String>,
     },
-    /// A directory, its parents included.
+    /// A directory. Missing parents are created too.
     Directory {
-        /// Mode and owner.
+        /// The mode, owner and group.
         attributes: Attributes,
     },
     /// A symbolic link.
     Link {
-        /// Where it points, as written in it.
+        /// The path that the link points to, exactly as stored in it.
         target: String,
     },
-    /// Nothing.
+    /// The path doesn't exist.
     Absent,
-    /// Nothing, where what is there is an empty directory; a directory that holds something is a conflict. No plugin can ask for it: it
-    /// takes back the making of a directory.
+    /// The path doesn't exist, but only an empty directory is removed; one with entries is a conflict. Plugins can't
+    /// ask for this: it undoes the creation of a directory.
     AbsentIfEmpty,
-    /// A directory with all that is below it, as a tar archive has it. No plugin can ask for it: it takes back the removal of one.
+    /// A directory tree, restored from a tar archive. Plugins can't ask for this: it undoes the removal of a directory.
     Tree {
-        /// What [`FilePrior::content`](super::FilePrior::content) kept.
+        /// The archive that was stored in [`FilePrior::content`](super::FilePrior::content).
         archive: Bytes,
     },
 }
 
-/// What a file is to contain.
+/// The wanted content of a file.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Content {
-    /// Bytes.
+    /// Literal bytes.
     Bytes(Bytes),
-    /// A text, with secrets put in by the host.
+    /// A text whose secrets the host fills in.
     Text(Text),
-    /// The same as that source.
+    /// A copy of another file.
     CopyOf(SourceRef),
 }
 
-/// Left out means: as it is, or the system's default for a new one.
+/// The wanted mode, owner and group. An attribute that is `None` stays as it is, or gets the system's default on a new
+/// file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attributes {
-    /// Permission bits.
+    /// The permission bits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<u32>,
-    /// Name or number.
+    /// The name or numeric id of the owner.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
-    /// Name or number.
+    /// The name or numeric id of the group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
 }

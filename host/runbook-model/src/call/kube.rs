@@ -1,4 +1,4 @@
-//! Calls to a cluster.
+//! Calls to a Kubernetes cluster.
 
 use std::fmt;
 
@@ -8,209 +8,210 @@ use serde_json::Value;
 use super::SourceRef;
 use crate::bytes::Bytes;
 
-/// An observation in a cluster.
+/// A read in a cluster.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "look", rename_all = "snake_case")]
 pub enum KubeRead {
-    /// UID of the kube-system namespace.
+    /// Reads the UID of the kube-system namespace, which identifies the cluster.
     Uid,
-    /// The namespace of objects of a kind that name none; empty where the kind has none.
+    /// Reads the default namespace for objects of a kind. The answer is empty if the kind isn't namespaced.
     Namespace {
-        /// Of which kind.
+        /// The kind of the objects.
         kind: ResourceKind,
     },
-    /// Whether the API server would take an object.
+    /// Checks that the API server would accept a server-side apply.
     Check {
-        /// The fields that are wanted, as an object.
+        /// The manifest with the wanted fields.
         manifest: Value,
-        /// As if it took fields over that others manage.
+        /// True to check an apply that takes over fields from other managers.
         force: bool,
     },
     /// A dry run of creating an object, also in a plan.
     CheckCreate {
-        /// The object. References to secrets aren't filled in.
+        /// The object to create. References to secrets aren't filled in.
         manifest: Value,
     },
     /// A dry run of deleting an object, also in a plan.
     CheckDelete {
-        /// Which.
+        /// The object to delete.
         object: ObjectRef,
     },
-    /// One object.
+    /// Reads one object.
     Get {
-        /// Which.
+        /// The object to read.
         object: ObjectRef,
     },
-    /// Objects of a kind.
+    /// Lists objects of one kind.
     List {
-        /// Which.
+        /// The kind, namespace and selectors of the objects.
         selector: Selector,
     },
-    /// The end of a container's log.
+    /// Reads the end of a container's log.
     Logs {
-        /// The pod.
+        /// The pod that has the container.
         pod: ObjectRef,
-        /// The container; the only one where left out.
+        /// The name of the container. `None` means the pod's only container.
         container: Option<String>,
-        /// How many lines.
+        /// The number of lines to read.
         lines: u32,
     },
-    /// Waits until a condition holds. In a plan it looks once.
+    /// Waits until a condition holds. A plan checks it once and doesn't wait.
     Wait {
-        /// Of which object.
+        /// The object to watch.
         object: ObjectRef,
-        /// What is waited for.
+        /// The condition to wait for.
         condition: Condition,
-        /// How long.
+        /// The longest wait, in milliseconds.
         timeout_ms: u32,
     },
-    /// Waits until nothing matches.
+    /// Waits until no object matches a selector.
     WaitNone {
-        /// What must not match.
+        /// The objects that must disappear.
         selector: Selector,
-        /// How long.
+        /// The longest wait, in milliseconds.
         timeout_ms: u32,
     },
-    /// Runs a program in a pod that only looks.
+    /// Runs a read-only program in a pod.
     Exec {
-        /// The pod.
+        /// The pod to run it in.
         pod: ObjectRef,
-        /// The container; the only one where left out.
+        /// The name of the container. `None` means the pod's only container.
         container: Option<String>,
-        /// Program and arguments.
+        /// The program and its arguments.
         argv: Vec<String>,
     },
-    /// Copies a file of a pod to the run's artifacts.
+    /// Copies a file from a pod to the run's artifacts.
     CopyOut {
-        /// The pod.
+        /// The pod that has the file.
         pod: ObjectRef,
-        /// The container; the only one where left out.
+        /// The name of the container. `None` means the pod's only container.
         container: Option<String>,
-        /// Path in the container.
+        /// The path of the file in the container.
         path: String,
     },
 }
 
-/// A change in a cluster.
+/// A write in a cluster.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "act", rename_all = "snake_case")]
 pub enum KubeWrite {
     /// Server-side apply. If it creates the object, the `metadata.managedFields` of the manifest become its managers.
     Apply {
-        /// The fields that we want, as an object.
+        /// The manifest with the wanted fields.
         manifest: Value,
-        /// Take fields over that others manage.
+        /// True to take over fields from other managers.
         force: bool,
     },
-    /// A patch. Fields keep their managers, unless it names others in `metadata.managedFields`.
+    /// Patches an object. Fields keep their managers, unless the patch names others in `metadata.managedFields`.
     Patch {
-        /// Of which object.
+        /// The object to patch.
         object: ObjectRef,
-        /// How it is read.
+        /// The format of the patch.
         patch_type: PatchType,
-        /// The patch.
+        /// The patch document.
         patch: Value,
-        /// Of the subresource with this name.
+        /// The subresource to patch, such as "status". `None` means the object itself.
         subresource: Option<String>,
     },
-    /// A deletion.
+    /// Deletes an object.
     Delete {
-        /// Of which object.
+        /// The object to delete.
         object: ObjectRef,
-        /// How.
+        /// The grace period, propagation policy and UID precondition.
         options: DeleteOptions,
     },
     /// Sets the number of replicas.
     Scale {
-        /// Of which object.
+        /// The object to scale.
         object: ObjectRef,
-        /// How many.
+        /// The wanted number of replicas.
         replicas: u32,
     },
     /// Evicts a pod.
     Evict {
-        /// Which.
+        /// The pod to evict.
         pod: ObjectRef,
-        /// How long to wait for disruption budgets.
+        /// The longest wait for disruption budgets, in milliseconds.
         timeout_ms: u32,
     },
     /// Runs a program in a pod.
     Exec {
-        /// The pod.
+        /// The pod to run it in.
         pod: ObjectRef,
-        /// The container; the only one where left out.
+        /// The name of the container. `None` means the pod's only container.
         container: Option<String>,
-        /// Program and arguments.
+        /// The program and its arguments.
         argv: Vec<String>,
-        /// Sent to it.
+        /// The standard input of the program.
         stdin: Bytes,
-        /// Program and arguments that only look, in the same container. Exit code 0: it is done.
+        /// A read-only program, with arguments, that runs in the same container. Exit code 0 means that the change is
+        /// already made.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         done_when: Option<Vec<String>>,
-        /// What undo means for it.
+        /// The way to undo the program.
         undo: PodUndo,
     },
-    /// Copies a source into a pod.
+    /// Copies a file into a pod.
     CopyIn {
-        /// The pod.
+        /// The pod that receives the file.
         pod: ObjectRef,
-        /// The container; the only one where left out.
+        /// The name of the container. `None` means the pod's only container.
         container: Option<String>,
-        /// What is copied.
+        /// The file to copy.
         source: SourceRef,
-        /// Path in the container.
+        /// The destination path in the container.
         path: String,
     },
-    /// Puts a file of a pod back to what it was. No plugin can ask for it: it takes back a [`KubeWrite::CopyIn`].
+    /// Restores a file in a pod. Plugins can't ask for this: it undoes a [`KubeWrite::CopyIn`].
     PutBack {
-        /// The pod.
+        /// The pod that has the file.
         pod: ObjectRef,
-        /// The container; the only one where left out.
+        /// The name of the container. `None` means the pod's only container.
         container: Option<String>,
-        /// Path in the container.
+        /// The path of the file in the container.
         path: String,
-        /// What the file contained; none: there was no file.
+        /// The earlier content. `None` if the file didn't exist.
         before: Option<Bytes>,
-        /// SHA-256 of what we left there, lower-case hex. Anything else there is a conflict.
+        /// The SHA-256 of the content that the run left, in lower-case hex. Any other content is a conflict.
         left: String,
     },
 }
 
-/// What undo means for a program in a pod.
+/// The way to undo a program that ran in a pod.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PodUndo {
-    /// This program, with these arguments and in the same container, takes it back.
+    /// This program and its arguments undo it, in the same container.
     Inverse(Vec<String>),
-    /// Leaving it does no harm, and neither does doing it again.
+    /// No undo is needed: leaving the change does no harm, and neither does repeating it.
     Harmless,
-    /// It cannot be taken back; the consequence in words.
+    /// The change can't be undone. The string describes the consequence.
     Irreversible(String),
-    /// Only a person can take it back; what to do, in words. An undo ends as stuck here.
+    /// Only a person can undo the change, with these instructions. An undo stops here as stuck.
     ByHand(String),
 }
 
 /// A kind of Kubernetes object.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ResourceKind {
-    /// API group; empty for the core group.
+    /// The API group, or empty for the core group.
     #[serde(default)]
     pub group: String,
-    /// API version; empty: the newest that the cluster serves.
+    /// The API version, or empty for the newest that the cluster serves.
     #[serde(default)]
     pub version: String,
-    /// Such as "Deployment".
+    /// The name of the kind, such as "Deployment".
     pub kind: String,
 }
 
-/// One Kubernetes object.
+/// A reference to one Kubernetes object.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ObjectRef {
-    /// Its kind.
+    /// The kind of the object.
     pub kind: ResourceKind,
-    /// Its namespace; none for kinds that have none.
+    /// The namespace. `None` for kinds that aren't namespaced.
     pub namespace: Option<String>,
-    /// Its name.
+    /// The name of the object.
     pub name: String,
 }
 
@@ -224,11 +225,11 @@ impl fmt::Display for ObjectRef {
 }
 
 impl ObjectRef {
-    /// Reads kind, namespace and name of an object.
+    /// Reads the kind, namespace and name from an object or manifest.
     ///
     /// # Errors
     ///
-    /// What is missing, in words.
+    /// The object has no `apiVersion`, `kind` or `metadata.name`.
     pub fn of(object: &Value) -> Result<Self, String> {
         let text = |pointer: &str| object.pointer(pointer).and_then(Value::as_str);
         let api = text("/apiVersion").ok_or("the manifest has no apiVersion")?;
@@ -245,75 +246,75 @@ impl ObjectRef {
     }
 }
 
-/// Some objects of a kind.
+/// A selection of objects of one kind.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Selector {
-    /// Their kind.
+    /// The kind of the objects.
     pub kind: ResourceKind,
-    /// Their namespace; none: all.
+    /// The namespace of the objects. `None` means all namespaces.
     pub namespace: Option<String>,
-    /// Label selector.
+    /// A label selector.
     pub labels: Option<String>,
-    /// Field selector.
+    /// A field selector.
     pub fields: Option<String>,
 }
 
-/// How a patch is read.
+/// The format of a patch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum PatchType {
-    /// RFC 7386.
+    /// A JSON merge patch (RFC 7386).
     Merge,
-    /// Kubernetes' own.
+    /// A Kubernetes strategic merge patch.
     Strategic,
-    /// RFC 6902.
+    /// A JSON patch (RFC 6902).
     JsonPatch,
 }
 
-/// What becomes of an object's dependents.
+/// The policy for the dependents of a deleted object.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Propagation {
-    /// Deleted later.
+    /// The dependents are deleted afterwards.
     #[default]
     Background,
-    /// Deleted first.
+    /// The dependents are deleted first.
     Foreground,
-    /// Left.
+    /// The dependents stay.
     Orphan,
 }
 
-/// How an object is deleted.
+/// The options of a deletion.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteOptions {
-    /// Seconds that its processes are given.
+    /// The seconds that the object's processes get to shut down.
     pub grace_seconds: Option<u32>,
-    /// What becomes of its dependents.
+    /// The policy for the object's dependents.
     pub propagation: Propagation,
-    /// Only the object with this UID.
+    /// If set, the object is only deleted if it has this UID.
     pub uid: Option<String>,
 }
 
-/// What is waited for.
+/// A condition of an object that a plugin can wait for.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Condition {
-    /// The object is there.
+    /// The object exists.
     Exists,
-    /// The object is gone.
+    /// The object doesn't exist.
     Absent,
-    /// `.status.conditions[type]` has the status.
+    /// The entry of `.status.conditions` with this type (first) has this status (second).
     Status(String, String),
-    /// A JSON pointer has this value.
+    /// The field at this JSON pointer has this value.
     Equals(String, Value),
-    /// All replicas of this generation are updated and available.
+    /// All replicas of the current generation are updated and available.
     RolledOut,
 }
 
-/// What a process in a pod gave.
+/// The exit code and output of a process in a pod.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct PodOutput {
-    /// Its exit code.
+    /// The exit code of the process.
     pub exit_code: i32,
     /// Standard output.
     pub stdout: Bytes,

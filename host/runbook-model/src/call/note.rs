@@ -1,89 +1,89 @@
-//! Words to the run itself.
+//! Calls that go to the run itself instead of a target.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{Command, SourceRef, Target};
 
-/// A word to the run.
+/// A message or request to the run itself.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "note", rename_all = "snake_case")]
 pub enum Note {
-    /// A message for journal and display.
+    /// Writes a message to the journal and the display.
     Log {
-        /// How much it matters.
+        /// The severity of the message.
         level: Level,
-        /// The message.
+        /// The text of the message.
         message: String,
     },
-    /// What the step is doing, and how far it is.
+    /// Reports the progress of the step.
     Progress {
-        /// What it is doing.
+        /// A description of the current activity.
         message: String,
-        /// How much is done, in `unit`.
+        /// The amount that is done, in `unit`.
         done: u64,
-        /// How much there is, where that is known.
+        /// The total amount, if it is known.
         total: Option<u64>,
-        /// Such as "bytes".
+        /// The unit of both amounts, such as "bytes".
         unit: String,
     },
-    /// Wait.
+    /// Waits for some time.
     Pause {
-        /// How long.
+        /// The length of the wait.
         milliseconds: u32,
     },
-    /// The first value under this key for this step of this run.
+    /// Stores a value under a key, and returns the first value that this step stored under that key in this run.
     Baseline {
-        /// The key.
+        /// The key, which is private to the step.
         key: String,
-        /// The value, where it is the first.
+        /// The value to store if the key is new.
         value: Value,
     },
-    /// Issues a proof that something lies somewhere, such as a backup.
+    /// Issues a receipt: evidence that a file such as a backup exists.
     Receipt {
-        /// Of what sort: "backup".
+        /// The kind of receipt, such as "backup".
         kind: String,
-        /// Of what: "pvc/home/chime".
+        /// The thing that the receipt is about, such as "pvc/home/chime".
         subject: String,
-        /// Where it lies.
+        /// The file that the receipt vouches for.
         place: SourceRef,
-        /// When it was made, in milliseconds since 1970.
+        /// The time at which the file was made, in milliseconds since 1970.
         made_at: u64,
-        /// How that is known.
+        /// The source of that time, such as "by the file's time".
         #[serde(default, skip_serializing_if = "Option::is_none")]
         known_by: Option<String>,
     },
-    /// The same for what is no file, such as a snapshot.
+    /// Issues a receipt for something that isn't a file, such as a snapshot.
     Proof {
-        /// Of what sort.
+        /// The kind of receipt, such as "backup".
         kind: String,
-        /// Of what.
+        /// The thing that the receipt is about.
         subject: String,
-        /// The machine that it is on.
+        /// The machine that has the snapshot or other item.
         on: Target,
-        /// Only looks, and prints the same as long as the thing is there.
+        /// A read-only command whose output stays the same as long as the item exists.
         #[serde(rename = "look")]
         read: Box<Command>,
-        /// When it was made, in milliseconds since 1970.
+        /// The time at which the item was made, in milliseconds since 1970.
         made_at: u64,
-        /// How that is known.
+        /// The source of that time, such as "as stated".
         known_by: String,
     },
-    /// Asks a person to change something. It is a change as others are: it needs the receipts of its step.
+    /// Asks a person to make a change. Like any other change, it needs the receipts that its step demands.
     ByHand {
-        /// What to do, in words.
+        /// The instructions for the person.
         instructions: String,
     },
 }
 
-/// How much a message matters.
+/// The severity of a log message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Level {
-    /// For the plugin's author.
+    /// The message is for the plugin's author.
     Debug,
-    /// For whoever reads the journal.
+    /// The message is for readers of the journal.
     Info,
-    /// For the person who watches.
+    /// The message is for the person who watches the run.
     Warn,
 }

@@ -1,4 +1,4 @@
-//! Names of the secrets that a call refers to.
+//! Finds the secrets that a call refers to.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use super::{
 };
 
 impl Request {
-    /// Names of the secrets that the call refers to.
+    /// Returns the names of the secrets that the call refers to.
     pub fn secrets(&self) -> BTreeSet<String> {
         let mut names: BTreeSet<String> = self.of_undo_check().flat_map(|request| request.secrets()).collect();
         match &self.call {
@@ -48,7 +48,7 @@ impl Request {
     }
 }
 
-/// Names of the secrets in a step's inputs: `{"$secret": "name"}`, at any depth.
+/// Returns the names of the secrets in a step's inputs, which appear as `{"$secret": "name"}` at any depth.
 pub fn secrets_of_inputs(inputs: &Value) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     secrets_of_json(inputs, &mut names);

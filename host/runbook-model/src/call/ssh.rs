@@ -5,130 +5,136 @@ use serde::{Deserialize, Serialize};
 use super::{SourceRef, Text};
 use crate::bytes::Bytes;
 
-/// An observation on a machine.
+/// A read on a machine, other than of its files.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "look", rename_all = "snake_case")]
 pub enum SshRead {
-    /// What the machine says of itself.
+    /// Reads the machine's host name, operating system, architecture and boot id.
     Facts,
-    /// Commands that only look, in one round trip.
+    /// Runs read-only commands in one round trip.
     Observe {
-        /// The commands.
+        /// The commands, in order.
         commands: Vec<Command>,
     },
-    /// An HTTP request (GET or HEAD) from the machine.
+    /// Sends a GET or HEAD request from the machine.
     Http {
-        /// The request.
+        /// The request to send.
         request: HttpRequest,
     },
-    /// Whether a TCP connection from the machine is accepted.
+    /// Tests if a TCP connection from the machine is accepted.
     Tcp {
-        /// Name or address.
+        /// The host name or IP address to connect to.
         address: String,
-        /// Port.
+        /// The TCP port.
         port: u16,
-        /// How long to try.
+        /// The longest wait, in milliseconds.
         timeout_ms: u32,
     },
-    /// DNS answers that the machine gets.
+    /// Resolves a DNS name from the machine.
     Resolve {
-        /// The name.
+        /// The name to resolve.
         name: String,
-        /// "A", "AAAA", ...
+        /// The record type, such as "A" or "AAAA".
         record_type: String,
-        /// Whom to ask; the machine's own resolver where left out.
+        /// The DNS server to ask. `None` means the machine's own resolver.
         server: Option<String>,
     },
 }
 
-/// A change on a machine.
+/// A write on a machine, other than to its files.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "act", rename_all = "snake_case")]
 pub enum SshWrite {
-    /// A command, or several joined by pipes.
+    /// Runs a command, or several joined by pipes.
     Run {
-        /// At least one.
+        /// The commands of the pipeline. There is at least one.
         pipeline: Vec<Command>,
-        /// Exit code 0: it is done.
+        /// A read-only command. Exit code 0 means that the change is already made.
         done_when: Option<Box<Command>>,
-        /// What undo means for it.
+        /// The way to undo the pipeline.
         undo: Undo,
     },
-    /// A reboot, and the wait for another boot id.
+    /// Reboots the machine, and waits until it has a new boot id.
     Reboot {
-        /// How long to wait.
+        /// The longest wait, in milliseconds.
         timeout_ms: u32,
     },
-    /// A command that may cut its own connection: the machine itself reverts it, unless a new connection confirms it in time.
+    /// Runs a command that may cut its own connection. The machine reverts it by itself, unless a new connection
+    /// confirms it in time.
     Confirm {
-        /// The command.
+        /// The command that makes the change.
         commit: Box<Command>,
-        /// What takes it back.
+        /// The command that reverts the change.
         revert: Box<Command>,
-        /// How long a new connection may take, in milliseconds, counted at the machine.
+        /// The time within which a new connection must confirm, in milliseconds on the machine's clock.
         window_ms: u32,
-        /// Where the machine may answer then; tried before the addresses of the inventory, under the same host key.
+        /// Addresses at which the machine may answer afterwards. They are tried before those of the inventory, and must
+        /// show the same host key.
         addresses: Vec<String>,
     },
-    /// An HTTP request that changes something.
+    /// Sends an HTTP request that changes something.
     Http {
-        /// The request.
+        /// The request to send.
         request: HttpRequest,
-        /// What undo means for it.
+        /// The way to undo the request.
         undo: Undo,
     },
 }
 
-/// Program and arguments as they arrive at a machine. No shell reads them.
+/// A program to run on a machine. No shell interprets its arguments.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command {
-    /// Program and arguments. Secrets never stand here.
+    /// The program and its arguments. They never contain secrets.
     pub argv: Vec<String>,
-    /// Working directory; the user's home where left out.
+    /// The working directory. `None` means the user's home.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cwd: Option<String>,
-    /// Added to the environment. `LC_ALL=C` unless that or `LC_MESSAGES` is named here: then the system's locale counts for all else.
+    /// Additional environment variables. `LC_ALL=C` is set unless `LC_ALL` or `LC_MESSAGES` is among them; in that case
+    /// the system's locale applies to the other categories.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub env: Vec<(String, Text)>,
     /// Standard input.
     #[serde(default, skip_serializing_if = "Input::is_none")]
     pub stdin: Input,
-    /// Files for the time that it runs; the path of each replaces `{NAME}` in argv and env.
+    /// Temporary files that exist while the command runs. The path of each replaces `{NAME}` in `argv` and `env`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<(String, Text)>,
-    /// What it reads, as facets; empty: anything on that machine.
+    /// The facets that the command reads. Empty means anything on the machine.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reads: Vec<String>,
-    /// The step's deadline holds besides.
+    /// A time limit in milliseconds. The step's deadline applies as well.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u32>,
-    /// With the rights that the inventory's `become` gives.
+    /// True to run the command with the rights that the inventory's `become` gives.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub privileged: bool,
-    /// The user that runs it, as the step says.
+    /// The user that runs the command, if the step names one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub as_user: Option<String>,
-    /// Output lines are shown as the step's progress.
+    /// True to show the lines of output as the step's progress.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follow: bool,
-    /// What it prints is a secret, which the step knows by this name.
+    /// If set, the output is a secret, which the step refers to by this name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret_output: Option<String>,
-    /// Of a long output, the beginning and the end are enough.
+    /// True if the beginning and the end of a long output are enough.
     #[serde(default, skip_serializing_if = "Brief::is_whole")]
     pub brief: Brief,
 }
 
 impl Command {
-    /// Its words, as far as they are shown and written: of a command that prints a secret, the program alone.
+    /// Returns the part of `argv` that may be shown and stored. For a command that prints a secret, that is only the
+    /// program.
     pub fn shown(&self) -> &[String] {
         let end = if self.secret_output.is_some() { self.argv.len().min(1) } else { self.argv.len() };
         &self.argv[..end]
     }
 }
 
-/// Whether the middle of a long output may be left out. That is no part of what a command does: two that differ in it alone are the same,
-/// so that a journal is gone on with in which it is not written yet.
+/// True if the middle of a long output may be left out.
+///
+/// All values compare as equal, because the flag doesn't affect what a command does. This lets a run resume from a
+/// journal that was written before the flag existed.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Brief(pub bool);
@@ -147,18 +153,18 @@ impl PartialEq for Brief {
     }
 }
 
-/// What a command reads on its standard input.
+/// The standard input of a command.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Input {
-    /// Closed.
+    /// Standard input is closed.
     #[default]
     None,
-    /// A text, with secrets put in by the host.
+    /// A text whose secrets the host fills in.
     Text(Text),
-    /// Bytes.
+    /// Literal bytes.
     Bytes(Bytes),
-    /// The content of a source, streamed.
+    /// The content of a file, which is streamed.
     CopyOf(SourceRef),
 }
 
@@ -168,53 +174,53 @@ impl Input {
     }
 }
 
-/// What undo means for a command.
+/// The way to undo a command or an HTTP request.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Undo {
-    /// A command takes it back.
+    /// Another command undoes the change.
     Inverse {
-        /// The command.
+        /// The undo command.
         command: Box<Command>,
-        /// Exit code 0: there is something to take back.
+        /// A read-only command. Exit code 0 means that there is something to undo.
         only_if: Option<Box<Command>>,
     },
-    /// An HTTP request from the same machine takes it back. Only for HTTP requests.
+    /// An HTTP request from the same machine undoes the change. Only HTTP requests can have this undo.
     Request(Box<HttpRequest>),
-    /// Leaving it does no harm, and neither does doing it again.
+    /// No undo is needed: leaving the change does no harm, and neither does repeating it.
     Harmless,
-    /// It cannot be taken back; the consequence in words.
+    /// The change can't be undone. The string describes the consequence.
     Irreversible(String),
-    /// Only a person can take it back; what to do, in words. An undo ends as stuck here.
+    /// Only a person can undo the change, with these instructions. An undo stops here as stuck.
     ByHand(String),
 }
 
 /// An HTTP request from a machine.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct HttpRequest {
-    /// "GET", ...
+    /// The method, such as "GET".
     pub method: String,
-    /// http:// or https://.
+    /// The URL, which begins with `http://` or `https://`.
     pub url: String,
-    /// Names and values.
+    /// The headers as pairs of name and value.
     pub headers: Vec<(String, Text)>,
-    /// Sent as it is; empty: none.
+    /// The body, which is sent unchanged. Empty if the request has none.
     pub body: Text,
-    /// PEM of the authority to trust; "insecure" trusts anybody.
+    /// The certificate authority to trust, as PEM. The value "insecure" trusts every certificate.
     pub ca: Option<String>,
-    /// The body of its answer is a secret, which the step knows by this name.
+    /// If set, the body of the response is a secret, which the step refers to by this name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret_output: Option<String>,
-    /// Basic authentication: its header is made where the secrets are.
+    /// Credentials for Basic authentication. The host builds the header, because only the host has the secrets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub login: Option<Login>,
 }
 
-/// Who makes an HTTP request.
+/// The credentials of an HTTP request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Login {
-    /// The name, without a colon in it.
+    /// The user name, which must not contain a colon.
     pub user: Text,
-    /// The password.
+    /// The user's password.
     pub password: Text,
 }

@@ -6,10 +6,10 @@ use crate::call::{Answer, Call, FileKind, FileWant, FilesRead, Prior, ReadOp, Re
 use crate::event::{Event, Record};
 use crate::hide::is_private_mode;
 
-/// Returns the files that the records read or write, unless they also show that others can read those files. `here` gives the mode of a file
-/// on this computer.
+/// Returns the files that the records read or write, unless they also show that others can read those files.
+/// `local_mode` gives the mode of a file on this computer.
 pub(super) fn private_files(records: &[Record], here: &dyn Fn(&str) -> Option<u32>) -> Vec<String> {
-    // True for a private file. A file that is known to be private once stays so.
+    // The value is true for a private file. A file that was seen to be private once stays so.
     let mut known: BTreeMap<(&Target, &str), bool> = BTreeMap::new();
     let mut used = Vec::new();
     let of_stat = |stat: &Stat| stat.kind != FileKind::File || is_private_mode(stat.mode);
@@ -43,7 +43,7 @@ pub(super) fn private_files(records: &[Record], here: &dyn Fn(&str) -> Option<u3
 struct FileCall<'a> {
     path: &'a str,
     has_content: bool,
-    /// The mode that it gives the file.
+    /// The mode that the call gives the file.
     mode: Option<u32>,
 }
 

@@ -1,49 +1,49 @@
-//! Changes in events: what one alters, what was found of one in doubt, and the receipts that one may need.
+//! The parts of events that describe changes: diffs, outcomes of changes in doubt, and receipts.
 
 use serde::{Deserialize, Serialize};
 
 use crate::call::{Command, SourceRef};
 
-/// What a change alters, for a person.
+/// The difference that a change makes, described for a person.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Diff {
-    /// One line: "create /etc/foo (12 bytes, 0644)".
+    /// A summary of one line, such as "create /etc/foo (12 bytes, 0644)".
     pub summary: String,
-    /// A unified diff, where there is text to compare. Never holds a secret.
+    /// A unified diff, if there is text to compare. It never contains a secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
 }
 
-/// What was found of a change in doubt.
+/// The outcome that was found for a change in doubt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Settlement {
-    /// It was carried out; its answer follows.
+    /// The change was carried out. Its answer follows in the journal.
     Done,
-    /// It was not; it may be intended again.
+    /// The change wasn't carried out, and may be sent again.
     NotDone,
-    /// Nobody can tell, and doing it again does no harm.
+    /// The outcome is unknown, but repeating the change does no harm.
     Again,
-    /// Nobody can tell: a person must say.
+    /// The outcome is unknown, and a person must state it.
     Unclear,
 }
 
-/// A proof that something lies somewhere, such as a backup.
+/// Evidence that something such as a backup exists.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receipt {
-    /// Of what sort: "backup".
+    /// The kind of receipt, such as "backup".
     pub kind: String,
-    /// Of what: "pvc/home/chime".
+    /// The thing that the receipt is about, such as "pvc/home/chime".
     pub subject: String,
-    /// Where it lies, with its size and digest.
+    /// The location, size and digest of the backup or other item.
     pub place: SourceRef,
-    /// When it was made, in milliseconds since 1970.
+    /// The time at which the item was made, in milliseconds since 1970.
     pub made_at: u64,
-    /// How that is known: "as stated", "by the file's time".
+    /// The source of that time: "as stated" or "by the file's time".
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known_by: Option<String>,
-    /// Where it is no file: a command that only looks, and prints the same as long as the thing is there. The digest of `place` is that of
-    /// what it prints.
+    /// For an item that isn't a file: a read-only command whose output stays the same as long as the item exists. The
+    /// digest in `place` is then that of the output.
     #[serde(rename = "look", default, skip_serializing_if = "Option::is_none")]
     pub read: Option<Box<Command>>,
 }

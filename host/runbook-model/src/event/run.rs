@@ -1,76 +1,76 @@
-//! A run in events: what it is for, which plugins it uses, how it and its blocks end.
+//! The parts of events that describe a run: its command, its plugins, and the outcomes of the run and its blocks.
 
 use serde::{Deserialize, Serialize};
 
-/// What a run is for.
+/// The command that a session carries out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verb {
-    /// Find the changes, make none.
+    /// Finds the changes without making them.
     Plan,
-    /// Carry them out.
+    /// Makes the changes.
     Exec,
-    /// Go on where an earlier session of the run ended.
+    /// Continues where an earlier session of the run ended.
     Resume,
-    /// Take changes back.
+    /// Undoes changes.
     Undo,
-    /// Take an undo back.
+    /// Reverts an undo.
     Redo,
-    /// Record what a person did in place of a step.
+    /// Records that a person has done a step by hand.
     Done,
 }
 
-/// A plugin as the first event pins it.
+/// The exact build of a plugin that a session uses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PluginPin {
-    /// Its name.
+    /// The name of the plugin.
     pub name: String,
-    /// Its version.
+    /// The version of the plugin.
     pub version: String,
-    /// SHA-256 of the component, lower-case hex.
+    /// The SHA-256 of the WebAssembly component, in lower-case hex.
     pub sha256: String,
 }
 
-/// How a block ended.
+/// The way in which a block ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BlockEnd {
-    /// All of its steps ended well.
+    /// All of its steps succeeded.
     Well,
-    /// A step did not, and the block was undone.
+    /// A step didn't succeed, and the block was undone.
     Undone,
-    /// A step did not, and what was deferred to the end was carried out.
+    /// A step didn't succeed, and the changes that were deferred to the end of the block were carried out.
     Released,
 }
 
-/// How a run ended.
+/// The outcome of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RunOutcome {
-    /// All steps went well.
+    /// All steps succeeded.
     Succeeded,
     /// A step failed.
     Failed,
-    /// A person is needed.
+    /// The run can't continue without a person.
     Stuck,
-    /// It was cancelled.
+    /// The run was cancelled.
     Cancelled,
 }
 
-/// The counts of the last line.
+/// The counts of steps by outcome, as the last line of a run shows them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
-    /// Steps in all.
+    /// The total number of steps.
     pub steps: usize,
-    /// Changed, or would change.
+    /// The steps that changed something, or in a plan would.
     pub changed: usize,
-    /// In a plan: cannot be looked at yet.
+    /// In a plan: the steps that can't be evaluated yet.
     #[serde(default)]
     pub may_change: usize,
-    /// Nothing to do.
+    /// The steps that had nothing to do.
     pub unchanged: usize,
-    /// Not run.
+    /// The steps that didn't run.
     pub skipped: usize,
-    /// Failed, denied, unreachable, stuck or cancelled.
+    /// The steps that failed, or were denied, unreachable, stuck or cancelled.
     pub failed: usize,
 }

@@ -1,40 +1,40 @@
-//! Steps in events: as the first event lists them, their instances, and what became of those.
+//! The parts of events that describe steps: their outlines, instances and outcomes.
 
 use serde::{Deserialize, Serialize};
 
-/// A step as the first event lists it.
+/// The outline of a step, as the first event of a session lists it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepSketch {
-    /// Its id.
+    /// The id of the step.
     pub id: String,
-    /// `plugin/action`, or the file that it includes.
+    /// The action as `plugin/action`, or the file that the step includes.
     pub uses: String,
-    /// The hosts that it is for.
+    /// The hosts that the step runs on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<String>,
-    /// The cluster that it is for.
+    /// The cluster that the step runs on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
-    /// Why it is there, in the runbook's words.
+    /// The step's `why` key in the runbook.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
 }
 
-/// One instance of a step: the step, and the host that it runs for where it fans out, and the item of its `for_each`.
+/// One execution of a step: for one host if the step fans out, and for one item if it has a `for_each`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Instance {
-    /// Id of the step; behind an include `OUTER/INNER`.
+    /// The id of the step. A step of an included runbook is `OUTER/INNER`.
     pub step: String,
-    /// The host, where the step has one instance for each.
+    /// The host, if the step has one instance for each host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
-    /// The name of the item, where the step has a `for_each`.
+    /// The name of the item, if the step has a `for_each`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub item: Option<String>,
 }
 
 impl Instance {
-    /// Whether it is one of this step, or of a step that this one includes.
+    /// True if this is an instance of the given step, or of a step that it includes.
     pub fn is_of(&self, step: &str) -> bool {
         let rest = self.step.strip_prefix(step);
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '[']))
@@ -54,32 +54,32 @@ impl std::fmt::Display for Instance {
     }
 }
 
-/// What became of a step, or of one instance of it.
+/// The outcome of a step, or of one of its instances.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StepOutcome {
-    /// Its condition did not hold, or an earlier failure came first.
+    /// The step's condition didn't hold, or the run failed before reaching it.
     Skipped,
-    /// All was so already.
+    /// The target was already in the wanted state.
     Unchanged,
-    /// Something was changed; in a plan: would be.
+    /// The step changed something, or in a plan would.
     Changed,
-    /// In a plan: it cannot be looked at before an earlier step has run.
+    /// In a plan: the step can't be evaluated before an earlier step has run.
     MayChange,
     /// The run was cancelled.
     Cancelled,
-    /// Nobody answered.
+    /// The target didn't answer.
     Unreachable,
-    /// A call was not granted.
+    /// A call was denied by the step's grants.
     Denied,
-    /// It was tried and did not work.
+    /// The step was tried and failed.
     Failed,
-    /// A person is needed.
+    /// The step can't continue without a person.
     Stuck,
 }
 
 impl StepOutcome {
-    /// Whether the run may go on after it.
+    /// True if the run may continue after this outcome.
     pub fn is_ok(self) -> bool {
         match self {
             Self::Skipped | Self::Unchanged | Self::Changed | Self::MayChange => true,

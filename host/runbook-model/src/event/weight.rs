@@ -1,4 +1,4 @@
-//! How much memory an event takes, about.
+//! Estimates how much memory an event takes.
 
 use serde_json::Value;
 
@@ -9,7 +9,7 @@ use crate::call::{
 };
 
 impl Event {
-    /// Bytes of what may be large in it, about: for those who keep events in memory.
+    /// Returns the approximate size in bytes of the event's large fields, for code that holds events in memory.
     pub fn weight(&self) -> usize {
         match self {
             Self::Looked { request, response, .. } => of_request(request) + of_response(response),

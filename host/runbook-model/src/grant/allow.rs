@@ -4,42 +4,42 @@ use serde::{Deserialize, Serialize};
 
 use crate::manifest::{Pattern, Power};
 
-/// What the owner lets a step do.
+/// The value of a step's `allow` key.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Allow {
-    /// The step does not say.
+    /// The step has no `allow` key.
     #[default]
     Unsaid,
-    /// All that the plugin asks for.
+    /// The step allows everything that the plugin asks for.
     Asked,
-    /// This alone.
+    /// The step allows only these calls.
     Only(Vec<Permit>),
 }
 
-/// One thing that the owner lets a step do.
+/// One entry of a step's `allow` list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Permit {
-    /// Which call.
+    /// The kind of call that is allowed.
     pub call: Power,
-    /// What it may touch; says nothing: whatever the plugin asks for with this call.
+    /// The things that the call may touch. An empty pattern allows whatever the plugin asks for with this kind of call.
     pub on: Pattern,
-    /// With the rights of `become` too.
+    /// True if the call may use the rights of `become`.
     pub privileged: bool,
 }
 
-/// A receipt that must be there before something is changed.
+/// A receipt that must exist before something is changed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NeedsReceipt {
-    /// Of what sort: "backup".
+    /// The kind of receipt, such as "backup".
     pub kind: String,
-    /// Of what, a template; none: of anything.
+    /// A template for the subject of the receipt. `None` accepts any subject.
     #[serde(default)]
     pub subject: Option<String>,
-    /// How old it may be, in milliseconds; none: of any age.
+    /// The maximum age in milliseconds. `None` accepts any age.
     #[serde(default)]
     pub max_age_ms: Option<u64>,
-    /// What it is a proof of must not lie on a machine of the step.
+    /// True if the backup or other item must not be on one of the step's machines.
     #[serde(default)]
     pub off_host: bool,
 }

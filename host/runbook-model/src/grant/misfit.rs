@@ -1,10 +1,11 @@
-//! Which part of a command is not what its plugin asked for: authors look for it in scripts of many lines.
+//! Explains which part of a denied command differs from its plugin's asks. Authors would otherwise have to search long
+//! scripts for it.
 
 use crate::call::Command;
 
 use super::rule::{Rule, Token, argv_matches};
 
-/// By the ask that comes nearest. None: nothing comes near.
+/// Describes how a command differs from the closest ask. `None` if no ask is close.
 pub(super) fn why<'r>(asked: impl Iterator<Item = &'r Rule>, command: &Command, irreversible: bool) -> Option<String> {
     let with_argv = asked.filter_map(|rule| Some((rule, rule.argv.as_ref()?)));
     let (rule, tokens) =
@@ -23,7 +24,7 @@ pub(super) fn why<'r>(asked: impl Iterator<Item = &'r Rule>, command: &Command, 
     Some(format!("it asked for that without the environment variable {unknown}"))
 }
 
-/// How many arguments fit, from the beginning on.
+/// Counts the leading arguments that match the tokens.
 fn fitting(tokens: &[Token], argv: &[String]) -> usize {
     (0..=argv.len().min(tokens.len())).rev().find(|&count| argv_matches(&tokens[..count], &argv[..count])).unwrap_or(0)
 }

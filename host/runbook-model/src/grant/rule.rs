@@ -1,4 +1,4 @@
-//! Rules: what asks and permits come to with the inputs of a step, each of which is a literal in them.
+//! Rules: the asks of a manifest and the permits of a step, with the step's inputs filled in as literals.
 
 use std::collections::BTreeSet;
 
@@ -23,9 +23,9 @@ pub(super) struct Rule {
     pub(super) namespace: Option<Name>,
     pub(super) name: Option<Name>,
     pub(super) url: Option<Name>,
-    /// It refers to an input that was computed from outputs.
+    /// True if the rule refers to an input that was computed from outputs.
     pub(super) computed: bool,
-    /// The number of the ask that it was made of.
+    /// The index of the ask that the rule was made from.
     pub(super) ask: Option<usize>,
     pub(super) needs_receipt: Option<NeedsReceipt>,
 }
@@ -34,7 +34,7 @@ pub(super) struct Rule {
 pub(super) enum Token {
     Literal(String),
     Prefix(String),
-    /// Any one argument that does not begin with `-`.
+    /// Any one argument that doesn't begin with `-`.
     One,
     /// Any further arguments.
     Rest,
@@ -62,7 +62,7 @@ pub(super) struct Path {
 }
 
 impl Rule {
-    /// None where an input that it refers to is not given: then there is nothing to grant.
+    /// Makes the rule for an ask. `None` if the ask refers to an input that isn't given, since it then grants nothing.
     pub(super) fn of_ask(ask: &Ask, terms: GrantTerms<'_>) -> Option<Self> {
         let mut rule = Self::build(ask.call, &ask.on, ask.privileged, ask.irreversible.is_some(), terms)?;
         rule.needs_receipt = match &ask.needs_receipt {
@@ -72,7 +72,7 @@ impl Rule {
         Some(rule)
     }
 
-    /// A permit without a pattern stands for whatever is asked for with this call.
+    /// Makes the rules for a permit. A permit without a pattern covers all asks for the same kind of call.
     pub(super) fn of_permit(permit: &Permit, terms: GrantTerms<'_>) -> Vec<Self> {
         if permit.on.is_empty() {
             let asks = terms.action.asks.iter().filter(|ask| ask.call == permit.call);
@@ -83,7 +83,8 @@ impl Rule {
         }
         let mut pattern = permit.on.clone();
         if pattern.env.is_none() {
-            // The owner gives a command; with which variables is between the plugin's ask and its inputs.
+            // The owner allows a command. Its environment variables are limited only by the plugin's ask and the
+            // inputs.
             pattern.env = Some(vec!["*".to_owned()]);
         }
         Self::build(permit.call, &pattern, permit.privileged, true, terms).into_iter().collect()
@@ -151,7 +152,7 @@ impl Rule {
     }
 }
 
-/// None where an input that it refers to is not given.
+/// Fills the inputs into the receipt that an ask demands. `None` if it refers to an input that isn't given.
 fn receipt(needs: &AskReceipt, terms: GrantTerms<'_>) -> Option<NeedsReceipt> {
     let mut fill = Fill { inputs: terms.inputs, computed_names: terms.computed, computed: false };
     let subject = match &needs.subject {
@@ -160,12 +161,12 @@ fn receipt(needs: &AskReceipt, terms: GrantTerms<'_>) -> Option<NeedsReceipt> {
         },
         None => None,
     };
-    // An age that cannot be read lets nothing pass.
+    // A maximum age that can't be parsed becomes 0, so no receipt is accepted.
     let max_age_ms = needs.max_age.as_ref().map(|age| duration::parse(age).unwrap_or(0));
     Some(NeedsReceipt { kind: needs.kind.clone(), subject, max_age_ms, off_host: needs.off_host })
 }
 
-/// Puts a step's inputs into patterns, literally: a `*` in a value matches itself.
+/// Fills a step's inputs into patterns as literals: a `*` in a value matches only itself.
 pub(super) struct Fill<'a> {
     inputs: &'a Value,
     computed_names: &'a BTreeSet<String>,
@@ -185,7 +186,7 @@ impl<'a> Fill<'a> {
         value.filter(|value| !value.is_null())
     }
 
-    /// The elements of a list, the keys of a table.
+    /// Returns the elements of a list input, or the keys of a table input.
     fn each(&mut self, name: &str) -> Option<Vec<String>> {
         match self.input(name)? {
             Value::Array(items) => items.iter().map(plain).collect(),
@@ -217,7 +218,7 @@ impl<'a> Fill<'a> {
         let mut names = Vec::new();
         for pattern in patterns {
             match whole_reference(pattern) {
-                // A table of variables that is not given gives no variables; the command may still run.
+                // A missing table of variables allows no variables, but the command may still run.
                 Some((name, true)) => names.extend(self.each(name).unwrap_or_default().into_iter().map(Name::Exact)),
                 Some((_, false)) | None => names.push(self.name(pattern)?),
             }
@@ -246,7 +247,7 @@ impl<'a> Fill<'a> {
         Some(Path { top, below })
     }
 
-    /// A text with `${input.NAME}` in it.
+    /// Replaces each `${input.NAME}` in a string.
     fn text(&mut self, pattern: &str) -> Option<String> {
         let mut out = String::new();
         let mut rest = pattern;
@@ -262,7 +263,8 @@ impl<'a> Fill<'a> {
     }
 }
 
-/// `${input.NAME}` or `${input.NAME...}` and nothing else: the name, and whether each element is meant.
+/// Parses a pattern that is exactly `${input.NAME}` or `${input.NAME...}`. Returns the name, and true for the second
+/// form.
 fn whole_reference(pattern: &str) -> Option<(&str, bool)> {
     let name = pattern.strip_prefix("${input.")?.strip_suffix('}')?;
     if name.contains('}') {
@@ -274,7 +276,7 @@ fn whole_reference(pattern: &str) -> Option<(&str, bool)> {
     })
 }
 
-/// The literal text of a scalar. A secret has none: it cannot be part of a grant.
+/// Returns a scalar as a string. A secret isn't a scalar, so it can't be part of a grant.
 fn plain(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
@@ -290,7 +292,7 @@ impl Path {
     }
 }
 
-/// A path without empty and `.` parts; none where it is relative, or has `..` or a NUL in it.
+/// Removes empty and `.` components from a path. `None` if the path is relative, or contains `..` or a NUL.
 pub fn normal_path(path: &str) -> Option<String> {
     if !path.starts_with('/') || path.contains('\0') {
         return None;
@@ -306,7 +308,7 @@ pub fn normal_path(path: &str) -> Option<String> {
     Some(format!("/{}", parts.join("/")))
 }
 
-/// Whether a text that begins with a path climbs out of it again by `..`.
+/// True if a string that begins with a path prefix leaves that path again through `..`.
 fn climbs(prefix: &str, text: &str) -> bool {
     let ups = |parts: &str| parts.split('/').filter(|part| *part == "..").count();
     prefix.rsplit_once('/').is_some_and(|(whole, _)| ups(text) > ups(whole))

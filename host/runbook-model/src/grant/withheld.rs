@@ -1,4 +1,4 @@
-//! What a step will be refused whatever its inputs come to: a plan says so before they are known.
+//! Predicts denials that don't depend on the values of inputs, so that a plan can report them before those are known.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use super::{Denial, power_name};
 use crate::grant::Allow;
 use crate::manifest::{Action, Pattern, Power};
 
-/// What to write into a step whose computed inputs give it no power.
+/// The advice for a step that is denied because its inputs are computed.
 pub(super) const CURE: &str = "write `allow = \"asked\"` into the step, or name it there: `allow = [{ call = \"files.write\", path = \"/srv/**\" }]`";
 
 /// The powers that change something.
@@ -25,13 +25,15 @@ const CHANGES: [Power; 10] = [
     Power::KubeExecChange,
 ];
 
-/// Whether the action can change anything.
+/// True if the action asks for a power that changes something.
 pub fn can_change(action: &Action) -> bool {
     action.asks.iter().any(|ask| CHANGES.contains(&ask.call) || ask.call == Power::SshReboot)
 }
 
-/// Why a step will be refused that has no `allow`: all that lets it change something depends on inputs that are computed from outputs of
-/// other steps. `with`: what the step gives; `computed`: the names of those inputs.
+/// Predicts the denial of a step without `allow`, if all its asks for some power to change depend on inputs computed
+/// from other steps' outputs.
+///
+/// `with` holds the step's inputs, and `computed` the names of the computed ones.
 pub fn withheld(action: &Action, with: &Value, computed: &BTreeSet<String>, allow: &Allow) -> Option<Denial> {
     if *allow != Allow::Unsaid {
         return None;
@@ -53,7 +55,7 @@ pub fn withheld(action: &Action, with: &Value, computed: &BTreeSet<String>, allo
     })
 }
 
-/// The inputs that a pattern refers to.
+/// Returns the names of the inputs that a pattern refers to.
 fn inputs(on: &Pattern) -> Vec<String> {
     let text = serde_json::to_string(on).unwrap_or_default();
     let names = text.split("${input.").skip(1);

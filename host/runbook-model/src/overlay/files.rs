@@ -1,4 +1,4 @@
-//! Planned files.
+//! The planned state of files, directories and links.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::call::{
 };
 use crate::facet::{ACCOUNTS, Facet, at_or_below, plain};
 
-/// What lies at a path once all is done that was planned.
+/// The state of a path after all planned changes.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Node {
     File {
@@ -19,7 +19,7 @@ pub(super) enum Node {
         sha256: Option<String>,
         doubt: Doubt,
     },
-    /// `fresh`: nothing is below it but what the overlay holds.
+    /// A directory. If `fresh` is true, it is new and contains only what the overlay holds.
     Directory {
         stat: Stat,
         fresh: bool,
@@ -29,7 +29,7 @@ pub(super) enum Node {
         stat: Stat,
     },
     Absent,
-    /// It lies below a planned link: nobody has looked at where that leads.
+    /// The path is below a planned link, whose destination hasn't been read.
     Beyond,
 }
 
@@ -37,12 +37,12 @@ pub(super) enum Node {
 pub(super) enum Kept {
     Bytes(Bytes),
     Source(SourceRef),
-    /// The file that lies there, with other attributes.
+    /// The existing content stays, and only the attributes change.
     Real,
 }
 
 impl Kept {
-    /// Whether it is known whole, with this hash: no secret stands in it.
+    /// True if the content is fully known and has this hash. It isn't if it contains a secret.
     fn is_whole(&self, sha256: &str) -> bool {
         match self {
             Self::Bytes(bytes) => crate::delta::sha256(&bytes.0) == sha256,
@@ -52,7 +52,7 @@ impl Kept {
     }
 }
 
-/// Which attributes nobody has said: what `stat` has there is the usual one.
+/// The attributes of a planned entry that no change has specified. The `Stat` has guesses for them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Doubt {
     mode: bool,
@@ -62,7 +62,7 @@ pub(super) struct Doubt {
     kind: bool,
 }
 
-/// The attributes that a change wants.
+/// Returns the attributes that a change wants.
 fn attributes(want: &FileWant) -> Attributes {
     match want {
         FileWant::File { attributes, .. } | FileWant::Directory { attributes } => attributes.clone(),
@@ -76,18 +76,18 @@ fn parent(path: &str) -> Option<&str> {
     path.rsplit_once('/').map(|(parent, _)| parent).filter(|parent| !parent.is_empty())
 }
 
-/// What planned changes have left of the directories above a path.
+/// The state of a path's parent directories after the planned changes.
 enum Above {
-    /// The nearest is there, or it is for the world to say.
+    /// The parent exists, or only the backend can tell.
     Fine,
-    /// So many are missing.
+    /// This many parents are missing.
     Missing(u32),
-    /// This is something else.
+    /// This parent isn't a directory.
     NoDirectory(String),
 }
 
 impl Overlay {
-    /// What the overlay holds for a path, or what follows from what it holds above it.
+    /// Returns the planned state of a path, either recorded directly or inferred from one of its parents.
     pub(super) fn node(&self, target: &Target, path: &str) -> Option<At<Node>> {
         if let Some(node) = self.files.get(&(target.clone(), path.to_owned())) {
             let what =
@@ -108,7 +108,8 @@ impl Overlay {
         None
     }
 
-    /// Whether a path leads over a planned link, and something was planned since, which may lie where that leads.
+    /// True if the path goes through a planned link, and a file that was planned after `since` may be the same one
+    /// under another name.
     fn has_changed_by_another_name(&self, target: &Target, path: &str, since: u64) -> bool {
         let mut above = std::iter::successors(parent(path), |path| parent(path));
         above.any(|above| {
@@ -117,15 +118,15 @@ impl Overlay {
         }) && self.files.iter().any(|((other, _), node)| other == target && node.at > since)
     }
 
-    /// Whether a path leads over a planned link.
+    /// True if the path goes through a planned link.
     pub(super) fn lies_beyond(&self, target: &Target, path: &str) -> bool {
         let path = plain(path);
         let above = parent(&path).and_then(|above| self.node(target, above));
         above.is_some_and(|above| matches!(above.what, Node::Link { .. } | Node::Beyond))
     }
 
-    /// The step whose command may have altered what lies at a path since `node` was planned. A directory stays one whatever is done
-    /// below it.
+    /// Returns the step whose command may have altered a path since `node` was planned. Changes below a directory don't
+    /// count, because it stays a directory.
     pub(super) fn overtaken(&self, target: &Target, path: &str, node: Option<&At<Node>>) -> Option<&str> {
         let (since, is_directory) = match node {
             Some(At { at, what }) => (*at, matches!(what, Node::Directory { .. })),
@@ -138,7 +139,7 @@ impl Overlay {
         found.map(|entry| entry.what.step.as_str())
     }
 
-    /// The step whose command may have removed the folder of a path, or one above it.
+    /// Returns the step whose command may have removed a parent directory of the path.
     fn may_lack_its_folder(&self, target: &Target, path: &str) -> Option<&str> {
         let above = parent(path)?;
         let since = self.node(target, above).map_or(0, |node| node.at);
@@ -178,7 +179,7 @@ impl Overlay {
         let prior = FilePrior { wanted_sha256: wanted_sha256.clone(), ..FilePrior::default() };
         let (stat, is_in_doubt) = match node?.what {
             Node::Absent => {
-                // That something is removed does not tell whether its folder is still there.
+                // A planned removal doesn't tell whether the parent directory still exists.
                 let needs_folder = matches!(op.want, FileWant::File { .. } | FileWant::Link { .. });
                 let lacks_folder = self.may_lack_its_folder(target, &path).filter(|_| needs_folder);
                 return Some(match (self.above(target, &path), lacks_folder) {
@@ -197,7 +198,8 @@ impl Overlay {
                     Kept::Bytes(bytes) => Some(bytes),
                     Kept::Source(_) | Kept::Real => None,
                 };
-                // Whoever edits it writes secrets back whose values it does not know.
+                // A plugin that edits the file writes secrets back as tokens, so equal visible content means an equal
+                // file.
                 let is_written_back =
                     content.as_ref().is_some_and(|bytes| visible(&op.want).as_ref() == Some(&bytes.0));
                 let sha256 = if is_written_back { wanted_sha256.clone() } else { sha256 };
@@ -220,7 +222,7 @@ impl Overlay {
         })
     }
 
-    /// What the world said of a path, with what is planned above it, and for whom it is to be.
+    /// Adjusts the prior of a path from the backend for planned parent directories, users and groups.
     pub(super) fn file_beside(
         &self,
         target: &Target,
@@ -238,7 +240,7 @@ impl Overlay {
             }
         }
         if !prior.strangers.is_empty() {
-            // Packages bring users along.
+            // Installing a package can create users.
             let parts = ["package", "user", "group"].map(|part| Facet::part(target, part));
             let who = [ACCOUNTS.map(|path| Facet::path(target, path)), parts].concat();
             if let Some(step) = self.disturbed(&who, 0) {
@@ -248,7 +250,8 @@ impl Overlay {
         Ok(prior)
     }
 
-    /// `is_known`: the prior says what lies there; else it says what is wanted alone.
+    /// Records a planned change of a path. If `is_known` is false, the prior only has the wanted digest, not the path's
+    /// state.
     pub(super) fn record_file(&mut self, target: &Target, op: &FilesWrite, prior: &FilePrior, is_known: bool) {
         let path = plain(&op.path);
         if !is_known && !matches!(op.want, FileWant::Absent | FileWant::AbsentIfEmpty) {
@@ -311,7 +314,7 @@ impl Overlay {
         self.files.insert((target.clone(), path), At { at, what });
     }
 
-    /// Something lies at this path from now on. So what is above it is a directory again, whatever was planned there before.
+    /// Marks the parents of a path as directories, whatever was planned for them before, because the path now exists.
     fn keep_above(&mut self, target: &Target, path: &str) {
         let above: Vec<String> = std::iter::successors(parent(path), |path| parent(path)).map(str::to_owned).collect();
         for above in above {
@@ -331,7 +334,7 @@ impl Overlay {
         }
     }
 
-    /// The directories that are made on the way to another one.
+    /// Records the missing parents that are created together with a directory.
     fn make_parents(&mut self, target: &Target, path: &str, missing: u32) {
         let mut above = path;
         for _ in 0..missing {
@@ -414,7 +417,7 @@ impl Overlay {
         let path = plain(read.path());
         match (read, response) {
             (FilesRead::List { .. }, Ok(Answer::Entries(entries))) => Ok(self.merge_entries(target, &path, entries)),
-            // A directory that is only planned through what lies in it: its parents are made with it.
+            // The directory isn't on the machine, but an entry below it is planned, which creates its parents too.
             (FilesRead::List { .. }, Err(CallError::NotFound(_))) => Ok(self.merge_entries(target, &path, Vec::new())),
             (FilesRead::Stat { .. }, Ok(Answer::Stat(None))) => {
                 Ok(Answer::Stat(Some(stat(FileKind::Directory, 0, 0o755, &Attributes::default(), None))))
@@ -444,7 +447,8 @@ impl Overlay {
 }
 
 impl Doubt {
-    /// After a change. `before`: of what was there and keeps what the change does not name; none: nothing was.
+    /// Returns the guessed attributes after a change. `before` belongs to the existing entry, which keeps the
+    /// attributes that the change doesn't name; it is `None` for a new entry.
     fn after(said: &Attributes, before: Option<Self>, is_known: bool) -> Self {
         let unsaid =
             Self { mode: said.mode.is_none(), owner: said.owner.is_none(), group: said.group.is_none(), kind: false };
@@ -455,12 +459,13 @@ impl Doubt {
                 group: unsaid.group && before.group,
                 kind: false,
             },
-            // A new file has the usual mode; whose it is, depends on who makes it.
+            // A new file has the default mode, but its owner depends on who creates it.
             None => Self { mode: unsaid.mode && !is_known, ..unsaid },
         }
     }
 
-    /// What lies there, as far as the wanted attributes tell it from what is in doubt; and whether something of them is.
+    /// Replaces the guessed attributes in `stat` with the wanted ones. Also returns true if a wanted attribute can't be
+    /// compared with certainty.
     fn applied(self, mut stat: Stat, wanted: &Attributes) -> (Stat, bool) {
         let mut is_in_doubt = false;
         if let Some(mode) = wanted.mode.filter(|_| self.mode) {
@@ -470,7 +475,7 @@ impl Doubt {
         let names = [(&wanted.owner, self.owner, &mut stat.owner), (&wanted.group, self.group, &mut stat.group)];
         for (wanted, doubt, is) in names {
             let Some(wanted) = wanted else { continue };
-            // A number may stand for a name.
+            // A numeric id may be the same account as a name.
             let is_number = |name: &str| name.bytes().all(|byte| byte.is_ascii_digit());
             if doubt || (wanted != is && is_number(wanted) != is_number(is)) {
                 wanted.clone_into(is);
@@ -481,7 +486,7 @@ impl Doubt {
     }
 }
 
-/// The content that is wanted, with secrets as tokens.
+/// Returns the wanted content of a file, with tokens in place of secrets.
 fn visible(want: &FileWant) -> Option<Vec<u8>> {
     match want {
         FileWant::File { content, .. } => crate::delta::visible(content),
@@ -493,7 +498,7 @@ fn visible(want: &FileWant) -> Option<Vec<u8>> {
     }
 }
 
-/// SHA-256 of the content that is wanted, where a file is.
+/// Returns the SHA-256 of the wanted content, if a file is wanted.
 pub(super) fn wanted_sha256(want: &FileWant, wanted: impl Fn(&Content) -> String) -> Option<String> {
     match want {
         FileWant::File { content, .. } => Some(wanted(content)),
@@ -505,7 +510,7 @@ pub(super) fn wanted_sha256(want: &FileWant, wanted: impl Fn(&Content) -> String
     }
 }
 
-/// What will lie there. `old`: what does, and keeps what is not named.
+/// Builds the metadata of a planned entry. Attributes that the change doesn't name come from `old`, the existing entry.
 fn stat(kind: FileKind, size: u64, mode: u32, attributes: &Attributes, old: Option<&Stat>) -> Stat {
     let root = || "root".to_owned();
     Stat {

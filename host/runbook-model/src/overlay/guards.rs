@@ -1,4 +1,4 @@
-//! Commands that only look, as far as planned changes decide what they say.
+//! Predicts the results of read-only commands from planned changes.
 
 use super::files::Node;
 use super::{At, Overlay, OverlayRead, unknown};
@@ -6,7 +6,7 @@ use crate::bytes::Bytes;
 use crate::call::{Answer, Command, Exit, Output, Target};
 use crate::facet::{self, Facet};
 
-/// What `test` is asked of a path, links followed.
+/// A `test` command on a path. Most flags follow links.
 struct Test<'a> {
     is_negated: bool,
     flag: char,
@@ -27,7 +27,7 @@ impl<'a> Test<'a> {
         Some(Self { is_negated, flag, path })
     }
 
-    /// What it says of something; none: that cannot be known.
+    /// Evaluates the test on a planned entry. `None` if the result can't be known.
     fn says(&self, node: &Node) -> Option<bool> {
         let holds = match (self.flag, node) {
             (_, Node::Absent) => false,
@@ -44,12 +44,12 @@ impl<'a> Test<'a> {
     }
 }
 
-/// The path that must be there for a command to end with exit code 0, where that is all it looks at.
+/// Returns the path that a command tests, if the command does nothing else.
 pub(super) fn tested(command: &Command) -> Option<&str> {
     Test::of(command).map(|test| test.path.trim_end_matches('/'))
 }
 
-/// Whether two commands say the same: who runs them, and for how long, is no part of it.
+/// True if two commands give the same answer. Their users and timeouts don't count.
 fn is_same(one: &Command, other: &Command) -> bool {
     let what = |command: &Command| {
         (command.argv.clone(), command.cwd.clone(), command.env.clone(), command.stdin.clone(), command.files.clone())
@@ -58,8 +58,8 @@ fn is_same(one: &Command, other: &Command) -> bool {
 }
 
 impl Overlay {
-    /// Whether a command that only looks ends with exit code 0 once all is done that was planned; the step that has to run before
-    /// anybody knows. None: nothing planned has to do with it.
+    /// Predicts if a read-only command exits with code 0 after all planned changes. `None` if no planned change affects
+    /// it.
     pub(super) fn guard(&self, target: &Target, command: &Command) -> Option<Result<bool, String>> {
         if let Some(known) = self.test(target, command) {
             return Some(known);
@@ -72,13 +72,13 @@ impl Overlay {
         held.map(|_| Ok(true))
     }
 
-    /// Since when a command is known to end with exit code 0.
+    /// Returns the sequence number from which a command is known to exit with code 0.
     fn held(&self, target: &Target, command: &Command) -> Option<u64> {
         let mut all = self.holds.iter().rev();
         all.find(|At { what: (on, held), .. }| on == target && is_same(held, command)).map(|held| held.at)
     }
 
-    /// What `test` says, which prints nothing.
+    /// Predicts the result of a `test` command. It prints nothing, so the exit code is its whole answer.
     fn test(&self, target: &Target, command: &Command) -> Option<Result<bool, String>> {
         let test = Test::of(command)?;
         let path = test.path.trim_end_matches('/');

@@ -1,4 +1,4 @@
-//! Planned objects of clusters.
+//! The planned state of Kubernetes objects.
 
 use std::collections::BTreeMap;
 
@@ -10,22 +10,22 @@ use crate::call::{
 };
 use crate::facet::{self, Facet};
 
-/// Key of an object that exists only in the plan.
+/// The key that marks an object which exists only in the plan.
 pub(crate) const PLANNED: &str = "x-planned";
 
-/// Kinds that have pods, which are named after them.
+/// The kinds that own pods and name them after themselves.
 const WORKLOADS: [&str; 7] =
     ["Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "ReplicationController", "Job", "CronJob"];
 
-/// Kind (with group), namespace, name. The version does not matter: it is the same object.
+/// The kind, group, namespace and name of an object. The API version is left out, since all versions are one object.
 pub(super) type Key = (String, String, Option<String>, String);
 
-/// An object once all is done that was planned.
+/// The state of an object after all planned changes.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Object {
-    /// None: it is gone.
+    /// The object. `None` if it is deleted.
     value: Option<Value>,
-    /// That is all of it; else it has these fields, and perhaps others.
+    /// True if `value` is the complete object. Otherwise the object has these fields and perhaps others.
     is_whole: bool,
 }
 
@@ -34,7 +34,7 @@ impl Overlay {
         self.objects.get(&(target.clone(), key(object)))
     }
 
-    /// The step that has to run before anybody knows what is in a pod: it changes the pod, or what the pod belongs to.
+    /// Returns the step that must run before a pod's contents are known, because it changes the pod or its owner.
     pub(super) fn pod_altered(&self, target: &Target, pod: &ObjectRef) -> Option<&str> {
         if let Some(step) = self.altered(&[Facet::pod(target, pod), Facet::object(target, pod)], 0) {
             return Some(step);
@@ -97,7 +97,7 @@ impl Overlay {
         for ((_, key), At { what: Object { value, is_whole }, .. }) in planned {
             let selects = selector.labels.is_some() || selector.fields.is_some();
             match value {
-                // Whether a new object matches the selectors is the API server's to say.
+                // Only the API server can tell whether a new object matches the selectors.
                 Some(_) if !is_whole || (selects && !merged.contains_key(key)) => {
                     return Err(unknown_error(self.step_of(target)));
                 }
@@ -112,11 +112,11 @@ impl Overlay {
         Ok(Answer::Objects(merged.into_values().collect()))
     }
 
-    /// Whether the namespace exists only in the plan.
+    /// True if the namespace exists only in the plan.
     fn pending_namespace(&self, target: &Target, namespace: Option<&str>) -> bool {
         namespace.is_some_and(|name| {
             let key = ("Namespace".to_owned(), String::new(), None, name.to_owned());
-            // A live namespace that was only altered has a UID.
+            // A live namespace that was only altered doesn't have the mark.
             let planned = self.objects.get(&(target.clone(), key)).and_then(|planned| planned.what.value.as_ref());
             planned.is_some_and(|value| value.get(PLANNED).is_some())
         })
@@ -172,8 +172,8 @@ impl Overlay {
                 Some(live),
             ) => Some(live),
         };
-        // Of one that is not known whole, only that nothing differs is sure; and that a deletion does. Fields that another step applied are
-        // not given away: whether it comes to that, the API server says.
+        // For a partly known object, only a deletion or a write that changes nothing can be predicted. An unforced
+        // apply may also conflict with fields that another step applied, which only the API server can tell.
         let may_clash = matches!(op, KubeWrite::Apply { force: false, .. }) && live.is_some();
         if (!is_whole || may_clash) && would.is_some() && would != live {
             return Some(Err(unknown_error(self.step_of(target))));
@@ -224,7 +224,7 @@ impl Overlay {
     }
 }
 
-/// An object that exists only in the plan, marked as such.
+/// Marks an object as existing only in the plan.
 fn planned_object(manifest: &Value) -> Value {
     let mut object = manifest.clone();
     if let Some(map) = object.as_object_mut() {
@@ -237,7 +237,7 @@ fn key(object: &ObjectRef) -> Key {
     (object.kind.kind.clone(), object.kind.group.clone(), object.namespace.clone(), object.name.clone())
 }
 
-/// RFC 7386.
+/// Applies a JSON merge patch (RFC 7386).
 fn merge_patch(target: &mut Value, patch: &Value) {
     let Value::Object(patch) = patch else {
         *target = patch.clone();

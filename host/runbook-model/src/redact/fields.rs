@@ -1,14 +1,14 @@
-//! Hides secrets by the fields that they stand in, whatever their values are.
+//! Hides secrets by the fields that hold them, whatever their values are.
 
 use memchr::memmem::find;
 use serde_json::{Map, Value};
 
-/// What stands for the value of a Kubernetes Secret.
+/// The text that replaces a hidden value.
 pub const HIDDEN: &str = "(hidden)";
 
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// Hides the values of Kubernetes Secrets, wherever in a JSON value one stands, or a patch of one.
+/// Hides the values of all Kubernetes Secrets, and patches of Secrets, anywhere in a JSON value.
 pub fn hide_kubernetes_secrets(value: &mut Value) {
     match value {
         Value::Object(map) => {
@@ -28,7 +28,7 @@ pub fn hide_kubernetes_secrets(value: &mut Value) {
     }
 }
 
-/// Whether there is something for [`hide_kubernetes_secrets`] in a value.
+/// True if a JSON value contains a Kubernetes Secret.
 pub fn holds_kubernetes_secret(value: &Value) -> bool {
     match value {
         Value::Object(map) => {
@@ -52,8 +52,10 @@ fn hide_data(secret: &mut Map<String, Value>) {
     }
 }
 
-/// Hides what makes secrets, wherever in a JSON value it stands: of a command whose output is one, and of the inputs that say so, only the
-/// program is shown. What leads to a secret is often as good as the secret itself: a seed, a password to log in with.
+/// Hides the arguments and input of all commands, requests and step inputs with `secret_output`, anywhere in a JSON
+/// value. Only the program stays visible.
+///
+/// The input that produces a secret, such as a seed or a login password, is often as valuable as the secret itself.
 pub fn hide_makers(value: &mut Value) {
     match value {
         Value::Object(map) => {
@@ -73,7 +75,7 @@ pub fn hide_makers(value: &mut Value) {
     }
 }
 
-/// Names of secrets stay, and the places of what is copied.
+/// Hides all strings in a value, except the names of secrets and the locations of copied files.
 fn hide_texts(value: &mut Value) {
     match value {
         Value::String(text) => HIDDEN.clone_into(text),
@@ -89,7 +91,7 @@ fn hide_texts(value: &mut Value) {
     }
 }
 
-/// Whether there may be something to hide in a value whose JSON text this is, whatever the secrets are.
+/// True if this encoded JSON may contain a field that this module hides.
 pub(crate) fn may_have_to_hide(json: &[u8]) -> bool {
     find(json, b"\"kind\":\"Secret\"").is_some() || find(json, b"\"secret_output\":").is_some()
 }

@@ -1,4 +1,4 @@
-//! The forms in which the value of a secret is looked for: plain, encoded, in parts.
+//! The forms in which a secret's value is searched for: plain, encoded and in parts.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE, URL_SAFE_NO_PAD};
@@ -6,29 +6,31 @@ use serde_json::Value;
 
 use super::token;
 
-/// Characters: values shorter than this are not looked for, since they would be found everywhere.
+/// The minimum length in characters of a secret that is redacted. Shorter values would match everywhere.
 pub const SHORTEST: usize = 4;
 
-/// Characters: a secret that a run makes has at least so many. Whoever wrote the runbook has not seen it, and a short one would hide
-/// ordinary words everywhere.
+/// The minimum length in characters of a secret that a run creates. The runbook's author hasn't seen the value, and a
+/// short one would hide ordinary words everywhere.
 pub const SHORTEST_MADE: usize = 12;
 
 #[derive(Clone, PartialEq)]
 pub(super) struct Token {
     pub(super) text: String,
-    /// The secret, where the form is the plain one, which [`super::put_back`] understands.
+    /// The name of the secret, if this is the plain form. Only that form can be turned back into the value.
     pub(super) plain: Option<String>,
-    /// It stands in the base64 of something longer, such as `user:password`: the characters beside it may hold a part of it, too.
+    /// True if the form is part of the base64 of a longer string, such as `user:password`. The neighbouring characters
+    /// may then hold bits of the secret too.
     pub(super) inside: bool,
 }
 
-/// All that is looked for because of a secret.
+/// Returns all strings to search for because of one secret, each with its token.
 pub(super) fn sought(name: &str, value: &str) -> Vec<(String, Token)> {
     if value.chars().count() < SHORTEST {
         return Vec::new();
     }
     let mut all = forms(name, value);
-    // A secret of several lines is also found line by line: output is often cut or indented at line ends.
+    // A secret of several lines is also searched for line by line, because output is often cut or indented at line
+    // ends.
     if value.trim_end().contains('\n') {
         let lines = value.lines().map(str::trim).filter(|line| line.len() >= 16);
         all.extend(lines.flat_map(|line| forms(name, line)));
@@ -36,8 +38,8 @@ pub(super) fn sought(name: &str, value: &str) -> Vec<(String, Token)> {
     all
 }
 
-/// What a command prints is often more than its secret: "join 192.0.2.7:6443 --token TOKEN". Its long words with letters and digits are
-/// looked for, too.
+/// Returns the long words of a secret that mix letters and digits, each with its token. A command often prints more
+/// than the secret itself: "join 192.0.2.7:6443 --token TOKEN".
 pub(super) fn parts(name: &str, value: &str) -> Vec<(String, Token)> {
     let in_words = |c: char| c.is_alphanumeric() || "._~+/=-:".contains(c);
     let mixed = |word: &&str| {
@@ -49,7 +51,7 @@ pub(super) fn parts(name: &str, value: &str) -> Vec<(String, Token)> {
         .collect()
 }
 
-/// The forms in which a value is looked for, with the token of each.
+/// Returns the plain and encoded forms of a value, each with its token.
 fn forms(name: &str, value: &str) -> Vec<(String, Token)> {
     let plain = Token { text: token(name), plain: Some(name.to_owned()), inside: false };
     let mut forms = vec![(value.to_owned(), plain)];
@@ -63,7 +65,7 @@ fn forms(name: &str, value: &str) -> Vec<(String, Token)> {
     };
     derived(STANDARD.encode(value), "base64");
     derived(STANDARD_NO_PAD.encode(value), "base64");
-    // As `echo | base64` has it.
+    // `echo | base64` encodes a trailing newline too.
     derived(STANDARD.encode(format!("{value}\n")), "base64");
     derived(URL_SAFE.encode(value), "base64url");
     derived(URL_SAFE_NO_PAD.encode(value), "base64url");
@@ -73,17 +75,17 @@ fn forms(name: &str, value: &str) -> Vec<(String, Token)> {
         derived(url_encode(value, digits), "url");
     }
     let json = json_escape(value);
-    // As Go writes it, and with it kubectl; and as Python does.
+    // Go, and so kubectl, escapes `<`, `>` and `&`. Python escapes everything outside ASCII.
     derived(json.replace('<', "\\u003c").replace('>', "\\u003e").replace('&', "\\u0026"), "json");
     derived(ascii(&json), "json");
     derived(json, "json");
     forms
 }
 
-/// What a value has in common with the base64 of whatever text it stands in: there are three places for it within a group of characters. The
-/// header of Basic authentication is such a text.
+/// Returns the substrings that appear in the base64 of any string containing the value, such as a Basic authentication
+/// header. There is one for each of the three alignments within a base64 group.
 fn inside_base64(value: &str) -> Vec<String> {
-    /// Characters: fewer would be found in other people's base64.
+    /// The minimum length in characters. A shorter string would match unrelated base64.
     const SHORTEST_INSIDE: usize = 6;
     let mut forms = Vec::new();
     for offset in 0..3 {
@@ -103,7 +105,7 @@ pub(super) fn is_base64(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"+/-_".contains(&byte)
 }
 
-/// The inside of a JSON string with nothing but ASCII in it.
+/// Escapes all non-ASCII characters in the content of a JSON string.
 fn ascii(json: &str) -> String {
     use std::fmt::Write as _;
     let mut out = String::new();
@@ -116,7 +118,7 @@ fn ascii(json: &str) -> String {
     out
 }
 
-/// A text as it stands between the quotes of a JSON string.
+/// Escapes a string for JSON, without the surrounding quotes.
 pub(super) fn json_escape(text: &str) -> String {
     let json = Value::String(text.to_owned()).to_string();
     json[1..json.len() - 1].to_owned()

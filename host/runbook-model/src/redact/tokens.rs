@@ -1,4 +1,4 @@
-//! The tokens that stand for secrets in texts.
+//! The tokens that replace secrets in text.
 
 use std::collections::BTreeSet;
 
@@ -7,12 +7,12 @@ use memchr::memmem::find;
 const OPEN: &str = "\u{27E6}secret:";
 const CLOSE: &str = "\u{27E7}";
 
-/// The token that stands for a secret.
+/// Returns the token for a secret.
 pub fn token(name: &str) -> String {
     format!("{OPEN}{name}{CLOSE}")
 }
 
-/// Puts the values of secrets back where a token of the plain form stands.
+/// Replaces each token of the plain form with the value of its secret.
 pub fn put_back<'a>(bytes: &[u8], value_of: impl Fn(&str) -> Option<&'a str>) -> Vec<u8> {
     let mut out = Vec::with_capacity(bytes.len());
     let mut rest = bytes;
@@ -34,7 +34,7 @@ pub fn put_back<'a>(bytes: &[u8], value_of: impl Fn(&str) -> Option<&'a str>) ->
     out
 }
 
-/// Names of the secrets whose tokens stand in a text in their plain form.
+/// Returns the names of the secrets whose plain-form tokens appear in a string.
 pub fn names(text: &str) -> BTreeSet<String> {
     let tokens = text.split(OPEN).skip(1);
     tokens

@@ -1,34 +1,37 @@
-//! The states around a change whose undo is a command, and what they allow an undo to do.
+//! The states before and after a change whose undo is a command. Comparing them tells if the undo is safe and if it
+//! worked.
 
 use crate::call::{Answer, Exit, Outcome, Response};
 
-/// An undo command tells a person something with lines of its standard output that begin like this.
+/// The prefix of the lines in an undo command's standard output that are notes for the user.
 const NOTE: &str = "note: ";
 
 /// Digests of the state before and after a change.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StateDigests {
-    /// The state that an undo has to bring back.
+    /// The state that an undo has to restore.
     pub before: Option<String>,
-    /// The state that the change left. None if it wasn't read right after the change: a later reading may include somebody else's work.
+    /// The state that the change left. `None` if it wasn't read right after the change, since a later reading may
+    /// include somebody else's work.
     pub after: Option<String>,
 }
 
-/// The state of a target, compared with the states around a change.
+/// The current state of a target, compared with the states before and after a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StateComparison {
-    /// It's as the change left it.
+    /// The state is as the change left it.
     AsLeft,
-    /// It's as before the change.
+    /// The state is as it was before the change.
     Back,
-    /// Somebody has changed it.
+    /// Somebody has changed the state since.
     Changed,
-    /// It isn't as before, and nobody knows how the change left it.
+    /// The state isn't as it was before, and the state after the change wasn't recorded.
     Unknown,
 }
 
 impl StateDigests {
-    /// Takes a reading in. A reading before a change starts over, since the change may be sent again under the same number.
+    /// Records a reading. A reading before a change discards the earlier ones, since the change may be sent again under
+    /// the same number.
     pub fn record(&mut self, after: bool, digest: String) {
         match after {
             true => self.after = Some(digest),
@@ -36,7 +39,7 @@ impl StateDigests {
         }
     }
 
-    /// Compares the state of now with them.
+    /// Compares the digest of the current state with the recorded ones.
     pub fn since(&self, now: &str) -> StateComparison {
         match self.after.as_deref() {
             Some(after) if after == now => StateComparison::AsLeft,
@@ -46,7 +49,7 @@ impl StateDigests {
         }
     }
 
-    /// True if this is the state of before the change.
+    /// True if this digest is that of the state before the change.
     pub fn is_back(&self, now: &str) -> bool {
         self.before.as_deref() == Some(now)
     }
@@ -60,14 +63,14 @@ impl StateDigests {
 /// The answer to a read of the state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StateReading {
-    /// Exit code or HTTP status, and the output. They may be private: only a keyed hash of them is kept.
+    /// The exit code or HTTP status, and the output. They may be private, so only a keyed hash of them is stored.
     pub bytes: Vec<u8>,
     /// False if the program is missing or can't be executed.
     pub has_run: bool,
 }
 
 impl StateReading {
-    /// Takes the state from an answer.
+    /// Extracts the state from an answer.
     ///
     /// # Errors
     ///
@@ -88,7 +91,7 @@ impl StateReading {
     }
 }
 
-/// The notes that an undo command has printed, such as where it has moved data.
+/// Returns the notes that an undo command has printed, such as where it has moved data.
 pub fn notes(response: &Response) -> Vec<String> {
     let stdout = match response {
         Ok(Answer::Outcome(Outcome::Done(output))) if output.http().is_none() => &output.stdout,

@@ -1,4 +1,4 @@
-//! Fields of objects: which of them differ, and what turns those of a change back.
+//! Compares Kubernetes objects field by field, and computes the patch that reverts a change.
 
 use std::fmt;
 
@@ -6,19 +6,19 @@ use serde_json::{Map, Value};
 
 use crate::delta::comparable;
 
-/// Characters of a value in a message.
+/// The maximum length of a value in a message, in characters.
 const SHOWN: usize = 120;
 
-/// A field that is not as it was left.
+/// A field that somebody has changed since the run set it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Field {
-    /// JSON pointer to it.
+    /// The JSON pointer to the field.
     pub pointer: String,
-    /// What the change left; none: no such field.
+    /// The value that the change left. `None` if the field didn't exist.
     pub left: Option<Value>,
-    /// What is there now; none: no such field.
+    /// The current value. `None` if the field doesn't exist.
     pub now: Option<Value>,
-    /// Its values are nobody's to read.
+    /// True if the values are secret and must not be shown.
     pub hidden: bool,
 }
 
@@ -38,8 +38,8 @@ impl fmt::Display for Field {
     }
 }
 
-/// The merge patch that turns what was left into what was before, within what is there now; none: nothing is left to do. Fields
-/// that others changed are noted.
+/// Computes the merge patch for `now` that turns the fields of `left` back into `before`. `None` if nothing is left to
+/// do. Fields that others have changed are added to `fields`.
 pub(super) fn back(
     before: Option<&Value>,
     left: Option<&Value>,
@@ -47,7 +47,7 @@ pub(super) fn back(
     pointer: &str,
     fields: &mut Vec<Field>,
 ) -> Option<Value> {
-    // To Kubernetes, a field that is null is no field.
+    // Kubernetes treats a null field as missing.
     let [before, left, now] = [before, left, now].map(|value| value.filter(|value| !value.is_null()));
     if before == left || before == now {
         return None;
@@ -66,7 +66,7 @@ pub(super) fn back(
         let part = back(old.get(key), ours.get(key), there.get(key), &below(pointer, key), fields);
         patch.extend(part.map(|part| (key.clone(), part)));
     }
-    // A map that we made goes with the last of our fields in it; one that others use, too, stays.
+    // A map that the change created is removed with the change's last field, unless others have added fields to it.
     if before.is_none() {
         let stays = there.keys().any(|key| patch.get(key) != Some(&Value::Null));
         return (!stays).then_some(Value::Null).or_else(|| some(patch));
@@ -81,7 +81,7 @@ fn some(patch: Map<String, Value>) -> Option<Value> {
     (!patch.is_empty()).then_some(Value::Object(patch))
 }
 
-/// Whether an object bears a value that a write gave it: in some field that the write altered, `now` is as the write left it.
+/// True if the object shows a write: at least one field that the write altered is, in `now`, as the write left it.
 pub fn bears(before: &Value, left: &Value, now: &Value) -> bool {
     fn one(before: Option<&Value>, left: Option<&Value>, now: Option<&Value>) -> bool {
         let [before, left, now] = [before, left, now].map(|value| value.filter(|value| !value.is_null()));
@@ -99,7 +99,7 @@ pub fn bears(before: &Value, left: &Value, now: &Value) -> bool {
     one(Some(&comparable(before)), Some(&comparable(left)), Some(&comparable(now)))
 }
 
-/// Where two values differ. Lists are compared whole.
+/// Adds the fields in which two values differ to `fields`. Lists are compared as a whole.
 pub(super) fn differences(left: &Value, now: &Value, pointer: &str, fields: &mut Vec<Field>) {
     match (left, now) {
         (Value::Object(ours), Value::Object(there)) => {
@@ -115,7 +115,7 @@ pub(super) fn differences(left: &Value, now: &Value, pointer: &str, fields: &mut
     }
 }
 
-/// A manifest as the fields that it sets have in the object.
+/// Returns the fields that a manifest sets, in the places where the stored object has them.
 pub(super) fn shape(manifest: &Value) -> Value {
     let mut shape = comparable(manifest);
     if shape["kind"] == "Secret"
@@ -128,7 +128,7 @@ pub(super) fn shape(manifest: &Value) -> Value {
     shape
 }
 
-/// What an object has in the fields of a manifest.
+/// Reduces an object to the fields that `shape` has.
 pub(super) fn ours(shape: &Value, object: &Value) -> Value {
     match (shape, object) {
         (Value::Object(shape), Value::Object(object)) => Value::Object(
@@ -137,7 +137,7 @@ pub(super) fn ours(shape: &Value, object: &Value) -> Value {
         (Value::Array(shape), Value::Array(items)) => {
             let named: Option<Vec<&str>> = shape.iter().map(|part| part["name"].as_str()).collect();
             match named {
-                // Servers add items to such lists: the volume of the service account's token.
+                // The server adds items to named lists, such as the volume for the service account's token.
                 Some(names) => {
                     let of = |name| items.iter().find(|item| item["name"] == name);
                     let pairs = shape.iter().zip(names);
@@ -161,7 +161,7 @@ fn keys<'a>(one: &'a Map<String, Value>, other: &'a Map<String, Value>) -> impl 
     one.keys().chain(other.keys().filter(|key| !one.contains_key(*key)))
 }
 
-/// The JSON pointer to a field (RFC 6901).
+/// Appends a key to a JSON pointer (RFC 6901).
 fn below(pointer: &str, key: &str) -> String {
     format!("{pointer}/{}", key.replace('~', "~0").replace('/', "~1"))
 }

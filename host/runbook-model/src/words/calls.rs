@@ -1,11 +1,11 @@
-//! Calls in a few words, for people.
+//! Describes calls in one line each.
 
 use crate::call::{
     Call, FileWant, FilesRead, KubeRead, KubeWrite, Note, ObjectRef, ReadOp, Request, Selector, SshRead, SshWrite,
     WriteOp,
 };
 
-/// What is asked, and of which target, in one line.
+/// Describes a call and its target in one line.
 pub fn request(request: &Request) -> String {
     let Request { target, call } = request;
     match call {
@@ -14,7 +14,7 @@ pub fn request(request: &Request) -> String {
     }
 }
 
-/// What is asked, in one line.
+/// Describes a call in one line.
 pub fn call(call: &Call) -> String {
     match call {
         Call::Read(ReadOp::Ssh(read)) => ssh_look(read),

@@ -1,4 +1,4 @@
-//! From the records of a run to its report.
+//! Builds a [`Report`] from the records of a run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use super::{
     RunStatus, Session, Span, Step,
 };
 
-/// Reads the records of a run.
+/// Builds the report from the records of a run.
 pub(super) fn gather(records: impl IntoIterator<Item = Record>) -> Result<Report, ReadError> {
     let mut gathering = Gathering::default();
     let mut history = History::default();
@@ -32,13 +32,13 @@ struct Gathering {
     rows: Vec<Row>,
     places: BTreeMap<Instance, usize>,
     sketches: Vec<StepSketch>,
-    /// When the work began that an instance is at.
+    /// The start time of each running instance.
     at_work: BTreeMap<Instance, u64>,
-    /// When the undo began that an instance is at.
+    /// The start time of each undo in progress.
     undoing: BTreeMap<Instance, u64>,
-    /// Begun and not ended, in this sitting or an earlier one.
+    /// The instances that have started and not ended, in this session or an earlier one.
     open: BTreeSet<Instance>,
-    /// Changes that an undo left as they are.
+    /// The changes that an undo left in place.
     left: BTreeSet<(Instance, u32)>,
 }
 
@@ -58,7 +58,7 @@ impl Gathering {
         self.of_change(at, &record.event);
     }
 
-    /// A sitting begins. What was at work when the last one ended was cut off with it.
+    /// Starts a new session. Instances that were still running were interrupted with the previous one.
     fn sit_down(&mut self, at: u64, event: &Event) {
         self.cut_off();
         let report = &mut self.report;
@@ -183,12 +183,12 @@ impl Gathering {
             }
             Event::Stuck { instance, why, .. } => {
                 self.came_back_from_undo(at, instance);
-                // What stands there for a block is no step: it is told of by itself.
+                // The instance may name a block. A block has no row, and is reported separately.
                 if self.places.contains_key(instance) {
                     self.note(at, instance, NoteLevel::Bad, format!("a person was needed: {why}"));
                 }
             }
-            // A step that an earlier sitting began goes on without being begun again.
+            // A step that started in an earlier session continues without a new `StepStarted`.
             Event::Looked { instance, .. }
             | Event::Progress { instance, .. }
             | Event::Verifying { instance }
@@ -207,7 +207,7 @@ impl Gathering {
     fn finished(&mut self, at: u64, instance: &Instance, outcome: StepOutcome, reason: Option<&str>, elapsed_ms: u64) {
         self.open.remove(instance);
         let sat_down = self.report.sittings.last().map_or(at, |sitting| sitting.began_at);
-        // What ends without a beginning was told its outcome by the step before it, or was not begun.
+        // An instance ends without a start if the step before it decided its outcome, or if it never ran.
         let began_at = self.at_work.remove(instance).unwrap_or(at.saturating_sub(elapsed_ms).max(sat_down));
         let row = self.row(instance);
         (row.outcome, row.reason) = (Some(outcome), reason.map(str::to_owned));
@@ -269,7 +269,7 @@ impl Gathering {
                 self.came_back_from_undo(at, instance);
                 self.left.insert((instance.clone(), *call));
                 match self.change(instance, *call).map(|change| &change.fate) {
-                    // That it did not work is the larger part of what became of it.
+                    // The failure matters more than the undo, so it stays the status.
                     Some(ChangeStatus::Failed(_)) => self.remark(instance, *call, format!("left as it is: {why}")),
                     _ => self.became(instance, *call, ChangeStatus::Left(why.clone()), None),
                 }
@@ -285,7 +285,7 @@ impl Gathering {
         let Some(began_at) = self.undoing.remove(instance) else { return };
         let sat_down = self.report.sittings.last().map_or(0, |sitting| sitting.began_at);
         let spans = &mut self.row(instance).spans;
-        // Changes of one instance are taken back one after the other: for a reader that is one piece of work.
+        // An instance's changes are undone one after the other. The report shows that as one span.
         match spans.last_mut() {
             Some(last) if last.what == Activity::Undoing && last.began_at >= sat_down => last.ended_at = at,
             _ => spans.push(Span { began_at, ended_at: at, what: Activity::Undoing }),
@@ -308,7 +308,7 @@ impl Gathering {
         self.row(instance).changes.iter_mut().rev().find(|change| change.call == call)
     }
 
-    /// A change that waited, or that was never made, is begun under the number that it has.
+    /// Adds a change, or updates the entry with the same call number if the change was deferred or not made before.
     fn begun(&mut self, instance: &Instance, call: u32, set: impl FnOnce(&mut Change)) {
         if let Some(change) = self.change(instance, call) {
             return set(change);
@@ -363,7 +363,7 @@ impl Gathering {
     }
 }
 
-/// What became of a change that came back so.
+/// Returns the status of a change that got this response.
 fn fate(response: &Response) -> ChangeStatus {
     match response {
         Ok(Answer::Verdict(Verdict::Unchanged) | Answer::Outcome(Outcome::Already)) => ChangeStatus::Already,
@@ -381,7 +381,8 @@ fn fate(response: &Response) -> ChangeStatus {
     }
 }
 
-/// The steps of the file, each with its instances; those that no sketch names stand behind the one that includes them.
+/// Groups the instances by step, in the order of the file. Steps that the outline doesn't list follow the step that
+/// includes them.
 fn steps(sketches: &[StepSketch], rows: Vec<Row>) -> Vec<Step> {
     let mut steps: Vec<Step> = sketches
         .iter()
@@ -406,7 +407,7 @@ fn steps(sketches: &[StepSketch], rows: Vec<Row>) -> Vec<Step> {
         steps[place].rows.push(row);
     }
     for step in &mut steps {
-        // A step that was left out as a whole in one sitting has instances in another.
+        // A step that was skipped as a whole in one session may have instances in another. Only those are shown.
         let is_whole = |row: &Row| row.instance.host.is_none() && row.instance.item.is_none() && row.spans.is_empty();
         if !step.rows.iter().all(is_whole) {
             step.rows.retain(|row| !is_whole(row) || row.outcome != Some(StepOutcome::Skipped));
@@ -416,7 +417,7 @@ fn steps(sketches: &[StepSketch], rows: Vec<Row>) -> Vec<Step> {
     steps
 }
 
-/// The counts, of the steps that the runbook names: an include is as well as the worst of what it includes.
+/// Counts the runbook's top-level steps. An include has the worst outcome of the steps that it includes.
 fn summary(steps: &[Step]) -> Summary {
     let mut worst: BTreeMap<&str, Option<StepOutcome>> = BTreeMap::new();
     for step in steps {
@@ -426,12 +427,12 @@ fn summary(steps: &[Step]) -> Summary {
     count(worst.into_values())
 }
 
-/// The step that the runbook names: the outermost that holds the one with this id.
+/// Returns the id of the top-level step that contains the given step.
 fn top(id: &str) -> &str {
     id.split(['/', '[']).next().unwrap_or_default()
 }
 
-/// Whether a sitting noted what a person knew: its counts are empty, as nothing was run.
+/// True if a session only recorded a person's statement. Its counts are then empty, because nothing ran.
 fn is_note(sittings: &[Session], index: usize) -> bool {
     let sitting = &sittings[index];
     index > 0 && sitting.end.is_some() && sitting.summary == Summary::default() || sitting.verb == Verb::Done
@@ -451,7 +452,7 @@ fn standing(report: &Report, history: &History, left_as_it_is: &BTreeSet<(Instan
     let (_, back) = report.changes();
     let is_undone = stay == 0 && back + left > 0;
     match sitting.end {
-        // It was cut off; what came after it only noted something.
+        // The session was interrupted, and later sessions only recorded statements.
         None => RunStatus::Unfinished,
         Some(RunOutcome::Stuck) => RunStatus::Stuck,
         Some(RunOutcome::Failed) if is_undone => RunStatus::FailedUndone { left },

@@ -1,7 +1,7 @@
-//! A report as one HTML page that needs nothing besides itself: no script, no picture, no font, no request.
+//! Renders a report as one self-contained HTML page, without scripts, images, fonts or requests.
 //!
-//! What stands in a journal came from hosts and plugins and is trusted by nobody: each value that the template shows is escaped here,
-//! whatever it is, and the page forbids all scripts and requests to the browser, should that ever fail.
+//! A journal has untrusted text from hosts and plugins, so every value that the template shows is escaped. In case that
+//! ever fails, the page also tells the browser to forbid all scripts and requests.
 
 use std::fmt::Write as _;
 
@@ -21,11 +21,11 @@ use super::view::View;
 const TEMPLATE: &str = include_str!("report.html.j2");
 const STYLE: &str = include_str!("report.css");
 
-/// A report as a page. `zone`: the times of day on it.
+/// Renders a report as an HTML page, with times of day in `zone`.
 ///
 /// # Errors
 ///
-/// The page could not be made: the program is at fault.
+/// The template fails, which is a bug in the program.
 pub fn html(report: &Report, zone: &TimeZone) -> Result<String, Error> {
     let mut env = template::environment()?;
     prepare(&mut env);
@@ -35,17 +35,17 @@ pub fn html(report: &Report, zone: &TimeZone) -> Result<String, Error> {
         .render(context! { r => Serde(View::of(report, &Clock::new(zone, report.began_at))), style, digest })
 }
 
-/// Each value that a template shows is escaped.
+/// Makes an environment escape every value for HTML.
 pub(crate) fn prepare(env: &mut Environment<'_>) {
     env.set_formatter(escaped);
 }
 
-/// Of styles the browser takes the very text that has this digest, and no other.
+/// Returns the digest of a style sheet for the content security policy. The browser then applies no other styles.
 pub(crate) fn digest(style: &str) -> String {
     STANDARD.encode(Sha256::digest(style))
 }
 
-/// Writes a value as text of a page or of an attribute in double quotes.
+/// Writes a value, escaped for HTML text or for an attribute in double quotes.
 fn escaped(out: &mut Output<'_>, _: &mut State<'_, '_>, value: &Value) -> Result<(), Error> {
     let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     if value.is_safe() {

@@ -1,4 +1,4 @@
-//! A report as Markdown, for issues, wikis and terminals.
+//! Renders a report as Markdown, for issues, wikis and terminals.
 
 use jiff::tz::TimeZone;
 use minijinja::value::Serde;
@@ -12,11 +12,11 @@ use super::view::View;
 
 const TEMPLATE: &str = include_str!("report.md.j2");
 
-/// A report as Markdown. `zone`: the times of day in it.
+/// Renders a report as Markdown, with times of day in `zone`.
 ///
 /// # Errors
 ///
-/// The text could not be made: the program is at fault.
+/// The template fails, which is a bug in the program.
 pub fn markdown(report: &Report, zone: &TimeZone) -> Result<String, Error> {
     let mut env = template::environment()?;
     prepare(&mut env);
@@ -24,7 +24,7 @@ pub fn markdown(report: &Report, zone: &TimeZone) -> Result<String, Error> {
     env.get_template("report")?.render(context! { r => Serde(View::of(report, &Clock::new(zone, report.began_at))) })
 }
 
-/// Each value that a template shows is escaped; code has filters.
+/// Makes an environment escape every value for Markdown, and adds the filters for code.
 pub(crate) fn prepare(env: &mut Environment<'_>) {
     env.set_formatter(escaped);
     env.add_filter("code", |text: &str| Value::from_safe_string(code(text)));
@@ -38,7 +38,7 @@ fn escaped(out: &mut Output<'_>, _: &mut State<'_, '_>, value: &Value) -> Result
     out.write_str(&text).map_err(Error::from)
 }
 
-/// A text of one line in which nothing is Markdown or HTML.
+/// Joins a string into one line, and escapes everything that would be Markdown or HTML.
 fn plain(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     let text = words::safe(text);
@@ -60,19 +60,19 @@ fn plain(text: &str) -> String {
     plain
 }
 
-/// A text of one line as code; not for tables, in which a `|` ends a cell even there.
+/// Formats a string as inline code. Don't use it in tables, where a `|` ends the cell even inside code.
 fn code(text: &str) -> String {
     let text = words::safe(text).replace(['\n', '\t'], " ");
     if text.trim().is_empty() {
         return String::new();
     }
     let ticks = "`".repeat(longest_run(&text) + 1);
-    // A space on both sides is taken away again; one that belongs to a tick keeps it from ours.
+    // A backtick at either end must be kept apart from the delimiters. Markdown strips the padding again.
     let pad = if text.starts_with('`') || text.ends_with('`') { " " } else { "" };
     format!("{ticks}{pad}{text}{pad}{ticks}")
 }
 
-/// A text of several lines as a block of code, so many spaces from the left.
+/// Formats text as a fenced code block, indented by `indent` spaces.
 fn fence(text: &str, language: &str, indent: usize) -> String {
     let text = words::safe(text);
     let (ticks, left) = ("`".repeat(longest_run(&text).max(2) + 1), " ".repeat(indent));
@@ -80,7 +80,7 @@ fn fence(text: &str, language: &str, indent: usize) -> String {
     format!("{left}{ticks}{language}\n{}{left}{ticks}", lines.collect::<String>())
 }
 
-/// How many ticks stand in a row, at most.
+/// Returns the length of the longest run of backticks.
 fn longest_run(text: &str) -> usize {
     text.split(|c| c != '`').map(str::len).max().unwrap_or(0)
 }

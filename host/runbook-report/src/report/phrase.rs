@@ -1,4 +1,4 @@
-//! A report's parts in a person's words: the same ones in Markdown and in HTML.
+//! The wording of a report, which Markdown and HTML share.
 
 use std::fmt::Write as _;
 
@@ -10,35 +10,35 @@ pub(super) use runbook_model::words::count;
 
 use super::{Activity, ChangeStatus, OpenItem, Report, RtoVerdict, RunStatus, Session};
 
-/// What a part is to be coloured by. Words say the same, for those who see no colours.
+/// The CSS class that colours a part of the report. The text always says the same, for readers who see no colours.
 pub(super) type Shade = &'static str;
 
-/// It is as it is to be.
+/// The shade for success, and for targets that needed no change.
 pub(super) const GOOD: Shade = "good";
-/// Something was changed.
+/// The shade for changes.
 pub(super) const CHANGE: Shade = "change";
-/// It did not work.
+/// The shade for failures.
 pub(super) const BAD: Shade = "bad";
-/// It was taken back.
+/// The shade for undone changes.
 pub(super) const UNDO: Shade = "undo";
-/// Nobody was at it.
+/// The shade for pauses and things that didn't run.
 pub(super) const QUIET: Shade = "quiet";
 
-/// Tells times of day in one time zone.
+/// Formats times in one time zone.
 #[derive(Clone, Copy)]
 pub(super) struct Clock<'a> {
     zone: &'a TimeZone,
-    /// Of this day the date is known.
+    /// A time on the reference day. Times on that day are shown without a date.
     day: u64,
 }
 
 impl<'a> Clock<'a> {
-    /// A clock for a run that began then.
+    /// Creates a clock whose reference day is that of `began_at`.
     pub(super) fn new(zone: &'a TimeZone, began_at: u64) -> Self {
         Self { zone, day: began_at }
     }
 
-    /// The same for what began then.
+    /// Returns this clock with the day of `began_at` as its reference day.
     pub(super) fn from(self, began_at: u64) -> Self {
         Self { day: began_at, ..self }
     }
@@ -48,51 +48,51 @@ impl<'a> Clock<'a> {
         stamp.map_or_else(|| at.to_string(), |stamp| stamp.to_zoned(self.zone.clone()).strftime(how).to_string())
     }
 
-    /// "14:02:11", with the date where it is of another day.
+    /// Formats a time as "14:02:11", with the date if it isn't on the reference day.
     pub(super) fn moment(&self, at: u64) -> String {
         let day = |at| self.format(at, "%Y-%m-%d");
         if day(at) == day(self.day) { self.second(at) } else { self.date(at) }
     }
 
-    /// "2026-11-21 14:02:11".
+    /// Formats a time as "2026-11-21 14:02:11".
     pub(super) fn date(&self, at: u64) -> String {
         self.format(at, "%Y-%m-%d %H:%M:%S")
     }
 
-    /// "14:02:11".
+    /// Formats a time as "14:02:11".
     pub(super) fn second(&self, at: u64) -> String {
         self.format(at, "%H:%M:%S")
     }
 
-    /// "14:02".
+    /// Formats a time as "14:02".
     pub(super) fn minute(&self, at: u64) -> String {
         self.format(at, "%H:%M")
     }
 
-    /// "+01:00".
+    /// Formats the zone's offset at a time as "UTC+01:00".
     pub(super) fn zone(&self, at: u64) -> String {
         self.format(at, "UTC%:z")
     }
 }
 
-/// A time span, also a short one: "12 ms", "3m 20s".
+/// Formats a duration, which may be below a second: "12 ms", "3m 20s".
 pub(super) fn span(ms: u64) -> String {
     if ms < 1000 { format!("{ms} ms") } else { words::elapsed(ms) }
 }
 
-/// A round time span: "30m", "1h 30m", "10s", "200 ms".
+/// Formats a round duration without its zero parts: "30m", "1h 30m", "10s", "200 ms".
 pub(super) fn round(ms: u64) -> String {
     let parts = [(ms / 3_600_000, "h"), (ms / 60_000 % 60, "m"), (ms / 1000 % 60, "s")];
     let parts: Vec<String> = parts.iter().filter(|(n, _)| *n > 0).map(|(n, unit)| format!("{n}{unit}")).collect();
     if parts.is_empty() || !ms.is_multiple_of(1000) { span(ms) } else { parts.join(" ") }
 }
 
-/// "1 change is", "3 changes are".
+/// Formats a number with a noun and a verb: "1 change is", "3 changes are".
 fn count_are(number: usize, one: &str) -> String {
     format!("{} {}", count(number, one), if number == 1 { "is" } else { "are" })
 }
 
-/// An instance without its step, as a row of it is called: its item and its host.
+/// Returns the label of an instance within its step: its item and its host.
 pub(super) fn within_step(instance: &Instance) -> String {
     match (&instance.item, &instance.host) {
         (Some(item), Some(host)) => format!("{item} on {host}"),
@@ -101,7 +101,7 @@ pub(super) fn within_step(instance: &Instance) -> String {
     }
 }
 
-/// What a run came to, in a word or two.
+/// Returns the status of a run in a word or two, and its shade.
 pub(super) fn standing(standing: &RunStatus, verb: Option<Verb>) -> (&'static str, Shade) {
     match standing {
         RunStatus::Unfinished => ("unfinished", BAD),
@@ -119,7 +119,7 @@ pub(super) fn standing(standing: &RunStatus, verb: Option<Verb>) -> (&'static st
     }
 }
 
-/// The same in a sentence.
+/// Explains the status of a run in a sentence.
 pub(super) fn explained(report: &Report) -> String {
     let (begun, back) = report.changes();
     let stays = match (begun, back) {
@@ -150,7 +150,7 @@ pub(super) fn explained(report: &Report) -> String {
     }
 }
 
-/// The commands that go on with a run, each with what it does.
+/// Returns the commands that continue a run, each with a description.
 pub(super) fn commands(standing: &RunStatus, run: &str) -> Vec<(String, &'static str)> {
     let next = (format!("runbook next {run}"), "shows what to do by hand");
     let resume = (format!("runbook resume {run}"), "continues where it stopped");
@@ -167,7 +167,7 @@ pub(super) fn commands(standing: &RunStatus, run: &str) -> Vec<(String, &'static
     }
 }
 
-/// The recovery time in a headline, what is to be said beside it, and its shade.
+/// Returns the headline, the details and the shade for the recovery time.
 pub(super) fn recovery(report: &Report) -> (String, String, Shade) {
     let recovery = &report.recovery;
     let target = recovery.target_ms.map(round).unwrap_or_default();
@@ -202,7 +202,7 @@ pub(super) fn recovery(report: &Report) -> (String, String, Shade) {
     if recovery.paused_ms > 0 {
         let _ = write!(detail, " The run was paused for {} of that.", span(recovery.paused_ms));
     }
-    // Not all of the house is back where a run left steps out.
+    // If steps were skipped, the recovery may be incomplete.
     if recovery.took_ms.is_some() && report.summary.skipped > 0 {
         let were = if report.summary.skipped == 1 { "was" } else { "were" };
         let _ = write!(detail, " {} {were} skipped.", count(report.summary.skipped, "step"));
@@ -215,7 +215,7 @@ pub(super) fn recovery(report: &Report) -> (String, String, Shade) {
     (headline, detail, shade)
 }
 
-/// What a sitting was for.
+/// Returns the label for the purpose of a session.
 pub(super) fn sitting(sitting: &Session) -> &'static str {
     match sitting.verb {
         _ if sitting.is_note => "a person's word",
@@ -228,7 +228,7 @@ pub(super) fn sitting(sitting: &Session) -> &'static str {
     }
 }
 
-/// How a sitting ended. `is_last`: nothing came after it.
+/// Returns the label and shade for the outcome of a session. `is_last` is true if no session follows it.
 pub(super) fn end(end: Option<RunOutcome>, is_last: bool) -> (&'static str, Shade) {
     match end {
         Some(RunOutcome::Succeeded) => ("succeeded", GOOD),
@@ -240,7 +240,7 @@ pub(super) fn end(end: Option<RunOutcome>, is_last: bool) -> (&'static str, Shad
     }
 }
 
-/// The sign, the word and the shade of an outcome.
+/// Returns the sign, the word and the shade of a step's outcome.
 pub(super) fn outcome(outcome: Option<StepOutcome>, verb: Verb) -> (&'static str, &'static str, Shade) {
     let Some(outcome) = outcome else { return ("·", "not ended", QUIET) };
     let word = words::outcome(outcome, verb);
@@ -257,7 +257,7 @@ pub(super) fn outcome(outcome: Option<StepOutcome>, verb: Verb) -> (&'static str
     }
 }
 
-/// A piece of work in words, and its shade.
+/// Returns the label and shade of an activity.
 pub(super) fn work(work: Activity, verb: Verb) -> (&'static str, Shade) {
     match work {
         Activity::Ended(ended) => {
@@ -269,7 +269,7 @@ pub(super) fn work(work: Activity, verb: Verb) -> (&'static str, Shade) {
     }
 }
 
-/// What became of a change, and its shade.
+/// Returns the label and shade for the status of a change.
 pub(super) fn fate(fate: &ChangeStatus) -> (String, Shade) {
     match fate {
         ChangeStatus::Made => ("done".to_owned(), CHANGE),
@@ -287,7 +287,7 @@ pub(super) fn fate(fate: &ChangeStatus) -> (String, Shade) {
     }
 }
 
-/// What is still open.
+/// Describes an unfinished change or block.
 pub(super) fn open(open: &OpenItem) -> String {
     match open {
         OpenItem::Doubt(instance, what) => {
@@ -298,7 +298,7 @@ pub(super) fn open(open: &OpenItem) -> String {
     }
 }
 
-/// How a block ended.
+/// Returns the label for the end of a block.
 pub(super) fn block(how: Option<BlockEnd>) -> &'static str {
     match how {
         Some(BlockEnd::Well) => "ended well",

@@ -1,9 +1,10 @@
-//! What all templates of texts for people have in common.
+//! The settings that all report and sheet templates share.
 
 use minijinja::syntax::SyntaxConfig;
 use minijinja::{Environment, Error, UndefinedBehavior};
 
-/// Room for templates, in which lines that hold a tag alone leave no line, and a name that nobody set is an error.
+/// Creates a template environment in which a line with only a tag leaves no blank line, and an undefined name is an
+/// error.
 pub(crate) fn environment() -> Result<Environment<'static>, Error> {
     let mut env = Environment::new();
     env.set_undefined_behavior(UndefinedBehavior::Strict);

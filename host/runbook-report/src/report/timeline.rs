@@ -1,7 +1,8 @@
-//! Where on a line of 100 percent a moment lies, and which rows and bars a timeline has.
+//! Lays out the timeline of a report: its rows, bars, pauses and axis.
 //!
-//! Places across are percents of the width and places down are pixels, so that the drawing follows the width of a page while its text
-//! keeps its size. Long pauses between sittings are drawn short: the work on both sides is what a reader looks at.
+//! Horizontal positions are percentages of the width, and vertical positions are pixels. So the drawing scales with the
+//! page while its text keeps its size. Long pauses between sessions are shortened, because readers care about the work
+//! around them.
 
 use std::collections::BTreeMap;
 
@@ -11,43 +12,44 @@ use serde::Serialize;
 use super::phrase::{self, Clock, Shade};
 use super::{Activity, Report, Row};
 
-/// A pause takes at most this part of the time of work.
+/// The maximum width of a pause, as a fraction of the working time.
 const PAUSE: f64 = 0.12;
-/// How far behind the last record the target may lie to be drawn where it is, as a part of the time of work.
+/// The maximum distance of the target after the last record at which it is still drawn, as a fraction of the working
+/// time.
 const BEHIND: f64 = 0.35;
-/// Percent between two marks of the axis: less, and their texts meet on a phone.
+/// The minimum distance between two marks of the axis, in percent. With less, their labels overlap on a phone.
 const BETWEEN_MARKS: f64 = 20.0;
-/// The same behind the mark at the left edge, whose text begins there.
+/// The minimum distance after the mark at the left edge, in percent. Its label is left-aligned and needs more room.
 const BEHIND_FIRST: f64 = 27.0;
-/// Percent: a bar of less is not seen.
+/// The minimum width of a bar, in percent. A thinner one would be invisible.
 const THINNEST: f64 = 0.5;
-/// Percent: a pause of less has no room to say how long it was.
+/// The minimum width of a pause that has room for its label, in percent.
 const ROOM: f64 = 5.0;
-/// Pixels of the line at the lower edge that tells how long pauses were.
+/// The height in pixels of the bottom line, which has the labels of pauses.
 const FOOT: u32 = 22;
-/// Pixels from the upper edge to the first row: the axis is there.
+/// The height in pixels of the axis above the first row.
 const TOP: u32 = 44;
-/// Pixels of a row that names a host.
+/// The height in pixels of a row that names a host.
 const HEADING: u32 = 34;
-/// Pixels of a row of an instance.
+/// The height in pixels of an instance's row.
 const ROW: u32 = 38;
-/// Rows that are drawn: a page with more is nothing to look at.
+/// The maximum number of rows that are drawn. A page with more would be unreadable.
 const MOST_ROWS: usize = 300;
 
 /// A timeline, ready to be drawn.
 #[derive(Debug, Default, PartialEq, Serialize)]
 pub(super) struct Timeline {
-    /// Pixels.
+    /// The height in pixels.
     pub(super) height: u32,
     pub(super) groups: Vec<Heading>,
     pub(super) rows: Vec<Lane>,
     pub(super) marks: Vec<Mark>,
     pub(super) pauses: Vec<Pause>,
-    /// The target, where it lies within the drawing.
+    /// The recovery time target, if it is within the drawing.
     pub(super) target: Option<Target>,
-    /// The target, where it lies behind the right edge.
+    /// The label of the recovery time target, if it is beyond the right edge.
     pub(super) target_behind: Option<String>,
-    /// Rows that are not drawn.
+    /// The number of rows that aren't drawn.
     pub(super) left_out: usize,
 }
 
@@ -58,7 +60,7 @@ pub(super) struct Heading {
     pub(super) name: String,
 }
 
-/// A row: one instance of a step.
+/// The row of one step instance.
 #[derive(Debug, PartialEq, Serialize)]
 pub(super) struct Lane {
     pub(super) y: u32,
@@ -69,59 +71,59 @@ pub(super) struct Lane {
     pub(super) bars: Vec<Bar>,
 }
 
-/// A time of work.
+/// A period of work within a row.
 #[derive(Debug, PartialEq, Serialize)]
 pub(super) struct Bar {
-    /// Percent.
+    /// The left edge, in percent.
     pub(super) x: f64,
-    /// Percent.
+    /// The width, in percent.
     pub(super) width: f64,
     pub(super) shade: Shade,
-    /// In words.
+    /// The tooltip.
     pub(super) title: String,
 }
 
-/// A mark of the axis.
+/// A labelled mark on the time axis.
 #[derive(Debug, PartialEq, Serialize)]
 pub(super) struct Mark {
-    /// Percent.
+    /// The position, in percent.
     pub(super) x: f64,
-    /// How far from the start.
+    /// The time since the start of the run.
     pub(super) offset: String,
-    /// The time of day, where it differs from the mark before.
+    /// The time of day, or empty if it equals that of the mark before.
     pub(super) clock: String,
-    /// Which end of the text is there: "start", "middle".
+    /// The SVG `text-anchor` of the label: "start" or "middle".
     pub(super) anchor: &'static str,
 }
 
-/// A time in which nobody was at it.
+/// A pause between two sessions.
 #[derive(Debug, PartialEq, Serialize)]
 pub(super) struct Pause {
-    /// Percent.
+    /// The left edge, in percent.
     pub(super) x: f64,
-    /// Percent.
+    /// The width, in percent.
     pub(super) width: f64,
-    /// The middle of it, in percent.
+    /// The centre, in percent.
     pub(super) middle: f64,
-    /// How long it was, where there is room to say so.
+    /// The duration, or empty if there is no room for it.
     pub(super) label: String,
-    /// In words.
+    /// The tooltip.
     pub(super) title: String,
-    /// The run was killed before it.
+    /// True if the session before the pause was killed.
     pub(super) died: bool,
 }
 
-/// The target.
+/// The line that marks the recovery time target.
 #[derive(Debug, PartialEq, Serialize)]
 pub(super) struct Target {
-    /// Percent.
+    /// The position, in percent.
     pub(super) x: f64,
     pub(super) label: String,
-    /// Which end of the text is there.
+    /// The SVG `text-anchor` of the label.
     pub(super) anchor: &'static str,
 }
 
-/// A part of time and the part of the width that it takes, in milliseconds of work.
+/// A period of time and its place on the axis. `start` and `width` are in milliseconds of work.
 #[derive(Debug, Clone, Copy)]
 struct Piece {
     from: u64,
@@ -131,7 +133,7 @@ struct Piece {
     is_work: bool,
 }
 
-/// Which moment lies where.
+/// Maps times to horizontal positions.
 #[derive(Debug)]
 struct Scale {
     pieces: Vec<Piece>,
@@ -163,7 +165,7 @@ impl Scale {
         Self { pieces, width: end.max(1.0) }
     }
 
-    /// Percent.
+    /// Returns the position of a time, in percent.
     fn place(&self, at: u64) -> f64 {
         let piece = self.pieces.iter().find(|piece| at <= piece.to).or(self.pieces.last());
         let Some(piece) = piece else { return 0.0 };
@@ -173,12 +175,12 @@ impl Scale {
     }
 }
 
-/// A part as percent, with two digits: more would only make the page larger.
+/// Converts a fraction to a percentage with two decimals. More would only make the page larger.
 fn percent(part: f64) -> f64 {
     (part.clamp(0.0, 1.0) * 10_000.0).round() / 100.0
 }
 
-/// The timeline of a run.
+/// Lays out the timeline of a run.
 pub(super) fn timeline(report: &Report, clock: &Clock<'_>) -> Timeline {
     let work: u64 = report.sittings.iter().map(|sitting| sitting.ended_at.saturating_sub(sitting.began_at)).sum();
     let target = report.recovery.target_ms.map(|ms| (report.began_at.saturating_add(ms), phrase::round(ms)));
@@ -214,7 +216,7 @@ fn pauses(report: &Report, scale: &Scale) -> Vec<Pause> {
     pauses.collect()
 }
 
-/// Marks at round distances from the start, as dense as their texts allow.
+/// Places marks at round times since the start, as densely as their labels allow.
 fn marks(scale: &Scale, began_at: u64, clock: &Clock<'_>) -> Vec<Mark> {
     const STEPS: [u64; 26] = [
         1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000, 10_000, 20_000, 30_000, 60_000, 120_000, 300_000,
@@ -226,11 +228,11 @@ fn marks(scale: &Scale, began_at: u64, clock: &Clock<'_>) -> Vec<Mark> {
     let mut said = String::new();
     for piece in scale.pieces.iter().filter(|piece| piece.is_work) {
         let (from, to) = (piece.from.saturating_sub(began_at), piece.to.saturating_sub(began_at));
-        // A sitting after a pause begins with a mark of its own: round distances need not fall into it.
+        // A session after a pause begins with its own mark, because no round time may fall within it.
         let round = (from.div_ceil(step)..=to / step).map(|index| index * step);
         for offset in std::iter::once(from).chain(round) {
             let x = scale.place(began_at + offset);
-            // The first mark behind a pause lies at the end of the pause, not at its start.
+            // The first mark after a pause belongs at the end of the pause, not at its start.
             let x = if offset == from { percent(piece.start / scale.width) } else { x };
             let is_free = marks
                 .last()
@@ -255,7 +257,7 @@ fn marks(scale: &Scale, began_at: u64, clock: &Clock<'_>) -> Vec<Mark> {
     marks
 }
 
-/// The rows, by host in the order in which hosts come up; within one by step.
+/// Adds the rows to the timeline, grouped by host in order of appearance, and by step within a host.
 fn lanes(report: &Report, scale: &Scale, clock: &Clock<'_>, timeline: &mut Timeline) {
     let mut order: Vec<String> = Vec::new();
     let mut groups: BTreeMap<String, Vec<&Row>> = BTreeMap::new();
@@ -321,7 +323,7 @@ fn lane(report: &Report, row: &Row, y: u32, scale: &Scale, clock: &Clock<'_>) ->
     Lane { y, label: shortened(&full, 28), full: row.instance.to_string(), note, shade, bars: bars.collect() }
 }
 
-/// A text of at most so many characters.
+/// Shortens a string to at most `most` characters.
 fn shortened(text: &str, most: usize) -> String {
     if text.chars().count() <= most {
         return text.to_owned();

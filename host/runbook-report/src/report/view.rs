@@ -1,4 +1,4 @@
-//! A report in words, as both templates read it: what is left to them is where it stands.
+//! The formatted strings of a report, which both templates read. The templates only lay them out.
 
 use runbook_model::event::{RunOutcome, StepOutcome, Verb};
 use serde::Serialize;
@@ -8,14 +8,14 @@ use super::phrase::{self, Clock, Shade};
 use super::timeline::{self, Timeline};
 use super::{Change, Note, NoteLevel, Report, Row, RtoVerdict, Session, Step};
 
-/// Lines of a diff that are shown; the rest is counted.
+/// The maximum number of lines shown of a diff. The rest is only counted.
 const DIFF_LINES: usize = 400;
-/// Instances of a step of which each is shown; where there are more, those of which nothing is to be said stand together.
+/// The number of instances up to which a step shows each in full. With more, the uneventful ones are listed together.
 const MANY: usize = 12;
-/// Hex digits of a digest that tell it from others.
+/// The number of hex digits shown of a digest.
 const DIGEST: usize = 12;
 
-/// A text and its shade.
+/// A label and its shade.
 #[derive(Debug, Serialize)]
 pub(super) struct Word {
     word: String,
@@ -28,7 +28,7 @@ impl Word {
     }
 }
 
-/// All that the templates show.
+/// Everything that the templates show.
 #[derive(Debug, Serialize)]
 pub(super) struct View {
     run: String,
@@ -37,7 +37,7 @@ pub(super) struct View {
     digest: String,
     standing: Word,
     explained: String,
-    /// Commands that go on, each with what it does.
+    /// The commands that continue the run, each with a description.
     commands: Vec<(String, &'static str)>,
     began: String,
     ended: String,
@@ -65,7 +65,8 @@ struct RecoveryView {
     headline: String,
     detail: String,
     shade: Shade,
-    /// Where there is a target: the parts of the larger one of time and target, in percent.
+    /// The bar that compares the time with the target, if there is one. Its positions are percentages of the larger of
+    /// the two.
     meter: Option<Meter>,
 }
 
@@ -109,7 +110,7 @@ struct SittingView {
     end: Word,
     note: String,
     edits: Vec<String>,
-    /// How long nobody was at it before, where that was so.
+    /// The length of the pause before the session, if there was one.
     pause: Option<String>,
 }
 
@@ -121,9 +122,9 @@ struct StepView {
     place: String,
     sign: &'static str,
     outcome: Word,
-    /// Instances of which something is to be said.
+    /// The instances that are shown in full.
     rows: Vec<RowView>,
-    /// Those of which nothing is but how they ended, where there are many.
+    /// The uneventful instances of a step that has many. Only their outcomes are shown.
     others: Vec<RowView>,
 }
 
@@ -143,16 +144,16 @@ struct RowView {
 
 #[derive(Debug, Serialize)]
 struct ChangeView {
-    /// "undo", "redo" or nothing.
+    /// The label "undo" or "redo", or empty for an ordinary change.
     kind: &'static str,
     at: String,
     summary: String,
     fate: Word,
     notes: Vec<String>,
     diff: Vec<Line>,
-    /// Lines of the diff that are not shown.
+    /// The number of lines of the diff that aren't shown.
     left_out: usize,
-    /// Lines that came and went.
+    /// The number of added lines among those shown.
     added: usize,
     removed: usize,
 }
@@ -196,7 +197,7 @@ struct PluginView {
 }
 
 impl View {
-    /// A report in words.
+    /// Formats a report for the templates.
     pub(super) fn of(report: &Report, clock: &Clock<'_>) -> Self {
         let (word, shade) = phrase::standing(&report.standing, report.verb);
         let mut programs: Vec<String> = report.sittings.iter().map(|sitting| sitting.program.clone()).collect();
@@ -292,14 +293,14 @@ fn recovery(report: &Report) -> RecoveryView {
         }
     });
     let shade = match recovery.verdict() {
-        // Nobody waits for a run that was taken back on purpose.
+        // Without a failed step, the run was probably undone on purpose, so the missing recovery is no alarm.
         RtoVerdict::NotRecovered if shade == phrase::BAD && report.summary.failed == 0 => phrase::QUIET,
         _ => shade,
     };
     RecoveryView { headline, detail, shade, meter }
 }
 
-/// The time from the start until so many milliseconds later, as (from, to, whether nobody was at it).
+/// Splits the first `taken` milliseconds of the run into work and pauses, as (from, to, is a pause).
 fn parts(report: &Report, taken: u64) -> Vec<(u64, u64, bool)> {
     let (mut parts, mut end) = (Vec::new(), 0);
     let pauses =
@@ -369,7 +370,7 @@ fn of_step(report: &Report, step: &Step, clock: &Clock<'_>) -> StepView {
     let verb = report.verb.unwrap_or(Verb::Exec);
     let holds = |other: &Step| other.id.strip_prefix(step.id.as_str()).is_some_and(|rest| rest.starts_with(['/', '[']));
     let (sign, word, shade) = match (&step.outcome, step.rows.is_empty()) {
-        // Of an include, what it includes tells.
+        // An include has no outcome of its own. The included steps show theirs.
         (None, true) if report.steps.iter().any(holds) => ("·", "", phrase::QUIET),
         (None, true) => ("·", "not begun", phrase::QUIET),
         (outcome, _) => phrase::outcome(*outcome, verb),
@@ -393,7 +394,7 @@ fn of_step(report: &Report, step: &Step, clock: &Clock<'_>) -> StepView {
     }
 }
 
-/// Whether nothing is to be said of an instance but how it ended.
+/// True if an instance has nothing to show but its successful outcome.
 fn is_uneventful(row: &Row) -> bool {
     let is_well = row.outcome.is_some_and(StepOutcome::is_ok);
     let is_plain = row.changes.is_empty() && row.notes.is_empty() && row.reason.is_none() && row.by_hand.is_none();
@@ -416,7 +417,7 @@ fn of_row(verb: Verb, row: &Row, clock: &Clock<'_>) -> RowView {
         undone: row.is_undone(),
         span: if row.spans.is_empty() { String::new() } else { phrase::span(row.worked_ms()) },
         attempts: row.attempts,
-        // It says the same again.
+        // For a step done by hand, the reason only repeats `by_hand`.
         reason: row.reason.clone().filter(|_| row.by_hand.is_none()),
         by_hand: row.by_hand.clone(),
         changes: row.changes.iter().map(|change| of_change(row, change, clock)).collect(),
@@ -428,7 +429,7 @@ fn of_change(row: &Row, change: &Change, clock: &Clock<'_>) -> ChangeView {
     let undone = change.takes_back.and_then(|call| row.changes.iter().find(|other| other.call == call));
     let (fate, shade) = phrase::fate(&change.fate);
     let text = change.diff.as_deref().unwrap_or_default();
-    // The lines that name the file say nothing that the summary does not. Further on, such a line is one of the file.
+    // The two header lines only repeat the summary. Similar lines further down are part of the file.
     let named = text.starts_with("--- ") && text.lines().nth(1).is_some_and(|line| line.starts_with("+++ "));
     let mut lines = text.lines().skip(if named { 2 } else { 0 });
     let diff: Vec<Line> = lines.by_ref().take(DIFF_LINES).map(of_line).collect();

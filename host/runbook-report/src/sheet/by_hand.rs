@@ -1,4 +1,4 @@
-//! A change as a person makes it by hand: lines for root's shell on the machine, or for one with kubectl.
+//! Translates a change into commands for a person: lines for a root shell on the machine, or for a shell with kubectl.
 
 use std::fmt::Write as _;
 
@@ -11,11 +11,13 @@ use runbook_model::hide;
 use runbook_model::redact::{self, HIDDEN};
 use serde_json::Value;
 
-/// Bytes: nobody types more than that.
+/// The maximum size in bytes of a file that is printed. Nobody would type more.
 const LONGEST: usize = 32 << 10;
 
-/// Lines for a shell. `edits`: the step read the file before, so that what it writes is that text with a change in it, and only a person can
-/// put the two together.
+/// Returns the shell lines for a change.
+///
+/// `edits` is true if the step read the file before writing it. The write is then an edit of unknown content, which
+/// only a person can apply.
 pub(super) fn lines(change: &Change, edits: bool) -> String {
     let text = match &change.op {
         WriteOp::Ssh(op) => ssh(op),
@@ -23,12 +25,12 @@ pub(super) fn lines(change: &Change, edits: bool) -> String {
         WriteOp::Kube(op) => kube(op),
     };
     let text = without_tokens(text.trim_end());
-    // Nobody is to type the word itself.
+    // The note keeps the reader from typing the placeholder itself.
     let note = if text.contains(HIDDEN) { "# What is (hidden) here stands in the runbook's files.\n" } else { "" };
     format!("{note}{text}")
 }
 
-/// Secrets under their names, as the list of keys has them.
+/// Replaces the tokens of secrets with their names, as the sheet's list of keys has them.
 fn without_tokens(text: &str) -> String {
     redact::names(text).iter().fold(text.to_owned(), |text, name| text.replace(&redact::token(name), &secret(name)))
 }
@@ -112,10 +114,10 @@ fn run(pipeline: &[Command]) -> String {
     format!("{before}{line}{after}{removal}")
 }
 
-/// Variables that only a program needs to understand the answers, or that keep a tool from asking it.
+/// The prefixes of variables that only a program needs, to parse a tool's output or to keep the tool from prompting.
 const OF_PROGRAMS: [&str; 3] = ["LC_", "DEBIAN_FRONTEND", "NEEDRESTART_"];
 
-/// What a person types of a call of apt: they can answer its questions.
+/// Removes the options of `apt-get` that suppress its questions, since a person can answer them.
 fn without_options(argv: &[String]) -> Vec<&String> {
     if argv.first().is_none_or(|program| program != "apt-get") {
         return argv.iter().collect();
@@ -165,7 +167,7 @@ fn files(op: &FilesWrite, edits: bool, summary: &str) -> String {
                 },
                 (_, None) => format!("# Write {}.", op.path),
             };
-            // Who edits a file leaves its owner as it is.
+            // Editing a file keeps its owner and mode.
             if edits { write } else { format!("{write}{}", set(attributes, &path)) }
         }
         FileWant::Directory { attributes } => format!("mkdir -p {path}{}", set(attributes, &path)),
@@ -253,7 +255,7 @@ fn in_pod(pod: &ObjectRef) -> String {
 }
 
 fn named(object: &ObjectRef) -> String {
-    // With its group, where another kind of that name may exist.
+    // The group is included, because another kind of the same name may exist.
     let group = if object.kind.group.is_empty() { String::new() } else { format!(".{}", object.kind.group) };
     let namespace = object.namespace.as_ref().map(|name| format!(" -n {}", word(name))).unwrap_or_default();
     format!("{}{group}/{}{namespace}", object.kind.kind.to_lowercase(), word(&object.name))
@@ -266,19 +268,19 @@ fn place(source: &SourceRef) -> String {
     }
 }
 
-/// Without the values of what looks like a secret and isn't declared as one.
+/// Hides values that look like secrets but aren't declared as such.
 fn hidden(text: &str) -> String {
     let lines: String = text.split_inclusive('\n').map(|line| format!(" {line}")).collect();
     hide::secrets(&lines).split_inclusive('\n').filter_map(|line| line.get(1..)).collect()
 }
 
-/// Text as the input of a command.
+/// Formats text as a here-document.
 fn here_document(text: &str) -> String {
     let (head, body) = split_here(text);
     format!("{head}{body}")
 }
 
-/// The same in two: what stands on the line of the command, and the lines below it.
+/// Formats a here-document in two parts: the redirection for the command's line, and the lines below it.
 fn split_here(text: &str) -> (String, String) {
     let text = without_tokens(&hidden(text));
     let mut end = "END".to_owned();
@@ -289,7 +291,7 @@ fn split_here(text: &str) -> (String, String) {
     (format!("<<'{end}'"), format!("\n{text}{newline}{end}"))
 }
 
-/// One word for a POSIX shell, as a person would type it.
+/// Quotes a string as one word for a POSIX shell, only if it needs quotes.
 pub fn word(text: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "@%+=:,./-_".contains(c);
     if !text.is_empty() && text.chars().all(is_plain) {
