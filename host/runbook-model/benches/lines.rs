@@ -26,7 +26,7 @@ fn read(content: String) -> Response {
     Ok(Answer::Bytes(Bytes(content.into_bytes())))
 }
 
-fn looked(response: Response) -> Record {
+fn read_record(response: Response) -> Record {
     let instance = Instance { step: "configure".to_owned(), host: Some("n1".to_owned()), item: None };
     let read = ReadOp::Files(FilesRead::Read { path: "/etc/app.conf".to_owned(), limit: 16 << 20 });
     let request = Request { target: Target::Machine("n1".to_owned()), call: Call::Read(read) };
@@ -64,7 +64,7 @@ fn redact(criterion: &mut Criterion) {
 fn lines(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("a line of the journal");
     for (name, size) in [("64 B", 64), SIZES[0], SIZES[1]] {
-        let record = looked(read(text(size)));
+        let record = read_record(read(text(size)));
         group.throughput(Throughput::Bytes(size as u64));
         group.bench_function(format!("{name}, encode"), |bencher| {
             bencher.iter(|| black_box(journal::encode(black_box(&record))));

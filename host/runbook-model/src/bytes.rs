@@ -1,9 +1,8 @@
 //! Byte strings that stay readable in JSON.
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A byte string. In JSON it is a string if it is valid UTF-8, and `{"base64": "..."}` otherwise.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

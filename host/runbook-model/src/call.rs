@@ -51,6 +51,7 @@ impl Request {
                 only_if.iter_mut().for_each(|command| set(command));
             }
         };
+
         match &mut self.call {
             Call::Read(ReadOp::Ssh(SshRead::Observe { commands })) => commands.iter_mut().for_each(set),
             Call::Note(Note::Proof { read, .. }) => set(read),

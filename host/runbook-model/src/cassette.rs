@@ -25,10 +25,10 @@ const FORMAT: u32 = 1;
 pub const LARGEST: usize = 32 << 20;
 
 /// The path that replaces the user's home directory.
-const HOME: &str = "/home/user";
+const GENERIC_HOME: &str = "/home/user";
 
 /// The maximum length of a path on common systems, in characters.
-const LONGEST_PATH: usize = 4096;
+const MAX_PATH_CHARS: usize = 4096;
 
 /// A recorded step.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -106,14 +106,16 @@ impl Cassette {
                 // A later undo, redo or manual completion isn't part of the recording.
                 Event::Reopened { verb: Verb::Undo | Verb::Redo | Verb::Done, .. } => break,
                 Event::RunStarted { .. } | Event::Reopened { .. } => {}
-                event if instance(event).is_some_and(|instance| instance.is_of(step)) => {}
+                event if instance_of(event).is_some_and(|instance| instance.is_of(step)) => {}
                 _ => continue,
             }
-            kept.extend(without_the_rest(record.event.clone()).map(|event| (record.at, event)));
+            kept.extend(strip_for_replay(record.event.clone()).map(|event| (record.at, event)));
         }
+
         if !kept.iter().any(|(_, event)| matches!(event, Event::StepStarted { .. })) {
             return Err(CassetteError::Nothing(step.to_owned()));
         }
+
         let numbered = (1..).zip(kept).map(|(seq, (at, event))| Record { seq, at, event }).collect();
         let cassette = Self {
             cassette: FORMAT,
@@ -125,9 +127,10 @@ impl Cassette {
             allow: allow.clone(),
             records: numbered,
         };
+
         let mut plain = serde_json::to_value(&cassette)?;
         if home.len() > 1 {
-            replace(&mut plain, home.trim_end_matches('/'));
+            replace_home(&mut plain, home.trim_end_matches('/'));
         }
         Ok(serde_json::from_value(plain)?)
     }
@@ -172,10 +175,10 @@ impl Cassette {
 
 /// Removes all file contents from the records if one of the step's files may be private, and returns those files.
 /// `local_mode` gives the mode of a file on this computer.
-pub fn leave_out_private(records: &mut [Record], step: &str, here: &dyn Fn(&str) -> Option<u32>) -> Vec<String> {
-    let is_of_step = |record: &Record| instance(&record.event).is_some_and(|instance| instance.is_of(step));
+pub fn leave_out_private(records: &mut [Record], step: &str, local_mode: &dyn Fn(&str) -> Option<u32>) -> Vec<String> {
+    let is_of_step = |record: &Record| instance_of(&record.event).is_some_and(|instance| instance.is_of(step));
     let own: Vec<Record> = records.iter().filter(|record| is_of_step(record)).cloned().collect();
-    let private = privacy::private_files(&own, here);
+    let private = privacy::private_files(&own, local_mode);
     if !private.is_empty() {
         records.iter_mut().for_each(|record| drop(contents::take(&mut record.event)));
     }
@@ -187,12 +190,12 @@ pub fn manifest_digest(manifest: &Manifest) -> String {
     sha256(&serde_json::to_vec(manifest).unwrap_or_default())
 }
 
-fn instance(event: &Event) -> Option<Instance> {
+fn instance_of(event: &Event) -> Option<Instance> {
     serde_json::to_value(event).ok().and_then(|event| serde_json::from_value(event["instance"].clone()).ok())
 }
 
 /// Strips an event of everything that a replay doesn't need. `None` if the whole event isn't needed.
-fn without_the_rest(event: Event) -> Option<Event> {
+fn strip_for_replay(event: Event) -> Option<Event> {
     Some(match event {
         Event::Log { .. }
         | Event::Progress { .. }
@@ -244,31 +247,34 @@ fn without_the_rest(event: Event) -> Option<Event> {
     })
 }
 
-/// Replaces the user's home directory with [`HOME`] in all strings and keys.
-fn replace(value: &mut Value, home: &str) {
+/// Replaces the user's home directory with [`GENERIC_HOME`] in all strings and keys.
+fn replace_home(value: &mut Value, home: &str) {
     match value {
-        Value::String(text) if text.contains(home) => *text = anybodys(text, home),
-        Value::Array(items) => items.iter_mut().for_each(|item| replace(item, home)),
+        Value::String(text) if text.contains(home) => *text = with_generic_home(text, home),
+        Value::Array(items) => items.iter_mut().for_each(|item| replace_home(item, home)),
         Value::Object(map) => {
             if map.keys().any(|key| key.contains(home)) {
-                *map = std::mem::take(map).into_iter().map(|(key, value)| (anybodys(&key, home), value)).collect();
+                *map = std::mem::take(map)
+                    .into_iter()
+                    .map(|(key, value)| (with_generic_home(&key, home), value))
+                    .collect();
             }
-            map.values_mut().for_each(|item| replace(item, home));
+            map.values_mut().for_each(|item| replace_home(item, home));
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
 }
 
-/// Replaces the user's home directory with [`HOME`] in a string.
+/// Replaces the user's home directory with [`GENERIC_HOME`] in a string.
 ///
 /// Paths that merely contain the same letters stay, such as `/rootfs` and `/srv/root` for the home `/root`. They must
 /// still match the plugin's manifest, which isn't rewritten.
-fn anybodys(text: &str, home: &str) -> String {
+fn with_generic_home(text: &str, home: &str) -> String {
     let (mut out, mut done) = (String::with_capacity(text.len()), 0);
     for (at, _) in text.match_indices(home) {
         let (before, after) = (&text[..at], &text[at + home.len()..]);
         let of_path = |c: &char| c.is_alphanumeric() || "._-/".contains(*c);
-        let path: String = before.chars().rev().take(LONGEST_PATH).take_while(of_path).collect();
+        let path: String = before.chars().rev().take(MAX_PATH_CHARS).take_while(of_path).collect();
         let is_deeper = path.ends_with('/') && path.contains(|c| c != '/');
         let mut next = after.chars();
         let is_longer = match next.next() {
@@ -277,9 +283,10 @@ fn anybodys(text: &str, home: &str) -> String {
             Some(c) => c.is_alphanumeric() || "_-".contains(c),
             None => false,
         };
+
         if !is_deeper && !is_longer {
             out.push_str(&text[done..at]);
-            out.push_str(HOME);
+            out.push_str(GENERIC_HOME);
             done = at + home.len();
         }
     }
@@ -304,7 +311,7 @@ mod tests {
             ("/home/änn/ö", "/home/änn", "/home/user/ö"),
             ("/roots", "/root", "/roots"),
         ] {
-            assert_eq!(anybodys(text, home), wanted);
+            assert_eq!(with_generic_home(text, home), wanted);
         }
     }
 }

@@ -47,13 +47,13 @@ pub fn standing(object: &ObjectRef, condition: &Condition, live: Option<&Value>)
     Ok(match condition {
         Condition::Exists => ConditionStatus::Met,
         Condition::Absent => not_yet(leaving(live)),
-        Condition::Status(kind, status) => has_status(live, kind, status),
+        Condition::Status(kind, status) => evaluate_status(live, kind, status),
         Condition::Equals(pointer, wanted) => match live.pointer(pointer) {
             Some(value) if value == wanted => ConditionStatus::Met,
             Some(value) => not_yet(format!("{pointer} is {}", short(value))),
             None => not_yet(format!("it has no {pointer}")),
         },
-        Condition::RolledOut => rolled_out(object, live)?,
+        Condition::RolledOut => evaluate_rollout(object, live)?,
     })
 }
 
@@ -74,10 +74,11 @@ pub fn leaving(live: &Value) -> String {
     }
 }
 
-fn has_status(live: &Value, kind: &str, wanted: &str) -> ConditionStatus {
-    if let Some(why) = hopeless(live, kind, wanted) {
+fn evaluate_status(live: &Value, kind: &str, wanted: &str) -> ConditionStatus {
+    if let Some(why) = final_state_reason(live, kind, wanted) {
         return ConditionStatus::Never(why);
     }
+
     let Some(found) = condition(live, kind) else { return not_yet(format!("it has no condition {kind} yet")) };
     let status = found["status"].as_str().unwrap_or("Unknown");
     if !status.eq_ignore_ascii_case(wanted) {
@@ -86,6 +87,7 @@ fn has_status(live: &Value, kind: &str, wanted: &str) -> ConditionStatus {
         let why = if why.is_empty() { String::new() } else { format!(" ({})", why.join(": ")) };
         return not_yet(format!("{kind} is {status}{why}"));
     }
+
     let generation = live["metadata"]["generation"].as_u64();
     let seen = found["observedGeneration"].as_u64().or_else(|| live.pointer("/status/observedGeneration")?.as_u64());
     match (generation, seen) {
@@ -95,7 +97,7 @@ fn has_status(live: &Value, kind: &str, wanted: &str) -> ConditionStatus {
 }
 
 /// Explains why the condition can never hold, if a job or pod has reached a final state.
-fn hopeless(live: &Value, kind: &str, wanted: &str) -> Option<String> {
+fn final_state_reason(live: &Value, kind: &str, wanted: &str) -> Option<String> {
     let wants = |name: &str| kind == name && wanted.eq_ignore_ascii_case("True");
     match live["kind"].as_str()? {
         "Job" if wants("Complete") || wants("SuccessCriteriaMet") => {
@@ -117,7 +119,7 @@ pub fn condition<'a>(live: &'a Value, kind: &str) -> Option<&'a Value> {
 }
 
 /// Evaluates the rollout of a workload with replicas, as `kubectl rollout status` does.
-fn rolled_out(object: &ObjectRef, live: &Value) -> Result<ConditionStatus, CallError> {
+fn evaluate_rollout(object: &ObjectRef, live: &Value) -> Result<ConditionStatus, CallError> {
     let number = |pointer: &str| live.pointer(pointer).and_then(Value::as_u64);
     let status = |key: &str| number(&format!("/status/{key}")).unwrap_or(0);
     let kind = live["kind"].as_str().unwrap_or(&object.kind.kind);
@@ -127,6 +129,7 @@ fn rolled_out(object: &ObjectRef, live: &Value) -> Result<ConditionStatus, CallE
     if status("observedGeneration") < number("/metadata/generation").unwrap_or(0) {
         return Ok(not_yet("its controller has not seen the last change"));
     }
+
     let replicas = number("/spec/replicas").unwrap_or(1);
     let (wanted, updated, ready, old) = match kind {
         "Deployment" => {
@@ -144,9 +147,11 @@ fn rolled_out(object: &ObjectRef, live: &Value) -> Result<ConditionStatus, CallE
         }
         _ => (replicas, replicas, status("availableReplicas"), 0),
     };
+
     if updated >= wanted && ready >= wanted && old == 0 {
         return Ok(ConditionStatus::Met);
     }
+
     let mut now = format!("{ready} of {wanted} replicas available");
     if updated < wanted {
         now = format!("{now}, {updated} updated");

@@ -4,7 +4,6 @@
 use serde::{Deserialize, Serialize};
 
 use crate::facet::at_or_below;
-use crate::grant::power_name;
 use crate::manifest::{Action, Ask, AskReceipt, Pattern, Power};
 
 /// The state of the owner's consent to the powers that an action asks for.
@@ -115,6 +114,14 @@ impl std::fmt::Display for GrantedPower {
             Some(needs) => write!(f, ", with a receipt of the kind {}", needs.kind),
             None => Ok(()),
         }
+    }
+}
+
+/// Returns the name of a power as manifests write it.
+pub fn power_name(power: Power) -> String {
+    match serde_json::to_value(power) {
+        Ok(serde_json::Value::String(name)) => name,
+        _ => format!("{power:?}"),
     }
 }
 

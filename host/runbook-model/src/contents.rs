@@ -17,13 +17,13 @@ use crate::event::Event;
 pub const MARKER: &str = "\u{27E6}file content\u{27E7}";
 
 /// A field that holds a content.
-enum Field<'a> {
+enum ContentField<'a> {
     Bytes(&'a mut Bytes),
     Text(&'a mut Text),
     Json(&'a mut Value),
 }
 
-impl Field<'_> {
+impl ContentField<'_> {
     fn take(self) -> Value {
         let content = match self {
             Self::Bytes(bytes) => serde_json::to_value(std::mem::replace(bytes, MARKER.into())),
@@ -53,12 +53,12 @@ impl Field<'_> {
 
 /// Replaces the file contents in an event with markers, and returns the contents.
 pub fn take(event: &mut Event) -> Vec<Value> {
-    of_event(event).into_iter().map(Field::take).collect()
+    event_fields(event).into_iter().map(ContentField::take).collect()
 }
 
 /// Restores the contents that [`take`] has returned. If they don't fit the event, the markers stay.
 pub fn put_back(event: &mut Event, contents: Vec<Value>) {
-    let fields = of_event(event);
+    let fields = event_fields(event);
     if fields.len() == contents.len() {
         fields.into_iter().zip(contents).for_each(|(field, content)| field.put(content));
     }
@@ -67,7 +67,7 @@ pub fn put_back(event: &mut Event, contents: Vec<Value>) {
 /// True if a change has a marker in place of a content: it comes from a journal that couldn't be decrypted, and must
 /// not be made.
 pub fn are_missing_in(op: &WriteOp) -> bool {
-    of_act(&mut op.clone()).iter().any(Field::is_marker)
+    write_fields(&mut op.clone()).iter().any(ContentField::is_marker)
 }
 
 /// True if an answer has a marker in place of the file's content.
@@ -75,28 +75,28 @@ pub fn is_missing_in(response: &Response) -> bool {
     matches!(response, Ok(Answer::Bytes(bytes)) if bytes.0 == MARKER.as_bytes())
 }
 
-fn of_event(event: &mut Event) -> Vec<Field<'_>> {
+fn event_fields(event: &mut Event) -> Vec<ContentField<'_>> {
     match event {
-        Event::Looked { response: Ok(Answer::Bytes(bytes)), .. } => vec![Field::Bytes(bytes)],
+        Event::Looked { response: Ok(Answer::Bytes(bytes)), .. } => vec![ContentField::Bytes(bytes)],
         Event::Looked { request, .. }
         | Event::Denied { request, .. }
         | Event::Planned { request, .. }
         | Event::Intended { request, .. }
         | Event::Unchanged { request, .. }
-        | Event::Deferred { request, .. } => of_request(request),
-        Event::StepStarted { inputs: values, .. } | Event::StepFinished { outputs: values, .. } => of_values(values),
+        | Event::Deferred { request, .. } => request_fields(request),
+        Event::StepStarted { inputs: values, .. } | Event::StepFinished { outputs: values, .. } => json_fields(values),
         _ => Vec::new(),
     }
 }
 
-fn of_values(values: &mut Value) -> Vec<Field<'_>> {
+fn json_fields(values: &mut Value) -> Vec<ContentField<'_>> {
     match values {
-        Value::Array(items) => items.iter_mut().flat_map(of_values).collect(),
+        Value::Array(items) => items.iter_mut().flat_map(json_fields).collect(),
         Value::Object(map) => {
             let is_content = |name: &str, value: &Value| name == "content" && (value.is_string() || value.is_object());
             let fields = map.iter_mut().map(|(name, value)| match is_content(name, value) {
-                true => vec![Field::Json(value)],
-                false => of_values(value),
+                true => vec![ContentField::Json(value)],
+                false => json_fields(value),
             });
             fields.flatten().collect()
         }
@@ -104,20 +104,22 @@ fn of_values(values: &mut Value) -> Vec<Field<'_>> {
     }
 }
 
-fn of_request(request: &mut Request) -> Vec<Field<'_>> {
+fn request_fields(request: &mut Request) -> Vec<ContentField<'_>> {
     match &mut request.call {
-        Call::Change(change) => of_act(&mut change.op),
-        Call::Read(ReadOp::Ssh(SshRead::Observe { commands })) => commands.iter_mut().flat_map(of_command).collect(),
+        Call::Change(change) => write_fields(&mut change.op),
+        Call::Read(ReadOp::Ssh(SshRead::Observe { commands })) => {
+            commands.iter_mut().flat_map(command_fields).collect()
+        }
         Call::Read(_) | Call::Note(_) => Vec::new(),
     }
 }
 
-fn of_act(op: &mut WriteOp) -> Vec<Field<'_>> {
+fn write_fields(op: &mut WriteOp) -> Vec<ContentField<'_>> {
     match op {
         WriteOp::Files(op) => match &mut op.want {
-            FileWant::File { content: Content::Text(text), .. } => vec![Field::Text(text)],
+            FileWant::File { content: Content::Text(text), .. } => vec![ContentField::Text(text)],
             FileWant::File { content: Content::Bytes(bytes), .. } | FileWant::Tree { archive: bytes } => {
-                vec![Field::Bytes(bytes)]
+                vec![ContentField::Bytes(bytes)]
             }
             _ => Vec::new(),
         },
@@ -126,28 +128,28 @@ fn of_act(op: &mut WriteOp) -> Vec<Field<'_>> {
                 Undo::Inverse { command, .. } => Some(command.as_mut()),
                 _ => None,
             };
-            pipeline.iter_mut().chain(done_when.as_deref_mut()).chain(inverse).flat_map(of_command).collect()
+            pipeline.iter_mut().chain(done_when.as_deref_mut()).chain(inverse).flat_map(command_fields).collect()
         }
         WriteOp::Ssh(SshWrite::Confirm { commit, revert, .. }) => {
-            [commit.as_mut(), revert.as_mut()].into_iter().flat_map(of_command).collect()
+            [commit.as_mut(), revert.as_mut()].into_iter().flat_map(command_fields).collect()
         }
-        WriteOp::Kube(KubeWrite::PutBack { before: Some(bytes), .. }) => vec![Field::Bytes(bytes)],
-        WriteOp::Kube(KubeWrite::Exec { stdin, .. }) if !stdin.0.is_empty() => vec![Field::Bytes(stdin)],
+        WriteOp::Kube(KubeWrite::PutBack { before: Some(bytes), .. }) => vec![ContentField::Bytes(bytes)],
+        WriteOp::Kube(KubeWrite::Exec { stdin, .. }) if !stdin.0.is_empty() => vec![ContentField::Bytes(stdin)],
         WriteOp::Ssh(_) | WriteOp::Kube(_) => Vec::new(),
     }
 }
 
-fn of_command(command: &mut Command) -> Vec<Field<'_>> {
+fn command_fields(command: &mut Command) -> Vec<ContentField<'_>> {
     // The journal stores none of the input of a command that prints a secret, not even encrypted.
     if command.secret_output.is_some() {
         return Vec::new();
     }
     let stdin = match &mut command.stdin {
-        Input::Text(text) => Some(Field::Text(text)),
-        Input::Bytes(bytes) => Some(Field::Bytes(bytes)),
+        Input::Text(text) => Some(ContentField::Text(text)),
+        Input::Bytes(bytes) => Some(ContentField::Bytes(bytes)),
         Input::None | Input::CopyOf(_) => None,
     };
-    stdin.into_iter().chain(command.files.iter_mut().map(|(_, text)| Field::Text(text))).collect()
+    stdin.into_iter().chain(command.files.iter_mut().map(|(_, text)| ContentField::Text(text))).collect()
 }
 
 #[cfg(test)]

@@ -12,18 +12,20 @@ use crate::call::{
 };
 use crate::event::Diff;
 use crate::hide;
-use crate::overlay;
 use crate::redact;
 
 /// The size in bytes above which texts aren't diffed.
-const LARGEST_DIFF: usize = 256 << 10;
+const MAX_DIFF_BYTES: usize = 256 << 10;
+
+/// The key that marks an object which exists only in the plan.
+pub(crate) const PLANNED: &str = "x-planned";
 
 /// Describes what a change would alter. `None` if the target is already in the wanted state.
 ///
 /// `prior` must be redacted. The wanted content is redacted here, so the diff contains no secrets.
 pub fn delta(change: &Change, prior: &Prior) -> Option<Diff> {
     match (&change.op, prior) {
-        (WriteOp::Files(op), Prior::File(prior)) => files(op, prior),
+        (WriteOp::Files(op), Prior::File(prior)) => file_delta(op, prior),
         (_, Prior::DoneWhen(true) | Prior::Process { done: Some(true), .. }) => None,
         (WriteOp::Kube(op), Prior::PodFile { sha256, content: None })
             if pod_file_wanted(op).is_some_and(|it| it == *sha256) =>
@@ -31,7 +33,7 @@ pub fn delta(change: &Change, prior: &Prior) -> Option<Diff> {
             None
         }
         (WriteOp::Kube(op), Prior::Object { live, would }) => {
-            kube(&change.effect.summary, op, live.as_ref(), would.as_ref())
+            object_delta(&change.effect.summary, op, live.as_ref(), would.as_ref())
         }
         (op @ (WriteOp::Ssh(_) | WriteOp::Files(_) | WriteOp::Kube(_)), _) => {
             Some(Diff { summary: describe(&change.effect.summary, op), text: None })
@@ -45,7 +47,9 @@ pub fn unseen(change: &Change) -> Diff {
     let text = match &change.op {
         WriteOp::Files(FilesWrite { path, want: FileWant::File { content, .. } }) => text_diff(path, None, content),
         WriteOp::Kube(KubeWrite::Apply { manifest: whole, .. } | KubeWrite::Patch { patch: whole, .. }) => {
-            serde_yaml_ng::to_string(&shown(whole, None, "after")).ok().and_then(|yaml| unified("object", "", &yaml))
+            serde_yaml_ng::to_string(&for_display(whole, None, "after"))
+                .ok()
+                .and_then(|yaml| unified_diff("object", "", &yaml))
         }
         WriteOp::Ssh(_) | WriteOp::Files(_) | WriteOp::Kube(_) => None,
     };
@@ -57,27 +61,28 @@ pub fn refusal(target: &Target, change: &Change, prior: &Prior) -> Option<CallEr
     let (WriteOp::Files(op), Prior::File(prior)) = (&change.op, prior) else { return None };
     let path = &op.path;
     if let Some(stat) = &prior.stat
-        && let Some(wanted) = other_kind(stat.kind, &op.want)
+        && let Some(wanted) = conflicting_kind(stat.kind, &op.want)
     {
-        let is = kind(stat.kind);
+        let is = kind_name(stat.kind);
         return Some(CallError::Conflict(format!(
             "{path} on {target} is a {is}, where a {wanted} is wanted; remove it first if it is not needed"
         )));
     }
+
     // A directory is created with its parents, but a file or link needs an existing directory.
-    let lies_in_one = matches!(op.want, FileWant::File { .. } | FileWant::Link { .. });
-    if lies_in_one && prior.stat.is_none() && prior.missing_parents > 0 {
+    let needs_parent = matches!(op.want, FileWant::File { .. } | FileWant::Link { .. });
+    if needs_parent && prior.stat.is_none() && prior.missing_parents > 0 {
         let above = path.trim_end_matches('/').rsplit_once('/').map_or("/", |(above, _)| above);
         return Some(CallError::Failed(format!(
             "{path} on {target}: the directory {above} does not exist; make it first"
         )));
     }
-    let stranger = prior.strangers.first()?;
-    Some(CallError::Failed(format!("{path} on {target}: there is no {stranger}; make it first, or write a number")))
+    let account = prior.strangers.first()?;
+    Some(CallError::Failed(format!("{path} on {target}: there is no {account}; make it first, or write a number")))
 }
 
 /// Names the wanted kind of entry, if creating it would destroy an entry of another kind.
-fn other_kind(is: FileKind, want: &FileWant) -> Option<&'static str> {
+fn conflicting_kind(is: FileKind, want: &FileWant) -> Option<&'static str> {
     let (wanted, fine) = match want {
         FileWant::File { .. } => ("file", matches!(is, FileKind::File | FileKind::Link)),
         FileWant::Link { .. } => ("link", matches!(is, FileKind::File | FileKind::Link)),
@@ -124,6 +129,7 @@ fn describe(summary: &str, op: &WriteOp) -> String {
     if !summary.is_empty() {
         return summary.to_owned();
     }
+
     match op {
         WriteOp::Ssh(SshWrite::Run { pipeline, .. }) => {
             let commands: Vec<String> = pipeline.iter().map(|command| command.shown().join(" ")).collect();
@@ -143,14 +149,14 @@ fn describe(summary: &str, op: &WriteOp) -> String {
     }
 }
 
-fn files(op: &FilesWrite, prior: &FilePrior) -> Option<Diff> {
+fn file_delta(op: &FilesWrite, prior: &FilePrior) -> Option<Diff> {
     let path = &op.path;
     let stat = prior.stat.as_ref();
     match &op.want {
         FileWant::File { content, attributes, .. } => {
             let Some(stat) = stat.filter(|stat| stat.kind == FileKind::File) else {
                 let what = match stat {
-                    Some(stat) => format!("replace the {} {path} by a file", kind(stat.kind)),
+                    Some(stat) => format!("replace the {} {path} by a file", kind_name(stat.kind)),
                     None => format!("create {path}"),
                 };
                 return Some(Diff { summary: what, text: text_diff(path, None, content) });
@@ -168,9 +174,10 @@ fn files(op: &FilesWrite, prior: &FilePrior) -> Option<Diff> {
         FileWant::Directory { attributes } => match stat {
             Some(stat) if stat.kind == FileKind::Directory => attribute_changes(attributes, stat, prior)
                 .map(|what| Diff { summary: format!("set {what} of {path}"), text: None }),
-            Some(stat) => {
-                Some(Diff { summary: format!("replace the {} {path} by a directory", kind(stat.kind)), text: None })
-            }
+            Some(stat) => Some(Diff {
+                summary: format!("replace the {} {path} by a directory", kind_name(stat.kind)),
+                text: None,
+            }),
             None => Some(Diff { summary: format!("create directory {path}"), text: None }),
         },
         FileWant::Link { target } => match stat {
@@ -178,7 +185,7 @@ fn files(op: &FilesWrite, prior: &FilePrior) -> Option<Diff> {
             Some(stat) => Some(Diff {
                 summary: match &stat.link_target {
                     Some(old) => format!("point {path} to {target} (was {old})"),
-                    None => format!("replace the {} {path} by a link to {target}", kind(stat.kind)),
+                    None => format!("replace the {} {path} by a link to {target}", kind_name(stat.kind)),
                 },
                 text: None,
             }),
@@ -189,12 +196,12 @@ fn files(op: &FilesWrite, prior: &FilePrior) -> Option<Diff> {
             None => Some(Diff { summary: format!("put the directory {path} back"), text: None }),
         },
         FileWant::Absent | FileWant::AbsentIfEmpty => {
-            stat.map(|stat| Diff { summary: format!("remove the {} {path}", kind(stat.kind)), text: None })
+            stat.map(|stat| Diff { summary: format!("remove the {} {path}", kind_name(stat.kind)), text: None })
         }
     }
 }
 
-fn kind(kind: FileKind) -> &'static str {
+fn kind_name(kind: FileKind) -> &'static str {
     match kind {
         FileKind::File => "file",
         FileKind::Directory => "directory",
@@ -207,6 +214,7 @@ fn attribute_changes(wanted: &Attributes, stat: &Stat, prior: &FilePrior) -> Opt
     if prior.ids.contains_key(FilePrior::FIXED) {
         return None;
     }
+
     let same_name = |wanted: &str, is: &str, sort: &str| {
         wanted == is || prior.ids.get(&format!("{sort}:{wanted}")).is_some_and(|id| id == is)
     };
@@ -227,11 +235,11 @@ fn text_diff(path: &str, before: Option<&[u8]>, wanted: &Content) -> Option<Stri
     let after = visible(wanted)?;
     let before = std::str::from_utf8(before.unwrap_or_default()).ok()?;
     let after = std::str::from_utf8(&after).ok()?;
-    unified(path, before, after)
+    unified_diff(path, before, after)
 }
 
-fn unified(name: &str, before: &str, after: &str) -> Option<String> {
-    if before.len().max(after.len()) > LARGEST_DIFF || before == after || after.contains('\0') {
+fn unified_diff(name: &str, before: &str, after: &str) -> Option<String> {
+    if before.len().max(after.len()) > MAX_DIFF_BYTES || before == after || after.contains('\0') {
         return None;
     }
     let diff = TextDiff::from_lines(before, after);
@@ -274,20 +282,21 @@ pub fn pod_file_wanted(op: &KubeWrite) -> Option<Option<String>> {
     }
 }
 
-fn kube(said: &str, op: &KubeWrite, live: Option<&Value>, would: Option<&Value>) -> Option<Diff> {
+fn object_delta(given_summary: &str, op: &KubeWrite, live: Option<&Value>, would: Option<&Value>) -> Option<Diff> {
     let part = subresource(op);
     let before = live.map(|object| comparable_part(object, part));
     let after = would.map(|object| comparable_part(object, part));
     if before == after {
         return None;
     }
-    let summary = match (said, live) {
+
+    let summary = match (given_summary, live) {
         ("", None) => kube_summary(op).replacen("apply", "create", 1),
         ("", Some(_)) => kube_summary(op),
-        (said, _) => said.to_owned(),
+        (given_summary, _) => given_summary.to_owned(),
     };
     let yaml = |value: &Option<Value>, other: &Option<Value>, word: &str| {
-        let shown = value.as_ref().map(|value| shown(value, other.as_ref(), word));
+        let shown = value.as_ref().map(|value| for_display(value, other.as_ref(), word));
         shown.and_then(|value| serde_yaml_ng::to_string(&value).ok()).unwrap_or_default()
     };
     let text = match op {
@@ -298,7 +307,7 @@ fn kube(said: &str, op: &KubeWrite, live: Option<&Value>, would: Option<&Value>)
         | KubeWrite::Exec { .. }
         | KubeWrite::CopyIn { .. }
         | KubeWrite::PutBack { .. } => {
-            unified("object", &yaml(&before, &after, "before"), &yaml(&after, &before, "after"))
+            unified_diff("object", &yaml(&before, &after, "before"), &yaml(&after, &before, "after"))
         }
     };
     Some(Diff { summary, text })
@@ -324,7 +333,7 @@ pub fn comparable_part(object: &Value, subresource: Option<&str>) -> Value {
         if subresource != Some("status") {
             map.remove("status");
         }
-        map.remove(overlay::PLANNED);
+        map.remove(PLANNED);
         if let Some(metadata) = map.get_mut("metadata").and_then(Value::as_object_mut) {
             for field in ["managedFields", "resourceVersion", "generation", "uid", "creationTimestamp", "selfLink"] {
                 metadata.remove(field);
@@ -338,7 +347,7 @@ pub fn comparable_part(object: &Value, subresource: Option<&str>) -> Value {
 ///
 /// A Secret's values are hidden, and those that differ from `other` are marked with `word`. kubectl's last-applied
 /// annotation is removed, because it repeats the whole object, including a Secret's data.
-fn shown(object: &Value, other: Option<&Value>, word: &str) -> Value {
+fn for_display(object: &Value, other: Option<&Value>, word: &str) -> Value {
     let mut object = object.clone();
     if let Some(annotations) = object.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut) {
         annotations.remove("kubectl.kubernetes.io/last-applied-configuration");
@@ -348,6 +357,7 @@ fn shown(object: &Value, other: Option<&Value>, word: &str) -> Value {
             metadata.remove("annotations");
         }
     }
+
     if object.get("kind").and_then(Value::as_str) == Some("Secret") {
         for field in ["data", "stringData"] {
             let Some(data) = object.get_mut(field).and_then(Value::as_object_mut) else { continue };
@@ -477,10 +487,10 @@ mod tests {
         });
         let mut other = object.clone();
         other["data"]["user"] = "cm9vdA==".into();
-        let text = shown(&object, Some(&other), "before").to_string();
+        let text = for_display(&object, Some(&other), "before").to_string();
         assert!(text.contains("\"password\":\"(hidden)\""), "{text}");
         other["data"]["password"] = "other".into();
-        let text = shown(&object, Some(&other), "before").to_string();
+        let text = for_display(&object, Some(&other), "before").to_string();
         assert!(!text.contains("sesame") && !text.contains("b3Bl") && !text.contains("annotations"), "{text}");
         assert!(text.contains("\"password\":\"(hidden, "), "{text}");
     }

@@ -35,8 +35,8 @@ pub fn word(prior: &Prior, now: Option<&Value>, manager: &str) -> WriteEvidence 
         (_, _, None) => WriteEvidence::NotMade,
         (None, _, Some(now)) if managed_by(now, manager) => WriteEvidence::Made,
         (None, _, Some(_)) | (Some(_), None, Some(_)) => WriteEvidence::Between,
-        (Some(live), Some(_), Some(now)) if same(live, now, "/metadata/resourceVersion") => WriteEvidence::NotMade,
-        (Some(live), Some(_), Some(now)) if !same(live, now, "/metadata/uid") => WriteEvidence::Between,
+        (Some(live), Some(_), Some(now)) if same_at(live, now, "/metadata/resourceVersion") => WriteEvidence::NotMade,
+        (Some(live), Some(_), Some(now)) if !same_at(live, now, "/metadata/uid") => WriteEvidence::Between,
         (Some(live), Some(would), Some(now)) => {
             if bears(live, would, now) {
                 WriteEvidence::Made
@@ -53,10 +53,15 @@ pub fn gone(object: &ObjectRef, prior: &Prior, now: Option<&Value>) -> ChangeOut
         Prior::Object { live, .. } => live.as_ref(),
         Prior::None | Prior::DoneWhen(_) | Prior::Process { .. } | Prior::File(_) | Prior::PodFile { .. } => None,
     };
-    let leaving = |object: &Value| object.pointer("/metadata/deletionTimestamp").is_some_and(Value::is_string);
+    let is_terminating = |object: &Value| object.pointer("/metadata/deletionTimestamp").is_some_and(Value::is_string);
+
     match (live, now) {
         (_, None) => done(),
-        (Some(live), Some(now)) if !same(live, now, "/metadata/uid") || (leaving(now) && !leaving(live)) => done(),
+        (Some(live), Some(now))
+            if !same_at(live, now, "/metadata/uid") || (is_terminating(now) && !is_terminating(live)) =>
+        {
+            done()
+        }
         (Some(_), Some(_)) => ChangeOutcome::NotDone,
         (None, Some(_)) => ChangeOutcome::Unclear(format!(
             "{object} is there, and whether it is the one that was to go or a new one of that name was not recorded"
@@ -65,7 +70,7 @@ pub fn gone(object: &ObjectRef, prior: &Prior, now: Option<&Value>) -> ChangeOut
 }
 
 /// True if both objects have the same string at this JSON pointer.
-fn same(one: &Value, other: &Value, pointer: &str) -> bool {
+fn same_at(one: &Value, other: &Value, pointer: &str) -> bool {
     let text = |object: &Value| object.pointer(pointer).and_then(Value::as_str).map(str::to_owned);
     text(one).is_some() && text(one) == text(other)
 }
@@ -137,14 +142,14 @@ mod tests {
         let object = ObjectRef { kind, namespace: Some("d".into()), name: "c".into() };
         let live = map("u", "7", &json!({}));
         let prior = Prior::Object { live: Some(live.clone()), would: None };
-        let mut leaving = live.clone();
-        leaving["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+        let mut is_terminating = live.clone();
+        is_terminating["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
         assert_eq!(gone(&object, &prior, None), done());
         assert_eq!(gone(&object, &prior, Some(&live)), ChangeOutcome::NotDone);
         assert_eq!(gone(&object, &prior, Some(&map("v", "9", &json!({})))), done());
-        assert_eq!(gone(&object, &prior, Some(&leaving)), done());
-        let left_before = Prior::Object { live: Some(leaving.clone()), would: None };
-        assert_eq!(gone(&object, &left_before, Some(&leaving)), ChangeOutcome::NotDone);
+        assert_eq!(gone(&object, &prior, Some(&is_terminating)), done());
+        let left_before = Prior::Object { live: Some(is_terminating.clone()), would: None };
+        assert_eq!(gone(&object, &left_before, Some(&is_terminating)), ChangeOutcome::NotDone);
         assert!(matches!(gone(&object, &Prior::None, Some(&live)), ChangeOutcome::Unclear(_)));
     }
 }

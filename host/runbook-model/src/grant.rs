@@ -4,7 +4,7 @@
 //! until it has a rule here.
 
 mod allow;
-mod misfit;
+mod mismatch;
 mod rule;
 mod withheld;
 
@@ -18,10 +18,11 @@ use crate::call::{
 };
 use crate::consent::Consent;
 use crate::manifest::{Action, Power};
-pub use allow::{Allow, NeedsReceipt, Permit};
+use rule::{Rule, argv_matches, format_argv};
 
+pub use crate::consent::power_name;
+pub use allow::{Allow, NeedsReceipt, Permit};
 pub use rule::normal_path;
-use rule::{Rule, argv_matches, shown};
 pub use withheld::{can_change, withheld};
 
 /// The conditions under which a call is allowed.
@@ -36,7 +37,7 @@ pub struct Clearance {
 }
 
 impl Clearance {
-    fn by(rule: &Rule) -> Self {
+    fn of_rule(rule: &Rule) -> Self {
         Self { jail: None, ask: rule.ask, needs_receipt: rule.needs_receipt.clone() }
     }
 }
@@ -91,6 +92,7 @@ impl Grants {
             }
             Allow::Unsaid => (None, Vec::new()),
         };
+
         // A step's `allow` can't give a power that the lock file doesn't grant.
         let given = if terms.consent == Consent::Missing { Some(Vec::new()) } else { given };
         Self { targets: terms.targets.clone(), asked, given, computed, journal: None }
@@ -117,9 +119,10 @@ impl Grants {
         if !self.targets.contains(&request.target) && request.target != Target::Run {
             return Err(Denial(format!("{} is not a target of this step", request.target)));
         }
-        if let Some(passed) = &self.journal {
-            return Ok(passed.clone());
+        if let Some(clearance) = &self.journal {
+            return Ok(clearance.clone());
         }
+
         request.of_undo_check().try_for_each(|request| self.check(&request).map(drop))?;
         let target = &request.target;
         match (&request.call, target) {
@@ -135,22 +138,22 @@ impl Grants {
                     self.check(&Request { target: on.clone(), call: Call::Read(read) })
                 }
             },
-            (Call::Read(ReadOp::Ssh(read)), Target::Machine(_)) => self.ssh_look(read),
-            (Call::Change(Change { op: WriteOp::Ssh(op), .. }), Target::Machine(_)) => self.ssh_act(op),
+            (Call::Read(ReadOp::Ssh(read)), Target::Machine(_)) => self.check_ssh_read(read),
+            (Call::Change(Change { op: WriteOp::Ssh(op), .. }), Target::Machine(_)) => self.check_ssh_write(op),
             (Call::Read(ReadOp::Files(read)), Target::Machine(_)) => {
-                self.path(&[Power::FilesRead, Power::FilesWrite], read.path())
+                self.check_path(&[Power::FilesRead, Power::FilesWrite], read.path())
             }
             (Call::Read(ReadOp::Files(read)), Target::Controller) => {
-                self.path(&[Power::ControllerRead, Power::ControllerWrite], read.path())
+                self.check_path(&[Power::ControllerRead, Power::ControllerWrite], read.path())
             }
             (Call::Change(Change { op: WriteOp::Files(op), .. }), Target::Machine(_)) => {
-                self.file_act(Power::FilesWrite, op)
+                self.check_file_write(Power::FilesWrite, op)
             }
             (Call::Change(Change { op: WriteOp::Files(op), .. }), Target::Controller) => {
-                self.file_act(Power::ControllerWrite, op)
+                self.check_file_write(Power::ControllerWrite, op)
             }
-            (Call::Read(ReadOp::Kube(read)), Target::Cluster(_)) => self.kube_look(read),
-            (Call::Change(Change { op: WriteOp::Kube(op), .. }), Target::Cluster(_)) => self.kube_act(op),
+            (Call::Read(ReadOp::Kube(read)), Target::Cluster(_)) => self.check_kube_read(read),
+            (Call::Change(Change { op: WriteOp::Kube(op), .. }), Target::Cluster(_)) => self.check_kube_write(op),
             (Call::Note(_), Target::Machine(_) | Target::Controller | Target::Cluster(_))
             | (
                 Call::Read(ReadOp::Ssh(_)) | Call::Change(Change { op: WriteOp::Ssh(_), .. }),
@@ -167,71 +170,74 @@ impl Grants {
         }
     }
 
-    fn ssh_look(&self, read: &SshRead) -> Result<Clearance, Denial> {
+    fn check_ssh_read(&self, read: &SshRead) -> Result<Clearance, Denial> {
         match read {
             SshRead::Facts => Ok(Clearance::default()),
-            SshRead::Observe { commands } => self.commands(Power::SshObserve, commands, false),
-            SshRead::Http { request } => self.url(Power::SshNet, &request.url, false),
-            SshRead::Tcp { address, port, .. } => self.url(Power::SshNet, &format!("{address}:{port}"), false),
-            SshRead::Resolve { name, .. } => self.url(Power::SshNet, name, false),
+            SshRead::Observe { commands } => self.check_commands(Power::SshObserve, commands, false),
+            SshRead::Http { request } => self.check_url(Power::SshNet, &request.url, false),
+            SshRead::Tcp { address, port, .. } => self.check_url(Power::SshNet, &format!("{address}:{port}"), false),
+            SshRead::Resolve { name, .. } => self.check_url(Power::SshNet, name, false),
         }
     }
 
-    fn ssh_act(&self, op: &SshWrite) -> Result<Clearance, Denial> {
+    fn check_ssh_write(&self, op: &SshWrite) -> Result<Clearance, Denial> {
         match op {
             SshWrite::Run { pipeline, done_when, undo } => {
                 if let Some(command) = done_when {
-                    self.commands(Power::SshObserve, std::slice::from_ref(command), false)?;
+                    self.check_commands(Power::SshObserve, std::slice::from_ref(command), false)?;
                 }
                 let irreversible = match undo {
                     Undo::Inverse { command, only_if } => {
-                        self.commands(Power::SshChange, std::slice::from_ref(command), false)?;
+                        self.check_commands(Power::SshChange, std::slice::from_ref(command), false)?;
                         if let Some(command) = only_if {
-                            self.commands(Power::SshObserve, std::slice::from_ref(command), false)?;
+                            self.check_commands(Power::SshObserve, std::slice::from_ref(command), false)?;
                         }
                         false
                     }
                     Undo::Request(request) => {
-                        self.url(Power::SshHttpChange, &request.url, false)?;
+                        self.check_url(Power::SshHttpChange, &request.url, false)?;
                         false
                     }
                     Undo::Harmless | Undo::ByHand(_) => false,
                     Undo::Irreversible(_) => true,
                 };
-                self.commands(Power::SshChange, pipeline, irreversible)
+                self.check_commands(Power::SshChange, pipeline, irreversible)
             }
-            SshWrite::Reboot { .. } => self.any(Power::SshReboot, || "reboot".to_owned(), |_| true).map(Clearance::by),
+            SshWrite::Reboot { .. } => {
+                self.find_rule(Power::SshReboot, || "reboot".to_owned(), |_| true).map(Clearance::of_rule)
+            }
             SshWrite::Confirm { commit, revert, .. } => {
-                self.commands(Power::SshChange, std::slice::from_ref(revert.as_ref()), false)?;
-                self.commands(Power::SshChange, std::slice::from_ref(commit.as_ref()), false)
+                self.check_commands(Power::SshChange, std::slice::from_ref(revert.as_ref()), false)?;
+                self.check_commands(Power::SshChange, std::slice::from_ref(commit.as_ref()), false)
             }
-            SshWrite::Http { request, undo } => self.http_change(request, undo),
+            SshWrite::Http { request, undo } => self.check_http_write(request, undo),
         }
     }
 
-    fn http_change(&self, request: &HttpRequest, undo: &Undo) -> Result<Clearance, Denial> {
+    fn check_http_write(&self, request: &HttpRequest, undo: &Undo) -> Result<Clearance, Denial> {
         match undo {
             Undo::Inverse { command, only_if } => {
-                self.commands(Power::SshChange, std::slice::from_ref(command), false)?;
+                self.check_commands(Power::SshChange, std::slice::from_ref(command), false)?;
                 if let Some(command) = only_if {
-                    self.commands(Power::SshObserve, std::slice::from_ref(command), false)?;
+                    self.check_commands(Power::SshObserve, std::slice::from_ref(command), false)?;
                 }
-                self.url(Power::SshHttpChange, &request.url, false)
+                self.check_url(Power::SshHttpChange, &request.url, false)
             }
-            Undo::Request(back) => {
-                self.url(Power::SshHttpChange, &back.url, false)?;
-                self.url(Power::SshHttpChange, &request.url, false)
+            Undo::Request(undo_request) => {
+                self.check_url(Power::SshHttpChange, &undo_request.url, false)?;
+                self.check_url(Power::SshHttpChange, &request.url, false)
             }
-            Undo::Harmless | Undo::ByHand(_) => self.url(Power::SshHttpChange, &request.url, false),
-            Undo::Irreversible(_) => self.url(Power::SshHttpChange, &request.url, true),
+            Undo::Harmless | Undo::ByHand(_) => self.check_url(Power::SshHttpChange, &request.url, false),
+            Undo::Irreversible(_) => self.check_url(Power::SshHttpChange, &request.url, true),
         }
     }
 
-    fn commands(&self, power: Power, commands: &[Command], irreversible: bool) -> Result<Clearance, Denial> {
+    fn check_commands(&self, power: Power, commands: &[Command], irreversible: bool) -> Result<Clearance, Denial> {
         if commands.is_empty() {
             return Err(Denial("no command".to_owned()));
         }
-        let mut passed = Clearance::default();
+
+        let mut clearance = Clearance::default();
         for command in commands {
             let fits = |rule: &Rule| {
                 (!command.privileged || rule.privileged)
@@ -239,38 +245,40 @@ impl Grants {
                     && rule.argv.as_ref().is_some_and(|tokens| argv_matches(tokens, &command.argv))
                     && command.env.iter().all(|(name, _)| rule.env.iter().any(|n| n.matches(name)))
             };
-            let what = || {
+            let describe = || {
                 let asked = self.asked.iter().filter(|rule| rule.power == power);
-                let why = if asked.clone().any(fits) { None } else { misfit::why(asked, command, irreversible) };
+                let why = if asked.clone().any(fits) { None } else { mismatch::explain(asked, command, irreversible) };
                 let why = why.map(|why| format!(" ({why})")).unwrap_or_default();
-                format!("{} {}{why}", power_name(power), shown(&command.argv))
+                format!("{} {}{why}", power_name(power), format_argv(&command.argv))
             };
-            let rule = self.any(power, what, fits)?;
-            passed = Clearance::by(rule);
+            let rule = self.find_rule(power, describe, fits)?;
+            clearance = Clearance::of_rule(rule);
         }
-        Ok(passed)
+        Ok(clearance)
     }
 
-    fn url(&self, power: Power, url: &str, irreversible: bool) -> Result<Clearance, Denial> {
-        let what = || format!("{} {url}", power_name(power));
-        let rule = self.any(power, what, |rule| {
+    fn check_url(&self, power: Power, url: &str, irreversible: bool) -> Result<Clearance, Denial> {
+        let describe = || format!("{} {url}", power_name(power));
+        let rule = self.find_rule(power, describe, |rule| {
             (!irreversible || rule.irreversible) && rule.url.as_ref().is_some_and(|name| name.matches(url))
         });
-        rule.map(Clearance::by)
+        rule.map(Clearance::of_rule)
     }
 
-    fn path(&self, powers: &[Power], path: &str) -> Result<Clearance, Denial> {
+    fn check_path(&self, powers: &[Power], path: &str) -> Result<Clearance, Denial> {
         let Some(path) = normal_path(path) else {
             return Err(Denial(format!("{path:?} is not an absolute path without `..`")));
         };
         let mut refused = None;
+
         for &power in powers {
-            let what = || format!("{} {path}", power_name(power));
-            let jail = self.any(power, what, |rule| rule.path.as_ref().is_some_and(|granted| granted.covers(&path)));
+            let describe = || format!("{} {path}", power_name(power));
+            let jail =
+                self.find_rule(power, describe, |rule| rule.path.as_ref().is_some_and(|granted| granted.covers(&path)));
             match jail {
                 Ok(rule) => {
                     let jail = rule.path.as_ref().map(|path| path.top.clone());
-                    return Ok(Clearance { jail, ..Clearance::by(rule) });
+                    return Ok(Clearance { jail, ..Clearance::of_rule(rule) });
                 }
                 Err(error) => {
                     refused.get_or_insert(error);
@@ -280,20 +288,20 @@ impl Grants {
         Err(refused.unwrap_or(Denial(path)))
     }
 
-    fn file_act(&self, power: Power, op: &FilesWrite) -> Result<Clearance, Denial> {
+    fn check_file_write(&self, power: Power, op: &FilesWrite) -> Result<Clearance, Denial> {
         match &op.want {
             FileWant::File { validate, .. } if !validate.is_empty() => {
                 let command = Command { argv: validate.clone(), ..Command::default() };
-                let what = || format!("validate with {}", shown(validate));
-                self.any(Power::SshObserve, what, |rule| {
+                let describe = || format!("validate with {}", format_argv(validate));
+                self.find_rule(Power::SshObserve, describe, |rule| {
                     rule.argv.as_ref().is_some_and(|tokens| argv_matches(tokens, &command.argv))
                 })?;
             }
             // A link in place of a granted folder would redirect the whole grant to the link's destination.
             FileWant::Link { .. } => {
                 let path = normal_path(&op.path);
-                let what = || format!("a link at {}", op.path);
-                self.any(power, what, |rule| {
+                let describe = || format!("a link at {}", op.path);
+                self.find_rule(power, describe, |rule| {
                     rule.path
                         .as_ref()
                         .zip(path.as_ref())
@@ -305,112 +313,118 @@ impl Grants {
             }
             FileWant::File { .. } | FileWant::Directory { .. } | FileWant::Absent => {}
         }
-        self.path(&[power], &op.path)
+        self.check_path(&[power], &op.path)
     }
 
-    fn kube_look(&self, read: &KubeRead) -> Result<Clearance, Denial> {
+    fn check_kube_read(&self, read: &KubeRead) -> Result<Clearance, Denial> {
         match read {
             KubeRead::Uid | KubeRead::Namespace { .. } => Ok(Clearance::default()),
             KubeRead::Check { manifest, .. } => {
-                self.object(Power::KubeApply, &ObjectRef::of(manifest).map_err(Denial)?, false)
+                self.check_object(Power::KubeApply, &ObjectRef::of(manifest).map_err(Denial)?, false)
             }
             // A dry run of a creation changes nothing and returns no object, so the power to read is enough.
             KubeRead::CheckCreate { manifest } => {
-                self.object(Power::KubeRead, &ObjectRef::of(manifest).map_err(Denial)?, false)
+                self.check_object(Power::KubeRead, &ObjectRef::of(manifest).map_err(Denial)?, false)
             }
             KubeRead::Get { object } | KubeRead::Wait { object, .. } | KubeRead::CheckDelete { object } => {
-                self.object(Power::KubeRead, object, false)
+                self.check_object(Power::KubeRead, object, false)
             }
-            KubeRead::List { selector } | KubeRead::WaitNone { selector, .. } => self.selector(selector),
-            KubeRead::Logs { pod, .. } => self.object(Power::KubeLogs, pod, false),
-            KubeRead::Exec { pod, argv, .. } => self.pod_exec(Power::KubeExecObserve, pod, argv, false),
-            KubeRead::CopyOut { pod, .. } => self.object(Power::KubeExecObserve, pod, false),
+            KubeRead::List { selector } | KubeRead::WaitNone { selector, .. } => self.check_selector(selector),
+            KubeRead::Logs { pod, .. } => self.check_object(Power::KubeLogs, pod, false),
+            KubeRead::Exec { pod, argv, .. } => self.check_pod_exec(Power::KubeExecObserve, pod, argv, false),
+            KubeRead::CopyOut { pod, .. } => self.check_object(Power::KubeExecObserve, pod, false),
         }
     }
 
-    fn kube_act(&self, op: &KubeWrite) -> Result<Clearance, Denial> {
+    fn check_kube_write(&self, op: &KubeWrite) -> Result<Clearance, Denial> {
         match op {
             KubeWrite::Apply { manifest, .. } => {
                 let object = ObjectRef::of(manifest).map_err(Denial)?;
-                self.object(Power::KubeApply, &object, false)
+                self.check_object(Power::KubeApply, &object, false)
             }
-            KubeWrite::Patch { object, .. } => self.object(Power::KubePatch, object, false),
-            KubeWrite::Delete { object, .. } => self.object(Power::KubeDelete, object, holds_data(&object.kind)),
-            KubeWrite::Scale { object, .. } => self.object(Power::KubeScale, object, false),
-            KubeWrite::Evict { pod, .. } => self.object(Power::KubeEvict, pod, false),
+            KubeWrite::Patch { object, .. } => self.check_object(Power::KubePatch, object, false),
+            KubeWrite::Delete { object, .. } => self.check_object(Power::KubeDelete, object, holds_data(&object.kind)),
+            KubeWrite::Scale { object, .. } => self.check_object(Power::KubeScale, object, false),
+            KubeWrite::Evict { pod, .. } => self.check_object(Power::KubeEvict, pod, false),
             KubeWrite::Exec { pod, argv, done_when, undo, .. } => {
                 if let Some(argv) = done_when {
-                    self.pod_exec(Power::KubeExecObserve, pod, argv, false)?;
+                    self.check_pod_exec(Power::KubeExecObserve, pod, argv, false)?;
                 }
                 let irreversible = match undo {
                     PodUndo::Inverse(argv) => {
-                        self.pod_exec(Power::KubeExecChange, pod, argv, false)?;
+                        self.check_pod_exec(Power::KubeExecChange, pod, argv, false)?;
                         false
                     }
                     PodUndo::Harmless | PodUndo::ByHand(_) => false,
                     PodUndo::Irreversible(_) => true,
                 };
-                self.pod_exec(Power::KubeExecChange, pod, argv, irreversible)
+                self.check_pod_exec(Power::KubeExecChange, pod, argv, irreversible)
             }
-            KubeWrite::CopyIn { pod, .. } => self.object(Power::KubeExecChange, pod, false),
+            KubeWrite::CopyIn { pod, .. } => self.check_object(Power::KubeExecChange, pod, false),
             KubeWrite::PutBack { .. } => Err(Denial("only an undo does that".to_owned())),
         }
     }
 
-    fn pod_exec(
+    fn check_pod_exec(
         &self,
         power: Power,
         pod: &ObjectRef,
         argv: &[String],
         irreversible: bool,
     ) -> Result<Clearance, Denial> {
-        let what = || format!("{} {} in {pod}", power_name(power), shown(argv));
-        let rule = self.any(power, what, |rule| {
+        let describe = || format!("{} {} in {pod}", power_name(power), format_argv(argv));
+        let rule = self.find_rule(power, describe, |rule| {
             rule.object_matches(&pod.kind, pod.namespace.as_deref(), Some(&pod.name))
                 && (!irreversible || rule.irreversible)
                 && rule.argv.as_ref().is_some_and(|tokens| argv_matches(tokens, argv))
         });
-        rule.map(Clearance::by)
+        rule.map(Clearance::of_rule)
     }
 
-    fn object(&self, power: Power, object: &ObjectRef, irreversible: bool) -> Result<Clearance, Denial> {
-        let what = || format!("{} {object}", power_name(power));
-        let rule = self.any(power, what, |rule| {
+    fn check_object(&self, power: Power, object: &ObjectRef, irreversible: bool) -> Result<Clearance, Denial> {
+        let describe = || format!("{} {object}", power_name(power));
+        let rule = self.find_rule(power, describe, |rule| {
             rule.object_matches(&object.kind, object.namespace.as_deref(), Some(&object.name))
                 && (!irreversible || rule.irreversible)
         });
-        rule.map(Clearance::by)
+        rule.map(Clearance::of_rule)
     }
 
-    fn selector(&self, selector: &Selector) -> Result<Clearance, Denial> {
+    fn check_selector(&self, selector: &Selector) -> Result<Clearance, Denial> {
         let place = selector.namespace.as_deref().unwrap_or("all namespaces");
-        let what = || format!("kube.read {} in {place}", selector.kind.kind);
-        let rule = self.any(Power::KubeRead, what, |rule| {
+        let describe = || format!("kube.read {} in {place}", selector.kind.kind);
+        let rule = self.find_rule(Power::KubeRead, describe, |rule| {
             // A rule for one name doesn't grant a list, which would show other objects.
             rule.object_matches(&selector.kind, selector.namespace.as_deref(), None)
         });
-        rule.map(Clearance::by)
+        rule.map(Clearance::of_rule)
     }
 
     /// Finds the first rule that the action asks for, that the owner allows, and that matches the call. `describe`
     /// names the call for the denial.
-    fn any(&self, power: Power, what: impl Fn() -> String, matches: impl Fn(&Rule) -> bool) -> Result<&Rule, Denial> {
+    fn find_rule(
+        &self,
+        power: Power,
+        describe: impl Fn() -> String,
+        matches: impl Fn(&Rule) -> bool,
+    ) -> Result<&Rule, Denial> {
         let fits = |rule: &&Rule| rule.power == power && matches(rule);
         let Some(asked) = self.asked.iter().find(fits) else {
-            return Err(Denial(format!("the plugin did not ask for: {}", what())));
+            return Err(Denial(format!("the plugin did not ask for: {}", describe())));
         };
         if let Some(given) = &self.given
             && !given.iter().any(|rule| fits(&rule))
         {
-            return Err(Denial(format!("`allow` of the step does not give: {}", what())));
+            return Err(Denial(format!("`allow` of the step does not give: {}", describe())));
         }
+
         // The call is allowed if one matching rule doesn't depend on computed inputs.
         let literal = self.asked.iter().find(|rule| fits(rule) && !rule.computed);
         if literal.is_none() && !self.computed.iter().any(|rule| fits(&rule)) {
             return Err(Denial(format!(
                 "an input was computed from outputs, and `allow` of the step does not give: {}; {}",
-                what(),
-                withheld::CURE
+                describe(),
+                withheld::COMPUTED_INPUT_ADVICE
             )));
         }
         Ok(literal.unwrap_or(asked))
@@ -424,14 +438,6 @@ pub fn holds_data(kind: &ResourceKind) -> bool {
         ("", "Namespace" | "PersistentVolumeClaim" | "PersistentVolume")
             | ("apiextensions.k8s.io", "CustomResourceDefinition")
     )
-}
-
-/// Returns the name of a power as manifests write it.
-pub fn power_name(power: Power) -> String {
-    match serde_json::to_value(power) {
-        Ok(Value::String(name)) => name,
-        _ => format!("{power:?}"),
-    }
 }
 
 #[cfg(test)]

@@ -14,30 +14,32 @@ use crate::redact;
 const HIDDEN: &str = "(hidden)";
 
 /// Matches a name that suggests a secret, followed by its value.
-static NAMED: LazyLock<Option<Regex>> = LazyLock::new(|| {
-    let secret = "password|passwd|passphrase|secret|token|psk|(?:private|preshared|api|access|auth|encryption|secret)key|[_.-]key";
-    let named = format!(
-        r#"(?i)^([ +-]\s*(?:- )?(?:export\s+)?["']?[A-Za-z0-9_.-]*(?:(?:{secret})["']?\s*[:=]\s*|(?:requirepass|masterauth)\s+|\bkey\s*=\s*))(\S.*)$"#
-    );
+static NAMED_SECRET: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    let secret = "password|passwd|passphrase|secret|token|psk|\
+        (?:private|preshared|api|access|auth|encryption|secret)key|[_.-]key";
+    let assignment = format!(r#"(?:{secret})["']?\s*[:=]\s*|(?:requirepass|masterauth)\s+|\bkey\s*=\s*"#);
+    let named = format!(r#"(?i)^([ +-]\s*(?:- )?(?:export\s+)?["']?[A-Za-z0-9_.-]*(?:{assignment}))(\S.*)$"#);
     Regex::new(&named).ok()
 });
 
 /// Matches the name of a secret environment variable in a Kubernetes object or Compose file. The value is on the next
 /// line.
-static ENTRY: LazyLock<Option<Regex>> = LazyLock::new(|| {
+static ENV_NAME: LazyLock<Option<Regex>> = LazyLock::new(|| {
     Regex::new(r#"(?i)^[ +-]\s*(?:- )?name:\s*["']?[A-Z0-9_]*(?:password|passwd|secret|token|key)["']?$"#).ok()
 });
 
-static VALUE: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(r"^([ +-]\s*(?:- )?value:\s*)(\S.*)$").ok());
+static ENV_VALUE: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(r"^([ +-]\s*(?:- )?value:\s*)(\S.*)$").ok());
 
 /// Matches values that are safe to show: a boolean, a small number, a path, or a reference to the real value.
-static HARMLESS: LazyLock<Option<Regex>> = LazyLock::new(|| {
-    Regex::new(r#"(?i)^["']?(?:yes|no|on|off|true|false|null|none|~|\d{1,5}[a-z]?|[|>][+-]?|[\[{].*|\$.*|<.*>|%.*|/[\w./-]+|\u{27E6}.*)?["']?[,;]?\s*(?:#.*)?$"#)
-        .ok()
+static HARMLESS_VALUE: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    let value =
+        r"yes|no|on|off|true|false|null|none|~|\d{1,5}[a-z]?|[|>][+-]?|[\[{].*|\$.*|<.*>|%.*|/[\w./-]+|\u{27E6}.*";
+    Regex::new(&format!(r#"(?i)^["']?(?:{value})?["']?[,;]?\s*(?:#.*)?$"#)).ok()
 });
 
 /// Matches the password in a URL such as `postgres://app:PASSWORD@db`.
-static IN_URL: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(r"(://[^\s/:@]*:)[^\s/$\u{27E6}{][^\s/]*@").ok());
+static URL_PASSWORD: LazyLock<Option<Regex>> =
+    LazyLock::new(|| Regex::new(r"(://[^\s/:@]*:)[^\s/$\u{27E6}{][^\s/]*@").ok());
 
 /// True if only the owner can read a file with this mode.
 pub fn is_private_mode(mode: u32) -> bool {
@@ -67,6 +69,7 @@ pub(crate) fn old_secrets(diff: String, before: &str, after: &str) -> String {
     if !redact::names(after).iter().any(is_new) {
         return diff;
     }
+
     // The text before a secret, such as its key, is safe to show in the old line too.
     let added = diff.lines().filter_map(|line| line.strip_prefix('+'));
     let keys: Vec<&str> = added.filter_map(|line| Some(line.split_once('\u{27E6}')?.0)).collect();
@@ -82,15 +85,16 @@ pub(crate) fn old_secrets(diff: String, before: &str, after: &str) -> String {
 }
 
 /// A diff that contains none of these words has no named secret to hide.
-const SIGNS: [&str; 6] = ["pass", "secret", "token", "psk", "key", "masterauth"];
+const KEYWORDS: [&str; 6] = ["pass", "secret", "token", "psk", "key", "masterauth"];
 
 /// Returns a diff with the values that look like secrets hidden. The diff's lines must begin with `+`, `-` or a space.
 pub fn secrets(diff: &str) -> String {
-    let diff = IN_URL.as_ref().map_or(diff.into(), |url| url.replace_all(diff, format!("${{1}}{HIDDEN}@")));
+    let diff = URL_PASSWORD.as_ref().map_or(diff.into(), |url| url.replace_all(diff, format!("${{1}}{HIDDEN}@")));
     let lower = diff.to_ascii_lowercase();
-    if !SIGNS.iter().any(|sign| lower.contains(sign)) {
+    if !KEYWORDS.iter().any(|keyword| lower.contains(keyword)) {
         return diff.into_owned();
     }
+
     let mut out = String::with_capacity(diff.len());
     let (mut in_key, mut is_entry) = (false, false);
     for line in diff.split_inclusive('\n') {
@@ -102,23 +106,24 @@ pub fn secrets(diff: &str) -> String {
             out.push_str(text.get(..1).unwrap_or_default());
             out.push_str(HIDDEN);
         } else {
-            let pattern = if is_entry { &VALUE } else { &NAMED };
-            out.push_str(&without(text, pattern.as_ref()));
+            let pattern = if is_entry { &ENV_VALUE } else { &NAMED_SECRET };
+            out.push_str(&hide_value(text, pattern.as_ref()));
         }
+
         out.push_str(end);
         in_key = (in_key || begins) && !ends;
         // Both the old and the new value follow the line with the name.
-        is_entry = ENTRY.as_ref().is_some_and(|entry| entry.is_match(text))
-            || (is_entry && VALUE.as_ref().is_some_and(|value| value.is_match(text)));
+        is_entry = ENV_NAME.as_ref().is_some_and(|entry| entry.is_match(text))
+            || (is_entry && ENV_VALUE.as_ref().is_some_and(|value| value.is_match(text)));
     }
     out
 }
 
-fn without<'a>(line: &'a str, pattern: Option<&Regex>) -> std::borrow::Cow<'a, str> {
+fn hide_value<'a>(line: &'a str, pattern: Option<&Regex>) -> std::borrow::Cow<'a, str> {
     let Some(pattern) = pattern else { return line.into() };
     pattern.replace(line, |found: &Captures<'_>| {
         let value = &found[2];
-        let is_harmless = HARMLESS.as_ref().is_some_and(|harmless| harmless.is_match(value));
+        let is_harmless = HARMLESS_VALUE.as_ref().is_some_and(|harmless| harmless.is_match(value));
         format!("{}{}", &found[1], if is_harmless { value } else { HIDDEN })
     })
 }

@@ -67,23 +67,23 @@ pub trait Cipher: Send + Sync {
 }
 
 /// The start of a line, up to the record. The checksum replaces the zeros.
-const HEAD: &[u8] = b"{\"sum\":\"0000000000000000\",\"record\":";
+const LINE_START: &[u8] = b"{\"sum\":\"0000000000000000\",\"record\":";
 /// The end of a line.
-const END: &[u8] = b"}\n";
-/// The position of the checksum in [`HEAD`].
-const SUM: std::ops::Range<usize> = 8..24;
+const LINE_END: &[u8] = b"}\n";
+/// The position of the checksum in [`LINE_START`].
+const CHECKSUM_RANGE: std::ops::Range<usize> = 8..24;
 
 /// The usual size in bytes of a line without its large fields, for reserving memory.
-const USUAL: usize = 512;
+const TYPICAL_LINE_BYTES: usize = 512;
 
 /// Encodes a record as a journal line, including the newline.
 pub fn encode(record: &Record) -> String {
-    let mut line = HEAD.to_vec();
+    let mut line = LINE_START.to_vec();
     if serde_json::to_writer(&mut line, record).is_err() {
-        line.truncate(HEAD.len());
+        line.truncate(LINE_START.len());
         line.extend_from_slice(b"null");
     }
-    close(&mut line, 0);
+    finish_line(&mut line, 0);
     String::from_utf8_lossy(&line).into_owned()
 }
 
@@ -91,18 +91,20 @@ pub fn encode(record: &Record) -> String {
 /// the record as it was written.
 pub fn encode_clean(record: Record, redactor: &Redactor, lines: &mut Vec<u8>) -> Record {
     let start = lines.len();
-    lines.reserve(HEAD.len() + record.event.weight() + USUAL);
-    lines.extend_from_slice(HEAD);
+    lines.reserve(LINE_START.len() + record.event.weight() + TYPICAL_LINE_BYTES);
+    lines.extend_from_slice(LINE_START);
     let text = lines.len();
     let written = serde_json::to_writer(&mut *lines, &record).is_ok();
+
     // Few records contain a secret. So the encoded text is searched once, and only a hit makes us redact field by
     // field.
     if written && !redactor.may_be_in(&lines[text..]) && !redact::may_have_to_hide(&lines[text..]) {
-        close(lines, start);
+        finish_line(lines, start);
         return record;
     }
+
     lines.truncate(start);
-    let record = clean(record, redactor);
+    let record = redact_record(record, redactor);
     lines.extend_from_slice(encode(&record).as_bytes());
     record
 }
@@ -114,21 +116,23 @@ pub fn encode_encrypted(mut record: Record, redactor: &Redactor, cipher: &dyn Ci
     if taken.is_empty() {
         return record;
     }
+
     let mut plain = serde_json::to_vec(&taken).unwrap_or_default();
     if redactor.may_be_in(&plain) {
         taken = taken.into_iter().map(|content| redactor.json(content)).collect();
         plain = serde_json::to_vec(&taken).unwrap_or_default();
     }
+
     if let Some(encrypted) = cipher.encrypt(&plain) {
-        lines.truncate(lines.len() - END.len());
+        lines.truncate(lines.len() - LINE_END.len());
         lines.extend_from_slice(format!(",\"contents\":\"{encrypted}\"").as_bytes());
-        lines.extend_from_slice(END);
+        lines.extend_from_slice(LINE_END);
     }
     contents::put_back(&mut record.event, taken);
     record
 }
 
-fn clean(mut record: Record, redactor: &Redactor) -> Record {
+fn redact_record(mut record: Record, redactor: &Redactor) -> Record {
     // Only numbers from plugins and clusters can be secrets. The event's own numbers never are.
     match &mut record.event {
         Event::StepFinished { outputs, .. } => redactor.hide_numbers(outputs),
@@ -138,9 +142,10 @@ fn clean(mut record: Record, redactor: &Redactor) -> Record {
         }
         _ => {}
     }
-    let whole = sealed(&mut record.event).map(std::mem::take);
+
+    let whole = opaque_field(&mut record.event).map(std::mem::take);
     let mut clean = cleaned(&record, redactor).unwrap_or(Record { event: Event::Unknown, ..record });
-    if let (Some(text), Some(whole)) = (sealed(&mut clean.event), whole) {
+    if let (Some(text), Some(whole)) = (opaque_field(&mut clean.event), whole) {
         *text = whole;
     }
     clean
@@ -148,7 +153,7 @@ fn clean(mut record: Record, redactor: &Redactor) -> Record {
 
 /// Returns the encrypted or hashed field of an event, which must not be redacted. It reveals nothing, but may contain a
 /// short secret by chance, and redacting that would destroy it.
-fn sealed(event: &mut Event) -> Option<&mut String> {
+fn opaque_field(event: &mut Event) -> Option<&mut String> {
     match event {
         Event::StepStarted { fingerprint: text, .. } | Event::Secret { kept: text, .. } => Some(text),
         Event::Intended { kept, .. } | Event::Deferred { kept, .. } | Event::Looked { kept, .. } => kept.as_mut(),
@@ -166,10 +171,10 @@ pub fn cleaned<T: Serialize + DeserializeOwned>(thing: &T, redactor: &Redactor) 
 }
 
 /// Writes the checksum into the line that begins at `start`, and ends the line.
-fn close(lines: &mut Vec<u8>, start: usize) {
-    let sum = checksum(&lines[start + HEAD.len()..]);
-    lines[start + SUM.start..start + SUM.end].copy_from_slice(sum.as_bytes());
-    lines.extend_from_slice(END);
+fn finish_line(lines: &mut Vec<u8>, start: usize) {
+    let sum = checksum(&lines[start + LINE_START.len()..]);
+    lines[start + CHECKSUM_RANGE.start..start + CHECKSUM_RANGE.end].copy_from_slice(sum.as_bytes());
+    lines.extend_from_slice(LINE_END);
 }
 
 fn checksum(text: &[u8]) -> String {
@@ -208,14 +213,14 @@ pub(crate) fn records(text: &str, cipher: Option<&dyn Cipher>) -> impl Iterator<
     std::iter::from_fn(move || {
         let (seq, line) = lines.next()?;
         match decode_line(line, cipher) {
-            Ok(record) => Some(is_next(record, seq)),
+            Ok(record) => Some(check_sequence(record, seq)),
             Err(_) if lines.peek().is_none() => None,
             Err(why) => Some(Err(ReadError::Damaged { seq, why })),
         }
     })
 }
 
-fn is_next(record: Record, seq: u64) -> Result<Record, ReadError> {
+fn check_sequence(record: Record, seq: u64) -> Result<Record, ReadError> {
     if record.seq != seq {
         return Err(ReadError::Damaged { seq, why: format!("it says that it is record {}", record.seq) });
     }

@@ -13,8 +13,9 @@ pub fn warning(change: &Change, prior: &Prior, is_measured: bool) -> Option<Stri
     if change.effect.undo_check.as_ref().is_some_and(|check| check.loses.is_some()) {
         return Some("an undo won't bring everything back".to_owned());
     }
+
     match (&change.op, prior) {
-        (WriteOp::Files(op), Prior::File(prior)) => never(&lost(op, prior, is_measured)?),
+        (WriteOp::Files(op), Prior::File(prior)) => never(&data_loss(op, prior, is_measured)?),
         (WriteOp::Ssh(SshWrite::Run { undo, .. } | SshWrite::Http { undo, .. }), _) => match undo {
             Undo::Irreversible(consequence) => never(consequence),
             Undo::ByHand(_) => Some(BY_HAND.to_owned()),
@@ -39,7 +40,7 @@ pub fn warning(change: &Change, prior: &Prior, is_measured: bool) -> Option<Stri
 }
 
 /// Explains why no copy is kept of the data that a change of files removes or overwrites. `None` if nothing is lost.
-fn lost(op: &FilesWrite, prior: &FilePrior, is_measured: bool) -> Option<String> {
+fn data_loss(op: &FilesWrite, prior: &FilePrior, is_measured: bool) -> Option<String> {
     let stat = prior.stat.as_ref()?;
     let keeps_content = prior.sha256.is_some() && prior.sha256 == prior.wanted_sha256;
     match stat.kind {

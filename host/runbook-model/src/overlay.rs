@@ -5,6 +5,9 @@
 //! of a planned command succeeds from then on. The other effects of a planned command can't be known: a read of them is
 //! answered `unknown`, with the step that has to run first.
 
+mod attributes;
+mod file_priors;
+mod file_reads;
 mod files;
 mod guards;
 mod objects;
@@ -17,9 +20,8 @@ use crate::call::{
 };
 use crate::delta::sha256;
 use crate::facet::{self, Facet};
-use files::Node;
-pub(crate) use objects::PLANNED;
-use objects::{Key, Object};
+use files::PlannedEntry;
+use objects::{ObjectKey, PlannedObject};
 
 /// The overlay's decision on a read.
 #[derive(Debug, Clone, PartialEq)]
@@ -49,19 +51,19 @@ pub enum Certainty {
 pub struct Overlay {
     /// The last sequence number that was given out.
     count: u64,
-    files: BTreeMap<(Target, String), At<Node>>,
-    objects: BTreeMap<(Target, Key), At<Object>>,
+    files: BTreeMap<(Target, String), Sequenced<PlannedEntry>>,
+    objects: BTreeMap<(Target, ObjectKey), Sequenced<PlannedObject>>,
     /// The facets that planned commands alter, and the steps that run those commands.
-    unknown: Vec<At<Altered>>,
+    unknown: Vec<Sequenced<AlteredFacet>>,
     /// The facets that planned changes of files and objects alter. Commands that read them have unknown answers.
-    dirty: Vec<At<Altered>>,
+    dirty: Vec<Sequenced<AlteredFacet>>,
     /// The read-only commands that succeed once the planned changes are made.
-    holds: Vec<At<(Target, Command)>>,
+    satisfied_guards: Vec<Sequenced<(Target, Command)>>,
     receipts: BTreeSet<(String, String)>,
     /// The targets that don't exist yet, and the steps that create them.
     absent: Vec<(Target, String)>,
     /// True if some step couldn't be planned completely.
-    unclear: bool,
+    incomplete: bool,
     /// The targets on which more is planned than new directories.
     changed: BTreeSet<Target>,
     /// The hosts that the plan has logged in to, with true for a login as root.
@@ -70,21 +72,21 @@ pub struct Overlay {
 
 /// A value with the sequence number at which it was planned.
 #[derive(Debug, Clone, PartialEq)]
-struct At<T> {
-    at: u64,
-    what: T,
+struct Sequenced<T> {
+    seq: u64,
+    item: T,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-struct Altered {
+struct AlteredFacet {
     facet: Facet,
     step: String,
 }
 
 /// Returns the step of the latest entry that overlaps `reads` and was planned after `since`.
-fn latest<'a>(altered: &'a [At<Altered>], reads: &[Facet], since: u64) -> Option<&'a str> {
-    let overlaps = |entry: &&At<Altered>| reads.iter().any(|read| read.overlaps(&entry.what.facet));
-    altered.iter().rev().take_while(|entry| entry.at > since).find(overlaps).map(|entry| entry.what.step.as_str())
+fn latest<'a>(altered: &'a [Sequenced<AlteredFacet>], reads: &[Facet], since: u64) -> Option<&'a str> {
+    let overlaps = |entry: &&Sequenced<AlteredFacet>| reads.iter().any(|read| read.overlaps(&entry.item.facet));
+    altered.iter().rev().take_while(|entry| entry.seq > since).find(overlaps).map(|entry| entry.item.step.as_str())
 }
 
 impl Overlay {
@@ -96,7 +98,7 @@ impl Overlay {
     /// Returns the first step that has a planned change on this target. Planned commands take precedence.
     pub fn pending(&self, target: &Target) -> Option<&str> {
         let mut all = self.unknown.iter().chain(&self.dirty);
-        all.find(|entry| entry.what.facet.target == *target).map(|entry| entry.what.step.as_str())
+        all.find(|entry| entry.item.facet.target == *target).map(|entry| entry.item.step.as_str())
     }
 
     /// Returns the step that creates the target, if it doesn't exist yet.
@@ -136,19 +138,19 @@ impl Overlay {
     /// Decides a read of a machine's facts. A planned command only affects them if it declares that it does.
     fn facts(&self, target: &Target) -> OverlayRead {
         let reads = facet::reads(target, &ReadOp::Ssh(SshRead::Facts));
-        let named = |entry: &&At<Altered>| {
-            entry.what.facet.part.is_some() && reads.iter().any(|read| read.overlaps(&entry.what.facet))
+        let named = |entry: &&Sequenced<AlteredFacet>| {
+            entry.item.facet.part.is_some() && reads.iter().any(|read| read.overlaps(&entry.item.facet))
         };
         let step = self
             .creator(target)
-            .or_else(|| self.unknown.iter().rev().find(named).map(|entry| entry.what.step.as_str()));
+            .or_else(|| self.unknown.iter().rev().find(named).map(|entry| entry.item.step.as_str()));
         step.map_or(OverlayRead::Through, unknown)
     }
 
     /// Notes that a step couldn't be planned completely. Everything on these targets is unknown until it has run.
     pub fn give_up(&mut self, targets: impl IntoIterator<Item = Target>, step: &str) {
         targets.into_iter().for_each(|target| self.cover(&target, step));
-        self.unclear = true;
+        self.incomplete = true;
     }
 
     /// Notes that a planned step issues a receipt.
@@ -158,7 +160,7 @@ impl Overlay {
 
     /// Notes that a step which was planned in the separate overlay `apart` may run, and so may issue its receipts.
     pub fn may_issue(&mut self, apart: &Self) {
-        self.unclear |= apart.unclear || apart.receipts != self.receipts;
+        self.incomplete |= apart.incomplete || apart.receipts != self.receipts;
     }
 
     /// True if a planned step issues a receipt of this kind and subject.
@@ -168,55 +170,55 @@ impl Overlay {
 
     /// True if some step couldn't be planned completely, and so may issue further receipts.
     pub fn is_unclear(&self) -> bool {
-        self.unclear
+        self.incomplete
     }
 
-    fn next(&mut self) -> u64 {
+    fn next_seq(&mut self) -> u64 {
         self.count += 1;
         self.count
     }
 
     fn alter(&mut self, facet: Facet, step: &str) {
-        let at = self.next();
+        let seq = self.next_seq();
         self.changed.insert(facet.target.clone());
-        self.unknown.push(At { at, what: Altered { facet, step: step.to_owned() } });
+        self.unknown.push(Sequenced { seq, item: AlteredFacet { facet, step: step.to_owned() } });
     }
 
-    fn soil(&mut self, facet: Facet, step: &str) {
-        let at = self.next();
-        self.dirty.push(At { at, what: Altered { facet, step: step.to_owned() } });
+    fn mark_dirty(&mut self, facet: Facet, step: &str) {
+        let seq = self.next_seq();
+        self.dirty.push(Sequenced { seq, item: AlteredFacet { facet, step: step.to_owned() } });
     }
 
     /// Returns the step whose planned command may have altered one of these facets after `since`.
-    fn altered(&self, reads: &[Facet], since: u64) -> Option<&str> {
+    fn altering_step(&self, reads: &[Facet], since: u64) -> Option<&str> {
         latest(&self.unknown, reads, since)
     }
 
     /// Returns the step that makes a command's answer unknown. Planned files and objects count as well as planned
     /// commands, because a real command can't see them.
-    fn disturbed(&self, reads: &[Facet], since: u64) -> Option<&str> {
-        self.altered(reads, since).or_else(|| latest(&self.dirty, reads, since))
+    fn blocking_step(&self, reads: &[Facet], since: u64) -> Option<&str> {
+        self.altering_step(reads, since).or_else(|| latest(&self.dirty, reads, since))
     }
 
-    fn step_of(&self, target: &Target) -> &str {
+    fn pending_step(&self, target: &Target) -> &str {
         self.pending(target).unwrap_or_default()
     }
 
     /// Answers a read, as far as planned changes decide it.
     pub fn read(&self, target: &Target, read: &ReadOp) -> OverlayRead {
         match read {
-            ReadOp::Files(files) => self.file_look(target, files),
+            ReadOp::Files(files) => self.read_file(target, files),
             ReadOp::Kube(KubeRead::Exec { pod, .. } | KubeRead::CopyOut { pod, .. } | KubeRead::Logs { pod, .. }) => {
-                self.pod_altered(target, pod).map_or(OverlayRead::Through, unknown)
+                self.step_altering_pod(target, pod).map_or(OverlayRead::Through, unknown)
             }
             // The apply that follows the check gets its own dry run, and it may need something that is only planned so
             // far.
             ReadOp::Kube(KubeRead::Check { .. }) => OverlayRead::Answer(Ok(Answer::Unit)),
             ReadOp::Kube(KubeRead::Namespace { .. }) => OverlayRead::Through,
-            ReadOp::Kube(kube) => self.kube_look(target, kube),
-            ReadOp::Ssh(SshRead::Observe { commands }) => self.commands(target, commands),
+            ReadOp::Kube(kube) => self.read_object(target, kube),
+            ReadOp::Ssh(SshRead::Observe { commands }) => self.read_commands(target, commands),
             ReadOp::Ssh(SshRead::Facts) => self.facts(target),
-            ReadOp::Ssh(_) => self.disturbed(&facet::reads(target, read), 0).map_or(OverlayRead::Through, unknown),
+            ReadOp::Ssh(_) => self.blocking_step(&facet::reads(target, read), 0).map_or(OverlayRead::Through, unknown),
         }
     }
 
@@ -233,10 +235,10 @@ impl Overlay {
             WriteOp::Kube(op) => self.kube_prior(target, op),
             WriteOp::Ssh(SshWrite::Run { done_when: Some(command), .. }) => {
                 let holds = self.guard(target, command)?;
-                Some(holds.map(Prior::DoneWhen).map_err(|step| unknown_error(&step)))
+                Some(holds.map(Prior::DoneWhen).map_err(|guards::NeedsStep(step)| unknown_error(&step)))
             }
             // A command without `done_when` is always planned, even on a machine that doesn't exist yet.
-            WriteOp::Ssh(_) => self.altered(&[Facet::all(target)], 0).map(|_| Ok(Prior::None)),
+            WriteOp::Ssh(_) => self.altering_step(&[Facet::all(target)], 0).map(|_| Ok(Prior::None)),
         }
     }
 
@@ -247,17 +249,18 @@ impl Overlay {
     /// [`CallError::Unknown`] if a planned command may decide whether the change can be made.
     pub fn beside(&self, target: &Target, op: &WriteOp, prior: Prior) -> Result<Prior, CallError> {
         match (op, prior) {
-            (WriteOp::Files(op), Prior::File(prior)) => self.file_beside(target, op, prior).map(Prior::File),
+            (WriteOp::Files(op), Prior::File(prior)) => self.adjust_file_prior(target, op, prior).map(Prior::File),
             (_, prior) => Ok(prior),
         }
     }
 
     /// Records a planned change. For [`Certainty::Certain`], `prior` is the state before the change; otherwise it is
     /// the result of [`unseen`].
-    pub fn record(&mut self, step: &str, target: &Target, change: &Change, prior: &Prior, sure: Certainty) {
+    pub fn record(&mut self, step: &str, target: &Target, change: &Change, prior: &Prior, certainty: Certainty) {
         for part in &change.effect.alters {
             self.alter(Facet::part(target, part), step);
         }
+
         match &change.op {
             WriteOp::Ssh(op) => {
                 if change.effect.alters.is_empty() {
@@ -265,18 +268,18 @@ impl Overlay {
                 }
                 if let SshWrite::Run { done_when: Some(command), .. } = op {
                     // The command must alter the path that its `done_when` tests.
-                    if let Some(path) = guards::tested(command) {
+                    if let Some(path) = guards::tested_path(command) {
                         self.alter(Facet::path(target, path), step);
                     }
-                    if sure != Certainty::Perhaps {
-                        let at = self.next();
-                        self.holds.push(At { at, what: (target.clone(), command.as_ref().clone()) });
+                    if certainty != Certainty::Perhaps {
+                        let seq = self.next_seq();
+                        self.satisfied_guards.push(Sequenced { seq, item: (target.clone(), command.as_ref().clone()) });
                     }
                 }
             }
             WriteOp::Files(op) => {
-                self.soil(Facet::path(target, &op.path), step);
-                if self.lies_beyond(target, &op.path) {
+                self.mark_dirty(Facet::path(target, &op.path), step);
+                if self.is_below_link(target, &op.path) {
                     // The link may lead anywhere on the machine.
                     self.alter(Facet::path(target, "/"), step);
                 }
@@ -285,14 +288,14 @@ impl Overlay {
                 if prior.stat.is_some() || !matches!(op.want, FileWant::Directory { .. }) {
                     self.changed.insert(target.clone());
                 }
-                match sure {
+                match certainty {
                     Certainty::Perhaps => self.alter(Facet::path(target, &op.path), step),
                     Certainty::Certain | Certainty::UnlessSo => {
-                        self.record_file(target, op, prior, sure == Certainty::Certain)
+                        self.record_file(target, op, prior, certainty == Certainty::Certain)
                     }
                 }
             }
-            WriteOp::Kube(op) => self.record_object(target, op, prior, sure, step),
+            WriteOp::Kube(op) => self.record_object(target, op, prior, certainty, step),
         }
     }
 
@@ -323,9 +326,10 @@ fn unknown(step: &str) -> OverlayRead {
 /// with its secrets filled in.
 pub fn unseen(op: &WriteOp, wanted: impl Fn(&Content) -> String) -> Prior {
     match op {
-        WriteOp::Files(op) => {
-            Prior::File(FilePrior { wanted_sha256: files::wanted_sha256(&op.want, wanted), ..FilePrior::default() })
-        }
+        WriteOp::Files(op) => Prior::File(FilePrior {
+            wanted_sha256: file_priors::wanted_sha256(&op.want, wanted),
+            ..FilePrior::default()
+        }),
         WriteOp::Ssh(_) | WriteOp::Kube(_) => Prior::None,
     }
 }

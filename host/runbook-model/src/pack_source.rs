@@ -30,8 +30,8 @@ pub struct WrongSource {
     pub help: String,
 }
 
-const HELP: &str = "write \"NAME:VERSION\" or \"NAME@sha256:DIGEST\", perhaps with a registry before the name, or a path that begins \
-                    with `./`, `/` or `~/`";
+const HELP: &str = "write \"NAME:VERSION\" or \"NAME@sha256:DIGEST\", perhaps with a registry before the name, \
+    or a path that begins with `./`, `/` or `~/`";
 
 impl PackSource {
     /// Parses a value under `[packs]`.
@@ -44,6 +44,7 @@ impl PackSource {
         if text.starts_with(['.', '/', '~']) {
             return Ok(Self::Path(text.to_owned()));
         }
+
         let (rest, digest) = match text.split_once('@') {
             Some((rest, digest)) if is_digest(digest) => (rest, Some(digest.to_owned())),
             Some((rest, version)) if version.starts_with(|c: char| c.is_ascii_digit()) => {
@@ -52,6 +53,7 @@ impl PackSource {
             Some(_) => return Err(wrong("a digest is `sha256:` and 64 lower-case hex digits")),
             None => (text, None),
         };
+
         // A colon before the last slash belongs to a port.
         let at = rest.rfind(':').filter(|colon| rest.rfind('/').is_none_or(|slash| slash < *colon));
         let (repository, tag) = match at {
@@ -61,6 +63,7 @@ impl PackSource {
         if std::path::Path::new(repository).extension().is_some_and(|ending| ending == "pack") {
             return Err(wrong(&format!("a path begins with `./`: \"./{text}\"")));
         }
+
         let good =
             |part: &str| !part.is_empty() && part.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:".contains(c));
         let tag_is_good = tag.as_deref().is_none_or(|tag| good(tag) && !tag.contains(':'));

@@ -28,7 +28,7 @@ pub struct State {
     /// The blocks that were entered and haven't ended.
     blocks: BTreeSet<String>,
     /// The instances that have a change being undone.
-    unwinding: BTreeSet<Instance>,
+    undoing: BTreeSet<Instance>,
 }
 
 impl State {
@@ -103,6 +103,7 @@ impl State {
         if self.abandoned {
             return Err("the run was abandoned".to_owned());
         }
+
         match event {
             Event::RunStarted { .. } if self.session > 0 => return Err("the run has begun already".to_owned()),
             Event::RunStarted { .. } => {
@@ -121,7 +122,7 @@ impl State {
                 }
                 self.session += 1;
                 self.finished = None;
-                self.unwinding.clear();
+                self.undoing.clear();
                 return Ok(self);
             }
             Event::Abandoned { .. } => {
@@ -131,12 +132,12 @@ impl State {
             _ if self.finished.is_some() => return Err("the run has ended".to_owned()),
             _ => {}
         }
-        self.within(event)?;
+        self.apply_in_session(event)?;
         Ok(self)
     }
 
     /// Applies an event that occurs within a session.
-    fn within(&mut self, event: &Event) -> Result<(), String> {
+    fn apply_in_session(&mut self, event: &Event) -> Result<(), String> {
         match event {
             Event::StepStarted { instance, .. } => {
                 self.open.insert(instance.clone());
@@ -150,12 +151,14 @@ impl State {
                 }
             }
             Event::Deferred { instance, call, .. } => {
-                self.at_work(instance, None)?;
+                self.require_running(instance, None)?;
                 self.deferred.insert((instance.clone(), *call));
             }
-            Event::Intended { instance, call, undoes, .. } => self.intended((instance.clone(), *call), *undoes)?,
+            Event::Intended { instance, call, undoes, .. } => {
+                self.apply_intended((instance.clone(), *call), *undoes)?
+            }
             Event::Changed { instance, call, response, .. } => {
-                let call = self.came_back(instance, *call)?;
+                let call = self.take_in_flight(instance, *call)?;
                 self.unclear.remove(&call);
                 if is_done(response) {
                     self.deferred.remove(&call);
@@ -165,27 +168,27 @@ impl State {
                 }
             }
             Event::Settled { instance, call, finding, .. } => match finding {
-                Settlement::Done => self.is_flying(instance, *call)?,
+                Settlement::Done => self.require_in_flight(instance, *call)?,
                 Settlement::NotDone | Settlement::Again => {
-                    let call = self.came_back(instance, *call)?;
+                    let call = self.take_in_flight(instance, *call)?;
                     self.unclear.remove(&call);
                 }
                 Settlement::Unclear => {
-                    self.is_flying(instance, *call)?;
+                    self.require_in_flight(instance, *call)?;
                     self.unclear.insert((instance.clone(), *call));
                 }
             },
             Event::Resolved { instance, call, done, .. } => {
-                self.is_flying(instance, *call)?;
+                self.require_in_flight(instance, *call)?;
                 let call = (instance.clone(), *call);
                 self.unclear.remove(&call);
                 if !done {
                     self.in_flight.remove(&call);
                 }
             }
-            Event::Lost { instance, call, .. } => self.is_flying(instance, *call)?,
+            Event::Lost { instance, call, .. } => self.require_in_flight(instance, *call)?,
             Event::Unchanged { instance, call, .. } => {
-                self.at_work(instance, Some(*call))?;
+                self.require_running(instance, Some(*call))?;
                 self.deferred.remove(&(instance.clone(), *call));
             }
             Event::Lapsed { instance, call } => {
@@ -194,24 +197,24 @@ impl State {
                 }
             }
             Event::TakingBack { instance, .. } => {
-                self.unwinding.insert(instance.clone());
+                self.undoing.insert(instance.clone());
             }
             Event::TakenBack { instance, call, .. } => {
-                self.unwinding.remove(instance);
+                self.undoing.remove(instance);
                 if !self.in_effect.remove(&(instance.clone(), *call)) {
                     return Err(format!("call {call} of {instance} is not in effect"));
                 }
             }
             Event::Looked { instance, call, .. }
             | Event::Planned { instance, call, .. }
-            | Event::Denied { instance, call, .. } => self.at_work(instance, Some(*call))?,
+            | Event::Denied { instance, call, .. } => self.require_running(instance, Some(*call))?,
             Event::Baseline { instance, .. }
             | Event::Receipt { instance, .. }
             | Event::Diverged { instance, .. }
             | Event::Verifying { instance }
             | Event::Checked { instance, .. }
             | Event::Verified { instance, .. }
-            | Event::Retrying { instance, .. } => self.at_work(instance, None)?,
+            | Event::Retrying { instance, .. } => self.require_running(instance, None)?,
             Event::Entered { block } => {
                 self.blocks.insert(block.clone());
             }
@@ -221,10 +224,10 @@ impl State {
                 }
             }
             Event::Left { instance, .. } => {
-                self.unwinding.remove(instance);
+                self.undoing.remove(instance);
             }
             Event::RunFinished { outcome, .. } => {
-                self.unwinding.clear();
+                self.undoing.clear();
                 self.finished = Some(*outcome);
             }
             Event::Log { .. }
@@ -248,35 +251,35 @@ impl State {
         Ok(())
     }
 
-    fn intended(&mut self, call: CallId, undoes: Option<u32>) -> Result<(), String> {
+    fn apply_intended(&mut self, call: CallId, undoes: Option<u32>) -> Result<(), String> {
         match undoes {
             Some(undone) if !self.in_effect.contains(&(call.0.clone(), undone)) => {
                 return Err(format!("call {undone} of {} is not in effect: it cannot be taken back", call.0));
             }
             Some(_) => {}
-            None => self.at_work(&call.0, Some(call.1))?,
+            None => self.require_running(&call.0, Some(call.1))?,
         }
         let said = format!("call {} of {} is in flight already", call.1, call.0);
         if self.in_flight.insert(call) { Ok(()) } else { Err(said) }
     }
 
-    fn is_flying(&self, instance: &Instance, call: u32) -> Result<(), String> {
+    fn require_in_flight(&self, instance: &Instance, call: u32) -> Result<(), String> {
         if self.in_flight.contains(&(instance.clone(), call)) {
             return Ok(());
         }
         Err(format!("call {call} of {instance} was not in flight"))
     }
 
-    fn came_back(&mut self, instance: &Instance, call: u32) -> Result<CallId, String> {
-        self.is_flying(instance, call)?;
+    fn take_in_flight(&mut self, instance: &Instance, call: u32) -> Result<CallId, String> {
+        self.require_in_flight(instance, call)?;
         let call = (instance.clone(), call);
         self.in_flight.remove(&call);
         Ok(call)
     }
 
-    fn at_work(&self, instance: &Instance, call: Option<u32>) -> Result<(), String> {
+    fn require_running(&self, instance: &Instance, call: Option<u32>) -> Result<(), String> {
         let deferred = call.is_some_and(|call| self.deferred.contains(&(instance.clone(), call)));
-        if deferred || self.open.contains(instance) || self.unwinding.contains(instance) {
+        if deferred || self.open.contains(instance) || self.undoing.contains(instance) {
             Ok(())
         } else {
             Err(format!("{instance} is not at work"))

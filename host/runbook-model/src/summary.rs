@@ -12,7 +12,7 @@ use crate::event::{Event, RunOutcome, StepOutcome, Summary, Verb};
 pub struct Counter {
     steps: Vec<Option<StepOutcome>>,
     /// The index into `steps`, by step id.
-    places: HashMap<String, usize>,
+    indexes: HashMap<String, usize>,
 }
 
 impl Counter {
@@ -20,7 +20,7 @@ impl Counter {
     pub fn read(&mut self, event: &Event) {
         match event {
             Event::RunStarted { steps, .. } | Event::Reopened { steps, .. } => {
-                self.places = steps.iter().enumerate().map(|(place, step)| (step.id.clone(), place)).collect();
+                self.indexes = steps.iter().enumerate().map(|(index, step)| (step.id.clone(), index)).collect();
                 self.steps = vec![None; steps.len()];
             }
             Event::StepFinished { instance, outcome, .. } | Event::Kept { instance, outcome } => {
@@ -37,20 +37,20 @@ impl Counter {
     fn index_of(&mut self, id: &str) -> usize {
         let mut name = id;
         loop {
-            if let Some(index) = self.places.get(name) {
+            if let Some(index) = self.indexes.get(name) {
                 return *index;
             }
             let Some(cut) = name.rfind(['/', '[']) else { break };
             name = &name[..cut];
         }
-        self.places.insert(id.to_owned(), self.steps.len());
+        self.indexes.insert(id.to_owned(), self.steps.len());
         self.steps.push(None);
         self.steps.len() - 1
     }
 
     /// Returns the outcome of a step so far, which is the worst of its instances.
     pub fn outcome(&self, step: &str) -> Option<StepOutcome> {
-        self.places.get(step).and_then(|place| self.steps[*place])
+        self.indexes.get(step).and_then(|index| self.steps[*index])
     }
 
     /// Returns the counts so far.
@@ -90,6 +90,7 @@ pub fn last_line(verb: Verb, outcome: RunOutcome, summary: &Summary) -> String {
         RunOutcome::Stuck => "stuck",
         RunOutcome::Cancelled => "cancelled",
     };
+
     match verb {
         Verb::Exec | Verb::Resume | Verb::Undo | Verb::Redo | Verb::Done => format!(
             "{word}: {steps} steps, {changed} changed, {unchanged} unchanged, {skipped} skipped, {failed} failed"
@@ -97,8 +98,8 @@ pub fn last_line(verb: Verb, outcome: RunOutcome, summary: &Summary) -> String {
         Verb::Plan => {
             let word = if outcome == RunOutcome::Succeeded { "plan".to_owned() } else { format!("plan {word}") };
             format!(
-                "{word}: {steps} steps, {changed} would change, {may_change} may change, {unchanged} unchanged, {skipped} skipped, \
-                 {failed} failed"
+                "{word}: {steps} steps, {changed} would change, {may_change} may change, {unchanged} unchanged, \
+                 {skipped} skipped, {failed} failed"
             )
         }
     }

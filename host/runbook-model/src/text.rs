@@ -29,7 +29,8 @@ impl fmt::Display for NotText {
             // The byte itself isn't shown, because it may be part of a password.
             Encoding::Utf8 => write!(
                 f,
-                "byte {byte} of line {line} is not UTF-8 (an umlaut or accent in Latin-1 or Windows-1252?): save the file as UTF-8"
+                "byte {byte} of line {line} is not UTF-8 (an umlaut or accent in Latin-1 or Windows-1252?): \
+                 save the file as UTF-8"
             ),
             Encoding::Utf16 => write!(f, "it begins as UTF-16 and breaks off in line {line}: save the file as UTF-8"),
         }
@@ -58,6 +59,7 @@ pub fn read(bytes: &[u8]) -> Result<String, NotText> {
             std::str::from_utf8(bytes).map_err(|error| not_utf8(bytes, error.valid_up_to()))?.to_owned()
         }
     };
+
     Ok(match (text.contains("\r\n"), text.contains('\n')) {
         (true, _) => text.replace("\r\n", "\n"),
         (false, true) => text,

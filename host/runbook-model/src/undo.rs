@@ -70,8 +70,9 @@ pub fn inverse(target: &Target, change: &Change, prior: &Prior, response: &Respo
     if !may_have_changed(response) {
         return Inverse::Nothing("nothing was changed".to_owned());
     }
+
     match (&change.op, prior) {
-        (WriteOp::Files(op), Prior::File(prior)) => files(target, op, prior),
+        (WriteOp::Files(op), Prior::File(prior)) => file_inverse(target, op, prior),
         (WriteOp::Files(op), _) => Inverse::ByHand(format!("look at {}: what was there before is not known", op.path)),
         (WriteOp::Kube(_), _) => Inverse::Kube,
         (WriteOp::Ssh(SshWrite::Reboot { .. }), _) => {
@@ -90,7 +91,7 @@ pub fn inverse(target: &Target, change: &Change, prior: &Prior, response: &Respo
         (WriteOp::Ssh(SshWrite::Run { pipeline, done_when, undo }), _) => {
             let original = pipeline.first().filter(|_| pipeline.len() == 1);
             let safer = original.filter(|_| change.effect.undo_check.is_none()).and_then(|it| legacy::safer(it, undo));
-            command(safer.as_ref().unwrap_or(undo), original, done_when.as_deref(), response, &change.effect)
+            command_inverse(safer.as_ref().unwrap_or(undo), original, done_when.as_deref(), response, &change.effect)
         }
         (WriteOp::Ssh(SshWrite::Http { request, undo: Undo::Request(back) }), _) => {
             // A 4xx status means that the server didn't carry the request out.
@@ -108,11 +109,11 @@ pub fn inverse(target: &Target, change: &Change, prior: &Prior, response: &Respo
                 unless_undone: None,
             }
         }
-        (WriteOp::Ssh(SshWrite::Http { undo, .. }), _) => command(undo, None, None, response, &change.effect),
+        (WriteOp::Ssh(SshWrite::Http { undo, .. }), _) => command_inverse(undo, None, None, response, &change.effect),
     }
 }
 
-fn command(
+fn command_inverse(
     undo: &Undo,
     original: Option<&Command>,
     done_when: Option<&Command>,
@@ -124,7 +125,7 @@ fn command(
         Undo::Irreversible(consequence) => Inverse::Irreversible(consequence.clone()),
         Undo::ByHand(what) => {
             let what = if what.is_empty() { format!("take back by hand: {}", effect.summary) } else { what.clone() };
-            match failure(response) {
+            match failed_exit(response) {
                 None => Inverse::ByHand(what),
                 // Waiting for a person here would block the undo of all earlier changes, usually for nothing.
                 Some(exit) => Inverse::Nothing(format!(
@@ -141,21 +142,21 @@ fn command(
             };
             let op = SshWrite::Run { pipeline: vec![command.as_ref().clone()], done_when: None, undo: again };
             // A failed command may have done nothing. Its `done_when` command tells whether there is anything to undo.
-            let unless_undone = done_when.filter(|_| !ended_well(response) && only_if.is_none()).cloned();
+            let unless_undone = done_when.filter(|_| !succeeded(response) && only_if.is_none()).cloned();
             Inverse::Command { op, only_if: only_if.as_deref().cloned(), unless_undone }
         }
     }
 }
 
 /// Returns the exit status of a command that exited by itself with a non-zero code.
-fn failure(response: &Response) -> Option<&Exit> {
+fn failed_exit(response: &Response) -> Option<&Exit> {
     match response {
         Ok(Answer::Outcome(Outcome::Done(output))) => Some(&output.exit).filter(|exit| matches!(exit, Exit::Code(1..))),
         _ => None,
     }
 }
 
-fn ended_well(response: &Response) -> bool {
+fn succeeded(response: &Response) -> bool {
     match response {
         Ok(Answer::Outcome(Outcome::Done(output))) => output.exit == Exit::Code(0),
         Ok(_) => true,
@@ -163,7 +164,7 @@ fn ended_well(response: &Response) -> bool {
     }
 }
 
-fn files(target: &Target, op: &FilesWrite, prior: &FilePrior) -> Inverse {
+fn file_inverse(target: &Target, op: &FilesWrite, prior: &FilePrior) -> Inverse {
     let path = &op.path;
     let left = match (&op.want, &prior.wanted_sha256) {
         (FileWant::File { attributes, .. }, Some(sha256)) => {
@@ -177,11 +178,12 @@ fn files(target: &Target, op: &FilesWrite, prior: &FilePrior) -> Inverse {
         (FileWant::Link { target }, _) => ExpectedFile::Link(target.clone()),
         (FileWant::Absent | FileWant::AbsentIfEmpty, _) => ExpectedFile::Nothing,
     };
+
     let acts = match &prior.stat {
         None => removal(op, prior),
-        Some(stat) => vec![match restored(target, op, prior, stat) {
+        Some(stat) => vec![match earlier_state(target, op, prior, stat) {
             Ok(want) => FilesWrite { path: path.clone(), want },
-            Err(by_hand) => return Inverse::ByHand(by_hand),
+            Err(by_hand) => return Inverse::ByHand(by_hand.to_string()),
         }],
     };
     Inverse::Files { acts, left }
@@ -198,6 +200,7 @@ fn removal(op: &FilesWrite, prior: &FilePrior) -> Vec<FilesWrite> {
         | FileWant::Absent
         | FileWant::AbsentIfEmpty => FileWant::Absent,
     };
+
     acts.push(FilesWrite { path: op.path.clone(), want });
     let mut above = op.path.trim_end_matches('/');
     for _ in 0..prior.missing_parents {
@@ -208,11 +211,28 @@ fn removal(op: &FilesWrite, prior: &FilePrior) -> Vec<FilesWrite> {
     acts
 }
 
-/// Returns the earlier state of a path as a wanted state, or the instructions for a person if it can't be restored.
-fn restored(target: &Target, op: &FilesWrite, prior: &FilePrior, stat: &Stat) -> Result<FileWant, String> {
+/// The reason why an undo can't restore a path. The message tells a person what to do instead.
+#[derive(Debug, thiserror::Error)]
+enum NotRestorable {
+    #[error(
+        "put {path} back from a backup: it had {size} bytes, and what is larger than {} MiB is not kept",
+        FilePrior::KEEP >> 20
+    )]
+    LargeFile { path: String, size: u64 },
+    #[error("put the link {0} back: where it pointed is not known")]
+    Link(String),
+    #[error("put the directory {0} back from a backup: it was too large to be kept")]
+    LargeDirectory(String),
+    #[error("put {0} back by hand: it was a device, socket or pipe")]
+    SpecialFile(String),
+}
+
+/// Returns the earlier state of a path as a wanted state.
+fn earlier_state(target: &Target, op: &FilesWrite, prior: &FilePrior, stat: &Stat) -> Result<FileWant, NotRestorable> {
     let path = &op.path;
     let attributes =
         Attributes { mode: Some(stat.mode), owner: Some(stat.owner.clone()), group: Some(stat.group.clone()) };
+
     match stat.kind {
         FileKind::File => {
             let content = match (&prior.content, &prior.sha256) {
@@ -224,26 +244,20 @@ fn restored(target: &Target, op: &FilesWrite, prior: &FilePrior, stat: &Stat) ->
                     size: stat.size,
                     sha256: sha256.clone(),
                 }),
-                (None, _) => {
-                    return Err(format!(
-                        "put {path} back from a backup: it had {} bytes, and what is larger than {} MiB is not kept",
-                        stat.size,
-                        FilePrior::KEEP >> 20
-                    ));
-                }
+                (None, _) => return Err(NotRestorable::LargeFile { path: path.clone(), size: stat.size }),
             };
             Ok(FileWant::File { content, attributes, validate: Vec::new() })
         }
         FileKind::Link => match &stat.link_target {
             Some(target) => Ok(FileWant::Link { target: target.clone() }),
-            None => Err(format!("put the link {path} back: where it pointed is not known")),
+            None => Err(NotRestorable::Link(path.clone())),
         },
         FileKind::Directory => match (&op.want, &prior.content) {
             (FileWant::AbsentIfEmpty, _) | (FileWant::Directory { .. }, _) => Ok(FileWant::Directory { attributes }),
             (_, Some(archive)) => Ok(FileWant::Tree { archive: archive.clone() }),
-            (_, None) => Err(format!("put the directory {path} back from a backup: it was too large to be kept")),
+            (_, None) => Err(NotRestorable::LargeDirectory(path.clone())),
         },
-        FileKind::Other => Err(format!("put {path} back by hand: it was a device, socket or pipe")),
+        FileKind::Other => Err(NotRestorable::SpecialFile(path.clone())),
     }
 }
 
@@ -266,6 +280,7 @@ pub fn compare(left: &ExpectedFile, undo: &FilesWrite, now: &FilePrior) -> FileS
             && is(&attributes.owner, &stat.owner)
             && is(&attributes.group, &stat.group)
     };
+
     let back = match (&undo.want, &now.stat) {
         (FileWant::Absent | FileWant::AbsentIfEmpty, stat) => stat.is_none(),
         (FileWant::File { attributes, .. }, Some(stat)) => {
@@ -276,6 +291,7 @@ pub fn compare(left: &ExpectedFile, undo: &FilesWrite, now: &FilePrior) -> FileS
         (FileWant::Tree { .. }, stat) => stat.as_ref().is_some_and(|stat| stat.kind == FileKind::Directory),
         (FileWant::File { .. } | FileWant::Link { .. } | FileWant::Directory { .. }, None) => false,
     };
+
     let as_left = match (left, &now.stat) {
         (ExpectedFile::Nothing, stat) => stat.is_none(),
         (ExpectedFile::File { sha256, mode }, Some(stat)) => {
@@ -287,28 +303,30 @@ pub fn compare(left: &ExpectedFile, undo: &FilesWrite, now: &FilePrior) -> FileS
         (ExpectedFile::Link(target), Some(stat)) => stat.link_target.as_ref() == Some(target),
         (ExpectedFile::File { .. } | ExpectedFile::Directory | ExpectedFile::Link(_), None) => false,
     };
+
     match (back, as_left) {
         (true, _) => FileStatus::Back,
         (false, true) => FileStatus::AsLeft,
-        (false, false) => FileStatus::Other(conflict(left, &undo.path, now)),
+        (false, false) => FileStatus::Other(describe_conflict(left, &undo.path, now)),
     }
 }
 
-fn conflict(left: &ExpectedFile, path: &str, now: &FilePrior) -> String {
+fn describe_conflict(left: &ExpectedFile, path: &str, now: &FilePrior) -> String {
     let was = match left {
         ExpectedFile::Nothing => "nothing was left".to_owned(),
         ExpectedFile::File { sha256, mode: Some(mode) } => {
-            format!("a file of mode {mode:04o} was left, SHA-256 {}", short(sha256))
+            format!("a file of mode {mode:04o} was left, SHA-256 {}", short_digest(sha256))
         }
-        ExpectedFile::File { sha256, mode: None } => format!("a file was left, SHA-256 {}", short(sha256)),
+        ExpectedFile::File { sha256, mode: None } => format!("a file was left, SHA-256 {}", short_digest(sha256)),
         ExpectedFile::Directory => "a directory was left".to_owned(),
         ExpectedFile::Link(target) => format!("a link to {target} was left"),
     };
+
     let is = match &now.stat {
         None => "nothing is there now".to_owned(),
         Some(stat) => match stat.kind {
             FileKind::File => {
-                let sha256 = now.sha256.as_deref().map(short).unwrap_or("unknown");
+                let sha256 = now.sha256.as_deref().map(short_digest).unwrap_or("unknown");
                 format!("a file of mode {:04o} is there now, SHA-256 {sha256}", stat.mode)
             }
             FileKind::Directory => "a directory is there now".to_owned(),
@@ -319,7 +337,7 @@ fn conflict(left: &ExpectedFile, path: &str, now: &FilePrior) -> String {
     format!("{path} is not as it was left: {was}, {is}")
 }
 
-fn short(sha256: &str) -> &str {
+fn short_digest(sha256: &str) -> &str {
     sha256.get(..12).unwrap_or(sha256)
 }
 

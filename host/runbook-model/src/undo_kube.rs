@@ -15,16 +15,19 @@ use crate::ownership::FieldOwners;
 mod fields;
 
 pub use fields::{Field, bears};
-use fields::{back, differences, ours, shape};
+use fields::{differences, project, reverting_patch, shape};
 
 /// The time in milliseconds that a recreated pod may take to start. Its image may have to be pulled again.
-const STARTS_MS: u32 = 5 * 60 * 1000;
+const POD_START_TIMEOUT_MS: u32 = 5 * 60 * 1000;
 
 /// The reason why a change in a cluster can't be undone.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum Conflict {
     /// Somebody else has changed fields that the change had set.
-    #[error("{object}: others changed it since: {}; set it as it should be, then tell that this is done", listed(.fields))]
+    #[error(
+        "{object}: others changed it since: {}; set it as it should be, then tell that this is done",
+        join_fields(.fields)
+    )]
     Fields {
         /// The object that has the fields.
         object: Box<ObjectRef>,
@@ -56,7 +59,7 @@ pub enum Conflict {
     Unrecorded(String),
 }
 
-fn listed(fields: &[Field]) -> String {
+fn join_fields(fields: &[Field]) -> String {
     fields.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
 }
 
@@ -72,10 +75,10 @@ pub fn take_back(op: &KubeWrite, prior: &Prior, current: Option<&Value>) -> Resu
     match op {
         KubeWrite::Apply { manifest, .. } => {
             let object = ObjectRef::of(manifest).map_err(Conflict::Unrecorded)?;
-            match recorded(prior, &object)? {
-                (None, would) => created(&object, manifest, would, current),
+            match recorded_objects(prior, &object)? {
+                (None, would) => undo_creation(&object, manifest, would, current),
                 (Some(live), would) => {
-                    let mut acts = altered(&object, None, live, would, current)?;
+                    let mut acts = undo_update(&object, None, live, would, current)?;
                     // A forced apply has taken fields from their managers.
                     if let ([KubeWrite::Patch { patch, .. }], Some(managers)) =
                         (acts.as_mut_slice(), former_managers(live, would, current))
@@ -86,18 +89,20 @@ pub fn take_back(op: &KubeWrite, prior: &Prior, current: Option<&Value>) -> Resu
                 }
             }
         }
-        KubeWrite::Patch { object, subresource, .. } => match recorded(prior, object)? {
+        KubeWrite::Patch { object, subresource, .. } => match recorded_objects(prior, object)? {
             (None, _) => Err(Conflict::Unrecorded(object.to_string())),
-            (Some(live), would) => altered(object, subresource.as_ref(), live, would, current),
+            (Some(live), would) => undo_update(object, subresource.as_ref(), live, would, current),
         },
-        KubeWrite::Scale { object, .. } => match recorded(prior, object)? {
+        KubeWrite::Scale { object, .. } => match recorded_objects(prior, object)? {
             (None, _) => Err(Conflict::Unrecorded(object.to_string())),
-            (Some(live), would) => scaled(object, live, would, current),
+            (Some(live), would) => undo_scale(object, live, would, current),
         },
-        KubeWrite::Delete { object, .. } | KubeWrite::Evict { pod: object, .. } => match recorded(prior, object)? {
-            (None, _) => Ok(Vec::new()),
-            (Some(live), _) => deleted(object, live, current),
-        },
+        KubeWrite::Delete { object, .. } | KubeWrite::Evict { pod: object, .. } => {
+            match recorded_objects(prior, object)? {
+                (None, _) => Ok(Vec::new()),
+                (Some(live), _) => undo_deletion(object, live, current),
+            }
+        }
         KubeWrite::Exec { pod, container, undo, .. } => match undo {
             PodUndo::Inverse(argv) => Ok(vec![KubeWrite::Exec {
                 pod: pod.clone(),
@@ -111,7 +116,7 @@ pub fn take_back(op: &KubeWrite, prior: &Prior, current: Option<&Value>) -> Resu
             PodUndo::Irreversible(consequence) => Err(Conflict::Irreversible(consequence.clone())),
             PodUndo::ByHand(what) => Err(Conflict::ByHand(what.clone())),
         },
-        KubeWrite::CopyIn { pod, container, source, path } => copied(pod, container.as_ref(), source, path, prior),
+        KubeWrite::CopyIn { pod, container, source, path } => undo_copy(pod, container.as_ref(), source, path, prior),
         KubeWrite::PutBack { path, .. } => {
             Err(Conflict::Irreversible(format!("{path} was put back by an undo, and undos are not taken back")))
         }
@@ -128,17 +133,21 @@ pub fn awaited(op: &KubeWrite, prior: &Prior) -> Option<KubeRead> {
     else {
         return None;
     };
+
     let conditions = live.pointer("/status/conditions").and_then(Value::as_array);
     let is_ready = |c: &Value| c["type"] == "Ready" && c["status"] == "True";
-    let ran = live["kind"] == "Pod" && !controlled(live) && conditions.into_iter().flatten().any(is_ready);
+    let ran = live["kind"] == "Pod" && !has_controller(live) && conditions.into_iter().flatten().any(is_ready);
     ran.then(|| KubeRead::Wait {
         object: object.clone(),
         condition: Condition::Status("Ready".to_owned(), "True".to_owned()),
-        timeout_ms: STARTS_MS,
+        timeout_ms: POD_START_TIMEOUT_MS,
     })
 }
 
-fn recorded<'a>(prior: &'a Prior, object: &ObjectRef) -> Result<(Option<&'a Value>, Option<&'a Value>), Conflict> {
+fn recorded_objects<'a>(
+    prior: &'a Prior,
+    object: &ObjectRef,
+) -> Result<(Option<&'a Value>, Option<&'a Value>), Conflict> {
     match prior {
         Prior::Object { live, would } => Ok((live.as_ref(), would.as_ref())),
         Prior::None | Prior::DoneWhen(_) | Prior::Process { .. } | Prior::File(_) | Prior::PodFile { .. } => {
@@ -148,28 +157,28 @@ fn recorded<'a>(prior: &'a Prior, object: &ObjectRef) -> Result<(Option<&'a Valu
 }
 
 /// Undoes the creation of an object by deleting it, if the fields that the run set are unchanged.
-fn created(
+fn undo_creation(
     object: &ObjectRef,
     manifest: &Value,
     would: Option<&Value>,
     current: Option<&Value>,
 ) -> Result<Vec<KubeWrite>, Conflict> {
-    let Some(current) = current.filter(|current| !leaving(current)) else { return Ok(Vec::new()) };
+    let Some(current) = current.filter(|current| !is_terminating(current)) else { return Ok(Vec::new()) };
     let Some(would) = would else { return Err(Conflict::Unrecorded(object.to_string())) };
     // Only the manifest's fields are compared. Those that the server fills in, such as ports and the names of token
     // volumes, differ in each dry run.
     let shape = shape(manifest);
     let mut fields = Vec::new();
-    differences(&ours(&shape, would), &ours(&shape, current), "", &mut fields);
+    differences(&project(&shape, would), &project(&shape, current), "", &mut fields);
     if !fields.is_empty() {
-        return Err(changed(object, fields));
+        return Err(fields_conflict(object, fields));
     }
     let options = DeleteOptions { uid: text(current, "/metadata/uid").map(str::to_owned), ..DeleteOptions::default() };
     Ok(vec![KubeWrite::Delete { object: object.clone(), options }])
 }
 
 /// Undoes an apply or patch of an existing object by restoring the fields that it altered.
-fn altered(
+fn undo_update(
     object: &ObjectRef,
     subresource: Option<&String>,
     live: &Value,
@@ -177,14 +186,15 @@ fn altered(
     current: Option<&Value>,
 ) -> Result<Vec<KubeWrite>, Conflict> {
     let Some(would) = would else { return Err(Conflict::Unrecorded(object.to_string())) };
-    let Some(current) = current else { return Err(gone(object, would)) };
+    let Some(current) = current else { return Err(gone_conflict(object, would)) };
     let mut fields = Vec::new();
     let part = |object| comparable_part(object, subresource.map(String::as_str));
     let (before, left, now) = (part(live), part(would), part(current));
-    let patch = back(Some(&before), Some(&left), Some(&now), "", &mut fields);
+    let patch = reverting_patch(Some(&before), Some(&left), Some(&now), "", &mut fields);
     if !fields.is_empty() {
-        return Err(changed(object, fields));
+        return Err(fields_conflict(object, fields));
     }
+
     let Some(mut patch) = patch.filter(Value::is_object) else { return Ok(Vec::new()) };
     refuse_references(object, &patch)?;
     refuse_loss(object, &patch, current)?;
@@ -201,7 +211,7 @@ fn former_managers(live: &Value, would: Option<&Value>, current: Option<&Value>)
     FieldOwners::of(current?)?.handed_back(&FieldOwners::of(live)?, &FieldOwners::of(would?)?)
 }
 
-fn scaled(
+fn undo_scale(
     object: &ObjectRef,
     live: &Value,
     would: Option<&Value>,
@@ -224,17 +234,18 @@ fn scaled(
 }
 
 /// Undoes a deletion by recreating the object, unless a controller does that or data were lost with it.
-fn deleted(object: &ObjectRef, live: &Value, current: Option<&Value>) -> Result<Vec<KubeWrite>, Conflict> {
-    if controlled(live) {
+fn undo_deletion(object: &ObjectRef, live: &Value, current: Option<&Value>) -> Result<Vec<KubeWrite>, Conflict> {
+    if has_controller(live) {
         return Ok(Vec::new());
     }
-    if ended(live) && current.is_none() {
+    if has_finished(live) && current.is_none() {
         return Err(Conflict::Irreversible(format!("{object} had ended, and would run again if it were made again")));
     }
+
     let mut manifest = manifest_of(live);
     let uid = |object: &Value| text(object, "/metadata/uid").map(str::to_owned);
     match current {
-        Some(current) if uid(current) == uid(live) && leaving(current) => Err(Conflict::Leaving(object.clone())),
+        Some(current) if uid(current) == uid(live) && is_terminating(current) => Err(Conflict::Leaving(object.clone())),
         // The object was never deleted, or somebody has created an equal one.
         Some(current) if uid(current) == uid(live) || manifest_of(current) == manifest => Ok(Vec::new()),
         Some(current) => Err(Conflict::Replaced {
@@ -254,7 +265,7 @@ fn deleted(object: &ObjectRef, live: &Value, current: Option<&Value>) -> Result<
     }
 }
 
-fn copied(
+fn undo_copy(
     pod: &ObjectRef,
     container: Option<&String>,
     source: &SourceRef,
@@ -276,6 +287,7 @@ fn copied(
             return Err(Conflict::Unrecorded(format!("{path} in {pod}")));
         }
     };
+
     Ok(vec![KubeWrite::PutBack {
         pod: pod.clone(),
         container: container.cloned(),
@@ -296,6 +308,7 @@ fn manifest_of(live: &Value) -> Value {
             finalizers.retain(|finalizer| finalizer != "foregroundDeletion" && finalizer != "orphan");
         }
     }
+
     match manifest["kind"].as_str() {
         Some("Pod") => {
             // The scheduler chooses the node.
@@ -341,15 +354,15 @@ fn refuse_references(object: &ObjectRef, value: &Value) -> Result<(), Conflict> 
 }
 
 /// The field that says what happens to a PersistentVolume and its data when its PVC is deleted.
-const POLICY: &str = "/spec/persistentVolumeReclaimPolicy";
+const RECLAIM_POLICY: &str = "/spec/persistentVolumeReclaimPolicy";
 
 /// True if the object is a PersistentVolume that is deleted with its data once no PVC is bound to it.
 pub(crate) fn lets_go(volume: &Value) -> bool {
-    volume["kind"] == "PersistentVolume" && text(volume, POLICY).is_some_and(|policy| policy != "Retain")
+    volume["kind"] == "PersistentVolume" && text(volume, RECLAIM_POLICY).is_some_and(|policy| policy != "Retain")
 }
 
 /// Returns the conflict for an altered object that no longer exists.
-fn gone(object: &ObjectRef, left: &Value) -> Conflict {
+fn gone_conflict(object: &ObjectRef, left: &Value) -> Conflict {
     match lets_go(left) {
         true => Conflict::Irreversible(format!("{object} was let go, and its data with it")),
         false => Conflict::Gone(object.clone()),
@@ -358,18 +371,19 @@ fn gone(object: &ObjectRef, left: &Value) -> Conflict {
 
 /// Refuses to restore a reclaim policy that would at once delete the data of a volume without a PVC.
 fn refuse_loss(object: &ObjectRef, patch: &Value, current: &Value) -> Result<(), Conflict> {
-    let is_held = !matches!(text(current, "/status/phase"), Some("Released" | "Failed"));
-    match text(patch, POLICY) {
-        Some(policy) if current["kind"] == "PersistentVolume" && policy != "Retain" && !is_held => {
+    let is_bound = !matches!(text(current, "/status/phase"), Some("Released" | "Failed"));
+    match text(patch, RECLAIM_POLICY) {
+        Some(policy) if current["kind"] == "PersistentVolume" && policy != "Retain" && !is_bound => {
             Err(Conflict::Irreversible(format!(
-                "no claim holds {object} any more, and with its former reclaim policy {policy} its data would be deleted"
+                "no claim holds {object} any more, and with its former reclaim policy {policy} \
+                 its data would be deleted"
             )))
         }
         Some(_) | None => Ok(()),
     }
 }
 
-fn changed(object: &ObjectRef, mut fields: Vec<Field>) -> Conflict {
+fn fields_conflict(object: &ObjectRef, mut fields: Vec<Field>) -> Conflict {
     let secret = object.kind.group.is_empty() && object.kind.kind == "Secret";
     fields.iter_mut().for_each(|field| field.hidden = secret);
     Conflict::Fields { object: Box::new(object.clone()), fields }
@@ -380,18 +394,18 @@ fn text<'a>(object: &'a Value, pointer: &str) -> Option<&'a str> {
 }
 
 /// True if the object is being deleted.
-fn leaving(object: &Value) -> bool {
+fn is_terminating(object: &Value) -> bool {
     text(object, "/metadata/deletionTimestamp").is_some()
 }
 
 /// True if a controller owns the object, and so recreates it.
-fn controlled(object: &Value) -> bool {
+fn has_controller(object: &Value) -> bool {
     let owners = object.pointer("/metadata/ownerReferences").and_then(Value::as_array);
     owners.into_iter().flatten().any(|owner| owner["controller"] == true)
 }
 
 /// True if the object is a finished pod or job, which would run again if it were recreated.
-fn ended(object: &Value) -> bool {
+fn has_finished(object: &Value) -> bool {
     match object["kind"].as_str() {
         Some("Pod") => matches!(text(object, "/status/phase"), Some("Succeeded" | "Failed")),
         Some("Job") => {

@@ -1,4 +1,4 @@
-//! Lines of the journal: what is written is read back, and no secret stands in it in any of its forms.
+//! Tests that journal lines can be read back, and contain no secret in any form.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 const NAMES: [&str; 3] = ["plain", "awkward", "lines"];
 const VALUES: [&str; 3] = ["hunter22", "s3\"cr\\et\t/\u{e4}", "first line of it\nsecond line of it is longer\n"];
 
-/// It takes longer to make than to use.
+/// The redactor is shared, because building it takes longer than using it.
 static REDACTOR: LazyLock<Redactor> = LazyLock::new(|| {
     let pairs = NAMES.iter().zip(VALUES).map(|(name, value)| ((*name).to_owned(), value.to_owned()));
     Redactor::new(&pairs.collect::<BTreeMap<_, _>>())
@@ -111,7 +111,7 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// Each record taken apart and put together again, as slowly and surely as can be.
+/// Redacts a record field by field, as a slow but reliable oracle.
 fn by_the_book(record: &Record, redactor: &Redactor) -> (Record, String) {
     let mut value = redactor.json(serde_json::to_value(record).expect("a record"));
     redact::hide_kubernetes_secrets(&mut value);

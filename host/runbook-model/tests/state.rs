@@ -1,4 +1,4 @@
-//! The transition function against an oracle that knows no state: it judges each event by reading back through those before it.
+//! Tests the transition function against a stateless oracle, which judges each event by searching the earlier ones.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -23,7 +23,7 @@ fn exited(code: i32) -> Response {
     Ok(Answer::Outcome(Outcome::Done(output)))
 }
 
-/// An answer, whether the change came to its end as it was meant to, and whether something may be another one since.
+/// Responses, each with two flags: the change succeeded, and the target may have changed.
 fn answers() -> Vec<(Response, bool, bool)> {
     vec![
         (Ok(Answer::Verdict(Verdict::Changed)), true, true),
@@ -71,7 +71,7 @@ fn reopened(session: u32) -> Event {
     }
 }
 
-/// Any event, of few instances, calls and blocks, so that they meet. Ends are rare, so that runs become long.
+/// Generates events over few instances, calls and blocks, so that they collide. Ends are rare, so runs get long.
 fn event() -> impl Strategy<Value = Event> {
     let of_call = (select(instances()), 1..4_u32, 0..16_u32, any::<bool>(), select(answers()));
     let of_call = of_call.prop_map(|(instance, call, kind, flag, (response, ..))| match kind {
@@ -138,12 +138,12 @@ fn event() -> impl Strategy<Value = Event> {
     prop_oneof![12 => of_call, 3 => settled, 6 => of_step, 2 => of_block, 2 => of_run]
 }
 
-/// What came so far, to be read backwards.
+/// The events so far, which the oracle searches backwards.
 #[derive(Default)]
 struct Oracle(Vec<Event>);
 
 impl Oracle {
-    /// The last thing that was said on a question, where anything was.
+    /// Returns the answer of the latest event that answers a question.
     fn last<T>(&self, says: impl Fn(&Event) -> Option<T>) -> Option<T> {
         self.0.iter().rev().find_map(says)
     }
@@ -155,7 +155,7 @@ impl Oracle {
     fn is_open(&self, of: &Instance) -> bool {
         let says = |(place, event): (usize, &Event)| match event {
             Event::StepStarted { instance, .. } if instance == of => Some(true),
-            // One with a change in doubt is gone on with.
+            // A step with a change in doubt stays open.
             Event::StepFinished { instance, .. } if instance == of => {
                 let before = Self(self.0[..place].to_vec());
                 (!(1..5).any(|number| before.is_in_flight(of, number))).then_some(false)
@@ -317,7 +317,7 @@ impl Oracle {
     }
 }
 
-/// Whether a change came to its end as it was meant to, and whether something may be another one since.
+/// Returns two flags for a response: the change succeeded, and the target may have changed.
 fn judged(response: &Response) -> (bool, bool) {
     let all = answers();
     let (_, done, changed) = all.iter().find(|(known, ..)| known == response).expect("one of the answers above");

@@ -51,9 +51,9 @@ impl Difference {
 pub struct DriftFindings {
     differences: Vec<Difference>,
     /// The instances that were evaluated completely. A difference that they no longer find is gone.
-    looked: BTreeSet<Instance>,
+    evaluated: BTreeSet<Instance>,
     /// The instances that weren't evaluated, because another step must run first or their host may be down.
-    open: BTreeSet<Instance>,
+    unevaluated: BTreeSet<Instance>,
     /// True if some step failed, so that other steps may be missing from the plan.
     has_gaps: bool,
     /// If set, only this step counts.
@@ -79,9 +79,9 @@ impl DriftFindings {
                 }
                 Event::StepFinished { instance, outcome, reason, .. } => {
                     if matches!(outcome, StepOutcome::Unchanged | StepOutcome::Changed) {
-                        found.looked.insert(instance.clone());
+                        found.evaluated.insert(instance.clone());
                     } else if matches!(outcome, StepOutcome::MayChange | StepOutcome::Skipped) {
-                        found.open.insert(instance.clone());
+                        found.unevaluated.insert(instance.clone());
                     }
                     found.has_gaps |= !outcome.is_ok();
                     let changes = planned.remove(instance).unwrap_or_default();
@@ -117,8 +117,9 @@ impl DriftFindings {
     /// True if the instance may have a difference that this plan didn't find.
     fn may_miss(&self, instance: &Instance) -> bool {
         let counts = self.only.as_ref().is_none_or(|step| instance.is_of(step));
-        let could_tell = if self.has_gaps { self.looked.contains(instance) } else { !self.open.contains(instance) };
-        !counts || !could_tell
+        let was_evaluated =
+            if self.has_gaps { self.evaluated.contains(instance) } else { !self.unevaluated.contains(instance) };
+        !counts || !was_evaluated
     }
 }
 
@@ -141,9 +142,11 @@ impl DriftState {
                 known.what.clone_from(&new.what);
             }
         }
+
         let there: BTreeSet<&str> = found.differences.iter().map(|found| found.digest.as_str()).collect();
         self.differences.retain(|known| there.contains(known.digest.as_str()) || found.may_miss(&known.instance));
         let mut news = Vec::new();
+
         for difference in found.differences {
             match self.differences.iter_mut().find(|known| known.digest == difference.digest) {
                 Some(known) => {

@@ -3,6 +3,7 @@
 //! A report is built from the journal alone, and [`markdown`] and [`html`] render it. It has neither the contents that
 //! a change replaced, which the journal encrypts, nor secrets, which are never in the journal.
 
+mod conclude;
 mod gather;
 pub mod html;
 pub mod markdown;
@@ -43,7 +44,7 @@ pub struct Report {
     /// The recovery time and its target.
     pub recovery: Recovery,
     /// The sessions, oldest first.
-    pub sittings: Vec<Session>,
+    pub sessions: Vec<Session>,
     /// The steps in the order of the file. Included steps follow the step that includes them.
     pub steps: Vec<Step>,
     /// The places where the run needs a person.
@@ -151,7 +152,7 @@ impl Recovery {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Session {
     /// The number of the session, from 1.
-    pub session: u32,
+    pub number: u32,
     /// The command of the session.
     pub verb: Verb,
     /// True if the session only recorded a person's statement, and ran nothing.
@@ -234,8 +235,8 @@ impl Row {
 
     /// True if the instance made changes and all of them were undone.
     pub fn is_undone(&self) -> bool {
-        let mut counted = self.changes.iter().filter(|change| change.takes_back.is_none() && change.fate.was_begun());
-        let is_back = |change: &Change| matches!(change.fate, ChangeStatus::TakenBack { .. });
+        let mut counted = self.changes.iter().filter(|change| change.undoes.is_none() && change.status.was_begun());
+        let is_back = |change: &Change| matches!(change.status, ChangeStatus::TakenBack { .. });
         counted.next().is_some_and(is_back) && counted.all(is_back)
     }
 }
@@ -274,9 +275,9 @@ pub struct Change {
     /// A unified diff, if there is text to compare.
     pub diff: Option<String>,
     /// The number of the instance's call that this change undoes.
-    pub takes_back: Option<u32>,
+    pub undoes: Option<u32>,
     /// The latest status of the change.
-    pub fate: ChangeStatus,
+    pub status: ChangeStatus,
     /// Remarks on its course, such as a lost answer.
     pub notes: Vec<String>,
 }
@@ -330,7 +331,7 @@ pub struct Note {
     /// The time of the note.
     pub at: u64,
     /// The severity of the note.
-    pub tone: NoteLevel,
+    pub level: NoteLevel,
     /// The text of the note.
     pub text: String,
 }
@@ -406,12 +407,12 @@ impl Report {
 
     /// Returns the pauses between sessions, as (end of one, start of the next).
     pub fn pauses(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
-        self.sittings.windows(2).map(|pair| (pair[0].ended_at, pair[1].began_at)).filter(|(from, to)| to > from)
+        self.sessions.windows(2).map(|pair| (pair[0].ended_at, pair[1].began_at)).filter(|(from, to)| to > from)
     }
 
     /// Returns the status of the run in a word or two: "succeeded", "undone in part".
     pub fn outcome(&self) -> &'static str {
-        phrase::standing(&self.standing, None).0
+        phrase::run_status(&self.standing, None).0
     }
 
     /// Describes the recovery time in one line: "Recovered in 12m 41s. Target 30m met, with 17m 19s to spare."
@@ -428,9 +429,9 @@ impl Report {
     /// Returns the number of changes that steps began, and the number of those that were undone.
     pub fn changes(&self) -> (usize, usize) {
         let begun = self.rows().flat_map(|row| &row.changes);
-        let begun = begun.filter(|change| change.takes_back.is_none() && change.fate.was_begun());
+        let begun = begun.filter(|change| change.undoes.is_none() && change.status.was_begun());
         begun.fold((0, 0), |(begun, back), change| {
-            (begun + 1, back + usize::from(matches!(change.fate, ChangeStatus::TakenBack { .. })))
+            (begun + 1, back + usize::from(matches!(change.status, ChangeStatus::TakenBack { .. })))
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Journals as the versions wrote them that brought their format out. They stay readable: none of these files is ever changed.
+//! Tests that journals of earlier format versions stay readable. These files must never be changed.
 
 use runbook_model::event::{Event, RunOutcome, StepOutcome, Verb};
 use runbook_model::history::{self, History};
@@ -35,13 +35,13 @@ fn a_journal_of_1_0() {
 fn a_journal_of_1_1() {
     let text = include_str!("journals/1.1.jsonl");
     let history = read(text);
-    // It was killed, resumed, failed, mended, resumed, taken back to a change that only a person can, and to its beginning after that.
+    // The run was killed, resumed, failed, fixed, resumed, undone up to a manual undo, and then undone completely.
     assert_eq!((history.verb, history.state.sessions()), (Some(Verb::Undo), 6));
     assert_eq!(history.state.finished(), Some(RunOutcome::Succeeded));
     assert!(!history.state.holds_targets() && !history.is_complete());
     assert_eq!(history.in_effect(false).count(), 0);
     assert_eq!(history.receipts.len(), 1);
-    // As it was before the undo.
+    // The journal as it was before the undo.
     let records = journal::decode(text).expect("it can be read");
     let undo =
         records.iter().position(|r| matches!(r.event, Event::Reopened { verb: Verb::Undo, .. })).expect("an undo");

@@ -1,4 +1,4 @@
-//! Reports of whole runs: what they say, and that nothing in a journal becomes a part of the page.
+//! Tests the reports of whole runs, and that no text from a journal becomes the page's markup.
 
 #[path = "report/journals.rs"]
 mod journals;
@@ -28,7 +28,7 @@ fn text(report: &Report) -> String {
     markdown(report, &zone()).expect("there is a text of each report")
 }
 
-/// The page without its style, which is looked at rather than compared.
+/// Returns the page without its style sheet, which the snapshots don't compare.
 fn without_style(page: &str) -> String {
     let (head, rest) = page.split_once("<style>").expect("a page has a style");
     let (_, tail) = rest.split_once("</style>").expect("a style ends");
@@ -81,8 +81,8 @@ fn a_failed_run_that_was_undone_has_nothing_in_effect() {
     assert!(motd.is_undone());
     let works: Vec<Activity> = motd.spans.iter().map(|span| span.what).collect();
     assert_eq!(works, [Activity::Ended(StepOutcome::Failed), Activity::Undoing]);
-    let inverse = motd.changes.iter().find(|change| change.takes_back == Some(1)).expect("it was taken back");
-    assert_eq!(inverse.fate, ChangeStatus::Made);
+    let inverse = motd.changes.iter().find(|change| change.undoes == Some(1)).expect("it was taken back");
+    assert_eq!(inverse.status, ChangeStatus::Made);
     assert_eq!(report.changes(), (3, 3), "what a failed command may have done was taken back, too");
 }
 
@@ -97,7 +97,7 @@ fn what_an_undo_left_is_told_from_what_stays() {
     assert_eq!(left.standing, RunStatus::FailedUndone { left: 1 });
     assert!(text(&left).contains("1 change was left as it is"));
 
-    // Had the undo come to no more than that one, the rest would be in effect.
+    // If the undo had stopped after that change, the rest would be in effect.
     let end = records.last().expect("it ended").event.clone();
     records.truncate(place + 2);
     records[place + 1].event = end;
@@ -117,12 +117,12 @@ fn a_run_that_was_cut_off_has_a_gap() {
     let motd = report.rows().find(|row| row.instance == on("motd", "node1")).expect("it was run");
     let works: Vec<Activity> = motd.spans.iter().map(|span| span.what).collect();
     assert_eq!(works, [Activity::CutOff, Activity::Ended(StepOutcome::Changed)]);
-    assert!(motd.spans[1].began_at >= report.sittings[1].began_at, "nobody works in a pause");
+    assert!(motd.spans[1].began_at >= report.sessions[1].began_at, "nobody works in a pause");
 
     let registry = report.steps.iter().find(|step| step.id == "registry").expect("it is one of the steps");
     assert_eq!(registry.rows.len(), 1, "that it was left out before is over");
 
-    // The same journal up to any of its records is one of a run that has no end yet.
+    // Every prefix of the journal is that of an unfinished run.
     let records = journals::resumed();
     for cut in 1..records.len() {
         let report = self::report(records[..cut].to_vec());
@@ -136,11 +136,11 @@ fn what_a_person_did_is_no_recovery() {
     let report = report(journals::drill());
     assert_eq!(report.standing, RunStatus::Undone { left: 1 });
     assert_eq!(report.recovery.took_ms, None);
-    let notes: Vec<(Verb, bool)> = report.sittings.iter().map(|sitting| (sitting.verb, sitting.is_note)).collect();
+    let notes: Vec<(Verb, bool)> = report.sessions.iter().map(|session| (session.verb, session.is_note)).collect();
     assert_eq!(notes, [(Verb::Exec, false), (Verb::Done, true), (Verb::Undo, false)]);
     let registry = report.rows().find(|row| row.instance == on("registry", "node1")).expect("it was run");
     assert_eq!(registry.by_hand.as_deref(), Some("edited hosts.toml by hand"));
-    assert_eq!(registry.changes[0].fate, ChangeStatus::Left("a restart is not taken back".to_owned()));
+    assert_eq!(registry.changes[0].status, ChangeStatus::Left("a restart is not taken back".to_owned()));
 }
 
 #[test]
@@ -189,7 +189,7 @@ fn colours(style: &str) -> Vec<(String, [f64; 3])> {
     parts.map(|(name, hex)| (name.to_owned(), [channel(&hex[..2]), channel(&hex[2..4]), channel(&hex[4..6])])).collect()
 }
 
-/// How bright a colour is, as WCAG 2 has it.
+/// Returns the relative luminance of a colour, as WCAG 2 defines it.
 fn brightness(colour: [f64; 3]) -> f64 {
     let linear = colour.map(|c| if c <= 0.040_45 { c / 12.92 } else { ((c + 0.055) / 1.055).powf(2.4) });
     0.2126 * linear[0] + 0.7152 * linear[1] + 0.0722 * linear[2]
@@ -237,13 +237,13 @@ fn a_page_needs_nothing_and_runs_nothing() {
     assert_eq!(page.matches("url(").count(), page.matches("url(#").count(), "patterns are those of the page");
 }
 
-/// Whether a tag has an attribute that is a script.
+/// True if a tag has an event handler attribute.
 fn handler(tag: &str) -> bool {
     let tag = tag.split('>').next().unwrap_or_default();
     tag.split(' ').skip(1).any(|attribute| attribute.starts_with("on") && attribute.contains('='))
 }
 
-/// What of a page is markup: its tags with the names of their attributes.
+/// Returns the markup of a page: its tags with the names of their attributes.
 fn skeleton(page: &str) -> Vec<String> {
     let mut tags = Vec::new();
     let mut rest = page;
@@ -267,7 +267,7 @@ fn skeleton(page: &str) -> Vec<String> {
     tags
 }
 
-/// The same text without what could be markup.
+/// Returns the text without characters that could be markup.
 fn tamed(text: &str) -> String {
     text.chars().map(|c| if matches!(c, '<' | '>' | '&' | '"' | '\'') { 'a' } else { c }).collect()
 }
@@ -280,7 +280,7 @@ fn a_page_shows_evil_texts_and_obeys_none() {
     let good = page(&report(everything(&|name| tamed(&format!("{EVIL}{name}")))));
     assert_eq!(skeleton(&evil), skeleton(&good));
     assert!(!evil.contains("<script") && !evil.contains("<img"));
-    // What is shown is shown whole. (Digests are cut, and labels of the drawing.)
+    // Texts are shown in full, except digests and the labels of the timeline.
     let escaped = "&lt;/style&gt;&lt;/title&gt;&lt;script&gt;alert(&#39;x&#39;)&lt;/script&gt;&quot;&#39;&gt;&lt;img src=x \
                    onerror=&quot;alert(1)&quot;&gt;&amp;lt;";
     for name in [
@@ -352,7 +352,7 @@ proptest! {
             let report = report(records[..cut.min(records.len())].to_vec());
             prop_assert!(page(&report).contains("</html>"));
             prop_assert!(text(&report).contains("## Steps"));
-            prop_assert!(report.sittings.last().is_some_and(|last| last.end.is_some()) || report.standing == RunStatus::Unfinished);
+            prop_assert!(report.sessions.last().is_some_and(|last| last.end.is_some()) || report.standing == RunStatus::Unfinished);
         }
     }
 }

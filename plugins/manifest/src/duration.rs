@@ -13,22 +13,26 @@ pub fn parse(text: &str) -> Result<u64, String> {
     if rest.is_empty() {
         return Err("is empty".to_owned());
     }
+
     while !rest.is_empty() {
         let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
         let letters = rest[digits..].bytes().take_while(u8::is_ascii_lowercase).count();
         if digits == 0 {
             return Err("is not a duration".to_owned());
         }
+
         let unit = &rest[digits..digits + letters];
         if unit.is_empty() {
             return Err("has no unit".to_owned());
         }
+
         let Some((_, factor)) = UNITS.iter().find(|(name, _)| *name == unit) else {
             return Err(format!("has the unknown unit `{unit}`"));
         };
         if *factor >= smallest {
             return Err("does not name its units from large to small".to_owned());
         }
+
         smallest = *factor;
         let amount: u64 = rest[..digits].parse().map_err(|_| "is too long".to_owned())?;
         total = amount.checked_mul(*factor).and_then(|ms| total.checked_add(ms)).ok_or("is too long")?;

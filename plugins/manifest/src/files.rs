@@ -16,37 +16,37 @@ pub fn with_files(
     read: impl Fn(&str) -> Result<String, String>,
 ) -> Result<(String, Vec<String>), String> {
     let mut pieces = manifest.split(OPEN);
-    let (mut whole, mut files) = (pieces.next().unwrap_or_default().to_owned(), Vec::new());
+    let (mut expanded, mut files) = (pieces.next().unwrap_or_default().to_owned(), Vec::new());
     for piece in pieces {
         let named = piece.split_once(CLOSE).filter(|(file, _)| !file.contains(['\n', '"']));
         let Some((file, rest)) = named else {
-            let line = whole.lines().count().max(1);
+            let line = expanded.lines().count().max(1);
             return Err(format!("line {line}: {OPEN} needs a name and {CLOSE} behind it"));
         };
-        put(&mut whole, &read(file)?);
-        whole.push_str(rest);
+        push_toml_string(&mut expanded, &read(file)?);
+        expanded.push_str(rest);
         if !files.iter().any(|known| known == file) {
             files.push(file.to_owned());
         }
     }
-    Ok((whole, files))
+    Ok((expanded, files))
 }
 
 /// Appends text as a TOML string of one line, so that errors further down keep their line numbers.
-fn put(whole: &mut String, text: &str) {
-    whole.push('"');
+fn push_toml_string(expanded: &mut String, text: &str) {
+    expanded.push('"');
     for character in text.chars() {
         match character {
-            '"' | '\\' => whole.extend(['\\', character]),
-            '\n' => whole.push_str("\\n"),
+            '"' | '\\' => expanded.extend(['\\', character]),
+            '\n' => expanded.push_str("\\n"),
             character if character.is_control() => {
                 // Writing to a `String` can't fail.
-                let _ = write!(whole, "\\u{:04X}", u32::from(character));
+                let _ = write!(expanded, "\\u{:04X}", u32::from(character));
             }
-            character => whole.push(character),
+            character => expanded.push(character),
         }
     }
-    whole.push('"');
+    expanded.push('"');
 }
 
 #[cfg(test)]
@@ -57,11 +57,11 @@ mod tests {
     fn a_file_stands_for_its_text() {
         const TEXT: &str = "printf '%s\\n' \"$1\"\n\tcase é in esac\u{7f}\n";
         let read = |file: &str| (file == "a/b.sh").then(|| TEXT.to_owned()).ok_or_else(|| format!("no {file}"));
-        let (whole, files) =
+        let (expanded, files) =
             with_files("x = [\"${file:a/b.sh}\", \"c\"]\ny = \"${file:a/b.sh}\"\n", read).expect("it is there");
-        let table: toml::Table = whole.parse().expect("is TOML");
+        let table: toml::Table = expanded.parse().expect("is TOML");
         assert_eq!((table["x"][0].as_str(), table["y"].as_str()), (Some(TEXT), Some(TEXT)));
-        assert_eq!((whole.lines().count(), files), (2, vec!["a/b.sh".to_owned()]));
+        assert_eq!((expanded.lines().count(), files), (2, vec!["a/b.sh".to_owned()]));
         assert_eq!(with_files("x = \"${file:c.sh}\"", read), Err("no c.sh".to_owned()));
         assert!(with_files("x = 1\ny = \"${file:c.sh\n\"}\"", read).is_err_and(|error| error.starts_with("line 2: ")));
     }

@@ -26,12 +26,12 @@ pub enum KubeRead {
         /// True to check an apply that takes over fields from other managers.
         force: bool,
     },
-    /// A dry run of creating an object, also in a plan.
+    /// Tests the creation of an object with a dry run, even in a plan.
     CheckCreate {
         /// The object to create. References to secrets aren't filled in.
         manifest: Value,
     },
-    /// A dry run of deleting an object, also in a plan.
+    /// Tests the deletion of an object with a dry run, even in a plan.
     CheckDelete {
         /// The object to delete.
         object: ObjectRef,
@@ -95,7 +95,7 @@ pub enum KubeRead {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "act", rename_all = "snake_case")]
 pub enum KubeWrite {
-    /// Server-side apply. If it creates the object, the `metadata.managedFields` of the manifest become its managers.
+    /// Applies a manifest server-side. A new object gets the manifest's `metadata.managedFields` as its managers.
     Apply {
         /// The manifest with the wanted fields.
         manifest: Value,

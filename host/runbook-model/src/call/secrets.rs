@@ -18,7 +18,7 @@ impl Request {
                 commands.iter().for_each(|c| c.secrets(&mut names))
             }
             Call::Read(ReadOp::Ssh(SshRead::Http { request })) => request.secrets(&mut names),
-            Call::Read(ReadOp::Kube(KubeRead::Check { manifest, .. })) => secrets_of_json(manifest, &mut names),
+            Call::Read(ReadOp::Kube(KubeRead::Check { manifest, .. })) => collect_secret_names(manifest, &mut names),
             Call::Read(_) | Call::Note(_) => {}
             Call::Change(change) => match &change.op {
                 WriteOp::Ssh(SshWrite::Run { pipeline, done_when, undo }) => {
@@ -39,7 +39,7 @@ impl Request {
                 }
                 WriteOp::Files(_) => {}
                 WriteOp::Kube(KubeWrite::Apply { manifest: json, .. } | KubeWrite::Patch { patch: json, .. }) => {
-                    secrets_of_json(json, &mut names);
+                    collect_secret_names(json, &mut names);
                 }
                 WriteOp::Kube(_) => {}
             },
@@ -51,17 +51,17 @@ impl Request {
 /// Returns the names of the secrets in a step's inputs, which appear as `{"$secret": "name"}` at any depth.
 pub fn secrets_of_inputs(inputs: &Value) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
-    secrets_of_json(inputs, &mut names);
+    collect_secret_names(inputs, &mut names);
     names
 }
 
-fn secrets_of_json(value: &Value, names: &mut BTreeSet<String>) {
+fn collect_secret_names(value: &Value, names: &mut BTreeSet<String>) {
     match value {
         Value::Object(map) => {
             names.extend(map.get("$secret").and_then(Value::as_str).map(str::to_owned));
-            map.values().for_each(|value| secrets_of_json(value, names));
+            map.values().for_each(|value| collect_secret_names(value, names));
         }
-        Value::Array(items) => items.iter().for_each(|item| secrets_of_json(item, names)),
+        Value::Array(items) => items.iter().for_each(|item| collect_secret_names(item, names)),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
 }

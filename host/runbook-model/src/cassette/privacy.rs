@@ -8,11 +8,12 @@ use crate::hide::is_private_mode;
 
 /// Returns the files that the records read or write, unless they also show that others can read those files.
 /// `local_mode` gives the mode of a file on this computer.
-pub(super) fn private_files(records: &[Record], here: &dyn Fn(&str) -> Option<u32>) -> Vec<String> {
+pub(super) fn private_files(records: &[Record], local_mode: &dyn Fn(&str) -> Option<u32>) -> Vec<String> {
     // The value is true for a private file. A file that was seen to be private once stays so.
-    let mut known: BTreeMap<(&Target, &str), bool> = BTreeMap::new();
+    let mut privacy: BTreeMap<(&Target, &str), bool> = BTreeMap::new();
     let mut used = Vec::new();
     let of_stat = |stat: &Stat| stat.kind != FileKind::File || is_private_mode(stat.mode);
+
     for record in records {
         let (request, is_private) = match &record.event {
             Event::Looked { request, response: Ok(Answer::Stat(Some(stat))), .. } => (request, Some(of_stat(stat))),
@@ -25,17 +26,18 @@ pub(super) fn private_files(records: &[Record], here: &dyn Fn(&str) -> Option<u3
             }
             _ => continue,
         };
+
         let Some(FileCall { path, has_content, mode }) = FileCall::of(request) else { continue };
         let file = (&request.target, path);
-        let mode = mode.or_else(|| (request.target == Target::Controller).then(|| here(path)).flatten());
+        let mode = mode.or_else(|| (request.target == Target::Controller).then(|| local_mode(path)).flatten());
         for is_private in is_private.into_iter().chain(mode.map(is_private_mode)) {
-            *known.entry(file).or_default() |= is_private;
+            *privacy.entry(file).or_default() |= is_private;
         }
         if has_content && !used.contains(&file) {
             used.push(file);
         }
     }
-    used.retain(|file| known.get(file) != Some(&false));
+    used.retain(|file| privacy.get(file) != Some(&false));
     used.into_iter().map(|(target, path)| format!("{path} on {target}")).collect()
 }
 

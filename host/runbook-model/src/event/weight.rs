@@ -12,18 +12,18 @@ impl Event {
     /// Returns the approximate size in bytes of the event's large fields, for code that holds events in memory.
     pub fn weight(&self) -> usize {
         match self {
-            Self::Looked { request, response, .. } => of_request(request) + of_response(response),
-            Self::Changed { response, .. } => of_response(response),
+            Self::Looked { request, response, .. } => request_size(request) + response_size(response),
+            Self::Changed { response, .. } => response_size(response),
             Self::Denied { request, .. }
             | Self::Planned { request, .. }
             | Self::Unchanged { request, .. }
-            | Self::Deferred { request, .. } => of_request(request),
+            | Self::Deferred { request, .. } => request_size(request),
             Self::Intended { request, prior, kept, .. } => {
-                of_request(request) + of_prior(prior) + kept.as_ref().map_or(0, String::len)
+                request_size(request) + prior_size(prior) + kept.as_ref().map_or(0, String::len)
             }
-            Self::Baseline { value, .. } | Self::StepFinished { outputs: value, .. } => of_json(value),
+            Self::Baseline { value, .. } | Self::StepFinished { outputs: value, .. } => json_size(value),
             Self::Log { message, .. } | Self::Progress { message, .. } => message.len(),
-            Self::StepStarted { inputs, .. } => of_json(inputs),
+            Self::StepStarted { inputs, .. } => json_size(inputs),
             Self::RunStarted { .. }
             | Self::Reopened { .. }
             | Self::Abandoned { .. }
@@ -59,16 +59,16 @@ impl Event {
     }
 }
 
-fn of_json(value: &Value) -> usize {
+fn json_size(value: &Value) -> usize {
     match value {
         Value::String(text) => text.len(),
-        Value::Array(items) => items.iter().map(of_json).sum::<usize>() + 32 * items.len(),
-        Value::Object(map) => map.iter().map(|(key, value)| key.len() + 64 + of_json(value)).sum(),
+        Value::Array(items) => items.iter().map(json_size).sum::<usize>() + 32 * items.len(),
+        Value::Object(map) => map.iter().map(|(key, value)| key.len() + 64 + json_size(value)).sum(),
         Value::Null | Value::Bool(_) | Value::Number(_) => 0,
     }
 }
 
-fn of_text(text: &Text) -> usize {
+fn text_size(text: &Text) -> usize {
     text.0
         .iter()
         .map(|part| match part {
@@ -77,29 +77,31 @@ fn of_text(text: &Text) -> usize {
         .sum()
 }
 
-fn of_request(request: &Request) -> usize {
+fn request_size(request: &Request) -> usize {
     let Call::Change(change) = &request.call else { return 0 };
     match &change.op {
         WriteOp::Files(FilesWrite { want: FileWant::File { content, .. }, .. }) => match content {
             Content::Bytes(bytes) => bytes.0.len(),
-            Content::Text(text) => of_text(text),
+            Content::Text(text) => text_size(text),
             Content::CopyOf(_) => 0,
         },
         WriteOp::Ssh(SshWrite::Run { pipeline, .. }) => pipeline
             .iter()
             .map(|command| match &command.stdin {
-                Input::Text(text) => of_text(text),
+                Input::Text(text) => text_size(text),
                 Input::Bytes(bytes) => bytes.0.len(),
                 Input::None | Input::CopyOf(_) => 0,
             })
             .sum(),
-        WriteOp::Kube(KubeWrite::Apply { manifest: json, .. } | KubeWrite::Patch { patch: json, .. }) => of_json(json),
+        WriteOp::Kube(KubeWrite::Apply { manifest: json, .. } | KubeWrite::Patch { patch: json, .. }) => {
+            json_size(json)
+        }
         WriteOp::Kube(KubeWrite::PutBack { before: Some(bytes), .. }) => bytes.0.len(),
         WriteOp::Files(_) | WriteOp::Ssh(_) | WriteOp::Kube(_) => 0,
     }
 }
 
-fn of_response(response: &Response) -> usize {
+fn response_size(response: &Response) -> usize {
     let Ok(answer) = response else { return 0 };
     match answer {
         Answer::Bytes(bytes) => bytes.0.len(),
@@ -112,9 +114,9 @@ fn of_response(response: &Response) -> usize {
         }
         Answer::Entries(entries) => entries.iter().map(|entry| entry.name.len() + 128).sum(),
         Answer::Names(names) => names.iter().map(String::len).sum(),
-        Answer::Object(object) => object.as_ref().map_or(0, of_json),
-        Answer::Objects(objects) => objects.iter().map(of_json).sum(),
-        Answer::Value(value) => of_json(value),
+        Answer::Object(object) => object.as_ref().map_or(0, json_size),
+        Answer::Objects(objects) => objects.iter().map(json_size).sum(),
+        Answer::Value(value) => json_size(value),
         Answer::Unit
         | Answer::Facts(_)
         | Answer::Flag(_)
@@ -125,11 +127,11 @@ fn of_response(response: &Response) -> usize {
     }
 }
 
-fn of_prior(prior: &Prior) -> usize {
+fn prior_size(prior: &Prior) -> usize {
     match prior {
         Prior::None | Prior::DoneWhen(_) | Prior::Process { .. } => 0,
         Prior::File(file) => file.content.as_ref().map_or(0, |content| content.0.len()),
-        Prior::Object { live, would } => live.iter().chain(would).map(of_json).sum(),
+        Prior::Object { live, would } => live.iter().chain(would).map(json_size).sum(),
         Prior::PodFile { content, .. } => content.as_ref().map_or(0, |content| content.0.len()),
     }
 }

@@ -16,13 +16,13 @@ pub(super) struct Rule {
     pub(super) power: Power,
     pub(super) privileged: bool,
     pub(super) irreversible: bool,
-    pub(super) argv: Option<Vec<Token>>,
-    pub(super) env: Vec<Name>,
-    pub(super) path: Option<Path>,
+    pub(super) argv: Option<Vec<ArgPattern>>,
+    pub(super) env: Vec<NamePattern>,
+    pub(super) path: Option<PathPattern>,
     pub(super) kind: Option<String>,
-    pub(super) namespace: Option<Name>,
-    pub(super) name: Option<Name>,
-    pub(super) url: Option<Name>,
+    pub(super) namespace: Option<NamePattern>,
+    pub(super) name: Option<NamePattern>,
+    pub(super) url: Option<NamePattern>,
     /// True if the rule refers to an input that was computed from outputs.
     pub(super) computed: bool,
     /// The index of the ask that the rule was made from.
@@ -31,7 +31,7 @@ pub(super) struct Rule {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Token {
+pub(super) enum ArgPattern {
     Literal(String),
     Prefix(String),
     /// Any one argument that doesn't begin with `-`.
@@ -41,22 +41,22 @@ pub(super) enum Token {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Name {
+pub(super) enum NamePattern {
     Exact(String),
     Prefix(String),
 }
 
-impl Name {
+impl NamePattern {
     pub(super) fn matches(&self, name: &str) -> bool {
         match self {
             Self::Exact(exact) => exact == name,
-            Self::Prefix(prefix) => name.starts_with(prefix.as_str()) && !climbs(prefix, name),
+            Self::Prefix(prefix) => name.starts_with(prefix.as_str()) && !escapes_prefix(prefix, name),
         }
     }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Path {
+pub(super) struct PathPattern {
     pub(super) top: String,
     pub(super) below: bool,
 }
@@ -91,7 +91,7 @@ impl Rule {
     }
 
     fn build(power: Power, on: &Pattern, privileged: bool, irreversible: bool, terms: GrantTerms<'_>) -> Option<Self> {
-        let mut fill = Fill { inputs: terms.inputs, computed_names: terms.computed, computed: false };
+        let mut fill = InputFiller { inputs: terms.inputs, computed_names: terms.computed, computed: false };
         let argv = match &on.argv {
             Some(elements) => Some(fill.argv(elements)?),
             None => None,
@@ -137,12 +137,14 @@ impl Rule {
                 wanted == kind.kind && group == kind.group
             }
         };
+
         let namespace_matches = match (&self.namespace, namespace) {
             (None, _) => true,
-            (Some(Name::Exact(exact)), None) => exact.is_empty(),
-            (Some(Name::Prefix(_)), None) => false,
+            (Some(NamePattern::Exact(exact)), None) => exact.is_empty(),
+            (Some(NamePattern::Prefix(_)), None) => false,
             (Some(granted), Some(namespace)) => granted.matches(namespace),
         };
+
         let name_matches = match (&self.name, name) {
             (None, _) => true,
             (Some(granted), Some(name)) => granted.matches(name),
@@ -154,10 +156,10 @@ impl Rule {
 
 /// Fills the inputs into the receipt that an ask demands. `None` if it refers to an input that isn't given.
 fn receipt(needs: &AskReceipt, terms: GrantTerms<'_>) -> Option<NeedsReceipt> {
-    let mut fill = Fill { inputs: terms.inputs, computed_names: terms.computed, computed: false };
+    let mut fill = InputFiller { inputs: terms.inputs, computed_names: terms.computed, computed: false };
     let subject = match &needs.subject {
         Some(subject) => match fill.name(subject)? {
-            Name::Exact(subject) | Name::Prefix(subject) => Some(subject),
+            NamePattern::Exact(subject) | NamePattern::Prefix(subject) => Some(subject),
         },
         None => None,
     };
@@ -167,13 +169,13 @@ fn receipt(needs: &AskReceipt, terms: GrantTerms<'_>) -> Option<NeedsReceipt> {
 }
 
 /// Fills a step's inputs into patterns as literals: a `*` in a value matches only itself.
-pub(super) struct Fill<'a> {
+pub(super) struct InputFiller<'a> {
     inputs: &'a Value,
     computed_names: &'a BTreeSet<String>,
     computed: bool,
 }
 
-impl<'a> Fill<'a> {
+impl<'a> InputFiller<'a> {
     fn input(&mut self, name: &str) -> Option<&'a Value> {
         let top = name.split('.').next().unwrap_or(name);
         if self.computed_names.contains(top) {
@@ -187,26 +189,26 @@ impl<'a> Fill<'a> {
     }
 
     /// Returns the elements of a list input, or the keys of a table input.
-    fn each(&mut self, name: &str) -> Option<Vec<String>> {
+    fn elements(&mut self, name: &str) -> Option<Vec<String>> {
         match self.input(name)? {
-            Value::Array(items) => items.iter().map(plain).collect(),
+            Value::Array(items) => items.iter().map(scalar_text).collect(),
             Value::Object(map) => Some(map.keys().cloned().collect()),
-            other => Some(vec![plain(other)?]),
+            other => Some(vec![scalar_text(other)?]),
         }
     }
 
-    fn argv(&mut self, elements: &[String]) -> Option<Vec<Token>> {
+    fn argv(&mut self, elements: &[String]) -> Option<Vec<ArgPattern>> {
         let mut tokens = Vec::new();
         for element in elements {
             match whole_reference(element) {
-                Some((name, true)) => tokens.extend(self.each(name)?.into_iter().map(Token::Literal)),
-                Some((name, false)) => tokens.push(Token::Literal(plain(self.input(name)?)?)),
+                Some((name, true)) => tokens.extend(self.elements(name)?.into_iter().map(ArgPattern::Literal)),
+                Some((name, false)) => tokens.push(ArgPattern::Literal(scalar_text(self.input(name)?)?)),
                 None => match element.as_str() {
-                    "*" => tokens.push(Token::One),
-                    "**" => tokens.push(Token::Rest),
+                    "*" => tokens.push(ArgPattern::One),
+                    "**" => tokens.push(ArgPattern::Rest),
                     _ => match element.strip_suffix('*') {
-                        Some(prefix) => tokens.push(Token::Prefix(self.text(prefix)?)),
-                        None => tokens.push(Token::Literal(self.text(element)?)),
+                        Some(prefix) => tokens.push(ArgPattern::Prefix(self.text(prefix)?)),
+                        None => tokens.push(ArgPattern::Literal(self.text(element)?)),
                     },
                 },
             }
@@ -214,29 +216,31 @@ impl<'a> Fill<'a> {
         Some(tokens)
     }
 
-    fn names(&mut self, patterns: &[String]) -> Option<Vec<Name>> {
+    fn names(&mut self, patterns: &[String]) -> Option<Vec<NamePattern>> {
         let mut names = Vec::new();
         for pattern in patterns {
             match whole_reference(pattern) {
                 // A missing table of variables allows no variables, but the command may still run.
-                Some((name, true)) => names.extend(self.each(name).unwrap_or_default().into_iter().map(Name::Exact)),
+                Some((name, true)) => {
+                    names.extend(self.elements(name).unwrap_or_default().into_iter().map(NamePattern::Exact))
+                }
                 Some((_, false)) | None => names.push(self.name(pattern)?),
             }
         }
         Some(names)
     }
 
-    fn name(&mut self, pattern: &str) -> Option<Name> {
+    fn name(&mut self, pattern: &str) -> Option<NamePattern> {
         match whole_reference(pattern) {
-            Some((name, _)) => Some(Name::Exact(plain(self.input(name)?)?)),
+            Some((name, _)) => Some(NamePattern::Exact(scalar_text(self.input(name)?)?)),
             None => match pattern.strip_suffix('*') {
-                Some(prefix) => Some(Name::Prefix(self.text(prefix)?)),
-                None => Some(Name::Exact(self.text(pattern)?)),
+                Some(prefix) => Some(NamePattern::Prefix(self.text(prefix)?)),
+                None => Some(NamePattern::Exact(self.text(pattern)?)),
             },
         }
     }
 
-    fn path(&mut self, pattern: &str) -> Option<Path> {
+    fn path(&mut self, pattern: &str) -> Option<PathPattern> {
         let (pattern, below) = match pattern.strip_suffix("/**") {
             Some(top) => (top, true),
             None => (pattern, false),
@@ -244,7 +248,7 @@ impl<'a> Fill<'a> {
         let text = self.text(pattern)?;
         // `/**` alone is the whole tree.
         let top = if text.is_empty() { "/".to_owned() } else { normal_path(&text)? };
-        Some(Path { top, below })
+        Some(PathPattern { top, below })
     }
 
     /// Replaces each `${input.NAME}` in a string.
@@ -255,7 +259,7 @@ impl<'a> Fill<'a> {
             out.push_str(&rest[..start]);
             let after = &rest[start + "${input.".len()..];
             let end = after.find('}')?;
-            out.push_str(&plain(self.input(&after[..end])?)?);
+            out.push_str(&scalar_text(self.input(&after[..end])?)?);
             rest = &after[end + 1..];
         }
         out.push_str(rest);
@@ -277,7 +281,7 @@ fn whole_reference(pattern: &str) -> Option<(&str, bool)> {
 }
 
 /// Returns a scalar as a string. A secret isn't a scalar, so it can't be part of a grant.
-fn plain(value: &Value) -> Option<String> {
+fn scalar_text(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
         Value::Number(number) => Some(number.to_string()),
@@ -286,7 +290,7 @@ fn plain(value: &Value) -> Option<String> {
     }
 }
 
-impl Path {
+impl PathPattern {
     pub(super) fn covers(&self, path: &str) -> bool {
         path == self.top || (self.below && at_or_below(path, &self.top))
     }
@@ -309,23 +313,23 @@ pub fn normal_path(path: &str) -> Option<String> {
 }
 
 /// True if a string that begins with a path prefix leaves that path again through `..`.
-fn climbs(prefix: &str, text: &str) -> bool {
+fn escapes_prefix(prefix: &str, text: &str) -> bool {
     let ups = |parts: &str| parts.split('/').filter(|part| *part == "..").count();
     prefix.rsplit_once('/').is_some_and(|(whole, _)| ups(text) > ups(whole))
 }
 
-pub(super) fn argv_matches(tokens: &[Token], argv: &[String]) -> bool {
+pub(super) fn argv_matches(tokens: &[ArgPattern], argv: &[String]) -> bool {
     let mut arguments = argv.iter();
     for token in tokens {
-        if *token == Token::Rest {
+        if *token == ArgPattern::Rest {
             return true;
         }
         let Some(argument) = arguments.next() else { return false };
         let matches = match token {
-            Token::Literal(literal) => literal == argument,
-            Token::Prefix(prefix) => argument.starts_with(prefix.as_str()) && !climbs(prefix, argument),
-            Token::One => !argument.starts_with('-'),
-            Token::Rest => true,
+            ArgPattern::Literal(literal) => literal == argument,
+            ArgPattern::Prefix(prefix) => argument.starts_with(prefix.as_str()) && !escapes_prefix(prefix, argument),
+            ArgPattern::One => !argument.starts_with('-'),
+            ArgPattern::Rest => true,
         };
         if !matches {
             return false;
@@ -334,7 +338,7 @@ pub(super) fn argv_matches(tokens: &[Token], argv: &[String]) -> bool {
     arguments.next().is_none()
 }
 
-pub(super) fn shown(argv: &[String]) -> String {
+pub(super) fn format_argv(argv: &[String]) -> String {
     let text = format!("{argv:?}");
     match text.char_indices().nth(200) {
         Some((end, _)) => format!("{}...", &text[..end]),

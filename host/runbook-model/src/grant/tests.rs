@@ -242,7 +242,7 @@ fn a_plugin_from_elsewhere_needs_the_owner() {
         privileged: false,
     };
     let only = || Allow::Only(vec![permit.clone()]);
-    // Whether it may list, and whether it may destroy.
+    // Listing and deleting data each need their own grant.
     for (consent, allow, list, destroy) in [
         (Consent::Missing, Allow::Unsaid, false, false),
         (Consent::Missing, Allow::Asked, false, false),
@@ -333,7 +333,7 @@ fn an_ask_may_need_a_receipt() {
     };
     assert_eq!((passed.ask, passed.needs_receipt), (Some(1), Some(wanted)));
     assert_eq!(case.check(machine(), write("/b")).expect("asked for").needs_receipt, None);
-    // What it is needed for is not known: nothing passes.
+    // The subject of the receipt is unknown, so nothing is allowed.
     let case = Case { inputs: json!({}), ..case };
     assert!(!case.writes("/a"));
 }

@@ -9,10 +9,11 @@ use crate::grant::Allow;
 use crate::manifest::{Action, Pattern, Power};
 
 /// The advice for a step that is denied because its inputs are computed.
-pub(super) const CURE: &str = "write `allow = \"asked\"` into the step, or name it there: `allow = [{ call = \"files.write\", path = \"/srv/**\" }]`";
+pub(super) const COMPUTED_INPUT_ADVICE: &str = "write `allow = \"asked\"` into the step, or name it there: \
+    `allow = [{ call = \"files.write\", path = \"/srv/**\" }]`";
 
 /// The powers that change something.
-const CHANGES: [Power; 10] = [
+const WRITE_POWERS: [Power; 10] = [
     Power::SshChange,
     Power::SshHttpChange,
     Power::FilesWrite,
@@ -27,7 +28,7 @@ const CHANGES: [Power; 10] = [
 
 /// True if the action asks for a power that changes something.
 pub fn can_change(action: &Action) -> bool {
-    action.asks.iter().any(|ask| CHANGES.contains(&ask.call) || ask.call == Power::SshReboot)
+    action.asks.iter().any(|ask| WRITE_POWERS.contains(&ask.call) || ask.call == Power::SshReboot)
 }
 
 /// Predicts the denial of a step without `allow`, if all its asks for some power to change depend on inputs computed
@@ -38,17 +39,18 @@ pub fn withheld(action: &Action, with: &Value, computed: &BTreeSet<String>, allo
     if *allow != Allow::Unsaid {
         return None;
     }
+
     let is_given = |name: &String| {
         with.get(name).is_some() || action.inputs.pointer(&format!("/properties/{name}/default")).is_some()
     };
-    CHANGES.into_iter().find_map(|power| {
+    WRITE_POWERS.into_iter().find_map(|power| {
         let asks = action.asks.iter().filter(|ask| ask.call == power).map(|ask| inputs(&ask.on));
         let asks: Vec<_> = asks.filter(|names| names.iter().all(is_given)).collect();
         let depends = |names: &[String]| names.iter().any(|name| computed.contains(name));
         let name = asks.first()?.iter().find(|name| computed.contains(*name))?;
         asks.iter().all(|names| depends(names)).then(|| {
             Denial(format!(
-                "an input was computed from outputs (`{name}`), and `allow` of the step does not give: {}; {CURE}",
+                "an input was computed from outputs (`{name}`), and `allow` of the step does not give: {}; {COMPUTED_INPUT_ADVICE}",
                 power_name(power)
             ))
         })

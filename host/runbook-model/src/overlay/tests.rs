@@ -20,7 +20,7 @@ fn text_file(path: &str, text: &str) -> Change {
     file(path, FileWant::File { content, attributes: Attributes::default(), validate: Vec::new() })
 }
 
-/// Plans a change of a file as a broker does. `world`: what lies there today.
+/// Plans a change of a file as the broker does. `world` is the current state of the path.
 fn plan_over(overlay: &mut Overlay, step: &str, change: &Change, world: FilePrior) -> Option<Prior> {
     let prior = overlay.prior(&machine(), &change.op, plain_sha256).unwrap_or_else(|| {
         let Prior::File(wanted) = unseen(&change.op, plain_sha256) else { panic!("a change of a file") };
@@ -51,7 +51,7 @@ fn run(overlay: &mut Overlay, step: &str, change: &Change) {
     overlay.record(step, &machine(), change, &Prior::None, Certainty::Certain);
 }
 
-/// What a plan says of a change: none, where that cannot be known.
+/// Returns the plan's prediction for a change, or `None` if it can't be known.
 fn differs(overlay: &Overlay, change: &Change) -> Option<bool> {
     match overlay.prior(&machine(), &change.op, plain_sha256).expect("decided by the overlay") {
         Ok(prior) => Some(crate::delta::delta(change, &prior).is_some()),
@@ -123,7 +123,7 @@ fn a_planned_file_gets_another_mode_and_keeps_its_content() {
 fn secrets_that_are_written_back_are_no_change() {
     let mut overlay = Overlay::default();
     let conf = text_file("/etc/x", "password = \u{27E6}secret:pw\u{27E7}\n");
-    // Who plans it knows the value, and who edits it does not.
+    // The step that writes the file knows the secret, and the step that edits it does not.
     let prior = Prior::File(FilePrior { wanted_sha256: Some("with the value".into()), ..FilePrior::default() });
     overlay.record("conf", &machine(), &conf, &prior, Certainty::Certain);
     assert!(is_unknown(&overlay.read(&machine(), &source("/etc/x"))), "how long it is, only the value tells");
@@ -181,7 +181,7 @@ fn test(words: &[&str]) -> Command {
     Command { argv, reads: vec![format!("path:{}", words[words.len() - 1])], ..Command::default() }
 }
 
-/// A command that is done where another one says so.
+/// Returns a command with a `done_when` guard.
 fn guarded(done_when: Command, alters: &[&str]) -> Change {
     let mut change = command(alters);
     if let WriteOp::Ssh(SshWrite::Run { done_when: guard, .. }) = &mut change.op {

@@ -24,7 +24,7 @@ pub(super) struct Token {
 }
 
 /// Returns all strings to search for because of one secret, each with its token.
-pub(super) fn sought(name: &str, value: &str) -> Vec<(String, Token)> {
+pub(super) fn search_terms(name: &str, value: &str) -> Vec<(String, Token)> {
     if value.chars().count() < SHORTEST {
         return Vec::new();
     }
@@ -58,6 +58,7 @@ fn forms(name: &str, value: &str) -> Vec<(String, Token)> {
     for form in inside_base64(value) {
         forms.push((form, Token { text: token(&format!("{name}:base64")), plain: None, inside: true }));
     }
+
     let mut derived = |form: String, kind: &str| {
         if form.len() >= SHORTEST && form != value {
             forms.push((form, Token { text: token(&format!("{name}:{kind}")), plain: None, inside: false }));
@@ -65,6 +66,7 @@ fn forms(name: &str, value: &str) -> Vec<(String, Token)> {
     };
     derived(STANDARD.encode(value), "base64");
     derived(STANDARD_NO_PAD.encode(value), "base64");
+
     // `echo | base64` encodes a trailing newline too.
     derived(STANDARD.encode(format!("{value}\n")), "base64");
     derived(URL_SAFE.encode(value), "base64url");
@@ -74,6 +76,7 @@ fn forms(name: &str, value: &str) -> Vec<(String, Token)> {
     for digits in [b"0123456789ABCDEF", b"0123456789abcdef"] {
         derived(url_encode(value, digits), "url");
     }
+
     let json = json_escape(value);
     // Go, and so kubectl, escapes `<`, `>` and `&`. Python escapes everything outside ASCII.
     derived(json.replace('<', "\\u003c").replace('>', "\\u003e").replace('&', "\\u0026"), "json");
@@ -93,7 +96,7 @@ fn inside_base64(value: &str) -> Vec<String> {
         let (start, end) = ((offset * 8).div_ceil(6), text.len() * 8 / 6);
         for encoded in [STANDARD_NO_PAD.encode(&text), URL_SAFE_NO_PAD.encode(&text)] {
             let form = encoded.get(start..end).unwrap_or_default();
-            if form.len() >= SHORTEST_INSIDE && form != value && !forms.iter().any(|known| known == form) {
+            if form.len() >= SHORTEST_INSIDE && form != value && !forms.iter().any(|other| other == form) {
                 forms.push(form.to_owned());
             }
         }

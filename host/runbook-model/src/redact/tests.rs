@@ -51,7 +51,7 @@ fn a_secret_that_is_learnt_is_replaced_by_all_who_share_the_redactor() {
 #[test]
 fn a_secret_is_found_within_the_base64_of_a_longer_text() {
     let redactor = Redactor::new(&[("pw".to_owned(), "hunter2hunter2".to_owned())].into());
-    // Of the characters beside it, none is left that holds a part of it.
+    // No neighbouring character that holds bits of the secret remains.
     for (text, begins, ends) in [
         ("a:hunter2hunter2", "YT", "=="),
         ("ab:hunter2hunter2", "YWI6", ""),

@@ -11,8 +11,8 @@ const ASIDE: &str = include_str!("aside.sh");
 /// the name of a user's own script. The undo command of a user stays as it is.
 pub(super) fn safer(original: &Command, undo: &Undo) -> Option<Undo> {
     let Undo::Inverse { command, only_if } = undo else { return None };
-    let (made, back) = (words(original), words(command));
-    let paths = match (made.as_slice(), back.as_slice()) {
+    let (change_argv, undo_argv) = (argv_of(original), argv_of(command));
+    let paths = match (change_argv.as_slice(), undo_argv.as_slice()) {
         // The change put an archive, a clone or a Python environment into a new folder.
         (
             ["sh", "-e", "-c", _, "unpack", folder, ..]
@@ -30,6 +30,6 @@ pub(super) fn safer(original: &Command, undo: &Undo) -> Option<Undo> {
     Some(Undo::Inverse { command: Box::new(Command { argv, ..command.as_ref().clone() }), only_if: only_if.clone() })
 }
 
-fn words(command: &Command) -> Vec<&str> {
+fn argv_of(command: &Command) -> Vec<&str> {
     command.argv.iter().map(String::as_str).collect()
 }

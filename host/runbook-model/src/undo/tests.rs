@@ -60,7 +60,7 @@ fn what_was_there_is_put_back_with_mode_and_owner() {
     assert!(matches!(&acts[0].want, FileWant::File { content: Content::CopyOf(source), attributes: a, .. }
         if source.path == "/a/b/c" && source.sha256 == sha256(b"old") && *a == attributes));
 
-    // What was too large to be kept is for a person.
+    // A file that was too large to store must be restored by hand.
     let large = FilePrior { content: None, ..before };
     assert!(matches!(take_back(file("new", None), large), Inverse::ByHand(text) if text.contains("backup")));
 }
@@ -134,7 +134,7 @@ fn commands_are_taken_back_as_they_said() {
     };
     assert_eq!(pipeline[0].argv, ["zpool", "destroy"]);
     assert!(matches!(undo, Undo::Inverse { command, .. } if command.argv[1] == "create"), "an undo can be undone");
-    // It failed: whether there is anything to take back, its own condition says.
+    // The command failed, so its `done_when` tells whether there is anything to undo.
     let failed = run(destroy(), Some("test -d /tank"), &ended(1));
     assert!(matches!(failed, Inverse::Command { unless_undone: Some(_), .. }));
     for nothing in [CallError::Denied(String::new()), CallError::Invalid(String::new())] {

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use crate::delta::comparable;
 
 /// The maximum length of a value in a message, in characters.
-const SHOWN: usize = 120;
+const MAX_SHOWN_CHARS: usize = 120;
 
 /// A field that somebody has changed since the run set it.
 #[derive(Debug, Clone, PartialEq)]
@@ -29,7 +29,7 @@ impl fmt::Display for Field {
         }
         let shown = |value: &Option<Value>| {
             let text = value.as_ref().map_or_else(|| "nothing".to_owned(), Value::to_string);
-            match text.char_indices().nth(SHOWN) {
+            match text.char_indices().nth(MAX_SHOWN_CHARS) {
                 Some((end, _)) => format!("{}...", &text[..end]),
                 None => text,
             }
@@ -40,7 +40,7 @@ impl fmt::Display for Field {
 
 /// Computes the merge patch for `now` that turns the fields of `left` back into `before`. `None` if nothing is left to
 /// do. Fields that others have changed are added to `fields`.
-pub(super) fn back(
+pub(super) fn reverting_patch(
     before: Option<&Value>,
     left: Option<&Value>,
     now: Option<&Value>,
@@ -59,25 +59,29 @@ pub(super) fn back(
         fields.push(field(pointer, left, now));
         return None;
     }
+
     let nothing = Map::new();
     let [old, ours, there] = [before, left, now].map(|value| value.and_then(Value::as_object).unwrap_or(&nothing));
     let mut patch = Map::new();
+
     for key in keys(old, ours) {
-        let part = back(old.get(key), ours.get(key), there.get(key), &below(pointer, key), fields);
+        let part = reverting_patch(old.get(key), ours.get(key), there.get(key), &child_pointer(pointer, key), fields);
         patch.extend(part.map(|part| (key.clone(), part)));
     }
+
     // A map that the change created is removed with the change's last field, unless others have added fields to it.
     if before.is_none() {
         let stays = there.keys().any(|key| patch.get(key) != Some(&Value::Null));
-        return (!stays).then_some(Value::Null).or_else(|| some(patch));
+        return (!stays).then_some(Value::Null).or_else(|| non_empty(patch));
     }
+
     if left.is_none() && now.is_none() {
         return Some(Value::Object(patch));
     }
-    some(patch)
+    non_empty(patch)
 }
 
-fn some(patch: Map<String, Value>) -> Option<Value> {
+fn non_empty(patch: Map<String, Value>) -> Option<Value> {
     (!patch.is_empty()).then_some(Value::Object(patch))
 }
 
@@ -105,8 +109,8 @@ pub(super) fn differences(left: &Value, now: &Value, pointer: &str, fields: &mut
         (Value::Object(ours), Value::Object(there)) => {
             for key in keys(ours, there) {
                 match (ours.get(key), there.get(key)) {
-                    (Some(left), Some(now)) => differences(left, now, &below(pointer, key), fields),
-                    (left, now) => fields.push(field(&below(pointer, key), left, now)),
+                    (Some(left), Some(now)) => differences(left, now, &child_pointer(pointer, key), fields),
+                    (left, now) => fields.push(field(&child_pointer(pointer, key), left, now)),
                 }
             }
         }
@@ -129,10 +133,10 @@ pub(super) fn shape(manifest: &Value) -> Value {
 }
 
 /// Reduces an object to the fields that `shape` has.
-pub(super) fn ours(shape: &Value, object: &Value) -> Value {
+pub(super) fn project(shape: &Value, object: &Value) -> Value {
     match (shape, object) {
         (Value::Object(shape), Value::Object(object)) => Value::Object(
-            shape.iter().filter_map(|(key, part)| Some((key.clone(), ours(part, object.get(key)?)))).collect(),
+            shape.iter().filter_map(|(key, part)| Some((key.clone(), project(part, object.get(key)?)))).collect(),
         ),
         (Value::Array(shape), Value::Array(items)) => {
             let named: Option<Vec<&str>> = shape.iter().map(|part| part["name"].as_str()).collect();
@@ -141,10 +145,10 @@ pub(super) fn ours(shape: &Value, object: &Value) -> Value {
                 Some(names) => {
                     let of = |name| items.iter().find(|item| item["name"] == name);
                     let pairs = shape.iter().zip(names);
-                    Value::Array(pairs.filter_map(|(part, name)| Some(ours(part, of(name)?))).collect())
+                    Value::Array(pairs.filter_map(|(part, name)| Some(project(part, of(name)?))).collect())
                 }
                 None if shape.len() == items.len() => {
-                    Value::Array(shape.iter().zip(items).map(|(part, item)| ours(part, item)).collect())
+                    Value::Array(shape.iter().zip(items).map(|(part, item)| project(part, item)).collect())
                 }
                 None => object.clone(),
             }
@@ -162,6 +166,6 @@ fn keys<'a>(one: &'a Map<String, Value>, other: &'a Map<String, Value>) -> impl 
 }
 
 /// Appends a key to a JSON pointer (RFC 6901).
-fn below(pointer: &str, key: &str) -> String {
+fn child_pointer(pointer: &str, key: &str) -> String {
     format!("{pointer}/{}", key.replace('~', "~0").replace('/', "~1"))
 }

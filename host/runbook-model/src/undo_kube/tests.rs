@@ -20,7 +20,7 @@ fn map(uid: &str, version: &str, fields: &Value) -> Value {
     object
 }
 
-/// RFC 7396.
+/// Applies a JSON merge patch (RFC 7396).
 fn merge(target: &mut Value, patch: &Value) {
     let Some(patch) = patch.as_object() else {
         *target = patch.clone();
@@ -51,7 +51,7 @@ fn delete(kind: &ObjectRef) -> KubeWrite {
     KubeWrite::Delete { object: kind.clone(), options: DeleteOptions::default() }
 }
 
-/// Takes a change of `before` to `left` back where there is `now` by this time; gives the patch.
+/// Returns the patch that undoes a change from `before` to `left`, on an object that is `now`.
 fn patch(before: &Value, left: &Value, now: &Value) -> Result<Option<Value>, Conflict> {
     let prior = recorded(Some(&map("u", "1", before)), Some(&map("u", "1", left)));
     let acts = take_back(&apply(&json!({})), &prior, Some(&map("u", "9", now)))?;
@@ -69,7 +69,7 @@ fn only_what_was_altered_is_put_back_and_a_race_is_a_conflict() {
         (json!({"data": {"a": "1"}}), json!({"data": {}}), None, Some(json!({"data": {"a": "1"}}))),
         (json!({"data": {}}), json!({"data": {"a": "1"}}), None, Some(json!({"data": {"a": null}}))),
         (json!({}), json!({"data": {"a": "1"}}), None, Some(json!({"data": null}))),
-        // In a map that we made, others put something: it stays.
+        // Others added a field to a map that the change created, so the map stays.
         (
             json!({}),
             json!({"data": {"a": "1"}}),
@@ -83,7 +83,7 @@ fn only_what_was_altered_is_put_back_and_a_race_is_a_conflict() {
             Some(json!({"data": {"a": "2", "b": "5"}, "metadata": {"labels": {"theirs": "x"}}})),
             Some(json!({"data": {"a": "1"}})),
         ),
-        // It is back already.
+        // The field is already restored.
         (json!({"data": {"a": "1"}}), json!({"data": {"a": "2"}}), Some(json!({"data": {"a": "1"}})), None),
         (json!({}), json!({"data": {"a": "1"}}), Some(json!({})), None),
         (json!({"data": {"a": "1"}}), json!({}), Some(json!({"data": {"a": "1"}})), None),
@@ -158,7 +158,7 @@ fn an_altered_object_that_is_gone_or_was_not_recorded_is_a_conflict() {
 #[test]
 fn what_was_made_is_deleted_as_long_as_it_is_ours() {
     let wanted = json!({"data": {"a": "1"}});
-    // The server filled something in, another one each time.
+    // The server filled in a field, with another value each time.
     let would = map("dry", "", &json!({"data": {"a": "1"}, "spec": {"port": 30001}}));
     let now = map("u", "4", &json!({"data": {"a": "1", "theirs": "x"}, "spec": {"port": 30002}}));
     let prior = recorded(None, Some(&would));
@@ -184,7 +184,7 @@ fn what_was_deleted_is_made_again_without_what_the_server_keeps() {
     let config_map = object("", "ConfigMap");
     let again = vec![KubeWrite::Apply { manifest, force: true }];
     assert_eq!(take_back(&delete(&config_map), &prior, None), Ok(again));
-    // It never went; somebody made the same again; it is on its way; another one is there.
+    // The object was never deleted, was recreated, is terminating, or was replaced.
     assert_eq!(take_back(&delete(&config_map), &prior, Some(&live)), Ok(vec![]));
     let mut now = map("v", "8", &json!({"data": {"a": "1"}, "metadata": {"labels": {"l": "x"}}}));
     assert_eq!(take_back(&delete(&config_map), &prior, Some(&now)), Ok(vec![]));
@@ -194,7 +194,7 @@ fn what_was_deleted_is_made_again_without_what_the_server_keeps() {
     let mut leaving = live.clone();
     leaving["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
     assert!(matches!(take_back(&delete(&config_map), &prior, Some(&leaving)), Err(Conflict::Leaving(_))));
-    // There was nothing.
+    // The object didn't exist before.
     assert_eq!(take_back(&delete(&config_map), &recorded(None, None), None), Ok(vec![]));
 }
 
@@ -288,7 +288,7 @@ fn what_looks_like_a_secret_s_name_is_not_written_back() {
     assert!(matches!(take_back(&delete(&object("", "ConfigMap")), &prior, None), Err(Conflict::ByHand(_))));
 }
 
-/// Fields by their path: an independent view of an object, in which a map without fields is not there.
+/// Flattens an object to its fields by path, as an independent oracle. Empty maps are left out.
 type Fields = BTreeMap<Vec<&'static str>, Value>;
 
 fn built(fields: &Fields) -> Value {
@@ -388,7 +388,7 @@ fn a_pod_that_ran_has_to_run_again_before_anything_is_taken_back_in_it() {
         panic!("it is not waited for");
     };
     assert_eq!((waited, kind.as_str(), status.as_str()), (pod.clone(), "Ready", "True"));
-    // It never ran, somebody else makes it again, or it is no pod.
+    // The pod never ran, a controller recreates it, or the object isn't a pod.
     assert_eq!(awaited(&delete(&pod), &ready("False")), None);
     let mut controlled = ready("True");
     controlled["metadata"]["ownerReferences"] = json!([{"controller": true}]);
@@ -420,7 +420,7 @@ fn a_volume_that_was_let_go_keeps_its_data() {
             "{refused:?}"
         );
     }
-    // It was to go, and went.
+    // The volume was meant to be deleted, and is gone.
     for (left, is_for_good) in [("Delete", true), ("Retain", false)] {
         let prior = recorded(Some(&volume("Retain", "Released")), Some(&volume(left, "Released")));
         let refused = take_back(&patch, &prior, None);

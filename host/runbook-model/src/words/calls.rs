@@ -17,9 +17,9 @@ pub fn request(request: &Request) -> String {
 /// Describes a call in one line.
 pub fn call(call: &Call) -> String {
     match call {
-        Call::Read(ReadOp::Ssh(read)) => ssh_look(read),
-        Call::Read(ReadOp::Files(read)) => files_look(read),
-        Call::Read(ReadOp::Kube(read)) => kube_look(read),
+        Call::Read(ReadOp::Ssh(read)) => ssh_read(read),
+        Call::Read(ReadOp::Files(read)) => files_read(read),
+        Call::Read(ReadOp::Kube(read)) => kube_read(read),
         Call::Change(change) => write(&change.op),
         Call::Note(note) => self::note(note),
     }
@@ -29,7 +29,7 @@ fn argv(argv: &[String]) -> String {
     argv.join(" ")
 }
 
-fn ssh_look(read: &SshRead) -> String {
+fn ssh_read(read: &SshRead) -> String {
     match read {
         SshRead::Facts => "facts".to_owned(),
         SshRead::Observe { commands } => {
@@ -42,7 +42,7 @@ fn ssh_look(read: &SshRead) -> String {
     }
 }
 
-fn files_look(read: &FilesRead) -> String {
+fn files_read(read: &FilesRead) -> String {
     let verb = match read {
         FilesRead::Stat { .. } => "stat",
         FilesRead::Read { .. } => "read",
@@ -53,12 +53,13 @@ fn files_look(read: &FilesRead) -> String {
     format!("{verb} {}", read.path())
 }
 
-fn kube_look(read: &KubeRead) -> String {
+fn kube_read(read: &KubeRead) -> String {
     let selected = |selector: &Selector| {
         let namespace = selector.namespace.as_deref().unwrap_or("all namespaces");
         let labels = selector.labels.as_deref().map(|labels| format!(" with {labels}")).unwrap_or_default();
         format!("{} of {namespace}{labels}", selector.kind.kind)
     };
+
     match read {
         KubeRead::Uid => "its uid".to_owned(),
         KubeRead::Namespace { kind } => format!("the namespace for {} objects", kind.kind),
@@ -96,11 +97,11 @@ fn write(op: &WriteOp) -> String {
             };
             format!("{verb} {}", op.path)
         }
-        WriteOp::Kube(op) => kube_act(op),
+        WriteOp::Kube(op) => kube_write(op),
     }
 }
 
-fn kube_act(op: &KubeWrite) -> String {
+fn kube_write(op: &KubeWrite) -> String {
     match op {
         KubeWrite::Apply { manifest, .. } => match crate::call::ObjectRef::of(manifest) {
             Ok(object) => format!("apply {object}"),

@@ -51,6 +51,7 @@ fn escaped(out: &mut Output<'_>, _: &mut State<'_, '_>, value: &Value) -> Result
     if value.is_safe() {
         return out.write_str(&text).map_err(Error::from);
     }
+
     for c in words::safe(&text).chars() {
         match c {
             '&' => out.write_str("&amp;"),

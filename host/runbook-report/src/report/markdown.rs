@@ -43,6 +43,7 @@ fn plain(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     let text = words::safe(text);
     let text = text.trim();
+
     for (index, c) in text.char_indices() {
         let begins_a_block = index == 0 && matches!(c, '#' | '+' | '-' | '=' | '>');
         // "1. " and "1) " begin a list.

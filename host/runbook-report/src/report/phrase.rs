@@ -39,7 +39,7 @@ impl<'a> Clock<'a> {
     }
 
     /// Returns this clock with the day of `began_at` as its reference day.
-    pub(super) fn from(self, began_at: u64) -> Self {
+    pub(super) fn on_day_of(self, began_at: u64) -> Self {
         Self { day: began_at, ..self }
     }
 
@@ -102,7 +102,7 @@ pub(super) fn within_step(instance: &Instance) -> String {
 }
 
 /// Returns the status of a run in a word or two, and its shade.
-pub(super) fn standing(standing: &RunStatus, verb: Option<Verb>) -> (&'static str, Shade) {
+pub(super) fn run_status(standing: &RunStatus, verb: Option<Verb>) -> (&'static str, Shade) {
     match standing {
         RunStatus::Unfinished => ("unfinished", BAD),
         RunStatus::Succeeded if verb == Some(Verb::Plan) => ("planned", GOOD),
@@ -120,7 +120,7 @@ pub(super) fn standing(standing: &RunStatus, verb: Option<Verb>) -> (&'static st
 }
 
 /// Explains the status of a run in a sentence.
-pub(super) fn explained(report: &Report) -> String {
+pub(super) fn explanation(report: &Report) -> String {
     let (begun, back) = report.changes();
     let stays = match (begun, back) {
         (0, _) => "nothing was changed".to_owned(),
@@ -132,6 +132,7 @@ pub(super) fn explained(report: &Report) -> String {
         1 => "what was done was taken back; 1 change was left as it is".to_owned(),
         left => format!("what was done was taken back; {left} changes were left as they are"),
     };
+
     match &report.standing {
         RunStatus::Unfinished => "The run is unfinished: it was interrupted, or is still running.".to_owned(),
         RunStatus::Succeeded => "All steps ended well.".to_owned(),
@@ -198,15 +199,18 @@ pub(super) fn recovery(report: &Report) -> (String, String, Shade) {
             )
         }
     };
+
     let mut detail = detail;
     if recovery.paused_ms > 0 {
         let _ = write!(detail, " The run was paused for {} of that.", span(recovery.paused_ms));
     }
+
     // If steps were skipped, the recovery may be incomplete.
     if recovery.took_ms.is_some() && report.summary.skipped > 0 {
         let were = if report.summary.skipped == 1 { "was" } else { "were" };
         let _ = write!(detail, " {} {were} skipped.", count(report.summary.skipped, "step"));
     }
+
     if recovery.took_ms.is_some()
         && matches!(report.standing, RunStatus::Undone { .. } | RunStatus::PartlyUndone { .. })
     {
@@ -216,9 +220,9 @@ pub(super) fn recovery(report: &Report) -> (String, String, Shade) {
 }
 
 /// Returns the label for the purpose of a session.
-pub(super) fn sitting(sitting: &Session) -> &'static str {
-    match sitting.verb {
-        _ if sitting.is_note => "a person's word",
+pub(super) fn session_purpose(session: &Session) -> &'static str {
+    match session.verb {
+        _ if session.is_note => "a person's word",
         Verb::Plan => "plan",
         Verb::Exec => "exec",
         Verb::Resume => "resume",
@@ -270,8 +274,8 @@ pub(super) fn work(work: Activity, verb: Verb) -> (&'static str, Shade) {
 }
 
 /// Returns the label and shade for the status of a change.
-pub(super) fn fate(fate: &ChangeStatus) -> (String, Shade) {
-    match fate {
+pub(super) fn change_status(status: &ChangeStatus) -> (String, Shade) {
+    match status {
         ChangeStatus::Made => ("done".to_owned(), CHANGE),
         ChangeStatus::Already => ("was so already".to_owned(), GOOD),
         ChangeStatus::Failed(why) => (format!("failed: {why}"), BAD),

@@ -13,28 +13,28 @@ use super::phrase::{self, Clock, Shade};
 use super::{Activity, Report, Row};
 
 /// The maximum width of a pause, as a fraction of the working time.
-const PAUSE: f64 = 0.12;
+const MAX_PAUSE_FRACTION: f64 = 0.12;
 /// The maximum distance of the target after the last record at which it is still drawn, as a fraction of the working
 /// time.
-const BEHIND: f64 = 0.35;
+const MAX_TARGET_OVERHANG: f64 = 0.35;
 /// The minimum distance between two marks of the axis, in percent. With less, their labels overlap on a phone.
-const BETWEEN_MARKS: f64 = 20.0;
+const MIN_MARK_GAP: f64 = 20.0;
 /// The minimum distance after the mark at the left edge, in percent. Its label is left-aligned and needs more room.
-const BEHIND_FIRST: f64 = 27.0;
+const MIN_FIRST_MARK_GAP: f64 = 27.0;
 /// The minimum width of a bar, in percent. A thinner one would be invisible.
-const THINNEST: f64 = 0.5;
+const MIN_BAR_WIDTH: f64 = 0.5;
 /// The minimum width of a pause that has room for its label, in percent.
-const ROOM: f64 = 5.0;
+const MIN_LABELLED_PAUSE: f64 = 5.0;
 /// The height in pixels of the bottom line, which has the labels of pauses.
-const FOOT: u32 = 22;
+const FOOTER_HEIGHT: u32 = 22;
 /// The height in pixels of the axis above the first row.
-const TOP: u32 = 44;
+const AXIS_HEIGHT: u32 = 44;
 /// The height in pixels of a row that names a host.
-const HEADING: u32 = 34;
+const HEADING_HEIGHT: u32 = 34;
 /// The height in pixels of an instance's row.
-const ROW: u32 = 38;
+const ROW_HEIGHT: u32 = 38;
 /// The maximum number of rows that are drawn. A page with more would be unreadable.
-const MOST_ROWS: usize = 300;
+const MAX_ROWS: usize = 300;
 
 /// A timeline, ready to be drawn.
 #[derive(Debug, Default, PartialEq, Serialize)]
@@ -48,7 +48,7 @@ pub(super) struct Timeline {
     /// The recovery time target, if it is within the drawing.
     pub(super) target: Option<Target>,
     /// The label of the recovery time target, if it is beyond the right edge.
-    pub(super) target_behind: Option<String>,
+    pub(super) target_beyond_edge: Option<String>,
     /// The number of rows that aren't drawn.
     pub(super) left_out: usize,
 }
@@ -125,7 +125,7 @@ pub(super) struct Target {
 
 /// A period of time and its place on the axis. `start` and `width` are in milliseconds of work.
 #[derive(Debug, Clone, Copy)]
-struct Piece {
+struct Segment {
     from: u64,
     to: u64,
     start: f64,
@@ -136,42 +136,44 @@ struct Piece {
 /// Maps times to horizontal positions.
 #[derive(Debug)]
 struct Scale {
-    pieces: Vec<Piece>,
+    segments: Vec<Segment>,
     width: f64,
 }
 
 impl Scale {
     fn of(report: &Report, until: u64) -> Self {
-        let long = |from: u64, to: u64| to.saturating_sub(from) as f64;
-        let work: f64 = report.sittings.iter().map(|sitting| long(sitting.began_at, sitting.ended_at)).sum();
+        let duration = |from: u64, to: u64| to.saturating_sub(from) as f64;
+        let work: f64 = report.sessions.iter().map(|session| duration(session.began_at, session.ended_at)).sum();
         let work = work.max(1.0);
-        let (mut pieces, mut end): (Vec<Piece>, f64) = (Vec::new(), 0.0);
+        let (mut segments, mut end): (Vec<Segment>, f64) = (Vec::new(), 0.0);
         let mut push = |from: u64, to: u64, is_work: bool| {
-            let width = if is_work { long(from, to) } else { long(from, to).min(work * PAUSE) };
-            pieces.push(Piece { from, to, start: end, width, is_work });
+            let width = if is_work { duration(from, to) } else { duration(from, to).min(work * MAX_PAUSE_FRACTION) };
+            segments.push(Segment { from, to, start: end, width, is_work });
             end += width;
         };
         let mut last = report.began_at;
-        for sitting in &report.sittings {
-            if sitting.began_at > last {
-                push(last, sitting.began_at, false);
+
+        for session in &report.sessions {
+            if session.began_at > last {
+                push(last, session.began_at, false);
             }
-            push(sitting.began_at.max(last), sitting.ended_at.max(last), true);
-            last = last.max(sitting.ended_at);
+            push(session.began_at.max(last), session.ended_at.max(last), true);
+            last = last.max(session.ended_at);
         }
+
         if until > last {
             push(last, until, true);
         }
-        Self { pieces, width: end.max(1.0) }
+        Self { segments, width: end.max(1.0) }
     }
 
     /// Returns the position of a time, in percent.
-    fn place(&self, at: u64) -> f64 {
-        let piece = self.pieces.iter().find(|piece| at <= piece.to).or(self.pieces.last());
-        let Some(piece) = piece else { return 0.0 };
-        let long = piece.to.saturating_sub(piece.from).max(1) as f64;
-        let part = (at.saturating_sub(piece.from) as f64 / long).min(1.0);
-        percent((piece.start + part * piece.width) / self.width)
+    fn position(&self, at: u64) -> f64 {
+        let segment = self.segments.iter().find(|segment| at <= segment.to).or(self.segments.last());
+        let Some(segment) = segment else { return 0.0 };
+        let duration = segment.to.saturating_sub(segment.from).max(1) as f64;
+        let part = (at.saturating_sub(segment.from) as f64 / duration).min(1.0);
+        percent((segment.start + part * segment.width) / self.width)
     }
 }
 
@@ -182,18 +184,18 @@ fn percent(part: f64) -> f64 {
 
 /// Lays out the timeline of a run.
 pub(super) fn timeline(report: &Report, clock: &Clock<'_>) -> Timeline {
-    let work: u64 = report.sittings.iter().map(|sitting| sitting.ended_at.saturating_sub(sitting.began_at)).sum();
+    let work: u64 = report.sessions.iter().map(|session| session.ended_at.saturating_sub(session.began_at)).sum();
     let target = report.recovery.target_ms.map(|ms| (report.began_at.saturating_add(ms), phrase::round(ms)));
-    let reach = report.ended_at.saturating_add((work as f64 * BEHIND) as u64);
+    let reach = report.ended_at.saturating_add((work as f64 * MAX_TARGET_OVERHANG) as u64);
     let drawn = target.as_ref().filter(|(at, _)| *at <= reach);
     let scale = Scale::of(report, drawn.map_or(report.ended_at, |(at, _)| (*at).max(report.ended_at)));
     let mut timeline = Timeline {
         target: drawn.map(|(at, text)| {
-            let x = scale.place(*at);
+            let x = scale.position(*at);
             let anchor = if x > 60.0 { "end" } else { "start" };
             Target { x, label: format!("target {text}"), anchor }
         }),
-        target_behind: target.as_ref().filter(|(at, _)| *at > reach).map(|(_, text)| text.clone()),
+        target_beyond_edge: target.as_ref().filter(|(at, _)| *at > reach).map(|(_, text)| text.clone()),
         marks: marks(&scale, report.began_at, clock),
         pauses: pauses(report, &scale),
         ..Timeline::default()
@@ -203,14 +205,14 @@ pub(super) fn timeline(report: &Report, clock: &Clock<'_>) -> Timeline {
 }
 
 fn pauses(report: &Report, scale: &Scale) -> Vec<Pause> {
-    let pairs = report.sittings.windows(2).filter(|pair| pair[1].began_at > pair[0].ended_at);
+    let pairs = report.sessions.windows(2).filter(|pair| pair[1].began_at > pair[0].ended_at);
     let pauses = pairs.map(|pair| {
         let (from, to) = (pair[0].ended_at, pair[1].began_at);
-        let (x, died) = (scale.place(from), pair[0].end.is_none());
+        let (x, died) = (scale.position(from), pair[0].end.is_none());
         let what = if died { "the run was cut off" } else { "the run was paused" };
         let title = format!("{what}, for {}", phrase::span(to - from));
-        let width = percent((scale.place(to) - x) / 100.0);
-        let label = if width < ROOM { String::new() } else { phrase::span(to - from) };
+        let width = percent((scale.position(to) - x) / 100.0);
+        let label = if width < MIN_LABELLED_PAUSE { String::new() } else { phrase::span(to - from) };
         Pause { x, width, middle: percent((x + width / 2.0) / 100.0), label, title, died }
     });
     pauses.collect()
@@ -222,24 +224,28 @@ fn marks(scale: &Scale, began_at: u64, clock: &Clock<'_>) -> Vec<Mark> {
         1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000, 10_000, 20_000, 30_000, 60_000, 120_000, 300_000,
         600_000, 900_000, 1_800_000, 3_600_000, 7_200_000, 14_400_000, 43_200_000, 86_400_000,
     ];
-    let wide = |step: u64| step as f64 / scale.width * 100.0 >= BETWEEN_MARKS;
+
+    let wide = |step: u64| step as f64 / scale.width * 100.0 >= MIN_MARK_GAP;
     let step = STEPS.into_iter().find(|step| wide(*step)).unwrap_or((scale.width / 5.0) as u64).max(1);
     let mut marks: Vec<Mark> = Vec::new();
-    let mut said = String::new();
-    for piece in scale.pieces.iter().filter(|piece| piece.is_work) {
-        let (from, to) = (piece.from.saturating_sub(began_at), piece.to.saturating_sub(began_at));
+    let mut last_time = String::new();
+
+    for segment in scale.segments.iter().filter(|segment| segment.is_work) {
+        let (from, to) = (segment.from.saturating_sub(began_at), segment.to.saturating_sub(began_at));
         // A session after a pause begins with its own mark, because no round time may fall within it.
         let round = (from.div_ceil(step)..=to / step).map(|index| index * step);
+
         for offset in std::iter::once(from).chain(round) {
-            let x = scale.place(began_at + offset);
+            let x = scale.position(began_at + offset);
             // The first mark after a pause belongs at the end of the pause, not at its start.
-            let x = if offset == from { percent(piece.start / scale.width) } else { x };
-            let is_free = marks
-                .last()
-                .is_none_or(|last| x - last.x >= if last.anchor == "start" { BEHIND_FIRST } else { BETWEEN_MARKS });
+            let x = if offset == from { percent(segment.start / scale.width) } else { x };
+            let is_free = marks.last().is_none_or(|last| {
+                x - last.x >= if last.anchor == "start" { MIN_FIRST_MARK_GAP } else { MIN_MARK_GAP }
+            });
             if !is_free || x > 92.0 {
                 continue;
             }
+
             let at = began_at + offset;
             let time = if step >= 60_000 { clock.minute(at) } else { clock.second(at) };
             let offset = if offset == 0 {
@@ -249,8 +255,9 @@ fn marks(scale: &Scale, began_at: u64, clock: &Clock<'_>) -> Vec<Mark> {
             } else {
                 format!("+{}", phrase::span(offset))
             };
-            let clock = if time == said { String::new() } else { time.clone() };
-            said = time;
+
+            let clock = if time == last_time { String::new() } else { time.clone() };
+            last_time = time;
             marks.push(Mark { x, offset, clock, anchor: if x < 6.0 { "start" } else { "middle" } });
         }
     }
@@ -275,23 +282,24 @@ fn lanes(report: &Report, scale: &Scale, clock: &Clock<'_>, timeline: &mut Timel
             groups.entry(place).or_default().push(row);
         }
     }
-    let mut y = TOP;
+
+    let mut y = AXIS_HEIGHT;
     for name in order {
         let rows = groups.remove(&name).unwrap_or_default();
-        if timeline.rows.len() >= MOST_ROWS {
+        if timeline.rows.len() >= MAX_ROWS {
             timeline.left_out += rows.len();
             continue;
         }
         timeline.groups.push(Heading { y, name });
-        y += HEADING;
-        let fit = rows.len().min(MOST_ROWS - timeline.rows.len());
+        y += HEADING_HEIGHT;
+        let fit = rows.len().min(MAX_ROWS - timeline.rows.len());
         timeline.left_out += rows.len() - fit;
         for row in &rows[..fit] {
             timeline.rows.push(lane(report, row, y, scale, clock));
-            y += ROW;
+            y += ROW_HEIGHT;
         }
     }
-    timeline.height = y + if timeline.pauses.is_empty() { 4 } else { FOOT };
+    timeline.height = y + if timeline.pauses.is_empty() { 4 } else { FOOTER_HEIGHT };
 }
 
 fn lane(report: &Report, row: &Row, y: u32, scale: &Scale, clock: &Clock<'_>) -> Lane {
@@ -308,12 +316,12 @@ fn lane(report: &Report, row: &Row, y: u32, scale: &Scale, clock: &Clock<'_>) ->
     let note = if row.spans.is_empty() { word.to_owned() } else { format!("{word} · {}", phrase::span(worked)) };
     let bars = row.spans.iter().map(|span| {
         let (word, shade) = phrase::work(span.what, verb);
-        let x = scale.place(span.began_at).min(100.0 - THINNEST);
-        let width = percent(((scale.place(span.ended_at) - x).max(THINNEST)).min(100.0 - x) / 100.0);
-        let long = phrase::span(span.ended_at.saturating_sub(span.began_at));
+        let x = scale.position(span.began_at).min(100.0 - MIN_BAR_WIDTH);
+        let width = percent(((scale.position(span.ended_at) - x).max(MIN_BAR_WIDTH)).min(100.0 - x) / 100.0);
+        let duration = phrase::span(span.ended_at.saturating_sub(span.began_at));
         let what = if span.what == Activity::Undoing { "taking back" } else { word };
         let title = format!(
-            "{}: {what}, {} to {}, {long}",
+            "{}: {what}, {} to {}, {duration}",
             row.instance,
             clock.moment(span.began_at),
             clock.moment(span.ended_at)
@@ -346,8 +354,8 @@ mod tests {
         report.recovery.target_ms = rto_ms;
         let mut now = report.began_at;
         for (index, (work, pause)) in turns.iter().enumerate() {
-            report.sittings.push(Session {
-                session: index as u32 + 1,
+            report.sessions.push(Session {
+                number: index as u32 + 1,
                 verb: Verb::Exec,
                 is_note: false,
                 program: String::new(),
@@ -372,19 +380,19 @@ mod tests {
         ) {
             let report = report(&turns, rto);
             let scale = Scale::of(&report, report.ended_at);
-            let moments = report.sittings.iter().flat_map(|sitting| [sitting.began_at, sitting.ended_at]);
-            let places: Vec<f64> = moments.map(|at| scale.place(at)).collect();
+            let moments = report.sessions.iter().flat_map(|session| [session.began_at, session.ended_at]);
+            let places: Vec<f64> = moments.map(|at| scale.position(at)).collect();
             prop_assert!(places.is_sorted(), "{places:?}");
             prop_assert!(places.iter().all(|place| (0.0..=100.0).contains(place)), "{places:?}");
             let zone = TimeZone::UTC;
             let timeline = timeline(&report, &Clock::new(&zone, report.began_at));
             let marks: Vec<f64> = timeline.marks.iter().map(|mark| mark.x).collect();
-            prop_assert!(marks.windows(2).all(|pair| pair[1] - pair[0] >= BETWEEN_MARKS), "{marks:?}");
+            prop_assert!(marks.windows(2).all(|pair| pair[1] - pair[0] >= MIN_MARK_GAP), "{marks:?}");
             prop_assert!(marks.first() == Some(&0.0), "{marks:?}");
             for pause in &timeline.pauses {
                 prop_assert!(pause.x >= 0.0 && pause.x + pause.width <= 100.01, "{pause:?}");
             }
-            prop_assert_eq!(timeline.target.is_some() || timeline.target_behind.is_some(), rto.is_some());
+            prop_assert_eq!(timeline.target.is_some() || timeline.target_beyond_edge.is_some(), rto.is_some());
         }
     }
 
@@ -401,6 +409,6 @@ mod tests {
     #[test]
     fn a_target_far_behind_is_only_told() {
         let timeline = timeline(&report(&[(60_000, 0)], Some(1_800_000)), &Clock::new(&TimeZone::UTC, 0));
-        assert_eq!((timeline.target, timeline.target_behind.as_deref()), (None, Some("30m")));
+        assert_eq!((timeline.target, timeline.target_beyond_edge.as_deref()), (None, Some("30m")));
     }
 }

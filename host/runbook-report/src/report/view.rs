@@ -1,28 +1,27 @@
 //! The formatted strings of a report, which both templates read. The templates only lay them out.
 
-use runbook_model::event::{RunOutcome, StepOutcome, Verb};
+mod steps;
+
+use runbook_model::event::{RunOutcome, Verb};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::phrase::{self, Clock, Shade};
 use super::timeline::{self, Timeline};
-use super::{Change, Note, NoteLevel, Report, Row, RtoVerdict, Session, Step};
+use super::{Report, RtoVerdict, Session};
+use steps::{StepView, step_view};
 
-/// The maximum number of lines shown of a diff. The rest is only counted.
-const DIFF_LINES: usize = 400;
-/// The number of instances up to which a step shows each in full. With more, the uneventful ones are listed together.
-const MANY: usize = 12;
 /// The number of hex digits shown of a digest.
-const DIGEST: usize = 12;
+const DIGEST_CHARS: usize = 12;
 
 /// A label and its shade.
 #[derive(Debug, Serialize)]
-pub(super) struct Word {
+pub(super) struct Label {
     word: String,
     shade: Shade,
 }
 
-impl Word {
+impl Label {
     fn new(word: impl Into<String>, shade: Shade) -> Self {
         Self { word: word.into(), shade }
     }
@@ -35,7 +34,7 @@ pub(super) struct View {
     runbook: String,
     file: String,
     digest: String,
-    standing: Word,
+    standing: Label,
     explained: String,
     /// The commands that continue the run, each with a description.
     commands: Vec<(String, &'static str)>,
@@ -49,7 +48,7 @@ pub(super) struct View {
     needs: Vec<NeedView>,
     open: Vec<String>,
     timeline: Timeline,
-    sittings: Vec<SittingView>,
+    sessions: Vec<SessionView>,
     steps: Vec<StepView>,
     blocks: Vec<BlockView>,
     confirmed: Vec<String>,
@@ -101,74 +100,17 @@ struct NeedView {
 }
 
 #[derive(Debug, Serialize)]
-struct SittingView {
+struct SessionView {
     session: u32,
     what: &'static str,
     began: String,
     ended: String,
     span: String,
-    end: Word,
+    end: Label,
     note: String,
     edits: Vec<String>,
     /// The length of the pause before the session, if there was one.
     pause: Option<String>,
-}
-
-#[derive(Debug, Serialize)]
-struct StepView {
-    id: String,
-    uses: String,
-    why: String,
-    place: String,
-    sign: &'static str,
-    outcome: Word,
-    /// The instances that are shown in full.
-    rows: Vec<RowView>,
-    /// The uneventful instances of a step that has many. Only their outcomes are shown.
-    others: Vec<RowView>,
-}
-
-#[derive(Debug, Serialize)]
-struct RowView {
-    name: String,
-    sign: &'static str,
-    outcome: Word,
-    undone: bool,
-    span: String,
-    attempts: u32,
-    reason: Option<String>,
-    by_hand: Option<String>,
-    changes: Vec<ChangeView>,
-    notes: Vec<NoteView>,
-}
-
-#[derive(Debug, Serialize)]
-struct ChangeView {
-    /// The label "undo" or "redo", or empty for an ordinary change.
-    kind: &'static str,
-    at: String,
-    summary: String,
-    fate: Word,
-    notes: Vec<String>,
-    diff: Vec<Line>,
-    /// The number of lines of the diff that aren't shown.
-    left_out: usize,
-    /// The number of added lines among those shown.
-    added: usize,
-    removed: usize,
-}
-
-#[derive(Debug, Serialize)]
-struct Line {
-    kind: &'static str,
-    text: String,
-}
-
-#[derive(Debug, Serialize)]
-struct NoteView {
-    at: String,
-    shade: Shade,
-    text: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -199,16 +141,16 @@ struct PluginView {
 impl View {
     /// Formats a report for the templates.
     pub(super) fn of(report: &Report, clock: &Clock<'_>) -> Self {
-        let (word, shade) = phrase::standing(&report.standing, report.verb);
-        let mut programs: Vec<String> = report.sittings.iter().map(|sitting| sitting.program.clone()).collect();
+        let (word, shade) = phrase::run_status(&report.standing, report.verb);
+        let mut programs: Vec<String> = report.sessions.iter().map(|session| session.program.clone()).collect();
         programs.dedup();
         Self {
             run: report.run.clone(),
             runbook: report.runbook.clone(),
             file: report.file.clone(),
             digest: short(&report.sha256),
-            standing: Word::new(word, shade),
-            explained: phrase::explained(report),
+            standing: Label::new(word, shade),
+            explained: phrase::explanation(report),
             commands: phrase::commands(&report.standing, &report.run),
             began: clock.date(report.began_at),
             ended: clock.date(report.ended_at),
@@ -229,8 +171,8 @@ impl View {
                 .collect(),
             open: report.open.iter().map(phrase::open).collect(),
             timeline: timeline::timeline(report, clock),
-            sittings: sittings(report, clock),
-            steps: report.steps.iter().map(|step| of_step(report, step, clock)).collect(),
+            sessions: sessions(report, clock),
+            steps: report.steps.iter().map(|step| step_view(report, step, clock)).collect(),
             blocks: report
                 .blocks
                 .iter()
@@ -270,7 +212,7 @@ impl View {
 }
 
 fn short(digest: &str) -> String {
-    digest.chars().take(DIGEST).collect()
+    digest.chars().take(DIGEST_CHARS).collect()
 }
 
 fn recovery(report: &Report) -> RecoveryView {
@@ -292,6 +234,7 @@ fn recovery(report: &Report) -> RecoveryView {
             anchor: if x > 50.0 { "end" } else { "start" },
         }
     });
+
     let shade = match recovery.verdict() {
         // Without a failed step, the run was probably undone on purpose, so the missing recovery is no alarm.
         RtoVerdict::NotRecovered if shade == phrase::BAD && report.summary.failed == 0 => phrase::QUIET,
@@ -325,6 +268,7 @@ fn tiles(report: &Report) -> Vec<Tile> {
         tile(summary.skipped, "skipped", phrase::QUIET),
         tile(summary.failed, "failed", phrase::BAD),
     ];
+
     if summary.may_change > 0 {
         tiles.insert(2, tile(summary.may_change, "may change", phrase::CHANGE));
     }
@@ -335,139 +279,36 @@ fn tiles(report: &Report) -> Vec<Tile> {
     tiles
 }
 
-fn sittings(report: &Report, clock: &Clock<'_>) -> Vec<SittingView> {
+fn sessions(report: &Report, clock: &Clock<'_>) -> Vec<SessionView> {
     let mut views = Vec::new();
     let mut before: Option<&Session> = None;
-    for (index, sitting) in report.sittings.iter().enumerate() {
-        let (word, shade) = phrase::end(sitting.end, index + 1 == report.sittings.len());
-        let word = match (sitting.verb, sitting.end) {
-            (Verb::Undo, Some(RunOutcome::Succeeded)) if !sitting.is_note => "undone",
-            (Verb::Redo, Some(RunOutcome::Succeeded)) if !sitting.is_note => "redone",
-            _ if sitting.is_note => "noted",
+    for (index, session) in report.sessions.iter().enumerate() {
+        let (word, shade) = phrase::end(session.end, index + 1 == report.sessions.len());
+        let word = match (session.verb, session.end) {
+            (Verb::Undo, Some(RunOutcome::Succeeded)) if !session.is_note => "undone",
+            (Verb::Redo, Some(RunOutcome::Succeeded)) if !session.is_note => "redone",
+            _ if session.is_note => "noted",
             _ => word,
         };
-        let pause = before.filter(|last| sitting.began_at > last.ended_at).map(|last| {
+
+        let pause = before.filter(|last| session.began_at > last.ended_at).map(|last| {
             let what = if last.end.is_none() { "cut off" } else { "paused" };
-            format!("{what} for {}", phrase::span(sitting.began_at - last.ended_at))
+            format!("{what} for {}", phrase::span(session.began_at - last.ended_at))
         });
-        views.push(SittingView {
-            session: sitting.session,
-            what: phrase::sitting(sitting),
-            began: clock.date(sitting.began_at),
-            ended: clock.from(sitting.began_at).moment(sitting.ended_at),
-            span: phrase::span(sitting.ended_at.saturating_sub(sitting.began_at)),
-            end: Word::new(word, if sitting.is_note { phrase::QUIET } else { shade }),
-            note: if sitting.force { "over conflicts (--force)".to_owned() } else { String::new() },
-            edits: sitting.edits.clone(),
+        views.push(SessionView {
+            session: session.number,
+            what: phrase::session_purpose(session),
+            began: clock.date(session.began_at),
+            ended: clock.on_day_of(session.began_at).moment(session.ended_at),
+            span: phrase::span(session.ended_at.saturating_sub(session.began_at)),
+            end: Label::new(word, if session.is_note { phrase::QUIET } else { shade }),
+            note: if session.force { "over conflicts (--force)".to_owned() } else { String::new() },
+            edits: session.edits.clone(),
             pause,
         });
-        before = Some(sitting);
+        before = Some(session);
     }
     views
-}
-
-fn of_step(report: &Report, step: &Step, clock: &Clock<'_>) -> StepView {
-    let verb = report.verb.unwrap_or(Verb::Exec);
-    let holds = |other: &Step| other.id.strip_prefix(step.id.as_str()).is_some_and(|rest| rest.starts_with(['/', '[']));
-    let (sign, word, shade) = match (&step.outcome, step.rows.is_empty()) {
-        // An include has no outcome of its own. The included steps show theirs.
-        (None, true) if report.steps.iter().any(holds) => ("·", "", phrase::QUIET),
-        (None, true) => ("·", "not begun", phrase::QUIET),
-        (outcome, _) => phrase::outcome(*outcome, verb),
-    };
-    let place = match (&step.cluster, step.hosts.as_slice()) {
-        (Some(cluster), []) => format!("cluster {cluster}"),
-        (Some(cluster), hosts) => format!("{}, cluster {cluster}", hosts.join(", ")),
-        (None, hosts) => hosts.join(", "),
-    };
-    let is_many = step.rows.len() > MANY;
-    let (others, rows): (Vec<&Row>, Vec<&Row>) = step.rows.iter().partition(|row| is_many && is_uneventful(row));
-    StepView {
-        id: step.id.clone(),
-        uses: step.uses.clone(),
-        why: step.why.clone().unwrap_or_default(),
-        place,
-        sign,
-        outcome: Word::new(word, shade),
-        rows: rows.into_iter().map(|row| of_row(verb, row, clock)).collect(),
-        others: others.into_iter().map(|row| of_row(verb, row, clock)).collect(),
-    }
-}
-
-/// True if an instance has nothing to show but its successful outcome.
-fn is_uneventful(row: &Row) -> bool {
-    let is_well = row.outcome.is_some_and(StepOutcome::is_ok);
-    let is_plain = row.changes.is_empty() && row.notes.is_empty() && row.reason.is_none() && row.by_hand.is_none();
-    is_well && is_plain && row.attempts <= 1
-}
-
-fn of_row(verb: Verb, row: &Row, clock: &Clock<'_>) -> RowView {
-    let (sign, word, shade) = phrase::outcome(row.outcome, verb);
-    let (sign, word, shade) = match (row.outcome, row.spans.last()) {
-        (None, Some(span)) => {
-            let (word, shade) = phrase::work(span.what, verb);
-            ("!", word, shade)
-        }
-        _ => (sign, word, shade),
-    };
-    RowView {
-        name: phrase::within_step(&row.instance),
-        sign,
-        outcome: Word::new(word, shade),
-        undone: row.is_undone(),
-        span: if row.spans.is_empty() { String::new() } else { phrase::span(row.worked_ms()) },
-        attempts: row.attempts,
-        // For a step done by hand, the reason only repeats `by_hand`.
-        reason: row.reason.clone().filter(|_| row.by_hand.is_none()),
-        by_hand: row.by_hand.clone(),
-        changes: row.changes.iter().map(|change| of_change(row, change, clock)).collect(),
-        notes: row.notes.iter().map(|note| of_note(note, clock)).collect(),
-    }
-}
-
-fn of_change(row: &Row, change: &Change, clock: &Clock<'_>) -> ChangeView {
-    let undone = change.takes_back.and_then(|call| row.changes.iter().find(|other| other.call == call));
-    let (fate, shade) = phrase::fate(&change.fate);
-    let text = change.diff.as_deref().unwrap_or_default();
-    // The two header lines only repeat the summary. Similar lines further down are part of the file.
-    let named = text.starts_with("--- ") && text.lines().nth(1).is_some_and(|line| line.starts_with("+++ "));
-    let mut lines = text.lines().skip(if named { 2 } else { 0 });
-    let diff: Vec<Line> = lines.by_ref().take(DIFF_LINES).map(of_line).collect();
-    let of_kind = |kind: &str| diff.iter().filter(|line| line.kind == kind).count();
-    ChangeView {
-        kind: match (change.takes_back, undone.and_then(|undone| undone.takes_back)) {
-            (None, _) => "",
-            (Some(_), None) => "undo",
-            (Some(_), Some(_)) => "redo",
-        },
-        at: clock.moment(change.at),
-        summary: change.summary.clone(),
-        fate: Word::new(fate, shade),
-        notes: change.notes.clone(),
-        left_out: lines.count(),
-        added: of_kind("add"),
-        removed: of_kind("del"),
-        diff,
-    }
-}
-
-fn of_line(text: &str) -> Line {
-    let kind = match text.as_bytes().first() {
-        Some(b'+') => "add",
-        Some(b'-') => "del",
-        Some(b'@') => "at",
-        _ => "same",
-    };
-    Line { kind, text: text.to_owned() }
-}
-
-fn of_note(note: &Note, clock: &Clock<'_>) -> NoteView {
-    let shade = match note.tone {
-        NoteLevel::Quiet => phrase::QUIET,
-        NoteLevel::Warning => phrase::CHANGE,
-        NoteLevel::Bad => phrase::BAD,
-    };
-    NoteView { at: clock.moment(note.at), shade, text: note.text.clone() }
 }
 
 fn receipts(report: &Report, clock: &Clock<'_>) -> Vec<ReceiptView> {

@@ -12,7 +12,7 @@ use runbook_model::redact::{self, HIDDEN};
 use serde_json::Value;
 
 /// The maximum size in bytes of a file that is printed. Nobody would type more.
-const LONGEST: usize = 32 << 10;
+const MAX_PRINTED_BYTES: usize = 32 << 10;
 
 /// Returns the shell lines for a change.
 ///
@@ -60,32 +60,42 @@ fn run(pipeline: &[Command]) -> String {
         if number > 0 {
             line.push_str(" | ");
         }
+
         for (name, content) in &command.files {
             let _ = writeln!(before, "cat > /tmp/{name} {}", here_document(&visible_text(content)));
         }
+
         let with_files = |text: &str| {
             command
                 .files
                 .iter()
                 .fold(text.to_owned(), |text, (name, _)| text.replace(&format!("{{{name}}}"), &format!("/tmp/{name}")))
         };
+
         if let Some(folder) = &command.cwd {
             let _ = write!(line, "cd {} && ", word(folder));
         }
         if let Some(user) = &command.as_user {
             let _ = write!(line, "runuser -u {} -- ", word(user));
         }
-        let mut env =
-            command.env.iter().filter(|(name, _)| !OF_PROGRAMS.iter().any(|begin| name.starts_with(begin))).peekable();
+
+        let mut env = command
+            .env
+            .iter()
+            .filter(|(name, _)| !AUTOMATION_VARIABLES.iter().any(|begin| name.starts_with(begin)))
+            .peekable();
         if env.peek().is_some() && command.as_user.is_some() {
             line.push_str("env ");
         }
+
         for (name, value) in env {
             let _ = write!(line, "{name}={} ", word(&with_files(&visible_text(value))));
         }
-        let argv = without_options(&command.argv);
+
+        let argv = interactive_argv(&command.argv);
         let words: Vec<String> = argv.iter().map(|argument| word(&with_files(argument))).collect();
         line.push_str(&words.join(" "));
+
         match &command.stdin {
             Input::None => {}
             Input::Text(text) => {
@@ -104,21 +114,22 @@ fn run(pipeline: &[Command]) -> String {
                 }
             },
             Input::CopyOf(source) => {
-                let _ = writeln!(before, "# Its input is {}.", place(source));
+                let _ = writeln!(before, "# Its input is {}.", describe_source(source));
                 let _ = write!(line, " < {}", word(&source.path));
             }
         }
     }
+
     let files = pipeline.iter().flat_map(|command| &command.files);
     let removal: String = files.map(|(name, _)| format!("\nrm /tmp/{name}")).collect();
     format!("{before}{line}{after}{removal}")
 }
 
 /// The prefixes of variables that only a program needs, to parse a tool's output or to keep the tool from prompting.
-const OF_PROGRAMS: [&str; 3] = ["LC_", "DEBIAN_FRONTEND", "NEEDRESTART_"];
+const AUTOMATION_VARIABLES: [&str; 3] = ["LC_", "DEBIAN_FRONTEND", "NEEDRESTART_"];
 
 /// Removes the options of `apt-get` that suppress its questions, since a person can answer them.
-fn without_options(argv: &[String]) -> Vec<&String> {
+fn interactive_argv(argv: &[String]) -> Vec<&String> {
     if argv.first().is_none_or(|program| program != "apt-get") {
         return argv.iter().collect();
     }
@@ -143,9 +154,11 @@ fn http(request: &HttpRequest) -> String {
         let _ =
             write!(line, " -u {}", word(&format!("{}:{}", visible_text(&login.user), visible_text(&login.password))));
     }
+
     if request.ca.as_deref() == Some("insecure") {
         line.push_str(" --insecure");
     }
+
     let _ = write!(line, " {}", word(&request.url));
     let body = visible_text(&request.body);
     if !body.is_empty() {
@@ -159,18 +172,18 @@ fn files(op: &FilesWrite, edits: bool, summary: &str) -> String {
     match &op.want {
         FileWant::File { content, attributes, .. } => {
             let write = match (content, delta::visible(content)) {
-                (Content::CopyOf(source), _) => format!("# Copy {} to {}.", place(source), op.path),
+                (Content::CopyOf(source), _) => format!("# Copy {} to {}.", describe_source(source), op.path),
                 (_, Some(bytes)) => match std::str::from_utf8(&bytes) {
                     Ok(text) if edits => edit(&op.path, summary, text),
-                    Ok(text) if text.len() <= LONGEST => format!("cat > {path} {}", here_document(text)),
+                    Ok(text) if text.len() <= MAX_PRINTED_BYTES => format!("cat > {path} {}", here_document(text)),
                     _ => format!("# Write {}: {} bytes, which aren't printed here.", op.path, bytes.len()),
                 },
                 (_, None) => format!("# Write {}.", op.path),
             };
             // Editing a file keeps its owner and mode.
-            if edits { write } else { format!("{write}{}", set(attributes, &path)) }
+            if edits { write } else { format!("{write}{}", attribute_commands(attributes, &path)) }
         }
-        FileWant::Directory { attributes } => format!("mkdir -p {path}{}", set(attributes, &path)),
+        FileWant::Directory { attributes } => format!("mkdir -p {path}{}", attribute_commands(attributes, &path)),
         FileWant::Link { target } => format!("ln -sfn {} {path}", word(target)),
         FileWant::Absent => format!("rm -rf {path}"),
         FileWant::AbsentIfEmpty => format!("rmdir {path}"),
@@ -179,14 +192,14 @@ fn files(op: &FilesWrite, edits: bool, summary: &str) -> String {
 }
 
 fn edit(path: &str, summary: &str, text: &str) -> String {
-    let text = hidden(text);
+    let text = hide_secrets(text);
     let lines: String =
         text.lines().filter(|line| !line.trim().is_empty()).map(|line| format!("\n#   {line}")).collect();
     let place = if summary.contains(path) { String::new() } else { format!(" in {path}") };
     format!("# With an editor, {summary}{place}:{lines}")
 }
 
-fn set(attributes: &Attributes, path: &str) -> String {
+fn attribute_commands(attributes: &Attributes, path: &str) -> String {
     let mut lines = String::new();
     let owner = match (&attributes.owner, &attributes.group) {
         (Some(owner), Some(group)) => Some(format!("{owner}:{group}")),
@@ -216,25 +229,27 @@ fn kube(op: &KubeWrite) -> String {
                 PatchType::JsonPatch => "json",
             };
             let part = subresource.as_ref().map(|part| format!(" --subresource {part}")).unwrap_or_default();
-            format!("kubectl patch {}{part} --type {kind} -p {}", named(object), word(&json(patch)))
+            format!("kubectl patch {}{part} --type {kind} -p {}", kubectl_name(object), word(&json(patch)))
         }
-        KubeWrite::Delete { object, .. } => format!("kubectl delete {}", named(object)),
-        KubeWrite::Scale { object, replicas } => format!("kubectl scale {} --replicas {replicas}", named(object)),
-        KubeWrite::Evict { pod, .. } => format!("kubectl delete {}", named(pod)),
+        KubeWrite::Delete { object, .. } => format!("kubectl delete {}", kubectl_name(object)),
+        KubeWrite::Scale { object, replicas } => {
+            format!("kubectl scale {} --replicas {replicas}", kubectl_name(object))
+        }
+        KubeWrite::Evict { pod, .. } => format!("kubectl delete {}", kubectl_name(pod)),
         KubeWrite::Exec { pod, container, argv, stdin, .. } => {
             let words: Vec<String> = argv.iter().map(|argument| word(argument)).collect();
             let input = std::str::from_utf8(&stdin.0).ok().filter(|text| !text.is_empty());
             let (i, input) = input.map_or(("", String::new()), |text| (" -i", format!(" {}", here_document(text))));
-            format!("kubectl exec{i} {}{} -- {}{input}", in_pod(pod), of_container(container), words.join(" "))
+            format!("kubectl exec{i} {}{} -- {}{input}", in_pod(pod), container_option(container), words.join(" "))
         }
         KubeWrite::CopyIn { pod, container, source, path } => {
             let to = format!("{}/{}:{path}", pod.namespace.as_deref().unwrap_or("default"), pod.name);
             format!(
                 "# Copies {}.\nkubectl cp {} {}{}",
-                place(source),
+                describe_source(source),
                 word(&source.path),
                 word(&to),
-                of_container(container)
+                container_option(container)
             )
         }
         KubeWrite::PutBack { path, pod, .. } => format!("# Put {path} in {pod} back."),
@@ -245,7 +260,7 @@ fn json(value: &Value) -> String {
     serde_json::to_string(value).unwrap_or_default()
 }
 
-fn of_container(container: &Option<String>) -> String {
+fn container_option(container: &Option<String>) -> String {
     container.as_ref().map(|name| format!(" -c {}", word(name))).unwrap_or_default()
 }
 
@@ -254,14 +269,14 @@ fn in_pod(pod: &ObjectRef) -> String {
     format!("{namespace}{}", word(&pod.name))
 }
 
-fn named(object: &ObjectRef) -> String {
+fn kubectl_name(object: &ObjectRef) -> String {
     // The group is included, because another kind of the same name may exist.
     let group = if object.kind.group.is_empty() { String::new() } else { format!(".{}", object.kind.group) };
     let namespace = object.namespace.as_ref().map(|name| format!(" -n {}", word(name))).unwrap_or_default();
     format!("{}{group}/{}{namespace}", object.kind.kind.to_lowercase(), word(&object.name))
 }
 
-fn place(source: &SourceRef) -> String {
+fn describe_source(source: &SourceRef) -> String {
     match &source.target {
         Target::Controller | Target::Run => format!("{} of the computer that has the runbook", source.path),
         other => format!("{} of {other}", source.path),
@@ -269,7 +284,7 @@ fn place(source: &SourceRef) -> String {
 }
 
 /// Hides values that look like secrets but aren't declared as such.
-fn hidden(text: &str) -> String {
+fn hide_secrets(text: &str) -> String {
     let lines: String = text.split_inclusive('\n').map(|line| format!(" {line}")).collect();
     hide::secrets(&lines).split_inclusive('\n').filter_map(|line| line.get(1..)).collect()
 }
@@ -282,7 +297,7 @@ fn here_document(text: &str) -> String {
 
 /// Formats a here-document in two parts: the redirection for the command's line, and the lines below it.
 fn split_here(text: &str) -> (String, String) {
-    let text = without_tokens(&hidden(text));
+    let text = without_tokens(&hide_secrets(text));
     let mut end = "END".to_owned();
     while text.lines().any(|line| line == end) {
         end.push('_');

@@ -28,7 +28,7 @@ pub(crate) struct Journal {
 }
 
 impl Journal {
-    /// Time goes by.
+    /// Advances the clock.
     pub(crate) fn after(&mut self, ms: u64) -> &mut Self {
         self.now += ms;
         self
@@ -43,7 +43,7 @@ impl Journal {
         self.records.clone()
     }
 
-    /// A run of these steps begins.
+    /// Starts a run of these steps.
     pub(crate) fn begin(&mut self, steps: Vec<StepSketch>, rto_ms: Option<u64>) -> &mut Self {
         self.add(Event::RunStarted {
             run: "20261121-140000000-house-3fa9".into(),
@@ -62,7 +62,7 @@ impl Journal {
         })
     }
 
-    /// A later sitting of it begins.
+    /// Starts a later session of the run.
     pub(crate) fn again(&mut self, verb: Verb, steps: Vec<StepSketch>) -> &mut Self {
         let before = self.records.iter().filter(|record| matches!(record.event, Event::Reopened { .. })).count();
         self.add(Event::Reopened {
@@ -102,12 +102,12 @@ impl Journal {
         })
     }
 
-    /// A step that takes so long, and ends so without a change.
+    /// Adds a step without changes, with this duration and outcome.
     pub(crate) fn step(&mut self, instance: &Instance, ms: u64, outcome: StepOutcome) -> &mut Self {
         self.started(instance, 1).after(ms).ended(instance, outcome, None)
     }
 
-    /// A change leaves and comes back.
+    /// Adds a change and its answer.
     pub(crate) fn change(&mut self, instance: &Instance, call: u32, diff: Diff, undoes: Option<u32>) -> &mut Self {
         self.intended(instance, call, diff, undoes).after(SECOND).add(Event::Changed {
             instance: instance.clone(),
@@ -130,7 +130,7 @@ impl Journal {
         })
     }
 
-    /// A change is taken back by another one.
+    /// Adds the undo of a change.
     pub(crate) fn undone(&mut self, instance: &Instance, call: u32, by: u32, summary: &str) -> &mut Self {
         self.add(Event::TakingBack { instance: instance.clone(), call, summary: summary.into() });
         self.change(instance, by, diff(&format!("put back what was there before `{summary}`"), None), Some(call));
@@ -185,7 +185,7 @@ fn apps() -> Instance {
     Instance { step: "apps".into(), host: None, item: None }
 }
 
-/// All went well, and within the time.
+/// A run that succeeded within its target time.
 pub(crate) fn succeeded() -> Vec<Record> {
     let mut journal = Journal::default();
     journal.begin(house(), Some(30 * MINUTE)).after(2 * SECOND);
@@ -254,7 +254,7 @@ pub(crate) fn failed_and_undone() -> Vec<Record> {
     journal.finished(RunOutcome::Failed).records()
 }
 
-/// Nobody can tell what became of a change; a block is open, and something waits for its end.
+/// A run with a change in doubt, an open block, and a change that is deferred to the end of that block.
 pub(crate) fn stuck() -> Vec<Record> {
     let mut journal = Journal::default();
     let pool = on("pool", "node1");
@@ -281,7 +281,7 @@ pub(crate) fn stuck() -> Vec<Record> {
     journal.finished(RunOutcome::Stuck).records()
 }
 
-/// The controller died within a step; three hours later it was gone on with, and the target was missed.
+/// A run whose controller died within a step. It was resumed three hours later, and missed its target.
 pub(crate) fn resumed() -> Vec<Record> {
     let mut journal = Journal::default();
     let motd = on("motd", "node1");
@@ -292,13 +292,13 @@ pub(crate) fn resumed() -> Vec<Record> {
     journal.intended(&motd, 2, diff("run update-motd", None), None);
     let all = Instance { step: "registry".into(), host: None, item: None };
     journal.ended(&all, StepOutcome::Skipped, Some("motd did not end well"));
-    // Nothing more is heard of the first sitting.
+    // The first session has no further records.
     journal.after(3 * HOUR).again(Verb::Resume, house());
     if let Some(Record { event: Event::Reopened { edits, .. }, .. }) = journal.records.last_mut() {
         edits.push("step motd: `timeout` became 10m".into());
     }
     journal.add(Event::Kept { instance: on("folders", "node1"), outcome: StepOutcome::Unchanged }).after(SECOND);
-    // It goes on where it was, and is not begun anew.
+    // The step continues where it was, and doesn't start again.
     let why = "its mark says that it ended with exit code 0".to_owned();
     journal.add(Event::Settled { instance: motd.clone(), call: 2, finding: Settlement::Done, why }).after(SECOND);
     let response: Response = Ok(Answer::Verdict(Verdict::Changed));
@@ -331,7 +331,7 @@ pub(crate) fn drill() -> Vec<Record> {
     journal.finished(RunOutcome::Succeeded).records()
 }
 
-/// A step that is for so many hosts; on the last of them it failed.
+/// A run with one step on this many hosts, which failed on the last of them.
 pub(crate) fn fleet(hosts: usize) -> Vec<Record> {
     let mut journal = Journal::default();
     let names: Vec<String> = (1..=hosts).map(|number| format!("node{number}")).collect();
