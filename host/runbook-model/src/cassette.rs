@@ -17,12 +17,13 @@ use crate::event::{Diff, Event, Instance, PluginPin, Record, VERSION, Verb};
 use crate::grant::Allow;
 use crate::history::{self, History, RecordedAttempt};
 use crate::manifest::Manifest;
+use crate::state::TransitionError;
 
 /// The format version that is written, and the only one that is read.
 const FORMAT: u32 = 1;
 
 /// The maximum size of a cassette, in bytes.
-pub const LARGEST: usize = 32 << 20;
+pub const MAX_CASSETTE_BYTES: usize = 32 << 20;
 
 /// The path that replaces the user's home directory.
 const GENERIC_HOME: &str = "/home/user";
@@ -60,7 +61,7 @@ pub enum CassetteError {
     #[error("nothing of the step `{0}` is recorded")]
     Nothing(String),
     /// The cassette exceeds the size limit.
-    #[error("it is larger than {} MiB", LARGEST >> 20)]
+    #[error("it is larger than {} MiB", MAX_CASSETTE_BYTES >> 20)]
     Large,
     /// The text isn't a cassette.
     #[error("it is no cassette: {0}")]
@@ -70,7 +71,7 @@ pub enum CassetteError {
     Version(u64),
     /// The records are in an impossible order.
     #[error("its records cannot follow each other: {0}")]
-    Records(String),
+    Records(#[from] TransitionError),
 }
 
 /// The step to record, as the runbook defines it.
@@ -141,7 +142,7 @@ impl Cassette {
     ///
     /// The text isn't a cassette, is too large, or has another version.
     pub fn read(text: &str) -> Result<Self, CassetteError> {
-        if text.len() > LARGEST {
+        if text.len() > MAX_CASSETTE_BYTES {
             return Err(CassetteError::Large);
         }
         let value: Value = serde_json::from_str(text)?;
@@ -158,7 +159,7 @@ impl Cassette {
     /// The text is too large.
     pub fn text(&self) -> Result<String, CassetteError> {
         let text = serde_json::to_string_pretty(self)? + "\n";
-        if text.len() > LARGEST { Err(CassetteError::Large) } else { Ok(text) }
+        if text.len() > MAX_CASSETTE_BYTES { Err(CassetteError::Large) } else { Ok(text) }
     }
 
     /// Returns each recorded attempt, and the history of the whole recording.
@@ -167,9 +168,10 @@ impl Cassette {
     ///
     /// The records are in an impossible order.
     pub fn attempts(&self) -> Result<(Vec<RecordedAttempt>, History), CassetteError> {
-        let attempts = history::attempts(self.records.iter().cloned()).map_err(CassetteError::Records)?;
-        let history = History::of(self.records.iter().cloned());
-        Ok((attempts, history.map_err(|error| CassetteError::Records(error.to_string()))?))
+        let attempts = history::attempts(self.records.iter().cloned())?;
+        let mut history = History::default();
+        self.records.iter().cloned().try_for_each(|record| history.read(record))?;
+        Ok((attempts, history))
     }
 }
 

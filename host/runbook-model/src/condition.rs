@@ -25,7 +25,7 @@ fn not_yet(now: impl Into<String>) -> ConditionStatus {
 }
 
 /// Describes a wait for a message: "Deployment d/web to be rolled out".
-pub fn described(object: &ObjectRef, condition: &Condition) -> String {
+pub fn describe_wait(object: &ObjectRef, condition: &Condition) -> String {
     match condition {
         Condition::Exists => format!("{object} to be there"),
         Condition::Absent => format!("{object} to be gone"),
@@ -40,13 +40,13 @@ pub fn described(object: &ObjectRef, condition: &Condition) -> String {
 /// # Errors
 ///
 /// The condition makes no sense for the object's kind.
-pub fn standing(object: &ObjectRef, condition: &Condition, live: Option<&Value>) -> Result<ConditionStatus, CallError> {
+pub fn evaluate(object: &ObjectRef, condition: &Condition, live: Option<&Value>) -> Result<ConditionStatus, CallError> {
     let Some(live) = live else {
         return Ok(if *condition == Condition::Absent { ConditionStatus::Met } else { not_yet("it is not there") });
     };
     Ok(match condition {
         Condition::Exists => ConditionStatus::Met,
-        Condition::Absent => not_yet(leaving(live)),
+        Condition::Absent => not_yet(why_still_present(live)),
         Condition::Status(kind, status) => evaluate_status(live, kind, status),
         Condition::Equals(pointer, wanted) => match live.pointer(pointer) {
             Some(value) if value == wanted => ConditionStatus::Met,
@@ -58,7 +58,7 @@ pub fn standing(object: &ObjectRef, condition: &Condition, live: Option<&Value>)
 }
 
 /// Explains why an object still exists.
-pub fn leaving(live: &Value) -> String {
+pub fn why_still_present(live: &Value) -> String {
     if live["metadata"]["deletionTimestamp"].is_null() {
         return "it is there, and nobody deleted it".to_owned();
     }
@@ -187,7 +187,7 @@ mod tests {
         let kind = live["kind"].as_str().unwrap_or("Thing").to_owned();
         let kind = ResourceKind { group: String::new(), version: String::new(), kind };
         let object = ObjectRef { kind, namespace: Some("d".into()), name: "x".into() };
-        standing(&object, condition, Some(live)).expect("makes sense")
+        evaluate(&object, condition, Some(live)).expect("makes sense")
     }
 
     fn deployment(status: &Value) -> Value {

@@ -106,7 +106,7 @@ pub fn missing<'a>(asked: &'a [GrantedPower], granted: &[GrantedPower]) -> Vec<&
 
 impl std::fmt::Display for GrantedPower {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}: {}", self.action, words(self.call, &self.on, self.privileged))?;
+        write!(f, "{}: {}", self.action, describe_power(self.call, &self.on, self.privileged))?;
         if self.irreversible {
             f.write_str(", also what cannot be taken back")?;
         }
@@ -126,7 +126,7 @@ pub fn power_name(power: Power) -> String {
 }
 
 /// Describes a power for a person: "ssh.change as root zfs snapshot ${input.name}".
-pub fn words(call: Power, on: &Pattern, privileged: bool) -> String {
+pub fn describe_power(call: Power, on: &Pattern, privileged: bool) -> String {
     let mut parts = vec![power_name(call)];
     parts.extend(privileged.then(|| "as root".to_owned()));
     parts.extend(on.argv.as_ref().map(|argv| argv.join(" ")));

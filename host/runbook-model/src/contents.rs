@@ -57,7 +57,7 @@ pub fn take(event: &mut Event) -> Vec<Value> {
 }
 
 /// Restores the contents that [`take`] has returned. If they don't fit the event, the markers stay.
-pub fn put_back(event: &mut Event, contents: Vec<Value>) {
+pub fn restore(event: &mut Event, contents: Vec<Value>) {
     let fields = event_fields(event);
     if fields.len() == contents.len() {
         fields.into_iter().zip(contents).for_each(|(field, content)| field.put(content));
@@ -186,7 +186,7 @@ mod tests {
             let Event::Unchanged { request: Request { call: Call::Change(change), .. }, .. } = &event else { panic!() };
             assert!(are_missing_in(&change.op));
 
-            put_back(&mut event, contents);
+            restore(&mut event, contents);
             assert_eq!(event, whole);
         }
     }

@@ -42,7 +42,7 @@ pub fn delta(change: &Change, prior: &Prior) -> Option<Diff> {
 }
 
 /// Describes a change whose prior state can't be read yet. The diff shows all of the wanted content as new.
-pub fn unseen(change: &Change) -> Diff {
+pub fn without_prior(change: &Change) -> Diff {
     let summary = describe(&change.effect.summary, &change.op);
     let text = match &change.op {
         WriteOp::Files(FilesWrite { path, want: FileWant::File { content, .. } }) => text_diff(path, None, content),
@@ -77,7 +77,7 @@ pub fn refusal(target: &Target, change: &Change, prior: &Prior) -> Option<CallEr
             "{path} on {target}: the directory {above} does not exist; make it first"
         )));
     }
-    let account = prior.strangers.first()?;
+    let account = prior.unknown_accounts.first()?;
     Some(CallError::Failed(format!("{path} on {target}: there is no {account}; make it first, or write a number")))
 }
 

@@ -6,7 +6,7 @@
 use serde_json::Value;
 
 use crate::call::{Answer, ChangeOutcome, ObjectRef, Prior, Verdict};
-use crate::undo_kube::{bears, lets_go};
+use crate::undo_kube::{is_deleted_when_released, shows_write};
 
 /// The conclusion that an object allows about a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,39 +16,41 @@ pub enum WriteEvidence {
     /// The write wasn't made.
     NotMade,
     /// The object is neither as it was before nor as the write would leave it.
-    Between,
+    Inconclusive,
 }
 
 /// Returns the outcome of a write that was carried out and changed something.
-pub fn done() -> ChangeOutcome {
+pub fn changed_outcome() -> ChangeOutcome {
     ChangeOutcome::Done(Answer::Verdict(Verdict::Changed))
 }
 
 /// Judges a write by comparing the object's current state with the recorded prior. `manager` is the field manager of
 /// the write.
-pub fn word(prior: &Prior, now: Option<&Value>, manager: &str) -> WriteEvidence {
-    let Prior::Object { live, would } = prior else { return WriteEvidence::Between };
+pub fn judge_write(prior: &Prior, now: Option<&Value>, manager: &str) -> WriteEvidence {
+    let Prior::Object { live, would } = prior else { return WriteEvidence::Inconclusive };
     match (live, would, now) {
         // The write set a reclaim policy that deletes the volume, and the volume is gone.
-        (Some(live), Some(would), None) if lets_go(would) && !lets_go(live) => WriteEvidence::Made,
+        (Some(live), Some(would), None) if is_deleted_when_released(would) && !is_deleted_when_released(live) => {
+            WriteEvidence::Made
+        }
         // Whoever deleted the object, nothing is left that shows the write.
         (_, _, None) => WriteEvidence::NotMade,
         (None, _, Some(now)) if managed_by(now, manager) => WriteEvidence::Made,
-        (None, _, Some(_)) | (Some(_), None, Some(_)) => WriteEvidence::Between,
+        (None, _, Some(_)) | (Some(_), None, Some(_)) => WriteEvidence::Inconclusive,
         (Some(live), Some(_), Some(now)) if same_at(live, now, "/metadata/resourceVersion") => WriteEvidence::NotMade,
-        (Some(live), Some(_), Some(now)) if !same_at(live, now, "/metadata/uid") => WriteEvidence::Between,
+        (Some(live), Some(_), Some(now)) if !same_at(live, now, "/metadata/uid") => WriteEvidence::Inconclusive,
         (Some(live), Some(would), Some(now)) => {
-            if bears(live, would, now) {
+            if shows_write(live, would, now) {
                 WriteEvidence::Made
             } else {
-                WriteEvidence::Between
+                WriteEvidence::Inconclusive
             }
         }
     }
 }
 
 /// Finds the outcome of a deletion from the object's current state.
-pub fn gone(object: &ObjectRef, prior: &Prior, now: Option<&Value>) -> ChangeOutcome {
+pub fn judge_deletion(object: &ObjectRef, prior: &Prior, now: Option<&Value>) -> ChangeOutcome {
     let live = match prior {
         Prior::Object { live, .. } => live.as_ref(),
         Prior::None | Prior::DoneWhen(_) | Prior::Process { .. } | Prior::File(_) | Prior::PodFile { .. } => None,
@@ -56,11 +58,11 @@ pub fn gone(object: &ObjectRef, prior: &Prior, now: Option<&Value>) -> ChangeOut
     let is_terminating = |object: &Value| object.pointer("/metadata/deletionTimestamp").is_some_and(Value::is_string);
 
     match (live, now) {
-        (_, None) => done(),
+        (_, None) => changed_outcome(),
         (Some(live), Some(now))
             if !same_at(live, now, "/metadata/uid") || (is_terminating(now) && !is_terminating(live)) =>
         {
-            done()
+            changed_outcome()
         }
         (Some(_), Some(_)) => ChangeOutcome::NotDone,
         (None, Some(_)) => ChangeOutcome::Unclear(format!(
@@ -101,14 +103,14 @@ mod tests {
             (Some(map("u", "8", &json!({"a": "2", "b": "1", "c": "1"}))), WriteEvidence::Made),
             // Somebody wrote over a part of it.
             (Some(map("u", "9", &json!({"a": "3", "b": "9", "c": "1"}))), WriteEvidence::Made),
-            (Some(map("u", "9", &json!({"a": "3", "b": "1", "c": "4"}))), WriteEvidence::Between),
-            (Some(map("u", "8", &json!({"a": "1", "b": "5"}))), WriteEvidence::Between),
+            (Some(map("u", "9", &json!({"a": "3", "b": "1", "c": "4"}))), WriteEvidence::Inconclusive),
+            (Some(map("u", "8", &json!({"a": "1", "b": "5"}))), WriteEvidence::Inconclusive),
             // Another object of that name.
-            (Some(map("v", "8", &json!({"a": "2", "b": "1", "c": "1"}))), WriteEvidence::Between),
+            (Some(map("v", "8", &json!({"a": "2", "b": "1", "c": "1"}))), WriteEvidence::Inconclusive),
         ] {
-            assert_eq!(word(&altered, now.as_ref(), "runbook-x"), expected, "{now:?}");
+            assert_eq!(judge_write(&altered, now.as_ref(), "runbook-x"), expected, "{now:?}");
         }
-        assert_eq!(word(&Prior::None, Some(&Value::Null), "runbook-x"), WriteEvidence::Between);
+        assert_eq!(judge_write(&Prior::None, Some(&Value::Null), "runbook-x"), WriteEvidence::Inconclusive);
     }
 
     #[test]
@@ -121,7 +123,7 @@ mod tests {
             ("Delete", "Delete", WriteEvidence::NotMade),
         ] {
             let prior = Prior::Object { live: Some(volume(before)), would: Some(volume(left)) };
-            assert_eq!(word(&prior, None, "runbook-x"), expected, "{before} {left}");
+            assert_eq!(judge_write(&prior, None, "runbook-x"), expected, "{before} {left}");
         }
     }
 
@@ -129,11 +131,11 @@ mod tests {
     fn an_object_that_was_made_names_its_manager() {
         let created = Prior::Object { live: None, would: Some(map("", "", &json!({"a": "1"}))) };
         let mut now = map("u", "8", &json!({"a": "1"}));
-        assert_eq!(word(&created, Some(&now), "runbook-x"), WriteEvidence::Between);
+        assert_eq!(judge_write(&created, Some(&now), "runbook-x"), WriteEvidence::Inconclusive);
         now["metadata"]["managedFields"] = json!([{"manager": "helm"}, {"manager": "runbook-x"}]);
-        assert_eq!(word(&created, Some(&now), "runbook-x"), WriteEvidence::Made);
-        assert_eq!(word(&created, Some(&now), ""), WriteEvidence::Between);
-        assert_eq!(word(&created, None, "runbook-x"), WriteEvidence::NotMade);
+        assert_eq!(judge_write(&created, Some(&now), "runbook-x"), WriteEvidence::Made);
+        assert_eq!(judge_write(&created, Some(&now), ""), WriteEvidence::Inconclusive);
+        assert_eq!(judge_write(&created, None, "runbook-x"), WriteEvidence::NotMade);
     }
 
     #[test]
@@ -144,12 +146,12 @@ mod tests {
         let prior = Prior::Object { live: Some(live.clone()), would: None };
         let mut is_terminating = live.clone();
         is_terminating["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
-        assert_eq!(gone(&object, &prior, None), done());
-        assert_eq!(gone(&object, &prior, Some(&live)), ChangeOutcome::NotDone);
-        assert_eq!(gone(&object, &prior, Some(&map("v", "9", &json!({})))), done());
-        assert_eq!(gone(&object, &prior, Some(&is_terminating)), done());
+        assert_eq!(judge_deletion(&object, &prior, None), changed_outcome());
+        assert_eq!(judge_deletion(&object, &prior, Some(&live)), ChangeOutcome::NotDone);
+        assert_eq!(judge_deletion(&object, &prior, Some(&map("v", "9", &json!({})))), changed_outcome());
+        assert_eq!(judge_deletion(&object, &prior, Some(&is_terminating)), changed_outcome());
         let left_before = Prior::Object { live: Some(is_terminating.clone()), would: None };
-        assert_eq!(gone(&object, &left_before, Some(&is_terminating)), ChangeOutcome::NotDone);
-        assert!(matches!(gone(&object, &Prior::None, Some(&live)), ChangeOutcome::Unclear(_)));
+        assert_eq!(judge_deletion(&object, &left_before, Some(&is_terminating)), ChangeOutcome::NotDone);
+        assert!(matches!(judge_deletion(&object, &Prior::None, Some(&live)), ChangeOutcome::Unclear(_)));
     }
 }

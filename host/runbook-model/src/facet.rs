@@ -22,7 +22,7 @@ impl Facet {
     /// Returns the facet for one part of a target, with paths and unit names normalised.
     pub fn part(target: &Target, part: impl Into<String>) -> Self {
         let part = part.into();
-        let part = part.strip_prefix("path:").map(|path| format!("path:{}", plain(path))).unwrap_or(part);
+        let part = part.strip_prefix("path:").map(|path| format!("path:{}", normalize_path(path))).unwrap_or(part);
         // For systemd, `etcd` and `etcd.service` are the same unit.
         let part = match part.strip_prefix("service:").map(|rest| rest.split_at(rest.find(':').unwrap_or(rest.len()))) {
             Some((unit, rest)) => format!("service:{}{rest}", unit.strip_suffix(".service").unwrap_or(unit)),
@@ -78,7 +78,7 @@ impl Facet {
 pub const ACCOUNTS: [&str; 3] = ["/etc/passwd", "/etc/group", "/etc/nsswitch.conf"];
 
 /// Removes doubled slashes, trailing slashes and `.` from an absolute path. A relative path is returned unchanged.
-pub fn plain(path: &str) -> String {
+pub fn normalize_path(path: &str) -> String {
     if !path.starts_with('/') {
         return path.to_owned();
     }

@@ -5,16 +5,16 @@
 
 mod allow;
 mod mismatch;
+mod predict;
 mod rule;
-mod withheld;
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 
 use crate::call::{
-    Call, Change, Command, FileWant, FilesWrite, HttpRequest, KubeRead, KubeWrite, Note, ObjectRef, PodUndo, ReadOp,
-    Request, ResourceKind, Selector, SshRead, SshWrite, Target, Undo, WriteOp,
+    Call, Change, Command, FileWant, FilesWrite, HttpRequest, KubeRead, KubeWrite, MissingField, Note, ObjectRef,
+    PodUndo, ReadOp, Request, ResourceKind, Selector, SshRead, SshWrite, Target, Undo, WriteOp,
 };
 use crate::consent::Consent;
 use crate::manifest::{Action, Power};
@@ -22,8 +22,8 @@ use rule::{Rule, argv_matches, format_argv};
 
 pub use crate::consent::power_name;
 pub use allow::{Allow, NeedsReceipt, Permit};
+pub use predict::{can_change, predict_denial};
 pub use rule::normal_path;
-pub use withheld::{can_change, withheld};
 
 /// The conditions under which a call is allowed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -45,6 +45,12 @@ impl Clearance {
 /// The reason why a call is denied, for the journal and the user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Denial(pub String);
+
+impl From<MissingField> for Denial {
+    fn from(error: MissingField) -> Self {
+        Self(error.to_string())
+    }
+}
 
 /// The calls that one instance of a step may make.
 #[derive(Debug, Clone)]
@@ -319,13 +325,9 @@ impl Grants {
     fn check_kube_read(&self, read: &KubeRead) -> Result<Clearance, Denial> {
         match read {
             KubeRead::Uid | KubeRead::Namespace { .. } => Ok(Clearance::default()),
-            KubeRead::Check { manifest, .. } => {
-                self.check_object(Power::KubeApply, &ObjectRef::of(manifest).map_err(Denial)?, false)
-            }
+            KubeRead::Check { manifest, .. } => self.check_object(Power::KubeApply, &ObjectRef::of(manifest)?, false),
             // A dry run of a creation changes nothing and returns no object, so the power to read is enough.
-            KubeRead::CheckCreate { manifest } => {
-                self.check_object(Power::KubeRead, &ObjectRef::of(manifest).map_err(Denial)?, false)
-            }
+            KubeRead::CheckCreate { manifest } => self.check_object(Power::KubeRead, &ObjectRef::of(manifest)?, false),
             KubeRead::Get { object } | KubeRead::Wait { object, .. } | KubeRead::CheckDelete { object } => {
                 self.check_object(Power::KubeRead, object, false)
             }
@@ -339,7 +341,7 @@ impl Grants {
     fn check_kube_write(&self, op: &KubeWrite) -> Result<Clearance, Denial> {
         match op {
             KubeWrite::Apply { manifest, .. } => {
-                let object = ObjectRef::of(manifest).map_err(Denial)?;
+                let object = ObjectRef::of(manifest)?;
                 self.check_object(Power::KubeApply, &object, false)
             }
             KubeWrite::Patch { object, .. } => self.check_object(Power::KubePatch, object, false),
@@ -424,7 +426,7 @@ impl Grants {
             return Err(Denial(format!(
                 "an input was computed from outputs, and `allow` of the step does not give: {}; {}",
                 describe(),
-                withheld::COMPUTED_INPUT_ADVICE
+                predict::COMPUTED_INPUT_ADVICE
             )));
         }
         Ok(literal.unwrap_or(asked))

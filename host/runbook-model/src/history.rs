@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 use crate::call::Timing;
 use crate::event::{Event, Instance, PluginPin, Receipt, Record, RunOutcome, StepSketch, Verb};
 use crate::journal::{self, Cipher, ReadError};
-use crate::state::{CallId, State};
+use crate::state::{CallId, State, TransitionError};
 
 pub use calls::{CallLog, CallResult, RecordedCall, denied};
 pub use instance::{AttemptStart, InstanceEnd, InstanceHistory, StuckReason};
@@ -45,7 +45,7 @@ pub struct History {
     /// The time of the last record, in milliseconds since 1970.
     pub last_at: u64,
     /// The history of each step instance.
-    pub past: BTreeMap<Instance, InstanceHistory>,
+    pub instances: BTreeMap<Instance, InstanceHistory>,
     /// All sent and deferred changes, oldest first.
     pub stack: Vec<StackEntry>,
     /// The first value stored under each key. The map's key is the instance as a string, and the step's key.
@@ -67,7 +67,7 @@ pub struct History {
     pub stuck: BTreeMap<Instance, StuckReason>,
     /// The outcome of the last `exec` or `resume` session. `None` if that session didn't finish, or a change was undone
     /// since.
-    pub carried_out: Option<RunOutcome>,
+    pub exec_outcome: Option<RunOutcome>,
     /// The number of the first record of each session.
     pub session_starts: Vec<u64>,
 }
@@ -78,7 +78,7 @@ pub struct RecordedAttempt {
     /// The step instance.
     pub instance: Instance,
     /// The history of the instance at the end of this attempt.
-    pub past: InstanceHistory,
+    pub history: InstanceHistory,
 }
 
 /// Returns all attempts of a run: first those that were retried or undone, in that order, then the last attempt of each
@@ -87,11 +87,11 @@ pub struct RecordedAttempt {
 /// # Errors
 ///
 /// The records are in an impossible order.
-pub fn attempts(records: impl IntoIterator<Item = Record>) -> Result<Vec<RecordedAttempt>, String> {
+pub fn attempts(records: impl IntoIterator<Item = Record>) -> Result<Vec<RecordedAttempt>, TransitionError> {
     let (mut history, mut attempts) = (History::default(), Vec::new());
     let take = |history: &History, attempts: &mut Vec<RecordedAttempt>, instance: &Instance| {
-        if let Some(past) = history.past(instance).filter(|past| past.started.is_some()) {
-            attempts.push(RecordedAttempt { instance: instance.clone(), past: past.clone() });
+        if let Some(past) = history.instance(instance).filter(|past| past.started.is_some()) {
+            attempts.push(RecordedAttempt { instance: instance.clone(), history: past.clone() });
         }
     };
 
@@ -102,7 +102,7 @@ pub fn attempts(records: impl IntoIterator<Item = Record>) -> Result<Vec<Recorde
         history.read(record)?;
     }
 
-    for instance in history.past.keys() {
+    for instance in history.instances.keys() {
         take(&history, &mut attempts, instance);
     }
     Ok(attempts)
@@ -156,27 +156,27 @@ impl History {
     }
 
     /// Returns the history of an instance, if the journal mentions it.
-    pub fn past(&self, instance: &Instance) -> Option<&InstanceHistory> {
-        self.past.get(instance)
+    pub fn instance(&self, instance: &Instance) -> Option<&InstanceHistory> {
+        self.instances.get(instance)
     }
 
     /// Returns the changes that are in effect or in doubt, newest first. If `undone` is false, these are the changes of
     /// steps; if true, the changes that an undo made.
     pub fn in_effect(&self, undone: bool) -> impl Iterator<Item = &StackEntry> {
         self.stack.iter().rev().filter(move |entry| {
-            let made = entry.made().is_some_and(|made| made.is_undo == undone);
-            made && (self.state.is_in_effect(&entry.id()) || self.state.is_in_doubt(&entry.id()))
+            let sent = entry.sent().is_some_and(|sent| sent.is_undo == undone);
+            sent && (self.state.is_in_effect(&entry.id()) || self.state.is_in_doubt(&entry.id()))
         })
     }
 
     /// True if a change that the instance's last attempt deferred to the end of its block is no longer pending. Such a
     /// change reverts a state that was meant to last only for the block.
-    pub fn was_put_back(&self, instance: &Instance) -> bool {
-        let first = self.past(instance).and_then(|past| past.started.as_ref()).map_or(0, |started| started.calls);
+    pub fn was_reverted_at_block_end(&self, instance: &Instance) -> bool {
+        let first = self.instance(instance).and_then(|past| past.started.as_ref()).map_or(0, |started| started.calls);
         let of_block = |entry: &&StackEntry| {
             let is_deferred = entry.change().is_some_and(|change| change.effect.timing == Timing::BlockEnd);
             let is_last = entry.instance == *instance && entry.call > first;
-            is_last && is_deferred && matches!(entry.what, StackEntryKind::Deferred)
+            is_last && is_deferred && matches!(entry.kind, StackEntryKind::Deferred)
         };
         self.stack.iter().filter(of_block).any(|entry| !self.state.is_deferred(&entry.id()))
     }
@@ -184,33 +184,33 @@ impl History {
     /// True if an interrupted undo has, or may have, undone part of the instance's last attempt. The target then isn't
     /// in the state that the attempt's records describe.
     pub fn is_partly_undone(&self, instance: &Instance) -> bool {
-        let Some(past) = self.past(instance) else { return false };
+        let Some(past) = self.instance(instance) else { return false };
         let Some(started) = past.started.as_ref().filter(|started| past.last_undo_call > started.calls) else {
             return false;
         };
         self.stack.iter().filter(|entry| entry.instance == *instance && entry.call > started.calls).any(|entry| {
-            let is_inverse = entry.made().is_some_and(|made| made.undoes.is_some());
+            let is_inverse = entry.sent().is_some_and(|sent| sent.undoes.is_some());
             is_inverse && (self.state.is_in_effect(&entry.id()) || self.state.is_in_doubt(&entry.id()))
         })
     }
 
     /// True if the step has started and all of its instances have succeeded.
-    pub fn ended_well(&self, step: &str) -> bool {
-        let mut ends = self.past.iter().filter(|(instance, _)| instance.step == step).map(|(_, past)| &past.ended);
+    pub fn has_succeeded(&self, step: &str) -> bool {
+        let mut ends = self.instances.iter().filter(|(instance, _)| instance.step == step).map(|(_, past)| &past.ended);
         let is_ok = |ended: &Option<InstanceEnd>| ended.as_ref().is_some_and(|ended| ended.outcome.is_ok());
         ends.next().is_some_and(is_ok) && ends.all(is_ok)
     }
 
     /// True if the runbook was carried out successfully and nothing is left to do.
     pub fn is_complete(&self) -> bool {
-        self.carried_out == Some(RunOutcome::Succeeded) && !self.state.holds_targets()
+        self.exec_outcome == Some(RunOutcome::Succeeded) && !self.state.holds_targets()
     }
 
     /// Returns the deferred changes that are still pending, newest first.
-    pub fn waiting(&self) -> impl Iterator<Item = &StackEntry> {
+    pub fn pending_deferred(&self) -> impl Iterator<Item = &StackEntry> {
         self.stack
             .iter()
             .rev()
-            .filter(|entry| matches!(entry.what, StackEntryKind::Deferred) && self.state.is_deferred(&entry.id()))
+            .filter(|entry| matches!(entry.kind, StackEntryKind::Deferred) && self.state.is_deferred(&entry.id()))
     }
 }

@@ -15,7 +15,7 @@ use crate::call::Answer;
 use crate::contents;
 use crate::event::{Event, Record, VERSION};
 use crate::redact::{self, Redactor};
-use crate::state::State;
+use crate::state::{State, TransitionError};
 
 /// The name of the journal in the folder of a run.
 pub const FILE: &str = "journal.jsonl";
@@ -29,7 +29,7 @@ pub enum ReadError {
         /// The number of the record, from 1.
         seq: u64,
         /// The kind of damage.
-        why: String,
+        why: Damage,
     },
     /// The journal has another major version.
     #[error("the journal was written in version {found}, this program reads {VERSION}")]
@@ -43,10 +43,28 @@ pub enum ReadError {
         /// The number of the record, from 1.
         seq: u64,
         /// The rule that the event breaks.
-        why: String,
+        why: TransitionError,
     },
 }
 
+/// The way in which a line of a journal is damaged.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Damage {
+    /// The line has no newline at its end.
+    #[error("it is cut")]
+    Truncated,
+    /// The line or its record can't be parsed. The string is the parser's message.
+    #[error("{0}")]
+    InvalidJson(String),
+    /// The record doesn't match its checksum.
+    #[error("its checksum does not match")]
+    Checksum,
+    /// The record has this number, which isn't that of its line.
+    #[error("it says that it is record {0}")]
+    WrongNumber(u64),
+}
+
+/// One line of a journal, with its record still unparsed.
 #[derive(Deserialize)]
 struct Line<'a> {
     /// The first 8 bytes of the SHA-256 of the record's text, as hex.
@@ -128,7 +146,7 @@ pub fn encode_encrypted(mut record: Record, redactor: &Redactor, cipher: &dyn Ci
         lines.extend_from_slice(format!(",\"contents\":\"{encrypted}\"").as_bytes());
         lines.extend_from_slice(LINE_END);
     }
-    contents::put_back(&mut record.event, taken);
+    contents::restore(&mut record.event, taken);
     record
 }
 
@@ -144,7 +162,7 @@ fn redact_record(mut record: Record, redactor: &Redactor) -> Record {
     }
 
     let whole = opaque_field(&mut record.event).map(std::mem::take);
-    let mut clean = cleaned(&record, redactor).unwrap_or(Record { event: Event::Unknown, ..record });
+    let mut clean = redacted(&record, redactor).unwrap_or(Record { event: Event::Unknown, ..record });
     if let (Some(text), Some(whole)) = (opaque_field(&mut clean.event), whole) {
         *text = whole;
     }
@@ -163,10 +181,10 @@ fn opaque_field(event: &mut Event) -> Option<&mut String> {
 
 /// Returns a value as the journal stores it, with secrets redacted. `None` if the redacted value no longer fits its
 /// type.
-pub fn cleaned<T: Serialize + DeserializeOwned>(thing: &T, redactor: &Redactor) -> Option<T> {
+pub fn redacted<T: Serialize + DeserializeOwned>(thing: &T, redactor: &Redactor) -> Option<T> {
     let mut clean = redactor.json(serde_json::to_value(thing).ok()?);
     redact::hide_kubernetes_secrets(&mut clean);
-    redact::hide_makers(&mut clean);
+    redact::hide_secret_sources(&mut clean);
     serde_json::from_value(clean).ok()
 }
 
@@ -222,7 +240,7 @@ pub(crate) fn records(text: &str, cipher: Option<&dyn Cipher>) -> impl Iterator<
 
 fn check_sequence(record: Record, seq: u64) -> Result<Record, ReadError> {
     if record.seq != seq {
-        return Err(ReadError::Damaged { seq, why: format!("it says that it is record {}", record.seq) });
+        return Err(ReadError::Damaged { seq, why: Damage::WrongNumber(record.seq) });
     }
     if let Event::RunStarted { version, .. } = &record.event {
         let major = |version: &str| version.split('.').next().map(str::to_owned);
@@ -233,18 +251,19 @@ fn check_sequence(record: Record, seq: u64) -> Result<Record, ReadError> {
     Ok(record)
 }
 
-fn decode_line(line: &str, cipher: Option<&dyn Cipher>) -> Result<Record, String> {
+fn decode_line(line: &str, cipher: Option<&dyn Cipher>) -> Result<Record, Damage> {
     if !line.ends_with('\n') {
-        return Err("it is cut".to_owned());
+        return Err(Damage::Truncated);
     }
-    let line: Line<'_> = serde_json::from_str(line).map_err(|error| error.to_string())?;
+    let line: Line<'_> = serde_json::from_str(line).map_err(|error| Damage::InvalidJson(error.to_string()))?;
     if checksum(line.record.get().as_bytes()) != line.sum {
-        return Err("its checksum does not match".to_owned());
+        return Err(Damage::Checksum);
     }
-    let mut record: Record = serde_json::from_str(line.record.get()).map_err(|error| error.to_string())?;
+    let mut record: Record =
+        serde_json::from_str(line.record.get()).map_err(|error| Damage::InvalidJson(error.to_string()))?;
     let plain = cipher.zip(line.contents).and_then(|(cipher, encrypted)| cipher.decrypt(encrypted));
     if let Some(taken) = plain.and_then(|plain| serde_json::from_slice(&plain).ok()) {
-        contents::put_back(&mut record.event, taken);
+        contents::restore(&mut record.event, taken);
     }
     Ok(record)
 }

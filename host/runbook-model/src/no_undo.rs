@@ -30,7 +30,7 @@ pub fn warning(change: &Change, prior: &Prior, is_measured: bool) -> Option<Stri
             never(&too_large(path))
         }
         (WriteOp::Kube(op @ KubeWrite::Delete { .. }), Prior::Object { .. }) => {
-            match undo_kube::take_back(op, prior, None) {
+            match undo_kube::inverse_writes(op, prior, None) {
                 Err(Conflict::Irreversible(consequence)) => never(&consequence),
                 _ => None,
             }

@@ -41,7 +41,7 @@ pub enum Certainty {
     Certain,
     /// The change will be made unless the target is already in the wanted state. Either way it is in that state
     /// afterwards.
-    UnlessSo,
+    IfNeeded,
     /// The plugin continued without an answer that it needed, so the real run may not ask for this change.
     Perhaps,
 }
@@ -125,14 +125,14 @@ impl Overlay {
     }
 
     /// Marks all of a target as unknown until the step has run.
-    pub fn cover(&mut self, target: &Target, step: &str) {
+    pub fn mark_unknown(&mut self, target: &Target, step: &str) {
         self.alter(Facet::all(target), step);
     }
 
     /// Notes that a machine or cluster doesn't exist until the step has run.
     pub fn absent_until(&mut self, target: &Target, step: &str) {
         self.absent.push((target.clone(), step.to_owned()));
-        self.cover(target, step);
+        self.mark_unknown(target, step);
     }
 
     /// Decides a read of a machine's facts. A planned command only affects them if it declares that it does.
@@ -148,8 +148,8 @@ impl Overlay {
     }
 
     /// Notes that a step couldn't be planned completely. Everything on these targets is unknown until it has run.
-    pub fn give_up(&mut self, targets: impl IntoIterator<Item = Target>, step: &str) {
-        targets.into_iter().for_each(|target| self.cover(&target, step));
+    pub fn mark_incomplete(&mut self, targets: impl IntoIterator<Item = Target>, step: &str) {
+        targets.into_iter().for_each(|target| self.mark_unknown(&target, step));
         self.incomplete = true;
     }
 
@@ -159,7 +159,7 @@ impl Overlay {
     }
 
     /// Notes that a step which was planned in the separate overlay `apart` may run, and so may issue its receipts.
-    pub fn may_issue(&mut self, apart: &Self) {
+    pub fn note_possible_receipts(&mut self, apart: &Self) {
         self.incomplete |= apart.incomplete || apart.receipts != self.receipts;
     }
 
@@ -169,7 +169,7 @@ impl Overlay {
     }
 
     /// True if some step couldn't be planned completely, and so may issue further receipts.
-    pub fn is_unclear(&self) -> bool {
+    pub fn is_incomplete(&self) -> bool {
         self.incomplete
     }
 
@@ -247,7 +247,7 @@ impl Overlay {
     /// # Errors
     ///
     /// [`CallError::Unknown`] if a planned command may decide whether the change can be made.
-    pub fn beside(&self, target: &Target, op: &WriteOp, prior: Prior) -> Result<Prior, CallError> {
+    pub fn adjust_prior(&self, target: &Target, op: &WriteOp, prior: Prior) -> Result<Prior, CallError> {
         match (op, prior) {
             (WriteOp::Files(op), Prior::File(prior)) => self.adjust_file_prior(target, op, prior).map(Prior::File),
             (_, prior) => Ok(prior),
@@ -255,7 +255,7 @@ impl Overlay {
     }
 
     /// Records a planned change. For [`Certainty::Certain`], `prior` is the state before the change; otherwise it is
-    /// the result of [`unseen`].
+    /// the result of [`placeholder_prior`].
     pub fn record(&mut self, step: &str, target: &Target, change: &Change, prior: &Prior, certainty: Certainty) {
         for part in &change.effect.alters {
             self.alter(Facet::part(target, part), step);
@@ -264,7 +264,7 @@ impl Overlay {
         match &change.op {
             WriteOp::Ssh(op) => {
                 if change.effect.alters.is_empty() {
-                    self.cover(target, step);
+                    self.mark_unknown(target, step);
                 }
                 if let SshWrite::Run { done_when: Some(command), .. } = op {
                     // The command must alter the path that its `done_when` tests.
@@ -290,7 +290,7 @@ impl Overlay {
                 }
                 match certainty {
                     Certainty::Perhaps => self.alter(Facet::path(target, &op.path), step),
-                    Certainty::Certain | Certainty::UnlessSo => {
+                    Certainty::Certain | Certainty::IfNeeded => {
                         self.record_file(target, op, prior, certainty == Certainty::Certain)
                     }
                 }
@@ -324,7 +324,7 @@ fn unknown(step: &str) -> OverlayRead {
 
 /// Returns a placeholder prior for a change whose target can't be read yet. `wanted` gives the SHA-256 of a content
 /// with its secrets filled in.
-pub fn unseen(op: &WriteOp, wanted: impl Fn(&Content) -> String) -> Prior {
+pub fn placeholder_prior(op: &WriteOp, wanted: impl Fn(&Content) -> String) -> Prior {
     match op {
         WriteOp::Files(op) => Prior::File(FilePrior {
             wanted_sha256: file_priors::wanted_sha256(&op.want, wanted),

@@ -63,7 +63,7 @@ impl FieldOwners {
     /// gained or lost since stay as they are, and runbook's patches keep no fields.
     ///
     /// Returns the value for `managedFields`, or `None` if they are right already.
-    pub fn handed_back(&self, wanted: &Self, left: &Self) -> Option<Value> {
+    pub fn restored_managers(&self, wanted: &Self, left: &Self) -> Option<Value> {
         let mut result = self.clone();
         for (key, managed) in &mut result.0 {
             let gained = |field: &FieldPath| left.has(key, field) && !wanted.has(key, field);
@@ -80,7 +80,7 @@ impl FieldOwners {
 
     /// Returns the `managedFields` for a manifest that creates the object again, unless it had no managers.
     pub fn for_a_new_object(&self) -> Option<Value> {
-        Self::default().handed_back(self, &Self::default())
+        Self::default().restored_managers(self, &Self::default())
     }
 
     fn has(&self, key: &ManagerKey, field: &FieldPath) -> bool {
@@ -150,15 +150,15 @@ mod tests {
         let ours = entry("runbook-s", "Update", &json!({"f:spec": {"f:replicas": {}}}));
         let later = entry("kubectl", "Update", &json!({"f:spec": {"f:paused": {}}}));
         let (wanted, left) = (owners(&[&helm]), owners(&[&robbed, &ours]));
-        assert_eq!(owners(&[&robbed, &ours, &later]).handed_back(&wanted, &left), Some(json!([helm, later])));
-        assert_eq!(owners(&[&helm, &later]).handed_back(&wanted, &left), None);
+        assert_eq!(owners(&[&robbed, &ours, &later]).restored_managers(&wanted, &left), Some(json!([helm, later])));
+        assert_eq!(owners(&[&helm, &later]).restored_managers(&wanted, &left), None);
     }
 
     #[test]
     fn a_manager_that_lost_its_last_field_comes_back() {
         let field = json!({"f:data": {"f:a": {}}});
         let (flux, ours) = (entry("flux", "Apply", &field), entry("runbook-s", "Apply", &field));
-        assert_eq!(owners(&[&ours]).handed_back(&owners(&[&flux]), &owners(&[&ours])), Some(json!([flux])));
+        assert_eq!(owners(&[&ours]).restored_managers(&owners(&[&flux]), &owners(&[&ours])), Some(json!([flux])));
     }
 
     #[test]
@@ -166,9 +166,9 @@ mod tests {
         let field = json!({"f:data": {"f:a": {}}});
         let (patched, applied) = (entry("runbook-old", "Update", &field), entry("runbook-s", "Apply", &field));
         let both = owners(&[&patched, &applied]);
-        assert_eq!(both.handed_back(&both, &both), Some(json!([applied])));
+        assert_eq!(both.restored_managers(&both, &both), Some(json!([applied])));
         let nobody = FieldOwners::default();
-        assert_eq!(owners(&[&patched]).handed_back(&nobody, &nobody), Some(json!([{}])));
+        assert_eq!(owners(&[&patched]).restored_managers(&nobody, &nobody), Some(json!([{}])));
         assert!(!is_ours("runbooks") && !is_ours("helm"));
     }
 }

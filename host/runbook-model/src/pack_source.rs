@@ -23,7 +23,7 @@ pub struct Reference {
 /// The error for a string that is neither a path nor the name of a pack.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{text}` names no pack")]
-pub struct WrongSource {
+pub struct InvalidPackSource {
     /// The invalid string.
     pub text: String,
     /// Advice on how to write it.
@@ -39,8 +39,8 @@ impl PackSource {
     /// # Errors
     ///
     /// The value is neither a path nor the name of a pack.
-    pub fn parse(text: &str) -> Result<Self, WrongSource> {
-        let wrong = |help: &str| WrongSource { text: text.to_owned(), help: help.to_owned() };
+    pub fn parse(text: &str) -> Result<Self, InvalidPackSource> {
+        let wrong = |help: &str| InvalidPackSource { text: text.to_owned(), help: help.to_owned() };
         if text.starts_with(['.', '/', '~']) {
             return Ok(Self::Path(text.to_owned()));
         }

@@ -20,9 +20,9 @@ use forms::{Token, parts, search_terms};
 use search::Search;
 
 pub(crate) use fields::may_have_to_hide;
-pub use fields::{HIDDEN, hide_kubernetes_secrets, hide_makers, holds_kubernetes_secret};
-pub use forms::{SHORTEST, SHORTEST_MADE};
-pub use tokens::{names, put_back, token};
+pub use fields::{HIDDEN, hide_kubernetes_secrets, hide_secret_sources, holds_kubernetes_secret};
+pub use forms::{MIN_CREATED_SECRET_CHARS, MIN_SECRET_CHARS};
+pub use tokens::{fill_in_secrets, names, token};
 
 /// Replaces the values of secrets with tokens. Clones share their secrets, including those that are added later.
 #[derive(Clone, Default)]

@@ -8,6 +8,52 @@ use crate::event::{Event, Instance, RunOutcome, Settlement};
 /// Identifies a call by its instance and number. The numbers continue through all attempts.
 pub type CallId = (Instance, u32);
 
+/// The reason why an event can't follow the events before it.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum TransitionError {
+    /// The run was abandoned, so no event can follow.
+    #[error("the run was abandoned")]
+    Abandoned,
+    /// A second `RunStarted` arrived.
+    #[error("the run has begun already")]
+    AlreadyStarted,
+    /// An event arrived before `RunStarted`.
+    #[error("the run has not begun")]
+    NotStarted,
+    /// An event arrived after `RunFinished`, outside of a session.
+    #[error("the run has ended")]
+    Finished,
+    /// A new session doesn't have the next number.
+    #[error("session {new} cannot follow session {last}")]
+    WrongSession {
+        /// The number of the new session.
+        new: u32,
+        /// The number of the last session.
+        last: u32,
+    },
+    /// A change was dropped that isn't deferred.
+    #[error("call {1} of {0} does not wait")]
+    NotDeferred(Instance, u32),
+    /// A change was reported as undone that isn't in effect.
+    #[error("call {1} of {0} is not in effect")]
+    NotInEffect(Instance, u32),
+    /// An undo was sent for a change that isn't in effect.
+    #[error("call {1} of {0} is not in effect: it cannot be taken back")]
+    NothingToUndo(Instance, u32),
+    /// A change was sent again before it was answered or settled.
+    #[error("call {1} of {0} is in flight already")]
+    AlreadyInFlight(Instance, u32),
+    /// An outcome arrived for a change that wasn't sent.
+    #[error("call {1} of {0} was not in flight")]
+    NotInFlight(Instance, u32),
+    /// A block ended that wasn't entered.
+    #[error("the block {0} was not entered")]
+    BlockNotEntered(String),
+    /// An event arrived for an instance that isn't running.
+    #[error("{0} is not at work")]
+    NotRunning(Instance),
+}
+
 /// The state of a run after some of its events.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct State {
@@ -99,13 +145,13 @@ impl State {
     /// # Errors
     ///
     /// The event is impossible in this state.
-    pub fn next(mut self, event: &Event) -> Result<Self, String> {
+    pub fn next(mut self, event: &Event) -> Result<Self, TransitionError> {
         if self.abandoned {
-            return Err("the run was abandoned".to_owned());
+            return Err(TransitionError::Abandoned);
         }
 
         match event {
-            Event::RunStarted { .. } if self.session > 0 => return Err("the run has begun already".to_owned()),
+            Event::RunStarted { .. } if self.session > 0 => return Err(TransitionError::AlreadyStarted),
             Event::RunStarted { .. } => {
                 self.session = 1;
                 return Ok(self);
@@ -115,10 +161,10 @@ impl State {
                 self.finished = None;
                 return Ok(self);
             }
-            _ if self.session == 0 => return Err("the run has not begun".to_owned()),
+            _ if self.session == 0 => return Err(TransitionError::NotStarted),
             Event::Reopened { session, .. } => {
                 if *session != self.session + 1 {
-                    return Err(format!("session {session} cannot follow session {}", self.session));
+                    return Err(TransitionError::WrongSession { new: *session, last: self.session });
                 }
                 self.session += 1;
                 self.finished = None;
@@ -129,7 +175,7 @@ impl State {
                 self.abandoned = true;
                 return Ok(self);
             }
-            _ if self.finished.is_some() => return Err("the run has ended".to_owned()),
+            _ if self.finished.is_some() => return Err(TransitionError::Finished),
             _ => {}
         }
         self.apply_in_session(event)?;
@@ -137,7 +183,7 @@ impl State {
     }
 
     /// Applies an event that occurs within a session.
-    fn apply_in_session(&mut self, event: &Event) -> Result<(), String> {
+    fn apply_in_session(&mut self, event: &Event) -> Result<(), TransitionError> {
         match event {
             Event::StepStarted { instance, .. } => {
                 self.open.insert(instance.clone());
@@ -193,7 +239,7 @@ impl State {
             }
             Event::Lapsed { instance, call } => {
                 if !self.deferred.remove(&(instance.clone(), *call)) {
-                    return Err(format!("call {call} of {instance} does not wait"));
+                    return Err(TransitionError::NotDeferred(instance.clone(), *call));
                 }
             }
             Event::TakingBack { instance, .. } => {
@@ -202,7 +248,7 @@ impl State {
             Event::TakenBack { instance, call, .. } => {
                 self.undoing.remove(instance);
                 if !self.in_effect.remove(&(instance.clone(), *call)) {
-                    return Err(format!("call {call} of {instance} is not in effect"));
+                    return Err(TransitionError::NotInEffect(instance.clone(), *call));
                 }
             }
             Event::Looked { instance, call, .. }
@@ -220,7 +266,7 @@ impl State {
             }
             Event::Exited { block, .. } => {
                 if !self.blocks.remove(block) {
-                    return Err(format!("the block {block} was not entered"));
+                    return Err(TransitionError::BlockNotEntered(block.clone()));
                 }
             }
             Event::Left { instance, .. } => {
@@ -251,38 +297,41 @@ impl State {
         Ok(())
     }
 
-    fn apply_intended(&mut self, call: CallId, undoes: Option<u32>) -> Result<(), String> {
+    fn apply_intended(&mut self, call: CallId, undoes: Option<u32>) -> Result<(), TransitionError> {
         match undoes {
             Some(undone) if !self.in_effect.contains(&(call.0.clone(), undone)) => {
-                return Err(format!("call {undone} of {} is not in effect: it cannot be taken back", call.0));
+                return Err(TransitionError::NothingToUndo(call.0, undone));
             }
             Some(_) => {}
             None => self.require_running(&call.0, Some(call.1))?,
         }
-        let said = format!("call {} of {} is in flight already", call.1, call.0);
-        if self.in_flight.insert(call) { Ok(()) } else { Err(said) }
+        if self.in_flight.contains(&call) {
+            return Err(TransitionError::AlreadyInFlight(call.0, call.1));
+        }
+        self.in_flight.insert(call);
+        Ok(())
     }
 
-    fn require_in_flight(&self, instance: &Instance, call: u32) -> Result<(), String> {
+    fn require_in_flight(&self, instance: &Instance, call: u32) -> Result<(), TransitionError> {
         if self.in_flight.contains(&(instance.clone(), call)) {
             return Ok(());
         }
-        Err(format!("call {call} of {instance} was not in flight"))
+        Err(TransitionError::NotInFlight(instance.clone(), call))
     }
 
-    fn take_in_flight(&mut self, instance: &Instance, call: u32) -> Result<CallId, String> {
+    fn take_in_flight(&mut self, instance: &Instance, call: u32) -> Result<CallId, TransitionError> {
         self.require_in_flight(instance, call)?;
         let call = (instance.clone(), call);
         self.in_flight.remove(&call);
         Ok(call)
     }
 
-    fn require_running(&self, instance: &Instance, call: Option<u32>) -> Result<(), String> {
+    fn require_running(&self, instance: &Instance, call: Option<u32>) -> Result<(), TransitionError> {
         let deferred = call.is_some_and(|call| self.deferred.contains(&(instance.clone(), call)));
         if deferred || self.open.contains(instance) || self.undoing.contains(instance) {
             Ok(())
         } else {
-            Err(format!("{instance} is not at work"))
+            Err(TransitionError::NotRunning(instance.clone()))
         }
     }
 }

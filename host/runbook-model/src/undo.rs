@@ -14,7 +14,7 @@ use crate::call::{
 };
 use crate::state::may_have_changed;
 
-pub use check::{StateComparison, StateDigests, StateReading, notes};
+pub use check::{StateComparison, StateDigests, StateReadError, StateReading, notes};
 
 /// The way to undo a change.
 #[derive(Debug, Clone, PartialEq)]
@@ -26,7 +26,7 @@ pub enum Inverse {
     Files {
         /// The writes, in order. The first must succeed. The others remove parents that the change created, and may
         /// fail.
-        acts: Vec<FilesWrite>,
+        writes: Vec<FilesWrite>,
         /// The state that the change left at its path.
         left: ExpectedFile,
     },
@@ -179,19 +179,19 @@ fn file_inverse(target: &Target, op: &FilesWrite, prior: &FilePrior) -> Inverse 
         (FileWant::Absent | FileWant::AbsentIfEmpty, _) => ExpectedFile::Nothing,
     };
 
-    let acts = match &prior.stat {
+    let writes = match &prior.stat {
         None => removal(op, prior),
         Some(stat) => vec![match earlier_state(target, op, prior, stat) {
             Ok(want) => FilesWrite { path: path.clone(), want },
             Err(by_hand) => return Inverse::ByHand(by_hand.to_string()),
         }],
     };
-    Inverse::Files { acts, left }
+    Inverse::Files { writes, left }
 }
 
 /// Returns the writes that remove a newly created entry, and the parents that were created with it.
 fn removal(op: &FilesWrite, prior: &FilePrior) -> Vec<FilesWrite> {
-    let mut acts = Vec::new();
+    let mut writes = Vec::new();
     let want = match &op.want {
         FileWant::Directory { .. } => FileWant::AbsentIfEmpty,
         FileWant::File { .. }
@@ -201,14 +201,14 @@ fn removal(op: &FilesWrite, prior: &FilePrior) -> Vec<FilesWrite> {
         | FileWant::AbsentIfEmpty => FileWant::Absent,
     };
 
-    acts.push(FilesWrite { path: op.path.clone(), want });
+    writes.push(FilesWrite { path: op.path.clone(), want });
     let mut above = op.path.trim_end_matches('/');
     for _ in 0..prior.missing_parents {
         let Some((parent, _)) = above.rsplit_once('/').filter(|(parent, _)| !parent.is_empty()) else { break };
-        acts.push(FilesWrite { path: parent.to_owned(), want: FileWant::AbsentIfEmpty });
+        writes.push(FilesWrite { path: parent.to_owned(), want: FileWant::AbsentIfEmpty });
         above = parent;
     }
-    acts
+    writes
 }
 
 /// The reason why an undo can't restore a path. The message tells a person what to do instead.
@@ -267,7 +267,7 @@ pub enum FileStatus {
     /// The path is as the change left it.
     AsLeft,
     /// The path is already in the state that the undo would restore.
-    Back,
+    Restored,
     /// The path is in another state, which the string describes.
     Other(String),
 }
@@ -305,7 +305,7 @@ pub fn compare(left: &ExpectedFile, undo: &FilesWrite, now: &FilePrior) -> FileS
     };
 
     match (back, as_left) {
-        (true, _) => FileStatus::Back,
+        (true, _) => FileStatus::Restored,
         (false, true) => FileStatus::AsLeft,
         (false, false) => FileStatus::Other(describe_conflict(left, &undo.path, now)),
     }

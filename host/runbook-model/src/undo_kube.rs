@@ -14,7 +14,7 @@ use crate::ownership::FieldOwners;
 
 mod fields;
 
-pub use fields::{Field, bears};
+pub use fields::{Field, shows_write};
 use fields::{differences, project, reverting_patch, shape};
 
 /// The time in milliseconds that a recreated pod may take to start. Its image may have to be pulled again.
@@ -39,7 +39,7 @@ pub enum Conflict {
     Gone(ObjectRef),
     /// The deleted object is still terminating.
     #[error("{0}: it is still being deleted; wait until it is gone, then undo again")]
-    Leaving(ObjectRef),
+    Terminating(ObjectRef),
     /// Another object has taken the name of the deleted one.
     #[error("{object}: another one is there by now, with the UID {uid}; delete it, or keep it instead of the old one")]
     Replaced {
@@ -71,21 +71,21 @@ fn join_fields(fields: &[Field]) -> String {
 /// # Errors
 ///
 /// The change can't be undone, or not yet.
-pub fn take_back(op: &KubeWrite, prior: &Prior, current: Option<&Value>) -> Result<Vec<KubeWrite>, Conflict> {
+pub fn inverse_writes(op: &KubeWrite, prior: &Prior, current: Option<&Value>) -> Result<Vec<KubeWrite>, Conflict> {
     match op {
         KubeWrite::Apply { manifest, .. } => {
-            let object = ObjectRef::of(manifest).map_err(Conflict::Unrecorded)?;
+            let object = ObjectRef::of(manifest).map_err(|error| Conflict::Unrecorded(error.to_string()))?;
             match recorded_objects(prior, &object)? {
                 (None, would) => undo_creation(&object, manifest, would, current),
                 (Some(live), would) => {
-                    let mut acts = undo_update(&object, None, live, would, current)?;
+                    let mut writes = undo_update(&object, None, live, would, current)?;
                     // A forced apply has taken fields from their managers.
                     if let ([KubeWrite::Patch { patch, .. }], Some(managers)) =
-                        (acts.as_mut_slice(), former_managers(live, would, current))
+                        (writes.as_mut_slice(), former_managers(live, would, current))
                     {
                         patch["metadata"]["managedFields"] = managers;
                     }
-                    Ok(acts)
+                    Ok(writes)
                 }
             }
         }
@@ -125,7 +125,7 @@ pub fn take_back(op: &KubeWrite, prior: &Prior, current: Option<&Value>) -> Resu
 
 /// Returns the wait that must follow the undo of this change, before earlier changes are undone. A recreated pod has to
 /// be ready before anything can be undone inside it.
-pub fn awaited(op: &KubeWrite, prior: &Prior) -> Option<KubeRead> {
+pub fn wait_after_undo(op: &KubeWrite, prior: &Prior) -> Option<KubeRead> {
     let (
         KubeWrite::Delete { object, .. } | KubeWrite::Evict { pod: object, .. },
         Prior::Object { live: Some(live), .. },
@@ -208,7 +208,7 @@ fn undo_update(
 
 /// Returns the `managedFields` that revert what a change did to them, unless it did nothing.
 fn former_managers(live: &Value, would: Option<&Value>, current: Option<&Value>) -> Option<Value> {
-    FieldOwners::of(current?)?.handed_back(&FieldOwners::of(live)?, &FieldOwners::of(would?)?)
+    FieldOwners::of(current?)?.restored_managers(&FieldOwners::of(live)?, &FieldOwners::of(would?)?)
 }
 
 fn undo_scale(
@@ -245,7 +245,9 @@ fn undo_deletion(object: &ObjectRef, live: &Value, current: Option<&Value>) -> R
     let mut manifest = manifest_of(live);
     let uid = |object: &Value| text(object, "/metadata/uid").map(str::to_owned);
     match current {
-        Some(current) if uid(current) == uid(live) && is_terminating(current) => Err(Conflict::Leaving(object.clone())),
+        Some(current) if uid(current) == uid(live) && is_terminating(current) => {
+            Err(Conflict::Terminating(object.clone()))
+        }
         // The object was never deleted, or somebody has created an equal one.
         Some(current) if uid(current) == uid(live) || manifest_of(current) == manifest => Ok(Vec::new()),
         Some(current) => Err(Conflict::Replaced {
@@ -357,13 +359,13 @@ fn refuse_references(object: &ObjectRef, value: &Value) -> Result<(), Conflict> 
 const RECLAIM_POLICY: &str = "/spec/persistentVolumeReclaimPolicy";
 
 /// True if the object is a PersistentVolume that is deleted with its data once no PVC is bound to it.
-pub(crate) fn lets_go(volume: &Value) -> bool {
+pub(crate) fn is_deleted_when_released(volume: &Value) -> bool {
     volume["kind"] == "PersistentVolume" && text(volume, RECLAIM_POLICY).is_some_and(|policy| policy != "Retain")
 }
 
 /// Returns the conflict for an altered object that no longer exists.
 fn gone_conflict(object: &ObjectRef, left: &Value) -> Conflict {
-    match lets_go(left) {
+    match is_deleted_when_released(left) {
         true => Conflict::Irreversible(format!("{object} was let go, and its data with it")),
         false => Conflict::Gone(object.clone()),
     }

@@ -115,7 +115,7 @@ fn event() -> impl Strategy<Value = Event> {
 fn by_the_book(record: &Record, redactor: &Redactor) -> (Record, String) {
     let mut value = redactor.json(serde_json::to_value(record).expect("a record"));
     redact::hide_kubernetes_secrets(&mut value);
-    redact::hide_makers(&mut value);
+    redact::hide_secret_sources(&mut value);
     let record = serde_json::from_value(value).unwrap_or(Record { event: Event::Unknown, ..*record });
     let line = journal::encode(&record);
     (record, line)

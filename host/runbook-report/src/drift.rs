@@ -15,7 +15,8 @@ pub struct Difference {
     /// The step instance that found the difference.
     pub instance: Instance,
     /// Summaries of the changes that the step would make, or the reason why it can't tell.
-    pub what: Vec<String>,
+    #[serde(rename = "what")]
+    pub summaries: Vec<String>,
     /// A digest that identifies the difference across plans.
     pub digest: String,
     /// The time at which the difference was first found, in milliseconds since 1970.
@@ -42,7 +43,7 @@ impl Difference {
     fn covers(&self, other: &Self) -> bool {
         self.accepted.is_some()
             && self.instance == other.instance
-            && other.what.iter().all(|what| self.what.contains(what))
+            && other.summaries.iter().all(|summary| self.summaries.contains(summary))
     }
 }
 
@@ -91,14 +92,14 @@ impl DriftFindings {
                     // The text of an error varies between runs, so the digest only has the outcome.
                     let word = words::outcome(*outcome, Verb::Plan);
                     let all = if outcome.is_ok() { format!("{changes:?}") } else { String::new() };
-                    let mut what: Vec<String> = changes.into_iter().map(|(summary, _)| summary).collect();
+                    let mut summaries: Vec<String> = changes.into_iter().map(|(summary, _)| summary).collect();
                     if !outcome.is_ok() {
                         let why = reason.as_deref().and_then(|why| why.lines().next()).unwrap_or_default();
-                        what = vec![if why.starts_with(word) { why.to_owned() } else { format!("{word}: {why}") }];
+                        summaries = vec![if why.starts_with(word) { why.to_owned() } else { format!("{word}: {why}") }];
                     }
                     let digest = sha256(format!("{instance} {word} {all}").as_bytes());
                     let instance = instance.clone();
-                    found.differences.push(Difference { instance, what, digest, since: 0, accepted: None });
+                    found.differences.push(Difference { instance, summaries, digest, since: 0, accepted: None });
                 }
                 _ => {}
             }
@@ -139,7 +140,7 @@ impl DriftState {
                 && let Some(known) = self.differences.iter_mut().find(|known| known.covers(new))
             {
                 known.digest.clone_from(&new.digest);
-                known.what.clone_from(&new.what);
+                known.summaries.clone_from(&new.summaries);
             }
         }
 
@@ -174,10 +175,10 @@ impl DriftState {
 /// Formats differences as lines for a message.
 pub fn lines(differences: &[Difference]) -> String {
     differences.iter().fold(String::new(), |mut text, difference| {
-        for (number, what) in difference.what.iter().enumerate() {
+        for (number, summary) in difference.summaries.iter().enumerate() {
             let _ = match number {
-                0 => writeln!(text, "  {}: {}", difference.instance, words::safe(what)),
-                _ => writeln!(text, "    {}", words::safe(what)),
+                0 => writeln!(text, "  {}: {}", difference.instance, words::safe(summary)),
+                _ => writeln!(text, "    {}", words::safe(summary)),
             };
         }
         text
@@ -215,7 +216,11 @@ mod tests {
 
     fn learn(known: &mut DriftState, now: u64, events: Vec<Event>) -> Vec<String> {
         let records: Vec<Record> = events.into_iter().map(|event| Record { seq: 1, at: 1, event }).collect();
-        known.learn(DriftFindings::of(&records), now).into_iter().map(|difference| difference.what.join("; ")).collect()
+        known
+            .learn(DriftFindings::of(&records), now)
+            .into_iter()
+            .map(|difference| difference.summaries.join("; "))
+            .collect()
     }
 
     #[test]

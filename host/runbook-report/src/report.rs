@@ -38,7 +38,7 @@ pub struct Report {
     /// The time of the last record.
     pub ended_at: u64,
     /// The overall status of the run.
-    pub standing: RunStatus,
+    pub status: RunStatus,
     /// The counts of steps by outcome.
     pub summary: Summary,
     /// The recovery time and its target.
@@ -229,14 +229,14 @@ impl Row {
 
     /// Returns the milliseconds that the instance ran, without the time of undos.
     pub fn worked_ms(&self) -> u64 {
-        let work = self.spans.iter().filter(|span| span.what != Activity::Undoing);
+        let work = self.spans.iter().filter(|span| span.activity != Activity::Undoing);
         work.map(|span| span.ended_at.saturating_sub(span.began_at)).sum()
     }
 
     /// True if the instance made changes and all of them were undone.
     pub fn is_undone(&self) -> bool {
         let mut counted = self.changes.iter().filter(|change| change.undoes.is_none() && change.status.was_begun());
-        let is_back = |change: &Change| matches!(change.status, ChangeStatus::TakenBack { .. });
+        let is_back = |change: &Change| matches!(change.status, ChangeStatus::Undone { .. });
         counted.next().is_some_and(is_back) && counted.all(is_back)
     }
 }
@@ -249,7 +249,7 @@ pub struct Span {
     /// The end of the period.
     pub ended_at: u64,
     /// The activity during the period.
-    pub what: Activity,
+    pub activity: Activity,
 }
 
 /// The activity of an instance during a [`Span`].
@@ -300,7 +300,7 @@ pub enum ChangeStatus {
     /// The change was deferred, and then not needed.
     Lapsed,
     /// The change was undone.
-    TakenBack {
+    Undone {
         /// The time of the undo.
         at: u64,
         /// A description of how it was undone.
@@ -319,7 +319,7 @@ impl ChangeStatus {
     /// True if the change altered something or may have, even if it was undone later.
     pub fn was_begun(&self) -> bool {
         match self {
-            Self::Made | Self::TakenBack { .. } | Self::Left(_) | Self::InDoubt | Self::Failed(_) => true,
+            Self::Made | Self::Undone { .. } | Self::Left(_) | Self::InDoubt | Self::Failed(_) => true,
             Self::Already | Self::NeverMade(_) | Self::Waiting | Self::Lapsed | Self::Planned { .. } => false,
         }
     }
@@ -412,7 +412,7 @@ impl Report {
 
     /// Returns the status of the run in a word or two: "succeeded", "undone in part".
     pub fn outcome(&self) -> &'static str {
-        phrase::run_status(&self.standing, None).0
+        phrase::run_status(&self.status, None).0
     }
 
     /// Describes the recovery time in one line: "Recovered in 12m 41s. Target 30m met, with 17m 19s to spare."
@@ -431,7 +431,7 @@ impl Report {
         let begun = self.rows().flat_map(|row| &row.changes);
         let begun = begun.filter(|change| change.undoes.is_none() && change.status.was_begun());
         begun.fold((0, 0), |(begun, back), change| {
-            (begun + 1, back + usize::from(matches!(change.status, ChangeStatus::TakenBack { .. })))
+            (begun + 1, back + usize::from(matches!(change.status, ChangeStatus::Undone { .. })))
         })
     }
 }

@@ -12,7 +12,7 @@ use minijinja::value::Serde;
 use minijinja::{Error, Value, context};
 use serde::Serialize;
 
-pub use self::by_hand::word;
+pub use self::by_hand::shell_quote;
 use self::gather::{StepPlan, gather};
 use crate::report::{html, markdown, template};
 use runbook_language::plan::{
@@ -95,13 +95,13 @@ struct CommandGroup {
 /// The data for a sheet that come from neither the runbook nor its plan.
 pub struct SheetHeader<'a> {
     /// The formatted time of printing.
-    pub made: String,
+    pub printed_at: String,
     /// The version of the program.
     pub program: &'a str,
     /// Returns the summary of an action, given the names of its plugin and the action.
     pub about: &'a dyn Fn(&str, &str) -> Option<String>,
     /// Fills the values of the inputs into a template string.
-    pub say: &'a dyn Fn(&str) -> String,
+    pub render: &'a dyn Fn(&str) -> String,
 }
 
 impl Sheet {
@@ -128,7 +128,7 @@ impl Sheet {
             description: runbook.description.as_ref().map(|text| text.trim_end_matches('.').to_owned()),
             file: runbook.file.clone(),
             digest: runbook.sha256.chars().take(12).collect(),
-            made: header.made.clone(),
+            made: header.printed_at.clone(),
             program: header.program.to_owned(),
             hosts: hosts.values().map(machine).collect(),
             clusters: clusters.values().map(|cluster| (cluster.name.clone(), kubeconfig(cluster))).collect(),
@@ -188,8 +188,8 @@ fn sheet_step(number: usize, step: &Step, plan: StepPlan, header: &SheetHeader<'
         about: about.trim_end_matches('.').to_owned(),
         why: step.why.as_ref().map(|why| why.trim_end_matches('.').to_owned()),
         when: condition,
-        ask: step.confirm.as_ref().map(|confirm| (header.say)(&confirm.text)),
-        manual: manual.map(|text| (header.say)(&text)),
+        ask: step.confirm.as_ref().map(|confirm| (header.render)(&confirm.text)),
+        manual: manual.map(|text| (header.render)(&text)),
         parts: plan.parts,
         notes: plan.notes.iter().map(|note| words::safe(note)).collect(),
         open: plan.open,

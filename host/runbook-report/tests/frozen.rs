@@ -14,7 +14,7 @@ fn read(text: &str) -> History {
 
 /// A step that was skipped in one session, and begun on its host in another, has two instances.
 fn outcome(history: &History, step: &str) -> Option<StepOutcome> {
-    let of_step = history.past.iter().filter(|(instance, _)| instance.step == step);
+    let of_step = history.instances.iter().filter(|(instance, _)| instance.step == step);
     of_step.filter_map(|(_, past)| past.ended.as_ref()).map(|ended| ended.outcome).max()
 }
 

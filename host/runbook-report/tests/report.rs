@@ -63,7 +63,7 @@ fn reports_read_as_written() {
 #[test]
 fn a_run_within_its_time() {
     let report = report(journals::succeeded());
-    assert_eq!(report.standing, RunStatus::Succeeded);
+    assert_eq!(report.status, RunStatus::Succeeded);
     let took = report.recovery.took_ms.expect("it recovered");
     assert_eq!(report.recovery.verdict(), RtoVerdict::Met(30 * MINUTE - took));
     assert_eq!((report.summary.changed, report.summary.steps), (4, 4));
@@ -75,11 +75,11 @@ fn a_run_within_its_time() {
 #[test]
 fn a_failed_run_that_was_undone_has_nothing_in_effect() {
     let report = report(journals::failed_and_undone());
-    assert_eq!(report.standing, RunStatus::FailedUndone { left: 0 });
+    assert_eq!(report.status, RunStatus::FailedUndone { left: 0 });
     assert_eq!(report.recovery.verdict(), RtoVerdict::NotRecovered);
     let motd = report.rows().find(|row| row.instance == on("motd", "node1")).expect("it was run");
     assert!(motd.is_undone());
-    let works: Vec<Activity> = motd.spans.iter().map(|span| span.what).collect();
+    let works: Vec<Activity> = motd.spans.iter().map(|span| span.activity).collect();
     assert_eq!(works, [Activity::Ended(StepOutcome::Failed), Activity::Undoing]);
     let inverse = motd.changes.iter().find(|change| change.undoes == Some(1)).expect("it was taken back");
     assert_eq!(inverse.status, ChangeStatus::Made);
@@ -94,7 +94,7 @@ fn what_an_undo_left_is_told_from_what_stays() {
     let place = place.expect("the command was taken back");
     records[place].event = Event::Left { instance: motd, call: 2, why: "it does no harm".into() };
     let left = report(records.clone());
-    assert_eq!(left.standing, RunStatus::FailedUndone { left: 1 });
+    assert_eq!(left.status, RunStatus::FailedUndone { left: 1 });
     assert!(text(&left).contains("1 change was left as it is"));
 
     // If the undo had stopped after that change, the rest would be in effect.
@@ -102,20 +102,20 @@ fn what_an_undo_left_is_told_from_what_stays() {
     records.truncate(place + 2);
     records[place + 1].event = end;
     let stays = report(records);
-    assert_eq!(stays.standing, RunStatus::Failed);
+    assert_eq!(stays.status, RunStatus::Failed);
     assert!(text(&stays).contains("A step failed; what was done stays"));
 }
 
 #[test]
 fn a_run_that_was_cut_off_has_a_gap() {
     let report = report(journals::resumed());
-    assert_eq!(report.standing, RunStatus::Succeeded);
+    assert_eq!(report.status, RunStatus::Succeeded);
     assert_eq!(report.pauses().map(|(from, to)| to - from).collect::<Vec<_>>(), [3 * HOUR]);
     assert_eq!(report.recovery.paused_ms, 3 * HOUR);
     let took = report.recovery.took_ms.expect("it recovered");
     assert_eq!(report.recovery.verdict(), RtoVerdict::Missed(took - 30 * MINUTE), "the clock runs on in pauses");
     let motd = report.rows().find(|row| row.instance == on("motd", "node1")).expect("it was run");
-    let works: Vec<Activity> = motd.spans.iter().map(|span| span.what).collect();
+    let works: Vec<Activity> = motd.spans.iter().map(|span| span.activity).collect();
     assert_eq!(works, [Activity::CutOff, Activity::Ended(StepOutcome::Changed)]);
     assert!(motd.spans[1].began_at >= report.sessions[1].began_at, "nobody works in a pause");
 
@@ -126,7 +126,7 @@ fn a_run_that_was_cut_off_has_a_gap() {
     let records = journals::resumed();
     for cut in 1..records.len() {
         let report = self::report(records[..cut].to_vec());
-        assert_eq!((report.standing.clone(), report.recovery.took_ms), (RunStatus::Unfinished, None), "{cut}");
+        assert_eq!((report.status.clone(), report.recovery.took_ms), (RunStatus::Unfinished, None), "{cut}");
         assert!(page(&report).contains("unfinished") && text(&report).contains("runbook resume"), "{cut}");
     }
 }
@@ -134,7 +134,7 @@ fn a_run_that_was_cut_off_has_a_gap() {
 #[test]
 fn what_a_person_did_is_no_recovery() {
     let report = report(journals::drill());
-    assert_eq!(report.standing, RunStatus::Undone { left: 1 });
+    assert_eq!(report.status, RunStatus::Undone { left: 1 });
     assert_eq!(report.recovery.took_ms, None);
     let notes: Vec<(Verb, bool)> = report.sessions.iter().map(|session| (session.verb, session.is_note)).collect();
     assert_eq!(notes, [(Verb::Exec, false), (Verb::Done, true), (Verb::Undo, false)]);
@@ -146,7 +146,7 @@ fn what_a_person_did_is_no_recovery() {
 #[test]
 fn what_is_stuck_is_said_first() {
     let report = report(journals::stuck());
-    assert_eq!((report.standing.clone(), report.needs.len(), report.open.len()), (RunStatus::Stuck, 1, 3));
+    assert_eq!((report.status.clone(), report.needs.len(), report.open.len()), (RunStatus::Stuck, 1, 3));
     assert_eq!(report.recovery.verdict(), RtoVerdict::Overdue(report.recovery.elapsed_ms - 10 * MINUTE));
     let page = page(&report);
     let place = |what: &str| page.find(what).unwrap_or_else(|| panic!("{what} is on the page"));
@@ -159,7 +159,7 @@ fn an_abandoned_run_is_not_open() {
     let (seq, at) = (records.len() as u64 + 1, records[0].at + HOUR);
     records.push(Record { seq, at, event: Event::Abandoned { because: "the disk is gone".into() } });
     let report = report(records);
-    assert_eq!(report.standing, RunStatus::Abandoned { because: "the disk is gone".into() });
+    assert_eq!(report.status, RunStatus::Abandoned { because: "the disk is gone".into() });
     assert!(report.open.is_empty());
 }
 
@@ -352,7 +352,7 @@ proptest! {
             let report = report(records[..cut.min(records.len())].to_vec());
             prop_assert!(page(&report).contains("</html>"));
             prop_assert!(text(&report).contains("## Steps"));
-            prop_assert!(report.sessions.last().is_some_and(|last| last.end.is_some()) || report.standing == RunStatus::Unfinished);
+            prop_assert!(report.sessions.last().is_some_and(|last| last.end.is_some()) || report.status == RunStatus::Unfinished);
         }
     }
 }
@@ -365,7 +365,7 @@ fn outcomes_of_runs_are_told_apart() {
         if let Some(Record { event: Event::RunFinished { outcome: last, .. }, .. }) = records.last_mut() {
             *last = outcome;
         }
-        report(records).standing
+        report(records).status
     });
     assert_eq!(standings, [RunStatus::Failed, RunStatus::Cancelled, RunStatus::Stuck, RunStatus::Succeeded]);
 }

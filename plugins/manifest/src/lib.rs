@@ -5,6 +5,7 @@
 
 pub mod duration;
 pub mod files;
+mod quantity;
 mod schema;
 pub mod size;
 
@@ -13,6 +14,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub use quantity::QuantityError;
 pub use schema::Schema;
 
 /// The name of the custom section that holds the manifest.

@@ -1,22 +1,24 @@
 //! Parses and formats sizes as manifests write them: "512KiB", "64MiB", "2GiB".
 
+use crate::QuantityError;
+
 /// Parses a size into bytes.
 ///
 /// # Errors
 ///
 /// The text isn't a size, or is too large.
-pub fn parse(text: &str) -> Result<u64, String> {
+pub fn parse(text: &str) -> Result<u64, QuantityError> {
     const UNITS: [(&str, u64); 4] = [("B", 1), ("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30)];
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let (amount, unit) = text.split_at(digits);
     if amount.is_empty() {
-        return Err("is not a size such as 64MiB".to_owned());
+        return Err(QuantityError::NotASize);
     }
     let Some((_, factor)) = UNITS.iter().find(|(name, _)| *name == unit) else {
-        return Err("has no unit of B, KiB, MiB or GiB".to_owned());
+        return Err(QuantityError::NoSizeUnit);
     };
-    let amount: u64 = amount.parse().map_err(|_| "is too long".to_owned())?;
-    amount.checked_mul(*factor).ok_or_else(|| "is too long".to_owned())
+    let amount: u64 = amount.parse().map_err(|_| QuantityError::Overflow)?;
+    amount.checked_mul(*factor).ok_or(QuantityError::Overflow)
 }
 
 /// Formats a size in the largest unit that divides it evenly.

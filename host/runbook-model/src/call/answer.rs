@@ -304,8 +304,8 @@ pub struct FilePrior {
     #[serde(default, skip_serializing_if = "is_zero")]
     pub missing_parents: u32,
     /// The wanted owner and group that the machine doesn't know, as phrases for a message: "user `app`".
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub strangers: Vec<String>,
+    #[serde(rename = "strangers", default, skip_serializing_if = "Vec::is_empty")]
+    pub unknown_accounts: Vec<String>,
 }
 
 fn is_zero(number: &u32) -> bool {

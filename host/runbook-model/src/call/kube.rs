@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::SourceRef;
+use super::{CallError, SourceRef};
 use crate::bytes::Bytes;
 
 /// A read in a cluster.
@@ -230,19 +230,30 @@ impl ObjectRef {
     /// # Errors
     ///
     /// The object has no `apiVersion`, `kind` or `metadata.name`.
-    pub fn of(object: &Value) -> Result<Self, String> {
+    pub fn of(object: &Value) -> Result<Self, MissingField> {
         let text = |pointer: &str| object.pointer(pointer).and_then(Value::as_str);
-        let api = text("/apiVersion").ok_or("the manifest has no apiVersion")?;
+        let api = text("/apiVersion").ok_or(MissingField("apiVersion"))?;
         let (group, version) = api.rsplit_once('/').unwrap_or(("", api));
         Ok(Self {
             kind: ResourceKind {
                 group: group.to_owned(),
                 version: version.to_owned(),
-                kind: text("/kind").ok_or("the manifest has no kind")?.to_owned(),
+                kind: text("/kind").ok_or(MissingField("kind"))?.to_owned(),
             },
             namespace: text("/metadata/namespace").map(str::to_owned),
-            name: text("/metadata/name").ok_or("the manifest has no metadata.name")?.to_owned(),
+            name: text("/metadata/name").ok_or(MissingField("metadata.name"))?.to_owned(),
         })
+    }
+}
+
+/// The error for a manifest that lacks a field which identifies its object.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the manifest has no {0}")]
+pub struct MissingField(&'static str);
+
+impl From<MissingField> for CallError {
+    fn from(error: MissingField) -> Self {
+        Self::Invalid(error.to_string())
     }
 }
 

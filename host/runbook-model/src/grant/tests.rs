@@ -289,7 +289,7 @@ fn what_computed_inputs_will_not_be_given_is_known_before_they_are() {
     let action = json!({"name": "a", "summary": "", "ask": asks, "inputs": {}, "outputs": {}});
     let action: Action = serde_json::from_value(action).expect("an action");
     let says = |with: Value, computed: &str, allow: &Allow| {
-        withheld(&action, &with, &BTreeSet::from([computed.to_owned()]), allow).map(|refused| refused.0)
+        predict_denial(&action, &with, &BTreeSet::from([computed.to_owned()]), allow).map(|refused| refused.0)
     };
     let refused = says(json!({"argv": []}), "argv", &Allow::Unsaid).expect("nothing else lets it run a command");
     assert!(refused.contains("(`argv`)") && refused.contains("ssh.change") && refused.contains("allow = \"asked\""));

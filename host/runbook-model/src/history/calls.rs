@@ -16,7 +16,7 @@ impl CallLog {
 
     /// True if the log has a change whose answer was lost.
     pub fn is_in_doubt(&self) -> bool {
-        self.0.values().any(|recorded| recorded.what == CallResult::InDoubt)
+        self.0.values().any(|recorded| recorded.result == CallResult::InDoubt)
     }
 }
 
@@ -28,14 +28,14 @@ pub struct RecordedCall {
     /// The time of the answer, in milliseconds since 1970.
     pub at: u64,
     /// The result of the call.
-    pub what: CallResult,
+    pub result: CallResult,
 }
 
 /// The recorded result of a call.
 #[derive(Debug, Clone, PartialEq)]
 pub enum CallResult {
     /// A read was answered.
-    Looked {
+    Read {
         /// The answer, with secrets redacted.
         response: Response,
         /// The encrypted answer, if `response` hides some of its values.

@@ -21,7 +21,7 @@ pub struct InstanceHistory {
     /// True if an attempt before the last one changed something.
     pub changed_before: bool,
     /// The number of the record that reports the instance's latest undone change.
-    pub taken_back: Option<u64>,
+    pub last_undo_record: Option<u64>,
     /// True if any attempt may have changed something.
     pub(super) changed: bool,
     /// The highest number of a call that undid one of the instance's changes.

@@ -21,7 +21,7 @@ pub struct StackEntry {
     /// request, if `request` hides some of its values.
     pub kept: Option<String>,
     /// Tells a sent change from a deferred one.
-    pub what: StackEntryKind,
+    pub kind: StackEntryKind,
 }
 
 /// The two kinds of stack entry.
@@ -65,9 +65,9 @@ impl StackEntry {
     }
 
     /// Returns the details of a sent change. `None` for a deferred one.
-    pub fn made(&self) -> Option<&SentChange> {
-        match &self.what {
-            StackEntryKind::Change(made) => Some(made),
+    pub fn sent(&self) -> Option<&SentChange> {
+        match &self.kind {
+            StackEntryKind::Change(sent) => Some(sent),
             StackEntryKind::Deferred => None,
         }
     }

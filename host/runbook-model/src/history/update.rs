@@ -6,6 +6,7 @@ use super::{
 };
 use crate::call::{Request, Response};
 use crate::event::{Event, Instance, Record, Settlement, Verb};
+use crate::state::TransitionError;
 
 impl History {
     /// Adds one record to the history.
@@ -13,7 +14,7 @@ impl History {
     /// # Errors
     ///
     /// The record can't follow the earlier ones.
-    pub fn read(&mut self, record: Record) -> Result<(), String> {
+    pub fn read(&mut self, record: Record) -> Result<(), TransitionError> {
         self.state = std::mem::take(&mut self.state).next(&record.event)?;
         let Record { seq, at, event } = record;
         (self.records, self.last_at) = (seq, at);
@@ -31,13 +32,13 @@ impl History {
                 (self.sha256, self.steps, self.plugins, self.verb) = (sha256, steps, plugins, Some(verb));
                 self.step = step;
                 if verb == Verb::Resume {
-                    self.carried_out = None;
+                    self.exec_outcome = None;
                 }
             }
             // Only `exec` and `resume` count. A session that records a person's statement doesn't finish the runbook,
             // and a failed run continues after it.
             Event::RunFinished { outcome, .. } if matches!(self.verb, Some(Verb::Exec | Verb::Resume)) => {
-                self.carried_out = Some(outcome);
+                self.exec_outcome = Some(outcome);
             }
             Event::Stuck { instance, call, why, manual } => {
                 self.stuck.insert(instance, StuckReason { call, why, manual });
@@ -47,7 +48,7 @@ impl History {
             }
             Event::StepStarted { instance, attempt, calls, inputs, roles, fingerprint, ahead: _ } => {
                 self.stuck.remove(&instance);
-                let past = self.past.entry(instance).or_default();
+                let past = self.instances.entry(instance).or_default();
                 past.changed_before |= past.changed;
                 past.attempts = attempt;
                 past.started = Some(AttemptStart { calls, inputs, roles, fingerprint, at });
@@ -55,13 +56,13 @@ impl History {
                 past.ended = None;
             }
             Event::StepFinished { instance, outcome, outputs, reason, .. } => {
-                let past = self.past.entry(instance).or_default();
+                let past = self.instances.entry(instance).or_default();
                 if !past.call_log.is_in_doubt() {
                     past.ended = Some(InstanceEnd { outcome, outputs, reason, record: seq });
                 }
             }
             Event::Looked { instance, call, request, response, kept, .. } => {
-                self.log_call(&instance, call, request, at, CallResult::Looked { response, kept });
+                self.log_call(&instance, call, request, at, CallResult::Read { response, kept });
             }
             Event::Denied { instance, call, request, reason } => {
                 let message = reason.strip_prefix("denied: ").map_or_else(|| reason.clone(), str::to_owned);
@@ -79,7 +80,7 @@ impl History {
                     request,
                     jail,
                     kept,
-                    what: StackEntryKind::Deferred,
+                    kind: StackEntryKind::Deferred,
                 });
             }
             Event::Intended { instance, call, request, prior, diff, jail, undoes, kept } => {
@@ -91,16 +92,16 @@ impl History {
                     past.last_undo_call = past.last_undo_call.max(call);
                 }
                 let is_undo =
-                    undoes.is_some_and(|call| !self.sent_mut(&instance, call).is_some_and(|made| made.is_undo));
-                let made = SentChange { prior, diff, undoes, is_undo, response: None, resolved: None };
-                let what = StackEntryKind::Change(Box::new(made));
-                self.stack.push(StackEntry { instance, call, record: seq, request, jail, kept, what });
+                    undoes.is_some_and(|call| !self.sent_mut(&instance, call).is_some_and(|sent| sent.is_undo));
+                let sent = SentChange { prior, diff, undoes, is_undo, response: None, resolved: None };
+                let kind = StackEntryKind::Change(Box::new(sent));
+                self.stack.push(StackEntry { instance, call, record: seq, request, jail, kept, kind });
             }
             Event::Changed { instance, call, response, .. } => self.record_response(&instance, call, at, response),
             Event::Resolved { instance, call, done: true, .. } => {
                 self.stuck.remove(&instance);
-                if let Some(made) = self.sent_mut(&instance, call) {
-                    made.resolved = Some(true);
+                if let Some(sent) = self.sent_mut(&instance, call) {
+                    sent.resolved = Some(true);
                 }
             }
             Event::Resolved { instance, call, done: false, .. }
@@ -110,10 +111,10 @@ impl History {
             }
             Event::TakenBack { instance, .. } => {
                 self.stuck.remove(&instance);
-                self.carried_out = None;
+                self.exec_outcome = None;
                 // The instance's work is no longer in effect, so a resume runs it again.
-                let past = self.past.entry(instance).or_default();
-                past.taken_back = Some(seq);
+                let past = self.instances.entry(instance).or_default();
+                past.last_undo_record = Some(seq);
                 past.ended = None;
                 past.started = None;
                 past.call_log = CallLog::default();
@@ -134,7 +135,7 @@ impl History {
             Event::Receipt { instance, receipt } => self.receipts.push((instance, receipt)),
             Event::Secret { name, kept, .. } => self.secrets.push((name, kept)),
             Event::Diverged { instance, .. } => {
-                self.past.entry(instance).or_default().call_log = CallLog::default();
+                self.instances.entry(instance).or_default().call_log = CallLog::default();
             }
             Event::Confirmed { .. }
             | Event::Abandoned { .. }
@@ -164,55 +165,55 @@ impl History {
     }
 
     fn note_call_number(&mut self, instance: &Instance, call: u32) -> &mut InstanceHistory {
-        let past = self.past.entry(instance.clone()).or_default();
+        let past = self.instances.entry(instance.clone()).or_default();
         past.calls = past.calls.max(call);
         past
     }
 
-    fn log_call(&mut self, instance: &Instance, call: u32, request: Request, at: u64, what: CallResult) {
+    fn log_call(&mut self, instance: &Instance, call: u32, request: Request, at: u64, result: CallResult) {
         let call_log = &mut self.note_call_number(instance, call).call_log.0;
         // A deferred change is carried out later under the same number. The log keeps the answer that the plugin got,
         // which is "deferred".
-        let is_deferred = call_log.get(&call).is_some_and(|recorded| recorded.what == CallResult::Deferred);
+        let is_deferred = call_log.get(&call).is_some_and(|recorded| recorded.result == CallResult::Deferred);
         if !is_deferred {
             // The call is being repeated after a crash. The later calls will be repeated too, if they are made at all.
             if call_log.contains_key(&call) {
                 call_log.retain(|known, _| *known < call);
             }
-            call_log.insert(call, Box::new(RecordedCall { request, at, what }));
+            call_log.insert(call, Box::new(RecordedCall { request, at, result }));
         }
     }
 
     fn record_response(&mut self, instance: &Instance, call: u32, at: u64, response: Response) {
-        let past = self.past.entry(instance.clone()).or_default();
+        let past = self.instances.entry(instance.clone()).or_default();
         past.changed |= crate::state::may_have_changed(&response);
         if let Some(recorded) = past.call_log.0.get_mut(&call)
-            && recorded.what == CallResult::InDoubt
+            && recorded.result == CallResult::InDoubt
         {
             recorded.at = at;
-            recorded.what = CallResult::Changed(response.clone());
+            recorded.result = CallResult::Changed(response.clone());
         }
-        if let Some(made) = self.sent_mut(instance, call) {
-            made.response = Some(response);
+        if let Some(sent) = self.sent_mut(instance, call) {
+            sent.response = Some(response);
         }
     }
 
     /// Forgets a change that was sent but not carried out. It may be sent again under the same number.
     fn forget_change(&mut self, instance: &Instance, call: u32) {
         let is_this_change =
-            |entry: &StackEntry| entry.made().is_some() && entry.call == call && entry.instance == *instance;
+            |entry: &StackEntry| entry.sent().is_some() && entry.call == call && entry.instance == *instance;
         if let Some(index) = self.stack.iter().rposition(is_this_change) {
             self.stack.remove(index);
         }
-        let call_log = &mut self.past.entry(instance.clone()).or_default().call_log.0;
-        if call_log.get(&call).is_some_and(|recorded| recorded.what == CallResult::InDoubt) {
+        let call_log = &mut self.instances.entry(instance.clone()).or_default().call_log.0;
+        if call_log.get(&call).is_some_and(|recorded| recorded.result == CallResult::InDoubt) {
             call_log.remove(&call);
         }
     }
 
     fn sent_mut(&mut self, instance: &Instance, call: u32) -> Option<&mut SentChange> {
-        self.stack.iter_mut().rev().find_map(|entry| match &mut entry.what {
-            StackEntryKind::Change(made) if entry.call == call && entry.instance == *instance => Some(made.as_mut()),
+        self.stack.iter_mut().rev().find_map(|entry| match &mut entry.kind {
+            StackEntryKind::Change(sent) if entry.call == call && entry.instance == *instance => Some(sent.as_mut()),
             StackEntryKind::Change(_) | StackEntryKind::Deferred => None,
         })
     }

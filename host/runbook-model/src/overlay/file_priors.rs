@@ -3,7 +3,7 @@
 use super::files::{PlannedContent, PlannedEntry, parent};
 use super::{Overlay, Sequenced, unknown_error};
 use crate::call::{Attributes, CallError, Content, FilePrior, FileWant, FilesWrite, Target};
-use crate::facet::{ACCOUNTS, Facet, plain};
+use crate::facet::{ACCOUNTS, Facet, normalize_path};
 
 impl Overlay {
     /// Returns the prior of a write to a file. `None` if no planned change affects its path.
@@ -13,7 +13,7 @@ impl Overlay {
         op: &FilesWrite,
         wanted: impl Fn(&Content) -> String,
     ) -> Option<Result<FilePrior, CallError>> {
-        let path = plain(&op.path);
+        let path = normalize_path(&op.path);
         let node = self.node(target, &path);
         if let Some(step) = self.overriding_step(target, &path, node.as_ref()) {
             return Some(Err(unknown_error(step)));
@@ -75,7 +75,7 @@ impl Overlay {
         op: &FilesWrite,
         mut prior: FilePrior,
     ) -> Result<FilePrior, CallError> {
-        let path = plain(&op.path);
+        let path = normalize_path(&op.path);
         if let Some(above) = parent(&path).filter(|_| prior.missing_parents > 0) {
             let node = self.node(target, above);
             let makes_them = matches!(op.want, FileWant::Directory { .. } | FileWant::Tree { .. });
@@ -86,7 +86,7 @@ impl Overlay {
             }
         }
 
-        if !prior.strangers.is_empty() {
+        if !prior.unknown_accounts.is_empty() {
             // Installing a package can create users.
             let parts = ["package", "user", "group"].map(|part| Facet::part(target, part));
             let account_facets = [ACCOUNTS.map(|path| Facet::path(target, path)), parts].concat();

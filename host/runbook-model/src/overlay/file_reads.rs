@@ -6,12 +6,12 @@ use super::attributes::stat;
 use super::files::{PlannedContent, PlannedEntry};
 use super::{Overlay, OverlayRead, Sequenced, unknown};
 use crate::call::{Answer, Attributes, CallError, Entry, FileKind, FilesRead, Response, SourceRef, Stat, Target};
-use crate::facet::{Facet, at_or_below, plain};
+use crate::facet::{Facet, at_or_below, normalize_path};
 
 impl Overlay {
     /// Answers a read of a file or directory, as far as planned changes decide it.
     pub(super) fn read_file(&self, target: &Target, read: &FilesRead) -> OverlayRead {
-        let path = plain(read.path());
+        let path = normalize_path(read.path());
         let node = self.node(target, &path);
         let is_listed = matches!(read, FilesRead::List { .. });
         let facet = [Facet::path(target, &path)];
@@ -81,7 +81,7 @@ impl Overlay {
     }
 
     pub(super) fn merge_files(&self, target: &Target, read: &FilesRead, response: Response) -> Response {
-        let path = plain(read.path());
+        let path = normalize_path(read.path());
         match (read, response) {
             (FilesRead::List { .. }, Ok(Answer::Entries(entries))) => Ok(self.merge_entries(target, &path, entries)),
             // The directory isn't on the machine, but an entry below it is planned, which creates its parents too.

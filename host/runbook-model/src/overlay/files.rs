@@ -4,7 +4,7 @@ use super::attributes::{GuessedAttributes, stat};
 use super::{Overlay, Sequenced};
 use crate::bytes::Bytes;
 use crate::call::{Attributes, Content, FileKind, FilePrior, FileWant, FilesWrite, SourceRef, Stat, Target};
-use crate::facet::{Facet, at_or_below, plain};
+use crate::facet::{Facet, at_or_below, normalize_path};
 
 /// The state of a path after all planned changes.
 #[derive(Debug, Clone, PartialEq)]
@@ -92,7 +92,7 @@ impl Overlay {
 
     /// True if the path goes through a planned link.
     pub(super) fn is_below_link(&self, target: &Target, path: &str) -> bool {
-        let path = plain(path);
+        let path = normalize_path(path);
         let above = parent(&path).and_then(|above| self.node(target, above));
         above.is_some_and(|above| matches!(above.item, PlannedEntry::Link { .. } | PlannedEntry::BelowLink))
     }
@@ -119,7 +119,7 @@ impl Overlay {
     /// Records a planned change of a path. If `is_known` is false, the prior only has the wanted digest, not the path's
     /// state.
     pub(super) fn record_file(&mut self, target: &Target, op: &FilesWrite, prior: &FilePrior, is_known: bool) {
-        let path = plain(&op.path);
+        let path = normalize_path(&op.path);
         if !is_known && !matches!(op.want, FileWant::Absent | FileWant::AbsentIfEmpty) {
             self.ensure_parents(target, &path);
         }
@@ -129,7 +129,7 @@ impl Overlay {
             FileWant::File { content, attributes, .. } => {
                 let old = prior.stat.as_ref().filter(|stat| stat.kind == FileKind::File);
                 let same = prior.sha256.is_some() && prior.sha256 == prior.wanted_sha256;
-                let is_itself = |source: &SourceRef| source.target == *target && plain(&source.path) == path;
+                let is_itself = |source: &SourceRef| source.target == *target && normalize_path(&source.path) == path;
                 let (kept, size) = match content {
                     Content::CopyOf(source) if same || is_itself(source) => match &own {
                         Some(PlannedEntry::File { content, .. }) => (content.clone(), source.size),

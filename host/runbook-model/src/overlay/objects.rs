@@ -127,7 +127,7 @@ impl Overlay {
         let object = match op {
             KubeWrite::Apply { manifest, .. } => match ObjectRef::of(manifest) {
                 Ok(object) => object,
-                Err(message) => return Some(Err(CallError::Invalid(message))),
+                Err(error) => return Some(Err(error.into())),
             },
             KubeWrite::Patch { object, .. } | KubeWrite::Delete { object, .. } | KubeWrite::Scale { object, .. } => {
                 object.clone()
@@ -212,8 +212,8 @@ impl Overlay {
         let (value, is_whole) = match (op, prior, certainty) {
             (_, _, Certainty::Perhaps) => return self.alter(Facet::object(target, &object), step),
             (KubeWrite::Delete { .. } | KubeWrite::Evict { .. }, ..) => (None, true),
-            (KubeWrite::Apply { manifest, .. }, _, Certainty::UnlessSo) => (Some(manifest.clone()), false),
-            (_, _, Certainty::UnlessSo) => return self.alter(Facet::object(target, &object), step),
+            (KubeWrite::Apply { manifest, .. }, _, Certainty::IfNeeded) => (Some(manifest.clone()), false),
+            (_, _, Certainty::IfNeeded) => return self.alter(Facet::object(target, &object), step),
             (KubeWrite::Apply { .. }, Prior::Object { live: Some(_), would: Some(would) }, _) => {
                 (Some(would.clone()), true)
             }

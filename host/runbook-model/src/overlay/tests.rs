@@ -23,9 +23,9 @@ fn text_file(path: &str, text: &str) -> Change {
 /// Plans a change of a file as the broker does. `world` is the current state of the path.
 fn plan_over(overlay: &mut Overlay, step: &str, change: &Change, world: FilePrior) -> Option<Prior> {
     let prior = overlay.prior(&machine(), &change.op, plain_sha256).unwrap_or_else(|| {
-        let Prior::File(wanted) = unseen(&change.op, plain_sha256) else { panic!("a change of a file") };
+        let Prior::File(wanted) = placeholder_prior(&change.op, plain_sha256) else { panic!("a change of a file") };
         let world = Prior::File(FilePrior { wanted_sha256: wanted.wanted_sha256, ..world });
-        overlay.beside(&machine(), &change.op, world)
+        overlay.adjust_prior(&machine(), &change.op, world)
     });
     match prior {
         Ok(prior) => {
@@ -35,8 +35,8 @@ fn plan_over(overlay: &mut Overlay, step: &str, change: &Change, world: FilePrio
             Some(prior)
         }
         Err(CallError::Unknown(_)) => {
-            let prior = unseen(&change.op, plain_sha256);
-            overlay.record(step, &machine(), change, &prior, Certainty::UnlessSo);
+            let prior = placeholder_prior(&change.op, plain_sha256);
+            overlay.record(step, &machine(), change, &prior, Certainty::IfNeeded);
             None
         }
         Err(error) => panic!("{error}"),
@@ -264,7 +264,7 @@ fn directories_above_a_path_are_those_of_the_plan() {
     let refused = |overlay: &Overlay, change: &Change| {
         let prior = overlay
             .prior(&machine(), &change.op, plain_sha256)
-            .unwrap_or_else(|| overlay.beside(&machine(), &change.op, Prior::File(missing.clone())));
+            .unwrap_or_else(|| overlay.adjust_prior(&machine(), &change.op, Prior::File(missing.clone())));
         prior.map(|prior| crate::delta::refusal(&machine(), change, &prior).is_some())
     };
     let mut overlay = Overlay::default();
@@ -285,13 +285,13 @@ fn directories_above_a_path_are_those_of_the_plan() {
 fn a_user_whom_nobody_knows_may_come_with_a_planned_command() {
     let attributes = Attributes { owner: Some("app".into()), ..Attributes::default() };
     let change = file("/srv/a", FileWant::Directory { attributes });
-    let prior = Prior::File(FilePrior { strangers: vec!["user `app`".into()], ..FilePrior::default() });
+    let prior = Prior::File(FilePrior { unknown_accounts: vec!["user `app`".into()], ..FilePrior::default() });
     let mut overlay = Overlay::default();
     run(&mut overlay, "conf", &command(&["path:/srv/b"]));
-    assert_eq!(overlay.beside(&machine(), &change.op, prior.clone()), Ok(prior.clone()));
+    assert_eq!(overlay.adjust_prior(&machine(), &change.op, prior.clone()), Ok(prior.clone()));
     assert!(crate::delta::refusal(&machine(), &change, &prior).is_some());
     run(&mut overlay, "adduser", &command(&["path:/etc/passwd"]));
-    assert!(matches!(overlay.beside(&machine(), &change.op, prior), Err(CallError::Unknown(_))));
+    assert!(matches!(overlay.adjust_prior(&machine(), &change.op, prior), Err(CallError::Unknown(_))));
 }
 
 #[test]
@@ -353,10 +353,10 @@ fn an_object_of_an_unseen_cluster_is_known_as_far_as_it_was_applied() {
         Change { op: WriteOp::Kube(KubeWrite::Apply { manifest, force: false }), effect: Effect::default() }
     };
     let mut overlay = Overlay::default();
-    overlay.cover(&cluster, "install");
+    overlay.mark_unknown(&cluster, "install");
     let prior = |overlay: &Overlay, change: &Change| overlay.prior(&cluster, &change.op, plain_sha256);
     assert!(matches!(prior(&overlay, &map("1")), Some(Err(CallError::Unknown(_)))));
-    overlay.record("map", &cluster, &map("1"), &Prior::None, Certainty::UnlessSo);
+    overlay.record("map", &cluster, &map("1"), &Prior::None, Certainty::IfNeeded);
     let again = prior(&overlay, &map("1")).expect("decided").expect("known");
     assert_eq!(crate::delta::delta(&map("1"), &again), None);
     assert!(matches!(prior(&overlay, &map("2")), Some(Err(CallError::Unknown(_)))), "what else is in it, nobody knows");
@@ -366,9 +366,9 @@ fn an_object_of_an_unseen_cluster_is_known_as_far_as_it_was_applied() {
 fn a_step_that_may_be_skipped_may_issue_a_receipt() {
     let mut overlay = Overlay::default();
     let mut apart = overlay.clone();
-    overlay.may_issue(&apart);
-    assert!(!overlay.is_unclear());
+    overlay.note_possible_receipts(&apart);
+    assert!(!overlay.is_incomplete());
     apart.issue("backup", "db");
-    overlay.may_issue(&apart);
-    assert!(overlay.is_unclear() && !overlay.issues("backup", None));
+    overlay.note_possible_receipts(&apart);
+    assert!(overlay.is_incomplete() && !overlay.issues("backup", None));
 }

@@ -56,7 +56,7 @@ fn hide_data(secret: &mut Map<String, Value>) {
 /// value. Only the program stays visible.
 ///
 /// The input that produces a secret, such as a seed or a login password, is often as valuable as the secret itself.
-pub fn hide_makers(value: &mut Value) {
+pub fn hide_secret_sources(value: &mut Value) {
     match value {
         Value::Object(map) => {
             if matches!(map.get("secret_output"), Some(Value::String(_) | Value::Bool(true))) {
@@ -68,9 +68,9 @@ pub fn hide_makers(value: &mut Value) {
                     map.get_mut(part).into_iter().for_each(hide_texts);
                 }
             }
-            map.values_mut().for_each(hide_makers);
+            map.values_mut().for_each(hide_secret_sources);
         }
-        Value::Array(items) => items.iter_mut().for_each(hide_makers),
+        Value::Array(items) => items.iter_mut().for_each(hide_secret_sources),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
 }
@@ -133,16 +133,16 @@ mod tests {
                 ..Command::default()
             };
             let mut value = serde_json::to_value(&command).expect("a command");
-            hide_makers(&mut value);
+            hide_secret_sources(&mut value);
             let shown = value.to_string();
             assert!(!shown.contains("seed") && shown.contains("mint") && shown.contains("pw"), "{shown}");
             let again: Command = serde_json::from_value(value.clone()).expect("still a command");
             let mut twice = serde_json::to_value(again).expect("a command");
-            hide_makers(&mut twice);
+            hide_secret_sources(&mut twice);
             assert_eq!(twice, value, "a replay compares what is hidden");
         }
         let mut inputs = serde_json::json!({"script": "echo seed", "secret_output": true, "stdin": {"$secret": "pw"}});
-        hide_makers(&mut inputs);
+        hide_secret_sources(&mut inputs);
         assert_eq!(inputs, serde_json::json!({"script": HIDDEN, "secret_output": true, "stdin": {"$secret": "pw"}}));
     }
 }

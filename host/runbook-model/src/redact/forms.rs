@@ -7,11 +7,11 @@ use serde_json::Value;
 use super::token;
 
 /// The minimum length in characters of a secret that is redacted. Shorter values would match everywhere.
-pub const SHORTEST: usize = 4;
+pub const MIN_SECRET_CHARS: usize = 4;
 
 /// The minimum length in characters of a secret that a run creates. The runbook's author hasn't seen the value, and a
 /// short one would hide ordinary words everywhere.
-pub const SHORTEST_MADE: usize = 12;
+pub const MIN_CREATED_SECRET_CHARS: usize = 12;
 
 #[derive(Clone, PartialEq)]
 pub(super) struct Token {
@@ -25,7 +25,7 @@ pub(super) struct Token {
 
 /// Returns all strings to search for because of one secret, each with its token.
 pub(super) fn search_terms(name: &str, value: &str) -> Vec<(String, Token)> {
-    if value.chars().count() < SHORTEST {
+    if value.chars().count() < MIN_SECRET_CHARS {
         return Vec::new();
     }
     let mut all = forms(name, value);
@@ -60,7 +60,7 @@ fn forms(name: &str, value: &str) -> Vec<(String, Token)> {
     }
 
     let mut derived = |form: String, kind: &str| {
-        if form.len() >= SHORTEST && form != value {
+        if form.len() >= MIN_SECRET_CHARS && form != value {
             forms.push((form, Token { text: token(&format!("{name}:{kind}")), plain: None, inside: false }));
         }
     };
@@ -89,14 +89,14 @@ fn forms(name: &str, value: &str) -> Vec<(String, Token)> {
 /// header. There is one for each of the three alignments within a base64 group.
 fn inside_base64(value: &str) -> Vec<String> {
     /// The minimum length in characters. A shorter string would match unrelated base64.
-    const SHORTEST_INSIDE: usize = 6;
+    const MIN_EMBEDDED_CHARS: usize = 6;
     let mut forms = Vec::new();
     for offset in 0..3 {
         let text = [&b"\0\0"[..offset], value.as_bytes()].concat();
         let (start, end) = ((offset * 8).div_ceil(6), text.len() * 8 / 6);
         for encoded in [STANDARD_NO_PAD.encode(&text), URL_SAFE_NO_PAD.encode(&text)] {
             let form = encoded.get(start..end).unwrap_or_default();
-            if form.len() >= SHORTEST_INSIDE && form != value && !forms.iter().any(|other| other == form) {
+            if form.len() >= MIN_EMBEDDED_CHARS && form != value && !forms.iter().any(|other| other == form) {
                 forms.push(form.to_owned());
             }
         }

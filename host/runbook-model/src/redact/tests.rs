@@ -71,7 +71,7 @@ fn what_was_redacted_is_put_back() {
     let original = b"user=a\npassword=s3cr\"t/x\n\xff".to_vec();
     let redacted = redactor().bytes(Bytes(original.clone()));
     assert_ne!(redacted.0, original);
-    assert_eq!(put_back(&redacted.0, |name| (name == "pw").then_some("s3cr\"t/x")), original);
+    assert_eq!(fill_in_secrets(&redacted.0, |name| (name == "pw").then_some("s3cr\"t/x")), original);
 }
 
 #[test]
@@ -88,5 +88,5 @@ fn numbers_that_are_secrets_come_back_as_numbers() {
 #[test]
 fn an_unknown_token_stays() {
     let text = "\u{27E6}secret:other\u{27E7} \u{27E6}secret:";
-    assert_eq!(put_back(text.as_bytes(), |_| None), text.as_bytes());
+    assert_eq!(fill_in_secrets(text.as_bytes(), |_| None), text.as_bytes());
 }

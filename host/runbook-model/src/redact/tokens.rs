@@ -13,7 +13,7 @@ pub fn token(name: &str) -> String {
 }
 
 /// Replaces each token of the plain form with the value of its secret.
-pub fn put_back<'a>(bytes: &[u8], value_of: impl Fn(&str) -> Option<&'a str>) -> Vec<u8> {
+pub fn fill_in_secrets<'a>(bytes: &[u8], value_of: impl Fn(&str) -> Option<&'a str>) -> Vec<u8> {
     let mut out = Vec::with_capacity(bytes.len());
     let mut rest = bytes;
     while let Some(start) = find(rest, OPEN.as_bytes()) {

@@ -22,7 +22,7 @@ pub enum StateComparison {
     /// The state is as the change left it.
     AsLeft,
     /// The state is as it was before the change.
-    Back,
+    Restored,
     /// Somebody has changed the state since.
     Changed,
     /// The state isn't as it was before, and the state after the change wasn't recorded.
@@ -43,7 +43,7 @@ impl StateDigests {
     pub fn since(&self, now: &str) -> StateComparison {
         match self.after.as_deref() {
             Some(after) if after == now => StateComparison::AsLeft,
-            _ if self.is_back(now) => StateComparison::Back,
+            _ if self.is_back(now) => StateComparison::Restored,
             Some(_) => StateComparison::Changed,
             None => StateComparison::Unknown,
         }
@@ -69,23 +69,42 @@ pub struct StateReading {
     pub has_run: bool,
 }
 
+/// The reason why an answer tells nothing about the state.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum StateReadError {
+    /// The command was killed by a signal.
+    #[error("{0}")]
+    Killed(Exit),
+    /// The answer has no output of a command.
+    #[error("no command has run")]
+    NoCommand,
+    /// The server answered with this status of 500 or above.
+    #[error("HTTP status {0}")]
+    ServerError(u16),
+    /// The answer isn't that of a command, a program in a pod or an HTTP request.
+    #[error("the answer is of another kind")]
+    WrongAnswer,
+}
+
 impl StateReading {
     /// Extracts the state from an answer.
     ///
     /// # Errors
     ///
     /// The answer tells nothing about the state.
-    pub fn of(answer: &Answer) -> Result<Self, String> {
+    pub fn of(answer: &Answer) -> Result<Self, StateReadError> {
         let (code, output) = match answer {
             Answer::Outputs(outputs) => match outputs.first().map(|output| (&output.exit, &output.stdout)) {
                 Some((Exit::Code(code), stdout)) => (*code, stdout),
-                Some((exit, _)) => return Err(exit.to_string()),
-                None => return Err("no command has run".to_owned()),
+                Some((exit, _)) => return Err(StateReadError::Killed(exit.clone())),
+                None => return Err(StateReadError::NoCommand),
             },
             Answer::Pod(output) => (output.exit_code, &output.stdout),
-            Answer::Http(response) if response.status >= 500 => return Err(format!("HTTP status {}", response.status)),
+            Answer::Http(response) if response.status >= 500 => {
+                return Err(StateReadError::ServerError(response.status));
+            }
             Answer::Http(response) => (response.status.into(), &response.body),
-            _ => return Err("the answer is of another kind".to_owned()),
+            _ => return Err(StateReadError::WrongAnswer),
         };
         Ok(Self { bytes: [code.to_be_bytes().as_slice(), &output.0].concat(), has_run: !matches!(code, 126 | 127) })
     }

@@ -26,17 +26,18 @@ fn wanted(content: &str) -> Option<String> {
 #[test]
 fn what_was_made_where_nothing_was_goes_with_the_parents_that_were_made_for_it() {
     let directory = FileWant::Directory { attributes: Attributes::default() };
-    let Inverse::Files { acts, left } = take_back(directory, FilePrior { missing_parents: 1, ..FilePrior::default() })
+    let Inverse::Files { writes, left } =
+        take_back(directory, FilePrior { missing_parents: 1, ..FilePrior::default() })
     else {
         panic!("files")
     };
     assert_eq!(left, ExpectedFile::Directory);
-    let paths: Vec<_> = acts.iter().map(|op| (op.path.as_str(), &op.want)).collect();
+    let paths: Vec<_> = writes.iter().map(|op| (op.path.as_str(), &op.want)).collect();
     assert_eq!(paths, [("/a/b/c", &FileWant::AbsentIfEmpty), ("/a/b", &FileWant::AbsentIfEmpty)]);
 
     let made = FilePrior { wanted_sha256: wanted("new"), ..FilePrior::default() };
-    let Inverse::Files { acts, left } = take_back(file("new", Some(0o600)), made) else { panic!("files") };
-    assert_eq!(acts[0].want, FileWant::Absent);
+    let Inverse::Files { writes, left } = take_back(file("new", Some(0o600)), made) else { panic!("files") };
+    assert_eq!(writes[0].want, FileWant::Absent);
     assert_eq!(left, ExpectedFile::File { sha256: sha256(b"new"), mode: Some(0o600) });
 }
 
@@ -50,14 +51,14 @@ fn what_was_there_is_put_back_with_mode_and_owner() {
         wanted_sha256: wanted("new"),
         ..FilePrior::default()
     };
-    let Inverse::Files { acts, .. } = take_back(file("new", None), before.clone()) else { panic!("files") };
+    let Inverse::Files { writes, .. } = take_back(file("new", None), before.clone()) else { panic!("files") };
     let content = Content::Bytes(Bytes::from("old"));
-    assert_eq!(acts[0].want, FileWant::File { content, attributes: attributes.clone(), validate: Vec::new() });
+    assert_eq!(writes[0].want, FileWant::File { content, attributes: attributes.clone(), validate: Vec::new() });
 
     // Only the mode was changed.
     let same = FilePrior { content: None, wanted_sha256: wanted("old"), ..before.clone() };
-    let Inverse::Files { acts, .. } = take_back(file("old", Some(0o600)), same) else { panic!("files") };
-    assert!(matches!(&acts[0].want, FileWant::File { content: Content::CopyOf(source), attributes: a, .. }
+    let Inverse::Files { writes, .. } = take_back(file("old", Some(0o600)), same) else { panic!("files") };
+    assert!(matches!(&writes[0].want, FileWant::File { content: Content::CopyOf(source), attributes: a, .. }
         if source.path == "/a/b/c" && source.sha256 == sha256(b"old") && *a == attributes));
 
     // A file that was too large to store must be restored by hand.
@@ -69,12 +70,12 @@ fn what_was_there_is_put_back_with_mode_and_owner() {
 fn links_directories_and_special_files() {
     let link = Stat { link_target: Some("/old".into()), ..stat(FileKind::Link, 0o777) };
     let prior = FilePrior { stat: Some(link), ..FilePrior::default() };
-    let Inverse::Files { acts, left } = take_back(FileWant::Link { target: "/new".into() }, prior) else { panic!() };
-    assert_eq!((&acts[0].want, left), (&FileWant::Link { target: "/old".into() }, ExpectedFile::Link("/new".into())));
+    let Inverse::Files { writes, left } = take_back(FileWant::Link { target: "/new".into() }, prior) else { panic!() };
+    assert_eq!((&writes[0].want, left), (&FileWant::Link { target: "/old".into() }, ExpectedFile::Link("/new".into())));
 
     let tree = |content| FilePrior { stat: Some(stat(FileKind::Directory, 0o755)), content, ..FilePrior::default() };
-    let Inverse::Files { acts, .. } = take_back(FileWant::Absent, tree(Some(Bytes::from("tar")))) else { panic!() };
-    assert_eq!(acts[0].want, FileWant::Tree { archive: Bytes::from("tar") });
+    let Inverse::Files { writes, .. } = take_back(FileWant::Absent, tree(Some(Bytes::from("tar")))) else { panic!() };
+    assert_eq!(writes[0].want, FileWant::Tree { archive: Bytes::from("tar") });
     assert!(matches!(take_back(FileWant::Absent, tree(None)), Inverse::ByHand(_)));
     let special = FilePrior { stat: Some(stat(FileKind::Other, 0o600)), ..FilePrior::default() };
     assert!(matches!(take_back(FileWant::Absent, special), Inverse::ByHand(_)));
@@ -91,7 +92,7 @@ fn a_path_is_compared_with_what_was_left_there() {
         ..FilePrior::default()
     };
     assert_eq!(compare(&left, &undo, &now("new", 0o644)), FileStatus::AsLeft);
-    assert_eq!(compare(&left, &undo, &now("old", 0o644)), FileStatus::Back);
+    assert_eq!(compare(&left, &undo, &now("old", 0o644)), FileStatus::Restored);
     for other in [now("mine", 0o644), now("new", 0o600), FilePrior::default()] {
         assert!(
             matches!(compare(&left, &undo, &other), FileStatus::Other(text) if text.contains("/x is not as it was left"))

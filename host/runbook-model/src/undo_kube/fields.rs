@@ -86,7 +86,7 @@ fn non_empty(patch: Map<String, Value>) -> Option<Value> {
 }
 
 /// True if the object shows a write: at least one field that the write altered is, in `now`, as the write left it.
-pub fn bears(before: &Value, left: &Value, now: &Value) -> bool {
+pub fn shows_write(before: &Value, left: &Value, now: &Value) -> bool {
     fn one(before: Option<&Value>, left: Option<&Value>, now: Option<&Value>) -> bool {
         let [before, left, now] = [before, left, now].map(|value| value.filter(|value| !value.is_null()));
         if before == left {

@@ -54,8 +54,8 @@ fn delete(kind: &ObjectRef) -> KubeWrite {
 /// Returns the patch that undoes a change from `before` to `left`, on an object that is `now`.
 fn patch(before: &Value, left: &Value, now: &Value) -> Result<Option<Value>, Conflict> {
     let prior = recorded(Some(&map("u", "1", before)), Some(&map("u", "1", left)));
-    let acts = take_back(&apply(&json!({})), &prior, Some(&map("u", "9", now)))?;
-    Ok(match &acts[..] {
+    let writes = inverse_writes(&apply(&json!({})), &prior, Some(&map("u", "9", now)))?;
+    Ok(match &writes[..] {
         [] => None,
         [KubeWrite::Patch { patch_type: PatchType::Merge, patch, subresource: None, .. }] => Some(patch.clone()),
         other => panic!("{other:?}"),
@@ -137,7 +137,8 @@ fn values_of_a_secret_are_not_told() {
     let secret = |value: &str| json!({"kind": "Secret", "data": {"a": value}});
     let conflict = {
         let prior = recorded(Some(&map("u", "1", &secret("b2xk"))), Some(&map("u", "1", &secret("bmV3"))));
-        take_back(&apply(&json!({"kind": "Secret"})), &prior, Some(&map("u", "9", &secret("dGhlaXJz")))).unwrap_err()
+        inverse_writes(&apply(&json!({"kind": "Secret"})), &prior, Some(&map("u", "9", &secret("dGhlaXJz"))))
+            .unwrap_err()
     };
     let text = conflict.to_string();
     assert!(text.contains("/data/a is not what was left there"), "{text}");
@@ -147,10 +148,10 @@ fn values_of_a_secret_are_not_told() {
 #[test]
 fn an_altered_object_that_is_gone_or_was_not_recorded_is_a_conflict() {
     let prior = recorded(Some(&map("u", "1", &json!({"a": 1}))), Some(&map("u", "1", &json!({"a": 2}))));
-    assert!(matches!(take_back(&apply(&json!({"a": 2})), &prior, None), Err(Conflict::Gone(_))));
+    assert!(matches!(inverse_writes(&apply(&json!({"a": 2})), &prior, None), Err(Conflict::Gone(_))));
     let now = map("u", "2", &json!({"a": 2}));
     for prior in [Prior::None, Prior::DoneWhen(false), recorded(Some(&now), None)] {
-        let conflict = take_back(&apply(&json!({"a": 2})), &prior, Some(&now));
+        let conflict = inverse_writes(&apply(&json!({"a": 2})), &prior, Some(&now));
         assert!(matches!(conflict, Err(Conflict::Unrecorded(_))), "{prior:?}");
     }
 }
@@ -164,14 +165,14 @@ fn what_was_made_is_deleted_as_long_as_it_is_ours() {
     let prior = recorded(None, Some(&would));
     let options = DeleteOptions { uid: Some("u".into()), ..DeleteOptions::default() };
     let gone = KubeWrite::Delete { object: object("", "ConfigMap"), options };
-    assert_eq!(take_back(&apply(&wanted), &prior, Some(&now)), Ok(vec![gone]));
-    assert_eq!(take_back(&apply(&wanted), &prior, None), Ok(vec![]));
+    assert_eq!(inverse_writes(&apply(&wanted), &prior, Some(&now)), Ok(vec![gone]));
+    assert_eq!(inverse_writes(&apply(&wanted), &prior, None), Ok(vec![]));
     let mut leaving = now.clone();
     leaving["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
-    assert_eq!(take_back(&apply(&wanted), &prior, Some(&leaving)), Ok(vec![]));
+    assert_eq!(inverse_writes(&apply(&wanted), &prior, Some(&leaving)), Ok(vec![]));
     let mut theirs = now;
     theirs["data"]["a"] = json!("2");
-    let conflict = take_back(&apply(&wanted), &prior, Some(&theirs)).unwrap_err();
+    let conflict = inverse_writes(&apply(&wanted), &prior, Some(&theirs)).unwrap_err();
     assert!(conflict.to_string().contains(r#"/data/a was left as "1" and is "2""#), "{conflict}");
 }
 
@@ -183,19 +184,19 @@ fn what_was_deleted_is_made_again_without_what_the_server_keeps() {
         "metadata": {"name": "c", "namespace": "d", "labels": {"l": "x"}}});
     let config_map = object("", "ConfigMap");
     let again = vec![KubeWrite::Apply { manifest, force: true }];
-    assert_eq!(take_back(&delete(&config_map), &prior, None), Ok(again));
+    assert_eq!(inverse_writes(&delete(&config_map), &prior, None), Ok(again));
     // The object was never deleted, was recreated, is terminating, or was replaced.
-    assert_eq!(take_back(&delete(&config_map), &prior, Some(&live)), Ok(vec![]));
+    assert_eq!(inverse_writes(&delete(&config_map), &prior, Some(&live)), Ok(vec![]));
     let mut now = map("v", "8", &json!({"data": {"a": "1"}, "metadata": {"labels": {"l": "x"}}}));
-    assert_eq!(take_back(&delete(&config_map), &prior, Some(&now)), Ok(vec![]));
+    assert_eq!(inverse_writes(&delete(&config_map), &prior, Some(&now)), Ok(vec![]));
     now["data"]["a"] = json!("2");
-    let other = take_back(&delete(&config_map), &prior, Some(&now));
+    let other = inverse_writes(&delete(&config_map), &prior, Some(&now));
     assert!(matches!(other, Err(Conflict::Replaced { uid, .. }) if uid == "v"));
     let mut leaving = live.clone();
     leaving["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
-    assert!(matches!(take_back(&delete(&config_map), &prior, Some(&leaving)), Err(Conflict::Leaving(_))));
+    assert!(matches!(inverse_writes(&delete(&config_map), &prior, Some(&leaving)), Err(Conflict::Terminating(_))));
     // The object didn't exist before.
-    assert_eq!(take_back(&delete(&config_map), &recorded(None, None), None), Ok(vec![]));
+    assert_eq!(inverse_writes(&delete(&config_map), &recorded(None, None), None), Ok(vec![]));
 }
 
 #[test]
@@ -204,13 +205,13 @@ fn what_others_make_again_and_what_is_lost_for_good() {
     let pod = json!({"kind": "Pod", "metadata": {"ownerReferences": [{"kind": "Node"}]}, "spec": {"nodeName": "n1"}});
     let ended = json!({"kind": "Pod", "status": {"phase": "Succeeded"}});
     let evict = KubeWrite::Evict { pod: object("", "Pod"), timeout_ms: 1 };
-    let back = |fields: &Value| take_back(&evict, &recorded(Some(&map("u", "1", fields)), None), None);
+    let back = |fields: &Value| inverse_writes(&evict, &recorded(Some(&map("u", "1", fields)), None), None);
     assert_eq!(back(&controller), Ok(vec![]));
     assert!(matches!(back(&ended), Err(Conflict::Irreversible(why)) if why.contains("had ended")));
-    let Ok(acts) = back(&pod) else { panic!("made again") };
+    let Ok(writes) = back(&pod) else { panic!("made again") };
     assert!(
-        matches!(&acts[..], [KubeWrite::Apply { manifest, force: true }] if manifest["spec"] == json!({})),
-        "{acts:?}"
+        matches!(&writes[..], [KubeWrite::Apply { manifest, force: true }] if manifest["spec"] == json!({})),
+        "{writes:?}"
     );
     for (group, kind) in [
         ("", "Namespace"),
@@ -219,7 +220,7 @@ fn what_others_make_again_and_what_is_lost_for_good() {
         ("apiextensions.k8s.io", "CustomResourceDefinition"),
     ] {
         let prior = recorded(Some(&map("u", "1", &json!({"kind": kind}))), None);
-        let lost = take_back(&delete(&object(group, kind)), &prior, None);
+        let lost = inverse_writes(&delete(&object(group, kind)), &prior, None);
         assert!(matches!(lost, Err(Conflict::Irreversible(_))), "{kind}");
     }
 }
@@ -231,11 +232,11 @@ fn a_number_of_replicas_is_set_back() {
     let scale = KubeWrite::Scale { object: object("apps", "Deployment"), replicas: 0 };
     let prior = recorded(Some(&of(3, "1")), Some(&of(0, "1")));
     let back = KubeWrite::Scale { object: object("apps", "Deployment"), replicas: 3 };
-    assert_eq!(take_back(&scale, &prior, Some(&of(0, "5"))), Ok(vec![back]));
-    assert_eq!(take_back(&scale, &prior, Some(&of(3, "5"))), Ok(vec![]));
-    let conflict = take_back(&scale, &prior, Some(&of(1, "5"))).unwrap_err();
+    assert_eq!(inverse_writes(&scale, &prior, Some(&of(0, "5"))), Ok(vec![back]));
+    assert_eq!(inverse_writes(&scale, &prior, Some(&of(3, "5"))), Ok(vec![]));
+    let conflict = inverse_writes(&scale, &prior, Some(&of(1, "5"))).unwrap_err();
     assert!(conflict.to_string().contains("/spec/replicas was left as 0 and is 1"), "{conflict}");
-    assert!(matches!(take_back(&scale, &prior, None), Err(Conflict::Gone(_))));
+    assert!(matches!(inverse_writes(&scale, &prior, None), Err(Conflict::Gone(_))));
 }
 
 #[test]
@@ -248,9 +249,9 @@ fn processes_say_themselves_what_undo_means() {
         done_when: None,
         undo,
     };
-    let back = |undo| take_back(&exec(undo), &Prior::None, None);
-    let Ok(acts) = back(PodUndo::Inverse(vec!["thaw".into()])) else { panic!("an inverse") };
-    assert!(matches!(&acts[..], [KubeWrite::Exec { argv, container: Some(c), stdin, .. }]
+    let back = |undo| inverse_writes(&exec(undo), &Prior::None, None);
+    let Ok(writes) = back(PodUndo::Inverse(vec!["thaw".into()])) else { panic!("an inverse") };
+    assert!(matches!(&writes[..], [KubeWrite::Exec { argv, container: Some(c), stdin, .. }]
         if argv == &["thaw"] && c == "main" && stdin.0.is_empty()));
     assert_eq!(back(PodUndo::Harmless), Ok(vec![]));
     assert_eq!(back(PodUndo::Irreversible("gone".into())), Err(Conflict::Irreversible("gone".into())));
@@ -270,14 +271,14 @@ fn files_of_pods_are_put_back() {
         sha256: Some(sha256(content.as_bytes())),
         content: kept.then(|| content.into()),
     };
-    assert_eq!(take_back(&copy, &Prior::PodFile { sha256: None, content: None }, None), put_back(None));
-    assert_eq!(take_back(&copy, &file("old", true), None), put_back(Some("old")));
-    assert_eq!(take_back(&copy, &file("new", false), None), Ok(vec![]));
-    assert_eq!(take_back(&copy, &Prior::DoneWhen(true), None), Ok(vec![]));
+    assert_eq!(inverse_writes(&copy, &Prior::PodFile { sha256: None, content: None }, None), put_back(None));
+    assert_eq!(inverse_writes(&copy, &file("old", true), None), put_back(Some("old")));
+    assert_eq!(inverse_writes(&copy, &file("new", false), None), Ok(vec![]));
+    assert_eq!(inverse_writes(&copy, &Prior::DoneWhen(true), None), Ok(vec![]));
     assert!(
-        matches!(take_back(&copy, &file("old", false), None), Err(Conflict::Irreversible(t)) if t.contains("8 MiB"))
+        matches!(inverse_writes(&copy, &file("old", false), None), Err(Conflict::Irreversible(t)) if t.contains("8 MiB"))
     );
-    assert!(matches!(take_back(&copy, &Prior::DoneWhen(false), None), Err(Conflict::Unrecorded(_))));
+    assert!(matches!(inverse_writes(&copy, &Prior::DoneWhen(false), None), Err(Conflict::Unrecorded(_))));
 }
 
 #[test]
@@ -285,7 +286,7 @@ fn what_looks_like_a_secret_s_name_is_not_written_back() {
     let before = json!({"data": {"a": {"$secret": "pw"}}});
     assert!(matches!(patch(&before, &json!({}), &json!({})), Err(Conflict::ByHand(_))));
     let prior = recorded(Some(&map("u", "1", &before)), None);
-    assert!(matches!(take_back(&delete(&object("", "ConfigMap")), &prior, None), Err(Conflict::ByHand(_))));
+    assert!(matches!(inverse_writes(&delete(&object("", "ConfigMap")), &prior, None), Err(Conflict::ByHand(_))));
 }
 
 /// Flattens an object to its fields by path, as an independent oracle. Empty maps are left out.
@@ -381,19 +382,19 @@ proptest! {
 fn a_pod_that_ran_has_to_run_again_before_anything_is_taken_back_in_it() {
     let pod = object("", "Pod");
     let ready = |status: &str| json!({"kind": "Pod", "status": {"conditions": [{"type": "Ready", "status": status}]}});
-    let awaited = |op: &KubeWrite, live: &Value| awaited(op, &recorded(Some(live), None));
+    let wait_of = |op: &KubeWrite, live: &Value| wait_after_undo(op, &recorded(Some(live), None));
     let Some(KubeRead::Wait { object: waited, condition: Condition::Status(kind, status), .. }) =
-        awaited(&delete(&pod), &ready("True"))
+        wait_of(&delete(&pod), &ready("True"))
     else {
         panic!("it is not waited for");
     };
     assert_eq!((waited, kind.as_str(), status.as_str()), (pod.clone(), "Ready", "True"));
     // The pod never ran, a controller recreates it, or the object isn't a pod.
-    assert_eq!(awaited(&delete(&pod), &ready("False")), None);
+    assert_eq!(wait_of(&delete(&pod), &ready("False")), None);
     let mut controlled = ready("True");
     controlled["metadata"]["ownerReferences"] = json!([{"controller": true}]);
-    assert_eq!(awaited(&KubeWrite::Evict { pod, timeout_ms: 1 }, &controlled), None);
-    assert_eq!(awaited(&delete(&object("", "ConfigMap")), &map("u", "1", &json!({}))), None);
+    assert_eq!(wait_of(&KubeWrite::Evict { pod, timeout_ms: 1 }, &controlled), None);
+    assert_eq!(wait_of(&delete(&object("", "ConfigMap")), &map("u", "1", &json!({}))), None);
 }
 
 #[test]
@@ -410,9 +411,9 @@ fn a_volume_that_was_let_go_keeps_its_data() {
     };
     let back = |before: &str, phase: &str| {
         let prior = recorded(Some(&volume(before, "Bound")), Some(&volume("Retain", "Bound")));
-        take_back(&patch, &prior, Some(&volume("Retain", phase)))
+        inverse_writes(&patch, &prior, Some(&volume("Retain", phase)))
     };
-    assert!(matches!(back("Delete", "Bound"), Ok(acts) if acts.len() == 1));
+    assert!(matches!(back("Delete", "Bound"), Ok(writes) if writes.len() == 1));
     for phase in ["Released", "Failed"] {
         let refused = back("Delete", phase);
         assert!(
@@ -423,7 +424,7 @@ fn a_volume_that_was_let_go_keeps_its_data() {
     // The volume was meant to be deleted, and is gone.
     for (left, is_for_good) in [("Delete", true), ("Retain", false)] {
         let prior = recorded(Some(&volume("Retain", "Released")), Some(&volume(left, "Released")));
-        let refused = take_back(&patch, &prior, None);
+        let refused = inverse_writes(&patch, &prior, None);
         assert_eq!(matches!(refused, Err(Conflict::Irreversible(_))), is_for_good, "{left}: {refused:?}");
     }
 }

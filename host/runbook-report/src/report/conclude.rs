@@ -68,8 +68,8 @@ pub(super) fn is_note(sessions: &[Session], index: usize) -> bool {
 }
 
 pub(super) fn run_status(report: &Report, history: &History, left_as_it_is: &BTreeSet<(Instance, u32)>) -> RunStatus {
-    if let RunStatus::Abandoned { .. } = &report.standing {
-        return report.standing.clone();
+    if let RunStatus::Abandoned { .. } = &report.status {
+        return report.status.clone();
     }
     if history.state.finished().is_none() {
         return RunStatus::Unfinished;
@@ -113,7 +113,7 @@ pub(super) fn recovery(report: &Report) -> Recovery {
 }
 
 pub(super) fn open_items(history: &History) -> Vec<OpenItem> {
-    let words = |entry: &StackEntry| match entry.made() {
+    let words = |entry: &StackEntry| match entry.sent() {
         Some(made) => made.diff.summary.clone(),
         None => runbook_model::delta::summary(&entry.request),
     };
@@ -121,7 +121,7 @@ pub(super) fn open_items(history: &History) -> Vec<OpenItem> {
         let entry = history.stack.iter().rev().find(|entry| entry.id() == *id);
         OpenItem::Doubt(id.0.clone(), entry.map(words).unwrap_or_default())
     });
-    let waits = history.waiting().map(|entry| OpenItem::Waits(entry.instance.clone(), words(entry)));
+    let waits = history.pending_deferred().map(|entry| OpenItem::Waits(entry.instance.clone(), words(entry)));
     let blocks = history.state.blocks().map(|block| OpenItem::Block(block.to_owned()));
     doubt.chain(waits).chain(blocks).collect()
 }

@@ -99,10 +99,10 @@ impl ReportBuilder {
     fn close_open_spans(&mut self) {
         let ended_at = self.report.ended_at;
         for (instance, began_at) in std::mem::take(&mut self.running) {
-            self.row(&instance).spans.push(Span { began_at, ended_at, what: Activity::CutOff });
+            self.row(&instance).spans.push(Span { began_at, ended_at, activity: Activity::CutOff });
         }
         for (instance, began_at) in std::mem::take(&mut self.undoing) {
-            self.row(&instance).spans.push(Span { began_at, ended_at, what: Activity::Undoing });
+            self.row(&instance).spans.push(Span { began_at, ended_at, activity: Activity::Undoing });
         }
     }
 
@@ -114,7 +114,7 @@ impl ReportBuilder {
                     (session.end, session.summary) = (Some(*outcome), summary.clone());
                 }
             }
-            Event::Abandoned { because } => report.standing = RunStatus::Abandoned { because: because.clone() },
+            Event::Abandoned { because } => report.status = RunStatus::Abandoned { because: because.clone() },
             Event::Entered { block } => {
                 report.blocks.push(Block { id: block.clone(), entered_at: at, exited: None });
             }
@@ -220,7 +220,7 @@ impl ReportBuilder {
         let row = self.row(instance);
         (row.outcome, row.reason) = (Some(outcome), reason.map(str::to_owned));
         if outcome != StepOutcome::Skipped {
-            row.spans.push(Span { began_at, ended_at: at, what: Activity::Ended(outcome) });
+            row.spans.push(Span { began_at, ended_at: at, activity: Activity::Ended(outcome) });
         }
     }
 
@@ -276,7 +276,7 @@ impl ReportBuilder {
             }
             Event::TakenBack { instance, call, how } => {
                 self.end_undo_span(at, instance);
-                self.set_status(instance, *call, ChangeStatus::TakenBack { at, how: how.clone() }, None);
+                self.set_status(instance, *call, ChangeStatus::Undone { at, how: how.clone() }, None);
             }
             Event::Left { instance, call, why } => {
                 self.end_undo_span(at, instance);
@@ -300,8 +300,8 @@ impl ReportBuilder {
         let spans = &mut self.row(instance).spans;
         // An instance's changes are undone one after the other. The report shows that as one span.
         match spans.last_mut() {
-            Some(last) if last.what == Activity::Undoing && last.began_at >= session_start => last.ended_at = at,
-            _ => spans.push(Span { began_at, ended_at: at, what: Activity::Undoing }),
+            Some(last) if last.activity == Activity::Undoing && last.began_at >= session_start => last.ended_at = at,
+            _ => spans.push(Span { began_at, ended_at: at, activity: Activity::Undoing }),
         }
     }
 
@@ -361,7 +361,7 @@ impl ReportBuilder {
             report.sessions[index].is_note = is_note(&report.sessions, index);
         }
 
-        report.standing = run_status(&report, history, &self.left);
+        report.status = run_status(&report, history, &self.left);
         report.recovery = recovery(&report);
         report.needs = history
             .stuck

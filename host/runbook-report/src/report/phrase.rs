@@ -102,8 +102,8 @@ pub(super) fn within_step(instance: &Instance) -> String {
 }
 
 /// Returns the status of a run in a word or two, and its shade.
-pub(super) fn run_status(standing: &RunStatus, verb: Option<Verb>) -> (&'static str, Shade) {
-    match standing {
+pub(super) fn run_status(status: &RunStatus, verb: Option<Verb>) -> (&'static str, Shade) {
+    match status {
         RunStatus::Unfinished => ("unfinished", BAD),
         RunStatus::Succeeded if verb == Some(Verb::Plan) => ("planned", GOOD),
         RunStatus::Succeeded => ("succeeded", GOOD),
@@ -133,7 +133,7 @@ pub(super) fn explanation(report: &Report) -> String {
         left => format!("what was done was taken back; {left} changes were left as they are"),
     };
 
-    match &report.standing {
+    match &report.status {
         RunStatus::Unfinished => "The run is unfinished: it was interrupted, or is still running.".to_owned(),
         RunStatus::Succeeded => "All steps ended well.".to_owned(),
         RunStatus::Failed => format!("A step failed; {stays}."),
@@ -152,11 +152,11 @@ pub(super) fn explanation(report: &Report) -> String {
 }
 
 /// Returns the commands that continue a run, each with a description.
-pub(super) fn commands(standing: &RunStatus, run: &str) -> Vec<(String, &'static str)> {
+pub(super) fn commands(status: &RunStatus, run: &str) -> Vec<(String, &'static str)> {
     let next = (format!("runbook next {run}"), "shows what to do by hand");
     let resume = (format!("runbook resume {run}"), "continues where it stopped");
     let undo = (format!("runbook undo {run}"), "undoes what it did");
-    match standing {
+    match status {
         RunStatus::Unfinished | RunStatus::Failed | RunStatus::Cancelled => vec![resume, undo],
         RunStatus::FailedUndone { .. } | RunStatus::CancelledUndone { .. } => vec![resume],
         RunStatus::Stuck => vec![next],
@@ -211,8 +211,7 @@ pub(super) fn recovery(report: &Report) -> (String, String, Shade) {
         let _ = write!(detail, " {} {were} skipped.", count(report.summary.skipped, "step"));
     }
 
-    if recovery.took_ms.is_some()
-        && matches!(report.standing, RunStatus::Undone { .. } | RunStatus::PartlyUndone { .. })
+    if recovery.took_ms.is_some() && matches!(report.status, RunStatus::Undone { .. } | RunStatus::PartlyUndone { .. })
     {
         detail.push_str(" It was taken back later.");
     }
@@ -283,8 +282,8 @@ pub(super) fn change_status(status: &ChangeStatus) -> (String, Shade) {
         ChangeStatus::NeverMade(why) => (format!("not made: {why}"), QUIET),
         ChangeStatus::Waiting => ("still waits for its time".to_owned(), BAD),
         ChangeStatus::Lapsed => ("waited, and was not needed".to_owned(), QUIET),
-        ChangeStatus::TakenBack { how, .. } if how.is_empty() => ("taken back".to_owned(), UNDO),
-        ChangeStatus::TakenBack { how, .. } => (format!("taken back: {how}"), UNDO),
+        ChangeStatus::Undone { how, .. } if how.is_empty() => ("taken back".to_owned(), UNDO),
+        ChangeStatus::Undone { how, .. } => (format!("taken back: {how}"), UNDO),
         ChangeStatus::Left(why) => (format!("left as it is: {why}"), CHANGE),
         ChangeStatus::Planned { perhaps: false } => ("would be made".to_owned(), CHANGE),
         ChangeStatus::Planned { perhaps: true } => ("would perhaps be made".to_owned(), CHANGE),

@@ -309,17 +309,17 @@ fn lane(report: &Report, row: &Row, y: u32, scale: &Scale, clock: &Clock<'_>) ->
     let (_, word, shade) = phrase::outcome(row.outcome, verb);
     let (word, shade) = match (row.is_undone(), row.outcome) {
         (true, _) => ("undone", phrase::UNDO),
-        (false, None) => row.spans.last().map_or((word, shade), |span| phrase::work(span.what, verb)),
+        (false, None) => row.spans.last().map_or((word, shade), |span| phrase::work(span.activity, verb)),
         (false, Some(_)) => (word, shade),
     };
     let worked = row.worked_ms();
     let note = if row.spans.is_empty() { word.to_owned() } else { format!("{word} · {}", phrase::span(worked)) };
     let bars = row.spans.iter().map(|span| {
-        let (word, shade) = phrase::work(span.what, verb);
+        let (word, shade) = phrase::work(span.activity, verb);
         let x = scale.position(span.began_at).min(100.0 - MIN_BAR_WIDTH);
         let width = percent(((scale.position(span.ended_at) - x).max(MIN_BAR_WIDTH)).min(100.0 - x) / 100.0);
         let duration = phrase::span(span.ended_at.saturating_sub(span.began_at));
-        let what = if span.what == Activity::Undoing { "taking back" } else { word };
+        let what = if span.activity == Activity::Undoing { "taking back" } else { word };
         let title = format!(
             "{}: {what}, {} to {}, {duration}",
             row.instance,

@@ -34,7 +34,7 @@ pub(super) struct View {
     runbook: String,
     file: String,
     digest: String,
-    standing: Label,
+    status: Label,
     explained: String,
     /// The commands that continue the run, each with a description.
     commands: Vec<(String, &'static str)>,
@@ -141,7 +141,7 @@ struct PluginView {
 impl View {
     /// Formats a report for the templates.
     pub(super) fn of(report: &Report, clock: &Clock<'_>) -> Self {
-        let (word, shade) = phrase::run_status(&report.standing, report.verb);
+        let (word, shade) = phrase::run_status(&report.status, report.verb);
         let mut programs: Vec<String> = report.sessions.iter().map(|session| session.program.clone()).collect();
         programs.dedup();
         Self {
@@ -149,9 +149,9 @@ impl View {
             runbook: report.runbook.clone(),
             file: report.file.clone(),
             digest: short(&report.sha256),
-            standing: Label::new(word, shade),
+            status: Label::new(word, shade),
             explained: phrase::explanation(report),
-            commands: phrase::commands(&report.standing, &report.run),
+            commands: phrase::commands(&report.status, &report.run),
             began: clock.date(report.began_at),
             ended: clock.date(report.ended_at),
             zone: clock.zone(report.began_at),

@@ -73,10 +73,10 @@ fn run(pipeline: &[Command]) -> String {
         };
 
         if let Some(folder) = &command.cwd {
-            let _ = write!(line, "cd {} && ", word(folder));
+            let _ = write!(line, "cd {} && ", shell_quote(folder));
         }
         if let Some(user) = &command.as_user {
-            let _ = write!(line, "runuser -u {} -- ", word(user));
+            let _ = write!(line, "runuser -u {} -- ", shell_quote(user));
         }
 
         let mut env = command
@@ -89,11 +89,11 @@ fn run(pipeline: &[Command]) -> String {
         }
 
         for (name, value) in env {
-            let _ = write!(line, "{name}={} ", word(&with_files(&visible_text(value))));
+            let _ = write!(line, "{name}={} ", shell_quote(&with_files(&visible_text(value))));
         }
 
         let argv = interactive_argv(&command.argv);
-        let words: Vec<String> = argv.iter().map(|argument| word(&with_files(argument))).collect();
+        let words: Vec<String> = argv.iter().map(|argument| shell_quote(&with_files(argument))).collect();
         line.push_str(&words.join(" "));
 
         match &command.stdin {
@@ -115,7 +115,7 @@ fn run(pipeline: &[Command]) -> String {
             },
             Input::CopyOf(source) => {
                 let _ = writeln!(before, "# Its input is {}.", describe_source(source));
-                let _ = write!(line, " < {}", word(&source.path));
+                let _ = write!(line, " < {}", shell_quote(&source.path));
             }
         }
     }
@@ -148,18 +148,21 @@ fn interactive_argv(argv: &[String]) -> Vec<&String> {
 fn http(request: &HttpRequest) -> String {
     let mut line = format!("curl --fail -X {}", request.method);
     for (name, value) in &request.headers {
-        let _ = write!(line, " -H {}", word(&format!("{name}: {}", visible_text(value))));
+        let _ = write!(line, " -H {}", shell_quote(&format!("{name}: {}", visible_text(value))));
     }
     if let Some(login) = &request.login {
-        let _ =
-            write!(line, " -u {}", word(&format!("{}:{}", visible_text(&login.user), visible_text(&login.password))));
+        let _ = write!(
+            line,
+            " -u {}",
+            shell_quote(&format!("{}:{}", visible_text(&login.user), visible_text(&login.password)))
+        );
     }
 
     if request.ca.as_deref() == Some("insecure") {
         line.push_str(" --insecure");
     }
 
-    let _ = write!(line, " {}", word(&request.url));
+    let _ = write!(line, " {}", shell_quote(&request.url));
     let body = visible_text(&request.body);
     if !body.is_empty() {
         let _ = write!(line, " --data-binary @- {}", here_document(&body));
@@ -168,7 +171,7 @@ fn http(request: &HttpRequest) -> String {
 }
 
 fn files(op: &FilesWrite, edits: bool, summary: &str) -> String {
-    let path = word(&op.path);
+    let path = shell_quote(&op.path);
     match &op.want {
         FileWant::File { content, attributes, .. } => {
             let write = match (content, delta::visible(content)) {
@@ -184,7 +187,7 @@ fn files(op: &FilesWrite, edits: bool, summary: &str) -> String {
             if edits { write } else { format!("{write}{}", attribute_commands(attributes, &path)) }
         }
         FileWant::Directory { attributes } => format!("mkdir -p {path}{}", attribute_commands(attributes, &path)),
-        FileWant::Link { target } => format!("ln -sfn {} {path}", word(target)),
+        FileWant::Link { target } => format!("ln -sfn {} {path}", shell_quote(target)),
         FileWant::Absent => format!("rm -rf {path}"),
         FileWant::AbsentIfEmpty => format!("rmdir {path}"),
         FileWant::Tree { .. } => format!("# Put {} back.", op.path),
@@ -208,7 +211,7 @@ fn attribute_commands(attributes: &Attributes, path: &str) -> String {
         (None, None) => None,
     };
     if let Some(owner) = owner {
-        let _ = write!(lines, "\nchown {} {path}", word(&owner));
+        let _ = write!(lines, "\nchown {} {path}", shell_quote(&owner));
     }
     if let Some(mode) = attributes.mode {
         let _ = write!(lines, "\nchmod {mode:04o} {path}");
@@ -229,7 +232,7 @@ fn kube(op: &KubeWrite) -> String {
                 PatchType::JsonPatch => "json",
             };
             let part = subresource.as_ref().map(|part| format!(" --subresource {part}")).unwrap_or_default();
-            format!("kubectl patch {}{part} --type {kind} -p {}", kubectl_name(object), word(&json(patch)))
+            format!("kubectl patch {}{part} --type {kind} -p {}", kubectl_name(object), shell_quote(&json(patch)))
         }
         KubeWrite::Delete { object, .. } => format!("kubectl delete {}", kubectl_name(object)),
         KubeWrite::Scale { object, replicas } => {
@@ -237,7 +240,7 @@ fn kube(op: &KubeWrite) -> String {
         }
         KubeWrite::Evict { pod, .. } => format!("kubectl delete {}", kubectl_name(pod)),
         KubeWrite::Exec { pod, container, argv, stdin, .. } => {
-            let words: Vec<String> = argv.iter().map(|argument| word(argument)).collect();
+            let words: Vec<String> = argv.iter().map(|argument| shell_quote(argument)).collect();
             let input = std::str::from_utf8(&stdin.0).ok().filter(|text| !text.is_empty());
             let (i, input) = input.map_or(("", String::new()), |text| (" -i", format!(" {}", here_document(text))));
             format!("kubectl exec{i} {}{} -- {}{input}", in_pod(pod), container_option(container), words.join(" "))
@@ -247,8 +250,8 @@ fn kube(op: &KubeWrite) -> String {
             format!(
                 "# Copies {}.\nkubectl cp {} {}{}",
                 describe_source(source),
-                word(&source.path),
-                word(&to),
+                shell_quote(&source.path),
+                shell_quote(&to),
                 container_option(container)
             )
         }
@@ -261,19 +264,19 @@ fn json(value: &Value) -> String {
 }
 
 fn container_option(container: &Option<String>) -> String {
-    container.as_ref().map(|name| format!(" -c {}", word(name))).unwrap_or_default()
+    container.as_ref().map(|name| format!(" -c {}", shell_quote(name))).unwrap_or_default()
 }
 
 fn in_pod(pod: &ObjectRef) -> String {
-    let namespace = pod.namespace.as_ref().map(|name| format!("-n {} ", word(name))).unwrap_or_default();
-    format!("{namespace}{}", word(&pod.name))
+    let namespace = pod.namespace.as_ref().map(|name| format!("-n {} ", shell_quote(name))).unwrap_or_default();
+    format!("{namespace}{}", shell_quote(&pod.name))
 }
 
 fn kubectl_name(object: &ObjectRef) -> String {
     // The group is included, because another kind of the same name may exist.
     let group = if object.kind.group.is_empty() { String::new() } else { format!(".{}", object.kind.group) };
-    let namespace = object.namespace.as_ref().map(|name| format!(" -n {}", word(name))).unwrap_or_default();
-    format!("{}{group}/{}{namespace}", object.kind.kind.to_lowercase(), word(&object.name))
+    let namespace = object.namespace.as_ref().map(|name| format!(" -n {}", shell_quote(name))).unwrap_or_default();
+    format!("{}{group}/{}{namespace}", object.kind.kind.to_lowercase(), shell_quote(&object.name))
 }
 
 fn describe_source(source: &SourceRef) -> String {
@@ -307,7 +310,7 @@ fn split_here(text: &str) -> (String, String) {
 }
 
 /// Quotes a string as one word for a POSIX shell, only if it needs quotes.
-pub fn word(text: &str) -> String {
+pub fn shell_quote(text: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "@%+=:,./-_".contains(c);
     if !text.is_empty() && text.chars().all(is_plain) {
         text.to_owned()

@@ -110,7 +110,7 @@ fn row_view(verb: Verb, row: &Row, clock: &Clock<'_>) -> RowView {
     let (sign, word, shade) = phrase::outcome(row.outcome, verb);
     let (sign, word, shade) = match (row.outcome, row.spans.last()) {
         (None, Some(span)) => {
-            let (word, shade) = phrase::work(span.what, verb);
+            let (word, shade) = phrase::work(span.activity, verb);
             ("!", word, shade)
         }
         _ => (sign, word, shade),

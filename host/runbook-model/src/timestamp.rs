@@ -4,6 +4,17 @@ use jiff::civil::{Date, DateTime};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 
+/// The reason why a timestamp is invalid. The message is a fragment that follows the invalid text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum TimestampError {
+    /// The text is in none of the accepted formats.
+    #[error("is no time: write it as 2026-01-31T03:00:00Z")]
+    Malformed,
+    /// The time is before 1970.
+    #[error("is before 1970")]
+    BeforeEpoch,
+}
+
 /// Parses a timestamp into milliseconds since 1970.
 ///
 /// The text can be "2026-01-31T03:00:00Z" with any offset, a time without an offset (UTC), a date (midnight UTC), or
@@ -12,7 +23,7 @@ use jiff::{Timestamp, Zoned};
 /// # Errors
 ///
 /// The text is none of these, or is before 1970.
-pub fn parse(text: &str) -> Result<u64, &'static str> {
+pub fn parse(text: &str) -> Result<u64, TimestampError> {
     let text = text.trim();
     let in_utc = |time: DateTime| time.to_zoned(TimeZone::UTC).map(|zoned: Zoned| zoned.timestamp());
     let time = match text.parse::<i64>() {
@@ -22,8 +33,8 @@ pub fn parse(text: &str) -> Result<u64, &'static str> {
             .or_else(|_| text.parse::<DateTime>().and_then(in_utc))
             .or_else(|_| text.parse::<Date>().and_then(|date| in_utc(date.to_datetime(jiff::civil::Time::midnight())))),
     };
-    let time = time.map_err(|_| "is no time: write it as 2026-01-31T03:00:00Z")?;
-    u64::try_from(time.as_millisecond()).map_err(|_| "is before 1970")
+    let time = time.map_err(|_| TimestampError::Malformed)?;
+    u64::try_from(time.as_millisecond()).map_err(|_| TimestampError::BeforeEpoch)
 }
 
 #[cfg(test)]

@@ -35,7 +35,7 @@ pub fn can_change(action: &Action) -> bool {
 /// from other steps' outputs.
 ///
 /// `with` holds the step's inputs, and `computed` the names of the computed ones.
-pub fn withheld(action: &Action, with: &Value, computed: &BTreeSet<String>, allow: &Allow) -> Option<Denial> {
+pub fn predict_denial(action: &Action, with: &Value, computed: &BTreeSet<String>, allow: &Allow) -> Option<Denial> {
     if *allow != Allow::Unsaid {
         return None;
     }
