@@ -1,4 +1,4 @@
-//! What it costs to keep secrets out of an answer, and to make a line of the journal of a record.
+//! Benchmarks of redacting secrets from an answer, and of encoding a record as a journal line.
 
 use std::collections::BTreeMap;
 use std::hint::black_box;
@@ -11,7 +11,7 @@ use runbook_model::event::{Event, Instance, Record};
 use runbook_model::journal;
 use runbook_model::redact::Redactor;
 
-/// Configuration text of about this many bytes.
+/// Returns configuration text of about this many bytes.
 fn text(bytes: usize) -> String {
     let line = "listen_addresses = '*'   # what \"it\" listens on\n";
     line.repeat(bytes / line.len())
@@ -26,7 +26,7 @@ fn read(content: String) -> Response {
     Ok(Answer::Bytes(Bytes(content.into_bytes())))
 }
 
-fn looked(response: Response) -> Record {
+fn read_record(response: Response) -> Record {
     let instance = Instance { step: "configure".to_owned(), host: Some("n1".to_owned()), item: None };
     let read = ReadOp::Files(FilesRead::Read { path: "/etc/app.conf".to_owned(), limit: 16 << 20 });
     let request = Request { target: Target::Machine("n1".to_owned()), call: Call::Read(read) };
@@ -64,7 +64,7 @@ fn redact(criterion: &mut Criterion) {
 fn lines(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("a line of the journal");
     for (name, size) in [("64 B", 64), SIZES[0], SIZES[1]] {
-        let record = looked(read(text(size)));
+        let record = read_record(read(text(size)));
         group.throughput(Throughput::Bytes(size as u64));
         group.bench_function(format!("{name}, encode"), |bencher| {
             bencher.iter(|| black_box(journal::encode(black_box(&record))));

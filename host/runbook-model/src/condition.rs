@@ -1,22 +1,22 @@
-//! What is waited for, judged on one look at the object.
+//! Evaluates a wait condition against one snapshot of a Kubernetes object.
 
 use serde_json::Value;
 
 use crate::call::{CallError, Condition, ObjectRef};
 
-/// How an object stands to a condition.
+/// The result of evaluating a condition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConditionStatus {
-    /// It holds.
+    /// The condition holds.
     Met,
-    /// Not now.
+    /// The condition doesn't hold, but may later.
     NotYet {
-        /// How it is instead.
+        /// A description of the object's current state.
         now: String,
-        /// How far it is, and of how much, in replicas.
+        /// The numbers of ready and wanted replicas.
         progress: Option<(u64, u64)>,
     },
-    /// It will not come.
+    /// The condition can never hold. The string says why.
     Never(String),
 }
 
@@ -24,8 +24,8 @@ fn not_yet(now: impl Into<String>) -> ConditionStatus {
     ConditionStatus::NotYet { now: now.into(), progress: None }
 }
 
-/// "Deployment d/web to be rolled out".
-pub fn described(object: &ObjectRef, condition: &Condition) -> String {
+/// Describes a wait for a message: "Deployment d/web to be rolled out".
+pub fn describe_wait(object: &ObjectRef, condition: &Condition) -> String {
     match condition {
         Condition::Exists => format!("{object} to be there"),
         Condition::Absent => format!("{object} to be gone"),
@@ -35,30 +35,30 @@ pub fn described(object: &ObjectRef, condition: &Condition) -> String {
     }
 }
 
-/// Judges an object.
+/// Evaluates a condition. `live` is the object, or `None` if it doesn't exist.
 ///
 /// # Errors
 ///
-/// A condition that makes no sense for the kind.
-pub fn standing(object: &ObjectRef, condition: &Condition, live: Option<&Value>) -> Result<ConditionStatus, CallError> {
+/// The condition makes no sense for the object's kind.
+pub fn evaluate(object: &ObjectRef, condition: &Condition, live: Option<&Value>) -> Result<ConditionStatus, CallError> {
     let Some(live) = live else {
         return Ok(if *condition == Condition::Absent { ConditionStatus::Met } else { not_yet("it is not there") });
     };
     Ok(match condition {
         Condition::Exists => ConditionStatus::Met,
-        Condition::Absent => not_yet(leaving(live)),
-        Condition::Status(kind, status) => has_status(live, kind, status),
+        Condition::Absent => not_yet(why_still_present(live)),
+        Condition::Status(kind, status) => evaluate_status(live, kind, status),
         Condition::Equals(pointer, wanted) => match live.pointer(pointer) {
             Some(value) if value == wanted => ConditionStatus::Met,
             Some(value) => not_yet(format!("{pointer} is {}", short(value))),
             None => not_yet(format!("it has no {pointer}")),
         },
-        Condition::RolledOut => rolled_out(object, live)?,
+        Condition::RolledOut => evaluate_rollout(object, live)?,
     })
 }
 
-/// Why an object is still there.
-pub fn leaving(live: &Value) -> String {
+/// Explains why an object still exists.
+pub fn why_still_present(live: &Value) -> String {
     if live["metadata"]["deletionTimestamp"].is_null() {
         return "it is there, and nobody deleted it".to_owned();
     }
@@ -74,10 +74,11 @@ pub fn leaving(live: &Value) -> String {
     }
 }
 
-fn has_status(live: &Value, kind: &str, wanted: &str) -> ConditionStatus {
-    if let Some(why) = hopeless(live, kind, wanted) {
+fn evaluate_status(live: &Value, kind: &str, wanted: &str) -> ConditionStatus {
+    if let Some(why) = final_state_reason(live, kind, wanted) {
         return ConditionStatus::Never(why);
     }
+
     let Some(found) = condition(live, kind) else { return not_yet(format!("it has no condition {kind} yet")) };
     let status = found["status"].as_str().unwrap_or("Unknown");
     if !status.eq_ignore_ascii_case(wanted) {
@@ -86,6 +87,7 @@ fn has_status(live: &Value, kind: &str, wanted: &str) -> ConditionStatus {
         let why = if why.is_empty() { String::new() } else { format!(" ({})", why.join(": ")) };
         return not_yet(format!("{kind} is {status}{why}"));
     }
+
     let generation = live["metadata"]["generation"].as_u64();
     let seen = found["observedGeneration"].as_u64().or_else(|| live.pointer("/status/observedGeneration")?.as_u64());
     match (generation, seen) {
@@ -94,8 +96,8 @@ fn has_status(live: &Value, kind: &str, wanted: &str) -> ConditionStatus {
     }
 }
 
-/// Ends from which a job or a pod does not come back.
-fn hopeless(live: &Value, kind: &str, wanted: &str) -> Option<String> {
+/// Explains why the condition can never hold, if a job or pod has reached a final state.
+fn final_state_reason(live: &Value, kind: &str, wanted: &str) -> Option<String> {
     let wants = |name: &str| kind == name && wanted.eq_ignore_ascii_case("True");
     match live["kind"].as_str()? {
         "Job" if wants("Complete") || wants("SuccessCriteriaMet") => {
@@ -111,13 +113,13 @@ fn hopeless(live: &Value, kind: &str, wanted: &str) -> Option<String> {
     }
 }
 
-/// A condition of `.status.conditions`.
+/// Finds the entry of `.status.conditions` with this type.
 pub fn condition<'a>(live: &'a Value, kind: &str) -> Option<&'a Value> {
     live.pointer("/status/conditions")?.as_array()?.iter().find(|c| c["type"] == kind)
 }
 
-/// As `kubectl rollout status` judges, for what has replicas.
-fn rolled_out(object: &ObjectRef, live: &Value) -> Result<ConditionStatus, CallError> {
+/// Evaluates the rollout of a workload with replicas, as `kubectl rollout status` does.
+fn evaluate_rollout(object: &ObjectRef, live: &Value) -> Result<ConditionStatus, CallError> {
     let number = |pointer: &str| live.pointer(pointer).and_then(Value::as_u64);
     let status = |key: &str| number(&format!("/status/{key}")).unwrap_or(0);
     let kind = live["kind"].as_str().unwrap_or(&object.kind.kind);
@@ -127,6 +129,7 @@ fn rolled_out(object: &ObjectRef, live: &Value) -> Result<ConditionStatus, CallE
     if status("observedGeneration") < number("/metadata/generation").unwrap_or(0) {
         return Ok(not_yet("its controller has not seen the last change"));
     }
+
     let replicas = number("/spec/replicas").unwrap_or(1);
     let (wanted, updated, ready, old) = match kind {
         "Deployment" => {
@@ -144,9 +147,11 @@ fn rolled_out(object: &ObjectRef, live: &Value) -> Result<ConditionStatus, CallE
         }
         _ => (replicas, replicas, status("availableReplicas"), 0),
     };
+
     if updated >= wanted && ready >= wanted && old == 0 {
         return Ok(ConditionStatus::Met);
     }
+
     let mut now = format!("{ready} of {wanted} replicas available");
     if updated < wanted {
         now = format!("{now}, {updated} updated");
@@ -163,7 +168,7 @@ fn rolled_out(object: &ObjectRef, live: &Value) -> Result<ConditionStatus, CallE
     Ok(ConditionStatus::NotYet { now, progress: Some((ready.min(updated), wanted)) })
 }
 
-/// A value for a message.
+/// Formats a value for a message, cut off after 120 characters.
 pub fn short(value: &Value) -> String {
     let text = value.to_string();
     match text.char_indices().nth(120) {
@@ -182,7 +187,7 @@ mod tests {
         let kind = live["kind"].as_str().unwrap_or("Thing").to_owned();
         let kind = ResourceKind { group: String::new(), version: String::new(), kind };
         let object = ObjectRef { kind, namespace: Some("d".into()), name: "x".into() };
-        standing(&object, condition, Some(live)).expect("makes sense")
+        evaluate(&object, condition, Some(live)).expect("makes sense")
     }
 
     fn deployment(status: &Value) -> Value {

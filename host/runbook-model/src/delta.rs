@@ -1,4 +1,4 @@
-//! From a change and what it would meet: whether anything differs, and what, in a person's words.
+//! Compares a change with the prior state of its target, and describes the difference for a person.
 
 use std::fmt::Write as _;
 
@@ -12,18 +12,20 @@ use crate::call::{
 };
 use crate::event::Diff;
 use crate::hide;
-use crate::overlay;
 use crate::redact;
 
-/// Bytes: no diff is made of texts larger than this.
-const LARGEST_DIFF: usize = 256 << 10;
+/// The size in bytes above which texts aren't diffed.
+const MAX_DIFF_BYTES: usize = 256 << 10;
 
-/// What the change would alter; none: it is so already.
+/// The key that marks an object which exists only in the plan.
+pub(crate) const PLANNED: &str = "x-planned";
+
+/// Describes what a change would alter. `None` if the target is already in the wanted state.
 ///
-/// `prior` holds no secret: it was redacted, as the wanted content is here.
+/// `prior` must be redacted. The wanted content is redacted here, so the diff contains no secrets.
 pub fn delta(change: &Change, prior: &Prior) -> Option<Diff> {
     match (&change.op, prior) {
-        (WriteOp::Files(op), Prior::File(prior)) => files(op, prior),
+        (WriteOp::Files(op), Prior::File(prior)) => file_delta(op, prior),
         (_, Prior::DoneWhen(true) | Prior::Process { done: Some(true), .. }) => None,
         (WriteOp::Kube(op), Prior::PodFile { sha256, content: None })
             if pod_file_wanted(op).is_some_and(|it| it == *sha256) =>
@@ -31,7 +33,7 @@ pub fn delta(change: &Change, prior: &Prior) -> Option<Diff> {
             None
         }
         (WriteOp::Kube(op), Prior::Object { live, would }) => {
-            kube(&change.effect.summary, op, live.as_ref(), would.as_ref())
+            object_delta(&change.effect.summary, op, live.as_ref(), would.as_ref())
         }
         (op @ (WriteOp::Ssh(_) | WriteOp::Files(_) | WriteOp::Kube(_)), _) => {
             Some(Diff { summary: describe(&change.effect.summary, op), text: None })
@@ -39,45 +41,48 @@ pub fn delta(change: &Change, prior: &Prior) -> Option<Diff> {
     }
 }
 
-/// What the change does where nobody can look yet: all of it.
-pub fn unseen(change: &Change) -> Diff {
+/// Describes a change whose prior state can't be read yet. The diff shows all of the wanted content as new.
+pub fn without_prior(change: &Change) -> Diff {
     let summary = describe(&change.effect.summary, &change.op);
     let text = match &change.op {
         WriteOp::Files(FilesWrite { path, want: FileWant::File { content, .. } }) => text_diff(path, None, content),
         WriteOp::Kube(KubeWrite::Apply { manifest: whole, .. } | KubeWrite::Patch { patch: whole, .. }) => {
-            serde_yaml_ng::to_string(&shown(whole, None, "after")).ok().and_then(|yaml| unified("object", "", &yaml))
+            serde_yaml_ng::to_string(&for_display(whole, None, "after"))
+                .ok()
+                .and_then(|yaml| unified_diff("object", "", &yaml))
         }
         WriteOp::Ssh(_) | WriteOp::Files(_) | WriteOp::Kube(_) => None,
     };
     Diff { summary, text }
 }
 
-/// Why a change cannot be made as things are, and what to do first. None: nothing that was seen is in its way.
+/// Returns an error with advice if the prior state prevents a change of files. `None` if it shows no obstacle.
 pub fn refusal(target: &Target, change: &Change, prior: &Prior) -> Option<CallError> {
     let (WriteOp::Files(op), Prior::File(prior)) = (&change.op, prior) else { return None };
     let path = &op.path;
     if let Some(stat) = &prior.stat
-        && let Some(wanted) = other_kind(stat.kind, &op.want)
+        && let Some(wanted) = conflicting_kind(stat.kind, &op.want)
     {
-        let is = kind(stat.kind);
+        let is = kind_name(stat.kind);
         return Some(CallError::Conflict(format!(
             "{path} on {target} is a {is}, where a {wanted} is wanted; remove it first if it is not needed"
         )));
     }
-    // A directory is made with those above it.
-    let lies_in_one = matches!(op.want, FileWant::File { .. } | FileWant::Link { .. });
-    if lies_in_one && prior.stat.is_none() && prior.missing_parents > 0 {
+
+    // A directory is created with its parents, but a file or link needs an existing directory.
+    let needs_parent = matches!(op.want, FileWant::File { .. } | FileWant::Link { .. });
+    if needs_parent && prior.stat.is_none() && prior.missing_parents > 0 {
         let above = path.trim_end_matches('/').rsplit_once('/').map_or("/", |(above, _)| above);
         return Some(CallError::Failed(format!(
             "{path} on {target}: the directory {above} does not exist; make it first"
         )));
     }
-    let stranger = prior.strangers.first()?;
-    Some(CallError::Failed(format!("{path} on {target}: there is no {stranger}; make it first, or write a number")))
+    let account = prior.unknown_accounts.first()?;
+    Some(CallError::Failed(format!("{path} on {target}: there is no {account}; make it first, or write a number")))
 }
 
-/// What is wanted, where it could only be had by destroying something of another kind.
-fn other_kind(is: FileKind, want: &FileWant) -> Option<&'static str> {
+/// Names the wanted kind of entry, if creating it would destroy an entry of another kind.
+fn conflicting_kind(is: FileKind, want: &FileWant) -> Option<&'static str> {
     let (wanted, fine) = match want {
         FileWant::File { .. } => ("file", matches!(is, FileKind::File | FileKind::Link)),
         FileWant::Link { .. } => ("link", matches!(is, FileKind::File | FileKind::Link)),
@@ -87,7 +92,7 @@ fn other_kind(is: FileKind, want: &FileWant) -> Option<&'static str> {
     (!fine).then_some(wanted)
 }
 
-/// The content that is wanted, as a person may see it: secrets as tokens. None for content that lies elsewhere.
+/// Returns the wanted content with tokens in place of secrets. `None` for a copy of another file.
 pub fn visible(content: &Content) -> Option<Vec<u8>> {
     match content {
         Content::Bytes(bytes) => Some(bytes.0.clone()),
@@ -96,7 +101,7 @@ pub fn visible(content: &Content) -> Option<Vec<u8>> {
     }
 }
 
-/// A text with secrets as tokens.
+/// Renders a text with tokens in place of secrets.
 pub fn visible_text(text: &Text) -> String {
     text.0.iter().fold(String::new(), |mut out, part| {
         match part {
@@ -107,12 +112,12 @@ pub fn visible_text(text: &Text) -> String {
     })
 }
 
-/// Lower-case hex of the SHA-256 of bytes.
+/// Returns the SHA-256 of the bytes, in lower-case hex.
 pub fn sha256(bytes: &[u8]) -> String {
     hex::encode(Sha256::digest(bytes))
 }
 
-/// What a change would do, in one line; empty for what is no change.
+/// Describes a change in one line. Returns an empty string for reads and notes.
 pub fn summary(request: &Request) -> String {
     match &request.call {
         Call::Change(change) => describe(&change.effect.summary, &change.op),
@@ -124,6 +129,7 @@ fn describe(summary: &str, op: &WriteOp) -> String {
     if !summary.is_empty() {
         return summary.to_owned();
     }
+
     match op {
         WriteOp::Ssh(SshWrite::Run { pipeline, .. }) => {
             let commands: Vec<String> = pipeline.iter().map(|command| command.shown().join(" ")).collect();
@@ -143,14 +149,14 @@ fn describe(summary: &str, op: &WriteOp) -> String {
     }
 }
 
-fn files(op: &FilesWrite, prior: &FilePrior) -> Option<Diff> {
+fn file_delta(op: &FilesWrite, prior: &FilePrior) -> Option<Diff> {
     let path = &op.path;
     let stat = prior.stat.as_ref();
     match &op.want {
         FileWant::File { content, attributes, .. } => {
             let Some(stat) = stat.filter(|stat| stat.kind == FileKind::File) else {
                 let what = match stat {
-                    Some(stat) => format!("replace the {} {path} by a file", kind(stat.kind)),
+                    Some(stat) => format!("replace the {} {path} by a file", kind_name(stat.kind)),
                     None => format!("create {path}"),
                 };
                 return Some(Diff { summary: what, text: text_diff(path, None, content) });
@@ -168,9 +174,10 @@ fn files(op: &FilesWrite, prior: &FilePrior) -> Option<Diff> {
         FileWant::Directory { attributes } => match stat {
             Some(stat) if stat.kind == FileKind::Directory => attribute_changes(attributes, stat, prior)
                 .map(|what| Diff { summary: format!("set {what} of {path}"), text: None }),
-            Some(stat) => {
-                Some(Diff { summary: format!("replace the {} {path} by a directory", kind(stat.kind)), text: None })
-            }
+            Some(stat) => Some(Diff {
+                summary: format!("replace the {} {path} by a directory", kind_name(stat.kind)),
+                text: None,
+            }),
             None => Some(Diff { summary: format!("create directory {path}"), text: None }),
         },
         FileWant::Link { target } => match stat {
@@ -178,7 +185,7 @@ fn files(op: &FilesWrite, prior: &FilePrior) -> Option<Diff> {
             Some(stat) => Some(Diff {
                 summary: match &stat.link_target {
                     Some(old) => format!("point {path} to {target} (was {old})"),
-                    None => format!("replace the {} {path} by a link to {target}", kind(stat.kind)),
+                    None => format!("replace the {} {path} by a link to {target}", kind_name(stat.kind)),
                 },
                 text: None,
             }),
@@ -189,12 +196,12 @@ fn files(op: &FilesWrite, prior: &FilePrior) -> Option<Diff> {
             None => Some(Diff { summary: format!("put the directory {path} back"), text: None }),
         },
         FileWant::Absent | FileWant::AbsentIfEmpty => {
-            stat.map(|stat| Diff { summary: format!("remove the {} {path}", kind(stat.kind)), text: None })
+            stat.map(|stat| Diff { summary: format!("remove the {} {path}", kind_name(stat.kind)), text: None })
         }
     }
 }
 
-fn kind(kind: FileKind) -> &'static str {
+fn kind_name(kind: FileKind) -> &'static str {
     match kind {
         FileKind::File => "file",
         FileKind::Directory => "directory",
@@ -207,6 +214,7 @@ fn attribute_changes(wanted: &Attributes, stat: &Stat, prior: &FilePrior) -> Opt
     if prior.ids.contains_key(FilePrior::FIXED) {
         return None;
     }
+
     let same_name = |wanted: &str, is: &str, sort: &str| {
         wanted == is || prior.ids.get(&format!("{sort}:{wanted}")).is_some_and(|id| id == is)
     };
@@ -227,11 +235,11 @@ fn text_diff(path: &str, before: Option<&[u8]>, wanted: &Content) -> Option<Stri
     let after = visible(wanted)?;
     let before = std::str::from_utf8(before.unwrap_or_default()).ok()?;
     let after = std::str::from_utf8(&after).ok()?;
-    unified(path, before, after)
+    unified_diff(path, before, after)
 }
 
-fn unified(name: &str, before: &str, after: &str) -> Option<String> {
-    if before.len().max(after.len()) > LARGEST_DIFF || before == after || after.contains('\0') {
+fn unified_diff(name: &str, before: &str, after: &str) -> Option<String> {
+    if before.len().max(after.len()) > MAX_DIFF_BYTES || before == after || after.contains('\0') {
         return None;
     }
     let diff = TextDiff::from_lines(before, after);
@@ -259,7 +267,8 @@ fn kube_summary(op: &KubeWrite) -> String {
     }
 }
 
-/// SHA-256 of what a file of a pod is to contain (none: it is to be gone); none of both: the change is of something else.
+/// Returns the wanted SHA-256 of a file in a pod, or `Some(None)` if the file is to be removed. `None` if the write
+/// isn't to a file in a pod.
 pub fn pod_file_wanted(op: &KubeWrite) -> Option<Option<String>> {
     match op {
         KubeWrite::CopyIn { source, .. } => Some(Some(source.sha256.clone())),
@@ -273,20 +282,21 @@ pub fn pod_file_wanted(op: &KubeWrite) -> Option<Option<String>> {
     }
 }
 
-fn kube(said: &str, op: &KubeWrite, live: Option<&Value>, would: Option<&Value>) -> Option<Diff> {
+fn object_delta(given_summary: &str, op: &KubeWrite, live: Option<&Value>, would: Option<&Value>) -> Option<Diff> {
     let part = subresource(op);
     let before = live.map(|object| comparable_part(object, part));
     let after = would.map(|object| comparable_part(object, part));
     if before == after {
         return None;
     }
-    let summary = match (said, live) {
+
+    let summary = match (given_summary, live) {
         ("", None) => kube_summary(op).replacen("apply", "create", 1),
         ("", Some(_)) => kube_summary(op),
-        (said, _) => said.to_owned(),
+        (given_summary, _) => given_summary.to_owned(),
     };
     let yaml = |value: &Option<Value>, other: &Option<Value>, word: &str| {
-        let shown = value.as_ref().map(|value| shown(value, other.as_ref(), word));
+        let shown = value.as_ref().map(|value| for_display(value, other.as_ref(), word));
         shown.and_then(|value| serde_yaml_ng::to_string(&value).ok()).unwrap_or_default()
     };
     let text = match op {
@@ -297,13 +307,13 @@ fn kube(said: &str, op: &KubeWrite, live: Option<&Value>, would: Option<&Value>)
         | KubeWrite::Exec { .. }
         | KubeWrite::CopyIn { .. }
         | KubeWrite::PutBack { .. } => {
-            unified("object", &yaml(&before, &after, "before"), &yaml(&after, &before, "after"))
+            unified_diff("object", &yaml(&before, &after, "before"), &yaml(&after, &before, "after"))
         }
     };
     Some(Diff { summary, text })
 }
 
-/// The subresource that a patch is of.
+/// Returns the subresource that a write patches, if any.
 pub fn subresource(op: &KubeWrite) -> Option<&str> {
     match op {
         KubeWrite::Patch { subresource, .. } => subresource.as_deref(),
@@ -311,19 +321,19 @@ pub fn subresource(op: &KubeWrite) -> Option<&str> {
     }
 }
 
-/// An object without the fields that the API server changes by itself.
+/// Returns an object without the fields that the API server changes by itself.
 pub fn comparable(object: &Value) -> Value {
     comparable_part(object, None)
 }
 
-/// The same for a change of this subresource: who patches the status means it.
+/// Works like [`comparable`], but keeps `status` if that is the subresource being patched.
 pub fn comparable_part(object: &Value, subresource: Option<&str>) -> Value {
     let mut object = object.clone();
     if let Some(map) = object.as_object_mut() {
         if subresource != Some("status") {
             map.remove("status");
         }
-        map.remove(overlay::PLANNED);
+        map.remove(PLANNED);
         if let Some(metadata) = map.get_mut("metadata").and_then(Value::as_object_mut) {
             for field in ["managedFields", "resourceVersion", "generation", "uid", "creationTimestamp", "selfLink"] {
                 metadata.remove(field);
@@ -333,9 +343,11 @@ pub fn comparable_part(object: &Value, subresource: Option<&str>) -> Value {
     object
 }
 
-/// An object as it is shown: a Secret's data is nobody's to read in a diff, whether it differs is. What kubectl noted of its last
-/// `apply` is the whole object once more, a Secret's data included. `word` marks the values that differ from `other`.
-fn shown(object: &Value, other: Option<&Value>, word: &str) -> Value {
+/// Prepares an object for display in a diff.
+///
+/// A Secret's values are hidden, and those that differ from `other` are marked with `word`. kubectl's last-applied
+/// annotation is removed, because it repeats the whole object, including a Secret's data.
+fn for_display(object: &Value, other: Option<&Value>, word: &str) -> Value {
     let mut object = object.clone();
     if let Some(annotations) = object.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut) {
         annotations.remove("kubectl.kubernetes.io/last-applied-configuration");
@@ -345,6 +357,7 @@ fn shown(object: &Value, other: Option<&Value>, word: &str) -> Value {
             metadata.remove("annotations");
         }
     }
+
     if object.get("kind").and_then(Value::as_str) == Some("Secret") {
         for field in ["data", "stringData"] {
             let Some(data) = object.get_mut(field).and_then(Value::as_object_mut) else { continue };
@@ -474,10 +487,10 @@ mod tests {
         });
         let mut other = object.clone();
         other["data"]["user"] = "cm9vdA==".into();
-        let text = shown(&object, Some(&other), "before").to_string();
+        let text = for_display(&object, Some(&other), "before").to_string();
         assert!(text.contains("\"password\":\"(hidden)\""), "{text}");
         other["data"]["password"] = "other".into();
-        let text = shown(&object, Some(&other), "before").to_string();
+        let text = for_display(&object, Some(&other), "before").to_string();
         assert!(!text.contains("sesame") && !text.contains("b3Bl") && !text.contains("annotations"), "{text}");
         assert!(text.contains("\"password\":\"(hidden, "), "{text}");
     }

@@ -1,61 +1,69 @@
-//! Evidence: what became of a write to an object, by what the object is now.
+//! Finds the outcome of a write to a Kubernetes object from the object's current state.
 //!
-//! An API server makes a write whole or not at all. So an object that bears one value which only the write gives it had it made,
-//! whoever altered the rest since; and one that is as it was before had not.
+//! An API server applies a write atomically. So if the object has one value that only this write gives it, the write
+//! was made, whoever has changed the rest since. If the object is as it was before, the write wasn't made.
 
 use serde_json::Value;
 
 use crate::call::{Answer, ChangeOutcome, ObjectRef, Prior, Verdict};
-use crate::undo_kube::{bears, lets_go};
+use crate::undo_kube::{is_deleted_when_released, shows_write};
 
-/// What an object says of a write.
+/// The conclusion that an object allows about a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WriteEvidence {
     /// The write was made.
     Made,
-    /// It was not.
+    /// The write wasn't made.
     NotMade,
-    /// It is neither as it was nor as it would be.
-    Between,
+    /// The object is neither as it was before nor as the write would leave it.
+    Inconclusive,
 }
 
-/// It was carried out, and changed something.
-pub fn done() -> ChangeOutcome {
+/// Returns the outcome of a write that was carried out and changed something.
+pub fn changed_outcome() -> ChangeOutcome {
     ChangeOutcome::Done(Answer::Verdict(Verdict::Changed))
 }
 
-/// What an object says of a write to it, from what was recorded before the write. `manager` is whose fields the write sets.
-pub fn word(prior: &Prior, now: Option<&Value>, manager: &str) -> WriteEvidence {
-    let Prior::Object { live, would } = prior else { return WriteEvidence::Between };
+/// Judges a write by comparing the object's current state with the recorded prior. `manager` is the field manager of
+/// the write.
+pub fn judge_write(prior: &Prior, now: Option<&Value>, manager: &str) -> WriteEvidence {
+    let Prior::Object { live, would } = prior else { return WriteEvidence::Inconclusive };
     match (live, would, now) {
-        // The write let it go, and it went.
-        (Some(live), Some(would), None) if lets_go(would) && !lets_go(live) => WriteEvidence::Made,
-        // Whoever deleted it since: there is nothing that bears the write.
+        // The write set a reclaim policy that deletes the volume, and the volume is gone.
+        (Some(live), Some(would), None) if is_deleted_when_released(would) && !is_deleted_when_released(live) => {
+            WriteEvidence::Made
+        }
+        // Whoever deleted the object, nothing is left that shows the write.
         (_, _, None) => WriteEvidence::NotMade,
         (None, _, Some(now)) if managed_by(now, manager) => WriteEvidence::Made,
-        (None, _, Some(_)) | (Some(_), None, Some(_)) => WriteEvidence::Between,
-        (Some(live), Some(_), Some(now)) if same(live, now, "/metadata/resourceVersion") => WriteEvidence::NotMade,
-        (Some(live), Some(_), Some(now)) if !same(live, now, "/metadata/uid") => WriteEvidence::Between,
+        (None, _, Some(_)) | (Some(_), None, Some(_)) => WriteEvidence::Inconclusive,
+        (Some(live), Some(_), Some(now)) if same_at(live, now, "/metadata/resourceVersion") => WriteEvidence::NotMade,
+        (Some(live), Some(_), Some(now)) if !same_at(live, now, "/metadata/uid") => WriteEvidence::Inconclusive,
         (Some(live), Some(would), Some(now)) => {
-            if bears(live, would, now) {
+            if shows_write(live, would, now) {
                 WriteEvidence::Made
             } else {
-                WriteEvidence::Between
+                WriteEvidence::Inconclusive
             }
         }
     }
 }
 
-/// What became of a deletion.
-pub fn gone(object: &ObjectRef, prior: &Prior, now: Option<&Value>) -> ChangeOutcome {
+/// Finds the outcome of a deletion from the object's current state.
+pub fn judge_deletion(object: &ObjectRef, prior: &Prior, now: Option<&Value>) -> ChangeOutcome {
     let live = match prior {
         Prior::Object { live, .. } => live.as_ref(),
         Prior::None | Prior::DoneWhen(_) | Prior::Process { .. } | Prior::File(_) | Prior::PodFile { .. } => None,
     };
-    let leaving = |object: &Value| object.pointer("/metadata/deletionTimestamp").is_some_and(Value::is_string);
+    let is_terminating = |object: &Value| object.pointer("/metadata/deletionTimestamp").is_some_and(Value::is_string);
+
     match (live, now) {
-        (_, None) => done(),
-        (Some(live), Some(now)) if !same(live, now, "/metadata/uid") || (leaving(now) && !leaving(live)) => done(),
+        (_, None) => changed_outcome(),
+        (Some(live), Some(now))
+            if !same_at(live, now, "/metadata/uid") || (is_terminating(now) && !is_terminating(live)) =>
+        {
+            changed_outcome()
+        }
         (Some(_), Some(_)) => ChangeOutcome::NotDone,
         (None, Some(_)) => ChangeOutcome::Unclear(format!(
             "{object} is there, and whether it is the one that was to go or a new one of that name was not recorded"
@@ -63,8 +71,8 @@ pub fn gone(object: &ObjectRef, prior: &Prior, now: Option<&Value>) -> ChangeOut
     }
 }
 
-/// Whether both have the same text there.
-fn same(one: &Value, other: &Value, pointer: &str) -> bool {
+/// True if both objects have the same string at this JSON pointer.
+fn same_at(one: &Value, other: &Value, pointer: &str) -> bool {
     let text = |object: &Value| object.pointer(pointer).and_then(Value::as_str).map(str::to_owned);
     text(one).is_some() && text(one) == text(other)
 }
@@ -95,14 +103,14 @@ mod tests {
             (Some(map("u", "8", &json!({"a": "2", "b": "1", "c": "1"}))), WriteEvidence::Made),
             // Somebody wrote over a part of it.
             (Some(map("u", "9", &json!({"a": "3", "b": "9", "c": "1"}))), WriteEvidence::Made),
-            (Some(map("u", "9", &json!({"a": "3", "b": "1", "c": "4"}))), WriteEvidence::Between),
-            (Some(map("u", "8", &json!({"a": "1", "b": "5"}))), WriteEvidence::Between),
+            (Some(map("u", "9", &json!({"a": "3", "b": "1", "c": "4"}))), WriteEvidence::Inconclusive),
+            (Some(map("u", "8", &json!({"a": "1", "b": "5"}))), WriteEvidence::Inconclusive),
             // Another object of that name.
-            (Some(map("v", "8", &json!({"a": "2", "b": "1", "c": "1"}))), WriteEvidence::Between),
+            (Some(map("v", "8", &json!({"a": "2", "b": "1", "c": "1"}))), WriteEvidence::Inconclusive),
         ] {
-            assert_eq!(word(&altered, now.as_ref(), "runbook-x"), expected, "{now:?}");
+            assert_eq!(judge_write(&altered, now.as_ref(), "runbook-x"), expected, "{now:?}");
         }
-        assert_eq!(word(&Prior::None, Some(&Value::Null), "runbook-x"), WriteEvidence::Between);
+        assert_eq!(judge_write(&Prior::None, Some(&Value::Null), "runbook-x"), WriteEvidence::Inconclusive);
     }
 
     #[test]
@@ -115,7 +123,7 @@ mod tests {
             ("Delete", "Delete", WriteEvidence::NotMade),
         ] {
             let prior = Prior::Object { live: Some(volume(before)), would: Some(volume(left)) };
-            assert_eq!(word(&prior, None, "runbook-x"), expected, "{before} {left}");
+            assert_eq!(judge_write(&prior, None, "runbook-x"), expected, "{before} {left}");
         }
     }
 
@@ -123,11 +131,11 @@ mod tests {
     fn an_object_that_was_made_names_its_manager() {
         let created = Prior::Object { live: None, would: Some(map("", "", &json!({"a": "1"}))) };
         let mut now = map("u", "8", &json!({"a": "1"}));
-        assert_eq!(word(&created, Some(&now), "runbook-x"), WriteEvidence::Between);
+        assert_eq!(judge_write(&created, Some(&now), "runbook-x"), WriteEvidence::Inconclusive);
         now["metadata"]["managedFields"] = json!([{"manager": "helm"}, {"manager": "runbook-x"}]);
-        assert_eq!(word(&created, Some(&now), "runbook-x"), WriteEvidence::Made);
-        assert_eq!(word(&created, Some(&now), ""), WriteEvidence::Between);
-        assert_eq!(word(&created, None, "runbook-x"), WriteEvidence::NotMade);
+        assert_eq!(judge_write(&created, Some(&now), "runbook-x"), WriteEvidence::Made);
+        assert_eq!(judge_write(&created, Some(&now), ""), WriteEvidence::Inconclusive);
+        assert_eq!(judge_write(&created, None, "runbook-x"), WriteEvidence::NotMade);
     }
 
     #[test]
@@ -136,14 +144,14 @@ mod tests {
         let object = ObjectRef { kind, namespace: Some("d".into()), name: "c".into() };
         let live = map("u", "7", &json!({}));
         let prior = Prior::Object { live: Some(live.clone()), would: None };
-        let mut leaving = live.clone();
-        leaving["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
-        assert_eq!(gone(&object, &prior, None), done());
-        assert_eq!(gone(&object, &prior, Some(&live)), ChangeOutcome::NotDone);
-        assert_eq!(gone(&object, &prior, Some(&map("v", "9", &json!({})))), done());
-        assert_eq!(gone(&object, &prior, Some(&leaving)), done());
-        let left_before = Prior::Object { live: Some(leaving.clone()), would: None };
-        assert_eq!(gone(&object, &left_before, Some(&leaving)), ChangeOutcome::NotDone);
-        assert!(matches!(gone(&object, &Prior::None, Some(&live)), ChangeOutcome::Unclear(_)));
+        let mut is_terminating = live.clone();
+        is_terminating["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+        assert_eq!(judge_deletion(&object, &prior, None), changed_outcome());
+        assert_eq!(judge_deletion(&object, &prior, Some(&live)), ChangeOutcome::NotDone);
+        assert_eq!(judge_deletion(&object, &prior, Some(&map("v", "9", &json!({})))), changed_outcome());
+        assert_eq!(judge_deletion(&object, &prior, Some(&is_terminating)), changed_outcome());
+        let left_before = Prior::Object { live: Some(is_terminating.clone()), would: None };
+        assert_eq!(judge_deletion(&object, &left_before, Some(&is_terminating)), ChangeOutcome::NotDone);
+        assert!(matches!(judge_deletion(&object, &Prior::None, Some(&live)), ChangeOutcome::Unclear(_)));
     }
 }

@@ -5,16 +5,17 @@ use crate::call::{
 };
 use crate::undo_kube::{self, Conflict};
 
-/// Returns the warning for a plan, if the change can't be undone. `is_measured` is false for a prior that the plan has made up from earlier
-/// planned changes: that doesn't tell how large a directory is.
+/// Returns the warning for a plan, if the change can't be undone. `is_measured` is false for a prior that the plan has
+/// derived from earlier planned changes, which doesn't tell how large a directory is.
 pub fn warning(change: &Change, prior: &Prior, is_measured: bool) -> Option<String> {
     const BY_HAND: &str = "can only be undone by hand";
     let never = |why: &str| Some(format!("can't be undone: {why}"));
     if change.effect.undo_check.as_ref().is_some_and(|check| check.loses.is_some()) {
         return Some("an undo won't bring everything back".to_owned());
     }
+
     match (&change.op, prior) {
-        (WriteOp::Files(op), Prior::File(prior)) => never(&lost(op, prior, is_measured)?),
+        (WriteOp::Files(op), Prior::File(prior)) => never(&data_loss(op, prior, is_measured)?),
         (WriteOp::Ssh(SshWrite::Run { undo, .. } | SshWrite::Http { undo, .. }), _) => match undo {
             Undo::Irreversible(consequence) => never(consequence),
             Undo::ByHand(_) => Some(BY_HAND.to_owned()),
@@ -29,7 +30,7 @@ pub fn warning(change: &Change, prior: &Prior, is_measured: bool) -> Option<Stri
             never(&too_large(path))
         }
         (WriteOp::Kube(op @ KubeWrite::Delete { .. }), Prior::Object { .. }) => {
-            match undo_kube::take_back(op, prior, None) {
+            match undo_kube::inverse_writes(op, prior, None) {
                 Err(Conflict::Irreversible(consequence)) => never(&consequence),
                 _ => None,
             }
@@ -38,8 +39,8 @@ pub fn warning(change: &Change, prior: &Prior, is_measured: bool) -> Option<Stri
     }
 }
 
-/// Says why no copy is kept of what a change of files removes or overwrites.
-fn lost(op: &FilesWrite, prior: &FilePrior, is_measured: bool) -> Option<String> {
+/// Explains why no copy is kept of the data that a change of files removes or overwrites. `None` if nothing is lost.
+fn data_loss(op: &FilesWrite, prior: &FilePrior, is_measured: bool) -> Option<String> {
     let stat = prior.stat.as_ref()?;
     let keeps_content = prior.sha256.is_some() && prior.sha256 == prior.wanted_sha256;
     match stat.kind {

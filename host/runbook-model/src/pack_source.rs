@@ -1,49 +1,50 @@
-//! Where a runbook takes a pack from: what stands on the right side under `[packs]`.
+//! Parses the source of a pack: a value under `[packs]` in a runbook.
 
-/// Where a pack comes from.
+/// The place that a pack comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PackSource {
-    /// A file or directory on this machine: it begins with `.`, `/` or `~`.
+    /// A file or directory on this machine. The path begins with `.`, `/` or `~`.
     Path(String),
-    /// A pack that is kept here, by the name that registries have it under.
+    /// A pack in the local store, by the name that it has in registries.
     Stored(Reference),
 }
 
-/// A pack by its name: `[REGISTRY/]NAME[:VERSION][@sha256:DIGEST]`.
+/// The name of a pack: `[REGISTRY/]NAME[:VERSION][@sha256:DIGEST]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reference {
-    /// `registry.home.example/bob/zfs`, `bob/zfs`.
+    /// The registry and name, such as `registry.home.example/bob/zfs` or `bob/zfs`.
     pub repository: String,
-    /// What stands behind the colon.
+    /// The tag after the colon.
     pub tag: Option<String>,
-    /// `sha256:` and 64 hex digits.
+    /// The digest: `sha256:` and 64 hex digits.
     pub digest: Option<String>,
 }
 
-/// Why a text names no pack.
+/// The error for a string that is neither a path nor the name of a pack.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{text}` names no pack")]
-pub struct WrongSource {
-    /// The text.
+pub struct InvalidPackSource {
+    /// The invalid string.
     pub text: String,
-    /// How to write it.
+    /// Advice on how to write it.
     pub help: String,
 }
 
-const HELP: &str = "write \"NAME:VERSION\" or \"NAME@sha256:DIGEST\", perhaps with a registry before the name, or a path that begins \
-                    with `./`, `/` or `~/`";
+const HELP: &str = "write \"NAME:VERSION\" or \"NAME@sha256:DIGEST\", perhaps with a registry before the name, \
+    or a path that begins with `./`, `/` or `~/`";
 
 impl PackSource {
-    /// Reads it.
+    /// Parses a value under `[packs]`.
     ///
     /// # Errors
     ///
-    /// When it is neither a path nor a name.
-    pub fn parse(text: &str) -> Result<Self, WrongSource> {
-        let wrong = |help: &str| WrongSource { text: text.to_owned(), help: help.to_owned() };
+    /// The value is neither a path nor the name of a pack.
+    pub fn parse(text: &str) -> Result<Self, InvalidPackSource> {
+        let wrong = |help: &str| InvalidPackSource { text: text.to_owned(), help: help.to_owned() };
         if text.starts_with(['.', '/', '~']) {
             return Ok(Self::Path(text.to_owned()));
         }
+
         let (rest, digest) = match text.split_once('@') {
             Some((rest, digest)) if is_digest(digest) => (rest, Some(digest.to_owned())),
             Some((rest, version)) if version.starts_with(|c: char| c.is_ascii_digit()) => {
@@ -52,7 +53,8 @@ impl PackSource {
             Some(_) => return Err(wrong("a digest is `sha256:` and 64 lower-case hex digits")),
             None => (text, None),
         };
-        // A colon before the last slash is that of a port.
+
+        // A colon before the last slash belongs to a port.
         let at = rest.rfind(':').filter(|colon| rest.rfind('/').is_none_or(|slash| slash < *colon));
         let (repository, tag) = match at {
             Some(at) => (&rest[..at], Some(rest[at + 1..].to_owned())),
@@ -61,6 +63,7 @@ impl PackSource {
         if std::path::Path::new(repository).extension().is_some_and(|ending| ending == "pack") {
             return Err(wrong(&format!("a path begins with `./`: \"./{text}\"")));
         }
+
         let good =
             |part: &str| !part.is_empty() && part.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:".contains(c));
         let tag_is_good = tag.as_deref().is_none_or(|tag| good(tag) && !tag.contains(':'));
@@ -72,12 +75,13 @@ impl PackSource {
 }
 
 impl Reference {
-    /// Whether a pack with this name is meant.
+    /// True if the reference is to a pack with this name, in any registry or namespace.
     pub fn is_of(&self, name: &str) -> bool {
         self.repository.strip_suffix(name).is_some_and(|before| before.is_empty() || before.ends_with('/'))
     }
 
-    /// The version that it names: a tag with three numbers. Other tags are moved from one pack to another, as `latest` is.
+    /// Returns the tag if it is a version with three numbers. Other tags, such as `latest`, can move from one pack to
+    /// another.
     pub fn version(&self) -> Option<&str> {
         let tag = self.tag.as_deref()?;
         let numbers: Vec<&str> = tag.split('-').next()?.split('.').collect();

@@ -1,160 +1,210 @@
-//! Where a run is, as its events tell: the one transition function that live run and recovery share.
+//! The state machine of a run. A live run and a recovery from the journal share its one transition function.
 
 use std::collections::BTreeSet;
 
 use crate::call::{Answer, CallError, Outcome, Response, Verdict};
 use crate::event::{Event, Instance, RunOutcome, Settlement};
 
-/// A call of an instance: its number counts on through all attempts.
+/// Identifies a call by its instance and number. The numbers continue through all attempts.
 pub type CallId = (Instance, u32);
 
-/// Where a run is.
+/// The reason why an event can't follow the events before it.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum TransitionError {
+    /// The run was abandoned, so no event can follow.
+    #[error("the run was abandoned")]
+    Abandoned,
+    /// A second `RunStarted` arrived.
+    #[error("the run has begun already")]
+    AlreadyStarted,
+    /// An event arrived before `RunStarted`.
+    #[error("the run has not begun")]
+    NotStarted,
+    /// An event arrived after `RunFinished`, outside of a session.
+    #[error("the run has ended")]
+    Finished,
+    /// A new session doesn't have the next number.
+    #[error("session {new} cannot follow session {last}")]
+    WrongSession {
+        /// The number of the new session.
+        new: u32,
+        /// The number of the last session.
+        last: u32,
+    },
+    /// A change was dropped that isn't deferred.
+    #[error("call {1} of {0} does not wait")]
+    NotDeferred(Instance, u32),
+    /// A change was reported as undone that isn't in effect.
+    #[error("call {1} of {0} is not in effect")]
+    NotInEffect(Instance, u32),
+    /// An undo was sent for a change that isn't in effect.
+    #[error("call {1} of {0} is not in effect: it cannot be taken back")]
+    NothingToUndo(Instance, u32),
+    /// A change was sent again before it was answered or settled.
+    #[error("call {1} of {0} is in flight already")]
+    AlreadyInFlight(Instance, u32),
+    /// An outcome arrived for a change that wasn't sent.
+    #[error("call {1} of {0} was not in flight")]
+    NotInFlight(Instance, u32),
+    /// A block ended that wasn't entered.
+    #[error("the block {0} was not entered")]
+    BlockNotEntered(String),
+    /// An event arrived for an instance that isn't running.
+    #[error("{0} is not at work")]
+    NotRunning(Instance),
+}
+
+/// The state of a run after some of its events.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct State {
-    /// Sessions so far; the first one begins the run.
+    /// The number of sessions so far. It is 0 before the run begins.
     session: u32,
     finished: Option<RunOutcome>,
     abandoned: bool,
-    /// The steps at work.
+    /// The step instances that are running.
     open: BTreeSet<Instance>,
-    /// Changes that left the process and have not come back.
+    /// The changes that were sent and haven't been answered.
     in_flight: BTreeSet<CallId>,
-    /// Of those, the ones that only a person can settle.
+    /// The changes in flight that only a person can settle.
     unclear: BTreeSet<CallId>,
-    /// Changes that were carried out and not taken back.
+    /// The changes that were carried out and not undone.
     in_effect: BTreeSet<CallId>,
-    /// Changes that wait for their timing; they may outlive their step.
+    /// The deferred changes that are pending. They may outlive their step.
     deferred: BTreeSet<CallId>,
-    /// Blocks that were entered and not left.
+    /// The blocks that were entered and haven't ended.
     blocks: BTreeSet<String>,
-    /// The instances of which something is being taken back.
-    unwinding: BTreeSet<Instance>,
+    /// The instances that have a change being undone.
+    undoing: BTreeSet<Instance>,
 }
 
 impl State {
-    /// How the run ended; none: it has not, or nobody lived to write it.
+    /// Returns the outcome of the run. `None` if it is still running, or was killed before it could record one.
     pub fn finished(&self) -> Option<RunOutcome> {
         self.finished
     }
 
-    /// Whether a person said that the run will not be gone on with.
+    /// True if a person has declared that the run won't be continued.
     pub fn is_abandoned(&self) -> bool {
         self.abandoned
     }
 
-    /// How many sessions there were.
+    /// Returns the number of sessions so far.
     pub fn sessions(&self) -> u32 {
         self.session
     }
 
-    /// The steps that were begun and not ended, or ended with a change in doubt.
+    /// Returns the instances that have started and not ended, or have ended with a change in doubt.
     pub fn open(&self) -> impl Iterator<Item = &Instance> {
         self.open.iter()
     }
 
-    /// The changes in doubt: each left the process, and its result is not known.
+    /// Returns the changes in doubt: those that were sent and whose result isn't known.
     pub fn in_doubt(&self) -> impl Iterator<Item = &CallId> {
         self.in_flight.iter()
     }
 
-    /// Whether nobody but a person can say what became of this call.
+    /// True if only a person can state the outcome of this call.
     pub fn is_unclear(&self, call: &CallId) -> bool {
         self.unclear.contains(call)
     }
 
-    /// The changes that wait for their time.
+    /// Returns the deferred changes that are pending.
     pub fn deferred(&self) -> impl Iterator<Item = &CallId> {
         self.deferred.iter()
     }
 
-    /// The blocks that were entered and not left.
+    /// Returns the blocks that were entered and haven't ended.
     pub fn blocks(&self) -> impl Iterator<Item = &str> {
         self.blocks.iter().map(String::as_str)
     }
 
-    /// Whether this change is in effect: carried out, and not taken back.
+    /// True if this change was carried out and not undone.
     pub fn is_in_effect(&self, call: &CallId) -> bool {
         self.in_effect.contains(call)
     }
 
-    /// Whether a part of this change still waits for its time.
+    /// True if this change is deferred and still pending.
     pub fn is_deferred(&self, call: &CallId) -> bool {
         self.deferred.contains(call)
     }
 
-    /// Whether this change left the process and its result is not known.
+    /// True if this change was sent and its result isn't known.
     pub fn is_in_doubt(&self, call: &CallId) -> bool {
         self.in_flight.contains(call)
     }
 
-    /// Whether something is still open because of the run: nobody else may use its targets before it is resumed, undone or abandoned.
+    /// True if the run has unfinished work. No other run may use its targets until it is resumed, undone or abandoned.
     pub fn holds_targets(&self) -> bool {
         let ended = self.finished.is_some_and(|outcome| outcome != RunOutcome::Stuck);
         let settled = self.in_flight.is_empty() && self.deferred.is_empty() && self.blocks.is_empty();
         self.session > 0 && !self.abandoned && !(ended && settled)
     }
 
-    /// The state after an event.
+    /// Returns the state after an event.
     ///
     /// # Errors
     ///
-    /// Why the event cannot follow.
-    pub fn next(mut self, event: &Event) -> Result<Self, String> {
+    /// The event is impossible in this state.
+    pub fn next(mut self, event: &Event) -> Result<Self, TransitionError> {
         if self.abandoned {
-            return Err("the run was abandoned".to_owned());
+            return Err(TransitionError::Abandoned);
         }
+
         match event {
-            Event::RunStarted { .. } if self.session > 0 => return Err("the run has begun already".to_owned()),
+            Event::RunStarted { .. } if self.session > 0 => return Err(TransitionError::AlreadyStarted),
             Event::RunStarted { .. } => {
                 self.session = 1;
                 return Ok(self);
             }
             Event::Unknown => {
-                // It may be a newer program's word for going on.
+                // The event may be a newer program's way to reopen the run.
                 self.finished = None;
                 return Ok(self);
             }
-            _ if self.session == 0 => return Err("the run has not begun".to_owned()),
+            _ if self.session == 0 => return Err(TransitionError::NotStarted),
             Event::Reopened { session, .. } => {
                 if *session != self.session + 1 {
-                    return Err(format!("session {session} cannot follow session {}", self.session));
+                    return Err(TransitionError::WrongSession { new: *session, last: self.session });
                 }
                 self.session += 1;
                 self.finished = None;
-                self.unwinding.clear();
+                self.undoing.clear();
                 return Ok(self);
             }
             Event::Abandoned { .. } => {
                 self.abandoned = true;
                 return Ok(self);
             }
-            _ if self.finished.is_some() => return Err("the run has ended".to_owned()),
+            _ if self.finished.is_some() => return Err(TransitionError::Finished),
             _ => {}
         }
-        self.within(event)?;
+        self.apply_in_session(event)?;
         Ok(self)
     }
 
-    /// The same for events within a session.
-    fn within(&mut self, event: &Event) -> Result<(), String> {
+    /// Applies an event that occurs within a session.
+    fn apply_in_session(&mut self, event: &Event) -> Result<(), TransitionError> {
         match event {
             Event::StepStarted { instance, .. } => {
                 self.open.insert(instance.clone());
             }
-            // A step that is not begun (skipped, not to be looked at yet) is ended all the same, so that all are accounted for.
-            // One with a change in doubt is gone on with in the middle, when it is known what became of that.
+            // A step that never started, because it was skipped or can't be planned yet, still gets this event, so that
+            // all steps are accounted for. A step with a change in doubt stays open: it continues from there once the
+            // outcome is known.
             Event::StepFinished { instance, .. } => {
                 if !self.in_flight.iter().any(|(of, _)| of == instance) {
                     self.open.remove(instance);
                 }
             }
             Event::Deferred { instance, call, .. } => {
-                self.at_work(instance, None)?;
+                self.require_running(instance, None)?;
                 self.deferred.insert((instance.clone(), *call));
             }
-            Event::Intended { instance, call, undoes, .. } => self.intended((instance.clone(), *call), *undoes)?,
+            Event::Intended { instance, call, undoes, .. } => {
+                self.apply_intended((instance.clone(), *call), *undoes)?
+            }
             Event::Changed { instance, call, response, .. } => {
-                let call = self.came_back(instance, *call)?;
+                let call = self.take_in_flight(instance, *call)?;
                 self.unclear.remove(&call);
                 if is_done(response) {
                     self.deferred.remove(&call);
@@ -164,66 +214,66 @@ impl State {
                 }
             }
             Event::Settled { instance, call, finding, .. } => match finding {
-                Settlement::Done => self.is_flying(instance, *call)?,
+                Settlement::Done => self.require_in_flight(instance, *call)?,
                 Settlement::NotDone | Settlement::Again => {
-                    let call = self.came_back(instance, *call)?;
+                    let call = self.take_in_flight(instance, *call)?;
                     self.unclear.remove(&call);
                 }
                 Settlement::Unclear => {
-                    self.is_flying(instance, *call)?;
+                    self.require_in_flight(instance, *call)?;
                     self.unclear.insert((instance.clone(), *call));
                 }
             },
             Event::Resolved { instance, call, done, .. } => {
-                self.is_flying(instance, *call)?;
+                self.require_in_flight(instance, *call)?;
                 let call = (instance.clone(), *call);
                 self.unclear.remove(&call);
                 if !done {
                     self.in_flight.remove(&call);
                 }
             }
-            Event::Lost { instance, call, .. } => self.is_flying(instance, *call)?,
+            Event::Lost { instance, call, .. } => self.require_in_flight(instance, *call)?,
             Event::Unchanged { instance, call, .. } => {
-                self.at_work(instance, Some(*call))?;
+                self.require_running(instance, Some(*call))?;
                 self.deferred.remove(&(instance.clone(), *call));
             }
             Event::Lapsed { instance, call } => {
                 if !self.deferred.remove(&(instance.clone(), *call)) {
-                    return Err(format!("call {call} of {instance} does not wait"));
+                    return Err(TransitionError::NotDeferred(instance.clone(), *call));
                 }
             }
             Event::TakingBack { instance, .. } => {
-                self.unwinding.insert(instance.clone());
+                self.undoing.insert(instance.clone());
             }
             Event::TakenBack { instance, call, .. } => {
-                self.unwinding.remove(instance);
+                self.undoing.remove(instance);
                 if !self.in_effect.remove(&(instance.clone(), *call)) {
-                    return Err(format!("call {call} of {instance} is not in effect"));
+                    return Err(TransitionError::NotInEffect(instance.clone(), *call));
                 }
             }
             Event::Looked { instance, call, .. }
             | Event::Planned { instance, call, .. }
-            | Event::Denied { instance, call, .. } => self.at_work(instance, Some(*call))?,
+            | Event::Denied { instance, call, .. } => self.require_running(instance, Some(*call))?,
             Event::Baseline { instance, .. }
             | Event::Receipt { instance, .. }
             | Event::Diverged { instance, .. }
             | Event::Verifying { instance }
             | Event::Checked { instance, .. }
             | Event::Verified { instance, .. }
-            | Event::Retrying { instance, .. } => self.at_work(instance, None)?,
+            | Event::Retrying { instance, .. } => self.require_running(instance, None)?,
             Event::Entered { block } => {
                 self.blocks.insert(block.clone());
             }
             Event::Exited { block, .. } => {
                 if !self.blocks.remove(block) {
-                    return Err(format!("the block {block} was not entered"));
+                    return Err(TransitionError::BlockNotEntered(block.clone()));
                 }
             }
             Event::Left { instance, .. } => {
-                self.unwinding.remove(instance);
+                self.undoing.remove(instance);
             }
             Event::RunFinished { outcome, .. } => {
-                self.unwinding.clear();
+                self.undoing.clear();
                 self.finished = Some(*outcome);
             }
             Event::Log { .. }
@@ -247,43 +297,46 @@ impl State {
         Ok(())
     }
 
-    fn intended(&mut self, call: CallId, undoes: Option<u32>) -> Result<(), String> {
+    fn apply_intended(&mut self, call: CallId, undoes: Option<u32>) -> Result<(), TransitionError> {
         match undoes {
             Some(undone) if !self.in_effect.contains(&(call.0.clone(), undone)) => {
-                return Err(format!("call {undone} of {} is not in effect: it cannot be taken back", call.0));
+                return Err(TransitionError::NothingToUndo(call.0, undone));
             }
             Some(_) => {}
-            None => self.at_work(&call.0, Some(call.1))?,
+            None => self.require_running(&call.0, Some(call.1))?,
         }
-        let said = format!("call {} of {} is in flight already", call.1, call.0);
-        if self.in_flight.insert(call) { Ok(()) } else { Err(said) }
+        if self.in_flight.contains(&call) {
+            return Err(TransitionError::AlreadyInFlight(call.0, call.1));
+        }
+        self.in_flight.insert(call);
+        Ok(())
     }
 
-    fn is_flying(&self, instance: &Instance, call: u32) -> Result<(), String> {
+    fn require_in_flight(&self, instance: &Instance, call: u32) -> Result<(), TransitionError> {
         if self.in_flight.contains(&(instance.clone(), call)) {
             return Ok(());
         }
-        Err(format!("call {call} of {instance} was not in flight"))
+        Err(TransitionError::NotInFlight(instance.clone(), call))
     }
 
-    fn came_back(&mut self, instance: &Instance, call: u32) -> Result<CallId, String> {
-        self.is_flying(instance, call)?;
+    fn take_in_flight(&mut self, instance: &Instance, call: u32) -> Result<CallId, TransitionError> {
+        self.require_in_flight(instance, call)?;
         let call = (instance.clone(), call);
         self.in_flight.remove(&call);
         Ok(call)
     }
 
-    fn at_work(&self, instance: &Instance, call: Option<u32>) -> Result<(), String> {
+    fn require_running(&self, instance: &Instance, call: Option<u32>) -> Result<(), TransitionError> {
         let deferred = call.is_some_and(|call| self.deferred.contains(&(instance.clone(), call)));
-        if deferred || self.open.contains(instance) || self.unwinding.contains(instance) {
+        if deferred || self.open.contains(instance) || self.undoing.contains(instance) {
             Ok(())
         } else {
-            Err(format!("{instance} is not at work"))
+            Err(TransitionError::NotRunning(instance.clone()))
         }
     }
 }
 
-/// Whether a change came to its end as it was meant to.
+/// True if the response says that a change succeeded.
 pub fn is_done(response: &Response) -> bool {
     match response {
         Ok(Answer::Outcome(Outcome::Done(output))) => output.exit.success(),
@@ -293,12 +346,12 @@ pub fn is_done(response: &Response) -> bool {
     }
 }
 
-/// Whether the target may be another one after a change that came back so.
+/// True if the target may have changed, given this response to a change.
 pub fn may_have_changed(response: &Response) -> bool {
     match response {
         Ok(Answer::Verdict(Verdict::Unchanged) | Answer::Outcome(Outcome::Already)) => false,
         Ok(_) => true,
-        // It was not even begun.
+        // With these errors, the change never began.
         Err(
             CallError::Denied(_)
             | CallError::Unknown(_)

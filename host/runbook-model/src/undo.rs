@@ -1,6 +1,7 @@
-//! What takes a change back, from the change, what was there before it, and what it answered.
+//! Computes the undo of a change from the change, its prior and its answer.
 //!
-//! Files and commands are decided here, Kubernetes objects in [`crate::undo_kube`], since those need the object as it is now.
+//! This module handles files and commands. Kubernetes objects are in [`crate::undo_kube`], because their undo also
+//! needs the current object.
 
 pub mod attributes;
 mod check;
@@ -13,63 +14,65 @@ use crate::call::{
 };
 use crate::state::may_have_changed;
 
-pub use check::{StateComparison, StateDigests, StateReading, notes};
+pub use check::{StateComparison, StateDigests, StateReadError, StateReading, notes};
 
-/// What takes a change back.
+/// The way to undo a change.
 #[derive(Debug, Clone, PartialEq)]
 #[expect(clippy::large_enum_variant, reason = "there is one at a time, and it is taken apart at once")]
 pub enum Inverse {
-    /// Nothing is to be done; why.
+    /// Nothing needs to be done. The string says why.
     Nothing(String),
-    /// These changes of files, after a look whether the first path is as it was left.
+    /// Writes to files undo the change, after a check that the first path is still as the change left it.
     Files {
-        /// One after the other. The first must succeed; those after it only where they can (parents that were made along the way).
-        acts: Vec<FilesWrite>,
-        /// What was left at the path.
+        /// The writes, in order. The first must succeed. The others remove parents that the change created, and may
+        /// fail.
+        writes: Vec<FilesWrite>,
+        /// The state that the change left at its path.
         left: ExpectedFile,
     },
-    /// A command.
+    /// A command or HTTP request undoes the change.
     Command {
-        /// The command, as a change whose inverse is the original.
+        /// The undo, as a write whose own undo is the original change.
         op: SshWrite,
-        /// Must end with exit code 0 first; else nobody knows whether there is something to take back.
+        /// A command that must exit with code 0 first. Otherwise it is unknown whether there is anything to undo.
         only_if: Option<Command>,
-        /// Must end with exit code 0 first; else there is nothing to take back.
+        /// A command that must exit with code 0 first. Otherwise there is nothing to undo.
         unless_undone: Option<Command>,
     },
-    /// It is decided by the object as it is now.
+    /// The undo depends on the current state of the Kubernetes object.
     Kube,
-    /// Only a person can; what to do, in words.
+    /// Only a person can undo the change, with these instructions.
     ByHand(String),
-    /// It was for good; the consequence in words.
+    /// The change can't be undone. The string describes the consequence.
     Irreversible(String),
 }
 
-/// What a change of files left at its path.
+/// The state that a change of files left at its path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ExpectedFile {
-    /// Nothing.
+    /// The path doesn't exist.
     Nothing,
-    /// A file.
+    /// A regular file.
     File {
-        /// Of its content.
+        /// The SHA-256 of the content.
         sha256: String,
-        /// Permission bits, where they are known.
+        /// The permission bits, if they are known.
         mode: Option<u32>,
     },
     /// A directory.
     Directory,
-    /// A link, and where it points.
+    /// A link to this path.
     Link(String),
 }
 
-/// What takes a change back. `target` is where it was made, `prior` what was there, with contents.
+/// Computes the undo of a change that was made on `target`. `prior` must include the file contents.
 pub fn inverse(target: &Target, change: &Change, prior: &Prior, response: &Response) -> Inverse {
     if !may_have_changed(response) {
         return Inverse::Nothing("nothing was changed".to_owned());
     }
+
     match (&change.op, prior) {
-        (WriteOp::Files(op), Prior::File(prior)) => files(target, op, prior),
+        (WriteOp::Files(op), Prior::File(prior)) => file_inverse(target, op, prior),
         (WriteOp::Files(op), _) => Inverse::ByHand(format!("look at {}: what was there before is not known", op.path)),
         (WriteOp::Kube(_), _) => Inverse::Kube,
         (WriteOp::Ssh(SshWrite::Reboot { .. }), _) => {
@@ -88,10 +91,10 @@ pub fn inverse(target: &Target, change: &Change, prior: &Prior, response: &Respo
         (WriteOp::Ssh(SshWrite::Run { pipeline, done_when, undo }), _) => {
             let original = pipeline.first().filter(|_| pipeline.len() == 1);
             let safer = original.filter(|_| change.effect.undo_check.is_none()).and_then(|it| legacy::safer(it, undo));
-            command(safer.as_ref().unwrap_or(undo), original, done_when.as_deref(), response, &change.effect)
+            command_inverse(safer.as_ref().unwrap_or(undo), original, done_when.as_deref(), response, &change.effect)
         }
         (WriteOp::Ssh(SshWrite::Http { request, undo: Undo::Request(back) }), _) => {
-            // What a server refuses as wrong, it has not done.
+            // A 4xx status means that the server didn't carry the request out.
             let status = match response {
                 Ok(Answer::Outcome(Outcome::Done(output))) => output.http().map(|response| response.status),
                 Ok(_) | Err(_) => None,
@@ -106,11 +109,11 @@ pub fn inverse(target: &Target, change: &Change, prior: &Prior, response: &Respo
                 unless_undone: None,
             }
         }
-        (WriteOp::Ssh(SshWrite::Http { undo, .. }), _) => command(undo, None, None, response, &change.effect),
+        (WriteOp::Ssh(SshWrite::Http { undo, .. }), _) => command_inverse(undo, None, None, response, &change.effect),
     }
 }
 
-fn command(
+fn command_inverse(
     undo: &Undo,
     original: Option<&Command>,
     done_when: Option<&Command>,
@@ -122,9 +125,9 @@ fn command(
         Undo::Irreversible(consequence) => Inverse::Irreversible(consequence.clone()),
         Undo::ByHand(what) => {
             let what = if what.is_empty() { format!("take back by hand: {}", effect.summary) } else { what.clone() };
-            match failure(response) {
+            match failed_exit(response) {
                 None => Inverse::ByHand(what),
-                // To wait for a person here would keep all that was done before it from being taken back, more often than not for nothing.
+                // Waiting for a person here would block the undo of all earlier changes, usually for nothing.
                 Some(exit) => Inverse::Nothing(format!(
                     "it had failed ({exit}), and nothing says that it changed anything; if it did: {what}"
                 )),
@@ -132,28 +135,28 @@ fn command(
         }
         Undo::Request(request) => Inverse::ByHand(format!("send {} {}", request.method, request.url)),
         Undo::Inverse { command, only_if } => {
-            // Of what makes a secret, the journal has not all words.
+            // The journal doesn't have the arguments of a command that prints a secret, so a redo can't repeat it.
             let again = match original.filter(|original| original.secret_output.is_none()) {
                 Some(original) => Undo::Inverse { command: Box::new(original.clone()), only_if: None },
                 None => Undo::ByHand(format!("do by hand: {}", effect.summary)),
             };
             let op = SshWrite::Run { pipeline: vec![command.as_ref().clone()], done_when: None, undo: again };
-            // A command that failed may have done nothing: what says that it is done says so, too.
-            let unless_undone = done_when.filter(|_| !ended_well(response) && only_if.is_none()).cloned();
+            // A failed command may have done nothing. Its `done_when` command tells whether there is anything to undo.
+            let unless_undone = done_when.filter(|_| !succeeded(response) && only_if.is_none()).cloned();
             Inverse::Command { op, only_if: only_if.as_deref().cloned(), unless_undone }
         }
     }
 }
 
-/// How a command ended by itself, where it did not end well.
-fn failure(response: &Response) -> Option<&Exit> {
+/// Returns the exit status of a command that exited by itself with a non-zero code.
+fn failed_exit(response: &Response) -> Option<&Exit> {
     match response {
         Ok(Answer::Outcome(Outcome::Done(output))) => Some(&output.exit).filter(|exit| matches!(exit, Exit::Code(1..))),
         _ => None,
     }
 }
 
-fn ended_well(response: &Response) -> bool {
+fn succeeded(response: &Response) -> bool {
     match response {
         Ok(Answer::Outcome(Outcome::Done(output))) => output.exit == Exit::Code(0),
         Ok(_) => true,
@@ -161,7 +164,7 @@ fn ended_well(response: &Response) -> bool {
     }
 }
 
-fn files(target: &Target, op: &FilesWrite, prior: &FilePrior) -> Inverse {
+fn file_inverse(target: &Target, op: &FilesWrite, prior: &FilePrior) -> Inverse {
     let path = &op.path;
     let left = match (&op.want, &prior.wanted_sha256) {
         (FileWant::File { attributes, .. }, Some(sha256)) => {
@@ -175,19 +178,20 @@ fn files(target: &Target, op: &FilesWrite, prior: &FilePrior) -> Inverse {
         (FileWant::Link { target }, _) => ExpectedFile::Link(target.clone()),
         (FileWant::Absent | FileWant::AbsentIfEmpty, _) => ExpectedFile::Nothing,
     };
-    let acts = match &prior.stat {
+
+    let writes = match &prior.stat {
         None => removal(op, prior),
-        Some(stat) => vec![match restored(target, op, prior, stat) {
+        Some(stat) => vec![match earlier_state(target, op, prior, stat) {
             Ok(want) => FilesWrite { path: path.clone(), want },
-            Err(by_hand) => return Inverse::ByHand(by_hand),
+            Err(by_hand) => return Inverse::ByHand(by_hand.to_string()),
         }],
     };
-    Inverse::Files { acts, left }
+    Inverse::Files { writes, left }
 }
 
-/// Takes away what was made where nothing was.
+/// Returns the writes that remove a newly created entry, and the parents that were created with it.
 fn removal(op: &FilesWrite, prior: &FilePrior) -> Vec<FilesWrite> {
-    let mut acts = Vec::new();
+    let mut writes = Vec::new();
     let want = match &op.want {
         FileWant::Directory { .. } => FileWant::AbsentIfEmpty,
         FileWant::File { .. }
@@ -196,67 +200,79 @@ fn removal(op: &FilesWrite, prior: &FilePrior) -> Vec<FilesWrite> {
         | FileWant::Absent
         | FileWant::AbsentIfEmpty => FileWant::Absent,
     };
-    acts.push(FilesWrite { path: op.path.clone(), want });
+
+    writes.push(FilesWrite { path: op.path.clone(), want });
     let mut above = op.path.trim_end_matches('/');
     for _ in 0..prior.missing_parents {
         let Some((parent, _)) = above.rsplit_once('/').filter(|(parent, _)| !parent.is_empty()) else { break };
-        acts.push(FilesWrite { path: parent.to_owned(), want: FileWant::AbsentIfEmpty });
+        writes.push(FilesWrite { path: parent.to_owned(), want: FileWant::AbsentIfEmpty });
         above = parent;
     }
-    acts
+    writes
 }
 
-/// What was there before; else what a person has to do.
-fn restored(target: &Target, op: &FilesWrite, prior: &FilePrior, stat: &Stat) -> Result<FileWant, String> {
+/// The reason why an undo can't restore a path. The message tells a person what to do instead.
+#[derive(Debug, thiserror::Error)]
+enum NotRestorable {
+    #[error(
+        "put {path} back from a backup: it had {size} bytes, and what is larger than {} MiB is not kept",
+        FilePrior::KEEP >> 20
+    )]
+    LargeFile { path: String, size: u64 },
+    #[error("put the link {0} back: where it pointed is not known")]
+    Link(String),
+    #[error("put the directory {0} back from a backup: it was too large to be kept")]
+    LargeDirectory(String),
+    #[error("put {0} back by hand: it was a device, socket or pipe")]
+    SpecialFile(String),
+}
+
+/// Returns the earlier state of a path as a wanted state.
+fn earlier_state(target: &Target, op: &FilesWrite, prior: &FilePrior, stat: &Stat) -> Result<FileWant, NotRestorable> {
     let path = &op.path;
     let attributes =
         Attributes { mode: Some(stat.mode), owner: Some(stat.owner.clone()), group: Some(stat.group.clone()) };
+
     match stat.kind {
         FileKind::File => {
             let content = match (&prior.content, &prior.sha256) {
                 (Some(content), _) => Content::Bytes(content.clone()),
-                // The content is the same, mode or owner were not: only they are put back.
+                // Only the mode or owner changed, so the content stays and only they are restored.
                 (None, Some(sha256)) if prior.wanted_sha256.as_ref() == Some(sha256) => Content::CopyOf(SourceRef {
                     target: target.clone(),
                     path: path.clone(),
                     size: stat.size,
                     sha256: sha256.clone(),
                 }),
-                (None, _) => {
-                    return Err(format!(
-                        "put {path} back from a backup: it had {} bytes, and what is larger than {} MiB is not kept",
-                        stat.size,
-                        FilePrior::KEEP >> 20
-                    ));
-                }
+                (None, _) => return Err(NotRestorable::LargeFile { path: path.clone(), size: stat.size }),
             };
             Ok(FileWant::File { content, attributes, validate: Vec::new() })
         }
         FileKind::Link => match &stat.link_target {
             Some(target) => Ok(FileWant::Link { target: target.clone() }),
-            None => Err(format!("put the link {path} back: where it pointed is not known")),
+            None => Err(NotRestorable::Link(path.clone())),
         },
         FileKind::Directory => match (&op.want, &prior.content) {
             (FileWant::AbsentIfEmpty, _) | (FileWant::Directory { .. }, _) => Ok(FileWant::Directory { attributes }),
             (_, Some(archive)) => Ok(FileWant::Tree { archive: archive.clone() }),
-            (_, None) => Err(format!("put the directory {path} back from a backup: it was too large to be kept")),
+            (_, None) => Err(NotRestorable::LargeDirectory(path.clone())),
         },
-        FileKind::Other => Err(format!("put {path} back by hand: it was a device, socket or pipe")),
+        FileKind::Other => Err(NotRestorable::SpecialFile(path.clone())),
     }
 }
 
-/// What is at the path of a change, as against what it left there.
+/// The current state of a path, compared with the state that a change left.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FileStatus {
-    /// What was left.
+    /// The path is as the change left it.
     AsLeft,
-    /// What is to be put back is there already.
-    Back,
-    /// Something else; in words.
+    /// The path is already in the state that the undo would restore.
+    Restored,
+    /// The path is in another state, which the string describes.
     Other(String),
 }
 
-/// Compares what is at a path with what was left there, and with what the undo wants there.
+/// Compares the current state of a path with the state that a change left, and with the state that its undo wants.
 pub fn compare(left: &ExpectedFile, undo: &FilesWrite, now: &FilePrior) -> FileStatus {
     let has = |attributes: &Attributes, stat: &Stat| {
         let is = |wanted: &Option<String>, found: &String| wanted.as_ref().is_none_or(|wanted| wanted == found);
@@ -264,6 +280,7 @@ pub fn compare(left: &ExpectedFile, undo: &FilesWrite, now: &FilePrior) -> FileS
             && is(&attributes.owner, &stat.owner)
             && is(&attributes.group, &stat.group)
     };
+
     let back = match (&undo.want, &now.stat) {
         (FileWant::Absent | FileWant::AbsentIfEmpty, stat) => stat.is_none(),
         (FileWant::File { attributes, .. }, Some(stat)) => {
@@ -274,6 +291,7 @@ pub fn compare(left: &ExpectedFile, undo: &FilesWrite, now: &FilePrior) -> FileS
         (FileWant::Tree { .. }, stat) => stat.as_ref().is_some_and(|stat| stat.kind == FileKind::Directory),
         (FileWant::File { .. } | FileWant::Link { .. } | FileWant::Directory { .. }, None) => false,
     };
+
     let as_left = match (left, &now.stat) {
         (ExpectedFile::Nothing, stat) => stat.is_none(),
         (ExpectedFile::File { sha256, mode }, Some(stat)) => {
@@ -285,28 +303,30 @@ pub fn compare(left: &ExpectedFile, undo: &FilesWrite, now: &FilePrior) -> FileS
         (ExpectedFile::Link(target), Some(stat)) => stat.link_target.as_ref() == Some(target),
         (ExpectedFile::File { .. } | ExpectedFile::Directory | ExpectedFile::Link(_), None) => false,
     };
+
     match (back, as_left) {
-        (true, _) => FileStatus::Back,
+        (true, _) => FileStatus::Restored,
         (false, true) => FileStatus::AsLeft,
-        (false, false) => FileStatus::Other(conflict(left, &undo.path, now)),
+        (false, false) => FileStatus::Other(describe_conflict(left, &undo.path, now)),
     }
 }
 
-fn conflict(left: &ExpectedFile, path: &str, now: &FilePrior) -> String {
+fn describe_conflict(left: &ExpectedFile, path: &str, now: &FilePrior) -> String {
     let was = match left {
         ExpectedFile::Nothing => "nothing was left".to_owned(),
         ExpectedFile::File { sha256, mode: Some(mode) } => {
-            format!("a file of mode {mode:04o} was left, SHA-256 {}", short(sha256))
+            format!("a file of mode {mode:04o} was left, SHA-256 {}", short_digest(sha256))
         }
-        ExpectedFile::File { sha256, mode: None } => format!("a file was left, SHA-256 {}", short(sha256)),
+        ExpectedFile::File { sha256, mode: None } => format!("a file was left, SHA-256 {}", short_digest(sha256)),
         ExpectedFile::Directory => "a directory was left".to_owned(),
         ExpectedFile::Link(target) => format!("a link to {target} was left"),
     };
+
     let is = match &now.stat {
         None => "nothing is there now".to_owned(),
         Some(stat) => match stat.kind {
             FileKind::File => {
-                let sha256 = now.sha256.as_deref().map(short).unwrap_or("unknown");
+                let sha256 = now.sha256.as_deref().map(short_digest).unwrap_or("unknown");
                 format!("a file of mode {:04o} is there now, SHA-256 {sha256}", stat.mode)
             }
             FileKind::Directory => "a directory is there now".to_owned(),
@@ -317,7 +337,7 @@ fn conflict(left: &ExpectedFile, path: &str, now: &FilePrior) -> String {
     format!("{path} is not as it was left: {was}, {is}")
 }
 
-fn short(sha256: &str) -> &str {
+fn short_digest(sha256: &str) -> &str {
     sha256.get(..12).unwrap_or(sha256)
 }
 

@@ -1,4 +1,4 @@
-//! Rules: what asks and permits come to with the inputs of a step, each of which is a literal in them.
+//! Rules: the asks of a manifest and the permits of a step, with the step's inputs filled in as literals.
 
 use std::collections::BTreeSet;
 
@@ -16,53 +16,53 @@ pub(super) struct Rule {
     pub(super) power: Power,
     pub(super) privileged: bool,
     pub(super) irreversible: bool,
-    pub(super) argv: Option<Vec<Token>>,
-    pub(super) env: Vec<Name>,
-    pub(super) path: Option<Path>,
+    pub(super) argv: Option<Vec<ArgPattern>>,
+    pub(super) env: Vec<NamePattern>,
+    pub(super) path: Option<PathPattern>,
     pub(super) kind: Option<String>,
-    pub(super) namespace: Option<Name>,
-    pub(super) name: Option<Name>,
-    pub(super) url: Option<Name>,
-    /// It refers to an input that was computed from outputs.
+    pub(super) namespace: Option<NamePattern>,
+    pub(super) name: Option<NamePattern>,
+    pub(super) url: Option<NamePattern>,
+    /// True if the rule refers to an input that was computed from outputs.
     pub(super) computed: bool,
-    /// The number of the ask that it was made of.
+    /// The index of the ask that the rule was made from.
     pub(super) ask: Option<usize>,
     pub(super) needs_receipt: Option<NeedsReceipt>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Token {
+pub(super) enum ArgPattern {
     Literal(String),
     Prefix(String),
-    /// Any one argument that does not begin with `-`.
+    /// Any one argument that doesn't begin with `-`.
     One,
     /// Any further arguments.
     Rest,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Name {
+pub(super) enum NamePattern {
     Exact(String),
     Prefix(String),
 }
 
-impl Name {
+impl NamePattern {
     pub(super) fn matches(&self, name: &str) -> bool {
         match self {
             Self::Exact(exact) => exact == name,
-            Self::Prefix(prefix) => name.starts_with(prefix.as_str()) && !climbs(prefix, name),
+            Self::Prefix(prefix) => name.starts_with(prefix.as_str()) && !escapes_prefix(prefix, name),
         }
     }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Path {
+pub(super) struct PathPattern {
     pub(super) top: String,
     pub(super) below: bool,
 }
 
 impl Rule {
-    /// None where an input that it refers to is not given: then there is nothing to grant.
+    /// Makes the rule for an ask. `None` if the ask refers to an input that isn't given, since it then grants nothing.
     pub(super) fn of_ask(ask: &Ask, terms: GrantTerms<'_>) -> Option<Self> {
         let mut rule = Self::build(ask.call, &ask.on, ask.privileged, ask.irreversible.is_some(), terms)?;
         rule.needs_receipt = match &ask.needs_receipt {
@@ -72,7 +72,7 @@ impl Rule {
         Some(rule)
     }
 
-    /// A permit without a pattern stands for whatever is asked for with this call.
+    /// Makes the rules for a permit. A permit without a pattern covers all asks for the same kind of call.
     pub(super) fn of_permit(permit: &Permit, terms: GrantTerms<'_>) -> Vec<Self> {
         if permit.on.is_empty() {
             let asks = terms.action.asks.iter().filter(|ask| ask.call == permit.call);
@@ -83,14 +83,15 @@ impl Rule {
         }
         let mut pattern = permit.on.clone();
         if pattern.env.is_none() {
-            // The owner gives a command; with which variables is between the plugin's ask and its inputs.
+            // The owner allows a command. Its environment variables are limited only by the plugin's ask and the
+            // inputs.
             pattern.env = Some(vec!["*".to_owned()]);
         }
         Self::build(permit.call, &pattern, permit.privileged, true, terms).into_iter().collect()
     }
 
     fn build(power: Power, on: &Pattern, privileged: bool, irreversible: bool, terms: GrantTerms<'_>) -> Option<Self> {
-        let mut fill = Fill { inputs: terms.inputs, computed_names: terms.computed, computed: false };
+        let mut fill = InputFiller { inputs: terms.inputs, computed_names: terms.computed, computed: false };
         let argv = match &on.argv {
             Some(elements) => Some(fill.argv(elements)?),
             None => None,
@@ -136,12 +137,14 @@ impl Rule {
                 wanted == kind.kind && group == kind.group
             }
         };
+
         let namespace_matches = match (&self.namespace, namespace) {
             (None, _) => true,
-            (Some(Name::Exact(exact)), None) => exact.is_empty(),
-            (Some(Name::Prefix(_)), None) => false,
+            (Some(NamePattern::Exact(exact)), None) => exact.is_empty(),
+            (Some(NamePattern::Prefix(_)), None) => false,
             (Some(granted), Some(namespace)) => granted.matches(namespace),
         };
+
         let name_matches = match (&self.name, name) {
             (None, _) => true,
             (Some(granted), Some(name)) => granted.matches(name),
@@ -151,28 +154,28 @@ impl Rule {
     }
 }
 
-/// None where an input that it refers to is not given.
+/// Fills the inputs into the receipt that an ask demands. `None` if it refers to an input that isn't given.
 fn receipt(needs: &AskReceipt, terms: GrantTerms<'_>) -> Option<NeedsReceipt> {
-    let mut fill = Fill { inputs: terms.inputs, computed_names: terms.computed, computed: false };
+    let mut fill = InputFiller { inputs: terms.inputs, computed_names: terms.computed, computed: false };
     let subject = match &needs.subject {
         Some(subject) => match fill.name(subject)? {
-            Name::Exact(subject) | Name::Prefix(subject) => Some(subject),
+            NamePattern::Exact(subject) | NamePattern::Prefix(subject) => Some(subject),
         },
         None => None,
     };
-    // An age that cannot be read lets nothing pass.
+    // A maximum age that can't be parsed becomes 0, so no receipt is accepted.
     let max_age_ms = needs.max_age.as_ref().map(|age| duration::parse(age).unwrap_or(0));
     Some(NeedsReceipt { kind: needs.kind.clone(), subject, max_age_ms, off_host: needs.off_host })
 }
 
-/// Puts a step's inputs into patterns, literally: a `*` in a value matches itself.
-pub(super) struct Fill<'a> {
+/// Fills a step's inputs into patterns as literals: a `*` in a value matches only itself.
+pub(super) struct InputFiller<'a> {
     inputs: &'a Value,
     computed_names: &'a BTreeSet<String>,
     computed: bool,
 }
 
-impl<'a> Fill<'a> {
+impl<'a> InputFiller<'a> {
     fn input(&mut self, name: &str) -> Option<&'a Value> {
         let top = name.split('.').next().unwrap_or(name);
         if self.computed_names.contains(top) {
@@ -185,27 +188,27 @@ impl<'a> Fill<'a> {
         value.filter(|value| !value.is_null())
     }
 
-    /// The elements of a list, the keys of a table.
-    fn each(&mut self, name: &str) -> Option<Vec<String>> {
+    /// Returns the elements of a list input, or the keys of a table input.
+    fn elements(&mut self, name: &str) -> Option<Vec<String>> {
         match self.input(name)? {
-            Value::Array(items) => items.iter().map(plain).collect(),
+            Value::Array(items) => items.iter().map(scalar_text).collect(),
             Value::Object(map) => Some(map.keys().cloned().collect()),
-            other => Some(vec![plain(other)?]),
+            other => Some(vec![scalar_text(other)?]),
         }
     }
 
-    fn argv(&mut self, elements: &[String]) -> Option<Vec<Token>> {
+    fn argv(&mut self, elements: &[String]) -> Option<Vec<ArgPattern>> {
         let mut tokens = Vec::new();
         for element in elements {
             match whole_reference(element) {
-                Some((name, true)) => tokens.extend(self.each(name)?.into_iter().map(Token::Literal)),
-                Some((name, false)) => tokens.push(Token::Literal(plain(self.input(name)?)?)),
+                Some((name, true)) => tokens.extend(self.elements(name)?.into_iter().map(ArgPattern::Literal)),
+                Some((name, false)) => tokens.push(ArgPattern::Literal(scalar_text(self.input(name)?)?)),
                 None => match element.as_str() {
-                    "*" => tokens.push(Token::One),
-                    "**" => tokens.push(Token::Rest),
+                    "*" => tokens.push(ArgPattern::One),
+                    "**" => tokens.push(ArgPattern::Rest),
                     _ => match element.strip_suffix('*') {
-                        Some(prefix) => tokens.push(Token::Prefix(self.text(prefix)?)),
-                        None => tokens.push(Token::Literal(self.text(element)?)),
+                        Some(prefix) => tokens.push(ArgPattern::Prefix(self.text(prefix)?)),
+                        None => tokens.push(ArgPattern::Literal(self.text(element)?)),
                     },
                 },
             }
@@ -213,29 +216,31 @@ impl<'a> Fill<'a> {
         Some(tokens)
     }
 
-    fn names(&mut self, patterns: &[String]) -> Option<Vec<Name>> {
+    fn names(&mut self, patterns: &[String]) -> Option<Vec<NamePattern>> {
         let mut names = Vec::new();
         for pattern in patterns {
             match whole_reference(pattern) {
-                // A table of variables that is not given gives no variables; the command may still run.
-                Some((name, true)) => names.extend(self.each(name).unwrap_or_default().into_iter().map(Name::Exact)),
+                // A missing table of variables allows no variables, but the command may still run.
+                Some((name, true)) => {
+                    names.extend(self.elements(name).unwrap_or_default().into_iter().map(NamePattern::Exact))
+                }
                 Some((_, false)) | None => names.push(self.name(pattern)?),
             }
         }
         Some(names)
     }
 
-    fn name(&mut self, pattern: &str) -> Option<Name> {
+    fn name(&mut self, pattern: &str) -> Option<NamePattern> {
         match whole_reference(pattern) {
-            Some((name, _)) => Some(Name::Exact(plain(self.input(name)?)?)),
+            Some((name, _)) => Some(NamePattern::Exact(scalar_text(self.input(name)?)?)),
             None => match pattern.strip_suffix('*') {
-                Some(prefix) => Some(Name::Prefix(self.text(prefix)?)),
-                None => Some(Name::Exact(self.text(pattern)?)),
+                Some(prefix) => Some(NamePattern::Prefix(self.text(prefix)?)),
+                None => Some(NamePattern::Exact(self.text(pattern)?)),
             },
         }
     }
 
-    fn path(&mut self, pattern: &str) -> Option<Path> {
+    fn path(&mut self, pattern: &str) -> Option<PathPattern> {
         let (pattern, below) = match pattern.strip_suffix("/**") {
             Some(top) => (top, true),
             None => (pattern, false),
@@ -243,10 +248,10 @@ impl<'a> Fill<'a> {
         let text = self.text(pattern)?;
         // `/**` alone is the whole tree.
         let top = if text.is_empty() { "/".to_owned() } else { normal_path(&text)? };
-        Some(Path { top, below })
+        Some(PathPattern { top, below })
     }
 
-    /// A text with `${input.NAME}` in it.
+    /// Replaces each `${input.NAME}` in a string.
     fn text(&mut self, pattern: &str) -> Option<String> {
         let mut out = String::new();
         let mut rest = pattern;
@@ -254,7 +259,7 @@ impl<'a> Fill<'a> {
             out.push_str(&rest[..start]);
             let after = &rest[start + "${input.".len()..];
             let end = after.find('}')?;
-            out.push_str(&plain(self.input(&after[..end])?)?);
+            out.push_str(&scalar_text(self.input(&after[..end])?)?);
             rest = &after[end + 1..];
         }
         out.push_str(rest);
@@ -262,7 +267,8 @@ impl<'a> Fill<'a> {
     }
 }
 
-/// `${input.NAME}` or `${input.NAME...}` and nothing else: the name, and whether each element is meant.
+/// Parses a pattern that is exactly `${input.NAME}` or `${input.NAME...}`. Returns the name, and true for the second
+/// form.
 fn whole_reference(pattern: &str) -> Option<(&str, bool)> {
     let name = pattern.strip_prefix("${input.")?.strip_suffix('}')?;
     if name.contains('}') {
@@ -274,8 +280,8 @@ fn whole_reference(pattern: &str) -> Option<(&str, bool)> {
     })
 }
 
-/// The literal text of a scalar. A secret has none: it cannot be part of a grant.
-fn plain(value: &Value) -> Option<String> {
+/// Returns a scalar as a string. A secret isn't a scalar, so it can't be part of a grant.
+fn scalar_text(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
         Value::Number(number) => Some(number.to_string()),
@@ -284,13 +290,13 @@ fn plain(value: &Value) -> Option<String> {
     }
 }
 
-impl Path {
+impl PathPattern {
     pub(super) fn covers(&self, path: &str) -> bool {
         path == self.top || (self.below && at_or_below(path, &self.top))
     }
 }
 
-/// A path without empty and `.` parts; none where it is relative, or has `..` or a NUL in it.
+/// Removes empty and `.` components from a path. `None` if the path is relative, or contains `..` or a NUL.
 pub fn normal_path(path: &str) -> Option<String> {
     if !path.starts_with('/') || path.contains('\0') {
         return None;
@@ -306,24 +312,24 @@ pub fn normal_path(path: &str) -> Option<String> {
     Some(format!("/{}", parts.join("/")))
 }
 
-/// Whether a text that begins with a path climbs out of it again by `..`.
-fn climbs(prefix: &str, text: &str) -> bool {
+/// True if a string that begins with a path prefix leaves that path again through `..`.
+fn escapes_prefix(prefix: &str, text: &str) -> bool {
     let ups = |parts: &str| parts.split('/').filter(|part| *part == "..").count();
     prefix.rsplit_once('/').is_some_and(|(whole, _)| ups(text) > ups(whole))
 }
 
-pub(super) fn argv_matches(tokens: &[Token], argv: &[String]) -> bool {
+pub(super) fn argv_matches(tokens: &[ArgPattern], argv: &[String]) -> bool {
     let mut arguments = argv.iter();
     for token in tokens {
-        if *token == Token::Rest {
+        if *token == ArgPattern::Rest {
             return true;
         }
         let Some(argument) = arguments.next() else { return false };
         let matches = match token {
-            Token::Literal(literal) => literal == argument,
-            Token::Prefix(prefix) => argument.starts_with(prefix.as_str()) && !climbs(prefix, argument),
-            Token::One => !argument.starts_with('-'),
-            Token::Rest => true,
+            ArgPattern::Literal(literal) => literal == argument,
+            ArgPattern::Prefix(prefix) => argument.starts_with(prefix.as_str()) && !escapes_prefix(prefix, argument),
+            ArgPattern::One => !argument.starts_with('-'),
+            ArgPattern::Rest => true,
         };
         if !matches {
             return false;
@@ -332,7 +338,7 @@ pub(super) fn argv_matches(tokens: &[Token], argv: &[String]) -> bool {
     arguments.next().is_none()
 }
 
-pub(super) fn shown(argv: &[String]) -> String {
+pub(super) fn format_argv(argv: &[String]) -> String {
     let text = format!("{argv:?}");
     match text.char_indices().nth(200) {
         Some((end, _)) => format!("{}...", &text[..end]),

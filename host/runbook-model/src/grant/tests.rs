@@ -242,7 +242,7 @@ fn a_plugin_from_elsewhere_needs_the_owner() {
         privileged: false,
     };
     let only = || Allow::Only(vec![permit.clone()]);
-    // Whether it may list, and whether it may destroy.
+    // Listing and deleting data each need their own grant.
     for (consent, allow, list, destroy) in [
         (Consent::Missing, Allow::Unsaid, false, false),
         (Consent::Missing, Allow::Asked, false, false),
@@ -289,7 +289,7 @@ fn what_computed_inputs_will_not_be_given_is_known_before_they_are() {
     let action = json!({"name": "a", "summary": "", "ask": asks, "inputs": {}, "outputs": {}});
     let action: Action = serde_json::from_value(action).expect("an action");
     let says = |with: Value, computed: &str, allow: &Allow| {
-        withheld(&action, &with, &BTreeSet::from([computed.to_owned()]), allow).map(|refused| refused.0)
+        predict_denial(&action, &with, &BTreeSet::from([computed.to_owned()]), allow).map(|refused| refused.0)
     };
     let refused = says(json!({"argv": []}), "argv", &Allow::Unsaid).expect("nothing else lets it run a command");
     assert!(refused.contains("(`argv`)") && refused.contains("ssh.change") && refused.contains("allow = \"asked\""));
@@ -333,7 +333,7 @@ fn an_ask_may_need_a_receipt() {
     };
     assert_eq!((passed.ask, passed.needs_receipt), (Some(1), Some(wanted)));
     assert_eq!(case.check(machine(), write("/b")).expect("asked for").needs_receipt, None);
-    // What it is needed for is not known: nothing passes.
+    // The subject of the receipt is unknown, so nothing is allowed.
     let case = Case { inputs: json!({}), ..case };
     assert!(!case.writes("/a"));
 }

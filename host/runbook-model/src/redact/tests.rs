@@ -51,7 +51,7 @@ fn a_secret_that_is_learnt_is_replaced_by_all_who_share_the_redactor() {
 #[test]
 fn a_secret_is_found_within_the_base64_of_a_longer_text() {
     let redactor = Redactor::new(&[("pw".to_owned(), "hunter2hunter2".to_owned())].into());
-    // Of the characters beside it, none is left that holds a part of it.
+    // No neighbouring character that holds bits of the secret remains.
     for (text, begins, ends) in [
         ("a:hunter2hunter2", "YT", "=="),
         ("ab:hunter2hunter2", "YWI6", ""),
@@ -71,7 +71,7 @@ fn what_was_redacted_is_put_back() {
     let original = b"user=a\npassword=s3cr\"t/x\n\xff".to_vec();
     let redacted = redactor().bytes(Bytes(original.clone()));
     assert_ne!(redacted.0, original);
-    assert_eq!(put_back(&redacted.0, |name| (name == "pw").then_some("s3cr\"t/x")), original);
+    assert_eq!(fill_in_secrets(&redacted.0, |name| (name == "pw").then_some("s3cr\"t/x")), original);
 }
 
 #[test]
@@ -88,5 +88,5 @@ fn numbers_that_are_secrets_come_back_as_numbers() {
 #[test]
 fn an_unknown_token_stays() {
     let text = "\u{27E6}secret:other\u{27E7} \u{27E6}secret:";
-    assert_eq!(put_back(text.as_bytes(), |_| None), text.as_bytes());
+    assert_eq!(fill_in_secrets(text.as_bytes(), |_| None), text.as_bytes());
 }

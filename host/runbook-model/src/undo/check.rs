@@ -1,34 +1,37 @@
-//! The states around a change whose undo is a command, and what they allow an undo to do.
+//! The states before and after a change whose undo is a command. Comparing them tells if the undo is safe and if it
+//! worked.
 
 use crate::call::{Answer, Exit, Outcome, Response};
 
-/// An undo command tells a person something with lines of its standard output that begin like this.
+/// The prefix of the lines in an undo command's standard output that are notes for the user.
 const NOTE: &str = "note: ";
 
 /// Digests of the state before and after a change.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StateDigests {
-    /// The state that an undo has to bring back.
+    /// The state that an undo has to restore.
     pub before: Option<String>,
-    /// The state that the change left. None if it wasn't read right after the change: a later reading may include somebody else's work.
+    /// The state that the change left. `None` if it wasn't read right after the change, since a later reading may
+    /// include somebody else's work.
     pub after: Option<String>,
 }
 
-/// The state of a target, compared with the states around a change.
+/// The current state of a target, compared with the states before and after a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StateComparison {
-    /// It's as the change left it.
+    /// The state is as the change left it.
     AsLeft,
-    /// It's as before the change.
-    Back,
-    /// Somebody has changed it.
+    /// The state is as it was before the change.
+    Restored,
+    /// Somebody has changed the state since.
     Changed,
-    /// It isn't as before, and nobody knows how the change left it.
+    /// The state isn't as it was before, and the state after the change wasn't recorded.
     Unknown,
 }
 
 impl StateDigests {
-    /// Takes a reading in. A reading before a change starts over, since the change may be sent again under the same number.
+    /// Records a reading. A reading before a change discards the earlier ones, since the change may be sent again under
+    /// the same number.
     pub fn record(&mut self, after: bool, digest: String) {
         match after {
             true => self.after = Some(digest),
@@ -36,17 +39,17 @@ impl StateDigests {
         }
     }
 
-    /// Compares the state of now with them.
+    /// Compares the digest of the current state with the recorded ones.
     pub fn since(&self, now: &str) -> StateComparison {
         match self.after.as_deref() {
             Some(after) if after == now => StateComparison::AsLeft,
-            _ if self.is_back(now) => StateComparison::Back,
+            _ if self.is_back(now) => StateComparison::Restored,
             Some(_) => StateComparison::Changed,
             None => StateComparison::Unknown,
         }
     }
 
-    /// True if this is the state of before the change.
+    /// True if this digest is that of the state before the change.
     pub fn is_back(&self, now: &str) -> bool {
         self.before.as_deref() == Some(now)
     }
@@ -60,35 +63,54 @@ impl StateDigests {
 /// The answer to a read of the state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StateReading {
-    /// Exit code or HTTP status, and the output. They may be private: only a keyed hash of them is kept.
+    /// The exit code or HTTP status, and the output. They may be private, so only a keyed hash of them is stored.
     pub bytes: Vec<u8>,
     /// False if the program is missing or can't be executed.
     pub has_run: bool,
 }
 
+/// The reason why an answer tells nothing about the state.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum StateReadError {
+    /// The command was killed by a signal.
+    #[error("{0}")]
+    Killed(Exit),
+    /// The answer has no output of a command.
+    #[error("no command has run")]
+    NoCommand,
+    /// The server answered with this status of 500 or above.
+    #[error("HTTP status {0}")]
+    ServerError(u16),
+    /// The answer isn't that of a command, a program in a pod or an HTTP request.
+    #[error("the answer is of another kind")]
+    WrongAnswer,
+}
+
 impl StateReading {
-    /// Takes the state from an answer.
+    /// Extracts the state from an answer.
     ///
     /// # Errors
     ///
     /// The answer tells nothing about the state.
-    pub fn of(answer: &Answer) -> Result<Self, String> {
+    pub fn of(answer: &Answer) -> Result<Self, StateReadError> {
         let (code, output) = match answer {
             Answer::Outputs(outputs) => match outputs.first().map(|output| (&output.exit, &output.stdout)) {
                 Some((Exit::Code(code), stdout)) => (*code, stdout),
-                Some((exit, _)) => return Err(exit.to_string()),
-                None => return Err("no command has run".to_owned()),
+                Some((exit, _)) => return Err(StateReadError::Killed(exit.clone())),
+                None => return Err(StateReadError::NoCommand),
             },
             Answer::Pod(output) => (output.exit_code, &output.stdout),
-            Answer::Http(response) if response.status >= 500 => return Err(format!("HTTP status {}", response.status)),
+            Answer::Http(response) if response.status >= 500 => {
+                return Err(StateReadError::ServerError(response.status));
+            }
             Answer::Http(response) => (response.status.into(), &response.body),
-            _ => return Err("the answer is of another kind".to_owned()),
+            _ => return Err(StateReadError::WrongAnswer),
         };
         Ok(Self { bytes: [code.to_be_bytes().as_slice(), &output.0].concat(), has_run: !matches!(code, 126 | 127) })
     }
 }
 
-/// The notes that an undo command has printed, such as where it has moved data.
+/// Returns the notes that an undo command has printed, such as where it has moved data.
 pub fn notes(response: &Response) -> Vec<String> {
     let stdout = match response {
         Ok(Answer::Outcome(Outcome::Done(output))) if output.http().is_none() => &output.stdout,

@@ -1,4 +1,4 @@
-//! A change as a person makes it by hand: lines for root's shell on the machine, or for one with kubectl.
+//! Translates a change into commands for a person: lines for a root shell on the machine, or for a shell with kubectl.
 
 use std::fmt::Write as _;
 
@@ -11,11 +11,13 @@ use runbook_model::hide;
 use runbook_model::redact::{self, HIDDEN};
 use serde_json::Value;
 
-/// Bytes: nobody types more than that.
-const LONGEST: usize = 32 << 10;
+/// The maximum size in bytes of a file that is printed. Nobody would type more.
+const MAX_PRINTED_BYTES: usize = 32 << 10;
 
-/// Lines for a shell. `edits`: the step read the file before, so that what it writes is that text with a change in it, and only a person can
-/// put the two together.
+/// Returns the shell lines for a change.
+///
+/// `edits` is true if the step read the file before writing it. The write is then an edit of unknown content, which
+/// only a person can apply.
 pub(super) fn lines(change: &Change, edits: bool) -> String {
     let text = match &change.op {
         WriteOp::Ssh(op) => ssh(op),
@@ -23,12 +25,12 @@ pub(super) fn lines(change: &Change, edits: bool) -> String {
         WriteOp::Kube(op) => kube(op),
     };
     let text = without_tokens(text.trim_end());
-    // Nobody is to type the word itself.
+    // The note keeps the reader from typing the placeholder itself.
     let note = if text.contains(HIDDEN) { "# What is (hidden) here stands in the runbook's files.\n" } else { "" };
     format!("{note}{text}")
 }
 
-/// Secrets under their names, as the list of keys has them.
+/// Replaces the tokens of secrets with their names, as the sheet's list of keys has them.
 fn without_tokens(text: &str) -> String {
     redact::names(text).iter().fold(text.to_owned(), |text, name| text.replace(&redact::token(name), &secret(name)))
 }
@@ -58,32 +60,42 @@ fn run(pipeline: &[Command]) -> String {
         if number > 0 {
             line.push_str(" | ");
         }
+
         for (name, content) in &command.files {
             let _ = writeln!(before, "cat > /tmp/{name} {}", here_document(&visible_text(content)));
         }
+
         let with_files = |text: &str| {
             command
                 .files
                 .iter()
                 .fold(text.to_owned(), |text, (name, _)| text.replace(&format!("{{{name}}}"), &format!("/tmp/{name}")))
         };
+
         if let Some(folder) = &command.cwd {
-            let _ = write!(line, "cd {} && ", word(folder));
+            let _ = write!(line, "cd {} && ", shell_quote(folder));
         }
         if let Some(user) = &command.as_user {
-            let _ = write!(line, "runuser -u {} -- ", word(user));
+            let _ = write!(line, "runuser -u {} -- ", shell_quote(user));
         }
-        let mut env =
-            command.env.iter().filter(|(name, _)| !OF_PROGRAMS.iter().any(|begin| name.starts_with(begin))).peekable();
+
+        let mut env = command
+            .env
+            .iter()
+            .filter(|(name, _)| !AUTOMATION_VARIABLES.iter().any(|begin| name.starts_with(begin)))
+            .peekable();
         if env.peek().is_some() && command.as_user.is_some() {
             line.push_str("env ");
         }
+
         for (name, value) in env {
-            let _ = write!(line, "{name}={} ", word(&with_files(&visible_text(value))));
+            let _ = write!(line, "{name}={} ", shell_quote(&with_files(&visible_text(value))));
         }
-        let argv = without_options(&command.argv);
-        let words: Vec<String> = argv.iter().map(|argument| word(&with_files(argument))).collect();
+
+        let argv = interactive_argv(&command.argv);
+        let words: Vec<String> = argv.iter().map(|argument| shell_quote(&with_files(argument))).collect();
         line.push_str(&words.join(" "));
+
         match &command.stdin {
             Input::None => {}
             Input::Text(text) => {
@@ -102,21 +114,22 @@ fn run(pipeline: &[Command]) -> String {
                 }
             },
             Input::CopyOf(source) => {
-                let _ = writeln!(before, "# Its input is {}.", place(source));
-                let _ = write!(line, " < {}", word(&source.path));
+                let _ = writeln!(before, "# Its input is {}.", describe_source(source));
+                let _ = write!(line, " < {}", shell_quote(&source.path));
             }
         }
     }
+
     let files = pipeline.iter().flat_map(|command| &command.files);
     let removal: String = files.map(|(name, _)| format!("\nrm /tmp/{name}")).collect();
     format!("{before}{line}{after}{removal}")
 }
 
-/// Variables that only a program needs to understand the answers, or that keep a tool from asking it.
-const OF_PROGRAMS: [&str; 3] = ["LC_", "DEBIAN_FRONTEND", "NEEDRESTART_"];
+/// The prefixes of variables that only a program needs, to parse a tool's output or to keep the tool from prompting.
+const AUTOMATION_VARIABLES: [&str; 3] = ["LC_", "DEBIAN_FRONTEND", "NEEDRESTART_"];
 
-/// What a person types of a call of apt: they can answer its questions.
-fn without_options(argv: &[String]) -> Vec<&String> {
+/// Removes the options of `apt-get` that suppress its questions, since a person can answer them.
+fn interactive_argv(argv: &[String]) -> Vec<&String> {
     if argv.first().is_none_or(|program| program != "apt-get") {
         return argv.iter().collect();
     }
@@ -135,16 +148,21 @@ fn without_options(argv: &[String]) -> Vec<&String> {
 fn http(request: &HttpRequest) -> String {
     let mut line = format!("curl --fail -X {}", request.method);
     for (name, value) in &request.headers {
-        let _ = write!(line, " -H {}", word(&format!("{name}: {}", visible_text(value))));
+        let _ = write!(line, " -H {}", shell_quote(&format!("{name}: {}", visible_text(value))));
     }
     if let Some(login) = &request.login {
-        let _ =
-            write!(line, " -u {}", word(&format!("{}:{}", visible_text(&login.user), visible_text(&login.password))));
+        let _ = write!(
+            line,
+            " -u {}",
+            shell_quote(&format!("{}:{}", visible_text(&login.user), visible_text(&login.password)))
+        );
     }
+
     if request.ca.as_deref() == Some("insecure") {
         line.push_str(" --insecure");
     }
-    let _ = write!(line, " {}", word(&request.url));
+
+    let _ = write!(line, " {}", shell_quote(&request.url));
     let body = visible_text(&request.body);
     if !body.is_empty() {
         let _ = write!(line, " --data-binary @- {}", here_document(&body));
@@ -153,23 +171,23 @@ fn http(request: &HttpRequest) -> String {
 }
 
 fn files(op: &FilesWrite, edits: bool, summary: &str) -> String {
-    let path = word(&op.path);
+    let path = shell_quote(&op.path);
     match &op.want {
         FileWant::File { content, attributes, .. } => {
             let write = match (content, delta::visible(content)) {
-                (Content::CopyOf(source), _) => format!("# Copy {} to {}.", place(source), op.path),
+                (Content::CopyOf(source), _) => format!("# Copy {} to {}.", describe_source(source), op.path),
                 (_, Some(bytes)) => match std::str::from_utf8(&bytes) {
                     Ok(text) if edits => edit(&op.path, summary, text),
-                    Ok(text) if text.len() <= LONGEST => format!("cat > {path} {}", here_document(text)),
+                    Ok(text) if text.len() <= MAX_PRINTED_BYTES => format!("cat > {path} {}", here_document(text)),
                     _ => format!("# Write {}: {} bytes, which aren't printed here.", op.path, bytes.len()),
                 },
                 (_, None) => format!("# Write {}.", op.path),
             };
-            // Who edits a file leaves its owner as it is.
-            if edits { write } else { format!("{write}{}", set(attributes, &path)) }
+            // Editing a file keeps its owner and mode.
+            if edits { write } else { format!("{write}{}", attribute_commands(attributes, &path)) }
         }
-        FileWant::Directory { attributes } => format!("mkdir -p {path}{}", set(attributes, &path)),
-        FileWant::Link { target } => format!("ln -sfn {} {path}", word(target)),
+        FileWant::Directory { attributes } => format!("mkdir -p {path}{}", attribute_commands(attributes, &path)),
+        FileWant::Link { target } => format!("ln -sfn {} {path}", shell_quote(target)),
         FileWant::Absent => format!("rm -rf {path}"),
         FileWant::AbsentIfEmpty => format!("rmdir {path}"),
         FileWant::Tree { .. } => format!("# Put {} back.", op.path),
@@ -177,14 +195,14 @@ fn files(op: &FilesWrite, edits: bool, summary: &str) -> String {
 }
 
 fn edit(path: &str, summary: &str, text: &str) -> String {
-    let text = hidden(text);
+    let text = hide_secrets(text);
     let lines: String =
         text.lines().filter(|line| !line.trim().is_empty()).map(|line| format!("\n#   {line}")).collect();
     let place = if summary.contains(path) { String::new() } else { format!(" in {path}") };
     format!("# With an editor, {summary}{place}:{lines}")
 }
 
-fn set(attributes: &Attributes, path: &str) -> String {
+fn attribute_commands(attributes: &Attributes, path: &str) -> String {
     let mut lines = String::new();
     let owner = match (&attributes.owner, &attributes.group) {
         (Some(owner), Some(group)) => Some(format!("{owner}:{group}")),
@@ -193,7 +211,7 @@ fn set(attributes: &Attributes, path: &str) -> String {
         (None, None) => None,
     };
     if let Some(owner) = owner {
-        let _ = write!(lines, "\nchown {} {path}", word(&owner));
+        let _ = write!(lines, "\nchown {} {path}", shell_quote(&owner));
     }
     if let Some(mode) = attributes.mode {
         let _ = write!(lines, "\nchmod {mode:04o} {path}");
@@ -214,25 +232,27 @@ fn kube(op: &KubeWrite) -> String {
                 PatchType::JsonPatch => "json",
             };
             let part = subresource.as_ref().map(|part| format!(" --subresource {part}")).unwrap_or_default();
-            format!("kubectl patch {}{part} --type {kind} -p {}", named(object), word(&json(patch)))
+            format!("kubectl patch {}{part} --type {kind} -p {}", kubectl_name(object), shell_quote(&json(patch)))
         }
-        KubeWrite::Delete { object, .. } => format!("kubectl delete {}", named(object)),
-        KubeWrite::Scale { object, replicas } => format!("kubectl scale {} --replicas {replicas}", named(object)),
-        KubeWrite::Evict { pod, .. } => format!("kubectl delete {}", named(pod)),
+        KubeWrite::Delete { object, .. } => format!("kubectl delete {}", kubectl_name(object)),
+        KubeWrite::Scale { object, replicas } => {
+            format!("kubectl scale {} --replicas {replicas}", kubectl_name(object))
+        }
+        KubeWrite::Evict { pod, .. } => format!("kubectl delete {}", kubectl_name(pod)),
         KubeWrite::Exec { pod, container, argv, stdin, .. } => {
-            let words: Vec<String> = argv.iter().map(|argument| word(argument)).collect();
+            let words: Vec<String> = argv.iter().map(|argument| shell_quote(argument)).collect();
             let input = std::str::from_utf8(&stdin.0).ok().filter(|text| !text.is_empty());
             let (i, input) = input.map_or(("", String::new()), |text| (" -i", format!(" {}", here_document(text))));
-            format!("kubectl exec{i} {}{} -- {}{input}", in_pod(pod), of_container(container), words.join(" "))
+            format!("kubectl exec{i} {}{} -- {}{input}", in_pod(pod), container_option(container), words.join(" "))
         }
         KubeWrite::CopyIn { pod, container, source, path } => {
             let to = format!("{}/{}:{path}", pod.namespace.as_deref().unwrap_or("default"), pod.name);
             format!(
                 "# Copies {}.\nkubectl cp {} {}{}",
-                place(source),
-                word(&source.path),
-                word(&to),
-                of_container(container)
+                describe_source(source),
+                shell_quote(&source.path),
+                shell_quote(&to),
+                container_option(container)
             )
         }
         KubeWrite::PutBack { path, pod, .. } => format!("# Put {path} in {pod} back."),
@@ -243,44 +263,44 @@ fn json(value: &Value) -> String {
     serde_json::to_string(value).unwrap_or_default()
 }
 
-fn of_container(container: &Option<String>) -> String {
-    container.as_ref().map(|name| format!(" -c {}", word(name))).unwrap_or_default()
+fn container_option(container: &Option<String>) -> String {
+    container.as_ref().map(|name| format!(" -c {}", shell_quote(name))).unwrap_or_default()
 }
 
 fn in_pod(pod: &ObjectRef) -> String {
-    let namespace = pod.namespace.as_ref().map(|name| format!("-n {} ", word(name))).unwrap_or_default();
-    format!("{namespace}{}", word(&pod.name))
+    let namespace = pod.namespace.as_ref().map(|name| format!("-n {} ", shell_quote(name))).unwrap_or_default();
+    format!("{namespace}{}", shell_quote(&pod.name))
 }
 
-fn named(object: &ObjectRef) -> String {
-    // With its group, where another kind of that name may exist.
+fn kubectl_name(object: &ObjectRef) -> String {
+    // The group is included, because another kind of the same name may exist.
     let group = if object.kind.group.is_empty() { String::new() } else { format!(".{}", object.kind.group) };
-    let namespace = object.namespace.as_ref().map(|name| format!(" -n {}", word(name))).unwrap_or_default();
-    format!("{}{group}/{}{namespace}", object.kind.kind.to_lowercase(), word(&object.name))
+    let namespace = object.namespace.as_ref().map(|name| format!(" -n {}", shell_quote(name))).unwrap_or_default();
+    format!("{}{group}/{}{namespace}", object.kind.kind.to_lowercase(), shell_quote(&object.name))
 }
 
-fn place(source: &SourceRef) -> String {
+fn describe_source(source: &SourceRef) -> String {
     match &source.target {
         Target::Controller | Target::Run => format!("{} of the computer that has the runbook", source.path),
         other => format!("{} of {other}", source.path),
     }
 }
 
-/// Without the values of what looks like a secret and isn't declared as one.
-fn hidden(text: &str) -> String {
+/// Hides values that look like secrets but aren't declared as such.
+fn hide_secrets(text: &str) -> String {
     let lines: String = text.split_inclusive('\n').map(|line| format!(" {line}")).collect();
     hide::secrets(&lines).split_inclusive('\n').filter_map(|line| line.get(1..)).collect()
 }
 
-/// Text as the input of a command.
+/// Formats text as a here-document.
 fn here_document(text: &str) -> String {
     let (head, body) = split_here(text);
     format!("{head}{body}")
 }
 
-/// The same in two: what stands on the line of the command, and the lines below it.
+/// Formats a here-document in two parts: the redirection for the command's line, and the lines below it.
 fn split_here(text: &str) -> (String, String) {
-    let text = without_tokens(&hidden(text));
+    let text = without_tokens(&hide_secrets(text));
     let mut end = "END".to_owned();
     while text.lines().any(|line| line == end) {
         end.push('_');
@@ -289,8 +309,8 @@ fn split_here(text: &str) -> (String, String) {
     (format!("<<'{end}'"), format!("\n{text}{newline}{end}"))
 }
 
-/// One word for a POSIX shell, as a person would type it.
-pub fn word(text: &str) -> String {
+/// Quotes a string as one word for a POSIX shell, only if it needs quotes.
+pub fn shell_quote(text: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "@%+=:,./-_".contains(c);
     if !text.is_empty() && text.chars().all(is_plain) {
         text.to_owned()

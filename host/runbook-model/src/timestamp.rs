@@ -1,16 +1,29 @@
-//! When something was made, as people and programs write it.
+//! Parses the timestamps that people and programs give for the creation of a backup.
 
 use jiff::civil::{Date, DateTime};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 
-/// Milliseconds since 1970 of a time: "2026-01-31T03:00:00Z", with any offset; without one it counts as UTC, a date as its beginning; or
-/// seconds since 1970, as `stat -c %Y` and `zfs get -p creation` print them.
+/// The reason why a timestamp is invalid. The message is a fragment that follows the invalid text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum TimestampError {
+    /// The text is in none of the accepted formats.
+    #[error("is no time: write it as 2026-01-31T03:00:00Z")]
+    Malformed,
+    /// The time is before 1970.
+    #[error("is before 1970")]
+    BeforeEpoch,
+}
+
+/// Parses a timestamp into milliseconds since 1970.
+///
+/// The text can be "2026-01-31T03:00:00Z" with any offset, a time without an offset (UTC), a date (midnight UTC), or
+/// seconds since 1970 as `stat -c %Y` and `zfs get -p creation` print them.
 ///
 /// # Errors
 ///
-/// What is wrong with it, as a fragment that reads after the text.
-pub fn parse(text: &str) -> Result<u64, &'static str> {
+/// The text is none of these, or is before 1970.
+pub fn parse(text: &str) -> Result<u64, TimestampError> {
     let text = text.trim();
     let in_utc = |time: DateTime| time.to_zoned(TimeZone::UTC).map(|zoned: Zoned| zoned.timestamp());
     let time = match text.parse::<i64>() {
@@ -20,8 +33,8 @@ pub fn parse(text: &str) -> Result<u64, &'static str> {
             .or_else(|_| text.parse::<DateTime>().and_then(in_utc))
             .or_else(|_| text.parse::<Date>().and_then(|date| in_utc(date.to_datetime(jiff::civil::Time::midnight())))),
     };
-    let time = time.map_err(|_| "is no time: write it as 2026-01-31T03:00:00Z")?;
-    u64::try_from(time.as_millisecond()).map_err(|_| "is before 1970")
+    let time = time.map_err(|_| TimestampError::Malformed)?;
+    u64::try_from(time.as_millisecond()).map_err(|_| TimestampError::BeforeEpoch)
 }
 
 #[cfg(test)]
