@@ -1,4 +1,5 @@
-//! How a cluster is reached, as the inventory says it; and the kubeconfig read with suspicion.
+//! Describes how the inventory reaches a cluster, and loads its kubeconfig. A kubeconfig from another machine is
+//! untrusted.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,82 +14,84 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::proxy::Proxy;
 
-/// Gives the kubeconfig of a cluster of the inventory.
+/// Provides the kubeconfigs of the clusters in the inventory.
 #[async_trait]
 pub trait KubeconfigSource: Send + Sync {
-    /// How the cluster is reached. Asked at its first use, and again after it could not be reached.
+    /// Returns the access data of a cluster. It is called at the cluster's first use, and again after a connection
+    /// failure.
     ///
     /// # Errors
     ///
-    /// Why there is no kubeconfig: an unknown cluster, a file that is missing, a host that does not answer.
+    /// Fails if there is no kubeconfig: the cluster is unknown, the file is missing, or its host doesn't answer.
     async fn kubeconfig(&self, cluster: &str, ctx: &CallContext) -> Result<ClusterAccess, CallError>;
 }
 
-/// How a cluster is reached.
+/// The kubeconfig and connection settings of one cluster.
 #[derive(Clone)]
 pub struct ClusterAccess {
     /// The text of the kubeconfig.
     pub kubeconfig: String,
-    /// Where that text is from.
+    /// The origin of that text.
     pub origin: Origin,
-    /// The context in it; its current one where left out.
+    /// The context to use. The default is the kubeconfig's current context.
     pub context: Option<String>,
-    /// URL of the API server, in place of the one in the kubeconfig.
+    /// The URL of the API server. It overrides the one in the kubeconfig.
     pub server: Option<String>,
-    /// UID of the kube-system namespace that the cluster must have.
+    /// The UID that the cluster's kube-system namespace must have.
     pub uid: Option<String>,
-    /// Connects to the API server; directly where left out.
+    /// Opens the connections to the API server. `None` connects directly.
     pub via: Option<Arc<dyn Dial>>,
 }
 
-/// Where a kubeconfig is from, which decides how far it is trusted.
+/// The origin of a kubeconfig, which decides how far it is trusted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
-    /// The user's own file: it may name other files (relative to it) and programs that give credentials.
+    /// The user's own file. It may refer to other files (relative to itself) and to credential programs.
     File(PathBuf),
-    /// From another machine, named here for messages: it may name neither files nor programs of this one.
+    /// A machine, named here for messages. Its kubeconfig may not refer to files or programs on the controller.
     Machine(String),
 }
 
-/// A connection to somewhere.
+/// A bidirectional byte stream.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// Opens TCP connections from somewhere else, such as through SSH.
+/// Opens TCP connections from another machine, for example through SSH.
 #[async_trait]
 pub trait Dial: Send + Sync {
-    /// Connects; the name is resolved at the other end.
+    /// Connects to a host. Its name is resolved on the other machine.
     ///
     /// # Errors
     ///
-    /// Why there is no connection.
+    /// Fails if no connection can be made.
     async fn dial(&self, host: &str, port: u16) -> io::Result<Box<dyn Stream>>;
 }
 
-/// Reads sources that lie on machines of the inventory.
+/// Reads source files from machines of the inventory.
 #[async_trait]
 pub trait SourceReader: Send + Sync {
-    /// Opens a source for reading from its start.
+    /// Opens a source file for reading from its start.
     ///
     /// # Errors
     ///
-    /// Why it cannot be read.
+    /// Fails if the file can't be read.
     async fn open(&self, source: &SourceRef, ctx: &CallContext)
     -> Result<Box<dyn AsyncRead + Send + Unpin>, CallError>;
 }
 
-/// Names of the contexts that a kubeconfig has.
+/// Returns the names of the contexts in a kubeconfig.
 ///
 /// # Errors
 ///
-/// Why it is none.
+/// Fails if the text isn't a kubeconfig.
 pub fn contexts(kubeconfig: &str) -> Result<Vec<String>, String> {
     let kubeconfig = Kubeconfig::from_yaml(kubeconfig).map_err(|error| told(&error))?;
     Ok(kubeconfig.contexts.into_iter().map(|context| context.name).collect())
 }
 
-/// Why a kubeconfig cannot be read. The parser itself would show the lines around the mistake, and with them tokens and keys.
+/// Describes a parse error without quoting the file. The parser's own message shows the lines around the mistake, which
+/// may contain tokens and keys.
 fn told(error: &KubeconfigError) -> String {
     let KubeconfigError::Parse(error) = error else { return error.to_string() };
     match error.location() {
@@ -97,7 +100,7 @@ fn told(error: &KubeconfigError) -> String {
     }
 }
 
-/// Reads the kubeconfig.
+/// Parses the kubeconfig, and returns the client configuration and the proxy that it names.
 pub(crate) async fn config(access: &ClusterAccess) -> Result<(Config, Option<Proxy>), CallError> {
     let broken = |error: &dyn std::fmt::Display| {
         CallError::Invalid(format!("the kubeconfig from {} cannot be used: {error}", access.origin))
@@ -108,7 +111,7 @@ pub(crate) async fn config(access: &ClusterAccess) -> Result<(Config, Option<Pro
         Origin::Machine(_) => refuse_local_power(&kubeconfig).map_err(|e| broken(&e))?,
     }
     for user in kubeconfig.auth_infos.iter_mut().filter_map(|user| user.auth_info.as_mut()) {
-        // As kubectl has it: a file is renewed, and what is written beside it grows old.
+        // Prefer the token file, as kubectl does: the file gets renewed, while an inline token goes stale.
         if user.token_file.as_ref().is_some_and(|file| !file.is_empty()) {
             user.token = None;
         }
@@ -129,18 +132,20 @@ pub(crate) async fn config(access: &ClusterAccess) -> Result<(Config, Option<Pro
             .parse()
             .map_err(|e| CallError::Invalid(format!("`server = {server:?}` of the cluster is not a URL: {e}")))?;
     }
-    // The environment's proxies are not asked: the house's own cluster is seldom behind one, and nothing ambient counts.
+    // Ignore proxies from the environment. A home cluster is seldom behind one, and the environment must not affect a
+    // run.
     config.proxy_url = None;
-    // Retries are ours, bounded by the call's deadline.
+    // We retry requests ourselves, within the call's deadline.
     config.default_retry = false;
     Ok((config, proxy))
 }
 
-/// Several kubeconfigs as one, as kubectl reads a list of them: what the first one says counts. Paths in it are absolute.
+/// Merges several kubeconfigs as kubectl does: the first file that sets a value wins. All paths in the result are
+/// absolute.
 ///
 /// # Errors
 ///
-/// Which of them cannot be read, and why.
+/// Names the file that can't be parsed, and the reason.
 pub fn join_kubeconfigs(files: &[(PathBuf, String)]) -> Result<String, CallError> {
     let mut all = Kubeconfig::default();
     for (file, text) in files {
@@ -151,7 +156,7 @@ pub fn join_kubeconfigs(files: &[(PathBuf, String)]) -> Result<String, CallError
         resolve_paths(&mut one, file.parent().unwrap_or(Path::new(".")));
         all = all.merge(one).map_err(broken)?;
     }
-    // JSON is YAML.
+    // JSON is valid YAML.
     serde_json::to_string(&all)
         .map_err(|error| CallError::Invalid(format!("the kubeconfigs cannot be joined: {error}")))
 }
@@ -171,7 +176,7 @@ fn proxy_of(kubeconfig: &Kubeconfig, context: &str) -> Option<String> {
     cluster.proxy_url.clone().filter(|url| !url.is_empty())
 }
 
-/// Makes the paths in a user's own kubeconfig absolute, as kubectl reads them, and keeps helpers off the terminal.
+/// Makes the paths in the user's own kubeconfig absolute, as kubectl does, and forbids credential programs to prompt.
 fn resolve_paths(kubeconfig: &mut Kubeconfig, dir: &Path) {
     let absolute = |path: &mut Option<String>| {
         if let Some(text) = path
@@ -191,13 +196,14 @@ fn resolve_paths(kubeconfig: &mut Kubeconfig, dir: &Path) {
             if exec.command.as_ref().is_some_and(|command| command.contains('/')) {
                 absolute(&mut exec.command);
             }
-            // A login prompt in the middle of the display would wait unseen.
+            // The progress display would hide a login prompt, and the run would hang.
             exec.interactive_mode = Some(ExecInteractiveMode::Never);
         }
     }
 }
 
-/// A host that hands out a kubeconfig must not get programs run or files read on this machine by it.
+/// Rejects references to local files and programs. A machine that supplies a kubeconfig must not be able to run
+/// programs or read files on the controller.
 fn refuse_local_power(kubeconfig: &Kubeconfig) -> Result<(), String> {
     let refuse = |what: &str, name: &str| {
         Err(format!(

@@ -1,4 +1,4 @@
-//! The backend: which cluster a call goes to, and what it becomes there.
+//! Implements [`Backend`]: finds the cluster of a call, and dispatches the call to the matching API requests.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::secrets::fill;
 use crate::session::{Api, Session, root};
 use crate::wait::Goal;
 
-/// All clusters of the inventory, each opened at its first use.
+/// The backend for all clusters of the inventory. Each cluster is connected at its first use.
 pub struct KubeBackend {
     kubeconfigs: Box<dyn KubeconfigSource>,
     sources: Option<Box<dyn SourceReader>>,
@@ -33,10 +33,10 @@ pub struct KubeBackend {
 }
 
 impl KubeBackend {
-    /// A backend for the clusters that `kubeconfigs` knows. Sources on the controller can be copied into pods; those on
-    /// machines after [`KubeBackend::with_sources`].
+    /// Creates a backend for the clusters that `kubeconfigs` knows. It can copy files from the controller into pods. To
+    /// copy files from machines, call [`KubeBackend::with_sources`].
     pub fn new(kubeconfigs: Box<dyn KubeconfigSource>) -> Self {
-        // Fails where somebody chose one already, which is as good.
+        // This only fails if a provider is already installed, which is fine.
         let _ = rustls::crypto::ring::default_provider().install_default();
         Self {
             kubeconfigs,
@@ -47,19 +47,19 @@ impl KubeBackend {
         }
     }
 
-    /// Reads sources on machines through `sources`.
+    /// Sets the reader for source files on machines.
     #[must_use]
     pub fn with_sources(mut self, sources: Box<dyn SourceReader>) -> Self {
         self.sources = Some(sources);
         self
     }
 
-    /// What was sent to all clusters so far, and what was refused below the clients.
+    /// Returns how many requests were sent to all clusters so far, and how many the read-only gate refused.
     pub fn traffic(&self) -> Counts {
         self.traffic.counts()
     }
 
-    /// The cluster within a call; opens it where it is not.
+    /// Returns the API of a cluster for one call. Opens a session if there is none.
     pub(crate) async fn api(&self, cluster: &str, ctx: &CallContext) -> Result<Api, CallError> {
         let cell = Arc::clone(self.sessions.lock().await.entry(cluster.to_owned()).or_default());
         let what = format!("cluster {cluster}: connect");
@@ -84,7 +84,7 @@ impl KubeBackend {
         let namespace = config.default_namespace.clone();
         let server = config.cluster_url.to_string().trim_end_matches('/').to_owned();
         let (via, traffic) = (access.via.clone(), self.traffic.clone());
-        // A kubeconfig may name a program that gives credentials, and that program may take its time.
+        // The kubeconfig may name a credential program, which can block for a long time.
         let clients = tokio::task::spawn_blocking(move || connect::clients(&config, proxy.as_ref(), via, &traffic));
         let clients = match clients.await {
             Ok(Ok(clients)) => clients,
@@ -113,7 +113,7 @@ impl KubeBackend {
         Ok(session)
     }
 
-    /// Forgets the connection after it failed, so that the next call reads the kubeconfig anew.
+    /// Drops the session if it has failed, so that the next call reads the kubeconfig again.
     pub(crate) async fn release(&self, api: &Api) {
         if !api.session.is_stale() {
             return;
@@ -148,7 +148,7 @@ impl KubeBackend {
                 let served = api.resource(kind).await?;
                 Ok(Answer::Text(if served.namespaced { api.session.namespace.clone() } else { String::new() }))
             }
-            // In a plan, each apply is such a dry run itself.
+            // In a plan, the apply itself is such a dry run.
             KubeRead::Check { .. } if api.ctx.read_only => Ok(Answer::Unit),
             KubeRead::Check { manifest, force } => {
                 api.apply(&fill(manifest, &api.ctx.secrets)?, *force, Mode::DryRun).await.map(|_| Answer::Unit)
@@ -208,7 +208,7 @@ impl KubeBackend {
     }
 
     async fn acted(&self, api: &Api, op: &KubeWrite, prior: &Prior) -> Response {
-        // What is deleted or evicted is what was looked at before, not what has its name by now.
+        // Delete or evict the object that the prior state describes, not a newer one with the same name.
         let seen = match prior {
             Prior::Object { live: Some(live), .. } => live["metadata"]["uid"].as_str(),
             _ => None,
@@ -338,7 +338,8 @@ impl Backend for KubeBackend {
         let cluster = cluster(target)?;
         let WriteOp::Kube(op) = op else { return Err(not_for_a_cluster()) };
         let api = self.api(cluster, ctx).await?;
-        // Nobody else is to change anything while it is judged: not an earlier session of the run either.
+        // Hold the lock while finding the outcome, so that nobody changes the cluster, not even an earlier session of
+        // this run.
         let finding = match self.locks.hold(&api).await {
             Ok(()) => match self.judged(&api, op, prior).await {
                 Ok(done @ ChangeOutcome::Done(_)) => api.hand_back(op, prior, None).await.map(|()| done),

@@ -1,4 +1,4 @@
-//! From a kubeconfig to two clients over one pool of connections: one that only looks, one that acts.
+//! Builds a read-only and a read-write client from a kubeconfig. They share one connection pool.
 
 use std::io;
 use std::pin::Pin;
@@ -21,20 +21,21 @@ use crate::gate::{GateLayer, Traffic};
 use crate::proxy::{Kind, Proxy};
 use crate::tls;
 
-/// TCP, TLS and what lies between; a LAN needs milliseconds, a sleeping disk on the way some seconds.
+/// The timeout for TCP, proxy and TLS setup together. A LAN needs milliseconds, but a sleeping disk on the way takes
+/// seconds.
 pub(crate) const CONNECT_LIMIT: Duration = Duration::from_secs(10);
-/// An idle connection is dropped before servers and NAT tables do it.
+/// Idle connections are closed after this time, before servers and NAT tables drop them.
 const IDLE_LIMIT: Duration = Duration::from_secs(30);
 
 /// The two clients of a cluster.
 pub(crate) struct Clients {
-    /// Cannot change anything.
+    /// The client that can't change anything.
     pub(crate) read: Client,
-    /// Can.
+    /// The client for writes.
     pub(crate) write: Client,
 }
 
-/// Builds the clients. Blocks where the kubeconfig names a program that gives credentials. Connects nowhere yet.
+/// Builds the clients without connecting. Blocks if the kubeconfig names a credential program.
 pub(crate) fn clients(
     config: &Config,
     proxy: Option<&Proxy>,
@@ -101,13 +102,13 @@ where
     })
 }
 
-/// Names both halves of hyper's IO, which it keeps apart.
+/// Combines hyper's separate `Read` and `Write` traits into one bound.
 mod hyper_util_io {
     pub(crate) trait Both: hyper::rt::Read + hyper::rt::Write {}
     impl<T: hyper::rt::Read + hyper::rt::Write> Both for T {}
 }
 
-/// A connector that gives up.
+/// A connector that fails after [`CONNECT_LIMIT`].
 #[derive(Clone)]
 struct Patient<C>(C);
 
@@ -139,7 +140,7 @@ where
     }
 }
 
-/// A connector over somebody else's connections.
+/// A connector that opens its connections through a [`Dial`].
 #[derive(Clone)]
 struct Dialer(Arc<dyn Dial>);
 

@@ -1,4 +1,6 @@
-//! Files into pods and out of them, streamed, with the same SHA-256 at both ends or not at all.
+//! Streams files into and out of pods. A copy only succeeds if the SHA-256 is the same at both ends.
+//!
+//! Like `kubectl cp`, it runs programs in the container, because Kubernetes has no API for files.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
@@ -19,25 +21,26 @@ use tokio::io::{AsyncRead, AsyncWriteExt as _, ReadBuf};
 use crate::exec::{Container, Feed, Kept, Take};
 use crate::session::Api;
 
-/// Progress is told each so many bytes.
+/// The number of bytes between two progress reports.
 const STEP: u64 = 1 << 20;
-/// How often a copy out of a pod is tried: some servers lose the end of a long output.
+/// The number of attempts to copy a file out of a pod. Some servers lose the end of a long output.
 const TRIES: u32 = 3;
-/// Tells files apart that are on their way at the same time.
+/// Numbers the temporary files of concurrent downloads.
 static PARTIALS: AtomicU64 = AtomicU64::new(0);
 
-/// The file that the path `$1` stands for: where it is a link, what is behind it.
+/// A shell snippet that sets `$to` to the path `$1`, or to its target if it is a symbolic link.
 const FOLLOW: &str = r#"
 to=$1
 [ ! -L "$1" ] || { to=$(readlink -f "$1" && echo x) && to=${to%?x}; } || to=$1
 "#;
 
-/// Takes exactly `$2` bytes of input beside that file, checks them against the SHA-256 `$3`, then puts them in place with
-/// mode and owner of what was there. The shell stays, so that stdout and stderr stay open: containerd ends the input of a
-/// process early that closes them. Exit code 65: what arrived is not what was sent.
+/// A shell snippet that receives the file `$to`. It writes exactly `$2` bytes of input to a temporary file, checks them
+/// against the SHA-256 `$3`, and renames the file into place with the old mode and owner. Exit code 65 means that the
+/// checksum differs. The shell keeps running so that stdout and stderr stay open: containerd cuts off the input of a
+/// process that closes them.
 ///
-/// `$4` stands for the path, and `$5` for this copy alone. An earlier one whose connection was lost may still be at work:
-/// it loses its file, and with it all that it could change.
+/// `$4` identifies the path, and `$5` this copy. An earlier copy that lost its connection may still be running. Its
+/// temporary file is removed, so it can't change anything.
 const RECEIVE: &str = r#"
 if [ -d "$to" ]; then echo "it is a directory" >&2; exit 73; fi
 new="${to%/*}/.runbook-$4-$5"
@@ -54,7 +57,7 @@ fi
 mv -f "$new" "$to" || { rm -f "$new"; exit 73; }
 "#;
 
-/// The program that takes a file in a pod, with its arguments.
+/// Returns the command line that receives a file in a pod.
 fn receive(path: &str, size: u64, sha256: &str) -> [String; 9] {
     let script = format!("{FOLLOW}{RECEIVE}");
     let place = hex::encode(Sha256::digest(path));
@@ -63,13 +66,13 @@ fn receive(path: &str, size: u64, sha256: &str) -> [String; 9] {
 }
 
 impl Api {
-    /// SHA-256 of a file in a pod; none: there is no such file.
+    /// Returns the SHA-256 of a file in a pod, or `None` if the file doesn't exist.
     pub(crate) async fn sha256(&self, container: Container<'_>, path: &str) -> Result<Option<String>, CallError> {
         let what = format!("check {path} in {}", container.pod);
         check_path(path)?;
         let output = self.observe(container, &["sha256sum".to_owned(), path.to_owned()]).await?;
         if output.exit_code == 0 {
-            // A backslash stands before the sum where the name holds characters that it escapes.
+            // sha256sum puts a backslash before the sum if it escapes characters of the name.
             let text = output.stdout.lossy().trim_start_matches('\\').to_owned();
             let sum: String = text.chars().take_while(char::is_ascii_hexdigit).collect();
             if sum.len() == 64 {
@@ -84,7 +87,8 @@ impl Api {
         Err(CallError::Failed(format!("{}: {}", self.at(&what), said.trim())))
     }
 
-    /// The content of a file in a pod that has this SHA-256; none where it is larger than what is kept.
+    /// Reads a file with this SHA-256 from a pod, for a later undo. Returns `None` if it is larger than
+    /// [`FilePrior::KEEP`].
     pub(crate) async fn kept(
         &self,
         container: Container<'_>,
@@ -92,7 +96,7 @@ impl Api {
         sha256: &str,
     ) -> Result<Option<Bytes>, CallError> {
         let what = format!("keep {path} in {}", container.pod);
-        // One byte more tells that there is more.
+        // Read one extra byte to detect a file that is too large.
         let argv = ["head", "-c", &(FilePrior::KEEP + 1).to_string(), path].map(str::to_owned);
         for _ in 0..TRIES {
             let mut sink = Whole(Vec::new());
@@ -110,7 +114,8 @@ impl Api {
         Err(self.broken_off(&what))
     }
 
-    /// Puts a file in a pod back to what it was before, as long as it is what we left there.
+    /// Restores a file in a pod to its content `before`. Refuses unless the file still has the SHA-256 `left`, which
+    /// the run wrote.
     pub(crate) async fn put_back(
         &self,
         container: Container<'_>,
@@ -151,7 +156,7 @@ impl Api {
         ))
     }
 
-    /// Copies a source into a pod.
+    /// Copies a source file into a pod.
     pub(crate) async fn copy_in(
         &self,
         container: Container<'_>,
@@ -191,7 +196,7 @@ impl Api {
         Err(CallError::Failed(format!("{}: {} (exit code {exit_code})", self.at(&what), said.trim())))
     }
 
-    /// Copies a file of a pod to the artifacts.
+    /// Copies a file from a pod to the run's artifacts.
     pub(crate) async fn copy_out(&self, container: Container<'_>, path: &str) -> Result<SourceRef, CallError> {
         let what = format!("copy {path} out of {}", container.pod);
         let folder = &self.ctx.artifacts;
@@ -246,14 +251,14 @@ fn check_path(path: &str) -> Result<(), CallError> {
     Err(CallError::Invalid(format!("{path:?} is not the absolute path of a file")))
 }
 
-/// The last part of a path, fit for a file's name here.
+/// Returns the last component of a path, made safe for a local file name.
 fn base_name(path: &str) -> String {
     let name = path.rsplit('/').next().unwrap_or_default();
     let plain = |c: char| if c.is_ascii_alphanumeric() || "._-".contains(c) { c } else { '_' };
     name.chars().take(100).map(plain).collect()
 }
 
-/// Removed when dropped; nothing is left to remove after a rename.
+/// A temporary file that is removed on drop, unless it was renamed.
 struct Partial(PathBuf);
 
 impl Drop for Partial {
@@ -262,7 +267,7 @@ impl Drop for Partial {
     }
 }
 
-/// What was sent so far.
+/// The hash and size of the data sent so far.
 #[derive(Default)]
 struct Sent {
     hash: Sha256,
@@ -270,7 +275,8 @@ struct Sent {
     told: u64,
 }
 
-/// A source on its way into a pod: never more than it had when it was opened.
+/// Reads a source file for an upload, hashes it, and reports progress. It never yields more bytes than the file had
+/// when it was opened.
 struct Metered {
     inner: Box<dyn AsyncRead + Send + Unpin>,
     sent: Arc<Mutex<Sent>>,
@@ -309,7 +315,8 @@ impl AsyncRead for Metered {
     }
 }
 
-/// A file in memory. What reads it in the pod knows the limit.
+/// Collects a file in memory. The command in the pod limits the size; the check here guards against a pod that sends
+/// more.
 struct Whole(Vec<u8>);
 
 #[async_trait]
@@ -323,7 +330,7 @@ impl Take for Whole {
     }
 }
 
-/// A file on its way out of a pod.
+/// Writes a file from a pod to disk, hashes it, and reports progress.
 struct Download<'a> {
     file: fs::File,
     hash: Sha256,

@@ -1,9 +1,10 @@
-//! Where long texts are cut. Secrets are taken out of answers later on, and only whole ones are found: no part of one may stay.
+//! Truncates long text without leaking secrets. The broker redacts answers later, but only finds whole secrets, so a
+//! cut must not leave part of one.
 
 use runbook_model::redact::Redactor;
 use runbook_traits::backend::Secrets;
 
-/// Shortens a text to so many bytes, without the secrets in it.
+/// Truncates a string to `bytes`. If it is too long, secrets are redacted first.
 pub(crate) fn shorten(text: &mut String, bytes: usize, secrets: &Secrets) {
     if text.len() <= bytes {
         return;
@@ -16,7 +17,8 @@ pub(crate) fn shorten(text: &mut String, bytes: usize, secrets: &Secrets) {
     text.truncate(text.floor_char_boundary(bytes));
 }
 
-/// How many bytes of an output are whole lines: a secret of several lines is found line by line. Progress bars end theirs in another way.
+/// Returns the length of the complete lines in an output. Cutting there is safe, because a multi-line secret is
+/// redacted line by line. A carriage return, as progress bars write it, also ends a line.
 pub(crate) fn whole_lines(output: &[u8]) -> usize {
     output.iter().rposition(|byte| matches!(byte, b'\n' | b'\r')).map_or(0, |end| end + 1)
 }

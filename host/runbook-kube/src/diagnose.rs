@@ -1,4 +1,4 @@
-//! Why something does not come: conditions, events, and what the pods behind it wait for.
+//! Explains why a wait failed, from an object's conditions, its events, and the state of its pods.
 
 use runbook_model::call::{ObjectRef, ResourceKind, Selector};
 use serde_json::Value;
@@ -6,15 +6,15 @@ use serde_json::Value;
 use crate::resource::encode;
 use crate::session::{Api, Ask};
 
-/// Lines in all: what a person reads at once.
+/// The maximum number of lines in a diagnosis, so that it can be read at a glance.
 const LINES: usize = 14;
-/// Pods that are looked at.
+/// The maximum number of pods that are inspected.
 const PODS: usize = 3;
-/// Events shown for one object.
+/// The maximum number of events shown for one object.
 const EVENTS: usize = 3;
 
 impl Api {
-    /// Whatever can be found out, most telling first; empty where nothing can.
+    /// Returns the diagnosis of an object, most useful lines first. It is empty if nothing can be found out.
     pub(crate) async fn diagnose(&self, object: &ObjectRef) -> Vec<String> {
         let Ok(Some(live)) = self.get(object).await else { return Vec::new() };
         let mut lines = conditions(&live);
@@ -38,7 +38,7 @@ impl Api {
         lines
     }
 
-    /// The last events about an object, warnings before the others.
+    /// Returns the latest events of an object, warnings first.
     async fn events(&self, object: &ObjectRef, live: &Value) -> Vec<String> {
         let namespace = object.namespace.as_deref().unwrap_or("default");
         let uid = live["metadata"]["uid"].as_str().unwrap_or_default();
@@ -59,7 +59,7 @@ impl Api {
         events.iter().rev().take(EVENTS).map(said).collect()
     }
 
-    /// The pods that a workload selects, those that are not ready first.
+    /// Returns the first few pods of a workload that aren't ready.
     async fn pods_behind(&self, live: &Value) -> Vec<Value> {
         let labels = live.pointer("/spec/selector/matchLabels").or_else(|| live.pointer("/spec/selector"));
         let Some(labels) = labels.and_then(Value::as_object).filter(|labels| !labels.is_empty()) else {
@@ -80,13 +80,13 @@ impl Api {
     }
 }
 
-/// Time of an event, in the place where its age put it.
+/// Returns the time of an event. The field that holds it depends on the Kubernetes version.
 pub(crate) fn when(event: &Value) -> String {
     let places = ["/lastTimestamp", "/series/lastObservedTime", "/eventTime", "/metadata/creationTimestamp"];
     places.iter().find_map(|place| event.pointer(place)?.as_str()).unwrap_or_default().to_owned()
 }
 
-/// Conditions that say something: with a message, or not as one wishes.
+/// Describes the conditions of an object that indicate a problem.
 pub(crate) fn conditions(live: &Value) -> Vec<String> {
     let list = live.pointer("/status/conditions").and_then(Value::as_array);
     let text = |condition: &Value, key: &str| condition[key].as_str().unwrap_or_default().trim().to_owned();
@@ -105,7 +105,7 @@ pub(crate) fn conditions(live: &Value) -> Vec<String> {
         .collect()
 }
 
-/// What the containers of a pod wait for, or how they ended.
+/// Describes the containers of a pod that are waiting or have terminated abnormally.
 pub(crate) fn containers(pod: &Value) -> Vec<String> {
     let lists = ["/status/initContainerStatuses", "/status/containerStatuses"];
     let mut lines = Vec::new();

@@ -1,4 +1,5 @@
-//! Asks the API server whether it would allow a change that comes later: rights, admission and quotas have their say, and nothing changes.
+//! Asks the API server whether it would allow a later write. Permissions, admission and quotas are checked, but nothing
+//! changes.
 
 use http::Method;
 use runbook_model::call::{CallError, ObjectRef};
@@ -9,7 +10,8 @@ use crate::refusal::Trouble;
 use crate::session::{Api, Ask};
 
 impl Api {
-    /// An object of the same name is no obstacle: the API server looks for one after all its other checks.
+    /// Checks that an object could be created. An existing object of the same name is accepted, because the API server
+    /// reports that only after all other checks have passed.
     pub(crate) async fn check_create(&self, manifest: &Value) -> Result<(), CallError> {
         let object = ObjectRef::of(manifest).map_err(CallError::Invalid)?;
         let collection = self.resource(&object.kind).await?.collection(object.namespace.as_deref())?;
@@ -26,7 +28,7 @@ impl Api {
         }
     }
 
-    /// For an object that isn't there, only the rights are checked.
+    /// Checks that an object could be deleted. If it doesn't exist, only the permissions are checked.
     pub(crate) async fn check_delete(&self, object: &ObjectRef) -> Result<(), CallError> {
         let place = self.place(object).await?;
         // There must be no body: with one, the API server ignores the query, and deletes the object.

@@ -1,4 +1,4 @@
-//! Eviction of a pod, which waits where a disruption budget does not allow it yet.
+//! Evicts a pod, and waits while a disruption budget forbids it.
 
 use std::time::{Duration, Instant};
 
@@ -9,11 +9,11 @@ use serde_json::{Value, json};
 use crate::refusal::Trouble;
 use crate::session::{Api, Ask};
 
-/// Pause where the server names none.
+/// The pause between attempts if the server suggests none.
 const PAUSE: Duration = Duration::from_secs(5);
 
 impl Api {
-    /// Evicts the pod, the one with that UID where there is one; waits out disruption budgets.
+    /// Evicts a pod, but only if it has the given UID. Retries until `timeout` while a disruption budget forbids it.
     pub(crate) async fn evict(
         &self,
         pod: &ObjectRef,
@@ -64,7 +64,7 @@ impl Api {
         }
     }
 
-    /// The version that the server takes evictions in (policy/v1, before 1.22 policy/v1beta1): it says so itself.
+    /// Asks the server for the API version of evictions: policy/v1, or policy/v1beta1 before Kubernetes 1.22.
     async fn eviction_version(&self) -> Result<String, CallError> {
         let list = self.expect(&Ask::get("/api/v1", "look the kind Eviction up")).await?;
         let entry = list["resources"].as_array().into_iter().flatten().find(|r| r["name"] == "pods/eviction");

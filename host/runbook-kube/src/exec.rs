@@ -1,8 +1,12 @@
-//! A process in a pod, over a WebSocket: its input, its output, and how it ended.
+//! Runs a process in a pod over a WebSocket, with input, output and exit code.
 //!
-//! API servers before 1.30 speak `v4.channel.k8s.io`, in which nobody can say that the input is over. There a process that
-//! reads up to its end gets the input through `head -c LENGTH`, which ends by itself. Newer ones speak `v5` and are told.
-//! How a process ended is said by the server in a frame of its own; a connection that ends without that frame says nothing.
+//! API servers before 1.30 speak `v4.channel.k8s.io`, which can't signal the end of the input. There, the input is
+//! piped through `head -c LENGTH`, which ends by itself. Newer servers speak `v5`, which has such a signal. The server
+//! reports the exit status in a frame of its own. If the connection ends without that frame, the outcome is unknown.
+//!
+//! `kube` opens the WebSocket, but the frames are handled here instead of by its `AttachedProcess`. That type stops at
+//! the first failed write of input, and so loses the exit status of a process that ended early. It also doesn't notice
+//! unanswered pings, and `Api::exec` can't mark a request as [`Observed`] for the read-only gate.
 
 use std::time::Duration;
 
@@ -26,19 +30,19 @@ const STDIN: u8 = 0;
 const STDOUT: u8 = 1;
 const STDERR: u8 = 2;
 const STATUS: u8 = 3;
-/// In v5: the channel named by the next byte is at its end.
+/// In v5, this frame closes the channel that its next byte names.
 const CLOSE: u8 = 255;
 
-/// Bytes of one frame of input; kubelets read frame by frame.
+/// The size of an input frame in bytes. Kubelets read frame by frame.
 const CHUNK: usize = 32 << 10;
-/// Bytes of output that are kept.
+/// The maximum number of output bytes that are kept.
 pub(crate) const OUTPUT_LIMIT: usize = 4 << 20;
-/// A ping now and then finds out whether the other end is still there, and keeps what lies between awake.
+/// The interval between pings. They detect a dead peer, and keep proxies and NAT entries alive.
 const PING: Duration = Duration::from_secs(20);
-/// No frame for three pings: nobody is there.
+/// The connection counts as dead after three pings without any frame.
 const SILENCE: Duration = Duration::from_secs(65);
 
-/// Nobody ends a process in a pod when its connection goes.
+/// A suffix for error messages. Kubernetes doesn't stop a process when its connection closes.
 const RUNNING: &str = "; the process in the pod may still be running";
 
 /// A container of a pod.
@@ -48,26 +52,26 @@ pub(crate) struct Container<'a> {
     pub(crate) name: Option<&'a str>,
 }
 
-/// What a process reads.
+/// The standard input of a process.
 pub(crate) struct Feed<'a> {
-    /// Where it comes from.
+    /// The source of the input.
     pub(crate) reader: Box<dyn AsyncRead + Send + Unpin + 'a>,
-    /// Tell the process that it is over.
+    /// True if the end of the input is signalled to the process.
     pub(crate) close: bool,
 }
 
-/// Takes what a process writes.
+/// Receives the output of a process.
 #[async_trait]
 pub(crate) trait Take: Send {
     async fn take(&mut self, data: &[u8]) -> Result<(), CallError>;
 }
 
-/// Output in memory.
+/// Collects output in memory, up to [`OUTPUT_LIMIT`].
 #[derive(Default)]
 pub(crate) struct Kept {
     pub(crate) bytes: Vec<u8>,
     left_out: u64,
-    /// More than fits is an error, not shortened.
+    /// True if exceeding the limit is an error. Otherwise the output is truncated.
     pub(crate) strict: bool,
 }
 
@@ -99,14 +103,14 @@ impl Kept {
 }
 
 impl Api {
-    /// Runs a program in a pod that only looks.
+    /// Runs a read-only command in a pod.
     pub(crate) async fn observe(&self, container: Container<'_>, argv: &[String]) -> Result<PodOutput, CallError> {
         let mut stdout = Kept { strict: true, ..Kept::default() };
         let (exit_code, stderr) = self.process(container, argv, false, None, &mut stdout).await?;
         Ok(PodOutput { exit_code, stdout: stdout.into_bytes(), stderr })
     }
 
-    /// Runs a program in a pod that changes something. No shell reads `argv`.
+    /// Runs a command in a pod that changes something. No shell interprets `argv`.
     pub(crate) async fn change(
         &self,
         container: Container<'_>,
@@ -135,7 +139,7 @@ impl Api {
         Ok(PodOutput { exit_code, stdout: stdout.into_bytes(), stderr })
     }
 
-    /// Whether the server speaks v5, found out by running `true`: whether the container has that does not matter.
+    /// True if the server speaks v5. It finds out by running `true`; the container doesn't need to have that program.
     async fn can_half_close(&self, container: Container<'_>) -> Result<bool, CallError> {
         let probe = || async {
             let connection = self.connect(container, &["true".to_owned()], true, false).await?;
@@ -144,7 +148,7 @@ impl Api {
         self.session.half_close.get_or_try_init(probe).await.copied()
     }
 
-    /// Runs a process to its end; gives its exit code and what it wrote to stderr.
+    /// Runs a process to its end, and returns its exit code and stderr.
     pub(crate) async fn process(
         &self,
         container: Container<'_>,
@@ -198,7 +202,7 @@ impl Api {
                     return Err(self.error(Trouble::Refused(Box::new(refusal)), &ask));
                 }
                 if refusal.code == 404 {
-                    // The kubelet's own words, such as for a container that does not run.
+                    // This 404 is the kubelet's own error, for example for a container that isn't running.
                     refusal.code = 500;
                 }
                 Trouble::Refused(Box::new(refusal))
@@ -212,7 +216,7 @@ impl Api {
         Err(self.error(trouble, &ask))
     }
 
-    /// Moves frames until the server says how the process ended.
+    /// Sends and receives frames until the server reports the exit status.
     async fn pump(
         &self,
         connection: Connection,
@@ -222,7 +226,8 @@ impl Api {
         stderr: &mut Kept,
     ) -> Result<Status, CallError> {
         let half_close = connection.supports_stream_close();
-        // Where input is on its way, a kubelet answers no ping while the process does not read: silence means nothing then.
+        // A kubelet answers no ping while the process isn't reading its input, so silence proves nothing if there is
+        // input.
         let patience = if feed.is_some() { None } else { Some(SILENCE) };
         let (mut sink, mut frames) = connection.into_stream().split();
         let lost =
@@ -256,7 +261,8 @@ impl Api {
                     },
                 };
                 if sent.is_err() {
-                    // The process may have ended without reading all: how, is among the frames still to come.
+                    // The process may have exited without reading all input. Its exit status is among the remaining
+                    // frames.
                     std::future::pending::<()>().await;
                 }
             }
@@ -300,7 +306,7 @@ impl Api {
     }
 }
 
-/// How a process ended; none: something else came to an end.
+/// Returns the exit code in a status, or `None` if the status reports another kind of failure.
 pub(crate) fn exit_code(status: &Status) -> Option<i32> {
     if status.is_success() {
         return Some(0);
@@ -310,7 +316,7 @@ pub(crate) fn exit_code(status: &Status) -> Option<i32> {
     code.filter(|_| status.reason == "NonZeroExitCode")
 }
 
-/// For messages: the program, not its arguments, which may be long.
+/// Describes a command for messages. The arguments are left out, because they may be long.
 fn told(container: Container<'_>, argv: &[String]) -> String {
     let program = argv.first().map_or("", String::as_str);
     match container.name {

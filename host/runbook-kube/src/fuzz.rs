@@ -1,4 +1,5 @@
-//! What takes bytes of API servers and of those who hand out kubeconfigs, and is private otherwise, for fuzzers. No program may use it.
+//! Entry points for fuzzers into the private code that parses API responses and untrusted kubeconfigs. Programs must
+//! not use them.
 
 use runbook_model::call::{Condition, ObjectRef, Prior, ResourceKind};
 use runbook_model::condition::{leaving, standing};
@@ -10,7 +11,7 @@ use crate::access::{ClusterAccess, Origin, config};
 use crate::refusal::Refusal;
 use crate::{diagnose, exec, objects, resource, tls};
 
-/// A kubeconfig that a machine handed out. Gives the paths and programs of this machine that it would use.
+/// Loads a kubeconfig as if a machine had supplied it. Returns the local paths and programs that it would use.
 pub async fn kubeconfig(text: &str) -> Vec<String> {
     let access = ClusterAccess {
         kubeconfig: text.to_owned(),
@@ -27,7 +28,7 @@ pub async fn kubeconfig(text: &str) -> Vec<String> {
     files.into_iter().flatten().chain(programs).collect()
 }
 
-/// An answer of an API server, as far as its meaning goes.
+/// Passes bytes to everything that interprets a response of an API server.
 pub fn answers(bytes: &[u8]) {
     for code in [400, 404, 409, 422, 429, 500] {
         let refusal = Refusal::read(code, std::str::from_utf8(bytes).ok(), bytes, &Secrets::default());

@@ -1,8 +1,8 @@
-//! The layer below every client: counts what is sent, and lets nothing through that a plan must not do.
+//! The tower layer below every client. It counts requests, and blocks those that a plan must not send.
 //!
-//! A read-only client passes `GET` and requests with `dryRun=All`. Whatever could reach into a process (`exec`, `attach`,
-//! `portforward`, `proxy`, any protocol upgrade) is refused too, with whatever method, except for an exec that was granted
-//! as an observation: the caller marks that request with [`Observed`].
+//! A read-only client passes `GET` and requests with `dryRun=All`. It refuses everything that could reach into a
+//! process (`exec`, `attach`, `portforward`, `proxy`, any protocol upgrade), whatever the method. The exception is an
+//! exec that was granted as a read: the caller marks that request with [`Observed`].
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,35 +12,35 @@ use futures::future::BoxFuture;
 use http::{Method, Request, header};
 use tower::{BoxError, Layer, Service};
 
-/// Marks an exec request as an observation.
+/// A request extension that marks an exec as read-only.
 #[derive(Debug, Clone, Copy)]
 pub struct Observed;
 
-/// A request that a read-only client did not let through.
+/// The error for a request that a read-only client blocked.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("refused before it was sent: {method} {path} could change something, and this is read only")]
 pub struct Refused {
-    /// Its method.
+    /// The HTTP method.
     pub method: String,
-    /// Its path.
+    /// The path of the URL.
     pub path: String,
 }
 
-/// What went through the gates of a backend.
+/// The numbers of requests that the gates of a backend have seen.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// How many requests were sent: by method, with ` dry-run` or ` exec` behind it where they are that.
+    /// The number of sent requests by method. The key ends in ` dry-run` or ` exec` for such requests.
     pub sent: BTreeMap<String, u64>,
-    /// How many a read-only client refused. Anything but 0 is a defect of this program.
+    /// The number of requests that a read-only client refused. Anything but 0 is a bug in this program.
     pub refused: u64,
 }
 
-/// Counters that gates share.
+/// The counters that all gates of a backend share.
 #[derive(Debug, Clone, Default)]
 pub struct Traffic(Arc<Mutex<Counts>>);
 
 impl Traffic {
-    /// The counts up to now.
+    /// Returns the current counts.
     pub fn counts(&self) -> Counts {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -60,7 +60,7 @@ impl Traffic {
     }
 }
 
-/// Puts a gate below a client.
+/// A tower layer that adds a [`Gate`] to a client.
 #[derive(Debug, Clone)]
 pub struct GateLayer {
     read_only: bool,
@@ -68,12 +68,12 @@ pub struct GateLayer {
 }
 
 impl GateLayer {
-    /// A gate that lets observations through alone.
+    /// Creates a gate that only passes reads.
     pub fn read_only(traffic: Traffic) -> Self {
         Self { read_only: true, traffic }
     }
 
-    /// A gate that only counts.
+    /// Creates a gate that passes everything, and only counts.
     pub fn read_write(traffic: Traffic) -> Self {
         Self { read_only: false, traffic }
     }
@@ -87,7 +87,7 @@ impl<S> Layer<S> for GateLayer {
     }
 }
 
-/// The service that [`GateLayer`] makes.
+/// The service that [`GateLayer`] creates.
 #[derive(Debug, Clone)]
 pub struct Gate<S> {
     rule: GateLayer,
@@ -129,7 +129,7 @@ fn only_looks<B>(request: &Request<B>) -> bool {
     request.method() == Method::GET || is_dry_run(request)
 }
 
-/// Whether `dryRun` is there and says `All` each time.
+/// True if the query has `dryRun`, and every occurrence is `dryRun=All`.
 fn is_dry_run<B>(request: &Request<B>) -> bool {
     let query = request.uri().query().unwrap_or_default();
     let mut said = query.split('&').filter(|pair| pair.split('=').next() == Some("dryRun")).peekable();
@@ -141,7 +141,7 @@ fn reaches_into_process<B>(request: &Request<B>) -> bool {
         || matches!(subresource(request.uri().path()), Some("exec" | "attach" | "portforward" | "proxy"))
 }
 
-/// The subresource in `/api/v1/[namespaces/NAMESPACE/]{pods,services,nodes}/NAME/SUBRESOURCE[/...]`.
+/// Returns the subresource in `/api/v1/[namespaces/NAMESPACE/]{pods,services,nodes}/NAME/SUBRESOURCE[/...]`.
 fn subresource(path: &str) -> Option<&str> {
     let mut parts = path.split('/').filter(|part| !part.is_empty()).skip(2);
     let mut kind = parts.next()?;

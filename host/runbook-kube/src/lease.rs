@@ -1,62 +1,63 @@
-//! The lease that tells other controllers that a run changes a cluster: how it is read, and who may have it.
+//! The content of the Lease object that locks a cluster for a run, and the rules for who may take it. [`crate::lock`]
+//! sends the requests.
 
 use jiff::{SignedDuration, Timestamp};
 use runbook_traits::backend::ChangeMark;
 use serde_json::{Value, json};
 
-/// Name of the lease.
+/// The name of the lease.
 pub(crate) const NAME: &str = "runbook";
-/// Where it lies: a namespace that every cluster has.
+/// The namespace of the lease. Every cluster has it.
 pub(crate) const NAMESPACE: &str = "kube-system";
-/// Seconds that it lasts without being renewed. Longer than a restart of all API servers, or a laptop that sleeps for a moment;
-/// shorter than the patience of somebody whose other run has crashed.
+/// The lifetime of a lease without renewal. It outlasts a restart of all API servers or a laptop's short sleep, but is
+/// short enough to wait for after a run has crashed.
 pub(crate) const SECONDS: u32 = 900;
-/// Annotation: who runs it, for people.
+/// The annotation that names the user and process of the run, for messages.
 const OWNER: &str = "runbook/owner";
-/// What frees it.
+/// The command that removes the lease by hand.
 pub(crate) const FREE: &str = "kubectl --namespace kube-system delete lease runbook";
-/// Seconds that a lease may claim to last: nobody locks others out for longer than a day.
+/// The longest duration that is accepted from a lease, in seconds. Nobody can lock others out for more than a day.
 const LONGEST: i64 = 86_400;
-/// Where the time is our own and not the server's, clocks may differ by so much.
+/// The allowance for clock skew if the time comes from the controller instead of the server.
 const SLACK: SignedDuration = SignedDuration::from_mins(10);
 
-/// The time, and whose it is.
+/// The current time, and the clock that it comes from.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Now {
     pub(crate) time: Timestamp,
-    /// The server said so.
+    /// True if the time comes from the API server.
     pub(crate) is_server_s: bool,
 }
 
-/// Whether a run may have the lease.
+/// The status of a lease from the point of view of one session.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Claim {
-    /// It has it already.
+    /// This session already holds the lease.
     Ours,
-    /// It may: nobody holds it any more, or an earlier session of the same run does.
+    /// The lease may be taken: it has no holder, has expired, or belongs to an earlier session of this run.
     Free,
-    /// It may not: another run holds it.
+    /// Another run holds the lease.
     Held(Holder),
-    /// It may not: this later session of the same run is in charge.
+    /// This later session of the same run holds the lease.
     Superseded(u32),
 }
 
-/// Who holds a lease, as it says.
+/// The holder that a lease names.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Holder {
     pub(crate) run: String,
-    /// None: it is not written as we do.
+    /// `None` if the holder's identity isn't in our format.
     pub(crate) session: Option<u32>,
-    /// In words, and until when.
+    /// The holder and the expiry time, for messages.
     pub(crate) words: String,
 }
 
-/// "RUN/SESSION".
+/// Returns the holder identity of a session: "RUN/SESSION".
 pub(crate) fn holder(mark: &ChangeMark) -> String {
     format!("{}/{}", mark.run, mark.session)
 }
 
-/// Whether a run may have a lease that is there.
+/// Decides whether a session may take an existing lease.
 pub(crate) fn claim(lease: &Value, mark: &ChangeMark, now: Now) -> Claim {
     let text = |pointer: &str| lease.pointer(pointer).and_then(Value::as_str).filter(|text| !text.is_empty());
     let Some(identity) = text("/spec/holderIdentity") else { return Claim::Free };
@@ -87,12 +88,12 @@ pub(crate) fn claim(lease: &Value, mark: &ChangeMark, now: Now) -> Claim {
     Claim::Held(Holder { run: run.to_owned(), session, words })
 }
 
-/// A text from the cluster as one line of a message.
+/// Makes a string from the cluster safe for one line of a message.
 pub(crate) fn shown(text: &str) -> String {
     text.chars().take(120).map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
 
-/// The lease as it is wanted; on the base of the one that is there.
+/// Builds the lease that this session wants, from the existing one if there is one.
 pub(crate) fn wanted(there: Option<&Value>, mark: &ChangeMark, now: Now) -> Value {
     let time = format!("{:.6}", now.time);
     let mut lease = there.cloned().unwrap_or_else(|| {
@@ -159,7 +160,7 @@ mod tests {
         }
         assert_eq!((run.as_str(), session), ("r1", Some(2)));
         assert_eq!(claim(&mark("r2", 9), "2026-01-01T12:15:01Z"), Claim::Free);
-        // A clock that is behind.
+        // This clock is slow.
         assert!(matches!(claim(&mark("r2", 9), "2025-01-01T12:00:00Z"), Claim::Held(_)));
     }
 

@@ -1,15 +1,20 @@
-//! Kubernetes clusters as a capability backend.
+//! The backend for Kubernetes clusters.
 //!
-//! [`KubeBackend`] answers [`runbook_traits::backend::Backend`] for clusters of the inventory, from Kubernetes 1.20 on.
+//! [`KubeBackend`] implements [`runbook_traits::backend::Backend`] for the clusters of the inventory, from Kubernetes
+//! 1.20 on.
 //!
-//! - Observations and the look before a change use a client that cannot change anything: the [`gate`] below it lets
-//!   through `GET` and `dryRun=All` alone. Changes use another one.
-//! - "Not there" is said only where an authenticated API server said so of that very object.
-//! - Every wait has an end: the connection 10 s, one request 60 s, everything the call's own deadline.
-//! - Before the first change of a run, and until it ends, a [`lease`] keeps other controllers away from the cluster.
-//! - Secrets in manifests and patches (`{"$secret": "name"}`) are put in here, right before they are sent.
+//! - Reads, including those of the state before a write, use a client that can't change anything: its [`gate`] only
+//!   passes `GET` and `dryRun=All`. Writes use a second client.
+//! - An object is only reported as missing if an authenticated API server said so about that very object.
+//! - Every wait has a limit: 10 s for a connection, about 60 s for a request, and the call's deadline for everything.
+//! - From the first write of a run until its end, a [`lease`] locks other controllers out of the cluster.
+//! - Secrets in manifests and patches (`{"$secret": "name"}`) are filled in here, just before they are sent.
 //!
-//! Not supported: port forwarding, attaching to a process, terminals, proxies from the environment (`HTTPS_PROXY`).
+//! The `kube` crate parses kubeconfigs, authenticates and opens WebSockets. Requests are built here on plain JSON,
+//! because the gate, the size limits and the rule about missing objects need the raw response.
+//!
+//! Port forwarding, attaching to a process, terminals, and proxies from the environment (`HTTPS_PROXY`) aren't
+//! supported.
 
 mod access;
 mod backend;

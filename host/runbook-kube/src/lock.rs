@@ -1,4 +1,8 @@
-//! Keeps other controllers away from a cluster while a run changes it, by a lease of Kubernetes that is renewed in the background.
+//! Locks a cluster against other controllers while a run changes it. The lock is a Kubernetes Lease that a background
+//! task renews.
+//!
+//! This isn't leader election as crates implement it: a later session of the same run takes the lease over at once, and
+//! so does a run that knows from its own disk that the holder is over.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -17,13 +21,14 @@ use crate::refusal::Trouble;
 use crate::session::{Api, Ask, Session};
 
 const COLLECTION: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
-/// Between two renewals: two may fail before it is over.
+/// The interval between renewals. Two renewals may fail before the lease expires.
 const RENEWAL: Duration = Duration::from_secs(SECONDS as u64 / 3);
-/// A change is not made on a lease that is older than this without a look at it: the background did not get through, or slept.
+/// If the last renewal is older than this, a write checks the lease first. The background task has failed, or the
+/// machine has slept.
 const STALE: Duration = Duration::from_secs(SECONDS as u64 / 2);
-/// Time for one renewal or release.
+/// The timeout for one renewal or release.
 const LIMIT: Duration = Duration::from_secs(15);
-/// How often it is tried where others write to it.
+/// The number of attempts if others write to the lease at the same time.
 const RACES: u32 = 5;
 
 /// The leases of a backend, by cluster.
@@ -35,15 +40,15 @@ enum State {
     #[default]
     Free,
     Held(Box<Held>),
-    /// The cluster gives us none: said once.
+    /// The cluster doesn't allow us a lease. The warning has been logged.
     Without,
 }
 
 struct Held {
     session: Arc<Session>,
-    /// Of the change that took it, without its secrets.
+    /// The context of the write that took the lease, without its secrets.
     ctx: CallContext,
-    /// None: it may be lost, so the next change looks.
+    /// The last renewal. `None` if the lease may be lost, so that the next write checks it.
     renewed: Option<Moment>,
     task: JoinHandle<()>,
 }
@@ -54,7 +59,7 @@ impl Drop for Held {
     }
 }
 
-/// A moment by both clocks: one of them stands still while a laptop sleeps, the other may be set.
+/// A time on both clocks. The monotonic clock stops while a laptop sleeps, and the wall clock can be set.
 struct Moment(Instant, SystemTime);
 
 impl Moment {
@@ -68,7 +73,7 @@ impl Moment {
 }
 
 impl Locks {
-    /// Makes sure that the run holds the cluster. Calls that only look need not.
+    /// Makes sure that the run holds the cluster's lease. Reads don't need it.
     pub(crate) async fn hold(&self, api: &Api) -> Result<(), CallError> {
         if api.ctx.mark.is_none() {
             return Ok(());
@@ -101,10 +106,11 @@ impl Locks {
         Ok(())
     }
 
-    /// Renews and gives back by this session from now on: the one before may have been lost, or have credentials that no longer count.
+    /// Uses this session for renewal and release from now on. The previous one may have lost its connection, or have
+    /// expired credentials.
     pub(crate) async fn follow(&self, session: &Arc<Session>) {
         let Some(cell) = self.0.lock().await.get(&session.cluster).cloned() else { return };
-        // Where it is in use, somebody asks by the old one, and the next change brings the new one.
+        // If the state is locked, a request is using the old session. The next write then installs the new one.
         if let Ok(mut state) = cell.try_lock()
             && let State::Held(held) = &mut *state
         {
@@ -112,7 +118,7 @@ impl Locks {
         }
     }
 
-    /// Lets all clusters go, where they are still ours.
+    /// Releases all leases that the run still holds.
     pub(crate) async fn release(&self) {
         for (cluster, cell) in self.0.lock().await.drain() {
             let state = std::mem::take(&mut *cell.lock().await);
@@ -128,14 +134,14 @@ impl Locks {
 }
 
 impl Held {
-    /// For calls of our own.
+    /// Returns an API for renewal and release, with a fresh deadline.
     fn api(&self) -> Api {
         let ctx = CallContext { deadline: Instant::now() + LIMIT, ..self.ctx.clone() };
         Api { session: Arc::clone(&self.session), ctx }
     }
 }
 
-/// Renews until the lease is given back or lost.
+/// Renews the lease periodically until it is released or lost.
 async fn renew(cell: Weak<Mutex<State>>) {
     loop {
         tokio::time::sleep(RENEWAL).await;
@@ -153,7 +159,7 @@ async fn renew(cell: Weak<Mutex<State>>) {
     }
 }
 
-/// Takes or renews the lease; false where the cluster gives us none.
+/// Takes or renews the lease. Returns false if the cluster doesn't allow us one.
 async fn take(api: &Api) -> Result<bool, CallError> {
     const WHAT: &str = "take the lease of this cluster";
     let Some(mark) = &api.ctx.mark else { return Ok(false) };
@@ -167,7 +173,7 @@ async fn take(api: &Api) -> Result<bool, CallError> {
         if let Some(lease) = &there {
             match lease::claim(lease, mark, api.session.now()) {
                 Claim::Ours | Claim::Free => {}
-                // Whose it is, the cluster says. Whether that is one of ours and over, it does not.
+                // The cluster only names the holder. Our own records decide whether that run is over.
                 Claim::Held(Holder { run, session, words }) => {
                     let standing = |session| (api.ctx.runs.liveness(&run, session), session);
                     match session.map(standing) {
@@ -199,7 +205,7 @@ async fn take(api: &Api) -> Result<bool, CallError> {
                 }
                 return Ok(true);
             }
-            // Somebody else was faster, or it was deleted in between.
+            // Somebody else wrote first, or the lease was deleted meanwhile. Try again.
             Err(Trouble::Refused(refusal))
                 if matches!(refusal.code, 409) || (refusal.code == 404 && there.is_some()) => {}
             Err(Trouble::Refused(refusal)) if matches!(refusal.code, 403 | 404) => {
@@ -228,11 +234,11 @@ fn taken(api: &Api, what: &str, words: &str, run: &str, standing: Option<RunLive
     CallError::Conflict(format!("{}: {words}; {help}", api.at(what)))
 }
 
-/// What there is.
+/// The result of reading the lease.
 enum Found {
     Lease(Value),
     Nothing,
-    /// The cluster has no leases, or none for us; why.
+    /// The cluster doesn't serve leases, or not to this user. The string is the reason.
     NoLeases(String),
 }
 
@@ -254,7 +260,7 @@ fn without(api: &Api, why: &str) -> bool {
     false
 }
 
-/// Deletes the lease where it is still ours.
+/// Deletes the lease if this session still holds it.
 async fn give_back(api: &Api) -> Result<(), CallError> {
     const WHAT: &str = "give the lease of this cluster back";
     let Some(mark) = &api.ctx.mark else { return Ok(()) };
@@ -275,7 +281,7 @@ async fn give_back(api: &Api) -> Result<(), CallError> {
         };
         match api.json(&delete).await {
             Ok(_) => return Ok(()),
-            // It is another one by now: another look.
+            // The lease has changed meanwhile. Read it again.
             Err(Trouble::Refused(refusal)) if matches!(refusal.code, 404 | 409) => {}
             Err(trouble) => return Err(api.error(trouble, &delete)),
         }

@@ -1,4 +1,7 @@
-//! Hands the fields that a write took back to their managers. [`runbook_model::ownership`] says why.
+//! Returns the fields that a write took over to their previous field managers. [`runbook_model::ownership`] explains
+//! why.
+//!
+//! Neither the API nor `kube` has an operation for this, so `managedFields` is patched directly.
 
 use runbook_model::call::{CallError, KubeWrite, ObjectRef, PatchType, Prior};
 use runbook_model::ownership::FieldOwners;
@@ -7,7 +10,7 @@ use serde_json::{Value, json};
 use crate::objects::{Mode, Patch};
 use crate::session::Api;
 
-/// How often it's tried while others write to the object.
+/// The number of attempts while others write to the object.
 const TRIES: u32 = 10;
 
 /// The managers that an object should have after a write, and those that the write leaves.
@@ -38,14 +41,15 @@ impl Handover {
 }
 
 impl Api {
-    /// Completes a write that was made; doing so twice does no harm. `after` is the API server's answer to the write, if there is one.
+    /// Completes a write by handing its fields back. Doing so twice is harmless. `after` is the API server's response
+    /// to the write, if there is one.
     ///
     /// A refusal is only a warning, since the write itself has succeeded.
     pub(crate) async fn hand_back(&self, op: &KubeWrite, prior: &Prior, after: Option<Value>) -> Result<(), CallError> {
         let Some(handover) = Handover::of(op, prior) else { return Ok(()) };
         match self.set_managers(&handover, after).await {
             Ok(()) | Err(CallError::NotFound(_)) => Ok(()),
-            // The change stays in doubt, and whoever finds its outcome completes it.
+            // The write's outcome stays unknown. `find_outcome` completes it later.
             Err(error @ CallError::Unreachable(_)) => Err(error),
             Err(error) => {
                 let object = &handover.object;

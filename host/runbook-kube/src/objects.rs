@@ -1,4 +1,4 @@
-//! Objects: read, listed, applied, patched, deleted, scaled; and the same as dry runs, for the look before a change.
+//! Gets, lists, applies, patches, deletes and scales objects. Dry runs of the same writes give their prior state.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,24 +12,24 @@ use crate::refusal::Trouble;
 use crate::resource::{Resource, encode};
 use crate::session::{ANSWER_LIMIT, Api, Ask};
 
-/// Objects in one page of a list.
+/// The number of objects in one page of a list.
 const PAGE: usize = 500;
-/// How often a write is tried where others write to the same object.
+/// The number of attempts of a write while others write to the same object.
 const RACES: u32 = 5;
-/// Bytes of a log.
+/// The maximum size of a log in bytes.
 const LOG_LIMIT: usize = 4 << 20;
-/// Stands in a log for what did not fit.
+/// Marks the place in a log where lines were left out.
 const LOG_CUT: &str = "[lines left out by runbook: they're too long]\n";
-/// Subresources that can be patched. Others start something.
+/// The subresources that may be patched. The others trigger actions.
 const PATCHABLE: [&str; 5] = ["status", "scale", "ephemeralcontainers", "resize", "approval"];
 
-/// An object's kind as served, and its path.
+/// The API resource and URL path of an object.
 pub(crate) struct Place {
     pub(crate) resource: Arc<Resource>,
     pub(crate) path: String,
 }
 
-/// A write: as a dry run, or for real.
+/// Selects a dry run or a real write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
     DryRun,
@@ -43,12 +43,12 @@ impl Api {
         Ok(Place { resource, path })
     }
 
-    /// One object; none only where the server says that it is not there.
+    /// Gets an object. Returns `None` only if the server says that this object doesn't exist.
     pub(crate) async fn get(&self, object: &ObjectRef) -> Result<Option<Value>, CallError> {
         self.part(object, None).await
     }
 
-    /// One object, or a subresource of it.
+    /// Gets an object, or one of its subresources.
     pub(crate) async fn part(&self, object: &ObjectRef, subresource: Option<&str>) -> Result<Option<Value>, CallError> {
         let (place, suffix) = (self.place(object).await?, suffix(object, subresource)?);
         let found = self.get_at(object, &place, &suffix).await;
@@ -76,7 +76,8 @@ impl Api {
                 Ok(None)
             }
             Err(trouble) => {
-                // The version that was found earlier may have gone with an upgrade: who asks for the place looks again.
+                // An upgrade may have removed the cached API version. Forget it, so that the next lookup discovers the
+                // kind again.
                 if matches!(&trouble, Trouble::Refused(refusal) if refusal.unknown_path()) {
                     self.forget(&object.kind);
                 }
@@ -85,7 +86,7 @@ impl Api {
         }
     }
 
-    /// All objects that match.
+    /// Lists all objects that match a selector.
     pub(crate) async fn list(&self, selector: &Selector) -> Result<Vec<Value>, CallError> {
         let resource = self.resource(&selector.kind).await?;
         let found = self.list_of(selector, &resource).await;
@@ -124,7 +125,7 @@ impl Api {
                     size += bytes.len();
                     serde_json::from_slice::<Value>(&bytes).unwrap_or_default()
                 }
-                // The pages were too slow for the server's memory of that moment: from the start.
+                // The continue token expired because paging took too long. Start again.
                 Err(Trouble::Refused(refusal)) if refusal.code == 410 && !token.is_empty() && starts < 3 => {
                     starts += 1;
                     (found, size, token) = (Vec::new(), 0, String::new());
@@ -159,7 +160,7 @@ impl Api {
         }
     }
 
-    /// The end of a container's log: the newest of these lines, as far as they fit.
+    /// Returns the last `lines` lines of a container's log, or as many of the newest as fit into [`LOG_LIMIT`].
     pub(crate) async fn logs(&self, pod: &ObjectRef, container: Option<&str>, lines: u32) -> Result<String, CallError> {
         let place = self.pod(pod).await?;
         let container = container.map(|name| format!("&container={}", encode(name))).unwrap_or_default();
@@ -175,13 +176,14 @@ impl Api {
             if last <= 1 {
                 return Ok(LOG_CUT.to_owned());
             }
-            // The server begins with the oldest line and stops in the middle of one: what it left out are the newest.
+            // The server starts at the oldest line and stops at the limit, so it dropped the newest lines. Ask for
+            // fewer.
             let whole = bytes.iter().filter(|byte| **byte == b'\n').count();
             last = u32::try_from(whole).unwrap_or(last).min(last).div_ceil(2).max(1);
         }
     }
 
-    /// The place of a pod; of nothing else.
+    /// Locates a pod. Fails for any other kind.
     pub(crate) async fn pod(&self, pod: &ObjectRef) -> Result<Place, CallError> {
         if !pod.kind.group.is_empty() || pod.kind.kind != "Pod" {
             return Err(CallError::Invalid(format!("{pod} is not a pod")));
@@ -189,14 +191,15 @@ impl Api {
         self.place(pod).await
     }
 
-    /// Server-side apply; gives the object as it is then. Fields that only runbook manages are taken over without `force`.
+    /// Makes a server-side apply, and returns the resulting object. Fields that only runbook manages are taken over
+    /// without `force`.
     pub(crate) async fn apply(&self, manifest: &Value, force: bool, mode: Mode) -> Result<Value, CallError> {
         let object = ObjectRef::of(manifest).map_err(CallError::Invalid)?;
         let place = self.place(&object).await?;
         let ask = |force: bool| Ask {
             method: Method::PATCH,
             uri: format!("{}?{}&force={force}", place.path, self.write_query(mode)),
-            // JSON is YAML, and this media type is the one that every version takes.
+            // JSON is valid YAML, and every Kubernetes version accepts this media type.
             body: Some(("application/apply-patch+yaml", without_managers(manifest))),
             acting: mode == Mode::Real,
             what: format!("apply {object}"),
@@ -222,12 +225,12 @@ impl Api {
         }
     }
 
-    /// Whether nobody wrote to an object between a look at it and a dry run on it: what they wrote would be taken for ours. Gives up
-    /// where that happens again and again; else waits a moment before it says no.
+    /// True if nobody wrote to an object between reading it and a dry run on it; their change would be mistaken for
+    /// ours. Otherwise it sleeps briefly and returns false. After [`MAX_RACES`] attempts it gives up and returns true.
     async fn is_of_one_moment(&self, live: Option<&Value>, would: &Value, tries: &mut u32) -> Result<bool, CallError> {
         let version =
             |object: &Value| object.pointer("/metadata/resourceVersion").and_then(Value::as_str).map(str::to_owned);
-        // A dry run has the version of what it was made on, and none where that was not there.
+        // A dry run returns the resource version that it was based on, or none if the object didn't exist.
         if live.and_then(version) == version(would) || *tries == RACES {
             return Ok(true);
         }
@@ -236,7 +239,7 @@ impl Api {
         Ok(false)
     }
 
-    /// Patches an object or its subresource; gives what is patched as it is then.
+    /// Patches an object or its subresource, and returns the result.
     pub(crate) async fn patch(&self, patch: &Patch<'_>, mode: Mode) -> Result<Value, CallError> {
         let place = self.place(patch.object).await?;
         let media_type = match patch.kind {
@@ -252,7 +255,7 @@ impl Api {
             acting: mode == Mode::Real,
             what: format!("patch {}", patch.object),
         };
-        // A patch for one version of the object would lose each further race, too.
+        // A patch that names a resource version would fail again on every retry.
         let tries = if patch.body.pointer("/metadata/resourceVersion").is_some() { 1 } else { RACES };
         self.write(&ask, tries).await.map_err(|trouble| self.error(trouble, &ask))
     }
@@ -270,7 +273,7 @@ impl Api {
         }
     }
 
-    /// Deletes an object, the one with that UID where there is one.
+    /// Deletes an object, but only if it has the given UID.
     pub(crate) async fn delete(
         &self,
         object: &ObjectRef,
@@ -308,7 +311,7 @@ impl Api {
         }
     }
 
-    /// What a deletion or an eviction would meet.
+    /// Reads the prior state for a deletion or eviction.
     pub(crate) async fn prior_gone(&self, object: &ObjectRef, uid: Option<&str>) -> Result<Prior, CallError> {
         let live = self.get(object).await?;
         if let (Some(live), Some(uid)) = (&live, uid)
@@ -323,7 +326,7 @@ impl Api {
         Ok(Prior::Object { live, would: None })
     }
 
-    /// Sets the number of replicas; gives the `Scale` as it is then.
+    /// Sets the number of replicas, and returns the resulting `Scale`.
     pub(crate) async fn scale(&self, object: &ObjectRef, replicas: u32, mode: Mode) -> Result<Value, CallError> {
         let body = json!({"spec": {"replicas": replicas}});
         self.patch(&Patch { object, kind: PatchType::Merge, body: &body, subresource: Some("scale") }, mode).await
@@ -337,7 +340,7 @@ impl Api {
             would["spec"]["replicas"] = json!(replicas);
             return Ok(Prior::Object { live: Some(live), would: Some(would) });
         }
-        // A kind that keeps the number elsewhere is compared by its scale alone.
+        // For a kind that stores the number in another field, only the `Scale` is compared.
         let live = self.part(object, Some("scale")).await?;
         Ok(Prior::Object { live, would: Some(scaled) })
     }
@@ -352,7 +355,7 @@ impl Api {
         format!("fieldManager={}{dry}", encode(manager))
     }
 
-    /// Sends a write; again where somebody else wrote in between.
+    /// Sends a write, and retries if somebody else changed the object at the same time.
     async fn write(&self, ask: &Ask, most: u32) -> Result<Value, Trouble> {
         let mut tries = 1;
         loop {
@@ -367,7 +370,7 @@ impl Api {
     }
 }
 
-/// Returns a manifest as the body of a request. The API server takes no `managedFields` in an apply.
+/// Serialises a manifest for a request. It drops `managedFields`, which the API server rejects in an apply.
 pub(crate) fn without_managers(manifest: &Value) -> Vec<u8> {
     let mut manifest = manifest.clone();
     if let Some(metadata) = manifest.get_mut("metadata").and_then(Value::as_object_mut) {
@@ -376,7 +379,7 @@ pub(crate) fn without_managers(manifest: &Value) -> Vec<u8> {
     manifest.to_string().into_bytes()
 }
 
-/// A patch and where it goes.
+/// A patch and its target.
 pub(crate) struct Patch<'a> {
     pub(crate) object: &'a ObjectRef,
     pub(crate) kind: PatchType,
@@ -384,7 +387,7 @@ pub(crate) struct Patch<'a> {
     pub(crate) subresource: Option<&'a str>,
 }
 
-/// What stands behind an object's path for a subresource.
+/// Returns the suffix of an object's URL path for a subresource.
 fn suffix(object: &ObjectRef, subresource: Option<&str>) -> Result<String, CallError> {
     match subresource {
         None => Ok(String::new()),
@@ -396,7 +399,7 @@ fn suffix(object: &ObjectRef, subresource: Option<&str>) -> Result<String, CallE
     }
 }
 
-/// Whether a write left the object as it was: what the server itself keeps in it does not count.
+/// Decides whether a write changed the object. Fields that the server maintains itself don't count.
 pub(crate) fn verdict(prior: &Prior, after: &Value, subresource: Option<&str>) -> Verdict {
     let Prior::Object { live: Some(before), .. } = prior else { return Verdict::Changed };
     if before["metadata"]["resourceVersion"] == after["metadata"]["resourceVersion"] {
@@ -406,7 +409,7 @@ pub(crate) fn verdict(prior: &Prior, after: &Value, subresource: Option<&str>) -
     if same { Verdict::Unchanged } else { Verdict::Changed }
 }
 
-/// Items of a list do not say what they are.
+/// Adds `apiVersion` and `kind` to a list item, because the server leaves them out.
 pub(crate) fn self_describing(item: &Value, resource: &Resource) -> Value {
     let mut item = item.clone();
     if let Some(fields) = item.as_object_mut() {

@@ -1,7 +1,8 @@
-//! A change whose answer was lost: what became of it, by what is found in the cluster.
+//! Finds the outcome of a write whose response was lost, from the state of the cluster.
 //!
-//! What an object says of a write is [`runbook_model::evidence`]'s to judge. What is in between is asked by a dry run: nothing left to
-//! do means done. Where issuing it again is safe, "not done" is no guess that could hurt.
+//! [`runbook_model::evidence`] judges what an object reveals about a write. If that is inconclusive, a dry run decides:
+//! the write is done if it would change nothing. Otherwise "not done" is reported, but only for writes that are safe to
+//! repeat.
 
 use runbook_model::call::{Answer, CallError, ChangeOutcome, KubeWrite, ObjectRef, Outcome, PatchType, Prior};
 use runbook_model::delta::{comparable_part, pod_file_wanted, subresource};
@@ -12,7 +13,7 @@ use crate::exec::Container;
 use crate::session::Api;
 
 impl KubeBackend {
-    /// What became of a change.
+    /// Determines whether a write has happened.
     pub(crate) async fn judged(&self, api: &Api, op: &KubeWrite, prior: &Prior) -> Result<ChangeOutcome, CallError> {
         match op {
             KubeWrite::Apply { manifest, .. } => {
@@ -24,7 +25,7 @@ impl KubeBackend {
                 let now = api.part(object, subresource.as_deref()).await?;
                 let repeats = match patch_type {
                     PatchType::Merge | PatchType::Strategic => true,
-                    // It would add a second item to a list.
+                    // Repeating a JSON patch could add a second item to a list.
                     PatchType::JsonPatch => false,
                 };
                 self.written(api, op, word(prior, now.as_ref(), &api.ctx.field_manager), repeats).await
@@ -79,7 +80,7 @@ impl KubeBackend {
                 {
                     Ok(done())
                 }
-                // What keeps it from being made says so again when it is issued.
+                // If something prevents the write, the retry reports it.
                 Ok(_) | Err(CallError::Conflict(_) | CallError::NotFound(_) | CallError::Invalid(_)) => {
                     Ok(ChangeOutcome::NotDone)
                 }

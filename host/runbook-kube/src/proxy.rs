@@ -1,35 +1,38 @@
-//! The proxy that a kubeconfig names on the way to the API server. Its login is in no message.
+//! Parses the `proxy-url` of a kubeconfig. The proxy's credentials never appear in messages.
+//!
+//! `hyper-util` speaks the proxy protocols. The URL is parsed here to accept what kubectl accepts, such as no scheme,
+//! or an `@` in the password.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderValue, Uri};
 use percent_encoding::percent_decode_str;
 
-/// Where a proxy is, and who we are to it.
+/// The address and credentials of a proxy.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Proxy {
     pub(crate) kind: Kind,
-    /// Without the login.
+    /// The URL without the credentials.
     pub(crate) address: Uri,
-    /// Name and password.
+    /// The user name and password.
     pub(crate) login: Option<(String, String)>,
 }
 
-/// How a proxy is spoken to.
+/// The protocol of a proxy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Http,
-    /// The same behind TLS.
+    /// An HTTP proxy that is reached over TLS.
     Https,
     Socks5,
 }
 
 impl Proxy {
-    /// Reads a `proxy-url` as kubectl does.
+    /// Parses a `proxy-url` as kubectl does.
     ///
     /// # Errors
     ///
-    /// What is wrong with it, without its login.
+    /// Fails for an unknown scheme or an invalid address. The error doesn't contain the credentials.
     pub(crate) fn parse(url: &str) -> Result<Self, String> {
         let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
         let authority = &rest[..rest.find(['/', '?', '#']).unwrap_or(rest.len())];
@@ -52,7 +55,7 @@ impl Proxy {
         Ok(Self { kind, address, login })
     }
 
-    /// What an HTTP proxy is told of the login.
+    /// Returns the `Proxy-Authorization` header for an HTTP proxy.
     pub(crate) fn authorization(&self) -> Option<HeaderValue> {
         let (name, password) = self.login.as_ref()?;
         HeaderValue::from_str(&format!("Basic {}", STANDARD.encode(format!("{name}:{password}")))).ok()

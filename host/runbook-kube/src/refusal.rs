@@ -1,4 +1,4 @@
-//! What an API server says when it does not do what was asked, and what that means for a call.
+//! Parses the error responses of an API server, and maps them to call errors.
 
 use std::time::Duration;
 
@@ -9,38 +9,39 @@ use runbook_traits::backend::Secrets;
 
 use crate::cut::shorten;
 
-/// Bytes of each text of an error, and how many causes of it are read: they go into messages and the journal.
+/// Limits on the bytes of each message and on the number of causes in an error. Both end up in messages and the
+/// journal.
 const MAX_TEXT: usize = 16 << 10;
 const MAX_CAUSES: usize = 100;
-/// Bytes of what is no `Status`, such as the page of a proxy.
+/// The maximum bytes kept of a body that isn't a `Status`, such as the error page of a proxy.
 const MAX_FOREIGN: usize = 300;
 
-/// An answer that is an error.
+/// An error response.
 #[derive(Debug)]
 pub(crate) struct Refusal {
-    /// HTTP status code.
+    /// The HTTP status code.
     pub(crate) code: u16,
-    /// The body was a `Status` of an API server, not something that stands in front of it.
+    /// True if the body was an API server's `Status`, and not the response of a proxy in front of it.
     pub(crate) genuine: bool,
     /// The body.
     pub(crate) status: Status,
-    /// What the server said about trying again.
+    /// The delay that the server asked for before a retry.
     pub(crate) retry_after: Option<Duration>,
 }
 
-/// Why a request has no result.
+/// The failure of one request.
 #[derive(Debug)]
 pub(crate) enum Trouble {
     /// The server answered with an error.
     Refused(Box<Refusal>),
-    /// No whole answer came.
+    /// No complete response arrived.
     Lost {
-        /// Nothing was sent: there was no connection.
+        /// True if there was no connection, so nothing was sent.
         unsent: bool,
-        /// Why, in words.
+        /// The reason, for messages.
         text: String,
     },
-    /// Something that needs no more thought.
+    /// An error that is passed on to the caller unchanged.
     Call(CallError),
 }
 
@@ -51,7 +52,7 @@ impl From<CallError> for Trouble {
 }
 
 impl Refusal {
-    /// Reads an error answer, in which these secrets may stand.
+    /// Parses an error response. Long messages are truncated without leaving a part of one of the `secrets`.
     pub(crate) fn read(code: u16, retry_after: Option<&str>, body: &[u8], secrets: &Secrets) -> Self {
         let parsed = serde_json::from_slice::<serde_json::Value>(body)
             .ok()
@@ -74,7 +75,7 @@ impl Refusal {
         Self { code, genuine, status, retry_after: seconds.map(Duration::from_secs) }
     }
 
-    /// Whether the server says, of this very object, that it is not there.
+    /// True if the server says that this very object doesn't exist.
     pub(crate) fn absent(&self, plural: &str, kind: &str, name: &str) -> bool {
         self.code == 404
             && self.genuine
@@ -84,25 +85,26 @@ impl Refusal {
             })
     }
 
-    /// Whether the server does not know the path at all, as opposed to an object that is not there.
+    /// True if the server doesn't know the URL path at all, as opposed to a missing object.
     pub(crate) fn unknown_path(&self) -> bool {
         self.code == 404 && (!self.genuine || self.status.details.as_ref().is_none_or(|d| d.name.is_empty()))
     }
 
-    /// Whether the server calls our own mistake an internal error, as old ones do for unknown fields in an apply.
+    /// True if the server reports our invalid input as an internal error. Old servers do so for unknown fields in an
+    /// apply.
     pub(crate) fn mistaken(&self) -> bool {
         self.code == 500 && self.status.message.contains("typed patch object")
     }
 
-    /// Whether somebody changed the object between our read and our write on the server.
+    /// True if somebody changed the object while the server was processing our write.
     pub(crate) fn raced(&self) -> bool {
         self.code == 409 && self.managers().is_empty() && self.status.message.contains("has been modified")
     }
 
-    /// True if an apply conflicts only with what runbook wrote itself: in an undo, or in a step of another name.
+    /// True if an apply only conflicts with fields that runbook wrote itself, in an undo or in a step of another name.
     pub(crate) fn conflicts_with_ourselves(&self) -> bool {
         let managers = self.managers();
-        // A list that was cut may have had others.
+        // A truncated list may have had other managers.
         (1..MAX_CAUSES).contains(&managers.len()) && managers.iter().all(|(_, manager)| is_ours(manager))
     }
 
@@ -113,7 +115,7 @@ impl Refusal {
             || (message.contains(" is forbidden: ") && !message.contains(" is forbidden: User \""))
     }
 
-    /// Field and other manager, for each field that a server-side apply would have to take over.
+    /// Returns the field and its current manager for each conflict of a server-side apply.
     fn managers(&self) -> Vec<(String, String)> {
         let causes = self.status.details.iter().flat_map(|d| &d.causes);
         causes
@@ -125,7 +127,7 @@ impl Refusal {
             .collect()
     }
 
-    /// The call's error; `what` says what was tried.
+    /// Converts the response to a call error. `what` describes the request.
     pub(crate) fn into_error(self, what: &str) -> CallError {
         let mut managers = self.managers();
         if managers.iter().any(|(_, manager)| !is_ours(manager)) {
@@ -163,12 +165,10 @@ impl Refusal {
     }
 }
 
-/// Whether the server was in trouble itself, as it is while its store elects a leader: who waits asks again.
 pub(crate) fn may_pass(error: &CallError) -> bool {
     matches!(error, CallError::Failed(text) if text.ends_with(" (500)") || text.contains(" (429: "))
 }
 
-/// Whether the server said that we may not: right after its start, it says so of everybody.
 pub(crate) fn keeps_us_out(error: &CallError) -> bool {
     matches!(error, CallError::Failed(text) if text.contains(" (401); ") || text.contains(" (403: "))
 }

@@ -1,10 +1,10 @@
-//! Kinds as a cluster serves them, and the paths of their objects.
+//! Interprets the discovery documents of a cluster, and builds the URL paths of objects.
 
 use kube::core::Version;
 use runbook_model::call::{CallError, ResourceKind};
 use serde_json::Value;
 
-/// A kind as the cluster serves it.
+/// An API resource: a kind as the cluster serves it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Resource {
     pub(crate) group: String,
@@ -15,16 +15,16 @@ pub(crate) struct Resource {
 }
 
 impl Resource {
-    /// As in `apiVersion`.
+    /// Returns the value for `apiVersion`.
     pub(crate) fn api_version(&self) -> String {
         if self.group.is_empty() { self.version.clone() } else { format!("{}/{}", self.group, self.version) }
     }
 
-    /// Path of the collection; of all namespaces where none is given.
+    /// Returns the path of the collection in a namespace, or in all namespaces if none is given.
     ///
     /// # Errors
     ///
-    /// A namespace for a kind that has none, or one that is not a name.
+    /// Fails if the kind isn't namespaced but a namespace is given, or if the namespace isn't a valid name.
     pub(crate) fn collection(&self, namespace: Option<&str>) -> Result<String, CallError> {
         let root = group_version_path(&self.group, &self.version);
         match namespace {
@@ -38,11 +38,11 @@ impl Resource {
         }
     }
 
-    /// Path of one object.
+    /// Returns the path of one object.
     ///
     /// # Errors
     ///
-    /// As [`Resource::collection`]; also where a namespace is missing. None is ever guessed.
+    /// Fails like [`Resource::collection`], and if a needed namespace is missing. A namespace is never guessed.
     pub(crate) fn object(&self, namespace: Option<&str>, name: &str) -> Result<String, CallError> {
         if self.namespaced && namespace.is_none() {
             return Err(CallError::Invalid(format!(
@@ -54,12 +54,12 @@ impl Resource {
     }
 }
 
-/// `/api/v1`, `/apis/apps/v1`.
+/// Returns the root path of an API version, such as `/api/v1` or `/apis/apps/v1`.
 pub(crate) fn group_version_path(group: &str, version: &str) -> String {
     if group.is_empty() { format!("/api/{version}") } else { format!("/apis/{group}/{version}") }
 }
 
-/// A name as one segment of a path. What could become another path is refused, as API servers do.
+/// Encodes a name as one path segment. Like API servers, it refuses names that could lead to another path.
 pub(crate) fn segment(what: &str, name: &str) -> Result<String, CallError> {
     if name.is_empty() || name == "." || name == ".." || name.contains(['/', '%']) || name.contains(char::is_control) {
         return Err(CallError::Invalid(format!("{name:?} is no {what} of a Kubernetes object")));
@@ -67,7 +67,7 @@ pub(crate) fn segment(what: &str, name: &str) -> Result<String, CallError> {
     Ok(encode(name))
 }
 
-/// Percent-encoding for a path segment or a query value.
+/// Percent-encodes a path segment or a query value.
 pub(crate) fn encode(text: &str) -> String {
     let mut encoded = String::with_capacity(text.len());
     for byte in text.bytes() {
@@ -93,7 +93,7 @@ pub(crate) fn check_kind(kind: &ResourceKind) -> Result<(), CallError> {
     Ok(())
 }
 
-/// The versions of an `APIGroup`, the newest first: v2, v1, v1beta1, v1alpha1.
+/// Returns the versions of an `APIGroup` by priority: v2, v1, v1beta1, v1alpha1.
 pub(crate) fn versions(group: &Value) -> Vec<String> {
     let listed = group["versions"].as_array().map(Vec::as_slice).unwrap_or_default();
     let mut versions: Vec<String> = listed.iter().filter_map(|v| v["version"].as_str()).map(str::to_owned).collect();
@@ -115,7 +115,7 @@ pub(crate) fn find(list: &Value, group: &str, version: &str, kind: &str) -> Opti
     })
 }
 
-/// A kind in an `APIResourceList` that was perhaps meant: another case, or the plural.
+/// Finds the kind in an `APIResourceList` that the user may have meant, ignoring case and plural.
 pub(crate) fn similar(list: &Value, kind: &str) -> Option<String> {
     list["resources"].as_array()?.iter().find_map(|entry| {
         let (name, served) = (entry["name"].as_str()?, entry["kind"].as_str()?);

@@ -1,4 +1,4 @@
-//! Puts the values of secrets into manifests and patches.
+//! Fills the values of secrets into manifests and patches.
 
 use runbook_model::call::CallError;
 use runbook_traits::backend::Secrets;
@@ -8,7 +8,7 @@ use serde_json::Value;
 ///
 /// # Errors
 ///
-/// A secret that there is not, or a text made of something else.
+/// Fails for an unknown secret, or if a `$text` contains anything but strings and secrets.
 pub(crate) fn fill(value: &Value, secrets: &Secrets) -> Result<Value, CallError> {
     match value {
         Value::Object(fields) => {

@@ -1,4 +1,4 @@
-//! One cluster in use: its clients, what it serves, and the one way in which requests are sent to it.
+//! The connection to one cluster: its clients, its discovery cache, and the code that sends and retries requests.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,33 +22,34 @@ use crate::lease::Now;
 use crate::refusal::{Refusal, Trouble};
 use crate::resource::{self, Resource};
 
-/// API servers end their own requests after 60 s; somewhat more, so that their answer wins.
+/// The timeout of one request. API servers time out after 60 s; we wait a little longer to get their error.
 pub(crate) const REQUEST_LIMIT: Duration = Duration::from_secs(65);
-/// Bytes of one answer. A page of 500 objects of the largest size that etcd takes would be more, and no homelab has that.
+/// The maximum size of a response in bytes. A page of 500 objects of etcd's maximum size would exceed it, but no
+/// homelab has that.
 pub(crate) const ANSWER_LIMIT: usize = 64 << 20;
-/// How often an observation is tried.
+/// The maximum number of attempts of a request.
 const TRIES: u32 = 4;
-/// Longest pause between two tries.
+/// The longest pause between two attempts.
 const PAUSE_LIMIT: Duration = Duration::from_secs(10);
 
-/// One cluster in use.
+/// An open connection to a cluster.
 pub(crate) struct Session {
-    /// Its name in the inventory.
+    /// The cluster's name in the inventory.
     pub(crate) cluster: String,
-    /// URL of its API server.
+    /// The URL of the API server.
     pub(crate) server: String,
-    /// Where objects go that name no namespace: that of the kubeconfig's context, else `default`.
+    /// The namespace for objects that name none: that of the kubeconfig's context, or else `default`.
     pub(crate) namespace: String,
-    /// The clients.
+    /// The read-only and the read-write client.
     pub(crate) clients: Clients,
-    /// Whether the end of an exec's input can be told; known after the first exec with input.
+    /// True if the server can signal the end of an exec's input. It is set at the first exec with input.
     pub(crate) half_close: OnceCell<bool>,
     /// The warnings that were shown, each with the field manager of its step.
     pub(crate) warned: Mutex<HashSet<(String, String)>>,
-    /// The server or its credentials are not what they were: the next call opens the cluster anew.
+    /// True if the server or its credentials may have changed. The next call then opens a new session.
     stale: AtomicBool,
     kinds: Mutex<HashMap<ResourceKind, Arc<Resource>>>,
-    /// What time it was at the server, and when it said so.
+    /// The server's time in its last response, and the moment at which that arrived.
     clock: Mutex<Option<(Timestamp, Instant)>>,
 }
 
@@ -67,7 +68,7 @@ impl Session {
         }
     }
 
-    /// What time it is at the server, by the header `Date` of its last answer; else here.
+    /// Returns the server's time, based on the `Date` header of its last response. Falls back to the local clock.
     pub(crate) fn now(&self) -> Now {
         let said = *self.clock.lock().unwrap_or_else(PoisonError::into_inner);
         let passed = |at: Instant| SignedDuration::try_from(at.elapsed()).ok();
@@ -84,7 +85,7 @@ impl Session {
         }
     }
 
-    /// Whether the next call should open the cluster anew: a reinstalled one has other certificates.
+    /// True if the next call should open a new session. A reinstalled cluster, for example, has new certificates.
     pub(crate) fn is_stale(&self) -> bool {
         self.stale.load(Ordering::Relaxed)
     }
@@ -94,36 +95,36 @@ impl Session {
     }
 }
 
-/// A session within one call.
+/// A session together with the context of one call.
 #[derive(Clone)]
 pub(crate) struct Api {
     pub(crate) session: Arc<Session>,
     pub(crate) ctx: CallContext,
 }
 
-/// A request before it is sent.
+/// A request to the API server.
 #[derive(Debug, Clone)]
 pub(crate) struct Ask {
     pub(crate) method: Method,
-    /// Path and query.
+    /// The path and query.
     pub(crate) uri: String,
-    /// Media type and body.
+    /// The media type and body.
     pub(crate) body: Option<(&'static str, Vec<u8>)>,
-    /// Sent through the client that can change something.
+    /// True if the request is sent through the read-write client.
     pub(crate) acting: bool,
-    /// For messages: "get Pod d/web".
+    /// A description for messages, such as "get Pod d/web".
     pub(crate) what: String,
 }
 
 impl Ask {
-    /// A `GET`.
+    /// Creates a `GET` request.
     pub(crate) fn get(uri: impl Into<String>, what: impl Into<String>) -> Self {
         Self { method: Method::GET, uri: uri.into(), body: None, acting: false, what: what.into() }
     }
 }
 
 impl Api {
-    /// Sends a request; gives the JSON answer.
+    /// Sends a request, and parses the response as a JSON object.
     pub(crate) async fn json(&self, ask: &Ask) -> Result<Value, Trouble> {
         let bytes = self.bytes(ask).await?;
         serde_json::from_slice::<Value>(&bytes).ok().filter(Value::is_object).ok_or_else(|| {
@@ -138,8 +139,8 @@ impl Api {
         })
     }
 
-    /// Sends a request; gives the answer as it is. Observations are tried again where that may help; changes only where
-    /// the server says that it did not begin (429).
+    /// Sends a request, and returns the response body. Reads are retried where that may help. Writes are only retried
+    /// if the server says that it didn't begin (429).
     pub(crate) async fn bytes(&self, ask: &Ask) -> Result<Vec<u8>, Trouble> {
         let mut tries = 1;
         loop {
@@ -153,12 +154,12 @@ impl Api {
         }
     }
 
-    /// As [`Api::json`], where every trouble is the call's error.
+    /// Like [`Api::json`], but converts every failure to a call error.
     pub(crate) async fn expect(&self, ask: &Ask) -> Result<Value, CallError> {
         self.json(ask).await.map_err(|trouble| self.error(trouble, ask))
     }
 
-    /// Sends a request once.
+    /// Sends a request without retries.
     pub(crate) async fn once(&self, ask: &Ask) -> Result<Vec<u8>, Trouble> {
         let mut request = Request::builder().method(ask.method.clone()).uri(&ask.uri);
         request = request.header(http::header::ACCEPT, "application/json, */*;q=0.5");
@@ -211,7 +212,7 @@ impl Api {
         Ok(bytes)
     }
 
-    /// What a failure of the client means.
+    /// Classifies an error of the HTTP client.
     pub(crate) fn lost(&self, error: &kube::Error, what: &str) -> Trouble {
         if let kube::Error::Service(inner) = error
             && let Some(refused) = inner.downcast_ref::<Refused>()
@@ -227,7 +228,7 @@ impl Api {
         Trouble::Lost { unsent, text: format!("{verb}: {}", root(error)) }
     }
 
-    /// The call's error for a request's trouble.
+    /// Converts the failure of a request to a call error. Marks the session as stale if it should be reopened.
     pub(crate) fn error(&self, trouble: Trouble, ask: &Ask) -> CallError {
         match trouble {
             Trouble::Refused(refusal) => {
@@ -249,7 +250,7 @@ impl Api {
         }
     }
 
-    /// Says so where a change may have been made all the same.
+    /// Adds to the error of a write that the write may have happened anyway.
     pub(crate) fn in_doubt(&self, error: CallError, acting: bool) -> CallError {
         const DOUBT: &str = "; it's unknown whether the change was made";
         match error {
@@ -260,12 +261,12 @@ impl Api {
         }
     }
 
-    /// "cluster home: get Pod d/web".
+    /// Prefixes a description with the cluster: "cluster home: get Pod d/web".
     pub(crate) fn at(&self, what: &str) -> String {
         format!("cluster {}: {what}", self.session.cluster)
     }
 
-    /// Runs something until the call's deadline or cancellation.
+    /// Awaits `work`, but fails at the call's deadline or cancellation.
     pub(crate) async fn bounded<T>(&self, what: &str, work: impl Future<Output = T>) -> Result<T, CallError> {
         tokio::select! {
             done = work => Ok(done),
@@ -276,16 +277,17 @@ impl Api {
         }
     }
 
-    /// Sleeps within the call.
+    /// Sleeps, but fails at the call's deadline or cancellation.
     pub(crate) async fn sleep(&self, time: Duration, what: &str) -> Result<(), CallError> {
         self.bounded(what, tokio::time::sleep(time)).await
     }
 
-    /// How the cluster serves a kind: each group is asked by itself, which every version of Kubernetes answers.
+    /// Finds the API resource of a kind, and caches it. It queries only the kind's own group, which works with every
+    /// Kubernetes version.
     ///
     /// # Errors
     ///
-    /// `not_found` where the cluster does not serve it.
+    /// Fails with `not_found` if the cluster doesn't serve the kind.
     pub(crate) async fn resource(&self, kind: &ResourceKind) -> Result<Arc<Resource>, CallError> {
         if let Some(found) = self.session.kinds.lock().unwrap_or_else(PoisonError::into_inner).get(kind) {
             return Ok(Arc::clone(found));
@@ -324,7 +326,7 @@ impl Api {
         Err(self.unserved(kind, &why))
     }
 
-    /// Forgets how a kind is served, after the server did not know its path.
+    /// Removes a kind from the cache, after the server didn't know its path.
     pub(crate) fn forget(&self, kind: &ResourceKind) {
         self.session.kinds.lock().unwrap_or_else(PoisonError::into_inner).remove(kind);
     }
@@ -348,7 +350,7 @@ impl Api {
         ))
     }
 
-    /// UID of the kube-system namespace.
+    /// Returns the UID of the kube-system namespace, which identifies the cluster.
     pub(crate) async fn uid(&self) -> Result<String, CallError> {
         let ask =
             Ask::get("/api/v1/namespaces/kube-system", "read the identity of the cluster (namespace kube-system)");
@@ -364,12 +366,12 @@ impl Api {
     }
 }
 
-/// The server let [`REQUEST_LIMIT`] pass.
+/// Returns the error for a request that exceeded [`REQUEST_LIMIT`].
 pub(crate) fn unanswered() -> Trouble {
     Trouble::Lost { unsent: false, text: format!("gives no answer within {} s", REQUEST_LIMIT.as_secs()) }
 }
 
-/// The pause before another try; none: it does not help, or is not safe.
+/// Returns the pause before the next attempt, or `None` if a retry is useless or unsafe.
 fn pause_before_retry(trouble: &Trouble, acting: bool, tries: u32) -> Option<Duration> {
     if tries >= TRIES {
         return None;
@@ -384,7 +386,7 @@ fn pause_before_retry(trouble: &Trouble, acting: bool, tries: u32) -> Option<Dur
     }
 }
 
-/// The innermost cause, which is the one that says something.
+/// Returns the message of the innermost cause, which is the most informative one.
 pub(crate) fn root(error: &(dyn std::error::Error + 'static)) -> String {
     let mut cause = error;
     while let Some(next) = cause.source() {

@@ -1,8 +1,10 @@
-//! TLS towards an API server, also with the client certificates that microk8s hands out.
+//! Sets up TLS to an API server, including with the client certificates of microk8s.
 //!
-//! Since 1.34 `microk8s config` gives a client certificate of X.509 version 1 (canonical/microk8s#5447), as does everybody who
-//! signs with OpenSSL 3 and no extensions. API servers take it, and rustls refuses to load it. A client does not verify its own
-//! certificate, so it is handed on as it is. Certificates of servers are verified as ever.
+//! Since 1.34, `microk8s config` issues X.509 version 1 client certificates (canonical/microk8s#5447), as does anybody
+//! who signs with OpenSSL 3 and no extensions. API servers accept them, but rustls refuses to load them. A client
+//! needn't verify its own certificate, so it is passed on unparsed. Server certificates are verified as usual.
+//!
+//! Detecting the version only takes two DER headers, which doesn't justify an X.509 crate.
 
 use std::sync::Arc;
 
@@ -18,11 +20,11 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use secrecy::ExposeSecret as _;
 use tower::Service;
 
-/// Adds TLS to a connector, as the kubeconfig wants it.
+/// Wraps a connector in TLS, as configured in the kubeconfig.
 ///
 /// # Errors
 ///
-/// What is wrong with certificates and keys of the kubeconfig.
+/// Fails if a certificate or key in the kubeconfig is invalid.
 pub(crate) fn https<C>(config: &Config, connector: C) -> Result<HttpsConnector<C>, kube::Error>
 where
     C: Service<Uri>,
@@ -39,11 +41,12 @@ where
     Ok(builder.enable_http1().wrap_connector(connector))
 }
 
-/// TLS to a proxy: whom the kubeconfig trusts is trusted there, too, as kubectl does it. It does not learn who we are to the cluster.
+/// Wraps a connector in TLS for a proxy. Like kubectl, it trusts the kubeconfig's authorities. The client certificate
+/// isn't sent to the proxy.
 ///
 /// # Errors
 ///
-/// What is wrong with the certificates of the kubeconfig.
+/// Fails if a certificate in the kubeconfig is invalid.
 pub(crate) fn to_proxy<C>(config: &Config, connector: C) -> Result<HttpsConnector<C>, kube::Error>
 where
     C: Service<Uri>,
@@ -62,8 +65,8 @@ fn without_identity(config: &Config) -> Config {
     rest
 }
 
-/// Client certificate and key where rustls would refuse to load them for the certificate's age; none for all others, and where
-/// something else is wrong with them, which kube says.
+/// Loads the client certificate and key if the certificate has version 1. Returns `None` for other certificates and for
+/// any error, which `kube` then reports.
 fn old_identity(config: &Config) -> Option<SingleCertAndKey> {
     let user = &config.auth_info;
     if user.exec.is_some() {
@@ -89,17 +92,18 @@ fn load(data: Option<&str>, file: Option<&str>) -> Option<Vec<u8>> {
     }
 }
 
-/// Whether a certificate says no version, which means 1: `SEQUENCE { SEQUENCE { [0] version OPTIONAL, ... } ... }`.
+/// True if a certificate has no version field, which means version 1. The layout is
+/// `SEQUENCE { SEQUENCE { [0] version OPTIONAL, ... } ... }`.
 pub(crate) fn is_version_1(der: &[u8]) -> bool {
     const VERSION: u8 = 0xa0;
     let to_be_signed = inside(der).and_then(inside);
     to_be_signed.and_then(<[u8]>::first).is_some_and(|tag| *tag != VERSION)
 }
 
-/// What is in a `SEQUENCE`, and all that follows it.
+/// Skips the header of a `SEQUENCE`, and returns its content and everything after it.
 fn inside(der: &[u8]) -> Option<&[u8]> {
     let [0x30, length, rest @ ..] = der else { return None };
-    // The long form of a length says in how many bytes it stands.
+    // In the long form, the first length byte gives the number of length bytes that follow.
     let skip = if length & 0x80 == 0 { 0 } else { usize::from(length & 0x7f) };
     rest.get(skip..)
 }

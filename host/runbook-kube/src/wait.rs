@@ -1,4 +1,4 @@
-//! Waiting, by looking again: it survives restarts of the API server and works with every version of it.
+//! Waits for conditions by polling. Polling survives restarts of the API server, and works with all its versions.
 
 use std::time::{Duration, Instant};
 
@@ -11,28 +11,28 @@ use crate::backend::KubeBackend;
 use crate::refusal::{keeps_us_out, may_pass};
 use crate::session::Api;
 
-/// Pauses between looks grow from the first to the second.
+/// The first and the longest pause between two polls.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(2));
-/// How long a server may keep us out before that is believed, at most: when it has just started, it does not know yet who may do what.
+/// The longest time for which 401 and 403 are retried. A server that has just started doesn't know the permissions yet.
 const DAZED: Duration = Duration::from_secs(15);
-/// Time for finding out why nothing came.
+/// The time for diagnosing a failed wait.
 const DIAGNOSIS: Duration = Duration::from_secs(5);
 
-/// What one look found.
+/// The result of one poll.
 enum ReadOp {
     Met,
     NotYet(Pending),
-    /// The condition will not come.
+    /// The condition can no longer be met.
     Never(String),
 }
 
-/// What there is to say while a condition does not hold.
+/// The current state while a condition isn't met, for progress messages.
 struct Pending {
     now: String,
     progress: Option<(u64, u64)>,
 }
 
-/// What is waited for, in both of its forms.
+/// The goal of a wait: an object meets a condition, or no object matches a selector.
 pub(crate) enum Goal<'a> {
     Object(&'a ObjectRef, &'a Condition),
     None(&'a Selector),
@@ -82,7 +82,8 @@ impl Goal<'_> {
         }
     }
 
-    /// A kind that is not served yet may come; one that must be gone may be misspelt.
+    /// True if the wait goes on while the cluster doesn't serve the kind, which may be installed later. In a wait for
+    /// absence, an unknown kind is more likely a typo.
     fn may_come(&self) -> bool {
         !matches!(self, Self::None(_) | Self::Object(_, Condition::Absent))
     }
@@ -103,7 +104,7 @@ fn names(objects: &[Value]) -> String {
 }
 
 impl KubeBackend {
-    /// Waits; in a plan looks once.
+    /// Waits until the goal is met. In a plan, it polls only once.
     pub(crate) async fn wait(&self, cluster: &str, goal: Goal<'_>, timeout: Duration, ctx: &CallContext) -> Response {
         let what = goal.described();
         if ctx.read_only {
@@ -114,7 +115,7 @@ impl KubeBackend {
                 }
             };
         }
-        // Some of the call's own time is kept for saying why.
+        // Reserve some of the call's time for the diagnosis.
         let kept = DIAGNOSIS.min(ctx.deadline.saturating_duration_since(Instant::now()) / 5);
         let end = (Instant::now() + timeout).min(ctx.deadline - kept);
         let mut hurried = ctx.clone();
@@ -168,7 +169,8 @@ impl KubeBackend {
         }
     }
 
-    /// Looks; asks for the connection anew, which may have been lost, and the kubeconfig renewed.
+    /// Polls once. It gets the session again each time, because the connection may have been lost and the kubeconfig
+    /// renewed.
     async fn look_once(&self, cluster: &str, goal: &Goal<'_>, ctx: &CallContext) -> Result<ReadOp, CallError> {
         let api = self.api(cluster, ctx).await?;
         let found = goal.read(&api).await;
@@ -176,7 +178,7 @@ impl KubeBackend {
         found
     }
 
-    /// The message for a wait that ended without what it waited for, with all reasons that can be found.
+    /// Builds the message of a failed wait, with all reasons that can be found.
     async fn explained(&self, cluster: &str, goal: &Goal<'_>, what: &str, now: &str, ctx: &CallContext) -> String {
         let mut hurried = ctx.clone();
         hurried.deadline = ctx.deadline.min(Instant::now() + DIAGNOSIS);

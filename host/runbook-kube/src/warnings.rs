@@ -7,12 +7,12 @@ use http::HeaderMap;
 use crate::cut::shorten;
 use crate::session::Api;
 
-/// Bytes of one warning, and how many of one answer are read.
+/// Limits on the bytes of one warning, and on the number of warnings read from one response.
 const MAX_TEXT: usize = 2 << 10;
 const MAX_WARNINGS: usize = 20;
 
 impl Api {
-    /// `what` is the request, such as "apply Deployment d/web".
+    /// Shows the warnings of a response. `what` describes the request, such as "apply Deployment d/web".
     pub(crate) fn show_warnings(&self, what: &str, headers: &HeaderMap) {
         for header in headers.get_all(http::header::WARNING).iter().take(MAX_WARNINGS) {
             let mut text = text_of(&String::from_utf8_lossy(header.as_bytes()));
@@ -21,7 +21,7 @@ impl Api {
         }
     }
 
-    /// Shows a warning once for each step: a dry run gets the same ones as the write after it.
+    /// Shows a warning once for each step, because a dry run gets the same warnings as the write after it.
     pub(crate) fn warn(&self, message: &str) {
         let key = (self.ctx.field_manager.clone(), message.to_owned());
         if self.session.warned.lock().unwrap_or_else(PoisonError::into_inner).insert(key) {

@@ -1,4 +1,4 @@
-//! Laws 3 and 6: where all is as it was left, nothing is done; where it is not, that is noticed.
+//! Laws 3 and 6: a second run changes nothing, but a run after sabotage notices it.
 
 use std::collections::BTreeSet;
 
@@ -9,12 +9,12 @@ use runbook_world::{State, Thing, differences};
 use crate::evening::{Evening, Undisturbed, calls, failure, made, short};
 use crate::{Breach, Case, Harness, Judgement, Tried, Trouble};
 
-/// Something that is not as it was left.
+/// A sabotage of the state that a run has left.
 pub(crate) struct Harm {
     pub(crate) what: String,
-    /// It undoes a change of the case.
+    /// True if it reverts a change that the case made.
     undoes: bool,
-    /// The world with it; none: it leaves no trace.
+    /// The state after the sabotage. `None` if it leaves no trace.
     pub(crate) state: Option<State>,
 }
 
@@ -63,14 +63,14 @@ impl Harness {
         }
     }
 
-    /// Each of the case's lasting changes undone behind everybody's back, and the sabotage that it describes.
+    /// Returns the sabotage to try: each lasting change of the case reverted, and the sabotage that the case describes.
     pub(crate) fn harms(&self, case: &Case, undisturbed: &Undisturbed) -> Vec<Harm> {
         let Undisturbed { before, end, .. } = undisturbed;
         let lasting = self.lasting(case, undisturbed);
         let things = differences(before, end).into_iter().filter(|thing| lasting.contains(thing)).map(|thing| {
             let mut state = end.clone();
             state.sabotage(&thing, before);
-            // A controller may have put it right at once.
+            // A simulated controller may have repaired it at once.
             let state = (!differences(&state, end).is_empty()).then_some(state);
             Harm { what: thing.to_string(), undoes: true, state }
         });
@@ -82,7 +82,8 @@ impl Harness {
         things.chain(described).collect()
     }
 
-    /// What was changed by changes that are to last: neither declared harmless to leave, nor repeated by nature.
+    /// Returns the parts of the world that lasting writes changed. Writes that are declared harmless or repeating don't
+    /// count.
     fn lasting(&self, case: &Case, undisturbed: &Undisturbed) -> BTreeSet<Thing> {
         let lasting: BTreeSet<_> = made(&undisturbed.records)
             .filter(|made| !made.change.effect.repeats && !made.is_harmless() && !self.is_fleeting(case, made.instance))

@@ -1,4 +1,5 @@
-//! Law 5: after an undo all is as before, or it was declared that the change is left. A run that was cut off is taken back as well.
+//! Law 5: an undo restores the earlier state, except for changes that are declared to stay. That also holds for a run
+//! that crashed.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +11,7 @@ use crate::cuts::{trial, words};
 use crate::evening::{Evening, Undisturbed, calls, failure, made, short};
 use crate::{Breach, Case, Harness, Judgement, Tried, Trouble};
 
-/// The trial that is not cut off.
+/// The name of the trial without a crash.
 const WHOLE: &str = "whole";
 
 impl Harness {
@@ -28,7 +29,7 @@ impl Harness {
                 }
             }
         }
-        // What a person does who was cut off and does not want to go on.
+        // Crash at each write and then undo, as a user would who doesn't want to resume.
         for made in made(&undisturbed.records) {
             for how in [How::Before, How::After] {
                 let name = trial(made.seq, how);
@@ -46,10 +47,10 @@ impl Harness {
         Ok(Judgement::Holds { trials, notes: notes.into_iter().chain(stuck).collect() })
     }
 
-    /// Takes a run back that came to its end, or was cut off.
+    /// Runs the case to its end or to a crash, and undoes it.
     async fn undone(&self, case: &Case, crash: Option<(u64, How)>, name: &str) -> Result<Undone, Trouble> {
         let evening = Evening::new(self, case, case.world.clone())?;
-        // That it did not come to its end is what a cut is for.
+        // The error of a run that was crashed on purpose is expected.
         let ended = evening.go(Verb::Exec, crash).await?;
         if crash.is_none() {
             ended?;
@@ -60,7 +61,7 @@ impl Harness {
         let when = crash.map(|crash| format!("{}, ", words(crash))).unwrap_or_default();
         let told = |what: String| Breach::of(format!("{when}{what}")).at(name).after(calls(&records, u64::MAX));
         if let Some(why) = unwound.stuck {
-            // What was done before it stays until a person did their part.
+            // The earlier changes stay until a person has done the manual part.
             return Ok(Undone::Stuck { by_hand: by_hand(&records), breach: told(String::new()), why });
         }
         if ended.outcome != RunOutcome::Succeeded {
@@ -78,15 +79,15 @@ impl Harness {
     }
 }
 
-/// What became of an undo that breaks no law by itself.
+/// The result of an undo that breaks no law by itself.
 enum Undone {
-    /// All is as before; what is to be said of it.
+    /// The earlier state is restored. The strings are notes for the report.
     Back(BTreeSet<String>),
-    /// It could not go on.
+    /// The undo is stuck.
     Stuck { by_hand: Option<String>, why: String, breach: Breach },
 }
 
-/// The changes that the undo left as they are, which it does only where that was declared.
+/// Returns the writes that the undo left in place. It only does so for writes that declare it.
 pub(crate) fn left(records: &[Record]) -> BTreeSet<(Instance, u32)> {
     let left = records.iter().filter_map(|record| match &record.event {
         Event::Left { instance, call, .. } => Some((instance.clone(), *call)),
@@ -102,7 +103,7 @@ pub(crate) fn touched(state: &State, calls: &BTreeSet<(Instance, u32)>) -> BTree
     done.flat_map(|done| done.touched.iter().cloned()).collect()
 }
 
-/// What only a person can take back, as the change says, where the undo ended there.
+/// Returns the manual instructions of the write at which the undo got stuck, if that write declares any.
 pub(crate) fn by_hand(records: &[Record]) -> Option<String> {
     let stuck = records.iter().rev().find_map(|record| match &record.event {
         Event::Stuck { instance, call: Some(call), .. } => Some((instance, *call)),

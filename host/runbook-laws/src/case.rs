@@ -1,4 +1,4 @@
-//! Cases: a runbook, and the world that it runs in.
+//! A test case: a runbook and the simulated world that it runs in.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,38 +13,38 @@ use runbook_model::delta;
 use runbook_world::State;
 use runbook_world::file::{self, FileError, Sabotage};
 
-/// Where the runbook of a case lies, as its plugins see it.
+/// The folder of a case's runbook, as plugins see it.
 pub(crate) const FOLDER: &str = "/case";
 
-/// A runbook, and the world that it runs in.
+/// A runbook and the simulated world that it runs in.
 pub struct Case {
-    /// Its name.
+    /// The name of the case.
     pub name: String,
     pub(crate) runbook: Runbook,
     pub(crate) world: State,
     pub(crate) sabotage: Vec<Sabotage>,
-    /// Harm that need not be noticed, and why.
+    /// Sabotage that needn't be noticed, with the reason.
     pub(crate) unnoticed: BTreeMap<String, String>,
     pub(crate) inputs: Inputs,
-    /// Made up for the case.
+    /// The generated values of the secret inputs.
     pub(crate) secrets: BTreeMap<String, String>,
 }
 
-/// A case that cannot be used.
+/// The reason why a case can't be used.
 #[derive(Debug, thiserror::Error)]
 pub enum CaseError {
-    /// Its runbook has mistakes.
+    /// The runbook has mistakes.
     #[error("the runbook of the case has mistakes")]
     Runbook(Vec<Diagnostic>),
-    /// Its world has.
+    /// The description of the world has mistakes.
     #[error("the world of the case: {0}")]
     World(#[from] FileError),
-    /// An expression in its inventory has no value.
+    /// An expression in the inventory can't be evaluated.
     #[error("the inventory of the case: {0}")]
     Inventory(String),
 }
 
-/// A case is one file.
+/// Refuses to read other files, because a case is one file.
 struct Alone;
 
 impl parse::Files for Alone {
@@ -54,11 +54,11 @@ impl parse::Files for Alone {
 }
 
 impl Case {
-    /// Reads a case. Inputs get their defaults; secrets get values that are made up.
+    /// Parses a case. Inputs get their defaults, and secrets get generated values.
     ///
     /// # Errors
     ///
-    /// What is wrong with it.
+    /// Returns the mistakes in the runbook or the world.
     pub fn read(name: &str, file: &str, runbook: &str, world: &str, catalog: &dyn Catalog) -> Result<Self, CaseError> {
         let (loaded, diagnostics) = parse::load(file, runbook, &Alone, catalog);
         let runbook = loaded.ok_or(CaseError::Runbook(diagnostics))?;
@@ -76,7 +76,7 @@ impl Case {
         Ok(Self { name: name.to_owned(), runbook, world, sabotage, unnoticed, inputs, secrets: resolved.secrets })
     }
 
-    /// The actions that it uses, as "plugin/action".
+    /// Returns the actions that the case uses, as "plugin/action".
     pub fn actions(&self) -> Vec<String> {
         let steps = self.runbook.steps.iter().filter_map(|step| match &step.uses {
             runbook_language::plan::Uses::Action { plugin, action } => Some(format!("{plugin}/{action}")),
@@ -86,7 +86,7 @@ impl Case {
     }
 }
 
-/// A value that stands nowhere by chance.
+/// Generates a secret value that won't occur anywhere by chance.
 fn secret(name: &str) -> String {
     format!("Mxq{}", &delta::sha256(name.as_bytes())[..20])
 }

@@ -1,4 +1,4 @@
-//! Law 7: no call outside of its grants; an end within its limits, whatever the hosts do; no secret in what it tells.
+//! Law 7: a plugin stays within its grants, ends within its limits whatever the hosts do, and leaks no secret.
 
 use runbook_model::event::{Event, Record, Verb};
 use runbook_model::{delta, words};
@@ -7,10 +7,10 @@ use crate::evening::{Evening, Undisturbed, calls, short};
 use crate::hostile::{Hostile, Manner};
 use crate::{Breach, Case, Harness, Judgement, Tried, Trouble};
 
-/// How many lying hosts are tried.
+/// The number of trials with hosts that give false answers.
 const LIARS: usize = 4;
 
-/// A trial that has no manner.
+/// The name of the trial with well-behaved hosts.
 const FRIENDLY: &str = "friendly";
 
 impl Harness {
@@ -24,7 +24,7 @@ impl Harness {
             trials += 1;
             self.tells_no_secret(case, None).await?;
         }
-        // Where it finds something else than the first time, it may ask for something else.
+        // In another state, the plugin may make other calls than in the first run.
         let plan = (Verb::Plan, "plan".to_owned(), "in a plan".to_owned(), undisturbed.before.clone());
         let again = (Verb::Exec, "again".to_owned(), "the second time".to_owned(), undisturbed.end.clone());
         let harms = self.harms(case, undisturbed).into_iter().enumerate().filter_map(|(number, harm)| {
@@ -73,7 +73,8 @@ impl Harness {
     }
 }
 
-/// The first call that was not granted. Against hosts that lie it is none of the plugin's: it goes where it is led, up to the broker.
+/// Returns a breach for the first denied call. It isn't applied to trials with false answers: those can mislead any
+/// plugin, and the broker stops it.
 pub(crate) fn denied(records: &[Record]) -> Option<Breach> {
     records.iter().find_map(|record| match &record.event {
         Event::Denied { instance, request, reason, .. } => {
@@ -85,7 +86,8 @@ pub(crate) fn denied(records: &[Record]) -> Option<Breach> {
     })
 }
 
-/// The hosts that a case is tried against: its own liars, the same ones each time. One that is asked for by its number is tried, too.
+/// Returns the host behaviours to try. The seeds for false answers are derived from the case's name, so they are the
+/// same each time. If `only` names a seed, that one is used.
 fn manners(case: &str, only: Option<&str>) -> Vec<Manner> {
     let named = only.and_then(|only| only.strip_prefix(LYING)?.parse().ok());
     let first = delta::sha256(case.as_bytes());
@@ -94,10 +96,10 @@ fn manners(case: &str, only: Option<&str>) -> Vec<Manner> {
     [Manner::Silent, Manner::Flooding].into_iter().chain(liars.into_iter().map(Manner::Lying)).collect()
 }
 
-/// What the names of trials with liars begin with; a seed follows.
+/// The prefix of the names of trials with false answers. The seed follows it.
 const LYING: &str = "lying:";
 
-/// Whether a text tells a secret: as it is, with anything between its characters, or backwards.
+/// True if a text contains a secret: literally, with punctuation between its characters, or backwards.
 fn tells(text: &str, secret: &str) -> bool {
     let plain = |text: &str| text.chars().filter(char::is_ascii_alphanumeric).collect::<String>();
     let (text, secret) = (plain(text), plain(secret));
@@ -151,7 +153,7 @@ mod tests {
         for (only, expected) in [("lying:7", vec![7]), ("lying:x", some.clone()), ("silent", some.clone())] {
             assert_eq!(seeds("files", Some(only)), expected, "{only}");
         }
-        // Whatever is told of a trial selects it.
+        // The reported name of a trial selects that trial.
         assert!(
             manners("files", None).into_iter().all(|manner| manners("files", Some(&name(manner))).contains(&manner))
         );

@@ -1,4 +1,4 @@
-//! Law 4: cut off after any record of the journal, a run comes to the same end.
+//! Law 4: a run that crashes after any journal record resumes to the same final state.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ impl Harness {
         let changes: BTreeMap<u64, bool> =
             made(&undisturbed.records).map(|made| (made.seq, made.is_process())).collect();
         for after in 1..=last {
-            // Where nothing is on its way, it does not matter what becomes of it.
+            // If no write is in flight at this record, there is only one way to crash.
             let hows: &[How] = match changes.get(&after) {
                 None => &[How::Before],
                 Some(false) => &[How::Before, How::After],
@@ -47,7 +47,7 @@ impl Harness {
         let first = evening.go(Verb::Exec, Some(crash)).await?;
         tried.trials += 1;
         if first.is_ok_and(|ended| ended.outcome == RunOutcome::Succeeded) {
-            // Steps beside each other come in any order, so a run may be a little shorter.
+            // Parallel steps come in any order, so this run may have ended before the crash point.
             return Ok(());
         }
         let at_cut = evening.records();
@@ -84,11 +84,11 @@ impl Harness {
 #[derive(Default)]
 struct Cuts {
     trials: usize,
-    /// After which of them a person was needed, and why.
+    /// The trials that got stuck and needed a person, with the reason.
     stuck: Vec<String>,
 }
 
-/// The name of a trial.
+/// Returns the name of the trial with this crash.
 pub(crate) fn trial(after: u64, how: How) -> String {
     let how = match how {
         How::Before => "before",
@@ -106,7 +106,7 @@ pub(crate) fn words((record, how): (u64, How)) -> String {
     }
 }
 
-/// How often each change was made that cannot be taken back.
+/// Counts how often each irreversible command was run.
 pub(crate) fn irreversible(state: &State) -> BTreeMap<String, usize> {
     let mut count = BTreeMap::new();
     for done in &state.done {

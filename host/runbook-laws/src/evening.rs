@@ -1,4 +1,4 @@
-//! One run in a world, through all of its sessions.
+//! Runs a case in a simulated world, through all sessions of the run, and reads its journal.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -23,22 +23,22 @@ use crate::case::FOLDER;
 use crate::hasty::Hasty;
 use crate::{Case, Harness, Trouble};
 
-/// Calls that are shown of a breach.
+/// The number of calls that are shown with a breach.
 const SHOWN: usize = 12;
 
-/// A run, and where it is kept.
+/// One run of a case, with its own world and run folder.
 pub(crate) struct Evening<'a> {
     case: &'a Case,
     pub(crate) harness: &'a Harness,
     pub(crate) world: Arc<World>,
-    /// Stands before the world, where somebody does.
+    /// The backend that the engine calls: the world, or a hostile wrapper around it.
     pub(crate) backend: Arc<dyn Backend>,
     pub(crate) plugins: Arc<Hasty>,
     folder: tempfile::TempDir,
     records: Arc<Mutex<Vec<Record>>>,
 }
 
-/// Keeps what is told.
+/// Collects the journal's records.
 struct Listener(Arc<Mutex<Vec<Record>>>);
 
 impl Watcher for Listener {
@@ -47,7 +47,7 @@ impl Watcher for Listener {
     }
 }
 
-/// A person who agrees.
+/// Approves every confirmation.
 struct Yes;
 
 #[async_trait]
@@ -60,7 +60,7 @@ impl Gate for Yes {
 impl<'a> Evening<'a> {
     pub(crate) fn new(harness: &'a Harness, case: &'a Case, state: State) -> Result<Self, Trouble> {
         let world = Arc::new(World::new(state));
-        // A journal in memory: thousands of them are written, and a loss of power is not among what is tried.
+        // Keep the journal in memory if possible. Thousands are written, and power loss isn't tested.
         let memory = std::path::Path::new("/dev/shm");
         let made = tempfile::Builder::new().prefix("runbook-law-").tempdir_in(memory).or_else(|_| tempfile::tempdir());
         let folder = made.map_err(|error| Trouble::Unjudged(format!("no folder for a run: {error}")))?;
@@ -120,7 +120,8 @@ impl<'a> Evening<'a> {
         })
     }
 
-    /// A session that goes on with the run. The outer error: it cannot even begin.
+    /// Starts or continues the run in a new session, with an optional crash. The outer error means that the session
+    /// couldn't start.
     pub(crate) async fn go(
         &self,
         verb: Verb,
@@ -136,7 +137,7 @@ impl<'a> Evening<'a> {
         Ok(ended)
     }
 
-    /// What came after the last record never reached the disk, but for a piece of it.
+    /// Truncates the journal after a record, and leaves a torn piece of the next one, as a crash would.
     fn tear(&self, after: u64) -> Result<(), Trouble> {
         let path = self.folder.path().join("run").join(runbook_model::journal::FILE);
         let text = self.journal();
@@ -147,22 +148,22 @@ impl<'a> Evening<'a> {
         std::fs::write(&path, format!("{}{piece}", &text[..whole]))
             .map_err(|error| Trouble::Unjudged(format!("the journal of a trial: {error}")))?;
         self.records.lock().unwrap_or_else(PoisonError::into_inner).truncate(after);
-        // What a plugin asked for that could not be told of the end of its run is nobody's to describe.
+        // The plugin may have made more calls before it noticed the crash. The case needn't describe those.
         self.world.state().gaps.clear();
         Ok(())
     }
 
-    /// A session that nothing disturbs.
+    /// Runs a session without a crash.
     pub(crate) async fn run(&self, verb: Verb) -> Result<Ended, Trouble> {
         Ok(self.go(verb, None).await??)
     }
 
-    /// What was done is taken back.
+    /// Undoes the whole run.
     pub(crate) async fn undo(&self) -> Result<(Ended, Unwound), Trouble> {
         self.undo_some(&Undo::default()).await
     }
 
-    /// Undoes a part of it.
+    /// Undoes a part of the run.
     pub(crate) async fn undo_some(&self, what: &Undo) -> Result<(Ended, Unwound), Trouble> {
         let header = Header { program: "law".to_owned(), pid: 1, ..Header::default() };
         let undone = self.engine(Verb::Undo, None)?.undo(&self.case.runbook, what, header).await?;
@@ -180,17 +181,17 @@ impl<'a> Evening<'a> {
         }
     }
 
-    /// What was written into the journal.
+    /// Returns the records of the journal.
     pub(crate) fn records(&self) -> Vec<Record> {
         self.records.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// All that lies in the folder of the run, as text, but for the key and what is sealed with it.
+    /// Returns the text of the journal file.
     pub(crate) fn journal(&self) -> String {
         std::fs::read_to_string(self.folder.path().join("run").join(runbook_model::journal::FILE)).unwrap_or_default()
     }
 
-    /// What was asked that the world does not describe.
+    /// Fails if the run made a call that the world doesn't describe.
     pub(crate) fn gaps(&self) -> Result<(), Trouble> {
         match self.world.state().gaps.first() {
             None => Ok(()),
@@ -199,7 +200,7 @@ impl<'a> Evening<'a> {
     }
 }
 
-/// The case without anything that goes wrong.
+/// The run of a case without any injected failure. Other trials are compared with it.
 pub(crate) struct Undisturbed {
     pub(crate) before: State,
     pub(crate) end: State,
@@ -209,7 +210,7 @@ pub(crate) struct Undisturbed {
 }
 
 impl Undisturbed {
-    /// Whether it says something of the other laws.
+    /// Checks that the run succeeded without gaps. Otherwise the laws can't be judged by it.
     pub(crate) fn is_good(&self) -> Result<(), String> {
         if let Some(gap) = &self.gap {
             return Err(format!("the world of the case does not say: {gap}"));
@@ -235,7 +236,7 @@ impl Harness {
         Ok(Undisturbed { before: case.world.clone(), end, records: evening.records(), outcome: ended.outcome, gap })
     }
 
-    /// True if an instance belongs to the plugin under test, and not to one that only helps the case along.
+    /// True if an instance belongs to the plugin under test, and not to one that only supports the case.
     pub(crate) fn is_subject(&self, case: &Case, instance: &Instance) -> bool {
         let step = case.runbook.trail(&instance.step).and_then(|trail| trail.last().copied());
         self.subject.as_ref().is_none_or(|subject| {
@@ -243,7 +244,7 @@ impl Harness {
         })
     }
 
-    /// Whether what an instance leaves is not meant to last.
+    /// True if the changes of an instance only last until the end of its block.
     pub(crate) fn is_fleeting(&self, case: &Case, instance: &Instance) -> bool {
         let step = case.runbook.trail(&instance.step).and_then(|trail| trail.last().copied());
         let action = step.and_then(|step| match &step.uses {
@@ -254,7 +255,7 @@ impl Harness {
     }
 }
 
-/// Why a step did not end well.
+/// Returns the reason of the first step that failed.
 pub(crate) fn failure(records: &[Record]) -> Option<String> {
     records.iter().find_map(|record| match &record.event {
         Event::StepFinished { instance, outcome, reason, .. }
@@ -266,7 +267,7 @@ pub(crate) fn failure(records: &[Record]) -> Option<String> {
     })
 }
 
-/// A change that left.
+/// A write that was sent to its target.
 pub(crate) struct Made<'a> {
     pub(crate) seq: u64,
     pub(crate) instance: &'a Instance,
@@ -277,7 +278,7 @@ pub(crate) struct Made<'a> {
 }
 
 impl Made<'_> {
-    /// Whether it is a process: it may be killed while it is at work.
+    /// True if the write is a process, which can be killed while it runs.
     pub(crate) fn is_process(&self) -> bool {
         match &self.change.op {
             WriteOp::Ssh(op) => !matches!(op, SshWrite::Reboot { .. }),
@@ -286,7 +287,7 @@ impl Made<'_> {
         }
     }
 
-    /// Whether it may be done again without harm, as it says itself.
+    /// True if the write declares that it is harmless, and needs no undo.
     pub(crate) fn is_harmless(&self) -> bool {
         match &self.change.op {
             WriteOp::Ssh(SshWrite::Run { undo, .. } | SshWrite::Http { undo, .. }) => *undo == Means::Harmless,
@@ -298,7 +299,7 @@ impl Made<'_> {
     }
 }
 
-/// The changes that left and take nothing back.
+/// Returns the writes that were sent, except those of an undo.
 pub(crate) fn made(records: &[Record]) -> impl Iterator<Item = Made<'_>> {
     records.iter().filter_map(|record| match &record.event {
         Event::Intended { instance, call, request, diff, undoes: None, .. } => match &request.call {
@@ -309,7 +310,8 @@ pub(crate) fn made(records: &[Record]) -> impl Iterator<Item = Made<'_>> {
     })
 }
 
-/// A text in one line: of a script, what tells which one it is, and what it was given.
+/// Shortens a text to one line. For a script, it keeps the start, which identifies it, and the end, which has its
+/// arguments.
 pub(crate) fn short(text: &str) -> String {
     const HEAD: usize = 50;
     const TAIL: usize = 90;
@@ -322,7 +324,7 @@ pub(crate) fn short(text: &str) -> String {
     format!("{head} ... {tail}")
 }
 
-/// The last calls up to a record, in words.
+/// Describes the last calls up to a record.
 pub(crate) fn calls(records: &[Record], up_to: u64) -> Vec<String> {
     let lines: Vec<String> = records
         .iter()

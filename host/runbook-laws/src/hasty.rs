@@ -1,4 +1,4 @@
-//! Plugins whose waits take no time: their clock goes on instead.
+//! Wraps plugins so that their pauses take no real time. Their clock advances instead.
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,16 +9,16 @@ use runbook_model::call::{Call, CallError, Note, Request, Response};
 use runbook_traits::plugin::{Broker, PluginCall, PluginError, Plugins};
 use serde_json::Value;
 
-/// How long a call into a plugin may really take: a plugin that does not end is found out within this time. On a busy computer, one that takes a
-/// flood in may need much of it.
+/// The real time limit of a call into a plugin, which detects plugins that never end. On a busy computer, a plugin that
+/// reads a flood of output may need much of it.
 const REAL: Duration = Duration::from_secs(60);
-/// Calls of one attempt; whoever needs more in a case does not end.
+/// The maximum capability calls of one attempt. A plugin that makes more in a case counts as never ending.
 const CALLS: u32 = 5_000;
 
-/// Plugins in a hurry.
+/// Plugins whose pauses are skipped.
 pub(crate) struct Hasty {
     plugins: Arc<dyn Plugins>,
-    /// Crashes, and limits that were passed.
+    /// The crashes and exceeded limits that were seen.
     pub(crate) broke: Mutex<Vec<String>>,
 }
 
@@ -64,12 +64,12 @@ impl Plugins for Hasty {
     }
 }
 
-/// A road on which nobody waits.
+/// A broker that skips pauses, and adds their duration to the plugin's clock.
 struct Clock {
     broker: Arc<dyn Broker>,
-    /// Milliseconds.
+    /// The skipped time in milliseconds.
     slept: AtomicU64,
-    /// Milliseconds that may be slept: the time of the step.
+    /// The milliseconds that may be skipped, which is the time that the step has left.
     most: u64,
     calls: AtomicU32,
 }

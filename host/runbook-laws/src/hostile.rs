@@ -1,4 +1,4 @@
-//! Hosts that are not what a plugin expects: silent, flooding, lying.
+//! Simulates hosts that a plugin doesn't expect: they are silent, flood it with output, or give false answers.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -12,21 +12,21 @@ use runbook_traits::backend::{Backend, CallContext, DueNote};
 use runbook_world::{Weather, World};
 use serde_json::{Value, json};
 
-/// Bytes of a flood: more than a plugin should ever take in.
+/// The size of a flood in bytes. It is more than a plugin should ever need to read.
 const FLOOD: usize = 2 << 20;
 
-/// How a host behaves.
+/// The behaviour of a hostile host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Manner {
-    /// Nothing is ever answered.
+    /// The host never answers.
     Silent,
-    /// Everything is much longer than it should be.
+    /// All answers are far too long.
     Flooding,
-    /// Answers are made up; the same ones for the same seed.
+    /// Answers are random. The same seed gives the same answers.
     Lying(u64),
 }
 
-/// A world that answers so. Changes are carried out in the real one.
+/// A backend that falsifies the answers of a world. Writes are still carried out in that world.
 pub(crate) struct Hostile {
     world: Arc<World>,
     manner: Manner,
@@ -44,7 +44,7 @@ impl Hostile {
         usize::try_from(dice.below(end as u64)).unwrap_or_default()
     }
 
-    /// A text that nobody would write, with the secrets that the host was given.
+    /// Returns malformed output, which may contain a secret of the run.
     fn lie(&self, ctx: &CallContext) -> Vec<u8> {
         let secret = || ctx.passwords.0.values().next().cloned().unwrap_or_default();
         match self.below(9) {
@@ -139,7 +139,7 @@ fn silence(target: &Target) -> CallError {
 #[async_trait]
 impl Backend for Hostile {
     async fn read(&self, target: &Target, read: &ReadOp, ctx: &CallContext) -> Response {
-        // What lies on the controller is the user's own.
+        // The controller's files are the user's own, so they aren't falsified.
         if *target == Target::Controller {
             return self.world.read(target, read, ctx).await;
         }

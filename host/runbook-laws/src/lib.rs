@@ -1,16 +1,18 @@
-//! The laws that a plugin keeps, as a harness for other people's plugins.
+//! A test harness that checks the laws which every plugin must keep. Plugin authors run it on their own plugins.
 //!
-//! A [`Case`] is a runbook and the world that it runs in. [`Harness::judge`] runs it with the real engine (broker, plans, journal, undo,
-//! resume) against [`runbook_world`], again and again: as a plan, twice in a row, cut off at every place, taken back, against sabotage and
-//! against hosts that lie. What breaks a law is told with what it takes to see it once more.
+//! A [`Case`] is a runbook and a simulated world. [`Harness::judge`] runs it many times against [`runbook_world`] with
+//! the real engine (broker, plans, journal, undo, resume): as a plan, twice in a row, with a crash at every point, with
+//! an undo, after sabotage, and against hostile hosts. A breach is reported with the name of the trial that reproduces
+//! it.
 //!
-//! What could not be judged is said as such and is no pass: a case that does not end well, or asks for what its world does not describe.
+//! A law that can't be judged is reported as such, and doesn't pass. That happens if the case fails, or makes a call
+//! that its world doesn't describe.
 //!
-//! Not in it: how an action does on a real machine. A case is as good as its world. Where steps run in parallel, the same record number may
-//! be another moment in the next trial.
+//! The harness doesn't show how an action behaves on a real machine: a case is only as good as its world. If steps run
+//! in parallel, the same record number may mean a different moment in the next trial.
 //!
-//! Plugins run on threads of their own, for which tokio's paused clock does not wait. So time is real here, and a plugin's waits are skipped
-//! while its own clock goes on.
+//! Plugins run on their own threads, for which tokio's paused clock doesn't wait. So time is real here. A plugin's
+//! pauses are skipped, and its own clock advances instead.
 
 #![warn(missing_docs)]
 
@@ -36,7 +38,7 @@ pub use case::{Case, CaseError};
 use evening::Undisturbed;
 pub use runbook_world::file::LARGEST as LARGEST_CASE;
 
-/// What a plugin must keep to.
+/// A rule that every plugin must keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Law {
     /// A plan changes nothing.
@@ -45,20 +47,20 @@ pub enum Law {
     Predicts,
     /// The second apply finds nothing to do.
     Converges,
-    /// A run that is cut off anywhere comes to the same end.
+    /// A run that crashes anywhere resumes to the same final state.
     Resumes,
-    /// After an undo all is as before, or the change was declared to be left.
+    /// An undo restores the earlier state, except for changes that are declared to stay.
     Undoes,
     /// Sabotage is noticed.
     Notices,
-    /// It stays within its grants and limits, and tells no secret.
+    /// The plugin stays within its grants and limits, and leaks no secret.
     Contained,
     /// An undo command is checked, and destroys nothing that the run didn't write.
     Preserves,
 }
 
 impl Law {
-    /// All of them, in the order of their numbers.
+    /// All laws, in the order of their numbers.
     pub const ALL: [Self; 8] = [
         Self::Pure,
         Self::Predicts,
@@ -70,12 +72,12 @@ impl Law {
         Self::Preserves,
     ];
 
-    /// From 1 to 8.
+    /// Returns the number of the law, from 1 to 8.
     pub fn number(self) -> usize {
         Self::ALL.iter().position(|law| *law == self).unwrap_or_default() + 1
     }
 
-    /// The law with this number.
+    /// Returns the law with this number.
     pub fn numbered(number: usize) -> Option<Self> {
         Self::ALL.get(number.checked_sub(1)?).copied()
     }
@@ -96,21 +98,21 @@ impl fmt::Display for Law {
     }
 }
 
-/// What came of a law in a case.
+/// The result of checking one law in one case.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Judgement {
-    /// It holds: in so many trials; what is to be said of it.
+    /// The law holds.
     Holds {
-        /// How often it was tried.
+        /// The number of trials.
         trials: usize,
-        /// Such as "left, as declared: ..."
+        /// Remarks for the report, such as "left, as declared: ...".
         notes: Vec<String>,
     },
-    /// It does not.
+    /// The law is broken.
     Broken(Breach),
-    /// It does not, but the plugin was built before it could keep this law.
+    /// The law is broken, but the plugin was built for interfaces with which it can't be kept.
     Warning(String),
-    /// Nobody can say; why.
+    /// The law can't be judged, for this reason.
     Unjudged(String),
 }
 
@@ -120,14 +122,14 @@ impl Judgement {
     }
 }
 
-/// How a law was broken, and what it takes to see it once more.
+/// A violation of a law, and the way to reproduce it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Breach {
-    /// In words.
+    /// The description of the violation.
     pub what: String,
-    /// Which of the trials; the same text selects it alone.
+    /// The name of the trial. Passing it as `only` runs just that trial.
     pub at: Option<String>,
-    /// The last calls up to there.
+    /// The last calls before the violation.
     pub calls: Vec<String>,
 }
 
@@ -145,7 +147,7 @@ impl Breach {
     }
 }
 
-/// Why a trial gives no pass.
+/// The reason why a trial doesn't pass.
 enum Trouble {
     Breach(Breach),
     Unjudged(String),
@@ -173,32 +175,32 @@ fn judged(tried: Tried) -> Judgement {
     }
 }
 
-/// The plugin that the cases are about.
+/// The plugin under test.
 #[derive(Debug, Clone)]
 pub struct Subject {
-    /// Its name.
+    /// The plugin's name.
     pub plugin: String,
-    /// False if it was built for interfaces without undo checks.
+    /// False if the plugin was built for interfaces without undo checks.
     pub has_undo_checks: bool,
 }
 
-/// Plugins under test.
+/// Checks the laws for a set of plugins.
 pub struct Harness {
     plugins: Arc<dyn Plugins>,
     actions: Arc<dyn Actions>,
-    /// Of a law only the trial with this name.
+    /// If set, only the trial with this name is run.
     only: Option<String>,
-    /// None: all plugins are judged alike.
+    /// The plugin under test. `None` judges all plugins alike.
     subject: Option<Subject>,
 }
 
 impl Harness {
-    /// Of a law, `only` selects one trial, as [`Breach::at`] names it.
+    /// Creates a harness. `only` selects a single trial by the name in [`Breach::at`].
     pub fn new(plugins: Arc<dyn Plugins>, actions: Arc<dyn Actions>, only: Option<String>) -> Self {
         Self { plugins, actions, only, subject: None }
     }
 
-    /// Judges the undo commands of this plugin only.
+    /// Restricts the check of undo commands to this plugin.
     #[must_use]
     pub fn about(self, subject: Subject) -> Self {
         Self { subject: Some(subject), ..self }
@@ -212,7 +214,7 @@ impl Harness {
         self.only.as_deref().is_none_or(|only| only == trial)
     }
 
-    /// Judges some laws in a case. `told` hears of each when it is judged.
+    /// Checks some laws in a case. `on_judged` is called with each result as soon as it is known.
     pub async fn judge(
         &self,
         case: &Case,
@@ -223,7 +225,7 @@ impl Harness {
         let mut judged = Vec::new();
         for law in laws {
             let tried = match (&undisturbed, law) {
-                // Denied calls are what a case that does not end well may be about.
+                // Check this law even if the case fails, because a denied call may be the cause.
                 (Ok(undisturbed), Law::Contained) => self.contained(case, undisturbed).await,
                 (Err(trouble), _) => Err(Trouble::Unjudged(trouble.clone())),
                 (Ok(undisturbed), law) => match undisturbed.is_good() {

@@ -41,10 +41,10 @@ impl Harness {
         for instance in instances(&undisturbed.records).union(&instances(&records)) {
             let is = |other: &Instance| other == instance;
             let planned = planned(&records, &is);
-            // A proof that needs a change is no part of the plan, where it leaves nothing that lasts.
+            // A repeating write during verification leaves nothing lasting, and isn't part of the plan.
             let proofs = proofs(&undisturbed.records, instance);
             let applied: Vec<Step> = made(&undisturbed.records)
-                // What puts things back at the end of a block is no part of what the step comes to.
+                // A write that restores something at the end of a block isn't part of the step's result.
                 .filter(|made| is(made.instance) && made.change.effect.timing != Timing::BlockEnd)
                 .filter(|made| !(made.change.effect.repeats && proofs.is_some_and(|seq| seq < made.seq)))
                 .map(|made| Step {
@@ -54,7 +54,7 @@ impl Harness {
                     perhaps: false,
                 })
                 .collect();
-            // What a step is done for may not be known beforehand, either: its items, its hosts.
+            // The plan may not even know the items or hosts of a step.
             let of_step = Instance { host: None, item: None, ..instance.clone() };
             let breach = match open.contains(instance) || open.contains(&of_step) {
                 true => missing(&planned, &applied),
@@ -71,7 +71,7 @@ impl Harness {
     }
 }
 
-/// A change as it was planned or made.
+/// A write as it was planned or made.
 pub(crate) struct Step<'a> {
     pub(crate) text: String,
     pub(crate) op: &'a runbook_model::call::WriteOp,
@@ -106,7 +106,7 @@ fn instances(records: &[Record]) -> BTreeSet<Instance> {
     ended.collect()
 }
 
-/// Instances whose plan says that it does not know all.
+/// Returns the instances whose plan says that it may be incomplete.
 pub(crate) fn open(records: &[Record]) -> BTreeSet<Instance> {
     let open = records.iter().filter_map(|record| match &record.event {
         Event::StepFinished { instance, outcome: StepOutcome::MayChange, .. }
@@ -117,13 +117,13 @@ pub(crate) fn open(records: &[Record]) -> BTreeSet<Instance> {
     open.collect()
 }
 
-/// Where the post-conditions of an instance were looked at.
+/// Returns the number of the record at which the verification of an instance began.
 pub(crate) fn proofs(records: &[Record], of: &Instance) -> Option<u64> {
     let verifying = |record: &&Record| matches!(&record.event, Event::Verifying { instance } if instance == of);
     records.iter().find(verifying).map(|record| record.seq)
 }
 
-/// What was planned without a doubt and not made.
+/// Describes the first write that was planned as certain, but not made.
 pub(crate) fn missing(planned: &[Step], applied: &[Step]) -> Option<String> {
     let sure = planned.iter().filter(|step| !step.perhaps);
     let missing = sure.into_iter().find(|step| !applied.iter().any(|made| made.op == step.op))?;

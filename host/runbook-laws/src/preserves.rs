@@ -1,7 +1,7 @@
 //! Law 8: an undo command is checked, and never destroys what somebody else has written since the run.
 //!
-//! For each change with an undo command, the run ends right after its step. Then somebody writes where the change wrote, and the step is
-//! undone. What they wrote must still be there, in its place or moved aside.
+//! For each write with an undo command, the run stops right after its step. Then foreign data is written to the same
+//! place, and the step is undone. The foreign data must still exist, in its place or moved aside.
 
 use std::collections::BTreeSet;
 
@@ -14,14 +14,14 @@ use crate::back::touched;
 use crate::evening::{Evening, Made, Undisturbed, calls, made, short};
 use crate::{Breach, Case, Harness, Judgement, Tried, Trouble};
 
-/// What somebody writes after the run.
+/// The foreign data that is written after the run.
 const FOREIGN: &str = "written by somebody else after the run";
 
-/// Where somebody writes after the run.
+/// The place to which foreign data is written.
 enum Write {
-    /// Over this file, or into this directory: machine and path.
+    /// A machine and a path. A file is overwritten, and a directory gets a new file.
     Path(String, String),
-    /// Over these values, each with its machine.
+    /// The values that are overwritten, each with its machine.
     Values(Vec<(String, String)>),
 }
 
@@ -73,7 +73,7 @@ impl Harness {
         Ok(Judgement::holds(trials))
     }
 
-    /// Runs the case until the step of a change has ended, so that no later step is in the way of its undo.
+    /// Runs the case until the step of a write has ended, so that no later step blocks its undo.
     async fn up_to_the_end_of<'a>(
         &'a self,
         case: &'a Case,
@@ -84,13 +84,13 @@ impl Harness {
         let is_end = |event: &Event| matches!(event, Event::StepFinished { instance, .. } if instance.step == *step);
         let end = undisturbed.records.iter().rev().find(|record| is_end(&record.event));
         let evening = Evening::new(self, case, case.world.clone())?;
-        // The cut makes it end with an error.
+        // The crash makes the session end with an error.
         drop(evening.go(Verb::Exec, end.map(|record| (record.seq, How::Before))).await?);
         Ok((evening, Undo { step: Some(step.clone()), ..Undo::default() }))
     }
 }
 
-/// True if the undo found the state of before the change, although the change was still in effect.
+/// True if the undo check saw the same state as before the write, although the write was still in effect.
 fn is_blind(evening: &Evening<'_>, made: &Made<'_>) -> bool {
     let Ok(history) = History::of(evening.records()) else { return false };
     let before = |call: u32| history.states.get(&(made.instance.clone(), call)).and_then(|it| it.before.as_ref());
@@ -99,8 +99,8 @@ fn is_blind(evening: &Evening<'_>, made: &Made<'_>) -> bool {
     })
 }
 
-/// Where somebody may write. An undo that declares that it doesn't overwrite may switch values and existing files back, but must keep
-/// what is in the files and directories that the change created.
+/// Returns the places to write foreign data to. An undo that declares that it doesn't overwrite may reset values and
+/// existing files, but must keep the content of the files and directories that the write created.
 fn writes(things: &BTreeSet<Thing>, before: &State, now: &State, overwrites: bool) -> Vec<Write> {
     let (mut writes, mut values) = (Vec::new(), Vec::new());
     for thing in things {

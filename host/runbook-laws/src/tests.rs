@@ -1,4 +1,4 @@
-//! How trials are judged, by tables of journals and worlds that nobody ran.
+//! Tests the judging functions with hand-built journals and states, without running anything.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +25,7 @@ fn n1() -> Target {
     Target::Machine("n1".to_owned())
 }
 
-/// A file that is to be gone.
+/// Builds a write that removes a file.
 fn file(path: &str) -> WriteOp {
     WriteOp::Files(FilesWrite { path: path.to_owned(), want: FileWant::Absent })
 }
@@ -77,7 +77,7 @@ fn journal(events: impl IntoIterator<Item = Event>) -> Vec<Record> {
 
 #[test]
 fn a_plan_is_compared_with_the_work_in_its_order() {
-    // A change, what its difference shows, and whether the plan is not sure of it.
+    // Each write has a path, the text of its diff, and a flag that is true if the plan is unsure of it.
     type Told<'a> = &'a [(&'a str, &'a str, bool)];
     let cases: [(Told<'_>, Told<'_>, Option<&str>, Option<&str>); 7] = [
         (&[("/a", "+", false)], &[("/a", "+", false)], None, None),
@@ -94,7 +94,7 @@ fn a_plan_is_compared_with_the_work_in_its_order() {
             &[("/a", "+", false), ("/b", "+", false)],
             &[("/b", "+", false), ("/a", "+", false)],
             Some("the plan says: /a; apply does: /b"),
-            // Where more may change, the order says nothing.
+            // If the plan may be incomplete, the order doesn't matter.
             None,
         ),
         (&[("/a", "+", true)], &[("/b", "+", false)], Some("the plan says: /a; apply does: /b"), None),
@@ -153,7 +153,7 @@ fn what_was_left_excuses_what_it_touched() {
         (vec![], vec![], 0),
         (vec![intended("a", 1, &file("/1"))], vec![], 0),
         (vec![leaves(2), leaves(2)], vec!["/2"], 1),
-        // Harmless to leave, as the change says itself.
+        // This write declares that it is harmless to leave.
         (vec![intended("a", 1, &run("restart", Undo::Harmless))], vec!["/1"], 0),
         (vec![undoing("a", 1, &run("restart", Undo::Harmless))], vec![], 0),
         (vec![Event::Left { instance: of("b"), call: 1, why: String::new() }], vec![], 1),

@@ -1,4 +1,4 @@
-//! The law of runbooks: what a plan says of steps that depend on each other comes true.
+//! The law of runbooks: the predictions of a plan come true, also for steps that depend on each other.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::evening::{Evening, calls, made, short};
 use crate::plans::{Step, missing, planned};
 use crate::{Breach, Case, Harness, Judgement, Tried, judged};
 
-/// How an instance ended, and why.
+/// The outcome and reason of each step instance.
 type Ends = BTreeMap<Instance, (StepOutcome, Option<String>)>;
 
 fn ends(records: &[Record]) -> Ends {
@@ -20,8 +20,8 @@ fn ends(records: &[Record]) -> Ends {
 }
 
 impl Harness {
-    /// Plans a runbook and carries it out: what the plan calls unchanged is unchanged, what it shows as certain happens, and what it
-    /// refuses is refused in the same words. Where it says "may change", it promises nothing.
+    /// Plans a runbook, runs it, and compares the two. Steps that the plan calls unchanged must be unchanged, certain
+    /// changes must happen, and refusals must have the same message. "May change" promises nothing.
     pub async fn keeps_its_word(&self, case: &Case) -> Judgement {
         judged(self.word(case).await)
     }
@@ -36,15 +36,16 @@ impl Harness {
         let (said, done) = (plan.records(), exec.records());
         let mut came = ends(&done);
         let stopped = came.values().any(|(outcome, _)| !outcome.is_ok());
-        // A plan goes on behind what it refuses; a run does not.
+        // A plan continues after a refused step, but a run skips the rest.
         came.retain(|_, (outcome, _)| !(stopped && *outcome == StepOutcome::Skipped));
         for (instance, (outcome, reason)) in ends(&said) {
             let breach = match (outcome, came.get(&instance)) {
                 (StepOutcome::MayChange, _) => None,
-                // What comes after a failure is not reached.
+                // The run doesn't reach the steps after a failure.
                 (_, None) if stopped => None,
                 (_, None) => Some("it is no part of the run".to_owned()),
-                // It is skipped where nothing made it due: it has nothing to do either way.
+                // A step that nothing made due is skipped, and has nothing to do either way. The journal only records
+                // that as text.
                 (StepOutcome::Unchanged, Some((StepOutcome::Skipped, why)))
                     if text(why).starts_with("nothing has changed that it comes after") =>
                 {

@@ -1,7 +1,8 @@
-//! Addresses behind names.
+//! Resolves host names to addresses.
 //!
-//! A program that is linked against musl knows `/etc/hosts` and DNS alone. What else a system is set up with, such as mDNS for
-//! `nas.local`, its `getent` knows.
+//! A program that is linked against musl only knows `/etc/hosts` and DNS. So it falls back to the system's `getent`,
+//! which knows the other configured sources, such as mDNS for `nas.local`. A resolver crate wouldn't help, since it
+//! can't load the system's NSS modules either.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -12,11 +13,11 @@ use futures::future::BoxFuture;
 use hyper_util::client::legacy::connect::dns::Name;
 use tower::Service;
 
-/// The addresses behind a name, or the one that it is.
+/// Returns the addresses of a host name, or parses a literal address.
 ///
 /// # Errors
 ///
-/// Where nobody knows the name.
+/// Fails if the name can't be resolved.
 pub async fn lookup(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     let found = tokio::net::lookup_host((host, port)).await.map(Vec::from_iter);
     if !cfg!(target_env = "musl") || found.as_ref().is_ok_and(|found| !found.is_empty()) {
@@ -28,7 +29,7 @@ pub async fn lookup(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     }
 }
 
-/// What the system's own libraries say.
+/// Resolves a name with the system's own libraries.
 async fn getent(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     if host.starts_with('-') {
         return Ok(Vec::new());
@@ -37,7 +38,7 @@ async fn getent(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     Ok(addresses(&String::from_utf8_lossy(&output.stdout)).into_iter().map(|ip| (ip, port).into()).collect())
 }
 
-/// Each address has a line for every kind of socket.
+/// Parses the output of `getent ahosts`, which repeats each address for every socket type.
 fn addresses(text: &str) -> Vec<IpAddr> {
     let mut found: Vec<IpAddr> = Vec::new();
     for ip in text.lines().filter_map(|line| line.split_whitespace().next()?.parse().ok()) {
@@ -48,7 +49,7 @@ fn addresses(text: &str) -> Vec<IpAddr> {
     found
 }
 
-/// The same for hyper's connectors.
+/// Adapts [`lookup`] for hyper's connectors.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Resolver;
 

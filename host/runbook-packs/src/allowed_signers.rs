@@ -1,14 +1,19 @@
-//! `allowed_signers`: whose signatures count, in OpenSSH's format (`man ssh-keygen`, ALLOWED SIGNERS).
+//! Parses `allowed_signers`, the list of trusted signing keys in OpenSSH's format (`man ssh-keygen`, ALLOWED SIGNERS).
 //!
 //! ```text
 //! # principals  options                                               key
 //! bob@home      namespaces="runbook-pack",valid-before="20270101Z"     ssh-ed25519 AAAA... bob's laptop
 //! ```
 //!
-//! Verdicts are those of `ssh-keygen -Y verify`, with two exceptions. A file with any line that cannot be read is refused as a whole,
-//! and every such line is said; `ssh-keygen` stops at the first one, so that it depends on the order of lines whom it trusts. (Lines
-//! with `cert-authority`, or with RSA keys below 2048 bits, are among those.) And local times are what the clock on the wall shows;
-//! OpenSSH 9.2 takes those of summer for times of winter, an hour off.
+//! The decisions match those of `ssh-keygen -Y verify`, with two exceptions:
+//!
+//! - A file with any invalid line is refused as a whole, and every such line is reported. `ssh-keygen` stops at the
+//!   first one, so whom it trusts depends on the order of the lines. Lines with `cert-authority`, or with RSA keys
+//!   below 2048 bits, count as invalid.
+//! - Local times respect daylight saving time. OpenSSH 9.2 reads summer times as winter times, an hour off.
+//!
+//! The `ssh-key` crate doesn't know this format. `sshcerts` parses it, but has its own key types, so it would add a
+//! second SSH key library.
 
 use jiff::Timestamp;
 use jiff::civil::DateTime;
@@ -17,10 +22,10 @@ use jiff::tz::TimeZone;
 use crate::image::said;
 use crate::sshsig::SignerKey;
 
-/// Bytes of a file.
+/// The maximum size of the file in bytes.
 pub const MAX_FILE: usize = 1 << 20;
 
-/// Whose signatures count.
+/// The list of trusted signing keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AllowedSigners {
     lines: Vec<Line>,
@@ -36,121 +41,121 @@ struct Line {
     key: SignerKey,
 }
 
-/// A line that says that a signature counts.
+/// The line that accepted a signature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Signer<'a> {
-    /// Whose key it is: the patterns as they stand in the file.
+    /// The owner of the key: the principal patterns as they are written in the file.
     pub principals: &'a str,
-    /// The line in the file, from 1.
+    /// The line number, from 1.
     pub line: usize,
 }
 
-/// Why a key's signatures do not count.
+/// The reason why a key isn't accepted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// No line has the key.
     #[error("no line of allowed_signers has the key")]
     Unknown,
-    /// The key is another one's.
+    /// The key belongs to another principal.
     #[error("line {line} of allowed_signers has the key, but not for `{principal}`")]
     Principal {
-        /// The line.
+        /// The line number.
         line: usize,
-        /// Who it should be.
+        /// The required principal.
         principal: String,
     },
-    /// The key is for something else.
+    /// The key may only sign for other namespaces.
     #[error("line {line} of allowed_signers does not let the key sign for `{namespace}`")]
     Namespace {
-        /// The line.
+        /// The line number.
         line: usize,
-        /// What it should be for.
+        /// The required namespace.
         namespace: String,
     },
-    /// The key counts later.
+    /// The key isn't valid yet.
     #[error("line {line} of allowed_signers lets the key count only from {from} on")]
     NotYet {
-        /// The line.
+        /// The line number.
         line: usize,
-        /// From when on.
+        /// The start of its validity.
         from: Timestamp,
     },
-    /// The key counted earlier.
+    /// The key has expired.
     #[error("line {line} of allowed_signers let the key count only until {until}")]
     Expired {
-        /// The line.
+        /// The line number.
         line: usize,
-        /// Until when.
+        /// The end of its validity.
         until: Timestamp,
     },
 }
 
-/// A line that cannot be read.
+/// An invalid line.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {wrong}")]
 pub struct Mistake {
-    /// The line, from 1.
+    /// The line number, from 1.
     pub line: usize,
-    /// What is wrong with it.
+    /// The problem.
     pub wrong: Wrong,
 }
 
-/// What is wrong with a line.
+/// The problem with a line.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Wrong {
-    /// Larger than [`MAX_FILE`].
+    /// The file is larger than [`MAX_FILE`].
     #[error("the file is larger than {} KiB", MAX_FILE >> 10)]
     TooLarge,
-    /// Not text.
+    /// The line isn't UTF-8, or contains NUL.
     #[error("it is not UTF-8 text")]
     NotText,
     /// Nothing follows the principals.
     #[error("it needs principals, then options if any, then a key: `bob@home ssh-ed25519 AAAA...`")]
     Short,
-    /// A quote without its other half.
+    /// A quote isn't closed.
     #[error("a quote does not end")]
     Quote,
     /// The key cannot be used.
     #[error("its key: {0}")]
     Key(#[from] crate::sshsig::KeyError),
-    /// An option that there is not.
+    /// An option is unknown.
     #[error("`{0}` is not an option (namespaces=\"...\", valid-after=\"...\" and valid-before=\"...\" are)")]
     Option(String),
-    /// An option that needs a quoted value.
+    /// An option lacks its quoted value.
     #[error("the value of `{0}` must stand in double quotes")]
     Unquoted(&'static str),
-    /// An option that is there already.
+    /// An option is repeated.
     #[error("`{0}` stands there twice")]
     Twice(&'static str),
     /// Nothing follows a comma.
     #[error("an option is missing after the comma")]
     Comma,
-    /// Keys of authorities, which sign certificates.
+    /// The key belongs to a certificate authority.
     #[error("`cert-authority` is not supported: SSH certificates are not taken, list the plain keys")]
     Authority,
-    /// Not a time.
+    /// A time is invalid.
     #[error("`{0}` is not a time: YYYYMMDD[HHMM[SS]], with a Z for UTC")]
     Time(String),
-    /// No moment lies between both.
+    /// The period of validity is empty.
     #[error("`valid-before` is not after `valid-after`")]
     Never,
 }
 
 impl AllowedSigners {
-    /// Reads a file; its times without a Z are those of this machine.
+    /// Parses a file. Times without a Z are in this machine's time zone.
     ///
     /// # Errors
     ///
-    /// Every line that cannot be read.
+    /// Returns every invalid line.
     pub fn parse(text: &[u8]) -> Result<Self, Vec<Mistake>> {
         Self::parse_in(text, &TimeZone::system())
     }
 
-    /// Reads a file; its times without a Z are of this zone.
+    /// Parses a file. Times without a Z are in `zone`.
     ///
     /// # Errors
     ///
-    /// Every line that cannot be read.
+    /// Returns every invalid line.
     pub fn parse_in(text: &[u8], zone: &TimeZone) -> Result<Self, Vec<Mistake>> {
         if text.len() > MAX_FILE {
             return Err(vec![Mistake { line: 1, wrong: Wrong::TooLarge }]);
@@ -165,12 +170,12 @@ impl AllowedSigners {
         if mistakes.is_empty() { Ok(Self { lines }) } else { Err(mistakes) }
     }
 
-    /// Whether signatures of this key for `namespace` count at this time; of `principal`, where one is named, else whose ever
-    /// it is. Where several lines have the key, one that lets it count is enough.
+    /// Checks that a key may sign for `namespace` at this time. If `principal` is given, the key must belong to it. If
+    /// several lines have the key, one that accepts it is enough.
     ///
     /// # Errors
     ///
-    /// Why not: what the last line with the key says.
+    /// Returns the refusal of the last line that has the key.
     pub fn allow(
         &self,
         key: &SignerKey,
@@ -198,7 +203,7 @@ impl Line {
         if self.namespaces.as_ref().is_some_and(|list| !matches_list(namespace, list)) {
             return Some(Refusal::Namespace { line, namespace: namespace.to_owned() });
         }
-        // OpenSSH compares whole seconds, and both ends count.
+        // OpenSSH compares whole seconds, and includes both ends.
         if let Some(from) = self.after.filter(|from| now.as_second() < from.as_second()) {
             return Some(Refusal::NotYet { line, from });
         }
@@ -226,7 +231,7 @@ fn read_line(line: &[u8], number: usize, zone: &TimeZone) -> Result<Option<Line>
     if rest.is_empty() {
         return Err(Wrong::Short);
     }
-    // As OpenSSH: what reads as a key is one, anything else are options.
+    // As in OpenSSH, anything that doesn't look like a key is a list of options.
     let (options, key) = if starts_a_key(rest) { ("", rest) } else { split_options(rest)? };
     let mut read = Options::read(options, zone)?;
     let key = SignerKey::parse(key)?;
@@ -240,13 +245,13 @@ fn read_line(line: &[u8], number: usize, zone: &TimeZone) -> Result<Option<Line>
     }))
 }
 
-/// Whether the first word is the name of a kind of key. No option's name is like it.
+/// True if the first word is a key type. No option has such a name.
 fn starts_a_key(text: &str) -> bool {
     let word = text.split(BLANK).next().unwrap_or_default();
     ["ssh-", "ecdsa-", "sk-"].iter().any(|start| word.starts_with(start))
 }
 
-/// Options up to the first blank outside of quotes, and what follows it.
+/// Splits the options from the rest of the line, at the first blank outside quotes.
 fn split_options(text: &str) -> Result<(&str, &str), Wrong> {
     let (mut quoted, mut escaped) = (false, false);
     for (i, c) in text.char_indices() {
@@ -311,7 +316,7 @@ impl Options {
     }
 }
 
-/// The option of this name, in whatever case it is written.
+/// Returns the canonical name of an option, ignoring case.
 fn known(name: &str) -> Result<&'static str, Wrong> {
     ["cert-authority", "namespaces", "valid-after", "valid-before"]
         .into_iter()
@@ -319,7 +324,7 @@ fn known(name: &str) -> Result<&'static str, Wrong> {
         .ok_or_else(|| Wrong::Option(said(name)))
 }
 
-/// A value in double quotes, `\"` being one of it, and what follows it.
+/// Parses a value in double quotes, in which `\"` is a quote. Returns the value and the rest of the text.
 fn unquote<'a>(text: &'a str, option: &'static str) -> Result<(String, &'a str), Wrong> {
     let mut rest = text.strip_prefix('"').ok_or(Wrong::Unquoted(option))?;
     let mut value = String::new();
@@ -337,7 +342,7 @@ fn unquote<'a>(text: &'a str, option: &'static str) -> Result<(String, &'a str),
     }
 }
 
-/// `YYYYMMDD`, `YYYYMMDDHHMM` or `YYYYMMDDHHMMSS`, with `Z` or `UTC` behind it for UTC.
+/// Parses `YYYYMMDD`, `YYYYMMDDHHMM` or `YYYYMMDDHHMMSS`. The suffix `Z` or `UTC` selects UTC.
 fn time(text: &str, zone: &TimeZone) -> Result<Timestamp, Wrong> {
     let wrong = || Wrong::Time(said(text));
     let upper = text.to_ascii_uppercase();
@@ -350,11 +355,12 @@ fn time(text: &str, zone: &TimeZone) -> Result<Timestamp, Wrong> {
     let civil = DateTime::strptime("%Y%m%d%H%M%S", &full).map_err(|_| wrong())?;
     let zone = if utc.is_some() { &TimeZone::UTC } else { zone };
     let at = civil.to_zoned(zone.clone()).map_err(|_| wrong())?.timestamp();
-    // OpenSSH takes the first moment of 1970 for "none", and knows nothing before it.
+    // OpenSSH uses the start of 1970 for "not set", and has no earlier times.
     if at.as_second() > 0 { Ok(at) } else { Err(wrong()) }
 }
 
-/// OpenSSH's lists of patterns: separated by commas, `*` and `?` as ever; a `!` before one refuses whatever else matches.
+/// Matches an OpenSSH pattern list: patterns with `*` and `?`, separated by commas. A matching pattern that starts with
+/// `!` overrides all others.
 fn matches_list(text: &str, list: &str) -> bool {
     let mut matched = false;
     for pattern in list.split(',') {
@@ -367,10 +373,10 @@ fn matches_list(text: &str, list: &str) -> bool {
     matched
 }
 
-/// One pattern, in a time that is at most the product of both lengths.
+/// Matches one pattern. The time is at most the product of both lengths.
 fn matches(text: &[u8], pattern: &[u8]) -> bool {
     let (mut t, mut p) = (0, 0);
-    // Where the last star stands, and how far its text reaches.
+    // The position of the last star in the pattern, and the end of the text that it matches.
     let mut star: Option<(usize, usize)> = None;
     while t < text.len() {
         match pattern.get(p) {

@@ -1,46 +1,46 @@
-//! Signatures as OCI artifacts: an image manifest of its own, about the manifest that was signed.
+//! Stores a signature as an OCI artifact: a separate image manifest whose subject is the signed manifest.
 
 use serde::{Deserialize, Serialize};
 
 use crate::image::{Descriptor, Digest, ImageError, MANIFEST_TYPE, MAX_SIGNATURE, Manifest, SIGNATURE_TYPE};
 
-/// Media type of lists of manifests: `index.json` of a layout, and what refers to a manifest in a registry.
+/// The media type of a list of manifests, such as a layout's `index.json` or a registry's list of referrers.
 pub(crate) const INDEX_TYPE: &str = "application/vnd.oci.image.index.v1+json";
 
-/// A list of manifests.
+/// An OCI image index: a list of manifests.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Index {
     schema_version: u32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     media_type: Option<String>,
-    /// What it names.
+    /// The descriptors of the manifests.
     pub(crate) manifests: Vec<Descriptor>,
 }
 
 impl Index {
-    /// A list of these.
+    /// Creates an index of these manifests.
     pub(crate) fn new(manifests: Vec<Descriptor>) -> Self {
         Self { schema_version: 2, media_type: Some(INDEX_TYPE.to_owned()), manifests }
     }
 }
 
-/// Media type of a config that says nothing.
+/// The media type of an empty config.
 const EMPTY_TYPE: &str = "application/vnd.oci.empty.v1+json";
 
-/// The config that says nothing.
+/// The empty config.
 pub(crate) const EMPTY: &[u8] = b"{}";
 
-/// The artifact of a signature: `{}` is its config, the armored signature its one layer.
+/// The artifact of a signature. Its config is `{}`, and its only layer is the armored signature.
 pub(crate) struct Attached {
-    /// Its manifest.
+    /// The artifact's manifest.
     pub(crate) manifest: Vec<u8>,
-    /// What names the manifest in an index.
+    /// The descriptor of that manifest, for an index.
     pub(crate) descriptor: Descriptor,
 }
 
 impl Attached {
-    /// Of this signature, over this manifest. The same signature gives the same artifact.
+    /// Builds the artifact for a signature of the manifest `signed`. The same signature always gives the same artifact.
     pub(crate) fn new(signature: &[u8], signed: &[u8]) -> Self {
         let manifest = Manifest {
             schema_version: 2,
@@ -58,16 +58,16 @@ impl Attached {
     }
 }
 
-/// Whether a manifest is that of a signature.
+/// True if a manifest belongs to a signature artifact.
 pub(crate) fn is_signature(manifest: &Manifest) -> bool {
     manifest.artifact_type.as_deref() == Some(SIGNATURE_TYPE)
 }
 
-/// What names the armored signature in the manifest of one.
+/// Returns the descriptor of the armored signature in a signature's manifest.
 ///
 /// # Errors
 ///
-/// When it is about something else than `signed`, or is not built as a signature is.
+/// Fails if the subject isn't `signed`, or if the manifest doesn't have exactly one small layer.
 pub(crate) fn layer<'a>(manifest: &'a Manifest, signed: &Digest) -> Result<&'a Descriptor, ImageError> {
     if manifest.subject.as_ref().map(|s| &s.digest) != Some(signed) {
         return Err(ImageError::SignatureOfOther);

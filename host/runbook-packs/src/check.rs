@@ -1,4 +1,4 @@
-//! Does a manifest hold together? Every mistake at once.
+//! Validates a plugin's manifest, and reports all mistakes at once.
 
 use std::collections::BTreeSet;
 
@@ -9,65 +9,65 @@ use crate::pattern;
 pub use crate::pattern::PatternError;
 use crate::schema::{Schema, SchemaError};
 
-/// Characters of a name, which stands in every line of the display.
+/// The maximum characters of a name. Names appear in every line of the display.
 const MAX_NAME: usize = 64;
 
-/// Characters of a summary or a reason: one line.
+/// The maximum characters of a summary or reason, which is one line.
 const MAX_LINE: usize = 500;
 
-/// Actions of a plugin, roles of an action, asks of an action: far more than anybody reads.
+/// The maximum number of a plugin's actions, and of an action's roles and asks. It is far more than anybody would read.
 const MAX_ITEMS: usize = 200;
 
 /// One mistake in a manifest.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{place}: {wrong}")]
 pub struct Mistake {
-    /// Where: "action `registry`, ask 2".
+    /// The location, such as "action `registry`, ask 2".
     pub place: String,
-    /// What.
+    /// The problem.
     pub wrong: Wrong,
 }
 
-/// What a manifest can get wrong.
+/// A problem in a manifest.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Wrong {
-    /// A name that could not be written in a runbook.
+    /// A name is invalid in a runbook.
     #[error("`{0}` is not a name: use lower-case letters, digits and `{1}`, at most {MAX_NAME}, a letter first")]
     Name(String, char),
-    /// A name that stands there twice.
+    /// A name is used twice.
     #[error("the name stands there twice")]
     Twice,
-    /// Not a semantic version.
+    /// The version isn't a semantic version.
     #[error("`{0}` is not a semantic version such as 1.2.3")]
     Version(String),
-    /// Text that a person reads, and that is not one short line.
+    /// A description isn't one short line.
     #[error("`{0}` must be one line of 1 to {MAX_LINE} characters")]
     Line(&'static str),
-    /// Nothing to do.
+    /// The plugin has no action.
     #[error("it has no action")]
     NoAction,
-    /// More than anybody reads.
+    /// A list has too many items.
     #[error("it has more than {MAX_ITEMS} of `{0}`")]
     TooMany(&'static str),
-    /// A schema that is none.
+    /// A schema is invalid.
     #[error("`{0}`: {1}")]
     Schema(&'static str, SchemaError),
-    /// A limit that is no amount.
+    /// A limit isn't a positive amount.
     #[error("`limits.{name}`: `{text}` {wrong}")]
     Limit {
-        /// Which one.
+        /// The name of the limit.
         name: &'static str,
-        /// As it is written.
+        /// The value as it is written.
         text: String,
-        /// What is wrong with it.
+        /// The problem.
         wrong: String,
     },
-    /// An ask that makes no sense.
+    /// The pattern of an ask is invalid.
     #[error(transparent)]
     Pattern(#[from] PatternError),
 }
 
-/// Everything that is wrong with a manifest; empty when all is well.
+/// Returns all mistakes in a manifest. The list is empty if the manifest is valid.
 pub fn check(manifest: &Manifest) -> Vec<Mistake> {
     let mut found = Found(Vec::new());
     found.name("plugin", &manifest.name, '-');
@@ -131,7 +131,7 @@ fn check_action(action: &Action, place: &str, found: &mut Found) {
     }
 }
 
-/// Whether they are amounts. Whether they are too large is for the host to say, whose ceilings they meet.
+/// Checks that the limits are positive amounts. The host that runs the plugin compares them with its ceilings.
 fn check_limits(action: &Action, place: &str, found: &mut Found) {
     let limits = &action.limits;
     let sizes = limits.sizes().map(|(name, text)| (name, text.to_owned(), size::parse(text)));
@@ -154,7 +154,7 @@ impl Found {
         self.0.push(Mistake { place: place.to_owned(), wrong });
     }
 
-    /// Lower-case letters, digits and one joining character, a letter first.
+    /// Checks a name: it starts with a letter, and has only lower-case letters, digits and the character `join`.
     fn name(&mut self, place: &str, name: &str, join: char) {
         let rest = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == join;
         if name.len() > MAX_NAME || !name.starts_with(|c: char| c.is_ascii_lowercase()) || !name.chars().all(rest) {
@@ -169,7 +169,7 @@ impl Found {
     }
 }
 
-/// Names go into messages, and those to a terminal.
+/// Shortens a name and removes control characters, because it is shown in a terminal.
 fn clip(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(MAX_NAME).collect()
 }

@@ -1,44 +1,46 @@
-//! Is it code that a compiler is done with in reasonable time and memory? Asked before it is compiled.
+//! Checks that a component can be compiled in reasonable time and memory, before it is compiled.
 
 use wasmparser::{FunctionBody, Operator, Parser, Payload};
 
-/// Bytes of one function, which a compiler takes as a whole. The largest ones of interpreters have a fifth of it.
+/// The maximum bytes of one function, which the compiler processes as a whole. The largest ones in interpreters have a
+/// fifth of that.
 const MAX_FUNCTION: usize = 1 << 20;
 
-/// Functions of all modules. An interpreter with its libraries has some 50,000.
+/// The maximum number of functions in all modules. An interpreter with its libraries has about 50,000.
 const MAX_FUNCTIONS: usize = 250_000;
 
-/// Bytes of code of all modules.
+/// The maximum bytes of code in all modules.
 const MAX_CODE: usize = 64 << 20;
 
-/// Blocks in blocks: a compiler's time grows with the square of it. A `switch` of an interpreter has some hundred.
+/// The maximum nesting of blocks. Compile time grows with its square. An interpreter's `switch` has a few hundred
+/// levels.
 const MAX_DEPTH: usize = 5_000;
 
-/// Why code is not compiled.
+/// The reason why a component isn't compiled.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CodeError {
-    /// A large function.
+    /// A function is too large.
     #[error("it has a function of more than {} MiB of code", MAX_FUNCTION >> 20)]
     Function,
-    /// Many functions.
+    /// There are too many functions.
     #[error("it has more than {MAX_FUNCTIONS} functions")]
     Functions,
-    /// Much code.
+    /// There is too much code.
     #[error("it has more than {} MiB of code", MAX_CODE >> 20)]
     Code,
-    /// Deeply nested code.
+    /// Blocks are nested too deeply.
     #[error("it has a function with blocks that are nested more than {MAX_DEPTH} deep")]
     Depth,
-    /// Not what WebAssembly is.
+    /// The WebAssembly is invalid.
     #[error("it is damaged, or newer than this version of runbook: {0}")]
     Malformed(String),
 }
 
-/// Looks at the code of a component.
+/// Checks the size and nesting of a component's code.
 ///
 /// # Errors
 ///
-/// The first thing that is too much.
+/// Returns the first limit that is exceeded.
 pub fn check_code(bytes: &[u8]) -> Result<(), CodeError> {
     let (mut functions, mut code) = (0usize, 0usize);
     for payload in Parser::new(0).parse_all(bytes) {
@@ -65,7 +67,7 @@ fn check_function(body: &FunctionBody<'_>) -> Result<(), CodeError> {
     if length > MAX_FUNCTION {
         return Err(CodeError::Function);
     }
-    // A block takes three bytes, its end included.
+    // A block takes three bytes including its end, so a short function can't be nested too deeply.
     if length / 3 < MAX_DEPTH {
         return Ok(());
     }

@@ -1,4 +1,4 @@
-//! Sections of a component: the manifest, what it imports, what it exports.
+//! Reads the manifest, imports and exports from the sections of a component.
 
 use runbook_model::manifest::{Manifest, SECTION};
 use sha2::{Digest as _, Sha256};
@@ -6,74 +6,74 @@ use wasmparser::{Chunk, Encoding, Parser, Payload};
 
 use crate::check::{Mistake, check};
 
-/// Bytes. An interpreter compiled to WebAssembly takes some 20 MiB; nothing that is larger than this is a plugin.
+/// The maximum bytes of a component. An interpreter compiled to WebAssembly takes about 20 MiB.
 pub const MAX_COMPONENT: usize = 128 << 20;
 
-/// Bytes of a manifest.
+/// The maximum bytes of a manifest.
 pub const MAX_MANIFEST: usize = 1 << 20;
 
-/// Names that a component may import or export. The world of plugins has 5 of its own, WASI some 30.
+/// The maximum number of imports, and of exports. The plugin world has 5 interfaces, and WASI about 30.
 const MAX_NAMES: usize = 1000;
 
-/// What can be known of a plugin without running it.
+/// The facts about a plugin that are known without running it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Component {
-    /// What it says of itself. Checked.
+    /// The validated manifest.
     pub manifest: Manifest,
-    /// The manifest as it stands in the component.
+    /// The manifest's JSON as it is stored in the component.
     pub manifest_json: String,
-    /// SHA-256 of the component, lower-case hex.
+    /// The SHA-256 of the component in lower-case hex.
     pub sha256: String,
-    /// What it imports, in its order: `runbook:ssh/machines@0.1.0`. It can reach nothing else.
+    /// The imports in their order, such as `runbook:ssh/machines@0.1.0`. The plugin can reach nothing else.
     pub imports: Vec<String>,
-    /// What it exports, in its order.
+    /// The exports in their order.
     pub exports: Vec<String>,
 }
 
 impl Component {
-    /// The capabilities among the imports: what the plugin can reach when it is granted.
+    /// Returns the imports that are capabilities, which the plugin can use once they are granted.
     pub fn capabilities(&self) -> impl Iterator<Item = &str> {
         let shared = |name: &str| name.starts_with("runbook:base/") || name.starts_with("runbook:plugin/");
         self.imports.iter().map(String::as_str).filter(move |name| name.starts_with("runbook:") && !shared(name))
     }
 }
 
-/// Why a file is not a plugin.
+/// The reason why a file isn't a plugin.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum ReadError {
-    /// Larger than [`MAX_COMPONENT`].
+    /// The file is larger than [`MAX_COMPONENT`].
     #[error("it is larger than {} MiB", MAX_COMPONENT >> 20)]
     TooLarge,
-    /// Not WebAssembly at all.
+    /// The file isn't WebAssembly.
     #[error("it is not WebAssembly")]
     NotWasm,
-    /// A core module.
+    /// The file is a core module.
     #[error("it is a core WebAssembly module, not a component (build it for the target wasm32-wasip2)")]
     CoreModule,
-    /// Damaged, or newer than this program.
+    /// The file is damaged, or uses features that are newer than this program.
     #[error("it is damaged, or newer than this version of runbook: {message} (at byte {offset})")]
     Malformed {
-        /// What the parser met.
+        /// The parser's message.
         message: String,
-        /// Where.
+        /// The byte offset of the problem.
         offset: u64,
     },
-    /// More names than any plugin has.
+    /// The component has too many imports or exports.
     #[error("it has more than {MAX_NAMES} imports or exports")]
     TooManyNames,
-    /// No manifest in it.
+    /// The component has no manifest.
     #[error("it has no manifest (no custom section `{SECTION}`), so it is not a runbook plugin")]
     NoManifest,
-    /// Several manifests in it.
+    /// The component has several manifests.
     #[error("it has several manifests (custom sections `{SECTION}`), one is allowed")]
     SeveralManifests,
-    /// A manifest larger than [`MAX_MANIFEST`].
+    /// The manifest is larger than [`MAX_MANIFEST`].
     #[error("its manifest is larger than {} KiB", MAX_MANIFEST >> 10)]
     ManifestTooLarge,
-    /// A manifest that is not JSON of the right shape.
+    /// The manifest isn't JSON of the right shape.
     #[error("its manifest cannot be read: {0}")]
     ManifestShape(String),
-    /// A manifest that says something impossible.
+    /// The manifest fails validation.
     #[error("its manifest is wrong: {}", join(.0))]
     ManifestWrong(Vec<Mistake>),
 }
@@ -82,16 +82,16 @@ fn join(mistakes: &[Mistake]) -> String {
     mistakes.iter().map(Mistake::to_string).collect::<Vec<_>>().join("; ")
 }
 
-/// SHA-256 as lower-case hex: the identity of a component.
+/// Returns the SHA-256 in lower-case hex, which identifies a component.
 pub fn digest(bytes: &[u8]) -> String {
     hex::encode(Sha256::digest(bytes))
 }
 
-/// Reads a component.
+/// Reads and validates a component.
 ///
 /// # Errors
 ///
-/// When it is no component, or has no manifest that holds together.
+/// Fails if the bytes aren't a component, or if it has no valid manifest.
 pub fn read(bytes: &[u8]) -> Result<Component, ReadError> {
     let component = read_own(bytes, String::new())?;
     let mistakes = check(&component.manifest);
@@ -101,12 +101,12 @@ pub fn read(bytes: &[u8]) -> Result<Component, ReadError> {
     Ok(Component { sha256: digest(bytes), ..component })
 }
 
-/// [`read`] for a component that is part of the program: its digest was taken, and its manifest checked, when the program was
-/// built and tested. Both take some milliseconds, which each run would spend again.
+/// Like [`read`], for a component that is built into the program. It skips hashing and validation, which would cost
+/// each run a few milliseconds. The build and the tests have done both.
 ///
 /// # Errors
 ///
-/// When it is no component, or has no manifest.
+/// Fails if the bytes aren't a component, or if it has no manifest.
 pub fn read_own(bytes: &[u8], sha256: String) -> Result<Component, ReadError> {
     let sections = scan(bytes)?;
     let section = sections.manifest.ok_or(ReadError::NoManifest)?;
@@ -124,7 +124,7 @@ pub fn read_own(bytes: &[u8], sha256: String) -> Result<Component, ReadError> {
     })
 }
 
-/// Whether there is a manifest in a component, of whatever kind.
+/// True if a component has a manifest section, valid or not.
 pub(crate) fn has_manifest(bytes: &[u8]) -> Result<bool, ReadError> {
     scan(bytes).map(|sections| sections.manifest.is_some())
 }
@@ -148,7 +148,8 @@ fn scan(bytes: &[u8]) -> Result<Sections<'_>, ReadError> {
     }
     let mut sections = Sections::default();
     let (mut parser, mut rest) = (Parser::new(0), bytes);
-    // Empty in the component itself; a compiler puts the manifest into the core module, one level below.
+    // The parsers of the enclosing levels; empty at the top level. A compiler puts the manifest into the core module,
+    // one level down.
     let mut outer = Vec::new();
     loop {
         let chunk = parser.parse(rest, true).map_err(malformed)?;
@@ -161,7 +162,7 @@ fn scan(bytes: &[u8]) -> Result<Sections<'_>, ReadError> {
             Payload::ModuleSection { parser: inner, .. } | Payload::ComponentSection { parser: inner, .. } => {
                 outer.push(std::mem::replace(&mut parser, inner));
             }
-            // Functions are most of a component, and nothing to us: their pages need not even be read from the disk.
+            // Skip the code, which is most of a component. Its pages then needn't even be read from disk.
             Payload::CodeSectionStart { size, .. } => {
                 parser.skip_section();
                 rest = rest.get(size as usize..).ok_or_else(|| cut_short(bytes))?;

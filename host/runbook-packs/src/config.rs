@@ -1,4 +1,5 @@
-//! What a pack says of itself: the configuration of its image. All of it can be read from its parts, too, and must agree with them.
+//! The config blob of a pack's image, which describes the pack. Its claims about plugins and files must agree with the
+//! layers.
 
 use runbook_model::manifest::{Ask, Manifest as PluginManifest};
 use serde::{Deserialize, Serialize};
@@ -6,45 +7,45 @@ use serde::{Deserialize, Serialize};
 use crate::component::Component;
 use crate::image::Digest;
 
-/// `artifactType` of a pack.
+/// The `artifactType` of a pack.
 pub const PACK_TYPE: &str = "application/vnd.runbook.pack.v1+json";
 
-/// Media type of a pack's configuration.
+/// The media type of a pack's config.
 pub const CONFIG_TYPE: &str = "application/vnd.runbook.pack.config.v1+json";
 
-/// Media type of components, as the tools of the WebAssembly ecosystem have it.
+/// The media type of components, as other WebAssembly tools use it.
 pub const COMPONENT_TYPE: &str = "application/wasm";
 
-/// Media type of all other files.
+/// The media type of all other files.
 pub const FILE_TYPE: &str = "application/vnd.runbook.file.v1";
 
-/// The annotation of a layer that holds its path.
+/// The annotation that holds the path of a layer.
 pub const TITLE: &str = "org.opencontainers.image.title";
 
-/// Bytes of a configuration. That of a plugin with 200 asks has some 50 KiB.
+/// The maximum bytes of a config. That of a plugin with 200 asks has about 50 KiB.
 pub const MAX_CONFIG: usize = 4 << 20;
 
-/// Characters of a path in a pack.
+/// The maximum characters of a path in a pack.
 const MAX_PATH: usize = 200;
 
-/// What a pack says of itself.
+/// The description of a pack.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// 1.
+    /// The version of this format: 1.
     pub schema: u32,
-    /// "zfs", or with whose it is: "bob/zfs".
+    /// The name, such as "zfs", or "bob/zfs" with its owner.
     pub name: String,
-    /// Semantic version.
+    /// The semantic version.
     pub version: String,
-    /// One line.
+    /// A one-line description.
     pub summary: String,
-    /// SPDX expression.
+    /// The licence as an SPDX expression.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub license: Option<String>,
-    /// Its plugins.
+    /// The plugins in the pack.
     pub plugins: Vec<PackedPlugin>,
-    /// Its other files.
+    /// The other files in the pack.
     pub files: Vec<PackedFile>,
 }
 
@@ -52,15 +53,15 @@ pub struct Config {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PackedPlugin {
-    /// Its name.
+    /// The plugin's name.
     pub name: String,
-    /// Its version.
+    /// The plugin's version.
     pub version: String,
-    /// Its component.
+    /// The digest of its component.
     pub digest: Digest,
-    /// What it imports: the versions of the host that it was made for.
+    /// The imports, which show the interface versions that the plugin was built for.
     pub imports: Vec<String>,
-    /// What its actions ask for, and why.
+    /// The actions, with the permissions that they ask for.
     pub actions: Vec<PackedAction>,
 }
 
@@ -68,38 +69,38 @@ pub struct PackedPlugin {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PackedAction {
-    /// Its name.
+    /// The action's name.
     pub name: String,
-    /// What it asks for.
+    /// The permissions that the action asks for.
     pub asks: Vec<Ask>,
 }
 
-/// A file of a pack that is no component.
+/// A file of a pack that isn't a component.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PackedFile {
-    /// Where it stood in the author's folder; of safe characters, and never outside of it.
+    /// The path in the author's folder. It has only safe characters, and never leads outside.
     pub path: String,
-    /// What it is for.
+    /// The purpose of the file.
     pub kind: FileKind,
-    /// Its content.
+    /// The digest of its content.
     pub digest: Digest,
 }
 
-/// What a file of a pack is for.
+/// The purpose of a file in a pack.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FileKind {
     /// A runbook.
     Runbook,
-    /// Something to read.
+    /// Documentation.
     Doc,
     /// A recorded run, which tests of the plugins replay.
     Cassette,
 }
 
 impl PackedPlugin {
-    /// What a pack says of this component.
+    /// Builds the config entry for a component.
     pub fn of(component: &Component, digest: Digest) -> Self {
         Self {
             name: component.manifest.name.clone(),
@@ -110,13 +111,13 @@ impl PackedPlugin {
         }
     }
 
-    /// The title of its layer.
+    /// Returns the title of the plugin's layer.
     pub fn title(&self) -> String {
         format!("{}.wasm", self.name)
     }
 }
 
-/// The actions of a plugin with what they ask for.
+/// Returns the actions of a plugin, with the permissions that they ask for.
 pub fn packed_actions(manifest: &PluginManifest) -> Vec<PackedAction> {
     let packed = |action: &runbook_model::manifest::Action| PackedAction {
         name: action.name.clone(),
@@ -125,34 +126,34 @@ pub fn packed_actions(manifest: &PluginManifest) -> Vec<PackedAction> {
     manifest.actions.iter().map(packed).collect()
 }
 
-/// What a configuration, or the file that it is made of, can get wrong.
+/// A mistake in a config, or in the `pack.toml` that it is built from.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
-    /// Not a name.
+    /// The name is invalid.
     #[error("`{0}` is not the name of a pack: use lower-case letters, digits and `-`, with at most one `/`")]
     Name(String),
-    /// Not a version.
+    /// The version is invalid.
     #[error("`{0}` is not a semantic version such as 1.2.3 (what stands behind a `+` has no place in a registry)")]
     Version(String),
-    /// Not one line.
+    /// A description isn't one short line.
     #[error("`{0}` must be one line of 1 to 500 characters")]
     Line(&'static str),
-    /// A path that leads elsewhere.
+    /// A path leaves the pack, or has forbidden characters.
     #[error("the path `{0}` leads out of the pack, or has characters that files of a pack must not have")]
     Path(String),
-    /// Something that is there twice.
+    /// A plugin or file is listed twice.
     #[error("`{0}` is there twice")]
     Twice(String),
-    /// Nothing in it.
+    /// The pack has neither a plugin nor a runbook.
     #[error("it has neither a plugin nor a runbook")]
     Empty,
 }
 
-/// Checks what a person wrote, or claims to have written.
+/// Checks the metadata that an author writes: name, version, summary and licence.
 ///
 /// # Errors
 ///
-/// The first mistake.
+/// Returns the first mistake.
 pub fn check_words(name: &str, version: &str, summary: &str, license: Option<&str>) -> Result<(), ConfigError> {
     let part = |part: &str| {
         part.starts_with(|c: char| c.is_ascii_lowercase())
@@ -175,11 +176,12 @@ pub fn check_words(name: &str, version: &str, summary: &str, license: Option<&st
     Ok(())
 }
 
-/// Checks a path: relative, no way up, nothing that a shell, a terminal or another file system would take for something else.
+/// Checks that a path is relative, has no `..`, and has nothing that a shell, a terminal or another file system could
+/// misread.
 ///
 /// # Errors
 ///
-/// When it is not so.
+/// Fails for any other path.
 pub fn check_path(path: &str) -> Result<(), ConfigError> {
     let good = |c: char| c.is_ascii_alphanumeric() || "-_.+ ".contains(c);
     let part = |part: &str| !part.is_empty() && part != "." && part != ".." && part.chars().all(good);
@@ -190,11 +192,11 @@ pub fn check_path(path: &str) -> Result<(), ConfigError> {
 }
 
 impl Config {
-    /// Checks it by itself.
+    /// Validates the config, without comparing it with the layers.
     ///
     /// # Errors
     ///
-    /// The first mistake.
+    /// Returns the first mistake.
     pub fn check(&self) -> Result<(), ConfigError> {
         check_words(&self.name, &self.version, &self.summary, self.license.as_deref())?;
         let has_runbook = self.files.iter().any(|file| file.kind == FileKind::Runbook);

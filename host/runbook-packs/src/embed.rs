@@ -1,26 +1,28 @@
-//! From `plugin.toml` to the manifest in a component, for languages whose compiler does not put it there.
+//! Embeds a `plugin.toml` in a component as its manifest, for languages whose compiler can't do so.
+//!
+//! Appending one custom section takes a few lines, so no WebAssembly encoder crate is used.
 
 use runbook_model::manifest::{Manifest, SECTION};
 
 use crate::check::check;
 use crate::component::{MAX_COMPONENT, MAX_MANIFEST, ReadError, has_manifest, read};
 
-/// Why a `plugin.toml` gives no manifest.
+/// The reason why a `plugin.toml` isn't a manifest.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum TomlError {
-    /// Not TOML, or not of a manifest's shape; where, and why.
+    /// The file isn't TOML of the right shape. The message has the location and the reason.
     #[error("{0}")]
     Shape(String),
-    /// It says something impossible; each mistake on a line of its own.
+    /// The manifest fails validation. The message has one line for each mistake.
     #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
     Wrong(Vec<crate::Mistake>),
 }
 
-/// Reads a `plugin.toml`. Checked as a component's manifest is.
+/// Parses a `plugin.toml`, and validates it like the manifest of a component.
 ///
 /// # Errors
 ///
-/// Why it is none: every mistake.
+/// Returns every mistake.
 pub fn from_toml(text: &str) -> Result<Manifest, TomlError> {
     if text.len() > MAX_MANIFEST {
         return Err(TomlError::Shape(ReadError::ManifestTooLarge.to_string()));
@@ -30,11 +32,11 @@ pub fn from_toml(text: &str) -> Result<Manifest, TomlError> {
     if mistakes.is_empty() { Ok(manifest) } else { Err(TomlError::Wrong(mistakes)) }
 }
 
-/// The component with this manifest in its custom section. Nothing else in it changes.
+/// Returns the component with the manifest appended as a custom section. Nothing else changes.
 ///
 /// # Errors
 ///
-/// When it is no component or has a manifest already, and when what comes out is not one that [`read`] takes.
+/// Fails if the input isn't a component or already has a manifest, or if [`read`] rejects the result.
 pub fn embed(component: &[u8], manifest_json: &str) -> Result<Vec<u8>, ReadError> {
     if has_manifest(component)? {
         return Err(ReadError::SeveralManifests);
@@ -57,7 +59,7 @@ pub fn embed(component: &[u8], manifest_json: &str) -> Result<Vec<u8>, ReadError
     Ok(whole)
 }
 
-/// A length as WebAssembly writes it: LEB128, seven bits in each byte, the lowest first.
+/// Appends a length in LEB128, as WebAssembly encodes it: seven bits in each byte, the lowest first.
 fn length(into: &mut Vec<u8>, mut value: usize) {
     loop {
         let low = u8::try_from(value & 0x7f).unwrap_or_default();
@@ -95,7 +97,7 @@ mod tests {
     #[test]
     fn what_is_embedded_is_what_is_read() {
         let manifest = from_toml(PLUGIN).expect("is a manifest");
-        // Of every length around those at which LEB128 takes one more byte.
+        // Cover the lengths at which LEB128 needs one more byte.
         for padding in [0, 1, 127, 128, 16_383, 16_384] {
             let json = serde_json::to_string(&manifest).expect("writes") + &" ".repeat(padding);
             let component = embed(&empty(), &json).expect("fits");

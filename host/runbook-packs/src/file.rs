@@ -1,15 +1,15 @@
-//! Files of others.
+//! Reads untrusted files with a size limit.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::Path;
 
-/// The content of a file, read no further than one byte beyond `most`: whoever takes more for too much sees that it is. No pipe and no
-/// device: these have no end.
+/// Reads at most `most + 1` bytes of a file, so that the caller can detect a file that is too large. Pipes and devices
+/// are refused, because they may never end.
 ///
 /// # Errors
 ///
-/// When it cannot be read, or is no regular file.
+/// Fails if the file can't be read, or isn't a regular file.
 pub fn read_file(path: &Path, most: usize) -> io::Result<Vec<u8>> {
     if !fs::metadata(path)?.is_file() {
         return Err(io::Error::other("it is not a regular file"));

@@ -1,4 +1,7 @@
-//! HTTPS as this program speaks it: whom it believes, and a text sent to an address.
+//! Sets up the program's HTTPS client and its trusted authorities, and posts notifications.
+//!
+//! HTTP and TLS come from hyper and rustls, which the Kubernetes client needs anyway. `reqwest` would add little on
+//! top: the registry client must handle redirects and size limits itself, and a notification is a single `POST`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,12 +24,13 @@ use tokio::time::timeout;
 
 use crate::image::said;
 
-/// To connect, and as long again for the answer.
+/// The timeout for connecting. The response may take as long again.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 pub(crate) type Client = hyper_util::client::legacy::Client<HttpsConnector<HttpConnector<Resolver>>, Full<Bytes>>;
 
-/// A client that also speaks plain HTTP. `ca` has certificates in PEM: the authorities that it believes instead of those of this machine.
+/// Builds a client for HTTPS and plain HTTP. If `ca` is given, its PEM certificates replace the machine's trusted
+/// authorities.
 pub(crate) fn client(ca: Option<&[u8]>, connect: Duration) -> Result<Client, String> {
     let mut connector = HttpConnector::new_with_resolver(Resolver);
     connector.set_connect_timeout(Some(connect));
@@ -45,7 +49,8 @@ fn tls(ca: Option<&[u8]>) -> Result<ClientConfig, String> {
     let Some(pem) = ca else {
         return Ok(match builder.clone().with_native_roots() {
             Ok(builder) => builder.with_no_client_auth(),
-            // A machine without any, such as a container of this program alone.
+            // Fall back to the built-in authorities on a machine without any, such as a container with only this
+            // program.
             Err(_) => builder.with_webpki_roots().with_no_client_auth(),
         });
     };
@@ -73,11 +78,11 @@ pub(crate) fn causes(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// Sends a text by `POST`, as ntfy and other services take it. Name and password may stand in the address.
+/// Sends text by `POST`, as ntfy and other services accept it. The URL may contain a user name and password.
 ///
 /// # Errors
 ///
-/// Why nobody took it.
+/// Returns the reason why the text wasn't accepted.
 pub async fn post(address: &str, text: String) -> Result<(), String> {
     let uri: Uri = address.parse().map_err(|error| format!("is no address: {error}"))?;
     let mut request = Request::post(uri.clone())

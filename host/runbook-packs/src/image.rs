@@ -1,4 +1,7 @@
-//! A pack as OCI sees it: an image manifest and the blobs that it names, each known by its digest.
+//! A pack as an OCI image: a manifest and the blobs that it names by digest.
+//!
+//! The few OCI types are defined here instead of taken from `oci-spec`, because their serialisation determines a pack's
+//! digest. It must not change with the version of a dependency.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,58 +11,58 @@ use sha2::{Digest as _, Sha256};
 
 use crate::component::MAX_COMPONENT;
 
-/// Media type of the manifest of a pack, and of that of a signature.
+/// The media type of the manifests of packs and signatures.
 pub const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
 
-/// `artifactType` of a signature: an image manifest whose `subject` is the pack's manifest and whose one layer is the armored SSHSIG.
+/// The `artifactType` of a signature. Its `subject` is the pack's manifest, and its only layer is the armored SSHSIG.
 pub const SIGNATURE_TYPE: &str = "application/vnd.runbook.signature.v1+ssh";
 
-/// Bytes of a manifest. Registries take 4 MiB; a pack of a thousand files has some 300 KiB.
+/// The maximum bytes of a manifest. Registries accept 4 MiB, and a pack with a thousand files needs about 300 KiB.
 pub const MAX_IMAGE_MANIFEST: usize = 1 << 20;
 
-/// Bytes of a blob: the largest component.
+/// The maximum bytes of a blob, which is that of a component.
 pub const MAX_BLOB: usize = MAX_COMPONENT;
 
-/// Bytes of all blobs of an image, which are held in memory.
+/// The maximum bytes of all blobs of an image, which are held in memory.
 pub const MAX_IMAGE: usize = 512 << 20;
 
-/// Blobs of an image.
+/// The maximum number of blobs in an image.
 pub const MAX_BLOBS: usize = 2000;
 
-/// Signatures of an image. Each is verified, so they are a cost that strangers can add to.
+/// The maximum number of signatures of an image. Each one is verified, and strangers can add more.
 pub const MAX_SIGNATURES: usize = 32;
 
-/// Bytes of an armored signature. One of a 16384-bit RSA key has some 6 KiB.
+/// The maximum bytes of an armored signature. One by a 16384-bit RSA key has about 6 KiB.
 pub const MAX_SIGNATURE: usize = 16 << 10;
 
-/// `sha256:` and 64 lower-case hex digits: what something is, whatever it is called.
+/// A content digest: `sha256:` and 64 lower-case hex digits.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Digest(String);
 
 impl Digest {
-    /// The digest of these bytes.
+    /// Computes the digest of some bytes.
     pub fn of(bytes: &[u8]) -> Self {
         Self(format!("sha256:{}", hex::encode(Sha256::digest(bytes))))
     }
 
-    /// Reads a digest.
+    /// Parses a digest.
     ///
     /// # Errors
     ///
-    /// When it is not written as one, or is of another algorithm.
+    /// Fails if the text is malformed, or names another algorithm.
     pub fn parse(text: &str) -> Result<Self, DigestError> {
         let hex = text.strip_prefix("sha256:").ok_or(DigestError)?;
         let good = hex.len() == 64 && hex.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
         if good { Ok(Self(text.to_owned())) } else { Err(DigestError) }
     }
 
-    /// As it is written: `sha256:...`.
+    /// Returns the full form: `sha256:...`.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// The 64 digits alone.
+    /// Returns only the 64 hex digits.
     pub fn hex(&self) -> &str {
         &self.0["sha256:".len()..]
     }
@@ -85,65 +88,65 @@ impl From<Digest> for String {
     }
 }
 
-/// Why a text is no digest.
+/// The error for a malformed digest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a digest is written `sha256:` and 64 lower-case hex digits")]
 pub struct DigestError;
 
-/// A pack as OCI sees it. As long as nobody has called [`Image::check`], only what it claims to be.
+/// A pack as an OCI image. It is unverified until [`Image::check`] has succeeded.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Image {
-    /// The OCI image manifest, exactly as it was written. Its SHA-256 is the digest of the pack, everywhere.
+    /// The exact bytes of the OCI image manifest. Their SHA-256 is the pack's digest everywhere.
     pub manifest: Vec<u8>,
-    /// Config and layers, by their digests.
+    /// The config and the layers, by digest.
     pub blobs: BTreeMap<Digest, Vec<u8>>,
-    /// SSHSIG over the bytes of `manifest`, armored. They are no part of the digest.
+    /// Armored SSHSIG signatures of `manifest`. They aren't part of the digest.
     pub signatures: Vec<Vec<u8>>,
 }
 
-/// What an OCI image manifest says. What it says beyond this is ignored, as OCI wants it.
+/// An OCI image manifest. Unknown fields are ignored, as the OCI specification requires.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Manifest {
-    /// 2.
+    /// Always 2.
     pub schema_version: u32,
-    /// [`MANIFEST_TYPE`].
+    /// Always [`MANIFEST_TYPE`].
     pub media_type: String,
-    /// What kind of thing it is.
+    /// The kind of artifact.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub artifact_type: Option<String>,
-    /// What the artifact says of itself.
+    /// The blob that describes the artifact.
     pub config: Descriptor,
-    /// Its parts.
+    /// The blobs with the content.
     pub layers: Vec<Descriptor>,
-    /// What it is about.
+    /// The manifest that this artifact refers to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<Descriptor>,
-    /// More of it, for people and tools.
+    /// Metadata for people and tools.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
 }
 
-/// What names a blob or a manifest.
+/// An OCI descriptor: a reference to a blob or manifest.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Descriptor {
-    /// What it is.
+    /// The media type of the content.
     pub media_type: String,
-    /// Which it is.
+    /// The digest of the content.
     pub digest: Digest,
-    /// Its bytes.
+    /// The size of the content in bytes.
     pub size: u64,
-    /// For manifests: their `artifactType`.
+    /// The `artifactType`, if the content is a manifest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub artifact_type: Option<String>,
-    /// More of it: a layer's name is `org.opencontainers.image.title`.
+    /// Metadata. A layer's name is in `org.opencontainers.image.title`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
 }
 
 impl Descriptor {
-    /// What names these bytes.
+    /// Creates the descriptor of some bytes.
     pub fn of(media_type: &str, bytes: &[u8]) -> Self {
         Self {
             media_type: media_type.to_owned(),
@@ -154,11 +157,11 @@ impl Descriptor {
         }
     }
 
-    /// Whether these are the bytes that it names.
+    /// Checks that some bytes are the content that this descriptor names.
     ///
     /// # Errors
     ///
-    /// When they are not.
+    /// Fails if the size or the digest differs.
     pub fn check(&self, bytes: &[u8]) -> Result<(), ImageError> {
         self.check_size(bytes)?;
         let found = Digest::of(bytes);
@@ -171,69 +174,69 @@ impl Descriptor {
     }
 }
 
-/// Why an image does not hold together. Names of others are not repeated here: they may hold anything.
+/// The reason why an image is invalid. Names from the image aren't quoted, because they may contain anything.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ImageError {
-    /// More bytes than [`MAX_IMAGE_MANIFEST`].
+    /// The manifest is larger than [`MAX_IMAGE_MANIFEST`].
     #[error("its manifest is larger than {} KiB", MAX_IMAGE_MANIFEST >> 10)]
     ManifestTooLarge,
-    /// Not JSON of the right shape.
+    /// The manifest isn't JSON of the right shape.
     #[error("its manifest is not an OCI image manifest: {0}")]
     ManifestShape(String),
-    /// JSON of the right shape that says it is something else.
+    /// The manifest has another media type or schema version.
     #[error("its manifest is not an OCI image manifest, but says that it is `{0}`")]
     ManifestType(String),
     /// A blob is larger than [`MAX_BLOB`].
     #[error("its part {0} is larger than {limit} MiB", limit = MAX_BLOB >> 20)]
     BlobTooLarge(Digest),
-    /// More bytes than [`MAX_IMAGE`].
+    /// The image is larger than [`MAX_IMAGE`].
     #[error("it is larger than {} MiB", MAX_IMAGE >> 20)]
     TooLarge,
-    /// More blobs than [`MAX_BLOBS`].
+    /// The image has more than [`MAX_BLOBS`] blobs.
     #[error("it has more than {MAX_BLOBS} parts")]
     TooMany,
-    /// More signatures than [`MAX_SIGNATURES`].
+    /// The image has more than [`MAX_SIGNATURES`] signatures.
     #[error("it has more than {MAX_SIGNATURES} signatures")]
     TooManySignatures,
     /// A signature is larger than [`MAX_SIGNATURE`].
     #[error("a signature of it is larger than {} KiB", MAX_SIGNATURE >> 10)]
     SignatureTooLarge,
-    /// The artifact of a signature has not one layer.
+    /// A signature artifact doesn't have exactly one layer.
     #[error("a signature of it is not built as one: its manifest names more, or less, than one part")]
     SignatureShape,
-    /// The artifact of a signature is about another manifest.
+    /// A signature artifact refers to another manifest.
     #[error("a signature that lies beside it is about something else")]
     SignatureOfOther,
-    /// The manifest names a blob that is not there.
+    /// A blob that the manifest names is missing.
     #[error("its part {0} is missing")]
     Missing(Digest),
-    /// A blob that the manifest does not name.
+    /// The image has a blob that the manifest doesn't name.
     #[error("it has a part {0} that its manifest does not name")]
     Foreign(Digest),
-    /// The bytes of a blob are others.
+    /// A blob doesn't match its digest.
     #[error("its part {wanted} was altered: what is there is {found}")]
     Altered {
-        /// What the manifest names.
+        /// The digest in the manifest.
         wanted: Digest,
-        /// What is there.
+        /// The actual digest.
         found: Digest,
     },
-    /// A blob has another size than the manifest says.
+    /// A blob doesn't have the size that the manifest states.
     #[error("its part {digest} does not have the {said} bytes that its manifest says")]
     Size {
-        /// The blob.
+        /// The digest of the blob.
         digest: Digest,
-        /// What the manifest says.
+        /// The size in the manifest.
         said: u64,
     },
 }
 
 impl Manifest {
-    /// Reads a manifest.
+    /// Parses a manifest.
     ///
     /// # Errors
     ///
-    /// When it is too large, no OCI image manifest, or names more than an image may have.
+    /// Fails if it is too large, isn't an OCI image manifest, or exceeds the limits of an image.
     pub fn parse(bytes: &[u8]) -> Result<Self, ImageError> {
         if bytes.len() > MAX_IMAGE_MANIFEST {
             return Err(ImageError::ManifestTooLarge);
@@ -256,41 +259,42 @@ impl Manifest {
         if total > MAX_IMAGE as u64 { Err(ImageError::TooLarge) } else { Ok(manifest) }
     }
 
-    /// As it is written.
+    /// Serialises the manifest.
     pub fn to_bytes(&self) -> Vec<u8> {
-        // Nothing in it can fail to be JSON: its keys are texts, and it holds no numbers but integers.
+        // This can't fail: all keys are strings, and all numbers are integers.
         serde_json::to_vec(self).unwrap_or_default()
     }
 
-    /// Config and layers, in their order.
+    /// Returns the config, and then the layers in their order.
     pub fn parts(&self) -> impl Iterator<Item = &Descriptor> {
         std::iter::once(&self.config).chain(&self.layers)
     }
 }
 
-/// A word of a stranger that can be shown: one line, printable, and short.
+/// Makes untrusted text safe to show: one short line of printable characters.
 pub(crate) fn said(text: &str) -> String {
     let short: String = text.chars().take(200).collect();
     runbook_model::words::safe(&short).replace(['\n', '\t'], " ")
 }
 
 impl Image {
-    /// What it is.
+    /// Returns the digest of the manifest, which identifies the image.
     pub fn digest(&self) -> Digest {
         Digest::of(&self.manifest)
     }
 
-    /// Its manifest, when the image is whole: each blob that the manifest names is there, with its bytes, and no other.
+    /// Verifies the image, and returns its manifest. Each blob that the manifest names must be present and intact, and
+    /// there must be no other.
     ///
     /// # Errors
     ///
-    /// When it is not, or is larger than an image may be.
+    /// Fails if that isn't so, or if the image exceeds a limit.
     pub fn check(&self) -> Result<Manifest, ImageError> {
         let manifest = Manifest::parse(&self.manifest)?;
         let mut named = BTreeSet::new();
         for part in manifest.parts() {
             let bytes = self.blobs.get(&part.digest).ok_or_else(|| ImageError::Missing(part.digest.clone()))?;
-            // The same bytes under two names are looked at once; their sizes are not.
+            // Hash a blob only once, but check the size in every descriptor that names it.
             if named.insert(&part.digest) { part.check(bytes)? } else { part.check_size(bytes)? }
         }
         if let Some(foreign) = self.blobs.keys().find(|digest| !named.contains(digest)) {

@@ -1,8 +1,12 @@
-//! An image at rest, as OCI lays it out: `oci-layout`, `index.json` and `blobs/sha256/HEX`, in a directory or in one tar file.
+//! Reads and writes an OCI image layout: `oci-layout`, `index.json` and `blobs/sha256/HEX`, in a directory or a tar
+//! file.
 //!
-//! The image's digest is the same in both, and in a registry. A file is the same for the same image, whoever writes it and when.
-//! What is read may be anybody's: sizes are capped before anything is held, no name of an archive ever becomes a path, links and
-//! devices are refused, and each part is compared with its digest.
+//! An image has the same digest in both forms and in a registry. The tar file is reproducible: the same image always
+//! gives the same bytes. Input is untrusted. Sizes are checked before anything is read, names in an archive never
+//! become paths, links and devices are refused, and each blob is compared with its digest.
+//!
+//! The `ocidir` crate isn't used because it depends on OpenSSL, which `deny.toml` bans, and on a general tar reader
+//! (see the `tar` module).
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,59 +30,59 @@ const MARKER_TEXT: &[u8] = br#"{"imageLayoutVersion":"1.0.0"}"#;
 const INDEX: &str = "index.json";
 const BLOBS: &str = "blobs/sha256";
 
-/// Bytes of `oci-layout`, which holds a version.
+/// The maximum bytes of `oci-layout`, which only holds a version.
 const MAX_MARKER: u64 = 4 << 10;
 
-/// Files and folders of an archive: the blobs, three for each signature, and what is always there.
+/// The maximum entries of an archive: the blobs, three for each signature, and the fixed files and folders.
 const MAX_FILES: usize = MAX_BLOBS + 3 * MAX_SIGNATURES + 8;
 
-/// Bytes of all files of an archive: the image and what is not part of it.
+/// The maximum bytes of all files in an archive: the image, plus room for its index and signatures.
 const MAX_ARCHIVE: u64 = (MAX_IMAGE + 8 * MAX_IMAGE_MANIFEST) as u64;
 
-/// Why a layout cannot be read or written.
+/// The reason why a layout can't be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum LayoutError {
-    /// The system says no.
+    /// An I/O operation failed.
     #[error("{}: {error}", path.display())]
     Io {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         error: io::Error,
     },
-    /// The image in it does not hold together.
+    /// The image in the layout is invalid.
     #[error(transparent)]
     Image(#[from] ImageError),
-    /// The file is no archive of plain files.
+    /// The file isn't a tar archive of plain files.
     #[error(transparent)]
     Tar(#[from] TarError),
-    /// Neither an archive nor a directory with an OCI layout.
+    /// A file that every layout needs is missing.
     #[error("it is not an OCI layout: `{0}` is missing")]
     Missing(&'static str),
-    /// `oci-layout` or `index.json` does not read as such.
+    /// `oci-layout` or `index.json` can't be parsed.
     #[error("its `{file}` cannot be read: {message}")]
     Shape {
-        /// Which of them.
+        /// The name of the file.
         file: &'static str,
-        /// Why not.
+        /// The reason.
         message: String,
     },
-    /// A layout may hold any number of images; a pack is one.
+    /// The layout doesn't hold exactly one image. OCI allows any number, but a pack is one.
     #[error("it holds {0} images; a pack is one")]
     NotOne(usize),
-    /// A file in an archive that no layout has.
+    /// The archive has a file that doesn't belong in a layout.
     #[error("it holds `{0}`, which is no part of an OCI layout")]
     Foreign(String),
-    /// A name in an archive twice.
+    /// The archive has the same name twice.
     #[error("it holds `{0}` twice")]
     Twice(String),
-    /// An archive of more bytes than an image may have.
+    /// The archive is too large.
     #[error("it is larger than {} MiB", MAX_ARCHIVE >> 20)]
     TooLarge,
-    /// A link, a device or a pipe in a directory.
+    /// The path is a link, a device or a pipe.
     #[error("{}: not a plain file", .0.display())]
     NotPlain(PathBuf),
-    /// A directory that holds something else is not written to.
+    /// The target directory holds something other than a layout, so it isn't written to.
     #[error("{}: is not empty, and no OCI layout", .0.display())]
     Occupied(PathBuf),
 }
@@ -89,11 +93,11 @@ struct Marker {
     image_layout_version: String,
 }
 
-/// Reads an image from a directory or a file.
+/// Reads an image from a directory or a tar file.
 ///
 /// # Errors
 ///
-/// When it cannot be read, is no layout of one image, or is not whole.
+/// Fails if the path can't be read, isn't a layout of exactly one image, or the image is invalid.
 pub fn read(path: &Path) -> Result<Image, LayoutError> {
     let found = std::fs::metadata(path).map_err(|error| at(path, error))?;
     if found.is_dir() {
@@ -105,11 +109,11 @@ pub fn read(path: &Path) -> Result<Image, LayoutError> {
     read_archive(BufReader::new(File::open(path).map_err(|error| at(path, error))?))
 }
 
-/// Reads an image from the bytes of a file.
+/// Reads an image from a tar stream.
 ///
 /// # Errors
 ///
-/// When they are no archive of a layout of one image, or it is not whole.
+/// Fails if the stream isn't a layout of exactly one image, or the image is invalid.
 pub fn read_archive(from: impl Read) -> Result<Image, LayoutError> {
     let (mut marker, mut index, mut blobs) = (None, None, BTreeMap::new());
     let mut total = 0;
@@ -136,7 +140,7 @@ pub fn read_archive(from: impl Read) -> Result<Image, LayoutError> {
     }
 }
 
-/// Bytes that the file of this name may have.
+/// Returns the size limit for the file with this name, given the bytes that are `left` for the archive.
 fn limit(name: &str, left: u64) -> Result<u64, LayoutError> {
     if left == 0 {
         return Err(LayoutError::TooLarge);
@@ -163,9 +167,9 @@ fn read_dir(dir: &Path) -> Result<Image, LayoutError> {
     })
 }
 
-/// The content of a plain file, read no further than one byte beyond `most`.
+/// Reads at most `most + 1` bytes of a regular file.
 fn plain(path: &Path, most: u64, missing: LayoutError) -> Result<Vec<u8>, LayoutError> {
-    // Not to hang on a pipe, and not to follow a link to a device.
+    // Don't block on a pipe, and don't follow a link to a device.
     let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC).bits();
     let opened = std::fs::OpenOptions::new().read(true).custom_flags(flags.cast_signed()).open(path);
     let file = match opened {
@@ -197,7 +201,8 @@ fn json<T: serde::de::DeserializeOwned>(file: &'static str, text: &[u8]) -> Resu
     serde_json::from_slice(text).map_err(|error| LayoutError::Shape { file, message: said(&error.to_string()) })
 }
 
-/// Puts an image together from what `index.json` names. `fetch` gives the bytes of a part, and need not look at more than so many.
+/// Assembles an image from the manifests in `index.json`. `fetch` returns the bytes of a blob, and gets the size limit
+/// as its second argument.
 fn gather(
     index: &[u8],
     mut fetch: impl FnMut(&Descriptor, u64) -> Result<Vec<u8>, LayoutError>,
@@ -229,7 +234,7 @@ fn gather(
         }
         let Some(bytes) = get(named, MAX_IMAGE_MANIFEST)? else { continue };
         let manifest = Manifest::parse(&bytes)?;
-        // What the index says of it is nobody's word; the manifest is signed.
+        // Use the type in the manifest, which is signed. The index isn't.
         if attached::is_signature(&manifest) { signatures.push(manifest) } else { packs.push((bytes, manifest)) }
     }
     let count = packs.len();
@@ -247,15 +252,15 @@ fn gather(
         get(&signature.config, EMPTY.len())?;
         image.signatures.extend(get(layer, crate::image::MAX_SIGNATURE)?);
     }
-    // For the sizes of parts that have the same digest.
+    // This also checks the sizes in descriptors that repeat a digest.
     image.check()?;
     Ok(image)
 }
 
-/// Name and content.
+/// The name and content of a file.
 type NamedFile<'a> = (String, Cow<'a, [u8]>);
 
-/// The files of an image's layout, in their order. Signatures are sorted: their order says nothing.
+/// Returns the files of an image's layout in a fixed order. Signatures are sorted, since their order means nothing.
 fn files(image: &Image) -> Result<Vec<NamedFile<'_>>, LayoutError> {
     let manifest = image.check()?;
     let mut named = Descriptor::of(MANIFEST_TYPE, &image.manifest);
@@ -279,11 +284,11 @@ fn files(image: &Image) -> Result<Vec<NamedFile<'_>>, LayoutError> {
     Ok(fixed.into_iter().chain(blobs).collect())
 }
 
-/// The bytes of an image as one file.
+/// Returns an image as the bytes of a tar file.
 ///
 /// # Errors
 ///
-/// When the image is not whole.
+/// Fails if the image is invalid.
 pub fn archive(image: &Image) -> Result<Vec<u8>, LayoutError> {
     let mut out = Vec::new();
     for (name, content) in files(image)? {
@@ -293,21 +298,21 @@ pub fn archive(image: &Image) -> Result<Vec<u8>, LayoutError> {
     Ok(out)
 }
 
-/// Writes an image as one file, in place of what was there: whole, or not at all.
+/// Writes an image as a tar file. An existing file is replaced atomically.
 ///
 /// # Errors
 ///
-/// When the image is not whole, or the file cannot be written.
+/// Fails if the image is invalid, or the file can't be written.
 pub fn write_file(image: &Image, path: &Path) -> Result<(), LayoutError> {
     put(path, &archive(image)?)
 }
 
-/// Writes an image as a directory: a new or empty one, or one that holds a layout. That then holds this image alone; parts of
-/// another one stay and are named by nothing.
+/// Writes an image to a directory that is new, empty, or holds a layout. Afterwards the index names only this image;
+/// blobs of an earlier one remain unreferenced.
 ///
 /// # Errors
 ///
-/// When the image is not whole, the directory holds something else, or cannot be written to.
+/// Fails if the image is invalid, or the directory holds something else or can't be written.
 pub fn write_dir(image: &Image, dir: &Path) -> Result<(), LayoutError> {
     let mut files = files(image)?;
     std::fs::create_dir_all(dir).map_err(|error| at(dir, error))?;
@@ -317,7 +322,7 @@ pub fn write_dir(image: &Image, dir: &Path) -> Result<(), LayoutError> {
     }
     let blobs = dir.join(BLOBS);
     std::fs::create_dir_all(&blobs).map_err(|error| at(&blobs, error))?;
-    // The index comes last: what it names is there.
+    // Write the index last, so that everything it names already exists.
     files.sort_by_key(|(name, _)| name == INDEX);
     files.iter().try_for_each(|(name, content)| put(&dir.join(name), content))
 }
@@ -327,7 +332,7 @@ fn put(path: &Path, content: &[u8]) -> Result<(), LayoutError> {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
     };
-    // As readable as any other file of this user.
+    // Use the same permissions as for any other new file of this user.
     let mut builder = tempfile::Builder::new();
     builder.permissions(Permissions::from_mode(0o666));
     let written = builder.tempfile_in(folder).and_then(|mut file| {

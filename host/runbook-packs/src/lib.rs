@@ -1,11 +1,11 @@
-//! What a plugin says of itself, read from the component without running or compiling it: manifest, imports, exports, digest.
+//! Reads plugins without running or compiling them, and builds, signs, stores and transfers packs.
 //!
-//! Components are hostile until proven otherwise: sizes are capped before anything is parsed, nothing here recurses over their
-//! structure, and nothing panics.
+//! [`read`] returns the manifest, imports, exports and digest of a component. Components are untrusted: sizes are
+//! checked before parsing, nothing recurses over their structure, and nothing panics.
 //!
-//! A pack is a set of them with runbooks and documents: built from an author's folder ([`source`]), read ([`pack`]) and pinned with what
-//! its owner granted ([`lock`]). Whoever names it has signed
-//! it ([`sshsig`], [`allowed_signers`]): [`trust`] decides whether it may be used. Outside of this program it is an OCI image ([`image`],
+//! A pack is a set of components, runbooks and documents. [`source`] builds it from an author's folder, [`pack`] reads
+//! it, and [`lock`] pins it together with the permissions that the user granted. [`trust`] decides from its signatures
+//! ([`sshsig`], [`allowed_signers`]) whether it may be used. On disk and in registries it is an OCI image ([`image`],
 //! [`layout`], [`registry`]).
 
 pub mod allowed_signers;

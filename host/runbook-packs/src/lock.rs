@@ -1,6 +1,7 @@
-//! `runbook.lock`: which packs and plugins from elsewhere the runbooks of a folder use, by digest, and what their owner granted them.
+//! `runbook.lock` pins the third-party packs and plugins of a folder's runbooks by digest, and records the permissions
+//! that the user granted them.
 //!
-//! It lies beside the runbooks and is kept with them. [`Lock::check`] is what every use of such a plugin passes before it runs.
+//! The file is kept beside the runbooks. Every such plugin must pass [`Lock::check`] before it runs.
 
 use std::collections::BTreeSet;
 
@@ -11,17 +12,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::image::Digest;
 
-/// Name of the file.
+/// The name of the lock file.
 pub const LOCK: &str = "runbook.lock";
 
-/// True if a path in a pack could become a lock when it is unpacked. Grants are their owner's decision, so no pack may bring any.
+/// True if a path in a pack could become a lock file when it is unpacked. Only the user decides about grants, so no
+/// pack may contain one.
 ///
 /// Some file systems ignore letter case, and dots and blanks at the end of a name.
 pub fn is_lock_path(path: &str) -> bool {
     path.split('/').any(|name| name.trim_end_matches(['.', ' ']).eq_ignore_ascii_case(LOCK))
 }
 
-/// Bytes of a lock. That of a plugin with 200 asks has some 30 KiB.
+/// The maximum bytes of a lock file. That of a plugin with 200 asks has about 30 KiB.
 pub const MAX_LOCK: usize = 8 << 20;
 
 const HEAD: &str = "\
@@ -29,7 +31,7 @@ const HEAD: &str = "\
 # `runbook grant` writes it after it has shown what they ask for. Keep it with the runbooks.
 ";
 
-/// A lock.
+/// The content of a lock file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Lock {
     packs: Vec<LockedPack>,
@@ -51,18 +53,18 @@ struct File {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LockedPack {
-    /// The runbook's file, in the folder of the lock.
+    /// The file name of the runbook, in the folder of the lock file.
     pub runbook: String,
     /// The pack's name in the runbook.
     pub name: String,
-    /// Where it comes from, as the runbook says it.
+    /// The pack's source, as it is written in the runbook.
     pub source: String,
-    /// Its version.
+    /// The pack's version.
     #[serde(with = "as_text")]
     pub version: Version,
-    /// Its digest.
+    /// The pack's digest.
     pub digest: Digest,
-    /// Fingerprint of the key that signed it.
+    /// The fingerprint of the key that signed the pack.
     pub signer: String,
 }
 
@@ -70,37 +72,37 @@ pub struct LockedPack {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LockedPlugin {
-    /// The runbook's file, in the folder of the lock.
+    /// The file name of the runbook, in the folder of the lock file.
     pub runbook: String,
-    /// Its name.
+    /// The plugin's name in the runbook.
     pub name: String,
-    /// The pack that it is in.
+    /// The pack that contains the plugin.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pack: Option<String>,
-    /// Its name in the pack, where the runbook gives it another one.
+    /// The plugin's name in the pack, if the runbook uses an alias.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub in_pack: Option<String>,
-    /// The path of its component, where it is in no pack.
+    /// The path of the component, if the plugin isn't in a pack.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
-    /// Its version.
+    /// The plugin's version.
     #[serde(with = "as_text")]
     pub version: Version,
-    /// Its component.
+    /// The digest of its component.
     pub digest: Digest,
-    /// What its owner granted it.
+    /// The permissions that the user granted.
     #[serde(default)]
     pub granted: Vec<GrantedPower>,
 }
 
 impl LockedPlugin {
-    /// Whether both are one plugin, if perhaps in two versions: the same plugin of the same pack, or the same component. A name is the
-    /// runbook's, and may stand for another plugin tomorrow.
+    /// True if both entries are the same plugin, possibly in two versions: they have the same component, or the same
+    /// place in the same pack. The name alone proves nothing, because a runbook can give it to another plugin.
     pub fn is_same_as(&self, other: &Self) -> bool {
         self.digest == other.digest || (&self.pack, &self.in_pack) == (&other.pack, &other.in_pack)
     }
 
-    /// "`zfs` of the pack `bob`".
+    /// Describes the plugin's origin, such as "`zfs` of the pack `bob`".
     fn whose(&self) -> String {
         match &self.pack {
             Some(pack) => format!("`{}` of the pack `{pack}`", self.in_pack.as_ref().unwrap_or(&self.name)),
@@ -109,104 +111,104 @@ impl LockedPlugin {
     }
 }
 
-/// A plugin from elsewhere as a runbook would use it now.
+/// A third-party plugin as a runbook is about to use it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Use {
-    /// As it would be locked; `granted` is what the actions that are used ask for.
+    /// The lock entry that it would get. `granted` has the permissions that the used actions ask for.
     pub plugin: LockedPlugin,
-    /// Its pack, as it would be locked.
+    /// The lock entry that its pack would get.
     pub pack: Option<LockedPack>,
 }
 
-/// Why a lock cannot be read.
+/// The reason why a lock file can't be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LockError {
-    /// More bytes than [`MAX_LOCK`].
+    /// The file is larger than [`MAX_LOCK`].
     #[error("it is larger than {} MiB", MAX_LOCK >> 20)]
     TooLarge,
-    /// Not TOML of the right shape.
+    /// The file isn't TOML of the right shape.
     #[error("{0}")]
     Shape(String),
-    /// Of a later version.
+    /// The file has a newer format.
     #[error("it was written by a newer version of runbook (version {0})")]
     Newer(u32),
-    /// Two entries for one thing, as a merge may leave them.
+    /// A pack or plugin has two entries, as can happen in a merge.
     #[error("it has two entries for `{name}` in {runbook}")]
     Twice {
-        /// The runbook's file.
+        /// The file name of the runbook.
         runbook: String,
-        /// The pack or plugin.
+        /// The name of the pack or plugin.
         name: String,
     },
 }
 
-/// Why a plugin may not be used as the lock stands.
+/// The reason why the lock file doesn't allow a plugin.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// Nobody was asked.
+    /// The lock file has no entry for the plugin.
     #[error("the plugin `{plugin}` is from elsewhere, and nothing was granted to it in {runbook}")]
     Unknown {
-        /// The plugin.
+        /// The plugin's name.
         plugin: String,
-        /// The runbook's file.
+        /// The file name of the runbook.
         runbook: String,
     },
-    /// The name stands for another plugin than when it was granted something.
+    /// The name now refers to a different plugin than the one that got the grant.
     #[error("the plugin `{plugin}` is {found} here, and what was granted in {runbook} was granted to {locked}")]
     Another {
-        /// The plugin.
+        /// The plugin's name.
         plugin: String,
-        /// The runbook's file.
+        /// The file name of the runbook.
         runbook: String,
-        /// What the name stands for.
+        /// The origin of the plugin that has the name now.
         found: String,
-        /// What it stood for.
+        /// The origin of the plugin that got the grant.
         locked: String,
     },
-    /// The content is not what was granted.
+    /// The content differs from the locked one.
     #[error("{what} is not what was granted: the lock has {locked}, this is {found}")]
     Digest {
-        /// "the pack `zfs`".
+        /// The pack or plugin, such as "the pack `zfs`".
         what: String,
-        /// In the lock.
+        /// The locked digest.
         locked: Digest,
-        /// What is there.
+        /// The actual digest.
         found: Digest,
     },
-    /// The version is older than what was granted: perhaps somebody serves old packs.
+    /// The version is older than the locked one. Somebody may be serving old packs.
     #[error("{what} has the version {found}, which is older than {locked}, which the lock has")]
     Older {
-        /// "the pack `zfs`".
+        /// The pack or plugin, such as "the pack `zfs`".
         what: String,
-        /// In the lock.
+        /// The locked version.
         locked: Box<Version>,
-        /// What is there.
+        /// The actual version.
         found: Box<Version>,
     },
-    /// Somebody else signed it.
+    /// The pack is signed by a different key than the locked version.
     #[error("{what} {found} is signed by {by}, and {locked}, which the lock has, was signed by {before}")]
     Signer {
-        /// "the pack `zfs`".
+        /// The pack, such as "the pack `zfs`".
         what: String,
-        /// Version that is there.
+        /// The actual version.
         found: Box<Version>,
-        /// Fingerprint of the key.
+        /// The fingerprint of the key that signed it.
         by: String,
-        /// Version in the lock.
+        /// The locked version.
         locked: Box<Version>,
-        /// Fingerprint of its key.
+        /// The fingerprint of the key that signed the locked version.
         before: String,
     },
-    /// It asks for more.
+    /// The plugin asks for more than was granted.
     #[error("the plugin `{plugin}` {found} asks for more than was granted to {locked}{}", lines(.more))]
     More {
-        /// The plugin.
+        /// The plugin's name.
         plugin: String,
-        /// Version in the lock.
+        /// The locked version.
         locked: Box<Version>,
-        /// Version that is there.
+        /// The actual version.
         found: Box<Version>,
-        /// What was not granted.
+        /// The permissions that weren't granted.
         more: Vec<GrantedPower>,
     },
 }
@@ -215,21 +217,21 @@ fn lines(powers: &[GrantedPower]) -> String {
     powers.iter().map(|power| format!("\n  + {power}")).collect()
 }
 
-/// How a plugin stands that may be used.
+/// The relation between an allowed plugin and its lock entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Standing {
-    /// The lock has it as it is.
+    /// The plugin is exactly the locked one.
     Locked,
-    /// The runbook names a newer pack than the lock has, which asks for nothing more.
+    /// The runbook names a newer pack than the locked one, and it asks for no more permissions.
     Newer,
 }
 
 impl Lock {
-    /// Reads a lock.
+    /// Parses a lock file.
     ///
     /// # Errors
     ///
-    /// When it is none.
+    /// Fails if the text isn't a valid lock file.
     pub fn parse(text: &str) -> Result<Self, LockError> {
         if text.len() > MAX_LOCK {
             return Err(LockError::TooLarge);
@@ -249,29 +251,30 @@ impl Lock {
         Ok(Self { packs, plugins })
     }
 
-    /// The pack that a runbook knows by this name.
+    /// Returns the entry of the pack that has this name in a runbook.
     pub fn pack(&self, runbook: &str, name: &str) -> Option<&LockedPack> {
         self.packs.iter().find(|pack| pack.runbook == runbook && pack.name == name)
     }
 
-    /// The versions of a pack that any runbook has locked, by the pack's own name. Sources that are paths do not tell it.
+    /// Returns the versions of a pack that any runbook has locked. `name` is the pack's own name. Packs whose source is
+    /// a path are skipped, since a path doesn't reveal the name.
     pub fn versions(&self, name: &str) -> impl Iterator<Item = &Version> {
         let is_of =
             move |source: &str| matches!(PackSource::parse(source), Ok(PackSource::Stored(known)) if known.is_of(name));
         self.packs.iter().filter(move |pack| is_of(&pack.source)).map(|pack| &pack.version)
     }
 
-    /// What is locked of a plugin.
+    /// Returns the entry of the plugin that has this name in a runbook.
     pub fn plugin(&self, runbook: &str, name: &str) -> Option<&LockedPlugin> {
         self.plugins.iter().find(|plugin| plugin.runbook == runbook && plugin.name == name)
     }
 
-    /// The runbook and the name of each plugin.
+    /// Returns the runbook and the name of each plugin.
     pub fn names(&self) -> impl Iterator<Item = (&str, &str)> {
         self.plugins.iter().map(|plugin| (plugin.runbook.as_str(), plugin.name.as_str()))
     }
 
-    /// Locks a runbook's plugins as they are. What the lock had of this runbook before goes; that of others stays.
+    /// Replaces the entries of one runbook with `uses`. The entries of other runbooks stay.
     pub fn grant(&mut self, runbook: &str, uses: &[Use]) {
         self.packs.retain(|pack| pack.runbook != runbook);
         self.plugins.retain(|plugin| plugin.runbook != runbook);
@@ -284,11 +287,11 @@ impl Lock {
         }
     }
 
-    /// Whether a plugin may be used, and how it stands.
+    /// Checks that a plugin may be used.
     ///
     /// # Errors
     ///
-    /// Why not.
+    /// Returns the reason for refusing it.
     pub fn check(&self, wanted: &Use) -> Result<Standing, Refusal> {
         let Use { plugin, pack } = wanted;
         let Some(locked) = self.plugin(&plugin.runbook, &plugin.name) else {
@@ -304,7 +307,7 @@ impl Lock {
             None => {
                 let what = format!("the plugin `{}`", plugin.name);
                 not_older(&what, &plugin.version, &locked.version)?;
-                // What nobody signed is known by its digest alone.
+                // An unsigned component can only be recognised by its digest.
                 same(&what, &plugin.digest, &locked.digest)?;
                 Standing::Locked
             }
@@ -326,7 +329,7 @@ impl Lock {
         }
         let what = format!("the pack `{}`", pack.name);
         not_older(&what, &pack.version, &locked.version)?;
-        // Only the owner, in the runbook, says that another pack is meant.
+        // The digest may only change if the user has changed the source in the runbook, and the version differs too.
         if locked.source == pack.source || locked.version == pack.version {
             same(&what, &pack.digest, &locked.digest)?;
         }
@@ -338,7 +341,7 @@ impl Lock {
         Err(Refusal::Signer { what, found, by, locked, before })
     }
 
-    /// The file, in an order that does not depend on who wrote it when.
+    /// Serialises the lock file. Entries are sorted, so the text doesn't depend on the order of grants.
     pub fn to_text(&self) -> String {
         let (mut packs, mut plugins) = (self.packs.clone(), self.plugins.clone());
         packs.sort_by(|a, b| (&a.runbook, &a.name).cmp(&(&b.runbook, &b.name)));
@@ -354,7 +357,7 @@ impl Lock {
             granted.dedup();
             let head = LockedPlugin { granted: Vec::new(), ..plugin.clone() };
             text += "\n[[plugin]]\n";
-            // Only the last line is ours to replace: a name may hold any text.
+            // Only replace the last line, because a name could contain the same text.
             let head = toml::to_string(&head).unwrap_or_default();
             text += head.strip_suffix("granted = []\n").unwrap_or(&head);
             text += "granted = [\n";
@@ -375,7 +378,7 @@ fn once<'a>(names: impl Iterator<Item = (&'a String, &'a String)>) -> Result<(),
     Ok(())
 }
 
-/// Versions as texts.
+/// Serialises versions as strings.
 mod as_text {
     use semver::Version;
     use serde::{Deserialize as _, Deserializer, Serializer, de::Error as _};
@@ -389,10 +392,10 @@ mod as_text {
     }
 }
 
-/// A power on one line, so that a difference shows powers.
+/// Formats a permission on one line, so that a diff shows whole permissions.
 fn inline(power: &GrantedPower) -> String {
     let mut text = String::new();
-    // A struct of texts can be written.
+    // Serialising a struct of strings can't fail.
     let _ = power.serialize(toml::ser::ValueSerializer::new(&mut text));
     text
 }
@@ -404,12 +407,12 @@ fn same(what: &str, found: &Digest, locked: &Digest) -> Result<(), Refusal> {
     Err(Refusal::Digest { what: what.to_owned(), locked: locked.clone(), found: found.clone() })
 }
 
-/// Refuses a version that is older than one that was already granted, or already seen: an old index that is served again would bring
-/// back what was mended since.
+/// Refuses a version that is older than one that was already granted or seen. Otherwise, replaying an old index would
+/// bring back bugs that were fixed since.
 ///
 /// # Errors
 ///
-/// [`Refusal::Older`].
+/// Fails with [`Refusal::Older`].
 pub fn not_older(what: &str, found: &Version, known: &Version) -> Result<(), Refusal> {
     if found >= known {
         return Ok(());

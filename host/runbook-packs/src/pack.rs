@@ -1,4 +1,4 @@
-//! A pack that was read: whole, and as it says of itself.
+//! Reads a pack from an image, and verifies that its content matches its config.
 
 use crate::component::{self, Component, ReadError};
 use crate::config::{
@@ -7,86 +7,86 @@ use crate::config::{
 };
 use crate::image::{Descriptor, Digest, Image, ImageError, said};
 
-/// A pack whose parts are there and agree with what it says of them. Who made it is another question: [`crate::trust`].
+/// A pack whose layers are complete and match its config. [`crate::trust`] checks who signed it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Pack {
-    /// Its digest.
+    /// The pack's digest.
     pub digest: Digest,
-    /// What it says of itself.
+    /// The pack's description.
     pub config: Config,
     image: Image,
 }
 
-/// Why an image is no pack that could be used.
+/// The reason why an image isn't a usable pack.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum PackError {
-    /// It is not whole.
+    /// The image is invalid.
     #[error(transparent)]
     Image(#[from] ImageError),
-    /// It is something else.
+    /// The image is another kind of artifact.
     #[error("it is no pack of runbook, but says that it is `{0}`")]
     Type(String),
-    /// More than [`MAX_CONFIG`].
+    /// The config is larger than [`MAX_CONFIG`].
     #[error("its configuration is larger than {} MiB", MAX_CONFIG >> 20)]
     ConfigTooLarge,
-    /// Not JSON of the right shape.
+    /// The config isn't JSON of the right shape.
     #[error("its configuration cannot be read: {0}")]
     ConfigShape(String),
-    /// Of a later version of the format.
+    /// The config has a newer format.
     #[error("it was made for a newer version of runbook: its format is {0}, this version reads 1")]
     Newer(u32),
-    /// It says something impossible.
+    /// The config fails validation.
     #[error("its configuration is wrong: {0}")]
     Config(#[from] ConfigError),
-    /// Other parts than it says.
+    /// The layers differ from those that the config lists.
     #[error("its manifest lists other parts than its configuration: {0}")]
     Parts(String),
-    /// A component that is no plugin.
+    /// A component isn't a valid plugin.
     #[error("its plugin `{plugin}` is no plugin: {error}")]
     Component {
-        /// Its name, as the pack has it.
+        /// The plugin's name in the config.
         plugin: String,
-        /// What is wrong with it.
+        /// The problem.
         error: ReadError,
     },
-    /// A component that is not what the pack says of it.
+    /// A component differs from its description in the config.
     #[error("the pack disagrees with its plugin `{plugin}`: {how}")]
     Disagrees {
-        /// Its name, as the pack has it.
+        /// The plugin's name in the config.
         plugin: String,
-        /// In what.
+        /// The difference.
         how: Disagreement,
     },
 }
 
-/// In what a pack and one of its components disagree.
+/// A difference between a pack's config and one of its components.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Disagreement {
-    /// The name.
+    /// The names differ.
     #[error("the component calls itself `{0}`")]
     Name(String),
-    /// The version.
+    /// The versions differ.
     #[error("the pack says version {said}, the component {found}")]
     Version {
-        /// By the pack.
+        /// The version in the config.
         said: String,
-        /// By the component.
+        /// The version in the component.
         found: String,
     },
-    /// What it imports.
+    /// The imports differ.
     #[error("the component imports what the pack does not say, or the other way round: {0}")]
     Imports(String),
-    /// What it asks for.
+    /// The requested permissions differ.
     #[error("the component asks for what the pack does not say, or the other way round: {0}")]
     Asks(String),
 }
 
 impl Pack {
-    /// Reads a pack: every digest, every component, and whether they are what it says.
+    /// Reads a pack. It checks every digest and every component, and compares them with the config.
     ///
     /// # Errors
     ///
-    /// What is wrong with it.
+    /// Returns the first problem.
     pub fn read(image: Image) -> Result<Self, PackError> {
         let manifest = image.check()?;
         if manifest.artifact_type.as_deref() != Some(PACK_TYPE) || manifest.config.media_type != CONFIG_TYPE {
@@ -106,19 +106,19 @@ impl Pack {
         Ok(pack)
     }
 
-    /// The component of a plugin.
+    /// Returns the component of a plugin.
     pub fn component(&self, plugin: &str) -> Option<&[u8]> {
         let plugin = self.config.plugins.iter().find(|known| known.name == plugin)?;
         Some(self.blob(&plugin.digest))
     }
 
-    /// The content of a file.
+    /// Returns the content of a file.
     pub fn file(&self, path: &str) -> Option<&[u8]> {
         let file = self.config.files.iter().find(|file| file.path == path)?;
         Some(self.blob(&file.digest))
     }
 
-    /// The image that it was read from.
+    /// Returns the image that the pack was read from.
     pub fn image(&self) -> &Image {
         &self.image
     }
@@ -146,7 +146,7 @@ fn read_config(bytes: &[u8]) -> Result<Config, PackError> {
     Ok(config)
 }
 
-/// The layers that a pack with this configuration has, in their order: media type, digest and title.
+/// Returns the media type, digest and title of each layer that a pack with this config must have, in order.
 pub(crate) fn parts(config: &Config) -> impl Iterator<Item = (&'static str, &Digest, String)> {
     let components = config.plugins.iter().map(|plugin| (COMPONENT_TYPE, &plugin.digest, plugin.title()));
     components.chain(config.files.iter().map(|file| (FILE_TYPE, &file.digest, file.path.clone())))
@@ -193,7 +193,7 @@ fn agree(plugin: &PackedPlugin, component: &Component) -> Result<(), Disagreemen
     Ok(())
 }
 
-/// What only one of the two has.
+/// Returns an item that only one of the two lists has.
 fn first_difference<'a, T: PartialEq>(a: &'a [T], b: &'a [T]) -> Option<&'a T> {
     b.iter().find(|item| !a.contains(item)).or_else(|| a.iter().find(|item| !b.contains(item)))
 }

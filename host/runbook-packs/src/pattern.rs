@@ -1,61 +1,61 @@
-//! The patterns of asks: is each well-formed, and does it fit the call that it is for?
+//! Checks that the pattern of an ask is well-formed, and fits the call that it asks for.
 
 use runbook_model::manifest::{Action, Ask, Pattern, Power, is_script};
 use serde_json::Value;
 
-/// What is wrong with a pattern.
+/// A mistake in the pattern of an ask.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PatternError {
-    /// A part that the call needs.
+    /// The pattern lacks a key that the call needs.
     #[error("`{power}` needs `on.{part}`")]
     Missing {
-        /// The call.
+        /// The name of the call.
         power: String,
-        /// The part.
+        /// The key.
         part: &'static str,
     },
-    /// A part that says nothing about the call.
+    /// The pattern has a key that doesn't apply to the call.
     #[error("`{power}` has no `on.{part}`")]
     Foreign {
-        /// The call.
+        /// The name of the call.
         power: String,
-        /// The part.
+        /// The key.
         part: &'static str,
     },
-    /// A part that is empty.
+    /// A value is empty.
     #[error("`on.{0}` is empty")]
     Empty(&'static str),
-    /// A star where none may stand.
+    /// A star is in a place where none is allowed.
     #[error("`{0}`: a `*` may only stand at the end of an element, and `**` only as the last")]
     Star(String),
-    /// The program would be anything.
+    /// The pattern would allow any program.
     #[error("the first element of `on.argv` must name the program: a literal or `${{input.NAME}}`")]
     AnyProgram,
-    /// Neither a kind nor all kinds.
+    /// The kind is neither a literal nor `*`.
     #[error("`{0}`: a kind is written `KIND`, `KIND.GROUP`, or `*` for any")]
     Kind(String),
-    /// A path that is not absolute, or climbs.
+    /// A path isn't absolute, contains `..`, or has a misplaced star.
     #[error(
         "`{0}` must be absolute or begin with `${{input.NAME}}`, must not contain `..`, and may have a star only as a final `/**`"
     )]
     Path(String),
-    /// A `$` that is no reference.
+    /// A `${` doesn't start a valid reference.
     #[error(
         "`{0}`: references are written `${{input.NAME}}`, in argv and env also `${{input.NAME...}}` as a whole element"
     )]
     Reference(String),
-    /// A reference to an input that the action does not have.
+    /// A reference names an input that the action doesn't have.
     #[error("the action has no input `{0}`")]
     NoInput(String),
-    /// Something that only changes can be.
+    /// A read is marked as irreversible.
     #[error("`{0}` only looks, so it cannot be irreversible")]
     Irreversible(String),
-    /// Rights that the call does not have.
+    /// `privileged` is set for a call that doesn't support it.
     #[error("`{0}` knows no `privileged`")]
     Privileged(String),
 }
 
-/// Everything that is wrong with an ask.
+/// Returns all mistakes in an ask.
 pub(crate) fn check(action: &Action, ask: &Ask) -> Vec<PatternError> {
     let mut wrong = Vec::new();
     let power = serde_json::to_value(ask.call).ok().and_then(|v| v.as_str().map(str::to_owned)).unwrap_or_default();
@@ -96,7 +96,7 @@ pub(crate) fn check(action: &Action, ask: &Ask) -> Vec<PatternError> {
     wrong
 }
 
-/// What a call's pattern is made of.
+/// The keys and flags that the pattern of a call needs or allows.
 #[derive(Clone, Copy)]
 struct Family {
     needs: Option<&'static str>,
@@ -135,7 +135,7 @@ fn parts(on: &Pattern, family: Family, power: &str, wrong: &mut Vec<PatternError
         ("env", on.env.as_ref().map(Vec::is_empty)),
         ("path", on.path.as_ref().map(String::is_empty)),
         ("kind", on.kind.as_ref().map(String::is_empty)),
-        // Empty means: only kinds without one.
+        // An empty namespace is valid. It matches only cluster-scoped kinds.
         ("namespace", on.namespace.as_ref().map(|_| false)),
         ("name", on.name.as_ref().map(String::is_empty)),
         ("url", on.url.as_ref().map(String::is_empty)),
@@ -167,14 +167,14 @@ fn check_argv(argv: &[String], wrong: &mut Vec<PatternError>) {
     }
 }
 
-/// At most one star, at the end.
+/// Checks that a star only occurs as the last character.
 fn star_at_end(text: &str, wrong: &mut Vec<PatternError>) {
     if text.strip_suffix('*').unwrap_or(text).contains('*') {
         wrong.push(PatternError::Star(text.to_owned()));
     }
 }
 
-/// Each `${...}` is `${input.NAME}` of an input that there is; no other `${` stands there.
+/// Checks that each `${` starts an `${input.NAME}` of an existing input.
 fn references(text: &str, argv: bool, action: &Action, wrong: &mut Vec<PatternError>) {
     let mut rest = text;
     while let Some((before, after)) = rest.split_once("${") {

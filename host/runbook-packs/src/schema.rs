@@ -1,35 +1,36 @@
-//! JSON Schemas of plugins, compiled in a way that a hostile schema cannot abuse.
+//! Compiles the JSON Schemas of plugins, with limits that a hostile schema can't abuse.
 
 use std::fmt;
 
 use jsonschema::{PatternOptions, Validator};
 use serde_json::Value;
 
-/// Keywords that point elsewhere. A schema stands alone: references could loop, and `runbook schema` embeds it in a larger one.
+/// The forbidden keywords that refer to other schemas. References could loop, and `runbook schema` embeds the schema in
+/// a larger one.
 const REFERENCES: [&str; 5] = ["$ref", "$dynamicRef", "$recursiveRef", "$id", "$schema"];
 
-/// Bytes that one compiled regular expression may take. `^[a-z0-9.-]{1,253}$` takes some 100 KiB.
+/// The maximum bytes of one compiled regular expression. `^[a-z0-9.-]{1,253}$` takes about 100 KiB.
 const PATTERN_LIMIT: usize = 1 << 20;
 
-/// Bytes that all of a schema's may take together: a short manifest has room for thousands of them.
+/// The maximum bytes of all regular expressions in a schema. Even a short manifest has room for thousands.
 const PATTERNS_LIMIT: usize = 64 << 20;
 
-/// How many violations an error message lists.
+/// The maximum number of violations in an error message.
 const LISTED: usize = 5;
 
 /// A compiled schema of an action's inputs or outputs.
 pub struct Schema(Validator);
 
-/// Why a schema is not one.
+/// The reason why a schema is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SchemaError {
-    /// The inputs and outputs of an action are tables.
+    /// The schema doesn't describe an object, but the inputs and outputs of an action are tables.
     #[error("it must be a JSON object with \"type\": \"object\"")]
     NotAnObject,
-    /// It points elsewhere.
+    /// The schema refers to another one.
     #[error("`{0}` is not allowed: a schema stands alone, in draft 2020-12")]
     Reference(&'static str),
-    /// It is no JSON Schema.
+    /// The value isn't a valid JSON Schema.
     #[error("it is not a JSON Schema (draft 2020-12): {0}")]
     Invalid(String),
 }
@@ -45,7 +46,7 @@ impl Schema {
     ///
     /// # Errors
     ///
-    /// When it is none, does not describe an object, or points elsewhere.
+    /// Fails if the schema is invalid, doesn't describe an object, or refers to another one.
     pub fn compile(schema: &Value) -> Result<Self, SchemaError> {
         if schema.get("type").and_then(Value::as_str) != Some("object") {
             return Err(SchemaError::NotAnObject);
@@ -56,14 +57,14 @@ impl Schema {
         let limit = PATTERN_LIMIT.min(PATTERNS_LIMIT / count_patterns(schema).max(1));
         jsonschema::options()
             .with_draft(jsonschema::Draft::Draft202012)
-            // Linear in the length of the text, unlike the default engine.
+            // This regex engine runs in linear time, unlike the default one.
             .with_pattern_options(PatternOptions::regex().size_limit(limit))
             .build(schema)
             .map(Self)
             .map_err(|error| SchemaError::Invalid(at(error.instance_path().as_str(), &error.to_string())))
     }
 
-    /// What is wrong with a value, in words; empty when it fits.
+    /// Describes how a value violates the schema. The list is empty if the value is valid.
     pub fn violations(&self, value: &Value) -> Vec<String> {
         self.0.iter_errors(value).take(LISTED).map(|e| at(e.instance_path().as_str(), &e.to_string())).collect()
     }
@@ -86,7 +87,7 @@ fn reference(schema: &Value) -> Option<&'static str> {
     }
 }
 
-/// How many regular expressions a schema has.
+/// Counts the regular expressions in a schema.
 fn count_patterns(schema: &Value) -> usize {
     let of_field = |(key, value): (&String, &Value)| {
         let own = match (key.as_str(), value) {

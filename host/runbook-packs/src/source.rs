@@ -1,4 +1,4 @@
-//! From an author's folder to a pack: `pack.toml`, and the files that it names.
+//! Builds a pack from an author's folder: `pack.toml` and the files that it names.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,24 +15,24 @@ use crate::image::{Descriptor, Digest, Image, MANIFEST_TYPE, Manifest};
 use crate::lock::is_lock_path;
 use crate::pack::{Pack, PackError, parts};
 
-/// Name of the file that authors write.
+/// The name of the file that describes a pack.
 pub const SOURCE: &str = "pack.toml";
 
-/// Bytes of a file that is no component.
+/// The maximum bytes of a file that isn't a component.
 const MAX_FILE: usize = 16 << 20;
 
-/// Folders in folders.
+/// The maximum nesting of folders.
 const MAX_DEPTH: usize = 8;
 
-/// Where the build of a plugin project leaves its component, relative to the project: `runbook plugin build`, another one, the target
-/// folder of cargo, that of a workspace.
+/// The folders that may hold a plugin project's built component, relative to the project: that of
+/// `runbook plugin build`, those of other tools, cargo's target folder, and that of a cargo workspace.
 const BUILT: [&str; 5] = ["build", ".", "dist", "target/wasm32-wasip2/release", "../target/wasm32-wasip2/release"];
 
-/// `pack.toml`, as it is written.
+/// The content of `pack.toml`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Source {
-    /// 1.
+    /// The version of this format: 1.
     pub schema: u32,
     /// See [`Config`].
     pub name: String,
@@ -42,71 +42,71 @@ pub struct Source {
     pub summary: String,
     /// See [`Config`].
     pub license: Option<String>,
-    /// Components, or folders of plugins that were built.
+    /// The paths of components, or of plugin projects that have been built.
     #[serde(default)]
     pub plugins: Vec<String>,
-    /// Files or folders.
+    /// The files or folders with runbooks.
     #[serde(default)]
     pub runbooks: Vec<String>,
-    /// Files or folders.
+    /// The files or folders with documentation.
     #[serde(default)]
     pub docs: Vec<String>,
-    /// Files or folders.
+    /// The files or folders with recorded runs.
     #[serde(default)]
     pub cassettes: Vec<String>,
 }
 
-/// Why no pack was built.
+/// The reason why a pack couldn't be built.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
-    /// A file that cannot be read.
+    /// A file can't be read.
     #[error("{}: {error}", path.display())]
     Io {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         error: std::io::Error,
     },
-    /// `pack.toml` is not as it should be.
+    /// `pack.toml` can't be parsed.
     #[error("{}: {message}", path.display())]
     Source {
         /// The file.
         path: PathBuf,
-        /// What is wrong, with its place.
+        /// The problem and its location.
         message: String,
     },
-    /// What it says makes no sense.
+    /// The pack's description fails validation.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// A component that is no plugin.
+    /// A component isn't a valid plugin.
     #[error("{}: {error}", path.display())]
     Component {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The problem.
         error: ReadError,
     },
-    /// A folder in which no component, or more than one, was found.
+    /// A project folder doesn't have exactly one built component.
     #[error("{}: {found} components were found there, not one; build the plugin, or name the file", path.display())]
     NotOne {
         /// The folder.
         path: PathBuf,
-        /// How many.
+        /// The number of components found.
         found: usize,
     },
-    /// Something that is neither a file nor a folder, or lies too deep.
+    /// A path is neither a file nor a folder, is nested too deeply, or is too large.
     #[error("{}: it is no file, or lies too deep, or is larger than {} MiB", .0.display(), MAX_FILE >> 20)]
     Odd(PathBuf),
-    /// What was built cannot be read again.
+    /// The built pack can't be read back.
     #[error(transparent)]
     Pack(#[from] PackError),
 }
 
-/// Builds the pack of a folder: the same files give the same bytes, whenever and wherever that is.
+/// Builds the pack of a folder. The build is reproducible: the same files always give the same bytes.
 ///
 /// # Errors
 ///
-/// What is wrong with the folder.
+/// Returns the first problem with the folder.
 pub fn build(folder: &Path) -> Result<Pack, BuildError> {
     let source = read_source(&folder.join(SOURCE))?;
     let mut blobs = BTreeMap::new();
@@ -141,11 +141,11 @@ pub fn build(folder: &Path) -> Result<Pack, BuildError> {
     Ok(Pack::read(assemble(&config, blobs))?)
 }
 
-/// The plugins that `pack.toml` of a folder names, as paths.
+/// Returns the paths of the plugins that a folder's `pack.toml` names.
 ///
 /// # Errors
 ///
-/// What is wrong with it.
+/// Fails if `pack.toml` is missing or invalid.
 pub fn plugins(folder: &Path) -> Result<Vec<PathBuf>, BuildError> {
     let source = read_source(&folder.join(SOURCE))?;
     Ok(source.plugins.iter().map(|path| folder.join(path)).collect())
@@ -157,14 +157,14 @@ fn read_source(path: &Path) -> Result<Source, BuildError> {
 }
 
 impl Source {
-    /// Reads a text; `path` is where it lies, for messages.
+    /// Parses the text of a `pack.toml`. `path` is only used in messages.
     ///
     /// # Errors
     ///
-    /// [`BuildError::Source`], [`BuildError::Config`].
+    /// Fails with [`BuildError::Source`] or [`BuildError::Config`].
     pub fn parse(path: &Path, text: &str) -> Result<Self, BuildError> {
         let wrong = |message: String| BuildError::Source { path: path.to_owned(), message };
-        // A message has the line that is wrong in it, and with that whatever stands there.
+        // The parser's message quotes the faulty line, which may contain control characters.
         let source: Self = toml::from_str(text).map_err(|error| wrong(plain(&error.to_string())))?;
         if source.schema != 1 {
             let schema = source.schema;
@@ -175,13 +175,13 @@ impl Source {
     }
 }
 
-/// Lines as they can go to a terminal.
+/// Replaces all control characters but newlines, so that the text is safe for a terminal.
 fn plain(text: &str) -> String {
     let escaped = |c: char| c.is_control() && c != '\n';
     text.chars().map(|c| if escaped(c) { char::REPLACEMENT_CHARACTER } else { c }).collect()
 }
 
-/// A component, or the one that the build of a project has left.
+/// Reads a component file, or the built component of a project folder.
 fn read_component(path: &Path) -> Result<(PathBuf, Vec<u8>), BuildError> {
     let found = if path.is_dir() { built(path) } else { vec![path.to_owned()] };
     let [file] = found.as_slice() else {
@@ -212,7 +212,8 @@ fn built(project: &Path) -> Vec<PathBuf> {
     Vec::new()
 }
 
-/// The files at or below a path, as the pack calls them, in the order of their names. Locks, and names that begin with a dot, are left out.
+/// Collects the files at or below a path, sorted by name, with their paths in the pack. Lock files and hidden files are
+/// skipped.
 fn gather(root: &Path, path: &str, depth: usize, found: &mut Vec<(String, Vec<u8>)>) -> Result<(), BuildError> {
     check_path(path)?;
     if is_lock_path(path) {
@@ -220,7 +221,7 @@ fn gather(root: &Path, path: &str, depth: usize, found: &mut Vec<(String, Vec<u8
     }
     let whole = root.join(path);
     let io = |error| BuildError::Io { path: whole.clone(), error };
-    // A link could lead out of the folder.
+    // Don't follow links, which could lead out of the folder.
     let kind = fs::symlink_metadata(&whole).map_err(io)?.file_type();
     if kind.is_file() {
         found.push((path.to_owned(), read_whole(&whole, MAX_FILE)?));
@@ -248,9 +249,9 @@ fn read_whole(path: &Path, limit: usize) -> Result<Vec<u8>, BuildError> {
     Ok(bytes)
 }
 
-/// The image of a pack.
+/// Builds the image of a pack.
 fn assemble(config: &Config, mut blobs: BTreeMap<Digest, Vec<u8>>) -> Image {
-    // Serialising what holds neither maps with other keys than texts nor numbers that are none cannot fail.
+    // This can't fail: all map keys are strings, and all numbers are finite.
     let text = serde_json::to_vec(config).unwrap_or_default();
     let layer = |(media_type, digest, title): (&str, &Digest, String)| Descriptor {
         annotations: BTreeMap::from([(TITLE.to_owned(), title)]),

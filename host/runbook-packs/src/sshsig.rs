@@ -1,7 +1,8 @@
-//! Signatures with the SSH keys that people have: SSHSIG, as `ssh-keygen -Y sign` makes them.
+//! Signs and verifies with ordinary SSH keys, in the SSHSIG format of `ssh-keygen -Y sign`.
 //!
-//! They are verified here, offline and without another program. They are made by `ssh-keygen` itself: who signs has OpenSSH, and it
-//! knows agents, passphrases and security keys. What it made is verified here before anybody gets it.
+//! The `ssh-key` crate parses and verifies signatures, offline and without another program. This module adds the rules
+//! about key types and algorithms. Signing runs `ssh-keygen`, because authors have OpenSSH, and it handles agents,
+//! passphrases and security keys. Its result is verified before it is returned.
 
 use std::fmt;
 use std::io::{self, Write as _};
@@ -13,27 +14,27 @@ use ssh_key::{Algorithm, HashAlg, PublicKey, SshSig};
 
 use crate::image::{MAX_SIGNATURE, said};
 
-/// What packs are signed for: a signature that somebody made of a file, a commit or a login is none of a pack.
+/// The namespace of pack signatures. It prevents a signature of a file, commit or login from passing as one of a pack.
 pub const NAMESPACE: &str = "runbook-pack";
 
-/// Bits of an RSA key. OpenSSH makes none below 3072 any more; NIST allows 2048 until 2030.
+/// The minimum bits of an RSA key. OpenSSH's default is now 3072, and NIST allows 2048 until 2030.
 const MIN_RSA: u32 = 2048;
 
-/// Bits of an RSA key, the largest that OpenSSH makes. Larger ones cost time, and a stranger may send one.
+/// The maximum bits of an RSA key, as in OpenSSH. Larger keys are slow to verify, and a stranger could send one.
 const MAX_RSA: u32 = 16384;
 
-/// The public half of an SSH key.
+/// An SSH public key that may sign packs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SignerKey(KeyData);
 
 impl SignerKey {
-    /// Reads `ssh-ed25519 AAAA... comment`.
+    /// Parses `ssh-ed25519 AAAA... comment`.
     ///
     /// # Errors
     ///
-    /// When it is no public key, or one of a kind that signs no packs.
+    /// Fails if the line isn't a public key, or the key's type isn't accepted.
     pub fn parse(line: &str) -> Result<Self, KeyError> {
-        // The crate takes one blank between both words; OpenSSH takes any.
+        // `ssh-key` needs exactly one blank between the words, while OpenSSH accepts any number.
         let words: Vec<&str> = line.split_ascii_whitespace().take(2).collect();
         if words.first().is_some_and(|kind| kind.contains("-cert-v01@")) {
             return Err(KeyError::Certificate);
@@ -54,12 +55,13 @@ impl SignerKey {
         Ok(Self(key))
     }
 
-    /// `SHA256:...`, as `ssh-keygen -l` and `ssh-add -l` show it.
+    /// Returns the fingerprint as `ssh-keygen -l` and `ssh-add -l` show it: `SHA256:...`.
     pub fn fingerprint(&self) -> String {
         self.0.fingerprint(HashAlg::Sha256).to_string()
     }
 
-    /// Whether a signature of this algorithm can be one of this key. RSA's says how it hashed: SHA-1 is not among them.
+    /// True if the signature algorithm is accepted for this key. For RSA, the algorithm names the hash, and SHA-1 is
+    /// refused.
     fn signs_with(&self, algorithm: &Algorithm) -> bool {
         match &self.0 {
             KeyData::Rsa(_) => matches!(algorithm, Algorithm::Rsa { hash: Some(HashAlg::Sha256 | HashAlg::Sha512) }),
@@ -68,7 +70,7 @@ impl SignerKey {
     }
 }
 
-/// `ssh-ed25519 AAAA...`: what stands in a `.pub` file, without its comment.
+/// Formats the key as in a `.pub` file, without the comment: `ssh-ed25519 AAAA...`.
 impl fmt::Display for SignerKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let line = PublicKey::new(self.0.clone(), "").to_openssh().map_err(|_| fmt::Error)?;
@@ -76,62 +78,63 @@ impl fmt::Display for SignerKey {
     }
 }
 
-/// Why a public key signs no packs.
+/// The reason why a public key can't sign packs.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    /// It does not read as a public key.
+    /// The text isn't a public key.
     #[error("it is not an SSH public key")]
     Unreadable,
-    /// DSA, and what is newer than this program.
+    /// The key's type is DSA, or is newer than this program.
     #[error("keys of the kind `{0}` are not taken (ed25519, ecdsa, rsa, and those of security keys are)")]
     Kind(String),
-    /// A certificate instead of a key.
+    /// The text is a certificate instead of a key.
     #[error("SSH certificates are not taken, plain keys are")]
     Certificate,
-    /// An RSA key that is too short.
+    /// The RSA key is too short.
     #[error("an RSA key of {0} bits is too short: it needs {MIN_RSA}")]
     Short(u32),
-    /// An RSA key that is too long.
+    /// The RSA key is too long.
     #[error("an RSA key of more than {MAX_RSA} bits is not taken")]
     Long,
 }
 
-/// Why a signature does not count.
+/// The reason why a signature is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SignatureError {
-    /// It is not an SSH signature.
+    /// The data isn't an SSH signature.
     #[error("it is not an SSH signature, or damaged")]
     Unreadable,
-    /// It was made for something else.
+    /// The signature was made for another namespace.
     #[error("it was made for `{found}`, not for `{wanted}`")]
     Namespace {
-        /// What it was made for.
+        /// The namespace in the signature.
         found: String,
-        /// What it is needed for.
+        /// The required namespace.
         wanted: String,
     },
-    /// The key that it says it was made with.
+    /// The key in the signature isn't accepted.
     #[error("it was made with a key that is not taken: {0}")]
     Key(#[from] KeyError),
-    /// SHA-1, or an algorithm that is not the key's.
+    /// The algorithm uses SHA-1, or doesn't belong to the key.
     #[error("it was made with `{0}`, which is not taken for its key")]
     Algorithm(String),
-    /// It is of other bytes, or of another key.
+    /// The signature doesn't match the content and the key.
     #[error("it is not a signature of this content by the key that it names ({0})")]
     Mismatch(String),
 }
 
-/// Verifies an armored signature over `message`; gives the key that made it. Whether that key is trusted is another question.
+/// Verifies an armored signature of `message`, and returns the key that made it. The caller decides whether that key is
+/// trusted.
 ///
 /// # Errors
 ///
-/// When it is no signature of `message` for `namespace`.
+/// Fails if it isn't a valid signature of `message` for `namespace`.
 pub fn verify(armored: &[u8], message: &[u8], namespace: &str) -> Result<SignerKey, SignatureError> {
     if armored.len() > MAX_SIGNATURE {
         return Err(SignatureError::Unreadable);
     }
     let signature = SshSig::from_pem(armored).map_err(|_| SignatureError::Unreadable)?;
-    // The version is not part of what is signed, so that an older one would be somebody else's word.
+    // The version field isn't signed, so anybody could lower it. Only accept the current one.
     if signature.version() != SshSig::VERSION {
         return Err(SignatureError::Unreadable);
     }
@@ -148,35 +151,36 @@ pub fn verify(armored: &[u8], message: &[u8], namespace: &str) -> Result<SignerK
     if good { Ok(key) } else { Err(SignatureError::Mismatch(key.fingerprint())) }
 }
 
-/// Why nothing was signed.
+/// The reason why signing failed.
 #[derive(Debug, thiserror::Error)]
 pub enum SignError {
     /// `ssh-keygen` cannot be started.
     #[error("cannot start `ssh-keygen`: {0}")]
     NoProgram(io::Error),
-    /// It cannot be talked to.
+    /// The pipes to `ssh-keygen` failed.
     #[error("cannot talk to `ssh-keygen`: {0}")]
     Broken(io::Error),
-    /// It did not sign, and said why on stderr.
+    /// `ssh-keygen` didn't sign, and has printed the reason to stderr.
     #[error("`ssh-keygen` did not sign with {}: it ended with {status}", key.display())]
     Refused {
-        /// The key.
+        /// The path of the key.
         key: PathBuf,
-        /// How it ended.
+        /// The exit status of `ssh-keygen`.
         status: std::process::ExitStatus,
     },
-    /// What it made is no signature that this program takes.
+    /// This program wouldn't accept the resulting signature.
     #[error("the signature would not be taken: {0}")]
     Useless(#[from] SignatureError),
 }
 
-/// Signs `message` by `ssh-keygen -Y sign`. `key` is a private key, or a public one whose private half an agent or a security key
-/// has. Passphrases and touches are asked for on the terminal by `ssh-keygen`, and what it has to say comes on stderr. Gives the
-/// armored signature and the key that made it.
+/// Signs `message` with `ssh-keygen -Y sign`, and returns the armored signature and the public key.
+///
+/// `key` is a private key, or a public key whose private half is in an agent or a security key. `ssh-keygen` asks for
+/// passphrases and touches on the terminal, and prints its messages to stderr.
 ///
 /// # Errors
 ///
-/// When it is not there, refuses, or makes a signature that would not be taken.
+/// Fails if `ssh-keygen` is missing or refuses, or if its signature wouldn't be accepted.
 pub fn sign(key: &Path, message: &[u8], namespace: &str) -> Result<(Vec<u8>, SignerKey), SignError> {
     let mut child = Command::new("ssh-keygen")
         .args(["-q", "-Y", "sign", "-n", namespace, "-f"])
@@ -185,7 +189,8 @@ pub fn sign(key: &Path, message: &[u8], namespace: &str) -> Result<(Vec<u8>, Sig
         .stdout(Stdio::piped())
         .spawn()
         .map_err(SignError::NoProgram)?;
-    // It reads all of it before it writes. When it has already given up, its exit code says so.
+    // `ssh-keygen` reads all input before it writes, so this can't deadlock. If it has already failed, its exit code is
+    // the better error.
     let fed = child.stdin.take().map_or(Ok(()), |mut stdin| stdin.write_all(message));
     let done = child.wait_with_output().map_err(SignError::Broken)?;
     if !done.status.success() {

@@ -1,10 +1,10 @@
-//! The packs that are kept on this machine: one file each, found by digest, and by name and version.
+//! The local store of packs. Each pack is one file, whose path has its name, version and digest:
 //!
 //! ```text
 //! bob/zfs/1.2.0/9f86d081....pack
 //! ```
 //!
-//! Names of folders are for finding, and prove nothing: a pack that is read from here is verified as any other.
+//! The paths only help to find a pack, and prove nothing. A pack from the store is verified like any other.
 
 use std::fs;
 use std::io;
@@ -16,34 +16,34 @@ use crate::image::Digest;
 use crate::layout::{self, LayoutError};
 use crate::trust::Trusted;
 
-/// The folder of the packs.
+/// The folder in which packs are stored.
 #[derive(Debug, Clone)]
 pub struct Store(PathBuf);
 
-/// A pack that is kept.
+/// A pack in the store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Kept {
-    /// Its name.
+    /// The pack's name.
     pub name: String,
-    /// Its version.
+    /// The pack's version.
     pub version: Version,
-    /// Its digest.
+    /// The pack's digest.
     pub digest: Digest,
-    /// Its file.
+    /// The path of its file.
     pub path: PathBuf,
 }
 
 impl Store {
-    /// The store in this folder, which need not be there.
+    /// Returns the store in this folder, which needn't exist yet.
     pub fn at(folder: PathBuf) -> Self {
         Self(folder)
     }
 
-    /// Keeps a pack that was verified. One that is kept already is written again, for its signatures may be more.
+    /// Stores a verified pack. An existing file is rewritten, because the pack may have more signatures now.
     ///
     /// # Errors
     ///
-    /// When it cannot be written.
+    /// Fails if the file can't be written.
     pub fn keep(&self, trusted: &Trusted) -> Result<PathBuf, LayoutError> {
         let config = &trusted.pack.config;
         let folder = self.0.join(&config.name).join(&config.version);
@@ -53,16 +53,16 @@ impl Store {
         Ok(path)
     }
 
-    /// All packs, by name, the newest of each first.
+    /// Lists all packs by name, with the newest version first.
     ///
     /// # Errors
     ///
-    /// When the folder is there and cannot be read.
+    /// Fails if the folder exists but can't be read.
     pub fn list(&self) -> io::Result<Vec<Kept>> {
         let mut found = Vec::new();
         for top in folders(&self.0)? {
             for inner in folders(&top)? {
-                // Names have one or two parts.
+                // A pack's name has one or two path components.
                 versions(&self.0, &top, &inner, &mut found)?;
                 for version in folders(&inner)? {
                     versions(&self.0, &inner, &version, &mut found)?;
@@ -74,7 +74,7 @@ impl Store {
     }
 }
 
-/// The packs in the folder of a version.
+/// Adds the packs in the folder of one version to `found`.
 fn versions(root: &Path, name: &Path, folder: &Path, found: &mut Vec<Kept>) -> io::Result<()> {
     let text = |path: &Path| path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     let Ok(version) = Version::parse(&text(folder)) else { return Ok(()) };
@@ -88,7 +88,7 @@ fn versions(root: &Path, name: &Path, folder: &Path, found: &mut Vec<Kept>) -> i
     Ok(())
 }
 
-/// The folders in a folder; none where there is none.
+/// Returns the subfolders of a folder. The list is empty if the folder doesn't exist.
 fn folders(path: &Path) -> io::Result<Vec<PathBuf>> {
     let entries = match fs::read_dir(path) {
         Ok(entries) => entries,

@@ -1,14 +1,14 @@
-//! The little of tar that a pack as one file needs: plain files with short names, written by nobody at no time.
+//! The subset of tar that a pack file needs: plain files with short names, and no owner or time.
 //!
-//! No crate for tar: those read all of its dialects (long names, sparse files, extended headers), in which two readers can see two
-//! archives. Here there is one header for each file, and everything else is refused.
+//! The `tar` crate isn't used because it reads all dialects (long names, sparse files, extended headers), in which two
+//! readers can see different archives. Here each file has exactly one header, and everything else is refused.
 
 use std::io::{self, Read};
 
-/// Bytes of a header, and what contents are filled up to.
+/// The size of a header in bytes. Contents are padded to a multiple of it.
 const BLOCK: usize = 512;
 
-/// Where the parts of a header lie, in bytes.
+/// The byte ranges of the header fields.
 const NAME: std::ops::Range<usize> = 0..100;
 const SIZE: std::ops::Range<usize> = 124..136;
 const CHECKSUM: std::ops::Range<usize> = 148..156;
@@ -16,33 +16,33 @@ const KIND: usize = 156;
 const MAGIC: std::ops::Range<usize> = 257..263;
 const PREFIX: std::ops::Range<usize> = 345..500;
 
-/// Why an archive is refused.
+/// The reason why an archive is refused.
 #[derive(Debug, thiserror::Error)]
 pub enum TarError {
-    /// It cannot be read.
+    /// Reading failed.
     #[error("it cannot be read: {0}")]
     Io(#[from] io::Error),
-    /// It ends early.
+    /// The archive ends early.
     #[error("it ends in the middle of a file")]
     Truncated,
-    /// It is no tar, or damaged.
+    /// The data at this offset isn't a valid tar header.
     #[error("it is not a pack: there is no tar header at byte {0}")]
     Header(u64),
-    /// Links, devices, and the dialects of tar.
+    /// An entry is a link, a device, or an extension of tar.
     #[error("it holds something that is no plain file (tar calls it `{0}`)")]
     Kind(char),
-    /// More of them than a pack can have.
+    /// The archive has more entries than a pack can have.
     #[error("it holds more than {0} files")]
     TooMany(usize),
-    /// A file is larger than it may be.
+    /// A file exceeds its size limit.
     #[error("a file in it is larger than {0} MiB")]
     TooLarge(u64),
-    /// Something follows its end.
+    /// There is data after the end of a file or of the archive.
     #[error("something follows its end")]
     Trailing,
 }
 
-/// Appends a file. `name` has less than 100 bytes.
+/// Appends a file. `name` must be shorter than 100 bytes.
 pub(crate) fn append(out: &mut Vec<u8>, name: &str, content: &[u8]) {
     let mut header = [0u8; BLOCK];
     header[..name.len()].copy_from_slice(name.as_bytes());
@@ -60,7 +60,7 @@ pub(crate) fn append(out: &mut Vec<u8>, name: &str, content: &[u8]) {
     out.resize(out.len().next_multiple_of(BLOCK), 0);
 }
 
-/// Appends the end.
+/// Appends the end-of-archive marker.
 pub(crate) fn finish(out: &mut Vec<u8>) {
     out.resize(out.len() + 2 * BLOCK, 0);
 }
@@ -69,7 +69,7 @@ fn put(header: &mut [u8; BLOCK], at: usize, text: &str) {
     header[at..at + text.len()].copy_from_slice(text.as_bytes());
 }
 
-/// The sum of all bytes, those of the sum itself taken for blanks.
+/// Sums all bytes of a header. The checksum field itself counts as blanks.
 fn checksum(header: &[u8; BLOCK]) -> u32 {
     header.iter().enumerate().map(|(i, b)| if CHECKSUM.contains(&i) { u32::from(b' ') } else { u32::from(*b) }).sum()
 }
@@ -83,17 +83,17 @@ pub(crate) struct Reader<R> {
 }
 
 impl<R: Read> Reader<R> {
-    /// Reads at most so many files and folders.
+    /// Creates a reader that accepts at most `max_files` files and folders.
     pub(crate) fn new(from: R, max_files: usize) -> Self {
         Self { from, at: 0, files: 0, max_files }
     }
 
-    /// The next file's name and content; none at the end. `limit` says how many bytes the file of a name may have; it is asked
-    /// before anything of the file is read.
+    /// Returns the name and content of the next file, or `None` at the end. `limit` returns the maximum size for a
+    /// name, and is called before the content is read.
     ///
     /// # Errors
     ///
-    /// What is wrong with the archive, or what `limit` refuses.
+    /// Fails if the archive is invalid, or if `limit` fails.
     pub(crate) fn next<E: From<TarError>>(
         &mut self,
         mut limit: impl FnMut(&str) -> Result<u64, E>,
@@ -106,7 +106,7 @@ impl<R: Read> Reader<R> {
             }
             match header.kind {
                 b'0' | 0 => {}
-                // A folder, as tar itself would have added it: it says nothing.
+                // Skip folders, which the tar program adds. They carry no information.
                 b'5' if header.size == 0 => continue,
                 other => return Err(TarError::Kind(printable(other)).into()),
             }
@@ -130,7 +130,7 @@ impl<R: Read> Reader<R> {
 
     fn content(&mut self, size: u64) -> Result<Vec<u8>, TarError> {
         let mut content = Vec::new();
-        // It grows with what really comes: the size is a stranger's word.
+        // Don't allocate in advance, because the size in the header is untrusted.
         let read = (&mut self.from).take(size).read_to_end(&mut content)? as u64;
         if read != size {
             return Err(TarError::Truncated);
@@ -142,7 +142,7 @@ impl<R: Read> Reader<R> {
         if padding == [0u8; BLOCK] { Ok(content) } else { Err(TarError::Trailing) }
     }
 
-    /// After the first block of zeros: tar fills up to 10 KiB, and no more than that is read.
+    /// Checks that only padding follows the first block of zeros. tar pads to 10 KiB, so at most 32 KiB are read.
     fn only_zeros(&mut self) -> Result<(), TarError> {
         let mut rest = Vec::new();
         (&mut self.from).take(32 << 10).read_to_end(&mut rest)?;
@@ -172,7 +172,8 @@ struct Header {
 impl Header {
     fn read(block: &[u8; BLOCK]) -> Option<Self> {
         let good = octal(&block[CHECKSUM])? == u64::from(checksum(block)) && block[MAGIC].starts_with(b"ustar");
-        // GNU's tar keeps times where others keep the first part of long names, but only when it is asked to.
+        // The prefix field holds the start of a long name, or times if GNU tar is asked to store them. Both are
+        // refused.
         let short = block[PREFIX].iter().all(|b| *b == 0);
         if !good || !short {
             return None;
@@ -187,7 +188,7 @@ impl Header {
     }
 }
 
-/// A number in octal digits, ended by a blank or a zero. (There is another way to write them, for more than 8 GiB.)
+/// Parses an octal number that ends with a blank or NUL. The binary form for sizes above 8 GiB isn't supported.
 fn octal(field: &[u8]) -> Option<u64> {
     let text = std::str::from_utf8(field).ok()?.trim_matches(['\0', ' ']);
     if text.is_empty() || !text.bytes().all(|b| matches!(b, b'0'..=b'7')) {

@@ -1,4 +1,5 @@
-//! Whether a pack may be used: it is whole, it is what it says, and somebody whom the owner named signed it.
+//! Decides whether a pack may be used: it must be intact, match its config, and be signed by a key that the user
+//! trusts.
 
 use jiff::Timestamp;
 
@@ -12,34 +13,34 @@ use crate::sshsig::{self, NAMESPACE, SignatureError, SignerKey};
 pub struct Trusted {
     /// The pack.
     pub pack: Pack,
-    /// Whose key signed it, as `allowed_signers` says it.
+    /// The owner of the signing key, as `allowed_signers` names it.
     pub principals: String,
-    /// Fingerprint of the key.
+    /// The fingerprint of the signing key.
     pub fingerprint: String,
 }
 
-/// Why a pack may not be used.
+/// The reason why a pack may not be used.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum TrustError {
-    /// It is none, or disagrees with itself.
+    /// The image isn't a valid pack.
     #[error(transparent)]
     Pack(#[from] PackError),
-    /// Nobody signed it.
+    /// The pack has no signature.
     #[error("it is not signed")]
     Unsigned,
-    /// No signature is one of this pack.
+    /// No signature is valid for this pack.
     #[error("its signature is none of this pack: {0}")]
     Signature(#[from] SignatureError),
-    /// The key is nobody's whom the owner named.
+    /// The signing key isn't in `allowed_signers`.
     #[error("it is signed by a key that is not known here: {}", .0.fingerprint())]
     UnknownKey(Box<SignerKey>),
-    /// The key is known, and does not count for packs, or not today.
+    /// The signing key is listed, but not for packs, or not for the current time.
     #[error("its signature does not count: {0}")]
     Refused(Refusal),
 }
 
 impl TrustError {
-    /// The line of `allowed_signers` that would make it known, where that is what is missing.
+    /// Returns the line to add to `allowed_signers`, if the problem is an unknown key.
     pub fn line_to_add(&self, pack: &str) -> Option<String> {
         let Self::UnknownKey(key) = self else { return None };
         let owner = pack.split('/').next().unwrap_or(pack);
@@ -47,23 +48,23 @@ impl TrustError {
     }
 }
 
-/// Reads a pack and decides whether it may be used: the one function that stands before every use of a pack. One signature that counts is
-/// enough; what others added is no reason to refuse it.
+/// Reads a pack, and decides whether it may be used. Every use of a pack goes through this function. One accepted
+/// signature is enough; signatures that others have added are no reason to refuse it.
 ///
 /// # Errors
 ///
-/// Why not.
+/// Returns the reason for refusing the pack.
 pub fn verify(image: Image, signers: &AllowedSigners, now: Timestamp) -> Result<Trusted, TrustError> {
     let pack = Pack::read(image)?;
     let (principals, fingerprint) = signer(&pack, signers, now)?;
     Ok(Trusted { pack, principals, fingerprint })
 }
 
-/// Who signed a pack that was read: principals and fingerprint.
+/// Finds an accepted signature of a pack, and returns its principals and fingerprint.
 ///
 /// # Errors
 ///
-/// Why nobody whose signature counts.
+/// Returns the most helpful reason why no signature is accepted.
 pub fn signer(pack: &Pack, signers: &AllowedSigners, now: Timestamp) -> Result<(String, String), TrustError> {
     let image = pack.image();
     let mut refused = TrustError::Unsigned;
@@ -83,7 +84,7 @@ pub fn signer(pack: &Pack, signers: &AllowedSigners, now: Timestamp) -> Result<(
     Err(refused)
 }
 
-/// Which of several reasons helps most.
+/// Ranks errors by how helpful they are. A higher number is more helpful.
 fn rank(error: &TrustError) -> u8 {
     match error {
         TrustError::Pack(_) | TrustError::Unsigned => 0,

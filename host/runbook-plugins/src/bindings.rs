@@ -1,4 +1,5 @@
-//! The world of plugins as Rust types. Nothing but the adapters beside this file and [`crate::convert`] mentions them.
+//! The generated Rust types for the WIT world of plugins. Only the adapters beside this file and [`crate::convert`] use
+//! them.
 
 wasmtime::component::bindgen!({
     path: "../../wit",

@@ -1,4 +1,4 @@
-//! One call into a plugin: a store of its own, limits, deadline; and what became of it, in words.
+//! Runs one call into a plugin, in its own store and with its limits and deadline, and explains crashes.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,54 +20,54 @@ use crate::slots::Slot;
 use crate::state::{State, Waiting};
 use crate::wasi;
 
-/// How long after the deadline, or after the run was cancelled, a capability call that is under way may still come back, and the guest may
-/// tell what it makes of it. Capability calls end by themselves then, with an error that says more than we could.
+/// The extra time after the deadline or cancellation for a pending capability call to return, and for the plugin to
+/// react. Capability calls end by themselves at that point, with a more helpful error than ours.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// Lines of a guest's output in the message of its crash.
+/// The number of lines of a plugin's output in a crash message.
 const CRASH_LINES: usize = 20;
 
-/// Functions in the message of a crash.
+/// The number of stack frames in a crash message.
 const CRASH_FRAMES: usize = 6;
 
-/// What a plugin is asked.
+/// The exported function to call, with its arguments.
 pub(crate) enum Question {
     Describe,
     Converge { action: String, inputs: String },
     Verify { action: String, inputs: String },
 }
 
-/// What it answers.
+/// The result of an exported function.
 pub(crate) enum Reply {
     Json(String),
     Wrong(Vec<String>),
 }
 
-/// A plugin that can be started.
+/// A compiled and linked plugin that is ready to be instantiated.
 pub(crate) struct Guest {
     pub(crate) pre: PluginPre<State>,
-    /// Where its engine is the one with slots.
+    /// The reserved slot, if the plugin was linked for the pooling engine.
     pub(crate) slot: Option<Slot>,
 }
 
-/// Everything that a call needs.
+/// Everything that one call into a plugin needs.
 pub(crate) struct Visit {
     pub(crate) guest: Guest,
     pub(crate) limits: Limits,
-    /// What it shares with all other guests.
+    /// The memory budget that all running plugins share.
     pub(crate) pool: Arc<Pool>,
     pub(crate) broker: Arc<dyn Broker>,
     pub(crate) deadline: Instant,
-    /// Where capability calls run.
+    /// The runtime on which capability calls run.
     pub(crate) home: Handle,
     pub(crate) output: Output,
-    /// What it waits for, for whoever ends it.
+    /// The pending capability call, for the timeout message.
     pub(crate) waiting: Waiting,
     pub(crate) question: Question,
 }
 
 impl Visit {
-    /// Runs the guest. One that isn't trusted is to be polled on the threads for guests.
+    /// Runs the plugin. For an untrusted plugin, this future must be polled on the plugin threads.
     pub(crate) async fn run(self) -> Result<Reply, PluginError> {
         let Guest { pre, slot: _slot } = self.guest;
         let surroundings = wasi::surroundings(&self.broker, &self.output);
@@ -78,7 +78,7 @@ impl Visit {
         store.limiter(|state| &mut state.meter);
         store.set_hostcall_fuel(one_call);
         store.set_max_component_handles(HANDLES);
-        // The second alone does not arm the first tick.
+        // The second call alone doesn't arm the first tick.
         store.set_epoch_deadline(1);
         store.epoch_deadline_async_yield_and_update(1);
         match ask(pre, store, self.question).await {
@@ -88,8 +88,10 @@ impl Visit {
     }
 }
 
-/// Comes back when a guest has to be ended, with the reason. Not to be polled on the threads for guests: a single instruction of one that
-/// fills its memory keeps a thread busy, and with it the clocks of all others there.
+/// Completes when a plugin must be stopped, and returns the reason.
+///
+/// Don't poll it on the plugin threads. A single instruction that fills a plugin's memory blocks a thread, and with it
+/// all timers there.
 pub(crate) async fn overdue(deadline: Instant, cancel: &CancellationToken, waiting: &Waiting) -> PluginError {
     let is_cancelled = tokio::select! {
         () = sleep_until(deadline.into()) => false,
@@ -128,28 +130,28 @@ pub(crate) fn limit(breach: &Breach) -> PluginError {
     PluginError::Limit { limit: breach.to_string() }
 }
 
-/// What ended a guest, in words.
+/// Converts the error that stopped a plugin to a [`PluginError`].
 fn explain(error: &wasmtime::Error, output: &Output, one_call: usize) -> PluginError {
     if let Some(breach) = error.downcast_ref::<Breach>() {
         return limit(breach);
     }
     let cause = error.root_cause().to_string();
-    // wasmtime has no type for this one; a test holds on to the words.
+    // wasmtime has no type for this error. A test checks the wording.
     if cause.contains("fuel allocated for hostcalls") {
         return PluginError::Limit { limit: format!("data: one call carried more than {} MiB", one_call >> 20) };
     }
-    // Nor for this one.
+    // wasmtime has no type for this error either.
     if cause.contains("resource limit exceeded") {
         return PluginError::Limit { limit: format!("parts: it has more than {PARTS} instances, tables or memories") };
     }
     let mut message = match (error.downcast_ref::<I32Exit>(), error.downcast_ref::<Trap>()) {
         (Some(exit), _) => format!("it ended itself with exit code {}", exit.0),
-        // Rust guests keep a stack in linear memory, below address 0 of which there is nothing.
+        // A Rust plugin has its stack in linear memory, where an overflow runs below address 0.
         (_, Some(Trap::MemoryOutOfBounds)) => format!("{cause} (endless recursion ends like this, too)"),
         _ => cause,
     };
     let mut wrote = output.last_lines(CRASH_LINES);
-    // The environment of a guest is empty, whatever ours is.
+    // Drop the hint about RUST_BACKTRACE: a plugin's environment is always empty.
     wrote.retain(|line| !line.starts_with("note: run with `RUST_BACKTRACE"));
     if !wrote.is_empty() {
         message.push_str("\nit wrote:");
@@ -168,7 +170,7 @@ fn push_line(message: &mut String, line: &str) {
     message.push_str(line);
 }
 
-/// The innermost functions, those that only carry a panic left out.
+/// Returns the innermost function names, without those of the panic machinery.
 fn frames(backtrace: &WasmBacktrace) -> Vec<String> {
     let text = backtrace.to_string();
     // A frame's line reads `0: 0x1234 - module.wasm!function`.
@@ -182,7 +184,7 @@ fn frames(backtrace: &WasmBacktrace) -> Vec<String> {
     if own.is_empty() { all.into_iter().take(CRASH_FRAMES).collect() } else { own }
 }
 
-/// A function's name without the hashes of its crates: `std[d123b7a1a2ed1472]::process::abort`.
+/// Removes the crate hashes from a function name such as `std[d123b7a1a2ed1472]::process::abort`.
 fn plain(name: &str) -> String {
     let mut parts = name.split('[');
     let mut plain = parts.next().unwrap_or_default().to_owned();

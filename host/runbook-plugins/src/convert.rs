@@ -1,4 +1,5 @@
-//! Words that all capabilities share, from and to the types of the guest; and the bounds of what a guest may say.
+//! Converts the types that all capabilities share to and from the bindings, and limits the size of a plugin's
+//! arguments.
 
 use runbook_model::call::{Answer, CallError, Effect, Text, TextPart, Timing, Verdict};
 use serde_json::Value;
@@ -6,25 +7,26 @@ use serde_json::Value;
 use crate::bindings::runbook::base::types as guest;
 use crate::state::{Fault, State};
 
-/// Bytes of a path: what Linux allows.
+/// The maximum bytes of a path, as on Linux.
 const MAX_PATH: usize = 4096;
 
-/// Bytes of names, kinds, selectors, addresses: 253 is the most that Kubernetes and DNS allow for one name.
+/// The maximum bytes of a name, kind, selector or address. Kubernetes and DNS allow 253 for a single name.
 const MAX_NAME: usize = 4096;
 
-/// Characters of a summary, a reason, a consequence: one line for a person.
+/// The maximum characters of a one-line message, such as a summary, reason or consequence.
 const MAX_LINE: usize = 500;
 
-/// Bytes of the message of an error, or of what `verify` found wrong.
+/// The maximum bytes of an error message, or of a problem that `verify` reports.
 const MAX_MESSAGE: usize = 16 << 10;
 
-/// Bytes of JSON in one call. Kubernetes takes objects of 3 MiB at most; JSON takes many times its length once it is read.
+/// The maximum bytes of JSON in one call. Kubernetes accepts objects up to 3 MiB, and parsed JSON takes many times its
+/// length.
 const MAX_JSON: usize = 4 << 20;
 
-/// Longest wait of one call, in milliseconds: a day. The step's deadline holds besides.
+/// The longest wait of one call in milliseconds: one day. The step's deadline applies too.
 const MAX_WAIT_MS: u32 = 24 * 60 * 60 * 1000;
 
-/// What a variant of [`Answer`] holds; returns [`wrong_answer`] for another one.
+/// Unwraps a variant of [`Answer`], or returns [`wrong_answer`] for any other variant.
 macro_rules! take {
     ($answer:expr, $variant:path) => {
         match $answer {
@@ -94,7 +96,7 @@ pub(crate) fn text(text: guest::Text) -> Text {
     Text(text.into_iter().map(part).collect())
 }
 
-/// Bytes that a text takes here.
+/// Returns the bytes that a [`Text`] occupies in the host.
 pub(crate) fn size(text: &Text) -> usize {
     let of_part = |part: &TextPart| match part {
         TextPart::Plain(text) | TextPart::Secret(text) => size_of::<TextPart>() + text.len(),
@@ -110,8 +112,8 @@ pub(crate) fn verdict(answer: Answer) -> Result<guest::Verdict, Fault> {
     })
 }
 
-/// The answer is of another kind than the question. Only a defect of the host leads here; the plugin is not to blame, and the
-/// run goes on to say so.
+/// Returns the error for an answer whose type doesn't match the request. Only a bug in the host causes it, so the
+/// plugin gets an ordinary error instead of a trap, and the run reports it.
 pub(crate) fn wrong_answer() -> Fault {
     Fault::Call(CallError::Failed("internal error: the answer is of another kind than the question".to_owned()))
 }
@@ -120,7 +122,7 @@ fn invalid(message: String) -> Fault {
     Fault::Call(CallError::Invalid(message))
 }
 
-/// A path of bounded length.
+/// Checks the length of a path, and that it contains no NUL.
 pub(crate) fn path(path: String) -> Result<String, Fault> {
     if path.len() > MAX_PATH {
         return Err(invalid(format!("a path of {} bytes is longer than {MAX_PATH}", path.len())));
@@ -131,7 +133,7 @@ pub(crate) fn path(path: String) -> Result<String, Fault> {
     Ok(path)
 }
 
-/// A name, selector or address of bounded length; `what` says which.
+/// Checks the length of a name, selector or address. `what` names it in the error.
 pub(crate) fn name(what: &str, name: String) -> Result<String, Fault> {
     if name.len() > MAX_NAME {
         return Err(invalid(format!("{what} of {} bytes is longer than {MAX_NAME}", name.len())));
@@ -139,27 +141,27 @@ pub(crate) fn name(what: &str, name: String) -> Result<String, Fault> {
     Ok(name)
 }
 
-/// When something was made, in milliseconds since 1970.
+/// Parses a creation time into milliseconds since 1970.
 pub(crate) fn made_at(text: &str) -> Result<u64, Fault> {
     runbook_model::made_at::parse(text).map_err(|wrong| invalid(format!("{:?} {wrong}", line(text))))
 }
 
-/// [`name`] where it may be left out.
+/// Applies [`name`] to an optional value.
 pub(crate) fn optional_name(what: &str, value: Option<String>) -> Result<Option<String>, Fault> {
     value.map(|value| name(what, value)).transpose()
 }
 
-/// One line for a person.
+/// Makes a string one short line without control characters.
 pub(crate) fn line(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(MAX_LINE).collect()
 }
 
-/// A wait within a day.
+/// Limits a wait to one day.
 pub(crate) fn wait_ms(milliseconds: u32) -> u32 {
     milliseconds.min(MAX_WAIT_MS)
 }
 
-/// The beginning of a text, at most `most` bytes and the mark that something was left out.
+/// Truncates a string to `most` bytes, and appends an ellipsis if it was longer.
 pub(crate) fn capped(mut text: String, most: usize) -> String {
     if text.len() > most {
         text.truncate(text.floor_char_boundary(most));
@@ -168,12 +170,12 @@ pub(crate) fn capped(mut text: String, most: usize) -> String {
     text
 }
 
-/// What `verify` found wrong, of bounded length.
+/// Truncates a problem that `verify` reported.
 pub(crate) fn wrong(text: String) -> String {
     capped(text, MAX_MESSAGE)
 }
 
-/// JSON text of a guest; `what` says which.
+/// Parses JSON from a plugin. `what` names it in the error.
 pub(crate) fn json(what: &str, text: &str) -> Result<Value, Fault> {
     if text.len() > MAX_JSON {
         return Err(invalid(format!("{what} is larger than {} MiB", MAX_JSON >> 20)));

@@ -1,4 +1,5 @@
-//! The compiler and runtime that all plugins share, the clock that interrupts them, and the threads that they run on.
+//! Sets up the wasmtime engine that all plugins share, the ticker that interrupts them, and the threads that they run
+//! on.
 
 use std::thread;
 use std::time::Duration;
@@ -6,31 +7,31 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use wasmtime::{Config, Engine, InstanceAllocationStrategy, WasmBacktraceDetails};
 
-/// How often a guest that only computes lets others run, and notices that its time is over.
+/// The interval at which a busy plugin yields to others, and can be stopped.
 const TICK: Duration = Duration::from_millis(10);
 
-/// Bytes of the stack of WebAssembly. Rust guests keep their own 1 MiB stack in linear memory, so this suffices for them;
-/// interpreters recurse deeper.
+/// The size of the WebAssembly stack in bytes. It is ample for Rust plugins, which have their own 1 MiB stack in linear
+/// memory. Interpreters recurse deeper.
 const WASM_STACK: usize = 1 << 20;
 
-/// Bytes of the stack that WebAssembly and the host functions below it run on.
+/// The size in bytes of the native stack that WebAssembly and the host functions run on.
 const HOST_STACK: usize = 2 << 20;
 
-/// Threads for guests: they compute little and wait a lot.
+/// The maximum number of plugin threads. Plugins compute little and wait a lot.
 const MAX_THREADS: usize = 4;
 
-/// Bytes of address space that a guest's memory can grow into before it is moved, if address space is limited.
+/// The bytes that a plugin's memory can grow before it must be moved. It only applies if the address space is limited.
 const ROOM_TO_GROW: u64 = 4 << 20;
 
-/// Bytes of the guard region of such a memory.
+/// The size of the guard region in bytes, if the address space is limited.
 const SMALL_GUARD: u64 = 64 << 10;
 
-/// The limit of this process's address space in bytes, as `ulimit -v` or systemd's `LimitAS=` sets it.
+/// Returns the limit of this process's address space in bytes, as `ulimit -v` or systemd's `LimitAS=` sets it.
 pub fn address_space_limit() -> Option<u64> {
     rustix::process::getrlimit(rustix::process::Resource::As).current
 }
 
-/// An engine with its ticking clock, which stops when the last engine is gone.
+/// Creates an engine and its ticker thread. The thread ends when the last clone of the engine is dropped.
 pub(crate) fn start(allocation: InstanceAllocationStrategy) -> wasmtime::Result<Engine> {
     let mut config = Config::new();
     config
@@ -39,13 +40,15 @@ pub(crate) fn start(allocation: InstanceAllocationStrategy) -> wasmtime::Result<
         .epoch_interruption(true)
         .max_wasm_stack(WASM_STACK)
         .async_stack_size(HOST_STACK)
-        // The environment of whoever runs us must not change what plugins compile to or report.
+        // Set explicitly, so that the user's environment doesn't affect how plugins are compiled or what they report.
         .wasm_backtrace_details(WasmBacktraceDetails::Enable)
-        // Backtraces of guests don't need it, and musl's unwinder takes quadratic time to forget a plugin's functions.
+        // Backtraces of plugins don't need it, and musl's unwinder takes quadratic time to unregister a plugin's
+        // functions.
         .native_unwind_info(false)
         .wasm_memory64(false);
     if address_space_limit().is_some() {
-        // By default each guest reserves 4 GiB, which spares its code the bounds checks. And malloc reserves 64 MiB for each thread.
+        // By default, each instance reserves 4 GiB to avoid bounds checks, and malloc reserves 64 MiB for each compiler
+        // thread.
         config
             .memory_reservation(0)
             .memory_reservation_for_growth(ROOM_TO_GROW)
@@ -66,8 +69,8 @@ pub(crate) fn start(allocation: InstanceAllocationStrategy) -> wasmtime::Result<
     Ok(engine)
 }
 
-/// Threads of their own for guests. On the runtime of the connections, a few guests that only compute would starve those: tokio
-/// looks for input and output only every 61 turns, and a turn of such a guest takes a whole [`TICK`].
+/// A separate tokio runtime for plugins. On the main runtime, a few busy plugins would starve the connections: tokio
+/// only polls for I/O every 61 task polls, and one poll of a busy plugin takes a whole [`TICK`].
 pub(crate) struct GuestThreads(Option<Runtime>);
 
 impl GuestThreads {
@@ -76,7 +79,7 @@ impl GuestThreads {
         let runtime = Builder::new_multi_thread()
             .worker_threads(threads)
             .thread_name("runbook-guest")
-            // Timers of guests that wait must fire on time beside guests that compute.
+            // The timers of waiting plugins must fire on time while other plugins are busy.
             .event_interval(1)
             .enable_time()
             .build()?;
@@ -90,7 +93,7 @@ impl GuestThreads {
 
 impl Drop for GuestThreads {
     fn drop(&mut self) {
-        // Dropping a runtime inside of another one panics, and waiting for guests here could take long.
+        // Dropping a runtime inside another one panics, and waiting for the plugins could take long.
         if let Some(runtime) = self.0.take() {
             runtime.shutdown_background();
         }

@@ -1,4 +1,4 @@
-//! `runbook:files/trees`.
+//! The adapter for `runbook:files/trees`. It turns each function into a request to the broker.
 
 use runbook_model::call::{
     Answer, Attributes, Call, CallError, Change, Content, FileKind, FileWant, FilesRead, FilesWrite, ReadOp, SourceRef,
@@ -12,10 +12,11 @@ use crate::bindings::runbook::files::trees as guest;
 use crate::convert::{self, path as checked, take};
 use crate::state::{Fault, State, Tree};
 
-/// Bytes that a guest may read at once: they have to fit into its memory. Larger files are streamed from a source.
+/// The maximum bytes that a plugin may read at once, since they must fit into its memory. Larger files are streamed
+/// from a source.
 const MAX_READ: u64 = 64 << 20;
 
-/// Permission bits with set-user-id, set-group-id and sticky.
+/// All permission bits, including set-user-id, set-group-id and sticky.
 const MODE_BITS: u32 = 0o7777;
 
 impl State {

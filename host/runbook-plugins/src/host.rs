@@ -1,4 +1,4 @@
-//! The plugins of the program.
+//! [`Host`], the set of loaded plugins. This file loads them, [`prepare`] compiles them, and [`invoke`] calls them.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -35,141 +35,143 @@ use crate::preflight::{self, NoRoad};
 use crate::slots::{self, Slots};
 use crate::state::{State, Waiting};
 
-/// A plugin only prints a constant to describe itself; starting an interpreter takes most of it.
+/// The timeout of `describe`. It only returns a constant; most of the time is for starting an interpreter.
 const DESCRIBE: Duration = Duration::from_secs(10);
 
-/// The largest interpreter takes a tenth of it. A compiler cannot be stopped: it goes on until the process ends.
+/// The timeout for compiling. The largest interpreter takes a tenth of it. The compiler can't be stopped, and runs on
+/// until the process ends.
 const COMPILE: Duration = Duration::from_secs(3 * 60);
 
-/// How long a person waits without being told what for.
+/// The user is told about a compilation that takes longer than this.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Lines of a guest's output that go into the journal.
+/// The maximum lines of a plugin's output that go into the journal.
 const LOGGED_LINES: usize = 200;
 
-/// How long the journal may take for these lines.
+/// The timeout for writing those lines to the journal.
 const LOGGING: Duration = Duration::from_secs(5);
 
-/// Post-conditions that are reported as not met.
+/// The maximum number of problems that `verify` can report.
 const MAX_WRONG: usize = 100;
 
-/// How plugins are run.
+/// The settings of a [`Host`].
 #[derive(Debug, Clone, Default)]
 pub struct Options {
-    /// A folder for compiled plugins, private to the user; made where it is missing. None, or one that cannot be used: they
-    /// are compiled anew by each process.
+    /// The user's private folder for compiled plugins, created if it is missing. If it is `None` or unusable, each
+    /// process compiles the plugins again.
     pub cache_dir: Option<PathBuf>,
-    /// What one call may use where its action wants nothing else.
+    /// The limits of one call, unless its action asks for others.
     pub limits: Limits,
-    /// Bytes of linear memory that all guests at work may have together. None: half of the memory of this machine, or of what this process
-    /// may have of it, and at least 256 MiB.
+    /// The bytes of linear memory that all running plugins may use together. The default is half of the memory that is
+    /// available to this process, and at least 256 MiB.
     pub memory_of_all: Option<usize>,
-    /// Told the name of a plugin that takes more than a second to compile. It is to say so to a person, and to return at once.
+    /// Called with the name of a plugin that takes more than a second to compile. It should tell the user, and return
+    /// at once.
     pub compiling: Option<fn(&str)>,
 }
 
-/// Why plugins cannot be run at all.
+/// An error that prevents any plugin from running.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The compiler does not start.
+    /// The wasmtime engine can't be created.
     #[error("the WebAssembly engine does not start: {0}")]
     Engine(String),
-    /// No threads for guests.
+    /// The plugin threads can't be started.
     #[error("threads for plugins cannot be started: {0}")]
     Threads(#[from] std::io::Error),
 }
 
-/// Why a component is not taken as a plugin.
+/// The reason why a component isn't accepted as a plugin.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
-    /// It is no plugin.
+    /// The component isn't a plugin.
     #[error("`{name}` is not a plugin: {error}")]
     Read {
-        /// The name that was asked for.
+        /// The requested name.
         name: String,
-        /// What it is instead.
+        /// The reason.
         error: ReadError,
     },
-    /// It says that it is another one.
+    /// The manifest gives the plugin another name.
     #[error("`{name}` calls itself `{itself}` in its manifest")]
     Name {
-        /// The name that was asked for.
+        /// The requested name.
         name: String,
-        /// Its own.
+        /// The name in the manifest.
         itself: String,
     },
-    /// The name is taken by another component.
+    /// A different component is already loaded under this name.
     #[error("there are two different plugins named `{0}`")]
     Twice(String),
-    /// It wants something that is not offered, or lacks something.
+    /// The plugin imports something that isn't offered, or lacks an export.
     #[error("`{name}` does not fit this version of runbook: {message}")]
     Unfit {
-        /// The name that was asked for.
+        /// The requested name.
         name: String,
-        /// What is wanted and what is offered.
+        /// The interfaces that it needs, and those that are offered.
         message: String,
     },
-    /// It wants to use more than it could get.
+    /// The plugin asks for limits above the ceilings.
     #[error("`{name}` wants to use too much: {}", .wants.join("; "))]
     Greedy {
-        /// The name that was asked for.
+        /// The requested name.
         name: String,
-        /// Each action and what it wants.
+        /// The excessive limits, each with its action.
         wants: Vec<String>,
     },
 }
 
-/// A plugin as far as it is known without running it.
+/// The facts about a plugin that are known without running it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Loaded {
-    /// What it says of itself.
+    /// The plugin's manifest.
     pub manifest: Manifest,
-    /// SHA-256 of the component, lower-case hex.
+    /// The SHA-256 of the component in lower-case hex.
     pub sha256: String,
-    /// What it imports: all that it can reach.
+    /// The imported interfaces. The plugin can reach nothing else.
     pub imports: Vec<String>,
 }
 
-/// The plugins of the program. Clones are the same host.
+/// The loaded plugins of the program. Clones share them.
 #[derive(Clone)]
 pub struct Host(Arc<Inner>);
 
 struct Inner {
     engine: Engine,
     linker: Linker<State>,
-    /// Reserved when the first plugin is worth it.
+    /// The pooling engine. It is created when the first plugin has been called often enough.
     slots: OnceLock<wasmtime::Result<Slots>>,
     cache: Option<Cache>,
     limits: Limits,
     pool: Arc<Pool>,
     compiling: Option<fn(&str)>,
     threads: GuestThreads,
-    /// Its count is the number of guests at work, plus this field.
+    /// Counts the running plugins: each holds a clone, so the strong count is their number plus one.
     at_work: Arc<()>,
     plugins: RwLock<BTreeMap<String, Arc<Entry>>>,
 }
 
 struct Entry {
     loaded: Arc<Loaded>,
-    /// What one call of an action may use, by action.
+    /// The limits of one call, by action.
     limits: BTreeMap<String, Limits>,
     manifest_json: String,
     source: Source,
-    /// What it takes to call it.
+    /// The compiled and linked plugin, from its first use on.
     ready: OnceCell<PluginPre<State>>,
-    /// The same in a slot.
+    /// The plugin linked for the pooling engine.
     in_slots: OnceLock<PluginPre<State>>,
     calls: AtomicUsize,
-    /// Schemas of the outputs, by action; compiled when the action gives its first ones.
+    /// The output schemas by action. Each is compiled when its action first returns outputs.
     outputs: BTreeMap<String, OnceLock<Result<Schema, String>>>,
 }
 
 impl Host {
-    /// Starts a host without plugins. A cache that cannot be used is only warned of.
+    /// Starts a host without plugins. An unusable cache only causes a warning.
     ///
     /// # Errors
     ///
-    /// When the engine does not start.
+    /// Fails if the engine or its threads don't start.
     pub fn new(options: Options) -> Result<Self, StartError> {
         let engine = crate::engine::start(InstanceAllocationStrategy::OnDemand)
             .map_err(|error| StartError::Engine(format!("{error:#}")))?;
@@ -196,22 +198,22 @@ impl Host {
         })))
     }
 
-    /// Takes a component as the plugin with this name. Reads it, and compares names and versions of what it imports with what
-    /// is offered; compiles and runs nothing. Loading the same component again changes nothing.
+    /// Registers a component as the plugin `name`. It reads the manifest, and checks the names and versions of the
+    /// imports, but compiles and runs nothing. Loading the same component again has no effect.
     ///
     /// # Errors
     ///
-    /// When it is no plugin, another one, or does not fit.
+    /// Fails if the component isn't a plugin, has another name, or is incompatible.
     pub fn load(&self, name: &str, bytes: impl Into<Cow<'static, [u8]>>) -> Result<Arc<Loaded>, LoadError> {
         self.load_as(name, name, bytes)
     }
 
-    /// [`Host::load`] for a component that calls itself `itself`, and that is known by another name here, in what is loaded of its
-    /// manifest, too.
+    /// Like [`Host::load`], but registers the plugin `itself` under the alias `name`. The loaded manifest has the alias
+    /// too.
     ///
     /// # Errors
     ///
-    /// When it is no plugin, another one, or does not fit.
+    /// Fails if the component isn't a plugin, has another name, or is incompatible.
     pub fn load_as(
         &self,
         name: &str,
@@ -223,12 +225,12 @@ impl Host {
         self.take(name.to_owned(), itself, Source::Given(bytes), read)
     }
 
-    /// [`Host::load`] for a component that is part of the program. Its digest comes from the build, and its manifest is not
-    /// checked again: a test of the program does that.
+    /// Like [`Host::load`], for a plugin that is built into the program. Its digest comes from the build, and its
+    /// manifest isn't checked again, because a test does that.
     ///
     /// # Errors
     ///
-    /// When it is no plugin, another one, or does not fit.
+    /// Fails if the component isn't a plugin, has another name, or is incompatible.
     pub fn load_own(&self, name: &str, own: Own) -> Result<Arc<Loaded>, LoadError> {
         let read = runbook_packs::read_own(own.outline, own.sha256.to_owned());
         self.take(name.to_owned(), name, Source::Own(own), read)
@@ -278,7 +280,7 @@ impl Host {
         Ok(loaded)
     }
 
-    /// What the actions of a plugin may use; else all that they want too much of.
+    /// Returns the limits of each action, or a description of every limit that exceeds its ceiling.
     fn limits(&self, manifest: &Manifest) -> Result<BTreeMap<String, Limits>, Vec<String>> {
         let (mut limits, mut wants) = (BTreeMap::new(), Vec::new());
         for action in &manifest.actions {
@@ -290,19 +292,19 @@ impl Host {
         if wants.is_empty() { Ok(limits) } else { Err(wants) }
     }
 
-    /// Compiles a plugin or takes it from the cache, compares the types of what it imports and exports, and what it says of
-    /// itself with its manifest. To be done for all plugins of a runbook before its first step; otherwise the first call does
-    /// it.
+    /// Compiles a plugin or loads it from the cache. It checks the types of its imports and exports, and compares the
+    /// result of `describe` with its manifest. Call it for all plugins of a runbook before the first step; otherwise
+    /// the first call does this work.
     ///
     /// # Errors
     ///
-    /// [`PluginError::Unfit`] for what does not fit; what went wrong while it described itself.
+    /// Fails with [`PluginError::Unfit`] if the plugin is incompatible, or with the error of `describe`.
     pub async fn prepare(&self, name: &str) -> Result<(), PluginError> {
         let entry = self.entry(name)?;
         self.ready(&entry).await.map(drop)
     }
 
-    /// The plugins, as the engine calls them.
+    /// Returns this host as the trait object that the engine calls.
     pub fn plugins(&self) -> Arc<dyn Plugins> {
         Arc::new(self.clone())
     }
@@ -348,16 +350,17 @@ impl Host {
                     load::keep(&inner.engine, cache, &entry.loaded.sha256, &component);
                 }
             };
-            // What became of it is in the log.
+            // A failure is logged, and isn't fatal.
             let _ = tokio::task::spawn_blocking(keep).await;
         }
         Ok(pre)
     }
 
-    /// Compares what a plugin says of itself with its manifest. That cannot change while the component stays the same.
+    /// Checks that `describe` returns the manifest. The result can't change for the same component, so cached plugins
+    /// skip this.
     async fn describes_itself(&self, entry: &Entry, pre: &PluginPre<State>) -> Result<(), PluginError> {
         let deadline = Instant::now() + DESCRIBE;
-        // Starting takes the same memory whatever is asked afterwards.
+        // Instantiation needs the same memory for every export, so allow the most that any action may use.
         let memory = entry.limits.values().map(|limits| limits.memory).max().unwrap_or(self.0.limits.memory);
         let limits = Limits { memory, ..self.0.limits.clone() };
         let guest = Guest { pre: pre.clone(), slot: None };
@@ -366,7 +369,7 @@ impl Host {
             return Err(unfit("internal error: it answered another question".to_owned()));
         };
         let json = |text: &str| serde_json::from_str::<Value>(text).ok();
-        // JSON takes many times its length once it is read.
+        // Check the length first, because parsed JSON takes many times as much memory.
         let is_short = described.len() <= runbook_packs::MAX_MANIFEST;
         if !is_short || json(&described).is_none_or(|described| json(&entry.manifest_json) != Some(described)) {
             return Err(unfit("what it says of itself (`describe`) is not what its manifest says".to_owned()));
@@ -374,9 +377,9 @@ impl Host {
         Ok(())
     }
 
-    /// Makes one call on the threads for guests. When this future is dropped, the guest is too.
+    /// Makes one call on the plugin threads. Dropping this future stops the plugin.
     ///
-    /// A plugin of the program's own stays on the caller's thread while no other guest is at work: that saves two thread switches.
+    /// A built-in plugin stays on the caller's thread if no other plugin is running, which saves two thread switches.
     async fn visit(
         &self,
         entry: &Entry,
@@ -423,7 +426,7 @@ impl Host {
         (reply, output)
     }
 
-    /// The plugin in a slot, if it's called often and one is free.
+    /// Returns the plugin for the pooling engine, if it is called often and a slot is free.
     fn in_a_slot(&self, entry: &Entry) -> Option<Guest> {
         if matches!(entry.source, Source::Own(_))
             && entry.calls.fetch_add(1, Ordering::Relaxed) == slots::WORTH_IT
@@ -436,7 +439,7 @@ impl Host {
         Some(Guest { pre: pre.clone(), slot: Some(slot) })
     }
 
-    /// Maps the compiled plugin a second time, which takes some milliseconds. It's never compiled for that.
+    /// Maps the cached plugin a second time, for the pooling engine. That takes a few milliseconds; it never compiles.
     fn load_into_slots(&self, entry: &Entry) -> wasmtime::Result<()> {
         let Some(cache) = &self.0.cache else { wasmtime::bail!("there is no cache") };
         let slots = self.0.slots.get_or_init(Slots::reserve);
@@ -462,7 +465,7 @@ impl Host {
         let limits = self.limits_of(entry, &call.action).clone();
         let guest = self.in_a_slot(entry).unwrap_or_else(|| Guest { pre: ready.clone(), slot: None });
         let (reply, output) = self.visit(entry, guest, limits, Arc::clone(&call.broker), call.deadline, question).await;
-        // The journal has the lines also where the call failed; a journal that does not take them fails elsewhere, louder.
+        // Log the output of failed calls too. If the journal is broken, that is reported elsewhere.
         let _ = timeout(LOGGING, keep_output(call.broker.as_ref(), &output)).await;
         reply
     }
@@ -512,7 +515,7 @@ impl Plugins for Host {
 }
 
 impl Entry {
-    /// What is wrong with the outputs of an action, in words.
+    /// Checks the outputs of an action against its schema, and returns the violations.
     fn wrong_outputs(&self, action: &str, outputs: &Value) -> Result<Vec<String>, String> {
         let (Some(schema), Some(action)) = (self.outputs.get(action), self.loaded.manifest.action(action)) else {
             return Ok(Vec::new());
@@ -532,7 +535,7 @@ fn known_action(entry: &Entry, action: &str) -> Result<(), PluginError> {
     Err(unfit(format!("`{}` has no action `{action}`", entry.loaded.manifest.name)))
 }
 
-/// Writes what a guest wrote to stdout and stderr into the journal.
+/// Writes a plugin's stdout and stderr to the journal.
 async fn keep_output(broker: &dyn Broker, output: &Output) {
     for message in output.last_lines(LOGGED_LINES) {
         let call = Call::Note(Note::Log { level: Level::Debug, message });

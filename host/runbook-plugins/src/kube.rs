@@ -1,4 +1,4 @@
-//! `runbook:kube/clusters`.
+//! The adapter for `runbook:kube/clusters`. It turns each function into a request to the broker.
 
 use runbook_model::call::{
     Answer, Call, CallError, Change, Condition, DeleteOptions, KubeRead, KubeWrite, ObjectRef, Outcome, PatchType,
@@ -11,7 +11,7 @@ use crate::bindings::runbook::kube::clusters as guest;
 use crate::convert::{self, optional_name, take};
 use crate::state::{Cluster, Fault, PodCheck, State};
 
-/// Lines of a log.
+/// The maximum number of log lines that a plugin can request.
 const MAX_LOG_LINES: u32 = 100_000;
 
 impl State {

@@ -1,14 +1,15 @@
-//! The wasmtime embedding: runs plugins as components, and gives each call the capabilities of `wit/` and nothing else.
+//! Runs plugins as WebAssembly components in wasmtime, with the capabilities in `wit/` and nothing else.
 //!
-//! [`Host`] holds the plugins of the program. A plugin is read ([`Host::load`]) without being compiled, is compiled or taken
-//! from the cache at its first use ([`Host::prepare`]), and runs in a store of its own for each call, which is thrown away
-//! afterwards. Every capability call is turned into a [`runbook_model::call::Request`] at once and leaves by the
-//! [`Broker`](runbook_traits::plugin::Road) of the step: nothing here knows grants, modes, journals, SSH or Kubernetes.
+//! [`Host`] holds the plugins of the program. [`Host::load`] reads a plugin without compiling it. [`Host::prepare`], or
+//! its first use, compiles it or loads it from the cache. Each call runs in a new store, which is dropped afterwards.
+//! Every capability call becomes a [`runbook_model::call::Request`] to the step's
+//! [`Broker`](runbook_traits::plugin::Broker), so this crate knows nothing of grants, modes, journals, SSH or
+//! Kubernetes.
 //!
-//! What a plugin gets by default: no file, no socket, no environment, no arguments, the run's clock and random numbers, and
-//! [`Limits`].
+//! A plugin gets no files, sockets, environment or arguments. It gets the run's clock and random numbers, and is bound
+//! by [`Limits`].
 //!
-//! Not supported: the asynchronous part of the component model, WASI 0.3, threads.
+//! The asynchronous part of the component model, WASI 0.3 and threads aren't supported.
 
 mod bindings;
 mod call;

@@ -1,4 +1,4 @@
-//! What one call into a plugin may use, and how much of it is left.
+//! The resource limits of one call into a plugin, and the meter that enforces them.
 
 use std::io;
 use std::sync::Arc;
@@ -10,22 +10,23 @@ use runbook_model::{duration, size};
 
 use crate::pool::Pool;
 
-/// What one call into a plugin may use. Time is not among them: it is the step's, or else what its action wants.
+/// The resource limits of one call into a plugin. The time limit isn't here: it comes from the step, or else from the
+/// action.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
-    /// Bytes of linear memory, all memories together. An interpreter in WebAssembly wants some 100 MiB.
+    /// The bytes of all linear memories together. An interpreter compiled to WebAssembly needs about 100 MiB.
     pub memory: usize,
-    /// Entries of all tables together.
+    /// The entries of all tables together.
     pub table_entries: usize,
-    /// Capability calls, messages included. A loop that polls ten times a second for two hours stays below.
+    /// The number of capability calls, including log messages. The default allows ten polls a second for two hours.
     pub calls: usize,
-    /// Bytes of messages to the run: they all go into the journal.
+    /// The bytes of log and progress messages, which all go into the journal.
     pub log: usize,
-    /// Bytes that leave in requests, all of them together. Larger content is streamed from a source.
+    /// The bytes of all requests together. Larger content is streamed from a source.
     pub sent: usize,
-    /// Bytes that one call may carry, there or back.
+    /// The bytes that a single call may carry in either direction.
     pub one_call: usize,
-    /// Bytes of the outputs as JSON.
+    /// The bytes of the outputs as JSON.
     pub outputs: usize,
 }
 
@@ -43,11 +44,12 @@ impl Default for Limits {
     }
 }
 
-/// The longest time that an action may want for itself. A step may give it any.
+/// The longest timeout that an action may ask for. A step may set any timeout.
 pub const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
 
 impl Limits {
-    /// The most that an action may want: what a laptop with 4 GiB can spare while a house is down.
+    /// Returns the highest limits that an action may ask for. A laptop with 4 GiB can spare that much during a
+    /// recovery.
     pub fn ceilings() -> Self {
         Self {
             memory: 1 << 30,
@@ -60,11 +62,11 @@ impl Limits {
         }
     }
 
-    /// These limits, with what an action wants instead.
+    /// Returns these limits, overridden by those that an action asks for.
     ///
     /// # Errors
     ///
-    /// All that it wants too much of, in words.
+    /// Describes every limit that is invalid or exceeds its ceiling.
     pub fn wanted(&self, wanted: &WantedLimits) -> Result<Self, Vec<String>> {
         let (mut limits, mut most, mut over) = (self.clone(), Self::ceilings(), Vec::new());
         let sizes = wanted.sizes().map(|(name, text)| (name, size::parse(text), format!("{text:?}")));
@@ -91,7 +93,7 @@ impl Limits {
         if over.is_empty() { Ok(limits) } else { Err(over) }
     }
 
-    /// A limit by the name that manifests have for it.
+    /// Looks a limit up by its name in manifests.
     fn field(&mut self, name: &str) -> Option<&mut usize> {
         Some(match name {
             "memory" => &mut self.memory,
@@ -106,13 +108,14 @@ impl Limits {
     }
 }
 
-/// Core instances, memories and tables of one component: those of the largest interpreters are below 30.
+/// The maximum number of core instances, of memories and of tables in a component. The largest interpreters have fewer
+/// than 30.
 pub(crate) const PARTS: usize = 100;
 
-/// Handles that a plugin may hold at once, WASI's included.
+/// The maximum number of handles that a plugin may hold at once, including those of WASI.
 pub(crate) const HANDLES: usize = 10_000;
 
-/// A limit that was passed. Ends the call as a trap.
+/// An exceeded limit. It ends the call with a trap.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Breach {
     #[error("memory: it wanted {} MiB, and {} MiB is the most", .wanted.div_ceil(1 << 20), .most >> 20)]
@@ -137,7 +140,7 @@ pub(crate) enum Breach {
     Time,
 }
 
-/// What is left of the limits. When it goes, the guest's memory is there for others.
+/// Tracks the resources that one call has used. Dropping it returns the plugin's memory to the pool.
 #[derive(Debug)]
 pub(crate) struct Meter {
     limits: Limits,
@@ -154,7 +157,7 @@ impl Meter {
         Self { limits, pool, memory: 0, table_entries: 0, calls: 0, log: 0, sent: 0 }
     }
 
-    /// Counts a call, and what it carries.
+    /// Counts a capability call and its size.
     pub(crate) fn call(&mut self, request: &Request) -> Result<(), Breach> {
         self.calls += 1;
         if self.calls > self.limits.calls {
@@ -163,7 +166,7 @@ impl Meter {
         self.keep(weight(request))
     }
 
-    /// Counts bytes that are sent, or kept here for requests to come.
+    /// Counts bytes that are sent, or that the host stores for later requests.
     pub(crate) fn keep(&mut self, bytes: usize) -> Result<(), Breach> {
         self.sent = self.sent.saturating_add(bytes);
         if self.sent > self.limits.sent {
@@ -172,9 +175,9 @@ impl Meter {
         Ok(())
     }
 
-    /// Counts a message to the run.
+    /// Counts a log or progress message.
     pub(crate) fn log(&mut self, bytes: usize) -> Result<(), Breach> {
-        // Each message is a record of its own, however short it is.
+        // Add an overhead, because even a short message is a record of its own.
         self.log = self.log.saturating_add(bytes).saturating_add(16);
         if self.log > self.limits.log {
             return Err(Breach::Log { most: self.limits.log });
@@ -189,7 +192,7 @@ impl Drop for Meter {
     }
 }
 
-/// Bytes of a request as the journal would write it.
+/// Returns the size of a request as JSON, as the journal would write it.
 fn weight(request: &Request) -> usize {
     struct Count(usize);
     impl io::Write for Count {
@@ -202,7 +205,7 @@ fn weight(request: &Request) -> usize {
         }
     }
     let mut count = Count(0);
-    // Neither the counter nor a request can fail to serialise; if one did, it would count as too much.
+    // Serialisation can't fail here. If it did, the request would count as too large.
     if serde_json::to_writer(&mut count, request).is_err() { usize::MAX } else { count.0 }
 }
 
@@ -210,7 +213,8 @@ impl wasmtime::ResourceLimiter for Meter {
     fn memory_growing(&mut self, current: usize, desired: usize, _: Option<usize>) -> wasmtime::Result<bool> {
         let wanted = self.memory.saturating_add(desired.saturating_sub(current));
         if wanted > self.limits.memory {
-            // Not `false`: a guest that is merely refused breaks somewhere else, and the reason would be lost.
+            // Trap instead of returning `false`. After a refused allocation the plugin would crash elsewhere, and the
+            // reason would be lost.
             return Err(Breach::Memory { wanted, most: self.limits.memory }.into());
         }
         self.pool.take(self.memory, wanted - self.memory)?;

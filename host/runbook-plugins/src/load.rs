@@ -1,7 +1,7 @@
-//! Compiles components, and keeps what was compiled of those that fit this program.
+//! Compiles components, and caches the machine code of those that are compatible.
 //!
-//! A compiled component is machine code that we run with our own rights: loading one is a decision of trust. So the cache is a
-//! folder that nobody else may enter, and what is in it came from this program. It is never taken from a pack.
+//! A compiled component is machine code that runs with the user's rights, so the cache must be trusted. It is a folder
+//! that nobody else may enter, and only this program writes to it. Compiled code is never taken from a pack.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -17,16 +17,16 @@ use wasmtime::component::Component;
 
 use crate::own::Source;
 
-/// What it means that a compiled component is in the cache. Changes with what is asked of a plugin before it is kept.
+/// Part of the cache key. Increase it when the checks change that a plugin must pass before it is cached.
 const MEANING: u32 = 1;
 
-/// Bytes of a compiled component: twice to four times those of the component.
+/// The maximum bytes of a compiled component, which is two to four times the size of the component.
 const MAX_COMPILED: u64 = 1 << 30;
 
-/// Bytes of all compiled components that are kept. A component of an interpreter is some 35 MiB, and each build of it another one.
+/// The maximum bytes of the whole cache. Each build of an interpreter takes about 35 MiB.
 const MOST_KEPT: u64 = 512 << 20;
 
-/// Nobody writes a file for so long: whoever began it was killed.
+/// A temporary file of this age was left by a process that was killed.
 const ABANDONED: Duration = Duration::from_secs(60 * 60);
 
 /// A private folder of compiled components.
@@ -35,11 +35,11 @@ pub(crate) struct Cache {
 }
 
 impl Cache {
-    /// Opens the folder, and makes it where it is missing.
+    /// Opens the folder, and creates it if it is missing.
     ///
     /// # Errors
     ///
-    /// When it cannot be made, or somebody else may write to it.
+    /// Fails if the folder can't be created, or if anybody else has access to it.
     pub(crate) fn open(dir: PathBuf) -> io::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
         let found = fs::symlink_metadata(&dir)?;
@@ -59,7 +59,7 @@ impl Cache {
         Ok(Self { dir })
     }
 
-    /// Where a component lies once it is compiled for this engine.
+    /// Returns the path of a component's compiled code for this engine.
     fn path(&self, engine: &Engine, sha256: &str) -> PathBuf {
         let mut hasher = DefaultHasher::new();
         MEANING.hash(&mut hasher);
@@ -67,7 +67,7 @@ impl Cache {
         self.dir.join(format!("{sha256}-{:016x}.cwasm", hasher.finish()))
     }
 
-    /// A component that was compiled earlier, if there is one.
+    /// Loads a component from the cache, if it is there.
     pub(crate) fn get(&self, engine: &Engine, sha256: &str) -> wasmtime::Result<Option<Component>> {
         stored(engine, &self.path(engine, sha256))
     }
@@ -79,7 +79,7 @@ impl Cache {
         let write = || -> io::Result<()> {
             let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
             file.write_all(compiled)?;
-            // The name must never stand for half of the code, not even after a power failure.
+            // Sync before renaming, so that the final name never refers to partial code, even after a power failure.
             file.sync_all()?;
             fs::rename(&temporary, path)
         };
@@ -89,8 +89,8 @@ impl Cache {
     }
 }
 
-/// Removes what was compiled longest ago, until at most `most` bytes are left, and files that nobody finished. Who has a file open keeps what
-/// is in it.
+/// Removes the oldest compiled components until at most `most` bytes are left, and removes abandoned temporary files. A
+/// process that has a removed file open can still use it.
 fn make_room(dir: &Path, most: u64) -> io::Result<()> {
     let mut kept = Vec::new();
     for entry in fs::read_dir(dir)? {
@@ -117,17 +117,18 @@ fn make_room(dir: &Path, most: u64) -> io::Result<()> {
 
 /// A compiled component.
 pub(crate) enum Code {
-    /// From the cache: it was found to fit when it was compiled.
+    /// Loaded from the cache. It passed the compatibility checks when it was compiled.
     Kept(Component),
-    /// Nobody has looked yet whether it fits.
+    /// Just compiled, and not checked yet.
     New(Component),
 }
 
-/// The component, from the cache or compiled. Blocks: up to a tenth of a second for a plugin in Rust, ten seconds for an interpreter.
+/// Loads a component from the cache, or compiles it. Blocks for up to 0.1 s for a Rust plugin, and 10 s for an
+/// interpreter.
 ///
 /// # Errors
 ///
-/// When the component is not valid, or has more code than is compiled in reasonable time.
+/// Fails if the component is invalid, or has too much code to compile in reasonable time.
 pub(crate) fn load(engine: &Engine, cache: Option<&Cache>, sha256: &str, source: &Source) -> wasmtime::Result<Code> {
     if let Some(cache) = cache {
         let path = cache.path(engine, sha256);
@@ -142,20 +143,20 @@ pub(crate) fn load(engine: &Engine, cache: Option<&Cache>, sha256: &str, source:
     Component::new(engine, &bytes).map(Code::New)
 }
 
-/// Keeps a component that was found to fit, for the processes to come.
+/// Caches a component that has passed the compatibility checks.
 pub(crate) fn keep(engine: &Engine, cache: &Cache, sha256: &str, component: &Component) {
     let path = cache.path(engine, sha256);
-    // A full disk costs the time to compile, not the run.
+    // A full disk shouldn't fail the run. It only costs another compilation.
     if let Err(error) = component.serialize().map_err(io::Error::other).and_then(|code| cache.store(&path, &code)) {
         tracing::warn!("the compiled plugin could not be kept at {}: {error}", path.display());
     }
-    // Another process may be at it, too: what is gone already is no trouble.
+    // Another process may be pruning too, so a file may already be gone.
     if let Err(error) = make_room(&cache.dir, MOST_KEPT) {
         tracing::debug!("old compiled plugins could not be removed: {error}");
     }
 }
 
-/// What was compiled earlier, if there is any.
+/// Loads compiled code from a file, if the file exists.
 fn stored(engine: &Engine, path: &Path) -> wasmtime::Result<Option<Component>> {
     let flags = rustix::fs::OFlags::NOFOLLOW | rustix::fs::OFlags::NONBLOCK;
     let file = match OpenOptions::new().read(true).custom_flags(flags.bits().cast_signed()).open(path) {
@@ -164,15 +165,15 @@ fn stored(engine: &Engine, path: &Path) -> wasmtime::Result<Option<Component>> {
         Err(error) => return Err(error.into()),
     };
     let size = trusted(&file)?;
-    // The file that was looked at, whatever its name stands for by now. Mapped, not read: of some MiB of code, a run executes a
-    // small part.
+    // Use the open file that was checked, even if its name now refers to another one. Map it instead of reading it,
+    // because a run executes only a small part of its megabytes.
     let mapped = PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
     if mapped.exists() {
         #[expect(unsafe_code, reason = "loading compiled code is the purpose of the cache")]
-        // SAFETY: the bytes must come from this engine's `serialize`, and must not change while they are mapped. It is a regular
-        // file that belongs to us and that nobody else can write, in a folder that nobody else can enter. Only `Cache::store`
-        // writes there, under a name that is complete once it exists, and never into a file that has its name already.
-        // wasmtime itself checks that its version and settings are the same.
+        // SAFETY: the bytes must come from this engine's `serialize`, and must not change while they are mapped. The
+        // file is a regular file that we own and nobody else can write, in a folder that nobody else can enter. Only
+        // `Cache::store` writes there. It renames complete files into place, and never writes to a file that has its
+        // final name. wasmtime itself checks that its version and settings match.
         return Ok(Some(unsafe { Component::deserialize_file(engine, &mapped)? }));
     }
     let mut code = Vec::with_capacity(size);
@@ -182,7 +183,7 @@ fn stored(engine: &Engine, path: &Path) -> wasmtime::Result<Option<Component>> {
     Ok(Some(unsafe { Component::deserialize(engine, code)? }))
 }
 
-/// Looks whether only we can have written a file; gives its size.
+/// Checks that only this user can have written a file, and returns its size.
 fn trusted(file: &File) -> io::Result<usize> {
     let found = file.metadata()?;
     if !found.is_file() || found.uid() != rustix::process::geteuid().as_raw() || found.mode() & 0o022 != 0 {
@@ -211,7 +212,7 @@ mod tests {
         Source::Given(bytes.to_vec().into())
     }
 
-    /// Whether it had to be compiled; keeps it then.
+    /// True if the component had to be compiled. In that case it is also cached.
     fn compiles(engine: &Engine, cache: &Cache, sha256: &str, bytes: &[u8]) -> bool {
         match load(engine, Some(cache), sha256, &given(bytes)).expect("loads") {
             Code::Kept(_) => false,
@@ -236,7 +237,7 @@ mod tests {
         assert_eq!(kept.len(), 1, "one file, no temporary one: {kept:?}");
         assert_eq!(fs::metadata(&kept[0]).expect("is there").mode() & 0o777, 0o600);
         assert_eq!(fs::metadata(&cache.dir).expect("is there").mode() & 0o777, 0o700);
-        // No component at all: it can only come from the cache.
+        // These bytes aren't a component, so the result can only come from the cache.
         assert!(!compiles(&engine, &cache, &sha256, b"nothing"));
         assert!(load(&engine, None, &sha256, &given(b"nothing")).is_err(), "it does not compile");
     }

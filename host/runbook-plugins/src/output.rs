@@ -1,4 +1,4 @@
-//! What a guest writes to stdout and stderr: the end of it is kept, for the journal and for the message of a crash.
+//! Captures the end of a plugin's stdout and stderr, for the journal and for crash messages.
 
 use std::collections::VecDeque;
 use std::io;
@@ -11,10 +11,10 @@ use tokio::io::AsyncWrite;
 use wasmtime_wasi::cli::{IsTerminal, StdoutStream};
 use wasmtime_wasi::p2::{OutputStream, Pollable, StreamResult};
 
-/// Bytes that are kept. What comes before is forgotten: writing must never be a reason to fail.
+/// The bytes that are kept. Earlier output is dropped, so that writing never fails.
 const KEPT: usize = 64 << 10;
 
-/// Stdout and stderr of one call, in the order of writing. Clones are the same output.
+/// The stdout and stderr of one call, interleaved in the order of writing. Clones share the buffer.
 #[derive(Clone, Default)]
 pub(crate) struct Output(Arc<Mutex<Tail>>);
 
@@ -25,7 +25,7 @@ struct Tail {
 }
 
 impl Output {
-    /// The last lines, at most `most`, with what is left out said in the first.
+    /// Returns up to `most` of the last lines. If output was left out, an extra first line says so.
     pub(crate) fn last_lines(&self, most: usize) -> Vec<String> {
         let tail = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let bytes: Vec<u8> = tail.kept.iter().copied().collect();

@@ -1,45 +1,46 @@
-//! Components that are part of the program.
+//! Components that are built into the program.
 
 use std::borrow::Cow;
 use std::io;
 
-/// A component that the program was built with. Most of it is code, which is needed only where no compiled one is in the cache.
+/// A component that is built into the program. Most of it is code, which is only needed if the cache has no compiled
+/// version.
 #[derive(Debug, Clone, Copy)]
 pub struct Own {
     /// The component without its code: imports, exports and the manifest.
     pub outline: &'static [u8],
     /// The whole component, deflated.
     pub deflated: &'static [u8],
-    /// Bytes of the whole component.
+    /// The size of the whole component in bytes.
     pub size: usize,
-    /// SHA-256 of the whole component, lower-case hex.
+    /// The SHA-256 of the whole component in lower-case hex.
     pub sha256: &'static str,
 }
 
 impl Own {
-    /// The whole component.
+    /// Decompresses the whole component.
     ///
     /// # Errors
     ///
-    /// When the program is damaged.
+    /// Fails if the program's executable is damaged.
     pub fn inflate(&self) -> io::Result<Vec<u8>> {
         let inflated = miniz_oxide::inflate::decompress_to_vec_with_limit(self.deflated, self.size);
         inflated.map_err(|error| io::Error::other(format!("this program is damaged: {error}")))
     }
 }
 
-/// Where a component's bytes come from.
+/// The origin of a component's bytes.
 pub(crate) enum Source {
     Given(Cow<'static, [u8]>),
     Own(Own),
 }
 
 impl Source {
-    /// The component.
+    /// Returns the bytes of the component.
     ///
     /// # Errors
     ///
-    /// When the program is damaged.
+    /// Fails if the program's executable is damaged.
     pub(crate) fn bytes(&self) -> io::Result<Cow<'_, [u8]>> {
         match self {
             Self::Given(bytes) => Ok(Cow::Borrowed(bytes)),

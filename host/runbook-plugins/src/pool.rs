@@ -1,4 +1,4 @@
-//! The memory that all guests of a program share.
+//! The memory budget that all running plugins share.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,13 +6,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::limits::Breach;
 
-/// Bytes of linear memory that make a guest a small one. Plugins in Rust take some 2 MiB.
+/// A plugin with up to this many bytes of linear memory counts as small. Rust plugins take about 2 MiB.
 const SMALL: usize = 16 << 20;
 
-/// What guests can have together on the smallest machine: one that needs nothing unusual comes to work.
+/// The smallest budget. Even on a tiny machine, a plugin with the default limits can run.
 const LEAST: usize = 256 << 20;
 
-/// Linear memory of all guests together. It is taken when they start and grow, and given back when they end.
+/// Counts the linear memory of all running plugins. They reserve it when they start or grow, and release it when they
+/// end.
 #[derive(Debug)]
 pub(crate) struct Pool {
     most: usize,
@@ -24,8 +25,8 @@ impl Pool {
         Self { most, taken: AtomicUsize::new(0) }
     }
 
-    /// Takes memory for a guest that holds `held` bytes. The last quarter is for small ones: a few guests that take all they can
-    /// get keep none of those from its work.
+    /// Reserves `more` bytes for a plugin that already has `held`. The last quarter of the budget is only for small
+    /// plugins, so that a few greedy ones can't starve them.
     pub(crate) fn take(&self, held: usize, more: usize) -> Result<(), Breach> {
         let wanted = held.saturating_add(more);
         let most = if wanted > SMALL { self.most - self.most / 4 } else { self.most };
@@ -41,38 +42,38 @@ impl Pool {
     }
 }
 
-/// Bytes for all guests, where nobody says how many: half of the memory that this process can have.
+/// Returns the default budget in bytes: half of the memory that this process can have.
 pub(crate) fn sensible() -> usize {
     let memory = total(&fs::read_to_string("/proc/meminfo").unwrap_or_default());
     let group = group(&fs::read_to_string("/proc/self/cgroup").unwrap_or_default());
     let mut limits = limits_of(Path::new("/sys/fs/cgroup"), &group);
-    // A memory that grows is moved, and is there twice meanwhile.
+    // A growing memory is copied, and exists twice during the copy.
     limits.extend(crate::engine::address_space_limit().map(|bytes| bytes / 2));
     half(memory, &limits)
 }
 
-/// Half of the machine's memory, or of the least that a group of processes which this one is in may have.
+/// Returns half of the machine's memory or of the lowest limit, but at least [`MIN_BUDGET`].
 fn half(memory: Option<u64>, limits: &[u64]) -> usize {
     let whole = limits.iter().copied().chain(memory).min();
     whole.map_or(LEAST, |whole| usize::try_from(whole / 2).unwrap_or(usize::MAX).max(LEAST))
 }
 
-/// `MemTotal` of proc_meminfo(5), in bytes.
+/// Parses `MemTotal` of proc_meminfo(5) into bytes.
 fn total(meminfo: &str) -> Option<u64> {
     let line = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     line.trim().strip_suffix(" kB")?.trim().parse::<u64>().ok()?.checked_mul(1 << 10)
 }
 
-/// The group of cgroups(7), version 2.
+/// Parses the cgroup v2 path of this process; see cgroups(7).
 fn group(cgroup: &str) -> PathBuf {
     let path = cgroup.lines().find_map(|line| line.strip_prefix("0::/")).unwrap_or_default();
     PathBuf::from(path)
 }
 
-/// What a group, and those that it is in, may have. Those of a container end at its own root.
+/// Returns the memory limits of a cgroup and its ancestors. In a container, the ancestors end at the container's root.
 fn limits_of(root: &Path, group: &Path) -> Vec<u64> {
     let read = |group: &Path| fs::read_to_string(root.join(group).join("memory.max")).ok()?.trim().parse().ok();
-    // "max" is no number.
+    // An unlimited cgroup has "max", which doesn't parse and is skipped.
     group.ancestors().filter_map(read).collect()
 }
 

@@ -1,4 +1,4 @@
-//! Does a plugin fit this program? Asked before any step runs.
+//! Checks that a plugin is compatible with this program, before any step runs.
 
 use async_trait::async_trait;
 use runbook_model::call::{CallError, Request, Response};
@@ -10,7 +10,7 @@ use wasmtime::component::{Component, HasSelf, Linker};
 use crate::bindings::{Plugin, PluginPre};
 use crate::state::State;
 
-/// The interfaces of the world, as it offers them.
+/// The interfaces that this program offers to plugins.
 const OFFERED: [&str; 5] = [
     "runbook:base/types@0.1.2",
     "runbook:files/trees@0.1.2",
@@ -19,13 +19,13 @@ const OFFERED: [&str; 5] = [
     "runbook:ssh/machines@0.1.2",
 ];
 
-/// What a plugin must export.
+/// The interface that a plugin must export.
 const REQUIRED: &str = "runbook:plugin/action@0.1.2";
 
-/// The packages of WASI 0.2 that are there, with nothing behind files and sockets.
+/// The WASI 0.2 packages that can be imported. They give no access to files or sockets.
 const WASI: [&str; 6] = ["cli", "clocks", "filesystem", "io", "random", "sockets"];
 
-/// Everything that a plugin can import.
+/// Builds a linker with everything that a plugin can import.
 pub(crate) fn linker(engine: &Engine) -> wasmtime::Result<Linker<State>> {
     let mut linker = Linker::new(engine);
     wasmtime_wasi::p2::add_to_linker_async(&mut linker)?;
@@ -33,11 +33,11 @@ pub(crate) fn linker(engine: &Engine) -> wasmtime::Result<Linker<State>> {
     Ok(linker)
 }
 
-/// Compares names and versions of imports and exports, without compiling anything.
+/// Checks the names and versions of imports and exports, without compiling anything.
 ///
 /// # Errors
 ///
-/// What is wanted and what is offered, for all that does not fit.
+/// Lists every mismatch, with the interface that is needed and the one that is offered.
 pub(crate) fn names(component: &runbook_packs::Component) -> Result<(), String> {
     let mut misfits: Vec<String> = component.imports.iter().filter_map(|wanted| import_misfit(wanted)).collect();
     if !component.exports.iter().any(|export| fits(export, REQUIRED)) {
@@ -69,7 +69,7 @@ fn import_misfit(wanted: &str) -> Option<String> {
     }
 }
 
-/// `a:b/c@1.2.3` as `a:b/c` and `1.2.3`.
+/// Splits `a:b/c@1.2.3` into `a:b/c` and `1.2.3`.
 fn split(name: &str) -> (&str, Option<&str>) {
     match name.split_once('@') {
         Some((interface, version)) => (interface, Some(version)),
@@ -77,7 +77,8 @@ fn split(name: &str) -> (&str, Option<&str>) {
     }
 }
 
-/// Whether the linker would look at `offered` for `wanted`: the same interface, and a version on the same track.
+/// True if the linker would use `offered` for `wanted`: the interface is the same, and the versions are
+/// semver-compatible.
 fn fits(wanted: &str, offered: &str) -> bool {
     let track = |version: Option<&str>| {
         let version = Version::parse(version?).ok()?;
@@ -87,11 +88,12 @@ fn fits(wanted: &str, offered: &str) -> bool {
     wanted.0 == offered.0 && track(wanted.1).is_some() && track(wanted.1) == track(offered.1)
 }
 
-/// Compares the types of imports and exports.
+/// Checks the types of imports and exports.
 ///
 /// # Errors
 ///
-/// The first that does not fit, after those that are newer than what is offered: they are why.
+/// Reports the first mismatch. Imports that are newer than the offered version are named before it, as the likely
+/// cause.
 pub(crate) fn types(
     linker: &Linker<State>,
     component: &Component,
@@ -102,7 +104,7 @@ pub(crate) fn types(
     pre.map_err(|error| if newer.is_empty() { error } else { error.context(newer.join("; ")) })
 }
 
-/// What is said of an import that is on the right track, and later than what is offered.
+/// Returns a message if an import is semver-compatible with the offered interface, but newer.
 fn newer(wanted: &str) -> Option<String> {
     let offered = OFFERED.into_iter().find(|offered| fits(wanted, offered))?;
     let version = |name| split(name).1.and_then(|version| Version::parse(version).ok());
@@ -110,7 +112,7 @@ fn newer(wanted: &str) -> Option<String> {
         .then(|| format!("it imports `{wanted}`, and this version of runbook offers `{offered}`"))
 }
 
-/// The road of a plugin that describes itself: nothing answers.
+/// The broker during `describe`. It denies every call.
 pub(crate) struct NoRoad;
 
 #[async_trait]

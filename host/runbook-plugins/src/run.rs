@@ -1,4 +1,4 @@
-//! `runbook:plugin/run`.
+//! The adapter for `runbook:plugin/run`: logs, progress, pauses, baselines and receipts.
 
 use runbook_model::call::{Answer, Call, Level, Note, SourceRef, Target};
 use wasmtime::component::Resource;
@@ -7,10 +7,10 @@ use crate::bindings::runbook::plugin::run as guest;
 use crate::convert::{self, capped, take};
 use crate::state::{Fault, State};
 
-/// Bytes of one message.
+/// The maximum bytes of one message.
 const MAX_MESSAGE: usize = 8 << 10;
 
-/// Bytes of a key.
+/// The maximum bytes of a baseline's key.
 const MAX_KEY: usize = 256;
 
 impl guest::Host for State {
@@ -89,7 +89,7 @@ impl guest::Host for State {
 }
 
 impl State {
-    /// Tells the run something that it may refuse.
+    /// Sends a note to the broker, and returns its error to the plugin.
     pub(crate) async fn said(&mut self, note: Note) -> Result<(), Fault> {
         match self.answer(Target::Run, Call::Note(note)).await? {
             Answer::Unit => Ok(()),
@@ -97,7 +97,7 @@ impl State {
         }
     }
 
-    /// Tells the run something. A message that is not taken is no reason for a guest to do anything else.
+    /// Sends a note to the broker, and ignores its error. A lost log message must not change what a plugin does.
     async fn tell(&mut self, note: Note) -> wasmtime::Result<()> {
         let _ = self.ask(Target::Run, Call::Note(note)).await?;
         Ok(())

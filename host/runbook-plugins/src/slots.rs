@@ -1,9 +1,11 @@
-//! Memories and stacks that guests use one after the other: wasmtime's pooling allocator.
+//! Reuses memories and stacks between calls, with wasmtime's pooling allocator.
 //!
-//! To map the memory of a guest, fault its pages in and unmap it takes longer than most calls do. A slot stays mapped, and wasmtime resets
-//! the pages that were written, so each call still gets a new instance. Slots only save time: a call that gets none maps its own memory.
+//! Mapping a plugin's memory, faulting its pages in and unmapping it takes longer than most calls. A slot stays mapped,
+//! and wasmtime resets the written pages, so each call still gets a new instance. Slots only save time: a call that
+//! gets none maps its own memory.
 //!
-//! They are for the program's own plugins, whose tables don't grow. For others, the size of a slot would be a limit that nobody has stated.
+//! Only built-in plugins use slots, because their tables don't grow. For other plugins, the size of a slot would be an
+//! undocumented limit.
 
 use std::sync::Arc;
 
@@ -14,35 +16,35 @@ use wasmtime::{Enabled, Engine, PoolingAllocationConfig};
 use crate::state::State;
 use crate::{engine, preflight};
 
-/// Calls of a plugin before it gets slots: a short run would spend more on setting them up than it saves.
+/// The number of calls of a plugin before it gets slots. In a short run, the setup would cost more than it saves.
 pub(crate) const WORTH_IT: usize = 16;
 
-/// Enough for the hosts of a step and the looks ahead. Each reserves 4 GiB of addresses. A kernel with 39-bit addresses refuses that,
-/// which leaves all of them to the guests without a slot.
+/// The number of slots: enough for the hosts of a step and for prefetching. Each reserves 4 GiB of address space. A
+/// kernel with 39-bit addresses refuses that, and all calls then run without slots.
 const SLOTS: u32 = 128;
 
-/// Tables and core instances of a component in Rust, with room to spare.
+/// The maximum tables and core instances of one component. Rust plugins need fewer.
 const TABLES: u32 = 3;
 const INSTANCES: u32 = 8;
 
-/// Entries of a table. A plugin with more gets no slots.
+/// The maximum entries of a table. A plugin with more gets no slots.
 const ENTRIES: usize = 4096;
 
-/// Bytes of written pages that a slot keeps between two calls.
+/// The bytes of written pages that stay resident in a slot between two calls.
 const RESIDENT: usize = 512 << 10;
 
-/// An engine whose guests live in slots.
+/// An engine with the pooling allocator.
 pub(crate) struct Slots {
     pub(crate) engine: Engine,
     pub(crate) linker: Linker<State>,
     free: Arc<Semaphore>,
 }
 
-/// The right to one slot. It has to outlive the guest's store.
+/// A permit for one slot. It must outlive the plugin's store.
 pub(crate) type Slot = OwnedSemaphorePermit;
 
 impl Slots {
-    /// Fails where the process can't reserve so many addresses.
+    /// Creates the pooling engine. Fails if the process can't reserve that much address space.
     pub(crate) fn reserve() -> wasmtime::Result<Self> {
         if engine::address_space_limit().is_some() {
             wasmtime::bail!("the address space is limited");
@@ -60,7 +62,8 @@ impl Slots {
             .max_core_instances_per_component(INSTANCES)
             .table_keep_resident(RESIDENT)
             .pagemap_scan(Enabled::Auto);
-        // Linux tells which pages were written from 6.7 on. Before, the first ones would be cleared, which a guest hardly uses.
+        // From 6.7 on, Linux reports which pages were written. Without that, wasmtime would keep and clear the first
+        // pages, which a plugin hardly uses.
         if PoolingAllocationConfig::is_pagemap_scan_available() {
             slots.linear_memory_keep_resident(RESIDENT);
         }
@@ -69,7 +72,7 @@ impl Slots {
         Ok(Self { engine, linker, free: Arc::new(Semaphore::new(SLOTS as usize)) })
     }
 
-    /// A free slot. Nobody waits for one: those who hold them may be waiting for this call.
+    /// Takes a free slot. It never waits, because the holders of the slots may be waiting for this call.
     pub(crate) fn take(&self) -> Option<Slot> {
         Arc::clone(&self.free).try_acquire_owned().ok()
     }

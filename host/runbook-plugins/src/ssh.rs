@@ -1,4 +1,4 @@
-//! `runbook:ssh/machines`.
+//! The adapter for `runbook:ssh/machines`. It turns each function into a request to the broker.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::bindings::runbook::ssh::machines as guest;
 use crate::convert::{self, take};
 use crate::state::{Fault, Machine, State, Tree};
 
-/// Machines that a role may hand over at once.
+/// The maximum number of machines that a plugin gets for one role.
 const MAX_MACHINES: usize = 5000;
 
 impl State {
@@ -179,7 +179,7 @@ impl guest::HostMachine for State {
         check: guest::UndoCheck,
     ) -> Result<Resource<Machine>, Fault> {
         let state = match check.state {
-            // The whole output counts, and none of it is shown.
+            // The whole output is compared, and none of it is shown.
             guest::StateRead::Command(command) => {
                 ReadOp::command(Command { follow: false, brief: Brief(false), ..self.command(&machine, command)? })
             }
@@ -410,7 +410,7 @@ fn http_response(response: HttpResponse) -> guest::Response {
     guest::Response { status: response.status, headers: response.headers, body: response.body.0 }
 }
 
-/// What `http-change` says of a response on standard error: its status, where that is an error.
+/// Rewrites stderr for `http-change`: it has the HTTP status if that is an error, and is otherwise empty.
 fn without_headers(output: Output) -> Output {
     match output.http() {
         Some(_) if output.exit.success() => Output { stderr: Bytes::default(), ..output },

@@ -1,4 +1,4 @@
-//! What the host knows of one call into a plugin: the data of its store.
+//! The data in the store of one call into a plugin, and the code that sends its requests to the broker.
 
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -16,18 +16,18 @@ use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
 
 use crate::limits::{Breach, HANDLES, Meter};
 
-/// A machine that the step named.
+/// A plugin's handle to one of the step's machines.
 #[derive(Clone)]
 #[expect(unreachable_pub, reason = "the generated bindings re-export it")]
 pub struct Machine {
     pub(crate) name: String,
-    /// What is asked there answers with a secret of this name.
+    /// If set, outputs of requests through this handle become a secret of this name.
     pub(crate) secret_output: Option<String>,
-    /// Of long outputs of its commands, the middle is left out.
+    /// True if the middle of long command outputs is left out.
     pub(crate) brief: bool,
-    /// Who makes its HTTP requests. Shared, since each handle of the guest has it.
+    /// The credentials for HTTP requests. They are shared, because every derived handle has them.
     pub(crate) login: Option<Arc<runbook_model::call::Login>>,
-    /// How the undo of its changes is checked.
+    /// The check that runs before a write through this handle is undone.
     pub(crate) undo_check: Option<Arc<UndoCheck>>,
 }
 
@@ -37,21 +37,21 @@ impl Machine {
     }
 }
 
-/// The files of a machine or of the controller.
+/// A plugin's handle to the files of a machine or of the controller.
 #[expect(unreachable_pub, reason = "the generated bindings re-export it")]
 pub struct Tree {
     pub(crate) target: Target,
 }
 
-/// The cluster that the step named.
+/// A plugin's handle to the step's cluster.
 #[expect(unreachable_pub, reason = "the generated bindings re-export it")]
 pub struct Cluster {
     pub(crate) name: String,
-    /// How the undo of programs in its pods is checked.
+    /// The check that runs before a command in a pod is undone.
     pub(crate) undo_check: Option<PodCheck>,
 }
 
-/// An [`UndoCheck`] that doesn't know its pod yet.
+/// An [`UndoCheck`] whose pod isn't known yet.
 #[derive(Clone)]
 pub(crate) struct PodCheck {
     pub(crate) state: Vec<String>,
@@ -59,7 +59,7 @@ pub(crate) struct PodCheck {
     pub(crate) loses: Option<String>,
 }
 
-/// Why a host function gives no result: an error for the guest, or the end of the call.
+/// The error of a host function: either an error that the plugin receives, or a trap that ends the call.
 #[derive(Debug)]
 #[expect(unreachable_pub, reason = "the generated bindings re-export it")]
 pub enum Fault {
@@ -85,12 +85,12 @@ impl From<wasmtime::Error> for Fault {
     }
 }
 
-/// The capability call that is under way, as words for a person.
+/// A description of the pending capability call, for timeout messages.
 #[derive(Clone, Default)]
 pub(crate) struct Waiting(Arc<Mutex<Option<String>>>);
 
 impl Waiting {
-    /// What the guest waits for just now, if it does not compute.
+    /// Returns the call that the plugin is waiting for, or `None` if it is computing.
     pub(crate) fn now(&self) -> Option<String> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -100,7 +100,7 @@ impl Waiting {
     }
 }
 
-/// The data of a store.
+/// The data in a wasmtime store.
 pub(crate) struct State {
     pub(crate) broker: Arc<dyn Broker>,
     pub(crate) table: ResourceTable,
@@ -112,7 +112,7 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// `home` is the runtime of whoever calls the plugin: capability calls run there.
+    /// Creates the state. Capability calls run on `caller_runtime`, the runtime that called the plugin.
     pub(crate) fn new(
         broker: Arc<dyn Broker>,
         wasi: WasiCtx,
@@ -126,11 +126,11 @@ impl State {
         Self { broker, table, meter, wasi, home, deadline, waiting }
     }
 
-    /// Sends a call down the road and waits for its answer.
+    /// Sends a call to the broker, and waits for the response.
     ///
-    /// A call that has to wait does so as a task of the caller's runtime. So it is not starved by guests, and it comes to its end,
-    /// and into the journal, even when the guest is gone by then. What can be answered at once is: two changes of thread would
-    /// cost more than the answer.
+    /// A call that has to wait becomes a task on the caller's runtime. There, busy plugins can't starve it, and it
+    /// completes and reaches the journal even if the plugin is stopped. A call that completes at once stays on this
+    /// thread, because two thread switches would cost more than the call.
     pub(crate) async fn ask(&mut self, target: Target, call: Call) -> wasmtime::Result<Response> {
         let request = Request { target, call };
         self.meter.call(&request)?;
@@ -157,17 +157,17 @@ impl State {
         }
     }
 
-    /// [`State::ask`] for calls whose errors the guest sees.
+    /// Like [`State::send`], but returns the call's error to the plugin.
     pub(crate) async fn answer(&mut self, target: Target, call: Call) -> Result<Answer, Fault> {
         Ok(self.ask(target, call).await??)
     }
 
-    /// Asks for an observation.
+    /// Sends a read.
     pub(crate) async fn send_read(&mut self, target: Target, read: ReadOp) -> Result<Answer, Fault> {
         self.answer(target, Call::Read(read)).await
     }
 
-    /// Keeps a resource for the guest.
+    /// Adds a resource to the table, and returns the plugin's handle to it.
     pub(crate) fn push<T: Send + 'static>(&mut self, resource: T) -> wasmtime::Result<Resource<T>> {
         self.table.push(resource).map_err(|error| match error {
             wasmtime::component::ResourceTableError::Full => Breach::Handles { most: HANDLES }.into(),
@@ -178,18 +178,18 @@ impl State {
 
 type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// Polls a future as a task of that runtime would, whose connections and clocks it uses; gives what it panicked with.
+/// Polls a future in the context of a runtime, so that it uses that runtime's I/O and timers. Catches a panic.
 fn poll_at_home<T>(
     home: &Handle,
     future: Pin<&mut (dyn Future<Output = T> + Send)>,
     context: &mut Context<'_>,
 ) -> thread::Result<Poll<T>> {
     let _here = home.enter();
-    // A future that panicked is dropped.
+    // Unwind safety holds because a future that panicked is dropped.
     catch_unwind(AssertUnwindSafe(|| future.poll(context)))
 }
 
-/// A call in words: "files on n1".
+/// Describes a request for a timeout message.
 fn words(request: &Request) -> String {
     let what = match &request.call {
         Call::Read(ReadOp::Ssh(_)) => "an observation",

@@ -1,4 +1,5 @@
-//! WASI with nothing behind it: no files, no sockets, no environment, no arguments. Time and chance are the run's.
+//! The WASI context of plugins. It has no files, sockets, environment or arguments. The clock and random numbers come
+//! from the run.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,13 +11,13 @@ use wasmtime_wasi::{HostWallClock, WasiCtx, WasiCtxBuilder};
 
 use crate::output::Output;
 
-/// Random bytes that a guest gets at once.
+/// The maximum number of random bytes that a plugin gets at once.
 const MAX_RANDOM: u64 = 1 << 20;
 
-/// The surroundings of one call.
+/// Builds the WASI context of one call.
 pub(crate) fn surroundings(broker: &Arc<dyn Broker>, output: &Output) -> WasiCtx {
     let seed = broker.seed();
-    // A stream of its own for each of WASI's generators: what is drawn from one does not shift another.
+    // Each WASI generator gets its own stream, so that drawing from one doesn't affect another.
     let generator = |stream: u64| {
         let mut generator = ChaCha12Rng::seed_from_u64(seed);
         generator.set_stream(stream);
@@ -36,7 +37,7 @@ pub(crate) fn surroundings(broker: &Arc<dyn Broker>, output: &Output) -> WasiCtx
         .build()
 }
 
-/// The time of the last answer, so that a replay sees the same.
+/// A clock that shows the time of the last answer, so that a replay sees the same times.
 struct RunClock(Arc<dyn Broker>);
 
 impl HostWallClock for RunClock {

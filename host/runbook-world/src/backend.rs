@@ -1,4 +1,4 @@
-//! The world as the engine asks it.
+//! Implements [`Backend`] for the simulated world, including delays, lost calls, outages and locks.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -14,10 +14,10 @@ use crate::files::{self, Place};
 use crate::state::{Done, Lease, State, Work, differences};
 use crate::weather::{Fate, Journey};
 
-/// A connection on which nothing is heard for so long is given up.
+/// The caller gives up on a connection that is silent for this long.
 const SILENCE: Duration = Duration::from_secs(60);
 
-/// How often an API server is asked that refuses, and how long one waits before it is asked again.
+/// The number of attempts while an API server has an outage, and the pause between them.
 const TRIES: u32 = 4;
 const BETWEEN: Duration = Duration::from_secs(2);
 
@@ -26,7 +26,7 @@ fn no_answer() -> CallError {
 }
 
 impl State {
-    /// Lets a session change a target, where no other run and no newer session is in charge of it.
+    /// Takes the lock of a target for a session. Fails if another live run or a newer session holds it.
     fn lease(&mut self, target: &Target, mark: &ChangeMark, ctx: &CallContext) -> Result<(), CallError> {
         match self.leases.get(&target.to_string()).filter(|lease| !lease.is_over(clock::now())) {
             Some(Lease { run, session, .. }) if *run != mark.run => {
@@ -45,7 +45,7 @@ impl State {
         Ok(())
     }
 
-    /// Notes which steps a change makes necessary.
+    /// Notes the steps that a write makes necessary.
     fn owe(&mut self, target: &Target, mark: &ChangeMark) {
         for owed in mark.due.iter().filter(|owed| owed.is_at(target)) {
             let (step, after) = (owed.step.clone(), owed.after.clone());
@@ -54,14 +54,14 @@ impl State {
         }
     }
 
-    /// The connection to a target is lost: nobody renews its lease.
+    /// Simulates a lost connection to a target. Its lock is no longer renewed, and will expire.
     fn disconnect(&mut self, target: &Target) {
         if let Some(lease) = self.leases.get_mut(&target.to_string()) {
             lease.until.get_or_insert(clock::now() + crate::state::LEASE);
         }
     }
 
-    /// A change that has arrived.
+    /// Carries out a write that has arrived, and records what it changed.
     pub(crate) fn change(
         &mut self,
         target: &Target,
@@ -94,7 +94,7 @@ impl State {
     }
 }
 
-/// Waits within a call.
+/// Sleeps, but fails at the call's deadline or cancellation.
 async fn wait(time: Duration, target: &Target, ctx: &CallContext) -> Result<(), CallError> {
     if time.is_zero() {
         return Ok(());
@@ -110,18 +110,18 @@ async fn wait(time: Duration, target: &Target, ctx: &CallContext) -> Result<(), 
 }
 
 impl Journey {
-    /// Nothing is heard any more, until whoever asked gives up.
+    /// Waits until the caller would notice the lost connection, and returns the error.
     async fn is_lost(self, target: &Target, ctx: &CallContext) -> CallError {
         let silence = if self.silent { SILENCE } else { Duration::ZERO };
-        // Whatever it was that made it end: nobody can tell what became of the call.
+        // The call's outcome is unknown, whether the wait ends by silence, deadline or cancellation.
         let _ = wait(silence, target, ctx).await;
         no_answer()
     }
 }
 
 impl World {
-    /// Asks what refuses everything until it does so no more, or for long enough. `acting`: only where the server says that it did not
-    /// begin.
+    /// Retries while the target has an outage, and fails after the last attempt. A write is only retried if the server
+    /// says that it didn't begin (429).
     async fn served(&self, target: &Target, acting: bool, ctx: &CallContext) -> Result<(), CallError> {
         let mut tries = 1;
         loop {
@@ -143,7 +143,7 @@ impl World {
         }
     }
 
-    /// What a look takes until it is answered.
+    /// Simulates the network delay and the losses of a read.
     async fn reach(&self, target: &Target, ctx: &CallContext) -> Result<(), CallError> {
         let journey = self.power().weather.of_look();
         wait(journey.takes, target, ctx).await?;
@@ -153,7 +153,8 @@ impl World {
         self.served(target, false, ctx).await
     }
 
-    /// Sends a change on its way, whatever came before it. `ends`: how often the process had ended when it was asked for.
+    /// Sends a write over the simulated network. `crashes` is the number of process crashes at the time of the call;
+    /// the write is dropped if another one follows.
     async fn make(&self, target: &Target, op: &WriteOp, prior: &Prior, ends: u64, ctx: &CallContext) -> Response {
         let journey = {
             let mut power = self.power();
@@ -162,7 +163,7 @@ impl World {
             }
             power.weather.of_change()
         };
-        // What is ended before it did anything, is known to be ended.
+        // A write that is cancelled here hasn't arrived, so the caller knows that nothing happened.
         wait(journey.takes, target, ctx).await?;
         self.served(target, true, ctx).await?;
         if self.power().ends != ends {
@@ -176,13 +177,14 @@ impl World {
         };
         self.state().disconnect(target);
         match response {
-            // It was refused, and that is heard.
+            // A refusal by the lock always reaches the caller.
             Err(error @ CallError::Conflict(_)) => Err(error),
             Ok(_) | Err(_) => Err(journey.is_lost(target, ctx).await),
         }
     }
 
-    /// A change that is on its way arrives. `goes_on`: it is at work for so long then.
+    /// Handles a write that reaches its target. If `runs_for` is given, the write takes effect only after that time,
+    /// and gets no response.
     fn arrives(
         &self,
         target: &Target,
@@ -263,7 +265,7 @@ impl Backend for World {
         if let Some(mark) = &ctx.mark {
             self.state().lease(target, mark, ctx)?;
         }
-        // What is still at work is waited for.
+        // Wait for the write if it is still running.
         let ends = |work: &Work| {
             let of = |ctx: &CallContext| ctx.mark.as_ref().map(|mark| (mark.run.clone(), mark.record));
             (work.target == *target && of(&work.ctx) == of(ctx)).then_some(work.ends)
@@ -310,7 +312,7 @@ impl Backend for World {
 
     async fn close(&self) {
         let mut state = self.state();
-        // Those that end at some time are others', or of a connection that is gone.
+        // Locks with an expiry time belong to other runs, or to a lost connection, so they stay.
         state.leases.retain(|_, lease| lease.until.is_some());
         state.marks.clear();
     }

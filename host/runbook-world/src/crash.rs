@@ -1,4 +1,4 @@
-//! The end of a process after a record of its journal.
+//! Simulates a crash of the process after a given journal record.
 
 use std::sync::Arc;
 
@@ -7,18 +7,18 @@ use runbook_model::event::Record;
 
 use crate::World;
 
-/// What becomes of what is on its way when the process ends.
+/// The fate of the write that is in flight when the process crashes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum How {
-    /// It never arrives.
+    /// The write never arrives.
     Before,
-    /// It arrives and is done; its answer is not heard.
+    /// The write is carried out, but its response is lost.
     After,
-    /// It arrives, and the machine is cut off too while a program of it runs.
+    /// The write arrives, but the machine is cut off too while the command is running.
     During,
 }
 
-/// Stops the writer of the journal after a record, as the end of the process would.
+/// Stops the journal's writer after a record, as a crash of the process would.
 pub struct Crash {
     after: u64,
     how: How,
@@ -26,7 +26,7 @@ pub struct Crash {
 }
 
 impl Crash {
-    /// After the record with this number.
+    /// Creates a watcher that crashes after the record with the number `after`.
     pub fn watcher(world: &Arc<World>, after: u64, how: How) -> Arc<dyn Watcher> {
         Arc::new(Self { after, how, world: Arc::clone(world) })
     }
@@ -39,7 +39,7 @@ impl Watcher for Crash {
             power.off = self.how == How::Before;
             power.cut = self.how == How::During;
         }
-        // What a record let go has to arrive: then it is the next record that is not written.
+        // If the record's write must arrive, the crash happens at the next record.
         let last = if self.how == How::Before { self.after } else { self.after + 1 };
         if record.seq == last {
             std::panic::resume_unwind(Box::new("as asked"));

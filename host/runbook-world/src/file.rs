@@ -1,4 +1,4 @@
-//! Worlds that an author describes, in TOML.
+//! Parses the TOML in which a plugin author describes a simulated world.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,79 +13,80 @@ use crate::rules::Rule;
 use crate::state::State;
 use crate::tree::{Node, normal};
 
-/// Bytes: no description is larger.
+/// The maximum size of a description in bytes.
 pub const LARGEST: usize = 1 << 20;
 
-/// A description that cannot be used.
+/// The reason why a description can't be used.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    /// It is no TOML, or has keys that nobody knows.
+    /// The text isn't TOML, or has unknown keys.
     #[error(transparent)]
     Toml(#[from] toml::de::Error),
-    /// Objects that are no YAML.
+    /// The objects of a cluster aren't YAML.
     #[error("the objects of cluster {0}: {1}")]
     Yaml(String, serde_yaml_ng::Error),
-    /// An object without a name or a kind.
+    /// An object has no name or no kind.
     #[error("an object of cluster {0}: {1}")]
     Object(String, String),
-    /// A path that is not absolute.
+    /// A path isn't absolute, or its entry is invalid.
     #[error("{0}: {1}")]
     Path(String, String),
 }
 
-/// A world as it is written down.
+/// The top level of a description.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Described {
-    /// Machines of the inventory, by name.
+    /// The machines of the inventory, by name.
     #[serde(default)]
     machine: BTreeMap<String, MachineFile>,
-    /// Files of this computer, as the plugin sees it. The runbook's folder is `/case`.
+    /// The controller's files, as the plugin sees them. The runbook's folder is `/case`.
     #[serde(default)]
     controller: MachineFile,
-    /// Clusters of the inventory, by name.
+    /// The clusters of the inventory, by name.
     #[serde(default)]
     cluster: BTreeMap<String, ClusterFile>,
-    /// Programs of all machines, after their own.
+    /// Programs that all machines have. A machine's own programs take precedence.
     #[serde(default)]
     program: Vec<Rule>,
-    /// Harm that a plugin has to notice, besides each of its own changes being undone.
+    /// Sabotage that the plugin must notice, in addition to each of its own changes being reverted.
     #[serde(default)]
     sabotage: Vec<Sabotage>,
-    /// Harm that is not noticed, as [`Thing`](crate::Thing) names it, and why that is right.
+    /// Sabotage that the plugin needn't notice, with the reason. The key is the name that [`Thing`](crate::Thing)
+    /// displays.
     #[serde(default)]
     unnoticed: BTreeMap<String, String>,
 }
 
-/// What a description describes.
+/// A parsed description.
 pub struct Read {
-    /// The world.
+    /// The initial state of the world.
     pub state: State,
-    /// Harm that a plugin has to notice.
+    /// Sabotage that the plugin must notice.
     pub sabotage: Vec<Sabotage>,
-    /// Harm that it need not notice, and why.
+    /// Sabotage that the plugin needn't notice, with the reason.
     pub unnoticed: BTreeMap<String, String>,
 }
 
-/// Harm that somebody does to a machine behind everybody's back.
+/// A change that somebody makes to a machine outside of any run.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Sabotage {
-    /// Which machine.
+    /// The name of the machine.
     pub on: String,
-    /// Values; an empty one is forgotten.
+    /// The values to set. An empty string removes the value.
     #[serde(default)]
     set: BTreeMap<String, String>,
-    /// Files that are written.
+    /// The files to write.
     #[serde(default)]
     write: BTreeMap<String, String>,
-    /// What is removed.
+    /// The paths to remove.
     #[serde(default)]
     remove: Vec<String>,
 }
 
 impl Sabotage {
-    /// Does the harm.
+    /// Applies the sabotage.
     pub fn strike(&self, state: &mut State) {
         let Some(machine) = state.machines.get_mut(&self.on) else { return };
         for (name, value) in &self.set {
@@ -112,13 +113,13 @@ impl fmt::Display for Sabotage {
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct MachineFile {
-    /// Such as "ubuntu 24.04".
+    /// The operating system, such as "ubuntu 24.04".
     os: Option<String>,
     arch: Option<String>,
-    /// A text is a file of mode 0644; a path that ends in `/` is a directory.
+    /// The files by path. A string is a file with mode 0644, and a path that ends in `/` is a directory.
     #[serde(default)]
     files: BTreeMap<String, FileEntry>,
-    /// What its programs remember.
+    /// The named values in which the machine's programs keep their state.
     #[serde(default)]
     values: BTreeMap<String, String>,
     #[serde(default)]
@@ -145,25 +146,25 @@ struct WholeFile {
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ClusterFile {
-    /// YAML documents, as `kubectl get -o yaml` prints them.
+    /// The objects as YAML documents, as `kubectl get -o yaml` prints them.
     #[serde(default)]
     objects: String,
-    /// Kinds that it serves besides the usual ones and those of its objects: "Application.argoproj.io".
+    /// Extra kinds to serve, besides the built-in ones and those of its objects: "Application.argoproj.io".
     #[serde(default)]
     serves: Vec<String>,
-    /// What is in its volumes, by the volume's name, or `namespace/name` of the claim where no volume is described.
+    /// The files in volumes. The key is the volume's name, or `namespace/name` of the PVC if no volume is described.
     #[serde(default)]
     volumes: BTreeMap<String, BTreeMap<String, FileEntry>>,
-    /// Programs of its pods, and what jobs run.
+    /// The programs in pods, including those that jobs run.
     #[serde(default)]
     program: Vec<Rule>,
 }
 
-/// Reads a description.
+/// Parses a description.
 ///
 /// # Errors
 ///
-/// What is wrong with it.
+/// Returns the first mistake in it.
 pub fn read(text: &str) -> Result<Read, FileError> {
     let Described { machine, controller, cluster, program, sabotage, unnoticed } = toml::from_str(text)?;
     let mut state = State::default();
@@ -194,7 +195,7 @@ impl MachineFile {
         if let Some(arch) = self.arch {
             machine.facts.arch = arch;
         }
-        // Temporary files have a place everywhere.
+        // Every machine has /tmp.
         machine.tree.put("/tmp", Node::directory(0o1777));
         for (path, entry) in self.files {
             let plain = normal(&path).map_err(|error| FileError::Path(path.clone(), error.to_string()))?;

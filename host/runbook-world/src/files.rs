@@ -1,4 +1,4 @@
-//! Looks at files and changes of them, as a real helper answers.
+//! Simulates file reads and writes, with the same answers as the real backend.
 
 use runbook_model::bytes::Bytes;
 use runbook_model::call::{
@@ -13,7 +13,7 @@ use crate::machine::{Invocation, fill};
 use crate::state::State;
 use crate::tree::{Kind, Node, Tree, normal, parents};
 
-/// A place with files: a machine, or this computer.
+/// The target and the secrets of a file operation.
 pub(crate) struct Place<'a> {
     pub(crate) target: &'a Target,
     pub(crate) secrets: &'a Secrets,
@@ -51,7 +51,7 @@ pub(crate) fn read(tree: &Tree, target: &Target, read: &FilesRead) -> Response {
 }
 
 impl State {
-    /// The bytes that a source stands for, if they still lie there.
+    /// Returns the content of a source file. Fails if it has changed since it was opened.
     pub(crate) fn source(&self, source: &SourceRef) -> Result<Vec<u8>, CallError> {
         let machine = self.machines.get(&source.target.to_string());
         let content = machine.ok_or_else(|| CallError::NotFound(source.path.clone()))?.tree.read(&source.path)?;
@@ -165,7 +165,7 @@ impl State {
         Err(CallError::Failed(format!("the directory {parent} does not exist; make it first")))
     }
 
-    /// Runs what checks a new file, with the file beside its place.
+    /// Runs the validation command of a new file on a temporary copy beside its path.
     fn validate(&mut self, target: &Target, path: &str, content: &[u8], argv: &[String]) -> Result<(), CallError> {
         if argv.is_empty() {
             return Ok(());
@@ -183,7 +183,7 @@ impl State {
         Err(CallError::Invalid(format!("{path}: the check of it says: {}", output.stderr.lossy())))
     }
 
-    /// What became of a change of files, by what lies at its path.
+    /// Determines the outcome of a file write from what is at its path now.
     pub(crate) fn file_settled(
         &self,
         place: &Place,
@@ -191,7 +191,7 @@ impl State {
         prior: &Prior,
     ) -> Result<ChangeOutcome, CallError> {
         let now = self.file_prior(place, op)?;
-        // The folders above it are no part of it.
+        // Ignore parent directories that were created meanwhile.
         let is_as_before = matches!(prior, Prior::File(prior)
             if FilePrior { missing_parents: now.missing_parents, ..prior.clone() } == now);
         let now = Prior::File(now);
@@ -204,7 +204,8 @@ impl State {
     }
 }
 
-/// Whom a machine does not know whose users are described, in `/etc/passwd` and `/etc/group`.
+/// Returns the owner and group that the machine doesn't know. They are only checked if it has `/etc/passwd` or
+/// `/etc/group`.
 fn strangers(tree: &Tree, attributes: &Attributes) -> Vec<String> {
     let wanted = [("user", "/etc/passwd", &attributes.owner), ("group", "/etc/group", &attributes.group)];
     let unknown = wanted.into_iter().filter_map(|(sort, file, name)| {

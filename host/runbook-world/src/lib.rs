@@ -1,16 +1,18 @@
-//! A deterministic world in memory: machines with file trees and programs, clusters with objects, and what goes wrong with them.
+//! A deterministic simulation in memory: machines with files and programs, clusters with objects, and their failures.
 //!
-//! [`World`] is a [`Backend`], so everything above it (the broker, plans, undo, resume) is the real thing. It keeps leases and notes of what
-//! was begun and ended as the real helper does, so that a change in doubt is settled by evidence. Nothing of it happens on this computer,
-//! and the same calls get the same answers: a run can be cut off at every place, from a snapshot that costs microseconds.
+//! [`World`] is a [`Backend`](runbook_traits::backend::Backend), so everything above it (broker, plans, undo, resume)
+//! is the real code. Like the real backends, it keeps locks, and notes which writes have begun and ended, so that an
+//! unknown outcome is found from evidence. It touches nothing on this computer, and the same calls get the same
+//! answers. A snapshot costs microseconds, so a test can crash a run at every point.
 //!
-//! It is honest: what nobody described ([`file`]) is no default but a *gap*, which fails and is remembered ([`State::gaps`]).
+//! It has no defaults. Anything that the description ([`mod@file`]) doesn't cover is a *gap*: the call fails, and is
+//! recorded in [`State::gaps`].
 //!
-//! Its time is [`runbook_engine::clock::now`]: leases end by it, calls take it ([`Pace`]), and what nobody hears of any more goes on in it. Under
-//! tokio's paused clock hours of it cost nothing.
+//! Its clock is [`runbook_engine::clock::now`]. That clock expires locks, delays calls ([`Pace`]), and ends writes that
+//! outlive their connection. With tokio's paused clock, hours cost nothing.
 //!
-//! Not in it: users and permissions, schemas of Kubernetes objects. A call that is ended at its deadline has done nothing here, which a real
-//! one may have.
+//! It doesn't simulate users, permissions, or the schemas of Kubernetes objects. A call that hits its deadline has done
+//! nothing here, while a real one may have.
 
 #![warn(missing_docs)]
 
@@ -39,44 +41,45 @@ pub use state::{Done, Is, State, Thing, contrast, differences};
 pub use tree::{Kind, Node, Tree};
 pub use weather::{Pace, Weather};
 
-/// The world.
+/// The simulated machines and clusters, as a backend.
 #[derive(Default)]
 pub struct World {
     state: Mutex<State>,
     power: Mutex<Power>,
-    /// A lock for each machine: its changes are made one after the other.
+    /// A mutex for each machine, so that its writes happen one after the other.
     turns: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
 }
 
-/// What goes wrong at the moment. It is no part of a snapshot.
+/// The failures that are being injected. They aren't part of a snapshot.
 #[derive(Debug, Clone, Default)]
 pub struct Power {
-    /// Nothing that arrives is done.
+    /// True if no write that arrives is carried out.
     pub off: bool,
-    /// A program that arrives now is killed while it does its work, and nobody notes its end.
+    /// True if a command that arrives is killed halfway, and its end isn't noted.
     pub cut: bool,
-    /// How the network is.
+    /// The losses and delays of the network.
     pub weather: Weather,
-    /// Targets that refuse everything: with which HTTP status (503: nobody answers), and until when.
+    /// The targets that refuse all requests, with the HTTP status (503 means unreachable) and the end of the outage.
     pub outages: BTreeMap<String, (u16, Instant)>,
-    /// How often the process of the run ended: what it had on its way then does not arrive any more.
+    /// The number of crashes of the run's process. Writes that were in flight at a crash never arrive.
     pub(crate) ends: u64,
 }
 
 impl World {
-    /// A world that is so.
+    /// Creates a world in this state.
     pub fn new(state: State) -> Self {
         Self { state: Mutex::new(state), ..Self::default() }
     }
 
-    /// The world as it is.
+    /// Locks and returns the current state. Running writes whose time has come are finished first.
     pub fn state(&self) -> MutexGuard<'_, State> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.go_on(clock::now());
         state
     }
 
-    /// The process of the run is gone: nobody renews its leases, and what is on its way does not arrive.
+    /// Simulates the death of the run's process. Its locks are no longer renewed, and its writes in flight never
+    /// arrive.
     pub fn hang_up(&self) {
         self.power().ends += 1;
         let end = clock::now() + state::LEASE;
@@ -85,7 +88,7 @@ impl World {
         }
     }
 
-    /// Another controller works on a target for some time. Gives whether it can: nobody else is in charge.
+    /// Lets another controller lock a target for some time. Returns false if the target is already locked.
     pub fn visit(&self, target: &str, run: &str, time: Duration) -> bool {
         let now = clock::now();
         let mut state = self.state();
@@ -97,7 +100,7 @@ impl World {
         free
     }
 
-    /// What goes wrong.
+    /// Locks and returns the injected failures.
     pub fn power(&self) -> MutexGuard<'_, Power> {
         self.power.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,4 +1,4 @@
-//! Machines: a tree, values that programs remember, and the programs.
+//! A simulated machine: its files, its programs, and the values in which they keep their state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,18 +10,18 @@ use runbook_traits::backend::Secrets;
 
 use crate::tree::Tree;
 
-/// A machine, or a pod.
+/// A simulated machine or pod.
 #[derive(Clone)]
 pub struct Machine {
-    /// Its files.
+    /// The files.
     pub tree: Tree,
-    /// What its programs remember, by name.
+    /// The named values in which programs keep their state.
     pub values: BTreeMap<String, String>,
-    /// What it says of itself; the boot id comes from [`Machine::boots`].
+    /// The facts that the machine reports. The boot id comes from [`Machine::boots`].
     pub facts: Facts,
-    /// How often it was started.
+    /// The number of boots.
     pub boots: u32,
-    /// The first one that takes a command runs it.
+    /// The programs. The first one that accepts a command runs it.
     pub programs: Vec<Arc<dyn Program>>,
 }
 
@@ -38,9 +38,9 @@ impl Default for Machine {
     }
 }
 
-/// A program: what a command does, and what it gives.
+/// A simulated program, which defines the effects and output of commands.
 pub trait Program: Send + Sync {
-    /// Runs a command, where it is this program's. `half`: it is killed before it comes to its end.
+    /// Runs a command, or returns `None` if it isn't this program's. If `killed` is set, the command is killed halfway.
     fn run(&self, machine: &mut Machine, call: &Invocation, half: bool) -> Option<Output>;
 }
 
@@ -53,21 +53,21 @@ where
     }
 }
 
-/// A command as it arrives: with the values of secrets in it.
+/// A command as the machine receives it, with the values of secrets filled in.
 #[derive(Debug, Clone, Default)]
 pub struct Invocation {
-    /// Program and arguments.
+    /// The program and its arguments.
     pub argv: Vec<String>,
-    /// What was added to the environment.
+    /// The extra environment variables.
     pub env: BTreeMap<String, String>,
-    /// Standard input.
+    /// The standard input.
     pub stdin: Vec<u8>,
-    /// Files for the time that it runs, by name.
+    /// The temporary files that come with the command, by name.
     pub files: BTreeMap<String, String>,
 }
 
 impl Invocation {
-    /// Its words as a list, each of scripts shortened.
+    /// Formats the arguments as a list for messages. Long ones, such as scripts, are shortened.
     pub(crate) fn said(&self) -> String {
         const SHOWN: usize = 60;
         let short = |word: &String| match word.char_indices().nth(SHOWN) {
@@ -77,7 +77,7 @@ impl Invocation {
         format!("[{}]", self.argv.iter().map(short).collect::<Vec<_>>().join(", "))
     }
 
-    /// What is asked of a machine that is no command, under the name of a program that nobody else has: `(http)`, `(tcp)`.
+    /// Represents a request that isn't a command as a pseudo-program, such as `(http)` or `(tcp)`.
     pub(crate) fn pseudo<const N: usize>(argv: [&str; N]) -> Self {
         Self { argv: argv.map(str::to_owned).to_vec(), ..Self::default() }
     }
@@ -96,7 +96,7 @@ impl Invocation {
     }
 }
 
-/// A text with the values of its secrets.
+/// Fills the values of secrets into a [`Text`].
 pub(crate) fn fill(text: &Text, secrets: &Secrets) -> Result<String, CallError> {
     text.0.iter().try_fold(String::new(), |mut out, part| {
         match part {
@@ -110,25 +110,26 @@ pub(crate) fn fill(text: &Text, secrets: &Secrets) -> Result<String, CallError> 
     })
 }
 
-/// What a program gives that ended with this code.
+/// Builds the output of a program that exited with this code.
 pub fn output(code: i32, stdout: impl Into<Vec<u8>>) -> Output {
     Output { exit: Exit::Code(code), stdout: Bytes(stdout.into()), stderr: Bytes::default() }
 }
 
 impl Machine {
-    /// Its boot id.
+    /// Returns the boot id.
     pub(crate) fn boot_id(&self) -> String {
         format!("boot-{}", self.boots)
     }
 
-    /// Runs a command; none: it has no such program.
+    /// Runs a command. Returns `None` if the machine has no such program.
     pub(crate) fn run(&mut self, call: &Invocation, half: bool) -> Option<Output> {
         let programs = self.programs.clone();
         let own = programs.iter().find_map(|program| program.run(self, call, half));
         own.or_else(|| self.built_in(call))
     }
 
-    /// What a program says of some paths. One that is not there is an error, and the others are told all the same.
+    /// Builds the output of a program that reports on several paths. A missing path is an error, but the others are
+    /// still reported.
     fn for_each(&self, paths: &[&str], say: impl Fn(&Tree, &str) -> Option<String>) -> Output {
         let (mut said, mut errors) = (Vec::new(), Vec::new());
         for path in paths {
@@ -140,7 +141,7 @@ impl Machine {
         Output { stderr: Bytes::from(errors.concat().as_str()), ..output(i32::from(!errors.is_empty()), said.concat()) }
     }
 
-    /// The few programs that every machine has.
+    /// Runs one of the few programs that every machine has.
     fn built_in(&mut self, call: &Invocation) -> Option<Output> {
         let words: Vec<&str> = call.argv.iter().map(String::as_str).collect();
         let holds = |holds: bool| Some(output(i32::from(!holds), ""));
@@ -152,7 +153,7 @@ impl Machine {
                 Ok(content) => output(0, content),
                 Err(error) => Output { stderr: Bytes::from(error.to_string().as_str()), ..output(1, "") },
             }),
-            // No file here has an age of its own.
+            // Simulated files have no modification time, so all report the same one.
             ["stat", "-L", "-c", "%Y", path] if self.tree.read(path).is_ok() => Some(output(0, "1767225600\n")),
             ["sha256sum", ref paths @ ..] => Some(self.for_each(paths, |tree, path| {
                 tree.read(path).ok().map(|content| format!("{}  {path}\n", sha256(content)))

@@ -1,4 +1,4 @@
-//! Programs that an author describes: what a command answers, and what it leaves.
+//! Programs that an author describes as rules, with the output and the effects of a command.
 
 use std::collections::BTreeMap;
 
@@ -10,62 +10,68 @@ use serde::Deserialize;
 use crate::machine::{Invocation, Machine, Program, output};
 use crate::tree::Node;
 
-/// One program, or one case of one. The first rule that fits a command runs it.
+/// A simulated program, or one case of it. The first rule that matches a command runs it.
 ///
-/// In all texts, `{name}` is what the pattern took, `{stdin}` the standard input, `{env:X}` a variable of the environment, `{file:X}` a
-/// file that came with the command, `@{name}` a value that the machine remembers (`@{name|else}` where it has none), and `@{/path}` a file
-/// (`@{/path|each:> }`: with something before each of its lines; `@{/path|with:ann}`: the lines that contain something; `@{/path|digest}`:
-/// a checksum of a file, or of a directory with all that is in it).
+/// All strings can contain these placeholders:
+///
+/// - `{name}` is the text that the pattern captured.
+/// - `{stdin}` is the standard input, `{env:X}` an environment variable, and `{file:X}` a file that came with the
+///   command.
+/// - `@{name}` is a value of the machine. `@{name|else}` gives a default.
+/// - `@{/path}` is the content of a file. `@{/path|each:> }` puts a prefix before each line, and `@{/path|with:ann}`
+///   keeps the lines that contain a string.
+/// - `@{/path|digest}` is a checksum of a file, or of a directory with its content.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rule {
-    /// Program and arguments. `{name}` takes a part of a word, `{name...}` all words that follow.
+    /// The pattern for the program and its arguments. `{name}` captures part of a word, and `{name...}` all remaining
+    /// words.
     #[serde(default)]
     pub argv: Vec<String>,
     /// Instead of `argv`: an HTTP request from the machine, such as "GET http://{host}/v2/".
     pub http: Option<String>,
     /// Instead of `argv`: a TCP connection from the machine, such as "192.0.2.1:80".
     pub tcp: Option<String>,
-    /// Instead of `argv`: a DNS question, such as "A registry.home".
+    /// Instead of `argv`: a DNS query, such as "A registry.home".
     pub dns: Option<String>,
-    /// Only where these values are so: a text or one of several; true: there is one; false: there is none. A name that begins with `/` is
-    /// a file, and `/path|with:ann` its lines that contain something.
+    /// Conditions on the machine's values. Each is a string, a list of alternatives, true (the value exists) or false
+    /// (it doesn't). A name that starts with `/` is a file, and `/path|with:ann` is its lines that contain a string.
     #[serde(default)]
     pub when: BTreeMap<String, Wanted>,
-    /// Values that are remembered; an empty one is forgotten.
+    /// The values to set. An empty string removes the value.
     #[serde(default)]
     pub set: BTreeMap<String, String>,
-    /// Files that are written.
+    /// The files to write.
     #[serde(default)]
     pub write: BTreeMap<String, String>,
-    /// Texts that are added to the ends of files.
+    /// The text to append to files.
     #[serde(default)]
     pub append: BTreeMap<String, String>,
-    /// Directories whose content is put into others.
+    /// The directories to copy, from the key to the value.
     #[serde(default)]
     pub copy: BTreeMap<String, String>,
-    /// What is removed.
+    /// The paths to remove.
     #[serde(default)]
     pub remove: Vec<String>,
-    /// Exit code; for HTTP the status (200 where it is left out).
+    /// The exit code. For HTTP it is the status, and the default is 200.
     pub exit: Option<i32>,
-    /// Standard output, the body of an HTTP answer, the lines of a DNS answer.
+    /// The standard output, the body of an HTTP response, or the lines of a DNS answer.
     #[serde(default)]
     pub stdout: String,
-    /// Standard error.
+    /// The standard error.
     #[serde(default)]
     pub stderr: String,
 }
 
-/// What a value has to be.
+/// A condition on a value.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(untagged)]
 pub enum Wanted {
-    /// Whether there is one.
+    /// The value must exist (true), or must not exist (false).
     There(bool),
-    /// This text.
+    /// The value must be this string.
     Text(String),
-    /// One of these.
+    /// The value must be one of these strings.
     Any(Vec<String>),
 }
 
@@ -99,7 +105,7 @@ impl Rule {
         })
     }
 
-    /// What it leaves, one thing after the other.
+    /// Applies the first `most` effects of the rule, in order.
     fn effects(&self, machine: &mut Machine, taken: &BTreeMap<String, String>, most: usize) {
         let mut left = most;
         for (name, value) in self.set.iter().take(left) {
@@ -144,7 +150,7 @@ impl Program for Rule {
         if !self.applies(machine, &taken) {
             return None;
         }
-        // What is killed has left the first of its traces.
+        // A killed command has only its first effect.
         self.effects(machine, &taken, if half { 1 } else { usize::MAX });
         let code = self.exit.unwrap_or(if self.http.is_some() { 200 } else { 0 });
         let stderr = Bytes::from(filled(&self.stderr, &taken, machine).as_str());
@@ -152,7 +158,7 @@ impl Program for Rule {
     }
 }
 
-/// What a pattern takes of a command; none: it does not fit.
+/// Matches a command against a pattern. Returns the captures, or `None` if it doesn't match.
 fn taken(pattern: &[String], argv: &[String]) -> Option<BTreeMap<String, String>> {
     let mut taken = BTreeMap::new();
     let mut words = argv.iter();
@@ -167,7 +173,7 @@ fn taken(pattern: &[String], argv: &[String]) -> Option<BTreeMap<String, String>
     words.next().is_none().then_some(taken)
 }
 
-/// A word with names in it. A name takes as little as it can.
+/// Matches one word against a pattern with placeholders. Each placeholder captures as little as possible.
 fn take(pattern: &str, word: &str, taken: &mut BTreeMap<String, String>) -> Option<()> {
     let named = pattern
         .split_once('{')
@@ -176,7 +182,7 @@ fn take(pattern: &str, word: &str, taken: &mut BTreeMap<String, String>) -> Opti
         return (pattern == word).then_some(());
     };
     let word = word.strip_prefix(before)?;
-    // Words may be whole scripts: a name is only tried where what comes after it in the pattern does, too.
+    // A word can be a whole script. To stay fast, only try the ends at which the pattern's next literal text follows.
     let follows = rest.split('{').next().unwrap_or_default();
     let can_end = |end: &usize| word.is_char_boundary(*end) && word[*end..].starts_with(follows);
     let first = if rest.is_empty() { word.len() } else { 0 };
@@ -196,7 +202,8 @@ fn is_name(name: &str) -> bool {
     !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
 
-/// A text with what was taken, and then with what the machine remembers. What was put in is not read again.
+/// Replaces the placeholders in a string with captures and with the machine's values. Inserted text isn't expanded
+/// again.
 fn filled(text: &str, taken: &BTreeMap<String, String>, machine: &Machine) -> String {
     let mut out = String::new();
     let mut rest = text;
@@ -220,7 +227,7 @@ fn filled(text: &str, taken: &BTreeMap<String, String>, machine: &Machine) -> St
                 out.push_str(&value);
                 rest = &rest[start + length + 1..];
             }
-            // A brace that is nothing but a brace.
+            // This brace isn't a placeholder, so keep it.
             None => {
                 out.push_str(&rest[..=start]);
                 rest = &rest[start + 1..];
@@ -230,7 +237,7 @@ fn filled(text: &str, taken: &BTreeMap<String, String>, machine: &Machine) -> St
     out + rest
 }
 
-/// What `@{/path|how}` stands for.
+/// Expands `@{/path|how}`.
 fn of_path(machine: &Machine, path: &str, how: &str) -> String {
     let text = machine.tree.text(path);
     let lines = text.split_inclusive('\n');
@@ -244,7 +251,7 @@ fn of_path(machine: &Machine, path: &str, how: &str) -> String {
     }
 }
 
-/// Where the brace at the beginning of a text is closed.
+/// Returns the position of the brace that closes the one at the start of the string.
 fn closing(text: &str) -> Option<usize> {
     let mut depth = 0_usize;
     for (at, c) in text.char_indices() {

@@ -1,4 +1,4 @@
-//! Commands, looks over the network, reboots.
+//! Simulates commands, network probes and reboots on a machine.
 
 use runbook_model::call::{
     Answer, CallError, ChangeOutcome, Command, Exit, Facts, HttpRequest, HttpResponse, Input, Outcome, Output, Prior,
@@ -63,7 +63,7 @@ impl State {
         Ok(HttpResponse { status: status as u16, headers: Vec::new(), body: output.stdout })
     }
 
-    /// Whether a command that only looks ends well.
+    /// True if a read-only command succeeds.
     fn holds(&mut self, target: &Target, command: &Command, secrets: &Secrets) -> Result<bool, CallError> {
         self.observe(target, command, secrets).map(|output| output.exit.success())
     }
@@ -79,7 +79,7 @@ impl State {
         Ok(Prior::Process { done, boot_id: self.known(target)?.boot_id() })
     }
 
-    /// `half`: what is run is killed before its end, and nobody notes how it ended.
+    /// Carries out a write on a machine. If `killed` is set, the command is killed halfway, and its end isn't noted.
     pub(crate) fn ssh_act(&mut self, target: &Target, op: &SshWrite, half: bool, ctx: &CallContext) -> Response {
         let secrets = &*ctx.secrets;
         let key = ctx.mark.as_ref().map(|mark| (target.to_string(), mark.run.clone(), mark.record));
@@ -98,7 +98,7 @@ impl State {
             SshWrite::Reboot { .. } => {
                 let machine = self.change_machine(target)?;
                 machine.boots += 1;
-                // Programs that describe what a boot does.
+                // Run the rules that describe the effects of a boot.
                 machine.run(&Invocation::pseudo(["(boot)"]), false);
                 output(0, "")
             }
@@ -128,7 +128,7 @@ impl State {
         last.ok_or_else(|| CallError::Invalid("a pipeline without commands".to_owned()))
     }
 
-    /// What became of a process, by the notes of the machine.
+    /// Determines the outcome of a command or reboot from the machine's notes.
     pub(crate) fn ssh_settled(
         &mut self,
         target: &Target,

@@ -1,4 +1,4 @@
-//! Everything that the world is at one moment. A copy of it is a snapshot.
+//! The state of the simulated world, and comparisons between two states. A clone is a snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -15,39 +15,40 @@ use crate::kube::Cluster;
 use crate::machine::{Invocation, Machine};
 use crate::tree::{Kind, Node, Tree};
 
-/// The world at one moment. Copying it costs microseconds.
+/// The state of the world at one moment. Cloning it costs microseconds.
 #[derive(Clone, Default)]
 pub struct State {
-    /// By name.
+    /// The machines by name.
     pub machines: BTreeMap<String, Machine>,
-    /// By name.
+    /// The clusters by name.
     pub clusters: BTreeMap<String, Cluster>,
-    /// What was begun under the number of its intent, and its result where it has ended: (target, run, record).
+    /// The commands that have begun, by target, run and journal record. The value is the output, once the command has
+    /// ended.
     pub(crate) marks: BTreeMap<(String, String, u64), Option<Output>>,
     /// The notes that steps are due, by target and step.
     pub(crate) dues: BTreeMap<(String, String), DueNote>,
-    /// Who may change each target: a run, and the session of it that is in charge.
+    /// The lock of each target.
     pub(crate) leases: BTreeMap<String, Lease>,
-    /// What goes on although nobody hears of it.
+    /// The writes that are still running after their connection was lost.
     pub(crate) at_work: Vec<Work>,
-    /// The changes that arrived, in their order.
+    /// The writes that have arrived, in order.
     pub done: Vec<Done>,
-    /// What was asked for that nobody described: the world cannot say how a real one would answer.
+    /// The requests that the description doesn't cover. The simulation can't know how a real system would answer them.
     pub gaps: BTreeSet<String>,
-    /// Changes that were asked for although nothing may be changed, or without a mark.
+    /// The number of writes that were requested in read-only mode, or without a mark.
     pub violations: usize,
 }
 
-/// How long a lease lasts that nobody renews.
+/// The lifetime of a lock that isn't renewed.
 pub(crate) const LEASE: Duration = Duration::from_secs(15 * 60);
 
-/// Who may change a target.
+/// The lock of a target.
 #[derive(Debug, Clone)]
 pub(crate) struct Lease {
     pub(crate) run: String,
-    /// The session of the run that is in charge.
+    /// The session of the run that holds the lock.
     pub(crate) session: u32,
-    /// None: it is renewed, while its connection lives.
+    /// The expiry time. `None` while the connection lives and renews the lock.
     pub(crate) until: Option<Instant>,
 }
 
@@ -57,7 +58,7 @@ impl Lease {
     }
 }
 
-/// A change that is at work.
+/// A write that is still running.
 #[derive(Clone)]
 pub(crate) struct Work {
     pub(crate) ends: Instant,
@@ -67,29 +68,29 @@ pub(crate) struct Work {
     pub(crate) ctx: CallContext,
 }
 
-/// A change that arrived.
+/// A write that has arrived.
 #[derive(Debug, Clone)]
 pub struct Done {
-    /// Where.
+    /// The target of the write.
     pub target: Target,
-    /// What.
+    /// The operation.
     pub op: WriteOp,
-    /// Whose, and the number of the call; none: the program's own.
+    /// The step instance and the number of its call. `None` if the program itself made the write.
     pub call: Option<(Instance, u32)>,
-    /// Whether it took another one back.
+    /// True if the write undid another one.
     pub is_undo: bool,
-    /// What is different since.
+    /// The parts of the world that it changed.
     pub touched: BTreeSet<Thing>,
 }
 
-/// A part of the world that can be different.
+/// Identifies a part of the world that can differ between two states.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Thing {
-    /// A path on a machine, in a pod (`cluster/namespace/pod`) or in a volume (`cluster/volume of namespace/claim`).
+    /// A path on a machine, in a pod (`cluster/namespace/pod`), or in a volume (`cluster/volume of namespace/claim`).
     Path(String, String),
-    /// What the programs of a machine or pod remember, by name.
+    /// A named value of a machine or pod.
     Value(String, String),
-    /// An object of a cluster: kind with group, namespace, name.
+    /// An object in a cluster, by kind, group, namespace and name.
     Object(String, [String; 4]),
 }
 
@@ -106,18 +107,18 @@ impl fmt::Display for Thing {
     }
 }
 
-/// What a part of the world is.
+/// The content of a [`Thing`].
 #[derive(Debug, Clone, PartialEq)]
 pub enum Is {
     /// A file, directory or link.
     Node(Node),
-    /// A value.
+    /// A named value.
     Text(String),
-    /// An object, without what an API server changes by itself.
+    /// An object, without the fields that an API server changes by itself.
     Object(Value),
 }
 
-/// How a part of the world is at one moment, and at another; in words, the first difference that is found.
+/// Describes the first difference in a part of the world between two states.
 pub fn contrast(thing: &Thing, now: &State, wanted: &State) -> String {
     let (now, wanted) = (now.things().remove(thing), wanted.things().remove(thing));
     match (&now, &wanted) {
@@ -132,7 +133,7 @@ pub fn contrast(thing: &Thing, now: &State, wanted: &State) -> String {
     }
 }
 
-/// Where two values differ first, and what stands there.
+/// Returns the JSON pointer of the first difference between two values, and what each has there.
 fn first_difference<'a>(
     one: &'a Value,
     other: &'a Value,
@@ -156,7 +157,7 @@ fn told(value: Option<&Value>) -> String {
     value.map_or_else(|| "nothing".to_owned(), |value| brief(&value.to_string()))
 }
 
-/// The beginning of a text.
+/// Shortens a string for a message.
 fn brief(text: &str) -> String {
     const SHOWN: usize = 60;
     match text.char_indices().nth(SHOWN) {
@@ -185,7 +186,7 @@ impl fmt::Display for Is {
     }
 }
 
-/// What is different between two moments.
+/// Returns the parts of the world that differ between two states.
 pub fn differences(one: &State, other: &State) -> BTreeSet<Thing> {
     let (one, other) = (one.things(), other.things());
     let keys: BTreeSet<&Thing> = one.keys().chain(other.keys()).collect();
@@ -193,18 +194,18 @@ pub fn differences(one: &State, other: &State) -> BTreeSet<Thing> {
 }
 
 impl State {
-    /// Brings to its end what is at work until now.
+    /// Finishes the running writes whose end time has come.
     pub(crate) fn go_on(&mut self, now: Instant) {
         while let Some(next) =
             (0..self.at_work.len()).filter(|at| self.at_work[*at].ends <= now).min_by_key(|at| self.at_work[*at].ends)
         {
             let work = self.at_work.remove(next);
-            // Whoever asked does not hear it.
+            // The caller's connection is gone, so the response is dropped.
             let _ = self.change(&work.target, &work.op, &work.prior, false, &work.ctx);
         }
     }
 
-    /// Everything that there is, as far as it matters whether two moments are the same.
+    /// Returns all parts of the world, in the form in which two states are compared.
     pub fn things(&self) -> BTreeMap<Thing, Is> {
         let mut things = BTreeMap::new();
         for (name, machine) in &self.machines {
@@ -227,7 +228,7 @@ impl State {
         things
     }
 
-    /// Makes a part of the world what it was at another moment, behind everybody's back.
+    /// Resets a part of the world to what it is in another state, as somebody outside of the run would.
     pub fn sabotage(&mut self, thing: &Thing, other: &Self) {
         match thing {
             Thing::Path(place, path) => {
@@ -294,7 +295,7 @@ impl State {
         self.known(target).map(|machine| &machine.tree)
     }
 
-    /// Runs a command. What nobody described is a gap, and fails.
+    /// Runs a command. If no program accepts it, that is recorded as a gap, and the call fails.
     pub(crate) fn execute(&mut self, target: &Target, call: &Invocation, half: bool) -> Result<Output, CallError> {
         let output = self.change_machine(target)?.run(call, half);
         output.ok_or_else(|| self.gap(format!("{target} has no program for {}", call.said())))
@@ -306,7 +307,7 @@ impl State {
     }
 }
 
-/// Puts names in the places of UIDs: an object that is made once more is the same one to whoever knows it by its name.
+/// Replaces UIDs with the names of their objects, so that a recreated object compares equal to the original.
 fn name_uids(value: &mut Value, names: &BTreeMap<&str, String>) {
     match value {
         Value::String(text) => match names.get(text.as_str()) {

@@ -1,4 +1,4 @@
-//! Trees of files: what lies at a path, with owner and mode.
+//! A simulated file system, with owners and modes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,30 +7,30 @@ use runbook_model::call::{CallError, Entry, FileKind, Stat};
 use runbook_model::facet::at_or_below;
 use serde::{Deserialize, Serialize};
 
-/// Links that are followed on the way to a file; more are a loop.
+/// The maximum number of links that are followed in a path. More count as a loop.
 const LINKS: usize = 16;
 
-/// What lies at a path.
+/// A file, directory or link.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
-    /// What it is.
+    /// The type and content.
     pub kind: Kind,
-    /// Permission bits.
+    /// The permission bits.
     pub mode: u32,
-    /// Name of the owner.
+    /// The name of the owner.
     pub owner: String,
-    /// Name of the group.
+    /// The name of the group.
     pub group: String,
 }
 
-/// What a node is.
+/// The type and content of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Kind {
     /// A file with this content.
     File(Vec<u8>),
     /// A directory.
     Directory,
-    /// A link, and where it points.
+    /// A symbolic link with its target.
     Link(String),
 }
 
@@ -39,22 +39,22 @@ impl Node {
         Self { kind, mode, owner: "root".to_owned(), group: "root".to_owned() }
     }
 
-    /// A file of root.
+    /// Creates a file that root owns.
     pub fn file(content: impl AsRef<[u8]>, mode: u32) -> Self {
         Self::of(Kind::File(content.as_ref().to_vec()), mode)
     }
 
-    /// A directory of root.
+    /// Creates a directory that root owns.
     pub fn directory(mode: u32) -> Self {
         Self::of(Kind::Directory, mode)
     }
 
-    /// A link.
+    /// Creates a symbolic link.
     pub fn link(target: impl Into<String>) -> Self {
         Self::of(Kind::Link(target.into()), 0o777)
     }
 
-    /// The content of a file.
+    /// Returns the content if the node is a file.
     pub fn content(&self) -> Option<&[u8]> {
         match &self.kind {
             Kind::File(content) => Some(content),
@@ -72,11 +72,11 @@ impl Node {
     }
 }
 
-/// The files of a machine. Copies share what they have in common, so that one costs nothing.
+/// The files of a machine. It is copy-on-write, so cloning costs nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Tree(Arc<BTreeMap<String, Node>>);
 
-/// A path without doubled and trailing slashes.
+/// Removes doubled and trailing slashes from a path. Fails for a relative path, or one with `..`.
 pub(crate) fn normal(path: &str) -> Result<String, CallError> {
     if !path.starts_with('/') || path.contains('\0') {
         return Err(CallError::Invalid(format!("the path {path:?} is not absolute")));
@@ -88,7 +88,7 @@ pub(crate) fn normal(path: &str) -> Result<String, CallError> {
     Ok(format!("/{}", parts.join("/")))
 }
 
-/// The directories above a path, the nearest first; the root is always there, and none of them.
+/// Returns the ancestors of a path, nearest first. The root is left out, since it always exists.
 pub(crate) fn parents(path: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(parent(path), |above| parent(above))
 }
@@ -98,17 +98,17 @@ fn parent(path: &str) -> Option<&str> {
 }
 
 impl Tree {
-    /// What lies at a path; links are not followed.
+    /// Returns the node at a path, without following links.
     pub fn get(&self, path: &str) -> Option<&Node> {
         self.0.get(path)
     }
 
-    /// Everything, by path.
+    /// Returns all nodes, sorted by path.
     pub fn iter(&self) -> impl Iterator<Item = (&String, &Node)> {
         self.0.iter()
     }
 
-    /// Whether something is there. The root is.
+    /// True if a path exists. The root always does.
     pub(crate) fn has(&self, path: &str) -> bool {
         path == "/" || self.0.contains_key(path)
     }
@@ -117,7 +117,7 @@ impl Tree {
         path == "/" || self.get(path).is_some_and(|node| node.kind == Kind::Directory)
     }
 
-    /// Puts something at a path, in the place of what was there. Directories above it are made.
+    /// Puts a node at a path, and replaces what was there. Missing parent directories are created.
     pub fn put(&mut self, path: &str, node: Node) {
         let nodes = Arc::make_mut(&mut self.0);
         for above in parents(path) {
@@ -126,19 +126,19 @@ impl Tree {
         nodes.insert(path.to_owned(), node);
     }
 
-    /// Takes a path away, with all that is below it.
+    /// Removes a path and everything below it.
     pub fn remove(&mut self, path: &str) {
         if self.has(path) {
             Arc::make_mut(&mut self.0).retain(|other, _| !at_or_below(other, path));
         }
     }
 
-    /// Whether a directory holds nothing.
+    /// True if a directory is empty.
     pub(crate) fn is_empty(&self, path: &str) -> bool {
         !self.0.keys().any(|other| other != path && at_or_below(other, path))
     }
 
-    /// What lies directly in a directory.
+    /// Lists the direct children of a directory.
     pub(crate) fn list(&self, path: &str) -> Vec<Entry> {
         let prefix = format!("{}/", path.trim_end_matches('/'));
         let inside = self.0.iter().filter_map(|(other, node)| {
@@ -148,7 +148,7 @@ impl Tree {
         inside.collect()
     }
 
-    /// The content of the file that a path leads to, over links.
+    /// Returns the content of a file, following links.
     pub fn read(&self, path: &str) -> Result<&[u8], CallError> {
         match self.get(&self.resolve(path)?) {
             Some(node) => node.content().ok_or_else(|| CallError::Invalid(format!("{path} is not a regular file"))),
@@ -156,12 +156,12 @@ impl Tree {
         }
     }
 
-    /// The text of a file; empty where there is none.
+    /// Returns the content of a file as a string, which is empty if the file doesn't exist.
     pub(crate) fn text(&self, path: &str) -> String {
         self.read(path).map(|bytes| String::from_utf8_lossy(bytes).into_owned()).unwrap_or_default()
     }
 
-    /// Where a path leads.
+    /// Resolves all links in a path.
     pub(crate) fn resolve(&self, path: &str) -> Result<String, CallError> {
         let mut path = path.to_owned();
         for _ in 0..LINKS {
@@ -181,21 +181,21 @@ impl Tree {
         Err(CallError::Failed(format!("{path}: too many links")))
     }
 
-    /// Where a path really lies: links above it are followed, it itself is not.
+    /// Resolves the links in the parents of a path, but not in its last component.
     pub(crate) fn place(&self, path: &str) -> Result<String, CallError> {
         let (Some(above), Some((_, name))) = (parent(path), path.rsplit_once('/')) else { return Ok(path.to_owned()) };
         let above = self.resolve(above)?;
         Ok(format!("{}/{name}", above.trim_end_matches('/')))
     }
 
-    /// What is below a directory, as if that were the root.
+    /// Returns the subtree of a directory, with that directory as its root.
     pub(crate) fn below(&self, top: &str) -> Self {
         let inside = self.0.iter().filter_map(|(path, node)| Some((path.strip_prefix(top)?, node)));
         let inside = inside.filter(|(path, _)| path.starts_with('/'));
         Self(Arc::new(inside.map(|(path, node)| (path.to_owned(), node.clone())).collect()))
     }
 
-    /// A directory as one text, for an undo.
+    /// Serialises a directory, so that an undo can restore it.
     pub(crate) fn archive(&self, path: &str) -> Vec<u8> {
         let below: Vec<_> = self.0.iter().filter(|(other, _)| at_or_below(other, path)).collect();
         serde_json::to_vec(&below).unwrap_or_default()
@@ -209,7 +209,7 @@ impl Tree {
     }
 }
 
-/// A path whose `..` are taken at their word.
+/// Resolves each `..` in a path lexically.
 fn climbed(path: &str) -> String {
     let mut parts = Vec::new();
     for part in path.split('/').filter(|part| !part.is_empty() && *part != ".") {

@@ -1,4 +1,4 @@
-//! What becomes of calls on their way, and how long they take: the same for the same seed.
+//! Simulates the losses and delays of the network. The same seed gives the same sequence.
 
 use std::time::Duration;
 
@@ -6,60 +6,63 @@ use std::time::Duration;
 #[derive(Debug, Clone, Default)]
 pub struct Weather {
     seed: u64,
-    /// Of a hundred calls so many are lost.
+    /// The percentage of calls that are lost, half of them before they arrive and half after.
     losses: u64,
-    /// Looks are lost, too.
+    /// True if reads are lost too.
     looks: bool,
-    /// How long calls take.
+    /// The duration of calls.
     pace: Pace,
 }
 
-/// How long calls take.
+/// The duration of simulated calls.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Pace {
-    /// No time at all.
+    /// Calls take no time.
     #[default]
     None,
-    /// Seconds at most. What is lost may be so in silence, and what nobody hears the end of may go on for hours.
+    /// Calls take up to a few seconds. A lost connection may stay silent, and a write that outlives its connection may
+    /// run for hours.
     Swift,
-    /// The same, and a call in fifty takes hours, an API server has its bad minutes.
+    /// Like `Swift`, but one call in fifty takes hours, and API servers have outages of several minutes.
     Slow,
 }
 
-/// What becomes of a call on its way.
+/// The result of sending a call over the network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fate {
     Arrives,
-    /// Nothing arrives.
+    /// The request is lost.
     Lost,
-    /// It arrives, and its answer does not.
+    /// The request arrives, but the response is lost.
     Unheard,
-    /// It arrives, and is at work for so long, while nobody hears of it any more.
+    /// The request arrives, the connection is lost, and the write keeps running for this long.
     GoesOn(Duration),
 }
 
-/// One call on its way.
+/// The network's behaviour for one call.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Journey {
     pub(crate) fate: Fate,
-    /// How long it takes to arrive.
+    /// The time until the call arrives.
     pub(crate) takes: Duration,
-    /// A connection that is lost is silent, instead of being reset.
+    /// True if a lost connection goes silent instead of being reset.
     pub(crate) silent: bool,
 }
 
 impl Weather {
-    /// `losses`: of a hundred changes so many are lost on the way, and as many answers; of looks only where `looks` says so.
+    /// Creates a network that loses `losses` percent of the writes: half as requests, and half as responses. Reads are
+    /// only lost if `lose_reads` is set.
     pub fn new(seed: u64, losses: u64, looks: bool) -> Self {
         Self { seed, losses, looks, pace: Pace::None }
     }
 
-    /// The same, and calls take their time.
+    /// Sets the duration of calls.
     pub fn at_a_pace(self, pace: Pace) -> Self {
         Self { pace, ..self }
     }
 
-    /// The next number below `end` (SplitMix64).
+    /// Returns the next random number below `end`. It uses SplitMix64, written out so that a seed gives the same
+    /// sequence with every version of every dependency.
     pub fn below(&mut self, end: u64) -> u64 {
         self.seed = self.seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.seed;
@@ -77,7 +80,7 @@ impl Weather {
         }
     }
 
-    /// Up to three hours: longer than most steps may take.
+    /// Returns a random duration of up to three hours, which exceeds the timeout of most steps.
     fn hours(&mut self) -> Duration {
         Duration::from_millis(self.below(3 * 60 * 60 * 1000))
     }
@@ -96,7 +99,7 @@ impl Weather {
         let (losses, pace) = (self.losses, self.pace);
         if !self.looks {
             self.losses = 0;
-            // An answer that comes too late is a look that failed.
+            // A response that comes too late would make the read fail too.
             self.pace = if pace == Pace::Slow { Pace::Swift } else { pace };
         }
         let journey = self.of_change();
@@ -104,7 +107,7 @@ impl Weather {
         journey
     }
 
-    /// The HTTP status with which an API server refuses everything from now on, and for how long.
+    /// Decides whether an API server's outage starts now, and returns its HTTP status and duration.
     pub(crate) fn outage(&mut self) -> Option<(u16, Duration)> {
         if self.pace != Pace::Slow || !self.looks || self.below(60) > 0 {
             return None;

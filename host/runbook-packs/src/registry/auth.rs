@@ -1,4 +1,7 @@
-//! Who we are to a registry: nobody, a name with a password, or the bearer of a token got with these.
+//! Authenticates to a registry: anonymously, with a user name and password, or with a bearer token.
+//!
+//! The `docker_credential` crate reads the same files, but it runs credential helpers itself, and blocks while it does.
+//! Here the caller runs them asynchronously, and a helper that fails only means that there is no login.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,30 +13,30 @@ use serde::Deserialize;
 
 use super::reference::Reference;
 
-/// Bytes of docker's configuration.
+/// The maximum bytes of Docker's config file.
 const MAX_CONFIG: usize = 1 << 20;
 
-/// What begins the name of a program that keeps logins for docker.
+/// The prefix of the names of Docker's credential helpers.
 const HELPER: &str = "docker-credential-";
-/// Docker Hub has one name in references, another for its API, and a third for logins.
+/// The name of Docker Hub in references. It has a second name for its API, and a third for logins.
 pub(super) const DOCKER_HUB: &str = "docker.io";
 
-/// Names and passwords by registry, as `docker login` and `podman login` keep them.
+/// User names and passwords by registry, as `docker login` and `podman login` store them.
 #[derive(Clone, Default)]
 pub struct Credentials {
-    /// By `HOST:PORT`, or `HOST:PORT/NAMESPACE`.
+    /// The logins by `HOST:PORT` or `HOST:PORT/NAMESPACE`.
     by_place: BTreeMap<String, (String, String)>,
-    /// The program that keeps the logins of a registry, and the one for all others.
+    /// The credential helpers by registry. `store` is the helper for all other registries.
     helpers: BTreeMap<String, String>,
     store: Option<String>,
 }
 
-/// A program that may know a login, to be asked with `get`.
+/// A credential helper that may know a login. Run it with the argument `get`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Helper {
-    /// Its name.
+    /// The name of the program.
     pub program: String,
-    /// What it reads on its standard input.
+    /// The server name to write to its standard input.
     pub server: String,
 }
 
@@ -44,23 +47,23 @@ struct Kept {
     secret: String,
 }
 
-/// Nothing of it is shown.
+/// Hides the credentials.
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Credentials").field("registries", &self.by_place.len()).finish_non_exhaustive()
     }
 }
 
-/// Why docker's configuration cannot be used. Nothing of its content is repeated.
+/// The reason why Docker's config file can't be used. It never quotes credentials.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CredentialsError {
-    /// Larger than 1 MiB.
+    /// The file is larger than 1 MiB.
     #[error("it is larger than {} KiB", MAX_CONFIG >> 10)]
     TooLarge,
-    /// Not JSON of its shape.
+    /// The file isn't JSON of the right shape. The number is the line.
     #[error("it is not docker's configuration: line {0} does not fit")]
     Shape(usize),
-    /// `auth` of a registry is not a name and a password.
+    /// The `auth` of a registry isn't an encoded user name and password.
     #[error("`auth` of `{0}` is not the base64 of NAME:PASSWORD")]
     Auth(String),
 }
@@ -82,12 +85,12 @@ struct Entry {
 }
 
 impl Credentials {
-    /// Reads docker's `config.json`, or podman's `auth.json`. Programs that it names (`credsStore`, `credHelpers`) aren't started:
-    /// see [`Credentials::helper`].
+    /// Parses Docker's `config.json` or Podman's `auth.json`. It doesn't start the helpers in `credsStore` and
+    /// `credHelpers`; see [`Credentials::helper`].
     ///
     /// # Errors
     ///
-    /// When it is no such file.
+    /// Fails if the text isn't such a file.
     pub fn parse(text: &[u8]) -> Result<Self, CredentialsError> {
         if text.len() > MAX_CONFIG {
             return Err(CredentialsError::TooLarge);
@@ -100,7 +103,7 @@ impl Credentials {
                 (_, _, Some(auth)) => {
                     Some(decode(auth).ok_or_else(|| CredentialsError::Auth(crate::image::said(&key)))?)
                 }
-                // The helper has it.
+                // A credential helper has this login.
                 _ => None,
             };
             by_place.extend(pair.map(|pair| (place_of(&key), pair)));
@@ -110,21 +113,22 @@ impl Credentials {
         Ok(Self { by_place, helpers, store: config.creds_store.filter(|name| !name.is_empty()) })
     }
 
-    /// Whether a login is known for a repository.
+    /// True if there is a login for a repository.
     pub fn knows(&self, place: &Reference) -> bool {
         self.login(place).is_some()
     }
 
-    /// The program that may know the login for a repository, where none is known.
+    /// Returns the credential helper for a repository, unless its login is already known.
     pub fn helper(&self, place: &Reference) -> Option<Helper> {
         let name = self.helpers.get(&place.registry).or(self.store.as_ref()).filter(|_| !self.knows(place))?;
-        // It is the end of a program's name, and no path.
+        // The name is a suffix of a program name, and must not be a path.
         let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
         let server = if place.registry == DOCKER_HUB { "https://index.docker.io/v1/" } else { &place.registry };
         is_name.then(|| Helper { program: format!("{HELPER}{name}"), server: server.to_owned() })
     }
 
-    /// Adds what a helper printed. False: that is no name with a password. An identity token is none: it is for another protocol.
+    /// Adds the login that a helper printed. Returns false if the output has no user name and password. An identity
+    /// token doesn't count, because it needs another protocol.
     pub fn learn(&mut self, place: &Reference, printed: &[u8]) -> bool {
         match serde_json::from_slice(printed) {
             Ok(Kept { username, secret }) if !username.is_empty() && username != "<token>" => {
@@ -135,7 +139,7 @@ impl Credentials {
         }
     }
 
-    /// The longest key counts: that of the repository, of a namespace, of the registry.
+    /// Finds the most specific login: that of the repository, then of a namespace, then of the registry.
     fn login(&self, place: &Reference) -> Option<&(String, String)> {
         let mut key = format!("{}/{}", place.registry, place.name);
         loop {
@@ -146,7 +150,7 @@ impl Credentials {
         }
     }
 
-    /// The value of `Authorization` for a repository.
+    /// Returns the basic `Authorization` header for a repository.
     pub(crate) fn basic(&self, place: &Reference) -> Option<HeaderValue> {
         let (name, password) = self.login(place)?;
         let mut value =
@@ -162,7 +166,7 @@ fn decode(auth: &str) -> Option<(String, String)> {
     Some((name.to_owned(), password.trim_end_matches('\0').to_owned()))
 }
 
-/// Keys are `HOST:PORT`, `HOST:PORT/NAMESPACE`, and older ones `https://HOST/v1/`.
+/// Normalises a key of the config file: `HOST:PORT`, `HOST:PORT/NAMESPACE`, or the older `https://HOST/v1/`.
 fn place_of(key: &str) -> String {
     let rest = key.split_once("://").map_or(key, |(_, rest)| rest).trim_end_matches('/');
     let place = ["/v1", "/v2"].iter().find_map(|version| rest.strip_suffix(version)).unwrap_or(rest);
@@ -172,29 +176,29 @@ fn place_of(key: &str) -> String {
     }
 }
 
-/// Where the API of a registry is.
+/// Returns the host of a registry's API.
 pub(crate) fn api_host(registry: &str) -> &str {
     if registry == DOCKER_HUB { "registry-1.docker.io" } else { registry }
 }
 
-/// What a registry wants to see, as its `WWW-Authenticate` says.
+/// The authentication that a registry asks for in `WWW-Authenticate`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Challenge {
-    /// Name and password.
+    /// A user name and password.
     Basic,
-    /// A token, and where it is got.
+    /// A token from a token server.
     Bearer {
-        /// The token server.
+        /// The URL of the token server.
         realm: String,
-        /// What the token is for.
+        /// The service that the token is for.
         service: Option<String>,
-        /// What it's to allow there.
+        /// The access that the token must grant.
         scope: Option<String>,
     },
 }
 
 impl Challenge {
-    /// The first that is understood, of all that the headers offer.
+    /// Returns the first supported challenge in the headers.
     pub(crate) fn of<'a>(headers: impl Iterator<Item = &'a HeaderValue>) -> Option<Self> {
         headers.filter_map(|value| Self::read(value.to_str().ok()?)).next()
     }
@@ -225,7 +229,7 @@ impl Challenge {
     }
 }
 
-/// What a token server answers; either name is in use.
+/// The response of a token server. Both field names are in use.
 #[derive(Deserialize)]
 pub(crate) struct Token {
     token: Option<String>,
@@ -233,7 +237,7 @@ pub(crate) struct Token {
 }
 
 impl Token {
-    /// The value of `Authorization` that the answer gives.
+    /// Builds the `Authorization` header from a token server's response.
     pub(crate) fn header(answer: &[u8]) -> Option<HeaderValue> {
         let answer: Self = serde_json::from_slice(answer).ok()?;
         let token = answer.token.or(answer.access_token).filter(|token| !token.is_empty())?;
@@ -243,7 +247,7 @@ impl Token {
     }
 }
 
-/// Part of a query: everything but what never means anything is escaped.
+/// Percent-encodes a query value. Only unreserved characters stay as they are.
 pub(crate) fn escape(text: &str) -> String {
     let mut out = String::new();
     for byte in text.bytes() {

@@ -1,4 +1,4 @@
-//! Images and their signatures, to a registry and from it.
+//! Pushes and pulls images and their signatures.
 
 use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_TYPE, LINK, LOCATION};
@@ -14,62 +14,63 @@ use crate::image::{
     Descriptor, Digest, Image, MANIFEST_TYPE, MAX_IMAGE_MANIFEST, MAX_SIGNATURES, Manifest, SIGNATURE_TYPE, said,
 };
 
-/// Manifests that a list of what refers to a pack may name; most may be other people's.
+/// The maximum number of manifests in a pack's list of referrers. Most of them may be other people's.
 const MAX_REFERRERS: usize = 500;
 
-/// Pages of such a list.
+/// The maximum number of pages in that list.
 const MAX_PAGES: usize = 50;
 
-/// What a registry may answer where a manifest is asked for. All but what is wanted are refused, by their name; a registry that is not
-/// told that a client knows what lies there says nothing of use.
+/// The `Accept` header for manifests. It also lists types that are then refused by name, because a registry gives no
+/// useful error if the client doesn't accept the stored type.
 const MANIFESTS: &str = "application/vnd.oci.image.manifest.v1+json, application/vnd.oci.image.index.v1+json, \
                          application/vnd.docker.distribution.manifest.v2+json, \
                          application/vnd.docker.distribution.manifest.list.v2+json";
 
 const DIGEST: HeaderName = HeaderName::from_static("docker-content-digest");
 
-/// Says, in the answer to a manifest with a `subject`, that the registry keeps the list of what refers to it.
+/// A registry sets this header in its response to a manifest with a `subject` if it maintains the list of referrers
+/// itself.
 const SUBJECT: HeaderName = HeaderName::from_static("oci-subject");
 
-/// One repository of a registry.
+/// A client for one repository of a registry.
 pub struct Client {
     http: Http,
     place: Reference,
 }
 
-/// What was pushed.
+/// The result of a push.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pushed {
-    /// What it is.
+    /// The digest of the image.
     pub digest: Digest,
-    /// Blobs that were sent.
+    /// The number of uploaded blobs.
     pub sent: usize,
-    /// Blobs that were there already.
+    /// The number of blobs that the registry already had.
     pub there: usize,
 }
 
 impl Client {
-    /// A client for the repository that a place is in, to push to it or only to pull.
+    /// Creates a client for the repository of a reference, with access to push or only to pull.
     ///
     /// # Errors
     ///
-    /// When TLS cannot be set up.
+    /// Fails if TLS can't be set up.
     pub fn new(place: &Reference, push: bool, options: Options) -> Result<Self, RegistryError> {
         let scope = format!("repository:{}:{}", place.name, if push { "pull,push" } else { "pull" });
         let http = Http::new(place, scope, options).map_err(|why| wrong(place, "the registry", why))?;
         Ok(Self { http, place: place.clone() })
     }
 
-    /// Whether a registry has an image, or a list of them for several platforms. Nothing of it is fetched.
+    /// True if a registry has an image, or a multi-platform index of images. Nothing is downloaded.
     ///
     /// # Errors
     ///
-    /// When the registry doesn't answer, or doesn't say.
+    /// Fails if the registry doesn't answer, or gives no clear answer.
     pub async fn has(place: &Reference, options: Options) -> Result<bool, RegistryError> {
         let found = Self::new(place, false, options.clone())?.is_there().await;
         let has_no_tls = matches!(found, Err(Why::Connect(_) | Why::Broken(_))) && !options.plain_http;
         let found = if has_no_tls {
-            // At home, that's usual. Nobody is told there who we are.
+            // Home registries often have no TLS. Retry over plain HTTP, but without credentials.
             let plain = Options { plain_http: true, credentials: Credentials::default(), ..options };
             Self::new(place, false, plain)?.is_there().await.or(found)
         } else {
@@ -83,7 +84,7 @@ impl Client {
         let path = self.path(&format!("manifests/{at}"));
         let mut answer = self.ask(Method::HEAD, &path, &[(ACCEPT, MANIFESTS)], Bytes::new()).await?;
         if !is_manifest(&answer) {
-            // Not every registry knows `HEAD`, and none can say why in an answer without a body.
+            // Not every registry supports `HEAD`, and a response without a body can't give a reason.
             answer = self.ask(Method::GET, &path, &[(ACCEPT, MANIFESTS)], Bytes::new()).await?;
         }
         match answer.status() {
@@ -92,7 +93,7 @@ impl Client {
             StatusCode::NOT_FOUND => {
                 let text = self.http.body(answer, MAX_WORDS).await?;
                 let answer: serde_json::Value = serde_json::from_slice(&text).unwrap_or_default();
-                // A proxy says 404, too, while the registry behind it is off.
+                // A proxy also answers 404 while its registry is down, so require a registry's error body.
                 let is_its_own = answer.pointer("/errors/0/code").is_some();
                 if is_its_own { Ok(false) } else { Err(Why::Status { status: 404, said: String::new() }) }
             }
@@ -100,11 +101,12 @@ impl Client {
         }
     }
 
-    /// Fetches the image and its signatures. Every byte of it was compared with its digest; nobody was trusted.
+    /// Downloads the image and its signatures. All content is compared with its digest, but the signatures aren't
+    /// verified.
     ///
     /// # Errors
     ///
-    /// When it is not there, or is not what its name says.
+    /// Fails if the image is missing, or doesn't match its digest.
     pub async fn pull(&mut self) -> Result<Image, RegistryError> {
         let what = format!("the manifest of {}", self.named());
         let manifest = self.pull_manifest().await.map_err(|why| wrong(&self.place, &what, why))?;
@@ -121,11 +123,11 @@ impl Client {
         Ok(image)
     }
 
-    /// Sends the image, then its signatures. Blobs that are there are not sent again; the tag moves when all is there.
+    /// Uploads the image, then its signatures, and moves the tag last. Blobs that the registry has aren't sent again.
     ///
     /// # Errors
     ///
-    /// When the image is not whole, or the registry does not take it.
+    /// Fails if the image is invalid, or the registry rejects it.
     pub async fn push(&mut self, image: &Image) -> Result<Pushed, RegistryError> {
         let digest = image.digest();
         if let Some(wanted) = self.place.digest.clone().filter(|wanted| *wanted != digest) {
@@ -139,7 +141,7 @@ impl Client {
             let bytes = image.blobs.get(&part.digest).map(Vec::as_slice).unwrap_or_default();
             self.push_blob(bytes, &mut pushed).await?;
         }
-        // Signatures first: who pulls by the tag the moment it is there, finds them.
+        // Upload the signatures before the tag, so that whoever pulls by the tag finds them at once.
         let mut listed = true;
         self.put_manifest(&image.manifest, digest.as_str(), MANIFEST_TYPE).await?;
         for (signature, attached) in &attached {
@@ -167,7 +169,7 @@ impl Client {
         self.manifest(&at, MANIFEST_TYPE, wanted.as_ref()).await
     }
 
-    /// The bytes of a manifest, of the digest that is wanted.
+    /// Downloads a manifest, and checks its media type and digest.
     async fn manifest(&mut self, at: &str, kind: &str, wanted: Option<&Digest>) -> Result<Vec<u8>, Why> {
         let answer = self.get(&format!("manifests/{at}"), MANIFESTS).await?;
         if answer.status() != StatusCode::OK {
@@ -209,7 +211,7 @@ impl Client {
         Ok(bytes)
     }
 
-    /// The signatures that refer to a manifest.
+    /// Downloads the signatures of a manifest.
     async fn signatures(&mut self, signed: &Digest) -> Result<Vec<Vec<u8>>, RegistryError> {
         let list = self.referrers(signed).await;
         let list = list.map_err(|why| wrong(&self.place, "the list of signatures", why))?;
@@ -234,7 +236,8 @@ impl Client {
         Ok(found)
     }
 
-    /// What refers to a manifest: by the API of OCI 1.1, page after page, else by the tag that stands for it in older registries.
+    /// Lists the referrers of a manifest, page by page through the OCI 1.1 API. For older registries, it reads the
+    /// fallback tag.
     async fn referrers(&mut self, to: &Digest) -> Result<Vec<Descriptor>, Why> {
         let kind = super::auth::escape(SIGNATURE_TYPE);
         let mut at = self.path(&format!("referrers/{to}?artifactType={kind}"));
@@ -253,7 +256,7 @@ impl Client {
                         None => return Ok(found),
                     }
                 }
-                // Half of a list would keep signatures back.
+                // An incomplete list could hide signatures.
                 status if page > 0 || status.is_server_error() || status == StatusCode::UNAUTHORIZED => {
                     return Err(self.http.failure(answer).await);
                 }
@@ -263,17 +266,18 @@ impl Client {
         Err(Why::Referrers(format!("it has more than {MAX_PAGES} pages")))
     }
 
-    /// What the tag for older registries lists; nothing where there is none.
+    /// Reads the referrers from the fallback tag. The list is empty if the tag doesn't exist.
     async fn listed(&mut self, to: &Digest) -> Result<Vec<Descriptor>, Why> {
         match self.manifest(&fallback_tag(to), INDEX_TYPE, None).await {
             Ok(bytes) => read_index(&bytes),
-            // Whatever else has this name is no list: GitLab gives the pack itself.
+            // Another media type under this tag isn't a list. GitLab returns the pack itself.
             Err(Why::NotFound | Why::MediaType(_)) => Ok(Vec::new()),
             Err(why) => Err(why),
         }
     }
 
-    /// Adds to what the tag for older registries lists. Two who do so at once may lose one of both: the API knows no better.
+    /// Adds referrers to the fallback tag. One of two concurrent updates can get lost, since the API has no way to
+    /// prevent that.
     async fn list(&mut self, to: &Digest, new: impl Iterator<Item = Descriptor>) -> Result<(), RegistryError> {
         let listed = self.listed(to).await;
         let mut manifests = listed.map_err(|why| wrong(&self.place, "the list of signatures", why))?;
@@ -301,7 +305,7 @@ impl Client {
         Ok(())
     }
 
-    /// Sends a blob unless it is there; whether it was sent.
+    /// Uploads a blob unless the registry has it. Returns true if it was uploaded.
     async fn push_bytes(&mut self, bytes: &[u8], digest: &Digest) -> Result<bool, Why> {
         let there = self.ask(Method::HEAD, &self.path(&format!("blobs/{digest}")), &[], Bytes::new()).await?;
         match there.status() {
@@ -320,7 +324,7 @@ impl Client {
         if done.status() == StatusCode::CREATED { Ok(true) } else { Err(self.http.failure(done).await) }
     }
 
-    /// Stores a manifest; whether the registry itself will list it with what it is about.
+    /// Uploads a manifest. Returns true if the registry itself lists it as a referrer of its subject.
     async fn put_manifest(&mut self, bytes: &[u8], at: &str, kind: &str) -> Result<bool, RegistryError> {
         let what = format!("the manifest {at}");
         let stored = self.put(bytes, at, kind).await;
@@ -363,7 +367,7 @@ fn wrong(place: &Reference, what: &str, why: Why) -> RegistryError {
     RegistryError { registry: place.registry.clone(), what: what.to_owned(), why }
 }
 
-/// And not the page of a web server that answers everything.
+/// True if the response is a manifest, and not the page of a web server that answers every path.
 fn is_manifest(answer: &Response<Incoming>) -> bool {
     answer.status() == StatusCode::OK && media_type(answer).starts_with("application/")
 }
@@ -377,7 +381,7 @@ fn header(answer: &Response<Incoming>, name: &HeaderName) -> Option<String> {
     answer.headers().get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned())
 }
 
-/// The tag that stands for the list of what refers to a manifest.
+/// Returns the tag under which registries without the referrers API store the list of referrers.
 fn fallback_tag(to: &Digest) -> String {
     format!("sha256-{}", to.hex())
 }
@@ -394,7 +398,7 @@ fn too_many_referrers() -> Why {
     Why::Referrers(format!("it names more than {MAX_REFERRERS} manifests"))
 }
 
-/// Where a list goes on, by RFC 8288: `Link: </v2/bob/zfs/referrers/...>; rel="next"`.
+/// Returns the URL of the next page (RFC 8288): `Link: </v2/bob/zfs/referrers/...>; rel="next"`.
 fn next_page(answer: &Response<Incoming>) -> Option<String> {
     let links = answer.headers().get_all(LINK).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
     links.into_iter().find_map(|text| {

@@ -1,92 +1,92 @@
-//! Why a registry was of no use.
+//! The errors of registry operations.
 
 use crate::image::{Digest, ImageError};
 
-/// Why nothing was pushed or pulled.
+/// A failed push or pull.
 #[derive(Debug, thiserror::Error)]
 #[error("{registry}: {what}: {why}")]
 pub struct RegistryError {
-    /// Which registry.
+    /// The name of the registry.
     pub registry: String,
-    /// What was asked of it: "the manifest of bob/zfs:1.0".
+    /// The requested item, such as "the manifest of bob/zfs:1.0".
     pub what: String,
-    /// Why it failed.
+    /// The cause.
     pub why: Why,
 }
 
-/// What went wrong. What a registry says is shown short and without control characters.
+/// The cause of a registry error. Text from the registry is shortened, and has no control characters.
 #[derive(Debug, thiserror::Error)]
 pub enum Why {
-    /// No connection came about.
+    /// No connection could be made.
     #[error("cannot be reached: {0}")]
     Connect(String),
-    /// Speaks TLS where none was expected, or the other way round, or closed the connection.
+    /// The registry closed the connection, or only one side used TLS.
     #[error("the connection broke: {0}")]
     Broken(String),
-    /// No answer.
+    /// No response came within this many seconds.
     #[error("no answer within {0} s")]
     NoAnswer(u64),
-    /// An answer that stopped.
+    /// The response stalled for this many seconds.
     #[error("nothing more came for {0} s in the middle of the answer")]
     Silent(u64),
-    /// An answer that trickles.
+    /// The response wasn't complete after this many seconds.
     #[error("the answer is too slow: not whole after {0} s")]
     Slow(u64),
-    /// An answer that is shorter than it said.
+    /// The response was shorter than announced.
     #[error("the answer ended early")]
     Truncated,
-    /// An answer that is longer than it may be.
+    /// The response exceeded its size limit.
     #[error("the answer is longer than the {0} bytes that it may have")]
     TooLong(u64),
-    /// Who we are is not known, or not enough.
+    /// The credentials are missing, wrong or insufficient.
     #[error("access is denied ({0})")]
     Denied(String),
-    /// A token was needed, and none could be had.
+    /// A token was needed, but couldn't be obtained.
     #[error("no access token: {0}")]
     Token(String),
-    /// There is none.
+    /// The item doesn't exist.
     #[error("it is not there")]
     NotFound,
-    /// Any other answer.
+    /// The response had any other unexpected status.
     #[error("the registry answered {status}{}", if said.is_empty() { String::new() } else { format!(": {said}") })]
     Status {
-        /// The status.
+        /// The HTTP status code.
         status: u16,
-        /// What it said.
+        /// The registry's message.
         said: String,
     },
-    /// A redirect that is not followed.
+    /// A redirect wasn't followed.
     #[error("it is redirected {0}")]
     Redirect(String),
-    /// Something else lies there.
+    /// The item has an unexpected media type.
     #[error("something else lies there: `{0}`")]
     MediaType(String),
-    /// The wrong bytes.
+    /// The content doesn't match the requested digest.
     #[error("the registry gave other content: asked for {wanted}, got {found}")]
     Digest {
-        /// What was asked for.
+        /// The requested digest.
         wanted: Digest,
-        /// What came.
+        /// The digest of the content.
         found: Digest,
     },
-    /// The registry's header names another digest than its content has.
+    /// The content doesn't match the digest in the response header.
     #[error("the registry says that it is {said}, but its content is {found}")]
     Header {
-        /// What the header says.
+        /// The digest in the header.
         said: String,
-        /// What came.
+        /// The digest of the content.
         found: Digest,
     },
-    /// What came does not hold together.
+    /// The image is invalid.
     #[error(transparent)]
     Image(#[from] ImageError),
-    /// A list of signatures that is none.
+    /// The list of signatures is invalid.
     #[error("its list of signatures cannot be read: {0}")]
     Referrers(String),
-    /// Neither tag nor digest.
+    /// The reference has neither a tag nor a digest.
     #[error("say which: a tag (`:1.0`) or a digest (`@sha256:...`) is missing")]
     Which,
-    /// The options of the client.
+    /// The client's options are invalid.
     #[error("{0}")]
     Setup(String),
 }

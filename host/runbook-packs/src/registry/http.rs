@@ -1,4 +1,5 @@
-//! Requests to a registry: bounded in time, size and redirects, and telling nobody else who we are.
+//! Sends requests to a registry, with limits on time, size and redirects. Credentials only go to the registry and its
+//! token server.
 
 use std::time::Duration;
 
@@ -15,35 +16,36 @@ use super::reference::Reference;
 use crate::https;
 use crate::image::said;
 
-/// Redirects that are followed for one request. Registries that keep blobs elsewhere need one or two.
+/// The maximum redirects of one request. Registries that store blobs elsewhere need one or two.
 const MAX_REDIRECTS: usize = 5;
 
-/// Bytes of what a token server answers, and of what a registry says about a failure.
+/// The maximum bytes of a token response or an error response.
 pub(super) const MAX_WORDS: u64 = 64 << 10;
 
-/// How a registry is reached.
+/// The settings for connecting to a registry.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
-    /// Without TLS. A registry on this machine's loopback is reached so unless `ca` is given.
+    /// True to connect without TLS. That is also the default for a registry on the loopback address, unless `ca` is
+    /// given.
     pub plain_http: bool,
-    /// Certificates in PEM: the authorities that may vouch for the registry, instead of those that this machine trusts.
+    /// PEM certificates of the authorities to trust, instead of those that this machine trusts.
     pub ca: Option<Vec<u8>>,
-    /// Who we are.
+    /// The logins.
     pub credentials: Credentials,
-    /// How long to wait.
+    /// The timeouts.
     pub patience: Patience,
 }
 
-/// How long a registry may take.
+/// The timeouts for a registry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Patience {
-    /// For a connection.
+    /// The time to connect.
     pub connect: Duration,
-    /// For the head of an answer, after all was sent.
+    /// The time for the response headers, after the request was sent.
     pub answer: Duration,
-    /// Between two pieces of an answer.
+    /// The time between two chunks of a response.
     pub silence: Duration,
-    /// Bytes per second that come at least, on average, after the first `silence`; those that are sent, too.
+    /// The minimum average rate in bytes per second, for uploads and downloads. It applies after the first `silence`.
     pub slowest: u64,
 }
 
@@ -53,7 +55,7 @@ impl Default for Patience {
             connect: Duration::from_secs(10),
             answer: Duration::from_secs(30),
             silence: Duration::from_secs(30),
-            // Less than any line that a pack is fetched over.
+            // This is slower than any line that people fetch packs over.
             slowest: 16 << 10,
         }
     }
@@ -65,23 +67,23 @@ impl Patience {
     }
 }
 
-/// A registry, and what it has been told.
+/// The HTTP client and authentication state for one registry.
 pub(crate) struct Http {
     client: https::Client,
-    /// Where its API is.
+    /// The host of the registry's API.
     registry: String,
     place: Reference,
     plain: bool,
-    /// A person said that there is no TLS.
+    /// True if the user explicitly turned TLS off.
     plain_by_word: bool,
     credentials: Credentials,
-    /// What is needed of the repository: `repository:bob/zfs:pull`.
+    /// The access that is needed, such as `repository:bob/zfs:pull`.
     scope: String,
     authorization: Option<HeaderValue>,
     patience: Patience,
 }
 
-/// A request.
+/// A request without its URL.
 pub(crate) struct Ask<'a> {
     pub(crate) method: Method,
     pub(crate) headers: &'a [(HeaderName, &'a str)],
@@ -93,7 +95,7 @@ impl Http {
         let registry = api_host(&place.registry);
         let plain = options.plain_http || (options.ca.is_none() && place.is_loopback());
         Ok(Self {
-            // Which URLs may be plain is decided for each one, in `may_go_to`.
+            // `may_go_to` decides for each URL whether plain HTTP is allowed.
             client: https::client(options.ca.as_deref(), options.patience.connect).map_err(Why::Setup)?,
             registry: registry.to_owned(),
             place: place.clone(),
@@ -106,13 +108,13 @@ impl Http {
         })
     }
 
-    /// Sends a request to a path, or to a whole URL that the registry gave; logs in when that is asked for, and follows redirects
-    /// of requests that only look.
+    /// Sends a request to a path, or to a full URL that the registry returned. It logs in when challenged, and follows
+    /// redirects of `GET` and `HEAD`.
     pub(crate) async fn send(&mut self, to: &str, ask: &Ask<'_>) -> Result<Response<Incoming>, Why> {
         let mut uri = self.resolve(to)?;
         let looks = matches!(ask.method, Method::GET | Method::HEAD);
         let (mut redirects, mut asked) = (0, false);
-        // Some registries are only a name for another one, which gives a token to anybody, and wants to see it.
+        // Some registries only redirect to another one, which requires a token but issues it to anybody.
         let mut elsewhere: Option<HeaderValue> = None;
         loop {
             let at_home = self.is_home(&uri);
@@ -166,7 +168,7 @@ impl Http {
         }
     }
 
-    /// The body of an answer, which may have so many bytes.
+    /// Reads a response body of at most `most` bytes.
     pub(crate) async fn body(&self, answer: Response<Incoming>, most: u64) -> Result<Vec<u8>, Why> {
         let length = answer.headers().get(CONTENT_LENGTH).and_then(|v| v.to_str().ok()?.parse::<u64>().ok());
         if length.is_some_and(|length| length > most) {
@@ -191,7 +193,7 @@ impl Http {
         }
     }
 
-    /// What went wrong, where an answer is none of the expected ones.
+    /// Converts an unexpected response to an error.
     pub(crate) async fn failure(&self, answer: Response<Incoming>) -> Why {
         let status = answer.status();
         if status.is_redirection() {
@@ -206,7 +208,7 @@ impl Http {
         }
     }
 
-    /// What shows the registry that we may do this.
+    /// Answers the registry's challenge, and returns the `Authorization` header.
     async fn log_in(&self, headers: &HeaderMap) -> Result<HeaderValue, Why> {
         let known = self.credentials.basic(&self.place);
         match Challenge::of(headers.get_all(WWW_AUTHENTICATE).iter()) {
@@ -218,7 +220,7 @@ impl Http {
         }
     }
 
-    /// What shows another registry that we may look there. Our name and password aren't for it.
+    /// Gets an anonymous token for a registry that we were redirected to. Our credentials aren't meant for it.
     async fn token_of_anybody(&self, headers: &HeaderMap) -> Option<HeaderValue> {
         match Challenge::of(headers.get_all(WWW_AUTHENTICATE).iter())? {
             Challenge::Basic => None,
@@ -243,13 +245,13 @@ impl Http {
         let join = if realm.contains('?') { '&' } else { '?' };
         let service = service.map(|service| format!("service={}&", escape(service))).unwrap_or_default();
         let uri = self.resolve(&format!("{realm}{join}{service}scope={}", escape(scope)))?;
-        // Name and password go there.
+        // The credentials go to this URL, so it needs TLS unless it is the registry itself.
         if uri.scheme_str() != Some("https") && !self.is_home(&uri) {
             return Err(Why::Token(format!("the token server is `{}`, which is not https", said(realm))));
         }
         let named = known.is_some();
         let ask = Ask { method: Method::GET, headers: &[], body: Bytes::new() };
-        // No redirects here: name and password go where the registry says, and no further.
+        // Don't follow redirects. The credentials only go to the server that the registry named.
         let answer = self.once(&ask, &uri, known).await?;
         let status = answer.status();
         if !status.is_success() {
@@ -272,17 +274,18 @@ impl Http {
         }
     }
 
-    /// Everywhere by TLS; without it only where we were told to do so.
+    /// True if a URL may be requested. HTTPS is always allowed, and plain HTTP only where it is configured.
     fn may_go_to(&self, uri: &Uri) -> bool {
         match uri.scheme_str() {
             Some("https") => uri.host().is_some_and(|host| !host.is_empty()),
-            // What is told to nobody else is told to the registry alone; its blobs may be in a storage beside it.
+            // Implicit plain HTTP only covers the registry itself. If the user asked for it, it also covers a separate
+            // blob store.
             Some("http") => self.plain_by_word || self.is_home(uri) && self.plain,
             _ => false,
         }
     }
 
-    /// Whether this is the registry itself, as we were told to reach it.
+    /// True if a URL has the registry's own scheme, host and port.
     fn is_home(&self, uri: &Uri) -> bool {
         let scheme = if self.plain { "http" } else { "https" };
         uri.scheme_str() == Some(scheme)
@@ -294,7 +297,8 @@ fn denied(status: StatusCode, said: &str) -> String {
     if said.is_empty() { status.as_u16().to_string() } else { format!("{}: {said}", status.as_u16()) }
 }
 
-/// `{"errors": [{"message": "..."}]}`, as the distribution API has it; nothing of an answer of another shape.
+/// Extracts the message from `{"errors": [{"message": "..."}]}`, the distribution API's error format. Returns an empty
+/// string for any other body.
 fn first_message(text: &[u8]) -> String {
     let answer: serde_json::Value = serde_json::from_slice(text).unwrap_or_default();
     answer.pointer("/errors/0/message").and_then(serde_json::Value::as_str).unwrap_or_default().to_owned()

@@ -1,4 +1,4 @@
-//! The logins that a person has: where `docker login` and `podman login` keep them.
+//! Finds the user's logins in the files of `docker login` and `podman login`.
 
 use std::env::var_os;
 use std::io::Read as _;
@@ -11,16 +11,16 @@ use tokio::process::Command;
 use super::auth::{Credentials, Helper};
 use super::reference::Reference;
 
-/// Bytes that are read of such a file. [`Credentials::parse`] refuses smaller ones, too.
+/// The maximum bytes that are read of such a file. [`Credentials::parse`] has a lower limit.
 const MAX_FILE: u64 = 2 << 20;
 
 impl Credentials {
-    /// The logins of the first file that knows a place, itself or by a helper; none where nobody has logged in there. `only`: the one file
-    /// that counts.
+    /// Returns the logins of the first file that has one for the repository, directly or through a helper. They are
+    /// empty if no file has. If `only` is given, no other file is read.
     ///
     /// # Errors
     ///
-    /// Which file can't be read, and why.
+    /// Names the file that can't be read, and the reason.
     pub async fn kept(place: &Reference, only: Option<&Path>) -> Result<Self, String> {
         Self::first_of(only.map_or_else(files, |file| vec![file.to_owned()]), place).await
     }
@@ -41,7 +41,7 @@ impl Credentials {
     }
 }
 
-/// The file that a person named, or else those that are there.
+/// Returns the file in `REGISTRY_AUTH_FILE`, or else the default files that exist.
 fn files() -> Vec<PathBuf> {
     let folder = |name: &str| var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     if let Some(only) = folder("REGISTRY_AUTH_FILE") {
@@ -63,13 +63,14 @@ fn read(file: &Path) -> Result<Credentials, String> {
     Credentials::parse(&text).map_err(|error| error.to_string())
 }
 
-/// What a credential helper prints. One that isn't there, or knows nothing, is no reason to fail: most images need no login.
+/// Runs a credential helper, and returns its output. A missing or failing helper isn't an error, because most images
+/// need no login.
 async fn ask(helper: &Helper) -> Vec<u8> {
     let mut command = Command::new(&helper.program);
     command.arg("get").stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
     let Ok(mut child) = command.spawn() else { return Vec::new() };
     if let Some(mut stdin) = child.stdin.take() {
-        // One that doesn't read it knows nothing.
+        // A helper that doesn't read its input has no login for us.
         let _ = stdin.write_all(format!("{}\n", helper.server).as_bytes()).await;
     }
     child.wait_with_output().await.map(|output| output.stdout).unwrap_or_default()

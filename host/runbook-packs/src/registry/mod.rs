@@ -1,9 +1,12 @@
-//! Packs in OCI registries: push and pull, by the distribution API that all of them speak. And whether they have an image.
+//! Pushes and pulls packs through the OCI distribution API, and checks whether a registry has a container image.
 //!
-//! A registry is a place, not an authority. Whatever it says, a pull gives the bytes of the digest that was asked for, or fails; and
-//! it fails within bounds of time and size that do not depend on the registry. Whether the pack is to be trusted is asked afterwards.
+//! A registry isn't trusted. A pull either returns the bytes of the requested digest or fails, within limits of time
+//! and size that the registry can't influence. The caller checks the pack's signatures afterwards.
 //!
-//! Not supported: identity tokens in place of passwords, proxies from the environment, uploads in pieces.
+//! The `oci-client` crate isn't used because its configuration can't enforce these limits. It has connect and read
+//! timeouts, but no limit on the size or total time of a response, no policy for redirects, and no custom resolver.
+//!
+//! Identity tokens, proxies from the environment and chunked uploads aren't supported.
 
 mod auth;
 mod client;

@@ -1,53 +1,53 @@
-//! What names a pack in a registry: `registry.home.example/bob/zfs:1.2.0`, or `...@sha256:...`.
+//! Parses references to images in a registry, such as `registry.home.example/bob/zfs:1.2.0` or `...@sha256:...`.
 
 use std::fmt;
 
 use super::auth::DOCKER_HUB;
 use crate::image::{Digest, said};
 
-/// Bytes of the name of a repository, and of a tag, as the distribution API has it.
+/// The maximum bytes of a repository name and of a tag, as the distribution API defines them.
 const MAX_NAME: usize = 255;
 const MAX_TAG: usize = 128;
 
-/// A place in a registry.
+/// A reference to an image in a registry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reference {
-    /// `HOST` or `HOST:PORT`.
+    /// The registry: `HOST` or `HOST:PORT`.
     pub registry: String,
     /// The repository: `bob/zfs`.
     pub name: String,
-    /// What somebody called it. Nothing is believed because of it.
+    /// The tag. No trust is based on it.
     pub tag: Option<String>,
-    /// What it is.
+    /// The digest of the manifest.
     pub digest: Option<Digest>,
 }
 
-/// Why a text names no place.
+/// The reason why a string isn't a reference.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReferenceError {
-    /// No registry in it. There is none that is meant when none is said.
+    /// The registry is missing. There is no default registry.
     #[error("`{0}` names no registry: write HOST/NAME:TAG or HOST/NAME@sha256:...")]
     NoRegistry(String),
-    /// The registry's name cannot be one.
+    /// The registry's name is invalid.
     #[error("`{0}` is not a registry: a host name or an address, with `:PORT` if need be")]
     Registry(String),
-    /// The repository's name cannot be one.
+    /// The repository's name is invalid.
     #[error("`{0}` is not the name of a repository: lower-case words, joined by `.`, `_`, `-` and `/`")]
     Name(String),
-    /// The tag cannot be one.
+    /// The tag is invalid.
     #[error("`{0}` is not a tag: up to {MAX_TAG} letters, digits, `.`, `_` and `-`")]
     Tag(String),
-    /// The digest is none.
+    /// The digest is invalid.
     #[error("`{0}` is not a digest: `sha256:` and 64 lower-case hex digits")]
     Digest(String),
 }
 
 impl Reference {
-    /// Reads one.
+    /// Parses the reference of a pack.
     ///
     /// # Errors
     ///
-    /// When it is not written as one.
+    /// Fails if the text is malformed.
     pub fn parse(text: &str) -> Result<Self, ReferenceError> {
         let (rest, digest) = match text.split_once('@') {
             Some((rest, digest)) => {
@@ -74,11 +74,11 @@ impl Reference {
         Ok(Self { registry: registry.to_owned(), name: name.to_owned(), tag: tag.map(str::to_owned), digest })
     }
 
-    /// Reads the name of a container image as Docker does: `nginx` is `docker.io/library/nginx:latest`.
+    /// Parses the name of a container image as Docker does: `nginx` is `docker.io/library/nginx:latest`.
     ///
     /// # Errors
     ///
-    /// When it is not written as one.
+    /// Fails if the text is malformed.
     pub fn image(text: &str) -> Result<Self, ReferenceError> {
         let has_registry = text.split_once('/').is_some_and(|(host, _)| is_place(host));
         let mut place = if has_registry { Self::parse(text)? } else { Self::parse(&format!("{DOCKER_HUB}/{text}"))? };
@@ -94,7 +94,7 @@ impl Reference {
         Ok(place)
     }
 
-    /// Whether the registry is on the machine that asks: on each, it is another one.
+    /// True if the registry is on the loopback address. Such a reference means a different registry on each machine.
     pub fn is_loopback(&self) -> bool {
         let registry = self.registry.as_str();
         let host =
@@ -103,7 +103,7 @@ impl Reference {
         host == "localhost" || address.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback())
     }
 
-    /// Tag or digest, as the API asks for it: the digest where there is one.
+    /// Returns the digest if there is one, or else the tag, for use in an API path.
     pub(crate) fn at(&self) -> Option<&str> {
         self.digest.as_ref().map(Digest::as_str).or(self.tag.as_deref())
     }
@@ -119,7 +119,7 @@ impl fmt::Display for Reference {
     }
 }
 
-/// What stands before the first slash names a registry when it cannot be a word of a repository's name, as docker has it.
+/// True if the part before the first slash is a registry, and not part of a repository name. This is Docker's rule.
 fn is_place(host: &str) -> bool {
     host == "localhost" || host.contains(['.', ':'])
 }

@@ -1,4 +1,4 @@
-//! Calls to a cluster, answered as the real backend answers them.
+//! Simulates calls to a cluster, with the same answers as the real backend.
 
 use runbook_model::bytes::Bytes;
 use runbook_model::call::{
@@ -24,7 +24,7 @@ impl State {
         self.clusters.get_mut(&target.to_string()).ok_or_else(nobody)
     }
 
-    /// Notes what nobody described.
+    /// Converts the error of a command in a pod. A program that nobody described is recorded as a gap.
     fn noted<T>(&mut self, result: Result<T, Missing>) -> Result<T, CallError> {
         result.map_err(|missing| match missing {
             Missing::Program(what) => self.gap(what),
@@ -88,7 +88,7 @@ impl State {
                     return Err(CallError::NotFound(format!("patch {object}: it is not there")));
                 }
                 let mut would = written(&mut cluster.clone(), op, ctx)?;
-                // A dry run has the version of what it was made on, and none where that was not there.
+                // A dry run returns the resource version that it was based on, or none if the object didn't exist.
                 match &live {
                     Some(live) => would["metadata"]["resourceVersion"] = live["metadata"]["resourceVersion"].clone(),
                     None if !patched => {
@@ -194,7 +194,7 @@ impl State {
         }
     }
 
-    /// What became of a change, by what is found in the cluster.
+    /// Determines the outcome of a write from the state of the cluster.
     pub(crate) fn kube_settled(
         &mut self,
         target: &Target,
@@ -251,7 +251,7 @@ impl State {
     }
 }
 
-/// What a write is made on, in the form that a prior of it has it in.
+/// Returns the object that a write targets, in the same form as in its prior state.
 fn current(cluster: &Cluster, op: &KubeWrite) -> Result<Option<Value>, CallError> {
     let (object, scale) = match op {
         KubeWrite::Apply { manifest, .. } => (ObjectRef::of(manifest).map_err(CallError::Invalid)?, false),
@@ -263,7 +263,7 @@ fn current(cluster: &Cluster, op: &KubeWrite) -> Result<Option<Value>, CallError
     Ok(if scale { live.as_ref().map(scale_of) } else { live })
 }
 
-/// Makes a write; gives what was written as it is then.
+/// Carries out a write, and returns the resulting object.
 fn written(cluster: &mut Cluster, op: &KubeWrite, ctx: &CallContext) -> Result<Value, CallError> {
     let manager = if ctx.field_manager.is_empty() { "runbook" } else { &ctx.field_manager };
     match op {
@@ -281,12 +281,12 @@ fn written(cluster: &mut Cluster, op: &KubeWrite, ctx: &CallContext) -> Result<V
     }
 }
 
-/// A wait takes no time here: what controllers do, they have done.
+/// Answers a wait at once, because the simulated controllers have already done all their work.
 fn waited(cluster: &Cluster, target: &Target, object: &ObjectRef, condition: &Condition, read_only: bool) -> Response {
     let described = condition::described(object, condition);
     let live = match cluster.get(object) {
         Ok(live) => live,
-        // A kind that is not served yet may come.
+        // A kind that isn't served yet may be installed later.
         Err(CallError::NotFound(_)) if *condition != Condition::Absent => None,
         Err(error) => return Err(error),
     };
@@ -304,7 +304,7 @@ fn waited(cluster: &Cluster, target: &Target, object: &ObjectRef, condition: &Co
     }
 }
 
-/// An object with the values of its secrets.
+/// Fills the values of secrets into an object.
 fn fill(value: &Value, secrets: &Secrets) -> Result<Value, CallError> {
     let named = |name: &Value| {
         let name = name.as_str().unwrap_or_default();

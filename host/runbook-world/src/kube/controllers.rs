@@ -1,4 +1,5 @@
-//! What the controllers of a cluster do about objects, at once: pods run, workloads get ready, claims are bound, what nobody owns any more goes.
+//! Simulates the Kubernetes controllers, which act at once: pods run, workloads become ready, PVCs are bound, and
+//! orphans are deleted.
 
 use std::collections::BTreeSet;
 
@@ -6,15 +7,15 @@ use serde_json::{Value, json};
 
 use super::{Cluster, Key, Object, write};
 
-/// Finalizers that a controller takes away by itself.
+/// The finalizers that the controllers remove by themselves.
 const PROTECTION: [&str; 4] =
     ["kubernetes.io/pvc-protection", "kubernetes.io/pv-protection", "foregroundDeletion", "orphan"];
 
-/// Rounds in which controllers react to each other; whoever needs more turns in circles.
+/// The maximum rounds in which controllers react to each other. More would mean a loop.
 const ROUNDS: usize = 30;
 
 impl Cluster {
-    /// Lets the controllers do what there is to do.
+    /// Runs the controllers until nothing changes.
     pub(super) fn reconcile(&mut self) {
         for _ in 0..ROUNDS {
             let (version, count) = (self.counter, self.objects.len());
@@ -31,7 +32,7 @@ impl Cluster {
         self.gaps.insert("controllers that do not come to an end".to_owned());
     }
 
-    /// Keeps what a controller made of an object, where that is something else.
+    /// Modifies an object as a controller would. It only gets a new resource version if it changed.
     pub(super) fn put(&mut self, key: &Key, alter: impl FnOnce(&mut Value)) {
         let Some(Object { live, .. }) = self.objects.get(key) else { return };
         let mut altered = live.clone();
@@ -44,7 +45,7 @@ impl Cluster {
         }
     }
 
-    /// Makes an object as a controller does.
+    /// Creates an object as a controller would.
     pub(super) fn put_new(&mut self, object: Value) {
         let Ok(name) = runbook_model::call::ObjectRef::of(&object) else { return };
         let fields = super::merge::leaves(&object);
@@ -53,13 +54,13 @@ impl Cluster {
         self.objects.insert(super::key(&name), write::with_managers(made));
     }
 
-    /// The objects of a kind, in the order of their names.
+    /// Returns the objects of a kind, sorted by namespace and name.
     pub(super) fn of_kind(&self, kind: &str) -> Vec<(Key, Value)> {
         let of_kind = self.objects.iter().filter(|(key, _)| key[0] == kind);
         of_kind.map(|(key, object)| (key.clone(), object.live.clone())).collect()
     }
 
-    /// Makes the statuses say what is wanted.
+    /// Updates the status of each object to match its spec.
     fn say(&mut self) {
         let statuses: Vec<(Key, Value)> = self
             .objects
@@ -71,7 +72,7 @@ impl Cluster {
         }
     }
 
-    /// Takes away what was deleted and nothing holds any more, and what belonged to it.
+    /// Removes deleted objects that no finalizer or pod holds, and objects whose owners are gone.
     fn collect(&mut self) {
         loop {
             let used: BTreeSet<(String, String)> = self.used_claims();
@@ -107,14 +108,14 @@ impl Cluster {
         }
     }
 
-    /// Takes an object away, with what is in it.
+    /// Removes an object, and the files of a pod or volume.
     pub(super) fn drop_object(&mut self, key: &Key) {
         let name = format!("{}/{}", key[2], key[3]);
         let object = self.objects.remove(key);
         match key[0].as_str() {
             "Pod" => drop(self.pods.remove(&name)),
             "PersistentVolumeClaim" => drop(self.volumes.remove(&name)),
-            // A folder that is kept is still there when its volume is not.
+            // The data of a volume with the policy Retain outlives its object.
             "PersistentVolume"
                 if object.is_some_and(|it| it.live["spec"]["persistentVolumeReclaimPolicy"] != "Retain") =>
             {
@@ -124,7 +125,7 @@ impl Cluster {
         }
     }
 
-    /// The status that a controller gives; none: it is nobody's matter here.
+    /// Returns the status that a controller would set, or `None` if this function doesn't manage the kind.
     fn status(&self, kind: &str, live: &Value) -> Option<Value> {
         let mut status = match &live["status"] {
             Value::Object(status) => Value::Object(status.clone()),

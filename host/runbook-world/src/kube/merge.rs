@@ -1,11 +1,15 @@
-//! Objects that are put together: patches, and the fields that an apply has.
+//! Merges JSON for patches and server-side apply.
+//!
+//! Apply and strategic patches are approximated without schemas, by merging list items by name. The two RFC patch
+//! formats take a few lines each, so the simulation uses no crate for them.
 
 use std::collections::BTreeSet;
 
 use runbook_model::call::CallError;
 use serde_json::{Map, Value};
 
-/// The fields of a manifest that a manager owns. A list whose items have names is a field for each item; any other list is one field.
+/// Returns the fields of a manifest that a manager owns. In a list of named items, each item has its own fields. Any
+/// other list is one field.
 pub(super) fn leaves(manifest: &Value) -> BTreeSet<Vec<String>> {
     let mut found = BTreeSet::new();
     walk(manifest, &mut Vec::new(), &mut found);
@@ -37,7 +41,7 @@ fn walk(value: &Value, path: &mut Vec<String>, found: &mut BTreeSet<Vec<String>>
     }
 }
 
-/// The names of a list's items, where they all have one and none has it twice.
+/// Returns the names of a list's items, if all items have distinct names.
 fn names(items: &[Value]) -> Option<BTreeSet<&str>> {
     let names: BTreeSet<&str> = items.iter().map(|item| item["name"].as_str()).collect::<Option<_>>()?;
     (!items.is_empty() && names.len() == items.len()).then_some(names)
@@ -47,7 +51,7 @@ fn item_key(item: &Value) -> String {
     format!("[{}]", item["name"].as_str().unwrap_or_default())
 }
 
-/// What stands at a path of [`leaves`].
+/// Returns the value at a path from [`leaves`].
 pub(super) fn at<'a>(value: &'a Value, path: &[String]) -> Option<&'a Value> {
     path.iter().try_fold(value, |value, key| match value {
         Value::Object(map) => map.get(key),
@@ -56,7 +60,7 @@ pub(super) fn at<'a>(value: &'a Value, path: &[String]) -> Option<&'a Value> {
     })
 }
 
-/// Takes a path of [`leaves`] away, with what is empty above it then.
+/// Removes the value at a path from [`leaves`], and the parents that become empty.
 pub(super) fn take_away(value: &mut Value, path: &[String]) {
     let Some((key, rest)) = path.split_first() else { return };
     match value {
@@ -72,7 +76,7 @@ pub(super) fn take_away(value: &mut Value, path: &[String]) {
         }
         Value::Array(items) => {
             if let Some(place) = items.iter().position(|item| item_key(item) == *key) {
-                // The name of an item goes last, and the item with it.
+                // Removing an item's name removes the whole item.
                 if rest == ["name"] {
                     items.remove(place);
                 } else {
@@ -84,7 +88,7 @@ pub(super) fn take_away(value: &mut Value, path: &[String]) {
     }
 }
 
-/// Puts the fields of a manifest into an object: server-side apply, and strategic patches.
+/// Merges the fields of a manifest into an object, for server-side apply and strategic patches.
 pub(super) fn apply(into: &mut Value, manifest: &Value) {
     match (into, manifest) {
         (Value::Object(into), Value::Object(fields)) => {
@@ -118,7 +122,7 @@ fn named_lists(one: &[Value], other: &[Value]) -> bool {
     names(one).is_some() && names(other).is_some()
 }
 
-/// RFC 7386.
+/// Applies a JSON merge patch (RFC 7386).
 pub(super) fn merge(into: &mut Value, patch: &Value) {
     let Value::Object(patch) = patch else {
         *into = patch.clone();
@@ -136,11 +140,11 @@ pub(super) fn merge(into: &mut Value, patch: &Value) {
     }
 }
 
-/// RFC 6902: add, remove, replace and test.
+/// Applies a JSON patch (RFC 6902) with the operations add, remove, replace and test.
 ///
 /// # Errors
 ///
-/// A place that is not there, a test that fails.
+/// Fails if a path doesn't exist, or a test fails.
 pub(super) fn json_patch(into: &mut Value, patch: &Value) -> Result<(), CallError> {
     let Some(operations) = patch.as_array() else {
         return Err(CallError::Invalid("a JSON patch is a list".to_owned()));

@@ -1,8 +1,10 @@
-//! A small API server: objects of any kind, with what plugins notice of how a real one keeps them.
+//! A small simulated API server. It stores objects of any kind, with the behaviour that plugins can observe in a real
+//! one.
 //!
-//! It keeps UIDs, versions and generations, who manages which field (so that a server-side apply conflicts where it would), owner references
-//! and finalizers, and it plays the controllers ([`controllers`], [`work`], [`storage`]). It serves the usual kinds, those of its objects
-//! and those that it is told of; any other is an error, not an absence. It knows no schema: it neither defaults nor checks fields.
+//! It tracks UIDs, resource versions, generations, owner references, finalizers and field managers, so a server-side
+//! apply conflicts where a real one would. It also simulates the controllers ([`controllers`], [`workloads`],
+//! [`storage`]). It serves the built-in kinds, those of its objects, and those that a description adds. Any other kind
+//! is an error, not a missing object. It has no schemas, so it neither sets defaults nor validates fields.
 
 mod calls;
 mod controllers;
@@ -21,10 +23,10 @@ use serde_json::{Value, json};
 use crate::machine::{Machine, Program};
 use crate::tree::Tree;
 
-/// Kind, group, namespace (empty: none), name.
+/// The identity of an object: kind, group, namespace (empty if it has none) and name.
 pub(crate) type Key = [String; 4];
 
-/// Kinds that belong to no namespace.
+/// The cluster-scoped kinds.
 const CLUSTER_WIDE: [&str; 12] = [
     "Namespace",
     "Node",
@@ -40,7 +42,7 @@ const CLUSTER_WIDE: [&str; 12] = [
     "IngressClass",
 ];
 
-/// Kinds that every cluster serves: group and kind.
+/// The group and name of each kind that every cluster serves.
 const USUAL: [(&str, &str); 27] = [
     ("", "Namespace"),
     ("", "Node"),
@@ -71,38 +73,38 @@ const USUAL: [(&str, &str); 27] = [
     ("rbac.authorization.k8s.io", "ClusterRoleBinding"),
 ];
 
-/// How UIDs begin that are given here.
+/// The prefix of the UIDs that the simulation assigns.
 const UID: &str = "uid-";
 
-/// Whether a text is a UID that was given here.
+/// True if a string is a UID that the simulation assigned.
 pub(crate) fn is_uid(text: &str) -> bool {
     text.strip_prefix(UID).is_some_and(|number| !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
-/// Who manages the fields of objects that were there from the beginning.
+/// The field manager of the objects that exist from the start.
 const SOMEBODY: &str = "somebody-else";
 
-/// A cluster.
+/// A simulated cluster.
 #[derive(Clone)]
 pub struct Cluster {
-    /// UID of the kube-system namespace.
+    /// The UID of the kube-system namespace.
     pub uid: String,
     objects: BTreeMap<Key, Object>,
-    /// Gives UIDs and versions.
+    /// The source of UIDs and resource versions.
     counter: u64,
     served: BTreeSet<(String, String)>,
-    /// Programs in pods; `{pod}` is not taken by patterns: the values of a pod are its own.
+    /// The programs in pods. Patterns can't capture `{pod}`, because each pod has its own values.
     pub programs: Vec<Arc<dyn Program>>,
-    /// What is in the pods that something was done in, by `namespace/name`; volumes left out.
+    /// The files and values of the pods that have been used, by `namespace/name`, without their volumes.
     pub pods: BTreeMap<String, Machine>,
-    /// What is in volumes, by the name of the volume, or `namespace/name` of the claim where no volume is described: it outlives the pods
-    /// that have it mounted.
+    /// The files in volumes, which outlive the pods that mount them. The key is the volume's name, or `namespace/name`
+    /// of the PVC if no volume is described.
     pub volumes: BTreeMap<String, Tree>,
-    /// What was to run by itself that nobody described.
+    /// The gaps that the controllers met, such as the command of a job that nobody described.
     pub(crate) gaps: BTreeSet<String>,
 }
 
-/// An object, and who manages its fields.
+/// An object and its field managers.
 #[derive(Debug, Clone)]
 struct Object {
     live: Value,
@@ -134,18 +136,18 @@ fn key(object: &ObjectRef) -> Key {
 }
 
 impl Cluster {
-    /// Takes an object in that was there from the beginning. Its namespace is made where it is missing.
+    /// Adds an object that exists from the start. Its namespace is created if it is missing.
     ///
     /// # Errors
     ///
-    /// What is missing in it, in words.
+    /// Names the field that the object lacks.
     pub fn add(&mut self, object: Value) -> Result<(), String> {
         self.admit(object)?;
         self.reconcile();
         Ok(())
     }
 
-    /// As [`Cluster::add`], and no controller does anything about it before [`Cluster::begin`].
+    /// Like [`Cluster::add`], but the controllers don't run until [`Cluster::start_controllers`].
     pub(crate) fn admit(&mut self, object: Value) -> Result<(), String> {
         let name = ObjectRef::of(&object)?;
         self.serve(&name.kind.group, &name.kind.kind);
@@ -160,22 +162,22 @@ impl Cluster {
         Ok(())
     }
 
-    /// The controllers begin.
+    /// Runs the controllers for the first time.
     pub(crate) fn begin(&mut self) {
         self.reconcile();
     }
 
-    /// Serves a kind besides the usual ones.
+    /// Serves a kind in addition to the built-in ones.
     pub fn serve(&mut self, group: &str, kind: &str) {
         self.served.insert((group.to_owned(), kind.to_owned()));
     }
 
-    /// All objects.
+    /// Returns all objects.
     pub(crate) fn objects(&self) -> impl Iterator<Item = (&Key, &Value)> {
         self.objects.iter().map(|(key, object)| (key, &object.live))
     }
 
-    /// Whose UID each is.
+    /// Maps each UID to a description of its object.
     pub(crate) fn names_of_uids(&self) -> BTreeMap<&str, String> {
         let named = self.objects.iter().filter_map(|([kind, _, namespace, name], object)| {
             Some((object.live["metadata"]["uid"].as_str()?, format!("the UID of {kind} {namespace}/{name}")))
@@ -187,7 +189,7 @@ impl Cluster {
         self.objects.get(key).map(|object| &object.live)
     }
 
-    /// Puts an object there, or takes it away, as somebody else would.
+    /// Replaces or removes an object, as somebody outside of the run would.
     pub(crate) fn set(&mut self, key: &Key, object: Option<Value>) {
         match object {
             Some(mut live) => {
@@ -206,7 +208,7 @@ impl Cluster {
         self.counter
     }
 
-    /// A new object, with what the server gives it.
+    /// Adds the metadata that the server gives a new object.
     fn stamped(&mut self, mut object: Value) -> Value {
         let number = self.next();
         let metadata = &mut object["metadata"];
@@ -223,7 +225,7 @@ impl Cluster {
         object
     }
 
-    /// Whether a kind is served, and the object is named as such objects are.
+    /// Checks that the kind is served, and that the reference has a namespace exactly if the kind needs one.
     fn check(&self, object: &ObjectRef) -> Result<(), CallError> {
         self.check_kind(&object.kind)?;
         let wide = CLUSTER_WIDE.contains(&object.kind.kind.as_str());
@@ -237,7 +239,7 @@ impl Cluster {
         }
     }
 
-    /// Where objects of a kind go that name no namespace; empty: it has none.
+    /// Returns the default namespace for a kind. It is empty for a cluster-scoped kind.
     fn namespace_of(&self, kind: &str) -> &str {
         if CLUSTER_WIDE.contains(&kind) { "" } else { "default" }
     }
@@ -275,7 +277,7 @@ fn namespace_key(namespace: &str) -> Key {
     ["Namespace".to_owned(), String::new(), String::new(), namespace.to_owned()]
 }
 
-/// Whether an object matches labels and fields.
+/// True if an object matches the label and field selectors.
 fn selected(live: &Value, selector: &Selector) -> Result<bool, CallError> {
     let labels = selector.labels.as_deref().map(terms).transpose()?.unwrap_or_default();
     let fields = selector.fields.as_deref().map(terms).transpose()?.unwrap_or_default();
@@ -297,7 +299,7 @@ enum Term {
     In(Vec<String>),
 }
 
-/// `a=b,c!=d,e,f in (g,h)`.
+/// Parses a selector such as `a=b,c!=d,e,f in (g,h)`.
 fn terms(selector: &str) -> Result<Vec<(String, Term)>, CallError> {
     let mut parts = Vec::new();
     let (mut depth, mut start) = (0, 0);

@@ -1,4 +1,4 @@
-//! What is in pods: a machine each, with the volumes of claims mounted.
+//! Simulates the inside of pods. Each pod is a [`Machine`] with its PVCs mounted.
 
 use runbook_model::call::{CallError, Exit, ObjectRef, PodOutput};
 use serde_json::Value;
@@ -7,7 +7,7 @@ use super::Cluster;
 use crate::machine::{Invocation, Machine};
 use crate::tree::Node;
 
-/// Why nothing runs in a pod.
+/// The reason why a command didn't run in a pod.
 pub(super) enum Missing {
     /// Nobody described the program.
     Program(String),
@@ -15,7 +15,7 @@ pub(super) enum Missing {
 }
 
 impl Cluster {
-    /// Does something in a pod that runs.
+    /// Runs `work` on the machine of a running pod, with its volumes mounted.
     pub(super) fn within<T>(&mut self, pod: &ObjectRef, work: impl FnOnce(&mut Machine) -> T) -> Result<T, CallError> {
         let mounts = match self.get(pod)? {
             None => return Err(CallError::NotFound(format!("{pod} is not there"))),
@@ -46,7 +46,7 @@ impl Cluster {
         Ok(done)
     }
 
-    /// The content of a file in a pod; none: there is no such file.
+    /// Returns the content of a file in a pod, or `None` if the file doesn't exist.
     pub(super) fn read(&mut self, pod: &ObjectRef, path: &str) -> Result<Option<Vec<u8>>, CallError> {
         self.within(pod, |machine| machine.tree.read(path).ok().map(<[u8]>::to_vec))
     }
@@ -62,7 +62,7 @@ impl Cluster {
     }
 }
 
-/// A claim that a pod has mounted.
+/// A PVC that a pod has mounted.
 struct Mount {
     claim: String,
     top: String,

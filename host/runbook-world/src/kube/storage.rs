@@ -1,4 +1,4 @@
-//! Claims and volumes: who is bound to whom, and what becomes of a volume whose claim is gone.
+//! Simulates how PVCs are bound to volumes, and what happens to a volume when its PVC is deleted.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{Cluster, Key};
 
-/// Says that nobody makes volumes of a class: they are there, or the claim waits.
+/// The provisioner of a class without dynamic provisioning. Its PVCs wait until a volume exists.
 const STATIC: &str = "kubernetes.io/no-provisioner";
 
 fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
@@ -17,13 +17,13 @@ fn volume_key(name: &str) -> Key {
     ["PersistentVolume".to_owned(), String::new(), String::new(), name.to_owned()]
 }
 
-/// Whether a volume is kept for a claim of this name.
+/// True if a volume is reserved for the PVC with this name.
 fn is_for(volume: &Value, claim: &Key) -> bool {
     text(volume, "/spec/claimRef/namespace") == claim[2] && text(volume, "/spec/claimRef/name") == claim[3]
 }
 
 impl Cluster {
-    /// Binds claims to volumes, makes volumes where a class has a provisioner, and lets go of those whose claim is gone.
+    /// Binds PVCs to volumes, provisions volumes where the class allows it, and releases volumes whose PVC is gone.
     pub(super) fn bind_claims(&mut self) {
         self.release_volumes();
         let mentioned = self.mentioned_claims();
@@ -62,7 +62,7 @@ impl Cluster {
         }
         let known = self.objects.get(&["StorageClass", "storage.k8s.io", "", class].map(str::to_owned));
         match known.map(|class| class.live.clone()) {
-            // Nobody described how volumes come to be: then this claim has one.
+            // If the storage class isn't described, the PVC simply counts as bound.
             None if named.is_empty() => self.put(key, |claim| claim["status"]["phase"] = json!("Bound")),
             Some(class) if named.is_empty() && text(&class, "/provisioner") != STATIC => {
                 let waits = text(&class, "/volumeBindingMode") == "WaitForFirstConsumer";
@@ -76,7 +76,7 @@ impl Cluster {
         }
     }
 
-    /// Binds a claim and a volume to each other.
+    /// Binds a PVC and a volume to each other.
     fn tie(&mut self, key: &Key, claim: &Value, volume: &Key) {
         let [kind, _, namespace, name] = key;
         let uid = &claim["metadata"]["uid"];
@@ -94,7 +94,7 @@ impl Cluster {
         });
     }
 
-    /// Makes a volume for a claim, under a name that says for which one: so two runs that do the same come to the same world.
+    /// Creates a volume for a PVC. Its name is derived from the PVC's, so that two equal runs end in the same state.
     fn provision(&mut self, key: &Key, claim: &Value, class: &Value) -> Key {
         let base = format!("pvc-{}-{}", key[2], key[3]);
         let names = std::iter::once(base.clone()).chain((2..).map(|n| format!("{base}-{n}")));
@@ -118,7 +118,8 @@ impl Cluster {
         volume_key(&name)
     }
 
-    /// A volume whose claim is gone is kept, or goes with its data.
+    /// Releases the volumes whose PVC is gone. Depending on the reclaim policy, they are kept or deleted with their
+    /// data.
     fn release_volumes(&mut self) {
         let claims: BTreeSet<String> = self
             .of_kind("PersistentVolumeClaim")
@@ -140,7 +141,8 @@ impl Cluster {
         }
     }
 
-    /// Where what is in a claim's volume is kept: under the volume's name, or the claim's where no volume is described.
+    /// Returns the key of a PVC's files in [`Cluster::volumes`]: the volume's name, or the PVC's if no volume is
+    /// described.
     pub(super) fn place_of(&self, namespace: &str, claim: &str) -> String {
         let key = ["PersistentVolumeClaim", "", namespace, claim].map(str::to_owned);
         let volume = self.objects.get(&key).map(|claim| text(&claim.live, "/spec/volumeName")).unwrap_or_default();
@@ -150,12 +152,12 @@ impl Cluster {
         }
     }
 
-    /// Namespace and name of the claims that pods speak of.
+    /// Returns the namespace and name of the PVCs that any pod refers to.
     fn mentioned_claims(&self) -> BTreeSet<(String, String)> {
         self.claims_of_pods(|_| true)
     }
 
-    /// Namespace and name of the claims that pods hold which have not ended.
+    /// Returns the namespace and name of the PVCs that unfinished pods use.
     pub(super) fn used_claims(&self) -> BTreeSet<(String, String)> {
         self.claims_of_pods(|pod| !matches!(text(pod, "/status/phase"), "Succeeded" | "Failed"))
     }
@@ -168,7 +170,7 @@ impl Cluster {
         claims.collect()
     }
 
-    /// Whether all claims of a pod are bound.
+    /// True if all PVCs of a pod are bound.
     pub(super) fn has_volumes(&self, namespace: &str, pod: &Value) -> bool {
         claims(pod).iter().all(|claim| {
             let key = ["PersistentVolumeClaim", "", namespace, claim].map(str::to_owned);
@@ -177,7 +179,7 @@ impl Cluster {
     }
 }
 
-/// The claims of a pod.
+/// Returns the names of a pod's PVCs.
 fn claims(pod: &Value) -> Vec<String> {
     let volumes = pod["spec"]["volumes"].as_array().into_iter().flatten();
     volumes.filter_map(|volume| volume["persistentVolumeClaim"]["claimName"].as_str()).map(str::to_owned).collect()

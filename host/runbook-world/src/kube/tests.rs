@@ -23,7 +23,7 @@ fn an_apply_sets_its_own_fields_and_takes_its_old_ones_back() {
     assert_eq!(first["metadata"]["resourceVersion"], again["metadata"]["resourceVersion"]);
     let conflict = cluster.apply(&map(&json!({"a": "2"})), false, "they");
     assert!(matches!(conflict, Err(CallError::Conflict(text)) if text.contains("data.a (managed by we)")));
-    // The same value is no conflict: both manage it then.
+    // Applying the same value isn't a conflict. Both managers then own the field.
     cluster.apply(&map(&json!({"b": "1", "c": "1"})), false, "they").expect("no conflict");
     let after = cluster.apply(&map(&json!({"a": "3"})), false, "we").expect("its own");
     assert_eq!(after["data"], json!({"a": "3", "b": "1", "c": "1"}), "b is theirs, too");
@@ -117,7 +117,7 @@ fn selectors_narrow_a_list() {
     assert!(count("!app", "").is_err());
 }
 
-/// A cluster from YAML documents, with what is in its volume `v1`, and a program that copies.
+/// Builds a cluster from YAML documents, with a file in its volume `v1`, and a program that copies.
 fn house(objects: &str) -> Cluster {
     let text = format!(
         "[cluster.c]\nobjects = \"\"\"{objects}\"\"\"\nvolumes.v1 = {{ \"/a\" = \"x\" }}\n[[cluster.c.program]]\nargv = [\"copy\"]\n\
@@ -186,7 +186,7 @@ fn a_claim_gets_the_volume_that_is_kept_for_it_or_one_that_is_made() {
         cluster.apply(&claim, false, "we").expect("is made");
         assert_eq!(at(&cluster, "PersistentVolumeClaim", name, "/status/phase"), Some(&json!("Pending")), "{class}");
     }
-    // Its first consumer.
+    // Create the PVC's first consumer.
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p", "namespace": "shop"},
         "spec": {"volumes": [{"persistentVolumeClaim": {"claimName": "lazy"}}]}});
     cluster.apply(&pod, false, "we").expect("is made");
@@ -203,7 +203,7 @@ fn what_becomes_of_a_volume_is_its_policy_s_to_say() {
         let now = at(&cluster, "PersistentVolume", "v1", "/status/phase").and_then(Value::as_str);
         assert_eq!((now, cluster.volumes.contains_key("v1")), (phase, kept), "{policy}");
     }
-    // Nobody makes what lies on it go by deleting the object that tells of it.
+    // Deleting the object of a retained volume doesn't delete its data.
     let mut cluster = house(OLD);
     merge(&mut cluster, "PersistentVolume", "v1", &json!({"spec": {"persistentVolumeReclaimPolicy": "Retain"}}));
     cluster.delete(&object_named("PersistentVolume", "v1"), None, false).expect("is there");

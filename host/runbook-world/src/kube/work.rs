@@ -1,4 +1,4 @@
-//! Pods: those that workloads want, and those of jobs, which run to their end.
+//! Simulates the pods of workloads, and those of jobs, which run to completion.
 
 use runbook_model::call::{Exit, ObjectRef, ResourceKind};
 use serde_json::{Value, json};
@@ -6,12 +6,12 @@ use serde_json::{Value, json};
 use super::{Cluster, Key};
 use crate::machine::Invocation;
 
-/// Kinds that keep a number of pods.
+/// The kinds that maintain a number of replicas.
 const WITH_REPLICAS: [&str; 4] = ["Deployment", "StatefulSet", "ReplicaSet", "ReplicationController"];
-/// Where a container leaves its last words.
+/// The file to which a container writes its termination message.
 const LAST_WORDS: &str = "/dev/termination-log";
 
-/// Whether a workload says what its pods are.
+/// True if a workload has a pod template with containers.
 pub(super) fn has_pods(workload: &Value) -> bool {
     workload["spec"]["template"]["spec"]["containers"].as_array().is_some_and(|containers| !containers.is_empty())
 }
@@ -21,7 +21,7 @@ fn pod_key(namespace: &str, name: &str) -> Key {
 }
 
 impl Cluster {
-    /// Workloads have as many pods as they want, made from their template.
+    /// Gives each workload as many pods from its template as it has replicas.
     pub(super) fn run_workloads(&mut self) {
         let workloads = WITH_REPLICAS.into_iter().flat_map(|kind| self.of_kind(kind)).collect::<Vec<_>>();
         for (key, workload) in workloads.into_iter().filter(|(_, workload)| has_pods(workload)) {
@@ -40,10 +40,10 @@ impl Cluster {
         }
     }
 
-    /// Pods run that have nothing to wait for.
+    /// Starts the pods that have nothing to wait for.
     pub(super) fn run_pods(&mut self) {
         for (key, pod) in self.of_kind("Pod") {
-            // One that found no node waits for one.
+            // Schedule a pod that found no node earlier, if there is one now.
             if owner(&pod).is_some()
                 && pod["spec"]["nodeName"].is_null()
                 && let Some(node) = self.node_for(&pod["spec"])
@@ -52,7 +52,7 @@ impl Cluster {
             }
             let is_of_job = owner(&pod).is_some_and(|owner| owner["kind"] == "Job");
             let waits = pod["status"]["phase"].is_null() || pod["status"]["phase"] == "Pending";
-            // The pods of an author may speak of claims that nobody described.
+            // A pod that the author described may refer to PVCs that aren't described.
             let is_ready = owner(&pod).is_none() || self.has_volumes(&key[2], &pod);
             if waits && !is_of_job {
                 self.put(&key, |pod| match is_ready {
@@ -63,7 +63,7 @@ impl Cluster {
         }
     }
 
-    /// Jobs run to their end.
+    /// Runs jobs to completion.
     pub(super) fn run_jobs(&mut self) {
         for (key, job) in self.of_kind("Job") {
             let waits = job["status"]["conditions"].is_null()
@@ -116,7 +116,7 @@ impl Cluster {
         });
     }
 
-    /// How many pods of a workload are ready.
+    /// Counts the ready pods of a workload.
     pub(super) fn ready_pods(&self, workload: &Value) -> u64 {
         self.pods_of(workload).iter().filter(|(_, pod)| pod["status"]["phase"] == "Running").count() as u64
     }
@@ -128,7 +128,7 @@ impl Cluster {
         pods
     }
 
-    /// The first node that takes pods and that the selector of a pod lets it be.
+    /// Returns the first schedulable node that matches a pod's node selector.
     fn node_for(&self, spec: &Value) -> Option<String> {
         let selector = spec["nodeSelector"].as_object().cloned().unwrap_or_default();
         let fits = |node: &Value| {
@@ -139,7 +139,7 @@ impl Cluster {
         node.map(|(key, _)| key[3].clone())
     }
 
-    /// A pod from a template.
+    /// Builds a pod from a workload's template.
     fn pod(&self, of: &Key, workload: &Value, name: &str, more: Value) -> Value {
         let template = &workload["spec"]["template"];
         let mut labels = template["metadata"]["labels"].clone();
@@ -167,12 +167,12 @@ impl Cluster {
     }
 }
 
-/// The controller of a pod.
+/// Returns the owner reference of a pod's controller.
 fn owner(pod: &Value) -> Option<&Value> {
     pod["metadata"]["ownerReferences"].as_array()?.iter().find(|owner| owner["controller"] == true)
 }
 
-/// Whether a pod is what its workload's template says now.
+/// True if a pod matches the current template of its workload.
 fn is_made_from(pod: &Value, workload: &Value) -> bool {
     let mut spec = pod["spec"].clone();
     if let Some(spec) = spec.as_object_mut() {
@@ -195,12 +195,12 @@ fn set_running(pod: &mut Value) {
     });
 }
 
-/// What a container runs.
+/// Returns the command of a container.
 fn command(container: &Value) -> Invocation {
     let words = |field: &str| container[field].as_array().cloned().unwrap_or_default();
     let mut argv: Vec<String> =
         words("command").iter().chain(&words("args")).filter_map(Value::as_str).map(str::to_owned).collect();
-    // What an image runs by itself stands nowhere.
+    // An image's default command is unknown, so use the pseudo-program `(image)`.
     if argv.is_empty() {
         argv = vec!["(image)".to_owned(), container["image"].as_str().unwrap_or_default().to_owned()];
     }

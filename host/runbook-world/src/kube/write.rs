@@ -1,4 +1,4 @@
-//! Writes to objects: whole or not at all, for real or as dry runs.
+//! Simulates writes to objects. Each is atomic. A dry run is a write to a copy of the cluster.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{Cluster, Object, key, merge, namespace_key};
 
-/// A patch and where it goes.
+/// A patch and its target.
 pub(super) struct Patch<'a> {
     pub(super) object: &'a ObjectRef,
     pub(super) kind: PatchType,
@@ -18,7 +18,7 @@ pub(super) struct Patch<'a> {
 }
 
 impl Cluster {
-    /// Server-side apply; gives the object as it is then.
+    /// Makes a server-side apply, and returns the resulting object.
     pub(super) fn apply(&mut self, manifest: &Value, force: bool, manager: &str) -> Result<Value, CallError> {
         let name = ObjectRef::of(manifest).map_err(CallError::Invalid)?;
         self.check(&name)?;
@@ -44,7 +44,7 @@ impl Cluster {
             return Err(CallError::Conflict(format!("apply {name}: others manage {}", list.join(", "))));
         }
         merge::apply(&mut live, manifest);
-        // What we had applied before and do not any more goes, unless others manage it, too.
+        // Remove the fields that this manager applied earlier and now leaves out, unless others manage them too.
         let ours = owners.insert(manager.to_owned(), fields.clone()).unwrap_or_default();
         let mut dropped: Vec<&Vec<String>> = ours.difference(&fields).collect();
         dropped.retain(|path| !owners.iter().any(|(other, theirs)| other != manager && theirs.contains(*path)));
@@ -73,9 +73,10 @@ impl Cluster {
         Ok(live)
     }
 
-    /// Keeps what was written, with another version where it is something else; gives it as the answer has it, before any controller came.
+    /// Stores a written object, with a new resource version if it changed. Returns it as the response has it, before
+    /// the controllers run.
     fn store(&mut self, name: &ObjectRef, mut object: Object, before: &Value) -> Result<Value, CallError> {
-        // What is empty there is as if it were left out.
+        // Empty annotations and labels are the same as none.
         if let Some(metadata) = object.live["metadata"].as_object_mut() {
             metadata.retain(|name, value| !(matches!(name.as_str(), "annotations" | "labels") && *value == json!({})));
         }
@@ -93,7 +94,7 @@ impl Cluster {
         Ok(live)
     }
 
-    /// Patches an object; gives what is patched as it is then.
+    /// Patches an object or its subresource, and returns the result.
     pub(super) fn patch(&mut self, patch: &Patch, manager: &str) -> Result<Value, CallError> {
         let name = patch.object;
         self.check(name)?;
@@ -110,7 +111,7 @@ impl Cluster {
             PatchType::Strategic => merge::apply(&mut live, patch.body),
             PatchType::JsonPatch => merge::json_patch(&mut live, patch.body)?,
         }
-        // What the server alone says.
+        // Only the server can set these fields.
         for field in ["uid", "resourceVersion", "creationTimestamp", "generation", "managedFields"] {
             live["metadata"][field] = before["metadata"][field].clone();
         }
@@ -128,7 +129,7 @@ impl Cluster {
         {
             map.remove("status");
         }
-        // runbook's patches hand their fields back.
+        // runbook hands the fields of its patches back, so only other managers take them over.
         if !is_ours(manager) {
             let changed =
                 merge::leaves(&live).into_iter().filter(|path| merge::at(&live, path) != merge::at(&before, path));
@@ -143,7 +144,7 @@ impl Cluster {
         })
     }
 
-    /// Deletes an object, the one with that UID where there is one; whether it was there.
+    /// Deletes an object, but only if it has the given UID. Returns true if it existed.
     pub(super) fn delete(&mut self, name: &ObjectRef, uid: Option<&str>, orphan: bool) -> Result<bool, CallError> {
         self.check(name)?;
         let Some(object) = self.objects.get_mut(&key(name)) else { return Ok(false) };
@@ -162,7 +163,7 @@ impl Cluster {
     }
 }
 
-/// The `Scale` of a workload.
+/// Returns the `Scale` of a workload.
 pub(super) fn scale_of(workload: &Value) -> Value {
     json!({"kind": "Scale", "apiVersion": "autoscaling/v1", "metadata": workload["metadata"],
         "spec": {"replicas": workload["spec"]["replicas"]}})
