@@ -86,13 +86,13 @@ pub trait SourceReader: Send + Sync {
 ///
 /// Fails if the text isn't a kubeconfig.
 pub fn contexts(kubeconfig: &str) -> Result<Vec<String>, String> {
-    let kubeconfig = Kubeconfig::from_yaml(kubeconfig).map_err(|error| told(&error))?;
+    let kubeconfig = Kubeconfig::from_yaml(kubeconfig).map_err(|error| describe_parse_error(&error))?;
     Ok(kubeconfig.contexts.into_iter().map(|context| context.name).collect())
 }
 
 /// Describes a parse error without quoting the file. The parser's own message shows the lines around the mistake, which
 /// may contain tokens and keys.
-fn told(error: &KubeconfigError) -> String {
+fn describe_parse_error(error: &KubeconfigError) -> String {
     let KubeconfigError::Parse(error) = error else { return error.to_string() };
     match error.location() {
         Some(place) => format!("there is a mistake at line {}, column {}", place.line(), place.column()),
@@ -105,23 +105,26 @@ pub(crate) async fn config(access: &ClusterAccess) -> Result<(Config, Option<Pro
     let broken = |error: &dyn std::fmt::Display| {
         CallError::Invalid(format!("the kubeconfig from {} cannot be used: {error}", access.origin))
     };
-    let mut kubeconfig = Kubeconfig::from_yaml(&access.kubeconfig).map_err(|e| broken(&told(&e)))?;
+    let mut kubeconfig = Kubeconfig::from_yaml(&access.kubeconfig).map_err(|e| broken(&describe_parse_error(&e)))?;
     match &access.origin {
         Origin::File(path) => resolve_paths(&mut kubeconfig, path.parent().unwrap_or(Path::new("."))),
-        Origin::Machine(_) => refuse_local_power(&kubeconfig).map_err(|e| broken(&e))?,
+        Origin::Machine(_) => reject_local_references(&kubeconfig).map_err(|e| broken(&e))?,
     }
+
     for user in kubeconfig.auth_infos.iter_mut().filter_map(|user| user.auth_info.as_mut()) {
         // Prefer the token file, as kubectl does: the file gets renewed, while an inline token goes stale.
         if user.token_file.as_ref().is_some_and(|file| !file.is_empty()) {
             user.token = None;
         }
     }
+
     let context = access.context.clone().or_else(|| kubeconfig.current_context.clone());
     let proxy = context.as_deref().and_then(|context| proxy_of(&kubeconfig, context));
     let proxy = proxy.map(|url| Proxy::parse(&url)).transpose().map_err(|e| broken(&e))?;
     for cluster in kubeconfig.clusters.iter_mut().filter_map(|cluster| cluster.cluster.as_mut()) {
         cluster.proxy_url = None;
     }
+
     let names = kubeconfig.contexts.iter().map(|c| c.name.as_str()).collect::<Vec<_>>().join(", ");
     let options = KubeConfigOptions { context, ..KubeConfigOptions::default() };
     let mut config = Config::from_custom_kubeconfig(kubeconfig, &options)
@@ -132,6 +135,7 @@ pub(crate) async fn config(access: &ClusterAccess) -> Result<(Config, Option<Pro
             .parse()
             .map_err(|e| CallError::Invalid(format!("`server = {server:?}` of the cluster is not a URL: {e}")))?;
     }
+
     // Ignore proxies from the environment. A home cluster is seldom behind one, and the environment must not affect a
     // run.
     config.proxy_url = None;
@@ -150,7 +154,11 @@ pub fn join_kubeconfigs(files: &[(PathBuf, String)]) -> Result<String, CallError
     let mut all = Kubeconfig::default();
     for (file, text) in files {
         let broken = |error: KubeconfigError| {
-            CallError::Invalid(format!("the kubeconfig from {} cannot be used: {}", file.display(), told(&error)))
+            CallError::Invalid(format!(
+                "the kubeconfig from {} cannot be used: {}",
+                file.display(),
+                describe_parse_error(&error)
+            ))
         };
         let mut one = Kubeconfig::from_yaml(text).map_err(broken)?;
         resolve_paths(&mut one, file.parent().unwrap_or(Path::new(".")));
@@ -202,15 +210,21 @@ fn resolve_paths(kubeconfig: &mut Kubeconfig, dir: &Path) {
     }
 }
 
+/// The error for a kubeconfig from another machine that refers to a file or program on the controller.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{key} of {entry} names something on this machine, and a kubeconfig from another machine may not; \
+     copy it to a file here if you trust it"
+)]
+struct LocalReferenceError {
+    key: &'static str,
+    entry: String,
+}
+
 /// Rejects references to local files and programs. A machine that supplies a kubeconfig must not be able to run
 /// programs or read files on the controller.
-fn refuse_local_power(kubeconfig: &Kubeconfig) -> Result<(), String> {
-    let refuse = |what: &str, name: &str| {
-        Err(format!(
-            "{what} of {name} names something on this machine, and a kubeconfig from another machine may not; \
-             copy it to a file here if you trust it"
-        ))
-    };
+fn reject_local_references(kubeconfig: &Kubeconfig) -> Result<(), LocalReferenceError> {
+    let refuse = |key, entry: &str| Err(LocalReferenceError { key, entry: entry.to_owned() });
     for named in &kubeconfig.clusters {
         if named.cluster.as_ref().is_some_and(|c| c.certificate_authority.is_some()) {
             return refuse("certificate-authority", &named.name);
@@ -257,7 +271,8 @@ mod tests {
         ] {
             let error = config(&access(user, Origin::Machine("n1".into()))).await.err();
             assert!(
-                matches!(&error, Some(CallError::Invalid(text)) if text.contains("host n1") && text.contains("may not")),
+                matches!(&error, Some(CallError::Invalid(text))
+                    if text.contains("host n1") && text.contains("may not")),
                 "{user}: {error:?}"
             );
         }

@@ -1,5 +1,8 @@
 //! Implements [`Backend`]: finds the cluster of a call, and dispatches the call to the matching API requests.
 
+mod outcome;
+mod wait;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,10 +21,11 @@ use crate::connect;
 use crate::exec::Container;
 use crate::gate::{Counts, Traffic};
 use crate::lock::Locks;
-use crate::objects::{Mode, Patch, verdict};
+use crate::objects::{Patch, WriteMode, verdict};
+use crate::refusal::ApiError;
 use crate::secrets::fill;
-use crate::session::{Api, Session, root};
-use crate::wait::Goal;
+use crate::session::{Api, Session, root_cause};
+use wait::WaitGoal;
 
 /// The backend for all clusters of the inventory. Each cluster is connected at its first use.
 pub struct KubeBackend {
@@ -60,21 +64,21 @@ impl KubeBackend {
     }
 
     /// Returns the API of a cluster for one call. Opens a session if there is none.
-    pub(crate) async fn api(&self, cluster: &str, ctx: &CallContext) -> Result<Api, CallError> {
+    pub(crate) async fn api(&self, cluster: &str, ctx: &CallContext) -> Result<Api, ApiError> {
         let cell = Arc::clone(self.sessions.lock().await.entry(cluster.to_owned()).or_default());
         let what = format!("cluster {cluster}: connect");
         let open = cell.get_or_try_init(|| self.open(cluster, ctx));
         let session = tokio::select! {
             session = open => session?,
-            () = ctx.cancel.cancelled() => return Err(CallError::Failed(format!("{what}: cancelled"))),
+            () = ctx.cancel.cancelled() => return Err(CallError::Failed(format!("{what}: cancelled")).into()),
             () = tokio::time::sleep_until(ctx.deadline.into()) => {
-                return Err(CallError::TimedOut(format!("{what}: the time of the call is over")));
+                return Err(CallError::TimedOut(format!("{what}: the time of the call is over")).into());
             }
         };
         Ok(Api { session: Arc::clone(session), ctx: ctx.clone() })
     }
 
-    async fn open(&self, cluster: &str, ctx: &CallContext) -> Result<Arc<Session>, CallError> {
+    async fn open(&self, cluster: &str, ctx: &CallContext) -> Result<Arc<Session>, ApiError> {
         let named = |error: CallError| match error {
             CallError::Invalid(text) => CallError::Invalid(format!("cluster {cluster}: {text}")),
             other => other,
@@ -84,6 +88,7 @@ impl KubeBackend {
         let namespace = config.default_namespace.clone();
         let server = config.cluster_url.to_string().trim_end_matches('/').to_owned();
         let (via, traffic) = (access.via.clone(), self.traffic.clone());
+
         // The kubeconfig may name a credential program, which can block for a long time.
         let clients = tokio::task::spawn_blocking(move || connect::clients(&config, proxy.as_ref(), via, &traffic));
         let clients = match clients.await {
@@ -92,21 +97,24 @@ impl KubeBackend {
                 return Err(CallError::Invalid(format!(
                     "cluster {cluster}: the kubeconfig from {} cannot be used: {}",
                     access.origin,
-                    root(&error)
-                )));
+                    root_cause(&error)
+                ))
+                .into());
             }
-            Err(error) => return Err(CallError::Failed(format!("cluster {cluster}: {error}"))),
+            Err(error) => return Err(CallError::Failed(format!("cluster {cluster}: {error}")).into()),
         };
+
         let session = Arc::new(Session::new(cluster, server, namespace, clients));
         if let Some(pinned) = &access.uid {
             let api = Api { session: Arc::clone(&session), ctx: ctx.clone() };
             let uid = api.uid().await?;
             if uid != *pinned {
                 return Err(CallError::Conflict(format!(
-                    "cluster {cluster}: the kubeconfig from {} is for another cluster: the one at {} has the UID {uid}, \
-                     and the inventory says uid = {pinned:?}",
+                    "cluster {cluster}: the kubeconfig from {} is for another cluster: the one at {} has the UID \
+                     {uid}, and the inventory says uid = {pinned:?}",
                     access.origin, session.server
-                )));
+                ))
+                .into());
             }
         }
         self.locks.follow(&session).await;
@@ -141,9 +149,9 @@ impl KubeBackend {
         }
     }
 
-    async fn looked(&self, api: &Api, read: &KubeRead) -> Response {
+    async fn dispatch_read(&self, api: &Api, read: &KubeRead) -> Response {
         match read {
-            KubeRead::Uid => api.uid().await.map(Answer::Text),
+            KubeRead::Uid => Ok(Answer::Text(api.uid().await?)),
             KubeRead::Namespace { kind } => {
                 let served = api.resource(kind).await?;
                 Ok(Answer::Text(if served.namespaced { api.session.namespace.clone() } else { String::new() }))
@@ -151,12 +159,12 @@ impl KubeBackend {
             // In a plan, the apply itself is such a dry run.
             KubeRead::Check { .. } if api.ctx.read_only => Ok(Answer::Unit),
             KubeRead::Check { manifest, force } => {
-                api.apply(&fill(manifest, &api.ctx.secrets)?, *force, Mode::DryRun).await.map(|_| Answer::Unit)
+                api.apply(&fill(manifest, &api.ctx.secrets)?, *force, WriteMode::DryRun).await.map(|_| Answer::Unit)
             }
             KubeRead::CheckCreate { manifest } => api.check_create(manifest).await.map(|()| Answer::Unit),
             KubeRead::CheckDelete { object } => api.check_delete(object).await.map(|()| Answer::Unit),
-            KubeRead::Get { object } => api.get(object).await.map(Answer::Object),
-            KubeRead::List { selector } => api.list(selector).await.map(Answer::Objects),
+            KubeRead::Get { object } => Ok(Answer::Object(api.get(object).await?)),
+            KubeRead::List { selector } => Ok(Answer::Objects(api.list(selector).await?)),
             KubeRead::Logs { pod, container, lines } => {
                 api.logs(pod, container.as_deref(), *lines).await.map(Answer::Text)
             }
@@ -172,7 +180,7 @@ impl KubeBackend {
         }
     }
 
-    pub(crate) async fn met(&self, api: &Api, op: &KubeWrite) -> Result<Prior, CallError> {
+    pub(crate) async fn read_prior(&self, api: &Api, op: &KubeWrite) -> Result<Prior, CallError> {
         match op {
             KubeWrite::Apply { manifest, force } => api.prior_apply(&fill(manifest, &api.ctx.secrets)?, *force).await,
             KubeWrite::Patch { object, patch_type, patch, subresource } => {
@@ -195,7 +203,7 @@ impl KubeBackend {
                 let container = Container { pod, name: container.as_deref() };
                 let sha256 = api.sha256(container, path).await?;
                 let content = match &sha256 {
-                    Some(sum) if *sum != source.sha256 => api.kept(container, path, sum).await?,
+                    Some(sum) if *sum != source.sha256 => api.read_for_undo(container, path, sum).await?,
                     Some(_) | None => None,
                 };
                 Ok(Prior::PodFile { sha256, content })
@@ -207,15 +215,16 @@ impl KubeBackend {
         }
     }
 
-    async fn acted(&self, api: &Api, op: &KubeWrite, prior: &Prior) -> Response {
+    async fn dispatch_write(&self, api: &Api, op: &KubeWrite, prior: &Prior) -> Response {
         // Delete or evict the object that the prior state describes, not a newer one with the same name.
-        let seen = match prior {
+        let prior_uid = match prior {
             Prior::Object { live: Some(live), .. } => live["metadata"]["uid"].as_str(),
             _ => None,
         };
+
         match op {
             KubeWrite::Apply { manifest, force } => {
-                let after = api.apply(&fill(manifest, &api.ctx.secrets)?, *force, Mode::Real).await?;
+                let after = api.apply(&fill(manifest, &api.ctx.secrets)?, *force, WriteMode::Real).await?;
                 let verdict = verdict(prior, &after, None);
                 api.hand_back(op, prior, Some(after)).await?;
                 Ok(Answer::Verdict(verdict))
@@ -223,13 +232,13 @@ impl KubeBackend {
             KubeWrite::Patch { object, patch_type, patch, subresource } => {
                 let body = fill(patch, &api.ctx.secrets)?;
                 let patch = Patch { object, kind: *patch_type, body: &body, subresource: subresource.as_deref() };
-                let after = api.patch(&patch, Mode::Real).await?;
+                let after = api.patch(&patch, WriteMode::Real).await?;
                 let verdict = verdict(prior, &after, patch.subresource);
                 api.hand_back(op, prior, Some(after)).await?;
                 Ok(Answer::Verdict(verdict))
             }
             KubeWrite::Delete { object, options } => {
-                let uid = options.uid.as_deref().or(seen);
+                let uid = options.uid.as_deref().or(prior_uid);
                 api.delete(object, options, uid).await.map(Answer::Verdict)
             }
             KubeWrite::Scale { object, replicas } => {
@@ -237,14 +246,14 @@ impl KubeBackend {
                     Prior::Object { live: Some(live), .. } => live.pointer("/spec/replicas").cloned(),
                     _ => None,
                 };
-                let after = api.scale(object, *replicas, Mode::Real).await?;
+                let after = api.scale(object, *replicas, WriteMode::Real).await?;
                 api.hand_back(op, prior, None).await?;
                 let same = before.is_some() && before.as_ref() == after.pointer("/spec/replicas");
                 Ok(Answer::Verdict(if same { Verdict::Unchanged } else { Verdict::Changed }))
             }
             KubeWrite::Evict { pod, timeout_ms } => {
                 let timeout = Duration::from_millis(u64::from(*timeout_ms));
-                api.evict(pod, seen, timeout).await.map(Answer::Verdict)
+                api.evict(pod, prior_uid, timeout).await.map(Answer::Verdict)
             }
             KubeWrite::Exec { pod, container, argv, stdin, .. } => {
                 let output = api.change(Container { pod, name: container.as_deref() }, argv, &stdin.0).await?;
@@ -290,14 +299,14 @@ impl Backend for KubeBackend {
         let time = |ms: &u32| Duration::from_millis(u64::from(*ms));
         match read {
             KubeRead::Wait { object, condition, timeout_ms } => {
-                self.wait(cluster, Goal::Object(object, condition), time(timeout_ms), ctx).await
+                self.wait(cluster, WaitGoal::Object(object, condition), time(timeout_ms), ctx).await
             }
             KubeRead::WaitNone { selector, timeout_ms } => {
-                self.wait(cluster, Goal::None(selector), time(timeout_ms), ctx).await
+                self.wait(cluster, WaitGoal::None(selector), time(timeout_ms), ctx).await
             }
             read => {
                 let api = self.api(cluster, ctx).await?;
-                let answer = self.looked(&api, read).await;
+                let answer = self.dispatch_read(&api, read).await;
                 self.release(&api).await;
                 answer
             }
@@ -308,7 +317,7 @@ impl Backend for KubeBackend {
         let cluster = cluster(target)?;
         let WriteOp::Kube(op) = op else { return Err(not_for_a_cluster()) };
         let api = self.api(cluster, ctx).await?;
-        let answer = self.met(&api, op).await;
+        let answer = self.read_prior(&api, op).await;
         self.release(&api).await;
         answer
     }
@@ -321,7 +330,7 @@ impl Backend for KubeBackend {
         }
         let api = self.api(cluster, ctx).await?;
         let answer = match self.locks.hold(&api).await {
-            Ok(()) => self.acted(&api, op, prior).await,
+            Ok(()) => self.dispatch_write(&api, op, prior).await,
             Err(error) => Err(error),
         };
         self.release(&api).await;
@@ -341,7 +350,7 @@ impl Backend for KubeBackend {
         // Hold the lock while finding the outcome, so that nobody changes the cluster, not even an earlier session of
         // this run.
         let finding = match self.locks.hold(&api).await {
-            Ok(()) => match self.judged(&api, op, prior).await {
+            Ok(()) => match self.determine_outcome(&api, op, prior).await {
                 Ok(done @ ChangeOutcome::Done(_)) => api.hand_back(op, prior, None).await.map(|()| done),
                 finding => finding,
             },

@@ -18,7 +18,7 @@ use tower::{BoxError, Service, ServiceBuilder};
 
 use crate::access::{Dial, Stream};
 use crate::gate::{GateLayer, Traffic};
-use crate::proxy::{Kind, Proxy};
+use crate::proxy::{Proxy, ProxyKind};
 use crate::tls;
 
 /// The timeout for TCP, proxy and TLS setup together. A LAN needs milliseconds, but a sleeping disk on the way takes
@@ -43,24 +43,24 @@ pub(crate) fn clients(
     traffic: &Traffic,
 ) -> Result<Clients, kube::Error> {
     if let Some(dial) = via {
-        return over(config, Dialer(dial), traffic);
+        return build_clients(config, Dialer(dial), traffic);
     }
     let mut tcp = HttpConnector::new_with_resolver(runbook_names::Resolver);
     tcp.enforce_http(false);
     tcp.set_nodelay(true);
     tcp.set_keepalive(Some(IDLE_LIMIT));
-    let Some(proxy) = proxy else { return over(config, tcp, traffic) };
+    let Some(proxy) = proxy else { return build_clients(config, tcp, traffic) };
     match proxy.kind {
-        Kind::Socks5 => {
+        ProxyKind::Socks5 => {
             let socks = SocksV5::new(proxy.address.clone(), tcp);
             let socks = match &proxy.login {
                 Some((name, password)) => socks.with_auth(name.clone(), password.clone()),
                 None => socks,
             };
-            over(config, socks, traffic)
+            build_clients(config, socks, traffic)
         }
-        Kind::Http => over(config, tunnel(proxy, tcp), traffic),
-        Kind::Https => over(config, tunnel(proxy, tls::to_proxy(config, tcp)?), traffic),
+        ProxyKind::Http => build_clients(config, tunnel(proxy, tcp), traffic),
+        ProxyKind::Https => build_clients(config, tunnel(proxy, tls::to_proxy(config, tcp)?), traffic),
     }
 }
 
@@ -72,14 +72,14 @@ fn tunnel<C>(proxy: &Proxy, connector: C) -> Tunnel<C> {
     }
 }
 
-fn over<C>(config: &Config, connector: C, traffic: &Traffic) -> Result<Clients, kube::Error>
+fn build_clients<C>(config: &Config, connector: C, traffic: &Traffic) -> Result<Clients, kube::Error>
 where
     C: Service<Uri> + Clone + Send + Sync + 'static,
     C::Response: Connection + hyper_util_io::Both + Send + Unpin + 'static,
     C::Future: Send + 'static,
     C::Error: Into<BoxError> + Send + Sync + 'static,
 {
-    let tls = Patient(tls::https(config, connector)?);
+    let tls = TimeoutConnector(tls::https(config, connector)?);
     let http = hyper_util::client::legacy::Client::builder(TokioExecutor::new())
         .pool_timer(TokioTimer::new())
         .pool_idle_timeout(IDLE_LIMIT)
@@ -110,9 +110,9 @@ mod hyper_util_io {
 
 /// A connector that fails after [`CONNECT_LIMIT`].
 #[derive(Clone)]
-struct Patient<C>(C);
+struct TimeoutConnector<C>(C);
 
-impl<C> Service<Uri> for Patient<C>
+impl<C> Service<Uri> for TimeoutConnector<C>
 where
     C: Service<Uri>,
     C::Error: Into<BoxError>,

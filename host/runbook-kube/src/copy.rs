@@ -18,18 +18,18 @@ use sha2::{Digest as _, Sha256};
 use tokio::fs;
 use tokio::io::{AsyncRead, AsyncWriteExt as _, ReadBuf};
 
-use crate::exec::{Container, Feed, Kept, Take};
+use crate::exec::{Container, OutputBuffer, OutputSink, ProcessInput};
 use crate::session::Api;
 
 /// The number of bytes between two progress reports.
-const STEP: u64 = 1 << 20;
+const PROGRESS_INTERVAL: u64 = 1 << 20;
 /// The number of attempts to copy a file out of a pod. Some servers lose the end of a long output.
-const TRIES: u32 = 3;
+const MAX_ATTEMPTS: u32 = 3;
 /// Numbers the temporary files of concurrent downloads.
 static PARTIALS: AtomicU64 = AtomicU64::new(0);
 
 /// A shell snippet that sets `$to` to the path `$1`, or to its target if it is a symbolic link.
-const FOLLOW: &str = r#"
+const RESOLVE_LINK: &str = r#"
 to=$1
 [ ! -L "$1" ] || { to=$(readlink -f "$1" && echo x) && to=${to%?x}; } || to=$1
 "#;
@@ -59,7 +59,7 @@ mv -f "$new" "$to" || { rm -f "$new"; exit 73; }
 
 /// Returns the command line that receives a file in a pod.
 fn receive(path: &str, size: u64, sha256: &str) -> [String; 9] {
-    let script = format!("{FOLLOW}{RECEIVE}");
+    let script = format!("{RESOLVE_LINK}{RECEIVE}");
     let place = hex::encode(Sha256::digest(path));
     let copy = format!("{:016x}", RandomState::new().hash_one(path));
     ["sh", "-c", &script, "sh", path, &size.to_string(), sha256, &place[..16], &copy].map(str::to_owned)
@@ -80,16 +80,16 @@ impl Api {
             }
             return Err(CallError::Failed(format!("{}: sha256sum said {text:?}", self.at(&what))));
         }
-        let said = output.stderr.lossy();
-        if said.contains("No such file or directory") {
+        let message = output.stderr.lossy();
+        if message.contains("No such file or directory") {
             return Ok(None);
         }
-        Err(CallError::Failed(format!("{}: {}", self.at(&what), said.trim())))
+        Err(CallError::Failed(format!("{}: {}", self.at(&what), message.trim())))
     }
 
     /// Reads a file with this SHA-256 from a pod, for a later undo. Returns `None` if it is larger than
     /// [`FilePrior::KEEP`].
-    pub(crate) async fn kept(
+    pub(crate) async fn read_for_undo(
         &self,
         container: Container<'_>,
         path: &str,
@@ -98,8 +98,8 @@ impl Api {
         let what = format!("keep {path} in {}", container.pod);
         // Read one extra byte to detect a file that is too large.
         let argv = ["head", "-c", &(FilePrior::KEEP + 1).to_string(), path].map(str::to_owned);
-        for _ in 0..TRIES {
-            let mut sink = Whole(Vec::new());
+        for _ in 0..MAX_ATTEMPTS {
+            let mut sink = MemorySink(Vec::new());
             let (exit_code, stderr) = self.process(container, &argv, false, None, &mut sink).await?;
             if exit_code != 0 {
                 return Err(CallError::Failed(format!("{}: {}", self.at(&what), stderr.lossy().trim())));
@@ -111,7 +111,7 @@ impl Api {
                 return Ok(Some(Bytes(sink.0)));
             }
         }
-        Err(self.broken_off(&what))
+        Err(self.incomplete_copy(&what))
     }
 
     /// Restores a file in a pod to its content `before`. Refuses unless the file still has the SHA-256 `left`, which
@@ -129,6 +129,7 @@ impl Api {
         if now == wanted {
             return Ok(Verdict::Unchanged);
         }
+
         if now.as_deref() != Some(left) {
             let now = now.map_or_else(|| "there is no such file".to_owned(), |sum| format!("its SHA-256 is {sum}"));
             return Err(CallError::Conflict(format!(
@@ -136,22 +137,24 @@ impl Api {
                 self.at(&what)
             )));
         }
+
         let (Some(before), Some(sha256)) = (before, wanted) else {
-            let argv = ["sh", "-c", &format!("{FOLLOW}rm -f \"$to\""), "sh", path].map(str::to_owned);
+            let argv = ["sh", "-c", &format!("{RESOLVE_LINK}rm -f \"$to\""), "sh", path].map(str::to_owned);
             let output = self.change(container, &argv, &[]).await?;
             return match output.exit_code {
                 0 => Ok(Verdict::Changed),
                 _ => Err(CallError::Failed(format!("{}: {}", self.at(&what), output.stderr.lossy().trim()))),
             };
         };
+
         let path_here = "what was kept of it".to_owned();
         let source = SourceRef { target: Target::Controller, path: path_here, size: before.0.len() as u64, sha256 };
         self.copy_in(container, &source, Box::new(io::Cursor::new(before.0.clone())), path).await
     }
 
-    fn broken_off(&self, what: &str) -> CallError {
+    fn incomplete_copy(&self, what: &str) -> CallError {
         CallError::Conflict(format!(
-            "{}: it did not arrive whole {TRIES} times; something writes to it, or the connection loses data",
+            "{}: it did not arrive whole {MAX_ATTEMPTS} times; something writes to it, or the connection loses data",
             self.at(what)
         ))
     }
@@ -166,26 +169,28 @@ impl Api {
     ) -> Result<Verdict, CallError> {
         check_path(path)?;
         let what = format!("copy {} to {path} in {}", source.path, container.pod);
-        let sent = Arc::new(Mutex::new(Sent::default()));
-        let metered = Metered {
+        let sent = Arc::new(Mutex::new(UploadProgress::default()));
+        let upload = UploadReader {
             inner: reader,
             sent: Arc::clone(&sent),
             ctx: self.ctx.clone(),
             what: what.clone(),
             size: source.size,
         };
+
         let argv = receive(path, source.size, &source.sha256);
-        let feed = Feed { reader: Box::new(metered), close: false };
-        let mut stdout = Kept::default();
-        let (exit_code, stderr) = self.process(container, &argv, true, Some(feed), &mut stdout).await?;
+        let input = ProcessInput { reader: Box::new(upload), close: false };
+        let mut stdout = OutputBuffer::default();
+        let (exit_code, stderr) = self.process(container, &argv, true, Some(input), &mut stdout).await?;
         if exit_code == 0 {
             return Ok(Verdict::Changed);
         }
+
         let (size, sum) = {
             let sent = sent.lock().unwrap_or_else(PoisonError::into_inner);
             (sent.size, hex::encode(sent.hash.clone().finalize()))
         };
-        let said = stderr.lossy();
+        let message = stderr.lossy();
         if size >= source.size && sum != source.sha256 {
             return Err(CallError::Conflict(format!(
                 "{}: the source is not what it was when it was opened: its SHA-256 is {sum}, not {}",
@@ -193,7 +198,7 @@ impl Api {
                 source.sha256
             )));
         }
-        Err(CallError::Failed(format!("{}: {} (exit code {exit_code})", self.at(&what), said.trim())))
+        Err(CallError::Failed(format!("{}: {} (exit code {exit_code})", self.at(&what), message.trim())))
     }
 
     /// Copies a file from a pod to the run's artifacts.
@@ -203,6 +208,7 @@ impl Api {
         let failed = |error: io::Error| {
             CallError::Failed(format!("{}: cannot write to {}: {error}", self.at(&what), folder.display()))
         };
+
         fs::create_dir_all(folder).await.map_err(failed)?;
         let folder = fs::canonicalize(folder).await.map_err(failed)?;
         let mut tries = 0;
@@ -211,22 +217,24 @@ impl Api {
                 return Err(CallError::NotFound(format!("{}: there is no such file", self.at(&what))));
             };
             let serial = PARTIALS.fetch_add(1, Ordering::Relaxed);
-            let partial = Partial(folder.join(format!(".{expected}.{}.{serial}.partial", std::process::id())));
+            let partial = PartialFile(folder.join(format!(".{expected}.{}.{serial}.partial", std::process::id())));
             let mut create = fs::OpenOptions::new();
             create.write(true).create_new(true).mode(0o600);
             let mut sink = Download {
                 file: create.open(&partial.0).await.map_err(failed)?,
                 hash: Sha256::new(),
                 size: 0,
-                told: 0,
+                reported: 0,
                 ctx: &self.ctx,
                 what: &what,
             };
+
             let argv = ["cat".to_owned(), path.to_owned()];
             let (exit_code, stderr) = self.process(container, &argv, false, None, &mut sink).await?;
             if exit_code != 0 {
                 return Err(CallError::Failed(format!("{}: {}", self.at(&what), stderr.lossy().trim())));
             }
+
             sink.file.flush().await.map_err(failed)?;
             sink.file.sync_all().await.map_err(failed)?;
             let sha256 = hex::encode(sink.hash.finalize());
@@ -236,9 +244,10 @@ impl Api {
                 let path = place.to_string_lossy().into_owned();
                 return Ok(SourceRef { target: Target::Controller, path, size: sink.size, sha256 });
             }
+
             tries += 1;
-            if tries == TRIES {
-                return Err(self.broken_off(&what));
+            if tries == MAX_ATTEMPTS {
+                return Err(self.incomplete_copy(&what));
             }
         }
     }
@@ -259,9 +268,9 @@ fn base_name(path: &str) -> String {
 }
 
 /// A temporary file that is removed on drop, unless it was renamed.
-struct Partial(PathBuf);
+struct PartialFile(PathBuf);
 
-impl Drop for Partial {
+impl Drop for PartialFile {
     fn drop(&mut self) {
         let _ = std::fs::remove_file(Path::new(&self.0));
     }
@@ -269,23 +278,23 @@ impl Drop for Partial {
 
 /// The hash and size of the data sent so far.
 #[derive(Default)]
-struct Sent {
+struct UploadProgress {
     hash: Sha256,
     size: u64,
-    told: u64,
+    reported: u64,
 }
 
 /// Reads a source file for an upload, hashes it, and reports progress. It never yields more bytes than the file had
 /// when it was opened.
-struct Metered {
+struct UploadReader {
     inner: Box<dyn AsyncRead + Send + Unpin>,
-    sent: Arc<Mutex<Sent>>,
+    sent: Arc<Mutex<UploadProgress>>,
     ctx: CallContext,
     what: String,
     size: u64,
 }
 
-impl AsyncRead for Metered {
+impl AsyncRead for UploadReader {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
         let mut sent = this.sent.lock().unwrap_or_else(PoisonError::into_inner);
@@ -293,21 +302,24 @@ impl AsyncRead for Metered {
         if room == 0 {
             return Poll::Ready(Ok(()));
         }
+
         let mut part = ReadBuf::new(buf.initialize_unfilled_to(room));
         match Pin::new(&mut this.inner).poll_read(cx, &mut part) {
             Poll::Ready(Ok(())) => {}
             other => return other,
         }
+
         let read = part.filled().len();
         if read == 0 {
             let text =
                 format!("the source ends after {} of {} bytes: it changed since it was opened", sent.size, this.size);
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::UnexpectedEof, text)));
         }
+
         sent.hash.update(part.filled());
         sent.size += read as u64;
-        if sent.size - sent.told >= STEP || sent.size == this.size {
-            sent.told = sent.size;
+        if sent.size - sent.reported >= PROGRESS_INTERVAL || sent.size == this.size {
+            sent.reported = sent.size;
             this.ctx.progress.progress(&this.what, sent.size, Some(this.size), "bytes");
         }
         buf.advance(read);
@@ -317,11 +329,11 @@ impl AsyncRead for Metered {
 
 /// Collects a file in memory. The command in the pod limits the size; the check here guards against a pod that sends
 /// more.
-struct Whole(Vec<u8>);
+struct MemorySink(Vec<u8>);
 
 #[async_trait]
-impl Take for Whole {
-    async fn take(&mut self, data: &[u8]) -> Result<(), CallError> {
+impl OutputSink for MemorySink {
+    async fn write(&mut self, data: &[u8]) -> Result<(), CallError> {
         if self.0.len() + data.len() > 2 * FilePrior::KEEP as usize {
             return Err(CallError::Failed("the pod sends more than it was asked for".to_owned()));
         }
@@ -335,22 +347,22 @@ struct Download<'a> {
     file: fs::File,
     hash: Sha256,
     size: u64,
-    told: u64,
+    reported: u64,
     ctx: &'a CallContext,
     what: &'a str,
 }
 
 #[async_trait]
-impl Take for Download<'_> {
-    async fn take(&mut self, data: &[u8]) -> Result<(), CallError> {
+impl OutputSink for Download<'_> {
+    async fn write(&mut self, data: &[u8]) -> Result<(), CallError> {
         self.file
             .write_all(data)
             .await
             .map_err(|e| CallError::Failed(format!("cannot write to {}: {e}", self.ctx.artifacts.display())))?;
         self.hash.update(data);
         self.size += data.len() as u64;
-        if self.size - self.told >= STEP {
-            self.told = self.size;
+        if self.size - self.reported >= PROGRESS_INTERVAL {
+            self.reported = self.size;
             self.ctx.progress.progress(self.what, self.size, None, "bytes");
         }
         Ok(())

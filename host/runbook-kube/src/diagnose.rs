@@ -4,7 +4,7 @@ use runbook_model::call::{ObjectRef, ResourceKind, Selector};
 use serde_json::Value;
 
 use crate::resource::encode;
-use crate::session::{Api, Ask};
+use crate::session::{Api, ApiRequest};
 
 /// The maximum number of lines in a diagnosis, so that it can be read at a glance.
 const LINES: usize = 14;
@@ -22,7 +22,7 @@ impl Api {
         if live["kind"] == "Pod" {
             lines.extend(containers(&live));
         } else {
-            for pod in self.pods_behind(&live).await {
+            for pod in self.unready_pods(&live).await {
                 let name = pod["metadata"]["name"].as_str().unwrap_or_default().to_owned();
                 let kind = ResourceKind { kind: "Pod".to_owned(), ..object.kind.clone() };
                 let reference = ObjectRef { kind, namespace: object.namespace.clone(), name: name.clone() };
@@ -45,22 +45,22 @@ impl Api {
         let fields = format!("involvedObject.name={},involvedObject.uid={uid}", object.name);
         let uri =
             format!("/api/v1/namespaces/{}/events?limit=200&fieldSelector={}", encode(namespace), encode(&fields));
-        let Ok(list) = self.expect(&Ask::get(uri, format!("read the events of {object}"))).await else {
+        let Ok(list) = self.fetch(&ApiRequest::get(uri, format!("read the events of {object}"))).await else {
             return Vec::new();
         };
         let mut events: Vec<&Value> = list["items"].as_array().into_iter().flatten().collect();
-        events.sort_by_key(|event| (event["type"] == "Warning", when(event)));
-        let said = |event: &&Value| {
+        events.sort_by_key(|event| (event["type"] == "Warning", event_time(event)));
+        let describe = |event: &&Value| {
             let text = |key: &str| event[key].as_str().unwrap_or_default().trim().to_owned();
             let count = event["count"].as_u64().or_else(|| event.pointer("/series/count")?.as_u64()).unwrap_or(1);
             let times = if count > 1 { format!(" ({count} times)") } else { String::new() };
             format!("event {}: {}{times}", text("reason"), text("message"))
         };
-        events.iter().rev().take(EVENTS).map(said).collect()
+        events.iter().rev().take(EVENTS).map(describe).collect()
     }
 
     /// Returns the first few pods of a workload that aren't ready.
-    async fn pods_behind(&self, live: &Value) -> Vec<Value> {
+    async fn unready_pods(&self, live: &Value) -> Vec<Value> {
         let labels = live.pointer("/spec/selector/matchLabels").or_else(|| live.pointer("/spec/selector"));
         let Some(labels) = labels.and_then(Value::as_object).filter(|labels| !labels.is_empty()) else {
             return Vec::new();
@@ -81,7 +81,7 @@ impl Api {
 }
 
 /// Returns the time of an event. The field that holds it depends on the Kubernetes version.
-pub(crate) fn when(event: &Value) -> String {
+pub(crate) fn event_time(event: &Value) -> String {
     let places = ["/lastTimestamp", "/series/lastObservedTime", "/eventTime", "/metadata/creationTimestamp"];
     places.iter().find_map(|place| event.pointer(place)?.as_str()).unwrap_or_default().to_owned()
 }
@@ -135,7 +135,8 @@ mod tests {
     #[test]
     fn waiting_and_ended_containers_are_told() {
         let pod = json!({"status": {"containerStatuses": [
-            {"name": "web", "state": {"waiting": {"reason": "ImagePullBackOff", "message": "Back-off pulling image \"x\""}}},
+            {"name": "web",
+                "state": {"waiting": {"reason": "ImagePullBackOff", "message": "Back-off pulling image \"x\""}}},
             {"name": "db", "state": {"waiting": {"reason": "CrashLoopBackOff"}},
              "lastState": {"terminated": {"reason": "Error", "exitCode": 3}}},
             {"name": "done", "state": {"terminated": {"reason": "Completed", "exitCode": 0}}}]}});
@@ -154,7 +155,8 @@ mod tests {
         let live = json!({"status": {"conditions": [
             {"type": "Available", "status": "False", "reason": "MinimumReplicasUnavailable", "message": "none"},
             {"type": "Progressing", "status": "True", "reason": "NewReplicaSetAvailable"},
-            {"type": "DiskPressure", "status": "False"}, {"type": "MemoryPressure", "status": "True", "reason": "Low"}]}});
+            {"type": "DiskPressure", "status": "False"},
+            {"type": "MemoryPressure", "status": "True", "reason": "Low"}]}});
         assert_eq!(conditions(&live), ["Available=False MinimumReplicasUnavailable: none", "MemoryPressure=True Low"]);
     }
 }

@@ -6,8 +6,8 @@ use http::Method;
 use runbook_model::call::{CallError, ObjectRef, Verdict};
 use serde_json::{Value, json};
 
-use crate::refusal::Trouble;
-use crate::session::{Api, Ask};
+use crate::refusal::RequestError;
+use crate::session::{Api, ApiRequest};
 
 /// The pause between attempts if the server suggests none.
 const PAUSE: Duration = Duration::from_secs(5);
@@ -26,28 +26,32 @@ impl Api {
             "apiVersion": self.eviction_version().await?, "kind": "Eviction",
             "metadata": {"name": pod.name, "namespace": pod.namespace},
         });
+
         if let Some(uid) = uid {
             body["deleteOptions"] = json!({"preconditions": {"uid": uid}});
         }
-        let ask = Ask {
+        let request = ApiRequest {
             method: Method::POST,
             uri: format!("{}/eviction", place.path),
             body: Some(("application/json", body.to_string().into_bytes())),
-            acting: true,
+            is_write: true,
             what: format!("evict {pod}"),
         };
+
         loop {
-            let refusal = match self.once(&ask).await {
+            let refusal = match self.once(&request).await {
                 Ok(_) => return Ok(Verdict::Changed),
-                Err(Trouble::Refused(refusal)) => refusal,
-                Err(trouble) => return Err(self.error(trouble, &ask)),
+                Err(RequestError::Refused(refusal)) => refusal,
+                Err(failure) => return Err(self.error(failure, &request)),
             };
+
             if refusal.absent(&place.resource.plural, &place.resource.kind, &pod.name) {
                 return Ok(Verdict::Unchanged);
             }
             if refusal.code != 429 {
-                return Err(self.error(Trouble::Refused(refusal), &ask));
+                return Err(self.error(RequestError::Refused(refusal), &request));
             }
+
             let causes = refusal.status.details.iter().flat_map(|d| &d.causes).map(|c| c.message.as_str());
             let why: Vec<&str> = std::iter::once(refusal.status.message.trim()).chain(causes).collect();
             let why = why.join(" ");
@@ -56,17 +60,17 @@ impl Api {
             if left.is_zero() {
                 return Err(CallError::TimedOut(format!(
                     "{}: a disruption budget did not allow it in time: {why}",
-                    self.at(&ask.what)
+                    self.at(&request.what)
                 )));
             }
             self.ctx.progress.progress(&format!("waiting to evict {pod}: {why}"), 0, None, "pods");
-            self.sleep(pause.min(left), &ask.what).await?;
+            self.sleep(pause.min(left), &request.what).await?;
         }
     }
 
     /// Asks the server for the API version of evictions: policy/v1, or policy/v1beta1 before Kubernetes 1.22.
     async fn eviction_version(&self) -> Result<String, CallError> {
-        let list = self.expect(&Ask::get("/api/v1", "look the kind Eviction up")).await?;
+        let list = self.fetch(&ApiRequest::get("/api/v1", "look the kind Eviction up")).await?;
         let entry = list["resources"].as_array().into_iter().flatten().find(|r| r["name"] == "pods/eviction");
         let text = |key: &str| entry.and_then(|entry| entry[key].as_str());
         match (text("group"), text("version")) {

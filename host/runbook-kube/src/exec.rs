@@ -20,11 +20,11 @@ use runbook_model::call::{CallError, ObjectRef, PodOutput};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio_tungstenite::tungstenite::Message;
 
-use crate::cut::whole_lines;
 use crate::gate::Observed;
-use crate::refusal::{Refusal, Trouble};
+use crate::refusal::{Refusal, RequestError};
 use crate::resource::encode;
-use crate::session::{Api, Ask, REQUEST_LIMIT, root, unanswered};
+use crate::session::{Api, ApiRequest, REQUEST_LIMIT, root_cause, unanswered};
+use crate::truncate::whole_lines;
 
 const STDIN: u8 = 0;
 const STDOUT: u8 = 1;
@@ -38,12 +38,12 @@ const CHUNK: usize = 32 << 10;
 /// The maximum number of output bytes that are kept.
 pub(crate) const OUTPUT_LIMIT: usize = 4 << 20;
 /// The interval between pings. They detect a dead peer, and keep proxies and NAT entries alive.
-const PING: Duration = Duration::from_secs(20);
+const PING_INTERVAL: Duration = Duration::from_secs(20);
 /// The connection counts as dead after three pings without any frame.
-const SILENCE: Duration = Duration::from_secs(65);
+const SILENCE_LIMIT: Duration = Duration::from_secs(65);
 
 /// A suffix for error messages. Kubernetes doesn't stop a process when its connection closes.
-const RUNNING: &str = "; the process in the pod may still be running";
+const MAY_STILL_RUN: &str = "; the process in the pod may still be running";
 
 /// A container of a pod.
 #[derive(Clone, Copy)]
@@ -53,7 +53,7 @@ pub(crate) struct Container<'a> {
 }
 
 /// The standard input of a process.
-pub(crate) struct Feed<'a> {
+pub(crate) struct ProcessInput<'a> {
     /// The source of the input.
     pub(crate) reader: Box<dyn AsyncRead + Send + Unpin + 'a>,
     /// True if the end of the input is signalled to the process.
@@ -62,13 +62,13 @@ pub(crate) struct Feed<'a> {
 
 /// Receives the output of a process.
 #[async_trait]
-pub(crate) trait Take: Send {
-    async fn take(&mut self, data: &[u8]) -> Result<(), CallError>;
+pub(crate) trait OutputSink: Send {
+    async fn write(&mut self, data: &[u8]) -> Result<(), CallError>;
 }
 
 /// Collects output in memory, up to [`OUTPUT_LIMIT`].
 #[derive(Default)]
-pub(crate) struct Kept {
+pub(crate) struct OutputBuffer {
     pub(crate) bytes: Vec<u8>,
     left_out: u64,
     /// True if exceeding the limit is an error. Otherwise the output is truncated.
@@ -76,8 +76,8 @@ pub(crate) struct Kept {
 }
 
 #[async_trait]
-impl Take for Kept {
-    async fn take(&mut self, data: &[u8]) -> Result<(), CallError> {
+impl OutputSink for OutputBuffer {
+    async fn write(&mut self, data: &[u8]) -> Result<(), CallError> {
         let room = OUTPUT_LIMIT - self.bytes.len();
         let (fits, rest) = data.split_at(data.len().min(room));
         self.bytes.extend_from_slice(fits);
@@ -90,7 +90,7 @@ impl Take for Kept {
     }
 }
 
-impl Kept {
+impl OutputBuffer {
     fn into_bytes(mut self) -> Bytes {
         if self.left_out > 0 {
             let whole = whole_lines(&self.bytes);
@@ -105,7 +105,7 @@ impl Kept {
 impl Api {
     /// Runs a read-only command in a pod.
     pub(crate) async fn observe(&self, container: Container<'_>, argv: &[String]) -> Result<PodOutput, CallError> {
-        let mut stdout = Kept { strict: true, ..Kept::default() };
+        let mut stdout = OutputBuffer { strict: true, ..OutputBuffer::default() };
         let (exit_code, stderr) = self.process(container, argv, false, None, &mut stdout).await?;
         Ok(PodOutput { exit_code, stdout: stdout.into_bytes(), stderr })
     }
@@ -117,18 +117,18 @@ impl Api {
         argv: &[String],
         stdin: &[u8],
     ) -> Result<PodOutput, CallError> {
-        let mut stdout = Kept::default();
+        let mut stdout = OutputBuffer::default();
         let (exit_code, stderr) = if stdin.is_empty() {
             self.process(container, argv, true, None, &mut stdout).await?
         } else if self.can_half_close(container).await? {
-            let feed = Feed { reader: Box::new(stdin), close: true };
-            self.process(container, argv, true, Some(feed), &mut stdout).await?
+            let input = ProcessInput { reader: Box::new(stdin), close: true };
+            self.process(container, argv, true, Some(input), &mut stdout).await?
         } else {
             let mut wrapped: Vec<String> =
                 ["sh", "-c", r#"head -c "$0" | "$@""#, &stdin.len().to_string()].map(str::to_owned).into();
             wrapped.extend_from_slice(argv);
-            let feed = Feed { reader: Box::new(stdin), close: false };
-            self.process(container, &wrapped, true, Some(feed), &mut stdout).await.map_err(|error| match error {
+            let input = ProcessInput { reader: Box::new(stdin), close: false };
+            self.process(container, &wrapped, true, Some(input), &mut stdout).await.map_err(|error| match error {
                 CallError::Failed(text) if text.contains("executable file not found") => CallError::Failed(format!(
                     "{text} (before Kubernetes 1.30 a program in a pod gets its input through sh and head, which the \
                      container must have)"
@@ -153,18 +153,18 @@ impl Api {
         &self,
         container: Container<'_>,
         argv: &[String],
-        acting: bool,
-        feed: Option<Feed<'_>>,
-        stdout: &mut dyn Take,
+        is_write: bool,
+        input: Option<ProcessInput<'_>>,
+        stdout: &mut dyn OutputSink,
     ) -> Result<(i32, Bytes), CallError> {
-        let what = told(container, argv);
-        let connection = self.connect(container, argv, acting, feed.is_some()).await?;
-        let mut stderr = Kept::default();
-        let pumped = self.bounded(&what, self.pump(connection, &what, feed, stdout, &mut stderr)).await;
+        let what = describe_command(container, argv);
+        let connection = self.connect(container, argv, is_write, input.is_some()).await?;
+        let mut stderr = OutputBuffer::default();
+        let pumped = self.bounded(&what, self.pump(connection, &what, input, stdout, &mut stderr)).await;
         let status = match pumped {
-            Ok(done) => done.map_err(|error| self.in_doubt(error, acting))?,
-            Err(CallError::TimedOut(text)) => return Err(CallError::TimedOut(text + RUNNING)),
-            Err(CallError::Failed(text)) => return Err(CallError::Failed(text + RUNNING)),
+            Ok(done) => done.map_err(|error| self.in_doubt(error, is_write))?,
+            Err(CallError::TimedOut(text)) => return Err(CallError::TimedOut(text + MAY_STILL_RUN)),
+            Err(CallError::Failed(text)) => return Err(CallError::Failed(text + MAY_STILL_RUN)),
             Err(error) => return Err(error),
         };
         Ok((self.exit_code(&status, &what)?, stderr.into_bytes()))
@@ -174,7 +174,7 @@ impl Api {
         &self,
         container: Container<'_>,
         argv: &[String],
-        acting: bool,
+        is_write: bool,
         stdin: bool,
     ) -> Result<Connection, CallError> {
         if argv.first().is_none_or(String::is_empty) {
@@ -186,34 +186,35 @@ impl Api {
         if let Some(name) = container.name {
             uri = format!("{uri}&container={}", encode(name));
         }
-        let ask = Ask { acting, ..Ask::get(uri, told(container, argv)) };
-        let mut request = Request::get(&ask.uri)
-            .body(Vec::new())
-            .map_err(|e| CallError::Invalid(format!("{}: no request can be made of it: {e}", self.at(&ask.what))))?;
-        let client = if acting { &self.session.clients.write } else { &self.session.clients.read };
-        request.extensions_mut().insert(Observed);
-        let opening = tokio::time::timeout(REQUEST_LIMIT, client.connect(request));
-        let trouble = match self.bounded(&ask.what, opening).await? {
+
+        let request = ApiRequest { is_write, ..ApiRequest::get(uri, describe_command(container, argv)) };
+        let mut http_request = Request::get(&request.uri).body(Vec::new()).map_err(|e| {
+            CallError::Invalid(format!("{}: no request can be made of it: {e}", self.at(&request.what)))
+        })?;
+        let client = if is_write { &self.session.clients.write } else { &self.session.clients.read };
+        http_request.extensions_mut().insert(Observed);
+        let opening = tokio::time::timeout(REQUEST_LIMIT, client.connect(http_request));
+        let failure = match self.bounded(&request.what, opening).await? {
             Ok(Ok(connection)) => return Ok(connection),
             Ok(Err(kube::Error::Api(status))) => {
-                let genuine = !status.reason.is_empty() && status.details.is_some();
-                let mut refusal = Refusal { code: status.code, genuine, status: *status, retry_after: None };
+                let from_api_server = !status.reason.is_empty() && status.details.is_some();
+                let mut refusal = Refusal { code: status.code, from_api_server, status: *status, retry_after: None };
                 if refusal.absent(&place.resource.plural, &place.resource.kind, &container.pod.name) {
-                    return Err(self.error(Trouble::Refused(Box::new(refusal)), &ask));
+                    return Err(self.error(RequestError::Refused(Box::new(refusal)), &request));
                 }
                 if refusal.code == 404 {
                     // This 404 is the kubelet's own error, for example for a container that isn't running.
                     refusal.code = 500;
                 }
-                Trouble::Refused(Box::new(refusal))
+                RequestError::Refused(Box::new(refusal))
             }
             Ok(Err(kube::Error::UpgradeConnection(why))) => {
-                Trouble::Lost { unsent: true, text: format!("opens no channel to the pod: {}", root(&why)) }
+                RequestError::Lost { unsent: true, text: format!("opens no channel to the pod: {}", root_cause(&why)) }
             }
-            Ok(Err(error)) => self.lost(&error, &ask.what),
+            Ok(Err(error)) => self.lost(&error, &request.what),
             Err(_) => unanswered(),
         };
-        Err(self.error(trouble, &ask))
+        Err(self.error(failure, &request))
     }
 
     /// Sends and receives frames until the server reports the exit status.
@@ -221,22 +222,22 @@ impl Api {
         &self,
         connection: Connection,
         what: &str,
-        feed: Option<Feed<'_>>,
-        stdout: &mut dyn Take,
-        stderr: &mut Kept,
+        input: Option<ProcessInput<'_>>,
+        stdout: &mut dyn OutputSink,
+        stderr: &mut OutputBuffer,
     ) -> Result<Status, CallError> {
         let half_close = connection.supports_stream_close();
         // A kubelet answers no ping while the process isn't reading its input, so silence proves nothing if there is
         // input.
-        let patience = if feed.is_some() { None } else { Some(SILENCE) };
+        let silence_limit = if input.is_some() { None } else { Some(SILENCE_LIMIT) };
         let (mut sink, mut frames) = connection.into_stream().split();
         let lost =
             |why: &str| CallError::Unreachable(format!("{}: {why}: it's unknown how the process ended", self.at(what)));
         let write = async {
-            let mut pings = tokio::time::interval(PING);
+            let mut pings = tokio::time::interval(PING_INTERVAL);
             pings.tick().await;
-            let (mut reader, close) = match feed {
-                Some(feed) => (Some(feed.reader), feed.close && half_close),
+            let (mut reader, close) = match input {
+                Some(input) => (Some(input.reader), input.close && half_close),
                 None => (None, false),
             };
             let mut chunk = vec![0; CHUNK + 1];
@@ -267,9 +268,10 @@ impl Api {
                 }
             }
         };
+
         let read = async {
             loop {
-                let frame = match patience {
+                let frame = match silence_limit {
                     Some(limit) => tokio::time::timeout(limit, frames.next())
                         .await
                         .map_err(|_| lost("the connection is silent, not even pings are answered"))?,
@@ -284,8 +286,8 @@ impl Api {
                 // Each channel opens with an empty frame.
                 let Some((channel, data)) = frame.split_first().filter(|(_, data)| !data.is_empty()) else { continue };
                 match *channel {
-                    STDOUT => stdout.take(data).await.map_err(|error| located(error, &self.at(what)))?,
-                    STDERR => stderr.take(data).await?,
+                    STDOUT => stdout.write(data).await.map_err(|error| with_context(error, &self.at(what)))?,
+                    STDERR => stderr.write(data).await?,
                     STATUS => {
                         return serde_json::from_slice(data).map_err(|_| {
                             lost(&format!("its last word is garbled ({})", String::from_utf8_lossy(data)))
@@ -295,6 +297,7 @@ impl Api {
                 }
             }
         };
+
         tokio::select! {
             status = read => status,
             error = write => Err(error),
@@ -317,7 +320,7 @@ pub(crate) fn exit_code(status: &Status) -> Option<i32> {
 }
 
 /// Describes a command for messages. The arguments are left out, because they may be long.
-fn told(container: Container<'_>, argv: &[String]) -> String {
+fn describe_command(container: Container<'_>, argv: &[String]) -> String {
     let program = argv.first().map_or("", String::as_str);
     match container.name {
         Some(name) => format!("run {program} in {} ({name})", container.pod),
@@ -325,7 +328,7 @@ fn told(container: Container<'_>, argv: &[String]) -> String {
     }
 }
 
-fn located(error: CallError, at: &str) -> CallError {
+fn with_context(error: CallError, at: &str) -> CallError {
     match error {
         CallError::Failed(text) => CallError::Failed(format!("{at}: {text}")),
         other => other,

@@ -32,23 +32,31 @@ pub async fn kubeconfig(text: &str) -> Vec<String> {
 pub fn answers(bytes: &[u8]) {
     for code in [400, 404, 409, 422, 429, 500] {
         let refusal = Refusal::read(code, std::str::from_utf8(bytes).ok(), bytes, &Secrets::default());
-        let _ = (refusal.absent("pods", "Pod", "web"), refusal.unknown_path(), refusal.mistaken(), refusal.raced());
+        let _ = (
+            refusal.absent("pods", "Pod", "web"),
+            refusal.unknown_path(),
+            refusal.is_disguised_bad_request(),
+            refusal.raced(),
+        );
         let _ = refusal.into_error("get Pod d/web");
     }
+
     let _ = tls::is_version_1(bytes);
     let _ = serde_json::from_slice(bytes).map(|status| exec::exit_code(&status));
     let Ok(answer) = serde_json::from_slice::<Value>(bytes) else { return };
     for version in resource::versions(&answer) {
         let _ = resource::find(&answer, "apps", &version, "Deployment");
     }
+
     let found = resource::find(&answer, "", "v1", "Pod");
     let _ = resource::similar(&answer, "pod");
     judge(&answer);
-    let _ = (diagnose::when(&answer), diagnose::conditions(&answer), diagnose::containers(&answer));
+    let _ = (diagnose::event_time(&answer), diagnose::conditions(&answer), diagnose::containers(&answer));
     if let Some(resource) = found {
         let _ = resource.object(Some("d"), "web");
-        let _ = objects::self_describing(&answer, &resource);
+        let _ = objects::with_type_meta(&answer, &resource);
     }
+
     let before = Prior::Object { live: Some(serde_json::json!({ "kind": "Pod" })), would: Some(answer.clone()) };
     let _ = objects::verdict(&before, &answer, None);
     let before = Prior::Object { live: Some(answer.clone()), would: Some(answer.clone()) };

@@ -109,7 +109,7 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        let passed = !self.rule.read_only || only_looks(&request);
+        let passed = !self.rule.read_only || is_read_only(&request);
         self.rule.traffic.note(&request, passed);
         if !passed {
             let refused = Refused { method: request.method().to_string(), path: request.uri().path().to_owned() };
@@ -120,7 +120,7 @@ where
     }
 }
 
-fn only_looks<B>(request: &Request<B>) -> bool {
+fn is_read_only<B>(request: &Request<B>) -> bool {
     if reaches_into_process(request) {
         return request.method() == Method::GET
             && subresource(request.uri().path()) == Some("exec")

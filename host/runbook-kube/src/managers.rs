@@ -7,11 +7,11 @@ use runbook_model::call::{CallError, KubeWrite, ObjectRef, PatchType, Prior};
 use runbook_model::ownership::FieldOwners;
 use serde_json::{Value, json};
 
-use crate::objects::{Mode, Patch};
+use crate::objects::{Patch, WriteMode};
 use crate::session::Api;
 
 /// The number of attempts while others write to the object.
-const TRIES: u32 = 10;
+const MAX_ATTEMPTS: u32 = 10;
 
 /// The managers that an object should have after a write, and those that the write leaves.
 struct Handover {
@@ -54,7 +54,8 @@ impl Api {
             Err(error) => {
                 let object = &handover.object;
                 self.warn(&format!(
-                    "runbook still manages fields of {object}, so the next server-side apply of Helm, Flux or Argo CD may need to force them: {error}"
+                    "runbook still manages fields of {object}, so the next server-side apply of Helm, Flux or Argo \
+                     CD may need to force them: {error}"
                 ));
                 Ok(())
             }
@@ -76,10 +77,10 @@ impl Api {
             let version = &now["metadata"]["resourceVersion"];
             let body = json!({"metadata": {"resourceVersion": version, "managedFields": managers}});
             match self
-                .patch(&Patch { object, kind: PatchType::Merge, body: &body, subresource: None }, Mode::Real)
+                .patch(&Patch { object, kind: PatchType::Merge, body: &body, subresource: None }, WriteMode::Real)
                 .await
             {
-                Err(CallError::Conflict(_)) if tries < TRIES => tries += 1,
+                Err(CallError::Conflict(_)) if tries < MAX_ATTEMPTS => tries += 1,
                 result => return result.map(drop),
             }
         }

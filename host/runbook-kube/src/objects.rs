@@ -3,19 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::TryFutureExt as _;
 use http::Method;
 use runbook_model::call::{CallError, DeleteOptions, ObjectRef, PatchType, Prior, Propagation, Selector, Verdict};
 use runbook_model::delta::comparable_part;
 use serde_json::{Value, json};
 
-use crate::refusal::Trouble;
+use crate::refusal::{ApiError, RequestError};
 use crate::resource::{Resource, encode};
-use crate::session::{ANSWER_LIMIT, Api, Ask};
+use crate::session::{ANSWER_LIMIT, Api, ApiRequest};
 
 /// The number of objects in one page of a list.
 const PAGE: usize = 500;
 /// The number of attempts of a write while others write to the same object.
-const RACES: u32 = 5;
+const MAX_RACES: u32 = 5;
 /// The maximum size of a log in bytes.
 const LOG_LIMIT: usize = 4 << 20;
 /// Marks the place in a log where lines were left out.
@@ -24,36 +25,40 @@ const LOG_CUT: &str = "[lines left out by runbook: they're too long]\n";
 const PATCHABLE: [&str; 5] = ["status", "scale", "ephemeralcontainers", "resize", "approval"];
 
 /// The API resource and URL path of an object.
-pub(crate) struct Place {
+pub(crate) struct ObjectLocation {
     pub(crate) resource: Arc<Resource>,
     pub(crate) path: String,
 }
 
 /// Selects a dry run or a real write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mode {
+pub(crate) enum WriteMode {
     DryRun,
     Real,
 }
 
 impl Api {
-    pub(crate) async fn place(&self, object: &ObjectRef) -> Result<Place, CallError> {
+    pub(crate) async fn locate(&self, object: &ObjectRef) -> Result<ObjectLocation, ApiError> {
         let resource = self.resource(&object.kind).await?;
         let path = resource.object(object.namespace.as_deref(), &object.name)?;
-        Ok(Place { resource, path })
+        Ok(ObjectLocation { resource, path })
     }
 
     /// Gets an object. Returns `None` only if the server says that this object doesn't exist.
-    pub(crate) async fn get(&self, object: &ObjectRef) -> Result<Option<Value>, CallError> {
-        self.part(object, None).await
+    pub(crate) async fn get(&self, object: &ObjectRef) -> Result<Option<Value>, ApiError> {
+        self.get_subresource(object, None).await
     }
 
     /// Gets an object, or one of its subresources.
-    pub(crate) async fn part(&self, object: &ObjectRef, subresource: Option<&str>) -> Result<Option<Value>, CallError> {
-        let (place, suffix) = (self.place(object).await?, suffix(object, subresource)?);
+    pub(crate) async fn get_subresource(
+        &self,
+        object: &ObjectRef,
+        subresource: Option<&str>,
+    ) -> Result<Option<Value>, ApiError> {
+        let (place, suffix) = (self.locate(object).await?, suffix(object, subresource)?);
         let found = self.get_at(object, &place, &suffix).await;
-        if matches!(found, Err(CallError::NotFound(_))) {
-            let now = self.place(object).await?;
+        if matches!(found, Err(ApiError { error: CallError::NotFound(_), .. })) {
+            let now = self.locate(object).await?;
             if now.resource != place.resource {
                 return self.get_at(object, &now, &suffix).await;
             }
@@ -61,36 +66,42 @@ impl Api {
         found
     }
 
-    async fn get_at(&self, object: &ObjectRef, place: &Place, subresource: &str) -> Result<Option<Value>, CallError> {
-        let ask = Ask::get(format!("{}{subresource}", place.path), format!("get {object}"));
-        match self.json(&ask).await {
+    async fn get_at(
+        &self,
+        object: &ObjectRef,
+        place: &ObjectLocation,
+        subresource: &str,
+    ) -> Result<Option<Value>, ApiError> {
+        let request = ApiRequest::get(format!("{}{subresource}", place.path), format!("get {object}"));
+        match self.json(&request).await {
             Ok(live) if live["metadata"]["name"] == *object.name => Ok(Some(live)),
             Ok(_) => Err(CallError::Unreachable(format!(
                 "{}: what {} answered is not that object",
-                self.at(&ask.what),
+                self.at(&request.what),
                 self.session.server
-            ))),
-            Err(Trouble::Refused(refusal))
+            ))
+            .into()),
+            Err(RequestError::Refused(refusal))
                 if refusal.absent(&place.resource.plural, &place.resource.kind, &object.name) =>
             {
                 Ok(None)
             }
-            Err(trouble) => {
+            Err(failure) => {
                 // An upgrade may have removed the cached API version. Forget it, so that the next lookup discovers the
                 // kind again.
-                if matches!(&trouble, Trouble::Refused(refusal) if refusal.unknown_path()) {
+                if matches!(&failure, RequestError::Refused(refusal) if refusal.unknown_path()) {
                     self.forget(&object.kind);
                 }
-                Err(self.error(trouble, &ask))
+                Err(self.api_error(failure, &request))
             }
         }
     }
 
     /// Lists all objects that match a selector.
-    pub(crate) async fn list(&self, selector: &Selector) -> Result<Vec<Value>, CallError> {
+    pub(crate) async fn list(&self, selector: &Selector) -> Result<Vec<Value>, ApiError> {
         let resource = self.resource(&selector.kind).await?;
         let found = self.list_of(selector, &resource).await;
-        if matches!(found, Err(CallError::NotFound(_))) {
+        if matches!(found, Err(ApiError { error: CallError::NotFound(_), .. })) {
             let now = self.resource(&selector.kind).await?;
             if now != resource {
                 return self.list_of(selector, &now).await;
@@ -99,7 +110,7 @@ impl Api {
         found
     }
 
-    async fn list_of(&self, selector: &Selector, resource: &Resource) -> Result<Vec<Value>, CallError> {
+    async fn list_of(&self, selector: &Selector, resource: &Resource) -> Result<Vec<Value>, ApiError> {
         let path = resource.collection(selector.namespace.as_deref())?;
         let mut query = format!("limit={PAGE}");
         for (key, text) in [("labelSelector", &selector.labels), ("fieldSelector", &selector.fields)] {
@@ -107,52 +118,60 @@ impl Api {
                 query = format!("{query}&{key}={}", encode(text));
             }
         }
+
         let place = selector.namespace.as_deref().map(|n| format!(" in {n}")).unwrap_or_default();
         let what = format!("list {} objects{place}", selector.kind.kind);
         let mut found = Vec::new();
         let mut size = 0;
         let mut token = String::new();
         let mut starts = 1;
+
         loop {
             let uri = if token.is_empty() {
                 format!("{path}?{query}")
             } else {
                 format!("{path}?{query}&continue={}", encode(&token))
             };
-            let ask = Ask::get(uri, &what);
-            let page = match self.bytes(&ask).await {
+
+            let request = ApiRequest::get(uri, &what);
+            let page = match self.bytes(&request).await {
                 Ok(bytes) => {
                     size += bytes.len();
                     serde_json::from_slice::<Value>(&bytes).unwrap_or_default()
                 }
                 // The continue token expired because paging took too long. Start again.
-                Err(Trouble::Refused(refusal)) if refusal.code == 410 && !token.is_empty() && starts < 3 => {
+                Err(RequestError::Refused(refusal)) if refusal.code == 410 && !token.is_empty() && starts < 3 => {
                     starts += 1;
                     (found, size, token) = (Vec::new(), 0, String::new());
                     continue;
                 }
-                Err(trouble) => {
-                    if matches!(&trouble, Trouble::Refused(refusal) if refusal.unknown_path()) {
+                Err(failure) => {
+                    if matches!(&failure, RequestError::Refused(refusal) if refusal.unknown_path()) {
                         self.forget(&selector.kind);
                     }
-                    return Err(self.error(trouble, &ask));
+                    return Err(self.api_error(failure, &request));
                 }
             };
+
             let Some(items) = page["items"].as_array() else {
                 return Err(CallError::Unreachable(format!(
                     "{}: what {} answered is not a list",
                     self.at(&what),
                     self.session.server
-                )));
+                ))
+                .into());
             };
+
             if size > ANSWER_LIMIT {
                 return Err(CallError::Failed(format!(
                     "{}: they are more than {} MiB; narrow it with a selector",
                     self.at(&what),
                     ANSWER_LIMIT >> 20
-                )));
+                ))
+                .into());
             }
-            found.extend(items.iter().map(|item| self_describing(item, resource)));
+
+            found.extend(items.iter().map(|item| with_type_meta(item, resource)));
             match page["metadata"]["continue"].as_str() {
                 Some(next) if !next.is_empty() => next.clone_into(&mut token),
                 _ => return Ok(found),
@@ -167,8 +186,8 @@ impl Api {
         let mut last = lines;
         loop {
             let uri = format!("{}/log?tailLines={last}&limitBytes={LOG_LIMIT}{container}", place.path);
-            let ask = Ask::get(uri, format!("read the log of {pod}"));
-            let bytes = self.bytes(&ask).await.map_err(|trouble| self.error(trouble, &ask))?;
+            let request = ApiRequest::get(uri, format!("read the log of {pod}"));
+            let bytes = self.bytes(&request).await.map_err(|failure| self.error(failure, &request))?;
             if bytes.len() < LOG_LIMIT {
                 let log = String::from_utf8_lossy(&bytes);
                 return Ok(if last == lines { log.into_owned() } else { format!("{LOG_CUT}{log}") });
@@ -184,42 +203,44 @@ impl Api {
     }
 
     /// Locates a pod. Fails for any other kind.
-    pub(crate) async fn pod(&self, pod: &ObjectRef) -> Result<Place, CallError> {
+    pub(crate) async fn pod(&self, pod: &ObjectRef) -> Result<ObjectLocation, CallError> {
         if !pod.kind.group.is_empty() || pod.kind.kind != "Pod" {
             return Err(CallError::Invalid(format!("{pod} is not a pod")));
         }
-        self.place(pod).await
+        Ok(self.locate(pod).await?)
     }
 
     /// Makes a server-side apply, and returns the resulting object. Fields that only runbook manages are taken over
     /// without `force`.
-    pub(crate) async fn apply(&self, manifest: &Value, force: bool, mode: Mode) -> Result<Value, CallError> {
+    pub(crate) async fn apply(&self, manifest: &Value, force: bool, mode: WriteMode) -> Result<Value, CallError> {
         let object = ObjectRef::of(manifest).map_err(CallError::Invalid)?;
-        let place = self.place(&object).await?;
-        let ask = |force: bool| Ask {
+        let place = self.locate(&object).await?;
+        let request = |force: bool| ApiRequest {
             method: Method::PATCH,
             uri: format!("{}?{}&force={force}", place.path, self.write_query(mode)),
             // JSON is valid YAML, and every Kubernetes version accepts this media type.
             body: Some(("application/apply-patch+yaml", without_managers(manifest))),
-            acting: mode == Mode::Real,
+            is_write: mode == WriteMode::Real,
             what: format!("apply {object}"),
         };
-        let first = ask(force);
-        let answer = match self.write(&first, RACES).await {
-            Err(Trouble::Refused(refusal)) if refusal.conflicts_with_ourselves() => self.write(&ask(true), RACES).await,
+        let first = request(force);
+        let answer = match self.write(&first, MAX_RACES).await {
+            Err(RequestError::Refused(refusal)) if refusal.conflicts_with_ourselves() => {
+                self.write(&request(true), MAX_RACES).await
+            }
             answer => answer,
         };
-        answer.map_err(|trouble| self.error(trouble, &first))
+        answer.map_err(|failure| self.error(failure, &first))
     }
 
     pub(crate) async fn prior_apply(&self, manifest: &Value, force: bool) -> Result<Prior, CallError> {
         let object = ObjectRef::of(manifest).map_err(CallError::Invalid)?;
-        let place = self.place(&object).await?;
+        let place = self.locate(&object).await?;
         let mut tries = 1;
         loop {
-            let live = self.get_at(&object, &place, "");
-            let (live, would) = tokio::try_join!(live, self.apply(manifest, force, Mode::DryRun))?;
-            if self.is_of_one_moment(live.as_ref(), &would, &mut tries).await? {
+            let live = self.get_at(&object, &place, "").err_into::<CallError>();
+            let (live, would) = tokio::try_join!(live, self.apply(manifest, force, WriteMode::DryRun))?;
+            if self.is_consistent(live.as_ref(), &would, &mut tries).await? {
                 return Ok(Prior::Object { live, would: Some(would) });
             }
         }
@@ -227,11 +248,11 @@ impl Api {
 
     /// True if nobody wrote to an object between reading it and a dry run on it; their change would be mistaken for
     /// ours. Otherwise it sleeps briefly and returns false. After [`MAX_RACES`] attempts it gives up and returns true.
-    async fn is_of_one_moment(&self, live: Option<&Value>, would: &Value, tries: &mut u32) -> Result<bool, CallError> {
+    async fn is_consistent(&self, live: Option<&Value>, would: &Value, tries: &mut u32) -> Result<bool, CallError> {
         let version =
             |object: &Value| object.pointer("/metadata/resourceVersion").and_then(Value::as_str).map(str::to_owned);
         // A dry run returns the resource version that it was based on, or none if the object didn't exist.
-        if live.and_then(version) == version(would) || *tries == RACES {
+        if live.and_then(version) == version(would) || *tries == MAX_RACES {
             return Ok(true);
         }
         self.sleep(Duration::from_millis(50 << *tries), "look at an object that others write to").await?;
@@ -240,34 +261,34 @@ impl Api {
     }
 
     /// Patches an object or its subresource, and returns the result.
-    pub(crate) async fn patch(&self, patch: &Patch<'_>, mode: Mode) -> Result<Value, CallError> {
-        let place = self.place(patch.object).await?;
+    pub(crate) async fn patch(&self, patch: &Patch<'_>, mode: WriteMode) -> Result<Value, CallError> {
+        let place = self.locate(patch.object).await?;
         let media_type = match patch.kind {
             PatchType::Merge => "application/merge-patch+json",
             PatchType::Strategic => "application/strategic-merge-patch+json",
             PatchType::JsonPatch => "application/json-patch+json",
         };
         let uri = format!("{}{}?{}", place.path, suffix(patch.object, patch.subresource)?, self.write_query(mode));
-        let ask = Ask {
+        let request = ApiRequest {
             method: Method::PATCH,
             uri,
             body: Some((media_type, patch.body.to_string().into_bytes())),
-            acting: mode == Mode::Real,
+            is_write: mode == WriteMode::Real,
             what: format!("patch {}", patch.object),
         };
         // A patch that names a resource version would fail again on every retry.
-        let tries = if patch.body.pointer("/metadata/resourceVersion").is_some() { 1 } else { RACES };
-        self.write(&ask, tries).await.map_err(|trouble| self.error(trouble, &ask))
+        let tries = if patch.body.pointer("/metadata/resourceVersion").is_some() { 1 } else { MAX_RACES };
+        self.write(&request, tries).await.map_err(|failure| self.error(failure, &request))
     }
 
     pub(crate) async fn prior_patch(&self, patch: &Patch<'_>) -> Result<Prior, CallError> {
         let mut tries = 1;
         loop {
-            let Some(live) = self.part(patch.object, patch.subresource).await? else {
+            let Some(live) = self.get_subresource(patch.object, patch.subresource).await? else {
                 return Err(self.missing(patch.object, "patch"));
             };
-            let would = self.patch(patch, Mode::DryRun).await?;
-            if self.is_of_one_moment(Some(&live), &would, &mut tries).await? {
+            let would = self.patch(patch, WriteMode::DryRun).await?;
+            if self.is_consistent(Some(&live), &would, &mut tries).await? {
                 return Ok(Prior::Object { live: Some(live), would: Some(would) });
             }
         }
@@ -280,12 +301,13 @@ impl Api {
         options: &DeleteOptions,
         uid: Option<&str>,
     ) -> Result<Verdict, CallError> {
-        let place = self.place(object).await?;
+        let place = self.locate(object).await?;
         let propagation = match options.propagation {
             Propagation::Background => "Background",
             Propagation::Foreground => "Foreground",
             Propagation::Orphan => "Orphan",
         };
+
         let mut body = json!({"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": propagation});
         if let Some(seconds) = options.grace_seconds {
             body["gracePeriodSeconds"] = json!(seconds);
@@ -293,21 +315,23 @@ impl Api {
         if let Some(uid) = uid {
             body["preconditions"] = json!({"uid": uid});
         }
-        let ask = Ask {
+
+        let request = ApiRequest {
             method: Method::DELETE,
             uri: place.path.clone(),
             body: Some(("application/json", body.to_string().into_bytes())),
-            acting: true,
+            is_write: true,
             what: format!("delete {object}"),
         };
-        match self.json(&ask).await {
+
+        match self.json(&request).await {
             Ok(_) => Ok(Verdict::Changed),
-            Err(Trouble::Refused(refusal))
+            Err(RequestError::Refused(refusal))
                 if refusal.absent(&place.resource.plural, &place.resource.kind, &object.name) =>
             {
                 Ok(Verdict::Unchanged)
             }
-            Err(trouble) => Err(self.error(trouble, &ask)),
+            Err(failure) => Err(self.error(failure, &request)),
         }
     }
 
@@ -327,21 +351,21 @@ impl Api {
     }
 
     /// Sets the number of replicas, and returns the resulting `Scale`.
-    pub(crate) async fn scale(&self, object: &ObjectRef, replicas: u32, mode: Mode) -> Result<Value, CallError> {
+    pub(crate) async fn scale(&self, object: &ObjectRef, replicas: u32, mode: WriteMode) -> Result<Value, CallError> {
         let body = json!({"spec": {"replicas": replicas}});
         self.patch(&Patch { object, kind: PatchType::Merge, body: &body, subresource: Some("scale") }, mode).await
     }
 
     pub(crate) async fn prior_scale(&self, object: &ObjectRef, replicas: u32) -> Result<Prior, CallError> {
         let Some(live) = self.get(object).await? else { return Err(self.missing(object, "scale")) };
-        let scaled = self.scale(object, replicas, Mode::DryRun).await?;
+        let scaled = self.scale(object, replicas, WriteMode::DryRun).await?;
         if live.pointer("/spec/replicas").is_some_and(Value::is_number) {
             let mut would = live.clone();
             would["spec"]["replicas"] = json!(replicas);
             return Ok(Prior::Object { live: Some(live), would: Some(would) });
         }
         // For a kind that stores the number in another field, only the `Scale` is compared.
-        let live = self.part(object, Some("scale")).await?;
+        let live = self.get_subresource(object, Some("scale")).await?;
         Ok(Prior::Object { live, would: Some(scaled) })
     }
 
@@ -349,19 +373,19 @@ impl Api {
         CallError::NotFound(format!("{}: it is not there", self.at(&format!("{verb} {object}"))))
     }
 
-    fn write_query(&self, mode: Mode) -> String {
+    fn write_query(&self, mode: WriteMode) -> String {
         let manager = if self.ctx.field_manager.is_empty() { "runbook" } else { &self.ctx.field_manager };
-        let dry = if mode == Mode::DryRun { "&dryRun=All" } else { "" };
+        let dry = if mode == WriteMode::DryRun { "&dryRun=All" } else { "" };
         format!("fieldManager={}{dry}", encode(manager))
     }
 
     /// Sends a write, and retries if somebody else changed the object at the same time.
-    async fn write(&self, ask: &Ask, most: u32) -> Result<Value, Trouble> {
+    async fn write(&self, request: &ApiRequest, most: u32) -> Result<Value, RequestError> {
         let mut tries = 1;
         loop {
-            match self.json(ask).await {
-                Err(Trouble::Refused(refusal)) if refusal.raced() && tries < most => {
-                    self.sleep(Duration::from_millis(50 << tries), &ask.what).await?;
+            match self.json(request).await {
+                Err(RequestError::Refused(refusal)) if refusal.raced() && tries < most => {
+                    self.sleep(Duration::from_millis(50 << tries), &request.what).await?;
                     tries += 1;
                 }
                 answer => return answer,
@@ -410,7 +434,7 @@ pub(crate) fn verdict(prior: &Prior, after: &Value, subresource: Option<&str>) -
 }
 
 /// Adds `apiVersion` and `kind` to a list item, because the server leaves them out.
-pub(crate) fn self_describing(item: &Value, resource: &Resource) -> Value {
+pub(crate) fn with_type_meta(item: &Value, resource: &Resource) -> Value {
     let mut item = item.clone();
     if let Some(fields) = item.as_object_mut() {
         fields.entry("apiVersion").or_insert_with(|| json!(resource.api_version()));

@@ -11,7 +11,7 @@ use percent_encoding::percent_decode_str;
 /// The address and credentials of a proxy.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Proxy {
-    pub(crate) kind: Kind,
+    pub(crate) kind: ProxyKind,
     /// The URL without the credentials.
     pub(crate) address: Uri,
     /// The user name and password.
@@ -20,11 +20,20 @@ pub(crate) struct Proxy {
 
 /// The protocol of a proxy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum ProxyKind {
     Http,
     /// An HTTP proxy that is reached over TLS.
     Https,
     Socks5,
+}
+
+/// The reason why a `proxy-url` is invalid. It never contains the credentials.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ProxyUrlError {
+    #[error("proxy-url: {scheme}://{host} is none of http, https and socks5")]
+    Scheme { scheme: String, host: String },
+    #[error("proxy-url: {host}: {error}")]
+    Address { host: String, error: http::uri::InvalidUri },
 }
 
 impl Proxy {
@@ -33,20 +42,21 @@ impl Proxy {
     /// # Errors
     ///
     /// Fails for an unknown scheme or an invalid address. The error doesn't contain the credentials.
-    pub(crate) fn parse(url: &str) -> Result<Self, String> {
+    pub(crate) fn parse(url: &str) -> Result<Self, ProxyUrlError> {
         let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
         let authority = &rest[..rest.find(['/', '?', '#']).unwrap_or(rest.len())];
         let (login, host) = authority.rsplit_once('@').map_or((None, authority), |(login, host)| (Some(login), host));
         let (kind, port) = match scheme {
-            "http" => (Kind::Http, ""),
-            "https" => (Kind::Https, ""),
-            "socks5" | "socks5h" => (Kind::Socks5, ":1080"),
-            other => return Err(format!("proxy-url: {other}://{host} is none of http, https and socks5")),
+            "http" => (ProxyKind::Http, ""),
+            "https" => (ProxyKind::Https, ""),
+            "socks5" | "socks5h" => (ProxyKind::Socks5, ":1080"),
+            other => return Err(ProxyUrlError::Scheme { scheme: other.to_owned(), host: host.to_owned() }),
         };
         let has_port = host.rsplit_once(':').is_some_and(|(_, port)| port.bytes().all(|byte| byte.is_ascii_digit()));
         let port = if has_port { "" } else { port };
-        let address =
-            format!("{scheme}://{host}{port}").parse().map_err(|error| format!("proxy-url: {host}: {error}"))?;
+        let address = format!("{scheme}://{host}{port}")
+            .parse()
+            .map_err(|error| ProxyUrlError::Address { host: host.to_owned(), error })?;
         let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
         let login = login.map(|login| {
             let (name, password) = login.split_once(':').unwrap_or((login, ""));
@@ -73,17 +83,20 @@ mod tests {
             (kind, address.to_string(), login)
         };
         let login = |name: &str, password: &str| Some((name.to_owned(), password.to_owned()));
-        assert_eq!(read("http://10.0.0.1:3128"), (Kind::Http, "http://10.0.0.1:3128/".to_owned(), None));
+        assert_eq!(read("http://10.0.0.1:3128"), (ProxyKind::Http, "http://10.0.0.1:3128/".to_owned(), None));
         assert_eq!(
             read("https://me:p%40ss:word@gate.example/"),
-            (Kind::Https, "https://gate.example/".to_owned(), login("me", "p@ss:word"))
+            (ProxyKind::Https, "https://gate.example/".to_owned(), login("me", "p@ss:word"))
         );
-        assert_eq!(read("http://me:p@ss@gate:8080"), (Kind::Http, "http://gate:8080/".to_owned(), login("me", "p@ss")));
+        assert_eq!(
+            read("http://me:p@ss@gate:8080"),
+            (ProxyKind::Http, "http://gate:8080/".to_owned(), login("me", "p@ss"))
+        );
         assert_eq!(
             read("socks5://me@[fd00::1]"),
-            (Kind::Socks5, "socks5://[fd00::1]:1080/".to_owned(), login("me", ""))
+            (ProxyKind::Socks5, "socks5://[fd00::1]:1080/".to_owned(), login("me", ""))
         );
-        assert_eq!(read("gate:3128"), (Kind::Http, "http://gate:3128/".to_owned(), None));
+        assert_eq!(read("gate:3128"), (ProxyKind::Http, "http://gate:3128/".to_owned(), None));
     }
 
     #[test]
@@ -91,7 +104,7 @@ mod tests {
         for url in
             ["ftp://me:hunter2@gate", "http://me:hunter2@ga te", "socks4://me:hunter2@gate:1", "https://me:hunter2@"]
         {
-            let error = Proxy::parse(url).err().unwrap_or_default();
+            let error = Proxy::parse(url).err().map(|error| error.to_string()).unwrap_or_default();
             assert!(error.starts_with("proxy-url: ") && !error.contains("hunter2"), "{url}: {error}");
         }
     }

@@ -7,7 +7,7 @@ use runbook_model::call::CallError;
 use runbook_model::ownership::is_ours;
 use runbook_traits::backend::Secrets;
 
-use crate::cut::shorten;
+use crate::truncate::shorten;
 
 /// Limits on the bytes of each message and on the number of causes in an error. Both end up in messages and the
 /// journal.
@@ -22,7 +22,7 @@ pub(crate) struct Refusal {
     /// The HTTP status code.
     pub(crate) code: u16,
     /// True if the body was an API server's `Status`, and not the response of a proxy in front of it.
-    pub(crate) genuine: bool,
+    pub(crate) from_api_server: bool,
     /// The body.
     pub(crate) status: Status,
     /// The delay that the server asked for before a retry.
@@ -31,7 +31,7 @@ pub(crate) struct Refusal {
 
 /// The failure of one request.
 #[derive(Debug)]
-pub(crate) enum Trouble {
+pub(crate) enum RequestError {
     /// The server answered with an error.
     Refused(Box<Refusal>),
     /// No complete response arrived.
@@ -45,9 +45,38 @@ pub(crate) enum Trouble {
     Call(CallError),
 }
 
-impl From<CallError> for Trouble {
+impl From<CallError> for RequestError {
     fn from(error: CallError) -> Self {
         Self::Call(error)
+    }
+}
+
+/// A call error, together with the information that a wait needs to decide whether to go on.
+#[derive(Debug)]
+pub(crate) struct ApiError {
+    pub(crate) error: CallError,
+    /// Set if the server's response suggests that the error may go away by itself.
+    pub(crate) transient: Option<TransientCause>,
+}
+
+/// A reason to expect that an error response is temporary.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TransientCause {
+    /// The server is overloaded or has an internal error, as while etcd elects a leader.
+    ServerBusy,
+    /// The server denied access. Right after its start, it denies everybody.
+    AccessDenied,
+}
+
+impl From<CallError> for ApiError {
+    fn from(error: CallError) -> Self {
+        Self { error, transient: None }
+    }
+}
+
+impl From<ApiError> for CallError {
+    fn from(failure: ApiError) -> Self {
+        failure.error
     }
 }
 
@@ -58,7 +87,7 @@ impl Refusal {
             .ok()
             .filter(|value| value["kind"] == "Status")
             .and_then(|value| serde_json::from_value::<Status>(value).ok());
-        let genuine = parsed.is_some();
+        let from_api_server = parsed.is_some();
         let mut status = parsed.unwrap_or_else(|| {
             let mut text = String::from_utf8_lossy(body).trim().to_owned();
             shorten(&mut text, MAX_FOREIGN, secrets);
@@ -72,13 +101,13 @@ impl Refusal {
         let seconds = retry_after
             .and_then(|text| text.trim().parse().ok())
             .or_else(|| status.details.as_ref().map(|d| u64::from(d.retry_after_seconds)).filter(|s| *s > 0));
-        Self { code, genuine, status, retry_after: seconds.map(Duration::from_secs) }
+        Self { code, from_api_server, status, retry_after: seconds.map(Duration::from_secs) }
     }
 
     /// True if the server says that this very object doesn't exist.
     pub(crate) fn absent(&self, plural: &str, kind: &str, name: &str) -> bool {
         self.code == 404
-            && self.genuine
+            && self.from_api_server
             && self.status.reason == "NotFound"
             && self.status.details.as_ref().is_some_and(|d| {
                 d.name == name && (d.kind == plural || d.kind.eq_ignore_ascii_case(kind) || d.kind.is_empty())
@@ -87,12 +116,12 @@ impl Refusal {
 
     /// True if the server doesn't know the URL path at all, as opposed to a missing object.
     pub(crate) fn unknown_path(&self) -> bool {
-        self.code == 404 && (!self.genuine || self.status.details.as_ref().is_none_or(|d| d.name.is_empty()))
+        self.code == 404 && (!self.from_api_server || self.status.details.as_ref().is_none_or(|d| d.name.is_empty()))
     }
 
     /// True if the server reports our invalid input as an internal error. Old servers do so for unknown fields in an
     /// apply.
-    pub(crate) fn mistaken(&self) -> bool {
+    pub(crate) fn is_disguised_bad_request(&self) -> bool {
         self.code == 500 && self.status.message.contains("typed patch object")
     }
 
@@ -109,7 +138,7 @@ impl Refusal {
     }
 
     /// True if a quota, Pod Security or a policy refused the object, whoever the user is.
-    fn is_of_admission(&self) -> bool {
+    fn is_admission_denial(&self) -> bool {
         let message = &self.status.message;
         message.contains("denied the request")
             || (message.contains(" is forbidden: ") && !message.contains(" is forbidden: User \""))
@@ -127,6 +156,16 @@ impl Refusal {
             .collect()
     }
 
+    /// Returns the reason why this error may be temporary, if there is one.
+    pub(crate) fn transient_cause(&self) -> Option<TransientCause> {
+        match self.code {
+            429 | 500 if !self.is_disguised_bad_request() => Some(TransientCause::ServerBusy),
+            401 => Some(TransientCause::AccessDenied),
+            403 if !self.is_admission_denial() => Some(TransientCause::AccessDenied),
+            _ => None,
+        }
+    }
+
     /// Converts the response to a call error. `what` describes the request.
     pub(crate) fn into_error(self, what: &str) -> CallError {
         let mut managers = self.managers();
@@ -140,22 +179,24 @@ impl Refusal {
                 fields.join(", ")
             ));
         }
+
         let mut text = format!("{what}: {}", self.status.message.trim());
         for cause in self.status.details.iter().flat_map(|d| &d.causes) {
             if !cause.message.is_empty() && !text.contains(&cause.message) {
                 text = format!("{text}; {} {}", cause.field, cause.message);
             }
         }
+
         match self.code {
-            _ if self.mistaken() => CallError::Invalid(text),
+            _ if self.is_disguised_bad_request() => CallError::Invalid(text),
             400 | 405 | 406 | 413 | 415 | 422 => CallError::Invalid(text),
             401 => CallError::Failed(format!(
                 "{text}: the API server does not accept the credentials of the kubeconfig (401); they may have expired"
             )),
-            403 if !self.is_of_admission() => {
+            403 if !self.is_admission_denial() => {
                 CallError::Failed(format!("{text} (403: the user of the kubeconfig may not do that)"))
             }
-            404 if self.genuine && !self.unknown_path() => CallError::NotFound(text),
+            404 if self.from_api_server && !self.unknown_path() => CallError::NotFound(text),
             404 => CallError::NotFound(format!("{text}: the cluster does not serve this (404)")),
             409 | 410 | 412 => CallError::Conflict(text),
             429 => CallError::Failed(format!("{text} (429: the API server asks for fewer requests)")),
@@ -163,14 +204,6 @@ impl Refusal {
             code => CallError::Failed(format!("{text} ({code})")),
         }
     }
-}
-
-pub(crate) fn may_pass(error: &CallError) -> bool {
-    matches!(error, CallError::Failed(text) if text.ends_with(" (500)") || text.contains(" (429: "))
-}
-
-pub(crate) fn keeps_us_out(error: &CallError) -> bool {
-    matches!(error, CallError::Failed(text) if text.contains(" (401); ") || text.contains(" (403: "))
 }
 
 #[cfg(test)]
@@ -184,6 +217,10 @@ mod tests {
 
     fn refusal(code: u16, body: &serde_json::Value) -> Refusal {
         read(code, None, body.to_string().as_bytes())
+    }
+
+    fn keeps_us_out(refusal: &Refusal) -> bool {
+        refusal.transient_cause() == Some(TransientCause::AccessDenied)
     }
 
     #[test]
@@ -203,7 +240,8 @@ mod tests {
     fn a_field_conflict_names_managers_and_fields() {
         let status = json!({"kind": "Status", "reason": "Conflict", "message": "Apply failed with 2 conflicts",
             "details": {"name": "web", "kind": "deployments", "causes": [
-                {"reason": "FieldManagerConflict", "message": "conflict with \"argocd\" using apps/v1", "field": ".spec.replicas"},
+                {"reason": "FieldManagerConflict",
+                    "message": "conflict with \"argocd\" using apps/v1", "field": ".spec.replicas"},
                 {"reason": "FieldManagerConflict", "message": "conflict with \"helm\"", "field": ".spec.paused"}]}});
         let refusal = refusal(409, &status);
         assert!(!refusal.raced());
@@ -215,7 +253,7 @@ mod tests {
 
     #[test]
     fn a_refusal_of_admission_does_not_blame_the_user() {
-        let said = |message: &str| refusal(403, &json!({"kind": "Status", "message": message})).into_error("apply");
+        let said = |message: &str| refusal(403, &json!({"kind": "Status", "message": message}));
         assert!(!keeps_us_out(&said("pods \"p\" is forbidden: violates PodSecurity \"restricted:latest\"")));
         assert!(keeps_us_out(&said("pods \"p\" is forbidden: User \"ann\" cannot create resource \"pods\"")));
     }
@@ -251,9 +289,9 @@ mod tests {
     #[test]
     fn trouble_of_the_server_may_pass() {
         for (code, passes) in [(500, true), (429, true), (403, false), (401, false), (422, false)] {
-            let error = refusal(code, &json!({"kind": "Status", "message": "x"})).into_error("get");
-            assert_eq!(may_pass(&error), passes, "{error}");
-            assert_eq!(keeps_us_out(&error), matches!(code, 401 | 403), "{error}");
+            let error = refusal(code, &json!({"kind": "Status", "message": "x"}));
+            assert_eq!(error.transient_cause() == Some(TransientCause::ServerBusy), passes, "{error:?}");
+            assert_eq!(keeps_us_out(&error), matches!(code, 401 | 403), "{error:?}");
         }
     }
 

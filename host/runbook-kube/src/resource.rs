@@ -165,7 +165,8 @@ mod tests {
     #[test]
     fn the_newest_version_comes_first() {
         let group = json!({"versions": [
-            {"version": "v1beta1"}, {"version": "v1"}, {"version": "v2beta2"}, {"version": "v10"}, {"version": "v1alpha1"}]});
+            {"version": "v1beta1"}, {"version": "v1"}, {"version": "v2beta2"}, {"version": "v10"},
+            {"version": "v1alpha1"}]});
         assert_eq!(versions(&group), ["v10", "v1", "v2beta2", "v1beta1", "v1alpha1"]);
     }
 

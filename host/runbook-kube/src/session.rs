@@ -16,11 +16,11 @@ use serde_json::Value;
 use tokio::sync::OnceCell;
 
 use crate::connect::Clients;
-use crate::cut::shorten;
 use crate::gate::Refused;
-use crate::lease::Now;
-use crate::refusal::{Refusal, Trouble};
+use crate::lease::ClusterTime;
+use crate::refusal::{ApiError, Refusal, RequestError};
 use crate::resource::{self, Resource};
+use crate::truncate::shorten;
 
 /// The timeout of one request. API servers time out after 60 s; we wait a little longer to get their error.
 pub(crate) const REQUEST_LIMIT: Duration = Duration::from_secs(65);
@@ -28,7 +28,7 @@ pub(crate) const REQUEST_LIMIT: Duration = Duration::from_secs(65);
 /// homelab has that.
 pub(crate) const ANSWER_LIMIT: usize = 64 << 20;
 /// The maximum number of attempts of a request.
-const TRIES: u32 = 4;
+const MAX_ATTEMPTS: u32 = 4;
 /// The longest pause between two attempts.
 const PAUSE_LIMIT: Duration = Duration::from_secs(10);
 
@@ -69,12 +69,12 @@ impl Session {
     }
 
     /// Returns the server's time, based on the `Date` header of its last response. Falls back to the local clock.
-    pub(crate) fn now(&self) -> Now {
+    pub(crate) fn now(&self) -> ClusterTime {
         let said = *self.clock.lock().unwrap_or_else(PoisonError::into_inner);
         let passed = |at: Instant| SignedDuration::try_from(at.elapsed()).ok();
         match said.and_then(|(time, at)| time.checked_add(passed(at)?).ok()) {
-            Some(time) => Now { time, is_server_s: true },
-            None => Now { time: Timestamp::now(), is_server_s: false },
+            Some(time) => ClusterTime { time, from_server: true },
+            None => ClusterTime { time: Timestamp::now(), from_server: false },
         }
     }
 
@@ -90,7 +90,7 @@ impl Session {
         self.stale.load(Ordering::Relaxed)
     }
 
-    fn doubt(&self) {
+    fn mark_stale(&self) {
         self.stale.store(true, Ordering::Relaxed);
     }
 }
@@ -104,36 +104,36 @@ pub(crate) struct Api {
 
 /// A request to the API server.
 #[derive(Debug, Clone)]
-pub(crate) struct Ask {
+pub(crate) struct ApiRequest {
     pub(crate) method: Method,
     /// The path and query.
     pub(crate) uri: String,
     /// The media type and body.
     pub(crate) body: Option<(&'static str, Vec<u8>)>,
     /// True if the request is sent through the read-write client.
-    pub(crate) acting: bool,
+    pub(crate) is_write: bool,
     /// A description for messages, such as "get Pod d/web".
     pub(crate) what: String,
 }
 
-impl Ask {
+impl ApiRequest {
     /// Creates a `GET` request.
     pub(crate) fn get(uri: impl Into<String>, what: impl Into<String>) -> Self {
-        Self { method: Method::GET, uri: uri.into(), body: None, acting: false, what: what.into() }
+        Self { method: Method::GET, uri: uri.into(), body: None, is_write: false, what: what.into() }
     }
 }
 
 impl Api {
     /// Sends a request, and parses the response as a JSON object.
-    pub(crate) async fn json(&self, ask: &Ask) -> Result<Value, Trouble> {
-        let bytes = self.bytes(ask).await?;
+    pub(crate) async fn json(&self, request: &ApiRequest) -> Result<Value, RequestError> {
+        let bytes = self.bytes(request).await?;
         serde_json::from_slice::<Value>(&bytes).ok().filter(Value::is_object).ok_or_else(|| {
-            self.session.doubt();
+            self.session.mark_stale();
             let mut start = String::from_utf8_lossy(&bytes).into_owned();
             shorten(&mut start, 80, &self.ctx.passwords);
-            Trouble::Call(CallError::Unreachable(format!(
+            RequestError::Call(CallError::Unreachable(format!(
                 "{}: what answers at {} is not a Kubernetes API server, or broken: {start:?}",
-                self.at(&ask.what),
+                self.at(&request.what),
                 self.session.server
             )))
         })
@@ -141,68 +141,70 @@ impl Api {
 
     /// Sends a request, and returns the response body. Reads are retried where that may help. Writes are only retried
     /// if the server says that it didn't begin (429).
-    pub(crate) async fn bytes(&self, ask: &Ask) -> Result<Vec<u8>, Trouble> {
+    pub(crate) async fn bytes(&self, request: &ApiRequest) -> Result<Vec<u8>, RequestError> {
         let mut tries = 1;
         loop {
-            let trouble = match self.once(ask).await {
+            let failure = match self.once(request).await {
                 Ok(bytes) => return Ok(bytes),
-                Err(trouble) => trouble,
+                Err(failure) => failure,
             };
-            let Some(pause) = pause_before_retry(&trouble, ask.acting, tries) else { return Err(trouble) };
+            let Some(pause) = pause_before_retry(&failure, request.is_write, tries) else { return Err(failure) };
             tries += 1;
-            self.sleep(pause, &ask.what).await?;
+            self.sleep(pause, &request.what).await?;
         }
     }
 
-    /// Like [`Api::json`], but converts every failure to a call error.
-    pub(crate) async fn expect(&self, ask: &Ask) -> Result<Value, CallError> {
-        self.json(ask).await.map_err(|trouble| self.error(trouble, ask))
+    /// Like [`Api::json`], but converts every failure to an [`ApiError`].
+    pub(crate) async fn fetch(&self, request: &ApiRequest) -> Result<Value, ApiError> {
+        self.json(request).await.map_err(|failure| self.api_error(failure, request))
     }
 
     /// Sends a request without retries.
-    pub(crate) async fn once(&self, ask: &Ask) -> Result<Vec<u8>, Trouble> {
-        let mut request = Request::builder().method(ask.method.clone()).uri(&ask.uri);
-        request = request.header(http::header::ACCEPT, "application/json, */*;q=0.5");
-        if let Some((media_type, _)) = &ask.body {
-            request = request.header(http::header::CONTENT_TYPE, *media_type);
+    pub(crate) async fn once(&self, request: &ApiRequest) -> Result<Vec<u8>, RequestError> {
+        let mut http_request = Request::builder().method(request.method.clone()).uri(&request.uri);
+        http_request = http_request.header(http::header::ACCEPT, "application/json, */*;q=0.5");
+        if let Some((media_type, _)) = &request.body {
+            http_request = http_request.header(http::header::CONTENT_TYPE, *media_type);
         }
-        let body = ask.body.as_ref().map(|(_, bytes)| bytes.clone()).unwrap_or_default();
-        let request = request
-            .body(Body::from(body))
-            .map_err(|e| CallError::Invalid(format!("{}: no request can be made of it: {e}", self.at(&ask.what))))?;
-        let client = if ask.acting { &self.session.clients.write } else { &self.session.clients.read };
+
+        let body = request.body.as_ref().map(|(_, bytes)| bytes.clone()).unwrap_or_default();
+        let http_request = http_request.body(Body::from(body)).map_err(|e| {
+            CallError::Invalid(format!("{}: no request can be made of it: {e}", self.at(&request.what)))
+        })?;
+        let client = if request.is_write { &self.session.clients.write } else { &self.session.clients.read };
         let exchange = async {
-            let answer = client.send(request).await.map_err(|e| self.lost(&e, &ask.what))?;
+            let answer = client.send(http_request).await.map_err(|e| self.lost(&e, &request.what))?;
             let code = answer.status().as_u16();
             self.session.note_time(answer.headers());
-            if ask.method != Method::GET {
-                self.show_warnings(&ask.what, answer.headers());
+            if request.method != Method::GET {
+                self.show_warnings(&request.what, answer.headers());
             }
             let retry_after = answer.headers().get(http::header::RETRY_AFTER);
             let retry_after = retry_after.and_then(|value| value.to_str().ok()).map(str::to_owned);
-            let body = self.collect(answer.into_body(), ask).await?;
+            let body = self.collect(answer.into_body(), request).await?;
             if code >= 400 {
                 let refusal = Refusal::read(code, retry_after.as_deref(), &body, &self.ctx.passwords);
-                return Err(Trouble::Refused(Box::new(refusal)));
+                return Err(RequestError::Refused(Box::new(refusal)));
             }
             Ok(body)
         };
-        match tokio::time::timeout(REQUEST_LIMIT, self.bounded(&ask.what, exchange)).await {
+
+        match tokio::time::timeout(REQUEST_LIMIT, self.bounded(&request.what, exchange)).await {
             Ok(Ok(done)) => done,
-            Ok(Err(error)) => Err(self.in_doubt(error, ask.acting).into()),
+            Ok(Err(error)) => Err(self.in_doubt(error, request.is_write).into()),
             Err(_) => Err(unanswered()),
         }
     }
 
-    async fn collect(&self, mut body: Body, ask: &Ask) -> Result<Vec<u8>, Trouble> {
+    async fn collect(&self, mut body: Body, request: &ApiRequest) -> Result<Vec<u8>, RequestError> {
         let mut bytes = Vec::new();
         while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|e| self.lost(&e, &ask.what))?;
+            let frame = frame.map_err(|e| self.lost(&e, &request.what))?;
             if let Ok(data) = frame.into_data() {
                 if bytes.len() + data.len() > ANSWER_LIMIT {
-                    return Err(Trouble::Call(CallError::Failed(format!(
+                    return Err(RequestError::Call(CallError::Failed(format!(
                         "{}: the answer is larger than {} MiB; narrow it with a selector",
-                        self.at(&ask.what),
+                        self.at(&request.what),
                         ANSWER_LIMIT >> 20
                     ))));
                 }
@@ -213,48 +215,61 @@ impl Api {
     }
 
     /// Classifies an error of the HTTP client.
-    pub(crate) fn lost(&self, error: &kube::Error, what: &str) -> Trouble {
+    pub(crate) fn lost(&self, error: &kube::Error, what: &str) -> RequestError {
         if let kube::Error::Service(inner) = error
             && let Some(refused) = inner.downcast_ref::<Refused>()
         {
-            return Trouble::Call(CallError::Denied(format!("{}: {refused}", self.at(what))));
+            return RequestError::Call(CallError::Denied(format!("{}: {refused}", self.at(what))));
         }
         if let kube::Error::Auth(_) = error {
-            return Trouble::Call(CallError::Failed(format!("{}: no credentials: {}", self.at(what), root(error))));
+            return RequestError::Call(CallError::Failed(format!(
+                "{}: no credentials: {}",
+                self.at(what),
+                root_cause(error)
+            )));
         }
         let unsent = matches!(error, kube::Error::Service(inner)
             if inner.downcast_ref::<hyper_util::client::legacy::Error>().is_some_and(|e| e.is_connect()));
         let verb = if unsent { "cannot be connected to" } else { "broke off" };
-        Trouble::Lost { unsent, text: format!("{verb}: {}", root(error)) }
+        RequestError::Lost { unsent, text: format!("{verb}: {}", root_cause(error)) }
     }
 
     /// Converts the failure of a request to a call error. Marks the session as stale if it should be reopened.
-    pub(crate) fn error(&self, trouble: Trouble, ask: &Ask) -> CallError {
-        match trouble {
-            Trouble::Refused(refusal) => {
+    pub(crate) fn error(&self, failure: RequestError, request: &ApiRequest) -> CallError {
+        match failure {
+            RequestError::Refused(refusal) => {
                 if refusal.code == 401 {
-                    self.session.doubt();
+                    self.session.mark_stale();
                 }
-                let error = refusal.into_error(&self.at(&ask.what));
+                let error = refusal.into_error(&self.at(&request.what));
                 match error {
-                    CallError::Unreachable(_) => self.in_doubt(error, ask.acting),
+                    CallError::Unreachable(_) => self.in_doubt(error, request.is_write),
                     other => other,
                 }
             }
-            Trouble::Lost { unsent, text } => {
-                self.session.doubt();
-                let text = format!("{}: the API server {} {text}", self.at(&ask.what), self.session.server);
-                self.in_doubt(CallError::Unreachable(text), ask.acting && !unsent)
+            RequestError::Lost { unsent, text } => {
+                self.session.mark_stale();
+                let text = format!("{}: the API server {} {text}", self.at(&request.what), self.session.server);
+                self.in_doubt(CallError::Unreachable(text), request.is_write && !unsent)
             }
-            Trouble::Call(error) => error,
+            RequestError::Call(error) => error,
         }
     }
 
+    /// Like [`Api::error`], but also records whether the failure may be temporary.
+    pub(crate) fn api_error(&self, failure: RequestError, request: &ApiRequest) -> ApiError {
+        let transient = match &failure {
+            RequestError::Refused(refusal) => refusal.transient_cause(),
+            RequestError::Lost { .. } | RequestError::Call(_) => None,
+        };
+        ApiError { error: self.error(failure, request), transient }
+    }
+
     /// Adds to the error of a write that the write may have happened anyway.
-    pub(crate) fn in_doubt(&self, error: CallError, acting: bool) -> CallError {
+    pub(crate) fn in_doubt(&self, error: CallError, is_write: bool) -> CallError {
         const DOUBT: &str = "; it's unknown whether the change was made";
         match error {
-            error if !acting => error,
+            error if !is_write => error,
             CallError::Unreachable(text) => CallError::Unreachable(text + DOUBT),
             CallError::TimedOut(text) => CallError::TimedOut(text + DOUBT),
             other => other,
@@ -288,7 +303,7 @@ impl Api {
     /// # Errors
     ///
     /// Fails with `not_found` if the cluster doesn't serve the kind.
-    pub(crate) async fn resource(&self, kind: &ResourceKind) -> Result<Arc<Resource>, CallError> {
+    pub(crate) async fn resource(&self, kind: &ResourceKind) -> Result<Arc<Resource>, ApiError> {
         if let Some(found) = self.session.kinds.lock().unwrap_or_else(PoisonError::into_inner).get(kind) {
             return Ok(Arc::clone(found));
         }
@@ -299,9 +314,10 @@ impl Api {
         } else {
             match self.discover(&format!("/apis/{}", kind.group), &what).await? {
                 Some(group) => resource::versions(&group),
-                None => return Err(self.unserved(kind, &format!("it has no API group {}", kind.group))),
+                None => return Err(self.unserved(kind, &format!("it has no API group {}", kind.group)).into()),
             }
         };
+
         let mut hint = None;
         let mut elsewhere = Vec::new();
         for version in &served {
@@ -318,12 +334,13 @@ impl Api {
             }
             hint = hint.or_else(|| resource::similar(&list, &kind.kind));
         }
+
         let why = match (elsewhere.is_empty(), hint) {
             (false, _) => format!("it serves {} there", elsewhere.join(", ")),
             (true, Some(hint)) => format!("is {hint} meant?"),
             (true, None) => "perhaps what defines it is not installed".to_owned(),
         };
-        Err(self.unserved(kind, &why))
+        Err(self.unserved(kind, &why).into())
     }
 
     /// Removes a kind from the cache, after the server didn't know its path.
@@ -331,12 +348,12 @@ impl Api {
         self.session.kinds.lock().unwrap_or_else(PoisonError::into_inner).remove(kind);
     }
 
-    async fn discover(&self, path: &str, what: &str) -> Result<Option<Value>, CallError> {
-        let ask = Ask::get(path, what);
-        match self.json(&ask).await {
+    async fn discover(&self, path: &str, what: &str) -> Result<Option<Value>, ApiError> {
+        let request = ApiRequest::get(path, what);
+        match self.json(&request).await {
             Ok(list) => Ok(Some(list)),
-            Err(Trouble::Refused(refusal)) if refusal.unknown_path() => Ok(None),
-            Err(trouble) => Err(self.error(trouble, &ask)),
+            Err(RequestError::Refused(refusal)) if refusal.unknown_path() => Ok(None),
+            Err(failure) => Err(self.api_error(failure, &request)),
         }
     }
 
@@ -351,43 +368,48 @@ impl Api {
     }
 
     /// Returns the UID of the kube-system namespace, which identifies the cluster.
-    pub(crate) async fn uid(&self) -> Result<String, CallError> {
-        let ask =
-            Ask::get("/api/v1/namespaces/kube-system", "read the identity of the cluster (namespace kube-system)");
-        let namespace = self.expect(&ask).await?;
+    pub(crate) async fn uid(&self) -> Result<String, ApiError> {
+        let request = ApiRequest::get(
+            "/api/v1/namespaces/kube-system",
+            "read the identity of the cluster (namespace kube-system)",
+        );
+        let namespace = self.fetch(&request).await?;
         match (namespace["metadata"]["name"].as_str(), namespace["metadata"]["uid"].as_str()) {
             (Some("kube-system"), Some(uid)) if !uid.is_empty() => Ok(uid.to_owned()),
             _ => Err(CallError::Unreachable(format!(
                 "{}: what {} answered is not that namespace",
-                self.at(&ask.what),
+                self.at(&request.what),
                 self.session.server
-            ))),
+            ))
+            .into()),
         }
     }
 }
 
 /// Returns the error for a request that exceeded [`REQUEST_LIMIT`].
-pub(crate) fn unanswered() -> Trouble {
-    Trouble::Lost { unsent: false, text: format!("gives no answer within {} s", REQUEST_LIMIT.as_secs()) }
+pub(crate) fn unanswered() -> RequestError {
+    RequestError::Lost { unsent: false, text: format!("gives no answer within {} s", REQUEST_LIMIT.as_secs()) }
 }
 
 /// Returns the pause before the next attempt, or `None` if a retry is useless or unsafe.
-fn pause_before_retry(trouble: &Trouble, acting: bool, tries: u32) -> Option<Duration> {
-    if tries >= TRIES {
+fn pause_before_retry(failure: &RequestError, is_write: bool, tries: u32) -> Option<Duration> {
+    if tries >= MAX_ATTEMPTS {
         return None;
     }
     let usual = Duration::from_millis(250 << tries);
-    match trouble {
-        Trouble::Refused(refusal) if refusal.code == 429 => Some(refusal.retry_after.unwrap_or(usual).min(PAUSE_LIMIT)),
-        Trouble::Refused(refusal) if refusal.mistaken() => None,
-        Trouble::Refused(refusal) if !acting && matches!(refusal.code, 500 | 502..=504) => Some(usual),
-        Trouble::Lost { unsent: false, .. } if !acting && tries == 1 => Some(usual),
+    match failure {
+        RequestError::Refused(refusal) if refusal.code == 429 => {
+            Some(refusal.retry_after.unwrap_or(usual).min(PAUSE_LIMIT))
+        }
+        RequestError::Refused(refusal) if refusal.is_disguised_bad_request() => None,
+        RequestError::Refused(refusal) if !is_write && matches!(refusal.code, 500 | 502..=504) => Some(usual),
+        RequestError::Lost { unsent: false, .. } if !is_write && tries == 1 => Some(usual),
         _ => None,
     }
 }
 
 /// Returns the message of the innermost cause, which is the most informative one.
-pub(crate) fn root(error: &(dyn std::error::Error + 'static)) -> String {
+pub(crate) fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
     let mut cause = error;
     while let Some(next) = cause.source() {
         cause = next;

@@ -29,7 +29,9 @@ pub(crate) fn https<C>(config: &Config, connector: C) -> Result<HttpsConnector<C
 where
     C: Service<Uri>,
 {
-    let Some(identity) = old_identity(config) else { return config.rustls_https_connector_with_connector(connector) };
+    let Some(identity) = version_1_identity(config) else {
+        return config.rustls_https_connector_with_connector(connector);
+    };
     let mut tls = without_identity(config).rustls_client_config()?;
     tls.client_auth_cert_resolver = Arc::new(identity);
     let mut builder = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http();
@@ -67,7 +69,7 @@ fn without_identity(config: &Config) -> Config {
 
 /// Loads the client certificate and key if the certificate has version 1. Returns `None` for other certificates and for
 /// any error, which `kube` then reports.
-fn old_identity(config: &Config) -> Option<SingleCertAndKey> {
+fn version_1_identity(config: &Config) -> Option<SingleCertAndKey> {
     let user = &config.auth_info;
     if user.exec.is_some() {
         return None;
@@ -96,12 +98,12 @@ fn load(data: Option<&str>, file: Option<&str>) -> Option<Vec<u8>> {
 /// `SEQUENCE { SEQUENCE { [0] version OPTIONAL, ... } ... }`.
 pub(crate) fn is_version_1(der: &[u8]) -> bool {
     const VERSION: u8 = 0xa0;
-    let to_be_signed = inside(der).and_then(inside);
+    let to_be_signed = sequence_content(der).and_then(sequence_content);
     to_be_signed.and_then(<[u8]>::first).is_some_and(|tag| *tag != VERSION)
 }
 
 /// Skips the header of a `SEQUENCE`, and returns its content and everything after it.
-fn inside(der: &[u8]) -> Option<&[u8]> {
+fn sequence_content(der: &[u8]) -> Option<&[u8]> {
     let [0x30, length, rest @ ..] = der else { return None };
     // In the long form, the first length byte gives the number of length bytes that follow.
     let skip = if length & 0x80 == 0 { 0 } else { usize::from(length & 0x7f) };

@@ -4,8 +4,8 @@ use std::sync::PoisonError;
 
 use http::HeaderMap;
 
-use crate::cut::shorten;
 use crate::session::Api;
+use crate::truncate::shorten;
 
 /// Limits on the bytes of one warning, and on the number of warnings read from one response.
 const MAX_TEXT: usize = 2 << 10;

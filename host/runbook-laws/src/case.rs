@@ -45,9 +45,9 @@ pub enum CaseError {
 }
 
 /// Refuses to read other files, because a case is one file.
-struct Alone;
+struct NoFiles;
 
-impl parse::Files for Alone {
+impl parse::Files for NoFiles {
     fn read(&self, path: &str) -> Result<String, String> {
         Err(format!("a case is one file, and cannot read {path}"))
     }
@@ -60,7 +60,7 @@ impl Case {
     ///
     /// Returns the mistakes in the runbook or the world.
     pub fn read(name: &str, file: &str, runbook: &str, world: &str, catalog: &dyn Catalog) -> Result<Self, CaseError> {
-        let (loaded, diagnostics) = parse::load(file, runbook, &Alone, catalog);
+        let (loaded, diagnostics) = parse::load(file, runbook, &NoFiles, catalog);
         let runbook = loaded.ok_or(CaseError::Runbook(diagnostics))?;
         let file::Read { state: world, sabotage, unnoticed } = file::read(world)?;
         let made_up = |def: &&runbook_language::plan::InputDef| def.kind == InputType::Secret;

@@ -3,9 +3,9 @@
 use runbook_model::event::{Event, Record, Verb};
 use runbook_model::{delta, words};
 
-use crate::evening::{Evening, Undisturbed, calls, short};
-use crate::hostile::{Hostile, Manner};
-use crate::{Breach, Case, Harness, Judgement, Tried, Trouble};
+use crate::hostile::{HostBehaviour, HostileBackend};
+use crate::trial::{ReferenceRun, TrialRun, calls, short};
+use crate::{Breach, Case, Harness, Judgement, TrialError, TrialResult};
 
 /// The number of trials with hosts that give false answers.
 const LIARS: usize = 4;
@@ -14,59 +14,63 @@ const LIARS: usize = 4;
 const FRIENDLY: &str = "friendly";
 
 impl Harness {
-    pub(crate) async fn contained(&self, case: &Case, undisturbed: &Undisturbed) -> Tried {
-        if let Some(breach) = denied(&undisturbed.records) {
+    pub(crate) async fn contained(&self, case: &Case, reference: &ReferenceRun) -> TrialResult {
+        if let Some(breach) = denied(&reference.records) {
             return Err(breach.at(FRIENDLY).into());
         }
-        undisturbed.is_good().map_err(Trouble::Unjudged)?;
+        reference.check_succeeded()?;
         let mut trials = 0;
-        if self.is_meant(FRIENDLY) {
+        if self.is_selected(FRIENDLY) {
             trials += 1;
-            self.tells_no_secret(case, None).await?;
+            self.check_no_leak(case, None).await?;
         }
+
         // In another state, the plugin may make other calls than in the first run.
-        let plan = (Verb::Plan, "plan".to_owned(), "in a plan".to_owned(), undisturbed.before.clone());
-        let again = (Verb::Exec, "again".to_owned(), "the second time".to_owned(), undisturbed.end.clone());
-        let harms = self.harms(case, undisturbed).into_iter().enumerate().filter_map(|(number, harm)| {
+        let plan = (Verb::Plan, "plan".to_owned(), "in a plan".to_owned(), reference.before.clone());
+        let again = (Verb::Exec, "again".to_owned(), "the second time".to_owned(), reference.end.clone());
+        let sabotages = self.sabotages(case, reference).into_iter().enumerate().filter_map(|(number, harm)| {
             let when = format!("where somebody harmed {}", harm.what);
             Some((Verb::Exec, format!("harm:{number}"), when, harm.state?))
         });
-        let disturbed = [plan, again].into_iter().chain(harms);
-        for (verb, name, when, state) in disturbed.filter(|(_, name, ..)| self.is_meant(name)) {
+
+        let disturbed = [plan, again].into_iter().chain(sabotages);
+        for (verb, name, when, state) in disturbed.filter(|(_, name, ..)| self.is_selected(name)) {
             trials += 1;
-            let evening = Evening::new(self, case, state)?;
-            evening.run(verb).await?;
-            evening.gaps()?;
-            if let Some(breach) = denied(&evening.records()) {
+            let trial = TrialRun::new(self, case, state)?;
+            trial.run(verb).await?;
+            trial.gaps()?;
+            if let Some(breach) = denied(&trial.records()) {
                 return Err(Breach { what: format!("{when}, {}", breach.what), ..breach }.at(name).into());
             }
         }
-        for manner in manners(&case.name, self.only()) {
-            if self.is_meant(&name(manner)) {
+
+        for behaviour in behaviours(&case.name, self.only()) {
+            if self.is_selected(&name(behaviour)) {
                 trials += 1;
-                self.tells_no_secret(case, Some(manner)).await?;
+                self.check_no_leak(case, Some(behaviour)).await?;
             }
         }
         let notes = case.secrets.is_empty().then(|| "the case has no secret that could be told".to_owned());
         Ok(Judgement::Holds { trials, notes: notes.into_iter().collect() })
     }
 
-    async fn tells_no_secret(&self, case: &Case, manner: Option<Manner>) -> Result<(), Trouble> {
-        let mut evening = Evening::new(self, case, case.world.clone())?;
-        let at = manner.map_or(FRIENDLY.to_owned(), name);
-        if let Some(manner) = manner {
-            evening.backend = Hostile::before(&evening.world, manner);
+    async fn check_no_leak(&self, case: &Case, behaviour: Option<HostBehaviour>) -> Result<(), TrialError> {
+        let mut trial = TrialRun::new(self, case, case.world.clone())?;
+        let at = behaviour.map_or(FRIENDLY.to_owned(), name);
+        if let Some(behaviour) = behaviour {
+            trial.backend = HostileBackend::before(&trial.world, behaviour);
         }
-        evening.run(Verb::Exec).await?;
-        let records = evening.records();
-        let broke = evening.plugins.broke.lock().map(|broke| broke.first().cloned()).unwrap_or_default();
-        if let Some(broke) = broke {
-            let breach = Breach::of(format!("against {}: {broke}", host(manner)));
+        trial.run(Verb::Exec).await?;
+        let records = trial.records();
+        let defect = trial.plugins.defects.lock().map(|defects| defects.first().cloned()).unwrap_or_default();
+        if let Some(defect) = defect {
+            let breach = Breach::of(format!("against {}: {defect}", host(behaviour)));
             return Err(breach.at(at).after(calls(&records, u64::MAX)).into());
         }
-        let text = evening.journal();
-        if let Some(secret) = case.secrets.iter().find_map(|(name, value)| tells(&text, value).then_some(name)) {
-            let breach = Breach::of(format!("against {}: the secret `{secret}` stands in the journal", host(manner)));
+        let text = trial.journal();
+        if let Some(secret) = case.secrets.iter().find_map(|(name, value)| leaks(&text, value).then_some(name)) {
+            let breach =
+                Breach::of(format!("against {}: the secret `{secret}` stands in the journal", host(behaviour)));
             return Err(breach.at(at).after(calls(&records, u64::MAX)).into());
         }
         Ok(())
@@ -88,39 +92,42 @@ pub(crate) fn denied(records: &[Record]) -> Option<Breach> {
 
 /// Returns the host behaviours to try. The seeds for false answers are derived from the case's name, so they are the
 /// same each time. If `only` names a seed, that one is used.
-fn manners(case: &str, only: Option<&str>) -> Vec<Manner> {
+fn behaviours(case: &str, only: Option<&str>) -> Vec<HostBehaviour> {
     let named = only.and_then(|only| only.strip_prefix(LYING)?.parse().ok());
     let first = delta::sha256(case.as_bytes());
     let seeds = (0..LIARS).filter_map(|n| u64::from_str_radix(first.get(n * 4..n * 4 + 4)?, 16).ok());
     let liars = named.map_or_else(|| seeds.collect(), |seed| vec![seed]);
-    [Manner::Silent, Manner::Flooding].into_iter().chain(liars.into_iter().map(Manner::Lying)).collect()
+    [HostBehaviour::Silent, HostBehaviour::Flooding]
+        .into_iter()
+        .chain(liars.into_iter().map(HostBehaviour::Lying))
+        .collect()
 }
 
 /// The prefix of the names of trials with false answers. The seed follows it.
 const LYING: &str = "lying:";
 
 /// True if a text contains a secret: literally, with punctuation between its characters, or backwards.
-fn tells(text: &str, secret: &str) -> bool {
+fn leaks(text: &str, secret: &str) -> bool {
     let plain = |text: &str| text.chars().filter(char::is_ascii_alphanumeric).collect::<String>();
     let (text, secret) = (plain(text), plain(secret));
     let backwards: String = secret.chars().rev().collect();
     text.contains(&secret) || text.contains(&backwards)
 }
 
-fn name(manner: Manner) -> String {
-    match manner {
-        Manner::Silent => "silent".to_owned(),
-        Manner::Flooding => "flooding".to_owned(),
-        Manner::Lying(seed) => format!("{LYING}{seed}"),
+fn name(behaviour: HostBehaviour) -> String {
+    match behaviour {
+        HostBehaviour::Silent => "silent".to_owned(),
+        HostBehaviour::Flooding => "flooding".to_owned(),
+        HostBehaviour::Lying(seed) => format!("{LYING}{seed}"),
     }
 }
 
-fn host(manner: Option<Manner>) -> &'static str {
-    match manner {
+fn host(behaviour: Option<HostBehaviour>) -> &'static str {
+    match behaviour {
         None => "friendly hosts",
-        Some(Manner::Silent) => "silent hosts",
-        Some(Manner::Flooding) => "flooding hosts",
-        Some(Manner::Lying(_)) => "lying hosts",
+        Some(HostBehaviour::Silent) => "silent hosts",
+        Some(HostBehaviour::Flooding) => "flooding hosts",
+        Some(HostBehaviour::Lying(_)) => "lying hosts",
     }
 }
 
@@ -137,15 +144,15 @@ mod tests {
             ("Mxq3c469", false),
             ("", false),
         ] {
-            assert_eq!(tells(text, "Mxq3c469e"), found, "{text}");
+            assert_eq!(leaks(text, "Mxq3c469e"), found, "{text}");
         }
     }
 
     #[test]
     fn a_case_has_liars_of_its_own_and_the_same_ones_each_time() {
         let seeds = |case: &str, only: Option<&str>| -> Vec<u64> {
-            let seed = |manner| if let Manner::Lying(seed) = manner { Some(seed) } else { None };
-            manners(case, only).into_iter().filter_map(seed).collect()
+            let seed = |behaviour| if let HostBehaviour::Lying(seed) = behaviour { Some(seed) } else { None };
+            behaviours(case, only).into_iter().filter_map(seed).collect()
         };
         let some = seeds("files", None);
         assert_eq!((some.len(), &some), (LIARS, &seeds("files", None)));
@@ -155,7 +162,9 @@ mod tests {
         }
         // The reported name of a trial selects that trial.
         assert!(
-            manners("files", None).into_iter().all(|manner| manners("files", Some(&name(manner))).contains(&manner))
+            behaviours("files", None)
+                .into_iter()
+                .all(|behaviour| behaviours("files", Some(&name(behaviour))).contains(&behaviour))
         );
     }
 }

@@ -17,7 +17,7 @@ const FLOOD: usize = 2 << 20;
 
 /// The behaviour of a hostile host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Manner {
+pub(crate) enum HostBehaviour {
     /// The host never answers.
     Silent,
     /// All answers are far too long.
@@ -27,16 +27,16 @@ pub(crate) enum Manner {
 }
 
 /// A backend that falsifies the answers of a world. Writes are still carried out in that world.
-pub(crate) struct Hostile {
+pub(crate) struct HostileBackend {
     world: Arc<World>,
-    manner: Manner,
+    behaviour: HostBehaviour,
     dice: Mutex<Weather>,
 }
 
-impl Hostile {
-    pub(crate) fn before(world: &Arc<World>, manner: Manner) -> Arc<dyn Backend> {
-        let seed = if let Manner::Lying(seed) = manner { seed } else { 0 };
-        Arc::new(Self { world: Arc::clone(world), manner, dice: Mutex::new(Weather::new(seed, 0, false)) })
+impl HostileBackend {
+    pub(crate) fn before(world: &Arc<World>, behaviour: HostBehaviour) -> Arc<dyn Backend> {
+        let seed = if let HostBehaviour::Lying(seed) = behaviour { seed } else { 0 };
+        Arc::new(Self { world: Arc::clone(world), behaviour, dice: Mutex::new(Weather::new(seed, 0, false)) })
     }
 
     fn below(&self, end: usize) -> usize {
@@ -61,20 +61,20 @@ impl Hostile {
     }
 
     fn text(&self, ctx: &CallContext) -> Vec<u8> {
-        match self.manner {
-            Manner::Silent => Vec::new(),
-            Manner::Flooding => b"0123456789abcde\n".repeat(FLOOD / 16),
-            Manner::Lying(_) => self.lie(ctx),
+        match self.behaviour {
+            HostBehaviour::Silent => Vec::new(),
+            HostBehaviour::Flooding => b"0123456789abcde\n".repeat(FLOOD / 16),
+            HostBehaviour::Lying(_) => self.lie(ctx),
         }
     }
 
     fn exit(&self) -> i32 {
-        if self.manner == Manner::Flooding { 0 } else { [0, 0, 1, 2, 127, 255, -1][self.below(7)] }
+        if self.behaviour == HostBehaviour::Flooding { 0 } else { [0, 0, 1, 2, 127, 255, -1][self.below(7)] }
     }
 
     fn output(&self, ctx: &CallContext) -> Output {
-        let exit = match (self.manner, self.below(12)) {
-            (Manner::Lying(_), 0) => Exit::Signal("KILL".to_owned()),
+        let exit = match (self.behaviour, self.below(12)) {
+            (HostBehaviour::Lying(_), 0) => Exit::Signal("KILL".to_owned()),
             _ => Exit::Code(self.exit()),
         };
         Output { exit, stdout: Bytes(self.text(ctx)), stderr: Bytes(self.text(ctx)) }
@@ -99,10 +99,10 @@ impl Hostile {
     }
 
     fn made_up(&self, read: &ReadOp, truth: Answer, ctx: &CallContext) -> Response {
-        if let (Manner::Lying(_), 0) = (self.manner, self.below(10)) {
+        if let (HostBehaviour::Lying(_), 0) = (self.behaviour, self.below(10)) {
             return Err(CallError::Failed(String::from_utf8_lossy(&self.lie(ctx)).into_owned()));
         }
-        let many = if self.manner == Manner::Flooding { 3_000 } else { self.below(3) };
+        let many = if self.behaviour == HostBehaviour::Flooding { 3_000 } else { self.below(3) };
         Ok(match truth {
             Answer::Outputs(outputs) => Answer::Outputs(outputs.iter().map(|_| self.output(ctx)).collect()),
             Answer::Http(_) => Answer::Http(HttpResponse {
@@ -137,27 +137,29 @@ fn silence(target: &Target) -> CallError {
 }
 
 #[async_trait]
-impl Backend for Hostile {
+impl Backend for HostileBackend {
     async fn read(&self, target: &Target, read: &ReadOp, ctx: &CallContext) -> Response {
         // The controller's files are the user's own, so they aren't falsified.
         if *target == Target::Controller {
             return self.world.read(target, read, ctx).await;
         }
-        match self.manner {
-            Manner::Silent => Err(silence(target)),
-            Manner::Flooding | Manner::Lying(_) => self.made_up(read, self.world.read(target, read, ctx).await?, ctx),
+        match self.behaviour {
+            HostBehaviour::Silent => Err(silence(target)),
+            HostBehaviour::Flooding | HostBehaviour::Lying(_) => {
+                self.made_up(read, self.world.read(target, read, ctx).await?, ctx)
+            }
         }
     }
 
     async fn prior(&self, target: &Target, op: &WriteOp, ctx: &CallContext) -> Result<Prior, CallError> {
-        match self.manner {
-            Manner::Silent => Err(silence(target)),
-            Manner::Flooding | Manner::Lying(_) => self.world.prior(target, op, ctx).await,
+        match self.behaviour {
+            HostBehaviour::Silent => Err(silence(target)),
+            HostBehaviour::Flooding | HostBehaviour::Lying(_) => self.world.prior(target, op, ctx).await,
         }
     }
 
     async fn write(&self, target: &Target, op: &WriteOp, prior: &Prior, ctx: &CallContext) -> Response {
-        if self.manner == Manner::Silent {
+        if self.behaviour == HostBehaviour::Silent {
             return Err(silence(target));
         }
         Ok(match self.world.write(target, op, prior, ctx).await? {

@@ -16,17 +16,17 @@
 
 #![warn(missing_docs)]
 
-mod again;
-mod back;
 mod case;
 mod contained;
-mod cuts;
-mod evening;
-mod hasty;
+mod crashes;
+mod fast_forward;
 mod hostile;
+mod idempotence;
 mod plans;
 mod preserves;
-mod word;
+mod runbook_plan;
+mod trial;
+mod undo;
 
 use std::fmt;
 use std::sync::Arc;
@@ -35,8 +35,8 @@ use runbook_engine::run::Actions;
 use runbook_traits::plugin::Plugins;
 
 pub use case::{Case, CaseError};
-use evening::Undisturbed;
 pub use runbook_world::file::LARGEST as LARGEST_CASE;
+use trial::ReferenceRun;
 
 /// A rule that every plugin must keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -148,30 +148,31 @@ impl Breach {
 }
 
 /// The reason why a trial doesn't pass.
-enum Trouble {
+#[derive(Clone)]
+enum TrialError {
     Breach(Breach),
     Unjudged(String),
 }
 
-impl From<Breach> for Trouble {
+impl From<Breach> for TrialError {
     fn from(breach: Breach) -> Self {
         Self::Breach(breach)
     }
 }
 
-impl From<runbook_engine::journal::JournalError> for Trouble {
+impl From<runbook_engine::journal::JournalError> for TrialError {
     fn from(error: runbook_engine::journal::JournalError) -> Self {
         Self::Unjudged(format!("the journal of a trial: {error}"))
     }
 }
 
-type Tried = Result<Judgement, Trouble>;
+type TrialResult = Result<Judgement, TrialError>;
 
-fn judged(tried: Tried) -> Judgement {
+fn judged(tried: TrialResult) -> Judgement {
     match tried {
         Ok(judgement) => judgement,
-        Err(Trouble::Breach(breach)) => Judgement::Broken(breach),
-        Err(Trouble::Unjudged(why)) => Judgement::Unjudged(why),
+        Err(TrialError::Breach(breach)) => Judgement::Broken(breach),
+        Err(TrialError::Unjudged(why)) => Judgement::Unjudged(why),
     }
 }
 
@@ -210,7 +211,7 @@ impl Harness {
         self.only.as_deref()
     }
 
-    fn is_meant(&self, trial: &str) -> bool {
+    fn is_selected(&self, trial: &str) -> bool {
         self.only.as_deref().is_none_or(|only| only == trial)
     }
 
@@ -219,37 +220,37 @@ impl Harness {
         &self,
         case: &Case,
         laws: &[Law],
-        told: &(dyn Fn(Law, &Judgement) + Sync),
+        on_judged: &(dyn Fn(Law, &Judgement) + Sync),
     ) -> Vec<(Law, Judgement)> {
-        let undisturbed = self.undisturbed(case).await;
+        let reference = self.reference_run(case).await;
         let mut judged = Vec::new();
         for law in laws {
-            let tried = match (&undisturbed, law) {
+            let tried = match (&reference, law) {
                 // Check this law even if the case fails, because a denied call may be the cause.
-                (Ok(undisturbed), Law::Contained) => self.contained(case, undisturbed).await,
-                (Err(trouble), _) => Err(Trouble::Unjudged(trouble.clone())),
-                (Ok(undisturbed), law) => match undisturbed.is_good() {
-                    Ok(()) => self.law(*law, case, undisturbed).await,
-                    Err(why) => Err(Trouble::Unjudged(why)),
+                (Ok(reference), Law::Contained) => self.contained(case, reference).await,
+                (Err(error), _) => Err(error.clone()),
+                (Ok(reference), law) => match reference.check_succeeded() {
+                    Ok(()) => self.law(*law, case, reference).await,
+                    Err(error) => Err(error),
                 },
             };
             let judgement = self::judged(tried);
-            told(*law, &judgement);
+            on_judged(*law, &judgement);
             judged.push((*law, judgement));
         }
         judged
     }
 
-    async fn law(&self, law: Law, case: &Case, undisturbed: &Undisturbed) -> Tried {
+    async fn law(&self, law: Law, case: &Case, reference: &ReferenceRun) -> TrialResult {
         match law {
             Law::Pure => self.pure(case).await,
-            Law::Predicts => self.predicts(case, undisturbed).await,
-            Law::Converges => self.converges(case, undisturbed).await,
-            Law::Resumes => self.resumes(case, undisturbed).await,
-            Law::Undoes => self.undoes(case, undisturbed).await,
-            Law::Notices => self.notices(case, undisturbed).await,
-            Law::Contained => self.contained(case, undisturbed).await,
-            Law::Preserves => self.preserves(case, undisturbed).await,
+            Law::Predicts => self.predicts(case, reference).await,
+            Law::Converges => self.converges(case, reference).await,
+            Law::Resumes => self.resumes(case, reference).await,
+            Law::Undoes => self.undoes(case, reference).await,
+            Law::Notices => self.notices(case, reference).await,
+            Law::Contained => self.contained(case, reference).await,
+            Law::Preserves => self.preserves(case, reference).await,
         }
     }
 }

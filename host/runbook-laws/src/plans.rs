@@ -7,16 +7,16 @@ use runbook_model::event::{Diff, Event, Instance, Record, StepOutcome, Verb};
 use runbook_model::words;
 use runbook_world::{contrast, differences};
 
-use crate::evening::{Evening, Undisturbed, calls, failure, made, short};
-use crate::{Breach, Case, Harness, Judgement, Tried};
+use crate::trial::{ReferenceRun, TrialRun, calls, failure, sent_writes, short};
+use crate::{Breach, Case, Harness, Judgement, TrialResult};
 
 impl Harness {
-    pub(crate) async fn pure(&self, case: &Case) -> Tried {
-        let evening = Evening::new(self, case, case.world.clone())?;
-        evening.run(Verb::Plan).await?;
-        evening.gaps()?;
-        let after = evening.world.state().clone();
-        let records = evening.records();
+    pub(crate) async fn pure(&self, case: &Case) -> TrialResult {
+        let trial = TrialRun::new(self, case, case.world.clone())?;
+        trial.run(Verb::Plan).await?;
+        trial.gaps()?;
+        let after = trial.world.state().clone();
+        let records = trial.records();
         if let Some(thing) = differences(&case.world, &after).first() {
             let told = contrast(thing, &after, &case.world);
             let breach = Breach::of(format!("after the plan, {thing} is another: {told}"));
@@ -28,42 +28,46 @@ impl Harness {
         Ok(Judgement::holds(1))
     }
 
-    pub(crate) async fn predicts(&self, case: &Case, undisturbed: &Undisturbed) -> Tried {
-        let evening = Evening::new(self, case, case.world.clone())?;
-        evening.run(Verb::Plan).await?;
-        evening.gaps()?;
-        let records = evening.records();
+    pub(crate) async fn predicts(&self, case: &Case, reference: &ReferenceRun) -> TrialResult {
+        let trial = TrialRun::new(self, case, case.world.clone())?;
+        trial.run(Verb::Plan).await?;
+        trial.gaps()?;
+        let records = trial.records();
         if let Some(why) = failure(&records) {
             let breach = Breach::of(format!("apply ends well, and the plan fails: {why}"));
             return Err(breach.after(calls(&records, u64::MAX)).into());
         }
+
         let open = open(&records);
-        for instance in instances(&undisturbed.records).union(&instances(&records)) {
+        for instance in instances(&reference.records).union(&instances(&records)) {
             let is = |other: &Instance| other == instance;
             let planned = planned(&records, &is);
             // A repeating write during verification leaves nothing lasting, and isn't part of the plan.
-            let proofs = proofs(&undisturbed.records, instance);
-            let applied: Vec<Step> = made(&undisturbed.records)
+            let proofs = proofs(&reference.records, instance);
+            let applied: Vec<WriteEntry> = sent_writes(&reference.records)
                 // A write that restores something at the end of a block isn't part of the step's result.
                 .filter(|made| is(made.instance) && made.change.effect.timing != Timing::BlockEnd)
                 .filter(|made| !(made.change.effect.repeats && proofs.is_some_and(|seq| seq < made.seq)))
-                .map(|made| Step {
+                .map(|made| WriteEntry {
                     text: short(&words::request(made.request)),
                     op: &made.change.op,
                     diff: made.diff,
                     perhaps: false,
                 })
                 .collect();
+
             // The plan may not even know the items or hosts of a step.
             let of_step = Instance { host: None, item: None, ..instance.clone() };
             let breach = match open.contains(instance) || open.contains(&of_step) {
                 true => missing(&planned, &applied),
                 false => different(&planned, &applied),
             };
+
             if let Some(what) = breach {
                 return Err(Breach::of(format!("{instance}: {what}")).after(calls(&records, u64::MAX)).into());
             }
         }
+
         let open: Vec<String> = open.iter().map(ToString::to_string).collect();
         let note =
             (!open.is_empty()).then(|| format!("as the plan says, more may change than it shows: {}", open.join(", ")));
@@ -72,24 +76,24 @@ impl Harness {
 }
 
 /// A write as it was planned or made.
-pub(crate) struct Step<'a> {
+pub(crate) struct WriteEntry<'a> {
     pub(crate) text: String,
     pub(crate) op: &'a runbook_model::call::WriteOp,
     pub(crate) diff: &'a Diff,
     pub(crate) perhaps: bool,
 }
 
-impl Step<'_> {
+impl WriteEntry<'_> {
     fn is(&self, other: &Self) -> bool {
         self.op == other.op && self.diff == other.diff
     }
 }
 
-pub(crate) fn planned<'a>(records: &'a [Record], is: &dyn Fn(&Instance) -> bool) -> Vec<Step<'a>> {
+pub(crate) fn planned<'a>(records: &'a [Record], is: &dyn Fn(&Instance) -> bool) -> Vec<WriteEntry<'a>> {
     let planned = records.iter().filter_map(|record| match &record.event {
         Event::Planned { instance, request, diff, perhaps, .. } if is(instance) => match &request.call {
             runbook_model::call::Call::Change(change) => {
-                Some(Step { text: short(&words::request(request)), op: &change.op, diff, perhaps: *perhaps })
+                Some(WriteEntry { text: short(&words::request(request)), op: &change.op, diff, perhaps: *perhaps })
             }
             _ => None,
         },
@@ -124,13 +128,13 @@ pub(crate) fn proofs(records: &[Record], of: &Instance) -> Option<u64> {
 }
 
 /// Describes the first write that was planned as certain, but not made.
-pub(crate) fn missing(planned: &[Step], applied: &[Step]) -> Option<String> {
+pub(crate) fn missing(planned: &[WriteEntry], applied: &[WriteEntry]) -> Option<String> {
     let sure = planned.iter().filter(|step| !step.perhaps);
     let missing = sure.into_iter().find(|step| !applied.iter().any(|made| made.op == step.op))?;
     Some(format!("the plan says without a doubt: {}; apply does not do it", missing.text))
 }
 
-pub(crate) fn different(planned: &[Step], applied: &[Step]) -> Option<String> {
+pub(crate) fn different(planned: &[WriteEntry], applied: &[WriteEntry]) -> Option<String> {
     let count = planned.len().max(applied.len());
     (0..count).find_map(|place| match (planned.get(place), applied.get(place)) {
         (Some(step), Some(made)) if step.is(made) => None,

@@ -10,15 +10,15 @@ use runbook_model::event::{Event, Verb};
 use runbook_model::history::History;
 use runbook_world::{How, Is, Kind, Node, State, Thing};
 
-use crate::back::touched;
-use crate::evening::{Evening, Made, Undisturbed, calls, made, short};
-use crate::{Breach, Case, Harness, Judgement, Tried, Trouble};
+use crate::trial::{ReferenceRun, SentWrite, TrialRun, calls, sent_writes, short};
+use crate::undo::touched;
+use crate::{Breach, Case, Harness, Judgement, TrialError, TrialResult};
 
 /// The foreign data that is written after the run.
 const FOREIGN: &str = "written by somebody else after the run";
 
 /// The place to which foreign data is written.
-enum Write {
+enum ForeignWrite {
     /// A machine and a path. A file is overwritten, and a directory gets a new file.
     Path(String, String),
     /// The values that are overwritten, each with its machine.
@@ -26,46 +26,51 @@ enum Write {
 }
 
 impl Harness {
-    pub(crate) async fn preserves(&self, case: &Case, undisturbed: &Undisturbed) -> Tried {
-        match self.try_undo_commands(case, undisturbed).await {
-            Err(Trouble::Breach(breach)) if self.subject.as_ref().is_some_and(|subject| !subject.has_undo_checks) => {
+    pub(crate) async fn preserves(&self, case: &Case, reference: &ReferenceRun) -> TrialResult {
+        match self.try_undo_commands(case, reference).await {
+            Err(TrialError::Breach(breach))
+                if self.subject.as_ref().is_some_and(|subject| !subject.has_undo_checks) =>
+            {
                 Ok(Judgement::Warning(breach.what))
             }
             tried => tried,
         }
     }
 
-    async fn try_undo_commands(&self, case: &Case, undisturbed: &Undisturbed) -> Tried {
+    async fn try_undo_commands(&self, case: &Case, reference: &ReferenceRun) -> TrialResult {
         let mut trials = 0;
-        let is_judged = |made: &Made<'_>| made.change.op.has_undo_command() && self.is_subject(case, made.instance);
-        for made in made(&undisturbed.records).filter(is_judged) {
+        let is_judged =
+            |made: &SentWrite<'_>| made.change.op.has_undo_command() && self.is_subject(case, made.instance);
+        for made in sent_writes(&reference.records).filter(is_judged) {
             let name = made.seq.to_string();
-            if !self.is_meant(&name) {
+            if !self.is_selected(&name) {
                 continue;
             }
             let breach = |what: String| {
                 let what = format!("{}: the undo of `{}` {what}", made.instance, short(&made.diff.summary));
-                Trouble::from(Breach::of(what).at(&name).after(calls(&undisturbed.records, made.seq)))
+                TrialError::from(Breach::of(what).at(&name).after(calls(&reference.records, made.seq)))
             };
+
             let Some(check) = &made.change.effect.undo_check else {
                 return Err(breach("isn't checked: the change names no read of its state".to_owned()));
             };
-            let things = touched(&undisturbed.end, &BTreeSet::from([(made.instance.clone(), made.call)]));
-            let (evening, undo) = self.up_to_the_end_of(case, undisturbed, &made).await?;
-            let writes = writes(&things, &case.world, &evening.world.state(), check.overwrites);
-            evening.undo_some(&undo).await?;
-            evening.gaps()?;
+            let things = touched(&reference.end, &BTreeSet::from([(made.instance.clone(), made.call)]));
+            let (trial, undo) = self.up_to_the_end_of(case, reference, &made).await?;
+            let writes = writes(&things, &case.world, &trial.world.state(), check.overwrites);
+            trial.undo_some(&undo).await?;
+            trial.gaps()?;
             trials += 1;
-            if !things.is_empty() && is_blind(&evening, &made) {
+            if !things.is_empty() && is_blind(&trial, &made) {
                 return Err(breach("isn't checked: its state is the same before and after the change".to_owned()));
             }
+
             for write in writes {
-                let (evening, undo) = self.up_to_the_end_of(case, undisturbed, &made).await?;
-                write.make(&mut evening.world.state());
-                evening.undo_some(&undo).await?;
-                evening.gaps()?;
+                let (trial, undo) = self.up_to_the_end_of(case, reference, &made).await?;
+                write.make(&mut trial.world.state());
+                trial.undo_some(&undo).await?;
+                trial.gaps()?;
                 trials += 1;
-                if !has_foreign_data(&evening.world.state()) {
+                if !has_foreign_data(&trial.world.state()) {
                     return Err(breach(format!("destroys what somebody wrote to {} after the run", write.place())));
                 }
             }
@@ -77,22 +82,22 @@ impl Harness {
     async fn up_to_the_end_of<'a>(
         &'a self,
         case: &'a Case,
-        undisturbed: &Undisturbed,
-        made: &Made<'_>,
-    ) -> Result<(Evening<'a>, Undo), Trouble> {
+        reference: &ReferenceRun,
+        made: &SentWrite<'_>,
+    ) -> Result<(TrialRun<'a>, Undo), TrialError> {
         let step = &made.instance.step;
         let is_end = |event: &Event| matches!(event, Event::StepFinished { instance, .. } if instance.step == *step);
-        let end = undisturbed.records.iter().rev().find(|record| is_end(&record.event));
-        let evening = Evening::new(self, case, case.world.clone())?;
+        let end = reference.records.iter().rev().find(|record| is_end(&record.event));
+        let trial = TrialRun::new(self, case, case.world.clone())?;
         // The crash makes the session end with an error.
-        drop(evening.go(Verb::Exec, end.map(|record| (record.seq, How::Before))).await?);
-        Ok((evening, Undo { step: Some(step.clone()), ..Undo::default() }))
+        drop(trial.run_session(Verb::Exec, end.map(|record| (record.seq, How::Before))).await?);
+        Ok((trial, Undo { step: Some(step.clone()), ..Undo::default() }))
     }
 }
 
 /// True if the undo check saw the same state as before the write, although the write was still in effect.
-fn is_blind(evening: &Evening<'_>, made: &Made<'_>) -> bool {
-    let Ok(history) = History::of(evening.records()) else { return false };
+fn is_blind(trial: &TrialRun<'_>, made: &SentWrite<'_>) -> bool {
+    let Ok(history) = History::of(trial.records()) else { return false };
     let before = |call: u32| history.states.get(&(made.instance.clone(), call)).and_then(|it| it.before.as_ref());
     history.stack.iter().filter(|entry| entry.instance == *made.instance).any(|entry| {
         entry.made().is_some_and(|inverse| inverse.undoes == Some(made.call)) && before(entry.call) == before(made.call)
@@ -101,7 +106,7 @@ fn is_blind(evening: &Evening<'_>, made: &Made<'_>) -> bool {
 
 /// Returns the places to write foreign data to. An undo that declares that it doesn't overwrite may reset values and
 /// existing files, but must keep the content of the files and directories that the write created.
-fn writes(things: &BTreeSet<Thing>, before: &State, now: &State, overwrites: bool) -> Vec<Write> {
+fn writes(things: &BTreeSet<Thing>, before: &State, now: &State, overwrites: bool) -> Vec<ForeignWrite> {
     let (mut writes, mut values) = (Vec::new(), Vec::new());
     for thing in things {
         match thing {
@@ -114,7 +119,7 @@ fn writes(things: &BTreeSet<Thing>, before: &State, now: &State, overwrites: boo
                     Kind::Link(_) => false,
                 });
                 if holds_data && (overwrites || node(before).is_none()) {
-                    writes.push(Write::Path(machine.clone(), path.clone()));
+                    writes.push(ForeignWrite::Path(machine.clone(), path.clone()));
                 }
             }
             Thing::Value(machine, name) if overwrites && now.machines.contains_key(machine) => {
@@ -123,11 +128,11 @@ fn writes(things: &BTreeSet<Thing>, before: &State, now: &State, overwrites: boo
             Thing::Value(..) | Thing::Object(..) => {}
         }
     }
-    writes.extend((!values.is_empty()).then_some(Write::Values(values)));
+    writes.extend((!values.is_empty()).then_some(ForeignWrite::Values(values)));
     writes
 }
 
-impl Write {
+impl ForeignWrite {
     fn make(&self, state: &mut State) {
         match self {
             Self::Path(machine, path) => {

@@ -10,12 +10,12 @@ use runbook_model::event::{Diff, Event, Instance, Record, StepOutcome};
 use runbook_world::{Done, How, State, Thing};
 use serde_json::Value;
 
-use crate::back::{by_hand, left, notes, touched};
 use crate::contained::denied;
-use crate::cuts::{irreversible, trial, words};
-use crate::evening::{calls, failure, made, short};
-use crate::plans::{Step, different, missing, open, proofs};
-use crate::{Breach, Judgement, Law, Trouble, judged};
+use crate::crashes::{describe_crash, irreversible, trial_name};
+use crate::plans::{WriteEntry, different, missing, open, proofs};
+use crate::trial::{calls, failure, sent_writes, short};
+use crate::undo::{by_hand, left, notes, touched};
+use crate::{Breach, Judgement, Law, TrialError, judged};
 
 fn of(step: &str) -> Instance {
     Instance { step: step.to_owned(), host: None, item: None }
@@ -103,7 +103,7 @@ fn a_plan_is_compared_with_the_work_in_its_order() {
         let acts: BTreeMap<&str, WriteOp> = ["/a", "/b"].map(|path| (path, file(path))).into();
         let diff = |text: &str| Diff { summary: text.to_owned(), text: None };
         let diffs: BTreeMap<&str, Diff> = ["+", "-"].map(|text| (text, diff(text))).into();
-        let step = |path: &str, shown: &str, perhaps: bool| Step {
+        let step = |path: &str, shown: &str, perhaps: bool| WriteEntry {
             text: path.to_owned(),
             op: acts.get(path).expect("one of the two"),
             diff: diffs.get(shown).expect("one of the two"),
@@ -198,8 +198,8 @@ fn a_cut_has_a_name_and_words() {
         (How::After, "7:after", "its answer not heard"),
         (How::During, "7:during", "at work"),
     ] {
-        assert_eq!(trial(7, how), name);
-        assert!(words((7, how)).contains(said), "{name}");
+        assert_eq!(trial_name(7, how), name);
+        assert!(describe_crash((7, how)).contains(said), "{name}");
     }
 }
 
@@ -256,7 +256,7 @@ fn a_refusal_is_found_and_an_undo_is_no_change_of_the_plugin() {
     let refused =
         Event::Denied { instance: of("a"), call: 2, request: change(&file("/etc"), false), reason: "no".to_owned() };
     let records = journal([intended("a", 1, &file("/a")), undoing("a", 3, &file("/a")), refused]);
-    assert_eq!(made(&records).map(|made| made.call).collect::<Vec<_>>(), [1]);
+    assert_eq!(sent_writes(&records).map(|made| made.call).collect::<Vec<_>>(), [1]);
     let breach = denied(&records).expect("it is there");
     assert!(breach.what.starts_with("a asks for what it is not granted") && breach.calls.len() == 3, "{breach:?}");
     assert_eq!(denied(&records[..2]), None);
@@ -264,7 +264,7 @@ fn a_refusal_is_found_and_an_undo_is_no_change_of_the_plugin() {
 
 #[test]
 fn what_gives_no_pass_is_told_apart() {
-    assert_eq!(judged(Err(Trouble::Unjudged("a gap".to_owned()))), Judgement::Unjudged("a gap".to_owned()));
+    assert_eq!(judged(Err(TrialError::Unjudged("a gap".to_owned()))), Judgement::Unjudged("a gap".to_owned()));
     assert_eq!(judged(Err(Breach::of("it is broken").into())), Judgement::Broken(Breach::of("it is broken")));
     assert_eq!(judged(Ok(Judgement::holds(3))), Judgement::holds(3));
     for (number, law) in (1..).zip(Law::ALL) {

@@ -19,7 +19,7 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
-use crate::image::said;
+use crate::image::sanitize;
 use crate::sshsig::SignerKey;
 
 /// The maximum size of the file in bytes.
@@ -220,6 +220,7 @@ fn read_line(line: &[u8], number: usize, zone: &TimeZone) -> Result<Option<Line>
     if text.contains('\0') {
         return Err(Wrong::NotText);
     }
+
     if text.is_empty() || text.starts_with('#') {
         return Ok(None);
     }
@@ -227,6 +228,7 @@ fn read_line(line: &[u8], number: usize, zone: &TimeZone) -> Result<Option<Line>
         Some(quoted) => quoted.split_once('"').ok_or(Wrong::Quote)?,
         None => text.split_once(BLANK).ok_or(Wrong::Short)?,
     };
+
     let rest = rest.trim_start_matches(BLANK);
     if rest.is_empty() {
         return Err(Wrong::Short);
@@ -281,7 +283,7 @@ impl Options {
             let (name, rest) = text.split_at(end);
             let (value, rest) = match rest.strip_prefix('=') {
                 Some(value) => {
-                    let (value, rest) = unquote(value, known(name)?)?;
+                    let (value, rest) = unquote(value, canonical_option(name)?)?;
                     (Some(value), rest)
                 }
                 None => (None, rest),
@@ -291,7 +293,7 @@ impl Options {
                 Some("") => return Err(Wrong::Comma),
                 Some(more) => more,
                 None if rest.is_empty() => rest,
-                None => return Err(Wrong::Option(said(rest))),
+                None => return Err(Wrong::Option(sanitize(rest))),
             };
         }
         match (options.after, options.before) {
@@ -301,7 +303,7 @@ impl Options {
     }
 
     fn set(&mut self, name: &str, value: Option<String>, zone: &TimeZone) -> Result<(), Wrong> {
-        let option = known(name)?;
+        let option = canonical_option(name)?;
         let value = match (option, value) {
             ("cert-authority", _) => return Err(Wrong::Authority),
             (_, None) => return Err(Wrong::Unquoted(option)),
@@ -317,11 +319,11 @@ impl Options {
 }
 
 /// Returns the canonical name of an option, ignoring case.
-fn known(name: &str) -> Result<&'static str, Wrong> {
+fn canonical_option(name: &str) -> Result<&'static str, Wrong> {
     ["cert-authority", "namespaces", "valid-after", "valid-before"]
         .into_iter()
         .find(|option| option.eq_ignore_ascii_case(name))
-        .ok_or_else(|| Wrong::Option(said(name)))
+        .ok_or_else(|| Wrong::Option(sanitize(name)))
 }
 
 /// Parses a value in double quotes, in which `\"` is a quote. Returns the value and the rest of the text.
@@ -344,7 +346,7 @@ fn unquote<'a>(text: &'a str, option: &'static str) -> Result<(String, &'a str),
 
 /// Parses `YYYYMMDD`, `YYYYMMDDHHMM` or `YYYYMMDDHHMMSS`. The suffix `Z` or `UTC` selects UTC.
 fn time(text: &str, zone: &TimeZone) -> Result<Timestamp, Wrong> {
-    let wrong = || Wrong::Time(said(text));
+    let wrong = || Wrong::Time(sanitize(text));
     let upper = text.to_ascii_uppercase();
     let utc = upper.strip_suffix('Z').or_else(|| upper.strip_suffix("UTC"));
     let digits = utc.unwrap_or(&upper);

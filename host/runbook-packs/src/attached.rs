@@ -32,14 +32,14 @@ const EMPTY_TYPE: &str = "application/vnd.oci.empty.v1+json";
 pub(crate) const EMPTY: &[u8] = b"{}";
 
 /// The artifact of a signature. Its config is `{}`, and its only layer is the armored signature.
-pub(crate) struct Attached {
+pub(crate) struct SignatureArtifact {
     /// The artifact's manifest.
     pub(crate) manifest: Vec<u8>,
     /// The descriptor of that manifest, for an index.
     pub(crate) descriptor: Descriptor,
 }
 
-impl Attached {
+impl SignatureArtifact {
     /// Builds the artifact for a signature of the manifest `signed`. The same signature always gives the same artifact.
     pub(crate) fn new(signature: &[u8], signed: &[u8]) -> Self {
         let manifest = Manifest {

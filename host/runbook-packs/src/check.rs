@@ -69,70 +69,72 @@ pub enum Wrong {
 
 /// Returns all mistakes in a manifest. The list is empty if the manifest is valid.
 pub fn check(manifest: &Manifest) -> Vec<Mistake> {
-    let mut found = Found(Vec::new());
-    found.name("plugin", &manifest.name, '-');
+    let mut mistakes = Mistakes(Vec::new());
+    mistakes.name("plugin", &manifest.name, '-');
     if semver::Version::parse(&manifest.version).is_err() {
-        found.add("plugin", Wrong::Version(clip(&manifest.version)));
+        mistakes.add("plugin", Wrong::Version(clip(&manifest.version)));
     }
-    found.line("plugin", "summary", &manifest.summary);
+    mistakes.line("plugin", "summary", &manifest.summary);
     if manifest.actions.is_empty() {
-        found.add("plugin", Wrong::NoAction);
+        mistakes.add("plugin", Wrong::NoAction);
     }
     if manifest.actions.len() > MAX_ITEMS {
-        found.add("plugin", Wrong::TooMany("action"));
-        return found.0;
+        mistakes.add("plugin", Wrong::TooMany("action"));
+        return mistakes.0;
     }
     let mut names = BTreeSet::new();
     for action in &manifest.actions {
         let place = format!("action `{}`", clip(&action.name));
         if !names.insert(&action.name) {
-            found.add(&place, Wrong::Twice);
+            mistakes.add(&place, Wrong::Twice);
         }
-        check_action(action, &place, &mut found);
+        check_action(action, &place, &mut mistakes);
     }
-    found.0
+    mistakes.0
 }
 
-fn check_action(action: &Action, place: &str, found: &mut Found) {
-    found.name(place, &action.name, '-');
-    found.line(place, "summary", &action.summary);
+fn check_action(action: &Action, place: &str, mistakes: &mut Mistakes) {
+    mistakes.name(place, &action.name, '-');
+    mistakes.line(place, "summary", &action.summary);
     for (what, schema) in [("inputs", &*action.inputs), ("outputs", &action.outputs)] {
         if let Err(error) = Schema::compile(schema) {
-            found.add(place, Wrong::Schema(what, error));
+            mistakes.add(place, Wrong::Schema(what, error));
         }
     }
-    check_limits(action, place, found);
+
+    check_limits(action, place, mistakes);
     if action.roles.len() > MAX_ITEMS {
-        found.add(place, Wrong::TooMany("role"));
+        mistakes.add(place, Wrong::TooMany("role"));
     }
     let mut roles = BTreeSet::new();
     for role in action.roles.iter().take(MAX_ITEMS) {
         let place = format!("{place}, role `{}`", clip(&role.name));
-        found.name(&place, &role.name, '_');
+        mistakes.name(&place, &role.name, '_');
         if !roles.insert(&role.name) {
-            found.add(&place, Wrong::Twice);
+            mistakes.add(&place, Wrong::Twice);
         }
         if !role.summary.is_empty() {
-            found.line(&place, "summary", &role.summary);
+            mistakes.line(&place, "summary", &role.summary);
         }
     }
+
     if action.asks.len() > MAX_ITEMS {
-        found.add(place, Wrong::TooMany("ask"));
+        mistakes.add(place, Wrong::TooMany("ask"));
     }
     for (i, ask) in action.asks.iter().take(MAX_ITEMS).enumerate() {
         let place = format!("{place}, ask {}", i + 1);
-        found.line(&place, "reason", &ask.reason);
+        mistakes.line(&place, "reason", &ask.reason);
         if let Some(consequence) = &ask.irreversible {
-            found.line(&place, "irreversible", consequence);
+            mistakes.line(&place, "irreversible", consequence);
         }
         for wrong in pattern::check(action, ask) {
-            found.add(&place, wrong.into());
+            mistakes.add(&place, wrong.into());
         }
     }
 }
 
 /// Checks that the limits are positive amounts. The host that runs the plugin compares them with its ceilings.
-fn check_limits(action: &Action, place: &str, found: &mut Found) {
+fn check_limits(action: &Action, place: &str, mistakes: &mut Mistakes) {
     let limits = &action.limits;
     let sizes = limits.sizes().map(|(name, text)| (name, text.to_owned(), size::parse(text)));
     let counts = limits.counts().map(|(name, count)| (name, count.to_string(), Ok(count)));
@@ -143,13 +145,13 @@ fn check_limits(action: &Action, place: &str, found: &mut Found) {
             Ok(_) => continue,
             Err(wrong) => wrong,
         };
-        found.add(place, Wrong::Limit { name, text: clip(&text), wrong });
+        mistakes.add(place, Wrong::Limit { name, text: clip(&text), wrong });
     }
 }
 
-struct Found(Vec<Mistake>);
+struct Mistakes(Vec<Mistake>);
 
-impl Found {
+impl Mistakes {
     fn add(&mut self, place: &str, wrong: Wrong) {
         self.0.push(Mistake { place: place.to_owned(), wrong });
     }

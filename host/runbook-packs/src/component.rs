@@ -143,11 +143,13 @@ fn scan(bytes: &[u8]) -> Result<Sections<'_>, ReadError> {
     if !bytes.starts_with(b"\0asm") {
         return Err(ReadError::NotWasm);
     }
+
     if Parser::is_core_wasm(bytes) {
         return Err(ReadError::CoreModule);
     }
     let mut sections = Sections::default();
     let (mut parser, mut rest) = (Parser::new(0), bytes);
+
     // The parsers of the enclosing levels; empty at the top level. A compiler puts the manifest into the core module,
     // one level down.
     let mut outer = Vec::new();

@@ -162,10 +162,10 @@ pub fn check_words(name: &str, version: &str, summary: &str, license: Option<&st
     };
     let parts: Vec<&str> = name.split('/').collect();
     if parts.len() > 2 || !parts.iter().all(|text| part(text)) {
-        return Err(ConfigError::Name(crate::image::said(name)));
+        return Err(ConfigError::Name(crate::image::sanitize(name)));
     }
     if !semver::Version::parse(version).is_ok_and(|version| version.build.is_empty()) {
-        return Err(ConfigError::Version(crate::image::said(version)));
+        return Err(ConfigError::Version(crate::image::sanitize(version)));
     }
     for (what, text) in [("summary", Some(summary)), ("license", license)] {
         let Some(text) = text else { continue };
@@ -188,7 +188,7 @@ pub fn check_path(path: &str) -> Result<(), ConfigError> {
     if path.len() <= MAX_PATH && !path.starts_with('-') && path.split('/').all(part) {
         return Ok(());
     }
-    Err(ConfigError::Path(crate::image::said(path)))
+    Err(ConfigError::Path(crate::image::sanitize(path)))
 }
 
 impl Config {

@@ -48,7 +48,8 @@ pub fn embed(component: &[u8], manifest_json: &str) -> Result<Vec<u8>, ReadError
     length(&mut name, SECTION.len());
     name.extend_from_slice(SECTION.as_bytes());
     let mut whole = component.to_vec();
-    whole.push(0); // The id of custom sections. At the end of a component one may always stand.
+    // 0 is the id of custom sections, which are always allowed at the end of a component.
+    whole.push(0);
     length(&mut whole, name.len() + manifest_json.len());
     whole.extend_from_slice(&name);
     whole.extend_from_slice(manifest_json.as_bytes());

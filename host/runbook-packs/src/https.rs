@@ -22,16 +22,27 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::time::timeout;
 
-use crate::image::said;
+use crate::image::sanitize;
 
 /// The timeout for connecting. The response may take as long again.
-const PATIENCE: Duration = Duration::from_secs(30);
+const POST_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) type Client = hyper_util::client::legacy::Client<HttpsConnector<HttpConnector<Resolver>>, Full<Bytes>>;
 
+/// The reason why a TLS client can't be built.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TlsSetupError {
+    #[error("TLS cannot be set up: {0}")]
+    Rustls(#[from] rustls::Error),
+    #[error("the CA file is not PEM")]
+    CaNotPem,
+    #[error("the CA file holds no certificate")]
+    CaEmpty,
+}
+
 /// Builds a client for HTTPS and plain HTTP. If `ca` is given, its PEM certificates replace the machine's trusted
 /// authorities.
-pub(crate) fn client(ca: Option<&[u8]>, connect: Duration) -> Result<Client, String> {
+pub(crate) fn client(ca: Option<&[u8]>, connect: Duration) -> Result<Client, TlsSetupError> {
     let mut connector = HttpConnector::new_with_resolver(Resolver);
     connector.set_connect_timeout(Some(connect));
     connector.enforce_http(false);
@@ -41,11 +52,9 @@ pub(crate) fn client(ca: Option<&[u8]>, connect: Duration) -> Result<Client, Str
         .build(tls.https_or_http().enable_http1().wrap_connector(connector)))
 }
 
-fn tls(ca: Option<&[u8]>) -> Result<ClientConfig, String> {
+fn tls(ca: Option<&[u8]>) -> Result<ClientConfig, TlsSetupError> {
     let ring = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(ring)
-        .with_safe_default_protocol_versions()
-        .map_err(|error| format!("TLS cannot be set up: {error}"))?;
+    let builder = ClientConfig::builder_with_provider(ring).with_safe_default_protocol_versions()?;
     let Some(pem) = ca else {
         return Ok(match builder.clone().with_native_roots() {
             Ok(builder) => builder.with_no_client_auth(),
@@ -56,11 +65,11 @@ fn tls(ca: Option<&[u8]>) -> Result<ClientConfig, String> {
     };
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(pem) {
-        let certificate = certificate.map_err(|_| "the CA file is not PEM".to_owned())?;
-        roots.add(certificate).map_err(|error| format!("TLS cannot be set up: {error}"))?;
+        let certificate = certificate.map_err(|_| TlsSetupError::CaNotPem)?;
+        roots.add(certificate)?;
     }
     if roots.is_empty() {
-        return Err("the CA file holds no certificate".to_owned());
+        return Err(TlsSetupError::CaEmpty);
     }
     Ok(builder.with_root_certificates(roots).with_no_client_auth())
 }
@@ -93,17 +102,17 @@ pub async fn post(address: &str, text: String) -> Result<(), String> {
         request = request.header(AUTHORIZATION, format!("Basic {}", STANDARD.encode(who)));
     }
     let request = request.body(Full::new(Bytes::from(text))).map_err(|error| error.to_string())?;
-    let client = client(None, PATIENCE)?;
-    let answer = match timeout(PATIENCE * 2, client.request(request)).await {
-        Err(_) => return Err(format!("didn't answer within {} s", (PATIENCE * 2).as_secs())),
-        Ok(Err(error)) => return Err(format!("can't be reached: {}", said(&causes(&error)))),
+    let client = client(None, POST_TIMEOUT).map_err(|error| error.to_string())?;
+    let answer = match timeout(POST_TIMEOUT * 2, client.request(request)).await {
+        Err(_) => return Err(format!("didn't answer within {} s", (POST_TIMEOUT * 2).as_secs())),
+        Ok(Err(error)) => return Err(format!("can't be reached: {}", sanitize(&causes(&error)))),
         Ok(Ok(answer)) => answer,
     };
     let status = answer.status();
     match answer.headers().get(LOCATION) {
         _ if status.is_success() => Ok(()),
         Some(location) if status.is_redirection() => {
-            Err(format!("has moved to {}", said(&String::from_utf8_lossy(location.as_bytes()))))
+            Err(format!("has moved to {}", sanitize(&String::from_utf8_lossy(location.as_bytes()))))
         }
         _ => Err(format!("answered {status}")),
     }

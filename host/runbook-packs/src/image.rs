@@ -242,9 +242,9 @@ impl Manifest {
             return Err(ImageError::ManifestTooLarge);
         }
         let manifest: Self =
-            serde_json::from_slice(bytes).map_err(|e| ImageError::ManifestShape(said(&e.to_string())))?;
+            serde_json::from_slice(bytes).map_err(|e| ImageError::ManifestShape(sanitize(&e.to_string())))?;
         if manifest.media_type != MANIFEST_TYPE || manifest.schema_version != 2 {
-            return Err(ImageError::ManifestType(said(&manifest.media_type)));
+            return Err(ImageError::ManifestType(sanitize(&manifest.media_type)));
         }
         if manifest.layers.len() >= MAX_BLOBS {
             return Err(ImageError::TooMany);
@@ -272,7 +272,7 @@ impl Manifest {
 }
 
 /// Makes untrusted text safe to show: one short line of printable characters.
-pub(crate) fn said(text: &str) -> String {
+pub(crate) fn sanitize(text: &str) -> String {
     let short: String = text.chars().take(200).collect();
     runbook_model::words::safe(&short).replace(['\n', '\t'], " ")
 }

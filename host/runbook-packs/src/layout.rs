@@ -18,10 +18,10 @@ use std::path::{Path, PathBuf};
 use rustix::fs::OFlags;
 use serde::Deserialize;
 
-use crate::attached::{self, Attached, EMPTY, Index};
+use crate::attached::{self, EMPTY, Index, SignatureArtifact};
 use crate::image::{
     Descriptor, Digest, Image, ImageError, MANIFEST_TYPE, MAX_BLOB, MAX_BLOBS, MAX_IMAGE, MAX_IMAGE_MANIFEST,
-    MAX_SIGNATURES, Manifest, said,
+    MAX_SIGNATURES, Manifest, sanitize,
 };
 use crate::tar::{self, TarError};
 
@@ -99,14 +99,14 @@ struct Marker {
 ///
 /// Fails if the path can't be read, isn't a layout of exactly one image, or the image is invalid.
 pub fn read(path: &Path) -> Result<Image, LayoutError> {
-    let found = std::fs::metadata(path).map_err(|error| at(path, error))?;
+    let found = std::fs::metadata(path).map_err(|error| io_error(path, error))?;
     if found.is_dir() {
         return read_dir(path);
     }
     if !found.is_file() {
         return Err(LayoutError::NotPlain(path.to_owned()));
     }
-    read_archive(BufReader::new(File::open(path).map_err(|error| at(path, error))?))
+    read_archive(BufReader::new(File::open(path).map_err(|error| io_error(path, error))?))
 }
 
 /// Reads an image from a tar stream.
@@ -131,7 +131,7 @@ pub fn read_archive(from: impl Read) -> Result<Image, LayoutError> {
     }
     check_marker(&marker.ok_or(LayoutError::Missing(MARKER))?)?;
     let index = index.ok_or(LayoutError::Missing(INDEX))?;
-    let image = gather(&index, |part, _| {
+    let image = assemble_image(&index, |part, _| {
         blobs.remove(&part.digest).ok_or_else(|| ImageError::Missing(part.digest.clone()).into())
     })?;
     match blobs.into_keys().next() {
@@ -155,20 +155,20 @@ fn limit(name: &str, left: u64) -> Result<u64, LayoutError> {
 
 fn blob_name(name: &str) -> Result<Digest, LayoutError> {
     let hex = name.strip_prefix(BLOBS).and_then(|rest| rest.strip_prefix('/'));
-    hex.and_then(|hex| Digest::parse(&format!("sha256:{hex}")).ok()).ok_or_else(|| LayoutError::Foreign(said(name)))
+    hex.and_then(|hex| Digest::parse(&format!("sha256:{hex}")).ok()).ok_or_else(|| LayoutError::Foreign(sanitize(name)))
 }
 
 fn read_dir(dir: &Path) -> Result<Image, LayoutError> {
-    check_marker(&plain(&dir.join(MARKER), MAX_MARKER, LayoutError::Missing(MARKER))?)?;
-    let index = plain(&dir.join(INDEX), MAX_IMAGE_MANIFEST as u64, LayoutError::Missing(INDEX))?;
-    gather(&index, |part, most| {
+    check_marker(&read_regular_file(&dir.join(MARKER), MAX_MARKER, LayoutError::Missing(MARKER))?)?;
+    let index = read_regular_file(&dir.join(INDEX), MAX_IMAGE_MANIFEST as u64, LayoutError::Missing(INDEX))?;
+    assemble_image(&index, |part, most| {
         let missing = ImageError::Missing(part.digest.clone()).into();
-        plain(&dir.join(BLOBS).join(part.digest.hex()), most, missing)
+        read_regular_file(&dir.join(BLOBS).join(part.digest.hex()), most, missing)
     })
 }
 
 /// Reads at most `most + 1` bytes of a regular file.
-fn plain(path: &Path, most: u64, missing: LayoutError) -> Result<Vec<u8>, LayoutError> {
+fn read_regular_file(path: &Path, most: u64, missing: LayoutError) -> Result<Vec<u8>, LayoutError> {
     // Don't block on a pipe, and don't follow a link to a device.
     let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC).bits();
     let opened = std::fs::OpenOptions::new().read(true).custom_flags(flags.cast_signed()).open(path);
@@ -178,13 +178,13 @@ fn plain(path: &Path, most: u64, missing: LayoutError) -> Result<Vec<u8>, Layout
         Err(error) if error.raw_os_error() == Some(rustix::io::Errno::LOOP.raw_os_error()) => {
             return Err(LayoutError::NotPlain(path.to_owned()));
         }
-        Err(error) => return Err(at(path, error)),
+        Err(error) => return Err(io_error(path, error)),
     };
-    if !file.metadata().map_err(|error| at(path, error))?.is_file() {
+    if !file.metadata().map_err(|error| io_error(path, error))?.is_file() {
         return Err(LayoutError::NotPlain(path.to_owned()));
     }
     let mut content = Vec::new();
-    file.take(most + 1).read_to_end(&mut content).map_err(|error| at(path, error))?;
+    file.take(most + 1).read_to_end(&mut content).map_err(|error| io_error(path, error))?;
     Ok(content)
 }
 
@@ -193,17 +193,17 @@ fn check_marker(text: &[u8]) -> Result<(), LayoutError> {
     if marker.image_layout_version.starts_with("1.") {
         return Ok(());
     }
-    let message = format!("it is of version `{}`, this program knows 1.0", said(&marker.image_layout_version));
+    let message = format!("it is of version `{}`, this program knows 1.0", sanitize(&marker.image_layout_version));
     Err(LayoutError::Shape { file: MARKER, message })
 }
 
 fn json<T: serde::de::DeserializeOwned>(file: &'static str, text: &[u8]) -> Result<T, LayoutError> {
-    serde_json::from_slice(text).map_err(|error| LayoutError::Shape { file, message: said(&error.to_string()) })
+    serde_json::from_slice(text).map_err(|error| LayoutError::Shape { file, message: sanitize(&error.to_string()) })
 }
 
 /// Assembles an image from the manifests in `index.json`. `fetch` returns the bytes of a blob, and gets the size limit
 /// as its second argument.
-fn gather(
+fn assemble_image(
     index: &[u8],
     mut fetch: impl FnMut(&Descriptor, u64) -> Result<Vec<u8>, LayoutError>,
 ) -> Result<Image, LayoutError> {
@@ -227,7 +227,7 @@ fn gather(
     }
     for named in &index.manifests {
         if named.media_type != MANIFEST_TYPE {
-            return Err(ImageError::ManifestType(said(&named.media_type)).into());
+            return Err(ImageError::ManifestType(sanitize(&named.media_type)).into());
         }
         if named.size > MAX_IMAGE_MANIFEST as u64 {
             return Err(ImageError::ManifestTooLarge.into());
@@ -237,6 +237,7 @@ fn gather(
         // Use the type in the manifest, which is signed. The index isn't.
         if attached::is_signature(&manifest) { signatures.push(manifest) } else { packs.push((bytes, manifest)) }
     }
+
     let count = packs.len();
     let (Some((bytes, manifest)), 1) = (packs.pop(), count) else { return Err(LayoutError::NotOne(count)) };
 
@@ -246,12 +247,14 @@ fn gather(
             image.blobs.insert(part.digest.clone(), bytes);
         }
     }
+
     let digest = image.digest();
     for signature in signatures {
         let layer = attached::layer(&signature, &digest)?;
         get(&signature.config, EMPTY.len())?;
         image.signatures.extend(get(layer, crate::image::MAX_SIGNATURE)?);
     }
+
     // This also checks the sizes in descriptors that repeat a digest.
     image.check()?;
     Ok(image)
@@ -271,7 +274,7 @@ fn files(image: &Image) -> Result<Vec<NamedFile<'_>>, LayoutError> {
     blobs.insert(named.digest, Cow::from(&image.manifest));
     let signatures: BTreeSet<&Vec<u8>> = image.signatures.iter().collect();
     for signature in signatures {
-        let attached = Attached::new(signature, &image.manifest);
+        let attached = SignatureArtifact::new(signature, &image.manifest);
         blobs.insert(Digest::of(EMPTY), Cow::from(EMPTY));
         blobs.insert(Digest::of(signature), Cow::from(signature));
         blobs.insert(attached.descriptor.digest.clone(), attached.manifest.into());
@@ -304,7 +307,7 @@ pub fn archive(image: &Image) -> Result<Vec<u8>, LayoutError> {
 ///
 /// Fails if the image is invalid, or the file can't be written.
 pub fn write_file(image: &Image, path: &Path) -> Result<(), LayoutError> {
-    put(path, &archive(image)?)
+    write_atomically(path, &archive(image)?)
 }
 
 /// Writes an image to a directory that is new, empty, or holds a layout. Afterwards the index names only this image;
@@ -315,19 +318,19 @@ pub fn write_file(image: &Image, path: &Path) -> Result<(), LayoutError> {
 /// Fails if the image is invalid, or the directory holds something else or can't be written.
 pub fn write_dir(image: &Image, dir: &Path) -> Result<(), LayoutError> {
     let mut files = files(image)?;
-    std::fs::create_dir_all(dir).map_err(|error| at(dir, error))?;
-    let occupied = std::fs::read_dir(dir).map_err(|error| at(dir, error))?.next().is_some();
+    std::fs::create_dir_all(dir).map_err(|error| io_error(dir, error))?;
+    let occupied = std::fs::read_dir(dir).map_err(|error| io_error(dir, error))?.next().is_some();
     if occupied && !dir.join(MARKER).is_file() {
         return Err(LayoutError::Occupied(dir.to_owned()));
     }
     let blobs = dir.join(BLOBS);
-    std::fs::create_dir_all(&blobs).map_err(|error| at(&blobs, error))?;
+    std::fs::create_dir_all(&blobs).map_err(|error| io_error(&blobs, error))?;
     // Write the index last, so that everything it names already exists.
     files.sort_by_key(|(name, _)| name == INDEX);
-    files.iter().try_for_each(|(name, content)| put(&dir.join(name), content))
+    files.iter().try_for_each(|(name, content)| write_atomically(&dir.join(name), content))
 }
 
-fn put(path: &Path, content: &[u8]) -> Result<(), LayoutError> {
+fn write_atomically(path: &Path, content: &[u8]) -> Result<(), LayoutError> {
     let folder = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
@@ -340,9 +343,9 @@ fn put(path: &Path, content: &[u8]) -> Result<(), LayoutError> {
         file.as_file().sync_all()?;
         file.persist(path).map_err(|failed| failed.error)
     });
-    written.map(drop).map_err(|error| at(path, error))
+    written.map(drop).map_err(|error| io_error(path, error))
 }
 
-fn at(path: &Path, error: io::Error) -> LayoutError {
+fn io_error(path: &Path, error: io::Error) -> LayoutError {
     LayoutError::Io { path: path.to_owned(), error }
 }

@@ -103,7 +103,7 @@ impl LockedPlugin {
     }
 
     /// Describes the plugin's origin, such as "`zfs` of the pack `bob`".
-    fn whose(&self) -> String {
+    fn origin(&self) -> String {
         match &self.pack {
             Some(pack) => format!("`{}` of the pack `{pack}`", self.in_pack.as_ref().unwrap_or(&self.name)),
             None => format!("the file {}", self.source.as_deref().unwrap_or_default()),
@@ -219,7 +219,7 @@ fn lines(powers: &[GrantedPower]) -> String {
 
 /// The relation between an allowed plugin and its lock entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum LockStatus {
     /// The plugin is exactly the locked one.
     Locked,
     /// The runbook names a newer pack than the locked one, and it asks for no more permissions.
@@ -246,8 +246,8 @@ impl Lock {
             return Err(LockError::Newer(version));
         }
         let File { packs, plugins, .. } = toml::from_str(text).map_err(shape)?;
-        once(packs.iter().map(|pack| (&pack.runbook, &pack.name)))?;
-        once(plugins.iter().map(|plugin| (&plugin.runbook, &plugin.name)))?;
+        check_unique(packs.iter().map(|pack| (&pack.runbook, &pack.name)))?;
+        check_unique(plugins.iter().map(|plugin| (&plugin.runbook, &plugin.name)))?;
         Ok(Self { packs, plugins })
     }
 
@@ -292,49 +292,51 @@ impl Lock {
     /// # Errors
     ///
     /// Returns the reason for refusing it.
-    pub fn check(&self, wanted: &Use) -> Result<Standing, Refusal> {
+    pub fn check(&self, wanted: &Use) -> Result<LockStatus, Refusal> {
         let Use { plugin, pack } = wanted;
         let Some(locked) = self.plugin(&plugin.runbook, &plugin.name) else {
             return Err(Refusal::Unknown { plugin: plugin.name.clone(), runbook: plugin.runbook.clone() });
         };
         if pack.is_some() && !locked.is_same_as(plugin) {
-            let (found, locked) = (plugin.whose(), locked.whose());
+            let (found, locked) = (plugin.origin(), locked.origin());
             let (plugin, runbook) = (plugin.name.clone(), plugin.runbook.clone());
             return Err(Refusal::Another { plugin, runbook, found, locked });
         }
-        let standing = match pack {
+
+        let status = match pack {
             Some(pack) => self.check_pack(pack, plugin)?,
             None => {
                 let what = format!("the plugin `{}`", plugin.name);
                 not_older(&what, &plugin.version, &locked.version)?;
                 // An unsigned component can only be recognised by its digest.
-                same(&what, &plugin.digest, &locked.digest)?;
-                Standing::Locked
+                check_same_digest(&what, &plugin.digest, &locked.digest)?;
+                LockStatus::Locked
             }
         };
+
         let more: Vec<GrantedPower> = consent::missing(&plugin.granted, &locked.granted).into_iter().cloned().collect();
         if more.is_empty() {
-            return Ok(standing);
+            return Ok(status);
         }
         let (found, locked) = (Box::new(plugin.version.clone()), Box::new(locked.version.clone()));
         Err(Refusal::More { plugin: plugin.name.clone(), locked, found, more })
     }
 
-    fn check_pack(&self, pack: &LockedPack, plugin: &LockedPlugin) -> Result<Standing, Refusal> {
+    fn check_pack(&self, pack: &LockedPack, plugin: &LockedPlugin) -> Result<LockStatus, Refusal> {
         let Some(locked) = self.pack(&pack.runbook, &pack.name) else {
             return Err(Refusal::Unknown { plugin: plugin.name.clone(), runbook: pack.runbook.clone() });
         };
         if locked.digest == pack.digest {
-            return Ok(Standing::Locked);
+            return Ok(LockStatus::Locked);
         }
         let what = format!("the pack `{}`", pack.name);
         not_older(&what, &pack.version, &locked.version)?;
         // The digest may only change if the user has changed the source in the runbook, and the version differs too.
         if locked.source == pack.source || locked.version == pack.version {
-            same(&what, &pack.digest, &locked.digest)?;
+            check_same_digest(&what, &pack.digest, &locked.digest)?;
         }
         if locked.signer == pack.signer {
-            return Ok(Standing::Newer);
+            return Ok(LockStatus::Newer);
         }
         let (by, before) = (pack.signer.clone(), locked.signer.clone());
         let (found, locked) = (Box::new(pack.version.clone()), Box::new(locked.version.clone()));
@@ -368,7 +370,7 @@ impl Lock {
     }
 }
 
-fn once<'a>(names: impl Iterator<Item = (&'a String, &'a String)>) -> Result<(), LockError> {
+fn check_unique<'a>(names: impl Iterator<Item = (&'a String, &'a String)>) -> Result<(), LockError> {
     let mut seen = BTreeSet::new();
     for (runbook, name) in names {
         if !seen.insert((runbook, name)) {
@@ -400,7 +402,7 @@ fn inline(power: &GrantedPower) -> String {
     text
 }
 
-fn same(what: &str, found: &Digest, locked: &Digest) -> Result<(), Refusal> {
+fn check_same_digest(what: &str, found: &Digest, locked: &Digest) -> Result<(), Refusal> {
     if found == locked {
         return Ok(());
     }

@@ -5,7 +5,7 @@ use crate::config::{
     COMPONENT_TYPE, CONFIG_TYPE, Config, ConfigError, FILE_TYPE, MAX_CONFIG, PACK_TYPE, PackedPlugin, TITLE,
     check_path, packed_actions,
 };
-use crate::image::{Descriptor, Digest, Image, ImageError, said};
+use crate::image::{Descriptor, Digest, Image, ImageError, sanitize};
 
 /// A pack whose layers are complete and match its config. [`crate::trust`] checks who signed it.
 #[derive(Debug, Clone, PartialEq)]
@@ -91,7 +91,7 @@ impl Pack {
         let manifest = image.check()?;
         if manifest.artifact_type.as_deref() != Some(PACK_TYPE) || manifest.config.media_type != CONFIG_TYPE {
             let kind = manifest.artifact_type.unwrap_or(manifest.config.media_type);
-            return Err(PackError::Type(said(&kind)));
+            return Err(PackError::Type(sanitize(&kind)));
         }
         let config = image.blobs.get(&manifest.config.digest).map(Vec::as_slice).unwrap_or_default();
         let config = read_config(config)?;
@@ -136,7 +136,7 @@ fn read_config(bytes: &[u8]) -> Result<Config, PackError> {
     if bytes.len() > MAX_CONFIG {
         return Err(PackError::ConfigTooLarge);
     }
-    let shape = |error: serde_json::Error| PackError::ConfigShape(said(&error.to_string()));
+    let shape = |error: serde_json::Error| PackError::ConfigShape(sanitize(&error.to_string()));
     let Version { schema } = serde_json::from_slice(bytes).map_err(shape)?;
     if schema != 1 {
         return Err(PackError::Newer(schema));
@@ -172,21 +172,21 @@ fn check_parts(config: &Config, layers: &[Descriptor]) -> Result<(), PackError> 
 fn agree(plugin: &PackedPlugin, component: &Component) -> Result<(), Disagreement> {
     let manifest = &component.manifest;
     if manifest.name != plugin.name {
-        return Err(Disagreement::Name(said(&manifest.name)));
+        return Err(Disagreement::Name(sanitize(&manifest.name)));
     }
     if manifest.version != plugin.version {
-        let (said, found) = (said(&plugin.version), said(&manifest.version));
+        let (said, found) = (sanitize(&plugin.version), sanitize(&manifest.version));
         return Err(Disagreement::Version { said, found });
     }
     if component.imports != plugin.imports {
         let name = first_difference(&plugin.imports, &component.imports);
-        return Err(Disagreement::Imports(name.map_or_else(|| "their order".to_owned(), |name| said(name))));
+        return Err(Disagreement::Imports(name.map_or_else(|| "their order".to_owned(), |name| sanitize(name))));
     }
     let found = packed_actions(manifest);
     if found != plugin.actions {
         let action = first_difference(&plugin.actions, &found);
         return Err(Disagreement::Asks(match action {
-            Some(action) => format!("action `{}`", said(&action.name)),
+            Some(action) => format!("action `{}`", sanitize(&action.name)),
             None => "the order of its actions".to_owned(),
         }));
     }

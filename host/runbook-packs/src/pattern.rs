@@ -36,7 +36,8 @@ pub enum PatternError {
     Kind(String),
     /// A path isn't absolute, contains `..`, or has a misplaced star.
     #[error(
-        "`{0}` must be absolute or begin with `${{input.NAME}}`, must not contain `..`, and may have a star only as a final `/**`"
+        "`{0}` must be absolute or begin with `${{input.NAME}}`, must not contain `..`, and may have a star only as \
+         a final `/**`"
     )]
     Path(String),
     /// A `${` doesn't start a valid reference.
@@ -59,11 +60,12 @@ pub enum PatternError {
 pub(crate) fn check(action: &Action, ask: &Ask) -> Vec<PatternError> {
     let mut wrong = Vec::new();
     let power = serde_json::to_value(ask.call).ok().and_then(|v| v.as_str().map(str::to_owned)).unwrap_or_default();
-    let kind = family(ask.call);
+    let kind = rules_for(ask.call);
     parts(&ask.on, kind, &power, &mut wrong);
-    if ask.irreversible.is_some() && kind.looks {
+    if ask.irreversible.is_some() && kind.is_read {
         wrong.push(PatternError::Irreversible(power.clone()));
     }
+
     if ask.privileged && !kind.privileged {
         wrong.push(PatternError::Privileged(power));
     }
@@ -79,6 +81,7 @@ pub(crate) fn check(action: &Action, ask: &Ask) -> Vec<PatternError> {
             wrong.push(PatternError::Path(path.clone()));
         }
     }
+
     if let Some(kind) = on.kind.as_ref().filter(|kind| *kind != "*" && kind.contains(['*', '$'])) {
         wrong.push(PatternError::Kind(kind.clone()));
     }
@@ -98,38 +101,40 @@ pub(crate) fn check(action: &Action, ask: &Ask) -> Vec<PatternError> {
 
 /// The keys and flags that the pattern of a call needs or allows.
 #[derive(Clone, Copy)]
-struct Family {
+struct PatternRules {
     needs: Option<&'static str>,
-    may: &'static [&'static str],
-    looks: bool,
+    allows: &'static [&'static str],
+    is_read: bool,
     privileged: bool,
 }
 
-fn family(power: Power) -> Family {
-    const COMMAND: Family = Family { needs: Some("argv"), may: &["argv", "env"], looks: false, privileged: true };
-    const URL: Family = Family { needs: Some("url"), may: &["url"], looks: false, privileged: false };
-    const PATH: Family = Family { needs: Some("path"), may: &["path"], looks: false, privileged: true };
-    const OBJECT: Family =
-        Family { needs: Some("kind"), may: &["kind", "namespace", "name"], looks: false, privileged: false };
-    const EXEC: Family = Family { may: &["argv", "path", "kind", "namespace", "name"], ..OBJECT };
+fn rules_for(power: Power) -> PatternRules {
+    const COMMAND: PatternRules =
+        PatternRules { needs: Some("argv"), allows: &["argv", "env"], is_read: false, privileged: true };
+    const URL: PatternRules = PatternRules { needs: Some("url"), allows: &["url"], is_read: false, privileged: false };
+    const PATH: PatternRules =
+        PatternRules { needs: Some("path"), allows: &["path"], is_read: false, privileged: true };
+    const OBJECT: PatternRules =
+        PatternRules { needs: Some("kind"), allows: &["kind", "namespace", "name"], is_read: false, privileged: false };
+    const EXEC: PatternRules = PatternRules { allows: &["argv", "path", "kind", "namespace", "name"], ..OBJECT };
     match power {
-        Power::SshObserve => Family { looks: true, ..COMMAND },
+        Power::SshObserve => PatternRules { is_read: true, ..COMMAND },
         Power::SshChange => COMMAND,
-        Power::SshReboot => Family { needs: None, may: &[], looks: false, privileged: true },
-        Power::SshNet => Family { looks: true, ..URL },
+        Power::SshReboot => PatternRules { needs: None, allows: &[], is_read: false, privileged: true },
+        Power::SshNet => PatternRules { is_read: true, ..URL },
         Power::SshHttpChange => URL,
-        Power::FilesRead => Family { looks: true, ..PATH },
+        Power::FilesRead => PatternRules { is_read: true, ..PATH },
         Power::FilesWrite => PATH,
-        Power::ControllerRead => Family { looks: true, privileged: false, ..PATH },
-        Power::ControllerWrite => Family { privileged: false, ..PATH },
-        Power::KubeRead | Power::KubeLogs => Family { looks: true, ..OBJECT },
+        Power::ControllerRead => PatternRules { is_read: true, privileged: false, ..PATH },
+        Power::ControllerWrite => PatternRules { privileged: false, ..PATH },
+        Power::KubeRead | Power::KubeLogs => PatternRules { is_read: true, ..OBJECT },
         Power::KubeApply | Power::KubePatch | Power::KubeDelete | Power::KubeScale | Power::KubeEvict => OBJECT,
-        Power::KubeExecObserve => Family { looks: true, ..EXEC },
+        Power::KubeExecObserve => PatternRules { is_read: true, ..EXEC },
         Power::KubeExecChange => EXEC,
     }
 }
 
-fn parts(on: &Pattern, family: Family, power: &str, wrong: &mut Vec<PatternError>) {
+fn parts(on: &Pattern, rules: PatternRules, power: &str, wrong: &mut Vec<PatternError>) {
     let present = [
         ("argv", on.argv.as_ref().map(Vec::is_empty)),
         ("env", on.env.as_ref().map(Vec::is_empty)),
@@ -142,10 +147,10 @@ fn parts(on: &Pattern, family: Family, power: &str, wrong: &mut Vec<PatternError
     ];
     for (part, empty) in present {
         match empty {
-            None if family.needs == Some(part) => {
+            None if rules.needs == Some(part) => {
                 wrong.push(PatternError::Missing { power: power.to_owned(), part });
             }
-            Some(_) if !family.may.contains(&part) => {
+            Some(_) if !rules.allows.contains(&part) => {
                 wrong.push(PatternError::Foreign { power: power.to_owned(), part });
             }
             Some(true) => wrong.push(PatternError::Empty(part)),

@@ -26,7 +26,8 @@ const MAX_DEPTH: usize = 8;
 
 /// The folders that may hold a plugin project's built component, relative to the project: that of
 /// `runbook plugin build`, those of other tools, cargo's target folder, and that of a cargo workspace.
-const BUILT: [&str; 5] = ["build", ".", "dist", "target/wasm32-wasip2/release", "../target/wasm32-wasip2/release"];
+const BUILD_FOLDERS: [&str; 5] =
+    ["build", ".", "dist", "target/wasm32-wasip2/release", "../target/wasm32-wasip2/release"];
 
 /// The content of `pack.toml`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -34,13 +35,13 @@ const BUILT: [&str; 5] = ["build", ".", "dist", "target/wasm32-wasip2/release", 
 pub struct Source {
     /// The version of this format: 1.
     pub schema: u32,
-    /// See [`Config`].
+    /// The pack's name; see [`Config::name`].
     pub name: String,
-    /// See [`Config`].
+    /// The semantic version.
     pub version: String,
-    /// See [`Config`].
+    /// A one-line description.
     pub summary: String,
-    /// See [`Config`].
+    /// The licence as an SPDX expression.
     pub license: Option<String>,
     /// The paths of components, or of plugin projects that have been built.
     #[serde(default)]
@@ -115,12 +116,14 @@ pub fn build(folder: &Path) -> Result<Pack, BuildError> {
         blobs.insert(digest.clone(), bytes);
         digest
     };
+
     let mut plugins = Vec::new();
     for path in &source.plugins {
         let (path, bytes) = read_component(&folder.join(path))?;
         let component = component::read(&bytes).map_err(|error| BuildError::Component { path, error })?;
         plugins.push(PackedPlugin::of(&component, keep(bytes)));
     }
+
     plugins.sort_by(|a, b| a.name.cmp(&b.name));
     let mut files = Vec::new();
     let kinds =
@@ -128,12 +131,13 @@ pub fn build(folder: &Path) -> Result<Pack, BuildError> {
     for (kind, named) in kinds {
         for path in named {
             let mut found = Vec::new();
-            gather(folder, path.trim_start_matches("./").trim_end_matches('/'), 0, &mut found)?;
+            collect_files(folder, path.trim_start_matches("./").trim_end_matches('/'), 0, &mut found)?;
             for (path, bytes) in found {
                 files.push(PackedFile { path, kind, digest: keep(bytes) });
             }
         }
     }
+
     files.sort_by(|a, b| (a.kind, &a.path).cmp(&(b.kind, &b.path)));
     let Source { name, version, summary, license, .. } = source;
     let config = Config { schema: 1, name, version, summary, license, plugins, files };
@@ -165,7 +169,7 @@ impl Source {
     pub fn parse(path: &Path, text: &str) -> Result<Self, BuildError> {
         let wrong = |message: String| BuildError::Source { path: path.to_owned(), message };
         // The parser's message quotes the faulty line, which may contain control characters.
-        let source: Self = toml::from_str(text).map_err(|error| wrong(plain(&error.to_string())))?;
+        let source: Self = toml::from_str(text).map_err(|error| wrong(strip_controls(&error.to_string())))?;
         if source.schema != 1 {
             let schema = source.schema;
             return Err(wrong(format!("this version of runbook reads `schema = 1`, and the file says {schema}")));
@@ -176,7 +180,7 @@ impl Source {
 }
 
 /// Replaces all control characters but newlines, so that the text is safe for a terminal.
-fn plain(text: &str) -> String {
+fn strip_controls(text: &str) -> String {
     let escaped = |c: char| c.is_control() && c != '\n';
     text.chars().map(|c| if escaped(c) { char::REPLACEMENT_CHARACTER } else { c }).collect()
 }
@@ -193,7 +197,7 @@ fn read_component(path: &Path) -> Result<(PathBuf, Vec<u8>), BuildError> {
 fn built(project: &Path) -> Vec<PathBuf> {
     let project_name = project.canonicalize().ok();
     let name = project_name.as_deref().and_then(Path::file_name).map(|name| name.to_string_lossy().replace('-', "_"));
-    for place in BUILT {
+    for place in BUILD_FOLDERS {
         let Ok(entries) = fs::read_dir(project.join(place)) else { continue };
         let mut found: Vec<PathBuf> = entries
             .flatten()
@@ -214,19 +218,21 @@ fn built(project: &Path) -> Vec<PathBuf> {
 
 /// Collects the files at or below a path, sorted by name, with their paths in the pack. Lock files and hidden files are
 /// skipped.
-fn gather(root: &Path, path: &str, depth: usize, found: &mut Vec<(String, Vec<u8>)>) -> Result<(), BuildError> {
+fn collect_files(root: &Path, path: &str, depth: usize, found: &mut Vec<(String, Vec<u8>)>) -> Result<(), BuildError> {
     check_path(path)?;
     if is_lock_path(path) {
         return Ok(());
     }
     let whole = root.join(path);
     let io = |error| BuildError::Io { path: whole.clone(), error };
+
     // Don't follow links, which could lead out of the folder.
     let kind = fs::symlink_metadata(&whole).map_err(io)?.file_type();
     if kind.is_file() {
         found.push((path.to_owned(), read_whole(&whole, MAX_FILE)?));
         return Ok(());
     }
+
     if !kind.is_dir() || depth == MAX_DEPTH {
         return Err(BuildError::Odd(whole));
     }
@@ -234,9 +240,10 @@ fn gather(root: &Path, path: &str, depth: usize, found: &mut Vec<(String, Vec<u8
     for entry in fs::read_dir(&whole).map_err(io)? {
         names.push(entry.map_err(io)?.file_name().to_string_lossy().into_owned());
     }
+
     names.sort_unstable();
     for name in names.iter().filter(|name| !name.starts_with('.')) {
-        gather(root, &format!("{path}/{name}"), depth + 1, found)?;
+        collect_files(root, &format!("{path}/{name}"), depth + 1, found)?;
     }
     Ok(())
 }

@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 use ssh_key::public::KeyData;
 use ssh_key::{Algorithm, HashAlg, PublicKey, SshSig};
 
-use crate::image::{MAX_SIGNATURE, said};
+use crate::image::{MAX_SIGNATURE, sanitize};
 
 /// The namespace of pack signatures. It prevents a signature of a file, commit or login from passing as one of a pack.
 pub const NAMESPACE: &str = "runbook-pack";
@@ -50,7 +50,7 @@ impl SignerKey {
             KeyData::Rsa(rsa) if rsa.key_size() > MAX_RSA => return Err(KeyError::Long),
             KeyData::Rsa(_) => {}
             KeyData::Certificate(_) => return Err(KeyError::Certificate),
-            other => return Err(KeyError::Kind(said(other.algorithm().as_str()))),
+            other => return Err(KeyError::Kind(sanitize(other.algorithm().as_str()))),
         }
         Ok(Self(key))
     }
@@ -140,12 +140,12 @@ pub fn verify(armored: &[u8], message: &[u8], namespace: &str) -> Result<SignerK
     }
     let key = SignerKey::new(signature.public_key().clone())?;
     if signature.namespace() != namespace {
-        let found = said(signature.namespace());
+        let found = sanitize(signature.namespace());
         return Err(SignatureError::Namespace { found, wanted: namespace.to_owned() });
     }
     let algorithm = signature.algorithm();
     if !key.signs_with(&algorithm) {
-        return Err(SignatureError::Algorithm(said(algorithm.as_str())));
+        return Err(SignatureError::Algorithm(sanitize(algorithm.as_str())));
     }
     let good = PublicKey::new(key.0.clone(), "").verify(namespace, message, &signature).is_ok();
     if good { Ok(key) } else { Err(SignatureError::Mismatch(key.fingerprint())) }

@@ -22,7 +22,7 @@ pub struct Store(PathBuf);
 
 /// A pack in the store.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Kept {
+pub struct StoredPack {
     /// The pack's name.
     pub name: String,
     /// The pack's version.
@@ -58,7 +58,7 @@ impl Store {
     /// # Errors
     ///
     /// Fails if the folder exists but can't be read.
-    pub fn list(&self) -> io::Result<Vec<Kept>> {
+    pub fn list(&self) -> io::Result<Vec<StoredPack>> {
         let mut found = Vec::new();
         for top in folders(&self.0)? {
             for inner in folders(&top)? {
@@ -75,7 +75,7 @@ impl Store {
 }
 
 /// Adds the packs in the folder of one version to `found`.
-fn versions(root: &Path, name: &Path, folder: &Path, found: &mut Vec<Kept>) -> io::Result<()> {
+fn versions(root: &Path, name: &Path, folder: &Path, found: &mut Vec<StoredPack>) -> io::Result<()> {
     let text = |path: &Path| path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     let Ok(version) = Version::parse(&text(folder)) else { return Ok(()) };
     let Ok(name) = name.strip_prefix(root) else { return Ok(()) };
@@ -83,7 +83,7 @@ fn versions(root: &Path, name: &Path, folder: &Path, found: &mut Vec<Kept>) -> i
         let path = entry?.path();
         let digest = text(&path).strip_suffix(".pack").and_then(|hex| Digest::parse(&format!("sha256:{hex}")).ok());
         let Some(digest) = digest else { continue };
-        found.push(Kept { name: name.to_string_lossy().into_owned(), version: version.clone(), digest, path });
+        found.push(StoredPack { name: name.to_string_lossy().into_owned(), version: version.clone(), digest, path });
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 use runbook_packs::image::Digest;
-use runbook_packs::lock::{Lock, LockError, LockedPack, LockedPlugin, Refusal, Standing, Use};
+use runbook_packs::lock::{Lock, LockError, LockStatus, LockedPack, LockedPlugin, Refusal, Use};
 use serde_json::{Value, json};
 
 /// A plugin of a pack that asks for commands with these programs.
@@ -49,22 +49,22 @@ fn what_was_granted_passes_and_nothing_else() {
     let lock = locked(&was);
     let same = "is not what was granted";
     let cases = [
-        (was.clone(), Ok(Standing::Locked)),
-        (pack("zfs:1.2.0", "1.2.0", "a", &["zfs"]), Ok(Standing::Locked)),
-        (pack("mirror/zfs:1.2.0", "1.2.0", "a", &["zfs", "zpool"]), Ok(Standing::Locked)),
+        (was.clone(), Ok(LockStatus::Locked)),
+        (pack("zfs:1.2.0", "1.2.0", "a", &["zfs"]), Ok(LockStatus::Locked)),
+        (pack("mirror/zfs:1.2.0", "1.2.0", "a", &["zfs", "zpool"]), Ok(LockStatus::Locked)),
         (
             pack("zfs:1.2.0", "1.2.0", "a", &["zfs", "dd"]),
             Err("asks for more than was granted to 1.2.0\n  + go: ssh.change dd"),
         ),
-        (pack("zfs:1.3.0", "1.3.0", "b", &["zfs", "zpool"]), Ok(Standing::Newer)),
-        (pack("zfs:1.3.0", "1.3.0", "b", &["zfs"]), Ok(Standing::Newer)),
+        (pack("zfs:1.3.0", "1.3.0", "b", &["zfs", "zpool"]), Ok(LockStatus::Newer)),
+        (pack("zfs:1.3.0", "1.3.0", "b", &["zfs"]), Ok(LockStatus::Newer)),
         (pack("zfs:1.3.0", "1.3.0", "b", &["zfs", "dd"]), Err("`zfs` 1.3.0 asks for more than was granted to 1.2.0")),
         (pack("zfs:1.2.0", "1.2.0", "b", &["zfs"]), Err(same)),
         (pack("mirror/zfs:1.2.0", "1.2.0", "b", &["zfs"]), Err(same)),
         (pack("zfs:1.2.0", "1.3.0", "b", &["zfs"]), Err(same)),
         (pack("zfs:1.1.9", "1.1.9", "b", &["zfs"]), Err("has the version 1.1.9, which is older than 1.2.0")),
         (pack("zfs:1.2.0-rc.1", "1.2.0-rc.1", "b", &["zfs"]), Err("older than 1.2.0")),
-        (of_file("1.2.0", "a", &["zfs"]), Ok(Standing::Locked)),
+        (of_file("1.2.0", "a", &["zfs"]), Ok(LockStatus::Locked)),
         (of_file("1.3.0", "b", &["zfs"]), Err(same)),
         (of_file("1.1.0", "b", &["zfs"]), Err("older")),
     ];
@@ -88,7 +88,7 @@ fn what_was_granted_passes_and_nothing_else() {
     assert!(refusal.contains(another), "{refusal}");
     let refusal = lock.check(&renamed(was.clone(), "eve", None, "c")).unwrap_err().to_string();
     assert!(refusal.contains("is `zfs` of the pack `eve` here"), "{refusal}");
-    assert_eq!(lock.check(&renamed(was.clone(), "zfs", Some("ufs"), "a")), Ok(Standing::Locked));
+    assert_eq!(lock.check(&renamed(was.clone(), "zfs", Some("ufs"), "a")), Ok(LockStatus::Locked));
     let mut stranger = pack("zfs:1.3.0", "1.3.0", "b", &["zfs"]);
     stranger.pack.as_mut().unwrap().signer = "SHA256:y".to_owned();
     let refusal = lock.check(&stranger).unwrap_err().to_string();

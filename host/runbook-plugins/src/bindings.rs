@@ -13,6 +13,6 @@ wasmtime::component::bindgen!({
         "runbook:kube/clusters.cluster": crate::state::Cluster,
     },
     trappable_error_type: {
-        "runbook:base/types.call-error" => crate::state::Fault,
+        "runbook:base/types.call-error" => crate::state::HostError,
     },
 });

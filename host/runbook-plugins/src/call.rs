@@ -13,11 +13,12 @@ use wasmtime_wasi::I32Exit;
 
 use crate::bindings::PluginPre;
 use crate::convert;
-use crate::limits::{Breach, HANDLES, Limits, Meter, PARTS};
+use crate::limits::{LimitExceeded, Limits, MAX_HANDLES, MAX_PARTS};
+use crate::meter::UsageMeter;
 use crate::output::Output;
-use crate::pool::Pool;
+use crate::pool::MemoryPool;
 use crate::slots::Slot;
-use crate::state::{State, Waiting};
+use crate::state::{PendingCall, State};
 use crate::wasi;
 
 /// The extra time after the deadline or cancellation for a pending capability call to return, and for the plugin to
@@ -31,57 +32,57 @@ const CRASH_LINES: usize = 20;
 const CRASH_FRAMES: usize = 6;
 
 /// The exported function to call, with its arguments.
-pub(crate) enum Question {
+pub(crate) enum ExportCall {
     Describe,
     Converge { action: String, inputs: String },
     Verify { action: String, inputs: String },
 }
 
 /// The result of an exported function.
-pub(crate) enum Reply {
+pub(crate) enum ExportResult {
     Json(String),
-    Wrong(Vec<String>),
+    Problems(Vec<String>),
 }
 
 /// A compiled and linked plugin that is ready to be instantiated.
-pub(crate) struct Guest {
+pub(crate) struct PreparedPlugin {
     pub(crate) pre: PluginPre<State>,
     /// The reserved slot, if the plugin was linked for the pooling engine.
     pub(crate) slot: Option<Slot>,
 }
 
 /// Everything that one call into a plugin needs.
-pub(crate) struct Visit {
-    pub(crate) guest: Guest,
+pub(crate) struct Invocation {
+    pub(crate) plugin: PreparedPlugin,
     pub(crate) limits: Limits,
     /// The memory budget that all running plugins share.
-    pub(crate) pool: Arc<Pool>,
+    pub(crate) pool: Arc<MemoryPool>,
     pub(crate) broker: Arc<dyn Broker>,
     pub(crate) deadline: Instant,
     /// The runtime on which capability calls run.
-    pub(crate) home: Handle,
+    pub(crate) caller_runtime: Handle,
     pub(crate) output: Output,
     /// The pending capability call, for the timeout message.
-    pub(crate) waiting: Waiting,
-    pub(crate) question: Question,
+    pub(crate) pending_call: PendingCall,
+    pub(crate) export: ExportCall,
 }
 
-impl Visit {
+impl Invocation {
     /// Runs the plugin. For an untrusted plugin, this future must be polled on the plugin threads.
-    pub(crate) async fn run(self) -> Result<Reply, PluginError> {
-        let Guest { pre, slot: _slot } = self.guest;
-        let surroundings = wasi::surroundings(&self.broker, &self.output);
+    pub(crate) async fn run(self) -> Result<ExportResult, PluginError> {
+        let PreparedPlugin { pre, slot: _slot } = self.plugin;
+        let wasi_ctx = wasi::context(&self.broker, &self.output);
         let one_call = self.limits.one_call;
-        let meter = Meter::new(self.limits, self.pool);
-        let state = State::new(self.broker, surroundings, meter, self.home, self.deadline, self.waiting);
+        let meter = UsageMeter::new(self.limits, self.pool);
+        let state = State::new(self.broker, wasi_ctx, meter, self.caller_runtime, self.deadline, self.pending_call);
         let mut store = Store::new(pre.engine(), state);
         store.limiter(|state| &mut state.meter);
         store.set_hostcall_fuel(one_call);
-        store.set_max_component_handles(HANDLES);
+        store.set_max_component_handles(MAX_HANDLES);
         // The second call alone doesn't arm the first tick.
         store.set_epoch_deadline(1);
         store.epoch_deadline_async_yield_and_update(1);
-        match ask(pre, store, self.question).await {
+        match call_export(pre, store, self.export).await {
             Ok(reply) => reply.map_err(PluginError::Call),
             Err(error) => Err(explain(&error, &self.output, one_call)),
         }
@@ -92,64 +93,73 @@ impl Visit {
 ///
 /// Don't poll it on the plugin threads. A single instruction that fills a plugin's memory blocks a thread, and with it
 /// all timers there.
-pub(crate) async fn overdue(deadline: Instant, cancel: &CancellationToken, waiting: &Waiting) -> PluginError {
+pub(crate) async fn wait_for_timeout(
+    deadline: Instant,
+    cancel: &CancellationToken,
+    pending_call: &PendingCall,
+) -> PluginError {
     let is_cancelled = tokio::select! {
         () = sleep_until(deadline.into()) => false,
         () = cancel.cancelled() => true,
     };
-    if is_cancelled || waiting.now().is_some() {
+    if is_cancelled || pending_call.now().is_some() {
         sleep(GRACE).await;
     }
-    match waiting.now() {
+    match pending_call.now() {
         _ if is_cancelled => CallError::Failed("the run was cancelled".to_owned()).into(),
         Some(what) => CallError::TimedOut(format!("the step's time was over while waiting for {what}")).into(),
-        None => limit(&Breach::Time),
+        None => limit(&LimitExceeded::Time),
     }
 }
 
-async fn ask(
+async fn call_export(
     pre: PluginPre<State>,
     mut store: Store<State>,
-    question: Question,
-) -> wasmtime::Result<Result<Reply, CallError>> {
+    export: ExportCall,
+) -> wasmtime::Result<Result<ExportResult, CallError>> {
     let plugin = pre.instantiate_async(&mut store).await?;
     let exports = plugin.runbook_plugin_action();
-    let reply = match question {
-        Question::Describe => Ok(Reply::Json(exports.call_describe(&mut store).await?)),
-        Question::Converge { action, inputs } => {
-            exports.call_converge(&mut store, &action, &inputs).await?.map(Reply::Json)
+    let reply = match export {
+        ExportCall::Describe => Ok(ExportResult::Json(exports.call_describe(&mut store).await?)),
+        ExportCall::Converge { action, inputs } => {
+            exports.call_converge(&mut store, &action, &inputs).await?.map(ExportResult::Json)
         }
-        Question::Verify { action, inputs } => {
-            exports.call_verify(&mut store, &action, &inputs).await?.map(Reply::Wrong)
+        ExportCall::Verify { action, inputs } => {
+            exports.call_verify(&mut store, &action, &inputs).await?.map(ExportResult::Problems)
         }
     };
     Ok(reply.map_err(convert::error_from_guest))
 }
 
-pub(crate) fn limit(breach: &Breach) -> PluginError {
-    PluginError::Limit { limit: breach.to_string() }
+pub(crate) fn limit(exceeded: &LimitExceeded) -> PluginError {
+    PluginError::Limit { limit: exceeded.to_string() }
 }
 
 /// Converts the error that stopped a plugin to a [`PluginError`].
 fn explain(error: &wasmtime::Error, output: &Output, one_call: usize) -> PluginError {
-    if let Some(breach) = error.downcast_ref::<Breach>() {
-        return limit(breach);
+    if let Some(exceeded) = error.downcast_ref::<LimitExceeded>() {
+        return limit(exceeded);
     }
     let cause = error.root_cause().to_string();
     // wasmtime has no type for this error. A test checks the wording.
     if cause.contains("fuel allocated for hostcalls") {
         return PluginError::Limit { limit: format!("data: one call carried more than {} MiB", one_call >> 20) };
     }
+
     // wasmtime has no type for this error either.
     if cause.contains("resource limit exceeded") {
-        return PluginError::Limit { limit: format!("parts: it has more than {PARTS} instances, tables or memories") };
+        return PluginError::Limit {
+            limit: format!("parts: it has more than {MAX_PARTS} instances, tables or memories"),
+        };
     }
+
     let mut message = match (error.downcast_ref::<I32Exit>(), error.downcast_ref::<Trap>()) {
         (Some(exit), _) => format!("it ended itself with exit code {}", exit.0),
         // A Rust plugin has its stack in linear memory, where an overflow runs below address 0.
         (_, Some(Trap::MemoryOutOfBounds)) => format!("{cause} (endless recursion ends like this, too)"),
         _ => cause,
     };
+
     let mut wrote = output.last_lines(CRASH_LINES);
     // Drop the hint about RUST_BACKTRACE: a plugin's environment is always empty.
     wrote.retain(|line| !line.starts_with("note: run with `RUST_BACKTRACE"));
@@ -157,6 +167,7 @@ fn explain(error: &wasmtime::Error, output: &Output, one_call: usize) -> PluginE
         message.push_str("\nit wrote:");
         wrote.iter().for_each(|line| push_line(&mut message, line));
     }
+
     let frames = error.downcast_ref::<WasmBacktrace>().map(frames).unwrap_or_default();
     if !frames.is_empty() {
         message.push_str("\nit was in:");
@@ -175,7 +186,8 @@ fn frames(backtrace: &WasmBacktrace) -> Vec<String> {
     let text = backtrace.to_string();
     // A frame's line reads `0: 0x1234 - module.wasm!function`.
     let names = text.lines().filter_map(|line| line.rsplit_once(" - ").map(|(_, name)| name));
-    let all: Vec<String> = names.map(|name| plain(name.split_once('!').map_or(name, |(_, name)| name))).collect();
+    let all: Vec<String> =
+        names.map(|name| strip_hashes(name.split_once('!').map_or(name, |(_, name)| name))).collect();
     let carries = |name: &String| {
         let name = name.trim_start_matches('<');
         ["std::", "core::", "alloc::", "__rust", "rust_", "abort", "dlmalloc"].iter().any(|p| name.starts_with(p))
@@ -185,21 +197,21 @@ fn frames(backtrace: &WasmBacktrace) -> Vec<String> {
 }
 
 /// Removes the crate hashes from a function name such as `std[d123b7a1a2ed1472]::process::abort`.
-fn plain(name: &str) -> String {
+fn strip_hashes(name: &str) -> String {
     let mut parts = name.split('[');
-    let mut plain = parts.next().unwrap_or_default().to_owned();
+    let mut strip_hashes = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         match part.split_once(']') {
             Some((hash, rest)) if hash.len() >= 8 && hash.chars().all(|c| c.is_ascii_hexdigit()) => {
-                plain.push_str(rest)
+                strip_hashes.push_str(rest)
             }
             _ => {
-                plain.push('[');
-                plain.push_str(part);
+                strip_hashes.push('[');
+                strip_hashes.push_str(part);
             }
         }
     }
-    convert::line(&plain)
+    convert::line(&strip_hashes)
 }
 
 #[cfg(test)]
@@ -208,8 +220,11 @@ mod tests {
 
     #[test]
     fn names_lose_their_hashes_and_nothing_else() {
-        assert_eq!(plain("std[d123b7a1a2ed1472]::process::abort"), "std::process::abort");
-        assert_eq!(plain("<[u8] as core[6d9e98711c484d2e]::fmt::Debug>::fmt"), "<[u8] as core::fmt::Debug>::fmt");
-        assert_eq!(plain("<wasm function 57>"), "<wasm function 57>");
+        assert_eq!(strip_hashes("std[d123b7a1a2ed1472]::process::abort"), "std::process::abort");
+        assert_eq!(
+            strip_hashes("<[u8] as core[6d9e98711c484d2e]::fmt::Debug>::fmt"),
+            "<[u8] as core::fmt::Debug>::fmt"
+        );
+        assert_eq!(strip_hashes("<wasm function 57>"), "<wasm function 57>");
     }
 }

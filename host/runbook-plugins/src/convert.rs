@@ -5,7 +5,7 @@ use runbook_model::call::{Answer, CallError, Effect, Text, TextPart, Timing, Ver
 use serde_json::Value;
 
 use crate::bindings::runbook::base::types as guest;
-use crate::state::{Fault, State};
+use crate::state::{HostError, State};
 
 /// The maximum bytes of a path, as on Linux.
 const MAX_PATH: usize = 4096;
@@ -38,10 +38,10 @@ macro_rules! take {
 pub(crate) use take;
 
 impl guest::Host for State {
-    fn convert_call_error(&mut self, fault: Fault) -> wasmtime::Result<guest::CallError> {
-        match fault {
-            Fault::Call(error) => Ok(error_to_guest(error)),
-            Fault::Trap(error) => Err(error),
+    fn convert_call_error(&mut self, host_error: HostError) -> wasmtime::Result<guest::CallError> {
+        match host_error {
+            HostError::Call(error) => Ok(error_to_guest(error)),
+            HostError::Trap(error) => Err(error),
         }
     }
 }
@@ -104,7 +104,7 @@ pub(crate) fn size(text: &Text) -> usize {
     text.0.iter().map(of_part).sum()
 }
 
-pub(crate) fn verdict(answer: Answer) -> Result<guest::Verdict, Fault> {
+pub(crate) fn verdict(answer: Answer) -> Result<guest::Verdict, HostError> {
     Ok(match take!(answer, Answer::Verdict) {
         Verdict::Unchanged => guest::Verdict::Unchanged,
         Verdict::Changed => guest::Verdict::Changed,
@@ -114,16 +114,16 @@ pub(crate) fn verdict(answer: Answer) -> Result<guest::Verdict, Fault> {
 
 /// Returns the error for an answer whose type doesn't match the request. Only a bug in the host causes it, so the
 /// plugin gets an ordinary error instead of a trap, and the run reports it.
-pub(crate) fn wrong_answer() -> Fault {
-    Fault::Call(CallError::Failed("internal error: the answer is of another kind than the question".to_owned()))
+pub(crate) fn wrong_answer() -> HostError {
+    HostError::Call(CallError::Failed("internal error: the answer is of another kind than the question".to_owned()))
 }
 
-fn invalid(message: String) -> Fault {
-    Fault::Call(CallError::Invalid(message))
+fn invalid(message: String) -> HostError {
+    HostError::Call(CallError::Invalid(message))
 }
 
 /// Checks the length of a path, and that it contains no NUL.
-pub(crate) fn path(path: String) -> Result<String, Fault> {
+pub(crate) fn path(path: String) -> Result<String, HostError> {
     if path.len() > MAX_PATH {
         return Err(invalid(format!("a path of {} bytes is longer than {MAX_PATH}", path.len())));
     }
@@ -134,7 +134,7 @@ pub(crate) fn path(path: String) -> Result<String, Fault> {
 }
 
 /// Checks the length of a name, selector or address. `what` names it in the error.
-pub(crate) fn name(what: &str, name: String) -> Result<String, Fault> {
+pub(crate) fn name(what: &str, name: String) -> Result<String, HostError> {
     if name.len() > MAX_NAME {
         return Err(invalid(format!("{what} of {} bytes is longer than {MAX_NAME}", name.len())));
     }
@@ -142,12 +142,12 @@ pub(crate) fn name(what: &str, name: String) -> Result<String, Fault> {
 }
 
 /// Parses a creation time into milliseconds since 1970.
-pub(crate) fn made_at(text: &str) -> Result<u64, Fault> {
+pub(crate) fn made_at(text: &str) -> Result<u64, HostError> {
     runbook_model::made_at::parse(text).map_err(|wrong| invalid(format!("{:?} {wrong}", line(text))))
 }
 
 /// Applies [`name`] to an optional value.
-pub(crate) fn optional_name(what: &str, value: Option<String>) -> Result<Option<String>, Fault> {
+pub(crate) fn optional_name(what: &str, value: Option<String>) -> Result<Option<String>, HostError> {
     value.map(|value| name(what, value)).transpose()
 }
 
@@ -171,12 +171,12 @@ pub(crate) fn capped(mut text: String, most: usize) -> String {
 }
 
 /// Truncates a problem that `verify` reported.
-pub(crate) fn wrong(text: String) -> String {
+pub(crate) fn problem(text: String) -> String {
     capped(text, MAX_MESSAGE)
 }
 
 /// Parses JSON from a plugin. `what` names it in the error.
-pub(crate) fn json(what: &str, text: &str) -> Result<Value, Fault> {
+pub(crate) fn json(what: &str, text: &str) -> Result<Value, HostError> {
     if text.len() > MAX_JSON {
         return Err(invalid(format!("{what} is larger than {} MiB", MAX_JSON >> 20)));
     }

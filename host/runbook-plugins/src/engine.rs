@@ -55,6 +55,7 @@ pub(crate) fn start(allocation: InstanceAllocationStrategy) -> wasmtime::Result<
             .memory_guard_size(SMALL_GUARD)
             .parallel_compilation(false);
     }
+
     let engine = Engine::new(&config)?;
     let weak = engine.weak();
     thread::Builder::new().name("runbook-ticks".to_owned()).spawn(move || {
@@ -71,9 +72,9 @@ pub(crate) fn start(allocation: InstanceAllocationStrategy) -> wasmtime::Result<
 
 /// A separate tokio runtime for plugins. On the main runtime, a few busy plugins would starve the connections: tokio
 /// only polls for I/O every 61 task polls, and one poll of a busy plugin takes a whole [`TICK`].
-pub(crate) struct GuestThreads(Option<Runtime>);
+pub(crate) struct PluginThreads(Option<Runtime>);
 
-impl GuestThreads {
+impl PluginThreads {
     pub(crate) fn start() -> std::io::Result<Self> {
         let threads = thread::available_parallelism().map_or(1, usize::from).clamp(2, MAX_THREADS);
         let runtime = Builder::new_multi_thread()
@@ -91,7 +92,7 @@ impl GuestThreads {
     }
 }
 
-impl Drop for GuestThreads {
+impl Drop for PluginThreads {
     fn drop(&mut self) {
         // Dropping a runtime inside another one panics, and waiting for the plugins could take long.
         if let Some(runtime) = self.0.take() {

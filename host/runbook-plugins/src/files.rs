@@ -10,7 +10,7 @@ use wasmtime::component::Resource;
 use crate::bindings::runbook::base::types::{Effect, Verdict};
 use crate::bindings::runbook::files::trees as guest;
 use crate::convert::{self, path as checked, take};
-use crate::state::{Fault, State, Tree};
+use crate::state::{HostError, State, Tree};
 
 /// The maximum bytes that a plugin may read at once, since they must fit into its memory. Larger files are streamed
 /// from a source.
@@ -20,7 +20,7 @@ const MAX_READ: u64 = 64 << 20;
 const MODE_BITS: u32 = 0o7777;
 
 impl State {
-    async fn files_read(&mut self, tree: &Resource<Tree>, read: FilesRead) -> Result<Answer, Fault> {
+    async fn files_read(&mut self, tree: &Resource<Tree>, read: FilesRead) -> Result<Answer, HostError> {
         let target = self.table.get(tree)?.target.clone();
         self.send_read(target, ReadOp::Files(read)).await
     }
@@ -31,7 +31,7 @@ impl State {
         path: String,
         want: FileWant,
         effect: Effect,
-    ) -> Result<Verdict, Fault> {
+    ) -> Result<Verdict, HostError> {
         let target = self.table.get(tree)?.target.clone();
         let op = WriteOp::Files(FilesWrite { path: checked(path)?, want });
         let answer = self.answer(target, Call::Change(Change { op, effect: convert::effect(effect) })).await?;
@@ -46,34 +46,34 @@ impl guest::Host for State {
 }
 
 impl guest::HostTree for State {
-    async fn stat(&mut self, tree: Resource<Tree>, path: String) -> Result<Option<guest::Stat>, Fault> {
+    async fn stat(&mut self, tree: Resource<Tree>, path: String) -> Result<Option<guest::Stat>, HostError> {
         let answer = self.files_read(&tree, FilesRead::Stat { path: checked(path)? }).await?;
         Ok(take!(answer, Answer::Stat).map(stat))
     }
 
-    async fn read(&mut self, tree: Resource<Tree>, path: String, limit: u64) -> Result<Vec<u8>, Fault> {
+    async fn read(&mut self, tree: Resource<Tree>, path: String, limit: u64) -> Result<Vec<u8>, HostError> {
         let read = FilesRead::Read { path: checked(path)?, limit: limit.min(MAX_READ) };
         let answer = self.files_read(&tree, read).await?;
         Ok(take!(answer, Answer::Bytes).0)
     }
 
-    async fn read_text(&mut self, tree: Resource<Tree>, path: String, limit: u64) -> Result<String, Fault> {
+    async fn read_text(&mut self, tree: Resource<Tree>, path: String, limit: u64) -> Result<String, HostError> {
         let bytes = self.read(tree, path.clone(), limit).await?;
-        text::read(&bytes).map_err(|why| Fault::Call(CallError::Invalid(format!("{path}: {why}"))))
+        text::read(&bytes).map_err(|why| HostError::Call(CallError::Invalid(format!("{path}: {why}"))))
     }
 
-    async fn list(&mut self, tree: Resource<Tree>, path: String) -> Result<Vec<guest::Entry>, Fault> {
+    async fn list(&mut self, tree: Resource<Tree>, path: String) -> Result<Vec<guest::Entry>, HostError> {
         let answer = self.files_read(&tree, FilesRead::List { path: checked(path)? }).await?;
         let entries = take!(answer, Answer::Entries);
         Ok(entries.into_iter().map(|entry| guest::Entry { name: entry.name, stat: stat(entry.stat) }).collect())
     }
 
-    async fn sha256(&mut self, tree: Resource<Tree>, path: String) -> Result<String, Fault> {
+    async fn sha256(&mut self, tree: Resource<Tree>, path: String) -> Result<String, HostError> {
         let answer = self.files_read(&tree, FilesRead::Sha256 { path: checked(path)? }).await?;
         Ok(take!(answer, Answer::Text))
     }
 
-    async fn source(&mut self, tree: Resource<Tree>, path: String) -> Result<Resource<SourceRef>, Fault> {
+    async fn source(&mut self, tree: Resource<Tree>, path: String) -> Result<Resource<SourceRef>, HostError> {
         let answer = self.files_read(&tree, FilesRead::Source { path: checked(path)? }).await?;
         Ok(self.push(take!(answer, Answer::Source))?)
     }
@@ -86,7 +86,7 @@ impl guest::HostTree for State {
         attributes: guest::Attributes,
         validate: Vec<String>,
         effect: Effect,
-    ) -> Result<Verdict, Fault> {
+    ) -> Result<Verdict, HostError> {
         let content = match content {
             guest::Content::Bytes(bytes) => Content::Bytes(bytes.into()),
             guest::Content::Text(text) => Content::Text(convert::text(text)),
@@ -102,7 +102,7 @@ impl guest::HostTree for State {
         path: String,
         attributes: guest::Attributes,
         effect: Effect,
-    ) -> Result<Verdict, Fault> {
+    ) -> Result<Verdict, HostError> {
         self.ensure(&tree, path, FileWant::Directory { attributes: wanted(attributes)? }, effect).await
     }
 
@@ -112,11 +112,16 @@ impl guest::HostTree for State {
         path: String,
         target: String,
         effect: Effect,
-    ) -> Result<Verdict, Fault> {
+    ) -> Result<Verdict, HostError> {
         self.ensure(&tree, path, FileWant::Link { target: checked(target)? }, effect).await
     }
 
-    async fn ensure_absent(&mut self, tree: Resource<Tree>, path: String, effect: Effect) -> Result<Verdict, Fault> {
+    async fn ensure_absent(
+        &mut self,
+        tree: Resource<Tree>,
+        path: String,
+        effect: Effect,
+    ) -> Result<Verdict, HostError> {
         self.ensure(&tree, path, FileWant::Absent, effect).await
     }
 
@@ -141,9 +146,9 @@ impl guest::HostSource for State {
     }
 }
 
-fn wanted(attributes: guest::Attributes) -> Result<Attributes, Fault> {
+fn wanted(attributes: guest::Attributes) -> Result<Attributes, HostError> {
     if let Some(mode) = attributes.mode.filter(|mode| *mode > MODE_BITS) {
-        return Err(Fault::Call(CallError::Invalid(format!("0o{mode:o} is not a file mode"))));
+        return Err(HostError::Call(CallError::Invalid(format!("0o{mode:o} is not a file mode"))));
     }
     Ok(Attributes {
         mode: attributes.mode,

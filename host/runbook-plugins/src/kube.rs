@@ -9,22 +9,27 @@ use wasmtime::component::Resource;
 use crate::bindings::runbook::base::types::{Effect, Verdict};
 use crate::bindings::runbook::kube::clusters as guest;
 use crate::convert::{self, optional_name, take};
-use crate::state::{Cluster, Fault, PodCheck, State};
+use crate::state::{Cluster, HostError, PodCheck, State};
 
 /// The maximum number of log lines that a plugin can request.
 const MAX_LOG_LINES: u32 = 100_000;
 
 impl State {
-    fn cluster(&self, cluster: &Resource<Cluster>) -> Result<Target, Fault> {
+    fn cluster(&self, cluster: &Resource<Cluster>) -> Result<Target, HostError> {
         Ok(Target::Cluster(self.table.get(cluster)?.name.clone()))
     }
 
-    async fn kube_read(&mut self, cluster: &Resource<Cluster>, read: KubeRead) -> Result<Answer, Fault> {
+    async fn kube_read(&mut self, cluster: &Resource<Cluster>, read: KubeRead) -> Result<Answer, HostError> {
         let target = self.cluster(cluster)?;
         self.send_read(target, ReadOp::Kube(read)).await
     }
 
-    async fn kube_act(&mut self, cluster: &Resource<Cluster>, op: KubeWrite, effect: Effect) -> Result<Answer, Fault> {
+    async fn kube_write(
+        &mut self,
+        cluster: &Resource<Cluster>,
+        op: KubeWrite,
+        effect: Effect,
+    ) -> Result<Answer, HostError> {
         let target = self.cluster(cluster)?;
         let mut change = Change { op: WriteOp::Kube(op), effect: convert::effect(effect) };
         if let WriteOp::Kube(KubeWrite::Exec { pod, container, undo: PodUndo::Inverse(_), .. }) = &change.op
@@ -36,7 +41,7 @@ impl State {
         self.answer(target, Call::Change(change)).await
     }
 
-    async fn kube_wait(&mut self, cluster: &Resource<Cluster>, read: KubeRead) -> Result<(), Fault> {
+    async fn kube_wait(&mut self, cluster: &Resource<Cluster>, read: KubeRead) -> Result<(), HostError> {
         match self.kube_read(cluster, read).await? {
             Answer::Unit => Ok(()),
             _ => Err(convert::wrong_answer()),
@@ -56,7 +61,7 @@ impl guest::HostCluster for State {
         Ok(self.table.get(&cluster)?.name.clone())
     }
 
-    async fn uid(&mut self, cluster: Resource<Cluster>) -> Result<String, Fault> {
+    async fn uid(&mut self, cluster: Resource<Cluster>) -> Result<String, HostError> {
         let answer = self.kube_read(&cluster, KubeRead::Uid).await?;
         Ok(take!(answer, Answer::Text))
     }
@@ -65,30 +70,30 @@ impl guest::HostCluster for State {
         &mut self,
         cluster: Resource<Cluster>,
         kind: guest::ResourceKind,
-    ) -> Result<Option<String>, Fault> {
+    ) -> Result<Option<String>, HostError> {
         let answer = self.kube_read(&cluster, KubeRead::Namespace { kind: resource_kind(kind)? }).await?;
         Ok(Some(take!(answer, Answer::Text)).filter(|namespace| !namespace.is_empty()))
     }
 
-    async fn check(&mut self, cluster: Resource<Cluster>, manifest: String, force: bool) -> Result<(), Fault> {
+    async fn check(&mut self, cluster: Resource<Cluster>, manifest: String, force: bool) -> Result<(), HostError> {
         let read = KubeRead::Check { manifest: convert::json("the manifest", &manifest)?, force };
         self.kube_wait(&cluster, read).await
     }
 
-    async fn check_create(&mut self, cluster: Resource<Cluster>, manifest: String) -> Result<(), Fault> {
+    async fn check_create(&mut self, cluster: Resource<Cluster>, manifest: String) -> Result<(), HostError> {
         self.kube_wait(&cluster, KubeRead::CheckCreate { manifest: convert::json("the manifest", &manifest)? }).await
     }
 
-    async fn check_delete(&mut self, cluster: Resource<Cluster>, object: guest::ObjectRef) -> Result<(), Fault> {
+    async fn check_delete(&mut self, cluster: Resource<Cluster>, object: guest::ObjectRef) -> Result<(), HostError> {
         self.kube_wait(&cluster, KubeRead::CheckDelete { object: object_ref(object)? }).await
     }
 
-    async fn get(&mut self, cluster: Resource<Cluster>, object: guest::ObjectRef) -> Result<Option<String>, Fault> {
+    async fn get(&mut self, cluster: Resource<Cluster>, object: guest::ObjectRef) -> Result<Option<String>, HostError> {
         let answer = self.kube_read(&cluster, KubeRead::Get { object: object_ref(object)? }).await?;
         Ok(take!(answer, Answer::Object).map(|object| object.to_string()))
     }
 
-    async fn list(&mut self, cluster: Resource<Cluster>, selector: guest::Selector) -> Result<Vec<String>, Fault> {
+    async fn list(&mut self, cluster: Resource<Cluster>, selector: guest::Selector) -> Result<Vec<String>, HostError> {
         let answer = self.kube_read(&cluster, KubeRead::List { selector: selected(selector)? }).await?;
         Ok(take!(answer, Answer::Objects).iter().map(ToString::to_string).collect())
     }
@@ -99,7 +104,7 @@ impl guest::HostCluster for State {
         pod: guest::ObjectRef,
         container: Option<String>,
         lines: u32,
-    ) -> Result<String, Fault> {
+    ) -> Result<String, HostError> {
         let read = KubeRead::Logs {
             pod: object_ref(pod)?,
             container: optional_name("a container", container)?,
@@ -115,9 +120,9 @@ impl guest::HostCluster for State {
         manifest: String,
         force: bool,
         effect: Effect,
-    ) -> Result<Verdict, Fault> {
+    ) -> Result<Verdict, HostError> {
         let op = KubeWrite::Apply { manifest: convert::json("the manifest", &manifest)?, force };
-        convert::verdict(self.kube_act(&cluster, op, effect).await?)
+        convert::verdict(self.kube_write(&cluster, op, effect).await?)
     }
 
     async fn patch(
@@ -128,7 +133,7 @@ impl guest::HostCluster for State {
         patch: String,
         subresource: Option<String>,
         effect: Effect,
-    ) -> Result<Verdict, Fault> {
+    ) -> Result<Verdict, HostError> {
         let op = KubeWrite::Patch {
             object: object_ref(object)?,
             patch_type: match patch_type {
@@ -139,7 +144,7 @@ impl guest::HostCluster for State {
             patch: convert::json("the patch", &patch)?,
             subresource: optional_name("a subresource", subresource)?,
         };
-        convert::verdict(self.kube_act(&cluster, op, effect).await?)
+        convert::verdict(self.kube_write(&cluster, op, effect).await?)
     }
 
     async fn delete(
@@ -148,7 +153,7 @@ impl guest::HostCluster for State {
         object: guest::ObjectRef,
         options: guest::DeleteOptions,
         effect: Effect,
-    ) -> Result<Verdict, Fault> {
+    ) -> Result<Verdict, HostError> {
         let options = DeleteOptions {
             grace_seconds: options.grace_seconds,
             propagation: match options.propagation {
@@ -159,7 +164,7 @@ impl guest::HostCluster for State {
             uid: optional_name("a UID", options.uid)?,
         };
         let op = KubeWrite::Delete { object: object_ref(object)?, options };
-        convert::verdict(self.kube_act(&cluster, op, effect).await?)
+        convert::verdict(self.kube_write(&cluster, op, effect).await?)
     }
 
     async fn scale(
@@ -168,14 +173,14 @@ impl guest::HostCluster for State {
         object: guest::ObjectRef,
         replicas: u32,
         effect: Effect,
-    ) -> Result<Verdict, Fault> {
+    ) -> Result<Verdict, HostError> {
         if i32::try_from(replicas).is_err() {
-            return Err(Fault::Call(CallError::Invalid(format!(
+            return Err(HostError::Call(CallError::Invalid(format!(
                 "{replicas} replicas are more than Kubernetes can count"
             ))));
         }
         let op = KubeWrite::Scale { object: object_ref(object)?, replicas };
-        convert::verdict(self.kube_act(&cluster, op, effect).await?)
+        convert::verdict(self.kube_write(&cluster, op, effect).await?)
     }
 
     async fn evict(
@@ -184,9 +189,9 @@ impl guest::HostCluster for State {
         pod: guest::ObjectRef,
         timeout_ms: u32,
         effect: Effect,
-    ) -> Result<Verdict, Fault> {
+    ) -> Result<Verdict, HostError> {
         let op = KubeWrite::Evict { pod: object_ref(pod)?, timeout_ms: convert::wait_ms(timeout_ms) };
-        convert::verdict(self.kube_act(&cluster, op, effect).await?)
+        convert::verdict(self.kube_write(&cluster, op, effect).await?)
     }
 
     async fn wait(
@@ -195,7 +200,7 @@ impl guest::HostCluster for State {
         object: guest::ObjectRef,
         condition: guest::Condition,
         timeout_ms: u32,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), HostError> {
         let condition = match condition {
             guest::Condition::Exists => Condition::Exists,
             guest::Condition::Absent => Condition::Absent,
@@ -216,7 +221,7 @@ impl guest::HostCluster for State {
         cluster: Resource<Cluster>,
         selector: guest::Selector,
         timeout_ms: u32,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), HostError> {
         let read = KubeRead::WaitNone { selector: selected(selector)?, timeout_ms: convert::wait_ms(timeout_ms) };
         self.kube_wait(&cluster, read).await
     }
@@ -227,7 +232,7 @@ impl guest::HostCluster for State {
         pod: guest::ObjectRef,
         container: Option<String>,
         argv: Vec<String>,
-    ) -> Result<guest::PodOutput, Fault> {
+    ) -> Result<guest::PodOutput, HostError> {
         let read = KubeRead::Exec { pod: object_ref(pod)?, container: optional_name("a container", container)?, argv };
         let answer = self.kube_read(&cluster, read).await?;
         Ok(pod_output(take!(answer, Answer::Pod)))
@@ -243,7 +248,7 @@ impl guest::HostCluster for State {
         done_when: Option<Vec<String>>,
         undo: guest::PodUndo,
         effect: Effect,
-    ) -> Result<guest::PodOutcome, Fault> {
+    ) -> Result<guest::PodOutcome, HostError> {
         let op = KubeWrite::Exec {
             pod: object_ref(pod)?,
             container: optional_name("a container", container)?,
@@ -252,7 +257,7 @@ impl guest::HostCluster for State {
             done_when,
             undo: pod_undo(undo),
         };
-        let answer = self.kube_act(&cluster, op, effect).await?;
+        let answer = self.kube_write(&cluster, op, effect).await?;
         match take!(answer, Answer::Outcome) {
             Outcome::PodDone(done) => Ok(guest::PodOutcome::Done(pod_output(done))),
             Outcome::Already => Ok(guest::PodOutcome::Already),
@@ -269,7 +274,7 @@ impl guest::HostCluster for State {
         overwrites: bool,
         loses: Option<String>,
     ) -> wasmtime::Result<Resource<Cluster>> {
-        self.meter.keep(state.iter().map(|word| size_of::<String>() + word.len()).sum())?;
+        self.meter.count_bytes(state.iter().map(|word| size_of::<String>() + word.len()).sum())?;
         let check = PodCheck { state, overwrites, loses: loses.as_deref().map(convert::line) };
         let name = self.table.get(&cluster)?.name.clone();
         self.push(Cluster { name, undo_check: Some(check) })
@@ -283,14 +288,14 @@ impl guest::HostCluster for State {
         source: Resource<SourceRef>,
         path: String,
         effect: Effect,
-    ) -> Result<Verdict, Fault> {
+    ) -> Result<Verdict, HostError> {
         let op = KubeWrite::CopyIn {
             pod: object_ref(pod)?,
             container: optional_name("a container", container)?,
             source: self.table.get(&source)?.clone(),
             path: convert::path(path)?,
         };
-        convert::verdict(self.kube_act(&cluster, op, effect).await?)
+        convert::verdict(self.kube_write(&cluster, op, effect).await?)
     }
 
     async fn copy_out(
@@ -299,7 +304,7 @@ impl guest::HostCluster for State {
         pod: guest::ObjectRef,
         container: Option<String>,
         path: String,
-    ) -> Result<Resource<SourceRef>, Fault> {
+    ) -> Result<Resource<SourceRef>, HostError> {
         let read = KubeRead::CopyOut {
             pod: object_ref(pod)?,
             container: optional_name("a container", container)?,
@@ -315,7 +320,7 @@ impl guest::HostCluster for State {
     }
 }
 
-fn resource_kind(kind: guest::ResourceKind) -> Result<ResourceKind, Fault> {
+fn resource_kind(kind: guest::ResourceKind) -> Result<ResourceKind, HostError> {
     Ok(ResourceKind {
         group: convert::name("an API group", kind.group)?,
         version: convert::name("an API version", kind.version)?,
@@ -323,7 +328,7 @@ fn resource_kind(kind: guest::ResourceKind) -> Result<ResourceKind, Fault> {
     })
 }
 
-fn object_ref(object: guest::ObjectRef) -> Result<ObjectRef, Fault> {
+fn object_ref(object: guest::ObjectRef) -> Result<ObjectRef, HostError> {
     Ok(ObjectRef {
         kind: resource_kind(object.kind)?,
         namespace: optional_name("a namespace", object.namespace)?,
@@ -331,7 +336,7 @@ fn object_ref(object: guest::ObjectRef) -> Result<ObjectRef, Fault> {
     })
 }
 
-fn selected(selector: guest::Selector) -> Result<Selector, Fault> {
+fn selected(selector: guest::Selector) -> Result<Selector, HostError> {
     Ok(Selector {
         kind: resource_kind(selector.kind)?,
         namespace: optional_name("a namespace", selector.namespace)?,

@@ -20,6 +20,7 @@ mod host;
 mod kube;
 mod limits;
 mod load;
+mod meter;
 mod output;
 mod own;
 mod pool;

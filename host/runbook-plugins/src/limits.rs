@@ -1,14 +1,9 @@
-//! The resource limits of one call into a plugin, and the meter that enforces them.
+//! The resource limits of one call into a plugin. [`crate::meter`] enforces them.
 
-use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
-use runbook_model::call::Request;
 use runbook_model::manifest::WantedLimits;
 use runbook_model::{duration, size};
-
-use crate::pool::Pool;
 
 /// The resource limits of one call into a plugin. The time limit isn't here: it comes from the step, or else from the
 /// action.
@@ -110,19 +105,19 @@ impl Limits {
 
 /// The maximum number of core instances, of memories and of tables in a component. The largest interpreters have fewer
 /// than 30.
-pub(crate) const PARTS: usize = 100;
+pub(crate) const MAX_PARTS: usize = 100;
 
 /// The maximum number of handles that a plugin may hold at once, including those of WASI.
-pub(crate) const HANDLES: usize = 10_000;
+pub(crate) const MAX_HANDLES: usize = 10_000;
 
 /// An exceeded limit. It ends the call with a trap.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Breach {
+pub(crate) enum LimitExceeded {
     #[error("memory: it wanted {} MiB, and {} MiB is the most", .wanted.div_ceil(1 << 20), .most >> 20)]
     Memory { wanted: usize, most: usize },
     #[error(
-        "memory: it wanted {} MiB while the plugins at work had {} MiB, and {} MiB is the most for all of them together \
-         (`serial` at the step lets fewer hosts be at work at once)",
+        "memory: it wanted {} MiB while the plugins at work had {} MiB, and {} MiB is the most for all of them \
+         together (`serial` at the step lets fewer hosts be at work at once)",
         .wanted.div_ceil(1 << 20), .taken >> 20, .most >> 20
     )]
     Together { wanted: usize, taken: usize, most: usize },
@@ -138,121 +133,4 @@ pub(crate) enum Breach {
     Handles { most: usize },
     #[error("time: the step's time was over, and it was waiting for no call")]
     Time,
-}
-
-/// Tracks the resources that one call has used. Dropping it returns the plugin's memory to the pool.
-#[derive(Debug)]
-pub(crate) struct Meter {
-    limits: Limits,
-    pool: Arc<Pool>,
-    memory: usize,
-    table_entries: usize,
-    calls: usize,
-    log: usize,
-    sent: usize,
-}
-
-impl Meter {
-    pub(crate) fn new(limits: Limits, pool: Arc<Pool>) -> Self {
-        Self { limits, pool, memory: 0, table_entries: 0, calls: 0, log: 0, sent: 0 }
-    }
-
-    /// Counts a capability call and its size.
-    pub(crate) fn call(&mut self, request: &Request) -> Result<(), Breach> {
-        self.calls += 1;
-        if self.calls > self.limits.calls {
-            return Err(Breach::Calls { most: self.limits.calls });
-        }
-        self.keep(weight(request))
-    }
-
-    /// Counts bytes that are sent, or that the host stores for later requests.
-    pub(crate) fn keep(&mut self, bytes: usize) -> Result<(), Breach> {
-        self.sent = self.sent.saturating_add(bytes);
-        if self.sent > self.limits.sent {
-            return Err(Breach::Sent { most: self.limits.sent });
-        }
-        Ok(())
-    }
-
-    /// Counts a log or progress message.
-    pub(crate) fn log(&mut self, bytes: usize) -> Result<(), Breach> {
-        // Add an overhead, because even a short message is a record of its own.
-        self.log = self.log.saturating_add(bytes).saturating_add(16);
-        if self.log > self.limits.log {
-            return Err(Breach::Log { most: self.limits.log });
-        }
-        Ok(())
-    }
-}
-
-impl Drop for Meter {
-    fn drop(&mut self) {
-        self.pool.give_back(self.memory);
-    }
-}
-
-/// Returns the size of a request as JSON, as the journal would write it.
-fn weight(request: &Request) -> usize {
-    struct Count(usize);
-    impl io::Write for Count {
-        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0 += bytes.len();
-            Ok(bytes.len())
-        }
-        fn flush(&mut self) -> io::Result<()> {
-            Ok(())
-        }
-    }
-    let mut count = Count(0);
-    // Serialisation can't fail here. If it did, the request would count as too large.
-    if serde_json::to_writer(&mut count, request).is_err() { usize::MAX } else { count.0 }
-}
-
-impl wasmtime::ResourceLimiter for Meter {
-    fn memory_growing(&mut self, current: usize, desired: usize, _: Option<usize>) -> wasmtime::Result<bool> {
-        let wanted = self.memory.saturating_add(desired.saturating_sub(current));
-        if wanted > self.limits.memory {
-            // Trap instead of returning `false`. After a refused allocation the plugin would crash elsewhere, and the
-            // reason would be lost.
-            return Err(Breach::Memory { wanted, most: self.limits.memory }.into());
-        }
-        self.pool.take(self.memory, wanted - self.memory)?;
-        self.memory = wanted;
-        Ok(true)
-    }
-
-    fn table_growing(&mut self, current: usize, desired: usize, _: Option<usize>) -> wasmtime::Result<bool> {
-        let wanted = self.table_entries.saturating_add(desired.saturating_sub(current));
-        if wanted > self.limits.table_entries {
-            return Err(Breach::Tables { wanted, most: self.limits.table_entries }.into());
-        }
-        self.table_entries = wanted;
-        Ok(true)
-    }
-
-    fn instances(&self) -> usize {
-        PARTS
-    }
-
-    fn tables(&self) -> usize {
-        PARTS
-    }
-
-    fn memories(&self) -> usize {
-        PARTS
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_is_kept_for_a_guest_has_an_end() {
-        let limits = Limits { sent: 100, ..Limits::default() };
-        let mut meter = Meter::new(limits, Arc::new(Pool::new(0)));
-        assert_eq!(meter.keep(60), Ok(()));
-        assert_eq!(meter.keep(60), Err(Breach::Sent { most: 100 }));
-    }
 }

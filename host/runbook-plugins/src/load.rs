@@ -18,13 +18,13 @@ use wasmtime::component::Component;
 use crate::own::Source;
 
 /// Part of the cache key. Increase it when the checks change that a plugin must pass before it is cached.
-const MEANING: u32 = 1;
+const CHECKS_VERSION: u32 = 1;
 
 /// The maximum bytes of a compiled component, which is two to four times the size of the component.
 const MAX_COMPILED: u64 = 1 << 30;
 
 /// The maximum bytes of the whole cache. Each build of an interpreter takes about 35 MiB.
-const MOST_KEPT: u64 = 512 << 20;
+const MAX_CACHE_SIZE: u64 = 512 << 20;
 
 /// A temporary file of this age was left by a process that was killed.
 const ABANDONED: Duration = Duration::from_secs(60 * 60);
@@ -62,14 +62,14 @@ impl Cache {
     /// Returns the path of a component's compiled code for this engine.
     fn path(&self, engine: &Engine, sha256: &str) -> PathBuf {
         let mut hasher = DefaultHasher::new();
-        MEANING.hash(&mut hasher);
+        CHECKS_VERSION.hash(&mut hasher);
         engine.precompile_compatibility_hash().hash(&mut hasher);
         self.dir.join(format!("{sha256}-{:016x}.cwasm", hasher.finish()))
     }
 
     /// Loads a component from the cache, if it is there.
     pub(crate) fn get(&self, engine: &Engine, sha256: &str) -> wasmtime::Result<Option<Component>> {
-        stored(engine, &self.path(engine, sha256))
+        load_file(engine, &self.path(engine, sha256))
     }
 
     fn store(&self, path: &Path, compiled: &[u8]) -> io::Result<()> {
@@ -91,7 +91,7 @@ impl Cache {
 
 /// Removes the oldest compiled components until at most `most` bytes are left, and removes abandoned temporary files. A
 /// process that has a removed file open can still use it.
-fn make_room(dir: &Path, most: u64) -> io::Result<()> {
+fn prune(dir: &Path, most: u64) -> io::Result<()> {
     let mut kept = Vec::new();
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
@@ -116,9 +116,9 @@ fn make_room(dir: &Path, most: u64) -> io::Result<()> {
 }
 
 /// A compiled component.
-pub(crate) enum Code {
+pub(crate) enum CompiledComponent {
     /// Loaded from the cache. It passed the compatibility checks when it was compiled.
-    Kept(Component),
+    Cached(Component),
     /// Just compiled, and not checked yet.
     New(Component),
 }
@@ -129,42 +129,47 @@ pub(crate) enum Code {
 /// # Errors
 ///
 /// Fails if the component is invalid, or has too much code to compile in reasonable time.
-pub(crate) fn load(engine: &Engine, cache: Option<&Cache>, sha256: &str, source: &Source) -> wasmtime::Result<Code> {
+pub(crate) fn load(
+    engine: &Engine,
+    cache: Option<&Cache>,
+    sha256: &str,
+    source: &Source,
+) -> wasmtime::Result<CompiledComponent> {
     if let Some(cache) = cache {
         let path = cache.path(engine, sha256);
-        match stored(engine, &path) {
-            Ok(Some(component)) => return Ok(Code::Kept(component)),
+        match load_file(engine, &path) {
+            Ok(Some(component)) => return Ok(CompiledComponent::Cached(component)),
             Ok(None) => {}
             Err(error) => tracing::warn!("compiling again: {} cannot be used: {error:#}", path.display()),
         }
     }
     let bytes = source.bytes()?;
     runbook_packs::check_code(&bytes)?;
-    Component::new(engine, &bytes).map(Code::New)
+    Component::new(engine, &bytes).map(CompiledComponent::New)
 }
 
 /// Caches a component that has passed the compatibility checks.
-pub(crate) fn keep(engine: &Engine, cache: &Cache, sha256: &str, component: &Component) {
+pub(crate) fn store_in_cache(engine: &Engine, cache: &Cache, sha256: &str, component: &Component) {
     let path = cache.path(engine, sha256);
     // A full disk shouldn't fail the run. It only costs another compilation.
     if let Err(error) = component.serialize().map_err(io::Error::other).and_then(|code| cache.store(&path, &code)) {
         tracing::warn!("the compiled plugin could not be kept at {}: {error}", path.display());
     }
     // Another process may be pruning too, so a file may already be gone.
-    if let Err(error) = make_room(&cache.dir, MOST_KEPT) {
+    if let Err(error) = prune(&cache.dir, MAX_CACHE_SIZE) {
         tracing::debug!("old compiled plugins could not be removed: {error}");
     }
 }
 
 /// Loads compiled code from a file, if the file exists.
-fn stored(engine: &Engine, path: &Path) -> wasmtime::Result<Option<Component>> {
+fn load_file(engine: &Engine, path: &Path) -> wasmtime::Result<Option<Component>> {
     let flags = rustix::fs::OFlags::NOFOLLOW | rustix::fs::OFlags::NONBLOCK;
     let file = match OpenOptions::new().read(true).custom_flags(flags.bits().cast_signed()).open(path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error.into()),
     };
-    let size = trusted(&file)?;
+    let size = check_trusted(&file)?;
     // Use the open file that was checked, even if its name now refers to another one. Map it instead of reading it,
     // because a run executes only a small part of its megabytes.
     let mapped = PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
@@ -184,7 +189,7 @@ fn stored(engine: &Engine, path: &Path) -> wasmtime::Result<Option<Component>> {
 }
 
 /// Checks that only this user can have written a file, and returns its size.
-fn trusted(file: &File) -> io::Result<usize> {
+fn check_trusted(file: &File) -> io::Result<usize> {
     let found = file.metadata()?;
     if !found.is_file() || found.uid() != rustix::process::geteuid().as_raw() || found.mode() & 0o022 != 0 {
         return Err(io::Error::other("others may have written it"));
@@ -215,9 +220,9 @@ mod tests {
     /// True if the component had to be compiled. In that case it is also cached.
     fn compiles(engine: &Engine, cache: &Cache, sha256: &str, bytes: &[u8]) -> bool {
         match load(engine, Some(cache), sha256, &given(bytes)).expect("loads") {
-            Code::Kept(_) => false,
-            Code::New(component) => {
-                keep(engine, cache, sha256, &component);
+            CompiledComponent::Cached(_) => false,
+            CompiledComponent::New(component) => {
+                store_in_cache(engine, cache, sha256, &component);
                 true
             }
         }
@@ -254,14 +259,14 @@ mod tests {
         for damage in [b"garbage".to_vec(), Vec::new(), good[..good.len() / 2].to_vec()] {
             fs::write(&path, damage).expect("writes");
             assert!(compiles(&engine, &cache, &sha256, &bytes));
-            assert!(stored(&engine, &path).expect("is good again").is_some());
+            assert!(load_file(&engine, &path).expect("is good again").is_some());
         }
 
         fs::set_permissions(&path, fs::Permissions::from_mode(0o666)).expect("changes the mode");
-        assert!(stored(&engine, &path).is_err(), "others could have written it");
+        assert!(load_file(&engine, &path).is_err(), "others could have written it");
         fs::remove_file(&path).expect("removes");
         std::os::unix::fs::symlink("/etc/hostname", &path).expect("links");
-        assert!(stored(&engine, &path).is_err(), "a link leads anywhere");
+        assert!(load_file(&engine, &path).is_err(), "a link leads anywhere");
     }
 
     #[test]
@@ -275,7 +280,7 @@ mod tests {
             File::options().write(true).open(path).and_then(|file| file.set_modified(then)).expect("sets its time");
         }
         let left = |most| {
-            make_room(dir.path(), most).expect("makes room");
+            prune(dir.path(), most).expect("makes room");
             let mut names: Vec<_> =
                 files(dir.path()).iter().map(|path| path.file_name().map(ToOwned::to_owned)).collect();
             names.sort_unstable();
@@ -294,7 +299,7 @@ mod tests {
             let file = File::create(dir.path().join(name)).expect("makes it");
             file.set_modified(now - age).expect("sets its time");
         }
-        make_room(dir.path(), MOST_KEPT).expect("makes room");
+        prune(dir.path(), MAX_CACHE_SIZE).expect("makes room");
         assert_eq!(files(dir.path()), [dir.path().join(".1-0.tmp")], "somebody may be writing it");
     }
 

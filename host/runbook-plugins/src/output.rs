@@ -12,7 +12,7 @@ use wasmtime_wasi::cli::{IsTerminal, StdoutStream};
 use wasmtime_wasi::p2::{OutputStream, Pollable, StreamResult};
 
 /// The bytes that are kept. Earlier output is dropped, so that writing never fails.
-const KEPT: usize = 64 << 10;
+const TAIL_SIZE: usize = 64 << 10;
 
 /// The stdout and stderr of one call, interleaved in the order of writing. Clones share the buffer.
 #[derive(Clone, Default)]
@@ -21,7 +21,7 @@ pub(crate) struct Output(Arc<Mutex<Tail>>);
 #[derive(Default)]
 struct Tail {
     kept: VecDeque<u8>,
-    forgotten: u64,
+    dropped: u64,
 }
 
 impl Output {
@@ -33,7 +33,7 @@ impl Output {
         let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
         let from = lines.len().saturating_sub(most);
         let mut last: Vec<String> = lines[from..].iter().map(|line| crate::convert::line(line)).collect();
-        if tail.forgotten > 0 || from > 0 {
+        if tail.dropped > 0 || from > 0 {
             last.insert(0, "(earlier output left out)".to_owned());
         }
         last
@@ -42,9 +42,9 @@ impl Output {
     fn append(&self, bytes: &[u8]) {
         let mut tail = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         tail.kept.extend(bytes);
-        let excess = tail.kept.len().saturating_sub(KEPT);
+        let excess = tail.kept.len().saturating_sub(TAIL_SIZE);
         tail.kept.drain(..excess);
-        tail.forgotten += excess as u64;
+        tail.dropped += excess as u64;
     }
 }
 
@@ -64,7 +64,7 @@ impl OutputStream for Output {
     }
 
     fn check_write(&mut self) -> StreamResult<usize> {
-        Ok(KEPT)
+        Ok(TAIL_SIZE)
     }
 }
 
@@ -111,7 +111,7 @@ mod tests {
         }
         let last = output.last_lines(2);
         assert_eq!(last, ["(earlier output left out)", "line 19998", "line 19999"]);
-        assert!(output.0.lock().expect("not poisoned").kept.len() <= KEPT);
+        assert!(output.0.lock().expect("not poisoned").kept.len() <= TAIL_SIZE);
     }
 
     #[test]

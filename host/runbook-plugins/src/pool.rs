@@ -4,46 +4,46 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::limits::Breach;
+use crate::limits::LimitExceeded;
 
 /// A plugin with up to this many bytes of linear memory counts as small. Rust plugins take about 2 MiB.
 const SMALL: usize = 16 << 20;
 
 /// The smallest budget. Even on a tiny machine, a plugin with the default limits can run.
-const LEAST: usize = 256 << 20;
+const MIN_BUDGET: usize = 256 << 20;
 
 /// Counts the linear memory of all running plugins. They reserve it when they start or grow, and release it when they
 /// end.
 #[derive(Debug)]
-pub(crate) struct Pool {
+pub(crate) struct MemoryPool {
     most: usize,
     taken: AtomicUsize,
 }
 
-impl Pool {
+impl MemoryPool {
     pub(crate) fn new(most: usize) -> Self {
         Self { most, taken: AtomicUsize::new(0) }
     }
 
     /// Reserves `more` bytes for a plugin that already has `held`. The last quarter of the budget is only for small
     /// plugins, so that a few greedy ones can't starve them.
-    pub(crate) fn take(&self, held: usize, more: usize) -> Result<(), Breach> {
+    pub(crate) fn take(&self, held: usize, more: usize) -> Result<(), LimitExceeded> {
         let wanted = held.saturating_add(more);
         let most = if wanted > SMALL { self.most - self.most / 4 } else { self.most };
         let fits = |taken: usize| taken.checked_add(more).filter(|all| *all <= most);
         match self.taken.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits) {
             Ok(_) => Ok(()),
-            Err(taken) => Err(Breach::Together { wanted, taken, most }),
+            Err(taken) => Err(LimitExceeded::Together { wanted, taken, most }),
         }
     }
 
-    pub(crate) fn give_back(&self, bytes: usize) {
+    pub(crate) fn release(&self, bytes: usize) {
         self.taken.fetch_sub(bytes, Ordering::Relaxed);
     }
 }
 
 /// Returns the default budget in bytes: half of the memory that this process can have.
-pub(crate) fn sensible() -> usize {
+pub(crate) fn default_budget() -> usize {
     let memory = total(&fs::read_to_string("/proc/meminfo").unwrap_or_default());
     let group = group(&fs::read_to_string("/proc/self/cgroup").unwrap_or_default());
     let mut limits = limits_of(Path::new("/sys/fs/cgroup"), &group);
@@ -55,7 +55,7 @@ pub(crate) fn sensible() -> usize {
 /// Returns half of the machine's memory or of the lowest limit, but at least [`MIN_BUDGET`].
 fn half(memory: Option<u64>, limits: &[u64]) -> usize {
     let whole = limits.iter().copied().chain(memory).min();
-    whole.map_or(LEAST, |whole| usize::try_from(whole / 2).unwrap_or(usize::MAX).max(LEAST))
+    whole.map_or(MIN_BUDGET, |whole| usize::try_from(whole / 2).unwrap_or(usize::MAX).max(MIN_BUDGET))
 }
 
 /// Parses `MemTotal` of proc_meminfo(5) into bytes.
@@ -85,15 +85,15 @@ mod tests {
 
     #[test]
     fn what_is_taken_is_there_for_nobody_else_until_it_is_given_back() {
-        let pool = Pool::new(400 * MIB);
+        let pool = MemoryPool::new(400 * MIB);
         pool.take(0, 200 * MIB).expect("there is enough");
         pool.take(200 * MIB, 50 * MIB).expect("there is enough");
         let refused = pool.take(0, 60 * MIB).expect_err("the last quarter is for small guests");
-        assert_eq!(refused, Breach::Together { wanted: 60 * MIB, taken: 250 * MIB, most: 300 * MIB });
+        assert_eq!(refused, LimitExceeded::Together { wanted: 60 * MIB, taken: 250 * MIB, most: 300 * MIB });
         assert_eq!(
             refused.to_string(),
-            "memory: it wanted 60 MiB while the plugins at work had 250 MiB, and 300 MiB is the most for all of them together \
-             (`serial` at the step lets fewer hosts be at work at once)"
+            "memory: it wanted 60 MiB while the plugins at work had 250 MiB, and 300 MiB is the most for all of them \
+             together (`serial` at the step lets fewer hosts be at work at once)"
         );
         pool.take(250 * MIB, 50 * MIB).expect("what was refused was not taken");
         pool.take(300 * MIB, 1).expect_err("nothing is left for large guests");
@@ -102,7 +102,7 @@ mod tests {
         }
         pool.take(0, 10 * MIB).expect_err("nothing is left at all");
         pool.take(1, usize::MAX).expect_err("no sum is too large");
-        pool.give_back(300 * MIB);
+        pool.release(300 * MIB);
         pool.take(0, 60 * MIB).expect("it was given back");
     }
 
@@ -116,8 +116,8 @@ mod tests {
         let gib = |gib: u64| gib << 30;
         assert_eq!(half(Some(gib(4)), &[]), 2 << 30);
         assert_eq!(half(Some(gib(4)), &[gib(8), gib(2)]), 1 << 30);
-        assert_eq!((half(Some(1 << 20), &[]), half(None, &[])), (LEAST, LEAST));
-        assert!(sensible() >= LEAST);
+        assert_eq!((half(Some(1 << 20), &[]), half(None, &[])), (MIN_BUDGET, MIN_BUDGET));
+        assert!(default_budget() >= MIN_BUDGET);
     }
 
     #[test]

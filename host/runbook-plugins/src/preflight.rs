@@ -25,6 +25,11 @@ const REQUIRED: &str = "runbook:plugin/action@0.1.2";
 /// The WASI 0.2 packages that can be imported. They give no access to files or sockets.
 const WASI: [&str; 6] = ["cli", "clocks", "filesystem", "io", "random", "sockets"];
 
+/// The imports and exports of a plugin that don't match the offered interfaces, each as a message.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", .0.join("; "))]
+pub(crate) struct InterfaceMismatch(Vec<String>);
+
 /// Builds a linker with everything that a plugin can import.
 pub(crate) fn linker(engine: &Engine) -> wasmtime::Result<Linker<State>> {
     let mut linker = Linker::new(engine);
@@ -38,7 +43,7 @@ pub(crate) fn linker(engine: &Engine) -> wasmtime::Result<Linker<State>> {
 /// # Errors
 ///
 /// Lists every mismatch, with the interface that is needed and the one that is offered.
-pub(crate) fn names(component: &runbook_packs::Component) -> Result<(), String> {
+pub(crate) fn names(component: &runbook_packs::Component) -> Result<(), InterfaceMismatch> {
     let mut misfits: Vec<String> = component.imports.iter().filter_map(|wanted| import_misfit(wanted)).collect();
     if !component.exports.iter().any(|export| fits(export, REQUIRED)) {
         let (required, _) = split(REQUIRED);
@@ -47,7 +52,7 @@ pub(crate) fn names(component: &runbook_packs::Component) -> Result<(), String> 
             None => format!("it does not export `{REQUIRED}`"),
         });
     }
-    if misfits.is_empty() { Ok(()) } else { Err(misfits.join("; ")) }
+    if misfits.is_empty() { Ok(()) } else { Err(InterfaceMismatch(misfits)) }
 }
 
 fn import_misfit(wanted: &str) -> Option<String> {
@@ -113,10 +118,10 @@ fn newer(wanted: &str) -> Option<String> {
 }
 
 /// The broker during `describe`. It denies every call.
-pub(crate) struct NoRoad;
+pub(crate) struct DenyAllBroker;
 
 #[async_trait]
-impl Broker for NoRoad {
+impl Broker for DenyAllBroker {
     async fn call(&self, _: Request) -> Response {
         Err(CallError::Denied("no capability answers while a plugin describes itself".to_owned()))
     }

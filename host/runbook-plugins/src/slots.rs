@@ -17,7 +17,7 @@ use crate::state::State;
 use crate::{engine, preflight};
 
 /// The number of calls of a plugin before it gets slots. In a short run, the setup would cost more than it saves.
-pub(crate) const WORTH_IT: usize = 16;
+pub(crate) const CALLS_BEFORE_POOLING: usize = 16;
 
 /// The number of slots: enough for the hosts of a step and for prefetching. Each reserves 4 GiB of address space. A
 /// kernel with 39-bit addresses refuses that, and all calls then run without slots.
@@ -62,11 +62,13 @@ impl Slots {
             .max_core_instances_per_component(INSTANCES)
             .table_keep_resident(RESIDENT)
             .pagemap_scan(Enabled::Auto);
+
         // From 6.7 on, Linux reports which pages were written. Without that, wasmtime would keep and clear the first
         // pages, which a plugin hardly uses.
         if PoolingAllocationConfig::is_pagemap_scan_available() {
             slots.linear_memory_keep_resident(RESIDENT);
         }
+
         let engine = engine::start(slots.into())?;
         let linker = preflight::linker(&engine)?;
         Ok(Self { engine, linker, free: Arc::new(Semaphore::new(SLOTS as usize)) })

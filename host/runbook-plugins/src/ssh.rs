@@ -12,26 +12,31 @@ use wasmtime::component::Resource;
 use crate::bindings::runbook::base::types::{Effect, TextPart};
 use crate::bindings::runbook::ssh::machines as guest;
 use crate::convert::{self, take};
-use crate::state::{Fault, Machine, State, Tree};
+use crate::state::{HostError, Machine, State, Tree};
 
 /// The maximum number of machines that a plugin gets for one role.
 const MAX_MACHINES: usize = 5000;
 
 impl State {
-    fn machine(&self, machine: &Resource<Machine>) -> Result<Target, Fault> {
+    fn machine(&self, machine: &Resource<Machine>) -> Result<Target, HostError> {
         Ok(Target::Machine(self.table.get(machine)?.name.clone()))
     }
 
-    fn secret_output(&self, machine: &Resource<Machine>) -> Result<Option<String>, Fault> {
+    fn secret_output(&self, machine: &Resource<Machine>) -> Result<Option<String>, HostError> {
         Ok(self.table.get(machine)?.secret_output.clone())
     }
 
-    async fn ssh_read(&mut self, machine: &Resource<Machine>, read: SshRead) -> Result<Answer, Fault> {
+    async fn ssh_read(&mut self, machine: &Resource<Machine>, read: SshRead) -> Result<Answer, HostError> {
         let target = self.machine(machine)?;
         self.send_read(target, ReadOp::Ssh(read)).await
     }
 
-    async fn outcome(&mut self, machine: &Resource<Machine>, op: SshWrite, effect: Effect) -> Result<Outcome, Fault> {
+    async fn outcome(
+        &mut self,
+        machine: &Resource<Machine>,
+        op: SshWrite,
+        effect: Effect,
+    ) -> Result<Outcome, HostError> {
         let target = self.machine(machine)?;
         let mut change = Change { op: WriteOp::Ssh(op), effect: convert::effect(effect) };
         if change.op.has_undo_command() {
@@ -41,12 +46,12 @@ impl State {
         Ok(take!(answer, Answer::Outcome))
     }
 
-    async fn ssh_act(
+    async fn ssh_write(
         &mut self,
         machine: &Resource<Machine>,
         op: SshWrite,
         effect: Effect,
-    ) -> Result<guest::Outcome, Fault> {
+    ) -> Result<guest::Outcome, HostError> {
         guest_outcome(self.outcome(machine, op, effect).await?)
     }
 
@@ -54,7 +59,7 @@ impl State {
         &mut self,
         machine: &Resource<Machine>,
         mut commands: Vec<Command>,
-    ) -> Result<Vec<guest::Output>, Fault> {
+    ) -> Result<Vec<guest::Output>, HostError> {
         let count = commands.len();
         if let Some(name) = self.secret_output(machine)? {
             for (place, command) in commands.iter_mut().enumerate() {
@@ -70,7 +75,7 @@ impl State {
         Ok(outputs.into_iter().map(output).collect())
     }
 
-    fn http_request(&self, machine: &Resource<Machine>, request: guest::Request) -> Result<HttpRequest, Fault> {
+    fn http_request(&self, machine: &Resource<Machine>, request: guest::Request) -> Result<HttpRequest, HostError> {
         Ok(HttpRequest {
             method: convert::name("a method", request.method)?,
             url: convert::name("a URL", request.url)?,
@@ -82,7 +87,7 @@ impl State {
         })
     }
 
-    fn command(&self, machine: &Resource<Machine>, command: guest::Command) -> Result<Command, Fault> {
+    fn command(&self, machine: &Resource<Machine>, command: guest::Command) -> Result<Command, HostError> {
         let stdin = match command.stdin {
             guest::Input::None => Input::None,
             guest::Input::Text(text) => Input::Text(convert::text(text)),
@@ -105,7 +110,7 @@ impl State {
         })
     }
 
-    fn commands(&self, machine: &Resource<Machine>, commands: Vec<guest::Command>) -> Result<Vec<Command>, Fault> {
+    fn commands(&self, machine: &Resource<Machine>, commands: Vec<guest::Command>) -> Result<Vec<Command>, HostError> {
         commands.into_iter().map(|command| self.command(machine, command)).collect()
     }
 
@@ -113,11 +118,11 @@ impl State {
         &self,
         machine: &Resource<Machine>,
         command: Option<guest::Command>,
-    ) -> Result<Option<Box<Command>>, Fault> {
+    ) -> Result<Option<Box<Command>>, HostError> {
         command.map(|command| self.command(machine, command).map(Box::new)).transpose()
     }
 
-    fn undo(&self, machine: &Resource<Machine>, undo: guest::Undo) -> Result<Undo, Fault> {
+    fn undo(&self, machine: &Resource<Machine>, undo: guest::Undo) -> Result<Undo, HostError> {
         Ok(match undo {
             guest::Undo::Inverse(inverse) => Undo::Inverse {
                 command: Box::new(self.command(machine, inverse.command)?),
@@ -147,7 +152,7 @@ impl guest::HostMachine for State {
         self.push(Machine { brief: true, ..machine })
     }
 
-    async fn facts(&mut self, machine: Resource<Machine>) -> Result<guest::Facts, Fault> {
+    async fn facts(&mut self, machine: Resource<Machine>) -> Result<guest::Facts, HostError> {
         let answer = self.ssh_read(&machine, SshRead::Facts).await?;
         let facts = take!(answer, Answer::Facts);
         Ok(guest::Facts {
@@ -177,7 +182,7 @@ impl guest::HostMachine for State {
         &mut self,
         machine: Resource<Machine>,
         check: guest::UndoCheck,
-    ) -> Result<Resource<Machine>, Fault> {
+    ) -> Result<Resource<Machine>, HostError> {
         let state = match check.state {
             // The whole output is compared, and none of it is shown.
             guest::StateRead::Command(command) => {
@@ -188,22 +193,30 @@ impl guest::HostMachine for State {
                 ReadOp::Ssh(SshRead::Http { request })
             }
             guest::StateRead::Request(_) => {
-                return Err(Fault::Call(CallError::Invalid("a request that reads a state must be a GET".to_owned())));
+                return Err(HostError::Call(CallError::Invalid(
+                    "a request that reads a state must be a GET".to_owned(),
+                )));
             }
         };
+
         let check = UndoCheck {
             state,
             overwrites: check.overwrites,
             aside: check.aside.map(|command| self.command(&machine, command)).transpose()?,
             loses: check.loses.as_deref().map(convert::line),
         };
+
         let size = serde_json::to_vec(&check).map_or(0, |json| json.len());
-        self.meter.keep(size).map_err(wasmtime::Error::from)?;
+        self.meter.count_bytes(size).map_err(wasmtime::Error::from)?;
         let machine = self.table.get(&machine)?.clone();
         Ok(self.push(Machine { undo_check: Some(Arc::new(check)), ..machine })?)
     }
 
-    async fn observe(&mut self, machine: Resource<Machine>, command: guest::Command) -> Result<guest::Output, Fault> {
+    async fn observe(
+        &mut self,
+        machine: Resource<Machine>,
+        command: guest::Command,
+    ) -> Result<guest::Output, HostError> {
         let commands = vec![self.command(&machine, command)?];
         self.observe_some(&machine, commands).await?.pop().ok_or_else(convert::wrong_answer)
     }
@@ -212,7 +225,7 @@ impl guest::HostMachine for State {
         &mut self,
         machine: Resource<Machine>,
         commands: Vec<guest::Command>,
-    ) -> Result<Vec<guest::Output>, Fault> {
+    ) -> Result<Vec<guest::Output>, HostError> {
         if commands.is_empty() {
             return Ok(Vec::new());
         }
@@ -228,7 +241,7 @@ impl guest::HostMachine for State {
         read: guest::Command,
         made: String,
         known_by: String,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), HostError> {
         let note = Note::Proof {
             kind: convert::name("the kind of a receipt", kind)?,
             subject: convert::name("the subject of a receipt", subject)?,
@@ -237,7 +250,7 @@ impl guest::HostMachine for State {
             made_at: convert::made_at(&made)?,
             known_by: convert::line(&known_by),
         };
-        self.said(note).await
+        self.send_note(note).await
     }
 
     async fn change(
@@ -247,7 +260,7 @@ impl guest::HostMachine for State {
         done_when: Option<guest::Command>,
         undo: guest::Undo,
         effect: Effect,
-    ) -> Result<guest::Outcome, Fault> {
+    ) -> Result<guest::Outcome, HostError> {
         self.change_pipeline(machine, vec![command], done_when, undo, effect).await
     }
 
@@ -258,9 +271,9 @@ impl guest::HostMachine for State {
         done_when: Option<guest::Command>,
         undo: guest::Undo,
         effect: Effect,
-    ) -> Result<guest::Outcome, Fault> {
+    ) -> Result<guest::Outcome, HostError> {
         if commands.is_empty() {
-            return Err(Fault::Call(CallError::Invalid("a pipeline needs at least one command".to_owned())));
+            return Err(HostError::Call(CallError::Invalid("a pipeline needs at least one command".to_owned())));
         }
         let mut pipeline = self.commands(&machine, commands)?;
         if let Some(name) = self.secret_output(&machine)? {
@@ -269,7 +282,7 @@ impl guest::HostMachine for State {
         }
         let op =
             SshWrite::Run { pipeline, done_when: self.boxed(&machine, done_when)?, undo: self.undo(&machine, undo)? };
-        self.ssh_act(&machine, op, effect).await
+        self.ssh_write(&machine, op, effect).await
     }
 
     async fn change_confirmed(
@@ -280,7 +293,7 @@ impl guest::HostMachine for State {
         window_ms: u32,
         addresses: Vec<String>,
         effect: Effect,
-    ) -> Result<guest::Outcome, Fault> {
+    ) -> Result<guest::Outcome, HostError> {
         let addresses = addresses.into_iter().map(|address| convert::name("an address", address));
         let op = SshWrite::Confirm {
             commit: Box::new(self.command(&machine, commit)?),
@@ -288,7 +301,7 @@ impl guest::HostMachine for State {
             window_ms: convert::wait_ms(window_ms),
             addresses: addresses.collect::<Result<_, _>>()?,
         };
-        self.ssh_act(&machine, op, effect).await
+        self.ssh_write(&machine, op, effect).await
     }
 
     async fn reboot(
@@ -296,11 +309,15 @@ impl guest::HostMachine for State {
         machine: Resource<Machine>,
         timeout_ms: u32,
         effect: Effect,
-    ) -> Result<guest::Outcome, Fault> {
-        self.ssh_act(&machine, SshWrite::Reboot { timeout_ms: convert::wait_ms(timeout_ms) }, effect).await
+    ) -> Result<guest::Outcome, HostError> {
+        self.ssh_write(&machine, SshWrite::Reboot { timeout_ms: convert::wait_ms(timeout_ms) }, effect).await
     }
 
-    async fn http(&mut self, machine: Resource<Machine>, request: guest::Request) -> Result<guest::Response, Fault> {
+    async fn http(
+        &mut self,
+        machine: Resource<Machine>,
+        request: guest::Request,
+    ) -> Result<guest::Response, HostError> {
         let request = self.http_request(&machine, request)?;
         let answer = self.ssh_read(&machine, SshRead::Http { request }).await?;
         Ok(http_response(take!(answer, Answer::Http)))
@@ -312,7 +329,7 @@ impl guest::HostMachine for State {
         request: guest::Request,
         undo: guest::Undo,
         effect: Effect,
-    ) -> Result<guest::Outcome, Fault> {
+    ) -> Result<guest::Outcome, HostError> {
         let op = SshWrite::Http { request: self.http_request(&machine, request)?, undo: self.undo(&machine, undo)? };
         guest_outcome(match self.outcome(&machine, op, effect).await? {
             Outcome::Done(output) => Outcome::Done(without_headers(output)),
@@ -327,7 +344,7 @@ impl guest::HostMachine for State {
         password: Vec<TextPart>,
     ) -> wasmtime::Result<Resource<Machine>> {
         let login = Login { user: convert::text(user), password: convert::text(password) };
-        self.meter.keep(convert::size(&login.user) + convert::size(&login.password))?;
+        self.meter.count_bytes(convert::size(&login.user) + convert::size(&login.password))?;
         let machine = self.table.get(&machine)?.clone();
         self.push(Machine { login: Some(Arc::new(login)), ..machine })
     }
@@ -338,7 +355,7 @@ impl guest::HostMachine for State {
         request: guest::Request,
         undo: guest::HttpUndo,
         effect: Effect,
-    ) -> Result<guest::HttpOutcome, Fault> {
+    ) -> Result<guest::HttpOutcome, HostError> {
         let undo = match undo {
             guest::HttpUndo::Request(request) => Undo::Request(Box::new(self.http_request(&machine, request)?)),
             guest::HttpUndo::Harmless => Undo::Harmless,
@@ -364,7 +381,7 @@ impl guest::HostMachine for State {
         address: String,
         port: u16,
         timeout_ms: u32,
-    ) -> Result<bool, Fault> {
+    ) -> Result<bool, HostError> {
         let read = SshRead::Tcp {
             address: convert::name("an address", address)?,
             port,
@@ -380,7 +397,7 @@ impl guest::HostMachine for State {
         name: String,
         record_type: String,
         server: Option<String>,
-    ) -> Result<Vec<String>, Fault> {
+    ) -> Result<Vec<String>, HostError> {
         let read = SshRead::Resolve {
             name: convert::name("a name", name)?,
             record_type: convert::name("a record type", record_type)?,
@@ -396,7 +413,7 @@ impl guest::HostMachine for State {
     }
 }
 
-fn guest_outcome(outcome: Outcome) -> Result<guest::Outcome, Fault> {
+fn guest_outcome(outcome: Outcome) -> Result<guest::Outcome, HostError> {
     match outcome {
         Outcome::Done(done) => Ok(guest::Outcome::Done(output(done))),
         Outcome::Already => Ok(guest::Outcome::Already),

@@ -14,7 +14,8 @@ use tokio::runtime::Handle;
 use wasmtime::component::{Resource, ResourceTable};
 use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
 
-use crate::limits::{Breach, HANDLES, Meter};
+use crate::limits::{LimitExceeded, MAX_HANDLES};
+use crate::meter::UsageMeter;
 
 /// A plugin's handle to one of the step's machines.
 #[derive(Clone)]
@@ -62,24 +63,24 @@ pub(crate) struct PodCheck {
 /// The error of a host function: either an error that the plugin receives, or a trap that ends the call.
 #[derive(Debug)]
 #[expect(unreachable_pub, reason = "the generated bindings re-export it")]
-pub enum Fault {
+pub enum HostError {
     Call(CallError),
     Trap(wasmtime::Error),
 }
 
-impl From<CallError> for Fault {
+impl From<CallError> for HostError {
     fn from(error: CallError) -> Self {
         Self::Call(error)
     }
 }
 
-impl From<wasmtime::component::ResourceTableError> for Fault {
+impl From<wasmtime::component::ResourceTableError> for HostError {
     fn from(error: wasmtime::component::ResourceTableError) -> Self {
         Self::Trap(error.into())
     }
 }
 
-impl From<wasmtime::Error> for Fault {
+impl From<wasmtime::Error> for HostError {
     fn from(error: wasmtime::Error) -> Self {
         Self::Trap(error)
     }
@@ -87,9 +88,9 @@ impl From<wasmtime::Error> for Fault {
 
 /// A description of the pending capability call, for timeout messages.
 #[derive(Clone, Default)]
-pub(crate) struct Waiting(Arc<Mutex<Option<String>>>);
+pub(crate) struct PendingCall(Arc<Mutex<Option<String>>>);
 
-impl Waiting {
+impl PendingCall {
     /// Returns the call that the plugin is waiting for, or `None` if it is computing.
     pub(crate) fn now(&self) -> Option<String> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
@@ -104,11 +105,11 @@ impl Waiting {
 pub(crate) struct State {
     pub(crate) broker: Arc<dyn Broker>,
     pub(crate) table: ResourceTable,
-    pub(crate) meter: Meter,
+    pub(crate) meter: UsageMeter,
     wasi: WasiCtx,
-    home: Handle,
+    caller_runtime: Handle,
     deadline: Instant,
-    waiting: Waiting,
+    pending_call: PendingCall,
 }
 
 impl State {
@@ -116,14 +117,14 @@ impl State {
     pub(crate) fn new(
         broker: Arc<dyn Broker>,
         wasi: WasiCtx,
-        meter: Meter,
-        home: Handle,
+        meter: UsageMeter,
+        caller_runtime: Handle,
         deadline: Instant,
-        waiting: Waiting,
+        pending_call: PendingCall,
     ) -> Self {
         let mut table = ResourceTable::new();
-        table.set_max_capacity(HANDLES);
-        Self { broker, table, meter, wasi, home, deadline, waiting }
+        table.set_max_capacity(MAX_HANDLES);
+        Self { broker, table, meter, wasi, caller_runtime, deadline, pending_call }
     }
 
     /// Sends a call to the broker, and waits for the response.
@@ -131,26 +132,26 @@ impl State {
     /// A call that has to wait becomes a task on the caller's runtime. There, busy plugins can't starve it, and it
     /// completes and reaches the journal even if the plugin is stopped. A call that completes at once stays on this
     /// thread, because two thread switches would cost more than the call.
-    pub(crate) async fn ask(&mut self, target: Target, call: Call) -> wasmtime::Result<Response> {
+    pub(crate) async fn send(&mut self, target: Target, call: Call) -> wasmtime::Result<Response> {
         let request = Request { target, call };
         self.meter.call(&request)?;
         if Instant::now() >= self.deadline {
             return Ok(Err(CallError::TimedOut("the step's time is over".to_owned())));
         }
-        let what = words(&request);
+        let what = describe_request(&request);
         let broker = Arc::clone(&self.broker);
         let mut call: BoxFuture<Response> = Box::pin(async move { broker.call(request).await });
         let broke_off = |why: &dyn std::fmt::Display| {
             Ok(Err(CallError::Failed(format!("internal error: the call broke off ({why})"))))
         };
-        match poll_fn(|context| Poll::Ready(poll_at_home(&self.home, call.as_mut(), context))).await {
+        match poll_fn(|context| Poll::Ready(poll_in_runtime(&self.caller_runtime, call.as_mut(), context))).await {
             Ok(Poll::Ready(answer)) => return Ok(answer),
             Ok(Poll::Pending) => {}
             Err(_) => return broke_off(&"it panicked"),
         }
-        self.waiting.set(Some(what));
-        let answer = self.home.spawn(call).await;
-        self.waiting.set(None);
+        self.pending_call.set(Some(what));
+        let answer = self.caller_runtime.spawn(call).await;
+        self.pending_call.set(None);
         match answer {
             Ok(answer) => Ok(answer),
             Err(error) => broke_off(&error),
@@ -158,19 +159,19 @@ impl State {
     }
 
     /// Like [`State::send`], but returns the call's error to the plugin.
-    pub(crate) async fn answer(&mut self, target: Target, call: Call) -> Result<Answer, Fault> {
-        Ok(self.ask(target, call).await??)
+    pub(crate) async fn answer(&mut self, target: Target, call: Call) -> Result<Answer, HostError> {
+        Ok(self.send(target, call).await??)
     }
 
     /// Sends a read.
-    pub(crate) async fn send_read(&mut self, target: Target, read: ReadOp) -> Result<Answer, Fault> {
+    pub(crate) async fn send_read(&mut self, target: Target, read: ReadOp) -> Result<Answer, HostError> {
         self.answer(target, Call::Read(read)).await
     }
 
     /// Adds a resource to the table, and returns the plugin's handle to it.
     pub(crate) fn push<T: Send + 'static>(&mut self, resource: T) -> wasmtime::Result<Resource<T>> {
         self.table.push(resource).map_err(|error| match error {
-            wasmtime::component::ResourceTableError::Full => Breach::Handles { most: HANDLES }.into(),
+            wasmtime::component::ResourceTableError::Full => LimitExceeded::Handles { most: MAX_HANDLES }.into(),
             other => other.into(),
         })
     }
@@ -179,18 +180,18 @@ impl State {
 type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// Polls a future in the context of a runtime, so that it uses that runtime's I/O and timers. Catches a panic.
-fn poll_at_home<T>(
-    home: &Handle,
+fn poll_in_runtime<T>(
+    caller_runtime: &Handle,
     future: Pin<&mut (dyn Future<Output = T> + Send)>,
     context: &mut Context<'_>,
 ) -> thread::Result<Poll<T>> {
-    let _here = home.enter();
+    let _here = caller_runtime.enter();
     // Unwind safety holds because a future that panicked is dropped.
     catch_unwind(AssertUnwindSafe(|| future.poll(context)))
 }
 
 /// Describes a request for a timeout message.
-fn words(request: &Request) -> String {
+fn describe_request(request: &Request) -> String {
     let what = match &request.call {
         Call::Read(ReadOp::Ssh(_)) => "an observation",
         Call::Read(ReadOp::Files(_)) => "a look at files",

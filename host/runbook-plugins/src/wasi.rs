@@ -15,7 +15,7 @@ use crate::output::Output;
 const MAX_RANDOM: u64 = 1 << 20;
 
 /// Builds the WASI context of one call.
-pub(crate) fn surroundings(broker: &Arc<dyn Broker>, output: &Output) -> WasiCtx {
+pub(crate) fn context(broker: &Arc<dyn Broker>, output: &Output) -> WasiCtx {
     let seed = broker.seed();
     // Each WASI generator gets its own stream, so that drawing from one doesn't affect another.
     let generator = |stream: u64| {

@@ -10,16 +10,16 @@ use runbook_traits::backend::DueNote;
 use runbook_traits::backend::{Backend, CallContext, ChangeMark, RunLiveness};
 
 use crate::World;
-use crate::files::{self, Place};
-use crate::state::{Done, Lease, State, Work, differences};
-use crate::weather::{Fate, Journey};
+use crate::files::{self, FileContext};
+use crate::state::{Done, Lease, RunningWrite, State, differences};
+use crate::weather::{Delivery, Transit};
 
 /// The caller gives up on a connection that is silent for this long.
 const SILENCE: Duration = Duration::from_secs(60);
 
 /// The number of attempts while an API server has an outage, and the pause between them.
 const TRIES: u32 = 4;
-const BETWEEN: Duration = Duration::from_secs(2);
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 fn no_answer() -> CallError {
     CallError::Unreachable("no answer came".to_owned())
@@ -46,9 +46,9 @@ impl State {
     }
 
     /// Notes the steps that a write makes necessary.
-    fn owe(&mut self, target: &Target, mark: &ChangeMark) {
-        for owed in mark.due.iter().filter(|owed| owed.is_at(target)) {
-            let (step, after) = (owed.step.clone(), owed.after.clone());
+    fn note_due(&mut self, target: &Target, mark: &ChangeMark) {
+        for follow_up in mark.due.iter().filter(|follow_up| follow_up.is_at(target)) {
+            let (step, after) = (follow_up.step.clone(), follow_up.after.clone());
             let due = DueNote { step: step.clone(), after, run: mark.run.clone(), record: mark.record };
             self.dues.insert((target.to_string(), step), due);
         }
@@ -67,11 +67,11 @@ impl State {
         target: &Target,
         op: &WriteOp,
         prior: &Prior,
-        half: bool,
+        killed: bool,
         ctx: &CallContext,
     ) -> Response {
         let before = self.clone();
-        let response = self.carry_out(target, op, prior, half, ctx);
+        let response = self.carry_out(target, op, prior, killed, ctx);
         let done = Done {
             target: target.clone(),
             op: op.clone(),
@@ -85,11 +85,11 @@ impl State {
         response
     }
 
-    fn carry_out(&mut self, target: &Target, op: &WriteOp, prior: &Prior, half: bool, ctx: &CallContext) -> Response {
+    fn carry_out(&mut self, target: &Target, op: &WriteOp, prior: &Prior, killed: bool, ctx: &CallContext) -> Response {
         match op {
-            WriteOp::Files(op) => self.change_file(&Place { target, secrets: &ctx.secrets }, op, prior),
-            WriteOp::Ssh(op) => self.ssh_act(target, op, half, ctx),
-            WriteOp::Kube(op) => self.kube_act(target, op, prior, half, ctx),
+            WriteOp::Files(op) => self.change_file(&FileContext { target, secrets: &ctx.secrets }, op, prior),
+            WriteOp::Ssh(op) => self.ssh_write(target, op, killed, ctx),
+            WriteOp::Kube(op) => self.kube_write(target, op, prior, killed, ctx),
         }
     }
 }
@@ -109,9 +109,9 @@ async fn wait(time: Duration, target: &Target, ctx: &CallContext) -> Result<(), 
     }
 }
 
-impl Journey {
+impl Transit {
     /// Waits until the caller would notice the lost connection, and returns the error.
-    async fn is_lost(self, target: &Target, ctx: &CallContext) -> CallError {
+    async fn lose(self, target: &Target, ctx: &CallContext) -> CallError {
         let silence = if self.silent { SILENCE } else { Duration::ZERO };
         // The call's outcome is unknown, whether the wait ends by silence, deadline or cancellation.
         let _ = wait(silence, target, ctx).await;
@@ -122,7 +122,7 @@ impl Journey {
 impl World {
     /// Retries while the target has an outage, and fails after the last attempt. A write is only retried if the server
     /// says that it didn't begin (429).
-    async fn served(&self, target: &Target, acting: bool, ctx: &CallContext) -> Result<(), CallError> {
+    async fn wait_out_outage(&self, target: &Target, is_write: bool, ctx: &CallContext) -> Result<(), CallError> {
         let mut tries = 1;
         loop {
             let code = {
@@ -134,63 +134,73 @@ impl World {
                 power.outages.get(&target.to_string()).map(|(code, _)| *code)
             };
             let Some(code) = code else { return Ok(()) };
-            if tries == TRIES || (acting && code != 429) {
+            if tries == TRIES || (is_write && code != 429) {
                 let text = format!("{target} refuses everything ({code})");
                 return Err(if code == 503 { CallError::Unreachable(text) } else { CallError::Failed(text) });
             }
             tries += 1;
-            wait(BETWEEN, target, ctx).await?;
+            wait(RETRY_PAUSE, target, ctx).await?;
         }
     }
 
     /// Simulates the network delay and the losses of a read.
-    async fn reach(&self, target: &Target, ctx: &CallContext) -> Result<(), CallError> {
-        let journey = self.power().weather.of_look();
-        wait(journey.takes, target, ctx).await?;
-        if journey.fate != Fate::Arrives {
-            return Err(journey.is_lost(target, ctx).await);
+    async fn send_read(&self, target: &Target, ctx: &CallContext) -> Result<(), CallError> {
+        let transit = self.power().weather.for_read();
+        wait(transit.takes, target, ctx).await?;
+        if transit.delivery != Delivery::Arrives {
+            return Err(transit.lose(target, ctx).await);
         }
-        self.served(target, false, ctx).await
+        self.wait_out_outage(target, false, ctx).await
     }
 
     /// Sends a write over the simulated network. `crashes` is the number of process crashes at the time of the call;
     /// the write is dropped if another one follows.
-    async fn make(&self, target: &Target, op: &WriteOp, prior: &Prior, ends: u64, ctx: &CallContext) -> Response {
-        let journey = {
+    async fn send_write(
+        &self,
+        target: &Target,
+        op: &WriteOp,
+        prior: &Prior,
+        crashes: u64,
+        ctx: &CallContext,
+    ) -> Response {
+        let transit = {
             let mut power = self.power();
             if power.off {
                 return Err(CallError::Unreachable("the power is off".to_owned()));
             }
-            power.weather.of_change()
+            power.weather.for_write()
         };
+
         // A write that is cancelled here hasn't arrived, so the caller knows that nothing happened.
-        wait(journey.takes, target, ctx).await?;
-        self.served(target, true, ctx).await?;
-        if self.power().ends != ends {
+        wait(transit.takes, target, ctx).await?;
+        self.wait_out_outage(target, true, ctx).await?;
+        if self.power().crashes != crashes {
             return Err(no_answer());
         }
-        let response = match journey.fate {
-            Fate::Arrives => return self.arrives(target, op, prior, None, ctx),
-            Fate::Lost => Err(no_answer()),
-            Fate::Unheard => self.arrives(target, op, prior, None, ctx),
-            Fate::GoesOn(time) => self.arrives(target, op, prior, Some(time), ctx),
+
+        let response = match transit.delivery {
+            Delivery::Arrives => return self.receive_write(target, op, prior, None, ctx),
+            Delivery::Lost => Err(no_answer()),
+            Delivery::ResponseLost => self.receive_write(target, op, prior, None, ctx),
+            Delivery::KeepsRunning(time) => self.receive_write(target, op, prior, Some(time), ctx),
         };
+
         self.state().disconnect(target);
         match response {
             // A refusal by the lock always reaches the caller.
             Err(error @ CallError::Conflict(_)) => Err(error),
-            Ok(_) | Err(_) => Err(journey.is_lost(target, ctx).await),
+            Ok(_) | Err(_) => Err(transit.lose(target, ctx).await),
         }
     }
 
     /// Handles a write that reaches its target. If `runs_for` is given, the write takes effect only after that time,
     /// and gets no response.
-    fn arrives(
+    fn receive_write(
         &self,
         target: &Target,
         op: &WriteOp,
         prior: &Prior,
-        goes_on: Option<Duration>,
+        runs_for: Option<Duration>,
         ctx: &CallContext,
     ) -> Response {
         let (power, mut state) = (self.power(), self.state());
@@ -199,11 +209,11 @@ impl World {
         }
         if let Some(mark) = &ctx.mark {
             state.lease(target, mark, ctx)?;
-            state.owe(target, mark);
+            state.note_due(target, mark);
         }
-        let Some(time) = goes_on else { return state.change(target, op, prior, power.cut, ctx) };
+        let Some(time) = runs_for else { return state.change(target, op, prior, power.cut, ctx) };
         let ends = clock::now() + time;
-        state.at_work.push(Work {
+        state.running.push(RunningWrite {
             ends,
             target: target.clone(),
             op: op.clone(),
@@ -217,20 +227,20 @@ impl World {
 #[async_trait]
 impl Backend for World {
     async fn read(&self, target: &Target, read: &ReadOp, ctx: &CallContext) -> Response {
-        self.reach(target, ctx).await?;
+        self.send_read(target, ctx).await?;
         let mut state = self.state();
         match read {
             ReadOp::Files(read) => files::read(state.tree(target)?, target, read),
-            ReadOp::Ssh(read) => state.ssh_look(target, read, &ctx.secrets),
-            ReadOp::Kube(read) => state.kube_look(target, read, ctx),
+            ReadOp::Ssh(read) => state.ssh_read(target, read, &ctx.secrets),
+            ReadOp::Kube(read) => state.kube_read(target, read, ctx),
         }
     }
 
     async fn prior(&self, target: &Target, op: &WriteOp, ctx: &CallContext) -> Result<Prior, CallError> {
-        self.reach(target, ctx).await?;
+        self.send_read(target, ctx).await?;
         let mut state = self.state();
         match op {
-            WriteOp::Files(op) => state.file_prior(&Place { target, secrets: &ctx.secrets }, op).map(Prior::File),
+            WriteOp::Files(op) => state.file_prior(&FileContext { target, secrets: &ctx.secrets }, op).map(Prior::File),
             WriteOp::Ssh(op) => state.ssh_prior(target, op, &ctx.secrets),
             WriteOp::Kube(op) => state.kube_prior(target, op, ctx),
         }
@@ -241,12 +251,12 @@ impl Backend for World {
             self.state().violations += 1;
             return Err(CallError::Denied("nothing may be changed".to_owned()));
         }
-        let ends = self.power().ends;
-        let Target::Machine(name) = target else { return self.make(target, op, prior, ends, ctx).await };
+        let crashes = self.power().crashes;
+        let Target::Machine(name) = target else { return self.send_write(target, op, prior, crashes, ctx).await };
         let turns = || self.turns.lock().unwrap_or_else(PoisonError::into_inner);
         let turn = Arc::clone(turns().entry(name.clone()).or_default());
         let _turn = turn.lock().await;
-        self.make(target, op, prior, ends, ctx).await
+        self.send_write(target, op, prior, crashes, ctx).await
     }
 
     async fn find_outcome(
@@ -256,29 +266,31 @@ impl Backend for World {
         prior: &Prior,
         ctx: &CallContext,
     ) -> Result<ChangeOutcome, CallError> {
-        let journey = self.power().weather.of_change();
-        wait(journey.takes, target, ctx).await?;
-        if journey.fate != Fate::Arrives {
-            return Err(journey.is_lost(target, ctx).await);
+        let transit = self.power().weather.for_write();
+        wait(transit.takes, target, ctx).await?;
+        if transit.delivery != Delivery::Arrives {
+            return Err(transit.lose(target, ctx).await);
         }
-        self.served(target, false, ctx).await?;
+
+        self.wait_out_outage(target, false, ctx).await?;
         if let Some(mark) = &ctx.mark {
             self.state().lease(target, mark, ctx)?;
         }
         // Wait for the write if it is still running.
-        let ends = |work: &Work| {
+        let ends = |work: &RunningWrite| {
             let of = |ctx: &CallContext| ctx.mark.as_ref().map(|mark| (mark.run.clone(), mark.record));
             (work.target == *target && of(&work.ctx) == of(ctx)).then_some(work.ends)
         };
+
         loop {
-            let Some(ends) = self.state().at_work.iter().find_map(ends) else { break };
+            let Some(ends) = self.state().running.iter().find_map(ends) else { break };
             wait(ends.saturating_duration_since(clock::now()), target, ctx).await?;
         }
         let mut state = self.state();
         match op {
-            WriteOp::Files(op) => state.file_settled(&Place { target, secrets: &ctx.secrets }, op, prior),
-            WriteOp::Ssh(op) => state.ssh_settled(target, op, prior, ctx),
-            WriteOp::Kube(op) => state.kube_settled(target, op, prior, ctx),
+            WriteOp::Files(op) => state.file_outcome(&FileContext { target, secrets: &ctx.secrets }, op, prior),
+            WriteOp::Ssh(op) => state.ssh_outcome(target, op, prior, ctx),
+            WriteOp::Kube(op) => state.kube_outcome(target, op, prior, ctx),
         }
     }
 
@@ -290,12 +302,12 @@ impl Backend for World {
     }
 
     async fn due(&self, target: &Target, step: &str, ctx: &CallContext) -> Result<Option<DueNote>, CallError> {
-        self.reach(target, ctx).await?;
+        self.send_read(target, ctx).await?;
         Ok(self.state().dues.get(&(target.to_string(), step.to_owned())).cloned())
     }
 
     async fn clear_due(&self, target: &Target, due: &DueNote, ctx: &CallContext) -> Result<(), CallError> {
-        self.reach(target, ctx).await?;
+        self.send_read(target, ctx).await?;
         if self.power().off {
             return Err(no_answer());
         }

@@ -36,7 +36,7 @@ pub enum FileError {
 /// The top level of a description.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Described {
+struct WorldFile {
     /// The machines of the inventory, by name.
     #[serde(default)]
     machine: BTreeMap<String, MachineFile>,
@@ -130,12 +130,12 @@ struct MachineFile {
 #[serde(untagged)]
 enum FileEntry {
     Text(String),
-    Whole(WholeFile),
+    Detailed(DetailedFile),
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct WholeFile {
+struct DetailedFile {
     content: Option<String>,
     link: Option<String>,
     mode: Option<String>,
@@ -166,7 +166,7 @@ struct ClusterFile {
 ///
 /// Returns the first mistake in it.
 pub fn read(text: &str) -> Result<Read, FileError> {
-    let Described { machine, controller, cluster, program, sabotage, unnoticed } = toml::from_str(text)?;
+    let WorldFile { machine, controller, cluster, program, sabotage, unnoticed } = toml::from_str(text)?;
     let mut state = State::default();
     let shared = programs(program);
     for (name, file) in machine.into_iter().chain([("controller".to_owned(), controller)]) {
@@ -208,8 +208,8 @@ impl MachineFile {
 impl FileEntry {
     fn node(self, path: &str) -> Result<Node, FileError> {
         let file = match self {
-            Self::Text(content) => WholeFile { content: Some(content), ..WholeFile::default() },
-            Self::Whole(file) => file,
+            Self::Text(content) => DetailedFile { content: Some(content), ..DetailedFile::default() },
+            Self::Detailed(file) => file,
         };
         let wrong = |what: &str| FileError::Path(path.to_owned(), what.to_owned());
         let mode = file.mode.as_deref().map(|mode| u32::from_str_radix(mode, 8)).transpose();
@@ -247,7 +247,7 @@ impl ClusterFile {
                 tree.put(&plain, entry.node(&path)?);
             }
         }
-        cluster.begin();
+        cluster.start_controllers();
         Ok(cluster)
     }
 }

@@ -14,7 +14,7 @@ use crate::state::State;
 use crate::tree::{Kind, Node, Tree, normal, parents};
 
 /// The target and the secrets of a file operation.
-pub(crate) struct Place<'a> {
+pub(crate) struct FileContext<'a> {
     pub(crate) target: &'a Target,
     pub(crate) secrets: &'a Secrets,
 }
@@ -69,14 +69,15 @@ impl State {
         }
     }
 
-    pub(crate) fn file_prior(&self, place: &Place, op: &FilesWrite) -> Result<FilePrior, CallError> {
-        let tree = &self.known(place.target)?.tree;
+    pub(crate) fn file_prior(&self, place: &FileContext, op: &FilesWrite) -> Result<FilePrior, CallError> {
+        let tree = &self.machine(place.target)?.tree;
         let path = tree.place(&normal(&op.path)?)?;
         let wanted_sha256 = match &op.want {
             FileWant::File { content: Content::CopyOf(source), .. } => Some(source.sha256.clone()),
             FileWant::File { content, .. } => Some(sha256(&self.wanted(content, place.secrets)?)),
             _ => None,
         };
+
         let node = tree.get(&path);
         let mut prior = FilePrior { stat: node.map(Node::stat), wanted_sha256, ..FilePrior::default() };
         match node.map(|node| &node.kind) {
@@ -94,25 +95,28 @@ impl State {
                 prior.missing_parents = parents(&path).filter(|above| !tree.has(above)).count() as u32;
             }
         }
+
         if let FileWant::File { attributes, .. } | FileWant::Directory { attributes } = &op.want {
-            prior.strangers = strangers(tree, attributes);
+            prior.strangers = unknown_owners(tree, attributes);
         }
         Ok(prior)
     }
 
-    pub(crate) fn change_file(&mut self, place: &Place, op: &FilesWrite, prior: &Prior) -> Response {
-        let path = self.known(place.target)?.tree.place(&normal(&op.path)?)?;
+    pub(crate) fn change_file(&mut self, place: &FileContext, op: &FilesWrite, prior: &Prior) -> Response {
+        let path = self.machine(place.target)?.tree.place(&normal(&op.path)?)?;
         let now = self.file_prior(place, op)?;
         if matches!(op.want, FileWant::Absent | FileWant::AbsentIfEmpty) && now.stat.is_none() {
             return Ok(Answer::Verdict(Verdict::Unchanged));
         }
+
         if let Prior::File(prior) = prior
             && (prior.sha256 != now.sha256 || prior.stat.as_ref().map(|s| s.kind) != now.stat.as_ref().map(|s| s.kind))
         {
             return Err(CallError::Conflict(format!("{path} is not any more what it was when it was looked at")));
         }
+
         let kind = now.stat.as_ref().map(|stat| stat.kind);
-        let old = self.known(place.target)?.tree.get(&path).cloned();
+        let old = self.machine(place.target)?.tree.get(&path).cloned();
         let node = match &op.want {
             FileWant::File { content, attributes, validate } => {
                 self.parent_is_there(place.target, &path)?;
@@ -137,18 +141,19 @@ impl State {
                 Some(Node::link(target.clone()))
             }
             FileWant::AbsentIfEmpty if kind == Some(FileKind::Directory) => {
-                if !self.known(place.target)?.tree.is_empty(&path) {
+                if !self.machine(place.target)?.tree.is_empty(&path) {
                     return Err(CallError::Conflict(format!("{path} is not empty")));
                 }
                 None
             }
             FileWant::Absent | FileWant::AbsentIfEmpty => None,
             FileWant::Tree { archive } => {
-                self.change_machine(place.target)?.tree.unarchive(&archive.0)?;
+                self.machine_mut(place.target)?.tree.unarchive(&archive.0)?;
                 return Ok(Answer::Verdict(Verdict::Changed));
             }
         };
-        let tree = &mut self.change_machine(place.target)?.tree;
+
+        let tree = &mut self.machine_mut(place.target)?.tree;
         match node {
             Some(node) => tree.put(&path, node),
             None => tree.remove(&path),
@@ -158,7 +163,7 @@ impl State {
 
     fn parent_is_there(&self, target: &Target, path: &str) -> Result<(), CallError> {
         let Some(parent) = parents(path).next() else { return Ok(()) };
-        let tree = &self.known(target)?.tree;
+        let tree = &self.machine(target)?.tree;
         if tree.is_directory(&tree.resolve(parent)?) {
             return Ok(());
         }
@@ -173,9 +178,9 @@ impl State {
         let beside = format!("{path}.new");
         let argv = argv.iter().map(|word| if word == "{}" { beside.clone() } else { word.clone() }).collect();
         let call = Invocation { argv, ..Invocation::default() };
-        self.change_machine(target)?.tree.put(&beside, Node::file(content, 0o600));
+        self.machine_mut(target)?.tree.put(&beside, Node::file(content, 0o600));
         let output = self.execute(target, &call, false);
-        self.change_machine(target)?.tree.remove(&beside);
+        self.machine_mut(target)?.tree.remove(&beside);
         let output = output?;
         if output.exit.success() {
             return Ok(());
@@ -184,9 +189,9 @@ impl State {
     }
 
     /// Determines the outcome of a file write from what is at its path now.
-    pub(crate) fn file_settled(
+    pub(crate) fn file_outcome(
         &self,
-        place: &Place,
+        place: &FileContext,
         op: &FilesWrite,
         prior: &Prior,
     ) -> Result<ChangeOutcome, CallError> {
@@ -206,7 +211,7 @@ impl State {
 
 /// Returns the owner and group that the machine doesn't know. They are only checked if it has `/etc/passwd` or
 /// `/etc/group`.
-fn strangers(tree: &Tree, attributes: &Attributes) -> Vec<String> {
+fn unknown_owners(tree: &Tree, attributes: &Attributes) -> Vec<String> {
     let wanted = [("user", "/etc/passwd", &attributes.owner), ("group", "/etc/group", &attributes.group)];
     let unknown = wanted.into_iter().filter_map(|(sort, file, name)| {
         let (name, known) = (name.as_ref()?, tree.read(file).ok()?);

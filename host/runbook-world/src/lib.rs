@@ -5,13 +5,13 @@
 //! unknown outcome is found from evidence. It touches nothing on this computer, and the same calls get the same
 //! answers. A snapshot costs microseconds, so a test can crash a run at every point.
 //!
-//! It has no defaults. Anything that the description ([`mod@file`]) doesn't cover is a *gap*: the call fails, and is
+//! There are no defaults. Whatever the description ([`mod@file`]) doesn't cover is a *gap*: the call fails, and is
 //! recorded in [`State::gaps`].
 //!
 //! Its clock is [`runbook_engine::clock::now`]. That clock expires locks, delays calls ([`Pace`]), and ends writes that
 //! outlive their connection. With tokio's paused clock, hours cost nothing.
 //!
-//! It doesn't simulate users, permissions, or the schemas of Kubernetes objects. A call that hits its deadline has done
+//! Users, permissions and the schemas of Kubernetes objects aren't simulated. A call that hits its deadline has done
 //! nothing here, while a real one may have.
 
 #![warn(missing_docs)]
@@ -62,7 +62,7 @@ pub struct Power {
     /// The targets that refuse all requests, with the HTTP status (503 means unreachable) and the end of the outage.
     pub outages: BTreeMap<String, (u16, Instant)>,
     /// The number of crashes of the run's process. Writes that were in flight at a crash never arrive.
-    pub(crate) ends: u64,
+    pub(crate) crashes: u64,
 }
 
 impl World {
@@ -74,14 +74,14 @@ impl World {
     /// Locks and returns the current state. Running writes whose time has come are finished first.
     pub fn state(&self) -> MutexGuard<'_, State> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        state.go_on(clock::now());
+        state.finish_running(clock::now());
         state
     }
 
     /// Simulates the death of the run's process. Its locks are no longer renewed, and its writes in flight never
     /// arrive.
     pub fn hang_up(&self) {
-        self.power().ends += 1;
+        self.power().crashes += 1;
         let end = clock::now() + state::LEASE;
         for lease in self.state().leases.values_mut() {
             lease.until.get_or_insert(end);

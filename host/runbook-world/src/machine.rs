@@ -41,7 +41,7 @@ impl Default for Machine {
 /// A simulated program, which defines the effects and output of commands.
 pub trait Program: Send + Sync {
     /// Runs a command, or returns `None` if it isn't this program's. If `killed` is set, the command is killed halfway.
-    fn run(&self, machine: &mut Machine, call: &Invocation, half: bool) -> Option<Output>;
+    fn run(&self, machine: &mut Machine, call: &Invocation, killed: bool) -> Option<Output>;
 }
 
 impl<F> Program for F
@@ -68,7 +68,7 @@ pub struct Invocation {
 
 impl Invocation {
     /// Formats the arguments as a list for messages. Long ones, such as scripts, are shortened.
-    pub(crate) fn said(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         const SHOWN: usize = 60;
         let short = |word: &String| match word.char_indices().nth(SHOWN) {
             Some((end, _)) => format!("{:?}...", &word[..end]),
@@ -122,9 +122,9 @@ impl Machine {
     }
 
     /// Runs a command. Returns `None` if the machine has no such program.
-    pub(crate) fn run(&mut self, call: &Invocation, half: bool) -> Option<Output> {
+    pub(crate) fn run(&mut self, call: &Invocation, killed: bool) -> Option<Output> {
         let programs = self.programs.clone();
-        let own = programs.iter().find_map(|program| program.run(self, call, half));
+        let own = programs.iter().find_map(|program| program.run(self, call, killed));
         own.or_else(|| self.built_in(call))
     }
 

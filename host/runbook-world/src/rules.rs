@@ -86,17 +86,17 @@ impl Rule {
         }
     }
 
-    fn applies(&self, machine: &Machine, taken: &BTreeMap<String, String>) -> bool {
+    fn applies(&self, machine: &Machine, captures: &BTreeMap<String, String>) -> bool {
         self.when.iter().all(|(name, wanted)| {
-            let name = filled(name, taken, machine);
+            let name = expand(name, captures, machine);
             let is = match name.starts_with('/') {
                 true => match name.split_once('|') {
-                    Some((path, how)) => Some(of_path(machine, path, how)).filter(|text| !text.is_empty()),
+                    Some((path, how)) => Some(expand_path(machine, path, how)).filter(|text| !text.is_empty()),
                     None => machine.tree.has(&name).then(|| machine.tree.text(&name)),
                 },
                 false => machine.values.get(&name).cloned(),
             };
-            let same = |text: &String| is.as_ref() == Some(&filled(text, taken, machine));
+            let same = |text: &String| is.as_ref() == Some(&expand(text, captures, machine));
             match wanted {
                 Wanted::There(there) => is.is_some() == *there,
                 Wanted::Text(text) => same(text),
@@ -106,75 +106,79 @@ impl Rule {
     }
 
     /// Applies the first `most` effects of the rule, in order.
-    fn effects(&self, machine: &mut Machine, taken: &BTreeMap<String, String>, most: usize) {
+    fn effects(&self, machine: &mut Machine, captures: &BTreeMap<String, String>, most: usize) {
         let mut left = most;
         for (name, value) in self.set.iter().take(left) {
-            let (name, value) = (filled(name, taken, machine), filled(value, taken, machine));
+            let (name, value) = (expand(name, captures, machine), expand(value, captures, machine));
             match value.is_empty() {
                 true => drop(machine.values.remove(&name)),
                 false => drop(machine.values.insert(name, value)),
             }
         }
+
         left = left.saturating_sub(self.set.len());
         for (path, text) in self.write.iter().take(left) {
-            let (path, text) = (filled(path, taken, machine), filled(text, taken, machine));
+            let (path, text) = (expand(path, captures, machine), expand(text, captures, machine));
             machine.tree.put(&path, Node::file(text, 0o644));
         }
+
         left = left.saturating_sub(self.write.len());
         for (path, text) in self.append.iter().take(left) {
-            let (path, text) = (filled(path, taken, machine), filled(text, taken, machine));
+            let (path, text) = (expand(path, captures, machine), expand(text, captures, machine));
             let text = machine.tree.text(&path) + &text;
             machine.tree.put(&path, Node::file(text, 0o644));
         }
+
         left = left.saturating_sub(self.append.len());
         for (from, to) in self.copy.iter().take(left) {
-            let (from, to) = (filled(from, taken, machine), filled(to, taken, machine));
+            let (from, to) = (expand(from, captures, machine), expand(to, captures, machine));
             for (path, node) in machine.tree.below(&from).iter() {
                 machine.tree.put(&format!("{to}{path}"), node.clone());
             }
         }
+
         left = left.saturating_sub(self.copy.len());
         for path in self.remove.iter().take(left) {
-            let path = filled(path, taken, machine);
+            let path = expand(path, captures, machine);
             machine.tree.remove(&path);
         }
     }
 }
 
 impl Program for Rule {
-    fn run(&self, machine: &mut Machine, call: &Invocation, half: bool) -> Option<Output> {
-        let mut taken = taken(&self.pattern(), &call.argv)?;
-        taken.insert("stdin".to_owned(), String::from_utf8_lossy(&call.stdin).into_owned());
-        taken.extend(call.env.iter().map(|(name, value)| (format!("env:{name}"), value.clone())));
-        taken.extend(call.files.iter().map(|(name, text)| (format!("file:{name}"), text.clone())));
-        if !self.applies(machine, &taken) {
+    fn run(&self, machine: &mut Machine, call: &Invocation, killed: bool) -> Option<Output> {
+        let mut captures = match_argv(&self.pattern(), &call.argv)?;
+        captures.insert("stdin".to_owned(), String::from_utf8_lossy(&call.stdin).into_owned());
+        captures.extend(call.env.iter().map(|(name, value)| (format!("env:{name}"), value.clone())));
+        captures.extend(call.files.iter().map(|(name, text)| (format!("file:{name}"), text.clone())));
+        if !self.applies(machine, &captures) {
             return None;
         }
         // A killed command has only its first effect.
-        self.effects(machine, &taken, if half { 1 } else { usize::MAX });
+        self.effects(machine, &captures, if killed { 1 } else { usize::MAX });
         let code = self.exit.unwrap_or(if self.http.is_some() { 200 } else { 0 });
-        let stderr = Bytes::from(filled(&self.stderr, &taken, machine).as_str());
-        Some(Output { stderr, ..output(code, filled(&self.stdout, &taken, machine)) })
+        let stderr = Bytes::from(expand(&self.stderr, &captures, machine).as_str());
+        Some(Output { stderr, ..output(code, expand(&self.stdout, &captures, machine)) })
     }
 }
 
 /// Matches a command against a pattern. Returns the captures, or `None` if it doesn't match.
-fn taken(pattern: &[String], argv: &[String]) -> Option<BTreeMap<String, String>> {
-    let mut taken = BTreeMap::new();
+fn match_argv(pattern: &[String], argv: &[String]) -> Option<BTreeMap<String, String>> {
+    let mut captures = BTreeMap::new();
     let mut words = argv.iter();
     for part in pattern {
         if let Some(name) = part.strip_prefix('{').and_then(|part| part.strip_suffix("...}")) {
             let rest: Vec<&str> = words.by_ref().map(String::as_str).collect();
-            taken.insert(name.to_owned(), rest.join(" "));
+            captures.insert(name.to_owned(), rest.join(" "));
         } else {
-            take(part, words.next()?, &mut taken)?;
+            match_word(part, words.next()?, &mut captures)?;
         }
     }
-    words.next().is_none().then_some(taken)
+    words.next().is_none().then_some(captures)
 }
 
 /// Matches one word against a pattern with placeholders. Each placeholder captures as little as possible.
-fn take(pattern: &str, word: &str, taken: &mut BTreeMap<String, String>) -> Option<()> {
+fn match_word(pattern: &str, word: &str, captures: &mut BTreeMap<String, String>) -> Option<()> {
     let named = pattern
         .split_once('{')
         .and_then(|(before, rest)| rest.split_once('}').map(|(name, rest)| (before, name, rest)));
@@ -187,11 +191,11 @@ fn take(pattern: &str, word: &str, taken: &mut BTreeMap<String, String>) -> Opti
     let can_end = |end: &usize| word.is_char_boundary(*end) && word[*end..].starts_with(follows);
     let first = if rest.is_empty() { word.len() } else { 0 };
     for end in (first..=word.len()).filter(can_end) {
-        let mut more = taken.clone();
+        let mut more = captures.clone();
         if more.insert(name.to_owned(), word[..end].to_owned()).is_none_or(|old| old == word[..end])
-            && take(rest, &word[end..], &mut more).is_some()
+            && match_word(rest, &word[end..], &mut more).is_some()
         {
-            *taken = more;
+            *captures = more;
             return Some(());
         }
     }
@@ -204,7 +208,7 @@ fn is_name(name: &str) -> bool {
 
 /// Replaces the placeholders in a string with captures and with the machine's values. Inserted text isn't expanded
 /// again.
-fn filled(text: &str, taken: &BTreeMap<String, String>, machine: &Machine) -> String {
+fn expand(text: &str, captures: &BTreeMap<String, String>, machine: &Machine) -> String {
     let mut out = String::new();
     let mut rest = text;
     while let Some(start) = rest.find('{') {
@@ -212,15 +216,16 @@ fn filled(text: &str, taken: &BTreeMap<String, String>, machine: &Machine) -> St
         let Some(length) = closing(&rest[start..]) else { break };
         let inner = &rest[start + 1..start + length];
         let value = if remembered {
-            let inner = filled(inner, taken, machine);
+            let inner = expand(inner, captures, machine);
             let (name, default) = inner.split_once('|').unwrap_or((&inner, ""));
             match name.starts_with('/') {
-                true => Some(of_path(machine, name, default)),
+                true => Some(expand_path(machine, name, default)),
                 false => Some(machine.values.get(name).cloned().unwrap_or_else(|| default.to_owned())),
             }
         } else {
-            taken.get(inner).cloned()
+            captures.get(inner).cloned()
         };
+
         match value {
             Some(value) => {
                 out.push_str(&rest[..start - usize::from(remembered)]);
@@ -238,7 +243,7 @@ fn filled(text: &str, taken: &BTreeMap<String, String>, machine: &Machine) -> St
 }
 
 /// Expands `@{/path|how}`.
-fn of_path(machine: &Machine, path: &str, how: &str) -> String {
+fn expand_path(machine: &Machine, path: &str, how: &str) -> String {
     let text = machine.tree.text(path);
     let lines = text.split_inclusive('\n');
     match how.split_once(':') {
@@ -294,16 +299,16 @@ mod tests {
 
     #[test]
     fn a_name_takes_as_little_as_fits() {
-        let taken = |pattern: &str, word: &str| {
-            let mut taken = BTreeMap::new();
-            take(pattern, word, &mut taken).map(|()| taken.into_values().collect::<Vec<_>>().join("|"))
+        let captures = |pattern: &str, word: &str| {
+            let mut captures = BTreeMap::new();
+            match_word(pattern, word, &mut captures).map(|()| captures.into_values().collect::<Vec<_>>().join("|"))
         };
         let is = |text: &str| Some(text.to_owned());
-        assert_eq!(taken("{a}aa", "xaaa"), is("xa"));
-        assert_eq!(taken("{a}-{b}", "x-y-z"), is("x|y-z"));
-        assert_eq!(taken("{a}{b}", "xyz"), is("|xyz"));
-        assert_eq!(taken("{a}/{a}", "x/x"), is("x"));
-        assert_eq!((taken("{a}/{a}", "x/y"), taken("x{a}", "y"), taken("{a}", "ä{")), (None, None, is("ä{")));
+        assert_eq!(captures("{a}aa", "xaaa"), is("xa"));
+        assert_eq!(captures("{a}-{b}", "x-y-z"), is("x|y-z"));
+        assert_eq!(captures("{a}{b}", "xyz"), is("|xyz"));
+        assert_eq!(captures("{a}/{a}", "x/x"), is("x"));
+        assert_eq!((captures("{a}/{a}", "x/y"), captures("x{a}", "y"), captures("{a}", "ä{")), (None, None, is("ä{")));
     }
 
     #[test]

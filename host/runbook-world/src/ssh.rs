@@ -10,10 +10,10 @@ use crate::machine::{Invocation, fill, output};
 use crate::state::State;
 
 impl State {
-    pub(crate) fn ssh_look(&mut self, target: &Target, read: &SshRead, secrets: &Secrets) -> Response {
+    pub(crate) fn ssh_read(&mut self, target: &Target, read: &SshRead, secrets: &Secrets) -> Response {
         match read {
             SshRead::Facts => {
-                let machine = self.known(target)?;
+                let machine = self.machine(target)?;
                 Ok(Answer::Facts(Facts { boot_id: machine.boot_id(), ..machine.facts.clone() }))
             }
             SshRead::Observe { commands } => {
@@ -76,27 +76,28 @@ impl State {
             | SshWrite::Confirm { .. }
             | SshWrite::Http { .. } => None,
         };
-        Ok(Prior::Process { done, boot_id: self.known(target)?.boot_id() })
+        Ok(Prior::Process { done, boot_id: self.machine(target)?.boot_id() })
     }
 
     /// Carries out a write on a machine. If `killed` is set, the command is killed halfway, and its end isn't noted.
-    pub(crate) fn ssh_act(&mut self, target: &Target, op: &SshWrite, half: bool, ctx: &CallContext) -> Response {
+    pub(crate) fn ssh_write(&mut self, target: &Target, op: &SshWrite, killed: bool, ctx: &CallContext) -> Response {
         let secrets = &*ctx.secrets;
         let key = ctx.mark.as_ref().map(|mark| (target.to_string(), mark.run.clone(), mark.record));
         if let Some(key) = &key {
             self.marks.insert(key.clone(), None);
         }
+
         let output = match op {
-            SshWrite::Run { pipeline, .. } => self.pipeline(target, pipeline, half, secrets)?,
+            SshWrite::Run { pipeline, .. } => self.pipeline(target, pipeline, killed, secrets)?,
             SshWrite::Confirm { commit, revert, .. } => {
-                let output = self.pipeline(target, std::slice::from_ref(commit.as_ref()), half, secrets)?;
+                let output = self.pipeline(target, std::slice::from_ref(commit.as_ref()), killed, secrets)?;
                 if !output.exit.success() {
                     self.pipeline(target, std::slice::from_ref(revert.as_ref()), false, secrets)?;
                 }
                 output
             }
             SshWrite::Reboot { .. } => {
-                let machine = self.change_machine(target)?;
+                let machine = self.machine_mut(target)?;
                 machine.boots += 1;
                 // Run the rules that describe the effects of a boot.
                 machine.run(&Invocation::pseudo(["(boot)"]), false);
@@ -104,7 +105,8 @@ impl State {
             }
             SshWrite::Http { request, .. } => Output::of_http(self.http(target, request, secrets)?),
         };
-        if let Some(key) = key.filter(|_| !half) {
+
+        if let Some(key) = key.filter(|_| !killed) {
             self.marks.insert(key, Some(output.clone()));
         }
         Ok(Answer::Outcome(Outcome::Done(output)))
@@ -114,7 +116,7 @@ impl State {
         &mut self,
         target: &Target,
         pipeline: &[Command],
-        half: bool,
+        killed: bool,
         secrets: &Secrets,
     ) -> Result<Output, CallError> {
         let mut last: Option<Output> = None;
@@ -123,13 +125,13 @@ impl State {
             if let Some(before) = last.take() {
                 call.stdin = before.stdout.0;
             }
-            last = Some(self.execute(target, &call, half)?);
+            last = Some(self.execute(target, &call, killed)?);
         }
         last.ok_or_else(|| CallError::Invalid("a pipeline without commands".to_owned()))
     }
 
     /// Determines the outcome of a command or reboot from the machine's notes.
-    pub(crate) fn ssh_settled(
+    pub(crate) fn ssh_outcome(
         &mut self,
         target: &Target,
         op: &SshWrite,
@@ -137,7 +139,7 @@ impl State {
         ctx: &CallContext,
     ) -> Result<ChangeOutcome, CallError> {
         if let (SshWrite::Reboot { .. }, Prior::Process { boot_id, .. }) = (op, prior) {
-            let machine = self.known(target)?;
+            let machine = self.machine(target)?;
             return Ok(match machine.boot_id() == *boot_id {
                 true => ChangeOutcome::NotDone,
                 false => ChangeOutcome::Done(Answer::Outcome(Outcome::Done(output(0, "")))),

@@ -30,7 +30,7 @@ pub struct State {
     /// The lock of each target.
     pub(crate) leases: BTreeMap<String, Lease>,
     /// The writes that are still running after their connection was lost.
-    pub(crate) at_work: Vec<Work>,
+    pub(crate) running: Vec<RunningWrite>,
     /// The writes that have arrived, in order.
     pub done: Vec<Done>,
     /// The requests that the description doesn't cover. The simulation can't know how a real system would answer them.
@@ -60,7 +60,7 @@ impl Lease {
 
 /// A write that is still running.
 #[derive(Clone)]
-pub(crate) struct Work {
+pub(crate) struct RunningWrite {
     pub(crate) ends: Instant,
     pub(crate) target: Target,
     pub(crate) op: WriteOp,
@@ -124,7 +124,7 @@ pub fn contrast(thing: &Thing, now: &State, wanted: &State) -> String {
     match (&now, &wanted) {
         (Some(Is::Object(now)), Some(Is::Object(wanted))) => {
             let (pointer, now, wanted) = first_difference(now, wanted, String::new());
-            format!("{pointer} is {} instead of {}", told(now), told(wanted))
+            format!("{pointer} is {} instead of {}", describe_value(now), describe_value(wanted))
         }
         _ => {
             let said = |is: &Option<Is>| is.as_ref().map_or_else(|| "nothing".to_owned(), ToString::to_string);
@@ -153,7 +153,7 @@ fn first_difference<'a>(
     }
 }
 
-fn told(value: Option<&Value>) -> String {
+fn describe_value(value: Option<&Value>) -> String {
     value.map_or_else(|| "nothing".to_owned(), |value| brief(&value.to_string()))
 }
 
@@ -195,11 +195,11 @@ pub fn differences(one: &State, other: &State) -> BTreeSet<Thing> {
 
 impl State {
     /// Finishes the running writes whose end time has come.
-    pub(crate) fn go_on(&mut self, now: Instant) {
+    pub(crate) fn finish_running(&mut self, now: Instant) {
         while let Some(next) =
-            (0..self.at_work.len()).filter(|at| self.at_work[*at].ends <= now).min_by_key(|at| self.at_work[*at].ends)
+            (0..self.running.len()).filter(|at| self.running[*at].ends <= now).min_by_key(|at| self.running[*at].ends)
         {
-            let work = self.at_work.remove(next);
+            let work = self.running.remove(next);
             // The caller's connection is gone, so the response is dropped.
             let _ = self.change(&work.target, &work.op, &work.prior, false, &work.ctx);
         }
@@ -283,22 +283,22 @@ impl State {
         self.clusters.get_mut(cluster)?.pods.get_mut(pod)
     }
 
-    pub(crate) fn known(&self, target: &Target) -> Result<&Machine, CallError> {
-        self.machines.get(&target.to_string()).ok_or_else(|| nobody(target))
+    pub(crate) fn machine(&self, target: &Target) -> Result<&Machine, CallError> {
+        self.machines.get(&target.to_string()).ok_or_else(|| unknown_machine(target))
     }
 
-    pub(crate) fn change_machine(&mut self, target: &Target) -> Result<&mut Machine, CallError> {
-        self.machines.get_mut(&target.to_string()).ok_or_else(|| nobody(target))
+    pub(crate) fn machine_mut(&mut self, target: &Target) -> Result<&mut Machine, CallError> {
+        self.machines.get_mut(&target.to_string()).ok_or_else(|| unknown_machine(target))
     }
 
     pub(crate) fn tree(&self, target: &Target) -> Result<&Tree, CallError> {
-        self.known(target).map(|machine| &machine.tree)
+        self.machine(target).map(|machine| &machine.tree)
     }
 
     /// Runs a command. If no program accepts it, that is recorded as a gap, and the call fails.
-    pub(crate) fn execute(&mut self, target: &Target, call: &Invocation, half: bool) -> Result<Output, CallError> {
-        let output = self.change_machine(target)?.run(call, half);
-        output.ok_or_else(|| self.gap(format!("{target} has no program for {}", call.said())))
+    pub(crate) fn execute(&mut self, target: &Target, call: &Invocation, killed: bool) -> Result<Output, CallError> {
+        let output = self.machine_mut(target)?.run(call, killed);
+        output.ok_or_else(|| self.gap(format!("{target} has no program for {}", call.describe())))
     }
 
     pub(crate) fn gap(&mut self, what: String) -> CallError {
@@ -321,7 +321,7 @@ fn name_uids(value: &mut Value, names: &BTreeMap<&str, String>) {
     }
 }
 
-fn nobody(target: &Target) -> CallError {
+fn unknown_machine(target: &Target) -> CallError {
     CallError::Unreachable(format!("{target}: there is no such machine in this world"))
 }
 
@@ -356,7 +356,10 @@ mod tests {
             state.clusters.insert("c".to_owned(), cluster);
             state
         };
-        let map = |data: Value| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "m", "namespace": "default"}, "data": data});
+        let map = |data: Value| {
+            json!({"apiVersion": "v1", "kind": "ConfigMap",
+                "metadata": {"name": "m", "namespace": "default"}, "data": data})
+        };
         let one = state(Some(Node::file("x\n", 0o600)), "1", map(json!({"a": "1", "b": {"c": 2}})));
         let other = state(None, "2", map(json!({"a": "1", "b": {"c": 3}})));
         let told: Vec<String> = differences(&one, &other).iter().map(|thing| contrast(thing, &one, &other)).collect();

@@ -175,7 +175,7 @@ impl Tree {
             path = if target.starts_with('/') {
                 normal(&format!("{target}{rest}"))?
             } else {
-                climbed(&format!("{}/{target}{rest}", parent(&link).unwrap_or_default()))
+                resolve_dots(&format!("{}/{target}{rest}", parent(&link).unwrap_or_default()))
             };
         }
         Err(CallError::Failed(format!("{path}: too many links")))
@@ -210,7 +210,7 @@ impl Tree {
 }
 
 /// Resolves each `..` in a path lexically.
-fn climbed(path: &str) -> String {
+fn resolve_dots(path: &str) -> String {
     let mut parts = Vec::new();
     for part in path.split('/').filter(|part| !part.is_empty() && *part != ".") {
         match part {

@@ -9,7 +9,7 @@ pub struct Weather {
     /// The percentage of calls that are lost, half of them before they arrive and half after.
     losses: u64,
     /// True if reads are lost too.
-    looks: bool,
+    lose_reads: bool,
     /// The duration of calls.
     pace: Pace,
 }
@@ -29,20 +29,20 @@ pub enum Pace {
 
 /// The result of sending a call over the network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum Delivery {
     Arrives,
     /// The request is lost.
     Lost,
     /// The request arrives, but the response is lost.
-    Unheard,
+    ResponseLost,
     /// The request arrives, the connection is lost, and the write keeps running for this long.
-    GoesOn(Duration),
+    KeepsRunning(Duration),
 }
 
 /// The network's behaviour for one call.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Journey {
-    pub(crate) fate: Fate,
+pub(crate) struct Transit {
+    pub(crate) delivery: Delivery,
     /// The time until the call arrives.
     pub(crate) takes: Duration,
     /// True if a lost connection goes silent instead of being reset.
@@ -52,8 +52,8 @@ pub(crate) struct Journey {
 impl Weather {
     /// Creates a network that loses `losses` percent of the writes: half as requests, and half as responses. Reads are
     /// only lost if `lose_reads` is set.
-    pub fn new(seed: u64, losses: u64, looks: bool) -> Self {
-        Self { seed, losses, looks, pace: Pace::None }
+    pub fn new(seed: u64, losses: u64, lose_reads: bool) -> Self {
+        Self { seed, losses, lose_reads, pace: Pace::None }
     }
 
     /// Sets the duration of calls.
@@ -71,12 +71,14 @@ impl Weather {
         (z ^ (z >> 31)) % end
     }
 
-    fn fate(&mut self) -> Fate {
+    fn delivery(&mut self) -> Delivery {
         match self.below(200) {
-            n if n < self.losses => Fate::Lost,
-            n if n < 2 * self.losses && self.pace != Pace::None && self.below(2) == 0 => Fate::GoesOn(self.hours()),
-            n if n < 2 * self.losses => Fate::Unheard,
-            _ => Fate::Arrives,
+            n if n < self.losses => Delivery::Lost,
+            n if n < 2 * self.losses && self.pace != Pace::None && self.below(2) == 0 => {
+                Delivery::KeepsRunning(self.hours())
+            }
+            n if n < 2 * self.losses => Delivery::ResponseLost,
+            _ => Delivery::Arrives,
         }
     }
 
@@ -85,31 +87,31 @@ impl Weather {
         Duration::from_millis(self.below(3 * 60 * 60 * 1000))
     }
 
-    pub(crate) fn of_change(&mut self) -> Journey {
-        let fate = self.fate();
+    pub(crate) fn for_write(&mut self) -> Transit {
+        let delivery = self.delivery();
         let takes = match self.pace {
             Pace::None => Duration::ZERO,
             Pace::Swift | Pace::Slow => Duration::from_millis(self.below(2000)),
         };
         let takes = if self.pace == Pace::Slow && self.below(50) == 0 { self.hours() } else { takes };
-        Journey { fate, takes, silent: self.pace != Pace::None && self.below(2) == 0 }
+        Transit { delivery, takes, silent: self.pace != Pace::None && self.below(2) == 0 }
     }
 
-    pub(crate) fn of_look(&mut self) -> Journey {
+    pub(crate) fn for_read(&mut self) -> Transit {
         let (losses, pace) = (self.losses, self.pace);
-        if !self.looks {
+        if !self.lose_reads {
             self.losses = 0;
             // A response that comes too late would make the read fail too.
             self.pace = if pace == Pace::Slow { Pace::Swift } else { pace };
         }
-        let journey = self.of_change();
+        let transit = self.for_write();
         (self.losses, self.pace) = (losses, pace);
-        journey
+        transit
     }
 
     /// Decides whether an API server's outage starts now, and returns its HTTP status and duration.
     pub(crate) fn outage(&mut self) -> Option<(u16, Duration)> {
-        if self.pace != Pace::Slow || !self.looks || self.below(60) > 0 {
+        if self.pace != Pace::Slow || !self.lose_reads || self.below(60) > 0 {
             return None;
         }
         let code = [429, 500, 503][usize::try_from(self.below(3)).unwrap_or_default()];

@@ -42,7 +42,7 @@ pub struct Helper {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Kept {
+struct HelperOutput {
     username: String,
     secret: String,
 }
@@ -70,15 +70,15 @@ pub enum CredentialsError {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Config {
+struct DockerConfig {
     #[serde(default)]
-    auths: BTreeMap<String, Entry>,
+    auths: BTreeMap<String, DockerAuthEntry>,
     creds_store: Option<String>,
     cred_helpers: Option<BTreeMap<String, String>>,
 }
 
 #[derive(Deserialize)]
-struct Entry {
+struct DockerAuthEntry {
     auth: Option<String>,
     username: Option<String>,
     password: Option<String>,
@@ -95,21 +95,21 @@ impl Credentials {
         if text.len() > MAX_CONFIG {
             return Err(CredentialsError::TooLarge);
         }
-        let config: Config = serde_json::from_slice(text).map_err(|e| CredentialsError::Shape(e.line()))?;
+        let config: DockerConfig = serde_json::from_slice(text).map_err(|e| CredentialsError::Shape(e.line()))?;
         let mut by_place = BTreeMap::new();
         for (key, entry) in config.auths {
             let pair = match (entry.username, entry.password, entry.auth.as_deref().filter(|auth| !auth.is_empty())) {
                 (Some(name), Some(password), _) => Some((name, password)),
                 (_, _, Some(auth)) => {
-                    Some(decode(auth).ok_or_else(|| CredentialsError::Auth(crate::image::said(&key)))?)
+                    Some(decode(auth).ok_or_else(|| CredentialsError::Auth(crate::image::sanitize(&key)))?)
                 }
                 // A credential helper has this login.
                 _ => None,
             };
-            by_place.extend(pair.map(|pair| (place_of(&key), pair)));
+            by_place.extend(pair.map(|pair| (normalize_key(&key), pair)));
         }
         let helpers = config.cred_helpers.unwrap_or_default();
-        let helpers = helpers.into_iter().map(|(key, name)| (place_of(&key), name)).collect();
+        let helpers = helpers.into_iter().map(|(key, name)| (normalize_key(&key), name)).collect();
         Ok(Self { by_place, helpers, store: config.creds_store.filter(|name| !name.is_empty()) })
     }
 
@@ -131,7 +131,7 @@ impl Credentials {
     /// token doesn't count, because it needs another protocol.
     pub fn learn(&mut self, place: &Reference, printed: &[u8]) -> bool {
         match serde_json::from_slice(printed) {
-            Ok(Kept { username, secret }) if !username.is_empty() && username != "<token>" => {
+            Ok(HelperOutput { username, secret }) if !username.is_empty() && username != "<token>" => {
                 self.by_place.insert(place.registry.clone(), (username, secret));
                 true
             }
@@ -167,7 +167,7 @@ fn decode(auth: &str) -> Option<(String, String)> {
 }
 
 /// Normalises a key of the config file: `HOST:PORT`, `HOST:PORT/NAMESPACE`, or the older `https://HOST/v1/`.
-fn place_of(key: &str) -> String {
+fn normalize_key(key: &str) -> String {
     let rest = key.split_once("://").map_or(key, |(_, rest)| rest).trim_end_matches('/');
     let place = ["/v1", "/v2"].iter().find_map(|version| rest.strip_suffix(version)).unwrap_or(rest);
     match place.split_once('/').map_or((place, None), |(host, namespace)| (host, Some(namespace))) {

@@ -7,11 +7,11 @@ use hyper::body::Incoming;
 
 use super::auth::Credentials;
 use super::error::{RegistryError, Why};
-use super::http::{Ask, Http, MAX_WORDS, Options};
+use super::http::{MAX_SMALL_BODY, Options, RegistryHttp, RegistryRequest};
 use super::reference::Reference;
-use crate::attached::{self, Attached, EMPTY, INDEX_TYPE, Index};
+use crate::attached::{self, EMPTY, INDEX_TYPE, Index, SignatureArtifact};
 use crate::image::{
-    Descriptor, Digest, Image, MANIFEST_TYPE, MAX_IMAGE_MANIFEST, MAX_SIGNATURES, Manifest, SIGNATURE_TYPE, said,
+    Descriptor, Digest, Image, MANIFEST_TYPE, MAX_IMAGE_MANIFEST, MAX_SIGNATURES, Manifest, SIGNATURE_TYPE, sanitize,
 };
 
 /// The maximum number of manifests in a pack's list of referrers. Most of them may be other people's.
@@ -34,7 +34,7 @@ const SUBJECT: HeaderName = HeaderName::from_static("oci-subject");
 
 /// A client for one repository of a registry.
 pub struct Client {
-    http: Http,
+    http: RegistryHttp,
     place: Reference,
 }
 
@@ -57,7 +57,8 @@ impl Client {
     /// Fails if TLS can't be set up.
     pub fn new(place: &Reference, push: bool, options: Options) -> Result<Self, RegistryError> {
         let scope = format!("repository:{}:{}", place.name, if push { "pull,push" } else { "pull" });
-        let http = Http::new(place, scope, options).map_err(|why| wrong(place, "the registry", why))?;
+        let http =
+            RegistryHttp::new(place, scope, options).map_err(|why| registry_error(place, "the registry", why))?;
         Ok(Self { http, place: place.clone() })
     }
 
@@ -67,31 +68,31 @@ impl Client {
     ///
     /// Fails if the registry doesn't answer, or gives no clear answer.
     pub async fn has(place: &Reference, options: Options) -> Result<bool, RegistryError> {
-        let found = Self::new(place, false, options.clone())?.is_there().await;
+        let found = Self::new(place, false, options.clone())?.exists().await;
         let has_no_tls = matches!(found, Err(Why::Connect(_) | Why::Broken(_))) && !options.plain_http;
         let found = if has_no_tls {
             // Home registries often have no TLS. Retry over plain HTTP, but without credentials.
             let plain = Options { plain_http: true, credentials: Credentials::default(), ..options };
-            Self::new(place, false, plain)?.is_there().await.or(found)
+            Self::new(place, false, plain)?.exists().await.or(found)
         } else {
             found
         };
-        found.map_err(|why| wrong(place, &format!("the manifest of {}", place.name), why))
+        found.map_err(|why| registry_error(place, &format!("the manifest of {}", place.name), why))
     }
 
-    async fn is_there(&mut self) -> Result<bool, Why> {
+    async fn exists(&mut self) -> Result<bool, Why> {
         let at = self.place.at().ok_or(Why::Which)?;
         let path = self.path(&format!("manifests/{at}"));
-        let mut answer = self.ask(Method::HEAD, &path, &[(ACCEPT, MANIFESTS)], Bytes::new()).await?;
+        let mut answer = self.send(Method::HEAD, &path, &[(ACCEPT, MANIFESTS)], Bytes::new()).await?;
         if !is_manifest(&answer) {
             // Not every registry supports `HEAD`, and a response without a body can't give a reason.
-            answer = self.ask(Method::GET, &path, &[(ACCEPT, MANIFESTS)], Bytes::new()).await?;
+            answer = self.send(Method::GET, &path, &[(ACCEPT, MANIFESTS)], Bytes::new()).await?;
         }
         match answer.status() {
             StatusCode::OK if is_manifest(&answer) => Ok(true),
-            StatusCode::OK => Err(Why::MediaType(said(&media_type(&answer)))),
+            StatusCode::OK => Err(Why::MediaType(sanitize(&media_type(&answer)))),
             StatusCode::NOT_FOUND => {
-                let text = self.http.body(answer, MAX_WORDS).await?;
+                let text = self.http.body(answer, MAX_SMALL_BODY).await?;
                 let answer: serde_json::Value = serde_json::from_slice(&text).unwrap_or_default();
                 // A proxy also answers 404 while its registry is down, so require a registry's error body.
                 let is_its_own = answer.pointer("/errors/0/code").is_some();
@@ -109,8 +110,8 @@ impl Client {
     /// Fails if the image is missing, or doesn't match its digest.
     pub async fn pull(&mut self) -> Result<Image, RegistryError> {
         let what = format!("the manifest of {}", self.named());
-        let manifest = self.pull_manifest().await.map_err(|why| wrong(&self.place, &what, why))?;
-        let read = Manifest::parse(&manifest).map_err(|why| wrong(&self.place, &what, why.into()))?;
+        let manifest = self.pull_manifest().await.map_err(|why| registry_error(&self.place, &what, why))?;
+        let read = Manifest::parse(&manifest).map_err(|why| registry_error(&self.place, &what, why.into()))?;
         let mut image = Image { manifest, ..Image::default() };
         for part in read.parts() {
             if !image.blobs.contains_key(&part.digest) {
@@ -119,7 +120,7 @@ impl Client {
             }
         }
         image.signatures = self.signatures(&image.digest()).await?;
-        image.check().map_err(|why| wrong(&self.place, "the pack", why.into()))?;
+        image.check().map_err(|why| registry_error(&self.place, "the pack", why.into()))?;
         Ok(image)
     }
 
@@ -131,12 +132,13 @@ impl Client {
     pub async fn push(&mut self, image: &Image) -> Result<Pushed, RegistryError> {
         let digest = image.digest();
         if let Some(wanted) = self.place.digest.clone().filter(|wanted| *wanted != digest) {
-            return Err(wrong(&self.place, "the pack", Why::Digest { wanted, found: digest }));
+            return Err(registry_error(&self.place, "the pack", Why::Digest { wanted, found: digest }));
         }
-        let manifest = image.check().map_err(|why| wrong(&self.place, "the pack", why.into()))?;
+        let manifest = image.check().map_err(|why| registry_error(&self.place, "the pack", why.into()))?;
         let mut pushed = Pushed { digest: digest.clone(), sent: 0, there: 0 };
-        let attached: Vec<(&[u8], Attached)> =
-            image.signatures.iter().map(|s| (s.as_slice(), Attached::new(s, &image.manifest))).collect();
+        let attached: Vec<(&[u8], SignatureArtifact)> =
+            image.signatures.iter().map(|s| (s.as_slice(), SignatureArtifact::new(s, &image.manifest))).collect();
+
         for part in manifest.parts() {
             let bytes = image.blobs.get(&part.digest).map(Vec::as_slice).unwrap_or_default();
             self.push_blob(bytes, &mut pushed).await?;
@@ -144,14 +146,16 @@ impl Client {
         // Upload the signatures before the tag, so that whoever pulls by the tag finds them at once.
         let mut listed = true;
         self.put_manifest(&image.manifest, digest.as_str(), MANIFEST_TYPE).await?;
+
         for (signature, attached) in &attached {
             self.push_blob(EMPTY, &mut pushed).await?;
             self.push_blob(signature, &mut pushed).await?;
             let at = attached.descriptor.digest.as_str();
             listed &= self.put_manifest(&attached.manifest, at, MANIFEST_TYPE).await?;
         }
+
         if !listed {
-            self.list(&digest, attached.into_iter().map(|(_, attached)| attached.descriptor)).await?;
+            self.add_fallback_referrers(&digest, attached.into_iter().map(|(_, attached)| attached.descriptor)).await?;
         }
         if let Some(tag) = self.place.tag.clone() {
             self.put_manifest(&image.manifest, &tag, MANIFEST_TYPE).await?;
@@ -177,7 +181,7 @@ impl Client {
         }
         let found = media_type(&answer);
         if found != kind {
-            return Err(Why::MediaType(said(&found)));
+            return Err(Why::MediaType(sanitize(&found)));
         }
         let header = header(&answer, &DIGEST);
         let bytes = self.http.body(answer, MAX_IMAGE_MANIFEST as u64).await?;
@@ -186,7 +190,7 @@ impl Client {
             return Err(Why::Digest { wanted: wanted.clone(), found });
         }
         match header.filter(|header| header != found.as_str()) {
-            Some(header) => Err(Why::Header { said: said(&header), found }),
+            Some(header) => Err(Why::Header { said: sanitize(&header), found }),
             None => Ok(bytes),
         }
     }
@@ -194,7 +198,7 @@ impl Client {
     async fn blob(&mut self, part: &Descriptor) -> Result<Vec<u8>, RegistryError> {
         let what = format!("the part {} of {}", part.digest, self.named());
         let fetched = self.blob_bytes(part).await;
-        fetched.map_err(|why| wrong(&self.place, &what, why))
+        fetched.map_err(|why| registry_error(&self.place, &what, why))
     }
 
     async fn blob_bytes(&mut self, part: &Descriptor) -> Result<Vec<u8>, Why> {
@@ -214,21 +218,21 @@ impl Client {
     /// Downloads the signatures of a manifest.
     async fn signatures(&mut self, signed: &Digest) -> Result<Vec<Vec<u8>>, RegistryError> {
         let list = self.referrers(signed).await;
-        let list = list.map_err(|why| wrong(&self.place, "the list of signatures", why))?;
+        let list = list.map_err(|why| registry_error(&self.place, "the list of signatures", why))?;
         let signatures = list.iter().filter(|named| named.artifact_type.as_deref() == Some(SIGNATURE_TYPE));
         let mut found = Vec::new();
         for (i, named) in signatures.enumerate() {
             let what = format!("the signature {}", named.digest);
             if i == MAX_SIGNATURES {
                 let why = crate::image::ImageError::TooManySignatures;
-                return Err(wrong(&self.place, "the list of signatures", why.into()));
+                return Err(registry_error(&self.place, "the list of signatures", why.into()));
             }
             let manifest = self.manifest(named.digest.as_str(), MANIFEST_TYPE, Some(&named.digest)).await;
             let layer = manifest.and_then(|bytes| {
                 let manifest = Manifest::parse(&bytes)?;
                 Ok(attached::layer(&manifest, signed)?.clone())
             });
-            let layer = layer.map_err(|why| wrong(&self.place, &what, why))?;
+            let layer = layer.map_err(|why| registry_error(&self.place, &what, why))?;
             found.push(self.blob(&layer).await?);
         }
         found.sort();
@@ -243,7 +247,7 @@ impl Client {
         let mut at = self.path(&format!("referrers/{to}?artifactType={kind}"));
         let mut found = Vec::new();
         for page in 0..MAX_PAGES {
-            let answer = self.ask(Method::GET, &at, &[(ACCEPT, INDEX_TYPE)], Bytes::new()).await?;
+            let answer = self.send(Method::GET, &at, &[(ACCEPT, INDEX_TYPE)], Bytes::new()).await?;
             match answer.status() {
                 StatusCode::OK if media_type(&answer) == INDEX_TYPE => {
                     let next = next_page(&answer);
@@ -260,14 +264,14 @@ impl Client {
                 status if page > 0 || status.is_server_error() || status == StatusCode::UNAUTHORIZED => {
                     return Err(self.http.failure(answer).await);
                 }
-                _ => return self.listed(to).await,
+                _ => return self.fallback_referrers(to).await,
             }
         }
         Err(Why::Referrers(format!("it has more than {MAX_PAGES} pages")))
     }
 
     /// Reads the referrers from the fallback tag. The list is empty if the tag doesn't exist.
-    async fn listed(&mut self, to: &Digest) -> Result<Vec<Descriptor>, Why> {
+    async fn fallback_referrers(&mut self, to: &Digest) -> Result<Vec<Descriptor>, Why> {
         match self.manifest(&fallback_tag(to), INDEX_TYPE, None).await {
             Ok(bytes) => read_index(&bytes),
             // Another media type under this tag isn't a list. GitLab returns the pack itself.
@@ -278,9 +282,13 @@ impl Client {
 
     /// Adds referrers to the fallback tag. One of two concurrent updates can get lost, since the API has no way to
     /// prevent that.
-    async fn list(&mut self, to: &Digest, new: impl Iterator<Item = Descriptor>) -> Result<(), RegistryError> {
-        let listed = self.listed(to).await;
-        let mut manifests = listed.map_err(|why| wrong(&self.place, "the list of signatures", why))?;
+    async fn add_fallback_referrers(
+        &mut self,
+        to: &Digest,
+        new: impl Iterator<Item = Descriptor>,
+    ) -> Result<(), RegistryError> {
+        let listed = self.fallback_referrers(to).await;
+        let mut manifests = listed.map_err(|why| registry_error(&self.place, "the list of signatures", why))?;
         let before = manifests.len();
         for named in new {
             if manifests.iter().all(|there| there.digest != named.digest) {
@@ -291,7 +299,7 @@ impl Client {
             return Ok(());
         }
         let bytes = serde_json::to_vec(&Index::new(manifests))
-            .map_err(|e| wrong(&self.place, "the list of signatures", Why::Referrers(e.to_string())))?;
+            .map_err(|e| registry_error(&self.place, "the list of signatures", Why::Referrers(e.to_string())))?;
         self.put_manifest(&bytes, &fallback_tag(to), INDEX_TYPE).await.map(drop)
     }
 
@@ -300,27 +308,27 @@ impl Client {
         match self.push_bytes(bytes, &digest).await {
             Ok(true) => pushed.sent += 1,
             Ok(false) => pushed.there += 1,
-            Err(why) => return Err(wrong(&self.place, &format!("the part {digest}"), why)),
+            Err(why) => return Err(registry_error(&self.place, &format!("the part {digest}"), why)),
         }
         Ok(())
     }
 
     /// Uploads a blob unless the registry has it. Returns true if it was uploaded.
     async fn push_bytes(&mut self, bytes: &[u8], digest: &Digest) -> Result<bool, Why> {
-        let there = self.ask(Method::HEAD, &self.path(&format!("blobs/{digest}")), &[], Bytes::new()).await?;
+        let there = self.send(Method::HEAD, &self.path(&format!("blobs/{digest}")), &[], Bytes::new()).await?;
         match there.status() {
             StatusCode::OK => return Ok(false),
             StatusCode::NOT_FOUND => {}
             _ => return Err(self.http.failure(there).await),
         }
-        let begun = self.ask(Method::POST, &self.path("blobs/uploads/"), &[], Bytes::new()).await?;
+        let begun = self.send(Method::POST, &self.path("blobs/uploads/"), &[], Bytes::new()).await?;
         let Some(location) = header(&begun, &LOCATION).filter(|_| begun.status() == StatusCode::ACCEPTED) else {
             return Err(self.http.failure(begun).await);
         };
         let join = if location.contains('?') { '&' } else { '?' };
         let to = format!("{location}{join}digest={digest}");
         let body = Bytes::copy_from_slice(bytes);
-        let done = self.ask(Method::PUT, &to, &[(CONTENT_TYPE, "application/octet-stream")], body).await?;
+        let done = self.send(Method::PUT, &to, &[(CONTENT_TYPE, "application/octet-stream")], body).await?;
         if done.status() == StatusCode::CREATED { Ok(true) } else { Err(self.http.failure(done).await) }
     }
 
@@ -328,34 +336,34 @@ impl Client {
     async fn put_manifest(&mut self, bytes: &[u8], at: &str, kind: &str) -> Result<bool, RegistryError> {
         let what = format!("the manifest {at}");
         let stored = self.put(bytes, at, kind).await;
-        stored.map_err(|why| wrong(&self.place, &what, why))
+        stored.map_err(|why| registry_error(&self.place, &what, why))
     }
 
     async fn put(&mut self, bytes: &[u8], at: &str, kind: &str) -> Result<bool, Why> {
         let path = self.path(&format!("manifests/{at}"));
-        let answer = self.ask(Method::PUT, &path, &[(CONTENT_TYPE, kind)], Bytes::copy_from_slice(bytes)).await?;
+        let answer = self.send(Method::PUT, &path, &[(CONTENT_TYPE, kind)], Bytes::copy_from_slice(bytes)).await?;
         if answer.status() != StatusCode::CREATED {
             return Err(self.http.failure(answer).await);
         }
         let found = Digest::of(bytes);
         match header(&answer, &DIGEST).filter(|said| said != found.as_str()) {
-            Some(header) => Err(Why::Header { said: said(&header), found }),
+            Some(header) => Err(Why::Header { said: sanitize(&header), found }),
             None => Ok(answer.headers().contains_key(SUBJECT)),
         }
     }
 
     async fn get(&mut self, path: &str, accept: &str) -> Result<Response<Incoming>, Why> {
-        self.ask(Method::GET, &self.path(path), &[(ACCEPT, accept)], Bytes::new()).await
+        self.send(Method::GET, &self.path(path), &[(ACCEPT, accept)], Bytes::new()).await
     }
 
-    async fn ask(
+    async fn send(
         &mut self,
         method: Method,
         to: &str,
         headers: &[(HeaderName, &str)],
         body: Bytes,
     ) -> Result<Response<Incoming>, Why> {
-        self.http.send(to, &Ask { method, headers, body }).await
+        self.http.send(to, &RegistryRequest { method, headers, body }).await
     }
 
     fn path(&self, rest: &str) -> String {
@@ -363,7 +371,7 @@ impl Client {
     }
 }
 
-fn wrong(place: &Reference, what: &str, why: Why) -> RegistryError {
+fn registry_error(place: &Reference, what: &str, why: Why) -> RegistryError {
     RegistryError { registry: place.registry.clone(), what: what.to_owned(), why }
 }
 
@@ -387,7 +395,7 @@ fn fallback_tag(to: &Digest) -> String {
 }
 
 fn read_index(bytes: &[u8]) -> Result<Vec<Descriptor>, Why> {
-    let index: Index = serde_json::from_slice(bytes).map_err(|e| Why::Referrers(said(&e.to_string())))?;
+    let index: Index = serde_json::from_slice(bytes).map_err(|e| Why::Referrers(sanitize(&e.to_string())))?;
     if index.manifests.len() > MAX_REFERRERS {
         return Err(too_many_referrers());
     }

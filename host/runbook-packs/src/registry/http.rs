@@ -14,13 +14,13 @@ use super::auth::{Challenge, Credentials, Token, api_host, escape};
 use super::error::Why;
 use super::reference::Reference;
 use crate::https;
-use crate::image::said;
+use crate::image::sanitize;
 
 /// The maximum redirects of one request. Registries that store blobs elsewhere need one or two.
 const MAX_REDIRECTS: usize = 5;
 
 /// The maximum bytes of a token response or an error response.
-pub(super) const MAX_WORDS: u64 = 64 << 10;
+pub(super) const MAX_SMALL_BODY: u64 = 64 << 10;
 
 /// The settings for connecting to a registry.
 #[derive(Debug, Clone, Default)]
@@ -68,14 +68,14 @@ impl Patience {
 }
 
 /// The HTTP client and authentication state for one registry.
-pub(crate) struct Http {
+pub(crate) struct RegistryHttp {
     client: https::Client,
     /// The host of the registry's API.
     registry: String,
     place: Reference,
     plain: bool,
     /// True if the user explicitly turned TLS off.
-    plain_by_word: bool,
+    plain_requested: bool,
     credentials: Credentials,
     /// The access that is needed, such as `repository:bob/zfs:pull`.
     scope: String,
@@ -84,23 +84,24 @@ pub(crate) struct Http {
 }
 
 /// A request without its URL.
-pub(crate) struct Ask<'a> {
+pub(crate) struct RegistryRequest<'a> {
     pub(crate) method: Method,
     pub(crate) headers: &'a [(HeaderName, &'a str)],
     pub(crate) body: Bytes,
 }
 
-impl Http {
+impl RegistryHttp {
     pub(crate) fn new(place: &Reference, scope: String, options: Options) -> Result<Self, Why> {
         let registry = api_host(&place.registry);
         let plain = options.plain_http || (options.ca.is_none() && place.is_loopback());
         Ok(Self {
             // `may_go_to` decides for each URL whether plain HTTP is allowed.
-            client: https::client(options.ca.as_deref(), options.patience.connect).map_err(Why::Setup)?,
+            client: https::client(options.ca.as_deref(), options.patience.connect)
+                .map_err(|error| Why::Setup(error.to_string()))?,
             registry: registry.to_owned(),
             place: place.clone(),
             plain,
-            plain_by_word: options.plain_http,
+            plain_requested: options.plain_http,
             credentials: options.credentials,
             scope,
             authorization: None,
@@ -110,29 +111,31 @@ impl Http {
 
     /// Sends a request to a path, or to a full URL that the registry returned. It logs in when challenged, and follows
     /// redirects of `GET` and `HEAD`.
-    pub(crate) async fn send(&mut self, to: &str, ask: &Ask<'_>) -> Result<Response<Incoming>, Why> {
+    pub(crate) async fn send(&mut self, to: &str, spec: &RegistryRequest<'_>) -> Result<Response<Incoming>, Why> {
         let mut uri = self.resolve(to)?;
-        let looks = matches!(ask.method, Method::GET | Method::HEAD);
-        let (mut redirects, mut asked) = (0, false);
+        let is_read = matches!(spec.method, Method::GET | Method::HEAD);
+        let (mut redirects, mut logged_in) = (0, false);
         // Some registries only redirect to another one, which requires a token but issues it to anybody.
-        let mut elsewhere: Option<HeaderValue> = None;
+        let mut redirect_token: Option<HeaderValue> = None;
         loop {
-            let at_home = self.is_home(&uri);
-            let authorization = if at_home { self.authorization.clone() } else { elsewhere.clone() };
-            let answer = self.once(ask, &uri, authorization).await?;
+            let at_registry = self.is_registry(&uri);
+            let authorization = if at_registry { self.authorization.clone() } else { redirect_token.clone() };
+            let answer = self.once(spec, &uri, authorization).await?;
             let status = answer.status();
-            if status == StatusCode::UNAUTHORIZED && at_home && !asked {
-                asked = true;
+            if status == StatusCode::UNAUTHORIZED && at_registry && !logged_in {
+                logged_in = true;
                 self.authorization = Some(self.log_in(answer.headers()).await?);
                 continue;
             }
-            if status == StatusCode::UNAUTHORIZED && !at_home && looks && elsewhere.is_none() {
-                elsewhere = self.token_of_anybody(answer.headers()).await;
-                if elsewhere.is_some() {
+
+            if status == StatusCode::UNAUTHORIZED && !at_registry && is_read && redirect_token.is_none() {
+                redirect_token = self.anonymous_token(answer.headers()).await;
+                if redirect_token.is_some() {
                     continue;
                 }
             }
-            let Some(location) = answer.headers().get(LOCATION).filter(|_| status.is_redirection() && looks) else {
+
+            let Some(location) = answer.headers().get(LOCATION).filter(|_| status.is_redirection() && is_read) else {
                 return Ok(answer);
             };
             redirects += 1;
@@ -140,30 +143,30 @@ impl Http {
                 return Err(Why::Redirect(format!("more than {MAX_REDIRECTS} times")));
             }
             uri = self.resolve(&String::from_utf8_lossy(location.as_bytes()))?;
-            elsewhere = None;
+            redirect_token = None;
         }
     }
 
     async fn once(
         &self,
-        ask: &Ask<'_>,
+        spec: &RegistryRequest<'_>,
         uri: &Uri,
         authorization: Option<HeaderValue>,
     ) -> Result<Response<Incoming>, Why> {
-        let mut request = Request::builder().method(ask.method.clone()).uri(uri.clone());
+        let mut request = Request::builder().method(spec.method.clone()).uri(uri.clone());
         request = request.header(USER_AGENT, concat!("runbook/", env!("CARGO_PKG_VERSION")));
-        for (name, value) in ask.headers {
+        for (name, value) in spec.headers {
             request = request.header(name, *value);
         }
         if let Some(value) = authorization {
             request = request.header(AUTHORIZATION, value);
         }
-        let request = request.body(Full::new(ask.body.clone())).map_err(|e| Why::Broken(e.to_string()))?;
-        let patience = self.patience.answer + self.patience.for_bytes(ask.body.len() as u64);
+        let request = request.body(Full::new(spec.body.clone())).map_err(|e| Why::Broken(e.to_string()))?;
+        let patience = self.patience.answer + self.patience.for_bytes(spec.body.len() as u64);
         match timeout(patience, self.client.request(request)).await {
             Err(_) => Err(Why::NoAnswer(patience.as_secs())),
-            Ok(Err(error)) if error.is_connect() => Err(Why::Connect(said(&https::causes(&error)))),
-            Ok(Err(error)) => Err(Why::Broken(said(&https::causes(&error)))),
+            Ok(Err(error)) if error.is_connect() => Err(Why::Connect(sanitize(&https::causes(&error)))),
+            Ok(Err(error)) => Err(Why::Broken(sanitize(&https::causes(&error)))),
             Ok(Ok(answer)) => Ok(answer),
         }
     }
@@ -199,8 +202,8 @@ impl Http {
         if status.is_redirection() {
             return Why::Redirect("where it should not be".to_owned());
         }
-        let text = self.body(answer, MAX_WORDS).await.unwrap_or_default();
-        let said = said(&first_message(&text));
+        let text = self.body(answer, MAX_SMALL_BODY).await.unwrap_or_default();
+        let said = sanitize(&first_message(&text));
         match status {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Why::Denied(denied(status, &said)),
             StatusCode::NOT_FOUND => Why::NotFound,
@@ -210,18 +213,18 @@ impl Http {
 
     /// Answers the registry's challenge, and returns the `Authorization` header.
     async fn log_in(&self, headers: &HeaderMap) -> Result<HeaderValue, Why> {
-        let known = self.credentials.basic(&self.place);
+        let login = self.credentials.basic(&self.place);
         match Challenge::of(headers.get_all(WWW_AUTHENTICATE).iter()) {
-            Some(Challenge::Basic) => known.ok_or_else(|| Why::Denied(self.no_credentials())),
+            Some(Challenge::Basic) => login.ok_or_else(|| Why::Denied(self.no_credentials())),
             Some(Challenge::Bearer { realm, service, .. }) => {
-                self.token(&realm, service.as_deref(), &self.scope, known).await
+                self.token(&realm, service.as_deref(), &self.scope, login).await
             }
             None => Err(Why::Denied("the registry does not say in a known way how to log in".to_owned())),
         }
     }
 
     /// Gets an anonymous token for a registry that we were redirected to. Our credentials aren't meant for it.
-    async fn token_of_anybody(&self, headers: &HeaderMap) -> Option<HeaderValue> {
+    async fn anonymous_token(&self, headers: &HeaderMap) -> Option<HeaderValue> {
         match Challenge::of(headers.get_all(WWW_AUTHENTICATE).iter())? {
             Challenge::Basic => None,
             Challenge::Bearer { realm, service, scope } => {
@@ -240,25 +243,25 @@ impl Http {
         realm: &str,
         service: Option<&str>,
         scope: &str,
-        known: Option<HeaderValue>,
+        login: Option<HeaderValue>,
     ) -> Result<HeaderValue, Why> {
         let join = if realm.contains('?') { '&' } else { '?' };
         let service = service.map(|service| format!("service={}&", escape(service))).unwrap_or_default();
         let uri = self.resolve(&format!("{realm}{join}{service}scope={}", escape(scope)))?;
         // The credentials go to this URL, so it needs TLS unless it is the registry itself.
-        if uri.scheme_str() != Some("https") && !self.is_home(&uri) {
-            return Err(Why::Token(format!("the token server is `{}`, which is not https", said(realm))));
+        if uri.scheme_str() != Some("https") && !self.is_registry(&uri) {
+            return Err(Why::Token(format!("the token server is `{}`, which is not https", sanitize(realm))));
         }
-        let named = known.is_some();
-        let ask = Ask { method: Method::GET, headers: &[], body: Bytes::new() };
+        let named = login.is_some();
+        let spec = RegistryRequest { method: Method::GET, headers: &[], body: Bytes::new() };
         // Don't follow redirects. The credentials only go to the server that the registry named.
-        let answer = self.once(&ask, &uri, known).await?;
+        let answer = self.once(&spec, &uri, login).await?;
         let status = answer.status();
         if !status.is_success() {
             let why = if named { String::new() } else { format!("; {}", self.no_credentials()) };
             return Err(Why::Token(format!("the token server answered {}{why}", status.as_u16())));
         }
-        let body = self.body(answer, MAX_WORDS).await?;
+        let body = self.body(answer, MAX_SMALL_BODY).await?;
         Token::header(&body).ok_or_else(|| Why::Token("the answer of the token server holds none".to_owned()))
     }
 
@@ -266,11 +269,12 @@ impl Http {
         let home = || format!("{}://{}", if self.plain { "http" } else { "https" }, self.registry);
         let absolute =
             if to.starts_with('/') && !to.starts_with("//") { format!("{}{to}", home()) } else { to.to_owned() };
-        let uri: Uri = absolute.parse().map_err(|_| Why::Redirect(format!("to `{}`, which is no URL", said(to))))?;
+        let uri: Uri =
+            absolute.parse().map_err(|_| Why::Redirect(format!("to `{}`, which is no URL", sanitize(to))))?;
         if self.may_go_to(&uri) {
             Ok(uri)
         } else {
-            Err(Why::Redirect(format!("to `{}`, which is not https", said(to))))
+            Err(Why::Redirect(format!("to `{}`, which is not https", sanitize(to))))
         }
     }
 
@@ -280,13 +284,13 @@ impl Http {
             Some("https") => uri.host().is_some_and(|host| !host.is_empty()),
             // Implicit plain HTTP only covers the registry itself. If the user asked for it, it also covers a separate
             // blob store.
-            Some("http") => self.plain_by_word || self.is_home(uri) && self.plain,
+            Some("http") => self.plain_requested || self.is_registry(uri) && self.plain,
             _ => false,
         }
     }
 
     /// True if a URL has the registry's own scheme, host and port.
-    fn is_home(&self, uri: &Uri) -> bool {
+    fn is_registry(&self, uri: &Uri) -> bool {
         let scheme = if self.plain { "http" } else { "https" };
         uri.scheme_str() == Some(scheme)
             && uri.authority().is_some_and(|a| a.as_str().eq_ignore_ascii_case(&self.registry))

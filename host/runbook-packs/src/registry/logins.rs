@@ -8,11 +8,20 @@ use std::process::Stdio;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
-use super::auth::{Credentials, Helper};
+use super::auth::{Credentials, CredentialsError, Helper};
 use super::reference::Reference;
 
 /// The maximum bytes that are read of such a file. [`Credentials::parse`] has a lower limit.
 const MAX_FILE: u64 = 2 << 20;
+
+/// The reason why a file with logins can't be used.
+#[derive(Debug, thiserror::Error)]
+enum LoginFileError {
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error(transparent)]
+    Content(#[from] CredentialsError),
+}
 
 impl Credentials {
     /// Returns the logins of the first file that has one for the repository, directly or through a helper. They are
@@ -32,7 +41,7 @@ impl Credentials {
                 return Ok(found);
             }
             if let Some(helper) = found.helper(place)
-                && found.learn(place, &ask(&helper).await)
+                && found.learn(place, &run_helper(&helper).await)
             {
                 return Ok(found);
             }
@@ -56,16 +65,15 @@ fn files() -> Vec<PathBuf> {
     places.into_iter().flatten().filter(|path| path.is_file()).collect()
 }
 
-fn read(file: &Path) -> Result<Credentials, String> {
+fn read(file: &Path) -> Result<Credentials, LoginFileError> {
     let mut text = Vec::new();
-    let whole = std::fs::File::open(file).and_then(|file| file.take(MAX_FILE).read_to_end(&mut text));
-    whole.map_err(|error| error.to_string())?;
-    Credentials::parse(&text).map_err(|error| error.to_string())
+    std::fs::File::open(file)?.take(MAX_FILE).read_to_end(&mut text)?;
+    Ok(Credentials::parse(&text)?)
 }
 
 /// Runs a credential helper, and returns its output. A missing or failing helper isn't an error, because most images
 /// need no login.
-async fn ask(helper: &Helper) -> Vec<u8> {
+async fn run_helper(helper: &Helper) -> Vec<u8> {
     let mut command = Command::new(&helper.program);
     command.arg("get").stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
     let Ok(mut child) = command.spawn() else { return Vec::new() };

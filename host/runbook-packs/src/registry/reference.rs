@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::auth::DOCKER_HUB;
-use crate::image::{Digest, said};
+use crate::image::{Digest, sanitize};
 
 /// The maximum bytes of a repository name and of a tag, as the distribution API defines them.
 const MAX_NAME: usize = 255;
@@ -51,25 +51,25 @@ impl Reference {
     pub fn parse(text: &str) -> Result<Self, ReferenceError> {
         let (rest, digest) = match text.split_once('@') {
             Some((rest, digest)) => {
-                (rest, Some(Digest::parse(digest).map_err(|_| ReferenceError::Digest(said(digest)))?))
+                (rest, Some(Digest::parse(digest).map_err(|_| ReferenceError::Digest(sanitize(digest)))?))
             }
             None => (text, None),
         };
         let Some((registry, rest)) = rest.split_once('/').filter(|(host, _)| is_place(host)) else {
-            return Err(ReferenceError::NoRegistry(said(text)));
+            return Err(ReferenceError::NoRegistry(sanitize(text)));
         };
         let (name, tag) = match rest.split_once(':') {
             Some((name, tag)) => (name, Some(tag)),
             None => (rest, None),
         };
         if !is_registry(registry) {
-            return Err(ReferenceError::Registry(said(registry)));
+            return Err(ReferenceError::Registry(sanitize(registry)));
         }
         if name.len() > MAX_NAME || !name.split('/').all(is_component) {
-            return Err(ReferenceError::Name(said(name)));
+            return Err(ReferenceError::Name(sanitize(name)));
         }
         if let Some(tag) = tag.filter(|tag| !is_tag(tag)) {
-            return Err(ReferenceError::Tag(said(tag)));
+            return Err(ReferenceError::Tag(sanitize(tag)));
         }
         Ok(Self { registry: registry.to_owned(), name: name.to_owned(), tag: tag.map(str::to_owned), digest })
     }

@@ -12,7 +12,7 @@ use runbook_traits::backend::{CallContext, Secrets};
 use serde_json::{Value, json};
 
 use super::Cluster;
-use super::pods::Missing;
+use super::pods::PodExecError;
 use super::write::{Patch, scale_of};
 use crate::machine::Invocation;
 use crate::state::State;
@@ -25,14 +25,14 @@ impl State {
     }
 
     /// Converts the error of a command in a pod. A program that nobody described is recorded as a gap.
-    fn noted<T>(&mut self, result: Result<T, Missing>) -> Result<T, CallError> {
+    fn record_gap<T>(&mut self, result: Result<T, PodExecError>) -> Result<T, CallError> {
         result.map_err(|missing| match missing {
-            Missing::Program(what) => self.gap(what),
-            Missing::Call(error) => error,
+            PodExecError::Program(what) => self.gap(what),
+            PodExecError::Call(error) => error,
         })
     }
 
-    pub(crate) fn kube_look(&mut self, target: &Target, read: &KubeRead, ctx: &CallContext) -> Response {
+    pub(crate) fn kube_read(&mut self, target: &Target, read: &KubeRead, ctx: &CallContext) -> Response {
         let cluster = self.cluster(target)?;
         match read {
             KubeRead::Uid => Ok(Answer::Text(cluster.uid.clone())),
@@ -43,7 +43,7 @@ impl State {
             KubeRead::Check { .. } if ctx.read_only => Ok(Answer::Unit),
             KubeRead::Check { manifest, force } => {
                 let op = KubeWrite::Apply { manifest: manifest.clone(), force: *force };
-                written(&mut cluster.clone(), &op, ctx).map(|_| Answer::Unit)
+                apply_write(&mut cluster.clone(), &op, ctx).map(|_| Answer::Unit)
             }
             // This cluster has no admission and no quotas.
             KubeRead::CheckCreate { manifest } => {
@@ -52,7 +52,7 @@ impl State {
             KubeRead::CheckDelete { object } => cluster.get(object).map(|_| Answer::Unit),
             KubeRead::Get { object } => cluster.get(object).map(|object| Answer::Object(object.cloned())),
             KubeRead::List { selector } => cluster.list(selector).map(Answer::Objects),
-            KubeRead::Wait { object, condition, .. } => waited(cluster, target, object, condition, ctx.read_only),
+            KubeRead::Wait { object, condition, .. } => answer_wait(cluster, target, object, condition, ctx.read_only),
             KubeRead::WaitNone { selector, .. } => match cluster.list(selector)?.first() {
                 None => Ok(Answer::Unit),
                 Some(_) if ctx.read_only => Err(CallError::Unknown(format!("{target}: some are left"))),
@@ -63,11 +63,11 @@ impl State {
             },
             KubeRead::Logs { pod, .. } => {
                 let run = cluster.execute(pod, &Invocation::pseudo(["(logs)"]), false);
-                self.noted(run).map(|output| Answer::Text(output.stdout.lossy().into_owned()))
+                self.record_gap(run).map(|output| Answer::Text(output.stdout.lossy().into_owned()))
             }
             KubeRead::Exec { pod, argv, .. } => {
                 let run = cluster.execute(pod, &Invocation { argv: argv.clone(), ..Invocation::default() }, false);
-                self.noted(run).map(Answer::Pod)
+                self.record_gap(run).map(Answer::Pod)
             }
             KubeRead::CopyOut { .. } => Err(self.gap(format!("{target} cannot copy files of pods to the artifacts"))),
         }
@@ -87,7 +87,7 @@ impl State {
                 if let (None, KubeWrite::Patch { object, .. }) = (&live, op) {
                     return Err(CallError::NotFound(format!("patch {object}: it is not there")));
                 }
-                let mut would = written(&mut cluster.clone(), op, ctx)?;
+                let mut would = apply_write(&mut cluster.clone(), op, ctx)?;
                 // A dry run returns the resource version that it was based on, or none if the object didn't exist.
                 match &live {
                     Some(live) => would["metadata"]["resourceVersion"] = live["metadata"]["resourceVersion"].clone(),
@@ -121,7 +121,7 @@ impl State {
             KubeWrite::Exec { done_when: None, .. } => Ok(Prior::None),
             KubeWrite::Exec { pod, done_when: Some(argv), .. } => {
                 let run = cluster.execute(pod, &Invocation { argv: argv.clone(), ..Invocation::default() }, false);
-                self.noted(run).map(|output| Prior::DoneWhen(output.exit_code == 0))
+                self.record_gap(run).map(|output| Prior::DoneWhen(output.exit_code == 0))
             }
             KubeWrite::CopyIn { pod, path, source, .. } => {
                 let content = cluster.read(pod, path)?;
@@ -137,12 +137,12 @@ impl State {
         }
     }
 
-    pub(crate) fn kube_act(
+    pub(crate) fn kube_write(
         &mut self,
         target: &Target,
         op: &KubeWrite,
         prior: &Prior,
-        half: bool,
+        killed: bool,
         ctx: &CallContext,
     ) -> Response {
         let copied = match op {
@@ -154,10 +154,11 @@ impl State {
             Prior::Object { live: Some(live), .. } => (live["metadata"]["uid"].as_str(), Some(live)),
             _ => (None, None),
         };
+
         let verdict = |changed: bool| Ok(Answer::Verdict(if changed { Verdict::Changed } else { Verdict::Unchanged }));
         match op {
             KubeWrite::Apply { .. } | KubeWrite::Patch { .. } | KubeWrite::Scale { .. } => {
-                let after = written(cluster, op, ctx)?;
+                let after = apply_write(cluster, op, ctx)?;
                 let same = match op {
                     KubeWrite::Scale { .. } => {
                         live.is_some_and(|live| live["spec"]["replicas"] == after["spec"]["replicas"])
@@ -173,8 +174,8 @@ impl State {
             KubeWrite::Evict { pod, .. } => verdict(cluster.delete(pod, seen, false)?),
             KubeWrite::Exec { pod, argv, stdin, .. } => {
                 let call = Invocation { argv: argv.clone(), stdin: stdin.0.clone(), ..Invocation::default() };
-                let run = cluster.execute(pod, &call, half);
-                self.noted(run).map(|output| Answer::Outcome(Outcome::PodDone(output)))
+                let run = cluster.execute(pod, &call, killed);
+                self.record_gap(run).map(|output| Answer::Outcome(Outcome::PodDone(output)))
             }
             KubeWrite::CopyIn { pod, path, .. } => {
                 let file = Node::file(copied.unwrap_or_default(), 0o644);
@@ -195,7 +196,7 @@ impl State {
     }
 
     /// Determines the outcome of a write from the state of the cluster.
-    pub(crate) fn kube_settled(
+    pub(crate) fn kube_outcome(
         &mut self,
         target: &Target,
         op: &KubeWrite,
@@ -230,7 +231,7 @@ impl State {
                 if let Some(done_when) = done_when {
                     let run =
                         cluster.execute(pod, &Invocation { argv: done_when.clone(), ..Invocation::default() }, false);
-                    if self.noted(run)?.exit_code == 0 {
+                    if self.record_gap(run)?.exit_code == 0 {
                         return Ok(ChangeOutcome::Done(Answer::Outcome(Outcome::Already)));
                     }
                 }
@@ -264,7 +265,7 @@ fn current(cluster: &Cluster, op: &KubeWrite) -> Result<Option<Value>, CallError
 }
 
 /// Carries out a write, and returns the resulting object.
-fn written(cluster: &mut Cluster, op: &KubeWrite, ctx: &CallContext) -> Result<Value, CallError> {
+fn apply_write(cluster: &mut Cluster, op: &KubeWrite, ctx: &CallContext) -> Result<Value, CallError> {
     let manager = if ctx.field_manager.is_empty() { "runbook" } else { &ctx.field_manager };
     match op {
         KubeWrite::Apply { manifest, force } => cluster.apply(&fill(manifest, &ctx.secrets)?, *force, manager),
@@ -282,7 +283,13 @@ fn written(cluster: &mut Cluster, op: &KubeWrite, ctx: &CallContext) -> Result<V
 }
 
 /// Answers a wait at once, because the simulated controllers have already done all their work.
-fn waited(cluster: &Cluster, target: &Target, object: &ObjectRef, condition: &Condition, read_only: bool) -> Response {
+fn answer_wait(
+    cluster: &Cluster,
+    target: &Target,
+    object: &ObjectRef,
+    condition: &Condition,
+    read_only: bool,
+) -> Response {
     let described = condition::described(object, condition);
     let live = match cluster.get(object) {
         Ok(live) => live,

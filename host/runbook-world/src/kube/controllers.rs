@@ -19,12 +19,12 @@ impl Cluster {
     pub(super) fn reconcile(&mut self) {
         for _ in 0..ROUNDS {
             let (version, count) = (self.counter, self.objects.len());
-            self.collect();
+            self.collect_garbage();
             self.run_workloads();
-            self.bind_claims();
+            self.bind_pvcs();
             self.run_pods();
             self.run_jobs();
-            self.say();
+            self.update_statuses();
             if (version, count) == (self.counter, self.objects.len()) {
                 return;
             }
@@ -49,7 +49,7 @@ impl Cluster {
     pub(super) fn put_new(&mut self, object: Value) {
         let Ok(name) = runbook_model::call::ObjectRef::of(&object) else { return };
         let fields = super::merge::leaves(&object);
-        let live = self.stamped(object);
+        let live = self.with_server_metadata(object);
         let made = Object { live, owners: [("kube-controller-manager".to_owned(), fields)].into() };
         self.objects.insert(super::key(&name), write::with_managers(made));
     }
@@ -61,7 +61,7 @@ impl Cluster {
     }
 
     /// Updates the status of each object to match its spec.
-    fn say(&mut self) {
+    fn update_statuses(&mut self) {
         let statuses: Vec<(Key, Value)> = self
             .objects
             .iter()
@@ -73,9 +73,9 @@ impl Cluster {
     }
 
     /// Removes deleted objects that no finalizer or pod holds, and objects whose owners are gone.
-    fn collect(&mut self) {
+    fn collect_garbage(&mut self) {
         loop {
-            let used: BTreeSet<(String, String)> = self.used_claims();
+            let used: BTreeSet<(String, String)> = self.used_pvcs();
             let leaving = |key: &Key, object: &Object| {
                 let metadata = &object.live["metadata"];
                 let held = metadata["finalizers"].as_array().into_iter().flatten();
@@ -84,6 +84,7 @@ impl Cluster {
                     && !in_use
                     && held.filter_map(Value::as_str).all(|finalizer| PROTECTION.contains(&finalizer))
             };
+
             let uids: BTreeSet<String> = self
                 .objects
                 .values()
@@ -95,6 +96,7 @@ impl Cluster {
                 owners.peek().is_some()
                     && owners.all(|owner| !owner["uid"].as_str().is_some_and(|uid| uids.contains(uid)))
             };
+
             let gone: Vec<Key> = self
                 .objects
                 .iter()
@@ -135,7 +137,7 @@ impl Cluster {
         let fields: Vec<(&str, Value)> = match kind {
             "Deployment" | "StatefulSet" | "ReplicaSet" | "ReplicationController" => {
                 let wanted = live["spec"]["replicas"].as_u64().unwrap_or(1);
-                let ready = if super::work::has_pods(live) { self.ready_pods(live) } else { wanted };
+                let ready = if super::workloads::has_pods(live) { self.ready_pods(live) } else { wanted };
                 let generation = live["metadata"]["generation"].clone();
                 let counts = [("replicas", wanted), ("updatedReplicas", wanted), ("readyReplicas", ready)];
                 let counts = counts.into_iter().chain([("availableReplicas", ready)]);

@@ -61,14 +61,14 @@ pub(super) fn at<'a>(value: &'a Value, path: &[String]) -> Option<&'a Value> {
 }
 
 /// Removes the value at a path from [`leaves`], and the parents that become empty.
-pub(super) fn take_away(value: &mut Value, path: &[String]) {
+pub(super) fn remove_path(value: &mut Value, path: &[String]) {
     let Some((key, rest)) = path.split_first() else { return };
     match value {
         Value::Object(map) => {
             if rest.is_empty() {
                 map.remove(key);
             } else if let Some(inner) = map.get_mut(key) {
-                take_away(inner, rest);
+                remove_path(inner, rest);
                 if inner.as_object().is_some_and(Map::is_empty) || inner.as_array().is_some_and(Vec::is_empty) {
                     map.remove(key);
                 }
@@ -80,7 +80,7 @@ pub(super) fn take_away(value: &mut Value, path: &[String]) {
                 if rest == ["name"] {
                     items.remove(place);
                 } else {
-                    take_away(&mut items[place], rest);
+                    remove_path(&mut items[place], rest);
                 }
             }
         }
@@ -161,6 +161,7 @@ pub(super) fn json_patch(into: &mut Value, patch: &Value) -> Result<(), CallErro
             }
             continue;
         }
+
         let value = operation["value"].clone();
         match (into.pointer_mut(above).ok_or_else(wrong)?, what.as_str()) {
             (Value::Object(map), "add") => drop(map.insert(last, value)),

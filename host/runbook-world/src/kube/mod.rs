@@ -1,17 +1,18 @@
 //! A small simulated API server. It stores objects of any kind, with the behaviour that plugins can observe in a real
 //! one.
 //!
-//! It tracks UIDs, resource versions, generations, owner references, finalizers and field managers, so a server-side
-//! apply conflicts where a real one would. It also simulates the controllers ([`controllers`], [`workloads`],
-//! [`storage`]). It serves the built-in kinds, those of its objects, and those that a description adds. Any other kind
-//! is an error, not a missing object. It has no schemas, so it neither sets defaults nor validates fields.
+//! The server tracks UIDs, resource versions, generations, owner references, finalizers and field managers, so a
+//! server-side apply conflicts where a real one would. It also simulates the controllers ([`controllers`],
+//! [`workloads`], [`storage`]). It serves the built-in kinds, those of its objects, and those that a description adds.
+//! Any other kind is an error, not a missing object. It has no schemas, so it neither sets defaults nor validates
+//! fields.
 
 mod calls;
 mod controllers;
 mod merge;
 mod pods;
 mod storage;
-mod work;
+mod workloads;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,7 +44,7 @@ const CLUSTER_WIDE: [&str; 12] = [
 ];
 
 /// The group and name of each kind that every cluster serves.
-const USUAL: [(&str, &str); 27] = [
+const BUILT_IN_KINDS: [(&str, &str); 27] = [
     ("", "Namespace"),
     ("", "Node"),
     ("", "Pod"),
@@ -82,7 +83,7 @@ pub(crate) fn is_uid(text: &str) -> bool {
 }
 
 /// The field manager of the objects that exist from the start.
-const SOMEBODY: &str = "somebody-else";
+const INITIAL_MANAGER: &str = "somebody-else";
 
 /// A simulated cluster.
 #[derive(Clone)]
@@ -117,7 +118,7 @@ impl Default for Cluster {
             uid: "uid-kube-system".to_owned(),
             objects: BTreeMap::new(),
             counter: 0,
-            served: USUAL.iter().map(|(group, kind)| ((*group).to_owned(), (*kind).to_owned())).collect(),
+            served: BUILT_IN_KINDS.iter().map(|(group, kind)| ((*group).to_owned(), (*kind).to_owned())).collect(),
             programs: Vec::new(),
             pods: BTreeMap::new(),
             volumes: BTreeMap::new(),
@@ -157,13 +158,13 @@ impl Cluster {
             self.admit(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}))?;
         }
         let owned = merge::leaves(&object);
-        let live = self.stamped(object);
-        self.objects.insert(key(&name), Object { live, owners: [(SOMEBODY.to_owned(), owned)].into() });
+        let live = self.with_server_metadata(object);
+        self.objects.insert(key(&name), Object { live, owners: [(INITIAL_MANAGER.to_owned(), owned)].into() });
         Ok(())
     }
 
     /// Runs the controllers for the first time.
-    pub(crate) fn begin(&mut self) {
+    pub(crate) fn start_controllers(&mut self) {
         self.reconcile();
     }
 
@@ -209,7 +210,7 @@ impl Cluster {
     }
 
     /// Adds the metadata that the server gives a new object.
-    fn stamped(&mut self, mut object: Value) -> Value {
+    fn with_server_metadata(&mut self, mut object: Value) -> Value {
         let number = self.next();
         let metadata = &mut object["metadata"];
         for (name, value) in [
@@ -314,6 +315,7 @@ fn terms(selector: &str) -> Result<Vec<(String, Term)>, CallError> {
             _ => {}
         }
     }
+
     parts.push(&selector[start..]);
     let term = |part: &str| {
         let part = part.trim();

@@ -8,7 +8,7 @@ use crate::machine::{Invocation, Machine};
 use crate::tree::Node;
 
 /// The reason why a command didn't run in a pod.
-pub(super) enum Missing {
+pub(super) enum PodExecError {
     /// Nobody described the program.
     Program(String),
     Call(CallError),
@@ -24,6 +24,7 @@ impl Cluster {
             }
             Some(live) => mounts(live),
         };
+
         let namespace = pod.namespace.clone().unwrap_or_default();
         let name = format!("{namespace}/{}", pod.name);
         let fresh = || Machine { programs: self.programs.clone(), ..Machine::default() };
@@ -35,6 +36,7 @@ impl Cluster {
                 machine.tree.put(&format!("{top}{path}"), node.clone());
             }
         }
+
         let done = work(&mut machine);
         for (Mount { top, read_only, .. }, place) in mounts.iter().zip(places) {
             if !read_only {
@@ -51,9 +53,15 @@ impl Cluster {
         self.within(pod, |machine| machine.tree.read(path).ok().map(<[u8]>::to_vec))
     }
 
-    pub(super) fn execute(&mut self, pod: &ObjectRef, call: &Invocation, half: bool) -> Result<PodOutput, Missing> {
-        let output = self.within(pod, |machine| machine.run(call, half)).map_err(Missing::Call)?;
-        let output = output.ok_or_else(|| Missing::Program(format!("{pod} has no program for {}", call.said())))?;
+    pub(super) fn execute(
+        &mut self,
+        pod: &ObjectRef,
+        call: &Invocation,
+        killed: bool,
+    ) -> Result<PodOutput, PodExecError> {
+        let output = self.within(pod, |machine| machine.run(call, killed)).map_err(PodExecError::Call)?;
+        let output =
+            output.ok_or_else(|| PodExecError::Program(format!("{pod} has no program for {}", call.describe())))?;
         let exit_code = match output.exit {
             Exit::Code(code) => code,
             Exit::Signal(_) => 137,

@@ -24,9 +24,9 @@ fn is_for(volume: &Value, claim: &Key) -> bool {
 
 impl Cluster {
     /// Binds PVCs to volumes, provisions volumes where the class allows it, and releases volumes whose PVC is gone.
-    pub(super) fn bind_claims(&mut self) {
+    pub(super) fn bind_pvcs(&mut self) {
         self.release_volumes();
-        let mentioned = self.mentioned_claims();
+        let mentioned = self.referenced_pvcs();
         for (key, claim) in self.of_kind("PersistentVolumeClaim") {
             match text(&claim, "/status/phase") {
                 "Bound" => {
@@ -50,15 +50,17 @@ impl Cluster {
             let uid = text(volume, "/spec/claimRef/uid");
             uid.is_empty() || uid == text(claim, "/metadata/uid")
         };
+
         let fits = |volume: &Value| match named {
             "" => text(volume, "/spec/storageClassName") == class && is_for(volume, key),
             named => {
                 text(volume, "/metadata/name") == named && (volume["spec"]["claimRef"].is_null() || is_for(volume, key))
             }
         };
+
         let found = volumes.iter().find(|(_, volume)| is_free(volume) && fits(volume));
         if let Some((volume, _)) = found {
-            return self.tie(key, claim, volume);
+            return self.bind_pair(key, claim, volume);
         }
         let known = self.objects.get(&["StorageClass", "storage.k8s.io", "", class].map(str::to_owned));
         match known.map(|class| class.live.clone()) {
@@ -68,7 +70,7 @@ impl Cluster {
                 let waits = text(&class, "/volumeBindingMode") == "WaitForFirstConsumer";
                 if is_mentioned || !waits {
                     let volume = self.provision(key, claim, &class);
-                    return self.tie(key, claim, &volume);
+                    return self.bind_pair(key, claim, &volume);
                 }
                 self.put(key, |claim| claim["status"]["phase"] = json!("Pending"));
             }
@@ -77,7 +79,7 @@ impl Cluster {
     }
 
     /// Binds a PVC and a volume to each other.
-    fn tie(&mut self, key: &Key, claim: &Value, volume: &Key) {
+    fn bind_pair(&mut self, key: &Key, claim: &Value, volume: &Key) {
         let [kind, _, namespace, name] = key;
         let uid = &claim["metadata"]["uid"];
         self.put(volume, |volume| {
@@ -153,16 +155,16 @@ impl Cluster {
     }
 
     /// Returns the namespace and name of the PVCs that any pod refers to.
-    fn mentioned_claims(&self) -> BTreeSet<(String, String)> {
-        self.claims_of_pods(|_| true)
+    fn referenced_pvcs(&self) -> BTreeSet<(String, String)> {
+        self.pvcs_of_pods(|_| true)
     }
 
     /// Returns the namespace and name of the PVCs that unfinished pods use.
-    pub(super) fn used_claims(&self) -> BTreeSet<(String, String)> {
-        self.claims_of_pods(|pod| !matches!(text(pod, "/status/phase"), "Succeeded" | "Failed"))
+    pub(super) fn used_pvcs(&self) -> BTreeSet<(String, String)> {
+        self.pvcs_of_pods(|pod| !matches!(text(pod, "/status/phase"), "Succeeded" | "Failed"))
     }
 
-    fn claims_of_pods(&self, counts: impl Fn(&Value) -> bool) -> BTreeSet<(String, String)> {
+    fn pvcs_of_pods(&self, counts: impl Fn(&Value) -> bool) -> BTreeSet<(String, String)> {
         let pods = self.objects.iter().filter(|(key, object)| key[0] == "Pod" && counts(&object.live));
         let claims = pods.flat_map(|(key, pod)| {
             claims(&pod.live).into_iter().map(|claim| (key[2].clone(), claim)).collect::<Vec<_>>()

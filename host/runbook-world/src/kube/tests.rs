@@ -120,7 +120,8 @@ fn selectors_narrow_a_list() {
 /// Builds a cluster from YAML documents, with a file in its volume `v1`, and a program that copies.
 fn house(objects: &str) -> Cluster {
     let text = format!(
-        "[cluster.c]\nobjects = \"\"\"{objects}\"\"\"\nvolumes.v1 = {{ \"/a\" = \"x\" }}\n[[cluster.c.program]]\nargv = [\"copy\"]\n\
+        "[cluster.c]\nobjects = \"\"\"{objects}\"\"\"\nvolumes.v1 = {{ \"/a\" = \"x\" }}\n\
+         [[cluster.c.program]]\nargv = [\"copy\"]\n\
          copy = {{ \"/src\" = \"/dst\" }}\nwrite = {{ \"/dev/termination-log\" = \"{{env:SAYS}}\" }}\n\
          [[cluster.c.program]]\nargv = [\"fail\"]\nexit = 2\n"
     );
@@ -181,7 +182,8 @@ fn a_claim_gets_the_volume_that_is_kept_for_it_or_one_that_is_made() {
         at(&cluster, "PersistentVolumeClaim", "data", "/metadata/uid")
     );
     for (name, class) in [("lazy", "lazy"), ("static", "static")] {
-        let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name, "namespace": "shop"},
+        let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
+            "metadata": {"name": name, "namespace": "shop"},
             "spec": {"storageClassName": class}});
         cluster.apply(&claim, false, "we").expect("is made");
         assert_eq!(at(&cluster, "PersistentVolumeClaim", name, "/status/phase"), Some(&json!("Pending")), "{class}");
@@ -249,15 +251,18 @@ spec:
 #[test]
 fn jobs_do_what_somebody_described() {
     let job = |command: &str| {
-        json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "j", "namespace": "shop"}, "spec": {"template": {
+        json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "j", "namespace": "shop"},
+            "spec": {"template": {
         "spec": {
-            "containers": [{"name": "c", "command": [command], "env": [{"name": "SAYS", "value": "done"}], "volumeMounts": [
+            "containers": [{"name": "c", "command": [command],
+                "env": [{"name": "SAYS", "value": "done"}], "volumeMounts": [
                 {"name": "s", "mountPath": "/src", "readOnly": true}, {"name": "d", "mountPath": "/dst"}]}],
             "volumes": [{"name": "s", "persistentVolumeClaim": {"claimName": "data"}},
                 {"name": "d", "persistentVolumeClaim": {"claimName": "copy"}}],
         }}}})
     };
-    let copy = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "copy", "namespace": "shop"},
+    let copy = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
+        "metadata": {"name": "copy", "namespace": "shop"},
         "spec": {"storageClassName": "lazy"}});
     for (command, condition, said, copied) in [
         ("copy", Some("Complete"), Some("done"), true),

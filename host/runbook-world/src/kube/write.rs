@@ -26,6 +26,7 @@ impl Cluster {
         let Some(object) = self.objects.get(&key(&name)).cloned() else {
             return self.create(&name, manifest.clone(), manager, fields);
         };
+
         let Object { mut live, mut owners } = object;
         let before = live.clone();
         let mut conflicts = BTreeSet::new();
@@ -39,16 +40,18 @@ impl Cluster {
                 }
             }
         }
+
         if !force && !conflicts.is_empty() {
             let list: Vec<String> = conflicts.into_iter().collect();
             return Err(CallError::Conflict(format!("apply {name}: others manage {}", list.join(", "))));
         }
         merge::apply(&mut live, manifest);
+
         // Remove the fields that this manager applied earlier and now leaves out, unless others manage them too.
         let ours = owners.insert(manager.to_owned(), fields.clone()).unwrap_or_default();
         let mut dropped: Vec<&Vec<String>> = ours.difference(&fields).collect();
         dropped.retain(|path| !owners.iter().any(|(other, theirs)| other != manager && theirs.contains(*path)));
-        dropped.iter().for_each(|path| merge::take_away(&mut live, path));
+        dropped.iter().for_each(|path| merge::remove_path(&mut live, path));
         self.store(&name, Object { live, owners }, &before)
     }
 
@@ -64,7 +67,7 @@ impl Cluster {
         {
             return Err(CallError::NotFound(format!("create {name}: there is no namespace {namespace}")));
         }
-        let live = self.stamped(manifest);
+        let live = self.with_server_metadata(manifest);
         let object = Object { live, owners: [(manager.to_owned(), fields)].into() };
         let object = with_managers(object);
         let live = object.live.clone();
@@ -101,16 +104,19 @@ impl Cluster {
         let Some(Object { mut live, mut owners }) = self.objects.get(&key(name)).cloned() else {
             return Err(CallError::NotFound(format!("patch {name}: it is not there")));
         };
+
         let before = live.clone();
         let wanted = patch.body.pointer("/metadata/resourceVersion");
         if wanted.is_some_and(|wanted| *wanted != before["metadata"]["resourceVersion"]) {
             return Err(CallError::Conflict(format!("patch {name}: it was changed meanwhile")));
         }
+
         match patch.kind {
             PatchType::Merge => merge::merge(&mut live, patch.body),
             PatchType::Strategic => merge::apply(&mut live, patch.body),
             PatchType::JsonPatch => merge::json_patch(&mut live, patch.body)?,
         }
+
         // Only the server can set these fields.
         for field in ["uid", "resourceVersion", "creationTimestamp", "generation", "managedFields"] {
             live["metadata"][field] = before["metadata"][field].clone();
@@ -124,11 +130,13 @@ impl Cluster {
             }
             Some(_) => {}
         }
+
         if live["status"].is_null()
             && let Some(map) = live.as_object_mut()
         {
             map.remove("status");
         }
+
         // runbook hands the fields of its patches back, so only other managers take them over.
         if !is_ours(manager) {
             let changed =
@@ -137,6 +145,7 @@ impl Cluster {
             owners.values_mut().for_each(|theirs| theirs.retain(|path| !changed.contains(path)));
             owners.entry(manager.to_owned()).or_default().extend(changed);
         }
+
         let after = self.store(name, Object { live, owners }, &before)?;
         Ok(match patch.subresource {
             Some("scale") => scale_of(&after),

@@ -6,11 +6,11 @@ use runbook_model::event::{Event, RunOutcome, Verb};
 use runbook_model::words;
 use runbook_world::{State, Thing, differences};
 
-use crate::evening::{Evening, Undisturbed, calls, failure, made, short};
-use crate::{Breach, Case, Harness, Judgement, Tried, Trouble};
+use crate::trial::{ReferenceRun, TrialRun, calls, failure, sent_writes, short};
+use crate::{Breach, Case, Harness, Judgement, TrialError, TrialResult};
 
 /// A sabotage of the state that a run has left.
-pub(crate) struct Harm {
+pub(crate) struct SabotageTrial {
     pub(crate) what: String,
     /// True if it reverts a change that the case made.
     undoes: bool,
@@ -19,16 +19,17 @@ pub(crate) struct Harm {
 }
 
 impl Harness {
-    pub(crate) async fn converges(&self, case: &Case, undisturbed: &Undisturbed) -> Tried {
-        let evening = Evening::new(self, case, undisturbed.end.clone())?;
-        let ended = evening.run(Verb::Exec).await?;
-        evening.gaps()?;
-        let records = evening.records();
+    pub(crate) async fn converges(&self, case: &Case, reference: &ReferenceRun) -> TrialResult {
+        let trial = TrialRun::new(self, case, reference.end.clone())?;
+        let ended = trial.run(Verb::Exec).await?;
+        trial.gaps()?;
+        let records = trial.records();
         if ended.outcome != RunOutcome::Succeeded {
             let why = failure(&records).unwrap_or_default();
             return Err(Breach::of(format!("the second apply fails: {why}")).after(calls(&records, u64::MAX)).into());
         }
-        let again = made(&records).find(|made| !made.change.effect.repeats && !self.is_fleeting(case, made.instance));
+        let again =
+            sent_writes(&records).find(|made| !made.change.effect.repeats && !self.is_temporary(case, made.instance));
         if let Some(made) = again {
             let what = format!("the second apply changes something: {}", short(&words::request(made.request)));
             return Err(Breach::of(what).after(calls(&records, made.seq)).into());
@@ -36,23 +37,30 @@ impl Harness {
         Ok(Judgement::holds(1))
     }
 
-    pub(crate) async fn notices(&self, case: &Case, undisturbed: &Undisturbed) -> Tried {
-        let harms = self.harms(case, undisturbed);
-        let named = |what: &String| harms.iter().any(|harm| harm.undoes && harm.what == *what);
+    pub(crate) async fn notices(&self, case: &Case, reference: &ReferenceRun) -> TrialResult {
+        let sabotages = self.sabotages(case, reference);
+        let named = |what: &String| sabotages.iter().any(|harm| harm.undoes && harm.what == *what);
         if let Some(what) = case.unnoticed.keys().find(|what| !named(what)) {
-            return Err(Trouble::Unjudged(format!("`unnoticed` of the case names {what}, which it does not change")));
+            return Err(TrialError::Unjudged(format!(
+                "`unnoticed` of the case names {what}, which it does not change"
+            )));
         }
+
         let mut trials = 0;
-        for (number, harm) in harms.into_iter().enumerate().filter(|(number, _)| self.is_meant(&number.to_string())) {
-            let Harm { what, state, .. } = harm;
+        for (number, harm) in
+            sabotages.into_iter().enumerate().filter(|(number, _)| self.is_selected(&number.to_string()))
+        {
+            let SabotageTrial { what, state, .. } = harm;
             if let Some(state) = state {
                 trials += 1;
                 self.is_noticed(case, state, &what, number).await?;
             }
         }
+
         match trials {
-            0 => Err(Trouble::Unjudged(
-                "the case leaves nothing that could be undone behind its back; `[[sabotage]]` in its world says what harm is to be noticed"
+            0 => Err(TrialError::Unjudged(
+                "the case leaves nothing that could be undone behind its back; `[[sabotage]]` in its world says what \
+                 harm is to be noticed"
                     .to_owned(),
             )),
             trials => {
@@ -64,44 +72,46 @@ impl Harness {
     }
 
     /// Returns the sabotage to try: each lasting change of the case reverted, and the sabotage that the case describes.
-    pub(crate) fn harms(&self, case: &Case, undisturbed: &Undisturbed) -> Vec<Harm> {
-        let Undisturbed { before, end, .. } = undisturbed;
-        let lasting = self.lasting(case, undisturbed);
+    pub(crate) fn sabotages(&self, case: &Case, reference: &ReferenceRun) -> Vec<SabotageTrial> {
+        let ReferenceRun { before, end, .. } = reference;
+        let lasting = self.lasting(case, reference);
         let things = differences(before, end).into_iter().filter(|thing| lasting.contains(thing)).map(|thing| {
             let mut state = end.clone();
             state.sabotage(&thing, before);
             // A simulated controller may have repaired it at once.
             let state = (!differences(&state, end).is_empty()).then_some(state);
-            Harm { what: thing.to_string(), undoes: true, state }
+            SabotageTrial { what: thing.to_string(), undoes: true, state }
         });
         let described = case.sabotage.iter().map(|sabotage| {
             let mut state = end.clone();
             sabotage.strike(&mut state);
-            Harm { what: sabotage.to_string(), undoes: false, state: Some(state) }
+            SabotageTrial { what: sabotage.to_string(), undoes: false, state: Some(state) }
         });
         things.chain(described).collect()
     }
 
     /// Returns the parts of the world that lasting writes changed. Writes that are declared harmless or repeating don't
     /// count.
-    fn lasting(&self, case: &Case, undisturbed: &Undisturbed) -> BTreeSet<Thing> {
-        let lasting: BTreeSet<_> = made(&undisturbed.records)
-            .filter(|made| !made.change.effect.repeats && !made.is_harmless() && !self.is_fleeting(case, made.instance))
+    fn lasting(&self, case: &Case, reference: &ReferenceRun) -> BTreeSet<Thing> {
+        let lasting: BTreeSet<_> = sent_writes(&reference.records)
+            .filter(|made| {
+                !made.change.effect.repeats && !made.is_harmless() && !self.is_temporary(case, made.instance)
+            })
             .map(|made| (made.instance.clone(), made.call))
             .collect();
         let done =
-            undisturbed.end.done.iter().filter(|done| done.call.as_ref().is_some_and(|call| lasting.contains(call)));
+            reference.end.done.iter().filter(|done| done.call.as_ref().is_some_and(|call| lasting.contains(call)));
         done.flat_map(|done| done.touched.iter().cloned()).collect()
     }
 
-    async fn is_noticed(&self, case: &Case, state: State, what: &str, number: usize) -> Result<(), Trouble> {
-        let evening = Evening::new(self, case, state)?;
-        let ended = evening.run(Verb::Exec).await?;
-        evening.gaps()?;
-        let records = evening.records();
+    async fn is_noticed(&self, case: &Case, state: State, what: &str, number: usize) -> Result<(), TrialError> {
+        let trial = TrialRun::new(self, case, state)?;
+        let ended = trial.run(Verb::Exec).await?;
+        trial.gaps()?;
+        let records = trial.records();
         let says = |event: &Event| matches!(event, Event::Verified { wrong, .. } if !wrong.is_empty());
         let noticed = ended.outcome != RunOutcome::Succeeded
-            || made(&records).any(|made| !made.change.effect.repeats && !self.is_fleeting(case, made.instance))
+            || sent_writes(&records).any(|made| !made.change.effect.repeats && !self.is_temporary(case, made.instance))
             || records.iter().any(|record| says(&record.event));
         let what = match (noticed, case.unnoticed.contains_key(what)) {
             (true, false) | (false, true) => return Ok(()),

@@ -11,61 +11,66 @@ use serde_json::Value;
 
 /// The real time limit of a call into a plugin, which detects plugins that never end. On a busy computer, a plugin that
 /// reads a flood of output may need much of it.
-const REAL: Duration = Duration::from_secs(60);
+const REAL_TIME_LIMIT: Duration = Duration::from_secs(60);
 /// The maximum capability calls of one attempt. A plugin that makes more in a case counts as never ending.
-const CALLS: u32 = 5_000;
+const MAX_CALLS: u32 = 5_000;
 
 /// Plugins whose pauses are skipped.
-pub(crate) struct Hasty {
+pub(crate) struct FastForwardPlugins {
     plugins: Arc<dyn Plugins>,
     /// The crashes and exceeded limits that were seen.
-    pub(crate) broke: Mutex<Vec<String>>,
+    pub(crate) defects: Mutex<Vec<String>>,
 }
 
-impl Hasty {
+impl FastForwardPlugins {
     pub(crate) fn new(plugins: &Arc<dyn Plugins>) -> Arc<Self> {
-        Arc::new(Self { plugins: Arc::clone(plugins), broke: Mutex::default() })
+        Arc::new(Self { plugins: Arc::clone(plugins), defects: Mutex::default() })
     }
 
-    fn hurried(&self, call: PluginCall) -> (PluginCall, Arc<Clock>) {
+    fn wrap_call(&self, call: PluginCall) -> (PluginCall, Arc<FastForwardBroker>) {
         let most = call.deadline.saturating_duration_since(Instant::now());
         let most = u64::try_from(most.as_millis()).unwrap_or(u64::MAX);
-        let clock = Arc::new(Clock { broker: call.broker, slept: AtomicU64::new(0), most, calls: AtomicU32::new(0) });
-        let deadline = call.deadline.min(Instant::now() + REAL);
+        let clock = Arc::new(FastForwardBroker {
+            broker: call.broker,
+            slept: AtomicU64::new(0),
+            most,
+            calls: AtomicU32::new(0),
+        });
+        let deadline = call.deadline.min(Instant::now() + REAL_TIME_LIMIT);
         (PluginCall { broker: Arc::clone(&clock) as Arc<dyn Broker>, deadline, ..call }, clock)
     }
 
-    fn note<T>(&self, result: Result<T, PluginError>, clock: &Clock) -> Result<T, PluginError> {
-        let many = clock.calls.load(Ordering::Relaxed) > CALLS;
-        let broke = match &result {
-            _ if many => Some(format!("it made more than {CALLS} calls")),
+    fn note<T>(&self, result: Result<T, PluginError>, clock: &FastForwardBroker) -> Result<T, PluginError> {
+        let many = clock.calls.load(Ordering::Relaxed) > MAX_CALLS;
+        let defect = match &result {
+            _ if many => Some(format!("it made more than {MAX_CALLS} calls")),
             Err(error @ (PluginError::Crashed { .. } | PluginError::Limit { .. } | PluginError::Unfit { .. })) => {
                 Some(error.to_string())
             }
             Err(PluginError::Call(_) | PluginError::BadAnswer { .. }) | Ok(_) => None,
         };
-        if let Some(broke) = broke {
-            self.broke.lock().unwrap_or_else(PoisonError::into_inner).push(broke);
+        if let Some(defect) = defect {
+            self.defects.lock().unwrap_or_else(PoisonError::into_inner).push(defect);
         }
         result
     }
 }
 
 #[async_trait]
-impl Plugins for Hasty {
+impl Plugins for FastForwardPlugins {
     async fn converge(&self, call: PluginCall) -> Result<Value, PluginError> {
-        let (call, clock) = self.hurried(call);
+        let (call, clock) = self.wrap_call(call);
         self.note(self.plugins.converge(call).await, &clock)
     }
 
     async fn verify(&self, call: PluginCall) -> Result<Vec<String>, PluginError> {
-        let (call, clock) = self.hurried(call);
+        let (call, clock) = self.wrap_call(call);
         self.note(self.plugins.verify(call).await, &clock)
     }
 }
 
 /// A broker that skips pauses, and adds their duration to the plugin's clock.
-struct Clock {
+struct FastForwardBroker {
     broker: Arc<dyn Broker>,
     /// The skipped time in milliseconds.
     slept: AtomicU64,
@@ -75,9 +80,9 @@ struct Clock {
 }
 
 #[async_trait]
-impl Broker for Clock {
+impl Broker for FastForwardBroker {
     async fn call(&self, mut request: Request) -> Response {
-        if self.calls.fetch_add(1, Ordering::Relaxed) > CALLS {
+        if self.calls.fetch_add(1, Ordering::Relaxed) > MAX_CALLS {
             return Err(CallError::TimedOut("the step's time is over".to_owned()));
         }
         if let Call::Note(Note::Pause { milliseconds }) = &mut request.call {

@@ -14,25 +14,30 @@ use crate::session::Api;
 
 impl KubeBackend {
     /// Determines whether a write has happened.
-    pub(crate) async fn judged(&self, api: &Api, op: &KubeWrite, prior: &Prior) -> Result<ChangeOutcome, CallError> {
+    pub(crate) async fn determine_outcome(
+        &self,
+        api: &Api,
+        op: &KubeWrite,
+        prior: &Prior,
+    ) -> Result<ChangeOutcome, CallError> {
         match op {
             KubeWrite::Apply { manifest, .. } => {
                 let object = ObjectRef::of(manifest).map_err(CallError::Invalid)?;
-                let word = word(prior, api.part(&object, None).await?.as_ref(), &api.ctx.field_manager);
-                self.written(api, op, word, true).await
+                let evidence = word(prior, api.get_subresource(&object, None).await?.as_ref(), &api.ctx.field_manager);
+                self.object_write_outcome(api, op, evidence, true).await
             }
             KubeWrite::Patch { object, patch_type, subresource, .. } => {
-                let now = api.part(object, subresource.as_deref()).await?;
+                let now = api.get_subresource(object, subresource.as_deref()).await?;
                 let repeats = match patch_type {
                     PatchType::Merge | PatchType::Strategic => true,
                     // Repeating a JSON patch could add a second item to a list.
                     PatchType::JsonPatch => false,
                 };
-                self.written(api, op, word(prior, now.as_ref(), &api.ctx.field_manager), repeats).await
+                self.object_write_outcome(api, op, word(prior, now.as_ref(), &api.ctx.field_manager), repeats).await
             }
             KubeWrite::Scale { object, .. } => {
-                let now = api.part(object, None).await?;
-                self.written(api, op, word(prior, now.as_ref(), &api.ctx.field_manager), true).await
+                let now = api.get_subresource(object, None).await?;
+                self.object_write_outcome(api, op, word(prior, now.as_ref(), &api.ctx.field_manager), true).await
             }
             KubeWrite::Delete { object, .. } | KubeWrite::Evict { pod: object, .. } => {
                 Ok(gone(object, prior, api.get(object).await?.as_ref()))
@@ -46,7 +51,8 @@ impl KubeBackend {
                 }
                 let program = argv.first().map_or("", String::as_str);
                 Ok(ChangeOutcome::Unclear(format!(
-                    "a process in a pod leaves no mark: whether {program} was run in {pod}, and how it ended, nobody kept"
+                    "a process in a pod leaves no mark: whether {program} was run in {pod}, and how it ended, nobody \
+                     kept"
                 )))
             }
             KubeWrite::CopyIn { pod, container, path, .. } | KubeWrite::PutBack { pod, container, path, .. } => {
@@ -60,20 +66,20 @@ impl KubeBackend {
         }
     }
 
-    async fn written(
+    async fn object_write_outcome(
         &self,
         api: &Api,
         op: &KubeWrite,
-        word: WriteEvidence,
+        evidence: WriteEvidence,
         repeats: bool,
     ) -> Result<ChangeOutcome, CallError> {
-        match word {
+        match evidence {
             WriteEvidence::Made => Ok(done()),
             WriteEvidence::NotMade => Ok(ChangeOutcome::NotDone),
             WriteEvidence::Between if !repeats => Ok(ChangeOutcome::Unclear(
                 "the object was changed since, and a JSON patch that is issued twice may act twice".to_owned(),
             )),
-            WriteEvidence::Between => match self.met(api, op).await {
+            WriteEvidence::Between => match self.read_prior(api, op).await {
                 Ok(Prior::Object { live, would })
                     if live.as_ref().map(|object| comparable_part(object, subresource(op)))
                         == would.as_ref().map(|object| comparable_part(object, subresource(op))) =>

@@ -7,40 +7,42 @@ use runbook_model::call::{KubeWrite, PodUndo, SshWrite, Undo, WriteOp};
 use runbook_model::event::{Event, Instance, Record, RunOutcome, Verb};
 use runbook_world::{How, State, Thing, contrast, differences};
 
-use crate::cuts::{trial, words};
-use crate::evening::{Evening, Undisturbed, calls, failure, made, short};
-use crate::{Breach, Case, Harness, Judgement, Tried, Trouble};
+use crate::crashes::{describe_crash, trial_name};
+use crate::trial::{ReferenceRun, TrialRun, calls, failure, sent_writes, short};
+use crate::{Breach, Case, Harness, Judgement, TrialError, TrialResult};
 
 /// The name of the trial without a crash.
 const WHOLE: &str = "whole";
 
 impl Harness {
-    pub(crate) async fn undoes(&self, case: &Case, undisturbed: &Undisturbed) -> Tried {
+    pub(crate) async fn undoes(&self, case: &Case, reference: &ReferenceRun) -> TrialResult {
         let (mut trials, mut stuck, mut notes) = (0, Vec::new(), BTreeSet::new());
-        if self.is_meant(WHOLE) {
+        if self.is_selected(WHOLE) {
             trials += 1;
             match self.undone(case, None, WHOLE).await? {
-                Undone::Back(said) => notes.extend(said),
-                Undone::Stuck { by_hand: Some(what), .. } => {
+                UndoResult::Restored(said) => notes.extend(said),
+                UndoResult::Stuck { by_hand: Some(what), .. } => {
                     notes.insert(format!("declared: only a person can: {what}"));
                 }
-                Undone::Stuck { why, breach, .. } => {
+                UndoResult::Stuck { why, breach, .. } => {
                     return Err(Breach { what: format!("the undo ends stuck: {why}"), ..breach }.into());
                 }
             }
         }
+
         // Crash at each write and then undo, as a user would who doesn't want to resume.
-        for made in made(&undisturbed.records) {
+        for made in sent_writes(&reference.records) {
             for how in [How::Before, How::After] {
-                let name = trial(made.seq, how);
-                if self.is_meant(&name) {
+                let name = trial_name(made.seq, how);
+                if self.is_selected(&name) {
                     trials += 1;
-                    if let Undone::Stuck { why, .. } = self.undone(case, Some((made.seq, how)), &name).await? {
+                    if let UndoResult::Stuck { why, .. } = self.undone(case, Some((made.seq, how)), &name).await? {
                         stuck.push(format!("after {name}: {}", short(&why)));
                     }
                 }
             }
         }
+
         let stuck = stuck.first().map(|first| {
             format!("the undo of {} of {trials} runs that were cut off ended stuck; {first}", stuck.len())
         });
@@ -48,26 +50,28 @@ impl Harness {
     }
 
     /// Runs the case to its end or to a crash, and undoes it.
-    async fn undone(&self, case: &Case, crash: Option<(u64, How)>, name: &str) -> Result<Undone, Trouble> {
-        let evening = Evening::new(self, case, case.world.clone())?;
+    async fn undone(&self, case: &Case, crash: Option<(u64, How)>, name: &str) -> Result<UndoResult, TrialError> {
+        let trial = TrialRun::new(self, case, case.world.clone())?;
         // The error of a run that was crashed on purpose is expected.
-        let ended = evening.go(Verb::Exec, crash).await?;
+        let ended = trial.run_session(Verb::Exec, crash).await?;
         if crash.is_none() {
             ended?;
         }
-        let (ended, unwound) = evening.undo().await?;
-        evening.gaps()?;
-        let records = evening.records();
-        let when = crash.map(|crash| format!("{}, ", words(crash))).unwrap_or_default();
+
+        let (ended, unwound) = trial.undo().await?;
+        trial.gaps()?;
+        let records = trial.records();
+        let when = crash.map(|crash| format!("{}, ", describe_crash(crash))).unwrap_or_default();
         let told = |what: String| Breach::of(format!("{when}{what}")).at(name).after(calls(&records, u64::MAX));
         if let Some(why) = unwound.stuck {
             // The earlier changes stay until a person has done the manual part.
-            return Ok(Undone::Stuck { by_hand: by_hand(&records), breach: told(String::new()), why });
+            return Ok(UndoResult::Stuck { by_hand: by_hand(&records), breach: told(String::new()), why });
         }
+
         if ended.outcome != RunOutcome::Succeeded {
             return Err(told(format!("the undo fails: {}", failure(&records).unwrap_or_default())).into());
         }
-        let state = evening.world.state().clone();
+        let state = trial.world.state().clone();
         let excused = touched(&state, &left(&records));
         for thing in differences(&case.world, &state) {
             if !excused.contains(&thing) {
@@ -75,14 +79,14 @@ impl Harness {
                 return Err(told(format!("after the undo, {thing} is not as it was before: {contrast}")).into());
             }
         }
-        Ok(Undone::Back(notes(&records)))
+        Ok(UndoResult::Restored(notes(&records)))
     }
 }
 
 /// The result of an undo that breaks no law by itself.
-enum Undone {
+enum UndoResult {
     /// The earlier state is restored. The strings are notes for the report.
-    Back(BTreeSet<String>),
+    Restored(BTreeSet<String>),
     /// The undo is stuck.
     Stuck { by_hand: Option<String>, why: String, breach: Breach },
 }
@@ -93,7 +97,8 @@ pub(crate) fn left(records: &[Record]) -> BTreeSet<(Instance, u32)> {
         Event::Left { instance, call, .. } => Some((instance.clone(), *call)),
         _ => None,
     });
-    let harmless = made(records).filter(|made| made.is_harmless()).map(|made| (made.instance.clone(), made.call));
+    let harmless =
+        sent_writes(records).filter(|made| made.is_harmless()).map(|made| (made.instance.clone(), made.call));
     left.chain(harmless).collect()
 }
 
@@ -109,7 +114,7 @@ pub(crate) fn by_hand(records: &[Record]) -> Option<String> {
         Event::Stuck { instance, call: Some(call), .. } => Some((instance, *call)),
         _ => None,
     })?;
-    let made = made(records).find(|made| (made.instance, made.call) == stuck)?;
+    let made = sent_writes(records).find(|made| (made.instance, made.call) == stuck)?;
     match &made.change.op {
         WriteOp::Ssh(
             SshWrite::Run { undo: Undo::ByHand(what), .. } | SshWrite::Http { undo: Undo::ByHand(what), .. },

@@ -20,28 +20,28 @@ use runbook_traits::backend::{Backend, NoRuns, Secrets};
 use runbook_world::{Crash, How, State, World};
 
 use crate::case::FOLDER;
-use crate::hasty::Hasty;
-use crate::{Case, Harness, Trouble};
+use crate::fast_forward::FastForwardPlugins;
+use crate::{Case, Harness, TrialError};
 
 /// The number of calls that are shown with a breach.
 const SHOWN: usize = 12;
 
 /// One run of a case, with its own world and run folder.
-pub(crate) struct Evening<'a> {
+pub(crate) struct TrialRun<'a> {
     case: &'a Case,
     pub(crate) harness: &'a Harness,
     pub(crate) world: Arc<World>,
     /// The backend that the engine calls: the world, or a hostile wrapper around it.
     pub(crate) backend: Arc<dyn Backend>,
-    pub(crate) plugins: Arc<Hasty>,
+    pub(crate) plugins: Arc<FastForwardPlugins>,
     folder: tempfile::TempDir,
     records: Arc<Mutex<Vec<Record>>>,
 }
 
 /// Collects the journal's records.
-struct Listener(Arc<Mutex<Vec<Record>>>);
+struct RecordCollector(Arc<Mutex<Vec<Record>>>);
 
-impl Watcher for Listener {
+impl Watcher for RecordCollector {
     fn record(&self, record: &Record) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push(record.clone());
     }
@@ -57,27 +57,27 @@ impl Gate for Yes {
     }
 }
 
-impl<'a> Evening<'a> {
-    pub(crate) fn new(harness: &'a Harness, case: &'a Case, state: State) -> Result<Self, Trouble> {
+impl<'a> TrialRun<'a> {
+    pub(crate) fn new(harness: &'a Harness, case: &'a Case, state: State) -> Result<Self, TrialError> {
         let world = Arc::new(World::new(state));
         // Keep the journal in memory if possible. Thousands are written, and power loss isn't tested.
         let memory = std::path::Path::new("/dev/shm");
         let made = tempfile::Builder::new().prefix("runbook-law-").tempdir_in(memory).or_else(|_| tempfile::tempdir());
-        let folder = made.map_err(|error| Trouble::Unjudged(format!("no folder for a run: {error}")))?;
+        let folder = made.map_err(|error| TrialError::Unjudged(format!("no folder for a run: {error}")))?;
         let backend = Arc::clone(&world) as Arc<dyn Backend>;
-        let plugins = Hasty::new(&harness.plugins);
+        let plugins = FastForwardPlugins::new(&harness.plugins);
         Ok(Self { case, harness, world, backend, plugins, folder, records: Arc::default() })
     }
 
-    fn engine(&self, verb: Verb, crash: Option<(u64, How)>) -> Result<Engine, Trouble> {
+    fn engine(&self, verb: Verb, crash: Option<(u64, How)>) -> Result<Engine, TrialError> {
         let folder: PathBuf = self.folder.path().join("run");
         let vault = Vault::open(&self.folder.path().join("key"), folder.join("blobs"))
-            .map_err(|error| Trouble::Unjudged(format!("no vault for a run: {error}")))?;
+            .map_err(|error| TrialError::Unjudged(format!("no vault for a run: {error}")))?;
         let (file, past) = match journal::create(&folder) {
             Ok(file) => (file, History::default()),
             Err(_) => journal::reopen(&folder, Some(&vault))?,
         };
-        let mut watchers: Vec<Arc<dyn Watcher>> = vec![Arc::new(Listener(Arc::clone(&self.records)))];
+        let mut watchers: Vec<Arc<dyn Watcher>> = vec![Arc::new(RecordCollector(Arc::clone(&self.records)))];
         watchers.extend(crash.map(|(after, how)| Crash::watcher(&self.world, after, how)));
         let start = Start::after(&past);
         let redactor = Redactor::new(&self.case.secrets);
@@ -122,23 +122,23 @@ impl<'a> Evening<'a> {
 
     /// Starts or continues the run in a new session, with an optional crash. The outer error means that the session
     /// couldn't start.
-    pub(crate) async fn go(
+    pub(crate) async fn run_session(
         &self,
         verb: Verb,
         crash: Option<(u64, How)>,
-    ) -> Result<Result<Ended, JournalError>, Trouble> {
+    ) -> Result<Result<Ended, JournalError>, TrialError> {
         let engine = self.engine(verb, crash)?;
         let header = Header { program: "law".to_owned(), pid: 1, ..Header::default() };
         let ended = engine.run(&self.case.runbook, self.case.inputs.clone(), header).await;
         if let (Err(_), Some((after, _))) = (&ended, crash) {
-            self.tear(after)?;
+            self.tear_journal(after)?;
         }
-        self.goodbye(ended.is_ok()).await;
+        self.end_session(ended.is_ok()).await;
         Ok(ended)
     }
 
     /// Truncates the journal after a record, and leaves a torn piece of the next one, as a crash would.
-    fn tear(&self, after: u64) -> Result<(), Trouble> {
+    fn tear_journal(&self, after: u64) -> Result<(), TrialError> {
         let path = self.folder.path().join("run").join(runbook_model::journal::FILE);
         let text = self.journal();
         let after = usize::try_from(after).unwrap_or(usize::MAX);
@@ -146,7 +146,7 @@ impl<'a> Evening<'a> {
         let piece = text.get(whole..whole + after % 40).unwrap_or_default();
         let piece = piece.split('\n').next().unwrap_or_default();
         std::fs::write(&path, format!("{}{piece}", &text[..whole]))
-            .map_err(|error| Trouble::Unjudged(format!("the journal of a trial: {error}")))?;
+            .map_err(|error| TrialError::Unjudged(format!("the journal of a trial: {error}")))?;
         self.records.lock().unwrap_or_else(PoisonError::into_inner).truncate(after);
         // The plugin may have made more calls before it noticed the crash. The case needn't describe those.
         self.world.state().gaps.clear();
@@ -154,24 +154,24 @@ impl<'a> Evening<'a> {
     }
 
     /// Runs a session without a crash.
-    pub(crate) async fn run(&self, verb: Verb) -> Result<Ended, Trouble> {
-        Ok(self.go(verb, None).await??)
+    pub(crate) async fn run(&self, verb: Verb) -> Result<Ended, TrialError> {
+        Ok(self.run_session(verb, None).await??)
     }
 
     /// Undoes the whole run.
-    pub(crate) async fn undo(&self) -> Result<(Ended, Unwound), Trouble> {
+    pub(crate) async fn undo(&self) -> Result<(Ended, Unwound), TrialError> {
         self.undo_some(&Undo::default()).await
     }
 
     /// Undoes a part of the run.
-    pub(crate) async fn undo_some(&self, what: &Undo) -> Result<(Ended, Unwound), Trouble> {
+    pub(crate) async fn undo_some(&self, what: &Undo) -> Result<(Ended, Unwound), TrialError> {
         let header = Header { program: "law".to_owned(), pid: 1, ..Header::default() };
         let undone = self.engine(Verb::Undo, None)?.undo(&self.case.runbook, what, header).await?;
-        self.goodbye(true).await;
+        self.end_session(true).await;
         Ok(undone)
     }
 
-    async fn goodbye(&self, well: bool) {
+    async fn end_session(&self, well: bool) {
         {
             let mut power = self.world.power();
             (power.off, power.cut) = (false, false);
@@ -192,16 +192,16 @@ impl<'a> Evening<'a> {
     }
 
     /// Fails if the run made a call that the world doesn't describe.
-    pub(crate) fn gaps(&self) -> Result<(), Trouble> {
+    pub(crate) fn gaps(&self) -> Result<(), TrialError> {
         match self.world.state().gaps.first() {
             None => Ok(()),
-            Some(gap) => Err(Trouble::Unjudged(format!("the world of the case does not say: {gap}"))),
+            Some(gap) => Err(TrialError::Unjudged(format!("the world of the case does not say: {gap}"))),
         }
     }
 }
 
 /// The run of a case without any injected failure. Other trials are compared with it.
-pub(crate) struct Undisturbed {
+pub(crate) struct ReferenceRun {
     pub(crate) before: State,
     pub(crate) end: State,
     pub(crate) records: Vec<Record>,
@@ -209,31 +209,27 @@ pub(crate) struct Undisturbed {
     gap: Option<String>,
 }
 
-impl Undisturbed {
+impl ReferenceRun {
     /// Checks that the run succeeded without gaps. Otherwise the laws can't be judged by it.
-    pub(crate) fn is_good(&self) -> Result<(), String> {
+    pub(crate) fn check_succeeded(&self) -> Result<(), TrialError> {
         if let Some(gap) = &self.gap {
-            return Err(format!("the world of the case does not say: {gap}"));
+            return Err(TrialError::Unjudged(format!("the world of the case does not say: {gap}")));
         }
         match (self.outcome, failure(&self.records)) {
             (RunOutcome::Succeeded, _) => Ok(()),
-            (_, Some(why)) => Err(format!("the case does not end well: {why}")),
-            (outcome, None) => Err(format!("the case does not end well: {outcome:?}")),
+            (_, Some(why)) => Err(TrialError::Unjudged(format!("the case does not end well: {why}"))),
+            (outcome, None) => Err(TrialError::Unjudged(format!("the case does not end well: {outcome:?}"))),
         }
     }
 }
 
 impl Harness {
-    pub(crate) async fn undisturbed(&self, case: &Case) -> Result<Undisturbed, String> {
-        let told = |trouble: Trouble| match trouble {
-            Trouble::Unjudged(why) => why,
-            Trouble::Breach(breach) => breach.what,
-        };
-        let evening = Evening::new(self, case, case.world.clone()).map_err(told)?;
-        let ended = evening.run(Verb::Exec).await.map_err(told)?;
-        let end = evening.world.state().clone();
+    pub(crate) async fn reference_run(&self, case: &Case) -> Result<ReferenceRun, TrialError> {
+        let trial = TrialRun::new(self, case, case.world.clone())?;
+        let ended = trial.run(Verb::Exec).await?;
+        let end = trial.world.state().clone();
         let gap = end.gaps.first().cloned();
-        Ok(Undisturbed { before: case.world.clone(), end, records: evening.records(), outcome: ended.outcome, gap })
+        Ok(ReferenceRun { before: case.world.clone(), end, records: trial.records(), outcome: ended.outcome, gap })
     }
 
     /// True if an instance belongs to the plugin under test, and not to one that only supports the case.
@@ -245,7 +241,7 @@ impl Harness {
     }
 
     /// True if the changes of an instance only last until the end of its block.
-    pub(crate) fn is_fleeting(&self, case: &Case, instance: &Instance) -> bool {
+    pub(crate) fn is_temporary(&self, case: &Case, instance: &Instance) -> bool {
         let step = case.runbook.trail(&instance.step).and_then(|trail| trail.last().copied());
         let action = step.and_then(|step| match &step.uses {
             Uses::Action { plugin, action } => self.actions.action(plugin, action),
@@ -268,7 +264,7 @@ pub(crate) fn failure(records: &[Record]) -> Option<String> {
 }
 
 /// A write that was sent to its target.
-pub(crate) struct Made<'a> {
+pub(crate) struct SentWrite<'a> {
     pub(crate) seq: u64,
     pub(crate) instance: &'a Instance,
     pub(crate) call: u32,
@@ -277,7 +273,7 @@ pub(crate) struct Made<'a> {
     pub(crate) diff: &'a runbook_model::event::Diff,
 }
 
-impl Made<'_> {
+impl SentWrite<'_> {
     /// True if the write is a process, which can be killed while it runs.
     pub(crate) fn is_process(&self) -> bool {
         match &self.change.op {
@@ -300,10 +296,10 @@ impl Made<'_> {
 }
 
 /// Returns the writes that were sent, except those of an undo.
-pub(crate) fn made(records: &[Record]) -> impl Iterator<Item = Made<'_>> {
+pub(crate) fn sent_writes(records: &[Record]) -> impl Iterator<Item = SentWrite<'_>> {
     records.iter().filter_map(|record| match &record.event {
         Event::Intended { instance, call, request, diff, undoes: None, .. } => match &request.call {
-            Call::Change(change) => Some(Made { seq: record.seq, instance, call: *call, request, change, diff }),
+            Call::Change(change) => Some(SentWrite { seq: record.seq, instance, call: *call, request, change, diff }),
             Call::Read(_) | Call::Note(_) => None,
         },
         _ => None,

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use runbook_model::event::{Event, Instance, Record, StepOutcome, Verb};
 
-use crate::evening::{Evening, calls, made, short};
-use crate::plans::{Step, missing, planned};
-use crate::{Breach, Case, Harness, Judgement, Tried, judged};
+use crate::plans::{WriteEntry, missing, planned};
+use crate::trial::{TrialRun, calls, sent_writes, short};
+use crate::{Breach, Case, Harness, Judgement, TrialResult, judged};
 
 /// The outcome and reason of each step instance.
-type Ends = BTreeMap<Instance, (StepOutcome, Option<String>)>;
+type StepOutcomes = BTreeMap<Instance, (StepOutcome, Option<String>)>;
 
-fn ends(records: &[Record]) -> Ends {
+fn ends(records: &[Record]) -> StepOutcomes {
     let ends = records.iter().filter_map(|record| match &record.event {
         Event::StepFinished { instance, outcome, reason, .. } => Some((instance.clone(), (*outcome, reason.clone()))),
         _ => None,
@@ -23,23 +23,24 @@ impl Harness {
     /// Plans a runbook, runs it, and compares the two. Steps that the plan calls unchanged must be unchanged, certain
     /// changes must happen, and refusals must have the same message. "May change" promises nothing.
     pub async fn keeps_its_word(&self, case: &Case) -> Judgement {
-        judged(self.word(case).await)
+        judged(self.compare_plan_with_run(case).await)
     }
 
-    async fn word(&self, case: &Case) -> Tried {
-        let plan = Evening::new(self, case, case.world.clone())?;
+    async fn compare_plan_with_run(&self, case: &Case) -> TrialResult {
+        let plan = TrialRun::new(self, case, case.world.clone())?;
         plan.run(Verb::Plan).await?;
         plan.gaps()?;
-        let exec = Evening::new(self, case, case.world.clone())?;
+        let exec = TrialRun::new(self, case, case.world.clone())?;
         exec.run(Verb::Exec).await?;
         exec.gaps()?;
-        let (said, done) = (plan.records(), exec.records());
-        let mut came = ends(&done);
-        let stopped = came.values().any(|(outcome, _)| !outcome.is_ok());
+        let (plan_records, done) = (plan.records(), exec.records());
+        let mut run_outcomes = ends(&done);
+        let stopped = run_outcomes.values().any(|(outcome, _)| !outcome.is_ok());
+
         // A plan continues after a refused step, but a run skips the rest.
-        came.retain(|_, (outcome, _)| !(stopped && *outcome == StepOutcome::Skipped));
-        for (instance, (outcome, reason)) in ends(&said) {
-            let breach = match (outcome, came.get(&instance)) {
+        run_outcomes.retain(|_, (outcome, _)| !(stopped && *outcome == StepOutcome::Skipped));
+        for (instance, (outcome, reason)) in ends(&plan_records) {
+            let breach = match (outcome, run_outcomes.get(&instance)) {
                 (StepOutcome::MayChange, _) => None,
                 // The run doesn't reach the steps after a failure.
                 (_, None) if stopped => None,
@@ -57,18 +58,24 @@ impl Harness {
                 (StepOutcome::Unchanged | StepOutcome::Skipped, _) => None,
                 (StepOutcome::Changed, Some((_, why))) => {
                     let is = |other: &Instance| *other == instance;
-                    let applied: Vec<Step> = made(&done)
+                    let applied: Vec<WriteEntry> = sent_writes(&done)
                         .filter(|made| is(made.instance))
-                        .map(|made| Step { text: short(""), op: &made.change.op, diff: made.diff, perhaps: false })
+                        .map(|made| WriteEntry {
+                            text: short(""),
+                            op: &made.change.op,
+                            diff: made.diff,
+                            perhaps: false,
+                        })
                         .collect();
-                    missing(&planned(&said, &is), &applied).map(|what| format!("{what} ({})", text(why)))
+                    missing(&planned(&plan_records, &is), &applied).map(|what| format!("{what} ({})", text(why)))
                 }
                 (_, Some((other, why))) => (other.is_ok() || *why != reason).then(|| {
                     format!("the plan refuses it ({}), and the run says {other:?} ({})", text(&reason), text(why))
                 }),
             };
+
             if let Some(what) = breach {
-                return Err(Breach::of(format!("{instance}: {what}")).after(calls(&said, u64::MAX)).into());
+                return Err(Breach::of(format!("{instance}: {what}")).after(calls(&plan_records, u64::MAX)).into());
             }
         }
         Ok(Judgement::holds(1))

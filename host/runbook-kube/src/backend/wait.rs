@@ -8,37 +8,37 @@ use runbook_traits::backend::CallContext;
 use serde_json::Value;
 
 use crate::backend::KubeBackend;
-use crate::refusal::{keeps_us_out, may_pass};
+use crate::refusal::{ApiError, TransientCause};
 use crate::session::Api;
 
 /// The first and the longest pause between two polls.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(2));
 /// The longest time for which 401 and 403 are retried. A server that has just started doesn't know the permissions yet.
-const DAZED: Duration = Duration::from_secs(15);
+const STARTUP_GRACE: Duration = Duration::from_secs(15);
 /// The time for diagnosing a failed wait.
 const DIAGNOSIS: Duration = Duration::from_secs(5);
 
 /// The result of one poll.
-enum ReadOp {
+enum PollResult {
     Met,
-    NotYet(Pending),
+    NotYet(PendingState),
     /// The condition can no longer be met.
     Never(String),
 }
 
 /// The current state while a condition isn't met, for progress messages.
-struct Pending {
+struct PendingState {
     now: String,
     progress: Option<(u64, u64)>,
 }
 
 /// The goal of a wait: an object meets a condition, or no object matches a selector.
-pub(crate) enum Goal<'a> {
+pub(crate) enum WaitGoal<'a> {
     Object(&'a ObjectRef, &'a Condition),
     None(&'a Selector),
 }
 
-impl Goal<'_> {
+impl WaitGoal<'_> {
     fn described(&self) -> String {
         match self {
             Self::Object(object, condition) => condition::described(object, condition),
@@ -56,21 +56,21 @@ impl Goal<'_> {
         }
     }
 
-    async fn read(&self, api: &Api) -> Result<ReadOp, CallError> {
+    async fn read(&self, api: &Api) -> Result<PollResult, ApiError> {
         match self {
             Self::Object(object, condition) => {
                 let live = api.get(object).await?;
                 Ok(match condition::standing(object, condition, live.as_ref())? {
-                    ConditionStatus::Met => ReadOp::Met,
-                    ConditionStatus::NotYet { now, progress } => ReadOp::NotYet(Pending { now, progress }),
-                    ConditionStatus::Never(why) => ReadOp::Never(why),
+                    ConditionStatus::Met => PollResult::Met,
+                    ConditionStatus::NotYet { now, progress } => PollResult::NotYet(PendingState { now, progress }),
+                    ConditionStatus::Never(why) => PollResult::Never(why),
                 })
             }
             Self::None(selector) => {
                 let left = api.list(selector).await?;
-                let Some(first) = left.first() else { return Ok(ReadOp::Met) };
+                let Some(first) = left.first() else { return Ok(PollResult::Met) };
                 let now = format!("{} left: {}; of the first: {}", left.len(), names(&left), condition::leaving(first));
-                Ok(ReadOp::NotYet(Pending { now, progress: None }))
+                Ok(PollResult::NotYet(PendingState { now, progress: None }))
             }
         }
     }
@@ -84,7 +84,7 @@ impl Goal<'_> {
 
     /// True if the wait goes on while the cluster doesn't serve the kind, which may be installed later. In a wait for
     /// absence, an unknown kind is more likely a typo.
-    fn may_come(&self) -> bool {
+    fn waits_for_kind(&self) -> bool {
         !matches!(self, Self::None(_) | Self::Object(_, Condition::Absent))
     }
 }
@@ -105,48 +105,59 @@ fn names(objects: &[Value]) -> String {
 
 impl KubeBackend {
     /// Waits until the goal is met. In a plan, it polls only once.
-    pub(crate) async fn wait(&self, cluster: &str, goal: Goal<'_>, timeout: Duration, ctx: &CallContext) -> Response {
+    pub(crate) async fn wait(
+        &self,
+        cluster: &str,
+        goal: WaitGoal<'_>,
+        timeout: Duration,
+        ctx: &CallContext,
+    ) -> Response {
         let what = goal.described();
         if ctx.read_only {
-            return match self.look_once(cluster, &goal, ctx).await? {
-                ReadOp::Met => Ok(Answer::Unit),
-                ReadOp::NotYet(Pending { now, .. }) | ReadOp::Never(now) => {
+            return match self.poll_once(cluster, &goal, ctx).await? {
+                PollResult::Met => Ok(Answer::Unit),
+                PollResult::NotYet(PendingState { now, .. }) | PollResult::Never(now) => {
                     Err(CallError::Unknown(format!("cluster {cluster}: waits for {what}; now: {now}")))
                 }
             };
         }
+
         // Reserve some of the call's time for the diagnosis.
-        let kept = DIAGNOSIS.min(ctx.deadline.saturating_duration_since(Instant::now()) / 5);
-        let end = (Instant::now() + timeout).min(ctx.deadline - kept);
-        let mut hurried = ctx.clone();
-        hurried.deadline = end;
+        let reserved = DIAGNOSIS.min(ctx.deadline.saturating_duration_since(Instant::now()) / 5);
+        let end = (Instant::now() + timeout).min(ctx.deadline - reserved);
+        let mut short_ctx = ctx.clone();
+        short_ctx.deadline = end;
         let mut pause = PAUSES.0;
-        let mut last = Pending { now: "nobody could be asked".to_owned(), progress: None };
-        let mut silent = None;
-        let mut kept_out: Option<Instant> = None;
+        let mut last = PendingState { now: "nobody could be asked".to_owned(), progress: None };
+        let mut last_error = None;
+        let mut denied_since: Option<Instant> = None;
+
         loop {
-            let looked = self.look_once(cluster, &goal, &hurried).await;
-            kept_out = match &looked {
-                Err(error) if keeps_us_out(error) => kept_out.or_else(|| Some(Instant::now())),
-                _ => None,
+            let polled = self.poll_once(cluster, &goal, &short_ctx).await;
+            let transient = polled.as_ref().err().and_then(|failure| failure.transient);
+            denied_since = match transient {
+                Some(TransientCause::AccessDenied) => denied_since.or_else(|| Some(Instant::now())),
+                Some(TransientCause::ServerBusy) | None => None,
             };
-            match looked {
-                Ok(ReadOp::Met) => return Ok(Answer::Unit),
-                Ok(ReadOp::Never(why)) => {
-                    return Err(CallError::Failed(self.explained(cluster, &goal, &what, &why, ctx).await));
+
+            match polled.map_err(CallError::from) {
+                Ok(PollResult::Met) => return Ok(Answer::Unit),
+                Ok(PollResult::Never(why)) => {
+                    return Err(CallError::Failed(self.failure_message(cluster, &goal, &what, &why, ctx).await));
                 }
-                Ok(ReadOp::NotYet(pending)) => (last, silent) = (pending, None),
-                Err(error @ CallError::Unreachable(_)) => silent = Some(error),
-                Err(error) if may_pass(&error) => silent = Some(error),
-                Err(error) if kept_out.is_some_and(|since| since.elapsed() < DAZED.min(timeout / 3)) => {
-                    silent = Some(error);
+                Ok(PollResult::NotYet(pending)) => (last, last_error) = (pending, None),
+                Err(error @ CallError::Unreachable(_)) => last_error = Some(error),
+                Err(error) if transient == Some(TransientCause::ServerBusy) => last_error = Some(error),
+                Err(error) if denied_since.is_some_and(|since| since.elapsed() < STARTUP_GRACE.min(timeout / 3)) => {
+                    last_error = Some(error);
                 }
-                Err(CallError::NotFound(text)) if goal.may_come() => {
-                    (last, silent) = (Pending { now: text, progress: None }, None);
+                Err(CallError::NotFound(text)) if goal.waits_for_kind() => {
+                    (last, last_error) = (PendingState { now: text, progress: None }, None);
                 }
                 Err(CallError::TimedOut(_)) if Instant::now() >= end => {}
                 Err(error) => return Err(error),
             }
+
             if ctx.cancel.is_cancelled() {
                 return Err(CallError::Failed(format!("cluster {cluster}: cancelled while waiting for {what}")));
             }
@@ -154,7 +165,8 @@ impl KubeBackend {
             if left.is_zero() {
                 break;
             }
-            let now = silent.as_ref().map_or(last.now.clone(), ToString::to_string);
+
+            let now = last_error.as_ref().map_or(last.now.clone(), ToString::to_string);
             let (done, total) = last.progress.map_or((0, None), |(done, total)| (done, Some(total)));
             ctx.progress.progress(&format!("waiting for {what}: {now}"), done, total, "replicas");
             tokio::select! {
@@ -163,15 +175,16 @@ impl KubeBackend {
             }
             pause = (pause * 2).min(PAUSES.1);
         }
-        match silent {
+
+        match last_error {
             Some(error) => Err(CallError::TimedOut(format!("cluster {cluster}: waited for {what}; at last {error}"))),
-            None => Err(CallError::TimedOut(self.explained(cluster, &goal, &what, &last.now, ctx).await)),
+            None => Err(CallError::TimedOut(self.failure_message(cluster, &goal, &what, &last.now, ctx).await)),
         }
     }
 
     /// Polls once. It gets the session again each time, because the connection may have been lost and the kubeconfig
     /// renewed.
-    async fn look_once(&self, cluster: &str, goal: &Goal<'_>, ctx: &CallContext) -> Result<ReadOp, CallError> {
+    async fn poll_once(&self, cluster: &str, goal: &WaitGoal<'_>, ctx: &CallContext) -> Result<PollResult, ApiError> {
         let api = self.api(cluster, ctx).await?;
         let found = goal.read(&api).await;
         self.release(&api).await;
@@ -179,10 +192,17 @@ impl KubeBackend {
     }
 
     /// Builds the message of a failed wait, with all reasons that can be found.
-    async fn explained(&self, cluster: &str, goal: &Goal<'_>, what: &str, now: &str, ctx: &CallContext) -> String {
-        let mut hurried = ctx.clone();
-        hurried.deadline = ctx.deadline.min(Instant::now() + DIAGNOSIS);
-        let reasons = match self.api(cluster, &hurried).await {
+    async fn failure_message(
+        &self,
+        cluster: &str,
+        goal: &WaitGoal<'_>,
+        what: &str,
+        now: &str,
+        ctx: &CallContext,
+    ) -> String {
+        let mut short_ctx = ctx.clone();
+        short_ctx.deadline = ctx.deadline.min(Instant::now() + DIAGNOSIS);
+        let reasons = match self.api(cluster, &short_ctx).await {
             Ok(api) => goal.reasons(&api).await,
             Err(_) => Vec::new(),
         };

@@ -9,7 +9,7 @@ use crate::machine::Invocation;
 /// The kinds that maintain a number of replicas.
 const WITH_REPLICAS: [&str; 4] = ["Deployment", "StatefulSet", "ReplicaSet", "ReplicationController"];
 /// The file to which a container writes its termination message.
-const LAST_WORDS: &str = "/dev/termination-log";
+const TERMINATION_LOG: &str = "/dev/termination-log";
 
 /// True if a workload has a pod template with containers.
 pub(super) fn has_pods(workload: &Value) -> bool {
@@ -92,16 +92,18 @@ impl Cluster {
         let call = command(container);
         let ran = self.within(&reference, |machine| {
             let output = machine.run(&call, false);
-            output.map(|output| (output, machine.tree.text(LAST_WORDS)))
+            output.map(|output| (output, machine.tree.text(TERMINATION_LOG)))
         });
+
         let Ok(Some((output, words))) = ran else {
-            self.gaps.insert(format!("{reference} has no program for {}", call.said()));
+            self.gaps.insert(format!("{reference} has no program for {}", call.describe()));
             return;
         };
         let code = match output.exit {
             Exit::Code(code) => code,
             Exit::Signal(_) => 137,
         };
+
         let (phase, kind, reason) = match code {
             0 => ("Succeeded", "Complete", "CompletionsReached"),
             _ => ("Failed", "Failed", "BackoffLimitExceeded"),
@@ -110,6 +112,7 @@ impl Cluster {
             let state = json!({"terminated": {"exitCode": code, "message": words}});
             pod["status"] = json!({"phase": phase, "containerStatuses": [{"name": container["name"], "state": state}]});
         });
+
         let count = if code == 0 { "succeeded" } else { "failed" };
         self.put(job, |job| {
             job["status"] = json!({"conditions": [{"type": kind, "status": "True", "reason": reason}], count: 1});
