@@ -1,4 +1,7 @@
-//! The backend: which cluster a call goes to, and what it becomes there.
+//! Implements [`Backend`]: finds the cluster of a call, and dispatches the call to the matching API requests.
+
+mod outcome;
+mod wait;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,12 +21,13 @@ use crate::connect;
 use crate::exec::Container;
 use crate::gate::{Counts, Traffic};
 use crate::lock::Locks;
-use crate::objects::{Mode, Patch, verdict};
+use crate::objects::{Patch, WriteMode, verdict};
+use crate::refusal::ApiError;
 use crate::secrets::fill;
-use crate::session::{Api, Session, root};
-use crate::wait::Goal;
+use crate::session::{Api, Session, root_cause};
+use wait::WaitGoal;
 
-/// All clusters of the inventory, each opened at its first use.
+/// The backend for all clusters of the inventory. Each cluster is connected at its first use.
 pub struct KubeBackend {
     kubeconfigs: Box<dyn KubeconfigSource>,
     sources: Option<Box<dyn SourceReader>>,
@@ -33,10 +37,10 @@ pub struct KubeBackend {
 }
 
 impl KubeBackend {
-    /// A backend for the clusters that `kubeconfigs` knows. Sources on the controller can be copied into pods; those on
-    /// machines after [`KubeBackend::with_sources`].
+    /// Creates a backend for the clusters that `kubeconfigs` knows. It can copy files from the controller into pods. To
+    /// copy files from machines, call [`KubeBackend::with_sources`].
     pub fn new(kubeconfigs: Box<dyn KubeconfigSource>) -> Self {
-        // Fails where somebody chose one already, which is as good.
+        // This only fails if a provider is already installed, which is fine.
         let _ = rustls::crypto::ring::default_provider().install_default();
         Self {
             kubeconfigs,
@@ -47,34 +51,34 @@ impl KubeBackend {
         }
     }
 
-    /// Reads sources on machines through `sources`.
+    /// Sets the reader for source files on machines.
     #[must_use]
     pub fn with_sources(mut self, sources: Box<dyn SourceReader>) -> Self {
         self.sources = Some(sources);
         self
     }
 
-    /// What was sent to all clusters so far, and what was refused below the clients.
+    /// Returns how many requests were sent to all clusters so far, and how many the read-only gate refused.
     pub fn traffic(&self) -> Counts {
         self.traffic.counts()
     }
 
-    /// The cluster within a call; opens it where it is not.
-    pub(crate) async fn api(&self, cluster: &str, ctx: &CallContext) -> Result<Api, CallError> {
+    /// Returns the API of a cluster for one call. Opens a session if there is none.
+    pub(crate) async fn api(&self, cluster: &str, ctx: &CallContext) -> Result<Api, ApiError> {
         let cell = Arc::clone(self.sessions.lock().await.entry(cluster.to_owned()).or_default());
         let what = format!("cluster {cluster}: connect");
         let open = cell.get_or_try_init(|| self.open(cluster, ctx));
         let session = tokio::select! {
             session = open => session?,
-            () = ctx.cancel.cancelled() => return Err(CallError::Failed(format!("{what}: cancelled"))),
+            () = ctx.cancel.cancelled() => return Err(CallError::Failed(format!("{what}: cancelled")).into()),
             () = tokio::time::sleep_until(ctx.deadline.into()) => {
-                return Err(CallError::TimedOut(format!("{what}: the time of the call is over")));
+                return Err(CallError::TimedOut(format!("{what}: the time of the call is over")).into());
             }
         };
         Ok(Api { session: Arc::clone(session), ctx: ctx.clone() })
     }
 
-    async fn open(&self, cluster: &str, ctx: &CallContext) -> Result<Arc<Session>, CallError> {
+    async fn open(&self, cluster: &str, ctx: &CallContext) -> Result<Arc<Session>, ApiError> {
         let named = |error: CallError| match error {
             CallError::Invalid(text) => CallError::Invalid(format!("cluster {cluster}: {text}")),
             other => other,
@@ -84,7 +88,8 @@ impl KubeBackend {
         let namespace = config.default_namespace.clone();
         let server = config.cluster_url.to_string().trim_end_matches('/').to_owned();
         let (via, traffic) = (access.via.clone(), self.traffic.clone());
-        // A kubeconfig may name a program that gives credentials, and that program may take its time.
+
+        // The kubeconfig may name a credential program, which can block for a long time.
         let clients = tokio::task::spawn_blocking(move || connect::clients(&config, proxy.as_ref(), via, &traffic));
         let clients = match clients.await {
             Ok(Ok(clients)) => clients,
@@ -92,28 +97,31 @@ impl KubeBackend {
                 return Err(CallError::Invalid(format!(
                     "cluster {cluster}: the kubeconfig from {} cannot be used: {}",
                     access.origin,
-                    root(&error)
-                )));
+                    root_cause(&error)
+                ))
+                .into());
             }
-            Err(error) => return Err(CallError::Failed(format!("cluster {cluster}: {error}"))),
+            Err(error) => return Err(CallError::Failed(format!("cluster {cluster}: {error}")).into()),
         };
+
         let session = Arc::new(Session::new(cluster, server, namespace, clients));
         if let Some(pinned) = &access.uid {
             let api = Api { session: Arc::clone(&session), ctx: ctx.clone() };
             let uid = api.uid().await?;
             if uid != *pinned {
                 return Err(CallError::Conflict(format!(
-                    "cluster {cluster}: the kubeconfig from {} is for another cluster: the one at {} has the UID {uid}, \
-                     and the inventory says uid = {pinned:?}",
+                    "cluster {cluster}: the kubeconfig from {} is for another cluster: the one at {} has the UID \
+                     {uid}, and the inventory says uid = {pinned:?}",
                     access.origin, session.server
-                )));
+                ))
+                .into());
             }
         }
         self.locks.follow(&session).await;
         Ok(session)
     }
 
-    /// Forgets the connection after it failed, so that the next call reads the kubeconfig anew.
+    /// Drops the session if it has failed, so that the next call reads the kubeconfig again.
     pub(crate) async fn release(&self, api: &Api) {
         if !api.session.is_stale() {
             return;
@@ -141,22 +149,22 @@ impl KubeBackend {
         }
     }
 
-    async fn looked(&self, api: &Api, read: &KubeRead) -> Response {
+    async fn dispatch_read(&self, api: &Api, read: &KubeRead) -> Response {
         match read {
-            KubeRead::Uid => api.uid().await.map(Answer::Text),
+            KubeRead::Uid => Ok(Answer::Text(api.uid().await?)),
             KubeRead::Namespace { kind } => {
                 let served = api.resource(kind).await?;
                 Ok(Answer::Text(if served.namespaced { api.session.namespace.clone() } else { String::new() }))
             }
-            // In a plan, each apply is such a dry run itself.
+            // In a plan, the apply itself is such a dry run.
             KubeRead::Check { .. } if api.ctx.read_only => Ok(Answer::Unit),
             KubeRead::Check { manifest, force } => {
-                api.apply(&fill(manifest, &api.ctx.secrets)?, *force, Mode::DryRun).await.map(|_| Answer::Unit)
+                api.apply(&fill(manifest, &api.ctx.secrets)?, *force, WriteMode::DryRun).await.map(|_| Answer::Unit)
             }
             KubeRead::CheckCreate { manifest } => api.check_create(manifest).await.map(|()| Answer::Unit),
             KubeRead::CheckDelete { object } => api.check_delete(object).await.map(|()| Answer::Unit),
-            KubeRead::Get { object } => api.get(object).await.map(Answer::Object),
-            KubeRead::List { selector } => api.list(selector).await.map(Answer::Objects),
+            KubeRead::Get { object } => Ok(Answer::Object(api.get(object).await?)),
+            KubeRead::List { selector } => Ok(Answer::Objects(api.list(selector).await?)),
             KubeRead::Logs { pod, container, lines } => {
                 api.logs(pod, container.as_deref(), *lines).await.map(Answer::Text)
             }
@@ -172,7 +180,7 @@ impl KubeBackend {
         }
     }
 
-    pub(crate) async fn met(&self, api: &Api, op: &KubeWrite) -> Result<Prior, CallError> {
+    pub(crate) async fn read_prior(&self, api: &Api, op: &KubeWrite) -> Result<Prior, CallError> {
         match op {
             KubeWrite::Apply { manifest, force } => api.prior_apply(&fill(manifest, &api.ctx.secrets)?, *force).await,
             KubeWrite::Patch { object, patch_type, patch, subresource } => {
@@ -195,7 +203,7 @@ impl KubeBackend {
                 let container = Container { pod, name: container.as_deref() };
                 let sha256 = api.sha256(container, path).await?;
                 let content = match &sha256 {
-                    Some(sum) if *sum != source.sha256 => api.kept(container, path, sum).await?,
+                    Some(sum) if *sum != source.sha256 => api.read_for_undo(container, path, sum).await?,
                     Some(_) | None => None,
                 };
                 Ok(Prior::PodFile { sha256, content })
@@ -207,15 +215,16 @@ impl KubeBackend {
         }
     }
 
-    async fn acted(&self, api: &Api, op: &KubeWrite, prior: &Prior) -> Response {
-        // What is deleted or evicted is what was looked at before, not what has its name by now.
-        let seen = match prior {
+    async fn dispatch_write(&self, api: &Api, op: &KubeWrite, prior: &Prior) -> Response {
+        // Delete or evict the object that the prior state describes, not a newer one with the same name.
+        let prior_uid = match prior {
             Prior::Object { live: Some(live), .. } => live["metadata"]["uid"].as_str(),
             _ => None,
         };
+
         match op {
             KubeWrite::Apply { manifest, force } => {
-                let after = api.apply(&fill(manifest, &api.ctx.secrets)?, *force, Mode::Real).await?;
+                let after = api.apply(&fill(manifest, &api.ctx.secrets)?, *force, WriteMode::Real).await?;
                 let verdict = verdict(prior, &after, None);
                 api.hand_back(op, prior, Some(after)).await?;
                 Ok(Answer::Verdict(verdict))
@@ -223,13 +232,13 @@ impl KubeBackend {
             KubeWrite::Patch { object, patch_type, patch, subresource } => {
                 let body = fill(patch, &api.ctx.secrets)?;
                 let patch = Patch { object, kind: *patch_type, body: &body, subresource: subresource.as_deref() };
-                let after = api.patch(&patch, Mode::Real).await?;
+                let after = api.patch(&patch, WriteMode::Real).await?;
                 let verdict = verdict(prior, &after, patch.subresource);
                 api.hand_back(op, prior, Some(after)).await?;
                 Ok(Answer::Verdict(verdict))
             }
             KubeWrite::Delete { object, options } => {
-                let uid = options.uid.as_deref().or(seen);
+                let uid = options.uid.as_deref().or(prior_uid);
                 api.delete(object, options, uid).await.map(Answer::Verdict)
             }
             KubeWrite::Scale { object, replicas } => {
@@ -237,14 +246,14 @@ impl KubeBackend {
                     Prior::Object { live: Some(live), .. } => live.pointer("/spec/replicas").cloned(),
                     _ => None,
                 };
-                let after = api.scale(object, *replicas, Mode::Real).await?;
+                let after = api.scale(object, *replicas, WriteMode::Real).await?;
                 api.hand_back(op, prior, None).await?;
                 let same = before.is_some() && before.as_ref() == after.pointer("/spec/replicas");
                 Ok(Answer::Verdict(if same { Verdict::Unchanged } else { Verdict::Changed }))
             }
             KubeWrite::Evict { pod, timeout_ms } => {
                 let timeout = Duration::from_millis(u64::from(*timeout_ms));
-                api.evict(pod, seen, timeout).await.map(Answer::Verdict)
+                api.evict(pod, prior_uid, timeout).await.map(Answer::Verdict)
             }
             KubeWrite::Exec { pod, container, argv, stdin, .. } => {
                 let output = api.change(Container { pod, name: container.as_deref() }, argv, &stdin.0).await?;
@@ -290,14 +299,14 @@ impl Backend for KubeBackend {
         let time = |ms: &u32| Duration::from_millis(u64::from(*ms));
         match read {
             KubeRead::Wait { object, condition, timeout_ms } => {
-                self.wait(cluster, Goal::Object(object, condition), time(timeout_ms), ctx).await
+                self.wait(cluster, WaitGoal::Object(object, condition), time(timeout_ms), ctx).await
             }
             KubeRead::WaitNone { selector, timeout_ms } => {
-                self.wait(cluster, Goal::None(selector), time(timeout_ms), ctx).await
+                self.wait(cluster, WaitGoal::None(selector), time(timeout_ms), ctx).await
             }
             read => {
                 let api = self.api(cluster, ctx).await?;
-                let answer = self.looked(&api, read).await;
+                let answer = self.dispatch_read(&api, read).await;
                 self.release(&api).await;
                 answer
             }
@@ -308,7 +317,7 @@ impl Backend for KubeBackend {
         let cluster = cluster(target)?;
         let WriteOp::Kube(op) = op else { return Err(not_for_a_cluster()) };
         let api = self.api(cluster, ctx).await?;
-        let answer = self.met(&api, op).await;
+        let answer = self.read_prior(&api, op).await;
         self.release(&api).await;
         answer
     }
@@ -321,7 +330,7 @@ impl Backend for KubeBackend {
         }
         let api = self.api(cluster, ctx).await?;
         let answer = match self.locks.hold(&api).await {
-            Ok(()) => self.acted(&api, op, prior).await,
+            Ok(()) => self.dispatch_write(&api, op, prior).await,
             Err(error) => Err(error),
         };
         self.release(&api).await;
@@ -338,9 +347,10 @@ impl Backend for KubeBackend {
         let cluster = cluster(target)?;
         let WriteOp::Kube(op) = op else { return Err(not_for_a_cluster()) };
         let api = self.api(cluster, ctx).await?;
-        // Nobody else is to change anything while it is judged: not an earlier session of the run either.
+        // Hold the lock while finding the outcome, so that nobody changes the cluster, not even an earlier session of
+        // this run.
         let finding = match self.locks.hold(&api).await {
-            Ok(()) => match self.judged(&api, op, prior).await {
+            Ok(()) => match self.determine_outcome(&api, op, prior).await {
                 Ok(done @ ChangeOutcome::Done(_)) => api.hand_back(op, prior, None).await.map(|()| done),
                 finding => finding,
             },

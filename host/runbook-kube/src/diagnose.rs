@@ -1,20 +1,20 @@
-//! Why something does not come: conditions, events, and what the pods behind it wait for.
+//! Explains why a wait failed, from an object's conditions, its events, and the state of its pods.
 
 use runbook_model::call::{ObjectRef, ResourceKind, Selector};
 use serde_json::Value;
 
 use crate::resource::encode;
-use crate::session::{Api, Ask};
+use crate::session::{Api, ApiRequest};
 
-/// Lines in all: what a person reads at once.
+/// The maximum number of lines in a diagnosis, so that it can be read at a glance.
 const LINES: usize = 14;
-/// Pods that are looked at.
+/// The maximum number of pods that are inspected.
 const PODS: usize = 3;
-/// Events shown for one object.
+/// The maximum number of events shown for one object.
 const EVENTS: usize = 3;
 
 impl Api {
-    /// Whatever can be found out, most telling first; empty where nothing can.
+    /// Returns the diagnosis of an object, most useful lines first. It is empty if nothing can be found out.
     pub(crate) async fn diagnose(&self, object: &ObjectRef) -> Vec<String> {
         let Ok(Some(live)) = self.get(object).await else { return Vec::new() };
         let mut lines = conditions(&live);
@@ -22,7 +22,7 @@ impl Api {
         if live["kind"] == "Pod" {
             lines.extend(containers(&live));
         } else {
-            for pod in self.pods_behind(&live).await {
+            for pod in self.unready_pods(&live).await {
                 let name = pod["metadata"]["name"].as_str().unwrap_or_default().to_owned();
                 let kind = ResourceKind { kind: "Pod".to_owned(), ..object.kind.clone() };
                 let reference = ObjectRef { kind, namespace: object.namespace.clone(), name: name.clone() };
@@ -38,29 +38,29 @@ impl Api {
         lines
     }
 
-    /// The last events about an object, warnings before the others.
+    /// Returns the latest events of an object, warnings first.
     async fn events(&self, object: &ObjectRef, live: &Value) -> Vec<String> {
         let namespace = object.namespace.as_deref().unwrap_or("default");
         let uid = live["metadata"]["uid"].as_str().unwrap_or_default();
         let fields = format!("involvedObject.name={},involvedObject.uid={uid}", object.name);
         let uri =
             format!("/api/v1/namespaces/{}/events?limit=200&fieldSelector={}", encode(namespace), encode(&fields));
-        let Ok(list) = self.expect(&Ask::get(uri, format!("read the events of {object}"))).await else {
+        let Ok(list) = self.fetch(&ApiRequest::get(uri, format!("read the events of {object}"))).await else {
             return Vec::new();
         };
         let mut events: Vec<&Value> = list["items"].as_array().into_iter().flatten().collect();
-        events.sort_by_key(|event| (event["type"] == "Warning", when(event)));
-        let said = |event: &&Value| {
+        events.sort_by_key(|event| (event["type"] == "Warning", event_time(event)));
+        let describe = |event: &&Value| {
             let text = |key: &str| event[key].as_str().unwrap_or_default().trim().to_owned();
             let count = event["count"].as_u64().or_else(|| event.pointer("/series/count")?.as_u64()).unwrap_or(1);
             let times = if count > 1 { format!(" ({count} times)") } else { String::new() };
             format!("event {}: {}{times}", text("reason"), text("message"))
         };
-        events.iter().rev().take(EVENTS).map(said).collect()
+        events.iter().rev().take(EVENTS).map(describe).collect()
     }
 
-    /// The pods that a workload selects, those that are not ready first.
-    async fn pods_behind(&self, live: &Value) -> Vec<Value> {
+    /// Returns the first few pods of a workload that aren't ready.
+    async fn unready_pods(&self, live: &Value) -> Vec<Value> {
         let labels = live.pointer("/spec/selector/matchLabels").or_else(|| live.pointer("/spec/selector"));
         let Some(labels) = labels.and_then(Value::as_object).filter(|labels| !labels.is_empty()) else {
             return Vec::new();
@@ -80,13 +80,13 @@ impl Api {
     }
 }
 
-/// Time of an event, in the place where its age put it.
-pub(crate) fn when(event: &Value) -> String {
+/// Returns the time of an event. The field that holds it depends on the Kubernetes version.
+pub(crate) fn event_time(event: &Value) -> String {
     let places = ["/lastTimestamp", "/series/lastObservedTime", "/eventTime", "/metadata/creationTimestamp"];
     places.iter().find_map(|place| event.pointer(place)?.as_str()).unwrap_or_default().to_owned()
 }
 
-/// Conditions that say something: with a message, or not as one wishes.
+/// Describes the conditions of an object that indicate a problem.
 pub(crate) fn conditions(live: &Value) -> Vec<String> {
     let list = live.pointer("/status/conditions").and_then(Value::as_array);
     let text = |condition: &Value, key: &str| condition[key].as_str().unwrap_or_default().trim().to_owned();
@@ -105,7 +105,7 @@ pub(crate) fn conditions(live: &Value) -> Vec<String> {
         .collect()
 }
 
-/// What the containers of a pod wait for, or how they ended.
+/// Describes the containers of a pod that are waiting or have terminated abnormally.
 pub(crate) fn containers(pod: &Value) -> Vec<String> {
     let lists = ["/status/initContainerStatuses", "/status/containerStatuses"];
     let mut lines = Vec::new();
@@ -135,7 +135,8 @@ mod tests {
     #[test]
     fn waiting_and_ended_containers_are_told() {
         let pod = json!({"status": {"containerStatuses": [
-            {"name": "web", "state": {"waiting": {"reason": "ImagePullBackOff", "message": "Back-off pulling image \"x\""}}},
+            {"name": "web",
+                "state": {"waiting": {"reason": "ImagePullBackOff", "message": "Back-off pulling image \"x\""}}},
             {"name": "db", "state": {"waiting": {"reason": "CrashLoopBackOff"}},
              "lastState": {"terminated": {"reason": "Error", "exitCode": 3}}},
             {"name": "done", "state": {"terminated": {"reason": "Completed", "exitCode": 0}}}]}});
@@ -154,7 +155,8 @@ mod tests {
         let live = json!({"status": {"conditions": [
             {"type": "Available", "status": "False", "reason": "MinimumReplicasUnavailable", "message": "none"},
             {"type": "Progressing", "status": "True", "reason": "NewReplicaSetAvailable"},
-            {"type": "DiskPressure", "status": "False"}, {"type": "MemoryPressure", "status": "True", "reason": "Low"}]}});
+            {"type": "DiskPressure", "status": "False"},
+            {"type": "MemoryPressure", "status": "True", "reason": "Low"}]}});
         assert_eq!(conditions(&live), ["Available=False MinimumReplicasUnavailable: none", "MemoryPressure=True Low"]);
     }
 }

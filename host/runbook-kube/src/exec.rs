@@ -1,8 +1,12 @@
-//! A process in a pod, over a WebSocket: its input, its output, and how it ended.
+//! Runs a process in a pod over a WebSocket, with input, output and exit code.
 //!
-//! API servers before 1.30 speak `v4.channel.k8s.io`, in which nobody can say that the input is over. There a process that
-//! reads up to its end gets the input through `head -c LENGTH`, which ends by itself. Newer ones speak `v5` and are told.
-//! How a process ended is said by the server in a frame of its own; a connection that ends without that frame says nothing.
+//! API servers before 1.30 speak `v4.channel.k8s.io`, which can't signal the end of the input. There, the input is
+//! piped through `head -c LENGTH`, which ends by itself. Newer servers speak `v5`, which has such a signal. The server
+//! reports the exit status in a frame of its own. If the connection ends without that frame, the outcome is unknown.
+//!
+//! `kube` opens the WebSocket, but the frames are handled here instead of by its `AttachedProcess`. That type stops at
+//! the first failed write of input, and so loses the exit status of a process that ended early. It also doesn't notice
+//! unanswered pings, and `Api::exec` can't mark a request as [`Observed`] for the read-only gate.
 
 use std::time::Duration;
 
@@ -16,30 +20,30 @@ use runbook_model::call::{CallError, ObjectRef, PodOutput};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio_tungstenite::tungstenite::Message;
 
-use crate::cut::whole_lines;
 use crate::gate::Observed;
-use crate::refusal::{Refusal, Trouble};
+use crate::refusal::{Refusal, RequestError};
 use crate::resource::encode;
-use crate::session::{Api, Ask, REQUEST_LIMIT, root, unanswered};
+use crate::session::{Api, ApiRequest, REQUEST_LIMIT, root_cause, unanswered};
+use crate::truncate::whole_lines;
 
 const STDIN: u8 = 0;
 const STDOUT: u8 = 1;
 const STDERR: u8 = 2;
 const STATUS: u8 = 3;
-/// In v5: the channel named by the next byte is at its end.
+/// In v5, this frame closes the channel that its next byte names.
 const CLOSE: u8 = 255;
 
-/// Bytes of one frame of input; kubelets read frame by frame.
+/// The size of an input frame in bytes. Kubelets read frame by frame.
 const CHUNK: usize = 32 << 10;
-/// Bytes of output that are kept.
+/// The maximum number of output bytes that are kept.
 pub(crate) const OUTPUT_LIMIT: usize = 4 << 20;
-/// A ping now and then finds out whether the other end is still there, and keeps what lies between awake.
-const PING: Duration = Duration::from_secs(20);
-/// No frame for three pings: nobody is there.
-const SILENCE: Duration = Duration::from_secs(65);
+/// The interval between pings. They detect a dead peer, and keep proxies and NAT entries alive.
+const PING_INTERVAL: Duration = Duration::from_secs(20);
+/// The connection counts as dead after three pings without any frame.
+const SILENCE_LIMIT: Duration = Duration::from_secs(65);
 
-/// Nobody ends a process in a pod when its connection goes.
-const RUNNING: &str = "; the process in the pod may still be running";
+/// A suffix for error messages. Kubernetes doesn't stop a process when its connection closes.
+const MAY_STILL_RUN: &str = "; the process in the pod may still be running";
 
 /// A container of a pod.
 #[derive(Clone, Copy)]
@@ -48,32 +52,32 @@ pub(crate) struct Container<'a> {
     pub(crate) name: Option<&'a str>,
 }
 
-/// What a process reads.
-pub(crate) struct Feed<'a> {
-    /// Where it comes from.
+/// The standard input of a process.
+pub(crate) struct ProcessInput<'a> {
+    /// The source of the input.
     pub(crate) reader: Box<dyn AsyncRead + Send + Unpin + 'a>,
-    /// Tell the process that it is over.
+    /// True if the end of the input is signalled to the process.
     pub(crate) close: bool,
 }
 
-/// Takes what a process writes.
+/// Receives the output of a process.
 #[async_trait]
-pub(crate) trait Take: Send {
-    async fn take(&mut self, data: &[u8]) -> Result<(), CallError>;
+pub(crate) trait OutputSink: Send {
+    async fn write(&mut self, data: &[u8]) -> Result<(), CallError>;
 }
 
-/// Output in memory.
+/// Collects output in memory, up to [`OUTPUT_LIMIT`].
 #[derive(Default)]
-pub(crate) struct Kept {
+pub(crate) struct OutputBuffer {
     pub(crate) bytes: Vec<u8>,
     left_out: u64,
-    /// More than fits is an error, not shortened.
+    /// True if exceeding the limit is an error. Otherwise the output is truncated.
     pub(crate) strict: bool,
 }
 
 #[async_trait]
-impl Take for Kept {
-    async fn take(&mut self, data: &[u8]) -> Result<(), CallError> {
+impl OutputSink for OutputBuffer {
+    async fn write(&mut self, data: &[u8]) -> Result<(), CallError> {
         let room = OUTPUT_LIMIT - self.bytes.len();
         let (fits, rest) = data.split_at(data.len().min(room));
         self.bytes.extend_from_slice(fits);
@@ -86,7 +90,7 @@ impl Take for Kept {
     }
 }
 
-impl Kept {
+impl OutputBuffer {
     fn into_bytes(mut self) -> Bytes {
         if self.left_out > 0 {
             let whole = whole_lines(&self.bytes);
@@ -99,32 +103,32 @@ impl Kept {
 }
 
 impl Api {
-    /// Runs a program in a pod that only looks.
+    /// Runs a read-only command in a pod.
     pub(crate) async fn observe(&self, container: Container<'_>, argv: &[String]) -> Result<PodOutput, CallError> {
-        let mut stdout = Kept { strict: true, ..Kept::default() };
+        let mut stdout = OutputBuffer { strict: true, ..OutputBuffer::default() };
         let (exit_code, stderr) = self.process(container, argv, false, None, &mut stdout).await?;
         Ok(PodOutput { exit_code, stdout: stdout.into_bytes(), stderr })
     }
 
-    /// Runs a program in a pod that changes something. No shell reads `argv`.
+    /// Runs a command in a pod that changes something. No shell interprets `argv`.
     pub(crate) async fn change(
         &self,
         container: Container<'_>,
         argv: &[String],
         stdin: &[u8],
     ) -> Result<PodOutput, CallError> {
-        let mut stdout = Kept::default();
+        let mut stdout = OutputBuffer::default();
         let (exit_code, stderr) = if stdin.is_empty() {
             self.process(container, argv, true, None, &mut stdout).await?
         } else if self.can_half_close(container).await? {
-            let feed = Feed { reader: Box::new(stdin), close: true };
-            self.process(container, argv, true, Some(feed), &mut stdout).await?
+            let input = ProcessInput { reader: Box::new(stdin), close: true };
+            self.process(container, argv, true, Some(input), &mut stdout).await?
         } else {
             let mut wrapped: Vec<String> =
                 ["sh", "-c", r#"head -c "$0" | "$@""#, &stdin.len().to_string()].map(str::to_owned).into();
             wrapped.extend_from_slice(argv);
-            let feed = Feed { reader: Box::new(stdin), close: false };
-            self.process(container, &wrapped, true, Some(feed), &mut stdout).await.map_err(|error| match error {
+            let input = ProcessInput { reader: Box::new(stdin), close: false };
+            self.process(container, &wrapped, true, Some(input), &mut stdout).await.map_err(|error| match error {
                 CallError::Failed(text) if text.contains("executable file not found") => CallError::Failed(format!(
                     "{text} (before Kubernetes 1.30 a program in a pod gets its input through sh and head, which the \
                      container must have)"
@@ -135,7 +139,7 @@ impl Api {
         Ok(PodOutput { exit_code, stdout: stdout.into_bytes(), stderr })
     }
 
-    /// Whether the server speaks v5, found out by running `true`: whether the container has that does not matter.
+    /// True if the server speaks v5. It finds out by running `true`; the container doesn't need to have that program.
     async fn can_half_close(&self, container: Container<'_>) -> Result<bool, CallError> {
         let probe = || async {
             let connection = self.connect(container, &["true".to_owned()], true, false).await?;
@@ -144,23 +148,23 @@ impl Api {
         self.session.half_close.get_or_try_init(probe).await.copied()
     }
 
-    /// Runs a process to its end; gives its exit code and what it wrote to stderr.
+    /// Runs a process to its end, and returns its exit code and stderr.
     pub(crate) async fn process(
         &self,
         container: Container<'_>,
         argv: &[String],
-        acting: bool,
-        feed: Option<Feed<'_>>,
-        stdout: &mut dyn Take,
+        is_write: bool,
+        input: Option<ProcessInput<'_>>,
+        stdout: &mut dyn OutputSink,
     ) -> Result<(i32, Bytes), CallError> {
-        let what = told(container, argv);
-        let connection = self.connect(container, argv, acting, feed.is_some()).await?;
-        let mut stderr = Kept::default();
-        let pumped = self.bounded(&what, self.pump(connection, &what, feed, stdout, &mut stderr)).await;
+        let what = describe_command(container, argv);
+        let connection = self.connect(container, argv, is_write, input.is_some()).await?;
+        let mut stderr = OutputBuffer::default();
+        let pumped = self.bounded(&what, self.pump(connection, &what, input, stdout, &mut stderr)).await;
         let status = match pumped {
-            Ok(done) => done.map_err(|error| self.in_doubt(error, acting))?,
-            Err(CallError::TimedOut(text)) => return Err(CallError::TimedOut(text + RUNNING)),
-            Err(CallError::Failed(text)) => return Err(CallError::Failed(text + RUNNING)),
+            Ok(done) => done.map_err(|error| self.in_doubt(error, is_write))?,
+            Err(CallError::TimedOut(text)) => return Err(CallError::TimedOut(text + MAY_STILL_RUN)),
+            Err(CallError::Failed(text)) => return Err(CallError::Failed(text + MAY_STILL_RUN)),
             Err(error) => return Err(error),
         };
         Ok((self.exit_code(&status, &what)?, stderr.into_bytes()))
@@ -170,7 +174,7 @@ impl Api {
         &self,
         container: Container<'_>,
         argv: &[String],
-        acting: bool,
+        is_write: bool,
         stdin: bool,
     ) -> Result<Connection, CallError> {
         if argv.first().is_none_or(String::is_empty) {
@@ -182,56 +186,58 @@ impl Api {
         if let Some(name) = container.name {
             uri = format!("{uri}&container={}", encode(name));
         }
-        let ask = Ask { acting, ..Ask::get(uri, told(container, argv)) };
-        let mut request = Request::get(&ask.uri)
-            .body(Vec::new())
-            .map_err(|e| CallError::Invalid(format!("{}: no request can be made of it: {e}", self.at(&ask.what))))?;
-        let client = if acting { &self.session.clients.write } else { &self.session.clients.read };
-        request.extensions_mut().insert(Observed);
-        let opening = tokio::time::timeout(REQUEST_LIMIT, client.connect(request));
-        let trouble = match self.bounded(&ask.what, opening).await? {
+
+        let request = ApiRequest { is_write, ..ApiRequest::get(uri, describe_command(container, argv)) };
+        let mut http_request = Request::get(&request.uri).body(Vec::new()).map_err(|e| {
+            CallError::Invalid(format!("{}: no request can be made of it: {e}", self.at(&request.what)))
+        })?;
+        let client = if is_write { &self.session.clients.write } else { &self.session.clients.read };
+        http_request.extensions_mut().insert(Observed);
+        let opening = tokio::time::timeout(REQUEST_LIMIT, client.connect(http_request));
+        let failure = match self.bounded(&request.what, opening).await? {
             Ok(Ok(connection)) => return Ok(connection),
             Ok(Err(kube::Error::Api(status))) => {
-                let genuine = !status.reason.is_empty() && status.details.is_some();
-                let mut refusal = Refusal { code: status.code, genuine, status: *status, retry_after: None };
+                let from_api_server = !status.reason.is_empty() && status.details.is_some();
+                let mut refusal = Refusal { code: status.code, from_api_server, status: *status, retry_after: None };
                 if refusal.absent(&place.resource.plural, &place.resource.kind, &container.pod.name) {
-                    return Err(self.error(Trouble::Refused(Box::new(refusal)), &ask));
+                    return Err(self.error(RequestError::Refused(Box::new(refusal)), &request));
                 }
                 if refusal.code == 404 {
-                    // The kubelet's own words, such as for a container that does not run.
+                    // This 404 is the kubelet's own error, for example for a container that isn't running.
                     refusal.code = 500;
                 }
-                Trouble::Refused(Box::new(refusal))
+                RequestError::Refused(Box::new(refusal))
             }
             Ok(Err(kube::Error::UpgradeConnection(why))) => {
-                Trouble::Lost { unsent: true, text: format!("opens no channel to the pod: {}", root(&why)) }
+                RequestError::Lost { unsent: true, text: format!("opens no channel to the pod: {}", root_cause(&why)) }
             }
-            Ok(Err(error)) => self.lost(&error, &ask.what),
+            Ok(Err(error)) => self.lost(&error, &request.what),
             Err(_) => unanswered(),
         };
-        Err(self.error(trouble, &ask))
+        Err(self.error(failure, &request))
     }
 
-    /// Moves frames until the server says how the process ended.
+    /// Sends and receives frames until the server reports the exit status.
     async fn pump(
         &self,
         connection: Connection,
         what: &str,
-        feed: Option<Feed<'_>>,
-        stdout: &mut dyn Take,
-        stderr: &mut Kept,
+        input: Option<ProcessInput<'_>>,
+        stdout: &mut dyn OutputSink,
+        stderr: &mut OutputBuffer,
     ) -> Result<Status, CallError> {
         let half_close = connection.supports_stream_close();
-        // Where input is on its way, a kubelet answers no ping while the process does not read: silence means nothing then.
-        let patience = if feed.is_some() { None } else { Some(SILENCE) };
+        // A kubelet answers no ping while the process isn't reading its input, so silence proves nothing if there is
+        // input.
+        let silence_limit = if input.is_some() { None } else { Some(SILENCE_LIMIT) };
         let (mut sink, mut frames) = connection.into_stream().split();
         let lost =
             |why: &str| CallError::Unreachable(format!("{}: {why}: it's unknown how the process ended", self.at(what)));
         let write = async {
-            let mut pings = tokio::time::interval(PING);
+            let mut pings = tokio::time::interval(PING_INTERVAL);
             pings.tick().await;
-            let (mut reader, close) = match feed {
-                Some(feed) => (Some(feed.reader), feed.close && half_close),
+            let (mut reader, close) = match input {
+                Some(input) => (Some(input.reader), input.close && half_close),
                 None => (None, false),
             };
             let mut chunk = vec![0; CHUNK + 1];
@@ -256,14 +262,16 @@ impl Api {
                     },
                 };
                 if sent.is_err() {
-                    // The process may have ended without reading all: how, is among the frames still to come.
+                    // The process may have exited without reading all input. Its exit status is among the remaining
+                    // frames.
                     std::future::pending::<()>().await;
                 }
             }
         };
+
         let read = async {
             loop {
-                let frame = match patience {
+                let frame = match silence_limit {
                     Some(limit) => tokio::time::timeout(limit, frames.next())
                         .await
                         .map_err(|_| lost("the connection is silent, not even pings are answered"))?,
@@ -278,8 +286,8 @@ impl Api {
                 // Each channel opens with an empty frame.
                 let Some((channel, data)) = frame.split_first().filter(|(_, data)| !data.is_empty()) else { continue };
                 match *channel {
-                    STDOUT => stdout.take(data).await.map_err(|error| located(error, &self.at(what)))?,
-                    STDERR => stderr.take(data).await?,
+                    STDOUT => stdout.write(data).await.map_err(|error| with_context(error, &self.at(what)))?,
+                    STDERR => stderr.write(data).await?,
                     STATUS => {
                         return serde_json::from_slice(data).map_err(|_| {
                             lost(&format!("its last word is garbled ({})", String::from_utf8_lossy(data)))
@@ -289,6 +297,7 @@ impl Api {
                 }
             }
         };
+
         tokio::select! {
             status = read => status,
             error = write => Err(error),
@@ -300,7 +309,7 @@ impl Api {
     }
 }
 
-/// How a process ended; none: something else came to an end.
+/// Returns the exit code in a status, or `None` if the status reports another kind of failure.
 pub(crate) fn exit_code(status: &Status) -> Option<i32> {
     if status.is_success() {
         return Some(0);
@@ -310,8 +319,8 @@ pub(crate) fn exit_code(status: &Status) -> Option<i32> {
     code.filter(|_| status.reason == "NonZeroExitCode")
 }
 
-/// For messages: the program, not its arguments, which may be long.
-fn told(container: Container<'_>, argv: &[String]) -> String {
+/// Describes a command for messages. The arguments are left out, because they may be long.
+fn describe_command(container: Container<'_>, argv: &[String]) -> String {
     let program = argv.first().map_or("", String::as_str);
     match container.name {
         Some(name) => format!("run {program} in {} ({name})", container.pod),
@@ -319,7 +328,7 @@ fn told(container: Container<'_>, argv: &[String]) -> String {
     }
 }
 
-fn located(error: CallError, at: &str) -> CallError {
+fn with_context(error: CallError, at: &str) -> CallError {
     match error {
         CallError::Failed(text) => CallError::Failed(format!("{at}: {text}")),
         other => other,

@@ -1,14 +1,17 @@
-//! Hands the fields that a write took back to their managers. [`runbook_model::ownership`] says why.
+//! Returns the fields that a write took over to their previous field managers. [`runbook_model::ownership`] explains
+//! why.
+//!
+//! Neither the API nor `kube` has an operation for this, so `managedFields` is patched directly.
 
 use runbook_model::call::{CallError, KubeWrite, ObjectRef, PatchType, Prior};
 use runbook_model::ownership::FieldOwners;
 use serde_json::{Value, json};
 
-use crate::objects::{Mode, Patch};
+use crate::objects::{Patch, WriteMode};
 use crate::session::Api;
 
-/// How often it's tried while others write to the object.
-const TRIES: u32 = 10;
+/// The number of attempts while others write to the object.
+const MAX_ATTEMPTS: u32 = 10;
 
 /// The managers that an object should have after a write, and those that the write leaves.
 struct Handover {
@@ -38,19 +41,21 @@ impl Handover {
 }
 
 impl Api {
-    /// Completes a write that was made; doing so twice does no harm. `after` is the API server's answer to the write, if there is one.
+    /// Completes a write by handing its fields back. Doing so twice is harmless. `after` is the API server's response
+    /// to the write, if there is one.
     ///
     /// A refusal is only a warning, since the write itself has succeeded.
     pub(crate) async fn hand_back(&self, op: &KubeWrite, prior: &Prior, after: Option<Value>) -> Result<(), CallError> {
         let Some(handover) = Handover::of(op, prior) else { return Ok(()) };
         match self.set_managers(&handover, after).await {
             Ok(()) | Err(CallError::NotFound(_)) => Ok(()),
-            // The change stays in doubt, and whoever finds its outcome completes it.
+            // The write's outcome stays unknown. `find_outcome` completes it later.
             Err(error @ CallError::Unreachable(_)) => Err(error),
             Err(error) => {
                 let object = &handover.object;
                 self.warn(&format!(
-                    "runbook still manages fields of {object}, so the next server-side apply of Helm, Flux or Argo CD may need to force them: {error}"
+                    "runbook still manages fields of {object}, so the next server-side apply of Helm, Flux or Argo \
+                     CD may need to force them: {error}"
                 ));
                 Ok(())
             }
@@ -72,10 +77,10 @@ impl Api {
             let version = &now["metadata"]["resourceVersion"];
             let body = json!({"metadata": {"resourceVersion": version, "managedFields": managers}});
             match self
-                .patch(&Patch { object, kind: PatchType::Merge, body: &body, subresource: None }, Mode::Real)
+                .patch(&Patch { object, kind: PatchType::Merge, body: &body, subresource: None }, WriteMode::Real)
                 .await
             {
-                Err(CallError::Conflict(_)) if tries < TRIES => tries += 1,
+                Err(CallError::Conflict(_)) if tries < MAX_ATTEMPTS => tries += 1,
                 result => return result.map(drop),
             }
         }

@@ -1,4 +1,4 @@
-//! What an API server says when it does not do what was asked, and what that means for a call.
+//! Parses the error responses of an API server, and maps them to call errors.
 
 use std::time::Duration;
 
@@ -7,57 +7,87 @@ use runbook_model::call::CallError;
 use runbook_model::ownership::is_ours;
 use runbook_traits::backend::Secrets;
 
-use crate::cut::shorten;
+use crate::truncate::shorten;
 
-/// Bytes of each text of an error, and how many causes of it are read: they go into messages and the journal.
+/// Limits on the bytes of each message and on the number of causes in an error. Both end up in messages and the
+/// journal.
 const MAX_TEXT: usize = 16 << 10;
 const MAX_CAUSES: usize = 100;
-/// Bytes of what is no `Status`, such as the page of a proxy.
+/// The maximum bytes kept of a body that isn't a `Status`, such as the error page of a proxy.
 const MAX_FOREIGN: usize = 300;
 
-/// An answer that is an error.
+/// An error response.
 #[derive(Debug)]
 pub(crate) struct Refusal {
-    /// HTTP status code.
+    /// The HTTP status code.
     pub(crate) code: u16,
-    /// The body was a `Status` of an API server, not something that stands in front of it.
-    pub(crate) genuine: bool,
+    /// True if the body was an API server's `Status`, and not the response of a proxy in front of it.
+    pub(crate) from_api_server: bool,
     /// The body.
     pub(crate) status: Status,
-    /// What the server said about trying again.
+    /// The delay that the server asked for before a retry.
     pub(crate) retry_after: Option<Duration>,
 }
 
-/// Why a request has no result.
+/// The failure of one request.
 #[derive(Debug)]
-pub(crate) enum Trouble {
+pub(crate) enum RequestError {
     /// The server answered with an error.
     Refused(Box<Refusal>),
-    /// No whole answer came.
+    /// No complete response arrived.
     Lost {
-        /// Nothing was sent: there was no connection.
+        /// True if there was no connection, so nothing was sent.
         unsent: bool,
-        /// Why, in words.
+        /// The reason, for messages.
         text: String,
     },
-    /// Something that needs no more thought.
+    /// An error that is passed on to the caller unchanged.
     Call(CallError),
 }
 
-impl From<CallError> for Trouble {
+impl From<CallError> for RequestError {
     fn from(error: CallError) -> Self {
         Self::Call(error)
     }
 }
 
+/// A call error, together with the information that a wait needs to decide whether to go on.
+#[derive(Debug)]
+pub(crate) struct ApiError {
+    pub(crate) error: CallError,
+    /// Set if the server's response suggests that the error may go away by itself.
+    pub(crate) transient: Option<TransientCause>,
+}
+
+/// A reason to expect that an error response is temporary.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TransientCause {
+    /// The server is overloaded or has an internal error, as while etcd elects a leader.
+    ServerBusy,
+    /// The server denied access. Right after its start, it denies everybody.
+    AccessDenied,
+}
+
+impl From<CallError> for ApiError {
+    fn from(error: CallError) -> Self {
+        Self { error, transient: None }
+    }
+}
+
+impl From<ApiError> for CallError {
+    fn from(failure: ApiError) -> Self {
+        failure.error
+    }
+}
+
 impl Refusal {
-    /// Reads an error answer, in which these secrets may stand.
+    /// Parses an error response. Long messages are truncated without leaving a part of one of the `secrets`.
     pub(crate) fn read(code: u16, retry_after: Option<&str>, body: &[u8], secrets: &Secrets) -> Self {
         let parsed = serde_json::from_slice::<serde_json::Value>(body)
             .ok()
             .filter(|value| value["kind"] == "Status")
             .and_then(|value| serde_json::from_value::<Status>(value).ok());
-        let genuine = parsed.is_some();
+        let from_api_server = parsed.is_some();
         let mut status = parsed.unwrap_or_else(|| {
             let mut text = String::from_utf8_lossy(body).trim().to_owned();
             shorten(&mut text, MAX_FOREIGN, secrets);
@@ -71,49 +101,50 @@ impl Refusal {
         let seconds = retry_after
             .and_then(|text| text.trim().parse().ok())
             .or_else(|| status.details.as_ref().map(|d| u64::from(d.retry_after_seconds)).filter(|s| *s > 0));
-        Self { code, genuine, status, retry_after: seconds.map(Duration::from_secs) }
+        Self { code, from_api_server, status, retry_after: seconds.map(Duration::from_secs) }
     }
 
-    /// Whether the server says, of this very object, that it is not there.
+    /// True if the server says that this very object doesn't exist.
     pub(crate) fn absent(&self, plural: &str, kind: &str, name: &str) -> bool {
         self.code == 404
-            && self.genuine
+            && self.from_api_server
             && self.status.reason == "NotFound"
             && self.status.details.as_ref().is_some_and(|d| {
                 d.name == name && (d.kind == plural || d.kind.eq_ignore_ascii_case(kind) || d.kind.is_empty())
             })
     }
 
-    /// Whether the server does not know the path at all, as opposed to an object that is not there.
+    /// True if the server doesn't know the URL path at all, as opposed to a missing object.
     pub(crate) fn unknown_path(&self) -> bool {
-        self.code == 404 && (!self.genuine || self.status.details.as_ref().is_none_or(|d| d.name.is_empty()))
+        self.code == 404 && (!self.from_api_server || self.status.details.as_ref().is_none_or(|d| d.name.is_empty()))
     }
 
-    /// Whether the server calls our own mistake an internal error, as old ones do for unknown fields in an apply.
-    pub(crate) fn mistaken(&self) -> bool {
+    /// True if the server reports our invalid input as an internal error. Old servers do so for unknown fields in an
+    /// apply.
+    pub(crate) fn is_disguised_bad_request(&self) -> bool {
         self.code == 500 && self.status.message.contains("typed patch object")
     }
 
-    /// Whether somebody changed the object between our read and our write on the server.
+    /// True if somebody changed the object while the server was processing our write.
     pub(crate) fn raced(&self) -> bool {
         self.code == 409 && self.managers().is_empty() && self.status.message.contains("has been modified")
     }
 
-    /// True if an apply conflicts only with what runbook wrote itself: in an undo, or in a step of another name.
+    /// True if an apply only conflicts with fields that runbook wrote itself, in an undo or in a step of another name.
     pub(crate) fn conflicts_with_ourselves(&self) -> bool {
         let managers = self.managers();
-        // A list that was cut may have had others.
+        // A truncated list may have had other managers.
         (1..MAX_CAUSES).contains(&managers.len()) && managers.iter().all(|(_, manager)| is_ours(manager))
     }
 
     /// True if a quota, Pod Security or a policy refused the object, whoever the user is.
-    fn is_of_admission(&self) -> bool {
+    fn is_admission_denial(&self) -> bool {
         let message = &self.status.message;
         message.contains("denied the request")
             || (message.contains(" is forbidden: ") && !message.contains(" is forbidden: User \""))
     }
 
-    /// Field and other manager, for each field that a server-side apply would have to take over.
+    /// Returns the field and its current manager for each conflict of a server-side apply.
     fn managers(&self) -> Vec<(String, String)> {
         let causes = self.status.details.iter().flat_map(|d| &d.causes);
         causes
@@ -125,7 +156,17 @@ impl Refusal {
             .collect()
     }
 
-    /// The call's error; `what` says what was tried.
+    /// Returns the reason why this error may be temporary, if there is one.
+    pub(crate) fn transient_cause(&self) -> Option<TransientCause> {
+        match self.code {
+            429 | 500 if !self.is_disguised_bad_request() => Some(TransientCause::ServerBusy),
+            401 => Some(TransientCause::AccessDenied),
+            403 if !self.is_admission_denial() => Some(TransientCause::AccessDenied),
+            _ => None,
+        }
+    }
+
+    /// Converts the response to a call error. `what` describes the request.
     pub(crate) fn into_error(self, what: &str) -> CallError {
         let mut managers = self.managers();
         if managers.iter().any(|(_, manager)| !is_ours(manager)) {
@@ -138,22 +179,24 @@ impl Refusal {
                 fields.join(", ")
             ));
         }
+
         let mut text = format!("{what}: {}", self.status.message.trim());
         for cause in self.status.details.iter().flat_map(|d| &d.causes) {
             if !cause.message.is_empty() && !text.contains(&cause.message) {
                 text = format!("{text}; {} {}", cause.field, cause.message);
             }
         }
+
         match self.code {
-            _ if self.mistaken() => CallError::Invalid(text),
+            _ if self.is_disguised_bad_request() => CallError::Invalid(text),
             400 | 405 | 406 | 413 | 415 | 422 => CallError::Invalid(text),
             401 => CallError::Failed(format!(
                 "{text}: the API server does not accept the credentials of the kubeconfig (401); they may have expired"
             )),
-            403 if !self.is_of_admission() => {
+            403 if !self.is_admission_denial() => {
                 CallError::Failed(format!("{text} (403: the user of the kubeconfig may not do that)"))
             }
-            404 if self.genuine && !self.unknown_path() => CallError::NotFound(text),
+            404 if self.from_api_server && !self.unknown_path() => CallError::NotFound(text),
             404 => CallError::NotFound(format!("{text}: the cluster does not serve this (404)")),
             409 | 410 | 412 => CallError::Conflict(text),
             429 => CallError::Failed(format!("{text} (429: the API server asks for fewer requests)")),
@@ -161,16 +204,6 @@ impl Refusal {
             code => CallError::Failed(format!("{text} ({code})")),
         }
     }
-}
-
-/// Whether the server was in trouble itself, as it is while its store elects a leader: who waits asks again.
-pub(crate) fn may_pass(error: &CallError) -> bool {
-    matches!(error, CallError::Failed(text) if text.ends_with(" (500)") || text.contains(" (429: "))
-}
-
-/// Whether the server said that we may not: right after its start, it says so of everybody.
-pub(crate) fn keeps_us_out(error: &CallError) -> bool {
-    matches!(error, CallError::Failed(text) if text.contains(" (401); ") || text.contains(" (403: "))
 }
 
 #[cfg(test)]
@@ -184,6 +217,10 @@ mod tests {
 
     fn refusal(code: u16, body: &serde_json::Value) -> Refusal {
         read(code, None, body.to_string().as_bytes())
+    }
+
+    fn keeps_us_out(refusal: &Refusal) -> bool {
+        refusal.transient_cause() == Some(TransientCause::AccessDenied)
     }
 
     #[test]
@@ -203,7 +240,8 @@ mod tests {
     fn a_field_conflict_names_managers_and_fields() {
         let status = json!({"kind": "Status", "reason": "Conflict", "message": "Apply failed with 2 conflicts",
             "details": {"name": "web", "kind": "deployments", "causes": [
-                {"reason": "FieldManagerConflict", "message": "conflict with \"argocd\" using apps/v1", "field": ".spec.replicas"},
+                {"reason": "FieldManagerConflict",
+                    "message": "conflict with \"argocd\" using apps/v1", "field": ".spec.replicas"},
                 {"reason": "FieldManagerConflict", "message": "conflict with \"helm\"", "field": ".spec.paused"}]}});
         let refusal = refusal(409, &status);
         assert!(!refusal.raced());
@@ -215,7 +253,7 @@ mod tests {
 
     #[test]
     fn a_refusal_of_admission_does_not_blame_the_user() {
-        let said = |message: &str| refusal(403, &json!({"kind": "Status", "message": message})).into_error("apply");
+        let said = |message: &str| refusal(403, &json!({"kind": "Status", "message": message}));
         assert!(!keeps_us_out(&said("pods \"p\" is forbidden: violates PodSecurity \"restricted:latest\"")));
         assert!(keeps_us_out(&said("pods \"p\" is forbidden: User \"ann\" cannot create resource \"pods\"")));
     }
@@ -251,9 +289,9 @@ mod tests {
     #[test]
     fn trouble_of_the_server_may_pass() {
         for (code, passes) in [(500, true), (429, true), (403, false), (401, false), (422, false)] {
-            let error = refusal(code, &json!({"kind": "Status", "message": "x"})).into_error("get");
-            assert_eq!(may_pass(&error), passes, "{error}");
-            assert_eq!(keeps_us_out(&error), matches!(code, 401 | 403), "{error}");
+            let error = refusal(code, &json!({"kind": "Status", "message": "x"}));
+            assert_eq!(error.transient_cause() == Some(TransientCause::ServerBusy), passes, "{error:?}");
+            assert_eq!(keeps_us_out(&error), matches!(code, 401 | 403), "{error:?}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! How trials are judged, by tables of journals and worlds that nobody ran.
+//! Tests the judging functions with hand-built journals and states, without running anything.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,12 +10,12 @@ use runbook_model::event::{Diff, Event, Instance, Record, StepOutcome};
 use runbook_world::{Done, How, State, Thing};
 use serde_json::Value;
 
-use crate::back::{by_hand, left, notes, touched};
 use crate::contained::denied;
-use crate::cuts::{irreversible, trial, words};
-use crate::evening::{calls, failure, made, short};
-use crate::plans::{Step, different, missing, open, proofs};
-use crate::{Breach, Judgement, Law, Trouble, judged};
+use crate::crashes::{describe_crash, irreversible, trial_name};
+use crate::plans::{WriteEntry, different, missing, open, proofs};
+use crate::trial::{calls, failure, sent_writes, short};
+use crate::undo::{by_hand, left, notes, touched};
+use crate::{Breach, Judgement, Law, TrialError, judged};
 
 fn of(step: &str) -> Instance {
     Instance { step: step.to_owned(), host: None, item: None }
@@ -25,7 +25,7 @@ fn n1() -> Target {
     Target::Machine("n1".to_owned())
 }
 
-/// A file that is to be gone.
+/// Builds a write that removes a file.
 fn file(path: &str) -> WriteOp {
     WriteOp::Files(FilesWrite { path: path.to_owned(), want: FileWant::Absent })
 }
@@ -77,7 +77,7 @@ fn journal(events: impl IntoIterator<Item = Event>) -> Vec<Record> {
 
 #[test]
 fn a_plan_is_compared_with_the_work_in_its_order() {
-    // A change, what its difference shows, and whether the plan is not sure of it.
+    // Each write has a path, the text of its diff, and a flag that is true if the plan is unsure of it.
     type Told<'a> = &'a [(&'a str, &'a str, bool)];
     let cases: [(Told<'_>, Told<'_>, Option<&str>, Option<&str>); 7] = [
         (&[("/a", "+", false)], &[("/a", "+", false)], None, None),
@@ -94,7 +94,7 @@ fn a_plan_is_compared_with_the_work_in_its_order() {
             &[("/a", "+", false), ("/b", "+", false)],
             &[("/b", "+", false), ("/a", "+", false)],
             Some("the plan says: /a; apply does: /b"),
-            // Where more may change, the order says nothing.
+            // If the plan may be incomplete, the order doesn't matter.
             None,
         ),
         (&[("/a", "+", true)], &[("/b", "+", false)], Some("the plan says: /a; apply does: /b"), None),
@@ -103,7 +103,7 @@ fn a_plan_is_compared_with_the_work_in_its_order() {
         let acts: BTreeMap<&str, WriteOp> = ["/a", "/b"].map(|path| (path, file(path))).into();
         let diff = |text: &str| Diff { summary: text.to_owned(), text: None };
         let diffs: BTreeMap<&str, Diff> = ["+", "-"].map(|text| (text, diff(text))).into();
-        let step = |path: &str, shown: &str, perhaps: bool| Step {
+        let step = |path: &str, shown: &str, perhaps: bool| WriteEntry {
             text: path.to_owned(),
             op: acts.get(path).expect("one of the two"),
             diff: diffs.get(shown).expect("one of the two"),
@@ -153,7 +153,7 @@ fn what_was_left_excuses_what_it_touched() {
         (vec![], vec![], 0),
         (vec![intended("a", 1, &file("/1"))], vec![], 0),
         (vec![leaves(2), leaves(2)], vec!["/2"], 1),
-        // Harmless to leave, as the change says itself.
+        // This write declares that it is harmless to leave.
         (vec![intended("a", 1, &run("restart", Undo::Harmless))], vec!["/1"], 0),
         (vec![undoing("a", 1, &run("restart", Undo::Harmless))], vec![], 0),
         (vec![Event::Left { instance: of("b"), call: 1, why: String::new() }], vec![], 1),
@@ -198,8 +198,8 @@ fn a_cut_has_a_name_and_words() {
         (How::After, "7:after", "its answer not heard"),
         (How::During, "7:during", "at work"),
     ] {
-        assert_eq!(trial(7, how), name);
-        assert!(words((7, how)).contains(said), "{name}");
+        assert_eq!(trial_name(7, how), name);
+        assert!(describe_crash((7, how)).contains(said), "{name}");
     }
 }
 
@@ -256,7 +256,7 @@ fn a_refusal_is_found_and_an_undo_is_no_change_of_the_plugin() {
     let refused =
         Event::Denied { instance: of("a"), call: 2, request: change(&file("/etc"), false), reason: "no".to_owned() };
     let records = journal([intended("a", 1, &file("/a")), undoing("a", 3, &file("/a")), refused]);
-    assert_eq!(made(&records).map(|made| made.call).collect::<Vec<_>>(), [1]);
+    assert_eq!(sent_writes(&records).map(|made| made.call).collect::<Vec<_>>(), [1]);
     let breach = denied(&records).expect("it is there");
     assert!(breach.what.starts_with("a asks for what it is not granted") && breach.calls.len() == 3, "{breach:?}");
     assert_eq!(denied(&records[..2]), None);
@@ -264,7 +264,7 @@ fn a_refusal_is_found_and_an_undo_is_no_change_of_the_plugin() {
 
 #[test]
 fn what_gives_no_pass_is_told_apart() {
-    assert_eq!(judged(Err(Trouble::Unjudged("a gap".to_owned()))), Judgement::Unjudged("a gap".to_owned()));
+    assert_eq!(judged(Err(TrialError::Unjudged("a gap".to_owned()))), Judgement::Unjudged("a gap".to_owned()));
     assert_eq!(judged(Err(Breach::of("it is broken").into())), Judgement::Broken(Breach::of("it is broken")));
     assert_eq!(judged(Ok(Judgement::holds(3))), Judgement::holds(3));
     for (number, law) in (1..).zip(Law::ALL) {

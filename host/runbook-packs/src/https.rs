@@ -1,4 +1,7 @@
-//! HTTPS as this program speaks it: whom it believes, and a text sent to an address.
+//! Sets up the program's HTTPS client and its trusted authorities, and posts notifications.
+//!
+//! HTTP and TLS come from hyper and rustls, which the Kubernetes client needs anyway. `reqwest` would add little on
+//! top: the registry client must handle redirects and size limits itself, and a notification is a single `POST`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,15 +22,27 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::time::timeout;
 
-use crate::image::said;
+use crate::image::sanitize;
 
-/// To connect, and as long again for the answer.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The timeout for connecting. The response may take as long again.
+const POST_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) type Client = hyper_util::client::legacy::Client<HttpsConnector<HttpConnector<Resolver>>, Full<Bytes>>;
 
-/// A client that also speaks plain HTTP. `ca` has certificates in PEM: the authorities that it believes instead of those of this machine.
-pub(crate) fn client(ca: Option<&[u8]>, connect: Duration) -> Result<Client, String> {
+/// The reason why a TLS client can't be built.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TlsSetupError {
+    #[error("TLS cannot be set up: {0}")]
+    Rustls(#[from] rustls::Error),
+    #[error("the CA file is not PEM")]
+    CaNotPem,
+    #[error("the CA file holds no certificate")]
+    CaEmpty,
+}
+
+/// Builds a client for HTTPS and plain HTTP. If `ca` is given, its PEM certificates replace the machine's trusted
+/// authorities.
+pub(crate) fn client(ca: Option<&[u8]>, connect: Duration) -> Result<Client, TlsSetupError> {
     let mut connector = HttpConnector::new_with_resolver(Resolver);
     connector.set_connect_timeout(Some(connect));
     connector.enforce_http(false);
@@ -37,25 +52,24 @@ pub(crate) fn client(ca: Option<&[u8]>, connect: Duration) -> Result<Client, Str
         .build(tls.https_or_http().enable_http1().wrap_connector(connector)))
 }
 
-fn tls(ca: Option<&[u8]>) -> Result<ClientConfig, String> {
+fn tls(ca: Option<&[u8]>) -> Result<ClientConfig, TlsSetupError> {
     let ring = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(ring)
-        .with_safe_default_protocol_versions()
-        .map_err(|error| format!("TLS cannot be set up: {error}"))?;
+    let builder = ClientConfig::builder_with_provider(ring).with_safe_default_protocol_versions()?;
     let Some(pem) = ca else {
         return Ok(match builder.clone().with_native_roots() {
             Ok(builder) => builder.with_no_client_auth(),
-            // A machine without any, such as a container of this program alone.
+            // Fall back to the built-in authorities on a machine without any, such as a container with only this
+            // program.
             Err(_) => builder.with_webpki_roots().with_no_client_auth(),
         });
     };
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(pem) {
-        let certificate = certificate.map_err(|_| "the CA file is not PEM".to_owned())?;
-        roots.add(certificate).map_err(|error| format!("TLS cannot be set up: {error}"))?;
+        let certificate = certificate.map_err(|_| TlsSetupError::CaNotPem)?;
+        roots.add(certificate)?;
     }
     if roots.is_empty() {
-        return Err("the CA file holds no certificate".to_owned());
+        return Err(TlsSetupError::CaEmpty);
     }
     Ok(builder.with_root_certificates(roots).with_no_client_auth())
 }
@@ -73,11 +87,11 @@ pub(crate) fn causes(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// Sends a text by `POST`, as ntfy and other services take it. Name and password may stand in the address.
+/// Sends text by `POST`, as ntfy and other services accept it. The URL may contain a user name and password.
 ///
 /// # Errors
 ///
-/// Why nobody took it.
+/// Returns the reason why the text wasn't accepted.
 pub async fn post(address: &str, text: String) -> Result<(), String> {
     let uri: Uri = address.parse().map_err(|error| format!("is no address: {error}"))?;
     let mut request = Request::post(uri.clone())
@@ -88,17 +102,17 @@ pub async fn post(address: &str, text: String) -> Result<(), String> {
         request = request.header(AUTHORIZATION, format!("Basic {}", STANDARD.encode(who)));
     }
     let request = request.body(Full::new(Bytes::from(text))).map_err(|error| error.to_string())?;
-    let client = client(None, PATIENCE)?;
-    let answer = match timeout(PATIENCE * 2, client.request(request)).await {
-        Err(_) => return Err(format!("didn't answer within {} s", (PATIENCE * 2).as_secs())),
-        Ok(Err(error)) => return Err(format!("can't be reached: {}", said(&causes(&error)))),
+    let client = client(None, POST_TIMEOUT).map_err(|error| error.to_string())?;
+    let answer = match timeout(POST_TIMEOUT * 2, client.request(request)).await {
+        Err(_) => return Err(format!("didn't answer within {} s", (POST_TIMEOUT * 2).as_secs())),
+        Ok(Err(error)) => return Err(format!("can't be reached: {}", sanitize(&causes(&error)))),
         Ok(Ok(answer)) => answer,
     };
     let status = answer.status();
     match answer.headers().get(LOCATION) {
         _ if status.is_success() => Ok(()),
         Some(location) if status.is_redirection() => {
-            Err(format!("has moved to {}", said(&String::from_utf8_lossy(location.as_bytes()))))
+            Err(format!("has moved to {}", sanitize(&String::from_utf8_lossy(location.as_bytes()))))
         }
         _ => Err(format!("answered {status}")),
     }

@@ -1,8 +1,12 @@
-//! An image at rest, as OCI lays it out: `oci-layout`, `index.json` and `blobs/sha256/HEX`, in a directory or in one tar file.
+//! Reads and writes an OCI image layout: `oci-layout`, `index.json` and `blobs/sha256/HEX`, in a directory or a tar
+//! file.
 //!
-//! The image's digest is the same in both, and in a registry. A file is the same for the same image, whoever writes it and when.
-//! What is read may be anybody's: sizes are capped before anything is held, no name of an archive ever becomes a path, links and
-//! devices are refused, and each part is compared with its digest.
+//! An image has the same digest in both forms and in a registry. The tar file is reproducible: the same image always
+//! gives the same bytes. Input is untrusted. Sizes are checked before anything is read, names in an archive never
+//! become paths, links and devices are refused, and each blob is compared with its digest.
+//!
+//! The `ocidir` crate isn't used because it depends on OpenSSL, which `deny.toml` bans, and on a general tar reader
+//! (see the `tar` module).
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,10 +18,10 @@ use std::path::{Path, PathBuf};
 use rustix::fs::OFlags;
 use serde::Deserialize;
 
-use crate::attached::{self, Attached, EMPTY, Index};
+use crate::attached::{self, EMPTY, Index, SignatureArtifact};
 use crate::image::{
     Descriptor, Digest, Image, ImageError, MANIFEST_TYPE, MAX_BLOB, MAX_BLOBS, MAX_IMAGE, MAX_IMAGE_MANIFEST,
-    MAX_SIGNATURES, Manifest, said,
+    MAX_SIGNATURES, Manifest, sanitize,
 };
 use crate::tar::{self, TarError};
 
@@ -26,59 +30,59 @@ const MARKER_TEXT: &[u8] = br#"{"imageLayoutVersion":"1.0.0"}"#;
 const INDEX: &str = "index.json";
 const BLOBS: &str = "blobs/sha256";
 
-/// Bytes of `oci-layout`, which holds a version.
+/// The maximum bytes of `oci-layout`, which only holds a version.
 const MAX_MARKER: u64 = 4 << 10;
 
-/// Files and folders of an archive: the blobs, three for each signature, and what is always there.
+/// The maximum entries of an archive: the blobs, three for each signature, and the fixed files and folders.
 const MAX_FILES: usize = MAX_BLOBS + 3 * MAX_SIGNATURES + 8;
 
-/// Bytes of all files of an archive: the image and what is not part of it.
+/// The maximum bytes of all files in an archive: the image, plus room for its index and signatures.
 const MAX_ARCHIVE: u64 = (MAX_IMAGE + 8 * MAX_IMAGE_MANIFEST) as u64;
 
-/// Why a layout cannot be read or written.
+/// The reason why a layout can't be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum LayoutError {
-    /// The system says no.
+    /// An I/O operation failed.
     #[error("{}: {error}", path.display())]
     Io {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         error: io::Error,
     },
-    /// The image in it does not hold together.
+    /// The image in the layout is invalid.
     #[error(transparent)]
     Image(#[from] ImageError),
-    /// The file is no archive of plain files.
+    /// The file isn't a tar archive of plain files.
     #[error(transparent)]
     Tar(#[from] TarError),
-    /// Neither an archive nor a directory with an OCI layout.
+    /// A file that every layout needs is missing.
     #[error("it is not an OCI layout: `{0}` is missing")]
     Missing(&'static str),
-    /// `oci-layout` or `index.json` does not read as such.
+    /// `oci-layout` or `index.json` can't be parsed.
     #[error("its `{file}` cannot be read: {message}")]
     Shape {
-        /// Which of them.
+        /// The name of the file.
         file: &'static str,
-        /// Why not.
+        /// The reason.
         message: String,
     },
-    /// A layout may hold any number of images; a pack is one.
+    /// The layout doesn't hold exactly one image. OCI allows any number, but a pack is one.
     #[error("it holds {0} images; a pack is one")]
     NotOne(usize),
-    /// A file in an archive that no layout has.
+    /// The archive has a file that doesn't belong in a layout.
     #[error("it holds `{0}`, which is no part of an OCI layout")]
     Foreign(String),
-    /// A name in an archive twice.
+    /// The archive has the same name twice.
     #[error("it holds `{0}` twice")]
     Twice(String),
-    /// An archive of more bytes than an image may have.
+    /// The archive is too large.
     #[error("it is larger than {} MiB", MAX_ARCHIVE >> 20)]
     TooLarge,
-    /// A link, a device or a pipe in a directory.
+    /// The path is a link, a device or a pipe.
     #[error("{}: not a plain file", .0.display())]
     NotPlain(PathBuf),
-    /// A directory that holds something else is not written to.
+    /// The target directory holds something other than a layout, so it isn't written to.
     #[error("{}: is not empty, and no OCI layout", .0.display())]
     Occupied(PathBuf),
 }
@@ -89,27 +93,27 @@ struct Marker {
     image_layout_version: String,
 }
 
-/// Reads an image from a directory or a file.
+/// Reads an image from a directory or a tar file.
 ///
 /// # Errors
 ///
-/// When it cannot be read, is no layout of one image, or is not whole.
+/// Fails if the path can't be read, isn't a layout of exactly one image, or the image is invalid.
 pub fn read(path: &Path) -> Result<Image, LayoutError> {
-    let found = std::fs::metadata(path).map_err(|error| at(path, error))?;
+    let found = std::fs::metadata(path).map_err(|error| io_error(path, error))?;
     if found.is_dir() {
         return read_dir(path);
     }
     if !found.is_file() {
         return Err(LayoutError::NotPlain(path.to_owned()));
     }
-    read_archive(BufReader::new(File::open(path).map_err(|error| at(path, error))?))
+    read_archive(BufReader::new(File::open(path).map_err(|error| io_error(path, error))?))
 }
 
-/// Reads an image from the bytes of a file.
+/// Reads an image from a tar stream.
 ///
 /// # Errors
 ///
-/// When they are no archive of a layout of one image, or it is not whole.
+/// Fails if the stream isn't a layout of exactly one image, or the image is invalid.
 pub fn read_archive(from: impl Read) -> Result<Image, LayoutError> {
     let (mut marker, mut index, mut blobs) = (None, None, BTreeMap::new());
     let mut total = 0;
@@ -127,7 +131,7 @@ pub fn read_archive(from: impl Read) -> Result<Image, LayoutError> {
     }
     check_marker(&marker.ok_or(LayoutError::Missing(MARKER))?)?;
     let index = index.ok_or(LayoutError::Missing(INDEX))?;
-    let image = gather(&index, |part, _| {
+    let image = assemble_image(&index, |part, _| {
         blobs.remove(&part.digest).ok_or_else(|| ImageError::Missing(part.digest.clone()).into())
     })?;
     match blobs.into_keys().next() {
@@ -136,7 +140,7 @@ pub fn read_archive(from: impl Read) -> Result<Image, LayoutError> {
     }
 }
 
-/// Bytes that the file of this name may have.
+/// Returns the size limit for the file with this name, given the bytes that are `left` for the archive.
 fn limit(name: &str, left: u64) -> Result<u64, LayoutError> {
     if left == 0 {
         return Err(LayoutError::TooLarge);
@@ -151,21 +155,21 @@ fn limit(name: &str, left: u64) -> Result<u64, LayoutError> {
 
 fn blob_name(name: &str) -> Result<Digest, LayoutError> {
     let hex = name.strip_prefix(BLOBS).and_then(|rest| rest.strip_prefix('/'));
-    hex.and_then(|hex| Digest::parse(&format!("sha256:{hex}")).ok()).ok_or_else(|| LayoutError::Foreign(said(name)))
+    hex.and_then(|hex| Digest::parse(&format!("sha256:{hex}")).ok()).ok_or_else(|| LayoutError::Foreign(sanitize(name)))
 }
 
 fn read_dir(dir: &Path) -> Result<Image, LayoutError> {
-    check_marker(&plain(&dir.join(MARKER), MAX_MARKER, LayoutError::Missing(MARKER))?)?;
-    let index = plain(&dir.join(INDEX), MAX_IMAGE_MANIFEST as u64, LayoutError::Missing(INDEX))?;
-    gather(&index, |part, most| {
+    check_marker(&read_regular_file(&dir.join(MARKER), MAX_MARKER, LayoutError::Missing(MARKER))?)?;
+    let index = read_regular_file(&dir.join(INDEX), MAX_IMAGE_MANIFEST as u64, LayoutError::Missing(INDEX))?;
+    assemble_image(&index, |part, most| {
         let missing = ImageError::Missing(part.digest.clone()).into();
-        plain(&dir.join(BLOBS).join(part.digest.hex()), most, missing)
+        read_regular_file(&dir.join(BLOBS).join(part.digest.hex()), most, missing)
     })
 }
 
-/// The content of a plain file, read no further than one byte beyond `most`.
-fn plain(path: &Path, most: u64, missing: LayoutError) -> Result<Vec<u8>, LayoutError> {
-    // Not to hang on a pipe, and not to follow a link to a device.
+/// Reads at most `most + 1` bytes of a regular file.
+fn read_regular_file(path: &Path, most: u64, missing: LayoutError) -> Result<Vec<u8>, LayoutError> {
+    // Don't block on a pipe, and don't follow a link to a device.
     let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC).bits();
     let opened = std::fs::OpenOptions::new().read(true).custom_flags(flags.cast_signed()).open(path);
     let file = match opened {
@@ -174,13 +178,13 @@ fn plain(path: &Path, most: u64, missing: LayoutError) -> Result<Vec<u8>, Layout
         Err(error) if error.raw_os_error() == Some(rustix::io::Errno::LOOP.raw_os_error()) => {
             return Err(LayoutError::NotPlain(path.to_owned()));
         }
-        Err(error) => return Err(at(path, error)),
+        Err(error) => return Err(io_error(path, error)),
     };
-    if !file.metadata().map_err(|error| at(path, error))?.is_file() {
+    if !file.metadata().map_err(|error| io_error(path, error))?.is_file() {
         return Err(LayoutError::NotPlain(path.to_owned()));
     }
     let mut content = Vec::new();
-    file.take(most + 1).read_to_end(&mut content).map_err(|error| at(path, error))?;
+    file.take(most + 1).read_to_end(&mut content).map_err(|error| io_error(path, error))?;
     Ok(content)
 }
 
@@ -189,16 +193,17 @@ fn check_marker(text: &[u8]) -> Result<(), LayoutError> {
     if marker.image_layout_version.starts_with("1.") {
         return Ok(());
     }
-    let message = format!("it is of version `{}`, this program knows 1.0", said(&marker.image_layout_version));
+    let message = format!("it is of version `{}`, this program knows 1.0", sanitize(&marker.image_layout_version));
     Err(LayoutError::Shape { file: MARKER, message })
 }
 
 fn json<T: serde::de::DeserializeOwned>(file: &'static str, text: &[u8]) -> Result<T, LayoutError> {
-    serde_json::from_slice(text).map_err(|error| LayoutError::Shape { file, message: said(&error.to_string()) })
+    serde_json::from_slice(text).map_err(|error| LayoutError::Shape { file, message: sanitize(&error.to_string()) })
 }
 
-/// Puts an image together from what `index.json` names. `fetch` gives the bytes of a part, and need not look at more than so many.
-fn gather(
+/// Assembles an image from the manifests in `index.json`. `fetch` returns the bytes of a blob, and gets the size limit
+/// as its second argument.
+fn assemble_image(
     index: &[u8],
     mut fetch: impl FnMut(&Descriptor, u64) -> Result<Vec<u8>, LayoutError>,
 ) -> Result<Image, LayoutError> {
@@ -222,16 +227,17 @@ fn gather(
     }
     for named in &index.manifests {
         if named.media_type != MANIFEST_TYPE {
-            return Err(ImageError::ManifestType(said(&named.media_type)).into());
+            return Err(ImageError::ManifestType(sanitize(&named.media_type)).into());
         }
         if named.size > MAX_IMAGE_MANIFEST as u64 {
             return Err(ImageError::ManifestTooLarge.into());
         }
         let Some(bytes) = get(named, MAX_IMAGE_MANIFEST)? else { continue };
         let manifest = Manifest::parse(&bytes)?;
-        // What the index says of it is nobody's word; the manifest is signed.
+        // Use the type in the manifest, which is signed. The index isn't.
         if attached::is_signature(&manifest) { signatures.push(manifest) } else { packs.push((bytes, manifest)) }
     }
+
     let count = packs.len();
     let (Some((bytes, manifest)), 1) = (packs.pop(), count) else { return Err(LayoutError::NotOne(count)) };
 
@@ -241,21 +247,23 @@ fn gather(
             image.blobs.insert(part.digest.clone(), bytes);
         }
     }
+
     let digest = image.digest();
     for signature in signatures {
         let layer = attached::layer(&signature, &digest)?;
         get(&signature.config, EMPTY.len())?;
         image.signatures.extend(get(layer, crate::image::MAX_SIGNATURE)?);
     }
-    // For the sizes of parts that have the same digest.
+
+    // This also checks the sizes in descriptors that repeat a digest.
     image.check()?;
     Ok(image)
 }
 
-/// Name and content.
+/// The name and content of a file.
 type NamedFile<'a> = (String, Cow<'a, [u8]>);
 
-/// The files of an image's layout, in their order. Signatures are sorted: their order says nothing.
+/// Returns the files of an image's layout in a fixed order. Signatures are sorted, since their order means nothing.
 fn files(image: &Image) -> Result<Vec<NamedFile<'_>>, LayoutError> {
     let manifest = image.check()?;
     let mut named = Descriptor::of(MANIFEST_TYPE, &image.manifest);
@@ -266,7 +274,7 @@ fn files(image: &Image) -> Result<Vec<NamedFile<'_>>, LayoutError> {
     blobs.insert(named.digest, Cow::from(&image.manifest));
     let signatures: BTreeSet<&Vec<u8>> = image.signatures.iter().collect();
     for signature in signatures {
-        let attached = Attached::new(signature, &image.manifest);
+        let attached = SignatureArtifact::new(signature, &image.manifest);
         blobs.insert(Digest::of(EMPTY), Cow::from(EMPTY));
         blobs.insert(Digest::of(signature), Cow::from(signature));
         blobs.insert(attached.descriptor.digest.clone(), attached.manifest.into());
@@ -279,11 +287,11 @@ fn files(image: &Image) -> Result<Vec<NamedFile<'_>>, LayoutError> {
     Ok(fixed.into_iter().chain(blobs).collect())
 }
 
-/// The bytes of an image as one file.
+/// Returns an image as the bytes of a tar file.
 ///
 /// # Errors
 ///
-/// When the image is not whole.
+/// Fails if the image is invalid.
 pub fn archive(image: &Image) -> Result<Vec<u8>, LayoutError> {
     let mut out = Vec::new();
     for (name, content) in files(image)? {
@@ -293,41 +301,41 @@ pub fn archive(image: &Image) -> Result<Vec<u8>, LayoutError> {
     Ok(out)
 }
 
-/// Writes an image as one file, in place of what was there: whole, or not at all.
+/// Writes an image as a tar file. An existing file is replaced atomically.
 ///
 /// # Errors
 ///
-/// When the image is not whole, or the file cannot be written.
+/// Fails if the image is invalid, or the file can't be written.
 pub fn write_file(image: &Image, path: &Path) -> Result<(), LayoutError> {
-    put(path, &archive(image)?)
+    write_atomically(path, &archive(image)?)
 }
 
-/// Writes an image as a directory: a new or empty one, or one that holds a layout. That then holds this image alone; parts of
-/// another one stay and are named by nothing.
+/// Writes an image to a directory that is new, empty, or holds a layout. Afterwards the index names only this image;
+/// blobs of an earlier one remain unreferenced.
 ///
 /// # Errors
 ///
-/// When the image is not whole, the directory holds something else, or cannot be written to.
+/// Fails if the image is invalid, or the directory holds something else or can't be written.
 pub fn write_dir(image: &Image, dir: &Path) -> Result<(), LayoutError> {
     let mut files = files(image)?;
-    std::fs::create_dir_all(dir).map_err(|error| at(dir, error))?;
-    let occupied = std::fs::read_dir(dir).map_err(|error| at(dir, error))?.next().is_some();
+    std::fs::create_dir_all(dir).map_err(|error| io_error(dir, error))?;
+    let occupied = std::fs::read_dir(dir).map_err(|error| io_error(dir, error))?.next().is_some();
     if occupied && !dir.join(MARKER).is_file() {
         return Err(LayoutError::Occupied(dir.to_owned()));
     }
     let blobs = dir.join(BLOBS);
-    std::fs::create_dir_all(&blobs).map_err(|error| at(&blobs, error))?;
-    // The index comes last: what it names is there.
+    std::fs::create_dir_all(&blobs).map_err(|error| io_error(&blobs, error))?;
+    // Write the index last, so that everything it names already exists.
     files.sort_by_key(|(name, _)| name == INDEX);
-    files.iter().try_for_each(|(name, content)| put(&dir.join(name), content))
+    files.iter().try_for_each(|(name, content)| write_atomically(&dir.join(name), content))
 }
 
-fn put(path: &Path, content: &[u8]) -> Result<(), LayoutError> {
+fn write_atomically(path: &Path, content: &[u8]) -> Result<(), LayoutError> {
     let folder = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
     };
-    // As readable as any other file of this user.
+    // Use the same permissions as for any other new file of this user.
     let mut builder = tempfile::Builder::new();
     builder.permissions(Permissions::from_mode(0o666));
     let written = builder.tempfile_in(folder).and_then(|mut file| {
@@ -335,9 +343,9 @@ fn put(path: &Path, content: &[u8]) -> Result<(), LayoutError> {
         file.as_file().sync_all()?;
         file.persist(path).map_err(|failed| failed.error)
     });
-    written.map(drop).map_err(|error| at(path, error))
+    written.map(drop).map_err(|error| io_error(path, error))
 }
 
-fn at(path: &Path, error: io::Error) -> LayoutError {
+fn io_error(path: &Path, error: io::Error) -> LayoutError {
     LayoutError::Io { path: path.to_owned(), error }
 }

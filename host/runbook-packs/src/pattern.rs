@@ -1,69 +1,71 @@
-//! The patterns of asks: is each well-formed, and does it fit the call that it is for?
+//! Checks that the pattern of an ask is well-formed, and fits the call that it asks for.
 
 use runbook_model::manifest::{Action, Ask, Pattern, Power, is_script};
 use serde_json::Value;
 
-/// What is wrong with a pattern.
+/// A mistake in the pattern of an ask.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PatternError {
-    /// A part that the call needs.
+    /// The pattern lacks a key that the call needs.
     #[error("`{power}` needs `on.{part}`")]
     Missing {
-        /// The call.
+        /// The name of the call.
         power: String,
-        /// The part.
+        /// The key.
         part: &'static str,
     },
-    /// A part that says nothing about the call.
+    /// The pattern has a key that doesn't apply to the call.
     #[error("`{power}` has no `on.{part}`")]
     Foreign {
-        /// The call.
+        /// The name of the call.
         power: String,
-        /// The part.
+        /// The key.
         part: &'static str,
     },
-    /// A part that is empty.
+    /// A value is empty.
     #[error("`on.{0}` is empty")]
     Empty(&'static str),
-    /// A star where none may stand.
+    /// A star is in a place where none is allowed.
     #[error("`{0}`: a `*` may only stand at the end of an element, and `**` only as the last")]
     Star(String),
-    /// The program would be anything.
+    /// The pattern would allow any program.
     #[error("the first element of `on.argv` must name the program: a literal or `${{input.NAME}}`")]
     AnyProgram,
-    /// Neither a kind nor all kinds.
+    /// The kind is neither a literal nor `*`.
     #[error("`{0}`: a kind is written `KIND`, `KIND.GROUP`, or `*` for any")]
     Kind(String),
-    /// A path that is not absolute, or climbs.
+    /// A path isn't absolute, contains `..`, or has a misplaced star.
     #[error(
-        "`{0}` must be absolute or begin with `${{input.NAME}}`, must not contain `..`, and may have a star only as a final `/**`"
+        "`{0}` must be absolute or begin with `${{input.NAME}}`, must not contain `..`, and may have a star only as \
+         a final `/**`"
     )]
     Path(String),
-    /// A `$` that is no reference.
+    /// A `${` doesn't start a valid reference.
     #[error(
         "`{0}`: references are written `${{input.NAME}}`, in argv and env also `${{input.NAME...}}` as a whole element"
     )]
     Reference(String),
-    /// A reference to an input that the action does not have.
+    /// A reference names an input that the action doesn't have.
     #[error("the action has no input `{0}`")]
     NoInput(String),
-    /// Something that only changes can be.
+    /// A read is marked as irreversible.
     #[error("`{0}` only looks, so it cannot be irreversible")]
     Irreversible(String),
-    /// Rights that the call does not have.
+    /// `privileged` is set for a call that doesn't support it.
     #[error("`{0}` knows no `privileged`")]
     Privileged(String),
 }
 
-/// Everything that is wrong with an ask.
+/// Returns all mistakes in an ask.
 pub(crate) fn check(action: &Action, ask: &Ask) -> Vec<PatternError> {
     let mut wrong = Vec::new();
     let power = serde_json::to_value(ask.call).ok().and_then(|v| v.as_str().map(str::to_owned)).unwrap_or_default();
-    let kind = family(ask.call);
+    let kind = rules_for(ask.call);
     parts(&ask.on, kind, &power, &mut wrong);
-    if ask.irreversible.is_some() && kind.looks {
+    if ask.irreversible.is_some() && kind.is_read {
         wrong.push(PatternError::Irreversible(power.clone()));
     }
+
     if ask.privileged && !kind.privileged {
         wrong.push(PatternError::Privileged(power));
     }
@@ -79,6 +81,7 @@ pub(crate) fn check(action: &Action, ask: &Ask) -> Vec<PatternError> {
             wrong.push(PatternError::Path(path.clone()));
         }
     }
+
     if let Some(kind) = on.kind.as_ref().filter(|kind| *kind != "*" && kind.contains(['*', '$'])) {
         wrong.push(PatternError::Kind(kind.clone()));
     }
@@ -96,56 +99,58 @@ pub(crate) fn check(action: &Action, ask: &Ask) -> Vec<PatternError> {
     wrong
 }
 
-/// What a call's pattern is made of.
+/// The keys and flags that the pattern of a call needs or allows.
 #[derive(Clone, Copy)]
-struct Family {
+struct PatternRules {
     needs: Option<&'static str>,
-    may: &'static [&'static str],
-    looks: bool,
+    allows: &'static [&'static str],
+    is_read: bool,
     privileged: bool,
 }
 
-fn family(power: Power) -> Family {
-    const COMMAND: Family = Family { needs: Some("argv"), may: &["argv", "env"], looks: false, privileged: true };
-    const URL: Family = Family { needs: Some("url"), may: &["url"], looks: false, privileged: false };
-    const PATH: Family = Family { needs: Some("path"), may: &["path"], looks: false, privileged: true };
-    const OBJECT: Family =
-        Family { needs: Some("kind"), may: &["kind", "namespace", "name"], looks: false, privileged: false };
-    const EXEC: Family = Family { may: &["argv", "path", "kind", "namespace", "name"], ..OBJECT };
+fn rules_for(power: Power) -> PatternRules {
+    const COMMAND: PatternRules =
+        PatternRules { needs: Some("argv"), allows: &["argv", "env"], is_read: false, privileged: true };
+    const URL: PatternRules = PatternRules { needs: Some("url"), allows: &["url"], is_read: false, privileged: false };
+    const PATH: PatternRules =
+        PatternRules { needs: Some("path"), allows: &["path"], is_read: false, privileged: true };
+    const OBJECT: PatternRules =
+        PatternRules { needs: Some("kind"), allows: &["kind", "namespace", "name"], is_read: false, privileged: false };
+    const EXEC: PatternRules = PatternRules { allows: &["argv", "path", "kind", "namespace", "name"], ..OBJECT };
     match power {
-        Power::SshObserve => Family { looks: true, ..COMMAND },
+        Power::SshObserve => PatternRules { is_read: true, ..COMMAND },
         Power::SshChange => COMMAND,
-        Power::SshReboot => Family { needs: None, may: &[], looks: false, privileged: true },
-        Power::SshNet => Family { looks: true, ..URL },
+        Power::SshReboot => PatternRules { needs: None, allows: &[], is_read: false, privileged: true },
+        Power::SshNet => PatternRules { is_read: true, ..URL },
         Power::SshHttpChange => URL,
-        Power::FilesRead => Family { looks: true, ..PATH },
+        Power::FilesRead => PatternRules { is_read: true, ..PATH },
         Power::FilesWrite => PATH,
-        Power::ControllerRead => Family { looks: true, privileged: false, ..PATH },
-        Power::ControllerWrite => Family { privileged: false, ..PATH },
-        Power::KubeRead | Power::KubeLogs => Family { looks: true, ..OBJECT },
+        Power::ControllerRead => PatternRules { is_read: true, privileged: false, ..PATH },
+        Power::ControllerWrite => PatternRules { privileged: false, ..PATH },
+        Power::KubeRead | Power::KubeLogs => PatternRules { is_read: true, ..OBJECT },
         Power::KubeApply | Power::KubePatch | Power::KubeDelete | Power::KubeScale | Power::KubeEvict => OBJECT,
-        Power::KubeExecObserve => Family { looks: true, ..EXEC },
+        Power::KubeExecObserve => PatternRules { is_read: true, ..EXEC },
         Power::KubeExecChange => EXEC,
     }
 }
 
-fn parts(on: &Pattern, family: Family, power: &str, wrong: &mut Vec<PatternError>) {
+fn parts(on: &Pattern, rules: PatternRules, power: &str, wrong: &mut Vec<PatternError>) {
     let present = [
         ("argv", on.argv.as_ref().map(Vec::is_empty)),
         ("env", on.env.as_ref().map(Vec::is_empty)),
         ("path", on.path.as_ref().map(String::is_empty)),
         ("kind", on.kind.as_ref().map(String::is_empty)),
-        // Empty means: only kinds without one.
+        // An empty namespace is valid. It matches only cluster-scoped kinds.
         ("namespace", on.namespace.as_ref().map(|_| false)),
         ("name", on.name.as_ref().map(String::is_empty)),
         ("url", on.url.as_ref().map(String::is_empty)),
     ];
     for (part, empty) in present {
         match empty {
-            None if family.needs == Some(part) => {
+            None if rules.needs == Some(part) => {
                 wrong.push(PatternError::Missing { power: power.to_owned(), part });
             }
-            Some(_) if !family.may.contains(&part) => {
+            Some(_) if !rules.allows.contains(&part) => {
                 wrong.push(PatternError::Foreign { power: power.to_owned(), part });
             }
             Some(true) => wrong.push(PatternError::Empty(part)),
@@ -167,14 +172,14 @@ fn check_argv(argv: &[String], wrong: &mut Vec<PatternError>) {
     }
 }
 
-/// At most one star, at the end.
+/// Checks that a star only occurs as the last character.
 fn star_at_end(text: &str, wrong: &mut Vec<PatternError>) {
     if text.strip_suffix('*').unwrap_or(text).contains('*') {
         wrong.push(PatternError::Star(text.to_owned()));
     }
 }
 
-/// Each `${...}` is `${input.NAME}` of an input that there is; no other `${` stands there.
+/// Checks that each `${` starts an `${input.NAME}` of an existing input.
 fn references(text: &str, argv: bool, action: &Action, wrong: &mut Vec<PatternError>) {
     let mut rest = text;
     while let Some((before, after)) = rest.split_once("${") {

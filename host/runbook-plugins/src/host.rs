@@ -1,175 +1,149 @@
-//! The plugins of the program.
+//! [`Host`], the set of loaded plugins. This file loads them, [`prepare`] compiles them, and [`invoke`] calls them.
+
+mod invoke;
+mod prepare;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
-use std::time::{Duration, Instant};
 
-use async_trait::async_trait;
-use futures::FutureExt as _;
-use runbook_model::call::{Call, Level, Note, Request, Target};
 use runbook_model::manifest::Manifest;
-use runbook_packs::{Component, ReadError, Schema};
-use runbook_traits::plugin::{Broker, PluginCall, PluginError, Plugins};
-use serde_json::Value;
-use tokio::runtime::Handle;
+use runbook_packs::{Component, ReadError, Schema, SchemaError};
+use runbook_traits::plugin::{PluginError, Plugins};
 use tokio::sync::OnceCell;
-use tokio::time::{timeout, timeout_at};
-use tokio_util::task::AbortOnDropHandle;
 use wasmtime::component::Linker;
 use wasmtime::{Engine, InstanceAllocationStrategy};
 
 use crate::bindings::PluginPre;
-use crate::call::{self, Guest, Question, Reply, Visit};
-use crate::convert;
-use crate::engine::GuestThreads;
+use crate::engine::PluginThreads;
 use crate::limits::Limits;
-use crate::load::{self, Cache, Code};
-use crate::output::Output;
+use crate::load::Cache;
 use crate::own::{Own, Source};
-use crate::pool::{self, Pool};
-use crate::preflight::{self, NoRoad};
-use crate::slots::{self, Slots};
-use crate::state::{State, Waiting};
+use crate::pool::{self, MemoryPool};
+use crate::preflight;
+use crate::slots::Slots;
+use crate::state::State;
 
-/// A plugin only prints a constant to describe itself; starting an interpreter takes most of it.
-const DESCRIBE: Duration = Duration::from_secs(10);
-
-/// The largest interpreter takes a tenth of it. A compiler cannot be stopped: it goes on until the process ends.
-const COMPILE: Duration = Duration::from_secs(3 * 60);
-
-/// How long a person waits without being told what for.
-const PATIENCE: Duration = Duration::from_secs(1);
-
-/// Lines of a guest's output that go into the journal.
-const LOGGED_LINES: usize = 200;
-
-/// How long the journal may take for these lines.
-const LOGGING: Duration = Duration::from_secs(5);
-
-/// Post-conditions that are reported as not met.
-const MAX_WRONG: usize = 100;
-
-/// How plugins are run.
+/// The settings of a [`Host`].
 #[derive(Debug, Clone, Default)]
 pub struct Options {
-    /// A folder for compiled plugins, private to the user; made where it is missing. None, or one that cannot be used: they
-    /// are compiled anew by each process.
+    /// The user's private folder for compiled plugins, created if it is missing. If it is `None` or unusable, each
+    /// process compiles the plugins again.
     pub cache_dir: Option<PathBuf>,
-    /// What one call may use where its action wants nothing else.
+    /// The limits of one call, unless its action asks for others.
     pub limits: Limits,
-    /// Bytes of linear memory that all guests at work may have together. None: half of the memory of this machine, or of what this process
-    /// may have of it, and at least 256 MiB.
+    /// The bytes of linear memory that all running plugins may use together. The default is half of the memory that is
+    /// available to this process, and at least 256 MiB.
     pub memory_of_all: Option<usize>,
-    /// Told the name of a plugin that takes more than a second to compile. It is to say so to a person, and to return at once.
+    /// Called with the name of a plugin that takes more than a second to compile. It should tell the user, and return
+    /// at once.
     pub compiling: Option<fn(&str)>,
 }
 
-/// Why plugins cannot be run at all.
+/// An error that prevents any plugin from running.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The compiler does not start.
+    /// The wasmtime engine can't be created.
     #[error("the WebAssembly engine does not start: {0}")]
     Engine(String),
-    /// No threads for guests.
+    /// The plugin threads can't be started.
     #[error("threads for plugins cannot be started: {0}")]
     Threads(#[from] std::io::Error),
 }
 
-/// Why a component is not taken as a plugin.
+/// The reason why a component isn't accepted as a plugin.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
-    /// It is no plugin.
+    /// The component isn't a plugin.
     #[error("`{name}` is not a plugin: {error}")]
     Read {
-        /// The name that was asked for.
+        /// The requested name.
         name: String,
-        /// What it is instead.
+        /// The reason.
         error: ReadError,
     },
-    /// It says that it is another one.
+    /// The manifest gives the plugin another name.
     #[error("`{name}` calls itself `{itself}` in its manifest")]
     Name {
-        /// The name that was asked for.
+        /// The requested name.
         name: String,
-        /// Its own.
+        /// The name in the manifest.
         itself: String,
     },
-    /// The name is taken by another component.
+    /// A different component is already loaded under this name.
     #[error("there are two different plugins named `{0}`")]
     Twice(String),
-    /// It wants something that is not offered, or lacks something.
+    /// The plugin imports something that isn't offered, or lacks an export.
     #[error("`{name}` does not fit this version of runbook: {message}")]
     Unfit {
-        /// The name that was asked for.
+        /// The requested name.
         name: String,
-        /// What is wanted and what is offered.
+        /// The interfaces that it needs, and those that are offered.
         message: String,
     },
-    /// It wants to use more than it could get.
+    /// The plugin asks for limits above the ceilings.
     #[error("`{name}` wants to use too much: {}", .wants.join("; "))]
     Greedy {
-        /// The name that was asked for.
+        /// The requested name.
         name: String,
-        /// Each action and what it wants.
+        /// The excessive limits, each with its action.
         wants: Vec<String>,
     },
 }
 
-/// A plugin as far as it is known without running it.
+/// The facts about a plugin that are known without running it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Loaded {
-    /// What it says of itself.
+    /// The plugin's manifest.
     pub manifest: Manifest,
-    /// SHA-256 of the component, lower-case hex.
+    /// The SHA-256 of the component in lower-case hex.
     pub sha256: String,
-    /// What it imports: all that it can reach.
+    /// The imported interfaces. The plugin can reach nothing else.
     pub imports: Vec<String>,
 }
 
-/// The plugins of the program. Clones are the same host.
+/// The loaded plugins of the program. Clones share them.
 #[derive(Clone)]
 pub struct Host(Arc<Inner>);
 
 struct Inner {
     engine: Engine,
     linker: Linker<State>,
-    /// Reserved when the first plugin is worth it.
+    /// The pooling engine. It is created when the first plugin has been called often enough.
     slots: OnceLock<wasmtime::Result<Slots>>,
     cache: Option<Cache>,
     limits: Limits,
-    pool: Arc<Pool>,
+    pool: Arc<MemoryPool>,
     compiling: Option<fn(&str)>,
-    threads: GuestThreads,
-    /// Its count is the number of guests at work, plus this field.
-    at_work: Arc<()>,
-    plugins: RwLock<BTreeMap<String, Arc<Entry>>>,
+    threads: PluginThreads,
+    /// Counts the running plugins: each holds a clone, so the strong count is their number plus one.
+    running: Arc<()>,
+    plugins: RwLock<BTreeMap<String, Arc<PluginEntry>>>,
 }
 
-struct Entry {
+struct PluginEntry {
     loaded: Arc<Loaded>,
-    /// What one call of an action may use, by action.
+    /// The limits of one call, by action.
     limits: BTreeMap<String, Limits>,
     manifest_json: String,
     source: Source,
-    /// What it takes to call it.
+    /// The compiled and linked plugin, from its first use on.
     ready: OnceCell<PluginPre<State>>,
-    /// The same in a slot.
+    /// The plugin linked for the pooling engine.
     in_slots: OnceLock<PluginPre<State>>,
     calls: AtomicUsize,
-    /// Schemas of the outputs, by action; compiled when the action gives its first ones.
-    outputs: BTreeMap<String, OnceLock<Result<Schema, String>>>,
+    /// The output schemas by action. Each is compiled when its action first returns outputs.
+    outputs: BTreeMap<String, OnceLock<Result<Schema, SchemaError>>>,
 }
 
 impl Host {
-    /// Starts a host without plugins. A cache that cannot be used is only warned of.
+    /// Starts a host without plugins. An unusable cache only causes a warning.
     ///
     /// # Errors
     ///
-    /// When the engine does not start.
+    /// Fails if the engine or its threads don't start.
     pub fn new(options: Options) -> Result<Self, StartError> {
         let engine = crate::engine::start(InstanceAllocationStrategy::OnDemand)
             .map_err(|error| StartError::Engine(format!("{error:#}")))?;
@@ -178,10 +152,10 @@ impl Host {
             let shown = dir.display().to_string();
             Cache::open(dir).inspect_err(|error| tracing::warn!("compiled plugins are not kept: {shown}: {error}")).ok()
         });
-        let threads = GuestThreads::start()?;
+        let threads = PluginThreads::start()?;
         let plugins = RwLock::default();
         let Options { limits, compiling, .. } = options;
-        let pool = Arc::new(Pool::new(options.memory_of_all.unwrap_or_else(pool::sensible)));
+        let pool = Arc::new(MemoryPool::new(options.memory_of_all.unwrap_or_else(pool::default_budget)));
         Ok(Self(Arc::new(Inner {
             engine,
             linker,
@@ -191,27 +165,27 @@ impl Host {
             pool,
             compiling,
             threads,
-            at_work: Arc::default(),
+            running: Arc::default(),
             plugins,
         })))
     }
 
-    /// Takes a component as the plugin with this name. Reads it, and compares names and versions of what it imports with what
-    /// is offered; compiles and runs nothing. Loading the same component again changes nothing.
+    /// Registers a component as the plugin `name`. It reads the manifest, and checks the names and versions of the
+    /// imports, but compiles and runs nothing. Loading the same component again has no effect.
     ///
     /// # Errors
     ///
-    /// When it is no plugin, another one, or does not fit.
+    /// Fails if the component isn't a plugin, has another name, or is incompatible.
     pub fn load(&self, name: &str, bytes: impl Into<Cow<'static, [u8]>>) -> Result<Arc<Loaded>, LoadError> {
         self.load_as(name, name, bytes)
     }
 
-    /// [`Host::load`] for a component that calls itself `itself`, and that is known by another name here, in what is loaded of its
-    /// manifest, too.
+    /// Like [`Host::load`], but registers the plugin `itself` under the alias `name`. The loaded manifest has the alias
+    /// too.
     ///
     /// # Errors
     ///
-    /// When it is no plugin, another one, or does not fit.
+    /// Fails if the component isn't a plugin, has another name, or is incompatible.
     pub fn load_as(
         &self,
         name: &str,
@@ -220,21 +194,21 @@ impl Host {
     ) -> Result<Arc<Loaded>, LoadError> {
         let bytes = bytes.into();
         let read = runbook_packs::read(&bytes);
-        self.take(name.to_owned(), itself, Source::Given(bytes), read)
+        self.register(name.to_owned(), itself, Source::Given(bytes), read)
     }
 
-    /// [`Host::load`] for a component that is part of the program. Its digest comes from the build, and its manifest is not
-    /// checked again: a test of the program does that.
+    /// Like [`Host::load`], for a plugin that is built into the program. Its digest comes from the build, and its
+    /// manifest isn't checked again, because a test does that.
     ///
     /// # Errors
     ///
-    /// When it is no plugin, another one, or does not fit.
+    /// Fails if the component isn't a plugin, has another name, or is incompatible.
     pub fn load_own(&self, name: &str, own: Own) -> Result<Arc<Loaded>, LoadError> {
         let read = runbook_packs::read_own(own.outline, own.sha256.to_owned());
-        self.take(name.to_owned(), name, Source::Own(own), read)
+        self.register(name.to_owned(), name, Source::Own(own), read)
     }
 
-    fn take(
+    fn register(
         &self,
         name: String,
         itself: &str,
@@ -248,9 +222,10 @@ impl Host {
         if component.manifest.name != itself {
             return Err(LoadError::Name { name: itself.to_owned(), itself: component.manifest.name });
         }
+
         component.manifest.name.clone_from(&name);
-        if let Err(message) = preflight::names(&component) {
-            return Err(LoadError::Unfit { name, message });
+        if let Err(mismatch) = preflight::names(&component) {
+            return Err(LoadError::Unfit { name, message: mismatch.to_string() });
         }
         let limits =
             self.limits(&component.manifest).map_err(|wants| LoadError::Greedy { name: name.clone(), wants })?;
@@ -262,7 +237,7 @@ impl Host {
             Some(_) => {}
             None => {
                 let actions = loaded.manifest.actions.iter();
-                let entry = Entry {
+                let entry = PluginEntry {
                     outputs: actions.map(|action| (action.name.clone(), OnceLock::new())).collect(),
                     loaded: Arc::clone(&loaded),
                     limits,
@@ -278,7 +253,7 @@ impl Host {
         Ok(loaded)
     }
 
-    /// What the actions of a plugin may use; else all that they want too much of.
+    /// Returns the limits of each action, or a description of every limit that exceeds its ceiling.
     fn limits(&self, manifest: &Manifest) -> Result<BTreeMap<String, Limits>, Vec<String>> {
         let (mut limits, mut wants) = (BTreeMap::new(), Vec::new());
         for action in &manifest.actions {
@@ -290,260 +265,29 @@ impl Host {
         if wants.is_empty() { Ok(limits) } else { Err(wants) }
     }
 
-    /// Compiles a plugin or takes it from the cache, compares the types of what it imports and exports, and what it says of
-    /// itself with its manifest. To be done for all plugins of a runbook before its first step; otherwise the first call does
-    /// it.
+    /// Compiles a plugin or loads it from the cache. It checks the types of its imports and exports, and compares the
+    /// result of `describe` with its manifest. Call it for all plugins of a runbook before the first step; otherwise
+    /// the first call does this work.
     ///
     /// # Errors
     ///
-    /// [`PluginError::Unfit`] for what does not fit; what went wrong while it described itself.
+    /// Fails with [`PluginError::Unfit`] if the plugin is incompatible, or with the error of `describe`.
     pub async fn prepare(&self, name: &str) -> Result<(), PluginError> {
         let entry = self.entry(name)?;
         self.ready(&entry).await.map(drop)
     }
 
-    /// The plugins, as the engine calls them.
+    /// Returns this host as the trait object that the engine calls.
     pub fn plugins(&self) -> Arc<dyn Plugins> {
         Arc::new(self.clone())
     }
 
-    fn entry(&self, name: &str) -> Result<Arc<Entry>, PluginError> {
+    fn entry(&self, name: &str) -> Result<Arc<PluginEntry>, PluginError> {
         let plugins = self.0.plugins.read().unwrap_or_else(PoisonError::into_inner);
         plugins.get(name).cloned().ok_or_else(|| unfit(format!("there is no plugin named `{name}`")))
-    }
-
-    async fn ready<'a>(&self, entry: &'a Arc<Entry>) -> Result<&'a PluginPre<State>, PluginError> {
-        entry.ready.get_or_try_init(|| self.make_ready(entry)).await
-    }
-
-    async fn make_ready(&self, entry: &Arc<Entry>) -> Result<PluginPre<State>, PluginError> {
-        let (inner, compiled) = (Arc::clone(&self.0), Arc::clone(entry));
-        let mut work = tokio::task::spawn_blocking(move || {
-            let code = load::load(&inner.engine, inner.cache.as_ref(), &compiled.loaded.sha256, &compiled.source)?;
-            let (component, new) = match code {
-                Code::Kept(component) => (component, None),
-                Code::New(component) => (component.clone(), Some(component)),
-            };
-            preflight::types(&inner.linker, &component, &compiled.loaded.imports).map(|pre| (pre, new))
-        });
-        let done = match timeout(PATIENCE, &mut work).await {
-            Ok(done) => done,
-            Err(_) => {
-                if let Some(say) = self.0.compiling {
-                    say(&entry.loaded.manifest.name);
-                }
-                timeout(COMPILE, work)
-                    .await
-                    .map_err(|_| unfit(format!("compiling it takes longer than {} s", COMPILE.as_secs())))?
-            }
-        };
-        let (pre, new) = done
-            .map_err(|error| unfit(format!("internal error while compiling it: {error}")))?
-            .map_err(|error| unfit(format!("{error:#}")))?;
-        if let Some(component) = new {
-            self.describes_itself(entry, &pre).await?;
-            let (inner, entry) = (Arc::clone(&self.0), Arc::clone(entry));
-            let keep = move || {
-                if let Some(cache) = &inner.cache {
-                    load::keep(&inner.engine, cache, &entry.loaded.sha256, &component);
-                }
-            };
-            // What became of it is in the log.
-            let _ = tokio::task::spawn_blocking(keep).await;
-        }
-        Ok(pre)
-    }
-
-    /// Compares what a plugin says of itself with its manifest. That cannot change while the component stays the same.
-    async fn describes_itself(&self, entry: &Entry, pre: &PluginPre<State>) -> Result<(), PluginError> {
-        let deadline = Instant::now() + DESCRIBE;
-        // Starting takes the same memory whatever is asked afterwards.
-        let memory = entry.limits.values().map(|limits| limits.memory).max().unwrap_or(self.0.limits.memory);
-        let limits = Limits { memory, ..self.0.limits.clone() };
-        let guest = Guest { pre: pre.clone(), slot: None };
-        let (reply, _) = self.visit(entry, guest, limits, Arc::new(NoRoad), deadline, Question::Describe).await;
-        let Reply::Json(described) = reply? else {
-            return Err(unfit("internal error: it answered another question".to_owned()));
-        };
-        let json = |text: &str| serde_json::from_str::<Value>(text).ok();
-        // JSON takes many times its length once it is read.
-        let is_short = described.len() <= runbook_packs::MAX_MANIFEST;
-        if !is_short || json(&described).is_none_or(|described| json(&entry.manifest_json) != Some(described)) {
-            return Err(unfit("what it says of itself (`describe`) is not what its manifest says".to_owned()));
-        }
-        Ok(())
-    }
-
-    /// Makes one call on the threads for guests. When this future is dropped, the guest is too.
-    ///
-    /// A plugin of the program's own stays on the caller's thread while no other guest is at work: that saves two thread switches.
-    async fn visit(
-        &self,
-        entry: &Entry,
-        guest: Guest,
-        limits: Limits,
-        broker: Arc<dyn Broker>,
-        deadline: Instant,
-        question: Question,
-    ) -> (Result<Reply, PluginError>, Output) {
-        let output = Output::default();
-        let (pool, home) = (Arc::clone(&self.0.pool), Handle::current());
-        let (waiting, cancel) = (Waiting::default(), broker.cancel());
-        let visit = Visit {
-            guest,
-            limits,
-            pool,
-            broker,
-            deadline,
-            home,
-            output: output.clone(),
-            waiting: waiting.clone(),
-            question,
-        };
-        let broke = |message: String| PluginError::Crashed { message };
-        let Some(threads) = self.0.threads.handle() else {
-            return (Err(broke("internal error: the threads for plugins are gone".to_owned())), output);
-        };
-        let at_work = Arc::clone(&self.0.at_work);
-        let guests = Arc::strong_count(&at_work) - 1;
-        let stays = matches!(entry.source, Source::Own(_)) && guests == 1;
-        let guest = async {
-            if stays {
-                let ended = AssertUnwindSafe(Box::pin(visit.run())).catch_unwind().await;
-                ended.map_err(|_| "it panicked".to_owned())
-            } else {
-                AbortOnDropHandle::new(threads.spawn(visit.run())).await.map_err(|error| error.to_string())
-            }
-        };
-        let reply = tokio::select! {
-            biased;
-            reply = guest => reply.unwrap_or_else(|error| Err(broke(format!("internal error: {error}")))),
-            error = call::overdue(deadline, &cancel, &waiting) => Err(error),
-        };
-        (reply, output)
-    }
-
-    /// The plugin in a slot, if it's called often and one is free.
-    fn in_a_slot(&self, entry: &Entry) -> Option<Guest> {
-        if matches!(entry.source, Source::Own(_))
-            && entry.calls.fetch_add(1, Ordering::Relaxed) == slots::WORTH_IT
-            && let Err(error) = self.load_into_slots(entry)
-        {
-            tracing::debug!("`{}` runs without slots: {error:#}", entry.loaded.manifest.name);
-        }
-        let pre = entry.in_slots.get()?;
-        let slot = self.0.slots.get()?.as_ref().ok()?.take()?;
-        Some(Guest { pre: pre.clone(), slot: Some(slot) })
-    }
-
-    /// Maps the compiled plugin a second time, which takes some milliseconds. It's never compiled for that.
-    fn load_into_slots(&self, entry: &Entry) -> wasmtime::Result<()> {
-        let Some(cache) = &self.0.cache else { wasmtime::bail!("there is no cache") };
-        let slots = self.0.slots.get_or_init(Slots::reserve);
-        let slots = slots.as_ref().map_err(|error| wasmtime::format_err!("{error:#}"))?;
-        let Some(component) = cache.get(&slots.engine, &entry.loaded.sha256)? else {
-            wasmtime::bail!("it is not in the cache")
-        };
-        let pre = preflight::types(&slots.linker, &component, &entry.loaded.imports)?;
-        entry.in_slots.get_or_init(|| pre);
-        tracing::debug!("`{}` runs in slots", entry.loaded.manifest.name);
-        Ok(())
-    }
-
-    fn limits_of<'a>(&'a self, entry: &'a Entry, action: &str) -> &'a Limits {
-        entry.limits.get(action).unwrap_or(&self.0.limits)
-    }
-
-    async fn call(&self, call: &PluginCall, entry: &Arc<Entry>, question: Question) -> Result<Reply, PluginError> {
-        let deadline = tokio::time::Instant::from_std(call.deadline);
-        let ready = timeout_at(deadline, self.ready(entry)).await.map_err(|_| PluginError::Limit {
-            limit: "time: the step's time was over while the plugin was compiled".to_owned(),
-        })??;
-        let limits = self.limits_of(entry, &call.action).clone();
-        let guest = self.in_a_slot(entry).unwrap_or_else(|| Guest { pre: ready.clone(), slot: None });
-        let (reply, output) = self.visit(entry, guest, limits, Arc::clone(&call.broker), call.deadline, question).await;
-        // The journal has the lines also where the call failed; a journal that does not take them fails elsewhere, louder.
-        let _ = timeout(LOGGING, keep_output(call.broker.as_ref(), &output)).await;
-        reply
-    }
-}
-
-#[async_trait]
-impl Plugins for Host {
-    async fn converge(&self, call: PluginCall) -> Result<Value, PluginError> {
-        let entry = self.entry(&call.plugin)?;
-        known_action(&entry, &call.action)?;
-        let question = Question::Converge { action: call.action.clone(), inputs: call.inputs.to_string() };
-        let Reply::Json(text) = self.call(&call, &entry, question).await? else {
-            return Err(bad("it answered another question".to_owned()));
-        };
-        let most = self.limits_of(&entry, &call.action).outputs;
-        if text.len() > most {
-            return Err(bad(format!("its outputs are larger than {} KiB", most >> 10)));
-        }
-        let outputs: Value =
-            serde_json::from_str(&text).map_err(|error| bad(format!("its outputs are not JSON: {error}")))?;
-        if !outputs.is_object() {
-            return Err(bad("its outputs are not a JSON object".to_owned()));
-        }
-        let wrong = entry.wrong_outputs(&call.action, &outputs).map_err(unfit)?;
-        if wrong.is_empty() {
-            Ok(outputs)
-        } else {
-            Err(bad(format!("its outputs are not what its manifest says: {}", wrong.join("; "))))
-        }
-    }
-
-    async fn verify(&self, call: PluginCall) -> Result<Vec<String>, PluginError> {
-        let entry = self.entry(&call.plugin)?;
-        known_action(&entry, &call.action)?;
-        let question = Question::Verify { action: call.action.clone(), inputs: call.inputs.to_string() };
-        let Reply::Wrong(mut wrong) = self.call(&call, &entry, question).await? else {
-            return Err(bad("it answered another question".to_owned()));
-        };
-        let more = wrong.len().saturating_sub(MAX_WRONG);
-        wrong.truncate(MAX_WRONG);
-        let mut wrong: Vec<String> = wrong.into_iter().map(convert::wrong).collect();
-        if more > 0 {
-            wrong.push(format!("and {more} more"));
-        }
-        Ok(wrong)
-    }
-}
-
-impl Entry {
-    /// What is wrong with the outputs of an action, in words.
-    fn wrong_outputs(&self, action: &str, outputs: &Value) -> Result<Vec<String>, String> {
-        let (Some(schema), Some(action)) = (self.outputs.get(action), self.loaded.manifest.action(action)) else {
-            return Ok(Vec::new());
-        };
-        let compile = || Schema::compile(&action.outputs).map_err(|error| error.to_string());
-        match schema.get_or_init(compile) {
-            Ok(schema) => Ok(schema.violations(outputs)),
-            Err(error) => Err(error.clone()),
-        }
-    }
-}
-
-fn known_action(entry: &Entry, action: &str) -> Result<(), PluginError> {
-    if entry.loaded.manifest.action(action).is_some() {
-        return Ok(());
-    }
-    Err(unfit(format!("`{}` has no action `{action}`", entry.loaded.manifest.name)))
-}
-
-/// Writes what a guest wrote to stdout and stderr into the journal.
-async fn keep_output(broker: &dyn Broker, output: &Output) {
-    for message in output.last_lines(LOGGED_LINES) {
-        let call = Call::Note(Note::Log { level: Level::Debug, message });
-        let _ = broker.call(Request { target: Target::Run, call }).await;
     }
 }
 
 fn unfit(message: String) -> PluginError {
     PluginError::Unfit { message }
-}
-
-fn bad(message: String) -> PluginError {
-    PluginError::BadAnswer { message }
 }

@@ -1,31 +1,27 @@
-//! What one call into a plugin may use, and how much of it is left.
+//! The resource limits of one call into a plugin. [`crate::meter`] enforces them.
 
-use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
-use runbook_model::call::Request;
 use runbook_model::manifest::WantedLimits;
 use runbook_model::{duration, size};
 
-use crate::pool::Pool;
-
-/// What one call into a plugin may use. Time is not among them: it is the step's, or else what its action wants.
+/// The resource limits of one call into a plugin. The time limit isn't here: it comes from the step, or else from the
+/// action.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
-    /// Bytes of linear memory, all memories together. An interpreter in WebAssembly wants some 100 MiB.
+    /// The bytes of all linear memories together. An interpreter compiled to WebAssembly needs about 100 MiB.
     pub memory: usize,
-    /// Entries of all tables together.
+    /// The entries of all tables together.
     pub table_entries: usize,
-    /// Capability calls, messages included. A loop that polls ten times a second for two hours stays below.
+    /// The number of capability calls, including log messages. The default allows ten polls a second for two hours.
     pub calls: usize,
-    /// Bytes of messages to the run: they all go into the journal.
+    /// The bytes of log and progress messages, which all go into the journal.
     pub log: usize,
-    /// Bytes that leave in requests, all of them together. Larger content is streamed from a source.
+    /// The bytes of all requests together. Larger content is streamed from a source.
     pub sent: usize,
-    /// Bytes that one call may carry, there or back.
+    /// The bytes that a single call may carry in either direction.
     pub one_call: usize,
-    /// Bytes of the outputs as JSON.
+    /// The bytes of the outputs as JSON.
     pub outputs: usize,
 }
 
@@ -43,11 +39,12 @@ impl Default for Limits {
     }
 }
 
-/// The longest time that an action may want for itself. A step may give it any.
+/// The longest timeout that an action may ask for. A step may set any timeout.
 pub const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
 
 impl Limits {
-    /// The most that an action may want: what a laptop with 4 GiB can spare while a house is down.
+    /// Returns the highest limits that an action may ask for. A laptop with 4 GiB can spare that much during a
+    /// recovery.
     pub fn ceilings() -> Self {
         Self {
             memory: 1 << 30,
@@ -60,11 +57,11 @@ impl Limits {
         }
     }
 
-    /// These limits, with what an action wants instead.
+    /// Returns these limits, overridden by those that an action asks for.
     ///
     /// # Errors
     ///
-    /// All that it wants too much of, in words.
+    /// Describes every limit that is invalid or exceeds its ceiling.
     pub fn wanted(&self, wanted: &WantedLimits) -> Result<Self, Vec<String>> {
         let (mut limits, mut most, mut over) = (self.clone(), Self::ceilings(), Vec::new());
         let sizes = wanted.sizes().map(|(name, text)| (name, size::parse(text), format!("{text:?}")));
@@ -91,7 +88,7 @@ impl Limits {
         if over.is_empty() { Ok(limits) } else { Err(over) }
     }
 
-    /// A limit by the name that manifests have for it.
+    /// Looks a limit up by its name in manifests.
     fn field(&mut self, name: &str) -> Option<&mut usize> {
         Some(match name {
             "memory" => &mut self.memory,
@@ -106,20 +103,21 @@ impl Limits {
     }
 }
 
-/// Core instances, memories and tables of one component: those of the largest interpreters are below 30.
-pub(crate) const PARTS: usize = 100;
+/// The maximum number of core instances, of memories and of tables in a component. The largest interpreters have fewer
+/// than 30.
+pub(crate) const MAX_PARTS: usize = 100;
 
-/// Handles that a plugin may hold at once, WASI's included.
-pub(crate) const HANDLES: usize = 10_000;
+/// The maximum number of handles that a plugin may hold at once, including those of WASI.
+pub(crate) const MAX_HANDLES: usize = 10_000;
 
-/// A limit that was passed. Ends the call as a trap.
+/// An exceeded limit. It ends the call with a trap.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Breach {
+pub(crate) enum LimitExceeded {
     #[error("memory: it wanted {} MiB, and {} MiB is the most", .wanted.div_ceil(1 << 20), .most >> 20)]
     Memory { wanted: usize, most: usize },
     #[error(
-        "memory: it wanted {} MiB while the plugins at work had {} MiB, and {} MiB is the most for all of them together \
-         (`serial` at the step lets fewer hosts be at work at once)",
+        "memory: it wanted {} MiB while the plugins at work had {} MiB, and {} MiB is the most for all of them \
+         together (`serial` at the step lets fewer hosts be at work at once)",
         .wanted.div_ceil(1 << 20), .taken >> 20, .most >> 20
     )]
     Together { wanted: usize, taken: usize, most: usize },
@@ -135,120 +133,4 @@ pub(crate) enum Breach {
     Handles { most: usize },
     #[error("time: the step's time was over, and it was waiting for no call")]
     Time,
-}
-
-/// What is left of the limits. When it goes, the guest's memory is there for others.
-#[derive(Debug)]
-pub(crate) struct Meter {
-    limits: Limits,
-    pool: Arc<Pool>,
-    memory: usize,
-    table_entries: usize,
-    calls: usize,
-    log: usize,
-    sent: usize,
-}
-
-impl Meter {
-    pub(crate) fn new(limits: Limits, pool: Arc<Pool>) -> Self {
-        Self { limits, pool, memory: 0, table_entries: 0, calls: 0, log: 0, sent: 0 }
-    }
-
-    /// Counts a call, and what it carries.
-    pub(crate) fn call(&mut self, request: &Request) -> Result<(), Breach> {
-        self.calls += 1;
-        if self.calls > self.limits.calls {
-            return Err(Breach::Calls { most: self.limits.calls });
-        }
-        self.keep(weight(request))
-    }
-
-    /// Counts bytes that are sent, or kept here for requests to come.
-    pub(crate) fn keep(&mut self, bytes: usize) -> Result<(), Breach> {
-        self.sent = self.sent.saturating_add(bytes);
-        if self.sent > self.limits.sent {
-            return Err(Breach::Sent { most: self.limits.sent });
-        }
-        Ok(())
-    }
-
-    /// Counts a message to the run.
-    pub(crate) fn log(&mut self, bytes: usize) -> Result<(), Breach> {
-        // Each message is a record of its own, however short it is.
-        self.log = self.log.saturating_add(bytes).saturating_add(16);
-        if self.log > self.limits.log {
-            return Err(Breach::Log { most: self.limits.log });
-        }
-        Ok(())
-    }
-}
-
-impl Drop for Meter {
-    fn drop(&mut self) {
-        self.pool.give_back(self.memory);
-    }
-}
-
-/// Bytes of a request as the journal would write it.
-fn weight(request: &Request) -> usize {
-    struct Count(usize);
-    impl io::Write for Count {
-        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0 += bytes.len();
-            Ok(bytes.len())
-        }
-        fn flush(&mut self) -> io::Result<()> {
-            Ok(())
-        }
-    }
-    let mut count = Count(0);
-    // Neither the counter nor a request can fail to serialise; if one did, it would count as too much.
-    if serde_json::to_writer(&mut count, request).is_err() { usize::MAX } else { count.0 }
-}
-
-impl wasmtime::ResourceLimiter for Meter {
-    fn memory_growing(&mut self, current: usize, desired: usize, _: Option<usize>) -> wasmtime::Result<bool> {
-        let wanted = self.memory.saturating_add(desired.saturating_sub(current));
-        if wanted > self.limits.memory {
-            // Not `false`: a guest that is merely refused breaks somewhere else, and the reason would be lost.
-            return Err(Breach::Memory { wanted, most: self.limits.memory }.into());
-        }
-        self.pool.take(self.memory, wanted - self.memory)?;
-        self.memory = wanted;
-        Ok(true)
-    }
-
-    fn table_growing(&mut self, current: usize, desired: usize, _: Option<usize>) -> wasmtime::Result<bool> {
-        let wanted = self.table_entries.saturating_add(desired.saturating_sub(current));
-        if wanted > self.limits.table_entries {
-            return Err(Breach::Tables { wanted, most: self.limits.table_entries }.into());
-        }
-        self.table_entries = wanted;
-        Ok(true)
-    }
-
-    fn instances(&self) -> usize {
-        PARTS
-    }
-
-    fn tables(&self) -> usize {
-        PARTS
-    }
-
-    fn memories(&self) -> usize {
-        PARTS
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_is_kept_for_a_guest_has_an_end() {
-        let limits = Limits { sent: 100, ..Limits::default() };
-        let mut meter = Meter::new(limits, Arc::new(Pool::new(0)));
-        assert_eq!(meter.keep(60), Ok(()));
-        assert_eq!(meter.keep(60), Err(Breach::Sent { most: 100 }));
-    }
 }

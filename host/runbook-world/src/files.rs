@@ -1,4 +1,4 @@
-//! Looks at files and changes of them, as a real helper answers.
+//! Simulates file reads and writes, with the same answers as the real backend.
 
 use runbook_model::bytes::Bytes;
 use runbook_model::call::{
@@ -13,8 +13,8 @@ use crate::machine::{Invocation, fill};
 use crate::state::State;
 use crate::tree::{Kind, Node, Tree, normal, parents};
 
-/// A place with files: a machine, or this computer.
-pub(crate) struct Place<'a> {
+/// The target and the secrets of a file operation.
+pub(crate) struct FileContext<'a> {
     pub(crate) target: &'a Target,
     pub(crate) secrets: &'a Secrets,
 }
@@ -51,7 +51,7 @@ pub(crate) fn read(tree: &Tree, target: &Target, read: &FilesRead) -> Response {
 }
 
 impl State {
-    /// The bytes that a source stands for, if they still lie there.
+    /// Returns the content of a source file. Fails if it has changed since it was opened.
     pub(crate) fn source(&self, source: &SourceRef) -> Result<Vec<u8>, CallError> {
         let machine = self.machines.get(&source.target.to_string());
         let content = machine.ok_or_else(|| CallError::NotFound(source.path.clone()))?.tree.read(&source.path)?;
@@ -69,14 +69,15 @@ impl State {
         }
     }
 
-    pub(crate) fn file_prior(&self, place: &Place, op: &FilesWrite) -> Result<FilePrior, CallError> {
-        let tree = &self.known(place.target)?.tree;
+    pub(crate) fn file_prior(&self, place: &FileContext, op: &FilesWrite) -> Result<FilePrior, CallError> {
+        let tree = &self.machine(place.target)?.tree;
         let path = tree.place(&normal(&op.path)?)?;
         let wanted_sha256 = match &op.want {
             FileWant::File { content: Content::CopyOf(source), .. } => Some(source.sha256.clone()),
             FileWant::File { content, .. } => Some(sha256(&self.wanted(content, place.secrets)?)),
             _ => None,
         };
+
         let node = tree.get(&path);
         let mut prior = FilePrior { stat: node.map(Node::stat), wanted_sha256, ..FilePrior::default() };
         match node.map(|node| &node.kind) {
@@ -94,25 +95,28 @@ impl State {
                 prior.missing_parents = parents(&path).filter(|above| !tree.has(above)).count() as u32;
             }
         }
+
         if let FileWant::File { attributes, .. } | FileWant::Directory { attributes } = &op.want {
-            prior.strangers = strangers(tree, attributes);
+            prior.strangers = unknown_owners(tree, attributes);
         }
         Ok(prior)
     }
 
-    pub(crate) fn change_file(&mut self, place: &Place, op: &FilesWrite, prior: &Prior) -> Response {
-        let path = self.known(place.target)?.tree.place(&normal(&op.path)?)?;
+    pub(crate) fn change_file(&mut self, place: &FileContext, op: &FilesWrite, prior: &Prior) -> Response {
+        let path = self.machine(place.target)?.tree.place(&normal(&op.path)?)?;
         let now = self.file_prior(place, op)?;
         if matches!(op.want, FileWant::Absent | FileWant::AbsentIfEmpty) && now.stat.is_none() {
             return Ok(Answer::Verdict(Verdict::Unchanged));
         }
+
         if let Prior::File(prior) = prior
             && (prior.sha256 != now.sha256 || prior.stat.as_ref().map(|s| s.kind) != now.stat.as_ref().map(|s| s.kind))
         {
             return Err(CallError::Conflict(format!("{path} is not any more what it was when it was looked at")));
         }
+
         let kind = now.stat.as_ref().map(|stat| stat.kind);
-        let old = self.known(place.target)?.tree.get(&path).cloned();
+        let old = self.machine(place.target)?.tree.get(&path).cloned();
         let node = match &op.want {
             FileWant::File { content, attributes, validate } => {
                 self.parent_is_there(place.target, &path)?;
@@ -137,18 +141,19 @@ impl State {
                 Some(Node::link(target.clone()))
             }
             FileWant::AbsentIfEmpty if kind == Some(FileKind::Directory) => {
-                if !self.known(place.target)?.tree.is_empty(&path) {
+                if !self.machine(place.target)?.tree.is_empty(&path) {
                     return Err(CallError::Conflict(format!("{path} is not empty")));
                 }
                 None
             }
             FileWant::Absent | FileWant::AbsentIfEmpty => None,
             FileWant::Tree { archive } => {
-                self.change_machine(place.target)?.tree.unarchive(&archive.0)?;
+                self.machine_mut(place.target)?.tree.unarchive(&archive.0)?;
                 return Ok(Answer::Verdict(Verdict::Changed));
             }
         };
-        let tree = &mut self.change_machine(place.target)?.tree;
+
+        let tree = &mut self.machine_mut(place.target)?.tree;
         match node {
             Some(node) => tree.put(&path, node),
             None => tree.remove(&path),
@@ -158,14 +163,14 @@ impl State {
 
     fn parent_is_there(&self, target: &Target, path: &str) -> Result<(), CallError> {
         let Some(parent) = parents(path).next() else { return Ok(()) };
-        let tree = &self.known(target)?.tree;
+        let tree = &self.machine(target)?.tree;
         if tree.is_directory(&tree.resolve(parent)?) {
             return Ok(());
         }
         Err(CallError::Failed(format!("the directory {parent} does not exist; make it first")))
     }
 
-    /// Runs what checks a new file, with the file beside its place.
+    /// Runs the validation command of a new file on a temporary copy beside its path.
     fn validate(&mut self, target: &Target, path: &str, content: &[u8], argv: &[String]) -> Result<(), CallError> {
         if argv.is_empty() {
             return Ok(());
@@ -173,9 +178,9 @@ impl State {
         let beside = format!("{path}.new");
         let argv = argv.iter().map(|word| if word == "{}" { beside.clone() } else { word.clone() }).collect();
         let call = Invocation { argv, ..Invocation::default() };
-        self.change_machine(target)?.tree.put(&beside, Node::file(content, 0o600));
+        self.machine_mut(target)?.tree.put(&beside, Node::file(content, 0o600));
         let output = self.execute(target, &call, false);
-        self.change_machine(target)?.tree.remove(&beside);
+        self.machine_mut(target)?.tree.remove(&beside);
         let output = output?;
         if output.exit.success() {
             return Ok(());
@@ -183,15 +188,15 @@ impl State {
         Err(CallError::Invalid(format!("{path}: the check of it says: {}", output.stderr.lossy())))
     }
 
-    /// What became of a change of files, by what lies at its path.
-    pub(crate) fn file_settled(
+    /// Determines the outcome of a file write from what is at its path now.
+    pub(crate) fn file_outcome(
         &self,
-        place: &Place,
+        place: &FileContext,
         op: &FilesWrite,
         prior: &Prior,
     ) -> Result<ChangeOutcome, CallError> {
         let now = self.file_prior(place, op)?;
-        // The folders above it are no part of it.
+        // Ignore parent directories that were created meanwhile.
         let is_as_before = matches!(prior, Prior::File(prior)
             if FilePrior { missing_parents: now.missing_parents, ..prior.clone() } == now);
         let now = Prior::File(now);
@@ -204,8 +209,9 @@ impl State {
     }
 }
 
-/// Whom a machine does not know whose users are described, in `/etc/passwd` and `/etc/group`.
-fn strangers(tree: &Tree, attributes: &Attributes) -> Vec<String> {
+/// Returns the owner and group that the machine doesn't know. They are only checked if it has `/etc/passwd` or
+/// `/etc/group`.
+fn unknown_owners(tree: &Tree, attributes: &Attributes) -> Vec<String> {
     let wanted = [("user", "/etc/passwd", &attributes.owner), ("group", "/etc/group", &attributes.group)];
     let unknown = wanted.into_iter().filter_map(|(sort, file, name)| {
         let (name, known) = (name.as_ref()?, tree.read(file).ok()?);

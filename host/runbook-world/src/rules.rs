@@ -1,4 +1,4 @@
-//! Programs that an author describes: what a command answers, and what it leaves.
+//! Programs that an author describes as rules, with the output and the effects of a command.
 
 use std::collections::BTreeMap;
 
@@ -10,62 +10,68 @@ use serde::Deserialize;
 use crate::machine::{Invocation, Machine, Program, output};
 use crate::tree::Node;
 
-/// One program, or one case of one. The first rule that fits a command runs it.
+/// A simulated program, or one case of it. The first rule that matches a command runs it.
 ///
-/// In all texts, `{name}` is what the pattern took, `{stdin}` the standard input, `{env:X}` a variable of the environment, `{file:X}` a
-/// file that came with the command, `@{name}` a value that the machine remembers (`@{name|else}` where it has none), and `@{/path}` a file
-/// (`@{/path|each:> }`: with something before each of its lines; `@{/path|with:ann}`: the lines that contain something; `@{/path|digest}`:
-/// a checksum of a file, or of a directory with all that is in it).
+/// All strings can contain these placeholders:
+///
+/// - `{name}` is the text that the pattern captured.
+/// - `{stdin}` is the standard input, `{env:X}` an environment variable, and `{file:X}` a file that came with the
+///   command.
+/// - `@{name}` is a value of the machine. `@{name|else}` gives a default.
+/// - `@{/path}` is the content of a file. `@{/path|each:> }` puts a prefix before each line, and `@{/path|with:ann}`
+///   keeps the lines that contain a string.
+/// - `@{/path|digest}` is a checksum of a file, or of a directory with its content.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rule {
-    /// Program and arguments. `{name}` takes a part of a word, `{name...}` all words that follow.
+    /// The pattern for the program and its arguments. `{name}` captures part of a word, and `{name...}` all remaining
+    /// words.
     #[serde(default)]
     pub argv: Vec<String>,
     /// Instead of `argv`: an HTTP request from the machine, such as "GET http://{host}/v2/".
     pub http: Option<String>,
     /// Instead of `argv`: a TCP connection from the machine, such as "192.0.2.1:80".
     pub tcp: Option<String>,
-    /// Instead of `argv`: a DNS question, such as "A registry.home".
+    /// Instead of `argv`: a DNS query, such as "A registry.home".
     pub dns: Option<String>,
-    /// Only where these values are so: a text or one of several; true: there is one; false: there is none. A name that begins with `/` is
-    /// a file, and `/path|with:ann` its lines that contain something.
+    /// Conditions on the machine's values. Each is a string, a list of alternatives, true (the value exists) or false
+    /// (it doesn't). A name that starts with `/` is a file, and `/path|with:ann` is its lines that contain a string.
     #[serde(default)]
     pub when: BTreeMap<String, Wanted>,
-    /// Values that are remembered; an empty one is forgotten.
+    /// The values to set. An empty string removes the value.
     #[serde(default)]
     pub set: BTreeMap<String, String>,
-    /// Files that are written.
+    /// The files to write.
     #[serde(default)]
     pub write: BTreeMap<String, String>,
-    /// Texts that are added to the ends of files.
+    /// The text to append to files.
     #[serde(default)]
     pub append: BTreeMap<String, String>,
-    /// Directories whose content is put into others.
+    /// The directories to copy, from the key to the value.
     #[serde(default)]
     pub copy: BTreeMap<String, String>,
-    /// What is removed.
+    /// The paths to remove.
     #[serde(default)]
     pub remove: Vec<String>,
-    /// Exit code; for HTTP the status (200 where it is left out).
+    /// The exit code. For HTTP it is the status, and the default is 200.
     pub exit: Option<i32>,
-    /// Standard output, the body of an HTTP answer, the lines of a DNS answer.
+    /// The standard output, the body of an HTTP response, or the lines of a DNS answer.
     #[serde(default)]
     pub stdout: String,
-    /// Standard error.
+    /// The standard error.
     #[serde(default)]
     pub stderr: String,
 }
 
-/// What a value has to be.
+/// A condition on a value.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(untagged)]
 pub enum Wanted {
-    /// Whether there is one.
+    /// The value must exist (true), or must not exist (false).
     There(bool),
-    /// This text.
+    /// The value must be this string.
     Text(String),
-    /// One of these.
+    /// The value must be one of these strings.
     Any(Vec<String>),
 }
 
@@ -80,17 +86,17 @@ impl Rule {
         }
     }
 
-    fn applies(&self, machine: &Machine, taken: &BTreeMap<String, String>) -> bool {
+    fn applies(&self, machine: &Machine, captures: &BTreeMap<String, String>) -> bool {
         self.when.iter().all(|(name, wanted)| {
-            let name = filled(name, taken, machine);
+            let name = expand(name, captures, machine);
             let is = match name.starts_with('/') {
                 true => match name.split_once('|') {
-                    Some((path, how)) => Some(of_path(machine, path, how)).filter(|text| !text.is_empty()),
+                    Some((path, how)) => Some(expand_path(machine, path, how)).filter(|text| !text.is_empty()),
                     None => machine.tree.has(&name).then(|| machine.tree.text(&name)),
                 },
                 false => machine.values.get(&name).cloned(),
             };
-            let same = |text: &String| is.as_ref() == Some(&filled(text, taken, machine));
+            let same = |text: &String| is.as_ref() == Some(&expand(text, captures, machine));
             match wanted {
                 Wanted::There(there) => is.is_some() == *there,
                 Wanted::Text(text) => same(text),
@@ -99,76 +105,80 @@ impl Rule {
         })
     }
 
-    /// What it leaves, one thing after the other.
-    fn effects(&self, machine: &mut Machine, taken: &BTreeMap<String, String>, most: usize) {
+    /// Applies the first `most` effects of the rule, in order.
+    fn effects(&self, machine: &mut Machine, captures: &BTreeMap<String, String>, most: usize) {
         let mut left = most;
         for (name, value) in self.set.iter().take(left) {
-            let (name, value) = (filled(name, taken, machine), filled(value, taken, machine));
+            let (name, value) = (expand(name, captures, machine), expand(value, captures, machine));
             match value.is_empty() {
                 true => drop(machine.values.remove(&name)),
                 false => drop(machine.values.insert(name, value)),
             }
         }
+
         left = left.saturating_sub(self.set.len());
         for (path, text) in self.write.iter().take(left) {
-            let (path, text) = (filled(path, taken, machine), filled(text, taken, machine));
+            let (path, text) = (expand(path, captures, machine), expand(text, captures, machine));
             machine.tree.put(&path, Node::file(text, 0o644));
         }
+
         left = left.saturating_sub(self.write.len());
         for (path, text) in self.append.iter().take(left) {
-            let (path, text) = (filled(path, taken, machine), filled(text, taken, machine));
+            let (path, text) = (expand(path, captures, machine), expand(text, captures, machine));
             let text = machine.tree.text(&path) + &text;
             machine.tree.put(&path, Node::file(text, 0o644));
         }
+
         left = left.saturating_sub(self.append.len());
         for (from, to) in self.copy.iter().take(left) {
-            let (from, to) = (filled(from, taken, machine), filled(to, taken, machine));
+            let (from, to) = (expand(from, captures, machine), expand(to, captures, machine));
             for (path, node) in machine.tree.below(&from).iter() {
                 machine.tree.put(&format!("{to}{path}"), node.clone());
             }
         }
+
         left = left.saturating_sub(self.copy.len());
         for path in self.remove.iter().take(left) {
-            let path = filled(path, taken, machine);
+            let path = expand(path, captures, machine);
             machine.tree.remove(&path);
         }
     }
 }
 
 impl Program for Rule {
-    fn run(&self, machine: &mut Machine, call: &Invocation, half: bool) -> Option<Output> {
-        let mut taken = taken(&self.pattern(), &call.argv)?;
-        taken.insert("stdin".to_owned(), String::from_utf8_lossy(&call.stdin).into_owned());
-        taken.extend(call.env.iter().map(|(name, value)| (format!("env:{name}"), value.clone())));
-        taken.extend(call.files.iter().map(|(name, text)| (format!("file:{name}"), text.clone())));
-        if !self.applies(machine, &taken) {
+    fn run(&self, machine: &mut Machine, call: &Invocation, killed: bool) -> Option<Output> {
+        let mut captures = match_argv(&self.pattern(), &call.argv)?;
+        captures.insert("stdin".to_owned(), String::from_utf8_lossy(&call.stdin).into_owned());
+        captures.extend(call.env.iter().map(|(name, value)| (format!("env:{name}"), value.clone())));
+        captures.extend(call.files.iter().map(|(name, text)| (format!("file:{name}"), text.clone())));
+        if !self.applies(machine, &captures) {
             return None;
         }
-        // What is killed has left the first of its traces.
-        self.effects(machine, &taken, if half { 1 } else { usize::MAX });
+        // A killed command has only its first effect.
+        self.effects(machine, &captures, if killed { 1 } else { usize::MAX });
         let code = self.exit.unwrap_or(if self.http.is_some() { 200 } else { 0 });
-        let stderr = Bytes::from(filled(&self.stderr, &taken, machine).as_str());
-        Some(Output { stderr, ..output(code, filled(&self.stdout, &taken, machine)) })
+        let stderr = Bytes::from(expand(&self.stderr, &captures, machine).as_str());
+        Some(Output { stderr, ..output(code, expand(&self.stdout, &captures, machine)) })
     }
 }
 
-/// What a pattern takes of a command; none: it does not fit.
-fn taken(pattern: &[String], argv: &[String]) -> Option<BTreeMap<String, String>> {
-    let mut taken = BTreeMap::new();
+/// Matches a command against a pattern. Returns the captures, or `None` if it doesn't match.
+fn match_argv(pattern: &[String], argv: &[String]) -> Option<BTreeMap<String, String>> {
+    let mut captures = BTreeMap::new();
     let mut words = argv.iter();
     for part in pattern {
         if let Some(name) = part.strip_prefix('{').and_then(|part| part.strip_suffix("...}")) {
             let rest: Vec<&str> = words.by_ref().map(String::as_str).collect();
-            taken.insert(name.to_owned(), rest.join(" "));
+            captures.insert(name.to_owned(), rest.join(" "));
         } else {
-            take(part, words.next()?, &mut taken)?;
+            match_word(part, words.next()?, &mut captures)?;
         }
     }
-    words.next().is_none().then_some(taken)
+    words.next().is_none().then_some(captures)
 }
 
-/// A word with names in it. A name takes as little as it can.
-fn take(pattern: &str, word: &str, taken: &mut BTreeMap<String, String>) -> Option<()> {
+/// Matches one word against a pattern with placeholders. Each placeholder captures as little as possible.
+fn match_word(pattern: &str, word: &str, captures: &mut BTreeMap<String, String>) -> Option<()> {
     let named = pattern
         .split_once('{')
         .and_then(|(before, rest)| rest.split_once('}').map(|(name, rest)| (before, name, rest)));
@@ -176,16 +186,16 @@ fn take(pattern: &str, word: &str, taken: &mut BTreeMap<String, String>) -> Opti
         return (pattern == word).then_some(());
     };
     let word = word.strip_prefix(before)?;
-    // Words may be whole scripts: a name is only tried where what comes after it in the pattern does, too.
+    // A word can be a whole script. To stay fast, only try the ends at which the pattern's next literal text follows.
     let follows = rest.split('{').next().unwrap_or_default();
     let can_end = |end: &usize| word.is_char_boundary(*end) && word[*end..].starts_with(follows);
     let first = if rest.is_empty() { word.len() } else { 0 };
     for end in (first..=word.len()).filter(can_end) {
-        let mut more = taken.clone();
+        let mut more = captures.clone();
         if more.insert(name.to_owned(), word[..end].to_owned()).is_none_or(|old| old == word[..end])
-            && take(rest, &word[end..], &mut more).is_some()
+            && match_word(rest, &word[end..], &mut more).is_some()
         {
-            *taken = more;
+            *captures = more;
             return Some(());
         }
     }
@@ -196,8 +206,9 @@ fn is_name(name: &str) -> bool {
     !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
 
-/// A text with what was taken, and then with what the machine remembers. What was put in is not read again.
-fn filled(text: &str, taken: &BTreeMap<String, String>, machine: &Machine) -> String {
+/// Replaces the placeholders in a string with captures and with the machine's values. Inserted text isn't expanded
+/// again.
+fn expand(text: &str, captures: &BTreeMap<String, String>, machine: &Machine) -> String {
     let mut out = String::new();
     let mut rest = text;
     while let Some(start) = rest.find('{') {
@@ -205,22 +216,23 @@ fn filled(text: &str, taken: &BTreeMap<String, String>, machine: &Machine) -> St
         let Some(length) = closing(&rest[start..]) else { break };
         let inner = &rest[start + 1..start + length];
         let value = if remembered {
-            let inner = filled(inner, taken, machine);
+            let inner = expand(inner, captures, machine);
             let (name, default) = inner.split_once('|').unwrap_or((&inner, ""));
             match name.starts_with('/') {
-                true => Some(of_path(machine, name, default)),
+                true => Some(expand_path(machine, name, default)),
                 false => Some(machine.values.get(name).cloned().unwrap_or_else(|| default.to_owned())),
             }
         } else {
-            taken.get(inner).cloned()
+            captures.get(inner).cloned()
         };
+
         match value {
             Some(value) => {
                 out.push_str(&rest[..start - usize::from(remembered)]);
                 out.push_str(&value);
                 rest = &rest[start + length + 1..];
             }
-            // A brace that is nothing but a brace.
+            // This brace isn't a placeholder, so keep it.
             None => {
                 out.push_str(&rest[..=start]);
                 rest = &rest[start + 1..];
@@ -230,8 +242,8 @@ fn filled(text: &str, taken: &BTreeMap<String, String>, machine: &Machine) -> St
     out + rest
 }
 
-/// What `@{/path|how}` stands for.
-fn of_path(machine: &Machine, path: &str, how: &str) -> String {
+/// Expands `@{/path|how}`.
+fn expand_path(machine: &Machine, path: &str, how: &str) -> String {
     let text = machine.tree.text(path);
     let lines = text.split_inclusive('\n');
     match how.split_once(':') {
@@ -244,7 +256,7 @@ fn of_path(machine: &Machine, path: &str, how: &str) -> String {
     }
 }
 
-/// Where the brace at the beginning of a text is closed.
+/// Returns the position of the brace that closes the one at the start of the string.
 fn closing(text: &str) -> Option<usize> {
     let mut depth = 0_usize;
     for (at, c) in text.char_indices() {
@@ -287,16 +299,16 @@ mod tests {
 
     #[test]
     fn a_name_takes_as_little_as_fits() {
-        let taken = |pattern: &str, word: &str| {
-            let mut taken = BTreeMap::new();
-            take(pattern, word, &mut taken).map(|()| taken.into_values().collect::<Vec<_>>().join("|"))
+        let captures = |pattern: &str, word: &str| {
+            let mut captures = BTreeMap::new();
+            match_word(pattern, word, &mut captures).map(|()| captures.into_values().collect::<Vec<_>>().join("|"))
         };
         let is = |text: &str| Some(text.to_owned());
-        assert_eq!(taken("{a}aa", "xaaa"), is("xa"));
-        assert_eq!(taken("{a}-{b}", "x-y-z"), is("x|y-z"));
-        assert_eq!(taken("{a}{b}", "xyz"), is("|xyz"));
-        assert_eq!(taken("{a}/{a}", "x/x"), is("x"));
-        assert_eq!((taken("{a}/{a}", "x/y"), taken("x{a}", "y"), taken("{a}", "ä{")), (None, None, is("ä{")));
+        assert_eq!(captures("{a}aa", "xaaa"), is("xa"));
+        assert_eq!(captures("{a}-{b}", "x-y-z"), is("x|y-z"));
+        assert_eq!(captures("{a}{b}", "xyz"), is("|xyz"));
+        assert_eq!(captures("{a}/{a}", "x/x"), is("x"));
+        assert_eq!((captures("{a}/{a}", "x/y"), captures("x{a}", "y"), captures("{a}", "ä{")), (None, None, is("ä{")));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Calls to a cluster, answered as the real backend answers them.
+//! Simulates calls to a cluster, with the same answers as the real backend.
 
 use runbook_model::bytes::Bytes;
 use runbook_model::call::{
@@ -12,7 +12,7 @@ use runbook_traits::backend::{CallContext, Secrets};
 use serde_json::{Value, json};
 
 use super::Cluster;
-use super::pods::Missing;
+use super::pods::PodExecError;
 use super::write::{Patch, scale_of};
 use crate::machine::Invocation;
 use crate::state::State;
@@ -24,15 +24,15 @@ impl State {
         self.clusters.get_mut(&target.to_string()).ok_or_else(nobody)
     }
 
-    /// Notes what nobody described.
-    fn noted<T>(&mut self, result: Result<T, Missing>) -> Result<T, CallError> {
+    /// Converts the error of a command in a pod. A program that nobody described is recorded as a gap.
+    fn record_gap<T>(&mut self, result: Result<T, PodExecError>) -> Result<T, CallError> {
         result.map_err(|missing| match missing {
-            Missing::Program(what) => self.gap(what),
-            Missing::Call(error) => error,
+            PodExecError::Program(what) => self.gap(what),
+            PodExecError::Call(error) => error,
         })
     }
 
-    pub(crate) fn kube_look(&mut self, target: &Target, read: &KubeRead, ctx: &CallContext) -> Response {
+    pub(crate) fn kube_read(&mut self, target: &Target, read: &KubeRead, ctx: &CallContext) -> Response {
         let cluster = self.cluster(target)?;
         match read {
             KubeRead::Uid => Ok(Answer::Text(cluster.uid.clone())),
@@ -43,7 +43,7 @@ impl State {
             KubeRead::Check { .. } if ctx.read_only => Ok(Answer::Unit),
             KubeRead::Check { manifest, force } => {
                 let op = KubeWrite::Apply { manifest: manifest.clone(), force: *force };
-                written(&mut cluster.clone(), &op, ctx).map(|_| Answer::Unit)
+                apply_write(&mut cluster.clone(), &op, ctx).map(|_| Answer::Unit)
             }
             // This cluster has no admission and no quotas.
             KubeRead::CheckCreate { manifest } => {
@@ -52,7 +52,7 @@ impl State {
             KubeRead::CheckDelete { object } => cluster.get(object).map(|_| Answer::Unit),
             KubeRead::Get { object } => cluster.get(object).map(|object| Answer::Object(object.cloned())),
             KubeRead::List { selector } => cluster.list(selector).map(Answer::Objects),
-            KubeRead::Wait { object, condition, .. } => waited(cluster, target, object, condition, ctx.read_only),
+            KubeRead::Wait { object, condition, .. } => answer_wait(cluster, target, object, condition, ctx.read_only),
             KubeRead::WaitNone { selector, .. } => match cluster.list(selector)?.first() {
                 None => Ok(Answer::Unit),
                 Some(_) if ctx.read_only => Err(CallError::Unknown(format!("{target}: some are left"))),
@@ -63,11 +63,11 @@ impl State {
             },
             KubeRead::Logs { pod, .. } => {
                 let run = cluster.execute(pod, &Invocation::pseudo(["(logs)"]), false);
-                self.noted(run).map(|output| Answer::Text(output.stdout.lossy().into_owned()))
+                self.record_gap(run).map(|output| Answer::Text(output.stdout.lossy().into_owned()))
             }
             KubeRead::Exec { pod, argv, .. } => {
                 let run = cluster.execute(pod, &Invocation { argv: argv.clone(), ..Invocation::default() }, false);
-                self.noted(run).map(Answer::Pod)
+                self.record_gap(run).map(Answer::Pod)
             }
             KubeRead::CopyOut { .. } => Err(self.gap(format!("{target} cannot copy files of pods to the artifacts"))),
         }
@@ -87,8 +87,8 @@ impl State {
                 if let (None, KubeWrite::Patch { object, .. }) = (&live, op) {
                     return Err(CallError::NotFound(format!("patch {object}: it is not there")));
                 }
-                let mut would = written(&mut cluster.clone(), op, ctx)?;
-                // A dry run has the version of what it was made on, and none where that was not there.
+                let mut would = apply_write(&mut cluster.clone(), op, ctx)?;
+                // A dry run returns the resource version that it was based on, or none if the object didn't exist.
                 match &live {
                     Some(live) => would["metadata"]["resourceVersion"] = live["metadata"]["resourceVersion"].clone(),
                     None if !patched => {
@@ -121,7 +121,7 @@ impl State {
             KubeWrite::Exec { done_when: None, .. } => Ok(Prior::None),
             KubeWrite::Exec { pod, done_when: Some(argv), .. } => {
                 let run = cluster.execute(pod, &Invocation { argv: argv.clone(), ..Invocation::default() }, false);
-                self.noted(run).map(|output| Prior::DoneWhen(output.exit_code == 0))
+                self.record_gap(run).map(|output| Prior::DoneWhen(output.exit_code == 0))
             }
             KubeWrite::CopyIn { pod, path, source, .. } => {
                 let content = cluster.read(pod, path)?;
@@ -137,12 +137,12 @@ impl State {
         }
     }
 
-    pub(crate) fn kube_act(
+    pub(crate) fn kube_write(
         &mut self,
         target: &Target,
         op: &KubeWrite,
         prior: &Prior,
-        half: bool,
+        killed: bool,
         ctx: &CallContext,
     ) -> Response {
         let copied = match op {
@@ -154,10 +154,11 @@ impl State {
             Prior::Object { live: Some(live), .. } => (live["metadata"]["uid"].as_str(), Some(live)),
             _ => (None, None),
         };
+
         let verdict = |changed: bool| Ok(Answer::Verdict(if changed { Verdict::Changed } else { Verdict::Unchanged }));
         match op {
             KubeWrite::Apply { .. } | KubeWrite::Patch { .. } | KubeWrite::Scale { .. } => {
-                let after = written(cluster, op, ctx)?;
+                let after = apply_write(cluster, op, ctx)?;
                 let same = match op {
                     KubeWrite::Scale { .. } => {
                         live.is_some_and(|live| live["spec"]["replicas"] == after["spec"]["replicas"])
@@ -173,8 +174,8 @@ impl State {
             KubeWrite::Evict { pod, .. } => verdict(cluster.delete(pod, seen, false)?),
             KubeWrite::Exec { pod, argv, stdin, .. } => {
                 let call = Invocation { argv: argv.clone(), stdin: stdin.0.clone(), ..Invocation::default() };
-                let run = cluster.execute(pod, &call, half);
-                self.noted(run).map(|output| Answer::Outcome(Outcome::PodDone(output)))
+                let run = cluster.execute(pod, &call, killed);
+                self.record_gap(run).map(|output| Answer::Outcome(Outcome::PodDone(output)))
             }
             KubeWrite::CopyIn { pod, path, .. } => {
                 let file = Node::file(copied.unwrap_or_default(), 0o644);
@@ -194,8 +195,8 @@ impl State {
         }
     }
 
-    /// What became of a change, by what is found in the cluster.
-    pub(crate) fn kube_settled(
+    /// Determines the outcome of a write from the state of the cluster.
+    pub(crate) fn kube_outcome(
         &mut self,
         target: &Target,
         op: &KubeWrite,
@@ -230,7 +231,7 @@ impl State {
                 if let Some(done_when) = done_when {
                     let run =
                         cluster.execute(pod, &Invocation { argv: done_when.clone(), ..Invocation::default() }, false);
-                    if self.noted(run)?.exit_code == 0 {
+                    if self.record_gap(run)?.exit_code == 0 {
                         return Ok(ChangeOutcome::Done(Answer::Outcome(Outcome::Already)));
                     }
                 }
@@ -251,7 +252,7 @@ impl State {
     }
 }
 
-/// What a write is made on, in the form that a prior of it has it in.
+/// Returns the object that a write targets, in the same form as in its prior state.
 fn current(cluster: &Cluster, op: &KubeWrite) -> Result<Option<Value>, CallError> {
     let (object, scale) = match op {
         KubeWrite::Apply { manifest, .. } => (ObjectRef::of(manifest).map_err(CallError::Invalid)?, false),
@@ -263,8 +264,8 @@ fn current(cluster: &Cluster, op: &KubeWrite) -> Result<Option<Value>, CallError
     Ok(if scale { live.as_ref().map(scale_of) } else { live })
 }
 
-/// Makes a write; gives what was written as it is then.
-fn written(cluster: &mut Cluster, op: &KubeWrite, ctx: &CallContext) -> Result<Value, CallError> {
+/// Carries out a write, and returns the resulting object.
+fn apply_write(cluster: &mut Cluster, op: &KubeWrite, ctx: &CallContext) -> Result<Value, CallError> {
     let manager = if ctx.field_manager.is_empty() { "runbook" } else { &ctx.field_manager };
     match op {
         KubeWrite::Apply { manifest, force } => cluster.apply(&fill(manifest, &ctx.secrets)?, *force, manager),
@@ -281,12 +282,18 @@ fn written(cluster: &mut Cluster, op: &KubeWrite, ctx: &CallContext) -> Result<V
     }
 }
 
-/// A wait takes no time here: what controllers do, they have done.
-fn waited(cluster: &Cluster, target: &Target, object: &ObjectRef, condition: &Condition, read_only: bool) -> Response {
+/// Answers a wait at once, because the simulated controllers have already done all their work.
+fn answer_wait(
+    cluster: &Cluster,
+    target: &Target,
+    object: &ObjectRef,
+    condition: &Condition,
+    read_only: bool,
+) -> Response {
     let described = condition::described(object, condition);
     let live = match cluster.get(object) {
         Ok(live) => live,
-        // A kind that is not served yet may come.
+        // A kind that isn't served yet may be installed later.
         Err(CallError::NotFound(_)) if *condition != Condition::Absent => None,
         Err(error) => return Err(error),
     };
@@ -304,7 +311,7 @@ fn waited(cluster: &Cluster, target: &Target, object: &ObjectRef, condition: &Co
     }
 }
 
-/// An object with the values of its secrets.
+/// Fills the values of secrets into an object.
 fn fill(value: &Value, secrets: &Secrets) -> Result<Value, CallError> {
     let named = |name: &Value| {
         let name = name.as_str().unwrap_or_default();

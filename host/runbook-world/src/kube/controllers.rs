@@ -1,4 +1,5 @@
-//! What the controllers of a cluster do about objects, at once: pods run, workloads get ready, claims are bound, what nobody owns any more goes.
+//! Simulates the Kubernetes controllers, which act at once: pods run, workloads become ready, PVCs are bound, and
+//! orphans are deleted.
 
 use std::collections::BTreeSet;
 
@@ -6,24 +7,24 @@ use serde_json::{Value, json};
 
 use super::{Cluster, Key, Object, write};
 
-/// Finalizers that a controller takes away by itself.
+/// The finalizers that the controllers remove by themselves.
 const PROTECTION: [&str; 4] =
     ["kubernetes.io/pvc-protection", "kubernetes.io/pv-protection", "foregroundDeletion", "orphan"];
 
-/// Rounds in which controllers react to each other; whoever needs more turns in circles.
+/// The maximum rounds in which controllers react to each other. More would mean a loop.
 const ROUNDS: usize = 30;
 
 impl Cluster {
-    /// Lets the controllers do what there is to do.
+    /// Runs the controllers until nothing changes.
     pub(super) fn reconcile(&mut self) {
         for _ in 0..ROUNDS {
             let (version, count) = (self.counter, self.objects.len());
-            self.collect();
+            self.collect_garbage();
             self.run_workloads();
-            self.bind_claims();
+            self.bind_pvcs();
             self.run_pods();
             self.run_jobs();
-            self.say();
+            self.update_statuses();
             if (version, count) == (self.counter, self.objects.len()) {
                 return;
             }
@@ -31,7 +32,7 @@ impl Cluster {
         self.gaps.insert("controllers that do not come to an end".to_owned());
     }
 
-    /// Keeps what a controller made of an object, where that is something else.
+    /// Modifies an object as a controller would. It only gets a new resource version if it changed.
     pub(super) fn put(&mut self, key: &Key, alter: impl FnOnce(&mut Value)) {
         let Some(Object { live, .. }) = self.objects.get(key) else { return };
         let mut altered = live.clone();
@@ -44,23 +45,23 @@ impl Cluster {
         }
     }
 
-    /// Makes an object as a controller does.
+    /// Creates an object as a controller would.
     pub(super) fn put_new(&mut self, object: Value) {
         let Ok(name) = runbook_model::call::ObjectRef::of(&object) else { return };
         let fields = super::merge::leaves(&object);
-        let live = self.stamped(object);
+        let live = self.with_server_metadata(object);
         let made = Object { live, owners: [("kube-controller-manager".to_owned(), fields)].into() };
         self.objects.insert(super::key(&name), write::with_managers(made));
     }
 
-    /// The objects of a kind, in the order of their names.
+    /// Returns the objects of a kind, sorted by namespace and name.
     pub(super) fn of_kind(&self, kind: &str) -> Vec<(Key, Value)> {
         let of_kind = self.objects.iter().filter(|(key, _)| key[0] == kind);
         of_kind.map(|(key, object)| (key.clone(), object.live.clone())).collect()
     }
 
-    /// Makes the statuses say what is wanted.
-    fn say(&mut self) {
+    /// Updates the status of each object to match its spec.
+    fn update_statuses(&mut self) {
         let statuses: Vec<(Key, Value)> = self
             .objects
             .iter()
@@ -71,10 +72,10 @@ impl Cluster {
         }
     }
 
-    /// Takes away what was deleted and nothing holds any more, and what belonged to it.
-    fn collect(&mut self) {
+    /// Removes deleted objects that no finalizer or pod holds, and objects whose owners are gone.
+    fn collect_garbage(&mut self) {
         loop {
-            let used: BTreeSet<(String, String)> = self.used_claims();
+            let used: BTreeSet<(String, String)> = self.used_pvcs();
             let leaving = |key: &Key, object: &Object| {
                 let metadata = &object.live["metadata"];
                 let held = metadata["finalizers"].as_array().into_iter().flatten();
@@ -83,6 +84,7 @@ impl Cluster {
                     && !in_use
                     && held.filter_map(Value::as_str).all(|finalizer| PROTECTION.contains(&finalizer))
             };
+
             let uids: BTreeSet<String> = self
                 .objects
                 .values()
@@ -94,6 +96,7 @@ impl Cluster {
                 owners.peek().is_some()
                     && owners.all(|owner| !owner["uid"].as_str().is_some_and(|uid| uids.contains(uid)))
             };
+
             let gone: Vec<Key> = self
                 .objects
                 .iter()
@@ -107,14 +110,14 @@ impl Cluster {
         }
     }
 
-    /// Takes an object away, with what is in it.
+    /// Removes an object, and the files of a pod or volume.
     pub(super) fn drop_object(&mut self, key: &Key) {
         let name = format!("{}/{}", key[2], key[3]);
         let object = self.objects.remove(key);
         match key[0].as_str() {
             "Pod" => drop(self.pods.remove(&name)),
             "PersistentVolumeClaim" => drop(self.volumes.remove(&name)),
-            // A folder that is kept is still there when its volume is not.
+            // The data of a volume with the policy Retain outlives its object.
             "PersistentVolume"
                 if object.is_some_and(|it| it.live["spec"]["persistentVolumeReclaimPolicy"] != "Retain") =>
             {
@@ -124,7 +127,7 @@ impl Cluster {
         }
     }
 
-    /// The status that a controller gives; none: it is nobody's matter here.
+    /// Returns the status that a controller would set, or `None` if this function doesn't manage the kind.
     fn status(&self, kind: &str, live: &Value) -> Option<Value> {
         let mut status = match &live["status"] {
             Value::Object(status) => Value::Object(status.clone()),
@@ -134,7 +137,7 @@ impl Cluster {
         let fields: Vec<(&str, Value)> = match kind {
             "Deployment" | "StatefulSet" | "ReplicaSet" | "ReplicationController" => {
                 let wanted = live["spec"]["replicas"].as_u64().unwrap_or(1);
-                let ready = if super::work::has_pods(live) { self.ready_pods(live) } else { wanted };
+                let ready = if super::workloads::has_pods(live) { self.ready_pods(live) } else { wanted };
                 let generation = live["metadata"]["generation"].clone();
                 let counts = [("replicas", wanted), ("updatedReplicas", wanted), ("readyReplicas", ready)];
                 let counts = counts.into_iter().chain([("availableReplicas", ready)]);

@@ -1,4 +1,4 @@
-//! What is in pods: a machine each, with the volumes of claims mounted.
+//! Simulates the inside of pods. Each pod is a [`Machine`] with its PVCs mounted.
 
 use runbook_model::call::{CallError, Exit, ObjectRef, PodOutput};
 use serde_json::Value;
@@ -7,15 +7,15 @@ use super::Cluster;
 use crate::machine::{Invocation, Machine};
 use crate::tree::Node;
 
-/// Why nothing runs in a pod.
-pub(super) enum Missing {
+/// The reason why a command didn't run in a pod.
+pub(super) enum PodExecError {
     /// Nobody described the program.
     Program(String),
     Call(CallError),
 }
 
 impl Cluster {
-    /// Does something in a pod that runs.
+    /// Runs `work` on the machine of a running pod, with its volumes mounted.
     pub(super) fn within<T>(&mut self, pod: &ObjectRef, work: impl FnOnce(&mut Machine) -> T) -> Result<T, CallError> {
         let mounts = match self.get(pod)? {
             None => return Err(CallError::NotFound(format!("{pod} is not there"))),
@@ -24,6 +24,7 @@ impl Cluster {
             }
             Some(live) => mounts(live),
         };
+
         let namespace = pod.namespace.clone().unwrap_or_default();
         let name = format!("{namespace}/{}", pod.name);
         let fresh = || Machine { programs: self.programs.clone(), ..Machine::default() };
@@ -35,6 +36,7 @@ impl Cluster {
                 machine.tree.put(&format!("{top}{path}"), node.clone());
             }
         }
+
         let done = work(&mut machine);
         for (Mount { top, read_only, .. }, place) in mounts.iter().zip(places) {
             if !read_only {
@@ -46,14 +48,20 @@ impl Cluster {
         Ok(done)
     }
 
-    /// The content of a file in a pod; none: there is no such file.
+    /// Returns the content of a file in a pod, or `None` if the file doesn't exist.
     pub(super) fn read(&mut self, pod: &ObjectRef, path: &str) -> Result<Option<Vec<u8>>, CallError> {
         self.within(pod, |machine| machine.tree.read(path).ok().map(<[u8]>::to_vec))
     }
 
-    pub(super) fn execute(&mut self, pod: &ObjectRef, call: &Invocation, half: bool) -> Result<PodOutput, Missing> {
-        let output = self.within(pod, |machine| machine.run(call, half)).map_err(Missing::Call)?;
-        let output = output.ok_or_else(|| Missing::Program(format!("{pod} has no program for {}", call.said())))?;
+    pub(super) fn execute(
+        &mut self,
+        pod: &ObjectRef,
+        call: &Invocation,
+        killed: bool,
+    ) -> Result<PodOutput, PodExecError> {
+        let output = self.within(pod, |machine| machine.run(call, killed)).map_err(PodExecError::Call)?;
+        let output =
+            output.ok_or_else(|| PodExecError::Program(format!("{pod} has no program for {}", call.describe())))?;
         let exit_code = match output.exit {
             Exit::Code(code) => code,
             Exit::Signal(_) => 137,
@@ -62,7 +70,7 @@ impl Cluster {
     }
 }
 
-/// A claim that a pod has mounted.
+/// A PVC that a pod has mounted.
 struct Mount {
     claim: String,
     top: String,

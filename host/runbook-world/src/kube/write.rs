@@ -1,4 +1,4 @@
-//! Writes to objects: whole or not at all, for real or as dry runs.
+//! Simulates writes to objects. Each is atomic. A dry run is a write to a copy of the cluster.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{Cluster, Object, key, merge, namespace_key};
 
-/// A patch and where it goes.
+/// A patch and its target.
 pub(super) struct Patch<'a> {
     pub(super) object: &'a ObjectRef,
     pub(super) kind: PatchType,
@@ -18,7 +18,7 @@ pub(super) struct Patch<'a> {
 }
 
 impl Cluster {
-    /// Server-side apply; gives the object as it is then.
+    /// Makes a server-side apply, and returns the resulting object.
     pub(super) fn apply(&mut self, manifest: &Value, force: bool, manager: &str) -> Result<Value, CallError> {
         let name = ObjectRef::of(manifest).map_err(CallError::Invalid)?;
         self.check(&name)?;
@@ -26,6 +26,7 @@ impl Cluster {
         let Some(object) = self.objects.get(&key(&name)).cloned() else {
             return self.create(&name, manifest.clone(), manager, fields);
         };
+
         let Object { mut live, mut owners } = object;
         let before = live.clone();
         let mut conflicts = BTreeSet::new();
@@ -39,16 +40,18 @@ impl Cluster {
                 }
             }
         }
+
         if !force && !conflicts.is_empty() {
             let list: Vec<String> = conflicts.into_iter().collect();
             return Err(CallError::Conflict(format!("apply {name}: others manage {}", list.join(", "))));
         }
         merge::apply(&mut live, manifest);
-        // What we had applied before and do not any more goes, unless others manage it, too.
+
+        // Remove the fields that this manager applied earlier and now leaves out, unless others manage them too.
         let ours = owners.insert(manager.to_owned(), fields.clone()).unwrap_or_default();
         let mut dropped: Vec<&Vec<String>> = ours.difference(&fields).collect();
         dropped.retain(|path| !owners.iter().any(|(other, theirs)| other != manager && theirs.contains(*path)));
-        dropped.iter().for_each(|path| merge::take_away(&mut live, path));
+        dropped.iter().for_each(|path| merge::remove_path(&mut live, path));
         self.store(&name, Object { live, owners }, &before)
     }
 
@@ -64,7 +67,7 @@ impl Cluster {
         {
             return Err(CallError::NotFound(format!("create {name}: there is no namespace {namespace}")));
         }
-        let live = self.stamped(manifest);
+        let live = self.with_server_metadata(manifest);
         let object = Object { live, owners: [(manager.to_owned(), fields)].into() };
         let object = with_managers(object);
         let live = object.live.clone();
@@ -73,9 +76,10 @@ impl Cluster {
         Ok(live)
     }
 
-    /// Keeps what was written, with another version where it is something else; gives it as the answer has it, before any controller came.
+    /// Stores a written object, with a new resource version if it changed. Returns it as the response has it, before
+    /// the controllers run.
     fn store(&mut self, name: &ObjectRef, mut object: Object, before: &Value) -> Result<Value, CallError> {
-        // What is empty there is as if it were left out.
+        // Empty annotations and labels are the same as none.
         if let Some(metadata) = object.live["metadata"].as_object_mut() {
             metadata.retain(|name, value| !(matches!(name.as_str(), "annotations" | "labels") && *value == json!({})));
         }
@@ -93,24 +97,27 @@ impl Cluster {
         Ok(live)
     }
 
-    /// Patches an object; gives what is patched as it is then.
+    /// Patches an object or its subresource, and returns the result.
     pub(super) fn patch(&mut self, patch: &Patch, manager: &str) -> Result<Value, CallError> {
         let name = patch.object;
         self.check(name)?;
         let Some(Object { mut live, mut owners }) = self.objects.get(&key(name)).cloned() else {
             return Err(CallError::NotFound(format!("patch {name}: it is not there")));
         };
+
         let before = live.clone();
         let wanted = patch.body.pointer("/metadata/resourceVersion");
         if wanted.is_some_and(|wanted| *wanted != before["metadata"]["resourceVersion"]) {
             return Err(CallError::Conflict(format!("patch {name}: it was changed meanwhile")));
         }
+
         match patch.kind {
             PatchType::Merge => merge::merge(&mut live, patch.body),
             PatchType::Strategic => merge::apply(&mut live, patch.body),
             PatchType::JsonPatch => merge::json_patch(&mut live, patch.body)?,
         }
-        // What the server alone says.
+
+        // Only the server can set these fields.
         for field in ["uid", "resourceVersion", "creationTimestamp", "generation", "managedFields"] {
             live["metadata"][field] = before["metadata"][field].clone();
         }
@@ -123,12 +130,14 @@ impl Cluster {
             }
             Some(_) => {}
         }
+
         if live["status"].is_null()
             && let Some(map) = live.as_object_mut()
         {
             map.remove("status");
         }
-        // runbook's patches hand their fields back.
+
+        // runbook hands the fields of its patches back, so only other managers take them over.
         if !is_ours(manager) {
             let changed =
                 merge::leaves(&live).into_iter().filter(|path| merge::at(&live, path) != merge::at(&before, path));
@@ -136,6 +145,7 @@ impl Cluster {
             owners.values_mut().for_each(|theirs| theirs.retain(|path| !changed.contains(path)));
             owners.entry(manager.to_owned()).or_default().extend(changed);
         }
+
         let after = self.store(name, Object { live, owners }, &before)?;
         Ok(match patch.subresource {
             Some("scale") => scale_of(&after),
@@ -143,7 +153,7 @@ impl Cluster {
         })
     }
 
-    /// Deletes an object, the one with that UID where there is one; whether it was there.
+    /// Deletes an object, but only if it has the given UID. Returns true if it existed.
     pub(super) fn delete(&mut self, name: &ObjectRef, uid: Option<&str>, orphan: bool) -> Result<bool, CallError> {
         self.check(name)?;
         let Some(object) = self.objects.get_mut(&key(name)) else { return Ok(false) };
@@ -162,7 +172,7 @@ impl Cluster {
     }
 }
 
-/// The `Scale` of a workload.
+/// Returns the `Scale` of a workload.
 pub(super) fn scale_of(workload: &Value) -> Value {
     json!({"kind": "Scale", "apiVersion": "autoscaling/v1", "metadata": workload["metadata"],
         "spec": {"replicas": workload["spec"]["replicas"]}})

@@ -1,4 +1,4 @@
-//! Law 4: cut off after any record of the journal, a run comes to the same end.
+//! Law 4: a run that crashes after any journal record resumes to the same final state.
 
 use std::collections::BTreeMap;
 
@@ -6,30 +6,30 @@ use runbook_model::call::{SshWrite, Undo, WriteOp};
 use runbook_model::event::{RunOutcome, Verb};
 use runbook_world::{How, State, contrast, differences};
 
-use crate::evening::{Evening, Undisturbed, calls, failure, made, short};
-use crate::{Breach, Case, Harness, Judgement, Tried, Trouble};
+use crate::trial::{ReferenceRun, TrialRun, calls, failure, sent_writes, short};
+use crate::{Breach, Case, Harness, Judgement, TrialError, TrialResult};
 
 impl Harness {
-    pub(crate) async fn resumes(&self, case: &Case, undisturbed: &Undisturbed) -> Tried {
-        let mut tried = Cuts::default();
-        let last = undisturbed.records.last().map_or(0, |record| record.seq);
+    pub(crate) async fn resumes(&self, case: &Case, reference: &ReferenceRun) -> TrialResult {
+        let mut tried = CrashTrials::default();
+        let last = reference.records.last().map_or(0, |record| record.seq);
         let changes: BTreeMap<u64, bool> =
-            made(&undisturbed.records).map(|made| (made.seq, made.is_process())).collect();
+            sent_writes(&reference.records).map(|made| (made.seq, made.is_process())).collect();
         for after in 1..=last {
-            // Where nothing is on its way, it does not matter what becomes of it.
+            // If no write is in flight at this record, there is only one way to crash.
             let hows: &[How] = match changes.get(&after) {
                 None => &[How::Before],
                 Some(false) => &[How::Before, How::After],
                 Some(true) => &[How::Before, How::After, How::During],
             };
             for how in hows {
-                let name = trial(after, *how);
-                if self.is_meant(&name) {
-                    self.cut(case, undisturbed, (after, *how), &name, &mut tried).await?;
+                let name = trial_name(after, *how);
+                if self.is_selected(&name) {
+                    self.cut(case, reference, (after, *how), &name, &mut tried).await?;
                 }
             }
         }
-        let Cuts { trials, stuck } = tried;
+        let CrashTrials { trials, stuck } = tried;
         let notes =
             stuck.first().map(|first| format!("after {} of {trials} cuts it ended stuck; {first}", stuck.len()));
         Ok(Judgement::Holds { trials, notes: notes.into_iter().collect() })
@@ -38,42 +38,45 @@ impl Harness {
     async fn cut(
         &self,
         case: &Case,
-        undisturbed: &Undisturbed,
+        reference: &ReferenceRun,
         crash: (u64, How),
         name: &str,
-        tried: &mut Cuts,
-    ) -> Result<(), Trouble> {
-        let evening = Evening::new(self, case, case.world.clone())?;
-        let first = evening.go(Verb::Exec, Some(crash)).await?;
+        tried: &mut CrashTrials,
+    ) -> Result<(), TrialError> {
+        let trial = TrialRun::new(self, case, case.world.clone())?;
+        let first = trial.run_session(Verb::Exec, Some(crash)).await?;
         tried.trials += 1;
         if first.is_ok_and(|ended| ended.outcome == RunOutcome::Succeeded) {
-            // Steps beside each other come in any order, so a run may be a little shorter.
+            // Parallel steps come in any order, so this run may have ended before the crash point.
             return Ok(());
         }
-        let at_cut = evening.records();
-        let ended = evening.run(Verb::Resume).await?;
-        evening.gaps()?;
-        let broken = |what: String| Trouble::from(Breach::of(what).at(name).after(calls(&at_cut, crash.0)));
-        let how = words(crash);
+
+        let at_cut = trial.records();
+        let ended = trial.run(Verb::Resume).await?;
+        trial.gaps()?;
+        let broken = |what: String| TrialError::from(Breach::of(what).at(name).after(calls(&at_cut, crash.0)));
+        let how = describe_crash(crash);
         match ended.outcome {
             RunOutcome::Succeeded => {}
             RunOutcome::Stuck => {
-                let why = failure(&evening.records()).unwrap_or_default();
+                let why = failure(&trial.records()).unwrap_or_default();
                 tried.stuck.push(format!("after {name}: {}", short(&why)));
                 return Ok(());
             }
             RunOutcome::Failed | RunOutcome::Cancelled => {
-                let records = evening.records();
+                let records = trial.records();
                 let after: Vec<_> = records[at_cut.len().min(records.len())..].to_vec();
                 return Err(broken(format!("{how}, it does not go on: {}", failure(&after).unwrap_or_default())));
             }
         }
-        let state = evening.world.state().clone();
-        if let Some(thing) = differences(&state, &undisturbed.end).first() {
-            let told = contrast(thing, &state, &undisturbed.end);
+
+        let state = trial.world.state().clone();
+        if let Some(thing) = differences(&state, &reference.end).first() {
+            let told = contrast(thing, &state, &reference.end);
             return Err(broken(format!("{how}, it comes to another end: {thing} is another: {told}")));
         }
-        let (now, once) = (irreversible(&state), irreversible(&undisturbed.end));
+
+        let (now, once) = (irreversible(&state), irreversible(&reference.end));
         if let Some((what, _)) = now.iter().find(|(what, count)| once.get(*what) != Some(count)) {
             return Err(broken(format!("{how}, what cannot be taken back is done another number of times: {what}")));
         }
@@ -82,14 +85,14 @@ impl Harness {
 }
 
 #[derive(Default)]
-struct Cuts {
+struct CrashTrials {
     trials: usize,
-    /// After which of them a person was needed, and why.
+    /// The trials that got stuck and needed a person, with the reason.
     stuck: Vec<String>,
 }
 
-/// The name of a trial.
-pub(crate) fn trial(after: u64, how: How) -> String {
+/// Returns the name of the trial with this crash.
+pub(crate) fn trial_name(after: u64, how: How) -> String {
     let how = match how {
         How::Before => "before",
         How::After => "after",
@@ -98,7 +101,7 @@ pub(crate) fn trial(after: u64, how: How) -> String {
     format!("{after}:{how}")
 }
 
-pub(crate) fn words((record, how): (u64, How)) -> String {
+pub(crate) fn describe_crash((record, how): (u64, How)) -> String {
     match how {
         How::Before => format!("cut off after record {record}"),
         How::After => format!("cut off when the change of record {record} was done and its answer not heard"),
@@ -106,7 +109,7 @@ pub(crate) fn words((record, how): (u64, How)) -> String {
     }
 }
 
-/// How often each change was made that cannot be taken back.
+/// Counts how often each irreversible command was run.
 pub(crate) fn irreversible(state: &State) -> BTreeMap<String, usize> {
     let mut count = BTreeMap::new();
     for done in &state.done {

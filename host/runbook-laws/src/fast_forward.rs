@@ -1,4 +1,4 @@
-//! Plugins whose waits take no time: their clock goes on instead.
+//! Wraps plugins so that their pauses take no real time. Their clock advances instead.
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,75 +9,80 @@ use runbook_model::call::{Call, CallError, Note, Request, Response};
 use runbook_traits::plugin::{Broker, PluginCall, PluginError, Plugins};
 use serde_json::Value;
 
-/// How long a call into a plugin may really take: a plugin that does not end is found out within this time. On a busy computer, one that takes a
-/// flood in may need much of it.
-const REAL: Duration = Duration::from_secs(60);
-/// Calls of one attempt; whoever needs more in a case does not end.
-const CALLS: u32 = 5_000;
+/// The real time limit of a call into a plugin, which detects plugins that never end. On a busy computer, a plugin that
+/// reads a flood of output may need much of it.
+const REAL_TIME_LIMIT: Duration = Duration::from_secs(60);
+/// The maximum capability calls of one attempt. A plugin that makes more in a case counts as never ending.
+const MAX_CALLS: u32 = 5_000;
 
-/// Plugins in a hurry.
-pub(crate) struct Hasty {
+/// Plugins whose pauses are skipped.
+pub(crate) struct FastForwardPlugins {
     plugins: Arc<dyn Plugins>,
-    /// Crashes, and limits that were passed.
-    pub(crate) broke: Mutex<Vec<String>>,
+    /// The crashes and exceeded limits that were seen.
+    pub(crate) defects: Mutex<Vec<String>>,
 }
 
-impl Hasty {
+impl FastForwardPlugins {
     pub(crate) fn new(plugins: &Arc<dyn Plugins>) -> Arc<Self> {
-        Arc::new(Self { plugins: Arc::clone(plugins), broke: Mutex::default() })
+        Arc::new(Self { plugins: Arc::clone(plugins), defects: Mutex::default() })
     }
 
-    fn hurried(&self, call: PluginCall) -> (PluginCall, Arc<Clock>) {
+    fn wrap_call(&self, call: PluginCall) -> (PluginCall, Arc<FastForwardBroker>) {
         let most = call.deadline.saturating_duration_since(Instant::now());
         let most = u64::try_from(most.as_millis()).unwrap_or(u64::MAX);
-        let clock = Arc::new(Clock { broker: call.broker, slept: AtomicU64::new(0), most, calls: AtomicU32::new(0) });
-        let deadline = call.deadline.min(Instant::now() + REAL);
+        let clock = Arc::new(FastForwardBroker {
+            broker: call.broker,
+            slept: AtomicU64::new(0),
+            most,
+            calls: AtomicU32::new(0),
+        });
+        let deadline = call.deadline.min(Instant::now() + REAL_TIME_LIMIT);
         (PluginCall { broker: Arc::clone(&clock) as Arc<dyn Broker>, deadline, ..call }, clock)
     }
 
-    fn note<T>(&self, result: Result<T, PluginError>, clock: &Clock) -> Result<T, PluginError> {
-        let many = clock.calls.load(Ordering::Relaxed) > CALLS;
-        let broke = match &result {
-            _ if many => Some(format!("it made more than {CALLS} calls")),
+    fn note<T>(&self, result: Result<T, PluginError>, clock: &FastForwardBroker) -> Result<T, PluginError> {
+        let many = clock.calls.load(Ordering::Relaxed) > MAX_CALLS;
+        let defect = match &result {
+            _ if many => Some(format!("it made more than {MAX_CALLS} calls")),
             Err(error @ (PluginError::Crashed { .. } | PluginError::Limit { .. } | PluginError::Unfit { .. })) => {
                 Some(error.to_string())
             }
             Err(PluginError::Call(_) | PluginError::BadAnswer { .. }) | Ok(_) => None,
         };
-        if let Some(broke) = broke {
-            self.broke.lock().unwrap_or_else(PoisonError::into_inner).push(broke);
+        if let Some(defect) = defect {
+            self.defects.lock().unwrap_or_else(PoisonError::into_inner).push(defect);
         }
         result
     }
 }
 
 #[async_trait]
-impl Plugins for Hasty {
+impl Plugins for FastForwardPlugins {
     async fn converge(&self, call: PluginCall) -> Result<Value, PluginError> {
-        let (call, clock) = self.hurried(call);
+        let (call, clock) = self.wrap_call(call);
         self.note(self.plugins.converge(call).await, &clock)
     }
 
     async fn verify(&self, call: PluginCall) -> Result<Vec<String>, PluginError> {
-        let (call, clock) = self.hurried(call);
+        let (call, clock) = self.wrap_call(call);
         self.note(self.plugins.verify(call).await, &clock)
     }
 }
 
-/// A road on which nobody waits.
-struct Clock {
+/// A broker that skips pauses, and adds their duration to the plugin's clock.
+struct FastForwardBroker {
     broker: Arc<dyn Broker>,
-    /// Milliseconds.
+    /// The skipped time in milliseconds.
     slept: AtomicU64,
-    /// Milliseconds that may be slept: the time of the step.
+    /// The milliseconds that may be skipped, which is the time that the step has left.
     most: u64,
     calls: AtomicU32,
 }
 
 #[async_trait]
-impl Broker for Clock {
+impl Broker for FastForwardBroker {
     async fn call(&self, mut request: Request) -> Response {
-        if self.calls.fetch_add(1, Ordering::Relaxed) > CALLS {
+        if self.calls.fetch_add(1, Ordering::Relaxed) > MAX_CALLS {
             return Err(CallError::TimedOut("the step's time is over".to_owned()));
         }
         if let Call::Note(Note::Pause { milliseconds }) = &mut request.call {

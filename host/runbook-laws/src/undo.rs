@@ -1,4 +1,5 @@
-//! Law 5: after an undo all is as before, or it was declared that the change is left. A run that was cut off is taken back as well.
+//! Law 5: an undo restores the earlier state, except for changes that are declared to stay. That also holds for a run
+//! that crashed.
 
 use std::collections::BTreeSet;
 
@@ -6,67 +7,71 @@ use runbook_model::call::{KubeWrite, PodUndo, SshWrite, Undo, WriteOp};
 use runbook_model::event::{Event, Instance, Record, RunOutcome, Verb};
 use runbook_world::{How, State, Thing, contrast, differences};
 
-use crate::cuts::{trial, words};
-use crate::evening::{Evening, Undisturbed, calls, failure, made, short};
-use crate::{Breach, Case, Harness, Judgement, Tried, Trouble};
+use crate::crashes::{describe_crash, trial_name};
+use crate::trial::{ReferenceRun, TrialRun, calls, failure, sent_writes, short};
+use crate::{Breach, Case, Harness, Judgement, TrialError, TrialResult};
 
-/// The trial that is not cut off.
+/// The name of the trial without a crash.
 const WHOLE: &str = "whole";
 
 impl Harness {
-    pub(crate) async fn undoes(&self, case: &Case, undisturbed: &Undisturbed) -> Tried {
+    pub(crate) async fn undoes(&self, case: &Case, reference: &ReferenceRun) -> TrialResult {
         let (mut trials, mut stuck, mut notes) = (0, Vec::new(), BTreeSet::new());
-        if self.is_meant(WHOLE) {
+        if self.is_selected(WHOLE) {
             trials += 1;
             match self.undone(case, None, WHOLE).await? {
-                Undone::Back(said) => notes.extend(said),
-                Undone::Stuck { by_hand: Some(what), .. } => {
+                UndoResult::Restored(said) => notes.extend(said),
+                UndoResult::Stuck { by_hand: Some(what), .. } => {
                     notes.insert(format!("declared: only a person can: {what}"));
                 }
-                Undone::Stuck { why, breach, .. } => {
+                UndoResult::Stuck { why, breach, .. } => {
                     return Err(Breach { what: format!("the undo ends stuck: {why}"), ..breach }.into());
                 }
             }
         }
-        // What a person does who was cut off and does not want to go on.
-        for made in made(&undisturbed.records) {
+
+        // Crash at each write and then undo, as a user would who doesn't want to resume.
+        for made in sent_writes(&reference.records) {
             for how in [How::Before, How::After] {
-                let name = trial(made.seq, how);
-                if self.is_meant(&name) {
+                let name = trial_name(made.seq, how);
+                if self.is_selected(&name) {
                     trials += 1;
-                    if let Undone::Stuck { why, .. } = self.undone(case, Some((made.seq, how)), &name).await? {
+                    if let UndoResult::Stuck { why, .. } = self.undone(case, Some((made.seq, how)), &name).await? {
                         stuck.push(format!("after {name}: {}", short(&why)));
                     }
                 }
             }
         }
+
         let stuck = stuck.first().map(|first| {
             format!("the undo of {} of {trials} runs that were cut off ended stuck; {first}", stuck.len())
         });
         Ok(Judgement::Holds { trials, notes: notes.into_iter().chain(stuck).collect() })
     }
 
-    /// Takes a run back that came to its end, or was cut off.
-    async fn undone(&self, case: &Case, crash: Option<(u64, How)>, name: &str) -> Result<Undone, Trouble> {
-        let evening = Evening::new(self, case, case.world.clone())?;
-        // That it did not come to its end is what a cut is for.
-        let ended = evening.go(Verb::Exec, crash).await?;
+    /// Runs the case to its end or to a crash, and undoes it.
+    async fn undone(&self, case: &Case, crash: Option<(u64, How)>, name: &str) -> Result<UndoResult, TrialError> {
+        let trial = TrialRun::new(self, case, case.world.clone())?;
+        // The error of a run that was crashed on purpose is expected.
+        let ended = trial.run_session(Verb::Exec, crash).await?;
         if crash.is_none() {
             ended?;
         }
-        let (ended, unwound) = evening.undo().await?;
-        evening.gaps()?;
-        let records = evening.records();
-        let when = crash.map(|crash| format!("{}, ", words(crash))).unwrap_or_default();
+
+        let (ended, unwound) = trial.undo().await?;
+        trial.gaps()?;
+        let records = trial.records();
+        let when = crash.map(|crash| format!("{}, ", describe_crash(crash))).unwrap_or_default();
         let told = |what: String| Breach::of(format!("{when}{what}")).at(name).after(calls(&records, u64::MAX));
         if let Some(why) = unwound.stuck {
-            // What was done before it stays until a person did their part.
-            return Ok(Undone::Stuck { by_hand: by_hand(&records), breach: told(String::new()), why });
+            // The earlier changes stay until a person has done the manual part.
+            return Ok(UndoResult::Stuck { by_hand: by_hand(&records), breach: told(String::new()), why });
         }
+
         if ended.outcome != RunOutcome::Succeeded {
             return Err(told(format!("the undo fails: {}", failure(&records).unwrap_or_default())).into());
         }
-        let state = evening.world.state().clone();
+        let state = trial.world.state().clone();
         let excused = touched(&state, &left(&records));
         for thing in differences(&case.world, &state) {
             if !excused.contains(&thing) {
@@ -74,25 +79,26 @@ impl Harness {
                 return Err(told(format!("after the undo, {thing} is not as it was before: {contrast}")).into());
             }
         }
-        Ok(Undone::Back(notes(&records)))
+        Ok(UndoResult::Restored(notes(&records)))
     }
 }
 
-/// What became of an undo that breaks no law by itself.
-enum Undone {
-    /// All is as before; what is to be said of it.
-    Back(BTreeSet<String>),
-    /// It could not go on.
+/// The result of an undo that breaks no law by itself.
+enum UndoResult {
+    /// The earlier state is restored. The strings are notes for the report.
+    Restored(BTreeSet<String>),
+    /// The undo is stuck.
     Stuck { by_hand: Option<String>, why: String, breach: Breach },
 }
 
-/// The changes that the undo left as they are, which it does only where that was declared.
+/// Returns the writes that the undo left in place. It only does so for writes that declare it.
 pub(crate) fn left(records: &[Record]) -> BTreeSet<(Instance, u32)> {
     let left = records.iter().filter_map(|record| match &record.event {
         Event::Left { instance, call, .. } => Some((instance.clone(), *call)),
         _ => None,
     });
-    let harmless = made(records).filter(|made| made.is_harmless()).map(|made| (made.instance.clone(), made.call));
+    let harmless =
+        sent_writes(records).filter(|made| made.is_harmless()).map(|made| (made.instance.clone(), made.call));
     left.chain(harmless).collect()
 }
 
@@ -102,13 +108,13 @@ pub(crate) fn touched(state: &State, calls: &BTreeSet<(Instance, u32)>) -> BTree
     done.flat_map(|done| done.touched.iter().cloned()).collect()
 }
 
-/// What only a person can take back, as the change says, where the undo ended there.
+/// Returns the manual instructions of the write at which the undo got stuck, if that write declares any.
 pub(crate) fn by_hand(records: &[Record]) -> Option<String> {
     let stuck = records.iter().rev().find_map(|record| match &record.event {
         Event::Stuck { instance, call: Some(call), .. } => Some((instance, *call)),
         _ => None,
     })?;
-    let made = made(records).find(|made| (made.instance, made.call) == stuck)?;
+    let made = sent_writes(records).find(|made| (made.instance, made.call) == stuck)?;
     match &made.change.op {
         WriteOp::Ssh(
             SshWrite::Run { undo: Undo::ByHand(what), .. } | SshWrite::Http { undo: Undo::ByHand(what), .. },

@@ -1,4 +1,4 @@
-//! One run in a world, through all of its sessions.
+//! Runs a case in a simulated world, through all sessions of the run, and reads its journal.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,34 +20,34 @@ use runbook_traits::backend::{Backend, NoRuns, Secrets};
 use runbook_world::{Crash, How, State, World};
 
 use crate::case::FOLDER;
-use crate::hasty::Hasty;
-use crate::{Case, Harness, Trouble};
+use crate::fast_forward::FastForwardPlugins;
+use crate::{Case, Harness, TrialError};
 
-/// Calls that are shown of a breach.
+/// The number of calls that are shown with a breach.
 const SHOWN: usize = 12;
 
-/// A run, and where it is kept.
-pub(crate) struct Evening<'a> {
+/// One run of a case, with its own world and run folder.
+pub(crate) struct TrialRun<'a> {
     case: &'a Case,
     pub(crate) harness: &'a Harness,
     pub(crate) world: Arc<World>,
-    /// Stands before the world, where somebody does.
+    /// The backend that the engine calls: the world, or a hostile wrapper around it.
     pub(crate) backend: Arc<dyn Backend>,
-    pub(crate) plugins: Arc<Hasty>,
+    pub(crate) plugins: Arc<FastForwardPlugins>,
     folder: tempfile::TempDir,
     records: Arc<Mutex<Vec<Record>>>,
 }
 
-/// Keeps what is told.
-struct Listener(Arc<Mutex<Vec<Record>>>);
+/// Collects the journal's records.
+struct RecordCollector(Arc<Mutex<Vec<Record>>>);
 
-impl Watcher for Listener {
+impl Watcher for RecordCollector {
     fn record(&self, record: &Record) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push(record.clone());
     }
 }
 
-/// A person who agrees.
+/// Approves every confirmation.
 struct Yes;
 
 #[async_trait]
@@ -57,27 +57,27 @@ impl Gate for Yes {
     }
 }
 
-impl<'a> Evening<'a> {
-    pub(crate) fn new(harness: &'a Harness, case: &'a Case, state: State) -> Result<Self, Trouble> {
+impl<'a> TrialRun<'a> {
+    pub(crate) fn new(harness: &'a Harness, case: &'a Case, state: State) -> Result<Self, TrialError> {
         let world = Arc::new(World::new(state));
-        // A journal in memory: thousands of them are written, and a loss of power is not among what is tried.
+        // Keep the journal in memory if possible. Thousands are written, and power loss isn't tested.
         let memory = std::path::Path::new("/dev/shm");
         let made = tempfile::Builder::new().prefix("runbook-law-").tempdir_in(memory).or_else(|_| tempfile::tempdir());
-        let folder = made.map_err(|error| Trouble::Unjudged(format!("no folder for a run: {error}")))?;
+        let folder = made.map_err(|error| TrialError::Unjudged(format!("no folder for a run: {error}")))?;
         let backend = Arc::clone(&world) as Arc<dyn Backend>;
-        let plugins = Hasty::new(&harness.plugins);
+        let plugins = FastForwardPlugins::new(&harness.plugins);
         Ok(Self { case, harness, world, backend, plugins, folder, records: Arc::default() })
     }
 
-    fn engine(&self, verb: Verb, crash: Option<(u64, How)>) -> Result<Engine, Trouble> {
+    fn engine(&self, verb: Verb, crash: Option<(u64, How)>) -> Result<Engine, TrialError> {
         let folder: PathBuf = self.folder.path().join("run");
         let vault = Vault::open(&self.folder.path().join("key"), folder.join("blobs"))
-            .map_err(|error| Trouble::Unjudged(format!("no vault for a run: {error}")))?;
+            .map_err(|error| TrialError::Unjudged(format!("no vault for a run: {error}")))?;
         let (file, past) = match journal::create(&folder) {
             Ok(file) => (file, History::default()),
             Err(_) => journal::reopen(&folder, Some(&vault))?,
         };
-        let mut watchers: Vec<Arc<dyn Watcher>> = vec![Arc::new(Listener(Arc::clone(&self.records)))];
+        let mut watchers: Vec<Arc<dyn Watcher>> = vec![Arc::new(RecordCollector(Arc::clone(&self.records)))];
         watchers.extend(crash.map(|(after, how)| Crash::watcher(&self.world, after, how)));
         let start = Start::after(&past);
         let redactor = Redactor::new(&self.case.secrets);
@@ -120,24 +120,25 @@ impl<'a> Evening<'a> {
         })
     }
 
-    /// A session that goes on with the run. The outer error: it cannot even begin.
-    pub(crate) async fn go(
+    /// Starts or continues the run in a new session, with an optional crash. The outer error means that the session
+    /// couldn't start.
+    pub(crate) async fn run_session(
         &self,
         verb: Verb,
         crash: Option<(u64, How)>,
-    ) -> Result<Result<Ended, JournalError>, Trouble> {
+    ) -> Result<Result<Ended, JournalError>, TrialError> {
         let engine = self.engine(verb, crash)?;
         let header = Header { program: "law".to_owned(), pid: 1, ..Header::default() };
         let ended = engine.run(&self.case.runbook, self.case.inputs.clone(), header).await;
         if let (Err(_), Some((after, _))) = (&ended, crash) {
-            self.tear(after)?;
+            self.tear_journal(after)?;
         }
-        self.goodbye(ended.is_ok()).await;
+        self.end_session(ended.is_ok()).await;
         Ok(ended)
     }
 
-    /// What came after the last record never reached the disk, but for a piece of it.
-    fn tear(&self, after: u64) -> Result<(), Trouble> {
+    /// Truncates the journal after a record, and leaves a torn piece of the next one, as a crash would.
+    fn tear_journal(&self, after: u64) -> Result<(), TrialError> {
         let path = self.folder.path().join("run").join(runbook_model::journal::FILE);
         let text = self.journal();
         let after = usize::try_from(after).unwrap_or(usize::MAX);
@@ -145,32 +146,32 @@ impl<'a> Evening<'a> {
         let piece = text.get(whole..whole + after % 40).unwrap_or_default();
         let piece = piece.split('\n').next().unwrap_or_default();
         std::fs::write(&path, format!("{}{piece}", &text[..whole]))
-            .map_err(|error| Trouble::Unjudged(format!("the journal of a trial: {error}")))?;
+            .map_err(|error| TrialError::Unjudged(format!("the journal of a trial: {error}")))?;
         self.records.lock().unwrap_or_else(PoisonError::into_inner).truncate(after);
-        // What a plugin asked for that could not be told of the end of its run is nobody's to describe.
+        // The plugin may have made more calls before it noticed the crash. The case needn't describe those.
         self.world.state().gaps.clear();
         Ok(())
     }
 
-    /// A session that nothing disturbs.
-    pub(crate) async fn run(&self, verb: Verb) -> Result<Ended, Trouble> {
-        Ok(self.go(verb, None).await??)
+    /// Runs a session without a crash.
+    pub(crate) async fn run(&self, verb: Verb) -> Result<Ended, TrialError> {
+        Ok(self.run_session(verb, None).await??)
     }
 
-    /// What was done is taken back.
-    pub(crate) async fn undo(&self) -> Result<(Ended, Unwound), Trouble> {
+    /// Undoes the whole run.
+    pub(crate) async fn undo(&self) -> Result<(Ended, Unwound), TrialError> {
         self.undo_some(&Undo::default()).await
     }
 
-    /// Undoes a part of it.
-    pub(crate) async fn undo_some(&self, what: &Undo) -> Result<(Ended, Unwound), Trouble> {
+    /// Undoes a part of the run.
+    pub(crate) async fn undo_some(&self, what: &Undo) -> Result<(Ended, Unwound), TrialError> {
         let header = Header { program: "law".to_owned(), pid: 1, ..Header::default() };
         let undone = self.engine(Verb::Undo, None)?.undo(&self.case.runbook, what, header).await?;
-        self.goodbye(true).await;
+        self.end_session(true).await;
         Ok(undone)
     }
 
-    async fn goodbye(&self, well: bool) {
+    async fn end_session(&self, well: bool) {
         {
             let mut power = self.world.power();
             (power.off, power.cut) = (false, false);
@@ -180,27 +181,27 @@ impl<'a> Evening<'a> {
         }
     }
 
-    /// What was written into the journal.
+    /// Returns the records of the journal.
     pub(crate) fn records(&self) -> Vec<Record> {
         self.records.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// All that lies in the folder of the run, as text, but for the key and what is sealed with it.
+    /// Returns the text of the journal file.
     pub(crate) fn journal(&self) -> String {
         std::fs::read_to_string(self.folder.path().join("run").join(runbook_model::journal::FILE)).unwrap_or_default()
     }
 
-    /// What was asked that the world does not describe.
-    pub(crate) fn gaps(&self) -> Result<(), Trouble> {
+    /// Fails if the run made a call that the world doesn't describe.
+    pub(crate) fn gaps(&self) -> Result<(), TrialError> {
         match self.world.state().gaps.first() {
             None => Ok(()),
-            Some(gap) => Err(Trouble::Unjudged(format!("the world of the case does not say: {gap}"))),
+            Some(gap) => Err(TrialError::Unjudged(format!("the world of the case does not say: {gap}"))),
         }
     }
 }
 
-/// The case without anything that goes wrong.
-pub(crate) struct Undisturbed {
+/// The run of a case without any injected failure. Other trials are compared with it.
+pub(crate) struct ReferenceRun {
     pub(crate) before: State,
     pub(crate) end: State,
     pub(crate) records: Vec<Record>,
@@ -208,34 +209,30 @@ pub(crate) struct Undisturbed {
     gap: Option<String>,
 }
 
-impl Undisturbed {
-    /// Whether it says something of the other laws.
-    pub(crate) fn is_good(&self) -> Result<(), String> {
+impl ReferenceRun {
+    /// Checks that the run succeeded without gaps. Otherwise the laws can't be judged by it.
+    pub(crate) fn check_succeeded(&self) -> Result<(), TrialError> {
         if let Some(gap) = &self.gap {
-            return Err(format!("the world of the case does not say: {gap}"));
+            return Err(TrialError::Unjudged(format!("the world of the case does not say: {gap}")));
         }
         match (self.outcome, failure(&self.records)) {
             (RunOutcome::Succeeded, _) => Ok(()),
-            (_, Some(why)) => Err(format!("the case does not end well: {why}")),
-            (outcome, None) => Err(format!("the case does not end well: {outcome:?}")),
+            (_, Some(why)) => Err(TrialError::Unjudged(format!("the case does not end well: {why}"))),
+            (outcome, None) => Err(TrialError::Unjudged(format!("the case does not end well: {outcome:?}"))),
         }
     }
 }
 
 impl Harness {
-    pub(crate) async fn undisturbed(&self, case: &Case) -> Result<Undisturbed, String> {
-        let told = |trouble: Trouble| match trouble {
-            Trouble::Unjudged(why) => why,
-            Trouble::Breach(breach) => breach.what,
-        };
-        let evening = Evening::new(self, case, case.world.clone()).map_err(told)?;
-        let ended = evening.run(Verb::Exec).await.map_err(told)?;
-        let end = evening.world.state().clone();
+    pub(crate) async fn reference_run(&self, case: &Case) -> Result<ReferenceRun, TrialError> {
+        let trial = TrialRun::new(self, case, case.world.clone())?;
+        let ended = trial.run(Verb::Exec).await?;
+        let end = trial.world.state().clone();
         let gap = end.gaps.first().cloned();
-        Ok(Undisturbed { before: case.world.clone(), end, records: evening.records(), outcome: ended.outcome, gap })
+        Ok(ReferenceRun { before: case.world.clone(), end, records: trial.records(), outcome: ended.outcome, gap })
     }
 
-    /// True if an instance belongs to the plugin under test, and not to one that only helps the case along.
+    /// True if an instance belongs to the plugin under test, and not to one that only supports the case.
     pub(crate) fn is_subject(&self, case: &Case, instance: &Instance) -> bool {
         let step = case.runbook.trail(&instance.step).and_then(|trail| trail.last().copied());
         self.subject.as_ref().is_none_or(|subject| {
@@ -243,8 +240,8 @@ impl Harness {
         })
     }
 
-    /// Whether what an instance leaves is not meant to last.
-    pub(crate) fn is_fleeting(&self, case: &Case, instance: &Instance) -> bool {
+    /// True if the changes of an instance only last until the end of its block.
+    pub(crate) fn is_temporary(&self, case: &Case, instance: &Instance) -> bool {
         let step = case.runbook.trail(&instance.step).and_then(|trail| trail.last().copied());
         let action = step.and_then(|step| match &step.uses {
             Uses::Action { plugin, action } => self.actions.action(plugin, action),
@@ -254,7 +251,7 @@ impl Harness {
     }
 }
 
-/// Why a step did not end well.
+/// Returns the reason of the first step that failed.
 pub(crate) fn failure(records: &[Record]) -> Option<String> {
     records.iter().find_map(|record| match &record.event {
         Event::StepFinished { instance, outcome, reason, .. }
@@ -266,8 +263,8 @@ pub(crate) fn failure(records: &[Record]) -> Option<String> {
     })
 }
 
-/// A change that left.
-pub(crate) struct Made<'a> {
+/// A write that was sent to its target.
+pub(crate) struct SentWrite<'a> {
     pub(crate) seq: u64,
     pub(crate) instance: &'a Instance,
     pub(crate) call: u32,
@@ -276,8 +273,8 @@ pub(crate) struct Made<'a> {
     pub(crate) diff: &'a runbook_model::event::Diff,
 }
 
-impl Made<'_> {
-    /// Whether it is a process: it may be killed while it is at work.
+impl SentWrite<'_> {
+    /// True if the write is a process, which can be killed while it runs.
     pub(crate) fn is_process(&self) -> bool {
         match &self.change.op {
             WriteOp::Ssh(op) => !matches!(op, SshWrite::Reboot { .. }),
@@ -286,7 +283,7 @@ impl Made<'_> {
         }
     }
 
-    /// Whether it may be done again without harm, as it says itself.
+    /// True if the write declares that it is harmless, and needs no undo.
     pub(crate) fn is_harmless(&self) -> bool {
         match &self.change.op {
             WriteOp::Ssh(SshWrite::Run { undo, .. } | SshWrite::Http { undo, .. }) => *undo == Means::Harmless,
@@ -298,18 +295,19 @@ impl Made<'_> {
     }
 }
 
-/// The changes that left and take nothing back.
-pub(crate) fn made(records: &[Record]) -> impl Iterator<Item = Made<'_>> {
+/// Returns the writes that were sent, except those of an undo.
+pub(crate) fn sent_writes(records: &[Record]) -> impl Iterator<Item = SentWrite<'_>> {
     records.iter().filter_map(|record| match &record.event {
         Event::Intended { instance, call, request, diff, undoes: None, .. } => match &request.call {
-            Call::Change(change) => Some(Made { seq: record.seq, instance, call: *call, request, change, diff }),
+            Call::Change(change) => Some(SentWrite { seq: record.seq, instance, call: *call, request, change, diff }),
             Call::Read(_) | Call::Note(_) => None,
         },
         _ => None,
     })
 }
 
-/// A text in one line: of a script, what tells which one it is, and what it was given.
+/// Shortens a text to one line. For a script, it keeps the start, which identifies it, and the end, which has its
+/// arguments.
 pub(crate) fn short(text: &str) -> String {
     const HEAD: usize = 50;
     const TAIL: usize = 90;
@@ -322,7 +320,7 @@ pub(crate) fn short(text: &str) -> String {
     format!("{head} ... {tail}")
 }
 
-/// The last calls up to a record, in words.
+/// Describes the last calls up to a record.
 pub(crate) fn calls(records: &[Record], up_to: u64) -> Vec<String> {
     let lines: Vec<String> = records
         .iter()
