@@ -4,6 +4,7 @@
 #![expect(clippy::panic, reason = "a broken promise is a finding")]
 
 mod kube;
+mod machine;
 mod model;
 mod packs;
 mod redaction;
@@ -18,14 +19,14 @@ pub const TARGETS: [(&str, Target); 20] = [
     ("allowed_signers", trust::allowed_signers),
     ("component", packs::component),
     ("expression", model::expression),
-    ("file_answers", ssh::file_answers),
-    ("helper_shell", ssh::helper_shell),
+    ("file_answers", machine::file_answers),
+    ("helper_shell", machine::helper_shell),
     ("journal", model::journal),
     ("known_hosts", ssh::known_hosts),
     ("kube_answers", kube::answers),
     ("kubeconfig", kube::kubeconfig),
     ("lock", trust::lock),
-    ("machine_answers", ssh::machine_answers),
+    ("machine_answers", machine::machine_answers),
     ("manifest", packs::manifest),
     ("pack_archive", trust::pack_archive),
     ("pack_manifest", trust::pack_manifest),

@@ -1,4 +1,5 @@
-//! What a connection costs on both sides: time, processor, round trips, memory. Against a real sshd on loopback; needs root.
+//! Measures the time, CPU time, round trips and memory of a connection, on both sides. It uses a real sshd on loopback,
+//! and needs root.
 //!
 //! `cargo bench -p runbook-ssh --bench connect [-- CONNECTIONS]`
 
@@ -9,12 +10,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use runbook_machine::transport::{Output, Transport as _};
 use runbook_ssh::connect::{ConnectOptions, Endpoint, connect};
-use runbook_ssh::transport::{Output, Transport as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-#[path = "../tests/sshd/mod.rs"]
+#[path = "../tests/ssh/sshd.rs"]
 mod sshd;
 
 use sshd::{Agent, Lab, Server};
@@ -41,7 +42,7 @@ async fn all(connections: u32) {
     memory(&endpoint, &options, 200).await;
 }
 
-/// Connects again and again, one after the other.
+/// Measures `count` sequential connections, and prints one row.
 async fn row(what: &str, server: &Server, to: &Endpoint, options: &ConnectOptions, count: u32, run: bool) {
     once(to, options, run).await;
     let (client, host, began) = (cpu("self"), cpu(&server.pid()), Instant::now());
@@ -49,7 +50,7 @@ async fn row(what: &str, server: &Server, to: &Endpoint, options: &ConnectOption
         once(to, options, run).await;
     }
     let wall = began.elapsed();
-    // Sessions are counted when the server has waited for them.
+    // A session's CPU time only counts once the server has reaped it.
     tokio::time::sleep(Duration::from_millis(300)).await;
     let (client, host) = (cpu("self") - client, cpu(&server.pid()) - host);
     let trips = round_trips(to, options, run).await;
@@ -66,7 +67,7 @@ async fn once(to: &Endpoint, options: &ConnectOptions, run: bool) {
     transport.close().await;
 }
 
-/// The same with `ssh`.
+/// Measures the same connections with `ssh`.
 fn peer(lab: &Lab, server: &Server, count: u32) {
     let (host, began) = (cpu(&server.pid()), Instant::now());
     let own = children();
@@ -84,7 +85,7 @@ fn peer(lab: &Lab, server: &Server, count: u32) {
     println!("{:34}{:10.2}{:12.2}{:10.2}", "ssh HOST true", each(wall), each(client), each(host));
 }
 
-/// What a connection takes, idle and after a transfer in each direction.
+/// Measures the memory of a connection, idle and after a transfer in each direction.
 async fn memory(to: &Endpoint, options: &ConnectOptions, count: usize) {
     let before = rss();
     let mut open = Vec::new();
@@ -116,7 +117,7 @@ async fn memory(to: &Endpoint, options: &ConnectOptions, count: usize) {
     }
 }
 
-/// How often the client sent something after it had heard something.
+/// Counts how often the client sends after it has received something.
 async fn round_trips(to: &Endpoint, options: &ConnectOptions, run: bool) -> usize {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -152,7 +153,7 @@ async fn round_trips(to: &Endpoint, options: &ConnectOptions, run: bool) -> usiz
         }
     });
     let through = Endpoint { addresses: vec!["127.0.0.1".to_owned()], port: Some(port), ..to.clone() };
-    // Its key is known under the name.
+    // The server's key is known under the host's name.
     let files = &options.known_hosts[0];
     let text = std::fs::read_to_string(files).unwrap();
     let key = text.split_once(' ').unwrap().1;
@@ -170,7 +171,7 @@ async fn round_trips(to: &Endpoint, options: &ConnectOptions, run: bool) -> usiz
     found
 }
 
-/// Processor time of a process and of those that it has waited for.
+/// Returns the CPU time of a process and of the children that it has reaped.
 fn cpu(pid: &str) -> Duration {
     ticks(pid, if pid == "self" { &[11, 12] } else { &[11, 12, 13, 14] })
 }

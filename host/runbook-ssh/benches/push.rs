@@ -1,5 +1,5 @@
-//! A large file from the controller to a machine: the calls that a step of `core/file` makes, one after the other, beside sftp.
-//! Against a real sshd on loopback; needs root.
+//! Measures copying a large file from the controller to a machine, with the calls of a `core/file` step, and compares
+//! that with sftp. It uses a real sshd on loopback, and needs root.
 //!
 //! `cargo bench -p runbook-ssh --bench push [-- MEBIBYTES]`
 
@@ -12,18 +12,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use runbook_machine::backend::MachineBackend;
+use runbook_machine::connector::{Become, Connector};
+use runbook_machine::transport::Transport;
+use runbook_machine::transport::local::LocalTransport;
 use runbook_model::call::{
     Answer, Attributes, CallError, Content, FileWant, FilesRead, FilesWrite, ReadOp, Target, WriteOp,
 };
-use runbook_ssh::backend::SshBackend;
-use runbook_ssh::r#become::Become;
 use runbook_ssh::connect::{ConnectOptions, Endpoint, connect};
-use runbook_ssh::local::LocalTransport;
-use runbook_ssh::machine::Connector;
-use runbook_ssh::transport::Transport;
 use runbook_traits::backend::{Backend as _, CallContext, NoRuns, Progress};
 
-#[path = "../tests/sshd/mod.rs"]
+#[path = "../tests/ssh/sshd.rs"]
 mod sshd;
 
 use sshd::{Lab, Server};
@@ -59,7 +58,7 @@ fn main() {
     let (from, to) = (lab.path("from"), lab.path("to"));
     println!("{:14}{:>9}{:>12}{:>10}", format!("{size} MiB"), "wall s", "client CPU", "sshd CPU");
     for _ in 0..3 {
-        // A new file each time: what was read before is remembered.
+        // Each round needs a new file, because hashes are cached.
         let mut random = std::fs::File::open("/dev/urandom").unwrap().take(size << 20);
         let _ = std::fs::remove_file(&from);
         std::io::copy(&mut random, &mut std::fs::File::create(&from).unwrap()).unwrap();
@@ -78,7 +77,7 @@ fn row(what: &str, server: &Server, to: &Path, run: impl FnOnce()) {
     let (client, host, began) = (cpu("self"), cpu(&server.pid()), Instant::now());
     run();
     let wall = began.elapsed().as_secs_f64();
-    // What a session took is counted when its server has waited for it.
+    // A session's CPU time only counts once the server has reaped it.
     std::thread::sleep(Duration::from_millis(500));
     let (client, host) = (cpu("self") - client, cpu(&server.pid()) - host);
     println!("{what:14}{wall:9.2}{:12.2}{:10.2}", client.as_secs_f64(), host.as_secs_f64());
@@ -94,10 +93,10 @@ fn sftp(lab: &Lab, server: &Server, from: &Path, to: &Path) {
     assert!(child.wait().unwrap().success());
 }
 
-/// Looks at the source, at what is there, writes it, and looks again as the check of convergence does.
+/// Reads the source and the destination, writes the file, and reads again as the convergence check does.
 async fn push(lab: &Lab, server: &Server, from: &Path, to: &Path) -> String {
     let ssh = Ssh(lab.stranger(server), lab.options());
-    let backend = SshBackend::new(Arc::new(ssh), Arc::new(LocalTransport::new(None)));
+    let backend = MachineBackend::new(Arc::new(ssh), Arc::new(LocalTransport::new(None)));
     let ctx = CallContext {
         deadline: Instant::now() + Duration::from_secs(120),
         cancel: tokio_util::sync::CancellationToken::new(),
@@ -142,7 +141,7 @@ async fn push(lab: &Lab, server: &Server, from: &Path, to: &Path) -> String {
     parts.join(", ")
 }
 
-/// Processor time of a process and of those that it has waited for.
+/// Returns the CPU time of a process and of the children that it has reaped.
 fn cpu(pid: &str) -> Duration {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
     let stat: Vec<&str> = stat.rsplit_once(") ").unwrap().1.split(' ').collect();

@@ -1,4 +1,6 @@
-//! The SSH connection itself: russh's callbacks, and [`RusshTransport`] on top of them.
+//! An established SSH connection: the callbacks for russh, and [`RusshTransport`] on top of them.
+
+mod channel;
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -6,6 +8,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use rand::RngExt as _;
+use runbook_machine::transport::{Process, ProcessEnds, Transport, process_queues};
 use runbook_model::call::CallError;
 use russh::client::{self, ChannelOpenHandle, DisconnectReason, Handle, Msg, Session};
 use russh::keys::PublicKeyOrCertificate;
@@ -14,36 +17,36 @@ use tokio::net::UnixStream;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::channel::{self, Ends};
-use crate::host_key::{Expected, HostKeyError, fingerprint};
-use crate::transport::{Process, Transport};
+use crate::host_key::{HostKeyError, HostKeyPolicy, fingerprint};
 
-/// Channels open at once: below sshd's default `MaxSessions` of 10, since a session that has just ended still counts there.
-const CHANNELS: usize = 8;
-/// How long a start waits while all channels are in use.
+/// The most channels that are open at once. This is below sshd's default `MaxSessions` of 10, because sshd still counts
+/// a session that has just ended.
+const MAX_CHANNELS: usize = 8;
+/// The time for which a new process waits while all channels are in use.
 const CHANNEL_WAIT: Duration = Duration::from_secs(60);
-/// How long opening is tried again while the server has too many sessions. A refused opening started nothing.
+/// The time for which opening a channel is retried while the server has too many sessions. Retrying is safe, because a
+/// refused channel has started nothing.
 const OPEN_WAIT: Duration = Duration::from_secs(10);
-/// A server that answers no opening in this time does not answer at all.
-const ANSWER: Duration = Duration::from_secs(30);
-/// A goodbye that does not get through is not waited for.
-const GOODBYE: Duration = Duration::from_secs(2);
+/// The time limit for the server's answer to a channel request.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+/// The time limit for sending the disconnect message.
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the callbacks tell the rest.
+/// The facts about a connection that the russh callbacks record.
 #[derive(Default)]
-pub(crate) struct Told {
+pub(crate) struct SessionEvents {
     host_key: Mutex<Option<String>>,
     refusal: Mutex<Option<HostKeyError>>,
     lost: Mutex<Option<String>>,
 }
 
-impl Told {
-    /// Fingerprint of the host key that was accepted.
+impl SessionEvents {
+    /// Returns the fingerprint of the accepted host key.
     fn host_key(&self) -> Option<String> {
         self.host_key.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Why the host key was refused, where it was.
+    /// Takes the reason why the host key was refused, if it was.
     pub(crate) fn refusal(&self) -> Option<HostKeyError> {
         self.refusal.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
@@ -53,40 +56,41 @@ impl Told {
     }
 }
 
-/// russh's callbacks. Whatever a server wants to open towards us is refused: russh would accept it.
-pub(crate) struct Client {
-    pub(crate) expected: Arc<Expected>,
-    pub(crate) told: Arc<Told>,
-    /// The agent that the server may use (`ForwardAgent`).
+/// The callbacks for russh. They refuse every channel that the server opens, except for agent forwarding if that is
+/// configured. By default, russh would accept them.
+pub(crate) struct ClientHandler {
+    pub(crate) expected: Arc<HostKeyPolicy>,
+    pub(crate) events: Arc<SessionEvents>,
+    /// The socket of the agent that the server may use (`ForwardAgent`).
     pub(crate) agent: Option<PathBuf>,
 }
 
-impl client::Handler for Client {
+impl client::Handler for ClientHandler {
     type Error = russh::Error;
 
     async fn check_server_key(&mut self, shown: &PublicKeyOrCertificate) -> Result<bool, Self::Error> {
         match self.expected.check(shown) {
             Ok(()) => {
                 let fingerprint = fingerprint(shown);
-                *self.told.host_key.lock().unwrap_or_else(PoisonError::into_inner) = Some(fingerprint);
+                *self.events.host_key.lock().unwrap_or_else(PoisonError::into_inner) = Some(fingerprint);
                 Ok(true)
             }
             Err(refusal) => {
-                *self.told.refusal.lock().unwrap_or_else(PoisonError::into_inner) = Some(refusal);
+                *self.events.refusal.lock().unwrap_or_else(PoisonError::into_inner) = Some(refusal);
                 Ok(false)
             }
         }
     }
 
     async fn disconnected(&mut self, reason: DisconnectReason<Self::Error>) -> Result<(), Self::Error> {
-        let (words, result) = match reason {
+        let (description, result) = match reason {
             DisconnectReason::ReceivedDisconnect(info) => {
                 let message: String = info.message.chars().filter(|c| !c.is_control()).take(200).collect();
                 (format!("the server ended it: {message}"), Ok(()))
             }
             DisconnectReason::Error(e) => (e.to_string(), Err(e)),
         };
-        *self.told.lost.lock().unwrap_or_else(PoisonError::into_inner) = Some(words);
+        *self.events.lost.lock().unwrap_or_else(PoisonError::into_inner) = Some(description);
         result
     }
 
@@ -181,76 +185,77 @@ async fn refuse(reply: ChannelOpenHandle) -> Result<(), russh::Error> {
     Ok(())
 }
 
-/// A logged-in connection, and the one that it goes through.
-pub(crate) struct Link {
-    pub(crate) handle: Handle<Client>,
-    pub(crate) told: Arc<Told>,
-    /// "node1 (ubuntu@10.0.0.1:22)", for messages.
+/// A logged-in SSH connection, with the connection to its jump host.
+pub(crate) struct SshConnection {
+    pub(crate) handle: Handle<ClientHandler>,
+    pub(crate) events: Arc<SessionEvents>,
+    /// A description for messages, such as "node1 (ubuntu@10.0.0.1:22)".
     pub(crate) label: String,
     /// The address that answered.
     pub(crate) address: String,
-    /// Kept open as long as this one.
-    pub(crate) via: Option<Arc<Link>>,
-    /// Set for every command (`SetEnv`), as far as the server lets it.
+    /// The connection to the jump host, which stays open as long as this one.
+    pub(crate) via: Option<Arc<SshConnection>>,
+    /// The variables to set for every command (`SetEnv`), as far as the server allows.
     pub(crate) environment: Vec<(String, String)>,
-    /// Whether commands may use the agent here.
+    /// True if commands may use the controller's agent.
     pub(crate) forwards_agent: bool,
 }
 
-impl Link {
+impl SshConnection {
     async fn close(&self) {
         let mut link = Some(self);
         while let Some(l) = link {
             let goodbye = l.handle.disconnect(Disconnect::ByApplication, "", "");
-            let _ = timeout(GOODBYE, goodbye).await;
+            let _ = timeout(DISCONNECT_TIMEOUT, goodbye).await;
             link = l.via.as_deref();
         }
     }
 }
 
-/// One SSH connection on which up to eight processes run at once; further ones wait for a free channel.
+/// An SSH connection on which up to eight processes run at once. Further processes wait for a free channel.
 ///
-/// A process that was started ends for the caller with the end of its output: as with ssh, that is when everything that holds
-/// its standard output or error has ended, and not before. A connection that is lost ends it without an exit.
+/// As with ssh, a process only ends for the caller when everything that holds its standard output or error has ended.
+/// If the connection is lost, its output ends without an exit status.
 pub struct RusshTransport {
-    link: Arc<Link>,
+    link: Arc<SshConnection>,
     channels: Arc<Semaphore>,
     freed: Arc<Notify>,
     bulk: bool,
 }
 
-/// A place among the channels; giving it back wakes those who wait for the server to forget a session.
-struct Slot {
+/// The permit for one channel. Dropping it wakes the tasks that wait for the server to free a session.
+struct ChannelPermit {
     _permit: OwnedSemaphorePermit,
     freed: Arc<Notify>,
 }
 
-impl Drop for Slot {
+impl Drop for ChannelPermit {
     fn drop(&mut self) {
         self.freed.notify_waiters();
     }
 }
 
 impl RusshTransport {
-    pub(crate) fn new(link: Arc<Link>, bulk: bool) -> Self {
-        Self { link, channels: Arc::new(Semaphore::new(CHANNELS)), freed: Arc::new(Notify::new()), bulk }
+    pub(crate) fn new(link: Arc<SshConnection>, bulk: bool) -> Self {
+        Self { link, channels: Arc::new(Semaphore::new(MAX_CHANNELS)), freed: Arc::new(Notify::new()), bulk }
     }
 
-    /// The address of the inventory that answered, as it stands there.
+    /// Returns the address that answered, as the inventory spells it.
     pub fn address(&self) -> &str {
         &self.link.address
     }
 
-    /// For messages: name, login name, address and port.
+    /// Returns a description for messages, with the host's name, login name, address and port.
     pub fn label(&self) -> &str {
         &self.link.label
     }
 
-    /// Opens a TCP connection from the machine to somewhere; the name is resolved there. It lives as long as this transport.
+    /// Opens a TCP connection from the machine to `host`, whose name is resolved there. It lives as long as this
+    /// transport.
     ///
     /// # Errors
     ///
-    /// The machine does not get through, or its sshd forbids forwarding.
+    /// Fails if the machine can't reach the host, or if its sshd forbids forwarding.
     pub async fn dial(&self, host: &str, port: u16) -> std::io::Result<ChannelStream<Msg>> {
         let opened = self.link.handle.channel_open_direct_tcpip(host, port.into(), "127.0.0.1", 0).await;
         let channel = opened.map_err(|error| {
@@ -268,14 +273,14 @@ impl Transport for RusshTransport {
         }
         let waiting = timeout(CHANNEL_WAIT, Arc::clone(&self.channels).acquire_owned()).await;
         let Ok(Ok(permit)) = waiting else {
-            let text = format!("{}: all {CHANNELS} channels stayed in use for {CHANNEL_WAIT:?}", self.link.label);
+            let text = format!("{}: all {MAX_CHANNELS} channels stayed in use for {CHANNEL_WAIT:?}", self.link.label);
             return Err(CallError::Unreachable(text));
         };
-        let slot = Slot { _permit: permit, freed: Arc::clone(&self.freed) };
-        let (tell, told) = oneshot::channel();
-        // A task of its own: where the caller gives up while the channel is being opened, it is closed and not forgotten.
-        tokio::spawn(run(Arc::clone(&self.link), command_line.to_owned(), slot, self.bulk, tell));
-        told.await.unwrap_or_else(|_| Err(lost(&self.link)))
+        let slot = ChannelPermit { _permit: permit, freed: Arc::clone(&self.freed) };
+        let (reply, started) = oneshot::channel();
+        // A separate task makes sure that the channel is closed if the caller gives up while it is being opened.
+        tokio::spawn(run(Arc::clone(&self.link), command_line.to_owned(), slot, self.bulk, reply));
+        started.await.unwrap_or_else(|_| Err(lost(&self.link)))
     }
 
     fn is_closed(&self) -> bool {
@@ -283,7 +288,7 @@ impl Transport for RusshTransport {
     }
 
     fn host_key(&self) -> Option<String> {
-        self.link.told.host_key()
+        self.link.events.host_key()
     }
 
     fn address(&self) -> Option<&str> {
@@ -295,73 +300,79 @@ impl Transport for RusshTransport {
     }
 }
 
-fn lost(link: &Link) -> CallError {
-    CallError::Unreachable(format!("{}: the connection is lost: {}", link.label, link.told.lost()))
+fn lost(link: &SshConnection) -> CallError {
+    CallError::Unreachable(format!("{}: the connection is lost: {}", link.label, link.events.lost()))
 }
 
-/// Opens a channel, starts the process on it, tells the caller, and carries input and output.
+/// Opens a channel, starts the process, sends it to the caller, and then copies its input and output.
 async fn run(
-    link: Arc<Link>,
+    link: Arc<SshConnection>,
     command_line: String,
-    slot: Slot,
+    slot: ChannelPermit,
     bulk: bool,
-    tell: oneshot::Sender<Result<Process, CallError>>,
+    reply: oneshot::Sender<Result<Process, CallError>>,
 ) {
     let mut channel = match open(&link, &slot.freed).await {
         Ok(channel) => channel,
         Err(e) => {
-            let _ = tell.send(Err(e));
+            let _ = reply.send(Err(e));
             return;
         }
     };
-    if tell.is_closed() {
+
+    if reply.is_closed() {
         let _ = channel.close().await;
         return;
     }
-    // Nothing of this is answered, so it costs no round trip.
+
+    // These requests ask for no reply, so they cost no round trip.
     if link.forwards_agent {
         let _ = channel.agent_forward(false).await;
     }
+
     for (name, value) in &link.environment {
         let _ = channel.set_env(false, name, value).await;
     }
     if channel.exec(true, command_line).await.is_err() {
-        let _ = tell.send(Err(lost(&link)));
+        let _ = reply.send(Err(lost(&link)));
         return;
     }
-    // From here on the process may run. So only a clear refusal is an error; anything else is a process that ends without
-    // an exit.
+
+    // From here on, the process may be running. So only a clear refusal is an error. Anything else is treated as a
+    // process that ends without an exit status.
     let refused = loop {
-        match timeout(ANSWER, channel.wait()).await {
+        match timeout(ANSWER_TIMEOUT, channel.wait()).await {
             Ok(Some(ChannelMsg::Failure)) => break true,
-            // Sizes of the window come before the answer.
+            // Window adjustments may arrive before the reply.
             Ok(Some(ChannelMsg::WindowAdjusted { .. })) => {}
             _ => break false,
         }
     };
+
     if refused {
         let _ = channel.close().await;
         let text = format!("{}: the server does not run commands for this user", link.label);
-        let _ = tell.send(Err(CallError::Unreachable(text)));
+        let _ = reply.send(Err(CallError::Unreachable(text)));
         return;
     }
-    let (process, ends): (Process, Ends) = channel::process();
+
+    let (process, ends): (Process, ProcessEnds) = process_queues();
     let (read, write) = channel.split();
-    // Where the caller is gone, its ends are dropped here, and carrying ends at once by closing the channel.
-    let _ = tell.send(Ok(process));
+    // If the caller is gone, this drops the process, and `carry` closes the channel at once.
+    let _ = reply.send(Ok(process));
     channel::carry(read, write, ends, bulk, &link.label, slot).await;
 }
 
-/// Opens a session channel, again and again while the server says that it has too many.
-async fn open(link: &Link, freed: &Notify) -> Result<Channel<Msg>, CallError> {
+/// Opens a session channel, and retries while the server says that it has too many.
+async fn open(link: &SshConnection, freed: &Notify) -> Result<Channel<Msg>, CallError> {
     let deadline = Instant::now() + OPEN_WAIT;
     let mut pause = Duration::from_millis(10);
     loop {
-        let error = match timeout(ANSWER, link.handle.channel_open_session()).await {
+        let error = match timeout(ANSWER_TIMEOUT, link.handle.channel_open_session()).await {
             Ok(Ok(channel)) => return Ok(channel),
             Ok(Err(e)) => e,
             Err(_) => {
-                let text = format!("{}: no answer to the opening of a channel for {ANSWER:?}", link.label);
+                let text = format!("{}: no answer to the opening of a channel for {ANSWER_TIMEOUT:?}", link.label);
                 return Err(CallError::Unreachable(text));
             }
         };
@@ -382,7 +393,7 @@ async fn open(link: &Link, freed: &Notify) -> Result<Channel<Msg>, CallError> {
             );
             return Err(CallError::Unreachable(text));
         }
-        // The server forgets a session a little after its end, so even a freed slot is met with a short pause.
+        // The server frees a session shortly after its end, so pause briefly even if a channel has just been released.
         let jitter = rand::rng().random_range(0..=pause.as_millis() as u64 / 2);
         sleep(Duration::from_millis(5 + jitter)).await;
         let _ = timeout_at(Instant::now() + pause, freed.notified()).await;

@@ -1,4 +1,4 @@
-//! Whether the machine that answers is the one that is meant: strict, with words that say how to go on.
+//! Checks that the server is the intended host. The check is strict, and its errors tell the user how to proceed.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -8,83 +8,84 @@ use russh::keys::ssh_key::certificate::CertType;
 use russh::keys::{Algorithm, Certificate, EcdsaCurve, HashAlg, PublicKey, PublicKeyOrCertificate};
 use russh::{Preferred, cipher};
 
-use crate::known_hosts::{HostKey, KnownHosts, Line, Match, Names, match_pattern};
+use crate::config::FileError;
+use crate::known_hosts::{HostKey, HostNames, KnownHosts, Line, Match, match_pattern};
 
-/// What is believed of a host before it is met.
+/// The keys and authorities that are trusted for one host.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Expected {
+pub(crate) struct HostKeyPolicy {
     pub(crate) known: KnownHosts,
-    pub(crate) names: Names,
-    /// The fingerprint that the inventory pins: the only one that is accepted then.
+    pub(crate) names: HostNames,
+    /// The pinned fingerprint. If it is set, no other key is accepted.
     pub(crate) pin: Option<String>,
-    /// Whether the pin is what the host itself showed earlier in this run.
+    /// True if the pin is the key that the host showed earlier in this run, rather than one from the inventory.
     pub(crate) shown_before: bool,
-    /// The name under which a new line would stand: "10.0.0.1", "[10.0.0.1]:2222".
+    /// The host field for a new known_hosts line, such as "10.0.0.1" or "[10.0.0.1]:2222".
     pub(crate) entry: String,
-    /// The file that a new line would be added to.
+    /// The file to which the user should add a new line.
     pub(crate) file: PathBuf,
 }
 
-/// Why the machine that answered is not believed.
+/// The reason why a server's host key isn't trusted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum HostKeyError {
-    /// No file speaks of the host.
+    /// No known_hosts file has a key for the host.
     Unknown {
-        /// Fingerprint of the key that it shows.
+        /// The type and fingerprint of the server's key.
         shown: String,
-        /// The line that makes it known.
+        /// The known_hosts line that would make the key known.
         line: String,
         /// The file for that line.
         file: PathBuf,
-        /// Authorities that were expected to vouch for it, as "FILE:LINE".
+        /// The certificate authorities that are trusted for the host, as "FILE:LINE".
         authorities: Vec<String>,
     },
-    /// The files name another key.
-    Changed(Box<Changed>),
-    /// A line forbids the key.
+    /// The known_hosts files have a different key for the host.
+    Changed(Box<ChangedKey>),
+    /// The key is revoked.
     Revoked {
-        /// Type and fingerprint.
+        /// The type and fingerprint of the server's key.
         shown: String,
-        /// "FILE:LINE".
+        /// The line that revokes it, as "FILE:LINE".
         place: String,
     },
-    /// The inventory pins another one.
+    /// The inventory pins a different key.
     Pinned {
-        /// Types and fingerprints of the keys that it shows.
+        /// The types and fingerprints of the server's keys.
         shown: Vec<String>,
         /// The pinned fingerprint.
         pin: String,
     },
-    /// It showed another one earlier in this run.
+    /// The host showed a different key earlier in this run.
     NotTheSame {
-        /// Types and fingerprints of the keys that it shows.
+        /// The types and fingerprints of the server's keys.
         shown: Vec<String>,
-        /// The fingerprint of the key that it showed then.
+        /// The fingerprint of the earlier key.
         before: String,
     },
-    /// Its certificate does not hold.
+    /// The host certificate is invalid.
     Certificate {
-        /// Identity and authority of the certificate.
+        /// The identity and authority of the certificate.
         shown: String,
-        /// Why not.
+        /// The reason why it is invalid.
         reason: String,
     },
 }
 
-/// A key that is not the one that was expected.
+/// The details of a host key that differs from the known one.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Changed {
-    /// Type and fingerprint of the key that it shows.
+pub struct ChangedKey {
+    /// The type and fingerprint of the server's key.
     pub shown: String,
-    /// Type and fingerprint of the key that was expected.
+    /// The type and fingerprint of the known key.
     pub expected: String,
-    /// File of the line that says so.
+    /// The file that has the known key.
     pub file: PathBuf,
-    /// The line's number.
+    /// The number of its line in that file.
     pub line: usize,
-    /// The name that the line speaks of, for `ssh-keygen -R`.
+    /// The host name that the line matches, for `ssh-keygen -R`.
     pub name: String,
-    /// The line that makes the new key known.
+    /// The line that would make the new key known.
     pub new_line: String,
 }
 
@@ -102,24 +103,27 @@ impl fmt::Display for HostKeyError {
                     let fingerprint = shown.split(' ').next_back().unwrap_or_default();
                     return write!(
                         f,
-                        ", and your ssh_config keeps no keys of it (UserKnownHostsFile /dev/null); if its console says the same \
-                         (ssh-keygen -lf /etc/ssh/ssh_host_*_key.pub), set for this host in the runbook:\nhost_key = {fingerprint:?}"
+                        ", and your ssh_config keeps no keys of it (UserKnownHostsFile /dev/null); if its console says \
+                         the same (ssh-keygen -lf /etc/ssh/ssh_host_*_key.pub), set for this host in the \
+                         runbook:\nhost_key = {fingerprint:?}"
                     );
                 }
                 let file = file.display();
                 write!(
                     f,
-                    "; if its console says the same (ssh-keygen -lf /etc/ssh/ssh_host_*_key.pub), add to {file}:\n{line}"
+                    "; if its console says the same (ssh-keygen -lf /etc/ssh/ssh_host_*_key.pub), add to \
+                     {file}:\n{line}"
                 )
             }
             Self::Changed(changed) => {
-                let Changed { shown, expected, file, line, name, new_line } = &**changed;
+                let ChangedKey { shown, expected, file, line, name, new_line } = &**changed;
                 let file = file.display();
                 write!(
                     f,
-                    "its host key has changed: it shows {shown}, but {file}:{line} says {expected}; either somebody stands \
-                     in between, this is another machine, or it was installed anew. Only if its console shows the new \
-                     fingerprint: remove the old line (ssh-keygen -f '{file}' -R '{name}'), and add:\n{new_line}"
+                    "its host key has changed: it shows {shown}, but {file}:{line} says {expected}; either somebody \
+                     stands in between, this is another machine, or it was installed anew. Only if its console shows \
+                     the new fingerprint: remove the old line (ssh-keygen -f '{file}' -R '{name}'), and \
+                     add:\n{new_line}"
                 )
             }
             Self::Revoked { shown, place } => {
@@ -127,14 +131,14 @@ impl fmt::Display for HostKeyError {
             }
             Self::Pinned { shown, pin } => write!(
                 f,
-                "its host key is not the pinned one: it shows {}, but the inventory says host_key = {pin:?}; if the machine \
-                 was installed anew, check the fingerprint on its console and change host_key",
+                "its host key is not the pinned one: it shows {}, but the inventory says host_key = {pin:?}; if the \
+                 machine was installed anew, check the fingerprint on its console and change host_key",
                 shown.join(" and ")
             ),
             Self::NotTheSame { shown, before } => write!(
                 f,
-                "another machine answers there: it shows {}, and the host that is meant showed {before} before; look who has \
-                 that address",
+                "another machine answers there: it shows {}, and the host that is meant showed {before} before; look \
+                 who has that address",
                 shown.join(" and ")
             ),
             Self::Certificate { shown, reason } => write!(f, "its host certificate ({shown}) does not hold: {reason}"),
@@ -142,13 +146,13 @@ impl fmt::Display for HostKeyError {
     }
 }
 
-impl Expected {
-    /// Judges what a server shows.
+impl HostKeyPolicy {
+    /// Checks the key or certificate that a server shows.
     pub(crate) fn check(&self, shown: &PublicKeyOrCertificate) -> Result<(), HostKeyError> {
         let key = host_key(&shown.public_key());
         if let Some(certificate) = shown.certificate() {
             return match self.check_certificate(certificate, SystemTime::now()) {
-                // As OpenSSH: a certificate that has expired takes nothing from a key that is known by itself.
+                // As in OpenSSH, an invalid certificate doesn't matter if its key is known by itself.
                 Err(HostKeyError::Certificate { .. })
                     if matches!(self.known.check(&self.names, &key), Match::Known(_)) =>
                 {
@@ -157,16 +161,18 @@ impl Expected {
                 verdict => verdict,
             };
         }
+
         let words = format!("{} {}", key.algorithm, key.fingerprint());
         let line = format!("{} {}", self.entry, key.openssh());
         if let Some(pin) = &self.pin {
-            // A pin replaces the files, except for what they forbid.
+            // A pin replaces the known_hosts files, except for their revocations.
             if let Some(line) = self.known.revoked(&self.names, &key) {
                 return Err(HostKeyError::Revoked { shown: words, place: line.place() });
             }
             let same = key.fingerprint().trim_end_matches('=') == pin.trim().trim_end_matches('=');
             return if same { Ok(()) } else { Err(HostKeyError::Pinned { shown: vec![words], pin: pin.clone() }) };
         }
+
         match self.known.check(&self.names, &key) {
             Match::Known(_) => Ok(()),
             Match::Revoked(by) => Err(HostKeyError::Revoked { shown: words, place: by.place() }),
@@ -190,11 +196,12 @@ impl Expected {
             ),
             None => (self.file.clone(), 0, String::new(), self.entry.clone()),
         };
-        HostKeyError::Changed(Box::new(Changed { shown, expected, file, line, name, new_line }))
+        HostKeyError::Changed(Box::new(ChangedKey { shown, expected, file, line, name, new_line }))
     }
 
-    /// As OpenSSH: signed by an authority for the host, for hosts, now, for one of its names, with no condition that is not
-    /// understood (there is none for hosts), and none of the keys revoked.
+    /// Checks a certificate as OpenSSH does. It must be a host certificate, signed by an authority that is trusted for
+    /// the host, valid now, and issued for one of the host's names. It must have no critical options, because none are
+    /// defined for hosts, and neither key may be revoked.
     fn check_certificate(&self, certificate: &Certificate, now: SystemTime) -> Result<(), HostKeyError> {
         let own = host_key(&PublicKey::new(certificate.public_key().clone(), ""));
         let authority = host_key(&PublicKey::new(certificate.signature_key().clone(), ""));
@@ -205,10 +212,12 @@ impl Expected {
                 return Err(HostKeyError::Revoked { shown, place: line.place() });
             }
         }
+
         let bad = |reason: String| Err(HostKeyError::Certificate { shown: shown.clone(), reason });
         if !self.known.authorities(&self.names).iter().any(|l| l.key == authority) {
             return bad("no @cert-authority line trusts that authority for this host".to_owned());
         }
+
         if certificate.cert_type() != CertType::Host {
             return bad("it is a user's certificate".to_owned());
         }
@@ -216,6 +225,7 @@ impl Expected {
         if seconds < certificate.valid_after() {
             return bad("it is not valid yet (is the clock here right?)".to_owned());
         }
+
         if seconds >= certificate.valid_before() {
             return bad("it has expired: sign the host's key again".to_owned());
         }
@@ -223,6 +233,7 @@ impl Expected {
         if certificate.validate_at(seconds, [&trusted]).is_err() {
             return bad("the authority's signature is wrong".to_owned());
         }
+
         if let Some(option) = certificate.critical_options().0.keys().next() {
             return bad(format!("it has the critical option {option:?}, which is not understood"));
         }
@@ -235,10 +246,12 @@ impl Expected {
         Ok(())
     }
 
-    /// Algorithms to ask for, without compression: those of known keys first, since a server shows one key only. Certificates
-    /// where an authority is trusted; SHA-1 signatures never. Left out: types in `except`.
+    /// Returns the algorithms to offer. The types of known keys come first, because a server only shows one key. Key
+    /// types in `except` are left out. Certificates are only requested if an authority is trusted. SHA-1 signatures and
+    /// compression are never offered.
     ///
-    /// The rest is russh's own: strict key exchange is offered (and so used with every server that has it), ML-KEM hybrid first.
+    /// The rest is russh's default: the ML-KEM hybrid comes first, and strict key exchange is used with every server
+    /// that supports it.
     pub(crate) fn preferred(&self, except: &[String]) -> Preferred {
         let mut families: Vec<Vec<Algorithm>> = vec![
             vec![Algorithm::Ed25519],
@@ -262,8 +275,8 @@ impl Expected {
     }
 }
 
-/// The ciphers in the order of our taste. All of them are sound: AES-GCM first where this processor knows AES, as most do, else
-/// ChaCha20. What the other end's processor knows is not to be seen beforehand.
+/// Returns the ciphers in order of preference. All are secure. AES-GCM comes first if this CPU has AES instructions, as
+/// most do, and otherwise ChaCha20. The server's CPU isn't known in advance.
 fn ciphers() -> Vec<cipher::Name> {
     let mut ciphers = Preferred::DEFAULT.cipher.into_owned();
     #[cfg(target_arch = "x86_64")]
@@ -278,47 +291,48 @@ fn ciphers() -> Vec<cipher::Name> {
     ciphers
 }
 
-/// The name of an algorithm's keys in files: all RSA signatures come from "ssh-rsa" keys.
+/// Returns the key type that files use for an algorithm. All RSA signature algorithms use "ssh-rsa" keys.
 fn key_type(algorithm: &Algorithm) -> &str {
     if algorithm.clone().is_rsa() { "ssh-rsa" } else { algorithm.as_str() }
 }
 
-/// The fingerprint of the key itself, also where a certificate vouches for it.
+/// Returns the fingerprint of the server's key itself, even if it comes in a certificate.
 pub(crate) fn fingerprint(shown: &PublicKeyOrCertificate) -> String {
     host_key(&shown.public_key()).fingerprint()
 }
 
 fn host_key(public: &PublicKey) -> HostKey {
-    // Encoding into memory does not fail; an empty blob would match no line.
+    // Encoding into memory can't fail, and an empty blob would match no line.
     let blob = public.to_bytes().unwrap_or_default();
     HostKey::from_blob(blob).unwrap_or_else(|| HostKey { algorithm: public.algorithm().to_string(), blob: Vec::new() })
 }
 
-/// "10.0.0.1" of "[10.0.0.1]:2222".
+/// Turns "[10.0.0.1]:2222" into "10.0.0.1".
 fn without_port(name: &str) -> &str {
     name.strip_prefix('[').and_then(|n| n.split_once("]:")).map_or(name, |(host, _)| host)
 }
 
-/// The files' lines that speak of a host with these names.
+/// Reads the known_hosts lines for a host with these names, and the list of revoked keys.
 ///
 /// # Errors
 ///
-/// The path of a file that is there and cannot be read: what it says of revoked keys must not be missed.
+/// Fails if a file exists but can't be read, because it might revoke a key.
 pub(crate) fn read_known_hosts(
     files: &[PathBuf],
     revoked: Option<&Path>,
-    names: &Names,
-) -> Result<KnownHosts, (PathBuf, std::io::Error)> {
+    names: &HostNames,
+) -> Result<KnownHosts, FileError> {
     let mut known = KnownHosts::default();
     if let Some(file) = revoked {
-        let text = std::fs::read(file).map_err(|error| (file.to_owned(), error))?;
+        let text = std::fs::read(file).map_err(|error| FileError { path: file.to_owned(), error })?;
         if text.starts_with(b"SSHKRL") {
             let why =
                 "a binary list of revoked keys is not supported: write one public key on each line of RevokedHostKeys";
-            return Err((file.to_owned(), std::io::Error::other(why)));
+            return Err(FileError { path: file.to_owned(), error: std::io::Error::other(why) });
         }
         known.add_revoked(file, &String::from_utf8_lossy(&text));
     }
+
     let mut seen: Vec<&Path> = Vec::new();
     for file in files {
         if seen.contains(&file.as_path()) {
@@ -328,7 +342,7 @@ pub(crate) fn read_known_hosts(
         match std::fs::read(file) {
             Ok(text) => known.add_for(names, file, &String::from_utf8_lossy(&text)),
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
-            Err(e) => return Err((file.clone(), e)),
+            Err(error) => return Err(FileError { path: file.clone(), error }),
         }
     }
     Ok(known)

@@ -1,7 +1,8 @@
-//! `known_hosts` files: parsing, and the question which lines speak of a host.
+//! Parses `known_hosts` files in the format of sshd(8), and finds the lines for a host. This module does no I/O.
 //!
-//! Pure, and our own: russh's matcher knows no wildcards, negation, `@revoked` or `@cert-authority`, takes any other line of
-//! the same algorithm for a changed key, and reads an unreadable file as an empty one. The format is that of sshd(8).
+//! It is written by hand because russh's matcher supports no wildcards, negation, `@revoked` or `@cert-authority`. That
+//! matcher also reports a changed key for any other line with the same algorithm, and treats an unreadable file as
+//! empty.
 
 use std::path::{Path, PathBuf};
 
@@ -10,79 +11,79 @@ use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::{Digest as _, Sha256};
 
-/// A public key as it goes over the wire.
+/// A public key in SSH wire format.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostKey {
-    /// Name of its type, such as "ssh-ed25519".
+    /// The name of the key type, such as "ssh-ed25519".
     pub algorithm: String,
-    /// The encoded key, which begins with the same name.
+    /// The encoded key, which begins with the name of its type.
     pub blob: Vec<u8>,
 }
 
 impl HostKey {
-    /// Reads `blob`, whose first field names the type.
+    /// Wraps an encoded key. `None` if its first field isn't a valid type name.
     pub fn from_blob(blob: Vec<u8>) -> Option<Self> {
         let length = u32::from_be_bytes(blob.get(..4)?.try_into().ok()?) as usize;
         let algorithm = std::str::from_utf8(blob.get(4..length.checked_add(4)?)?).ok()?.to_owned();
         Some(Self { algorithm, blob })
     }
 
-    /// As `ssh-keygen -l` shows it: "SHA256:" and base64 without padding.
+    /// Returns the fingerprint as `ssh-keygen -l` shows it: "SHA256:" and base64 without padding.
     pub fn fingerprint(&self) -> String {
         format!("SHA256:{}", STANDARD_NO_PAD.encode(Sha256::digest(&self.blob)))
     }
 
-    /// Type and key as they stand in files: "ssh-ed25519 AAAA...".
+    /// Formats the key as in OpenSSH's files: "ssh-ed25519 AAAA...".
     pub fn openssh(&self) -> String {
         format!("{} {}", self.algorithm, STANDARD.encode(&self.blob))
     }
 }
 
-/// What a line says of its key.
+/// The role that a known_hosts line gives to its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Marker {
-    /// It is a host's key.
+    /// The key is a host key.
     Plain,
-    /// It signs certificates of hosts.
+    /// The key signs host certificates.
     Authority,
-    /// It must never be accepted.
+    /// The key must never be accepted.
     Revoked,
 }
 
-/// One line that says something.
+/// One parsed line of a known_hosts file.
 #[derive(Debug, Clone)]
 pub struct Line {
-    /// The file that it stands in.
+    /// The file that has the line.
     pub file: PathBuf,
-    /// Counted from 1, comments and empty lines included.
+    /// The line number, from 1. Comments and empty lines are counted.
     pub number: usize,
-    /// What it says of the key.
+    /// The role of the key.
     pub marker: Marker,
-    /// The key.
+    /// The public key.
     pub key: HostKey,
-    hosts: Hosts,
+    hosts: HostField,
 }
 
 impl Line {
-    /// Where it stands: "FILE:LINE".
+    /// Returns the location as "FILE:LINE".
     pub fn place(&self) -> String {
         format!("{}:{}", self.file.display(), self.number)
     }
 
-    /// Whether it speaks of the host that is called `name` ("nas", "10.0.0.1", "[10.0.0.1]:2222").
+    /// True if the line applies to the host `name`, such as "nas", "10.0.0.1" or "[10.0.0.1]:2222".
     pub fn is_for(&self, name: &str) -> bool {
         self.hosts.has(&name.to_ascii_lowercase())
     }
 }
 
 #[derive(Debug, Clone)]
-enum Hosts {
+enum HostField {
     Patterns(Vec<String>),
     Hashed { salt: Vec<u8>, hash: Vec<u8> },
 }
 
-impl Hosts {
-    /// Whether `name`, in lower case, is one of them.
+impl HostField {
+    /// True if `name`, which must be in lower case, matches.
     fn has(&self, name: &str) -> bool {
         match self {
             Self::Hashed { salt, hash } => Hmac::<sha1::Sha1>::new_from_slice(salt)
@@ -92,36 +93,36 @@ impl Hosts {
     }
 }
 
-/// Under which names a host is looked up.
+/// The names under which a host's key is looked up.
 #[derive(Debug, Clone, Default)]
-pub struct Names {
-    /// Tried in this order. Names in one group mean the same.
+pub struct HostNames {
+    /// The groups of names, in the order in which they are tried. The names within a group are equivalent.
     pub groups: Vec<Vec<String>>,
-    /// Other names of the same machine: they can make a key known, never changed.
+    /// Other names of the same machine. Their lines can make a key known, but never make it count as changed.
     pub also: Vec<String>,
 }
 
-impl Names {
-    /// All of them.
+impl HostNames {
+    /// Iterates over all names.
     pub fn all(&self) -> impl Iterator<Item = &str> {
         self.groups.iter().flatten().chain(&self.also).map(String::as_str)
     }
 }
 
-/// What is known of a key that a host shows.
+/// The result of looking up the key that a host shows.
 #[derive(Debug)]
 pub enum Match<'a> {
-    /// A line says so.
+    /// This line has the key.
     Known(&'a Line),
-    /// Lines for the host name other keys; those of the same type first.
+    /// The lines for the host have other keys. Those of the same type come first.
     Changed(Vec<&'a Line>),
-    /// A line forbids the key.
+    /// This line revokes the key.
     Revoked(&'a Line),
-    /// No line speaks of the host.
+    /// No line applies to the host.
     Unknown,
 }
 
-/// The lines of some `known_hosts` files.
+/// The parsed lines of some `known_hosts` files.
 #[derive(Debug, Clone, Default)]
 pub struct KnownHosts {
     lines: Vec<Line>,
@@ -129,7 +130,7 @@ pub struct KnownHosts {
 }
 
 impl KnownHosts {
-    /// Adds the lines of a file. Lines that make no sense are left out with a note, as OpenSSH leaves them out.
+    /// Adds the lines of a file. Invalid lines are skipped as in OpenSSH, and are listed in the notes.
     pub fn add(&mut self, file: &Path, text: &str) {
         for (index, raw) in text.lines().enumerate() {
             let content = raw.trim();
@@ -147,22 +148,22 @@ impl KnownHosts {
         }
     }
 
-    /// Adds the lines of a file that speak of a host with these names, or that nobody can say of whom they speak. The others cost
-    /// little: files that were gathered over years are long, and are read for each host.
-    pub(crate) fn add_for(&mut self, names: &Names, file: &Path, text: &str) {
+    /// Adds the lines of a file that apply to a host with these names, or whose host field is invalid. Other lines
+    /// aren't parsed in full, because files that grew over years are long, and are read for each host.
+    pub(crate) fn add_for(&mut self, names: &HostNames, file: &Path, text: &str) {
         let mut wanted: Vec<String> = names.all().map(str::to_ascii_lowercase).collect();
         wanted.sort_unstable();
         wanted.dedup();
         for (index, raw) in text.lines().enumerate() {
             let content = raw.trim();
-            if content.is_empty() || content.starts_with('#') || !may_speak_of(&wanted, content) {
+            if content.is_empty() || content.starts_with('#') || !may_apply_to(&wanted, content) {
                 continue;
             }
             self.add_line(file, index + 1, content);
         }
     }
 
-    /// Adds a list of keys that no host may have, one on each line.
+    /// Adds a list of keys that are revoked for all hosts, one on each line.
     pub(crate) fn add_revoked(&mut self, file: &Path, text: &str) {
         for (number, line) in (1..).zip(text.lines().map(str::trim)) {
             if !line.is_empty() && !line.starts_with('#') {
@@ -171,24 +172,25 @@ impl KnownHosts {
         }
     }
 
-    /// Lines that were left out, with the reason.
+    /// Returns a message for each line that was skipped.
     pub fn notes(&self) -> &[String] {
         &self.notes
     }
 
-    /// What is known of `key` for a host with these names. A key that any line of the first speaking group names is known, even
-    /// where another line of the same type differs.
-    pub fn check(&self, names: &Names, key: &HostKey) -> Match<'_> {
+    /// Looks up `key` for a host with these names. The first group of names that has a line of the key's type decides.
+    /// The key is known if any line of that group has it, even if another line of the same type differs.
+    pub fn check(&self, names: &HostNames, key: &HostKey) -> Match<'_> {
         if let Some(line) = self.revoked(names, key) {
             return Match::Revoked(line);
         }
         let mut others = Vec::new();
+
         for group in &names.groups {
             let lines: Vec<_> = self.plain(group).collect();
             if let Some(known) = lines.iter().find(|l| l.key == *key) {
                 return Match::Known(known);
             }
-            // A line of the same type settles it; one of another type may stand beside a better one under the next name.
+            // A line of the same type is decisive. After a line of another type, the next group may still have the key.
             let same_type = lines.iter().any(|l| l.key.algorithm == key.algorithm);
             others.extend(lines);
             if same_type {
@@ -196,24 +198,25 @@ impl KnownHosts {
                 return Match::Changed(others);
             }
         }
+
         if let Some(known) = self.plain(&names.also).find(|l| l.key == *key) {
             return Match::Known(known);
         }
         if others.is_empty() { Match::Unknown } else { Match::Changed(others) }
     }
 
-    /// The line that forbids `key` for the host, where there is one.
-    pub fn revoked(&self, names: &Names, key: &HostKey) -> Option<&Line> {
+    /// Returns the line that revokes `key` for the host, if there is one.
+    pub fn revoked(&self, names: &HostNames, key: &HostKey) -> Option<&Line> {
         self.matching(names, Marker::Revoked).find(|l| l.key == *key)
     }
 
-    /// The authorities that may vouch for the host.
-    pub fn authorities(&self, names: &Names) -> Vec<&Line> {
+    /// Returns the certificate authorities that are trusted for the host.
+    pub fn authorities(&self, names: &HostNames) -> Vec<&Line> {
         self.matching(names, Marker::Authority).collect()
     }
 
-    /// The types of the keys that are known for the host, without repetition, so that one of them is asked of the server.
-    pub fn algorithms(&self, names: &Names) -> Vec<&str> {
+    /// Returns the distinct types of the host's known keys, so that the server can be asked for one of them.
+    pub fn algorithms(&self, names: &HostNames) -> Vec<&str> {
         let mut found: Vec<&str> = Vec::new();
         for group in names.groups.iter().chain([&names.also]) {
             for line in self.plain(group) {
@@ -229,19 +232,19 @@ impl KnownHosts {
         self.lines.iter().filter(move |l| l.marker == Marker::Plain && group.iter().any(|n| l.is_for(n)))
     }
 
-    fn matching<'a>(&'a self, names: &Names, marker: Marker) -> impl Iterator<Item = &'a Line> {
+    fn matching<'a>(&'a self, names: &HostNames, marker: Marker) -> impl Iterator<Item = &'a Line> {
         self.lines.iter().filter(move |l| l.marker == marker && names.all().any(|n| l.is_for(n)))
     }
 }
 
-/// Whether a line speaks of one of the names, which are in lower case, or cannot be read. Its key is not looked at.
-fn may_speak_of(names: &[String], content: &str) -> bool {
+/// True if a line applies to one of the lower-case `names`, or if its host field is invalid. The key isn't parsed.
+fn may_apply_to(names: &[String], content: &str) -> bool {
     let mut fields = content.split_ascii_whitespace();
     let hosts = match fields.next() {
         Some(marker) if marker.starts_with('@') => fields.next(),
         hosts => hosts,
     };
-    // Most lines that aren't hashed name their hosts without a pattern.
+    // This is the fast path: most lines that aren't hashed have no patterns.
     if let Some(plain) = hosts.filter(|hosts| !hosts.bytes().any(|byte| matches!(byte, b'|' | b'*' | b'?' | b'!'))) {
         return plain.split(',').any(|host| names.iter().any(|name| name.eq_ignore_ascii_case(host)));
     }
@@ -251,14 +254,31 @@ fn may_speak_of(names: &[String], content: &str) -> bool {
     }
 }
 
-fn parse_line(file: &Path, number: usize, content: &str) -> Result<Line, String> {
+/// The reason why a line is skipped.
+#[derive(Debug, thiserror::Error)]
+enum LineError {
+    #[error("no {0}")]
+    Missing(&'static str),
+    #[error("unknown marker {0}")]
+    UnknownMarker(String),
+    #[error("the {0} is not base64")]
+    NotBase64(&'static str),
+    #[error("the {0} is cut off")]
+    CutOff(&'static str),
+    #[error("the key is of type {actual:?}, not {named}")]
+    WrongType { actual: String, named: String },
+    #[error("the host name is hashed in an unknown way")]
+    UnknownHash,
+}
+
+fn parse_line(file: &Path, number: usize, content: &str) -> Result<Line, LineError> {
     let mut fields = content.split_ascii_whitespace();
-    let mut next = |what: &str| fields.next().ok_or_else(|| format!("no {what}"));
+    let mut next = |what| fields.next().ok_or(LineError::Missing(what));
     let mut first = next("host names")?;
     let marker = match first {
         "@cert-authority" => Marker::Authority,
         "@revoked" => Marker::Revoked,
-        other if other.starts_with('@') => return Err(format!("unknown marker {other}")),
+        other if other.starts_with('@') => return Err(LineError::UnknownMarker(other.to_owned())),
         _ => Marker::Plain,
     };
     if marker != Marker::Plain {
@@ -266,27 +286,27 @@ fn parse_line(file: &Path, number: usize, content: &str) -> Result<Line, String>
     }
     let hosts = parse_hosts(first)?;
     let algorithm = next("key type")?;
-    let blob = STANDARD.decode(next("key")?).map_err(|_| "the key is not base64".to_owned())?;
-    let key = HostKey::from_blob(blob).ok_or("the key is cut off")?;
+    let blob = STANDARD.decode(next("key")?).map_err(|_| LineError::NotBase64("key"))?;
+    let key = HostKey::from_blob(blob).ok_or(LineError::CutOff("key"))?;
     if key.algorithm != algorithm {
-        return Err(format!("the key is of type {:?}, not {algorithm}", key.algorithm));
+        return Err(LineError::WrongType { actual: key.algorithm, named: algorithm.to_owned() });
     }
     Ok(Line { file: file.to_owned(), number, marker, key, hosts })
 }
 
-fn parse_hosts(field: &str) -> Result<Hosts, String> {
+fn parse_hosts(field: &str) -> Result<HostField, LineError> {
     let Some(hashed) = field.strip_prefix("|1|") else {
         if field.starts_with('|') {
-            return Err("the host name is hashed in an unknown way".to_owned());
+            return Err(LineError::UnknownHash);
         }
-        return Ok(Hosts::Patterns(field.split(',').map(str::to_ascii_lowercase).collect()));
+        return Ok(HostField::Patterns(field.split(',').map(str::to_ascii_lowercase).collect()));
     };
-    let decode = |part: &str| STANDARD.decode(part).map_err(|_| "the hashed host name is not base64".to_owned());
-    let (salt, hash) = hashed.split_once('|').ok_or("the hashed host name is cut off")?;
-    Ok(Hosts::Hashed { salt: decode(salt)?, hash: decode(hash)? })
+    let decode = |part: &str| STANDARD.decode(part).map_err(|_| LineError::NotBase64("hashed host name"));
+    let (salt, hash) = hashed.split_once('|').ok_or(LineError::CutOff("hashed host name"))?;
+    Ok(HostField::Hashed { salt: decode(salt)?, hash: decode(hash)? })
 }
 
-/// Whether a pattern of the list matches and no negated one does. Both sides in lower case.
+/// True if a pattern in the list matches, and no negated pattern does. Patterns and name must be in lower case.
 pub(crate) fn match_list<P: AsRef<str>>(patterns: &[P], name: &str) -> bool {
     let mut found = false;
     for pattern in patterns {
@@ -299,7 +319,8 @@ pub(crate) fn match_list<P: AsRef<str>>(patterns: &[P], name: &str) -> bool {
     found
 }
 
-/// `*` stands for any characters, `?` for one; nothing else is special, brackets least of all.
+/// Matches a name against a pattern. `*` stands for any characters, and `?` for one. Nothing else is special, not even
+/// brackets.
 pub(crate) fn match_pattern(pattern: &str, name: &str) -> bool {
     let (pattern, name) = (pattern.as_bytes(), name.as_bytes());
     let (mut p, mut n) = (0, 0);

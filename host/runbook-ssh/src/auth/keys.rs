@@ -1,4 +1,4 @@
-//! Which keys there are to log in with: those of files, of the agent, and certificates beside them.
+//! Finds the keys to log in with: key files, the agent's keys, and their certificates.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -8,18 +8,18 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use russh::keys::agent::AgentIdentity;
 use russh::keys::{Certificate, HashAlg, PrivateKey, PublicKey, decode_secret_key};
 
-use super::Login;
+use crate::auth::Login;
 
-/// One key to try, with the certificate that goes with it.
-pub(super) struct Candidate {
+/// One key to try, with its certificate if it has one.
+pub(super) struct KeyCandidate {
     pub(super) public: PublicKey,
     pub(super) certificate: Option<Box<Certificate>>,
-    pub(super) words: String,
-    pub(super) from: Source,
+    pub(super) description: String,
+    pub(super) from: KeySource,
 }
 
 #[derive(Clone)]
-pub(super) enum Source {
+pub(super) enum KeySource {
     Agent(Box<AgentIdentity>),
     File(PathBuf, KeyFile),
 }
@@ -30,57 +30,67 @@ pub(super) enum KeyFile {
     Encrypted(Arc<str>),
 }
 
-impl Candidate {
-    /// Whether it can sign without anybody being asked for a passphrase.
-    pub(super) fn is_at_hand(&self) -> bool {
-        !matches!(self.from, Source::File(_, KeyFile::Encrypted(_)))
+impl KeyCandidate {
+    /// True if the key can sign without a passphrase prompt.
+    pub(super) fn needs_no_passphrase(&self) -> bool {
+        !matches!(self.from, KeySource::File(_, KeyFile::Encrypted(_)))
     }
 
-    /// Whether it is the same way in. A certificate and its bare key are two.
+    /// True if both are the same credential. A certificate and its bare key count as different.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         self.public.key_data() == other.public.key_data() && self.certificate == other.certificate
     }
 }
 
-/// The first of the named files, where it holds a key that needs nobody else: itself, after its certificates.
-pub(super) fn own(login: &Login) -> Vec<Candidate> {
+/// Returns the certificates and then the key of the first named file, if that key needs neither the agent nor a
+/// passphrase.
+pub(super) fn own(login: &Login) -> Vec<KeyCandidate> {
     let Some(path) = login.files.first() else { return Vec::new() };
     let Ok((public, Ok(file @ KeyFile::Plain(_)))) = read_key(path) else { return Vec::new() };
-    let source = Source::File(path.clone(), file);
-    // What is the matter with a certificate is said when all are gathered.
+    let source = KeySource::File(path.clone(), file);
+    // Problems with certificates are reported later, by `gather`.
     let mut found = beside(login, path, &public, &source, &mut Vec::new());
-    found.push(Candidate { public, certificate: None, words: path.display().to_string(), from: source });
+    found.push(KeyCandidate { public, certificate: None, description: path.display().to_string(), from: source });
     found
 }
 
-/// All of them in the order of trying: named files (signed for by the agent where it holds the key), other keys of the agent, default
-/// files. Those that cannot be used are told to `unusable`.
+/// Returns all candidates in the order in which they are tried: named files (for which the agent signs if it has the
+/// key), the agent's other keys, and default files. Keys that can't be used are added to `unusable`.
 pub(super) fn gather(
     login: &Login,
     identities: Option<Vec<AgentIdentity>>,
     unusable: &mut Vec<String>,
-) -> Vec<Candidate> {
+) -> Vec<KeyCandidate> {
     let mut held = identities.unwrap_or_default();
     let mut found = Vec::new();
     for path in &login.files {
         found.extend(of_file(login, path, true, &mut held, unusable));
     }
+
     let mut defaults = Vec::new();
     for path in login.defaults.iter().filter(|_| login.files.is_empty()) {
         defaults.extend(of_file(login, path, false, &mut held, unusable));
     }
-    // Certificates whose keys only the agent has.
+
+    // Add the named certificates whose keys only the agent has.
     for path in &login.certificates {
         for identity in held.iter().filter(|identity| !is_certificate(identity)) {
             let public = identity.public_key().into_owned();
-            found.extend(certified(path, &public, &Source::Agent(Box::new(identity.clone())), true, &mut Vec::new()));
+            found.extend(certified(
+                path,
+                &public,
+                &KeySource::Agent(Box::new(identity.clone())),
+                true,
+                &mut Vec::new(),
+            ));
         }
     }
+
     if !login.identities_only {
         found.extend(held.into_iter().map(of_agent));
     }
     found.extend(defaults);
-    let mut unique: Vec<Candidate> = Vec::new();
+    let mut unique: Vec<KeyCandidate> = Vec::new();
     for candidate in found {
         if !unique.iter().any(|known| known.is_same(&candidate)) {
             unique.push(candidate);
@@ -89,67 +99,71 @@ pub(super) fn gather(
     unique
 }
 
-/// What a file and the agent together have of one key: certificates first. The agent's part of it is taken out of `held`.
+/// Returns the candidates for one key file, certificates first. The agent's identities for this key are removed from
+/// `held`.
 fn of_file(
     login: &Login,
     path: &Path,
     named: bool,
     held: &mut Vec<AgentIdentity>,
     unusable: &mut Vec<String>,
-) -> Vec<Candidate> {
+) -> Vec<KeyCandidate> {
     let (public, file) = match read_key(path) {
         Ok(found) => found,
-        Err(Unreadable::Missing) if !named => return Vec::new(),
+        Err(KeyFileError::Missing) if !named => return Vec::new(),
         Err(reason) => {
             unusable.push(format!("{} ({reason})", path.display()));
             return Vec::new();
         }
     };
+
     let (mine, others) = held.drain(..).partition(|identity| identity.public_key().key_data() == public.key_data());
     *held = others;
     let (certificates, bare): (Vec<AgentIdentity>, Vec<AgentIdentity>) = mine.into_iter().partition(is_certificate);
-    let mut found: Vec<Candidate> = certificates.into_iter().map(of_agent).collect();
-    let (source, words) = match (bare.into_iter().next(), file) {
+    let mut found: Vec<KeyCandidate> = certificates.into_iter().map(of_agent).collect();
+
+    let (source, description) = match (bare.into_iter().next(), file) {
         (Some(identity), _) => {
             let candidate = of_agent(identity);
-            (candidate.from, candidate.words)
+            (candidate.from, candidate.description)
         }
-        (None, Ok(file)) => (Source::File(path.to_owned(), file), path.display().to_string()),
+        (None, Ok(file)) => (KeySource::File(path.to_owned(), file), path.display().to_string()),
         (None, Err(why)) => {
-            if found.is_empty() && (named || !matches!(why, Alone::Public)) {
+            if found.is_empty() && (named || !matches!(why, NeedsAgent::Public)) {
                 unusable.push(format!("{} ({why})", path.display()));
             }
             return found;
         }
     };
+
     found.extend(beside(login, path, &public, &source, unusable));
-    found.push(Candidate { public, certificate: None, words, from: source });
+    found.push(KeyCandidate { public, certificate: None, description, from: source });
     found
 }
 
-/// The certificates in files for a key: `KEY-cert.pub`, and those that are named.
+/// Returns the certificate files that match a key: `KEY-cert.pub`, and those that are named explicitly.
 fn beside(
     login: &Login,
     path: &Path,
     public: &PublicKey,
-    source: &Source,
+    source: &KeySource,
     unusable: &mut Vec<String>,
-) -> Vec<Candidate> {
+) -> Vec<KeyCandidate> {
     let name = path.to_string_lossy();
     let own = PathBuf::from(format!("{}-cert.pub", name.strip_suffix(".pub").unwrap_or(&name)));
-    let mut found: Vec<Candidate> = certified(&own, public, source, false, unusable).into_iter().collect();
+    let mut found: Vec<KeyCandidate> = certified(&own, public, source, false, unusable).into_iter().collect();
     found.extend(login.certificates.iter().filter_map(|named| certified(named, public, source, true, unusable)));
     found
 }
 
-/// The certificate in a file, where it is for this key.
+/// Reads a certificate file. `None` unless the certificate is for this key and hasn't expired.
 fn certified(
     path: &Path,
     public: &PublicKey,
-    source: &Source,
+    source: &KeySource,
     named: bool,
     unusable: &mut Vec<String>,
-) -> Option<Candidate> {
+) -> Option<KeyCandidate> {
     let text = match std::fs::read_to_string(path) {
         Ok(text) => text,
         Err(_) if !named => return None,
@@ -158,10 +172,12 @@ fn certified(
             return None;
         }
     };
+
     let Ok(certificate) = Certificate::from_openssh(text.trim()) else {
         unusable.push(format!("{} (not a certificate)", path.display()));
         return None;
     };
+
     if certificate.public_key() != public.key_data() {
         return None;
     }
@@ -170,10 +186,11 @@ fn certified(
         unusable.push(format!("{} (this certificate has expired: have the key signed again)", path.display()));
         return None;
     }
-    Some(Candidate {
+
+    Some(KeyCandidate {
         public: public.clone(),
         certificate: Some(Box::new(certificate)),
-        words: path.display().to_string(),
+        description: path.display().to_string(),
         from: source.clone(),
     })
 }
@@ -182,7 +199,7 @@ fn is_certificate(identity: &AgentIdentity) -> bool {
     matches!(identity, AgentIdentity::Certificate { .. })
 }
 
-fn of_agent(identity: AgentIdentity) -> Candidate {
+fn of_agent(identity: AgentIdentity) -> KeyCandidate {
     let public = identity.public_key().into_owned();
     let certificate = match &identity {
         AgentIdentity::Certificate { certificate, .. } => Some(Box::new(certificate.clone())),
@@ -190,16 +207,16 @@ fn of_agent(identity: AgentIdentity) -> Candidate {
     };
     let kind = if certificate.is_some() { "certificate" } else { "key" };
     let comment: String = identity.comment().chars().filter(|c| !c.is_control()).take(80).collect();
-    let words = format!("agent {kind} {} ({comment})", public.fingerprint(HashAlg::Sha256));
-    Candidate { public, certificate, words, from: Source::Agent(Box::new(identity)) }
+    let description = format!("agent {kind} {} ({comment})", public.fingerprint(HashAlg::Sha256));
+    KeyCandidate { public, certificate, description, from: KeySource::Agent(Box::new(identity)) }
 }
 
-enum Unreadable {
+enum KeyFileError {
     Missing,
     Other(String),
 }
 
-impl fmt::Display for Unreadable {
+impl fmt::Display for KeyFileError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Missing => f.write_str("no such file"),
@@ -208,17 +225,17 @@ impl fmt::Display for Unreadable {
     }
 }
 
-/// Why a file can do nothing without the agent.
-enum Alone {
-    /// It has the public key only.
+/// The reason why a key file can't be used without the agent.
+enum NeedsAgent {
+    /// The file only has the public key.
     Public,
-    /// It has a handle: the key is in a security key.
+    /// The file only has a handle for a key that is in a hardware security key.
     Hardware(PathBuf),
-    /// It is encrypted in a way that is not known here.
+    /// The file is encrypted in an unsupported old format.
     Old(String),
 }
 
-impl fmt::Display for Alone {
+impl fmt::Display for NeedsAgent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Public => f.write_str("a public key that the agent does not hold"),
@@ -234,28 +251,31 @@ impl fmt::Display for Alone {
     }
 }
 
-/// The public key of a key file, and the private one unless it takes the agent to use it. As for ssh, `KEY.pub` alone is enough.
-fn read_key(path: &Path) -> Result<(PublicKey, Result<KeyFile, Alone>), Unreadable> {
+/// Reads the public key of a key file, and also the private key unless only the agent can use it. As with ssh,
+/// `KEY.pub` alone is enough.
+fn read_key(path: &Path) -> Result<(PublicKey, Result<KeyFile, NeedsAgent>), KeyFileError> {
     let beside = PathBuf::from(format!("{}.pub", path.display()));
     let public_beside = || {
         let text = std::fs::read_to_string(&beside).ok()?;
         PublicKey::from_openssh(text.trim()).ok()
     };
+
     let text = match std::fs::read_to_string(path) {
         Ok(text) => text,
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => {
-            return public_beside().map(|public| (public, Err(Alone::Public))).ok_or(Unreadable::Missing);
+            return public_beside().map(|public| (public, Err(NeedsAgent::Public))).ok_or(KeyFileError::Missing);
         }
-        Err(e) => return Err(Unreadable::Other(e.to_string())),
+        Err(e) => return Err(KeyFileError::Other(e.to_string())),
     };
+
     if let Ok(public) = PublicKey::from_openssh(text.trim()) {
-        return Ok((public, Err(Alone::Public)));
+        return Ok((public, Err(NeedsAgent::Public)));
     }
-    // The public half of OpenSSH's own format is readable without the passphrase.
+    // In OpenSSH's own format, the public key is readable without the passphrase.
     if let Ok(private) = PrivateKey::from_openssh(&text) {
         let public = private.public_key().clone();
         let file = if public.algorithm().as_str().starts_with("sk-") {
-            Err(Alone::Hardware(path.to_owned()))
+            Err(NeedsAgent::Hardware(path.to_owned()))
         } else if private.is_encrypted() {
             Ok(KeyFile::Encrypted(text.into()))
         } else {
@@ -263,12 +283,14 @@ fn read_key(path: &Path) -> Result<(PublicKey, Result<KeyFile, Alone>), Unreadab
         };
         return Ok((public, file));
     }
-    // Both older formats say so in clear: "BEGIN ENCRYPTED PRIVATE KEY", "Proc-Type: 4,ENCRYPTED".
+
+    // Both older formats announce encryption in clear text: "BEGIN ENCRYPTED PRIVATE KEY" and "Proc-Type: 4,ENCRYPTED".
     if !text.contains("ENCRYPTED") {
         let decoded = decode_secret_key(&text, None);
-        let private = decoded.map_err(|e| Unreadable::Other(format!("not a private key that can be read: {e}")))?;
+        let private = decoded.map_err(|e| KeyFileError::Other(format!("not a private key that can be read: {e}")))?;
         return Ok((private.public_key().clone(), Ok(KeyFile::Plain(Arc::new(private)))));
     }
+
     let rewrite = format!("`ssh-keygen -p -f {}` rewrites it", path.display());
     let cipher = text.lines().find_map(|line| line.strip_prefix("DEK-Info:")).map(|info| info.trim());
     let cipher = cipher.map(|info| info.split(',').next().unwrap_or(info));
@@ -277,11 +299,12 @@ fn read_key(path: &Path) -> Result<(PublicKey, Result<KeyFile, Alone>), Unreadab
         Some(cipher) => Some(format!("encrypted with {cipher} in an old format that is not supported: {rewrite}")),
         None => None,
     };
+
     match (public_beside(), old) {
         (Some(public), None) => Ok((public, Ok(KeyFile::Encrypted(text.into())))),
-        (Some(public), Some(old)) => Ok((public, Err(Alone::Old(old)))),
-        (None, Some(old)) => Err(Unreadable::Other(old)),
-        (None, None) => Err(Unreadable::Other(format!(
+        (Some(public), Some(old)) => Ok((public, Err(NeedsAgent::Old(old)))),
+        (None, Some(old)) => Err(KeyFileError::Other(old)),
+        (None, None) => Err(KeyFileError::Other(format!(
             "encrypted in an old format, and there is no {}: {rewrite}",
             beside.display()
         ))),

@@ -1,4 +1,5 @@
-//! Passwords and the server's own questions: from the inventory, or asked once of the person at the terminal.
+//! Password and keyboard-interactive authentication. The answers come from the inventory, or from the user, who is
+//! asked only once.
 
 use std::sync::{Arc, PoisonError};
 
@@ -6,28 +7,30 @@ use russh::client::{AuthResult, KeyboardInteractiveAuthResponse as Reply};
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::timeout;
 
-use super::{ANSWER, Attempts, PERSON, Password, silent};
+use crate::auth::attempts::{ANSWER_TIMEOUT, LoginProblem, LoginSession};
+use crate::auth::{PROMPT_TIMEOUT, Password};
 
-/// How often a mistyped password is asked for again, as ssh does.
+/// The number of attempts that the user gets to type a password, as with ssh.
 const TRIES: usize = 3;
-/// Rounds of questions that a server may ask for one login.
+/// The most rounds of prompts that a server may send for one login.
 const ROUNDS: usize = 20;
-/// Where an answer would have to come from, for messages.
-const NOBODY: &str = "nobody can be asked: give the host a `password` with a secret input, or run this at a terminal";
+/// The advice that is shown when a prompt can't be answered.
+const NO_TERMINAL: &str =
+    "nobody can be asked: give the host a `password` with a secret input, or run this at a terminal";
 
-/// A password, and where it is kept if somebody typed it.
-struct Given {
+/// A password to try. If the user typed it, this also holds the lock on its cache entry.
+struct PasswordAnswer {
     password: Password,
     typed: Option<OwnedMutexGuard<Option<Password>>>,
 }
 
-impl Attempts<'_> {
-    /// Answers what the server wants besides keys, as long as it wants something new.
-    pub(super) async fn answers(&mut self) -> Result<bool, String> {
+impl LoginSession<'_> {
+    /// Tries the methods other than keys, each at most once, for as long as the server offers an untried one.
+    pub(super) async fn other_methods(&mut self) -> Result<bool, LoginProblem> {
         let (mut password, mut questions) = (self.login.passwords, self.login.questions);
         while !self.handle.is_closed() {
             let wants = |method: &str| self.report.accepts.iter().any(|m| m == method);
-            // A password that is at hand needs no conversation.
+            // A password from the inventory can be sent directly, without keyboard-interactive prompts.
             let at_hand = self.login.password.is_some();
             if password && wants("password") && (at_hand || !questions || !wants("keyboard-interactive")) {
                 password = false;
@@ -36,51 +39,52 @@ impl Attempts<'_> {
                 }
             } else if questions && wants("keyboard-interactive") {
                 questions = false;
-                if self.interview().await? {
+                if self.keyboard_interactive().await? {
                     return Ok(true);
                 }
             } else {
                 break;
             }
         }
-        if self.halfway && self.report.unusable.is_empty() {
-            return Err("the server accepted a part of this, and wants more".to_owned());
+
+        if self.partial_success_seen && self.report.unusable.is_empty() {
+            return Err(LoginProblem::WantsMore);
         }
         Ok(false)
     }
 
-    async fn password(&mut self) -> Result<bool, String> {
+    async fn password(&mut self) -> Result<bool, LoginProblem> {
         for again in 0..TRIES {
             let Some(given) = self.find("Password: ", again > 0).await else { return Ok(false) };
             if given.typed.is_some() && self.handle.is_closed() {
                 return Ok(self.is_late(Some(given)));
             }
             let login = self.handle.authenticate_password(&self.login.user, &given.password.0);
-            let result = match timeout(ANSWER, login).await {
+            let result = match timeout(ANSWER_TIMEOUT, login).await {
                 Ok(Ok(result)) => result,
-                Ok(Err(error)) => return Err(format!("the connection was lost: {error}")),
-                Err(_) => return Err(silent()),
+                Ok(Err(error)) => return Err(LoginProblem::ConnectionLost(error)),
+                Err(_) => return Err(LoginProblem::NoAnswer),
             };
             let accepted = !matches!(result, AuthResult::Failure { partial_success: false, .. });
             let inside = self.take(&result);
-            if self.judged(given, accepted) || self.handle.is_closed() {
+            if self.record_verdict(given, accepted) || self.handle.is_closed() {
                 return Ok(inside);
             }
         }
         Ok(false)
     }
 
-    /// The server asks, we answer (RFC 4256).
-    async fn interview(&mut self) -> Result<bool, String> {
+    /// Runs keyboard-interactive authentication (RFC 4256).
+    async fn keyboard_interactive(&mut self) -> Result<bool, LoginProblem> {
         for again in 0..TRIES {
             let start = self.handle.authenticate_keyboard_interactive_start(&self.login.user, None::<String>);
-            let mut reply = timeout(ANSWER, start).await;
-            let (mut given, mut typed, mut accepted): (Option<Given>, bool, bool) = (None, false, false);
+            let mut reply = timeout(ANSWER_TIMEOUT, start).await;
+            let (mut given, mut typed, mut accepted): (Option<PasswordAnswer>, bool, bool) = (None, false, false);
             for _ in 0..ROUNDS {
                 let prompts = match reply {
                     Ok(Ok(Reply::Success)) => {
                         if let Some(given) = given {
-                            self.judged(given, true);
+                            self.record_verdict(given, true);
                         }
                         return Ok(true);
                     }
@@ -90,8 +94,8 @@ impl Attempts<'_> {
                         break;
                     }
                     Ok(Ok(Reply::InfoRequest { prompts, .. })) => prompts,
-                    Ok(Err(error)) => return Err(format!("the connection was lost: {error}")),
-                    Err(_) => return Err(silent()),
+                    Ok(Err(error)) => return Err(LoginProblem::ConnectionLost(error)),
+                    Err(_) => return Err(LoginProblem::NoAnswer),
                 };
                 let mut answers = Vec::new();
                 for prompt in prompts {
@@ -102,7 +106,7 @@ impl Attempts<'_> {
                         given = Some(found);
                         continue;
                     }
-                    let Some(answer) = self.ask_person(&question, prompt.echo).await else { return Ok(false) };
+                    let Some(answer) = self.prompt_user(&question, prompt.echo).await else { return Ok(false) };
                     typed = true;
                     answers.push(answer);
                 }
@@ -110,11 +114,11 @@ impl Attempts<'_> {
                 if is_typed && self.handle.is_closed() {
                     return Ok(self.is_late(given));
                 }
-                // Judging a password takes its time on purpose, and a second factor may be a tap on a telephone.
-                reply = timeout(PERSON, self.handle.authenticate_keyboard_interactive_respond(answers)).await;
+                // Servers check passwords slowly by design, and a second factor may need a tap on a phone.
+                reply = timeout(PROMPT_TIMEOUT, self.handle.authenticate_keyboard_interactive_respond(answers)).await;
             }
             let over = match given {
-                Some(given) => self.judged(given, accepted),
+                Some(given) => self.record_verdict(given, accepted),
                 None => accepted || !typed,
             };
             if over || self.handle.is_closed() {
@@ -124,10 +128,10 @@ impl Attempts<'_> {
         Ok(false)
     }
 
-    /// The password: that of the inventory, one that was typed before, or a new one.
-    async fn find(&mut self, question: &str, again: bool) -> Option<Given> {
+    /// Returns the password from the inventory, or else a cached one, or else asks the user. `again` skips the cache.
+    async fn find(&mut self, question: &str, again: bool) -> Option<PasswordAnswer> {
         if let Some(password) = &self.login.password {
-            return Some(Given { password: password.clone(), typed: None });
+            return Some(PasswordAnswer { password: password.clone(), typed: None });
         }
         let kept = {
             let mut typed = self.keyring.typed.lock().unwrap_or_else(PoisonError::into_inner);
@@ -137,37 +141,39 @@ impl Attempts<'_> {
         let known = kept.clone().filter(|_| !again);
         let password = match known {
             Some(password) => password,
-            None => Password(self.ask_person(question, false).await?),
+            None => Password(self.prompt_user(question, false).await?),
         };
-        Some(Given { password, typed: Some(kept) })
+        Some(PasswordAnswer { password, typed: Some(kept) })
     }
 
-    async fn ask_person(&mut self, question: &str, shown: bool) -> Option<String> {
+    async fn prompt_user(&mut self, question: &str, shown: bool) -> Option<String> {
         let full = format!("{}: {question}", self.login.host);
-        let _turn = self.keyring.person.lock().await;
+        let _turn = self.keyring.prompt_lock.lock().await;
         if self.handle.is_closed() {
-            // Others took their time. Nobody types a code in vain.
+            // The server disconnected while other prompts were open. Don't make the user type a code in vain.
             self.was_late = true;
             return None;
         }
         let answer = self.prompts.answer(&full, shown).await;
         if answer.is_none() {
-            self.report.unusable.push(format!("the answer to {:?} ({NOBODY})", question.trim()));
+            self.report.unusable.push(format!("the answer to {:?} ({NO_TERMINAL})", question.trim()));
         }
         answer
     }
 
-    /// The server has gone before it could judge what was typed. Keeps a password for the next connection. We are not in.
-    fn is_late(&mut self, given: Option<Given>) -> bool {
-        if let Some(Given { password, typed: Some(mut kept) }) = given {
+    /// Records that the server disconnected before it could check the user's answer, and keeps a typed password for the
+    /// next connection. Always returns false.
+    fn is_late(&mut self, given: Option<PasswordAnswer>) -> bool {
+        if let Some(PasswordAnswer { password, typed: Some(mut kept) }) = given {
             *kept = Some(password);
         }
         self.was_late = true;
         false
     }
 
-    /// Keeps a password that was accepted, forgets another one. Whether there is no use in asking again.
-    fn judged(&mut self, given: Given, accepted: bool) -> bool {
+    /// Caches a typed password that was accepted, and forgets a refused one. Returns true if there is no point in
+    /// asking again.
+    fn record_verdict(&mut self, given: PasswordAnswer, accepted: bool) -> bool {
         let whose =
             if given.typed.is_some() { "the password that was typed" } else { "the `password` of the inventory" };
         if !accepted {

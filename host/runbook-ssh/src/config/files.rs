@@ -1,13 +1,19 @@
-//! The files that an `Include` names, by glob(7).
+//! Finds and reads the files that an `Include` names.
+//!
+//! The glob(7) matching is written by hand because it must agree with the libc glob that ssh uses. The `glob` crate has
+//! neither backslash escapes nor classes such as `[[:digit:]]`, and calling libc would need `unsafe`.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path, PathBuf};
+
+use crate::config::error::FileError;
 
 pub(super) fn parent(file: &Path) -> PathBuf {
     file.parent().map(Path::to_owned).unwrap_or_default()
 }
 
-/// The user who runs the program, and their home, as the system's own file has them: what ssh goes by, whatever the environment says.
+/// Returns the name and home directory of the current user from /etc/passwd. ssh uses these, regardless of the
+/// environment.
 pub(crate) fn system_user() -> Option<(String, PathBuf)> {
     let uid = rustix::process::getuid().as_raw().to_string();
     let users = std::fs::read_to_string("/etc/passwd").ok()?;
@@ -18,25 +24,21 @@ pub(crate) fn system_user() -> Option<(String, PathBuf)> {
     })
 }
 
-/// As ssh says it of a file of the user's that others could write.
-pub(super) fn too_open(path: &Path) -> Option<String> {
+/// Returns ssh's error message if other users could write to this configuration file.
+pub(super) fn permission_problem(path: &Path) -> Option<String> {
     let data = std::fs::metadata(path).ok().filter(std::fs::Metadata::is_file)?;
     let foreign = data.uid() != 0 && data.uid() != rustix::process::getuid().as_raw();
     (foreign || data.mode() & 0o022 != 0).then(|| format!("Bad owner or permissions on {}", path.display()))
 }
 
-/// The files that a pattern names, with their texts. Those that are not there are left out.
-pub(super) fn included(
-    pattern: &str,
-    base: &Path,
-    home: &Path,
-) -> Result<Vec<(PathBuf, String)>, (PathBuf, std::io::Error)> {
+/// Returns the path and text of each file that matches a pattern. Missing files are skipped.
+pub(super) fn included(pattern: &str, base: &Path, home: &Path) -> Result<Vec<(PathBuf, String)>, FileError> {
     let path = match (pattern.strip_prefix("~/"), pattern.starts_with('~')) {
         (Some(rest), _) => home.join(rest),
         (None, false) => base.join(pattern),
         (None, true) => {
             let error = std::io::Error::other("it is in the home of another user: write its whole path in Include");
-            return Err((PathBuf::from(pattern), error));
+            return Err(FileError { path: PathBuf::from(pattern), error });
         }
     };
     let mut texts = Vec::new();
@@ -44,14 +46,14 @@ pub(super) fn included(
         match std::fs::read(&file) {
             Ok(text) => texts.push((file, String::from_utf8_lossy(&text).into_owned())),
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
-            Err(e) => return Err((file, e)),
+            Err(error) => return Err(FileError { path: file, error }),
         }
     }
     Ok(texts)
 }
 
-/// The paths that a pattern names, in order: `*`, `?` and `[...]` in each part.
-fn glob(pattern: &Path) -> Result<Vec<PathBuf>, (PathBuf, std::io::Error)> {
+/// Returns the existing paths that match a pattern, in sorted order. Each component may use `*`, `?` and `[...]`.
+fn glob(pattern: &Path) -> Result<Vec<PathBuf>, FileError> {
     let mut found = vec![PathBuf::new()];
     for part in pattern.components() {
         let name = part.as_os_str().to_string_lossy();
@@ -66,7 +68,7 @@ fn glob(pattern: &Path) -> Result<Vec<PathBuf>, (PathBuf, std::io::Error)> {
                 Err(e) if matches!(e.kind(), std::io::ErrorKind::NotFound | std::io::ErrorKind::NotADirectory) => {
                     continue;
                 }
-                Err(e) => return Err((folder, e)),
+                Err(error) => return Err(FileError { path: folder, error }),
             };
             let mut names: Vec<String> =
                 entries.filter_map(Result::ok).map(|e| e.file_name().to_string_lossy().into_owned()).collect();
@@ -80,7 +82,7 @@ fn glob(pattern: &Path) -> Result<Vec<PathBuf>, (PathBuf, std::io::Error)> {
     Ok(found)
 }
 
-/// Whether a name fits a pattern of glob(7).
+/// True if a name matches a glob(7) pattern.
 fn fits(pattern: &str, name: &str) -> bool {
     let mut rest = pattern.chars();
     match rest.next() {
@@ -103,13 +105,14 @@ fn fits(pattern: &str, name: &str) -> bool {
     }
 }
 
-/// Whether a character is in the class that begins here, and what follows it; none: the class has no end, and is no class.
+/// Matches a character against the bracket class at the start of `text`. Returns the result and the rest of the
+/// pattern, or `None` if the class isn't closed.
 fn class(text: &str, c: char) -> Option<(bool, &str)> {
     let negated = text.starts_with(['!', '^']);
     let members = if negated { &text[1..] } else { text };
     let (mut rest, mut found) = (members, false);
     loop {
-        // A bracket that comes first is a member.
+        // A closing bracket in first position is a member of the class.
         if let Some(after) = rest.strip_prefix(']').filter(|_| rest.len() < members.len()) {
             return Some((found != negated, after));
         }

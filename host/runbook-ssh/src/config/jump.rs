@@ -1,20 +1,20 @@
-//! Jump hosts: as `ProxyJump` names them, and as older files do by `ProxyCommand ssh -W`.
+//! Parses jump hosts from `ProxyJump`, and from the older form `ProxyCommand ssh -W`.
 
-use super::keywords::port;
-use super::words::words;
+use crate::config::keywords::port;
+use crate::config::words::words;
 
 /// One jump host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JumpSpec {
-    /// Alias or address.
+    /// The alias or address.
     pub host: String,
-    /// Login name.
+    /// The login name.
     pub user: Option<String>,
-    /// TCP port.
+    /// The TCP port.
     pub port: Option<u16>,
 }
 
-/// "none", or "user@host:port,...": the first one is dialled first. None: ssh refuses it.
+/// Parses "none" or "user@host:port,...". The first host is dialled first. `None` if ssh would refuse the value.
 pub(super) fn parse(value: &str) -> Option<Vec<JumpSpec>> {
     if value.eq_ignore_ascii_case("none") {
         return Some(Vec::new());
@@ -41,7 +41,7 @@ fn spec(text: &str) -> Option<JumpSpec> {
     fine.then(|| JumpSpec { host: host.to_owned(), user, port })
 }
 
-/// The jump host of a `ProxyCommand` that says no more than `ssh -W %h:%p HOST`.
+/// Returns the jump host of a `ProxyCommand` that amounts to `ssh -W %h:%p HOST`.
 pub(super) fn of_command(command: &str) -> Option<JumpSpec> {
     let command = command.trim_end();
     let silent = command.strip_suffix("/dev/null").and_then(|c| c.trim_end().strip_suffix(" 2>"));
@@ -52,11 +52,12 @@ pub(super) fn of_command(command: &str) -> Option<JumpSpec> {
     if program != "ssh" && !program.ends_with("/ssh") {
         return None;
     }
+
     let (mut forwards, mut login, mut to_port, mut host) = (false, None, None, None);
     while let Some(word) = words.next() {
         let Some(letters) = word.strip_prefix('-').filter(|letters| !letters.is_empty()) else {
             if host.replace(word).is_some() {
-                return None; // A command for the jump host.
+                return None; // A second word is a command to run on the jump host.
             }
             continue;
         };
@@ -73,6 +74,7 @@ pub(super) fn of_command(command: &str) -> Option<JumpSpec> {
             _ => return None,
         }
     }
+
     let host = host.filter(|_| forwards)?;
     let (user, host) = host.rsplit_once('@').map_or((None, host), |(user, host)| (Some(user.to_owned()), host));
     let plain = !host.is_empty() && !host.contains([':', '/', '$', '`', ';', '|', '&', '>', '<', '*', '?']);

@@ -1,55 +1,57 @@
-//! The keywords of ssh_config(5), and which values ssh refuses.
+//! The keywords of ssh_config(5), and the values that ssh refuses for each.
 
-use super::jump;
-use super::words::time;
+use crate::config::jump;
+use crate::config::words::time;
 
-/// What a keyword takes.
+/// The kind of value that a keyword takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Takes {
-    /// One word.
+pub(super) enum ValueKind {
+    /// A single word.
     One,
-    /// `yes` or `no`.
+    /// Either `yes` or `no`.
     Flag,
-    /// A time.
+    /// A duration.
     Time,
-    /// A number.
+    /// An unsigned number.
     Number,
-    /// A port.
+    /// A TCP port.
     Port,
-    /// Jump hosts.
+    /// A list of jump hosts.
     Jump,
-    /// One of these words.
+    /// One of the listed words.
     Word(&'static [&'static str]),
-    /// Words, the first line that speaks of the host counts.
+    /// Several words. The first line that applies to the host wins.
     Many,
-    /// The rest of the line as it is.
+    /// The rest of the line, unparsed.
     Rest,
-    /// Nothing that counts any more, or that we look into.
+    /// Any value. The keyword is obsolete, or its value isn't checked here.
     Anything,
 }
 
-const FLAGS: &str = "batchmode canonicalizefallbacklocal challengeresponseauthentication checkhostip clearallforwardings \
-    compression dsaauthentication enableescapecommandline enablesshkeysign exitonforwardfailure forkafterauthentication forwardx11 \
-    forwardx11trusted gatewayports gssapiauthentication gssapidelegatecredentials gssapikeyexchange gssapirenewalforcesrekey \
-    gssapitrustdns hashknownhosts hostbasedauthentication identitiesonly kbdinteractiveauthentication \
-    nohostauthenticationforlocalhost passwordauthentication permitlocalcommand proxyusefdpass skeyauthentication stdinnull \
-    streamlocalbindunlink tcpkeepalive tisauthentication visualhostkey";
-const ONE: &str = "bindaddress bindinterface ciphers casignaturealgorithms certificatefile controlmaster controlpath controlpersist \
-    escapechar fingerprinthash forwardagent gssapiclientidentity gssapikexalgorithms gssapiserveridentity hostbasedacceptedalgorithms \
-    hostbasedkeytypes hostkeyalgorithms hostkeyalias hostname identityagent identityfile identityfile2 ignoreunknown \
-    kbdinteractivedevices kexalgorithms loglevel macs obscurekeystroketiming pkcs11provider preferredauthentications \
-    pubkeyacceptedalgorithms pubkeyacceptedkeytypes pubkeyauthentication refuseconnection requesttty revokedhostkeys \
-    securitykeyprovider smartcarddevice stricthostkeychecking syslogfacility tag tunnel tunneldevice updatehostkeys user verifyhostkeydns \
-    versionaddendum warnweakcrypto xauthlocation";
+const FLAGS: &str = "batchmode canonicalizefallbacklocal challengeresponseauthentication checkhostip \
+    clearallforwardings compression dsaauthentication enableescapecommandline enablesshkeysign exitonforwardfailure \
+    forkafterauthentication forwardx11 forwardx11trusted gatewayports gssapiauthentication gssapidelegatecredentials \
+    gssapikeyexchange gssapirenewalforcesrekey gssapitrustdns hashknownhosts hostbasedauthentication identitiesonly \
+    kbdinteractiveauthentication nohostauthenticationforlocalhost passwordauthentication permitlocalcommand \
+    proxyusefdpass skeyauthentication stdinnull streamlocalbindunlink tcpkeepalive tisauthentication visualhostkey";
+const ONE: &str = "bindaddress bindinterface ciphers casignaturealgorithms certificatefile controlmaster controlpath \
+    controlpersist escapechar fingerprinthash forwardagent gssapiclientidentity gssapikexalgorithms \
+    gssapiserveridentity hostbasedacceptedalgorithms hostbasedkeytypes hostkeyalgorithms hostkeyalias hostname \
+    identityagent identityfile identityfile2 ignoreunknown kbdinteractivedevices kexalgorithms loglevel macs \
+    obscurekeystroketiming pkcs11provider preferredauthentications pubkeyacceptedalgorithms pubkeyacceptedkeytypes \
+    pubkeyauthentication refuseconnection requesttty revokedhostkeys securitykeyprovider smartcarddevice \
+    stricthostkeychecking syslogfacility tag tunnel tunneldevice updatehostkeys user verifyhostkeydns versionaddendum \
+    warnweakcrypto xauthlocation";
 const TIMES: &str = "connecttimeout forwardx11timeout protocolkeepalives serveraliveinterval setuptimeout";
 const NUMBERS: &str =
     "canonicalizemaxdots connectionattempts numberofpasswordprompts requiredrsasize serveralivecountmax";
-const ANYTHING: &str = "addkeystoagent canonicaldomains canonicalizepermittedcnames channeltimeout cipher dynamicforward \
-    fallbacktorsh globalknownhostsfile2 ipqos localforward logverbose permitremoteopen protocol rekeylimit remoteforward \
-    rhostsauthentication sendenv streamlocalbindmask useblacklistedkeys useprivilegedport userknownhostsfile2 useroaming usersh";
+const ANYTHING: &str = "addkeystoagent canonicaldomains canonicalizepermittedcnames channeltimeout cipher \
+    dynamicforward fallbacktorsh globalknownhostsfile2 ipqos localforward logverbose permitremoteopen protocol \
+    rekeylimit remoteforward rhostsauthentication sendenv streamlocalbindmask useblacklistedkeys useprivilegedport \
+    userknownhostsfile2 useroaming usersh";
 
-impl Takes {
-    /// None: no version of ssh knows the keyword.
+impl ValueKind {
+    /// Returns the kind of value for a keyword. `None` if the keyword is unknown.
     pub(super) fn of(keyword: &str) -> Option<Self> {
         let one_of = |list: &str| list.split_ascii_whitespace().any(|word| word == keyword);
         Some(match keyword {
@@ -69,13 +71,14 @@ impl Takes {
         })
     }
 
-    /// Why ssh refuses these words after the keyword, in its words.
+    /// Returns ssh's error message if it would refuse these values for the keyword.
     pub(super) fn refusal(self, keyword: &str, words: &[String]) -> Option<String> {
         let Some(first) = words.first() else { return Some(format!("no argument after keyword \"{keyword}\"")) };
         let single = !matches!(self, Self::Many | Self::Rest | Self::Anything | Self::Jump);
         if single && first.is_empty() {
             return Some("Missing argument.".to_owned());
         }
+
         let is = |words: &[&str]| words.iter().any(|word| first.eq_ignore_ascii_case(word));
         let wrong = match self {
             Self::Flag if !is(&["yes", "no", "true", "false"]) => Some(format!("unsupported option \"{first}\".")),
@@ -100,7 +103,7 @@ impl Takes {
     }
 }
 
-/// A number, or the one service that people write.
+/// Parses a port number, or `ssh`, the only service name that people use here.
 pub(super) fn port(text: &str) -> Option<u16> {
     match text.bytes().all(|b| b.is_ascii_digit()) {
         true => text.parse().ok().filter(|port| *port != 0),

@@ -1,30 +1,32 @@
-//! What holds for one host, line by line as ssh reads them.
+//! Evaluates the parsed files for one host, line by line, as ssh does.
 
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use super::settings::Settings;
-use super::{Criterion, HostConfig, Local, SshConfig, Test, Tokens, Wanted, What, split_list};
+use crate::config::error::ConfigError;
+use crate::config::settings::{HostConfig, Settings};
+use crate::config::tokens::Tokens;
+use crate::config::{Criterion, Directive, HostQuery, LocalUser, MatchTest, SshConfig, split_list};
 use crate::known_hosts::match_list;
 
-/// A condition that takes longer is no condition.
-const CONDITION: Duration = Duration::from_secs(30);
+/// The time limit for the command of a `Match exec`.
+const CONDITION_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Runs the command of a `Match exec`: whether it succeeded.
-pub type Run<'a> = dyn FnMut(&str) -> Result<bool, String> + 'a;
+/// Runs the command of a `Match exec`, and returns true if it succeeded.
+pub type RunCondition<'a> = dyn FnMut(&str) -> Result<bool, ConfigError> + 'a;
 
-/// Runs a condition in the user's shell, as ssh does.
+/// Runs the command of a `Match exec` in the user's shell, as ssh does.
 ///
 /// # Errors
 ///
-/// It cannot be started, or does not end.
-pub fn run(command: &str) -> Result<bool, String> {
+/// Fails if the command can't be started, or doesn't end in time.
+pub fn run(command: &str) -> Result<bool, ConfigError> {
     let shell = std::env::var_os("SHELL").filter(|shell| !shell.is_empty()).unwrap_or_else(|| "/bin/sh".into());
-    let failed = |error: std::io::Error| format!("Match exec \"{command}\": {error}");
+    let failed = |error: std::io::Error| ConfigError::Condition(format!("Match exec \"{command}\": {error}"));
     let mut quiet = Command::new(shell);
     quiet.arg("-c").arg(command).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     let mut child = quiet.spawn().map_err(failed)?;
-    let deadline = Instant::now() + CONDITION;
+    let deadline = Instant::now() + CONDITION_TIMEOUT;
     loop {
         if let Some(status) = child.try_wait().map_err(failed)? {
             return Ok(status.success());
@@ -32,48 +34,59 @@ pub fn run(command: &str) -> Result<bool, String> {
         if Instant::now() > deadline {
             let _ = child.kill();
             let _ = child.wait();
-            return Err(format!("Match exec \"{command}\" did not end within {} s", CONDITION.as_secs()));
+            return Err(ConfigError::Condition(format!(
+                "Match exec \"{command}\" did not end within {} s",
+                CONDITION_TIMEOUT.as_secs()
+            )));
         }
         std::thread::sleep(Duration::from_millis(5));
     }
 }
 
-/// The files are read twice where a `Match final` wants it: for the name that was typed, then for where it leads.
-struct Reading<'a, 'r> {
+/// The state of one lookup. `Match final` causes two passes over the files: one for the typed name, and one for the
+/// host name that it resolves to.
+struct Evaluation<'a, 'r> {
     config: &'a SshConfig,
-    wanted: &'a Wanted,
-    local: &'a Local,
-    run: &'a mut Run<'r>,
+    query: &'a HostQuery,
+    local: &'a LocalUser,
+    run: &'a mut RunCondition<'r>,
     found: Settings,
-    /// What `Host` is held against.
+    /// The name that `Host` patterns are matched against.
     host: String,
     last: bool,
     wants_last: bool,
-    /// What ssh refuses, so far.
+    /// The error messages for the invalid lines so far.
     refused: Vec<String>,
 }
 
 impl SshConfig {
-    /// What holds for a host. `run` answers `Match exec`.
+    /// Returns the configuration of a host. `run` evaluates `Match exec`.
     ///
     /// # Errors
     ///
-    /// What ssh would refuse, and conditions that cannot be tried.
-    pub fn lookup(&self, wanted: &Wanted, local: &Local, run: &mut Run<'_>) -> Result<HostConfig, String> {
+    /// Fails if ssh would refuse the files, if they use an unsupported setting, or if `run` fails.
+    pub fn lookup(
+        &self,
+        query: &HostQuery,
+        local: &LocalUser,
+        run: &mut RunCondition<'_>,
+    ) -> Result<HostConfig, ConfigError> {
         if !self.problems.is_empty() {
-            return Err(self.problems.join("; "));
+            return Err(ConfigError::Invalid(self.problems.clone()));
         }
         let mut found = Settings::default();
-        if let Some(user) = &wanted.user {
+        if let Some(user) = &query.user {
             found.first("user", std::slice::from_ref(user));
         }
-        if let Some(port) = wanted.port {
+
+        if let Some(port) = query.port {
             found.first("port", &[port.to_string()]);
         }
-        let host = wanted.typed.clone();
-        let mut reading = Reading {
+        let host = query.typed.clone();
+
+        let mut evaluation = Evaluation {
             config: self,
-            wanted,
+            query,
             local,
             run,
             found,
@@ -82,36 +95,39 @@ impl SshConfig {
             wants_last: false,
             refused: Vec::new(),
         };
-        reading.all()?;
-        if let Some(way) = reading.found.one("canonicalizehostname").filter(|w| !matches!(*w, "no" | "false" | "none"))
+
+        evaluation.all()?;
+        if let Some(way) =
+            evaluation.found.one("canonicalizehostname").filter(|w| !matches!(*w, "no" | "false" | "none"))
         {
             let place = self.place("canonicalizehostname", way);
-            return Err(format!(
-                "{place}CanonicalizeHostname can be followed only where OpenSSH's ssh is installed here"
-            ));
+            let reason = "CanonicalizeHostname can be followed only where OpenSSH's ssh is installed here".to_owned();
+            return Err(ConfigError::Unsupported { place, reason });
         }
-        let target = reading.target()?.to_ascii_lowercase();
-        if reading.wants_last {
-            reading.last = true;
-            reading.found.replace("hostname", vec![target.replace('%', "%%")]);
-            reading.host.clone_from(&target);
-            reading.all()?;
+
+        let target = evaluation.target()?.to_ascii_lowercase();
+        if evaluation.wants_last {
+            evaluation.last = true;
+            evaluation.found.replace("hostname", vec![target.replace('%', "%%")]);
+            evaluation.host.clone_from(&target);
+            evaluation.all()?;
         }
-        let mut found = reading.found;
+
+        let mut found = evaluation.found;
         found.replace("hostname", vec![target]);
         found.first("user", std::slice::from_ref(&local.user));
-        HostConfig::new(&found, self, wanted, local)
+        HostConfig::new(&found, self, query, local)
     }
 }
 
-impl Reading<'_, '_> {
-    fn all(&mut self) -> Result<(), String> {
+impl Evaluation<'_, '_> {
+    fn all(&mut self) -> Result<(), ConfigError> {
         let config = self.config;
         config.roots.iter().try_for_each(|root| self.file(*root, true))
     }
 
-    /// Where the settings so far lead.
-    fn target(&self) -> Result<String, String> {
+    /// Returns the host name that the settings so far lead to.
+    fn target(&self) -> Result<String, ConfigError> {
         let Some(name) = self.found.one("hostname") else { return Ok(self.host.clone()) };
         let mut out = String::new();
         let mut rest = name;
@@ -121,10 +137,8 @@ impl Reading<'_, '_> {
                 Some('%') => ("%", &after[1..]),
                 Some('h') => (self.host.as_str(), &after[1..]),
                 _ => {
-                    return Err(format!(
-                        "{}HostName {name}: only %h and %% stand for something",
-                        self.config.place("hostname", name)
-                    ));
+                    let reason = format!("HostName {name}: only %h and %% stand for something");
+                    return Err(ConfigError::Unsupported { place: self.config.place("hostname", name), reason });
                 }
             };
             out.push_str(known);
@@ -133,71 +147,74 @@ impl Reading<'_, '_> {
         Ok(out + rest)
     }
 
-    /// A file, whose sections hold only where `outer` does.
-    fn file(&mut self, index: usize, outer: bool) -> Result<(), String> {
+    /// Evaluates one file. Its sections only apply if `outer` is true, which means that the including section applies.
+    fn file(&mut self, index: usize, outer: bool) -> Result<(), ConfigError> {
         let file = &self.config.files[index];
         let before = self.refused.len();
-        let mut holds = outer;
+        let mut applies = outer;
         for line in &file.lines {
-            match &line.what {
-                What::Host(patterns) => holds = outer && match_list(patterns, &self.host),
-                What::Match(criteria) => {
-                    let verdict = self.holds(criteria, outer);
-                    holds = verdict.map_err(|why| format!("{}:{}: {why}", file.path.display(), line.number))?;
+            match &line.directive {
+                Directive::Host(patterns) => applies = outer && match_list(patterns, &self.host),
+                Directive::Match(criteria) => {
+                    let verdict = self.applies(criteria, outer);
+                    applies = verdict.map_err(|error| ConfigError::Match {
+                        place: format!("{}:{}", file.path.display(), line.number),
+                        error: Box::new(error),
+                    })?;
                 }
-                What::Include(files) => files.iter().try_for_each(|file| self.file(*file, holds))?,
-                What::Set(keyword, values) if holds => self.found.take(keyword, values),
-                What::Set(..) => {}
-                What::Unknown(keyword) => {
+                Directive::Include(files) => files.iter().try_for_each(|file| self.file(*file, applies))?,
+                Directive::Set(keyword, values) if applies => self.found.take(keyword, values),
+                Directive::Set(..) => {}
+                Directive::Unknown(keyword) => {
                     let ignored = self.found.one("ignoreunknown").map(|list| split_list(&list.to_ascii_lowercase()));
                     if !ignored.is_some_and(|patterns| match_list(&patterns, keyword)) {
                         let place = format!("{}: line {}", file.path.display(), line.number);
                         self.refused.push(format!("{place}: Bad configuration option: {keyword}"));
                     }
                 }
-                What::Bad(problem) => self.refused.push(problem.clone()),
+                Directive::Bad(problem) => self.refused.push(problem.clone()),
             }
         }
-        // As ssh, which reads a file to its end and then gives up.
-        if self.refused.len() > before { Err(self.refused.join("; ")) } else { Ok(()) }
+        // Like ssh, read the whole file before giving up.
+        if self.refused.len() > before { Err(ConfigError::Invalid(self.refused.clone())) } else { Ok(()) }
     }
 
-    fn holds(&mut self, criteria: &[Criterion], outer: bool) -> Result<bool, String> {
-        let mut holds = outer;
+    fn applies(&mut self, criteria: &[Criterion], outer: bool) -> Result<bool, ConfigError> {
+        let mut applies = outer;
         for Criterion { negated, test } in criteria {
             let true_here = match test {
-                Test::All => true,
-                Test::Final { wanted } => {
-                    self.wants_last |= wanted;
+                MatchTest::All => true,
+                MatchTest::Final { requests_pass } => {
+                    self.wants_last |= requests_pass;
                     self.last
                 }
-                Test::Host(patterns) => match_list(patterns, &self.target()?.to_ascii_lowercase()),
-                Test::OriginalHost(patterns) => match_list(patterns, &self.wanted.typed.to_ascii_lowercase()),
-                Test::User(patterns) => match_list(patterns, self.found.one("user").unwrap_or(&self.local.user)),
-                Test::LocalUser(patterns) => match_list(patterns, &self.local.user),
-                Test::Tagged(patterns) => match_list(patterns, self.found.one("tag").unwrap_or_default()),
-                Test::Exec(_) if !holds => continue,
-                Test::Exec(command) => {
+                MatchTest::Host(patterns) => match_list(patterns, &self.target()?.to_ascii_lowercase()),
+                MatchTest::OriginalHost(patterns) => match_list(patterns, &self.query.typed.to_ascii_lowercase()),
+                MatchTest::User(patterns) => match_list(patterns, self.found.one("user").unwrap_or(&self.local.user)),
+                MatchTest::LocalUser(patterns) => match_list(patterns, &self.local.user),
+                MatchTest::Tagged(patterns) => match_list(patterns, self.found.one("tag").unwrap_or_default()),
+                MatchTest::Exec(_) if !applies => continue,
+                MatchTest::Exec(command) => {
                     let command = self.with_tokens(command)?;
                     (self.run)(&command)?
                 }
             };
-            holds &= true_here != *negated;
+            applies &= true_here != *negated;
         }
-        Ok(holds)
+        Ok(applies)
     }
 
-    fn with_tokens(&self, command: &str) -> Result<String, String> {
+    fn with_tokens(&self, command: &str) -> Result<String, ConfigError> {
         let host = self.target()?;
         let port = self.found.one("port").and_then(super::keywords::port).unwrap_or(22);
         let tokens = Tokens {
             local: self.local,
             host: &host,
-            typed: &self.wanted.typed,
+            typed: &self.query.typed,
             user: self.found.one("user").unwrap_or(&self.local.user),
             port,
             alias: self.found.one("hostkeyalias"),
         };
-        tokens.percent(command)
+        Ok(tokens.percent(command)?)
     }
 }

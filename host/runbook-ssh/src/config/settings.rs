@@ -1,18 +1,21 @@
-//! What was said of one host, and what it means here.
+//! The raw settings of one host, and their conversion into a typed [`HostConfig`].
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::words::time;
-use super::{JumpSpec, Local, SshConfig, Tokens, Wanted, expand, jump, keywords};
+use crate::config::error::ConfigError;
+use crate::config::jump::{self, JumpSpec};
+use crate::config::tokens::{Tokens, expand};
+use crate::config::words::time;
+use crate::config::{HostQuery, LocalUser, SshConfig, keywords};
 
-/// Keywords with their values, as they count for one host.
+/// The keywords and values that apply to one host.
 #[derive(Debug, Clone, Default)]
 pub struct Settings(BTreeMap<String, Vec<String>>);
 
 impl Settings {
-    /// The only value, or the first one.
+    /// Returns the first value of a keyword.
     pub(super) fn one(&self, keyword: &str) -> Option<&str> {
         self.0.get(keyword)?.first().map(String::as_str)
     }
@@ -21,7 +24,7 @@ impl Settings {
         self.0.get(keyword).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// Sets what was not set.
+    /// Sets a keyword unless it is already set.
     pub(super) fn first(&mut self, keyword: &str, values: &[String]) {
         self.0.entry(keyword.to_owned()).or_insert_with(|| values.to_vec());
     }
@@ -34,7 +37,7 @@ impl Settings {
         self.0.remove(keyword);
     }
 
-    /// Adds values to those that there are.
+    /// Adds values to a keyword, without duplicates.
     pub(super) fn gather(&mut self, keyword: &str, values: &[String]) {
         let known = self.0.entry(keyword.to_owned()).or_default();
         for value in values {
@@ -44,16 +47,17 @@ impl Settings {
         }
     }
 
-    /// Takes over a line that holds for the host: where it is the first one, or the keyword gathers values.
+    /// Applies a line that matches the host. For most keywords the first line wins, but some accumulate their values.
     pub(super) fn take(&mut self, keyword: &str, values: &[String]) {
         match keyword {
             "identityfile" | "identityfile2" => self.gather("identityfile", values),
             "certificatefile" => self.gather(keyword, values),
-            // Whichever of the two comes first switches the other off; but `ProxyJump none` leaves a `ProxyCommand` alone.
+            // The first of these two keywords disables the other, except that `ProxyJump none` doesn't disable a
+            // `ProxyCommand`.
             "proxyjump" if self.0.contains_key("proxycommand") => {}
             "proxycommand" if self.one("proxyjump").is_some_and(|way| !way.eq_ignore_ascii_case("none")) => {}
             "proxyjump" => self.first(keyword, &values[..1]),
-            // "none" is what ssh holds for not set: a later line counts.
+            // ssh treats "none" as unset here, so a later line still counts.
             "connecttimeout" if values.iter().any(|value| value == "none") => {}
             _ => self.first(keyword, values),
         }
@@ -65,99 +69,111 @@ impl Settings {
     }
 }
 
-/// The way to a host, where it is not the direct one.
+/// The proxy through which a host is reached.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) enum Proxy {
     #[default]
     None,
-    /// The first one is dialled first.
+    /// A chain of jump hosts. The first one is dialled first.
     Jump(Vec<JumpSpec>),
-    /// A shell's command that is connected with the host. Its tokens are not replaced: the host may have another address by then.
+    /// A shell command whose input and output are the connection. Its tokens are expanded later, because the host may
+    /// get another address.
     Command(String),
 }
 
-/// Which addresses a name may have.
+/// The address family that a host name may resolve to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Family {
+pub(crate) enum AddressFamily {
     #[default]
     Any,
     V4,
     V6,
 }
 
-/// What ssh would do for one host. Tokens, `~` and variables are replaced, except in a `ProxyCommand`.
+/// The configuration that ssh would use for one host. Tokens, `~` and variables are expanded, except in a
+/// `ProxyCommand`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HostConfig {
-    /// Where to connect.
+    /// The name or address to connect to.
     pub host_name: String,
-    /// As whom.
+    /// The login name.
     pub user: String,
-    /// TCP port.
+    /// The TCP port.
     pub port: u16,
-    /// `IdentityFile`, all of them; none: ssh's own list of usual names.
+    /// All values of `IdentityFile`. `None` means ssh's default key files.
     pub identity_files: Option<Vec<PathBuf>>,
-    /// `CertificateFile`, all of them.
+    /// All values of `CertificateFile`.
     pub certificate_files: Vec<PathBuf>,
-    /// `IdentitiesOnly`.
+    /// The value of `IdentitiesOnly`.
     pub identities_only: bool,
-    /// `IdentityAgent`: "none", "SSH_AUTH_SOCK", "$VARIABLE" or a path.
+    /// The value of `IdentityAgent`: "none", "SSH_AUTH_SOCK", "$VARIABLE" or a path.
     pub identity_agent: Option<String>,
     pub(crate) proxy: Proxy,
-    /// `UserKnownHostsFile`; none: the usual ones.
+    /// The files of `UserKnownHostsFile`. `None` means the default files.
     pub user_known_hosts: Option<Vec<PathBuf>>,
-    /// `GlobalKnownHostsFile`; none: the usual ones.
+    /// The files of `GlobalKnownHostsFile`. `None` means the default files.
     pub global_known_hosts: Option<Vec<PathBuf>>,
-    /// `RevokedHostKeys`.
+    /// The file of `RevokedHostKeys`.
     pub revoked_host_keys: Option<PathBuf>,
-    /// Says what is the matter with a `KnownHostsCommand`, which is not asked.
+    /// The error message for a `KnownHostsCommand`, if there is one. Such a command is never run.
     pub known_hosts_command: Option<String>,
-    /// `HostKeyAlias`.
+    /// The value of `HostKeyAlias`.
     pub host_key_alias: Option<String>,
-    /// `ConnectTimeout`.
+    /// The value of `ConnectTimeout`.
     pub connect_timeout: Option<Duration>,
-    /// `ServerAliveInterval`, where it is not zero.
+    /// The value of `ServerAliveInterval`, unless it is zero.
     pub server_alive_interval: Option<Duration>,
-    /// `ServerAliveCountMax`; zero: never lost.
+    /// The value of `ServerAliveCountMax`. Zero means that the connection never counts as lost.
     pub server_alive_count_max: usize,
-    pub(crate) family: Family,
-    /// `BindAddress`.
+    pub(crate) family: AddressFamily,
+    /// The value of `BindAddress`.
     pub bind_address: Option<String>,
-    /// `ForwardAgent`: "yes", "$VARIABLE" or a path.
+    /// The value of `ForwardAgent`: "yes", "$VARIABLE" or a path.
     pub forward_agent: Option<String>,
-    /// `SetEnv`.
+    /// The variables of `SetEnv`.
     pub set_env: Vec<(String, String)>,
-    /// `PubkeyAuthentication`.
+    /// The value of `PubkeyAuthentication`.
     pub keys: bool,
-    /// `PasswordAuthentication`.
+    /// The value of `PasswordAuthentication`.
     pub passwords: bool,
-    /// `KbdInteractiveAuthentication`.
+    /// The value of `KbdInteractiveAuthentication`.
     pub questions: bool,
-    /// `BatchMode`: nobody is asked anything.
+    /// The value of `BatchMode`, which forbids prompts.
     pub batch: bool,
 }
 
 impl HostConfig {
-    /// Reads settings, which the lines of `config` gave.
+    /// Converts the raw settings that the lines of `config` gave.
     ///
     /// # Errors
     ///
-    /// Settings that cannot be followed here, with file and line.
-    pub(super) fn new(found: &Settings, config: &SshConfig, wanted: &Wanted, local: &Local) -> Result<Self, String> {
+    /// Fails on an unsupported setting, and names its file and line.
+    pub(super) fn new(
+        found: &Settings,
+        config: &SshConfig,
+        query: &HostQuery,
+        local: &LocalUser,
+    ) -> Result<Self, ConfigError> {
         let text = |keyword: &str| found.one(keyword).filter(|value| !value.eq_ignore_ascii_case("none"));
-        let host_name = found.one("hostname").unwrap_or(&wanted.typed).to_owned();
+        let host_name = found.one("hostname").unwrap_or(&query.typed).to_owned();
         let user = found.one("user").unwrap_or(&local.user).to_owned();
         let port = found.one("port").and_then(keywords::port).unwrap_or(22);
         let alias = found.one("hostkeyalias").map(str::to_ascii_lowercase);
         let tokens =
-            Tokens { local, host: &host_name, typed: &wanted.typed, user: &user, port, alias: alias.as_deref() };
-        let at = |keyword: &str, value: &str, why: String| format!("{}{why}", config.place(keyword, value));
+            Tokens { local, host: &host_name, typed: &query.typed, user: &user, port, alias: alias.as_deref() };
+        let at = |keyword: &str, value: &str, reason: String| ConfigError::Unsupported {
+            place: config.place(keyword, value),
+            reason,
+        };
+
         let path = |keyword: &str, value: &str| {
             expand(value, &tokens).map(PathBuf::from).map_err(|why| at(keyword, value, format!("{value}: {why}")))
         };
-        let paths = |keyword: &str| -> Result<Vec<PathBuf>, String> {
+        let paths = |keyword: &str| -> Result<Vec<PathBuf>, ConfigError> {
             let named = found.all(keyword).iter().filter(|value| !value.eq_ignore_ascii_case("none"));
             named.map(|value| path(keyword, value)).collect()
         };
+
         let given = |keyword: &str| found.0.contains_key(keyword).then(|| paths(keyword)).transpose();
 
         let proxy = match (text("proxyjump"), text("proxycommand")) {
@@ -187,20 +203,24 @@ impl HostConfig {
                         user: user.as_deref().map(fill).transpose()?,
                         port,
                     }]),
-                    // Whether its tokens can be replaced is said here, with the line.
+                    // The tokens are checked now, while the line is still known for the error message.
                     None => fill(command).map(|_| Proxy::Command(command.to_owned()))?,
                 }
             }
             (None, None) => Proxy::None,
         };
+
         if let Some(interface) = text("bindinterface") {
             let why = "BindInterface is not supported: say BindAddress, with the address of that interface";
             return Err(at("bindinterface", interface, why.to_owned()));
         }
+
         let known_hosts_command = text("knownhostscommand").map(|command| {
-            let why = "KnownHostsCommand is not asked: write the host's key into a known_hosts file, or set `host_key` for the host";
-            at("knownhostscommand", command, why.to_owned())
+            let why = "KnownHostsCommand is not asked: write the host's key into a known_hosts file, or set `host_key` \
+                for the host";
+            at("knownhostscommand", command, why.to_owned()).to_string()
         });
+
         let environment = found.all("setenv").iter().filter_map(|set| set.split_once('='));
         Ok(Self {
             identity_files: given("identityfile")?,
@@ -218,15 +238,15 @@ impl HostConfig {
             revoked_host_keys: text("revokedhostkeys").map(|file| path("revokedhostkeys", file)).transpose()?,
             known_hosts_command,
             connect_timeout: text("connecttimeout").and_then(time).filter(|limit| !limit.is_zero()),
-            // `ssh -G` also says zero where nobody speaks of it, and Debian's says 300 with `BatchMode`.
+            // `ssh -G` prints an interval even if no file sets one: zero, or 300 with `BatchMode` on Debian.
             server_alive_interval: text("serveraliveinterval")
                 .and_then(time)
                 .filter(|every| !every.is_zero() && config.values("serveraliveinterval").next().is_some()),
             server_alive_count_max: found.one("serveralivecountmax").and_then(|count| count.parse().ok()).unwrap_or(3),
             family: match found.one("addressfamily") {
-                Some("inet") => Family::V4,
-                Some("inet6") => Family::V6,
-                _ => Family::Any,
+                Some("inet") => AddressFamily::V4,
+                Some("inet6") => AddressFamily::V6,
+                _ => AddressFamily::Any,
             },
             bind_address: found.one("bindaddress").map(str::to_owned),
             forward_agent: found

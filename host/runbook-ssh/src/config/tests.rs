@@ -5,8 +5,8 @@ use super::*;
 
 mod against_ssh;
 
-fn local() -> Local {
-    Local { home: PathBuf::from("/home/me"), user: "me".to_owned() }
+fn local() -> LocalUser {
+    LocalUser { home: PathBuf::from("/home/me"), user: "me".to_owned() }
 }
 
 fn parse_with(text: &str, files: &[(&str, &str)]) -> SshConfig {
@@ -20,9 +20,11 @@ fn parse_with(text: &str, files: &[(&str, &str)]) -> SshConfig {
     config
 }
 
-/// What holds for a host; the command of a `Match exec` succeeds where it is "true".
+/// Looks up a host. The command of a `Match exec` succeeds if it is "true".
 fn find(config: &SshConfig, host: &str) -> Result<HostConfig, String> {
-    config.lookup(&Wanted::typed(host), &local(), &mut |command| Ok(command == "true"))
+    config
+        .lookup(&HostQuery::typed(host), &local(), &mut |command| Ok(command == "true"))
+        .map_err(|error| error.to_string())
 }
 
 fn lookup(text: &str, host: &str) -> HostConfig {
@@ -65,9 +67,9 @@ fn sections() {
 fn conditions_that_cannot_matter_are_not_run() {
     let config =
         parse_with("Match host y exec one\nPort 3\nHost y\nInclude more", &[("more", "Match exec two\nPort 4")]);
-    let mut run = |command: &str| Err(format!("{command} was run"));
-    assert_eq!(config.lookup(&Wanted::typed("x"), &local(), &mut run).unwrap().port, 22);
-    let text = config.lookup(&Wanted::typed("y"), &local(), &mut run).unwrap_err();
+    let mut run = |command: &str| Err(ConfigError::Condition(format!("{command} was run")));
+    assert_eq!(config.lookup(&HostQuery::typed("x"), &local(), &mut run).unwrap().port, 22);
+    let text = config.lookup(&HostQuery::typed("y"), &local(), &mut run).unwrap_err().to_string();
     assert_eq!(text, "config:1: one was run");
 }
 
@@ -147,7 +149,7 @@ async fn ssh_is_asked_only_where_reading_does_not_tell() {
     std::fs::write(&ssh, "#!/bin/sh\n[ \"$1\" != -V ] || { echo OpenSSH_10 >&2; exit; }\necho user asked\n").unwrap();
     std::fs::set_permissions(&ssh, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
     let config = dir.path().join("config");
-    let local = Local { home: dir.path().to_owned(), user: "me".to_owned() };
+    let local = LocalUser { home: dir.path().to_owned(), user: "me".to_owned() };
     for (text, expected) in [
         ("", "me"),
         ("Host *\n SendEnv LANG LC_*\n KexAlgorithms curve25519-sha256\n Ciphers aes256-ctr", "me"),
@@ -163,8 +165,8 @@ async fn ssh_is_asked_only_where_reading_does_not_tell() {
         ("Include ${HOME}/x", "asked"),
     ] {
         std::fs::write(&config, text).unwrap();
-        let answers = Answers::of(ssh.to_str());
-        let found = answers.get(&Wanted::typed("x"), std::slice::from_ref(&config), &local).await.unwrap();
+        let answers = ConfigResolver::of(ssh.to_str());
+        let found = answers.get(&HostQuery::typed("x"), std::slice::from_ref(&config), &local).await.unwrap();
         assert_eq!(found.user, expected, "{text:?}");
     }
 }

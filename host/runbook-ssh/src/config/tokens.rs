@@ -1,32 +1,33 @@
-//! What `~`, `%...` and `${...}` stand for.
+//! Expands `~`, `%` tokens and `${...}` variables.
 
 use sha1::Digest as _;
 
-use super::Local;
+use crate::config::LocalUser;
+use crate::config::error::TokenError;
 
-/// What the tokens in a value stand for.
+/// The values of the tokens for one host.
 #[derive(Debug, Clone, Copy)]
 pub struct Tokens<'a> {
-    /// The person here: `~`, `%d`, `%u`.
-    pub local: &'a Local,
-    /// `%h`.
+    /// The local user, for `~`, `%d` and `%u`.
+    pub local: &'a LocalUser,
+    /// The resolved host name, for `%h`.
     pub host: &'a str,
-    /// `%n`, and `%k` where there is no other name for keys.
+    /// The name as it was typed, for `%n`, and for `%k` if there is no alias.
     pub typed: &'a str,
-    /// `%r`.
+    /// The remote login name, for `%r`.
     pub user: &'a str,
-    /// `%p`.
+    /// The port, for `%p`.
     pub port: u16,
-    /// `HostKeyAlias`: `%k`.
+    /// The `HostKeyAlias`, for `%k`.
     pub alias: Option<&'a str>,
 }
 
-/// Puts in what tokens stand for, variables, and the home for a `~` that begins the value.
+/// Expands the tokens and variables in a value, and a leading `~`.
 ///
 /// # Errors
 ///
-/// A token that is not known, or a variable that is not set.
-pub fn expand(value: &str, tokens: &Tokens<'_>) -> Result<String, String> {
+/// Fails on an unknown token or an unset variable.
+pub fn expand(value: &str, tokens: &Tokens<'_>) -> Result<String, TokenError> {
     let mut out = String::new();
     let mut rest = value;
     if rest == "~" || rest.starts_with("~/") {
@@ -37,7 +38,7 @@ pub fn expand(value: &str, tokens: &Tokens<'_>) -> Result<String, String> {
         rest.split_once("${").and_then(|(before, named)| Some((before, named.split_once('}')?)))
     {
         out.push_str(&tokens.percent(before)?);
-        let variable = std::env::var(name).map_err(|_| format!("the variable {name} is not set"))?;
+        let variable = std::env::var(name).map_err(|_| TokenError::UnsetVariable(name.to_owned()))?;
         out.push_str(&variable);
         rest = after;
     }
@@ -45,14 +46,14 @@ pub fn expand(value: &str, tokens: &Tokens<'_>) -> Result<String, String> {
 }
 
 impl Tokens<'_> {
-    /// Puts in what `%...` stands for, and nothing else: for texts that a shell reads.
-    pub(crate) fn percent(&self, value: &str) -> Result<String, String> {
+    /// Expands only the `%` tokens. This is for text that a shell reads, which expands the rest itself.
+    pub(crate) fn percent(&self, value: &str) -> Result<String, TokenError> {
         let mut out = String::new();
         let mut rest = value;
         while let Some((before, after)) = rest.split_once('%') {
             out.push_str(before);
-            let token = after.chars().next().ok_or_else(|| "nothing follows its last %".to_owned())?;
-            out.push_str(&self.known(token).ok_or_else(|| format!("%{token} stands for nothing here"))?);
+            let token = after.chars().next().ok_or(TokenError::TrailingPercent)?;
+            out.push_str(&self.known(token).ok_or(TokenError::Unknown(token))?);
             rest = &after[token.len_utf8()..];
         }
         Ok(out + rest)

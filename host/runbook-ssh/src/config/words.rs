@@ -1,8 +1,10 @@
-//! Lines of `ssh_config`: keywords, words, times.
+//! Splits lines of `ssh_config` into keywords and words, and parses durations.
 
 use std::time::Duration;
 
-/// A line's keyword in lower case, and the rest of it; none for comments and empty lines.
+use crate::config::error::UnclosedQuote;
+
+/// Returns a line's keyword in lower case, and the rest of the line. `None` for comments and empty lines.
 pub(super) fn keyword(line: &str) -> Option<(String, &str)> {
     let line = line.trim_matches([' ', '\t', '\r', '\n', '\u{c}']);
     if line.is_empty() || line.starts_with('#') {
@@ -17,16 +19,18 @@ pub(super) fn keyword(line: &str) -> Option<(String, &str)> {
     Some((word.to_ascii_lowercase(), rest))
 }
 
-/// The words of a value: both kinds of quotes, backslashes before quotes, backslashes and spaces, and `#` where a word could begin.
+/// Splits a value into words. It handles both kinds of quotes, backslash escapes of quotes, backslashes and spaces, and
+/// a `#` at the start of a word.
 ///
 /// # Errors
 ///
-/// A quote that is not closed.
-pub(super) fn words(text: &str) -> Result<Vec<String>, &'static str> {
+/// Fails if a quote isn't closed.
+pub(super) fn words(text: &str) -> Result<Vec<String>, UnclosedQuote> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
     let mut quote = None;
     let mut chars = text.chars().peekable();
+
     while let Some(c) = chars.next() {
         match (c, quote) {
             ('\\', _) => {
@@ -44,14 +48,15 @@ pub(super) fn words(text: &str) -> Result<Vec<String>, &'static str> {
             (c, _) => word.get_or_insert_default().push(c),
         }
     }
+
     if quote.is_some() {
-        return Err("invalid quotes");
+        return Err(UnclosedQuote);
     }
     words.extend(word);
     Ok(words)
 }
 
-/// "90", "90s", "1m30s", "2h".
+/// Parses a duration such as "90", "90s", "1m30s" or "2h".
 pub(super) fn time(value: &str) -> Option<Duration> {
     let mut seconds = 0_u64;
     let mut number: Option<u64> = None;

@@ -1,5 +1,5 @@
 use super::*;
-use crate::dice::Dice;
+use crate::seeded_rng::SeededRng;
 
 const ED: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAINHQh8OAiQSj686HE0pgLzUYNzHw+S9Uc5HRqmwbm5P2";
 const ED2: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIKjVeiOHMD/iJBBkI+YR0Kgw8COjNkGSs+pAR/q+TrtL";
@@ -22,11 +22,11 @@ fn parse(text: &str) -> KnownHosts {
     known
 }
 
-fn names(groups: &[&[&str]]) -> Names {
-    Names { groups: groups.iter().map(|g| g.iter().map(|n| (*n).to_owned()).collect()).collect(), also: Vec::new() }
+fn names(groups: &[&[&str]]) -> HostNames {
+    HostNames { groups: groups.iter().map(|g| g.iter().map(|n| (*n).to_owned()).collect()).collect(), also: Vec::new() }
 }
 
-/// "known N", "changed N,M", "revoked N" or "unknown", with the line numbers.
+/// Returns "known N", "changed N,M", "revoked N" or "unknown", with the line numbers.
 fn verdict(text: &str, groups: &[&[&str]], shown: &str) -> String {
     let names = names(groups);
     let mut own_lines = KnownHosts::default();
@@ -169,7 +169,7 @@ fn algorithms_and_authorities() {
 
 #[test]
 fn fingerprint_as_ssh_keygen_shows_it() {
-    // `ssh-keygen -lf` on the same key.
+    // This is the output of `ssh-keygen -lf` for the same key.
     assert_eq!(key(ED).fingerprint(), "SHA256:ifdJz0PrUb2Q16OUM1L82EQLWUo1ZDHVfoyY1Sxis4E");
     assert_eq!(key(ED).openssh(), ED);
 }
@@ -180,10 +180,10 @@ fn a_pattern_of_many_stars_ends_soon() {
     assert!(!match_pattern(&pattern, &"a".repeat(2000)));
 }
 
-/// The lines that speak of a host, as `ssh-keygen -F` finds them in files of every form.
+/// Compares the lines that we find for a host with those that `ssh-keygen -F` finds, in files of every form.
 #[test]
 fn lines_are_found_as_ssh_keygen_finds_them() {
-    // ssh asks in lower case.
+    // ssh looks names up in lower case.
     const NAMES: &[&str] =
         &["nas", "nas.lan", "db.lan", "10.0.0.1", "[10.0.0.1]:2222", "[nas]:22", "fe80::1", "10.0.0.77", "other"];
     const HOSTS: &[&str] = &[
@@ -208,16 +208,16 @@ fn lines_are_found_as_ssh_keygen_finds_them() {
         String::from_utf8(out.stdout).unwrap()
     };
     for seed in 0..20 {
-        let mut dice = Dice(seed);
-        // Names without wildcards can be hashed.
-        let plain: String = (0..4).map(|_| format!("{} {ED}\n", dice.one(NAMES))).collect();
+        let mut rng = SeededRng(seed);
+        // Only names without wildcards can be hashed.
+        let plain: String = (0..4).map(|_| format!("{} {ED}\n", rng.one(NAMES))).collect();
         std::fs::write(&file, plain).unwrap();
         keygen(&["-q", "-H"]);
         let mut text = std::fs::read_to_string(&file).unwrap();
         for _ in 0..12 {
-            let hosts: Vec<_> = (0..=dice.below(3)).map(|_| dice.one(HOSTS)).collect();
-            let marker = dice.one(&["", "", "", "@cert-authority ", "@revoked ", "# ", "  "]);
-            text += &[marker, &hosts.join(","), " ", dice.one(&[ED, ED2, EC]), " a comment\n"].concat();
+            let hosts: Vec<_> = (0..=rng.below(3)).map(|_| rng.one(HOSTS)).collect();
+            let marker = rng.one(&["", "", "", "@cert-authority ", "@revoked ", "# ", "  "]);
+            text += &[marker, &hosts.join(","), " ", rng.one(&[ED, ED2, EC]), " a comment\n"].concat();
         }
         std::fs::write(&file, &text).unwrap();
         let known = parse(&text);

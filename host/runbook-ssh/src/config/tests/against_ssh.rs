@@ -1,12 +1,12 @@
-//! Our reading of generated files against that of the ssh that is installed here.
+//! Compares our parser with the installed ssh, on generated files.
 
 use std::path::Path;
 
-use super::super::Answers;
-use super::super::{HostConfig, Local, Wanted};
-use crate::dice::Dice;
+use super::super::ConfigResolver;
+use super::super::{ConfigError, HostConfig, HostQuery, LocalUser};
+use crate::seeded_rng::SeededRng;
 
-/// Files that are tried; each is asked about for two hosts.
+/// The number of generated configurations. Each is looked up for two hosts.
 const FILES: u64 = 300;
 
 const PATTERNS: &[&str] =
@@ -99,52 +99,52 @@ const MISTAKES: &[&str] = &[
     "\u{feff}Host nas",
 ];
 
-fn line(dice: &mut Dice, included: bool) -> String {
-    let text = match dice.below(10) {
+fn line(rng: &mut SeededRng, included: bool) -> String {
+    let text = match rng.below(10) {
         0 | 1 => {
-            let patterns: Vec<_> = (0..=dice.below(3)).map(|_| dice.one(PATTERNS)).collect();
+            let patterns: Vec<_> = (0..=rng.below(3)).map(|_| rng.one(PATTERNS)).collect();
             format!("Host {}", patterns.join(" "))
         }
         2 => {
             let mut parts = Vec::new();
-            for _ in 0..=dice.below(3) {
+            for _ in 0..=rng.below(3) {
                 let (not, what) =
-                    (dice.one(&["", "", "", "!"]), dice.one(&["host", "originalhost", "user", "localuser"]));
-                parts.push(match dice.chance(3) {
-                    true => dice.one(CONDITIONS).to_owned(),
-                    false => format!("{not}{what} {}", dice.one(LISTS)),
+                    (rng.one(&["", "", "", "!"]), rng.one(&["host", "originalhost", "user", "localuser"]));
+                parts.push(match rng.chance(3) {
+                    true => rng.one(CONDITIONS).to_owned(),
+                    false => format!("{not}{what} {}", rng.one(LISTS)),
                 });
             }
-            if dice.chance(6) { "Match all".to_owned() } else { format!("Match {}", parts.join(" ")) }
+            if rng.chance(6) { "Match all".to_owned() } else { format!("Match {}", parts.join(" ")) }
         }
-        _ if dice.chance(80) => dice.one(MISTAKES).to_owned(),
-        // What is included includes nothing: it would include itself.
-        _ => match dice.one(SETTINGS) {
+        _ if rng.chance(80) => rng.one(MISTAKES).to_owned(),
+        // An included file gets no `Include`, because it would include itself.
+        _ => match rng.one(SETTINGS) {
             include if included && include.starts_with("Include") => "# nothing".to_owned(),
             setting => setting.to_owned(),
         },
     };
-    // As people write them.
+    // Vary the case and spacing, as people do.
     let (keyword, rest) = text.split_once(' ').unwrap_or((&text, ""));
-    let keyword = if dice.chance(4) { keyword.to_lowercase() } else { keyword.to_owned() };
-    let between = if rest.is_empty() { "" } else { dice.one(&[" ", " ", " ", "  ", "\t", "=", " = "]) };
-    format!("{}{keyword}{between}{rest}{}", dice.one(&["", "  ", "\t"]), dice.one(&["", "", "", " ", "\r"]))
+    let keyword = if rng.chance(4) { keyword.to_lowercase() } else { keyword.to_owned() };
+    let between = if rest.is_empty() { "" } else { rng.one(&[" ", " ", " ", "  ", "\t", "=", " = "]) };
+    format!("{}{keyword}{between}{rest}{}", rng.one(&["", "  ", "\t"]), rng.one(&["", "", "", " ", "\r"]))
 }
 
-fn file(dice: &mut Dice, included: bool) -> String {
-    let lines: Vec<String> = (0..=2 + dice.below(12)).map(|_| line(dice, included)).collect();
+fn file(rng: &mut SeededRng, included: bool) -> String {
+    let lines: Vec<String> = (0..=2 + rng.below(12)).map(|_| line(rng, included)).collect();
     lines.join("\n")
 }
 
-/// What is refused, without the words that only one of both has.
-fn told(found: Result<std::sync::Arc<HostConfig>, String>) -> Result<HostConfig, String> {
+/// Converts an error to its text, without the prefix that only errors from ssh have.
+fn comparable(found: Result<std::sync::Arc<HostConfig>, ConfigError>) -> Result<HostConfig, String> {
     match found {
         Ok(found) => Ok((*found).clone()),
-        Err(text) => Err(text.trim_start_matches("ssh refuses its configuration: ").to_owned()),
+        Err(error) => Err(error.to_string().trim_start_matches("ssh refuses its configuration: ").to_owned()),
     }
 }
 
-/// Whether both name the same first line, where they name one.
+/// True if both messages name the same first line, or if neither names one.
 fn same_place(ours: &str, theirs: &str) -> bool {
     let place = |text: &str| {
         let after = text.split("line ").nth(1)?;
@@ -157,7 +157,7 @@ fn same_place(ours: &str, theirs: &str) -> bool {
 async fn generated_files_mean_the_same() {
     let (mut refused, mut followed) = (0, 0);
     for seed in 0..FILES {
-        let mut dice = Dice(seed);
+        let mut rng = SeededRng(seed);
         let dir = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| {
             let path = dir.path().join(name);
@@ -165,23 +165,23 @@ async fn generated_files_mean_the_same() {
             std::fs::write(&path, text).unwrap();
             path
         };
-        let system = write("etc/ssh_config", &file(&mut dice, true));
+        let system = write("etc/ssh_config", &file(&mut rng, true));
         for name in ["conf.d/1.conf", "conf.d/2.conf", "conf.d/.3.conf", "lan/x", "work/x"] {
-            write(&format!(".ssh/{name}"), &file(&mut dice, true));
+            write(&format!(".ssh/{name}"), &file(&mut rng, true));
         }
-        let config = write(".ssh/config", &file(&mut dice, false));
-        let local = Local { home: dir.path().to_owned(), user: "root".to_owned() };
-        // A condition has ssh asked. It holds for all, and says nothing.
+        let config = write(".ssh/config", &file(&mut rng, false));
+        let local = LocalUser { home: dir.path().to_owned(), user: "root".to_owned() };
+        // A `Match exec` forces the resolver to ask ssh. This one always matches, and sets nothing.
         let files = [config.clone(), system, write("etc/asks", "Match exec true\n")];
-        let asked = Answers::of(Some("ssh"));
+        let asked = ConfigResolver::of(Some("ssh"));
         for _ in 0..2 {
-            let wanted = Wanted {
-                typed: dice.one(&["nas", "db", "NAS", "nas.lan", "10.0.0.7", "gate"]).to_owned(),
-                user: dice.chance(3).then(|| "ann".to_owned()),
-                port: dice.chance(4).then_some(2200),
+            let query = HostQuery {
+                typed: rng.one(&["nas", "db", "NAS", "nas.lan", "10.0.0.7", "gate"]).to_owned(),
+                user: rng.chance(3).then(|| "ann".to_owned()),
+                port: rng.chance(4).then_some(2200),
             };
-            let theirs = told(asked.get(&wanted, &files, &local).await);
-            let ours = told(Answers::of(None).get(&wanted, &files, &local).await);
+            let theirs = comparable(asked.get(&query, &files, &local).await);
+            let ours = comparable(ConfigResolver::of(None).get(&query, &files, &local).await);
             let same = match (&ours, &theirs) {
                 (Ok(ours), Ok(theirs)) => ours == theirs,
                 (Err(ours), Err(theirs)) => same_place(ours, theirs),
@@ -190,7 +190,7 @@ async fn generated_files_mean_the_same() {
             let text = std::fs::read_to_string(&config).unwrap();
             assert!(
                 same,
-                "seed {seed}, {wanted:?}\nours: {ours:#?}\nssh: {theirs:#?}\n{}\n{text}",
+                "seed {seed}, {query:?}\nours: {ours:#?}\nssh: {theirs:#?}\n{}\n{text}",
                 dir.keep().display()
             );
             if ours.is_ok() { followed += 1 } else { refused += 1 }
