@@ -104,7 +104,7 @@ fn a_claim_that_is_not_there_is_said() {
     bench.env.write("chime.mp3", b"ding");
     bench.runbook(SEED);
     let outcome = bench.exec().code(1);
-    assert!(format!("{}{}", outcome.stdout, outcome.stderr).contains("there is no claim"), "{outcome}");
+    assert!(format!("{}{}", outcome.stdout, outcome.stderr).contains("there is no PVC"), "{outcome}");
     bench.cluster.apply_text(CLAIM);
     bench.runbook(&SEED.replace("./chime.mp3", "./chyme.mp3"));
     let outcome = bench.exec();

@@ -86,7 +86,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Played> {
     let change = playbook("--diff").follow().change(summary);
     // What check mode cannot tell about, it cannot tell afterwards, either.
     let change = if wanted.repeats || checked.changed.is_empty() { change.repeats() } else { change };
-    let how = format!("Ansible can't take back {} on {}: restore what it changed", wanted.playbook, machine.name());
+    let how = format!("Ansible can't undo {} on {}: restore what it changed", wanted.playbook, machine.name());
     let changed = match change.undo_by_hand(how).run_unjudged()? {
         Outcome::Done(output) => Told::read(&machine, &output, false)?.changed,
         _ => checked.changed,

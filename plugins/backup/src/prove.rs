@@ -1,4 +1,4 @@
-//! `prove`: a backup is restored on trial.
+//! `prove`: makes a test restore of a backup.
 
 use runbook_sdk::Outcome;
 use runbook_sdk::prelude::*;
@@ -10,6 +10,10 @@ use crate::time;
 
 /// Restores into scratch places, counts, removes them.
 pub(crate) const PROVE: &str = include_str!("../scripts/prove.sh");
+
+/// The `known_by` of a receipt that a test restore has issued. Don't reword it: it is stored in receipts and journals,
+/// and `runbook ready` recognises a test restore by it.
+const TEST_RESTORE: &str = "restored on trial";
 
 /// What later steps can refer to. In a plan nobody sees it.
 #[derive(Default, Output)]
@@ -34,15 +38,15 @@ pub(crate) fn converge(input: Prove) -> Result<Proven> {
     let cmd =
         machine.cmd(["sh", "-e", "-c", PROVE, "prove", COMMON, DATABASES, &input.name, &input.scratch, &snapshot.id]);
     let cmd = cmd.args(items.into_iter().flat_map(|item| [item.kind, item.place, item.name]));
-    let summary = format!("restore {} on trial, from {}", input.name, snapshot.said());
+    let summary = format!("make a test restore of {}, from {}", input.name, snapshot.said());
     // It leaves nothing behind, and finds no work of its own.
     let change = repository.with_key(cmd).follow().change(summary).harmless().repeats().alters([repository.facet()]);
     let Outcome::Done(output) = change.run_unjudged()? else {
         repository.receipt_to_come()?;
         return Ok(Proven::default());
     };
-    repository::check(&output, &format!("restoring {} on trial", input.name))?;
-    repository.receipt(&snapshot, "restored on trial")?;
+    repository::check(&output, &format!("test restore of {}", input.name))?;
+    repository.receipt(&snapshot, TEST_RESTORE)?;
     Ok(Proven {
         age: time::age(snapshot.age()),
         parts: parts(&output.text()),

@@ -253,7 +253,8 @@ enum Trouble {
     Other,
 }
 
-/// restic has exit codes for them since 0.17; before, it only says so.
+/// Classifies a failure of restic. Since 0.17, restic has exit codes for a wrong password and a missing repository. For
+/// older versions, and for a format that is too new, this parses its standard error.
 fn judge(code: Option<i32>, said: &str) -> Trouble {
     let says = |words: &[&str]| words.iter().any(|word| said.contains(word));
     let gone = ["no such file", "does not exist", "not exist", "(404)", "NoSuchKey"];

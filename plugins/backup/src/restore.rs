@@ -7,7 +7,7 @@ use crate::inputs::{Existing, Restore};
 use crate::repository::{self, COMMON, DATABASES, Item, Repository, Snapshot, check_databases, said};
 use crate::save::check;
 
-/// Puts one thing into its place, or takes that back.
+/// Puts one thing into its place, or undoes that.
 pub(crate) const RESTORE: &str = include_str!("../scripts/restore.sh");
 /// How a place is now.
 pub(crate) const STATE: &str = include_str!("../scripts/state.sh");

@@ -121,7 +121,7 @@ pub(crate) fn start(stack: &Stack<'_>, options: &Options<'_>) -> Result<BTreeMap
         return Ok(BTreeMap::new());
     }
     if let Some(output) = outcome.output()? {
-        if !output.success() && output.stderr_text().contains("ContainerConfig") {
+        if !output.success() && is_compose_too_old(&output.stderr_text()) {
             fail!(
                 "this old docker-compose can't replace containers of a newer Docker: run `docker-compose down` in {} (never with -v), then resume",
                 stack.path
@@ -225,4 +225,10 @@ fn is(names: &[String]) -> String {
 fn running(stack: &Stack<'_>) -> Result<BTreeMap<String, String>> {
     let all = Container::read(&stack.cmd("containers").observe()?.ok()?.text())?;
     Ok(all.iter().filter(|one| one.running).map(|one| (one.service.clone(), one.name().to_owned())).collect())
+}
+
+/// True if `docker-compose up` (version 1) has crashed with `KeyError: 'ContainerConfig'`. It does so when it replaces
+/// a container, because newer versions of Docker no longer report that field.
+fn is_compose_too_old(stderr: &str) -> bool {
+    stderr.contains("ContainerConfig")
 }

@@ -108,6 +108,8 @@ fn to_go_back_to(history: &[Revision]) -> Option<u64> {
     Some(installed.find(|revision| revision.status == "deployed").unwrap_or(newest).revision)
 }
 
+/// Parses the JSON of `helm history`. Helm has no exit code for a release that isn't installed, so that case is
+/// recognised by its message `release: not found`.
 fn revisions(machine: &Machine, output: &Output) -> Result<Vec<Revision>> {
     let said = output.text();
     if said.contains("release: not found") {

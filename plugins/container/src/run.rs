@@ -123,7 +123,7 @@ pub(crate) const SAME: &str = include_str!("../scripts/container-same.sh");
 /// Puts the one that is there aside, and makes the new one. Where that fails, the old one comes back.
 pub(crate) const RUN: &str = include_str!("../scripts/container-run.sh");
 
-/// Takes that back. `$3` is when the earlier one was started again, `$4` whether it ran.
+/// Undoes that. `$3` is when the earlier one was started again, `$4` whether it ran.
 pub(crate) const BACK: &str = include_str!("../scripts/container-back.sh");
 
 /// Puts a container aside that is to be gone.
@@ -160,7 +160,7 @@ impl<'a> Container<'a> {
         let output = self.machine.cmd(argv).privileged().reads([self.facet()]).observe()?;
         if !output.success() {
             let said = output.stderr_text().to_lowercase();
-            ensure!(said.contains("no such"), "{}: {}", self.machine.name(), said.trim());
+            ensure!(is_missing_container(&said), "{}: {}", self.machine.name(), said.trim());
             return Ok(None);
         }
         let text = output.text();
@@ -168,7 +168,7 @@ impl<'a> Container<'a> {
         Ok(Some(Old { restart: restart.to_owned(), running: running.to_owned() }))
     }
 
-    /// Takes a change back that put the earlier one aside.
+    /// Undoes a change that put the earlier one aside.
     fn back(&self, old: Option<&Old>) -> Cmd<'a> {
         let (restart, running) = old.map_or(("", ""), |old| (old.restart.as_str(), old.running.as_str()));
         self.script(BACK, "back").args([restart, running])
@@ -353,6 +353,12 @@ pub(crate) fn verify(wanted: Wanted) -> Result<Vec<String>> {
         format!("{name} is not up ({}): see `{} logs {name}` on {}", said.trim(), engine.program(), machine.name())
     };
     Ok(said.map(wrong).into_iter().collect())
+}
+
+/// True if the standard error of `docker container inspect` or `podman container inspect`, in lower case, says `no such
+/// container` or `no such object`. Their exit codes are the same for other failures.
+fn is_missing_container(stderr: &str) -> bool {
+    stderr.contains("no such")
 }
 
 #[cfg(test)]

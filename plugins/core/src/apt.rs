@@ -151,7 +151,7 @@ fn update(machine: &Machine) -> Result<()> {
         let cmd = machine.cmd(["apt-get"]).args(WAIT).args(["--option", "APT::Update::Error-Mode=any", "update"]);
         let change = cmd.privileged().change("fetch the lists of packages").harmless();
         match change.alters(["path:/var/lib/apt", "path:/var/cache/apt"]).run_unjudged()? {
-            Outcome::Done(output) if tries < UPDATES && output.stderr_text().contains("/lists/lock") => {
+            Outcome::Done(output) if tries < UPDATES && are_lists_locked(&output.stderr_text()) => {
                 run::doing("waiting until another program has fetched the lists of packages");
                 run::pause(Period::seconds(5))?;
             }
@@ -212,6 +212,7 @@ fn installed(text: &str) -> Vec<String> {
     names
 }
 
+/// Returns the packages that apt would remove in addition to `names`, from the lines `Remv NAME` of its simulation.
 fn removed_besides(simulation: &str, names: &[String]) -> Vec<String> {
     let removed = simulation.lines().filter_map(|line| line.strip_prefix("Remv ")?.split_whitespace().next());
     removed.filter(|removed| !names.iter().any(|name| bare(name) == bare(removed))).map(str::to_owned).collect()
@@ -220,6 +221,11 @@ fn removed_besides(simulation: &str, names: &[String]) -> Vec<String> {
 /// Without the architecture: `libc6:i386`.
 fn bare(name: &str) -> &str {
     name.split_once(':').map_or(name, |(name, _)| name)
+}
+
+/// True if `apt-get update` says `Could not get lock /var/lib/apt/lists/lock`. Its exit code is 100 for every failure.
+fn are_lists_locked(stderr: &str) -> bool {
+    stderr.contains("/lists/lock")
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `confirmed`: a script that may cut off its own connection, and is taken back by the machine unless it can be reached again.
+//! `confirmed`: a script that may cut off its own connection, and is undone by the machine unless it can be reached again.
 
 use std::collections::BTreeMap;
 
@@ -50,7 +50,7 @@ pub(crate) fn converge(input: Input) -> Result<Outputs> {
     let machine = Machine::target("host")?;
     let Input { script, undo, undo_state, unless, env, window, addresses, alters } = input;
     let summary = format!(
-        "run the script: {}; taken back unless {} can be reached again within {window}",
+        "run the script: {}; undone unless {} can be reached again within {window}",
         first_line(&script),
         machine.name()
     );
@@ -85,7 +85,7 @@ mod tests {
         let mut world = World::new().machine(host);
         let inputs = json!({ "script": "turn-on", "undo": "turn-off", "unless": "is-on", "window": "30s" });
         let run = world.converges(converge, inputs.clone());
-        let summary = "run the script: turn-on; taken back unless n1 can be reached again within 30s";
+        let summary = "run the script: turn-on; undone unless n1 can be reached again within 30s";
         assert_eq!(run.summaries(), [summary]);
         assert_eq!(world.apply(converge, inputs).outputs, Ok(json!({ "changed": false })));
     }

@@ -34,7 +34,7 @@ pub(crate) struct Wanted {
 /// Fetches it beside its place, and keeps what was there.
 pub(crate) const GET: &str = include_str!("../scripts/download.sh");
 
-/// Takes that back.
+/// Undoes that.
 pub(crate) const UNGET: &str = include_str!("../scripts/download-undo.sh");
 
 /// Does the same, but keeps the file that is there.

@@ -157,7 +157,7 @@ pub(crate) fn converge(input: Input) -> Result<Outputs> {
             change.undo(&request(method, undo.url.as_deref().unwrap_or(&url), content(undo.body, undo.json)?)?)
         }
         None if harmless => change.harmless(),
-        None => change.undo_by_hand(format!("take back what {method} {url} has done")),
+        None => change.undo_by_hand(format!("undo what {method} {url} has done")),
     };
     let response = match change.send()? {
         Sent::Done(response) => response,

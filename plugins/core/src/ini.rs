@@ -1,4 +1,7 @@
 //! `ini`: one setting of a file with sections.
+//!
+//! The file is edited line by line, without an INI crate. Such a crate parses one dialect and writes the whole file
+//! again, whereas every other line has to stay as it is, byte for byte, in any dialect.
 
 use runbook_sdk::State;
 use runbook_sdk::placeholder::Placeholders;

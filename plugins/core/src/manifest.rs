@@ -1,7 +1,9 @@
-//! Manifests, read as kubectl reads them: YAML 1.1, as the library for Go has it.
+//! Parses Kubernetes manifests as kubectl does, with the YAML 1.1 of its Go library: `0755` is 493, `yes` is true, and
+//! `<<` merges.
 //!
-//! `0755` is 493, `yes` is true, `<<` merges. A plain scalar means more than a quoted one, so the parser's events are read here and not
-//! the values of a reader for YAML 1.2.
+//! This is the only module that uses `libyaml-safer` instead of `serde_yaml_ng`. The latter reads YAML 1.2, and returns
+//! the same string for `yes` and `"yes"`, so its values can't be corrected afterwards. Only the parser's events say
+//! whether a scalar was quoted, and `serde_yaml_ng` doesn't expose them.
 
 use std::collections::{HashMap, HashSet};
 

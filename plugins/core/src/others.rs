@@ -105,7 +105,7 @@ impl Manager {
         }
         let test = machine.cmd(["sh", "-c", NEEDED, "needed"]).args(names).privileged();
         let test = test.reads(["package", self.database]).observe()?;
-        if test.stderr_text().contains("is needed by (installed)") {
+        if has_dependents(&test.stderr_text()) {
             conflict!(
                 "other packages need {} on {}, and would be removed, too. If you want that, add them to `names`: {}",
                 names.join(", "),
@@ -115,6 +115,12 @@ impl Manager {
         }
         Ok(())
     }
+}
+
+/// True if rpm's test of a removal says `NAME is needed by (installed) OTHER`. Its exit code doesn't tell that from
+/// other failures.
+fn has_dependents(stderr: &str) -> bool {
+    stderr.contains("is needed by (installed)")
 }
 
 #[cfg(test)]

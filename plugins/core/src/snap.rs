@@ -75,11 +75,8 @@ fn refresh(
     if tracking.contains('…') {
         // `snap list` shortens what is long.
         let info = machine.cmd(["snap", "info", name]).reads(["snap", "path:/var/lib/snapd"]).observe()?.ok()?.text();
-        tracking = info
-            .lines()
-            .find_map(|line| line.strip_prefix("tracking:"))
-            .map(|channel| channel.trim().to_owned())
-            .context(format!("`snap info {name}` does not say which channel it tracks"))?;
+        tracking =
+            tracked_channel(&info).context(format!("`snap info {name}` does not say which channel it tracks"))?;
     }
     if full(&tracking) == full(channel) {
         return Ok(());
@@ -134,6 +131,11 @@ fn full(channel: &str) -> String {
         Some((risk, _)) if RISKS.contains(&risk) => format!("latest/{channel}"),
         Some(_) => channel.to_owned(),
     }
+}
+
+/// Returns the channel in the line `tracking: CHANNEL` of `snap info`.
+fn tracked_channel(info: &str) -> Option<String> {
+    info.lines().find_map(|line| line.strip_prefix("tracking:")).map(|channel| channel.trim().to_owned())
 }
 
 #[cfg(test)]

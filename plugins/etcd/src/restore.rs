@@ -31,7 +31,7 @@ pub(crate) const RESTORE: &str = include_str!("../scripts/restore.sh");
 /// Whether that was done.
 pub(crate) const RESTORED: &str = include_str!("../scripts/restored.sh");
 
-/// Takes it back.
+/// Undoes it.
 pub(crate) const BACK: &str = include_str!("../scripts/restore-undo.sh");
 
 pub(crate) fn converge(wanted: Wanted) -> Result<()> {

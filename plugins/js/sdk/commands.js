@@ -127,12 +127,12 @@ export class Cmd {
   /**
    * Runs it; it changes something, as `summary` says: short, imperative. An exit code other than 0 is an error. `doneWhen`: exit code 0
    * of this command, which only looks, says that it is done. `undo`: `inverse`, `harmless`, `irreversible` or `byHand`; nothing said:
-   * only a person can take it back. `check`: `guardedBy` or `checkedBy`; without one, an undo command runs unchecked. The rest as
+   * only a person can undo it. `check`: `guardedBy` or `checkedBy`; without one, an undo command runs unchecked. The rest as
    * `effect` has it.
    * @param {string} summary
    * @param {{ doneWhen?: Cmd | null, undo?: object, check?: object | null, timing?: string, alters?: string[], repeats?: boolean }} [how]
    */
-  change(summary, { doneWhen = null, undo = byHand(`take back by hand: ${summary}`), check = null, ...more } = {}) {
+  change(summary, { doneWhen = null, undo = byHand(`undo by hand: ${summary}`), check = null, ...more } = {}) {
     const done = doneWhen && doneWhen.toWit();
     return new Outcome(
       String(this),
@@ -150,7 +150,7 @@ export class Cmd {
 }
 
 /**
- * This command takes it back, where exit code 0 of `onlyIf` says that there is something to take back.
+ * This command undoes it, where exit code 0 of `onlyIf` says that there is something to undo.
  * @param {Cmd} command
  * @param {Cmd | null} onlyIf
  */
@@ -162,10 +162,10 @@ export const inverse = (command, onlyIf = null) => ({
 /** Leaving it as it is does no harm, and neither does doing it again. */
 export const harmless = () => ({ tag: "harmless" });
 
-/** It cannot be taken back; the consequence in words. The manifest's ask must say `irreversible`, too. */
+/** It cannot be undone; the consequence in words. The manifest's ask must say `irreversible`, too. */
 export const irreversible = (consequence) => ({ tag: "irreversible", val: consequence });
 
-/** Only a person can take it back. An undo ends as stuck here, and shows what to do. */
+/** Only a person can undo it. An undo ends as stuck here, and shows what to do. */
 export const byHand = (whatToDo) => ({ tag: "by-hand", val: whatToDo });
 
 /**

@@ -59,7 +59,7 @@ export class Machine {
       headers = {},
       body = "",
       ca = null,
-      undo = byHand(`take back by hand: ${summary}`),
+      undo = byHand(`undo by hand: ${summary}`),
       check = null,
       ...more
     } = {},

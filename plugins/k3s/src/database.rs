@@ -15,7 +15,7 @@ pub(crate) struct Wanted {
     aside: Option<String>,
 }
 
-/// Asks the database, loads the dump, and takes that back, as what it's called says.
+/// Asks the database, loads the dump, and undoes that, as what it's called says.
 pub(crate) const DATABASE: &str = include_str!("../scripts/database.sh");
 
 pub(crate) fn converge(wanted: Wanted) -> Result<()> {

@@ -1,5 +1,7 @@
 //! What a cluster knows of its nodes, and how it is.
 
+use std::fmt;
+
 use runbook_sdk::Cmd;
 use runbook_sdk::prelude::*;
 use runbook_sdk::run::{Probe, wait_until};
@@ -90,7 +92,7 @@ fn wait_for_nodes(
     Ok(seen)
 }
 
-/// The nodes, as soon as the control plane is ready or one of its machines is away. A machine that has just begun the cluster, got its network or
+/// The nodes, as soon as the control plane is ready or one of its machines is down. A machine that has just begun the cluster, got its network or
 /// booted is neither for a while.
 pub(crate) fn settled(member: &Machine) -> Result<Vec<Node>> {
     wait_for_nodes(member, "the control plane to be ready", Period::minutes(10), |nodes| {
@@ -104,7 +106,7 @@ pub(crate) fn settled(member: &Machine) -> Result<Vec<Node>> {
     })
 }
 
-/// Nobody joins while a member of the control plane is away: one more vote makes it harder to agree, not easier.
+/// Nobody joins while a member of the control plane is down: one more vote makes it harder to agree, not easier.
 pub(crate) fn require_whole(member: &Machine, nodes: &[Node]) -> Result<()> {
     let away: Vec<&str> = nodes
         .iter()
@@ -126,27 +128,52 @@ pub(crate) fn require_whole(member: &Machine, nodes: &[Node]) -> Result<()> {
     Ok(())
 }
 
-/// What is wrong with the members of etcd, as one that is asked tells it.
-pub(crate) fn votes_missing(member: &Machine) -> Result<Option<String>> {
+/// Asks a member for the health of all members of etcd. Returns `None` if all are healthy.
+pub(crate) fn votes_missing(member: &Machine) -> Result<Option<EtcdTrouble>> {
     let output = etcdctl(member, "run", &["endpoint", "health", "--cluster"]).observe()?;
-    // etcd 3.4 says it on its standard error.
-    let said = [output.lines(), output.stderr_text().lines().map(str::to_owned).collect()].concat();
-    Ok(if output.success() { None } else { Some(arithmetic(&said)) })
+    // etcd 3.4 prints the result on its standard error.
+    let lines = [output.lines(), output.stderr_text().lines().map(str::to_owned).collect()].concat();
+    Ok(if output.success() { None } else { Some(EtcdTrouble::parse(&lines)) })
 }
 
-fn arithmetic(said: &[String]) -> String {
-    let healthy = said.iter().filter(|line| line.contains(" is healthy")).count();
-    let sick: Vec<&str> =
-        said.iter().filter(|line| line.contains(" is unhealthy")).filter_map(|line| line.split(' ').next()).collect();
-    let all = healthy + sick.len();
-    if all == 0 {
-        return format!("etcd doesn't answer: {}", said.last().map(String::as_str).unwrap_or_default());
+/// The reason why a health check of etcd has failed.
+#[derive(Debug)]
+pub(crate) enum EtcdTrouble {
+    /// etcdctl has named no member. The string is its last line.
+    NoAnswer(String),
+    /// `healthy` members have answered, and those with the client URLs in `down` haven't.
+    MembersDown { healthy: usize, down: Vec<String> },
+}
+
+impl EtcdTrouble {
+    /// Parses the lines `URL is healthy: ...` and `URL is unhealthy: ...` of `etcdctl endpoint health`.
+    fn parse(lines: &[String]) -> Self {
+        let healthy = lines.iter().filter(|line| line.contains(" is healthy")).count();
+        let unhealthy = lines.iter().filter(|line| line.contains(" is unhealthy"));
+        let down: Vec<String> = unhealthy.filter_map(|line| line.split(' ').next()).map(str::to_owned).collect();
+        if healthy == 0 && down.is_empty() {
+            return Self::NoAnswer(lines.last().cloned().unwrap_or_default());
+        }
+        Self::MembersDown { healthy, down }
     }
-    format!(
-        "{healthy} of {all} members of etcd are healthy, and {} are needed; {} is away",
-        all / 2 + 1,
-        sick.join(", ")
-    )
+
+    /// True if the member with this client URL is the only one that is down.
+    pub(crate) fn is_only(&self, url: &str) -> bool {
+        matches!(self, Self::MembersDown { down, .. } if *down == [url])
+    }
+}
+
+impl fmt::Display for EtcdTrouble {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoAnswer(last_line) => write!(f, "etcd doesn't answer: {last_line}"),
+            Self::MembersDown { healthy, down } => {
+                let all = healthy + down.len();
+                let (needed, down) = (all / 2 + 1, down.join(", "));
+                write!(f, "{healthy} of {all} members of etcd are healthy, and {needed} are needed; {down} is down")
+            }
+        }
+    }
 }
 
 /// Waits until the cluster has a node, it is ready, and all votes are there.
@@ -155,7 +182,7 @@ pub(crate) fn wait_ready(member: &Machine, name: &str) -> Result<()> {
         Ok(match nodes.iter().find(|node| node.name == name) {
             Some(Node { trouble: None, .. }) => match votes_missing(member)? {
                 None => Probe::Ready(()),
-                Some(trouble) => Probe::NotYet(trouble),
+                Some(trouble) => Probe::NotYet(trouble.to_string()),
             },
             Some(Node { trouble: Some(trouble), .. }) => Probe::NotYet(trouble.clone()),
             None => Probe::NotYet("the cluster does not know it yet".to_owned()),
@@ -188,8 +215,10 @@ mod tests {
             "Error: unhealthy cluster",
         ];
         let said = said.map(str::to_owned);
-        let wanted = "1 of 2 members of etcd are healthy, and 2 are needed; https://192.0.2.2:2379 is away";
-        assert_eq!(arithmetic(&said), wanted);
-        assert_eq!(arithmetic(&said[2..]), "etcd doesn't answer: Error: unhealthy cluster");
+        let wanted = "1 of 2 members of etcd are healthy, and 2 are needed; https://192.0.2.2:2379 is down";
+        let trouble = EtcdTrouble::parse(&said);
+        assert_eq!(trouble.to_string(), wanted);
+        assert!(trouble.is_only("https://192.0.2.2:2379") && !trouble.is_only("https://192.0.2.1:2379"));
+        assert_eq!(EtcdTrouble::parse(&said[2..]).to_string(), "etcd doesn't answer: Error: unhealthy cluster");
     }
 }

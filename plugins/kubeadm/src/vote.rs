@@ -93,9 +93,9 @@ pub(crate) fn converge(_: Nothing) -> Result<()> {
     // Once it has data, the list of members in it counts no more.
     if mine.as_deref().is_none_or(|mine| image(mine) != image(&model)) {
         // It stops for a moment. If it's the only one in trouble, the new manifest may be what it needs.
-        let alone = format!("; https://{own}:2379 is away");
+        let client_url = format!("https://{own}:2379");
         if mine.is_some()
-            && let Some(trouble) = votes_missing(&member)?.filter(|trouble| !trouble.ends_with(&alone))
+            && let Some(trouble) = votes_missing(&member)?.filter(|trouble| !trouble.is_only(&client_url))
         {
             fail!("{trouble}. Bring it back first, since {name} has to restart its etcd");
         }
@@ -118,7 +118,7 @@ pub(crate) fn converge(_: Nothing) -> Result<()> {
         return Ok(());
     }
     wait_until("all members of etcd to be healthy", Period::minutes(3), Period::seconds(3), || {
-        Ok(votes_missing(&member)?.map_or(Probe::Ready(()), Probe::NotYet))
+        Ok(votes_missing(&member)?.map_or(Probe::Ready(()), |trouble| Probe::NotYet(trouble.to_string())))
     })
 }
 

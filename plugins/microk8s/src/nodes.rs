@@ -37,7 +37,8 @@ pub(crate) enum Status {
     Down(String),
 }
 
-/// Its exit code says nothing: it is 0 for a node that is stopped, too.
+/// Runs `microk8s status` and parses the first line of its output. The exit code is of no use: it is 0 for a stopped
+/// node, too.
 pub(crate) fn status(machine: &Machine) -> Result<Status> {
     let output = microk8s(machine, ["status", "--format", "short"]).observe()?;
     let said = if output.text().is_empty() { output.stderr_text() } else { output.text() };

@@ -25,7 +25,7 @@ use words::{How, Takeover, Words};
 const LOOK: &str = include_str!("static_ip/look.sh");
 /// Whether netplan understands its files, with others in their places.
 const TRY: &str = include_str!("static_ip/try.sh");
-/// The change, and what takes it back.
+/// The change, and its undo.
 const TAKE: &str = include_str!("static_ip/take.sh");
 
 /// What stands under `outputs`.
@@ -303,7 +303,7 @@ impl Site {
             (false, Mode::Primary) => format!(" instead of {}", others.join(", ")),
         };
         let summary = format!(
-            "take {} on {}{others}, by {}; taken back unless {} answers within {}",
+            "take {} on {}{others}, by {}; undone unless {} answers within {}",
             wish.address,
             takeover.interface,
             takeover.how.name(),

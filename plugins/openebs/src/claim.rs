@@ -1,4 +1,4 @@
-//! A claim, and the claim that its copy is made for.
+//! A PVC, and the PVC that its copy is made for.
 
 use serde_json::{Value, json};
 
@@ -56,7 +56,7 @@ impl Claim {
         crate::json::items(&self.0, "/spec/accessModes").iter().filter_map(Value::as_str).collect()
     }
 
-    /// The same claim, as if it had been made with another access mode: no claim can change its own.
+    /// The same PVC, as if it had been made with another access mode: no PVC can change its own.
     pub(crate) fn with_mode(mut self, mode: Option<&str>) -> Self {
         if let Some(mode) = mode {
             self.0["spec"]["accessModes"] = json!([mode]);
@@ -74,7 +74,7 @@ impl Claim {
         annotation(&self.0, "volume.kubernetes.io/selected-node")
     }
 
-    /// UID of the claim that this one holds the copy for; none where it is not one of ours.
+    /// UID of the PVC that this one holds the copy for; none where it is not one of ours.
     pub(crate) fn copy_of(&self) -> Option<&str> {
         (label(&self.0, "app.kubernetes.io/managed-by") == Some("runbook")).then(|| annotation(&self.0, marks::OF))?
     }
@@ -84,7 +84,7 @@ impl Claim {
         annotation(&self.0, marks::COPIED).is_some()
     }
 
-    /// The claim that the copy is made for; `volume` where the one to use is known already.
+    /// The PVC that the copy is made for; `volume` where the one to use is known already.
     pub(crate) fn for_copy(&self, class: &str, size: &str, node: &str, volume: Option<&str>) -> Value {
         let copy = marks::copy_claim(self.namespace(), self.name());
         let mut manifest = json!({
@@ -114,7 +114,7 @@ impl Claim {
 pub(crate) mod tests {
     use super::*;
 
-    /// A claim as a bound one looks.
+    /// A PVC as a bound one looks.
     pub(crate) fn bound(name: &str, class: &str, volume: &str) -> Claim {
         Claim(json!({
             "apiVersion": "v1", "kind": "PersistentVolumeClaim",

@@ -1,14 +1,14 @@
-//! Who uses a claim, and how each of them is made to stand still.
+//! Who uses a PVC, and how each of them is made to stand still.
 
 use runbook_sdk::prelude::*;
 
 use crate::json::{annotation, controller, items, leaving, name, text};
 use crate::marks;
 
-/// Kinds with replicas, as a claim's users can be.
+/// Kinds with replicas, as a PVC's users can be.
 const WITH_REPLICAS: [&str; 4] = ["Deployment", "StatefulSet", "ReplicaSet", "ReplicationController"];
 
-/// Everything in a namespace that can use a claim.
+/// Everything in a namespace that can use a PVC.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Objects(Vec<Value>);
 
@@ -34,14 +34,14 @@ pub(crate) struct Timer {
     pub(crate) live: Value,
 }
 
-/// The users of a claim.
+/// The users of a PVC.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Consumers {
     pub(crate) scalable: Vec<Scalable>,
     pub(crate) timers: Vec<Timer>,
-    /// Pods that have ended, and hold the claim as long as they are there: name and UID.
+    /// Pods that have ended, and hold the PVC as long as they are there: name and UID.
     pub(crate) ended: Vec<(String, String)>,
-    /// All pods that refer to the claim, as the API server has them.
+    /// All pods that refer to the PVC, as the API server has them.
     pub(crate) holders: Vec<Value>,
     /// Pods that run, start or end, and where.
     pub(crate) pods: Vec<String>,
@@ -78,7 +78,7 @@ impl Objects {
         self.of_kind(kind).find(|object| name(object) == named)
     }
 
-    /// The users of a claim; the pods of the job `own` are not counted.
+    /// The users of a PVC; the pods of the job `own` are not counted.
     pub(crate) fn users(&self, claim: &str, own: &str) -> Consumers {
         let mut users = Consumers::default();
         for kind in WITH_REPLICAS {
@@ -136,7 +136,7 @@ impl Objects {
         let when_scaled = text(object, "/spec/persistentVolumeClaimRetentionPolicy/whenScaled");
         if when_scaled == "Delete" && makes(object, claim) && replicas > 0 {
             users.unstoppable.push(format!(
-                "StatefulSet {} deletes its claims when it is scaled down: set \
+                "StatefulSet {} deletes its PVCs when it is scaled down: set \
                  spec.persistentVolumeClaimRetentionPolicy.whenScaled to Retain",
                 name(object)
             ));
@@ -236,7 +236,7 @@ fn uses(object: &Value, spec: &str, claim: &str) -> bool {
     volumes.iter().any(|volume| volume["persistentVolumeClaim"]["claimName"] == claim)
 }
 
-/// Whether a StatefulSet makes the claim from a template: `TEMPLATE-STATEFULSET-ORDINAL`.
+/// Whether a StatefulSet makes the PVC from a template: `TEMPLATE-STATEFULSET-ORDINAL`.
 fn makes(object: &Value, claim: &str) -> bool {
     items(object, "/spec/volumeClaimTemplates").iter().any(|template| {
         let ordinal = claim.strip_prefix(&format!("{}-{}-", name(template), name(object)));

@@ -55,7 +55,7 @@ struct Said {
 ///
 /// # Errors
 ///
-/// What kept the Job from starting or from ending well; `failed` where both sides differ. The claim is as it was then.
+/// What kept the Job from starting or from ending well; `failed` where both sides differ. The PVC is as it was then.
 pub(crate) fn run(cluster: &Cluster, task: &Task<'_>) -> Result<Option<Copied>> {
     let Input { namespace, claim, .. } = task.input;
     let job = marks::job(namespace, claim);
@@ -64,7 +64,7 @@ pub(crate) fn run(cluster: &Cluster, task: &Task<'_>) -> Result<Option<Copied>> 
         cluster.delete(&job).uid(text(&left, "/metadata/uid")).dependents(Propagation::Foreground).run()?;
         cluster.wait(&job, &Condition::Absent, GONE)?;
     }
-    // Also where the step fails: a copy that goes on is of no use, and its pod holds the claim.
+    // Also where the step fails: a copy that goes on is of no use, and its pod holds the PVC.
     cluster.delete(&job).summary(format!("delete {job}")).at_step_end().run()?;
     if live.is_none() {
         cluster.apply(&manifest(task))?.summary(format!("copy the data with {job}")).run()?;
@@ -84,7 +84,7 @@ pub(crate) fn run(cluster: &Cluster, task: &Task<'_>) -> Result<Option<Copied>> 
     }
 }
 
-/// Deletes the Job, and waits until neither it nor its pods hold the claims.
+/// Deletes the Job, and waits until neither it nor its pods hold the PVCs.
 ///
 /// # Errors
 ///
@@ -133,7 +133,7 @@ pub(crate) fn manifest(task: &Task<'_>) -> Value {
                     "restartPolicy": "Never",
                     "terminationGracePeriodSeconds": 5,
                     "automountServiceAccountToken": false,
-                    // Not nodeName: without the scheduler nothing would bind the new claim.
+                    // Not nodeName: without the scheduler nothing would bind the new PVC.
                     "nodeSelector": { "kubernetes.io/hostname": place.hostname },
                     "tolerations": [{ "operator": "Exists" }],
                     "securityContext": { "runAsUser": 0, "runAsGroup": 0 },
@@ -200,7 +200,7 @@ fn started(cluster: &Cluster, task: &Task<'_>, job: &ObjectRef) -> Result<()> {
             })
         });
     started.context(format!(
-        "the copy did not start on node {} (image {}, claim {})",
+        "the copy did not start on node {} (image {}, PVC {})",
         task.place.hostname,
         task.input.image,
         marks::copy_claim(&task.input.namespace, &task.input.claim).name
@@ -258,7 +258,7 @@ fn judge(task: &Task<'_>, said: &Said) -> Result<Copied> {
             )
         }
         Some("not-empty") => conflict!(
-            "the volume of claim {copy} holds something that this did not put there: if it is not needed, clear it, then run this \
+            "the volume of PVC {copy} holds something that this did not put there: if it is not needed, clear it, then run this \
              again"
         ),
         Some("no-volume") => fail!("the copying pod did not get its volumes"),

@@ -1,4 +1,4 @@
-//! What is left to tidy once the claim is on its new volume.
+//! What is left to tidy once the PVC is on its new volume.
 
 use runbook_sdk::Condition;
 use runbook_sdk::prelude::*;

@@ -7,7 +7,7 @@ use runbook_sdk::prelude::*;
 /// What stands under `with`.
 #[derive(Debug, Clone, Input)]
 pub(crate) struct Input {
-    /// Namespace of the claim.
+    /// Namespace of the PVC.
     #[input(min_length = 1)]
     pub(crate) namespace: String,
     /// Name of the PersistentVolumeClaim. It stays the same.
@@ -16,11 +16,11 @@ pub(crate) struct Input {
     /// The new storage class. It can also be one without a provisioner (static volumes).
     #[input(default = "openebs-hostpath", min_length = 1)]
     pub(crate) to_class: String,
-    /// The storage class that the claim must have now. Any other one is refused. By default, any class is accepted.
+    /// The storage class that the PVC must have now. Any other one is refused. By default, any class is accepted.
     pub(crate) from_class: Option<String>,
     /// Size of the new volume, such as "10Gi". It can't be smaller than before. By default, it stays the same.
     pub(crate) size: Option<String>,
-    /// Access mode for the new volume, such as "ReadWriteOnce" for a shared claim whose pods may all run on one node.
+    /// Access mode for the new volume, such as "ReadWriteOnce" for a shared PVC whose pods may all run on one node.
     /// By default, it stays the same.
     pub(crate) access_mode: Option<AccessMode>,
     /// Node that has the data. Only needed if neither the volume nor a running pod tells.
@@ -41,7 +41,7 @@ pub(crate) struct Input {
     #[input(default = true)]
     pub(crate) keep_old: bool,
     /// Until the end of the step, pauses the Argo CD Applications, Flux Kustomizations and HelmReleases that manage the
-    /// workload or the claim.
+    /// workload or the PVC.
     #[input(default = true)]
     pub(crate) pause_gitops: bool,
     /// More of them to pause, as KIND/NAMESPACE/NAME, if they can't be found by labels.
@@ -53,7 +53,7 @@ pub(crate) struct Input {
 }
 
 impl Input {
-    /// `NAMESPACE/NAME` of the claim.
+    /// `NAMESPACE/NAME` of the PVC.
     pub(crate) fn key(&self) -> String {
         format!("{}/{}", self.namespace, self.claim)
     }

@@ -14,15 +14,15 @@ pub(crate) const POLICY: &str = "runbook/reclaim-policy-before";
 pub(crate) const FROM: &str = "runbook/migrated-from";
 /// On the old volume: the new one.
 pub(crate) const TO: &str = "runbook/migrated-to";
-/// On the new volume: what the copy came to, as JSON. On the claim of the copy: its volume holds a whole copy of ours.
+/// On the new volume: what the copy came to, as JSON. On the PVC of the copy: its volume holds a whole copy of ours.
 pub(crate) const COPIED: &str = "runbook/copied";
-/// On the new volume, as long as the migration is not finished: `NAMESPACE/NAME` of the claim that it is for.
+/// On the new volume, as long as the migration is not finished: `NAMESPACE/NAME` of the PVC that it is for.
 pub(crate) const FOR: &str = "runbook/migration-for";
-/// On the new volume, as long as the migration is not finished: the manifest of the claim that is to be made on it.
+/// On the new volume, as long as the migration is not finished: the manifest of the PVC that is to be made on it.
 pub(crate) const CLAIM: &str = "runbook/migration-claim";
-/// On the claim that the copy is made for: UID of the claim that moves.
+/// On the PVC that the copy is made for: UID of the PVC that moves.
 pub(crate) const OF: &str = "runbook/migration-of";
-/// On the claim that the copy is made for: the node of the data.
+/// On the PVC that the copy is made for: the node of the data.
 pub(crate) const NODE: &str = "runbook/migration-node";
 /// On the copying Job: generations of the workload that stood still when it began.
 pub(crate) const STILL: &str = "runbook/migration-still";
@@ -30,12 +30,12 @@ pub(crate) const STILL: &str = "runbook/migration-still";
 /// What [`SUSPENDED`] says.
 pub(crate) const BY: &str = "openebs-migrate";
 
-/// The claim that moves.
+/// The PVC that moves.
 pub(crate) fn claim(namespace: &str, name: &str) -> ObjectRef {
     ObjectRef::new("PersistentVolumeClaim", name).namespace(namespace)
 }
 
-/// The claim that the copy is made for.
+/// The PVC that the copy is made for.
 pub(crate) fn copy_claim(namespace: &str, name: &str) -> ObjectRef {
     claim(namespace, &format!("{name}-mig"))
 }
@@ -51,7 +51,7 @@ pub(crate) fn job_name(claim: &str) -> String {
     if claim.len() <= LONGEST {
         return format!("runbook-migrate-{claim}");
     }
-    // FNV-1a: the same for the same claim, and different enough.
+    // FNV-1a: the same for the same PVC, and different enough.
     let hash = claim.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
     let start = claim[..LONGEST - 9].trim_end_matches(['.', '-']);
     format!("runbook-migrate-{start}-{hash:08x}")

@@ -13,7 +13,7 @@ use crate::stage::{self, Stage};
 use crate::volume::Volume;
 use crate::{finish, json, marks, pause, refuse, switch};
 
-/// Moves the claim to its class; carries on where an earlier try was interrupted.
+/// Moves the PVC to its class; carries on where an earlier try was interrupted.
 ///
 /// # Errors
 ///
@@ -31,18 +31,17 @@ pub(crate) fn converge(input: Input) -> Result<Output> {
         }
         (Stage::Done, Some(claim)) => done(&cluster, &input, &claim, &volumes),
         (Stage::Switch { volume }, claim) => go_on(&cluster, &input, claim.as_ref(), &volumes, &volume),
-        (Stage::Copy { .. } | Stage::Done, None) => Err(Error::failed("there is no claim")),
+        (Stage::Copy { .. } | Stage::Done, None) => Err(Error::failed("there is no PVC")),
     }
 }
 
 fn named<'a>(volumes: &'a [Volume], name: &str) -> Result<&'a Volume> {
     let volume = volumes.iter().find(|volume| volume.name() == name);
-    volume.ok_or_else(|| {
-        Error::conflict(format!("PersistentVolume {name} is not there: the claim that names it is lost"))
-    })
+    volume
+        .ok_or_else(|| Error::conflict(format!("PersistentVolume {name} is not there: the PVC that names it is lost")))
 }
 
-/// From a claim on its old volume to the same claim on a new one.
+/// From a PVC on its old volume to the same PVC on a new one.
 fn move_data(
     cluster: &Cluster,
     input: &Input,
@@ -78,12 +77,12 @@ fn move_data(
     )?;
     let lost = claim.lost_fields();
     if !lost.is_empty() {
-        warn!("the new claim {} can't keep {}: remove that from its manifest, too", input.key(), lost.join(" and "));
+        warn!("the new PVC {} can't keep {}: remove that from its manifest, too", input.key(), lost.join(" and "));
     }
     if !managers.is_empty() {
         let names: Vec<String> = managers.iter().map(|manager| manager.object.to_string()).collect();
         warn!(
-            "{} manage this: if claim {} is in a git repository, change its storageClassName to {} there, or their sync fails \
+            "{} manage this: if PVC {} is in a git repository, change its storageClassName to {} there, or their sync fails \
              after this step",
             names.join(", "),
             input.claim,
@@ -118,7 +117,7 @@ fn move_data(
     }
 }
 
-/// From a new volume with all the data to the claim on it.
+/// From a new volume with all the data to the PVC on it.
 fn go_on(cluster: &Cluster, input: &Input, claim: Option<&Claim>, volumes: &[Volume], new: &str) -> Result<Output> {
     let new = named(volumes, new)?;
     let kept = new.annotation(marks::CLAIM).unwrap_or_default();
@@ -129,13 +128,13 @@ fn go_on(cluster: &Cluster, input: &Input, claim: Option<&Claim>, volumes: &[Vol
     ))?;
     if new.class() != input.to_class {
         conflict!(
-            "claim {} was on its way to class {} when it was interrupted: finish that first, with to_class = {:?}",
+            "PVC {} was on its way to class {} when it was interrupted: finish that first, with to_class = {:?}",
             input.key(),
             new.class(),
             new.class()
         );
     }
-    info!("claim {} was on its way to volume {}: going on from there", input.key(), new.name());
+    info!("PVC {} was on its way to volume {}: going on from there", input.key(), new.name());
     let (users, managers) = who(cluster, input, claim)?;
     refuse::users(cluster, input, &users)?;
     pause::stop(cluster, &input.namespace, &input.claim, &users, &managers)?;
@@ -148,7 +147,7 @@ fn go_on(cluster: &Cluster, input: &Input, claim: Option<&Claim>, volumes: &[Vol
     if bound { finish::run(cluster, input, &new) } else { Ok(finish::outputs(&new)) }
 }
 
-/// The claim is where it should be: only what an interruption left is put right.
+/// The PVC is where it should be: only what an interruption left is put right.
 fn done(cluster: &Cluster, input: &Input, claim: &Claim, volumes: &[Volume]) -> Result<Output> {
     let new = named(volumes, claim.volume())?;
     let users = Objects::look(cluster, &input.namespace)?.users(&input.claim, &marks::job_name(&input.claim));
@@ -157,7 +156,7 @@ fn done(cluster: &Cluster, input: &Input, claim: &Claim, volumes: &[Volume]) -> 
     finish::run(cluster, input, new)
 }
 
-/// Who uses the claim, and who manages them.
+/// Who uses the PVC, and who manages them.
 fn who(cluster: &Cluster, input: &Input, claim: Option<&Claim>) -> Result<(Consumers, Vec<Manager>)> {
     let users = Objects::look(cluster, &input.namespace)?.users(&input.claim, &marks::job_name(&input.claim));
     let managers =
@@ -190,7 +189,7 @@ fn place(
     let made_for = copy.and_then(|copy| json::annotation(&copy.0, marks::NODE));
     if let Some(other) = made_for.filter(|other| *other != hostname) {
         conflict!(
-            "claim {}-mig was made for the copy on node {other}, and the data is on {hostname}: delete that claim, then run this \
+            "PVC {}-mig was made for the copy on node {other}, and the data is on {hostname}: delete that PVC, then run this \
              again",
             input.claim
         );
@@ -202,7 +201,7 @@ fn place(
 fn retain(cluster: &Cluster, old: &Volume) -> Result<()> {
     let object = marks::volume(old.name());
     if let Some(patch) = old.retain() {
-        cluster.patch_merge(&object, &patch).summary(format!("keep {object} when its claim goes")).run()?;
+        cluster.patch_merge(&object, &patch).summary(format!("keep {object} when its PVC goes")).run()?;
         if switch::get(cluster, old.name())?.policy() != "Retain" {
             conflict!("{object} did not keep its reclaim policy Retain: somebody else changes it; nothing was deleted");
         }
@@ -210,7 +209,7 @@ fn retain(cluster: &Cluster, old: &Volume) -> Result<()> {
     Ok(())
 }
 
-/// The claim that the copy is made for: whether its volume holds an earlier copy of ours, and the claim as it is.
+/// The PVC that the copy is made for: whether its volume holds an earlier copy of ours, and the PVC as it is.
 fn target(
     cluster: &Cluster,
     input: &Input,
@@ -229,7 +228,7 @@ fn target(
         let keep = marks::volume(volume);
         cluster
             .patch_merge(&keep, &Volume::reserve(&input.namespace, &object.name))
-            .summary(format!("keep {keep} for claim {}", object.name))
+            .summary(format!("keep {keep} for PVC {}", object.name))
             .run()?;
     }
     cluster

@@ -23,7 +23,7 @@ pub(crate) struct Place {
 pub(crate) struct Hints {
     /// What the owner says.
     pub(crate) said: Option<String>,
-    /// Nodes on which pods with the claim run.
+    /// Nodes on which pods with the PVC run.
     pub(crate) running: Vec<String>,
     /// Nodes that were noted: by the scheduler for the first pod, or by an earlier try.
     pub(crate) noted: Vec<String>,

@@ -1,5 +1,5 @@
 //! Finds what would hold the migration up after the application has been stopped: a dry run of each create and delete, and whatever keeps
-//! the claim from going away.
+//! the PVC from going away.
 
 use runbook_sdk::placement;
 use runbook_sdk::prelude::*;
@@ -10,14 +10,14 @@ use crate::copy::{self, Task};
 use crate::json::{items, name};
 use crate::{marks, quota};
 
-/// Finalizers that Kubernetes removes by itself once nothing uses the claim, or the pod has ended.
+/// Finalizers that Kubernetes removes by itself once nothing uses the PVC, or the pod has ended.
 const PASSING: [&str; 4] =
     ["kubernetes.io/pvc-protection", "batch.kubernetes.io/job-tracking", "foregroundDeletion", "orphan"];
 
 /// The objects that the migration will create.
 pub(crate) struct Upcoming<'a> {
     pub(crate) task: &'a Task<'a>,
-    /// The claim for the copy, unless an earlier try has left it.
+    /// The PVC for the copy, unless an earlier try has left it.
     pub(crate) copy_claim: Option<&'a Value>,
     pub(crate) new_claim: &'a Value,
     pub(crate) class: &'a Value,
@@ -45,12 +45,12 @@ pub(crate) fn check(cluster: &Cluster, upcoming: &Upcoming<'_>, users: &Consumer
     let mut pod_refusal =
         refusal(cluster.check_create(&copy::pod_of(&job)))?.filter(|why| !quota::fits_without(why, &pods));
     // The Job's controller creates the real pod, so the user needs no right to.
-    if pod_refusal.take_if(|why| why.contains(r#"cannot create resource "pods""#)).is_some() {
+    if pod_refusal.take_if(|why| may_not_create_pods(why)).is_some() {
         warn!(
             "the user of the kubeconfig may not create pods, so it's unknown whether quotas and policies admit the copying pod"
         );
     }
-    found.extend(pod_refusal.map(|why| match why.contains("must specify") || why.contains(" usage per ") {
+    found.extend(pod_refusal.map(|why| match needs_resources(&why) {
         true => format!(
             "{why}. Set `resources` for the copying pod, such as {{ limits = {{ cpu = \"1\", memory = \"256Mi\" }} }}"
         ),
@@ -62,7 +62,7 @@ pub(crate) fn check(cluster: &Cluster, upcoming: &Upcoming<'_>, users: &Consumer
     if let Some(manifest) = copy_claim {
         found.extend(refusal(cluster.check_create(manifest))?);
     }
-    // It takes the place of the claim for the copy, which has its size and class.
+    // It takes the place of the PVC for the copy, which has its size and class.
     found.extend(refusal(cluster.check_create(new_claim))?.filter(|why| !quota::is_exceeded(why)));
 
     let ended = users.ended.iter().map(|(pod, _)| ObjectRef::new("Pod", pod).namespace(namespace));
@@ -72,7 +72,7 @@ pub(crate) fn check(cluster: &Cluster, upcoming: &Upcoming<'_>, users: &Consumer
     if found.is_empty() {
         return Ok(());
     }
-    conflict!("claim {} can't be moved, so nothing was stopped:\n- {}", input.key(), found.join("\n- "));
+    conflict!("PVC {} can't be moved, so nothing was stopped:\n- {}", input.key(), found.join("\n- "));
 }
 
 /// Returns why the API server refuses a dry run. A plan may not know yet, because of earlier steps.
@@ -86,9 +86,22 @@ fn refusal(answer: Result<()>) -> Result<Option<String>> {
     }
 }
 
-/// Names the finalizers that would keep the claim, or a pod that holds it, from going away.
+/// True if the API server's message says that RBAC forbids creating pods: `User "ann" cannot create resource "pods"`.
+///
+/// RBAC, quotas and limit ranges all refuse with the status reason `Forbidden`, so only the message tells them apart.
+fn may_not_create_pods(refusal: &str) -> bool {
+    refusal.contains(r#"cannot create resource "pods""#)
+}
+
+/// True if the API server's message asks for other requests or limits: `must specify limits.cpu` from a ResourceQuota,
+/// or `maximum cpu usage per Container is 1` from a LimitRange.
+fn needs_resources(refusal: &str) -> bool {
+    refusal.contains("must specify") || refusal.contains(" usage per ")
+}
+
+/// Names the finalizers that would keep the PVC, or a pod that holds it, from going away.
 fn finalizers(claim: &Claim, pods: &[Value]) -> Vec<String> {
-    let objects = std::iter::once(("claim", &claim.0)).chain(pods.iter().map(|pod| ("pod", pod)));
+    let objects = std::iter::once(("PVC", &claim.0)).chain(pods.iter().map(|pod| ("pod", pod)));
     let named = objects.flat_map(|(kind, object)| {
         let all = items(object, "/metadata/finalizers").iter().filter_map(Value::as_str);
         all.filter(|finalizer| !PASSING.contains(finalizer)).map(move |finalizer| {
@@ -123,7 +136,7 @@ mod tests {
         claim.0["metadata"]["finalizers"] = json!(["kubernetes.io/pvc-protection", "example.org/backup"]);
         let found = finalizers(&claim, &[pod("example.org/logs")]);
         assert!(
-            found.len() == 2 && found[0].starts_with("claim chime has the finalizer example.org/backup"),
+            found.len() == 2 && found[0].starts_with("PVC chime has the finalizer example.org/backup"),
             "{found:?}"
         );
         assert!(found[1].starts_with("pod p has the finalizer example.org/logs"), "{found:?}");

@@ -23,7 +23,7 @@ struct Halt {
     words: (String, String),
 }
 
-/// Stops everything that uses or restores the claim, and waits until no pod refers to it; a plan does not wait.
+/// Stops everything that uses or restores the PVC, and waits until no pod refers to it; a plan does not wait.
 ///
 /// # Errors
 ///
@@ -51,11 +51,11 @@ pub(crate) fn stop(
         cluster
             .delete(&object)
             .uid(uid)
-            .summary(format!("delete {object}, which has ended and holds the claim"))
+            .summary(format!("delete {object}, which has ended and holds the PVC"))
             .run()?;
     }
     let own = marks::job_name(claim);
-    let gone = run::wait_until("the pods that use the claim to end", PODS_GONE, Period::seconds(2), || {
+    let gone = run::wait_until("the pods that use the PVC to end", PODS_GONE, Period::seconds(2), || {
         let users = Objects::look(cluster, namespace)?.users(claim, &own);
         let left: Vec<String> = users.pods.into_iter().chain(users.ended.into_iter().map(|(pod, _)| pod)).collect();
         Ok(if left.is_empty() { run::Probe::Ready(()) } else { run::Probe::NotYet(left.join(", ")) })
@@ -88,12 +88,12 @@ pub(crate) fn still_asleep(cluster: &Cluster, namespace: &str, claim: &str, fing
     if !awake.is_empty() {
         conflict!(
             "somebody started the workload while it was copied ({}): find out who (a GitOps controller, an operator, a person), \
-             stop that, then run this again; the claim is as it was",
+             stop that, then run this again; the PVC is as it was",
             awake.join(", ")
         );
     }
     if users.fingerprint().as_deref() != fingerprint {
-        conflict!("somebody changed the workload while it was copied: run this again; the claim is as it was");
+        conflict!("somebody changed the workload while it was copied: run this again; the PVC is as it was");
     }
     Ok(())
 }

@@ -1,4 +1,7 @@
 //! Amounts as Kubernetes writes them: `256Mi`, `10G`, `1.5Ti`, `1e9`.
+//!
+//! They are parsed here, because `k8s-openapi` keeps a quantity as an unparsed string, and the plugins don't depend on
+//! it. Sizes and quotas have to be compared exactly, so the arithmetic uses integers.
 
 /// Bytes, rounded up; none where it is not an amount.
 pub(crate) fn bytes(text: &str) -> Option<u128> {

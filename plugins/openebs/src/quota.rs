@@ -1,6 +1,8 @@
-//! Reads the API server's refusal of a dry run for a ResourceQuota. The application still runs then, and uses room that the copy will get.
+//! Parses the API server's message when a ResourceQuota refuses a dry run. The application still runs then, and uses
+//! room that the copy will get.
 //!
-//! The refusal has the form `exceeded quota: NAME, requested: pods=1,limits.cpu=1, used: pods=2,..., limited: pods=2,...`.
+//! The message has the form `exceeded quota: NAME, requested: pods=1,limits.cpu=1, used: pods=2,..., limited:
+//! pods=2,...`. The API server's answer has no field for the quota or its amounts.
 
 use runbook_sdk::prelude::*;
 

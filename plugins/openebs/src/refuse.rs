@@ -40,22 +40,22 @@ pub(crate) fn class(cluster: &Cluster, input: &Input) -> Result<Value> {
     }
 }
 
-/// Checks claim and volume; gives the size of the new claim.
+/// Checks PVC and volume; gives the size of the new PVC.
 ///
 /// # Errors
 ///
-/// `invalid` where the inputs do not fit the claim, `conflict` where the claim cannot be moved.
+/// `invalid` where the inputs do not fit the PVC, `conflict` where the PVC cannot be moved.
 pub(crate) fn claim(input: &Input, claim: &Claim, volume: &Volume, class: &Value) -> Result<String> {
     let key = input.key();
     if let Some(from) = input.from_class.as_deref().filter(|from| *from != claim.class()) {
-        invalid!("from_class: claim {key} is of class {:?}, not {from:?}", claim.class());
+        invalid!("from_class: PVC {key} is of class {:?}, not {from:?}", claim.class());
     }
     if claim.is_block() {
-        conflict!("claim {key} is a block device (volumeMode: Block): only file systems are copied");
+        conflict!("PVC {key} is a block device (volumeMode: Block): only file systems are copied");
     }
     if !volume.is_of(&input.namespace, &input.claim) || volume.claim_uid() != claim.uid() {
         conflict!(
-            "claim {key} (UID {}) says that it is bound to volume {}, and that volume is bound to {}/{} (UID {}): somebody has to \
+            "PVC {key} (UID {}) says that it is bound to volume {}, and that volume is bound to {}/{} (UID {}): somebody has to \
              find out whose data this is",
             claim.uid(),
             volume.name(),
@@ -65,23 +65,20 @@ pub(crate) fn claim(input: &Input, claim: &Claim, volume: &Volume, class: &Value
         );
     }
     if volume.is_leaving() || volume.phase() != "Bound" {
-        conflict!("volume {} of claim {key} is {}, not Bound", volume.name(), volume.phase());
+        conflict!("volume {} of PVC {key} is {}, not Bound", volume.name(), volume.phase());
     }
     modes(input, claim, text(class, "/provisioner"))?;
     if let Some(pod) =
         crate::json::items(&claim.0, "/metadata/ownerReferences").iter().find(|owner| owner["kind"] == "Pod")
     {
-        conflict!(
-            "claim {key} goes with its pod {} (an ephemeral volume): there is nothing to keep",
-            text(pod, "/name")
-        );
+        conflict!("PVC {key} goes with its pod {} (an ephemeral volume): there is nothing to keep", text(pod, "/name"));
     }
     let old = claim.size();
-    let Some(old_bytes) = quantity::bytes(old) else { conflict!("claim {key} asks for {old:?}, which is no size") };
+    let Some(old_bytes) = quantity::bytes(old) else { conflict!("PVC {key} asks for {old:?}, which is no size") };
     let Some(size) = input.size.as_deref() else { return Ok(old.to_owned()) };
     match quantity::bytes(size) {
         Some(bytes) if bytes >= old_bytes => Ok(size.to_owned()),
-        Some(_) => invalid!("size: {size} is less than the {old} of the claim"),
+        Some(_) => invalid!("size: {size} is less than the {old} of the PVC"),
         None => invalid!("size: {size:?} is no size, such as 10Gi"),
     }
 }
@@ -97,18 +94,18 @@ fn modes(input: &Input, claim: &Claim, provisioner: &str) -> Result<()> {
     let (key, class) = (input.key(), &input.to_class);
     if is_shared(mode) {
         conflict!(
-            "claim {key} is {mode}, and volumes of class {class} ({provisioner}) are on one node alone. If all pods that use it may \
-             run on that node, set `access_mode = \"ReadWriteOnce\"`, which the claim gets on its new volume; else choose another \
+            "PVC {key} is {mode}, and volumes of class {class} ({provisioner}) are on one node alone. If all pods that use it may \
+             run on that node, set `access_mode = \"ReadWriteOnce\"`, which the PVC gets on its new volume; else choose another \
              class"
         );
     }
     conflict!(
-        "claim {key} is {mode}, and class {class} ({provisioner}) makes volumes for ReadWriteOnce only: set `access_mode = \
-         \"ReadWriteOnce\"`, which the claim gets on its new volume, or choose another class"
+        "PVC {key} is {mode}, and class {class} ({provisioner}) makes volumes for ReadWriteOnce only: set `access_mode = \
+         \"ReadWriteOnce\"`, which the PVC gets on its new volume, or choose another class"
     );
 }
 
-/// Checks a claim that the copy could be made for: only our own is used again.
+/// Checks a PVC that the copy could be made for: only our own is used again.
 ///
 /// # Errors
 ///
@@ -117,21 +114,21 @@ pub(crate) fn copy_claim(input: &Input, claim: &Claim, copy: &Claim) -> Result<(
     let key = format!("{}/{}", input.namespace, copy.name());
     match copy.copy_of() {
         None => {
-            conflict!("there is a claim {key}, which this did not make: rename or remove it, the copy needs that name")
+            conflict!("there is a PVC {key}, which this did not make: rename or remove it, the copy needs that name")
         }
         Some(uid) if uid != claim.uid() => conflict!(
-            "claim {key} was made for an earlier claim {} that is gone by now: look whether its data is needed, then delete it",
+            "PVC {key} was made for an earlier PVC {} that is gone by now: look whether its data is needed, then delete it",
             input.claim
         ),
         Some(_) if copy.class() != input.to_class => {
-            conflict!("claim {key} is left from a migration to class {}: delete it, then run this again", copy.class())
+            conflict!("PVC {key} is left from a migration to class {}: delete it, then run this again", copy.class())
         }
-        Some(_) if copy.is_leaving() => conflict!("claim {key} is being deleted: run this again when it is gone"),
+        Some(_) if copy.is_leaving() => conflict!("PVC {key} is being deleted: run this again when it is gone"),
         Some(_) => Ok(()),
     }
 }
 
-/// Checks the users of the claim.
+/// Checks the users of the PVC.
 ///
 /// # Errors
 ///
@@ -153,7 +150,7 @@ pub(crate) fn users(cluster: &Cluster, input: &Input, users: &Consumers) -> Resu
     if wrong.is_empty() {
         return Ok(());
     }
-    conflict!("claim {} cannot be moved while it is in use: {}", input.key(), wrong.join("; "));
+    conflict!("PVC {} cannot be moved while it is in use: {}", input.key(), wrong.join("; "));
 }
 
 /// Checks that the copying pod may run as root.
@@ -300,6 +297,6 @@ mod tests {
         let earlier = Claim(bound("chime", "a", "b").for_copy("openebs-hostpath", "1Gi", "moe", None));
         let mut earlier = earlier;
         earlier.0["metadata"]["annotations"][crate::marks::OF] = json!("uid-of-another");
-        assert!(said(earlier, json!({})).contains("earlier claim"));
+        assert!(said(earlier, json!({})).contains("earlier PVC"));
     }
 }

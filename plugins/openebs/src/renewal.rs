@@ -1,4 +1,4 @@
-//! Builds the claim that takes the place of the old one: the same for whoever uses or applies it, on another class and volume.
+//! Builds the PVC that takes the place of the old one: the same for whoever uses or applies it, on another class and volume.
 
 use serde_json::{Map, Value, json};
 
@@ -18,11 +18,11 @@ const OF_THE_OLD_VOLUME: [&str; 9] = [
 ];
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// A field that belongs to the old class's driver. With it, the claim wouldn't bind to the new volume.
+/// A field that belongs to the old class's driver. With it, the PVC wouldn't bind to the new volume.
 const ATTRIBUTES_CLASS: &str = "volumeAttributesClassName";
 
 impl Claim {
-    /// Returns the manifest of the new claim, without its `volumeName`. A claim that names its volume isn't filled from its data
+    /// Returns the manifest of the new PVC, without its `volumeName`. A PVC that names its volume isn't filled from its data
     /// source, and ignores its selector, so both can stay as git has them.
     pub(crate) fn renewed(&self, class: &str, size: &str) -> Value {
         let old = &self.0["metadata"];
@@ -53,7 +53,7 @@ impl Claim {
         json!({ "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec })
     }
 
-    /// Names the fields that the user has set and the new claim can't keep.
+    /// Names the fields that the user has set and the new PVC can't keep.
     pub(crate) fn lost_fields(&self) -> Vec<String> {
         let mut lost = Vec::new();
         if let Some(name) = self.0["spec"][ATTRIBUTES_CLASS].as_str().filter(|name| !name.is_empty()) {
@@ -65,7 +65,7 @@ impl Claim {
         lost
     }
 
-    /// True if the claim's manifest has chosen the volume, and not Kubernetes.
+    /// True if the PVC's manifest has chosen the volume, and not Kubernetes.
     fn names_its_volume(&self) -> bool {
         let annotations = &self.0["metadata"]["annotations"];
         annotations["pv.kubernetes.io/bind-completed"].is_string()

@@ -9,25 +9,25 @@ use crate::volume::Volume;
 /// How far a migration is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// The data lies on the claim's old volume: copy it, then switch. A volume that an earlier try filled is used again.
+    /// The data lies on the PVC's old volume: copy it, then switch. A volume that an earlier try filled is used again.
     Copy {
         /// The volume of the earlier try.
         again: Option<String>,
     },
-    /// The data lies on this volume; the claim is yet to be made on it.
+    /// The data lies on this volume; the PVC is yet to be made on it.
     Switch {
         /// The new volume.
         volume: String,
     },
-    /// The claim is on the class that is wanted.
+    /// The PVC is on the class that is wanted.
     Done,
 }
 
-/// Says how far the migration of a claim is. `volumes` are all volumes of the cluster.
+/// Says how far the migration of a PVC is. `volumes` are all volumes of the cluster.
 ///
 /// # Errors
 ///
-/// `not-found` where there is no claim and no migration that would make one; `conflict` where the claim is in a state that a
+/// `not-found` where there is no PVC and no migration that would make one; `conflict` where the PVC is in a state that a
 /// person has to look at first.
 pub(crate) fn of(key: &str, claim: Option<&Claim>, volumes: &[Volume], to_class: &str) -> Result<Stage> {
     let made_for = |volume: &&Volume| {
@@ -37,7 +37,7 @@ pub(crate) fn of(key: &str, claim: Option<&Claim>, volumes: &[Volume], to_class:
     let new = filled.next();
     if let (Some(one), Some(other)) = (new, filled.next()) {
         conflict!(
-            "the volumes {} and {} both say that they were filled for the claim {key}: remove the annotation {} from the one \
+            "the volumes {} and {} both say that they were filled for the PVC {key}: remove the annotation {} from the one \
              whose data is not wanted",
             one.name(),
             other.name(),
@@ -47,19 +47,18 @@ pub(crate) fn of(key: &str, claim: Option<&Claim>, volumes: &[Volume], to_class:
     let switch = |volume: &Volume| Stage::Switch { volume: volume.name().to_owned() };
     match (claim, new) {
         (None, Some(new)) => Ok(switch(new)),
-        (None, None) => Err(Error::new(
-            Kind::NotFound,
-            format!("there is no claim {key}: check `namespace` and `claim` of the step"),
-        )),
+        (None, None) => {
+            Err(Error::new(Kind::NotFound, format!("there is no PVC {key}: check `namespace` and `claim` of the step")))
+        }
         (Some(claim), Some(new)) if claim.is_leaving() => {
             if claim.volume() == new.name() || new.annotation(marks::FROM) == Some(claim.volume()) {
                 Ok(switch(new))
             } else {
-                conflict!("claim {key} is being deleted, and its volume {} was not copied", claim.volume())
+                conflict!("PVC {key} is being deleted, and its volume {} was not copied", claim.volume())
             }
         }
         (Some(claim), None) if claim.is_leaving() => {
-            conflict!("claim {key} is being deleted, and waits for the pods that use it: nothing can be moved")
+            conflict!("PVC {key} is being deleted, and waits for the pods that use it: nothing can be moved")
         }
         (Some(claim), new) if claim.is_bound() => match new {
             // Made anew by somebody else, on the old class, and bound to the volume that was kept for it.
@@ -73,10 +72,10 @@ pub(crate) fn of(key: &str, claim: Option<&Claim>, volumes: &[Volume], to_class:
         // Made, and not bound yet; or made anew by a StatefulSet, and empty.
         (Some(claim), Some(new)) if claim.phase() == "Pending" => Ok(switch(new)),
         (Some(claim), _) if claim.phase() == "Lost" => {
-            conflict!("claim {key} is Lost: its volume {} is gone, and there is nothing to move", claim.volume())
+            conflict!("PVC {key} is Lost: its volume {} is gone, and there is nothing to move", claim.volume())
         }
         (Some(claim), _) => conflict!(
-            "claim {key} is {}, not Bound: a claim without a volume has no data to move (on a class that waits for the first \
+            "PVC {key} is {}, not Bound: a PVC without a volume has no data to move (on a class that waits for the first \
              consumer it is bound when its first pod starts)",
             claim.phase()
         ),

@@ -1,6 +1,6 @@
-//! The claim is made anew on the new volume.
+//! The PVC is made anew on the new volume.
 //!
-//! The new volume is kept for the claim's name before the old claim goes. Whoever makes the claim in between, a StatefulSet or a
+//! The new volume is kept for the PVC's name before the old PVC goes. Whoever makes the PVC in between, a StatefulSet or a
 //! GitOps controller, gets the data and not an empty volume.
 
 use runbook_sdk::Condition;
@@ -49,11 +49,11 @@ pub(crate) fn keep(
     Ok(())
 }
 
-/// Frees the new volume from Job and claim of the copy.
+/// Frees the new volume from Job and PVC of the copy.
 ///
 /// # Errors
 ///
-/// Where Job or claim do not go.
+/// Where Job or PVC do not go.
 pub(crate) fn release(cluster: &Cluster, input: &Input, copy: Option<&Claim>) -> Result<()> {
     copy::clear(cluster, input)?;
     let object = marks::copy_claim(&input.namespace, &input.claim);
@@ -65,7 +65,7 @@ pub(crate) fn release(cluster: &Cluster, input: &Input, copy: Option<&Claim>) ->
     cluster.wait(&object, &Condition::Absent, GONE)
 }
 
-/// Makes the claim anew on the volume, which is none only in plans. True where it was seen bound; in a plan it may not be.
+/// Makes the PVC anew on the volume, which is none only in plans. True where it was seen bound; in a plan it may not be.
 ///
 /// # Errors
 ///
@@ -75,7 +75,7 @@ pub(crate) fn run(cluster: &Cluster, input: &Input, volume: Option<&str>, manife
     if let Some(volume) = volume {
         let live = get(cluster, volume)?;
         if live.annotation(marks::FOR) != Some(input.key().as_str()) || live.policy() != "Retain" {
-            conflict!("PersistentVolume {volume} is not kept for claim {}: somebody changed it", input.key());
+            conflict!("PersistentVolume {volume} is not kept for PVC {}: somebody changed it", input.key());
         }
         let bound: Option<Value> = cluster.get(&marks::claim(namespace, claim))?;
         // Bound to it already, or kept for it.
@@ -85,7 +85,7 @@ pub(crate) fn run(cluster: &Cluster, input: &Input, volume: Option<&str>, manife
             let object = marks::volume(volume);
             cluster
                 .patch_merge(&object, &Volume::reserve(namespace, claim))
-                .summary(format!("keep {object} for claim {}", input.key()))
+                .summary(format!("keep {object} for PVC {}", input.key()))
                 .run()?;
         }
     }
@@ -111,13 +111,13 @@ pub(crate) fn run(cluster: &Cluster, input: &Input, volume: Option<&str>, manife
     Ok(bound.if_known()?.is_some())
 }
 
-/// A claim that somebody else made was bound to the volume: its UID must go from it.
+/// A PVC that somebody else made was bound to the volume: its UID must go from it.
 fn free(cluster: &Cluster, input: &Input, volume: &str, uid: &str) -> Result<()> {
     if get(cluster, volume)?.claim_uid() == uid {
         let object = marks::volume(volume);
         cluster
             .patch_merge(&object, &Volume::reserve(&input.namespace, &input.claim))
-            .summary(format!("keep {object} for claim {}", input.key()))
+            .summary(format!("keep {object} for PVC {}", input.key()))
             .run()?;
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Does the claim serve its purpose: by its binding, and by the pods that use it.
+//! Does the PVC serve its purpose: by its binding, and by the pods that use it.
 
 use runbook_sdk::Condition;
 use runbook_sdk::prelude::*;
@@ -22,7 +22,7 @@ pub(crate) fn verify(input: Input) -> Result<Vec<String>> {
     let cluster = Cluster::target()?;
     let key = input.key();
     let live: Option<Value> = cluster.get(&marks::claim(&input.namespace, &input.claim))?;
-    let Some(claim) = live.map(Claim) else { return Ok(vec![format!("there is no claim {key}")]) };
+    let Some(claim) = live.map(Claim) else { return Ok(vec![format!("there is no PVC {key}")]) };
     let volume: Option<Value> = match claim.volume() {
         "" => None,
         volume => cluster.get(&marks::volume(volume))?,
@@ -37,15 +37,15 @@ fn binding(input: &Input, claim: &Claim, volume: Option<&Volume>) -> Vec<String>
     let key = input.key();
     let mut wrong = Vec::new();
     if !claim.is_bound() {
-        wrong.push(format!("claim {key} is {}, not Bound", claim.phase()));
+        wrong.push(format!("PVC {key} is {}, not Bound", claim.phase()));
     }
     if claim.class() != input.to_class {
-        wrong.push(format!("claim {key} is of class {:?}", claim.class()));
+        wrong.push(format!("PVC {key} is of class {:?}", claim.class()));
     }
     match volume {
-        None => wrong.push(format!("claim {key} has no volume {:?}", claim.volume())),
+        None => wrong.push(format!("PVC {key} has no volume {:?}", claim.volume())),
         Some(volume) if volume.phase() != "Bound" || volume.claim_uid() != claim.uid() => {
-            wrong.push(format!("volume {} is {} and not bound to claim {key}", volume.name(), volume.phase()));
+            wrong.push(format!("volume {} is {} and not bound to PVC {key}", volume.name(), volume.phase()));
         }
         Some(_) => {}
     }

@@ -58,17 +58,17 @@ impl Volume {
         self.affinity().is_none() && placement::folder(&self.0).is_some()
     }
 
-    /// Whether it is bound to this claim, or kept for it.
+    /// Whether it is bound to this PVC, or kept for it.
     pub(crate) fn is_of(&self, namespace: &str, claim: &str) -> bool {
         text(&self.0, "/spec/claimRef/namespace") == namespace && text(&self.0, "/spec/claimRef/name") == claim
     }
 
-    /// UID of the claim that it is bound to.
+    /// UID of the PVC that it is bound to.
     pub(crate) fn claim_uid(&self) -> &str {
         text(&self.0, "/spec/claimRef/uid")
     }
 
-    /// The patch that keeps it for a claim that is yet to be made.
+    /// The patch that keeps it for a PVC that is yet to be made.
     pub(crate) fn reserve(namespace: &str, claim: &str) -> Value {
         json!({ "spec": { "claimRef": {
             "apiVersion": "v1", "kind": "PersistentVolumeClaim", "namespace": namespace, "name": claim,
@@ -76,7 +76,7 @@ impl Volume {
         } } })
     }
 
-    /// The patch that keeps it when its claim goes; none where it is kept anyway.
+    /// The patch that keeps it when its PVC goes; none where it is kept anyway.
     pub(crate) fn retain(&self) -> Option<Value> {
         (self.policy() != "Retain").then(|| {
             json!({

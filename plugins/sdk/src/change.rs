@@ -14,7 +14,7 @@ use crate::{Error, Period, Result};
 /// - it has no guard: every run carries it out, and the check of convergence then finds it again. Say [`Change::done_when`], look
 ///   before, or say [`Change::repeats`];
 /// - it alters anything on that machine;
-/// - only a person can take it back: an undo ends as stuck here.
+/// - only a person can undo it: an undo ends as stuck here.
 ///
 /// ```no_run
 /// # use runbook_sdk::prelude::*;
@@ -82,7 +82,7 @@ impl<'a> Change<'a> {
         Pipeline { cmds: vec![self.cmd, next], common: self.common, check: self.check, effect: self.effect }
     }
 
-    /// It may cut its own connection. The machine itself takes it back with `revert` when `window` is over, unless a new connection is
+    /// It may cut its own connection. The machine itself undoes it with `revert` when `window` is over, unless a new connection is
     /// opened before: to one of `addresses`, or to where the inventory says. An undo does the same with both commands exchanged.
     ///
     /// ```no_run
@@ -162,7 +162,7 @@ impl<'a> Confirmed<'a> {
     ///
     /// # Errors
     ///
-    /// Why it was taken back; or that nobody knows what became of it.
+    /// Why it was undone; or that nobody knows what became of it.
     pub fn run(self) -> Result<Outcome> {
         let (commit, revert) = (self.commit.to_wit(), self.revert.to_wit());
         let checked = self.check.on(self.commit.machine.raw(), None)?;
@@ -187,13 +187,13 @@ macro_rules! common_methods {
                 self
             }
 
-            /// The command that takes it back. Say how it's checked, with `guarded_by` or `checked_by`.
+            /// The command that undoes it. Say how it's checked, with `guarded_by` or `checked_by`.
             pub fn undo(mut self, inverse: Cmd<'a>) -> Self {
                 self.common.undo = Undo::Inverse { command: Box::new(inverse), only_if: None };
                 self
             }
 
-            /// The command that takes it back, where exit code 0 of `only_if` says that there is something to take back.
+            /// The command that undoes it, where exit code 0 of `only_if` says that there is something to undo.
             pub fn undo_if(mut self, only_if: Cmd<'a>, inverse: Cmd<'a>) -> Self {
                 self.common.undo =
                     Undo::Inverse { command: Box::new(inverse), only_if: Some(Box::new(only_if)) };
@@ -206,13 +206,13 @@ macro_rules! common_methods {
                 self
             }
 
-            /// It cannot be taken back; the consequence in words. The manifest's ask must say `irreversible` too.
+            /// It cannot be undone; the consequence in words. The manifest's ask must say `irreversible` too.
             pub fn irreversible(mut self, consequence: impl Into<String>) -> Self {
                 self.common.undo = Undo::Irreversible(consequence.into());
                 self
             }
 
-            /// Only a person can take it back; what to do, in words. An undo ends as stuck here, and shows them.
+            /// Only a person can undo it; what to do, in words. An undo ends as stuck here, and shows them.
             pub fn undo_by_hand(mut self, what_to_do: impl Into<String>) -> Self {
                 self.common.undo = Undo::ByHand(Some(what_to_do.into()));
                 self
@@ -243,7 +243,7 @@ impl Common<'_> {
             Undo::Harmless => raw::Undo::Harmless,
             Undo::Irreversible(consequence) => raw::Undo::Irreversible(consequence.clone()),
             Undo::ByHand(Some(what)) => raw::Undo::ByHand(what.clone()),
-            Undo::ByHand(None) => raw::Undo::ByHand(format!("take back by hand: {}", effect.summary())),
+            Undo::ByHand(None) => raw::Undo::ByHand(format!("undo by hand: {}", effect.summary())),
         };
         (self.done_when.as_ref().map(Cmd::to_wit), undo)
     }

@@ -337,7 +337,9 @@ impl Output {
         Error::failed(format!("{}: {}{colon}{tail}", self.said, self.exit))
     }
 
-    /// Whether the middle of standard output was left out, as it may be where the machine is [`brief`](Machine::brief).
+    /// True if the middle of standard output was left out, as it may be if the machine is [`brief`](Machine::brief).
+    ///
+    /// The WIT interface has no field for this, so it is recognised by the marker that the host puts in the gap.
     pub fn is_cut(&self) -> bool {
         let text = String::from_utf8_lossy(&self.stdout);
         let mut notes = text.split("\n[runbook: ").skip(1);

@@ -89,7 +89,7 @@ impl<'a> Http<'a> {
         Ok(Response { said: self.said(), status, headers, body })
     }
 
-    /// A change that this request makes; `summary` says it to a person, short and imperative. Only a person can take it back,
+    /// A change that this request makes; `summary` says it to a person, short and imperative. Only a person can undo it,
     /// unless something else is said.
     pub fn change(self, summary: impl Into<String>) -> HttpChange<'a> {
         HttpChange { http: self, undo: None, check: Check::default(), effect: Effect::new(summary) }
@@ -134,7 +134,7 @@ enum Undo {
 }
 
 impl HttpChange<'_> {
-    /// This request takes it back, from the same machine and with the same login. Then [`HttpChange::send`] sends it.
+    /// This request undoes it, from the same machine and with the same login. Then [`HttpChange::send`] sends it.
     pub fn undo(mut self, inverse: &Http<'_>) -> Self {
         self.undo = Some(Undo::Request(inverse.to_wit()));
         self
@@ -146,13 +146,13 @@ impl HttpChange<'_> {
         self
     }
 
-    /// It cannot be taken back; the consequence in words. The manifest's ask must say `irreversible` too.
+    /// It cannot be undone; the consequence in words. The manifest's ask must say `irreversible` too.
     pub fn irreversible(mut self, consequence: impl Into<String>) -> Self {
         self.undo = Some(Undo::Irreversible(consequence.into()));
         self
     }
 
-    /// Only a person can take it back; what to do, in words.
+    /// Only a person can undo it; what to do, in words.
     pub fn undo_by_hand(mut self, what_to_do: impl Into<String>) -> Self {
         self.undo = Some(Undo::ByHand(what_to_do.into()));
         self
@@ -172,9 +172,7 @@ impl HttpChange<'_> {
             Some(Undo::Irreversible(consequence)) => raw::Undo::Irreversible(consequence),
             Some(Undo::ByHand(what)) => raw::Undo::ByHand(what),
             Some(Undo::Request(_)) => {
-                return Err(Error::invalid(
-                    "a request that another one takes back is sent with `send`, not with `run`",
-                ));
+                return Err(Error::invalid("a request that another one undoes is sent with `send`, not with `run`"));
             }
             None => raw::Undo::ByHand(by_hand(&self.effect)),
         };
@@ -220,7 +218,7 @@ impl HttpChange<'_> {
 }
 
 fn by_hand(effect: &Effect) -> String {
-    format!("take back by hand: {}", effect.summary())
+    format!("undo by hand: {}", effect.summary())
 }
 
 /// What became of an HTTP request that changes something.

@@ -2,7 +2,7 @@
 //!
 //! A plugin is a WebAssembly component that owns know-how and no power. It reaches the world through the handles that a step
 //! gives it: [`Machine`], [`Tree`], [`Cluster`]. Each of their functions is either an *observation*, which only looks and also
-//! runs in plans, or a *change*, which says what it is good for, what else it alters and how it is taken back.
+//! runs in plans, or a *change*, which says what it is good for, what else it alters and how it is undone.
 //!
 //! An author writes one function per action. It looks at the target and changes what differs from the inputs:
 //!

@@ -66,7 +66,7 @@ impl Machine {
     }
 
     /// Makes sure that the clocks of two machines that are to trust each other's certificates are at most a minute apart. The action needs
-    /// `ssh.look` for `date +%s`.
+    /// `ssh.observe` for `date +%s`.
     ///
     /// # Errors
     ///

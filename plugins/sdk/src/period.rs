@@ -1,4 +1,6 @@
 //! Lengths of time.
+//!
+//! No duration crate is used: the units are part of the runbook language, and crates such as `humantime` accept more.
 
 use std::fmt;
 use std::time::Duration;

@@ -59,7 +59,7 @@ impl<'a> Exec<'a> {
 /// - it is carried out at once;
 /// - it has no guard: every run carries it out, and the check of convergence then finds it again. Say [`PodChange::done_when`], look
 ///   before, or say [`PodChange::repeats`];
-/// - only a person can take it back: an undo ends as stuck here.
+/// - only a person can undo it: an undo ends as stuck here.
 ///
 /// ```no_run
 /// # use runbook_sdk::prelude::*;
@@ -91,7 +91,7 @@ impl PodChange<'_> {
         self
     }
 
-    /// The program that takes it back, in the same container.
+    /// The program that undoes it, in the same container.
     pub fn undo(mut self, argv: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.undo = Some(raw::PodUndo::Inverse(words(argv)));
         self
@@ -103,13 +103,13 @@ impl PodChange<'_> {
         self
     }
 
-    /// It cannot be taken back; the consequence in words. The manifest's ask must say `irreversible` too.
+    /// It cannot be undone; the consequence in words. The manifest's ask must say `irreversible` too.
     pub fn irreversible(mut self, consequence: impl Into<String>) -> Self {
         self.undo = Some(raw::PodUndo::Irreversible(consequence.into()));
         self
     }
 
-    /// Only a person can take it back; what to do, in words. An undo ends as stuck here, and shows them.
+    /// Only a person can undo it; what to do, in words. An undo ends as stuck here, and shows them.
     pub fn undo_by_hand(mut self, what_to_do: impl Into<String>) -> Self {
         self.undo = Some(raw::PodUndo::ByHand(what_to_do.into()));
         self
@@ -127,7 +127,7 @@ impl PodChange<'_> {
         let Self { exec, done_when, undo, check, effect } = self;
         let loses = check.loses.as_deref();
         let checked = check.state()?.map(|(state, overwrites)| exec.cluster.with_undo_check(state, overwrites, loses));
-        let undo = undo.unwrap_or_else(|| raw::PodUndo::ByHand(format!("take back by hand: {}", effect.summary())));
+        let undo = undo.unwrap_or_else(|| raw::PodUndo::ByHand(format!("undo by hand: {}", effect.summary())));
         let outcome = checked.as_ref().unwrap_or(exec.cluster).change_exec(
             &exec.pod.to_wit(),
             exec.container.as_deref(),

@@ -1,4 +1,4 @@
-//! `firewall`: who gets in, by ufw, firewalld or nftables. What could cut us off, the machine takes back by itself.
+//! `firewall`: who gets in, by ufw, firewalld or nftables. The machine itself undoes a change that cuts us off.
 
 use std::net::{IpAddr, Ipv4Addr};
 

@@ -1,4 +1,7 @@
 //! `ssh-key`: who may log in as a user, by key.
+//!
+//! No SSH crate is used: keys are only compared as text and never decoded, so that other lines of `authorized_keys`,
+//! including those with unknown key types, stay as they are.
 
 use runbook_sdk::State;
 use runbook_sdk::prelude::*;

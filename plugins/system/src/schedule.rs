@@ -1,4 +1,6 @@
 //! `cron` and `timer`: what a machine does at its times.
+//!
+//! No cron crate is needed: a schedule is never parsed here. It is written to the crontab or the unit as it was given.
 
 use std::collections::BTreeMap;
 

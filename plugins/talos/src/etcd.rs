@@ -2,6 +2,8 @@
 //!
 //! talosctl prints tables for people here: cells have blanks in them, and columns come and go with the version.
 
+use std::fmt;
+
 use runbook_sdk::prelude::*;
 use runbook_sdk::run::{Probe, wait_until};
 
@@ -135,6 +137,8 @@ fn cells(row: &str) -> Vec<&str> {
 }
 
 impl Node {
+    /// Parses the tables of `talosctl service etcd`, `talosctl etcd members` and `talosctl etcd status`. The script
+    /// puts a key before each line.
     fn read(lines: &[String]) -> Vec<Self> {
         let mut nodes: Vec<Self> = Vec::new();
         // Where the column of the log's position begins in a table.
@@ -175,6 +179,51 @@ impl Node {
     }
 }
 
+/// The health of etcd on one node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Health {
+    Unreachable,
+    /// The node has no data, and waits for a bootstrap or for the other nodes.
+    Preparing,
+    NotMember,
+    Learner,
+    /// etcd runs, but fails its health check or has no leader. `index` is its last Raft entry, or 0 if unknown.
+    Unhealthy {
+        index: u64,
+    },
+    Healthy,
+}
+
+impl Health {
+    /// Determines a node's health. `members` is `None` if no node knows a leader.
+    fn of(node: &Node, members: Option<&[Member]>) -> Self {
+        let member = members.and_then(|members| members.iter().find(|member| member.is_at(&node.address)));
+        match (node.service.as_str(), member) {
+            ("", _) => Self::Unreachable,
+            ("Preparing", _) => Self::Preparing,
+            (_, None) if members.is_some() => Self::NotMember,
+            (_, Some(member)) if member.is_learner => Self::Learner,
+            _ if !node.is_healthy || members.is_none() => Self::Unhealthy { index: node.index },
+            _ => Self::Healthy,
+        }
+    }
+}
+
+/// Completes a sentence that begins with "etcd".
+impl fmt::Display for Health {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unreachable => f.write_str("doesn't answer"),
+            Self::Preparing => f.write_str("waits for a bootstrap or for the others, without data"),
+            Self::NotMember => f.write_str("isn't a member"),
+            Self::Learner => f.write_str("is still learning"),
+            Self::Unhealthy { index: 0 } => f.write_str("runs, but isn't healthy"),
+            Self::Unhealthy { index } => write!(f, "runs, but isn't healthy, with data up to entry {index}"),
+            Self::Healthy => f.write_str("is healthy"),
+        }
+    }
+}
+
 fn judge(nodes: &[Node]) -> Result<Seen> {
     if let Some(silent) =
         nodes.iter().find(|node| !node.said.is_empty()).filter(|_| nodes.iter().all(|n| n.service.is_empty()))
@@ -183,20 +232,11 @@ fn judge(nodes: &[Node]) -> Result<Seen> {
     }
     let members = nodes.iter().find_map(|node| node.members.as_ref());
     let mut lines = Vec::new();
+    let mut are_all_healthy = true;
     for node in nodes {
-        let known = members.and_then(|members| members.iter().find(|member| member.is_at(&node.address)));
-        let how = match (node.service.as_str(), known) {
-            ("", _) => "doesn't answer".to_owned(),
-            ("Preparing", _) => "waits for a bootstrap or for the others, without data".to_owned(),
-            (_, None) if members.is_some() => "isn't a member".to_owned(),
-            (_, Some(member)) if member.is_learner => "is still learning".to_owned(),
-            (_, _) if !node.is_healthy || members.is_none() => {
-                let at = if node.index > 0 { format!(", with data up to entry {}", node.index) } else { String::new() };
-                format!("runs, but isn't healthy{at}")
-            }
-            _ => "is healthy".to_owned(),
-        };
-        lines.push(format!("{}: etcd {how}", node.address));
+        let health = Health::of(node, members.map(Vec::as_slice));
+        are_all_healthy &= health == Health::Healthy;
+        lines.push(format!("{}: etcd {health}", node.address));
     }
     let others = members.into_iter().flatten().filter(|member| !nodes.iter().any(|node| member.is_at(&node.address)));
     let mut strangers = 0;
@@ -206,8 +246,7 @@ fn judge(nodes: &[Node]) -> Result<Seen> {
     }
     let has_data = |node: &&Node| !["", "Preparing"].contains(&node.service.as_str());
     let state = if members.is_some() {
-        let is_well = strangers == 0 && lines.iter().all(|line| line.ends_with("is healthy"));
-        if is_well { State::Well } else { State::Degraded }
+        if strangers == 0 && are_all_healthy { State::Well } else { State::Degraded }
     } else if nodes.iter().any(|node| has_data(&node)) {
         State::Lost
     } else if nodes.iter().all(|node| node.service == "Preparing") {

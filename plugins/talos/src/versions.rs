@@ -1,4 +1,7 @@
 //! Versions of Talos, and which ones of Kubernetes they run.
+//!
+//! The `semver` crate isn't used: it accepts neither the `v` of `v1.9.5` nor a minor version such as `1.9`, and
+//! pre-releases are refused here, so three numbers are all there is to parse.
 
 use runbook_sdk::prelude::*;
 

@@ -5,13 +5,13 @@ use runbook_sdk::prelude::*;
 /// Inputs of `volume/seed`.
 #[derive(Debug, Clone, Input)]
 pub(crate) struct Input {
-    /// Namespace of the claim.
+    /// Namespace of the PVC.
     #[input(min_length = 1)]
     pub(crate) namespace: String,
     /// Name of the PersistentVolumeClaim. If it's still waiting for its first consumer, this binds it.
     #[input(min_length = 1)]
     pub(crate) claim: String,
-    /// Name of this seed, since several can fill the same volume. It's part of the marker file, of the note on the claim, and of the pod's
+    /// Name of this seed, since several can fill the same volume. It's part of the marker file, of the note on the PVC, and of the pod's
     /// name.
     #[input(pattern = "^[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?$", default = "files")]
     pub(crate) name: String,
@@ -35,7 +35,7 @@ pub(crate) struct Input {
     /// Permissions of the files.
     #[input(default = "0644")]
     pub(crate) mode: Mode,
-    /// Node that has the data. Only needed if neither the volume, nor a pod that uses it, nor its claim tells.
+    /// Node that has the data. Only needed if neither the volume, nor a pod that uses it, nor its PVC tells.
     #[input(min_length = 1)]
     pub(crate) node: Option<String>,
     /// Image of the seeding pod. It needs a shell, sha256sum, stat and head, as in busybox. It's only pulled if the node doesn't have it.
@@ -63,7 +63,7 @@ pub(crate) struct File {
 }
 
 impl Input {
-    /// `NAMESPACE/NAME` of the claim.
+    /// `NAMESPACE/NAME` of the PVC.
     pub(crate) fn key(&self) -> String {
         format!("{}/{}", self.namespace, self.claim)
     }
@@ -73,7 +73,7 @@ impl Input {
         format!(".runbook-seed-{}.sha256", self.name)
     }
 
-    /// The annotation of the claim that says what was seeded.
+    /// The annotation of the PVC that says what was seeded.
     pub(crate) fn record(&self) -> String {
         format!("runbook/seed-{}", self.name)
     }

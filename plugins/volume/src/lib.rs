@@ -5,7 +5,7 @@
 //! - `look`: what is there, seen through a pod;
 //! - `seed`: what is to be done, and doing it;
 //! - `verify`: whether it worked;
-//! - `locate`, `writers`: where the data of claims are, and who writes to them.
+//! - `locate`, `writers`: where the data of PVCs are, and who writes to them.
 
 mod input;
 mod locate;

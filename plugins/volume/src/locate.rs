@@ -1,4 +1,4 @@
-//! `locate`: finds the node and folder of each claim, and the workloads to stop so that nothing writes there.
+//! `locate`: finds the node and folder of each PVC, and the workloads to stop so that nothing writes there.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,31 +24,31 @@ const NO_SOURCE: [&str; 9] = [
 /// What stands under `with`.
 #[derive(Input)]
 pub(crate) struct Wanted {
-    /// One claim, as NAMESPACE/NAME. By default, all claims of the cluster that have data.
+    /// One PVC, as NAMESPACE/NAME. By default, all PVCs of the cluster that have data.
     #[input(pattern = "^[a-z0-9-]+/[a-z0-9.-]+$")]
     claim: Option<String>,
-    /// Claims to leave out, each as NAMESPACE/NAME.
+    /// PVCs to leave out, each as NAMESPACE/NAME.
     #[input(default = [])]
     except: Vec<String>,
-    /// Names of the nodes that the runbook can log in to. A claim on any other node is refused. By default, all nodes.
+    /// Names of the nodes that the runbook can log in to. A PVC on any other node is refused. By default, all nodes.
     nodes: Option<Vec<String>>,
 }
 
 /// What later steps can refer to.
 #[derive(Output, Default)]
 pub(crate) struct Located {
-    /// The claims that can be copied from a node's disk. Each has `namespace`, `name`, `created`, `node`, the node's `machine_id`, `path`,
+    /// The PVCs that can be copied from a node's disk. Each has `namespace`, `name`, `created`, `node`, the node's `machine_id`, `path`,
     /// and `workloads`: what to scale to 0 for it, each as KIND/NAMESPACE/NAME.
     claims: Vec<Value>,
-    /// A sentence for each of the other claims, with the reason.
+    /// A sentence for each of the other PVCs, with the reason.
     refused: Vec<String>,
 }
 
-/// The objects that decide where claims are.
+/// The objects that decide where PVCs are.
 struct Surroundings<'a> {
     volumes: &'a [Value],
     nodes: &'a [Value],
-    /// The pods of the claim's namespace that use a claim.
+    /// The pods of the PVC's namespace that use a PVC.
     writers: &'a [Writer],
     known_nodes: Option<&'a [String]>,
 }
@@ -93,7 +93,7 @@ fn key(claim: &Value) -> String {
     format!("{}/{}", text(claim, "/metadata/namespace"), text(claim, "/metadata/name"))
 }
 
-/// False for a claim that has never had a volume, is being deleted, or goes with its pod.
+/// False for a PVC that has never had a volume, is being deleted, or goes with its pod.
 fn has_data(claim: &Value) -> bool {
     matches!(text(claim, "/status/phase"), "Bound" | "Lost")
         && claim["metadata"]["deletionTimestamp"].is_null()
@@ -101,7 +101,7 @@ fn has_data(claim: &Value) -> bool {
 }
 
 impl Surroundings<'_> {
-    /// The error completes a sentence that begins with the claim.
+    /// The error completes a sentence that begins with the PVC.
     fn locate(&self, claim: &Value) -> Result<Value, String> {
         let volume = self.volumes.iter().find(|volume| volume["metadata"]["name"] == claim["spec"]["volumeName"]);
         let Some(volume) = volume.filter(|_| claim["status"]["phase"] == "Bound") else {
@@ -116,7 +116,7 @@ impl Surroundings<'_> {
         let own: Vec<&Writer> =
             self.writers.iter().filter(|writer| writer.claim == text(claim, "/metadata/name")).collect();
         let running: Vec<String> = own.iter().map(|writer| writer.node.clone()).collect();
-        // The scheduler's note on the claim is no evidence here: a backup of an outdated folder would look fine.
+        // The scheduler's note on the PVC is no evidence here: a backup of an outdated folder would look fine.
         let node = placement::find(volume, self.nodes, &[&running]).map_err(|why| match why {
             NoNode::NoneFits => format!("is in {path} of a node that the cluster no longer has"),
             NoNode::NoHint => format!("is in {path}, and nothing says on which node"),

@@ -139,7 +139,8 @@ fn read_stats(text: &str) -> Vec<(String, (u32, u32, u32))> {
     text.lines().filter_map(line).collect()
 }
 
-/// What sha256sum complains of, beside files that are not there, keeps from knowing.
+/// Parses the standard error of `sha256sum`, and fails at any complaint other than a missing file, since the content of
+/// the volume is unknown then.
 fn check_errors(said: &Said) -> Result<()> {
     let text = said.stderr_text();
     let harmless =
@@ -154,7 +155,7 @@ fn lacks_program(said: &Said) -> bool {
     matches!(said.code(), Some(126 | 127))
 }
 
-/// What container runtimes say where the program is not in the image.
+/// True if the container runtime's message about a failed exec says that the image doesn't have the program.
 fn is_missing_program(error: &Error) -> bool {
     let text = error.message();
     ["executable file not found", "no such file or directory", "not found in $PATH"]

@@ -63,7 +63,7 @@ pub(crate) fn manifest(input: &Input, node: Option<&str>) -> Value {
         },
     });
     if let Some(node) = node {
-        // Not nodeName: without the scheduler nothing would bind a claim that waits for its first consumer.
+        // Not nodeName: without the scheduler nothing would bind a PVC that waits for its first consumer.
         pod["spec"]["affinity"] = json!({ "nodeAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": {
             "nodeSelectorTerms": [{ "matchFields": [{ "key": "metadata.name", "operator": "In", "values": [node] }] }],
         } } });

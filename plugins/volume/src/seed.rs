@@ -43,7 +43,7 @@ pub(crate) fn converge(input: Input) -> Result<Output> {
     let right = match &seen {
         // What is too much is only seen from the seeding pod; the record says whether it was looked for.
         Some(content) => content.is_right(&set, &input) && (!input.remove_extra || is_recorded(&claim, &input, &set)),
-        // Nobody has it mounted: what the last seed wrote on the claim is all that can be known without a pod.
+        // Nobody has it mounted: what the last seed wrote on the PVC is all that can be known without a pod.
         None => is_recorded(&claim, &input, &set),
     };
     if !right {
@@ -52,16 +52,16 @@ pub(crate) fn converge(input: Input) -> Result<Output> {
     Ok(Output { files: set.0.len(), bytes: set.bytes(), changed: !right })
 }
 
-/// The claim, which must be there.
+/// The PVC, which must be there.
 pub(crate) fn claim(cluster: &Cluster, input: &Input) -> Result<Value> {
     let object = ObjectRef::new("PersistentVolumeClaim", &input.claim).namespace(&input.namespace);
     let live: Option<Value> = cluster.get(&object)?;
     live.ok_or_else(|| {
-        Error::new(Kind::NotFound, format!("there is no claim {}: check `namespace` and `claim`", input.key()))
+        Error::new(Kind::NotFound, format!("there is no PVC {}: check `namespace` and `claim`", input.key()))
     })
 }
 
-/// The pods that use the claim.
+/// The pods that use the PVC.
 pub(crate) fn look_for_users(cluster: &Cluster, input: &Input) -> Result<Users> {
     let pods: Vec<Value> = cluster.list(&Selector::new("Pod").namespace(&input.namespace))?;
     Ok(Users::of(&pods, &input.claim, &pod::reference(input).name))
@@ -83,7 +83,7 @@ pub(crate) fn look(cluster: &Cluster, users: &Users, input: &Input, set: &Set) -
     Ok(None)
 }
 
-/// Whether the claim says that the same files were put there.
+/// Whether the PVC says that the same files were put there.
 pub(crate) fn is_recorded(claim: &Value, input: &Input, set: &Set) -> bool {
     claim["status"]["phase"] == "Bound"
         && claim["metadata"]["annotations"][input.record()].as_str() == Some(set.record(input).as_str())
@@ -117,7 +117,7 @@ fn fill(
 fn node(cluster: &Cluster, input: &Input, claim: &Value, users: &Users) -> Result<Option<String>> {
     match (users::node(&input.key(), claim, users)?, &input.node) {
         (Some(used), Some(said)) if used != *said => {
-            conflict!("node: claim {} is in use on {used}, not on {said}: leave `node` out", input.key())
+            conflict!("node: PVC {} is in use on {used}, not on {said}: leave `node` out", input.key())
         }
         (Some(used), _) => return Ok(Some(used)),
         (None, Some(said)) => return Ok(Some(said.clone())),
@@ -157,8 +157,7 @@ fn start(cluster: &Cluster, input: &Input, set: &Set, node: Option<&str>) -> Res
     cluster.apply(&manifest)?.summary(format!("start {object} to fill the volume")).repeats().run()?;
     let ready = Condition::Status("Ready".into(), "True".into());
     let ready = cluster.wait(&object, &ready, STARTS.min(input.timeout)).if_known();
-    let ready =
-        ready.context(format!("the seeding pod did not start (image {}, claim {})", input.image, input.key()))?;
+    let ready = ready.context(format!("the seeding pod did not start (image {}, PVC {})", input.image, input.key()))?;
     if ready.is_none() {
         return Ok(None);
     }
@@ -258,7 +257,7 @@ fn remove(cluster: &Cluster, input: &Input, path: &str) -> Result<()> {
     Ok(())
 }
 
-/// The marker comes last in the volume, and after it the record on the claim.
+/// The marker comes last in the volume, and after it the record on the PVC.
 fn finish(cluster: &Cluster, input: &Input, set: &Set) -> Result<()> {
     let marker = set.marker();
     let path = format!("{}/{}", pod::TOP, input.marker());

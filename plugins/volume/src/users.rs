@@ -12,16 +12,16 @@ pub(crate) struct Window {
     pub(crate) top: String,
 }
 
-/// The users of a claim.
+/// The users of a PVC.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Users {
     /// Containers to look through.
     pub(crate) windows: Vec<Window>,
-    /// Nodes of pods that have the claim.
+    /// Nodes of pods that have the PVC.
     pub(crate) nodes: Vec<String>,
     /// Names of these pods.
     pub(crate) pods: Vec<String>,
-    /// Nodes of pods that had the claim and have ended.
+    /// Nodes of pods that had the PVC and have ended.
     pub(crate) former: Vec<String>,
 }
 
@@ -81,29 +81,29 @@ impl Users {
     }
 }
 
-/// Checks the claim; gives the node that the seeding pod has to run on, where the volume itself does not say so.
+/// Checks the PVC; gives the node that the seeding pod has to run on, where the volume itself does not say so.
 ///
 /// # Errors
 ///
 /// `conflict` where it cannot be mounted a second time, or in a state that nothing can be written to.
 pub(crate) fn node(key: &str, claim: &Value, users: &Users) -> Result<Option<String>> {
     if !text(claim, "/metadata/deletionTimestamp").is_empty() {
-        conflict!("claim {key} is being deleted");
+        conflict!("PVC {key} is being deleted");
     }
     if text(claim, "/spec/volumeMode") == "Block" {
-        conflict!("claim {key} is a block device (volumeMode: Block): it has no files");
+        conflict!("PVC {key} is a block device (volumeMode: Block): it has no files");
     }
-    // A claim that waits for its first consumer is bound by the seeding pod.
+    // A PVC that waits for its first consumer is bound by the seeding pod.
     if text(claim, "/status/phase") == "Lost" {
-        conflict!("claim {key} is Lost: its volume is gone");
+        conflict!("PVC {key} is Lost: its volume is gone");
     }
     let modes: Vec<&str> = items(claim, "/spec/accessModes").iter().filter_map(Value::as_str).collect();
     if modes == ["ReadOnlyMany"] {
-        conflict!("claim {key} is ReadOnlyMany: nothing can be written to it");
+        conflict!("PVC {key} is ReadOnlyMany: nothing can be written to it");
     }
     if modes.contains(&"ReadWriteOncePod") && !users.pods.is_empty() {
         conflict!(
-            "claim {key} is ReadWriteOncePod and used by {}: no second pod can mount it; scale that to 0 and run this again, or \
+            "PVC {key} is ReadWriteOncePod and used by {}: no second pod can mount it; scale that to 0 and run this again, or \
              seed before its first start",
             users.pods.join(", ")
         );
@@ -114,7 +114,7 @@ pub(crate) fn node(key: &str, claim: &Value, users: &Users) -> Result<Option<Str
         // Mounted on several nodes: it can be mounted on any of them.
         [node, ..] if modes.contains(&"ReadWriteMany") => Ok(Some(node.clone())),
         several => conflict!(
-            "claim {key} is mounted on several nodes ({}), although it is for one at a time: each may see a folder of its own; \
+            "PVC {key} is mounted on several nodes ({}), although it is for one at a time: each may see a folder of its own; \
              scale the workload down to one pod first",
             several.join(", ")
         ),
@@ -141,10 +141,10 @@ pub(crate) fn home(
     match placement::find(volume, nodes, &[hint]) {
         Ok(node) => Ok(Some(placement::name(node).to_owned())),
         Err(NoNode::NoneFits) => {
-            conflict!("the volume {volume_name} of claim {key} is on a node that the cluster doesn't have")
+            conflict!("the volume {volume_name} of PVC {key} is on a node that the cluster doesn't have")
         }
         Err(NoNode::NoHint | NoNode::Several(_)) => conflict!(
-            "the volume {volume_name} of claim {key} is the folder {path} of one node, and neither it nor a pod says of which: set `node` to the \
+            "the volume {volume_name} of PVC {key} is the folder {path} of one node, and neither it nor a pod says of which: set `node` to the \
              one that has the data ({}), or start the workload first",
             placement::candidates(volume, nodes).into_iter().map(placement::name).collect::<Vec<_>>().join(", ")
         ),

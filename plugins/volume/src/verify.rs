@@ -1,4 +1,4 @@
-//! Whether it worked: what the workload sees, or else what was noted on the claim.
+//! Whether it worked: what the workload sees, or else what was noted on the PVC.
 
 use runbook_sdk::prelude::*;
 
@@ -21,7 +21,7 @@ pub(crate) fn verify(input: Input) -> Result<Vec<String>> {
         return Ok(if right {
             Vec::new()
         } else {
-            vec![format!("claim {} does not say that it was seeded", input.key())]
+            vec![format!("PVC {} does not say that it was seeded", input.key())]
         });
     };
     let wrong = set.0.iter().filter(|wanted| !content.has_content(wanted)).map(|wanted| {

@@ -1,10 +1,10 @@
-//! Lists the pods that may write to the claims of a namespace, and what stops each of them.
+//! Lists the pods that may write to the PVCs of a namespace, and what stops each of them.
 
 use runbook_sdk::prelude::*;
 
 use crate::users::{items, text};
 
-/// A pod that hasn't ended, with one of its claims.
+/// A pod that hasn't ended, with one of its PVCs.
 pub(crate) struct Writer {
     pub(crate) claim: String,
     pub(crate) pod: String,

@@ -1,4 +1,4 @@
-//! `claim`: a claim of Kubernetes gets the data of a snapshot. Its volume is a dataset, made by OpenEBS' zfs-localpv.
+//! `claim`: a PVC of Kubernetes gets the data of a snapshot. Its volume is a dataset, made by OpenEBS' zfs-localpv.
 
 use std::collections::BTreeMap;
 
@@ -13,16 +13,16 @@ const DRIVER: &str = "zfs.csi.openebs.io";
 #[derive(Input)]
 #[input(one_of("snapshot", "from_claim"))]
 pub(crate) struct Wanted {
-    /// Namespace of the claim.
+    /// Namespace of the PVC.
     #[input(min_length = 1)]
     namespace: String,
-    /// The claim that gets the data. Nothing may use it meanwhile: scale its workload to 0 in the same block.
+    /// The PVC that gets the data. Nothing may use it meanwhile: scale its workload to 0 in the same block.
     #[input(min_length = 1)]
     claim: String,
     /// The snapshot, such as "backup/db@monday". Without "@", the newest one of that dataset.
     #[input(pattern = "^[A-Za-z][A-Za-z0-9_.:/-]*(@[A-Za-z0-9_.:-]+)?$")]
     snapshot: Option<String>,
-    /// Another claim in the same namespace whose data it gets, from the newest snapshot in `copies`.
+    /// Another PVC in the same namespace whose data it gets, from the newest snapshot in `copies`.
     #[input(min_length = 1)]
     from_claim: Option<String>,
     /// The dataset on the host that contains the copies of the volumes, under their original names, such as "backup/encrypted/k3s".
@@ -33,7 +33,7 @@ pub(crate) struct Wanted {
 /// What later steps can refer to.
 #[derive(Output)]
 pub(crate) struct Given {
-    /// The dataset of the claim.
+    /// The dataset of the PVC.
     dataset: String,
     /// The snapshot that it was given.
     snapshot: String,
@@ -57,7 +57,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Given> {
     let old = find(&machine, &dataset)?;
     if old.is_none() {
         let parent = existing(&machine, &volume.pool);
-        parent.context(format!("claim {}/{} is on node {}", wanted.namespace, wanted.claim, volume.node))?;
+        parent.context(format!("PVC {}/{} is on node {}", wanted.namespace, wanted.claim, volume.node))?;
     }
     let (source, name) =
         snapshot.split_once('@').map_or((snapshot.as_str(), None), |(source, name)| (source, Some(name)));
@@ -142,7 +142,7 @@ impl Volume {
     }
 }
 
-/// Checks that no pod has the claim. In a plan, those that an earlier step will have stopped don't count.
+/// Checks that no pod has the PVC. In a plan, those that an earlier step will have stopped don't count.
 fn unused(cluster: &Cluster, wanted: &Wanted) -> Result<()> {
     let pods: Option<Vec<Value>> = cluster.list(&Selector::new("Pod").namespace(&wanted.namespace)).if_known()?;
     let users: Vec<String> = pods
@@ -157,7 +157,7 @@ fn unused(cluster: &Cluster, wanted: &Wanted) -> Result<()> {
         .collect();
     if !users.is_empty() {
         conflict!(
-            "claim {}/{} is in use by {}: scale that to 0 in the same block (core/kube-scale)",
+            "PVC {}/{} is in use by {}: scale that to 0 in the same block (core/kube-scale)",
             wanted.namespace,
             wanted.claim,
             users.join(", ")

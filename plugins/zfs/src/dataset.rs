@@ -56,7 +56,7 @@ pub(crate) fn facets(dataset: &str) -> [String; 1] {
 pub(crate) fn find(machine: &Machine, name: &str) -> Result<Option<Dataset>> {
     let cmd = machine.cmd(["zfs", "get", "-Hp", "-d", "1", "-o", "name,property,value", PROPERTIES, name]);
     let output = cmd.privileged().reads(facets(name)).observe()?;
-    if output.code() == Some(1) && output.stderr_text().contains("does not exist") {
+    if output.code() == Some(1) && is_missing_dataset(&output.stderr_text()) {
         return Ok(None);
     }
     Ok(Some(parse(name, &output.ok()?.text())))
@@ -176,6 +176,11 @@ pub(crate) fn let_go(machine: &Machine, tag: &str, snapshot: &str) -> Result<()>
         .alters(facets(snapshot.split('@').next().unwrap_or_default()))
         .run()?;
     Ok(())
+}
+
+/// True if `zfs get` says `dataset does not exist`. Its exit code is 1 for other failures, too.
+fn is_missing_dataset(stderr: &str) -> bool {
+    stderr.contains("does not exist")
 }
 
 #[cfg(test)]

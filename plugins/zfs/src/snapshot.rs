@@ -59,7 +59,7 @@ const BELOW: [&str; 1] = ["zfs"];
 const LACKING: &str = include_str!("../scripts/lacking.sh");
 /// Takes it of them, all at the same moment.
 const LATE: &str = include_str!("../scripts/late.sh");
-/// Takes that back.
+/// Undoes that.
 const DROP: &str = include_str!("../scripts/drop.sh");
 
 /// Takes a snapshot that a dataset already has of those below that lack it.

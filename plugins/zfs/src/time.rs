@@ -1,4 +1,7 @@
 //! Times as people read them, and the days, weeks and months that they belong to. All in UTC.
+//!
+//! No date crate is used: zfs reports seconds since 1970, and the only calendar arithmetic is the conversion to a UTC
+//! date, which takes ten lines. A crate would be compiled into this plugin's component for that alone.
 
 use std::time::{Duration, SystemTime};
 

@@ -1,4 +1,6 @@
 //! /etc/hosts: one name has one address.
+//!
+//! The file is edited line by line, without a crate, so that other entries and comments stay as they are.
 
 /// The text in which `name` has this address and no other: other names, comments and lines stay as they are.
 pub(super) fn ensure(text: &str, address: &str, name: &str) -> String {

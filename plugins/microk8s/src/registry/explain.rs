@@ -2,7 +2,8 @@
 
 use super::input::Registry;
 
-/// What is wrong, and how to mend it. What is not known is passed on as it is.
+/// Parses containerd's message about a failed pull, and says what is wrong and how to fix it. An unknown message is
+/// passed on as it is.
 pub(super) fn explain(said: &str, registry: &Registry) -> String {
     let endpoint = &registry.endpoint;
     let host = registry.host();

@@ -118,7 +118,7 @@ impl Node {
             .timeout(Period::minutes(2))
             .observe()?;
         let text = output.text();
-        if text.starts_with("Insufficient permissions") {
+        if lacks_permissions(&text) {
             fail!(
                 "`microk8s status` on {} says: Insufficient permissions. Give the host `become`, or a user in the group microk8s",
                 self.name()
@@ -129,6 +129,11 @@ impl Node {
             None => Err(output.error()),
         }
     }
+}
+
+/// True if `microk8s status` says `Insufficient permissions to access MicroK8s`.
+fn lacks_permissions(stdout: &str) -> bool {
+    stdout.starts_with("Insufficient permissions")
 }
 
 #[cfg(test)]

@@ -75,7 +75,7 @@ fn by_pod(registry: &Registry, node: &Node, cluster: &Cluster, image: &str) -> R
             Seen::Pulled => Probe::Ready(None),
             Seen::Refused(said) => {
                 let said = event(cluster, &pod)?.unwrap_or(said);
-                if patience > 0 && registry.address.is_some() && said.contains("no such host") {
+                if patience > 0 && registry.address.is_some() && is_unknown_host(&said) {
                     patience -= 1;
                     Probe::NotYet(said)
                 } else {
@@ -180,7 +180,8 @@ fn judge(pod: &Value) -> Seen {
     }
 }
 
-/// Why the pull failed: "Back-off pulling image" alone does not say.
+/// Returns the kubelet's event `Failed to pull image ...`, which says why the pull failed. The pod's status may only
+/// say `Back-off pulling image`. Other events have the reason `Failed`, too, so the message has to be matched.
 fn event(cluster: &Cluster, pod: &ObjectRef) -> Result<Option<String>> {
     let namespace = pod.namespace.clone().unwrap_or_default();
     let selector =
@@ -215,18 +216,28 @@ fn by_containerd(registry: &Registry, node: &Node, image: &str) -> Result<Option
             return Ok(None);
         }
         attempts += 1;
-        // containerd is just being started.
-        if !said.contains("containerd.sock") || attempts >= 15 || node.status()? == Status::Stopped {
+        if !is_containerd_starting(&said) || attempts >= 15 || node.status()? == Status::Stopped {
             return Ok(Some(said));
         }
         run::pause(Period::seconds(2))?;
     }
 }
 
-/// `microk8s` ends with exit code 0 without having done anything on nodes that are stopped.
+/// Returns the line in which `microk8s` says that the node is stopped or a worker. It then ends with exit code 0
+/// without having done anything.
 fn stands_still(said: &str) -> Option<&str> {
     let lines = || said.lines().map(str::trim);
     lines().find(|line| line.contains("try microk8s start") || line.contains("is acting as a node in a cluster"))
+}
+
+/// True if containerd's message about a failed pull has the resolver's error `no such host`.
+fn is_unknown_host(message: &str) -> bool {
+    message.contains("no such host")
+}
+
+/// True if the output of `microk8s ctr` names containerd's socket. It can't connect there while containerd starts.
+fn is_containerd_starting(output: &str) -> bool {
+    output.contains("containerd.sock")
 }
 
 #[cfg(test)]

@@ -2,6 +2,8 @@
 //!
 //! One more address is a line `up` in what a person wrote of the interface, so that it comes after the machine's own address, and that one
 //! stays what others see. Everything that is not about addresses stays as it is.
+//!
+//! The file is parsed here, without a crate, because the edit has to keep comments, order and unknown options.
 
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;

@@ -1,5 +1,7 @@
 //! Takes parts out of a file of YAML by its lines, so that comments stay. What comes of it is compared with what it should mean: lines
 //! alone are never believed.
+//!
+//! `serde_yaml_ng` can't make this edit, because it drops comments and layout when it writes a file.
 
 use std::ops::Range;
 

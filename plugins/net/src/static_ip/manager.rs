@@ -114,7 +114,7 @@ mod tests {
         let wanted = now.wanted(address, Mode::Additional, None, &[]);
         assert_eq!(wanted.words(), ["auto", "192.168.1.5/24", "", ""]);
         assert_eq!(wanted.wanted(address, Mode::Additional, None, &[]), wanted);
-        // What takes it back says the former values.
+        // The undo command sets the former values.
         assert_eq!(now.words(), ["auto", "", "", ""]);
     }
 

@@ -1,4 +1,4 @@
-//! What `take.sh` is told: how the address is taken, and how that is taken back.
+//! What `take.sh` is told: how the address is taken, and how that is undone.
 //!
 //! netplan is never left to remove the first address of an interface while a later one stays. The kernel then promotes that one, and
 //! systemd-networkd 252 configures it over and over, fails, and may set no routes any more until it is restarted.

@@ -47,7 +47,7 @@ pub(crate) struct Input {
     /// Operations to refuse. Deleting or replacing resources that hold data is always refused (see `allow_delete`).
     #[input(default, min_items = 1)]
     pub(super) forbid: Vec<Forbid>,
-    /// Resources that may be deleted or replaced although they hold data, written as in `expect`: claims, volumes,
+    /// Resources that may be deleted or replaced although they hold data, written as in `expect`: PVCs, volumes,
     /// namespaces, definitions, Helm releases, databases of operators, virtual machines.
     #[input(default, min_items = 1)]
     pub(super) allow_delete: Vec<String>,

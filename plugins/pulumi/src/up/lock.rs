@@ -24,7 +24,7 @@ impl fmt::Display for Lock {
 }
 
 impl Lock {
-    /// Reads the lines `URL: created by USER@HOST (pid N) at TIME` of the error.
+    /// Parses the lines `URL: created by USER@HOST (pid N) at TIME` of pulumi's error about a locked stack.
     pub(super) fn read_all(said: &str) -> Vec<Self> {
         said.lines().filter_map(Self::read).collect()
     }
@@ -64,7 +64,7 @@ pub(super) fn refuse_if_alive(stack: &Stack<'_>, locks: &[Lock]) -> Result<()> {
         let look = machine.cmd(["grep", "-q", ".", process.as_str()]).privileged().observe()?;
         match look.code() {
             Some(1) => {}
-            Some(2) if look.stderr_text().contains("No such file") => {}
+            Some(2) if is_missing_file(&look.stderr_text()) => {}
             Some(0) => {
                 let error = Trouble::Locked(vec![lock.clone()]).error(&stack.said());
                 return Err(error.context(format!("process {} is alive on {}", lock.pid, machine.name())));
@@ -73,6 +73,11 @@ pub(super) fn refuse_if_alive(stack: &Stack<'_>, locks: &[Lock]) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// True if grep says `No such file or directory`. Its exit code is 2 for every file that it can't read.
+fn is_missing_file(stderr: &str) -> bool {
+    stderr.contains("No such file")
 }
 
 #[cfg(test)]

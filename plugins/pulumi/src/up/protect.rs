@@ -9,7 +9,7 @@ const HOLD_DATA: [&str; 15] = [
     "kubernetes:core/v1:PersistentVolume",
     "kubernetes:core/v1:Namespace",
     "kubernetes:apiextensions.k8s.io/v*:CustomResourceDefinition",
-    // Uninstalled, and the chart's claims are deleted with it.
+    // Uninstalled, and the chart's PVCs are deleted with it.
     "kubernetes:helm.sh/v*:Release",
     // Their operators delete the volumes of what is gone.
     "kubernetes:postgresql.cnpg.io/v*:Cluster",
@@ -32,7 +32,7 @@ fn takes_data(step: &Step) -> bool {
     if old.is_some_and(|old| old["retainOnDelete"] == true) {
         return false;
     }
-    // A set whose claims go with it says so.
+    // A set whose PVCs go with it says so.
     let deletes_claims = old.is_some_and(|old| {
         ["inputs", "outputs"].iter().any(|side| {
             old[side]["spec"]["persistentVolumeClaimRetentionPolicy"]["whenDeleted"].as_str() == Some("Delete")

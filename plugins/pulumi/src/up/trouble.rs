@@ -55,7 +55,8 @@ pub(super) enum Trouble {
 }
 
 impl Trouble {
-    /// Words first: they hold in all versions. Then the exit code, where it means something.
+    /// Classifies a failure of pulumi by its error output, which works with all versions, and then by the exit code, if
+    /// this version has meaningful ones.
     pub(super) fn of(said: &str, code: Option<i32>, version: Version) -> Self {
         let has = |needle: &str| said.contains(needle);
         let line = |needle: &str| {

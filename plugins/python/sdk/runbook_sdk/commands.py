@@ -123,9 +123,9 @@ class Cmd:
 
         `done_when`: exit code 0 of this command, which only looks, says that it is done. `alters`: what it alters, as facets; nothing
         said: anything on that machine. `repeats`: it does so by nature, so the second look leaves it out. `undo`: nothing said: only a
-        person can take it back. `check`: `guarded_by` or `checked_by`; without one, an undo command runs unchecked.
+        person can undo it. `check`: `guarded_by` or `checked_by`; without one, an undo command runs unchecked.
         """
-        undo = undo or by_hand(f"take back by hand: {summary}")
+        undo = undo or by_hand(f"undo by hand: {summary}")
         done = done_when.to_wit() if done_when else None
         effect = types.Effect(summary, timing, list(alters), repeats)
         machine = with_check(self.machine, check)
@@ -155,7 +155,7 @@ Check = raw.UndoCheck
 
 
 def inverse(command: Cmd, only_if: Cmd | None = None) -> Undo:
-    """This command takes it back, where exit code 0 of `only_if` says that there is something to take back."""
+    """This command undoes it, where exit code 0 of `only_if` says that there is something to undo."""
     return raw.Undo_Inverse(raw.Inverse(command.to_wit(), only_if.to_wit() if only_if else None))
 
 
@@ -165,12 +165,12 @@ def harmless() -> Undo:
 
 
 def irreversible(consequence: str) -> Undo:
-    """It cannot be taken back; the consequence in words. The manifest's ask must say `irreversible`, too."""
+    """It cannot be undone; the consequence in words. The manifest's ask must say `irreversible`, too."""
     return raw.Undo_Irreversible(consequence)
 
 
 def by_hand(what_to_do: str) -> Undo:
-    """Only a person can take it back. An undo ends as stuck here, and shows what to do."""
+    """Only a person can undo it. An undo ends as stuck here, and shows what to do."""
     return raw.Undo_ByHand(what_to_do)
 
 

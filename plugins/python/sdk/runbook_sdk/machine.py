@@ -70,7 +70,7 @@ class Machine:
         timing: Timing = NOW,
     ) -> Outcome:
         """An HTTP request that changes something. A status of 400 or more is an error."""
-        undo = undo or by_hand(f"take back by hand: {summary}")
+        undo = undo or by_hand(f"undo by hand: {summary}")
         effect = types.Effect(summary, timing, list(alters), repeats)
         machine = with_check(self._raw, check)
         answer = call(machine.http_change, _request(method, url, headers, body, ca), undo, effect)
