@@ -95,7 +95,7 @@ fn an_update_brings_the_sdk_back() {
 fn templates_and_examples_are_built_by_the_same_tools() {
     let read =
         |path: &str| std::fs::read_to_string(tests_dir().join("..").join(path)).expect("it is in the repository");
-    let template = read("host/runbook-cli/templates/python/requirements.txt");
+    let template = read("host/runbook-controller/templates/python/requirements.txt");
     assert_eq!(template, read("plugins/python/smart/requirements.txt"));
     let without = template.lines().filter(|line| !line.starts_with('#') && !line.starts_with("    --hash=sha256:"));
     assert!(
@@ -103,7 +103,7 @@ fn templates_and_examples_are_built_by_the_same_tools() {
         "each requirement has its hashes"
     );
     assert!(without.count() > 0, "{template}");
-    let template = read("host/runbook-cli/templates/js/package-lock.json");
+    let template = read("host/runbook-controller/templates/js/package-lock.json");
     let same =
         template.replace("{{name}}", "homeassistant").replace("file:vendor/runbook/plugins/js/sdk", "file:../sdk");
     assert_eq!(same, read("plugins/js/homeassistant/package-lock.json"));

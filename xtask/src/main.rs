@@ -5,7 +5,8 @@ mod dist;
 mod image;
 mod soak;
 
-/// The command line of the program, for its man pages and completions.
+/// The program's command line, for its man pages and completions. It is included by path, because a dependency on
+/// `runbook-cli` would make xtask compile the whole program.
 #[path = "../../host/runbook-cli/src"]
 #[allow(dead_code, reason = "only its help is needed here")]
 mod program {

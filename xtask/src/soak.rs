@@ -119,7 +119,7 @@ fn evenings(request: &Request) -> bool {
 }
 
 fn plans(request: &Request) -> bool {
-    seeded(&["--release", "--package", "runbook-cli", "what_a_plan_says_comes_true"], request, 1000)
+    seeded(&["--release", "--package", "runbook-controller", "what_a_plan_says_comes_true"], request, 1000)
 }
 
 fn random(request: &Request) -> bool {

@@ -1,18 +1,24 @@
-//! The command line.
+//! The command line. The doc comments of commands and fields are the text of `--help`.
+//!
+//! xtask includes this module by its path to generate man pages and completions, so it may only use clap and jiff.
 
-mod day;
+mod authoring;
+mod history;
 mod pack;
 mod plugin;
+mod readiness;
 mod registry;
+mod run;
 
-use std::path::PathBuf;
+use clap::{Parser, Subcommand};
 
-use clap::{ArgAction, Parser, Subcommand};
-
-pub(crate) use day::*;
+pub(crate) use authoring::*;
+pub(crate) use history::*;
 pub(crate) use pack::*;
 pub(crate) use plugin::*;
+pub(crate) use readiness::*;
 pub(crate) use registry::*;
+pub(crate) use run::*;
 
 /// Disaster recovery for homelabs: runs TOML files whose steps bring hosts and clusters back.
 #[derive(Debug, Parser)]
@@ -48,18 +54,18 @@ Exit codes:
   4 plugin or grant refused; nothing ran"
 )]
 pub(crate) struct Args {
-    /// What to do.
+    /// The command to run.
     #[command(subcommand)]
     pub(crate) command: Command,
 }
 
-/// What to do.
+/// The commands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run a runbook
     ///
-    /// Each step checks its hosts and changes only what differs, then checks again that nothing is left to do. A journal records every
-    /// change (`runbook runs`, `runbook show`).
+    /// Each step checks its hosts and changes only what differs, then checks again that nothing is left to do. A
+    /// journal records every change (`runbook runs`, `runbook show`).
     #[command(after_help = "Examples:
   runbook exec dr.toml
   runbook exec dr.toml --var primary_ip=192.168.1.12 --only registry,home_apps
@@ -75,8 +81,8 @@ pub(crate) enum Command {
     Plan(Plan),
     /// Continue an unfinished run
     ///
-    /// Finished steps aren't repeated. If a change was interrupted, runbook checks on the host whether it was made. You can correct the runbook
-    /// first; the differences are shown.
+    /// Finished steps aren't repeated. If a change was interrupted, runbook checks on the host whether it was made. You
+    /// can correct the runbook first; the differences are shown.
     #[command(after_help = "Examples:
   runbook resume             the newest unfinished run
   runbook resume 20261121    the run whose name begins with this
@@ -84,7 +90,8 @@ pub(crate) enum Command {
     Resume(Resume),
     /// Undo what a run changed, the last change first
     ///
-    /// A change is undone only if its target is still as the run left it. Otherwise runbook shows the conflict and overwrites nothing.
+    /// A change is undone only if its target is still as the run left it. Otherwise runbook shows the conflict and
+    /// overwrites nothing.
     #[command(after_help = "Examples:
   runbook undo                     the last run, or the newest unfinished one
   runbook undo --step registry     one of its steps
@@ -107,8 +114,8 @@ pub(crate) enum Command {
     Validate(Validate),
     /// Write a first inventory and runbook from what you already have
     ///
-    /// Takes hosts from ~/.ssh/config and from an Ansible inventory, clusters from your kubeconfig, and Compose projects from folders on this
-    /// computer. Then it shows a plan. Nothing is changed.
+    /// Takes hosts from ~/.ssh/config and from an Ansible inventory, clusters from your kubeconfig, and Compose
+    /// projects from folders on this computer. Then it shows a plan. Nothing is changed.
     #[command(after_help = "Examples:
   runbook init                                  write hosts.toml and home.toml here
   runbook init --ansible inventory/hosts.yml    include this inventory")]
@@ -146,8 +153,8 @@ pub(crate) enum Command {
     Replay(Replay),
     /// Write a report of a run for others, as Markdown or as an HTML page
     ///
-    /// It has a timeline, the changes with their diffs, what was undone, and the recovery time compared with the runbook's target
-    /// (`targets = { rto = "30m" }`). The page is a single file without scripts.
+    /// It has a timeline, the changes with their diffs, what was undone, and the recovery time compared with the
+    /// runbook's target (`targets = { rto = "30m" }`). The page is a single file without scripts.
     #[command(after_help = "Examples:
   runbook report                               the last run, as Markdown
   runbook report 20261121 > dr-drill.md        the last run whose name begins with this
@@ -155,21 +162,24 @@ pub(crate) enum Command {
     Report(Report),
     /// Check everything that a recovery needs, and say what to do first
     ///
-    /// Logs in to each host, opens each secret, and looks at free space, clusters, backups and when each step last worked. Changes nothing.
+    /// Logs in to each host, opens each secret, and looks at free space, clusters, backups and when each step last
+    /// worked. Changes nothing.
     #[command(after_help = "Examples:
   runbook ready dr.toml")]
     Ready(Ready),
     /// Practise a runbook on throw-away machines
     ///
-    /// Each host gets a machine with its name and address, in a network of its own from which nothing else can be reached. They're deleted
-    /// afterwards. Needs root, systemd-container, Podman or Incus, and, the first time, debootstrap.
+    /// Each host gets a machine with its name and address, in a network of its own from which nothing else can be
+    /// reached. They're deleted afterwards. Needs root, systemd-container, Podman or Incus, and, the first time,
+    /// debootstrap.
     #[command(after_help = "Examples:
   runbook rehearse dr.toml
   runbook rehearse dr.toml --html rehearsal.html --keep")]
     Rehearse(Rehearse),
     /// Report what no longer matches the runbook, each difference once
     ///
-    /// Makes a plan. If something new differs, the exit code is 10 and there is a short message; otherwise it is 0, without output.
+    /// Makes a plan. If something new differs, the exit code is 10 and there is a short message; otherwise it is 0,
+    /// without output.
     #[command(after_help = "Examples:
   runbook drift dr.toml
   runbook drift dr.toml --all                                    also what was reported before
@@ -207,321 +217,13 @@ pub(crate) enum Command {
     Pack(Pack),
     /// Show what a runbook's plugins from others ask for, and grant it
     ///
-    /// Writes runbook.lock beside the runbook, with the digests of its packs and plugins and what they may do. Without it, they don't run.
+    /// Writes runbook.lock beside the runbook, with the digests of its packs and plugins and what they may do. Without
+    /// it, they don't run.
     #[command(after_help = "Examples:
   runbook grant dr.toml
   runbook grant dr.toml --yes              for scripts
   runbook grant --unused 20261121          what a run was granted but didn't use")]
     Grant(Grant),
-}
-
-/// What a runbook needs to be told.
-#[derive(Debug, Clone, clap::Args)]
-pub(crate) struct Inputs {
-    /// The runbook
-    #[arg(value_name = "FILE")]
-    pub(crate) file: PathBuf,
-    /// Set an input
-    #[arg(long = "var", value_name = "NAME=VALUE", value_parser = name_and_value)]
-    pub(crate) vars: Vec<(String, String)>,
-    /// Only these steps
-    #[arg(long, value_name = "STEP", value_delimiter = ',')]
-    pub(crate) only: Vec<String>,
-    /// Only steps with any of these tags
-    #[arg(long, value_name = "TAG", value_delimiter = ',', conflicts_with = "only")]
-    pub(crate) tags: Vec<String>,
-    /// Skip steps with any of these tags
-    #[arg(long, value_name = "TAG", value_delimiter = ',', conflicts_with = "only")]
-    pub(crate) skip_tags: Vec<String>,
-    /// Start at this step
-    #[arg(long, value_name = "STEP")]
-    pub(crate) from: Option<String>,
-    /// Print events as JSON lines
-    #[arg(long)]
-    pub(crate) json: bool,
-}
-
-impl Inputs {
-    /// A runbook as it stands.
-    pub(crate) fn of(file: impl Into<PathBuf>) -> Self {
-        let file = file.into();
-        Self { file, vars: vec![], only: vec![], tags: vec![], skip_tags: vec![], from: None, json: false }
-    }
-}
-
-/// `runbook exec`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Exec {
-    #[command(flatten)]
-    pub(crate) inputs: Inputs,
-    /// Answer yes to every question
-    #[arg(long, short)]
-    pub(crate) yes: bool,
-    /// Answer this step's question with yes, or with VALUE: the words to type, or a choice
-    #[arg(long, value_name = "STEP[=VALUE]", action = ArgAction::Append)]
-    pub(crate) approve: Vec<String>,
-    /// Give up an unfinished run that uses the same hosts
-    #[arg(long)]
-    pub(crate) abandon: bool,
-    /// For schedules: afterwards, delete the runs of this file that had this option and are older than AGE, at least 35d
-    #[arg(long, value_name = "AGE")]
-    pub(crate) prune_after: Option<String>,
-    #[command(flatten)]
-    pub(crate) drill: Drill,
-}
-
-/// Faults on purpose.
-#[derive(Debug, Clone, Default, clap::Args)]
-#[command(next_help_heading = "Drills: cause a failure on purpose")]
-pub(crate) struct Drill {
-    /// Fail the step's first change, or the one with this number (see `show --json`)
-    #[arg(long = "drill-fail", value_name = "STEP[:CALL]")]
-    pub(crate) fail: Vec<String>,
-    /// Fail every undo
-    #[arg(long = "drill-undo-fail")]
-    pub(crate) undo_fail: bool,
-    /// Treat this host or cluster as unreachable
-    #[arg(long = "drill-unreachable", value_name = "HOST")]
-    pub(crate) unreachable: Vec<String>,
-    /// Kill runbook before this change, after it (STEP:CALL:after), or after a journal record (@RECORD, @last)
-    #[arg(long = "drill-kill", value_name = "STEP[:CALL[:after]]|@RECORD|@last")]
-    pub(crate) kill: Vec<String>,
-}
-
-/// Where the runbook of an earlier run is now.
-#[derive(Debug, Default, clap::Args)]
-pub(crate) struct Moved {
-    /// The runbook, if it's in another place now, such as a copy on another computer
-    #[arg(long, value_name = "FILE")]
-    pub(crate) file: Option<PathBuf>,
-}
-
-/// `runbook resume`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Resume {
-    /// The run, or the beginning of its name [default: the newest unfinished one]
-    #[arg(value_name = "RUN")]
-    pub(crate) run: Option<String>,
-    #[command(flatten)]
-    pub(crate) moved: Moved,
-    /// Change an input
-    #[arg(long = "var", value_name = "NAME=VALUE", value_parser = name_and_value)]
-    pub(crate) vars: Vec<(String, String)>,
-    /// Answer yes to every question
-    #[arg(long, short)]
-    pub(crate) yes: bool,
-    /// Answer this step's question with yes, or with VALUE: the words to type, or a choice
-    #[arg(long, value_name = "STEP[=VALUE]", action = ArgAction::Append)]
-    pub(crate) approve: Vec<String>,
-    /// Print events as JSON lines
-    #[arg(long)]
-    pub(crate) json: bool,
-    #[command(flatten)]
-    pub(crate) drill: Drill,
-}
-
-/// `runbook undo`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Undo {
-    /// The run, or the beginning of its name [default: the newest unfinished one, or else the newest]
-    #[arg(value_name = "RUN")]
-    pub(crate) run: Option<String>,
-    #[command(flatten)]
-    pub(crate) moved: Moved,
-    /// Only this step or block
-    #[arg(long, value_name = "STEP")]
-    pub(crate) step: Option<String>,
-    /// Overwrite what has changed since
-    #[arg(long)]
-    pub(crate) force: bool,
-    /// Revert the last undo
-    #[arg(long)]
-    pub(crate) redo: bool,
-    /// Print events as JSON lines
-    #[arg(long)]
-    pub(crate) json: bool,
-    #[command(flatten)]
-    pub(crate) drill: Drill,
-}
-
-/// `runbook next`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Next {
-    /// The run, or the beginning of its name [default: the newest unfinished one]
-    #[arg(value_name = "RUN")]
-    pub(crate) run: Option<String>,
-}
-
-/// `runbook done`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Done {
-    /// The step
-    #[arg(value_name = "STEP")]
-    pub(crate) step: String,
-    /// What you did
-    #[arg(long, value_name = "TEXT")]
-    pub(crate) because: String,
-    /// The run, or the beginning of its name [default: the newest unfinished one]
-    #[arg(long, value_name = "RUN")]
-    pub(crate) run: Option<String>,
-    #[command(flatten)]
-    pub(crate) moved: Moved,
-}
-
-/// `runbook resolve`.
-#[derive(Debug, clap::Args)]
-#[command(group = clap::ArgGroup::new("verdict").required(true))]
-pub(crate) struct Resolve {
-    /// The run, or the beginning of its name
-    #[arg(value_name = "RUN")]
-    pub(crate) run: String,
-    /// The step, as `runbook next` shows it, or a held block
-    #[arg(value_name = "STEP")]
-    pub(crate) step: String,
-    /// The host, if the step runs on several
-    #[arg(long, value_name = "HOST")]
-    pub(crate) host: Option<String>,
-    /// It was done; for an undo: it was undone
-    #[arg(long, group = "verdict")]
-    pub(crate) done: bool,
-    /// It wasn't done, and may be tried again
-    #[arg(long, group = "verdict")]
-    pub(crate) not_done: bool,
-    /// Run what the held block left for its end
-    #[arg(long, group = "verdict")]
-    pub(crate) release: bool,
-    /// How you know
-    #[arg(long, value_name = "TEXT", default_value = "")]
-    pub(crate) because: String,
-}
-
-/// `runbook plan`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Plan {
-    #[command(flatten)]
-    pub(crate) inputs: Inputs,
-    /// Exit with 10 if there are changes
-    #[arg(long)]
-    pub(crate) detailed_exitcode: bool,
-    /// Also show the text of files that only their owner can read
-    #[arg(long)]
-    pub(crate) show_private: bool,
-}
-
-/// `runbook validate`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Validate {
-    /// The runbooks
-    #[arg(value_name = "FILE", required = true)]
-    pub(crate) files: Vec<PathBuf>,
-    /// Print mistakes and notes as JSON lines
-    #[arg(long)]
-    pub(crate) json: bool,
-}
-
-/// `runbook new`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct NewRecovery {
-    /// The recovery; without it, all are listed
-    #[arg(long, value_name = "NAME")]
-    pub(crate) from: Option<String>,
-}
-
-/// `runbook init`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Init {
-    /// An Ansible inventory to include; needs ansible-inventory
-    #[arg(long, value_name = "FILE")]
-    pub(crate) ansible: Option<PathBuf>,
-    /// Take everything that's found, without questions
-    #[arg(long, short)]
-    pub(crate) yes: bool,
-}
-
-/// `runbook explain`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Explain {
-    /// The action; without it, all are listed
-    #[arg(value_name = "PLUGIN/ACTION")]
-    pub(crate) action: Option<String>,
-    /// A runbook with plugins of its own
-    #[arg(value_name = "FILE")]
-    pub(crate) file: Option<PathBuf>,
-}
-
-/// `runbook schema`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Schema {
-    /// Include this runbook's own plugins
-    #[arg(value_name = "FILE")]
-    pub(crate) file: Option<PathBuf>,
-}
-
-/// `runbook runs`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Runs {
-    /// Print the runs as JSON lines
-    #[arg(long)]
-    pub(crate) json: bool,
-    /// Delete the runs that began longer ago than this, such as 90d
-    ///
-    /// Unfinished runs stay, the last one and the newest artifacts of each runbook, and what a receipt needs.
-    #[arg(long, value_name = "AGE", conflicts_with = "json")]
-    pub(crate) delete_older: Option<String>,
-}
-
-/// `runbook show`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Show {
-    /// The run, or the beginning of its name [default: the last one]
-    #[arg(value_name = "RUN")]
-    pub(crate) run: Option<String>,
-    /// Print the journal as JSON lines
-    #[arg(long, conflicts_with = "kept")]
-    pub(crate) json: bool,
-    /// Print what was there before the change with this journal record
-    #[arg(long, value_name = "RECORD")]
-    pub(crate) kept: Option<u64>,
-}
-
-/// `runbook replay`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Replay {
-    /// The run, or the beginning of its name [default: the last one]
-    #[arg(value_name = "RUN")]
-    pub(crate) run: Option<String>,
-    /// Only this step
-    #[arg(long, value_name = "ID")]
-    pub(crate) step: Option<String>,
-    /// Print every recorded call with its grant and its time
-    #[arg(long)]
-    pub(crate) trace: bool,
-}
-
-/// `runbook report`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Report {
-    /// The run, or the beginning of its name [default: the last one]
-    #[arg(value_name = "RUN")]
-    pub(crate) run: Option<String>,
-    /// Format of the report
-    #[arg(long, value_enum, value_name = "FORMAT", default_value_t = Format::Md)]
-    pub(crate) format: Format,
-    /// Where to write it [default: stdout]
-    #[arg(long, short, value_name = "FILE")]
-    pub(crate) output: Option<PathBuf>,
-    /// Short for --format html --output FILE
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["format", "output"])]
-    pub(crate) html: Option<PathBuf>,
-}
-
-/// What a report is written as.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Format {
-    /// Markdown
-    Md,
-    /// One HTML page
-    Html,
 }
 
 fn name_and_value(text: &str) -> Result<(String, String), String> {
@@ -540,7 +242,7 @@ mod tests {
         super::Args::command().debug_assert();
     }
 
-    /// The commands in a page: lines that begin with `runbook`, without comments.
+    /// Returns the commands in a page's code blocks: the lines that start with `runbook`, without comments.
     fn commands(page: &str) -> Vec<String> {
         let blocks = page
             .split("```")
@@ -555,7 +257,7 @@ mod tests {
         lines.map(bare).collect()
     }
 
-    /// The words of a command, as a shell reads them where only quotes matter.
+    /// Splits a command into words, as a shell would if only quotes mattered.
     fn words(command: &str) -> Vec<String> {
         let (mut words, mut quote) = (vec![String::new()], None);
         for c in command.chars() {

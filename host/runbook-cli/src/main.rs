@@ -1,56 +1,49 @@
-//! The `runbook` command.
+//! The `runbook` command. It parses arguments, prompts and prints; `runbook-controller` does the work.
 
 mod args;
-mod asks;
-mod backends;
-mod catalog;
 mod commands;
 mod display;
-mod elsewhere;
 mod error;
-mod gate;
-mod inputs;
-mod launch;
-mod locks;
-mod looks;
+mod frontend;
+mod options;
 mod prompts;
-mod runs_dir;
-mod session;
 mod signals;
-mod standard;
 
 use std::process::ExitCode;
 
 use clap::Parser as _;
+use runbook_controller::error::ControllerError;
 use tracing_subscriber::EnvFilter;
 
 #[cfg(target_env = "musl")]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Whose warnings a person sees; RUNBOOK_LOG says otherwise.
-const LOG: &str = "error,runbook=warn";
+/// The default log filter. `RUNBOOK_LOG` overrides it.
+const LOG_FILTER: &str = "error,runbook=warn";
 
-/// Worker threads under `ulimit -v`: malloc reserves 64 MiB of address space for each thread.
+/// The number of worker threads under `ulimit -v`, because malloc reserves 64 MiB of address space for each thread.
 const FEW_THREADS: usize = 2;
 
 fn main() -> ExitCode {
     let args = args::Args::parse();
-    let filter = EnvFilter::try_from_env("RUNBOOK_LOG").unwrap_or_else(|_| EnvFilter::new(LOG));
+    let filter = EnvFilter::try_from_env("RUNBOOK_LOG").unwrap_or_else(|_| EnvFilter::new(LOG_FILTER));
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).without_time().init();
+
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     if runbook_plugins::address_space_limit().is_some() {
         builder.worker_threads(FEW_THREADS);
     }
     let runtime = match builder.enable_all().build() {
         Ok(runtime) => runtime,
-        Err(error) => return error::report(&error::CliError::internal(error)),
+        Err(error) => return error::report(&ControllerError::internal(error)),
     };
+
     let result = runtime.block_on(commands::run(args));
-    // Nothing that still waits for a dead host may keep the terminal.
+    // Tasks that still wait for a dead host must not keep the program from exiting.
     runtime.shutdown_background();
-    // Nor may a question that nobody waits for.
-    prompts::show_typing();
+    // An abandoned password prompt must not leave the terminal's echo off.
+    prompts::restore_echo();
     match result {
         Ok(code) => ExitCode::from(code),
         Err(error) => error::report(&error),

@@ -1,126 +1,107 @@
-//! Asks somebody at the terminal: the runbook's questions, the passphrases of keys, and what servers want to know. The run goes on meanwhile, and a
-//! question can be given up.
+//! Reads answers from the terminal. A run continues while a question is open, and the question can be abandoned.
 
 use std::fs::File;
 use std::io::{IsTerminal as _, Write as _};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use async_trait::async_trait;
-use runbook_ssh::auth::{PERSON, Prompts};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcsetattr};
 use tokio::runtime::Handle;
 use tokio::sync::MutexGuard;
-use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
 
-use crate::display::Live;
-use crate::gate::can_ask;
+use crate::display::{LiveDisplay, Styles, safe};
 use crate::signals;
 
-/// How often the terminal is looked at for an answer: a read that waits for one could not be given up.
-const OFTEN: Duration = Duration::from_millis(30);
+/// The interval at which stdin is polled. A blocking read couldn't be abandoned.
+const POLL_INTERVAL: Duration = Duration::from_millis(30);
 
-/// A person answers one question at a time.
+/// Allows one open question at a time.
 static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
-/// The terminal's settings from before a question whose answer isn't shown.
-static BEFORE: Mutex<Option<Termios>> = Mutex::new(None);
+/// The terminal's settings from before echo was switched off.
+static SAVED_SETTINGS: Mutex<Option<Termios>> = Mutex::new(None);
 
-/// Somebody at the terminal, if there is one.
-pub(crate) struct Terminal {
-    live: Option<Arc<Live>>,
-    /// Ends a question that is open.
-    cancel: CancellationToken,
+/// True if the user can see messages and type answers.
+pub(crate) fn can_ask() -> bool {
+    std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
 }
 
-impl Terminal {
-    /// The live display has to make room for a question.
-    pub(crate) fn new(live: Option<Arc<Live>>) -> Self {
-        Self { live, cancel: CancellationToken::new() }
-    }
-
-    /// The same, whose questions end with a run: whoever ends it waits for the connections, and those for an answer.
-    pub(crate) fn until(self, cancel: CancellationToken) -> Self {
-        Self { cancel, ..self }
-    }
-
-    async fn ask(&self, question: &str, shown: bool) -> Option<String> {
-        if !can_ask() {
-            return None;
-        }
-        let asked = async {
-            let mut asking = Question::begin(self.live.clone()).await;
-            timeout(PERSON, asking.ask(question, shown)).await.ok().flatten()
-        };
-        self.cancel.run_until_cancelled(asked).await.flatten()
-    }
-}
-
-/// Asks before there is a run, which then waits for the answer. None: there will be none.
-pub(crate) fn ask(question: &str, shown: bool) -> Option<String> {
-    let asking = async { Question::begin(None).await.ask(question, shown).await };
+/// Asks a question outside of a run, and blocks until it is answered. Returns `None` if stdin has ended.
+pub(crate) fn ask(question: &str, echo: bool) -> Option<String> {
+    let asking = async { Question::begin(None).await.ask(question, echo).await };
     tokio::task::block_in_place(|| Handle::current().block_on(asking))
 }
 
-#[async_trait]
-impl Prompts for Terminal {
-    async fn passphrase(&self, key: &str) -> Option<String> {
-        self.ask(&format!("Passphrase of {key}: "), false).await
-    }
+/// Asks a yes-or-no question outside of a run.
+pub(crate) fn confirm(question: &str) -> bool {
+    ask(&yes_or_no(question, None), true).is_some_and(|line| is_yes(&line, None))
+}
 
-    async fn answer(&self, question: &str, shown: bool) -> Option<String> {
-        self.ask(question, shown).await
+/// Formats a question with its possible answers. With `typed`, only that word means yes.
+pub(crate) fn yes_or_no(question: &str, typed: Option<&str>) -> String {
+    let how = match typed {
+        Some(word) => format!("type {word} to continue"),
+        None => "y/N".to_owned(),
+    };
+    let bold = Styles::BOLD;
+    format!("{bold}{}{bold:#} [{}] ", safe(question), safe(&how))
+}
+
+/// True if the line is a yes to a question from [`yes_or_no`].
+pub(crate) fn is_yes(line: &str, typed: Option<&str>) -> bool {
+    match typed {
+        Some(word) => line.trim() == word,
+        None => matches!(line.trim().to_ascii_lowercase().as_str(), "y" | "yes"),
     }
 }
 
-/// The terminal while somebody is asked something. Dropped before there is an answer, the question is given up.
+/// Exclusive use of the terminal for a question. Dropping it before an answer abandons the question.
 pub(crate) struct Question {
-    live: Option<Arc<Live>>,
-    /// The cursor is still behind the question.
+    live: Option<Arc<LiveDisplay>>,
+    /// True while the cursor is still on the line of the question.
     is_open: bool,
     _turn: MutexGuard<'static, ()>,
 }
 
 impl Question {
-    /// Waits until nobody else is asking, and makes room.
-    pub(crate) async fn begin(live: Option<Arc<Live>>) -> Self {
-        signals::end_in_order();
+    /// Waits until no other question is open, and hides the live display.
+    pub(crate) async fn begin(live: Option<Arc<LiveDisplay>>) -> Self {
+        signals::exit_on_signal();
         let turn = TURN.lock().await;
         if let Some(live) = &live {
-            live.make_room();
+            live.hide();
         }
         Self { live, is_open: false, _turn: turn }
     }
 
-    /// What is typed after this text. None: there will be no answer.
-    pub(crate) async fn ask(&mut self, text: &str, shown: bool) -> Option<String> {
-        if !shown {
-            hide_typing().ok()?;
+    /// Shows the text and reads a line. Returns `None` if there will be no answer.
+    pub(crate) async fn ask(&mut self, text: &str, echo: bool) -> Option<String> {
+        if !echo {
+            disable_echo().ok()?;
         }
         self.is_open = true;
         show(text);
         let line = read_line().await;
         self.is_open = line.is_none();
-        show_typing();
+        restore_echo();
         line
     }
 }
 
 impl Drop for Question {
     fn drop(&mut self) {
-        show_typing();
+        restore_echo();
         if self.is_open {
             let _ = writeln!(anstream::stderr().lock());
         }
         if let Some(live) = &self.live {
-            live.go_on();
+            live.show_again();
         }
     }
 }
 
-/// Shows a question, also where errors go to a file.
+/// Shows a question on the terminal, even if stderr goes to a file.
 fn show(text: &str) {
     if !std::io::stderr().is_terminal()
         && let Ok(mut terminal) = File::options().write(true).open("/dev/tty")
@@ -135,7 +116,7 @@ async fn read_line() -> Option<String> {
     let mut line = Vec::new();
     while !line.ends_with(b"\n") {
         while !has_input() {
-            tokio::time::sleep(OFTEN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         let mut piece = [0_u8; 4096];
         let read = rustix::io::read(std::io::stdin(), &mut piece).ok()?;
@@ -148,29 +129,29 @@ async fn read_line() -> Option<String> {
     Some(line.trim_end_matches(['\r', '\n']).to_owned())
 }
 
-/// Whether a read would return at once: with a line, or because the terminal is gone.
+/// True if a read would return at once, with a line or because the terminal is gone.
 fn has_input() -> bool {
     let stdin = std::io::stdin();
     let mut waiting = [PollFd::new(&stdin, PollFlags::IN)];
     poll(&mut waiting, Some(&Timespec::default())).is_ok_and(|ready| ready > 0)
 }
 
-fn hide_typing() -> rustix::io::Result<()> {
-    let mut before = BEFORE.lock().unwrap_or_else(PoisonError::into_inner);
+fn disable_echo() -> rustix::io::Result<()> {
+    let mut before = SAVED_SETTINGS.lock().unwrap_or_else(PoisonError::into_inner);
     let settings = tcgetattr(std::io::stdin())?;
     let mut hidden = settings.clone();
     hidden.local_modes.remove(LocalModes::ECHO);
     hidden.local_modes.insert(LocalModes::ECHONL);
-    // No Ctrl-Z: the shell would bring the program back with everything shown.
+    // Ctrl-Z is disabled, because the shell would resume the program with echo on.
     hidden.special_codes[SpecialCodeIndex::VSUSP] = 0;
     tcsetattr(std::io::stdin(), OptionalActions::Now, &hidden)?;
     *before = Some(settings);
     Ok(())
 }
 
-/// Shows again what is typed. Whoever ends the program in the middle of a question has to call it, too.
-pub(crate) fn show_typing() {
-    let before = BEFORE.lock().unwrap_or_else(PoisonError::into_inner).take();
+/// Switches echo back on. Code that exits the program during a question must call this, too.
+pub(crate) fn restore_echo() {
+    let before = SAVED_SETTINGS.lock().unwrap_or_else(PoisonError::into_inner).take();
     if let Some(before) = before {
         let _ = tcsetattr(std::io::stdin(), OptionalActions::Now, &before);
     }

@@ -24,7 +24,8 @@ Examples:
     Build(PackBuild),
     /// Sign a pack with your SSH key
     ///
-    /// `ssh-keygen` asks for the passphrase or for a touch of your security key. Others need the line that is printed to trust your packs.
+    /// `ssh-keygen` asks for the passphrase or for a touch of your security key. Others need the line that is printed
+    /// to trust your packs.
     #[command(after_help = "Examples:
   runbook pack sign bob-zfs-1.2.0.pack --key ~/.ssh/id_ed25519
   runbook pack sign bob-zfs-1.2.0.pack --key ~/.ssh/id_ed25519.pub    with the agent")]
@@ -55,7 +56,7 @@ Examples:
     Unpack(PackUnpack),
 }
 
-/// Whose signatures count.
+/// The file of allowed signers.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct Signers {
     /// Trusted signers, in OpenSSH's format [default: ~/.config/runbook/allowed_signers]

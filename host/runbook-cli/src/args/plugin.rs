@@ -34,15 +34,16 @@ pub(crate) enum Plugin {
     Doc(Doc),
     /// Record a step of a run as a cassette, which `runbook plugin test` replays without any host
     ///
-    /// Put the JSON file into the project's cassettes/. It holds the host's answers, with addresses, but secrets only by name.
+    /// Put the JSON file into the project's cassettes/. It holds the host's answers, with addresses, but secrets only
+    /// by name.
     #[command(after_help = "Examples:
   runbook plugin record --step registry -o cassettes/registry.json   from the last run
   runbook plugin record 20261121 --step registry")]
     Record(Record),
     /// Check that a plugin keeps the laws: true plans, safe interruptions, a complete undo
     ///
-    /// Each case is a runbook (cases/NAME.toml) and a simulated world for it (cases/NAME.world.toml). For a broken law, you get the command that
-    /// repeats it. A law that couldn't be checked doesn't count as kept.
+    /// Each case is a runbook (cases/NAME.toml) and a simulated world for it (cases/NAME.world.toml). For a broken law,
+    /// you get the command that repeats it. A law that couldn't be checked doesn't count as kept.
     #[command(after_help = "The laws:
   1 a plan changes nothing               5 an undo puts back what was there before
   2 a plan predicts what the run does    6 sabotage is noticed
@@ -68,7 +69,7 @@ pub(crate) struct Inspect {
     pub(crate) json: bool,
 }
 
-/// What a plugin is written in.
+/// The languages in which a plugin can be written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Language {
     /// Rust, compiled by cargo
@@ -156,7 +157,7 @@ pub(crate) struct Record {
 }
 
 impl Laws {
-    /// All laws in all cases of a project.
+    /// Selects all laws and all cases of a project.
     pub(crate) fn of_project(dir: &std::path::Path) -> Self {
         Self { plugin: dir.display().to_string(), cases: None, case: None, laws: Vec::new(), at: None }
     }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use super::Signers;
 
-/// How a registry is reached.
+/// The options for reaching a registry.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct Registry {
     /// Connect without TLS; not needed for a registry on this computer

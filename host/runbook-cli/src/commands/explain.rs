@@ -1,28 +1,30 @@
-//! `runbook explain`: what an action takes, an example to paste, what its undo does.
+//! `runbook explain`: an action's inputs and outputs, an example to paste, and its undo.
 
 use std::io::{self, Write};
 
+use runbook_controller::catalog::Catalog;
+use runbook_controller::error::ControllerError;
+use runbook_controller::load::{self, FileCheck};
 use runbook_language::diagnostic::name_help;
 use runbook_model::exit_code;
 use runbook_model::manifest::{Action, Arity, Manifest, Need};
 use serde_json::Value;
 
-use crate::args;
-use crate::catalog::Catalog;
 use crate::display::{Styles, safe};
-use crate::error::CliError;
-use crate::session;
+use crate::{args, frontend};
 
-/// Columns of a line.
+/// The width of the output in columns.
 const WIDTH: usize = 100;
 
-/// Explains an action, or lists those that there are.
-pub(crate) fn run(args: &args::Explain) -> Result<u8, CliError> {
-    let standard = Catalog::standard()?;
-    let brought = args.file.as_deref().map(|file| session::load(file, session::ReadOp::No)).transpose()?;
-    let brought = brought.iter().flat_map(|loaded| loaded.catalog.manifests());
+/// Explains an action, or lists all actions.
+pub(crate) fn run(args: &args::Explain) -> Result<u8, ControllerError> {
+    let frontend = frontend::plain();
+    let standard = Catalog::standard(&frontend)?;
+    let third_party = args.file.as_deref().map(|file| load::load(file, FileCheck::Skip, &frontend)).transpose()?;
+    let third_party = third_party.iter().flat_map(|loaded| loaded.catalog.manifests());
     let manifests: Vec<&Manifest> =
-        standard.manifests().chain(brought.filter(|it| standard.loaded(&it.name).is_none())).collect();
+        standard.manifests().chain(third_party.filter(|it| standard.loaded(&it.name).is_none())).collect();
+
     let mut out = anstream::stdout().lock();
     let all = || manifests.iter().flat_map(|it| it.actions.iter().map(|action| format!("{}/{}", it.name, action.name)));
     let Some(asked) = &args.action else {
@@ -39,13 +41,14 @@ pub(crate) fn run(args: &args::Explain) -> Result<u8, CliError> {
         let _ = explain(&mut out, manifest, action);
         return Ok(exit_code::SUCCESS);
     }
-    // `explain copy` means `core/copy`, where there is one such action.
+
+    // `explain copy` means `core/copy` if no other plugin has an action of that name.
     let named: Vec<String> = all().filter(|name| name.split('/').nth(1) == Some(asked)).collect();
     if let [only] = named.as_slice() {
         return run(&args::Explain { action: Some(only.clone()), file: args.file.clone() });
     }
     let known: Vec<String> = all().collect();
-    let error = CliError::usage(format!("there is no action `{asked}`"));
+    let error = ControllerError::usage(format!("there is no action `{asked}`"));
     Err(match name_help(asked, "actions", known.iter().map(String::as_str)) {
         Some(help) if named.is_empty() => error.hint(format!("{help} `runbook explain` lists all")),
         _ => error.hint(format!("it could be {}", named.join(" or "))),
@@ -72,7 +75,8 @@ fn explain(out: &mut impl Write, manifest: &Manifest, action: &Action) -> io::Re
         action.name,
         wrapped(&safe(&action.summary), WIDTH).join("\n")
     )?;
-    let example = if action.example.is_empty() { made_up(&manifest.name, action) } else { action.example.clone() };
+    let example =
+        if action.example.is_empty() { generate_example(&manifest.name, action) } else { action.example.clone() };
     for line in example.trim().lines() {
         writeln!(out, "    {}", safe(line))?;
     }
@@ -90,8 +94,8 @@ fn explain(out: &mut impl Write, manifest: &Manifest, action: &Action) -> io::Re
     Ok(())
 }
 
-/// What has to be said, for an action whose author gives no example.
-fn made_up(plugin: &str, action: &Action) -> String {
+/// Generates an example with the required keys, for an action whose manifest has none.
+fn generate_example(plugin: &str, action: &Action) -> String {
     let mut lines = vec!["[[step]]".to_owned(), format!("id = \"{}\"", action.name.replace('-', "_"))];
     lines.push(format!("uses = \"{plugin}/{}\"", action.name));
     let hosts = |arity: Arity| if arity == Arity::One { "\"HOST\"" } else { "\"HOSTS\"" };
@@ -126,13 +130,13 @@ fn table(out: &mut impl Write, title: &str, schema: &Value) -> io::Result<()> {
     writeln!(out, "\n{bold}{title}{bold:#}")?;
     let needed = required(schema);
     let is_input = title == "with";
-    // What must be given comes first.
+    // Required properties come first.
     let (first, rest): (Vec<_>, Vec<_>) = properties.iter().partition(|(name, _)| needed.contains(&name.as_str()));
     let wide = properties.keys().map(|name| name.chars().count()).max().unwrap_or_default().min(24);
     for (name, property) in first.iter().chain(&rest) {
         let is_needed = is_input && needed.contains(&name.as_str());
         let about = property.get("description").and_then(Value::as_str).unwrap_or_default();
-        let mut notes = words(property);
+        let mut notes = type_notes(property);
         if is_needed {
             notes.push("required".to_owned());
         }
@@ -146,8 +150,8 @@ fn table(out: &mut impl Write, title: &str, schema: &Value) -> io::Result<()> {
     Ok(())
 }
 
-/// The type of a value.
-fn words(schema: &Value) -> Vec<String> {
+/// Describes the type of a property.
+fn type_notes(schema: &Value) -> Vec<String> {
     if let Some(words) = schema.get("enum").and_then(Value::as_array) {
         return vec![words.iter().map(|word| safe(&word.to_string())).collect::<Vec<_>>().join(" or ")];
     }
@@ -165,7 +169,7 @@ fn words(schema: &Value) -> Vec<String> {
     [Some(kind.to_owned()), secret].into_iter().flatten().collect()
 }
 
-/// A text in lines of so many columns.
+/// Wraps a text into lines of at most `width` columns.
 fn wrapped(text: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split_whitespace() {

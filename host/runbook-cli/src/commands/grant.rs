@@ -4,105 +4,69 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::path::Path;
 
+use runbook_controller::catalog::Catalog;
+use runbook_controller::error::ControllerError;
+use runbook_controller::grants::{self, GrantProposal};
+use runbook_controller::run_folders;
+use runbook_controller::steps::walk;
 use runbook_language::plan::{Runbook, Uses};
 use runbook_model::consent::{self, GrantedPower};
 use runbook_model::exit_code;
 use runbook_model::manifest::Ask;
-use runbook_packs::lock::{Lock, LockedPlugin, Use, not_older};
+use runbook_packs::lock::{LockedPlugin, Use};
 
-use crate::args;
-use crate::asks;
-use crate::catalog::Catalog;
 use crate::display::{Styles, print, safe};
-use crate::elsewhere::{self, Beside};
-use crate::error::CliError;
-use crate::gate;
-use crate::runs_dir::{self, Begun};
-use crate::session::{self, Loaded, ReadOp, walk};
+use crate::{args, frontend, prompts};
 
-/// Shows what plugins from elsewhere ask for, asks, and writes the lock.
-pub(crate) fn run(args: &args::Grant) -> Result<u8, CliError> {
+/// Shows what third-party plugins ask for, asks for consent, and writes the lock file.
+pub(crate) fn run(args: &args::Grant) -> Result<u8, ControllerError> {
     match (&args.unused, &args.file) {
         (Some(run), _) => unused(run),
         (None, Some(file)) => grant(args, file),
-        (None, None) => Err(CliError::usage("say which runbook")),
+        (None, None) => Err(ControllerError::usage("say which runbook")),
     }
 }
 
-fn grant(args: &args::Grant, file: &Path) -> Result<u8, CliError> {
-    let Loaded { runbook, catalog, .. } = session::load(file, ReadOp::No)?;
-    let signers = elsewhere::signers(&args.signers)?;
-    let uses = elsewhere::uses(&runbook, &catalog, elsewhere::signer_of(&args.signers, &signers))?;
-    let mut beside = Beside::of(file)?;
-    if !args.allow_older {
-        refuse_older(&beside.lock, &uses)?;
-    }
-    let mut granted = beside.lock.clone();
-    granted.grant(&beside.runbook, &uses);
-    if granted.to_text() == beside.lock.to_text() {
-        print(&match uses.len() {
+fn grant(args: &args::Grant, file: &Path) -> Result<u8, ControllerError> {
+    let proposal = GrantProposal::new(file, &args.signers.file(), args.allow_older, &frontend::plain())?;
+    let lock_path = proposal.lock_path().to_owned();
+    if proposal.changes_nothing() {
+        print(&match proposal.entries.len() {
             0 => format!("{}: all plugins are part of the program: there is nothing to grant", file.display()),
-            _ => format!("{}: {} grants what is asked for already", file.display(), beside.path.display()),
+            _ => format!("{}: {} grants what is asked for already", file.display(), lock_path.display()),
         });
         return Ok(exit_code::SUCCESS);
     }
-    let mut news = false;
-    for wanted in &uses {
-        let before = granted_before(&beside.lock, &wanted.plugin);
-        news |= is_news(&beside.lock, wanted);
-        let _ = show(&mut anstream::stdout().lock(), &runbook, &catalog, wanted, before);
+
+    for entry in &proposal.entries {
+        let before = proposal.granted_before(&entry.plugin);
+        let _ = show(&mut anstream::stdout().lock(), &proposal.loaded.runbook, &proposal.loaded.catalog, entry, before);
     }
-    if news && !args.yes {
-        agreed(file)?;
+    let needs_consent = proposal.needs_consent();
+    if needs_consent && !args.yes {
+        ask_for_consent(file)?;
     }
-    beside.lock = granted;
-    beside.save()?;
-    print(&format!("{}: written{}", beside.path.display(), if news { "" } else { "; nothing new was asked for" }));
+    proposal.save()?;
+    print(&format!(
+        "{}: written{}",
+        lock_path.display(),
+        if needs_consent { "" } else { "; nothing new was asked for" }
+    ));
     Ok(exit_code::SUCCESS)
 }
 
-fn agreed(file: &Path) -> Result<(), CliError> {
-    if !gate::can_ask() {
-        return Err(CliError::usage("a person has to agree, and there is no terminal; nothing was written")
+fn ask_for_consent(file: &Path) -> Result<(), ControllerError> {
+    if !prompts::can_ask() {
+        return Err(ControllerError::usage("a person has to agree, and there is no terminal; nothing was written")
             .hint(format!("runbook grant {} --yes, when you have read the above", file.display())));
     }
-    if gate::answer("Grant this?", None) {
+    if prompts::confirm("Grant this?") {
         return Ok(());
     }
-    Err(CliError { code: exit_code::CANCELLED, ..CliError::usage("not granted; nothing was written") })
+    Err(ControllerError::cancelled("not granted; nothing was written"))
 }
 
-fn refuse_older(lock: &Lock, uses: &[Use]) -> Result<(), CliError> {
-    for Use { plugin, pack } in uses {
-        let older = match pack.as_ref().and_then(|pack| Some((pack, lock.pack(&pack.runbook, &pack.name)?))) {
-            Some((pack, known)) => not_older(&format!("the pack `{}`", pack.name), &pack.version, &known.version),
-            None => match granted_before(lock, plugin) {
-                Some(known) => not_older(&format!("the plugin `{}`", plugin.name), &plugin.version, &known.version),
-                None => Ok(()),
-            },
-        };
-        older.map_err(|refusal| {
-            CliError::refused(refusal).hint("if you want to go back to it: --allow-older; nothing was written")
-        })?;
-    }
-    Ok(())
-}
-
-/// What was granted to a plugin. What was granted to another one of that name counts for nothing.
-fn granted_before<'l>(lock: &'l Lock, plugin: &LockedPlugin) -> Option<&'l LockedPlugin> {
-    lock.plugin(&plugin.runbook, &plugin.name).filter(|before| before.is_same_as(plugin))
-}
-
-/// Whether a person has something to agree to: a plugin or a signer that is new, content that nobody signed, or more than was granted.
-fn is_news(lock: &Lock, Use { plugin, pack }: &Use) -> bool {
-    let Some(before) = granted_before(lock, plugin) else { return true };
-    let who = match pack {
-        Some(pack) => lock.pack(&pack.runbook, &pack.name).is_none_or(|known| known.signer != pack.signer),
-        None => before.digest != plugin.digest,
-    };
-    who || !consent::missing(&plugin.granted, &before.granted).is_empty()
-}
-
+/// Shows a plugin's origin and permissions. Those that `before` doesn't have are marked.
 fn show(
     out: &mut impl Write,
     runbook: &Runbook,
@@ -126,6 +90,7 @@ fn show(
             writeln!(out, "  {dim}from the file {} {}, which nobody signed{dim:#}", safe(path), plugin.digest)?;
         }
     }
+
     let granted = before.map(|before| before.granted.as_slice()).unwrap_or_default();
     for (action, places) in places(runbook, &plugin.name) {
         let Some(action) = loaded.manifest.action(&action) else { continue };
@@ -163,15 +128,15 @@ fn show_ask(out: &mut impl Write, action: &str, ask: &Ask, granted: &[GrantedPow
     Ok(())
 }
 
-/// Where the actions of a plugin are used: "in a, b on n1, n2 and the cluster home".
+/// Describes for each action of a plugin where it is used: "in the step a, b on n1, n2 and the cluster home".
 fn places(runbook: &Runbook, plugin: &str) -> BTreeMap<String, String> {
     #[derive(Default)]
-    struct Where {
+    struct ActionUses {
         steps: Vec<String>,
         hosts: BTreeSet<String>,
         clusters: BTreeSet<String>,
     }
-    let mut found: BTreeMap<String, Where> = BTreeMap::new();
+    let mut found: BTreeMap<String, ActionUses> = BTreeMap::new();
     walk(runbook, &mut |step| {
         let Uses::Action { plugin: used, action } = &step.uses else { return };
         if used == plugin {
@@ -181,7 +146,7 @@ fn places(runbook: &Runbook, plugin: &str) -> BTreeMap<String, String> {
             place.clusters.extend(step.cluster.clone());
         }
     });
-    let words = |place: Where| {
+    let words = |place: ActionUses| {
         let list = |names: BTreeSet<String>| names.into_iter().collect::<Vec<_>>().join(", ");
         let mut on = Vec::new();
         if !place.hosts.is_empty() {
@@ -196,13 +161,10 @@ fn places(runbook: &Runbook, plugin: &str) -> BTreeMap<String, String> {
     found.into_iter().map(|(action, place)| (action, words(place))).collect()
 }
 
-/// Lists what was granted and not used in a run.
-fn unused(run: &str) -> Result<u8, CliError> {
-    let run = runs_dir::find(Some(run))?;
-    let Loaded { runbook, mut catalog, .. } = session::of_begun(&Begun::load(&run)?)?;
-    // To find what let its calls pass, not to let any pass.
-    catalog.consent();
-    let plugins = asks::unused(&runbook, &catalog, &runs_dir::read(&run)?);
+/// Lists the permissions that a run was granted but didn't use.
+fn unused(run: &str) -> Result<u8, ControllerError> {
+    let run = run_folders::find(Some(run))?;
+    let plugins = grants::unused_in_run(&run, &frontend::plain())?;
     let mut out = anstream::stdout().lock();
     if plugins.is_empty() {
         let _ = writeln!(out, "all plugins of the run {run} are part of the program");

@@ -1,69 +1,105 @@
-//! `runbook pack`: one file for each verb.
-
-mod build;
-mod pull;
-mod push;
-mod registry;
-mod sign;
-mod unpack;
-mod verify;
+//! `runbook pack` and its subcommands.
 
 use std::io::{self, Write};
-use std::path::Path;
 
-use runbook_model::consent;
-use runbook_model::exit_code;
-use runbook_packs::image::Image;
-use runbook_packs::layout;
+use runbook_controller::error::ControllerError;
+use runbook_controller::packs::{self, SignedPack, UnpackedPack};
+use runbook_model::{consent, exit_code};
 use runbook_packs::pack::Pack;
+use runbook_packs::trust::Trusted;
 
-use crate::args;
-use crate::display::{Styles, safe};
-use crate::elsewhere;
-use crate::error::CliError;
+use crate::display::{Styles, hint, print, safe, status};
+use crate::{args, frontend};
 
-/// Makes, signs, checks, keeps and shares packs.
-pub(crate) async fn run(command: args::Pack) -> Result<u8, CliError> {
+/// Runs a subcommand.
+pub(crate) async fn run(command: args::Pack) -> Result<u8, ControllerError> {
     match command {
-        args::Pack::Build(args) => build::run(&args),
-        args::Pack::Sign(args) => sign::run(&args),
-        args::Pack::Verify(args) => verify::run(&args),
+        args::Pack::Build(args) => build(args),
+        args::Pack::Sign(args) => sign(&args),
+        args::Pack::Verify(args) => verify(&args),
         args::Pack::List => list(),
-        args::Pack::Push(args) => push::run(&args).await,
-        args::Pack::Pull(args) => pull::run(&args).await,
-        args::Pack::Unpack(args) => unpack::run(&args),
-    }
+        args::Pack::Push(args) => push(&args).await,
+        args::Pack::Pull(args) => pull(&args).await,
+        args::Pack::Unpack(args) => unpack(args),
+    }?;
+    Ok(exit_code::SUCCESS)
 }
 
-/// The image at a path.
-fn read(path: &Path) -> Result<Image, CliError> {
-    layout::read(path).map_err(|error| {
-        let refused = CliError::refused(format!("{}: {}", path.display(), safe(&error.to_string())));
-        if path.exists() { refused.hint("it is no pack, or was damaged or altered") } else { refused }
-    })
+fn build(args: args::PackBuild) -> Result<(), ControllerError> {
+    let (pack, path) = packs::build(&args.folder, args.output, &frontend::plain())?;
+    let _ = show(&mut anstream::stdout().lock(), &pack);
+    hint(&format!("{} is not signed yet: runbook pack sign {0} --key ~/.ssh/id_ed25519", path.display()));
+    Ok(())
 }
 
-/// Writes an image to where it was read from.
-fn write(image: &Image, path: &Path) -> Result<(), CliError> {
-    let written = if path.is_dir() { layout::write_dir(image, path) } else { layout::write_file(image, path) };
-    written.map_err(|error| CliError::internal(format!("{}: {error}", path.display())))
+fn sign(args: &args::PackSign) -> Result<(), ControllerError> {
+    let SignedPack { pack, fingerprint, allowed_signers_line } = packs::sign(&args.pack, &args.key)?;
+    let (path, config) = (args.pack.display(), &pack.config);
+    print(&format!("{path}: {} {} {} is signed by {fingerprint}", config.name, config.version, pack.digest));
+    hint(&format!("others let it in by this line in ~/.config/runbook/allowed_signers:\n{allowed_signers_line}"));
+    Ok(())
 }
 
-fn list() -> Result<u8, CliError> {
-    let kept = elsewhere::store()?.list().map_err(CliError::internal)?;
+fn verify(args: &args::PackVerify) -> Result<(), ControllerError> {
+    let trusted = packs::verify(&args.pack, &args.signers.file())?;
+    show_trusted(&trusted);
+    if args.keep { keep(&trusted) } else { Ok(()) }
+}
+
+fn list() -> Result<(), ControllerError> {
+    let kept = packs::list()?;
     let mut out = anstream::stdout().lock();
     for pack in &kept {
         let (bold, dim) = (Styles::BOLD, Styles::DIM);
         let _ = writeln!(out, "{bold}{} {}{bold:#}  {dim}{}{dim:#}", pack.name, pack.version, pack.digest);
     }
     if kept.is_empty() {
-        let _ =
-            writeln!(anstream::stderr(), "no packs are kept on this machine: runbook pack pull, or pack verify --keep");
+        status("no packs are kept on this machine: runbook pack pull, or pack verify --keep");
     }
-    Ok(exit_code::SUCCESS)
+    Ok(())
 }
 
-/// What a pack is and brings.
+async fn push(args: &args::Push) -> Result<(), ControllerError> {
+    let pushed = packs::push(&args.pack, &args.reference, &args.registry.options()).await?;
+    print(&pushed.reference.to_string());
+    let (config, sent, there) = (&pushed.pack.config, pushed.sent, pushed.present);
+    hint(&format!("{} {}: {sent} parts sent, {there} were there", config.name, config.version));
+    if !pushed.is_signed {
+        hint("it isn't signed, so nobody can use it: run `runbook pack sign`, then push again");
+    }
+    Ok(())
+}
+
+async fn pull(args: &args::Pull) -> Result<(), ControllerError> {
+    let (registry, signers) = (args.registry.options(), args.signers.file());
+    let trusted = packs::pull(&args.reference, &registry, &signers, args.allow_older).await?;
+    show_trusted(&trusted);
+    let Some(path) = &args.output else { return keep(&trusted) };
+    packs::write(&trusted.pack, path)?;
+    print(&format!("written to {}", path.display()));
+    Ok(())
+}
+
+fn unpack(args: args::PackUnpack) -> Result<(), ControllerError> {
+    let UnpackedPack { pack, folder, files } =
+        packs::unpack(&args.pack, args.output, &args.signers.file(), &frontend::plain())?;
+    print(&format!("{}: {files} files of {} {}", folder.display(), pack.config.name, pack.config.version));
+    Ok(())
+}
+
+fn keep(trusted: &Trusted) -> Result<(), ControllerError> {
+    packs::keep(trusted)?;
+    let config = &trusted.pack.config;
+    print(&format!("kept: \"{}:{}\" stands for it under [packs]", config.name, config.version));
+    Ok(())
+}
+
+fn show_trusted(trusted: &Trusted) {
+    let _ = show(&mut anstream::stdout().lock(), &trusted.pack);
+    print(&format!("signed by {} with the key {}", safe(&trusted.principals), trusted.fingerprint));
+}
+
+/// Describes a pack with its plugins, their permissions, and its files.
 fn show(out: &mut impl Write, pack: &Pack) -> io::Result<()> {
     let (bold, dim) = (Styles::BOLD, Styles::DIM);
     let config = &pack.config;

@@ -2,21 +2,22 @@
 
 use std::io::Write as _;
 
+use runbook_controller::consent;
+use runbook_controller::error::ControllerError;
+use runbook_controller::load::{self, FileCheck};
 use runbook_language::diagnostic::has_errors;
 use runbook_model::exit_code;
 
-use crate::args;
-use crate::elsewhere;
-use crate::error::CliError;
-use crate::session::{self, ReadOp};
+use crate::{args, frontend};
 
-/// Reports every mistake, and what is not granted yet.
-pub(crate) fn run(args: &args::Validate) -> Result<u8, CliError> {
+/// Reports every mistake of the runbooks, and the grants that they still need.
+pub(crate) fn run(args: &args::Validate) -> Result<u8, ControllerError> {
+    let frontend = frontend::plain();
     let mut code = exit_code::SUCCESS;
     for file in &args.files {
-        let (loaded, mut diagnostics) = session::check(file, ReadOp::Strictly)?;
+        let (loaded, mut diagnostics) = load::check(file, FileCheck::Strict, &frontend)?;
         if let Some(loaded) = &loaded {
-            diagnostics.extend(elsewhere::notes(&loaded.runbook, &loaded.catalog));
+            diagnostics.extend(consent::notes(&loaded.runbook, &loaded.catalog));
         }
         if args.json {
             let mut out = std::io::stdout().lock();
@@ -24,7 +25,7 @@ pub(crate) fn run(args: &args::Validate) -> Result<u8, CliError> {
                 let _ = writeln!(out, "{}", diagnostic.to_json());
             }
         } else {
-            session::show(&diagnostics);
+            frontend.notices.diagnostics(&diagnostics);
         }
         match loaded {
             Some(loaded) if !has_errors(&diagnostics) => {
@@ -36,7 +37,7 @@ pub(crate) fn run(args: &args::Validate) -> Result<u8, CliError> {
             }
             _ => {
                 code = exit_code::INVALID;
-                let error = CliError::after_diagnostics(&file.display().to_string(), diagnostics.len());
+                let error = ControllerError::mistakes(&file.display().to_string(), diagnostics.len());
                 if !args.json {
                     crate::error::report(&error);
                 }

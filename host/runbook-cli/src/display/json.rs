@@ -1,4 +1,4 @@
-//! The event stream as JSON lines on stdout.
+//! Prints journal records as JSON lines on stdout.
 
 use std::io::Write as _;
 
@@ -7,14 +7,14 @@ use runbook_model::contents;
 use runbook_model::event::Record;
 
 /// Prints each record as one line, without the contents of files.
-pub(crate) struct Json;
+pub(crate) struct JsonLines;
 
-impl Watcher for Json {
+impl Watcher for JsonLines {
     fn record(&self, record: &Record) {
         let mut record = record.clone();
         contents::take(&mut record.event);
         if let Ok(line) = serde_json::to_string(&record) {
-            // Whoever closed the pipe has seen enough.
+            // A reader that closes the pipe early is no error.
             let _ = writeln!(std::io::stdout().lock(), "{line}");
         }
     }

@@ -1,44 +1,43 @@
-//! Plain lines on stderr, for pipes and logs: one for each thing that a reader of a log wants to find.
+//! Prints a run as plain lines on stderr, for pipes and logs.
 
 use std::io::Write as _;
 use std::sync::Mutex;
 
+use anstyle::Style;
 use runbook_engine::journal::Watcher;
 use runbook_model::call::Level;
 use runbook_model::event::{BlockEnd, Event, Instance, Record, Settlement, Verb};
-
-use anstyle::Style;
+use runbook_model::words;
 
 use super::style::Styles;
-use super::told::Told;
-use super::words;
+use super::throttle::Throttle;
 
-/// Prints lines.
+/// The display for a stderr that isn't a terminal.
 #[derive(Default)]
-pub(crate) struct Lines {
+pub(crate) struct PlainLines {
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
     verb: Option<Verb>,
-    told: Told,
+    throttle: Throttle,
 }
 
-impl Watcher for Lines {
+impl Watcher for PlainLines {
     fn record(&self, record: &Record) {
         let mut state = self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         if let Event::RunStarted { verb: started, .. } = &record.event {
             state.verb = Some(*started);
         }
         let verb = state.verb.unwrap_or(Verb::Exec);
-        for line in state.told.lines(&record.event, verb) {
+        for line in state.throttle.lines(&record.event, verb) {
             let _ = writeln!(anstream::stderr().lock(), "{line}");
         }
     }
 }
 
-/// An event as lines; most have none.
+/// Formats an event as lines. Most events have none.
 pub(super) fn lines(event: &Event, verb: Verb) -> Vec<String> {
     match event {
         Event::RunStarted { run, runbook, steps, verb: Verb::Exec, .. } => {
@@ -54,7 +53,7 @@ pub(super) fn lines(event: &Event, verb: Verb) -> Vec<String> {
             let (bold, dim) = (Styles::BOLD, Styles::DIM);
             vec![format!("{bold}{word}{bold:#} {} steps {dim}(session {session}){dim:#}", steps.len())]
         }
-        // A plan is shown whole, on stdout.
+        // A plan is printed as a page on stdout when it is complete.
         _ if verb == Verb::Plan => Vec::new(),
         Event::Kept { instance, outcome } => {
             let (sign, _) = Styles::outcome(*outcome);
@@ -71,8 +70,7 @@ pub(super) fn lines(event: &Event, verb: Verb) -> Vec<String> {
                 Settlement::Again => "is repeated",
                 Settlement::Unclear => "unclear",
             };
-            // Mostly there is no more to it.
-            let more = if why.starts_with("it was ") { String::new() } else { format!(": {why}") };
+            let more = if repeats_finding(why) { String::new() } else { format!(": {why}") };
             vec![note(instance, Styles::CHANGE, &format!("{word}{more}"))]
         }
         Event::Diverged { instance, why, .. } => {
@@ -166,4 +164,11 @@ pub(super) fn lines(event: &Event, verb: Verb) -> Vec<String> {
 
 fn note(instance: &Instance, style: Style, text: &str) -> String {
     format!("  {style}{instance}  {}{style:#}", words::safe(text))
+}
+
+/// True if the reason in a `Settled` record only repeats its finding, as in "it was carried out".
+///
+/// The record has no field that says so. If the engine rewords these reasons, they are merely printed in addition.
+fn repeats_finding(why: &str) -> bool {
+    why.starts_with("it was ")
 }

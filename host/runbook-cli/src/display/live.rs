@@ -1,4 +1,5 @@
-//! A live display on a terminal: what ended scrolls by, what is at work stays below with its clock and the line that it waits on.
+//! The live display of a run on a terminal. Finished steps scroll up, and each running step has a bar with its time and
+//! current activity.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -7,18 +8,18 @@ use std::time::Duration;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use runbook_engine::journal::Watcher;
 use runbook_model::event::{Event, Instance, Record, StepOutcome, Verb};
+use runbook_model::words;
 
-use super::told::Told;
-use super::words;
+use super::throttle::Throttle;
 
-/// How often a step's bar is drawn again.
+/// The interval at which a step's bar is redrawn.
 const SPINNER: Duration = Duration::from_millis(120);
 
-/// How often the run's bar is drawn again.
+/// The interval at which the run's bar is redrawn.
 const CLOCK: Duration = Duration::from_millis(250);
 
-/// The live display.
-pub(crate) struct Live {
+/// The display for a stderr that is a terminal.
+pub(crate) struct LiveDisplay {
     bars: MultiProgress,
     state: Mutex<State>,
 }
@@ -26,42 +27,42 @@ pub(crate) struct Live {
 #[derive(Default)]
 struct State {
     verb: Option<Verb>,
-    at_work: BTreeMap<Instance, ProgressBar>,
+    running: BTreeMap<Instance, ProgressBar>,
     total: Option<ProgressBar>,
-    /// Steps that have ended, by name, so that hosts do not count twice.
+    /// The ids of the finished steps. A step on several hosts counts once.
     ended: std::collections::BTreeSet<String>,
-    told: Told,
-    /// What scrolls by once a question is answered; none: there is no question.
+    throttle: Throttle,
+    /// The lines that are held back while a question is open. `None` if there is no question.
     held: Option<Vec<String>>,
 }
 
-impl Live {
+impl LiveDisplay {
     pub(crate) fn new() -> Self {
         Self { bars: MultiProgress::new(), state: Mutex::new(State::default()) }
     }
 
-    /// Leaves the terminal to a question. The run goes on, and so does what is told of it here.
-    pub(crate) fn make_room(&self) {
+    /// Hides the display for a question. The run continues, and its lines are held back.
+    pub(crate) fn hide(&self) {
         let mut state = self.state();
-        // They draw by themselves, too: between the next two lines, something would be left behind.
-        state.at_work.values().chain(&state.total).for_each(ProgressBar::disable_steady_tick);
+        // The bars' timers are stopped first, or one could redraw between the next two statements.
+        state.running.values().chain(&state.total).for_each(ProgressBar::disable_steady_tick);
         let _ = self.bars.clear();
         self.bars.set_draw_target(ProgressDrawTarget::hidden());
         state.held = Some(Vec::new());
     }
 
-    /// Comes back after a question.
-    pub(crate) fn go_on(&self) {
-        self.come_back(&mut self.state());
+    /// Shows the display again after a question.
+    pub(crate) fn show_again(&self) {
+        self.restore(&mut self.state());
     }
 
-    fn come_back(&self, state: &mut State) {
+    fn restore(&self, state: &mut State) {
         let Some(held) = state.held.take() else { return };
         self.bars.set_draw_target(ProgressDrawTarget::stderr());
         for line in held {
             let _ = self.bars.println(line);
         }
-        state.at_work.values().for_each(|bar| bar.enable_steady_tick(SPINNER));
+        state.running.values().for_each(|bar| bar.enable_steady_tick(SPINNER));
         state.total.iter().for_each(|bar| bar.enable_steady_tick(CLOCK));
     }
 
@@ -70,13 +71,13 @@ impl Live {
     }
 
     fn update(&self, instance: &Instance, state: &State, message: &str) {
-        if let Some(bar) = state.at_work.get(instance) {
+        if let Some(bar) = state.running.get(instance) {
             bar.set_message(one_line(message));
         }
     }
 }
 
-impl Watcher for Live {
+impl Watcher for LiveDisplay {
     fn record(&self, record: &Record) {
         let mut state = self.state();
         match &record.event {
@@ -95,7 +96,7 @@ impl Watcher for Live {
                     None => self.bars.add(bar),
                 };
                 bar.enable_steady_tick(SPINNER);
-                if let Some(old) = state.at_work.insert(instance.clone(), bar) {
+                if let Some(old) = state.running.insert(instance.clone(), bar) {
                     old.finish_and_clear();
                 }
             }
@@ -107,7 +108,7 @@ impl Watcher for Live {
                 self.update(instance, &state, &progress_text(message, *done, *total, unit));
             }
             Event::StepFinished { instance, outcome, .. } => {
-                if let Some(bar) = state.at_work.remove(instance) {
+                if let Some(bar) = state.running.remove(instance) {
                     bar.finish_and_clear();
                 }
                 let top = instance.step.split('/').next().unwrap_or_default().to_owned();
@@ -119,16 +120,16 @@ impl Watcher for Live {
                 }
             }
             Event::RunFinished { .. } => {
-                // Nobody waits for the answer any more.
-                self.come_back(&mut state);
-                for bar in state.at_work.values().chain(&state.total) {
+                // If a question is still open, nothing waits for its answer any more.
+                self.restore(&mut state);
+                for bar in state.running.values().chain(&state.total) {
                     bar.finish_and_clear();
                 }
             }
             _ => {}
         }
         let verb = state.verb.unwrap_or(Verb::Exec);
-        for text in state.told.lines(&record.event, verb) {
+        for text in state.throttle.lines(&record.event, verb) {
             let text = if colours() { text } else { anstream::adapter::strip_str(&text).to_string() };
             match &mut state.held {
                 Some(held) => held.push(text),
@@ -138,7 +139,7 @@ impl Watcher for Live {
     }
 }
 
-/// The bars write past the stream that would leave colours out.
+/// True if colours are wanted. The bars bypass the stream that would otherwise strip them.
 fn colours() -> bool {
     anstream::AutoStream::choice(&std::io::stderr()) != anstream::ColorChoice::Never
 }

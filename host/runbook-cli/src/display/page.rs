@@ -1,4 +1,4 @@
-//! A run as a page: every step with what it changed, for `plan` on stdout and for `show`.
+//! Prints a finished run or plan as a page, with each step and its changes.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -7,34 +7,34 @@ use std::sync::Mutex;
 use runbook_engine::journal::Watcher;
 use runbook_model::event::{Diff, Event, Instance, Record, RunOutcome, StepOutcome, Summary, Verb};
 use runbook_model::summary::last_line;
+use runbook_model::words;
 
 use super::style::Styles;
-use super::words;
 
-/// Lines of a diff that are shown; the rest is counted.
+/// The number of lines that are shown of a diff. The rest are only counted.
 const DIFF_LINES: usize = 60;
 
-/// What a run came to, gathered from its records.
+/// The steps, changes and notes of a run, collected from its records.
 #[derive(Debug, Default)]
-pub(crate) struct Page {
+pub(crate) struct RunPage {
     verb: Option<Verb>,
     uses: BTreeMap<String, String>,
-    steps: Vec<Shown>,
+    steps: Vec<FinishedStep>,
     changes: BTreeMap<Instance, Vec<(Diff, bool)>>,
     notes: BTreeMap<Instance, Vec<String>>,
     end: Option<(RunOutcome, Summary, u64)>,
 }
 
 #[derive(Debug)]
-struct Shown {
+struct FinishedStep {
     instance: Instance,
     outcome: StepOutcome,
     reason: Option<String>,
     elapsed_ms: u64,
 }
 
-impl Page {
-    /// Takes a record in.
+impl RunPage {
+    /// Adds a record to the page.
     pub(crate) fn read(&mut self, record: &Record) {
         match &record.event {
             Event::RunStarted { verb, steps, .. } | Event::Reopened { verb, steps, .. } => {
@@ -69,7 +69,7 @@ impl Page {
                 let word = if *done { "done" } else { "not done" };
                 self.note(instance, format!("a person says that it is {word}: {because}"));
             }
-            Event::StepFinished { instance, outcome, reason, elapsed_ms, .. } => self.ended(Shown {
+            Event::StepFinished { instance, outcome, reason, elapsed_ms, .. } => self.ended(FinishedStep {
                 instance: instance.clone(),
                 outcome: *outcome,
                 reason: reason.clone(),
@@ -110,8 +110,8 @@ impl Page {
         self.notes.entry(instance.clone()).or_default().push(text);
     }
 
-    /// A later session may end a step anew.
-    fn ended(&mut self, step: Shown) {
+    /// Records the end of a step. It replaces an end from an earlier session.
+    fn ended(&mut self, step: FinishedStep) {
         match self.steps.iter_mut().find(|known| known.instance == step.instance) {
             Some(known) => *known = step,
             None => self.steps.push(step),
@@ -183,35 +183,18 @@ fn write_change(out: &mut impl Write, diff: &Diff, perhaps: bool) -> io::Result<
     Ok(())
 }
 
-/// Keeps all events of a run.
+/// A watcher that fills a [`RunPage`] during a plan.
 #[derive(Default)]
-pub(crate) struct Records(Mutex<Vec<Record>>);
+pub(crate) struct PageWatcher(Mutex<RunPage>);
 
-impl Records {
-    /// The events so far.
-    pub(crate) fn take(&self) -> Vec<Record> {
-        std::mem::take(&mut self.0.lock().unwrap_or_else(std::sync::PoisonError::into_inner))
-    }
-}
-
-impl Watcher for Records {
-    fn record(&self, record: &Record) {
-        self.0.lock().unwrap_or_else(std::sync::PoisonError::into_inner).push(record.clone());
-    }
-}
-
-/// A page that fills itself while a run goes on.
-#[derive(Default)]
-pub(crate) struct Pages(Mutex<Page>);
-
-impl Pages {
-    /// The page so far.
-    pub(crate) fn with<T>(&self, read: impl FnOnce(&Page) -> T) -> T {
+impl PageWatcher {
+    /// Calls a function with the page.
+    pub(crate) fn with<T>(&self, read: impl FnOnce(&RunPage) -> T) -> T {
         read(&self.0.lock().unwrap_or_else(std::sync::PoisonError::into_inner))
     }
 }
 
-impl Watcher for Pages {
+impl Watcher for PageWatcher {
     fn record(&self, record: &Record) {
         self.0.lock().unwrap_or_else(std::sync::PoisonError::into_inner).read(record);
     }

@@ -1,9 +1,22 @@
-//! The few styles that there are. Colours are left out by the streams where nobody wants them (NO_COLOR, no terminal).
+//! The signs and colours of the terminal output. `anstream` strips colours for `NO_COLOR` and for pipes.
 
 use anstyle::{AnsiColor, Style};
 use runbook_model::event::StepOutcome;
 
-/// The styles by what they mean.
+/// The signs in front of steps and checks. They carry the same information as the colours.
+///
+/// They are ASCII, for any terminal and for `grep`. Reports have their own, typographic signs.
+pub(crate) struct Signs;
+
+impl Signs {
+    pub(crate) const GOOD: &str = "=";
+    pub(crate) const CHANGE: &str = "~";
+    pub(crate) const PERHAPS: &str = "?";
+    pub(crate) const SKIPPED: &str = "-";
+    pub(crate) const BAD: &str = "x";
+}
+
+/// The styles, named by their meaning.
 pub(crate) struct Styles;
 
 impl Styles {
@@ -14,18 +27,18 @@ impl Styles {
     pub(crate) const BAD: Style = colour(AnsiColor::Red);
     pub(crate) const PERHAPS: Style = colour(AnsiColor::Cyan);
 
-    /// The sign and the style of an outcome. Signs differ too, for those who see no colours.
+    /// Returns the sign and style of a step's outcome.
     pub(crate) fn outcome(outcome: StepOutcome) -> (&'static str, Style) {
         match outcome {
-            StepOutcome::Unchanged => ("=", Self::GOOD),
-            StepOutcome::Changed => ("~", Self::CHANGE),
-            StepOutcome::MayChange => ("?", Self::PERHAPS),
-            StepOutcome::Skipped => ("-", Self::DIM),
+            StepOutcome::Unchanged => (Signs::GOOD, Self::GOOD),
+            StepOutcome::Changed => (Signs::CHANGE, Self::CHANGE),
+            StepOutcome::MayChange => (Signs::PERHAPS, Self::PERHAPS),
+            StepOutcome::Skipped => (Signs::SKIPPED, Self::DIM),
             StepOutcome::Cancelled
             | StepOutcome::Unreachable
             | StepOutcome::Denied
             | StepOutcome::Failed
-            | StepOutcome::Stuck => ("x", Self::BAD),
+            | StepOutcome::Stuck => (Signs::BAD, Self::BAD),
         }
     }
 }

@@ -3,28 +3,22 @@
 use std::io::{self, Write};
 use std::path::Path;
 
+use runbook_controller::error::ControllerError;
+use runbook_controller::plugin::{self, PluginProject};
 use runbook_model::exit_code;
 use runbook_plugins::Loaded;
 
 use super::inspect::write_asks;
-use super::project::Project;
-use crate::args;
 use crate::display::Styles;
-use crate::error::CliError;
+use crate::{args, frontend};
 
-/// Compiles a project, and checks what came out.
-pub(crate) async fn run(args: &args::Project) -> Result<u8, CliError> {
-    let project = Project::open(&args.dir)?;
+/// Builds a project, checks its component, and describes it.
+pub(crate) async fn run(args: &args::Project) -> Result<u8, ControllerError> {
+    let project = PluginProject::open(&args.dir)?;
     let path = project.build()?;
-    let bytes = read(&path)?;
-    let size = bytes.len();
-    let loaded = super::load(&project.name, bytes).await?;
+    let (loaded, size) = plugin::load_component(&project.name, &path, &frontend::plain()).await?;
     let _ = show(&mut anstream::stdout().lock(), &path, size, &loaded);
     Ok(exit_code::SUCCESS)
-}
-
-fn read(path: &Path) -> Result<Vec<u8>, CliError> {
-    std::fs::read(path).map_err(|error| CliError::refused(format!("{}: {error}", path.display())))
 }
 
 fn show(out: &mut impl Write, path: &Path, size: usize, loaded: &Loaded) -> io::Result<()> {

@@ -3,21 +3,21 @@
 use std::io::{self, Write};
 use std::path::Path;
 
+use runbook_controller::catalog::Catalog;
+use runbook_controller::error::ControllerError;
+use runbook_controller::plugin;
 use runbook_model::exit_code;
 use runbook_model::grant::power_name;
 use runbook_model::manifest::{Action, Arity, Ask, Manifest, Need, WantedLimits};
-use runbook_packs::MAX_COMPONENT;
-use runbook_plugins::{Limits, Loaded};
+use runbook_plugins::Limits;
 use serde_json::Value;
 
-use crate::args;
-use crate::catalog::Catalog;
 use crate::display::Styles;
-use crate::error::CliError;
+use crate::{args, frontend};
 
-/// Shows what plugins can do and what they ask for.
-pub(crate) fn run(args: &args::Inspect) -> Result<u8, CliError> {
-    let catalog = Catalog::standard()?;
+/// Shows the actions of a plugin and the permissions that they ask for.
+pub(crate) fn run(args: &args::Inspect) -> Result<u8, ControllerError> {
+    let catalog = Catalog::standard(&frontend::plain())?;
     let Some(asked) = &args.plugin else {
         let mut out = anstream::stdout().lock();
         for manifest in catalog.manifests() {
@@ -25,29 +25,33 @@ pub(crate) fn run(args: &args::Inspect) -> Result<u8, CliError> {
         }
         return Ok(exit_code::SUCCESS);
     };
+
     let known = catalog.names().collect::<Vec<_>>().join(", ");
     let (name, action) = asked.split_once('/').map_or((asked.as_str(), None), |(name, action)| (name, Some(action)));
     let (component, action) = match catalog.loaded(name) {
         Some(loaded) => (loaded.clone(), action),
-        None if asked.ends_with(".wasm") || Path::new(asked).is_file() => (read(Path::new(asked))?, None),
+        None if asked.ends_with(".wasm") || Path::new(asked).is_file() => {
+            (plugin::read_component(Path::new(asked))?, None)
+        }
         None => {
-            return Err(CliError::usage(format!("there is no plugin `{asked}`"))
+            return Err(ControllerError::usage(format!("there is no plugin `{asked}`"))
                 .hint(format!("plugins of the program: {known}; or the path of a component")));
         }
     };
     let manifest = &component.manifest;
     if args.json {
-        let text = serde_json::to_string_pretty(manifest).map_err(CliError::internal)?;
+        let text = serde_json::to_string_pretty(manifest).map_err(ControllerError::internal)?;
         let _ = writeln!(io::stdout().lock(), "{text}");
         return Ok(exit_code::SUCCESS);
     }
+
     let mut out = anstream::stdout().lock();
     let actions: Vec<&Action> = match action {
         None => manifest.actions.iter().collect(),
         Some(action) => {
             let known = || manifest.actions.iter().map(|a| a.name.as_str()).collect::<Vec<_>>().join(", ");
             let found = manifest.action(action).ok_or_else(|| {
-                CliError::usage(format!("`{name}` has no action `{action}`")).hint(format!("it has {}", known()))
+                ControllerError::usage(format!("`{name}` has no action `{action}`")).hint(format!("it has {}", known()))
             })?;
             vec![found]
         }
@@ -61,15 +65,6 @@ pub(crate) fn run(args: &args::Inspect) -> Result<u8, CliError> {
         let _ = write_action(&mut out, manifest, action);
     }
     Ok(exit_code::SUCCESS)
-}
-
-/// A component that is no part of the program.
-pub(super) fn read(path: &Path) -> Result<Loaded, CliError> {
-    let bytes = runbook_packs::read_file(path, MAX_COMPONENT)
-        .map_err(|error| CliError::usage(format!("{}: {error}", path.display())))?;
-    let component = runbook_packs::read(&bytes)
-        .map_err(|error| CliError::refused(format!("{} is not a plugin: {error}", path.display())))?;
-    Ok(Loaded { manifest: component.manifest, sha256: component.sha256, imports: component.imports })
 }
 
 fn overview(out: &mut impl Write, manifest: &Manifest) -> io::Result<()> {
@@ -107,12 +102,12 @@ fn write_action(out: &mut impl Write, manifest: &Manifest, action: &Action) -> i
     write_limits(out, &action.limits)
 }
 
-/// What an action asks for, and why.
+/// Lists the permissions that an action asks for, with their reasons.
 pub(super) fn write_asks(out: &mut impl Write, action: &Action) -> io::Result<()> {
     action.asks.iter().try_for_each(|ask| write_ask(out, ask))
 }
 
-/// What it may use, where it is not what any action may.
+/// Lists the resource limits that an action wants in place of the defaults.
 fn write_limits(out: &mut impl Write, limits: &WantedLimits) -> io::Result<()> {
     let sizes = limits.sizes().map(|(name, size)| format!("{name} {size}"));
     let counts = limits.counts().map(|(name, count)| format!("{name} {count}"));
@@ -121,7 +116,7 @@ fn write_limits(out: &mut impl Write, limits: &WantedLimits) -> io::Result<()> {
     if !wanted.is_empty() {
         writeln!(out, "  may use: {}", wanted.join(", "))?;
     }
-    // Of a component that is only looked at: a run would refuse it.
+    // A run would refuse such a component, but it can still be inspected.
     if let Err(over) = Limits::default().wanted(limits) {
         let bad = Styles::BAD;
         writeln!(out, "    {bad}too much: {}{bad:#}", over.join("; "))?;

@@ -1,0 +1,152 @@
+//! The arguments of the commands that prepare for a disaster: `ready`, `rehearse`, `drift`, `schedule`, `print` and
+//! `bundle`.
+
+use std::path::PathBuf;
+
+use super::{Inputs, name_and_value};
+
+/// A runbook, and values for its inputs.
+#[derive(Debug, Clone, clap::Args)]
+pub(crate) struct RunbookAndVars {
+    /// The runbook
+    #[arg(value_name = "FILE")]
+    pub(crate) file: PathBuf,
+    /// Set an input
+    #[arg(long = "var", value_name = "NAME=VALUE", value_parser = name_and_value)]
+    pub(crate) vars: Vec<(String, String)>,
+}
+
+/// `runbook ready`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Ready {
+    #[command(flatten)]
+    pub(crate) given: RunbookAndVars,
+    /// Print each check as a JSON line
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+/// The programs that can run throw-away machines.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Runner {
+    /// systemd-nspawn
+    Nspawn,
+    /// Podman
+    Podman,
+    /// Incus or LXD
+    Incus,
+}
+
+/// `runbook rehearse`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Rehearse {
+    #[command(flatten)]
+    pub(crate) given: RunbookAndVars,
+    /// What runs the machines [default: the first of these that is installed]
+    #[arg(long, value_name = "PROGRAM")]
+    pub(crate) with: Option<Runner>,
+    /// The file system of the machines [default: Debian, made once with debootstrap]
+    #[arg(long, value_name = "FOLDER")]
+    pub(crate) root: Option<PathBuf>,
+    /// Answer yes to every question
+    #[arg(long, short)]
+    pub(crate) yes: bool,
+    /// Answer this step's question with yes, or with VALUE: the words to type, or a choice
+    #[arg(long, value_name = "STEP[=VALUE]", action = clap::ArgAction::Append)]
+    pub(crate) approve: Vec<String>,
+    /// Leave the machines running until you press Enter
+    #[arg(long)]
+    pub(crate) keep: bool,
+    /// Write the report as an HTML page
+    #[arg(long, value_name = "FILE")]
+    pub(crate) html: Option<PathBuf>,
+    /// Inside of the rehearsal's network: its folder
+    #[arg(long, value_name = "FOLDER", hide = true)]
+    pub(crate) inside: Option<PathBuf>,
+}
+
+/// `runbook drift`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Drift {
+    #[command(flatten)]
+    pub(crate) inputs: Inputs,
+    /// List all differences, also those that were reported before
+    #[arg(long)]
+    pub(crate) all: bool,
+    /// Send the message to this address, such as https://ntfy.sh/your-topic, or to the standard input of this command
+    #[arg(long, value_name = "ADDRESS|COMMAND")]
+    pub(crate) notify: Option<String>,
+    /// Accept this step's differences
+    #[arg(long, value_name = "STEP", requires = "until")]
+    pub(crate) accept: Option<String>,
+    /// Until the end of this day
+    #[arg(long, value_name = "YYYY-MM-DD", requires = "accept")]
+    pub(crate) until: Option<jiff::civil::Date>,
+    /// Why
+    #[arg(long, value_name = "TEXT", requires = "accept", default_value = "", hide_default_value = true)]
+    pub(crate) because: String,
+}
+
+/// `runbook schedule`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Schedule {
+    #[command(flatten)]
+    pub(crate) given: RunbookAndVars,
+    /// Run the runbook instead of checking for drift
+    #[arg(long)]
+    pub(crate) exec: bool,
+    /// Answer yes to every question of the runbook
+    #[arg(long, short, requires = "exec")]
+    pub(crate) yes: bool,
+    /// When: 04:00, "sun 04:00" or hourly
+    #[arg(long, value_name = "TIME", default_value = "04:00")]
+    pub(crate) at: String,
+    /// Send messages about drift, or with --exec about failed runs, to this address, or to the standard input of this
+    /// command
+    #[arg(long, value_name = "ADDRESS|COMMAND")]
+    pub(crate) notify: Option<String>,
+    /// Where to write the units [default: systemd's folder, yours or root's]
+    #[arg(long, short, value_name = "FOLDER")]
+    pub(crate) output: Option<PathBuf>,
+    /// Print a Kubernetes CronJob that uses this image, instead of writing a systemd timer
+    #[arg(long, value_name = "IMAGE", conflicts_with = "output")]
+    pub(crate) kubernetes: Option<String>,
+    /// For the unit of a run: tell that it failed, if it did. Takes the runbook's name
+    #[arg(long, value_name = "NAME", requires = "notify", hide = true)]
+    pub(crate) ended: Option<String>,
+}
+
+/// `runbook print`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Print {
+    #[command(flatten)]
+    pub(crate) given: RunbookAndVars,
+    /// Write it as an HTML page that prints well
+    #[arg(long, value_name = "FILE")]
+    pub(crate) html: Option<PathBuf>,
+}
+
+/// `runbook bundle`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Bundle {
+    #[command(flatten)]
+    pub(crate) given: RunbookAndVars,
+    /// The new folder
+    #[arg(value_name = "FOLDER")]
+    pub(crate) folder: PathBuf,
+    /// A program to include, such as runbook-aarch64 [default: this one]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) program: Vec<PathBuf>,
+    /// Include secrets, SSH keys and kubeconfigs, encrypted with a passphrase
+    #[arg(long)]
+    pub(crate) secrets: bool,
+}
+
+/// `runbook unseal`, for the script of a bundle.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Unseal {
+    /// The secrets of a bundle
+    pub(crate) file: PathBuf,
+    /// Where to put them
+    pub(crate) folder: PathBuf,
+}

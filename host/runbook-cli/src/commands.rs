@@ -1,0 +1,64 @@
+//! One module for each command.
+
+mod bundle;
+mod done;
+mod drift;
+mod exec;
+mod explain;
+mod grant;
+mod init;
+mod new;
+mod next;
+mod pack;
+mod plan;
+mod plugin;
+mod print;
+mod ready;
+mod rehearse;
+mod replay;
+mod report;
+mod resolve;
+mod resume;
+mod runs;
+mod schedule;
+mod schema;
+mod show;
+mod undo;
+mod unseal;
+mod validate;
+
+use runbook_controller::error::ControllerError;
+
+use crate::args::{Args, Command};
+
+/// Runs a command, and returns its exit code.
+pub(crate) async fn run(args: Args) -> Result<u8, ControllerError> {
+    match args.command {
+        Command::Exec(args) => exec::run(args).await,
+        Command::Plan(args) => plan::run(args).await,
+        Command::Resume(args) => resume::run(args).await,
+        Command::Undo(args) => undo::run(args).await,
+        Command::Next(args) => next::run(&args),
+        Command::Done(args) => done::run(args).await,
+        Command::Resolve(args) => resolve::run(args).await,
+        Command::Validate(args) => validate::run(&args),
+        Command::Init(args) => init::run(args).await,
+        Command::New(args) => new::run(&args),
+        Command::Explain(args) => explain::run(&args),
+        Command::Schema(args) => schema::run(&args),
+        Command::Runs(args) => runs::run(&args),
+        Command::Show(args) => show::run(&args),
+        Command::Replay(args) => replay::run(args).await,
+        Command::Report(args) => report::run(&args),
+        Command::Plugin(command) => plugin::run(command).await,
+        Command::Pack(command) => pack::run(command).await,
+        Command::Grant(args) => grant::run(&args),
+        Command::Ready(args) => ready::run(args).await,
+        Command::Rehearse(args) => rehearse::run(args).await,
+        Command::Drift(args) => drift::run(args).await,
+        Command::Schedule(args) => schedule::run(&args).await,
+        Command::Print(args) => print::run(&args).await,
+        Command::Bundle(args) => bundle::run(args),
+        Command::Unseal(args) => unseal::run(&args),
+    }
+}

@@ -1,0 +1,28 @@
+//! `runbook plan`.
+
+use std::sync::Arc;
+
+use runbook_controller::error::ControllerError;
+use runbook_controller::{launch, session};
+use runbook_model::exit_code;
+
+use crate::display::PageWatcher;
+use crate::{args, frontend};
+
+/// Shows what a run would change.
+pub(crate) async fn run(args: args::Plan) -> Result<u8, ControllerError> {
+    let frontend = frontend::with_progress(args.inputs.json);
+    let mut session = session::prepare(&args.inputs.request(), &frontend).await?;
+    session.shows_private = args.show_private;
+    let pages = Arc::new(PageWatcher::default());
+    let ended = launch::plan_with(session, Arc::clone(&pages) as _, false, &frontend).await?;
+    if !args.inputs.json {
+        let mut out = anstream::stdout().lock();
+        let _ = pages.with(|page| page.write_steps(&mut out).and_then(|()| page.write_end(&mut out)));
+    }
+    let changes = ended.summary.changed + ended.summary.may_change > 0;
+    Ok(match exit_code::of(ended.outcome) {
+        exit_code::SUCCESS if args.detailed_exitcode && changes => exit_code::CHANGES,
+        code => code,
+    })
+}

@@ -1,0 +1,160 @@
+//! Implements the controller's frontend traits for a terminal.
+
+use std::io::{IsTerminal as _, Write as _};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use runbook_controller::frontend::{Frontend, IrreversibleChange, Notices, Prompts};
+use runbook_engine::journal::Watcher;
+use runbook_engine::run::Choice;
+use runbook_language::diagnostic::{Diagnostic, render_all};
+
+use crate::display::{self, LiveDisplay, Styles, hint, safe, status};
+use crate::prompts::{self, Question};
+use crate::signals::Signals;
+
+/// Returns a frontend for a command that runs no steps.
+pub(crate) fn plain() -> Frontend {
+    build(None, None)
+}
+
+/// Returns a frontend that shows the progress of a run or plan.
+pub(crate) fn with_progress(json: bool) -> Frontend {
+    let (watcher, live) = display::progress(json);
+    build(Some(watcher), live)
+}
+
+fn build(watcher: Option<Arc<dyn Watcher>>, live: Option<Arc<LiveDisplay>>) -> Frontend {
+    Frontend {
+        notices: Arc::new(Stderr),
+        prompts: Arc::new(Terminal { live }),
+        interrupts: Arc::new(Signals),
+        watcher,
+        on_slow_compile: Some(say_compiling),
+    }
+}
+
+/// Explains a wait: a plugin that contains an interpreter takes ten seconds to compile.
+fn say_compiling(plugin: &str) {
+    status(&format!("compiling plugin {plugin} for this machine, once"));
+}
+
+/// Prints notices on stderr.
+struct Stderr;
+
+impl Notices for Stderr {
+    fn hint(&self, text: &str) {
+        hint(text);
+    }
+
+    fn diagnostics(&self, diagnostics: &[Diagnostic]) {
+        if !diagnostics.is_empty() {
+            status(&render_all(diagnostics, true));
+        }
+    }
+
+    fn runbook_edits(&self, edits: &[String]) {
+        let mut out = anstream::stderr().lock();
+        if !edits.is_empty() {
+            let bold = Styles::BOLD;
+            let _ = writeln!(out, "{bold}The runbook has changed since the run started:{bold:#}");
+        }
+        for line in edits {
+            let _ = writeln!(out, "  {line}");
+        }
+    }
+}
+
+/// Asks questions at the terminal.
+struct Terminal {
+    /// The live display, which is hidden while a question is open.
+    live: Option<Arc<LiveDisplay>>,
+}
+
+#[async_trait]
+impl Prompts for Terminal {
+    fn is_interactive(&self) -> bool {
+        prompts::can_ask()
+    }
+
+    fn can_read_input(&self) -> bool {
+        std::io::stdin().is_terminal()
+    }
+
+    fn ask(&self, question: &str, echo: bool) -> Option<String> {
+        prompts::ask(question, echo)
+    }
+
+    fn confirm_irreversible(&self, changes: &[IrreversibleChange]) -> bool {
+        let bold = Styles::BOLD;
+        let mut out = anstream::stderr().lock();
+        let _ = writeln!(out, "{bold}This run may make changes that can't be undone:{bold:#}");
+        for IrreversibleChange { step, consequence } in changes {
+            let _ = writeln!(out, "  {step}: {consequence}");
+        }
+        drop(out);
+        prompts::confirm("Continue?")
+    }
+
+    async fn confirm(&self, question: &str, typed: Option<&str>) -> bool {
+        let line = Question::begin(self.live.clone()).await.ask(&prompts::yes_or_no(question, typed), true).await;
+        line.is_some_and(|line| prompts::is_yes(&line, typed))
+    }
+
+    /// Accepts a number or a name. An empty line picks nothing.
+    async fn choose(&self, question: &str, choices: &[Choice]) -> Option<String> {
+        let (bold, dim) = (Styles::BOLD, Styles::DIM);
+        let of_choice = |(place, Choice { value, about }): (usize, &Choice)| {
+            format!("  {}  {bold}{}{bold:#}  {dim}{}{dim:#}\n", place + 1, safe(value), safe(about))
+        };
+        let list: String = choices.iter().enumerate().map(of_choice).collect();
+        let which = format!("{bold}Which one?{bold:#} [1-{}, or its name; Enter alone stops the run] ", choices.len());
+        let mut text = format!("{bold}{}{bold:#}\n{list}{which}", safe(question));
+
+        let mut asking = Question::begin(self.live.clone()).await;
+        loop {
+            let line = asking.ask(&text, true).await?;
+            let word = line.trim();
+            if word.is_empty() {
+                return None;
+            }
+            if let Some(value) = picked(word, choices) {
+                return Some(value);
+            }
+            text = format!("there is no {} here\n{which}", safe(word));
+        }
+    }
+
+    async fn ask_for_login(&self, question: &str, echo: bool, limit: Duration) -> Option<String> {
+        let mut asking = Question::begin(self.live.clone()).await;
+        tokio::time::timeout(limit, asking.ask(question, echo)).await.ok().flatten()
+    }
+
+    fn session_ended(&self) {
+        prompts::restore_echo();
+    }
+}
+
+/// Returns the value of the choice that the user typed. A name takes precedence over a number.
+fn picked(word: &str, choices: &[Choice]) -> Option<String> {
+    let by_name = choices.iter().find(|choice| choice.value == word);
+    let by_number = || choices.get(word.parse::<usize>().ok()?.checked_sub(1)?);
+    by_name.or_else(by_number).map(|choice| choice.value.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_choice_is_picked_by_name_or_number() {
+        let choice = |value: &str| Choice { value: value.to_owned(), about: String::new() };
+        let choices = [choice("nas"), choice("1"), choice("usb")];
+        for (word, value) in
+            [("nas", Some("nas")), ("1", Some("1")), ("3", Some("usb")), ("0", None), ("4", None), ("x", None)]
+        {
+            assert_eq!(picked(word, &choices).as_deref(), value, "{word}");
+        }
+    }
+}

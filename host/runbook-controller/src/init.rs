@@ -1,0 +1,78 @@
+//! Writes a first inventory and runbook from the hosts, clusters and Compose projects that the user already has.
+
+mod ansible;
+mod discover;
+mod render;
+mod vault;
+
+use std::path::{Path, PathBuf};
+
+use crate::error::ControllerError;
+use crate::files;
+use discover::{ComposeProject, DiscoveredCluster, DiscoveredHost, Discovery};
+
+/// The name of the inventory that is written.
+pub const INVENTORY_FILE: &str = "hosts.toml";
+
+/// The name of the runbook that is written.
+pub const RUNBOOK_FILE: &str = "home.toml";
+
+/// The usual locations of an Ansible inventory.
+const INVENTORIES: [&str; 8] = [
+    "inventory.yml",
+    "inventory.yaml",
+    "inventory.ini",
+    "inventory/hosts.yml",
+    "inventory/hosts.yaml",
+    "inventory/hosts",
+    "inventory",
+    "hosts.yml",
+];
+
+/// A function that gets a title and the names that were discovered, and returns the names to keep.
+pub type Picker<'a> = &'a dyn Fn(&str, &[&str]) -> Result<Vec<String>, ControllerError>;
+
+/// Writes both files into the current folder. Without a picker, everything that is discovered is included.
+pub fn write_files(ansible_inventory: Option<PathBuf>, picker: Option<Picker<'_>>) -> Result<(), ControllerError> {
+    if let Some(there) = [INVENTORY_FILE, RUNBOOK_FILE].into_iter().find(|file| Path::new(file).exists()) {
+        return Err(
+            ControllerError::usage(format!("{there} is there already")).hint("go to another folder, or remove it")
+        );
+    }
+    let inventory = match ansible_inventory {
+        Some(file) => Some(file),
+        None => INVENTORIES.iter().map(Path::new).find(|file| file.exists() && ansible::is_installed()).map(Into::into),
+    };
+
+    let mut found = Discovery::default();
+    if let Some(file) = inventory {
+        (found.hosts, found.left_out) = ansible::hosts(&file)?;
+        let title = format!("Hosts of {}", file.display());
+        found.hosts = pick(picker, &title, std::mem::take(&mut found.hosts), |host| &host.name)?;
+    }
+    let more =
+        discover::ssh_hosts()?.into_iter().filter(|host| !found.hosts.iter().any(|known| known.is_same_as(host)));
+    found.hosts.extend(pick(picker, "Hosts of ~/.ssh/config", more.collect(), |host: &DiscoveredHost| &host.name)?);
+    found.clusters =
+        pick(picker, "Clusters of your kubeconfig", discover::clusters(), |cluster: &DiscoveredCluster| {
+            &cluster.context
+        })?;
+    found.projects = pick(picker, "Compose projects", discover::projects(), |project: &ComposeProject| &project.path)?;
+    found.assign_ids();
+
+    files::write_new(INVENTORY_FILE, &render::inventory(&found))?;
+    files::write_new(RUNBOOK_FILE, &render::runbook(&found))
+}
+
+/// Returns the items that the picker keeps.
+fn pick<T>(
+    picker: Option<Picker<'_>>,
+    title: &str,
+    all: Vec<T>,
+    name: impl Fn(&T) -> &String,
+) -> Result<Vec<T>, ControllerError> {
+    let Some(picker) = picker.filter(|_| !all.is_empty()) else { return Ok(all) };
+    let names: Vec<&str> = all.iter().map(|item| name(item).as_str()).collect();
+    let picked = picker(title, &names)?;
+    Ok(all.into_iter().filter(|item| picked.contains(name(item))).collect())
+}

@@ -1,0 +1,169 @@
+//! Reads the values of inputs from their `from` sources: the environment, files, programs and prompts.
+
+use std::collections::BTreeMap;
+use std::process::{Command, Stdio};
+
+use runbook_language::expr::{self, Scope};
+use runbook_language::plan::{InputDef, InputFrom, InputType, Runbook};
+use runbook_language::{prepare, resolve};
+use runbook_model::text;
+use serde_json::Value;
+
+use crate::frontend::Prompts;
+
+/// The values that a run gets without reading a `from` source.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct InputValues {
+    /// The values that the user gave, for example with `--var`.
+    pub(crate) given: BTreeMap<String, String>,
+    /// Secrets that were read already, or placeholders for them.
+    pub(crate) secrets: BTreeMap<String, String>,
+}
+
+/// Returns a scope with the values that are known without reading any source: the defaults and the given values.
+pub(crate) fn early_scope(runbook: &Runbook, vars: &[(String, String)]) -> Scope {
+    let plain = runbook.inputs.iter().filter(|input| input.kind != InputType::Secret);
+    let defaults = plain.filter_map(|input| Some((input.name.clone(), input.default.clone()?)));
+    let given = vars.iter().map(|(name, value)| (name.clone(), Value::from(value.as_str())));
+    let mut scope = Scope { inputs: defaults.chain(given).collect(), ..Scope::default() };
+    // A var that can't be resolved yet is reported by the code that needs it.
+    let _ = resolve::vars(runbook, &mut scope);
+    scope
+}
+
+/// Renders a template. Returns `None` if it needs values that the scope doesn't have.
+pub(crate) fn render(text: &str, scope: &Scope) -> Option<String> {
+    expr::render(&Value::from(text), scope).ok()?.value.as_str().map(str::to_owned)
+}
+
+/// Reads the sources of a runbook's inputs, and returns each value or the reason why it can't be read. An input whose
+/// source has no value is left out.
+pub(crate) fn read(
+    runbook: &Runbook,
+    values: &InputValues,
+    folder: &str,
+    home: &str,
+    prompts: &dyn Prompts,
+) -> BTreeMap<String, Result<String, String>> {
+    let sources = runbook_language::inputs::to_read(&runbook.inputs, &values.given);
+    let mut secrets = supplied_secrets();
+    secrets.extend(values.secrets.clone());
+    sources
+        .into_iter()
+        .filter_map(|(input, from)| {
+            let secrets = secrets.get(&input.name).filter(|_| input.kind == InputType::Secret);
+            let value = match secrets {
+                Some(value) => Ok(value.clone()),
+                None => read_source(input, from, folder, home, prompts)?.map_err(|error| error.to_string()),
+            };
+            Some((input.name.clone(), value))
+        })
+        .collect()
+}
+
+/// Reads the secrets that a bundle or a pod supplies in `$RUNBOOK_SECRETS`. They replace sources that only exist on the
+/// original computer.
+fn supplied_secrets() -> BTreeMap<String, String> {
+    let file = std::env::var_os("RUNBOOK_SECRETS");
+    let text = file.and_then(|file| std::fs::read(file).ok());
+    text.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
+}
+
+/// Reads one source. Returns `None` for an unset variable, and for a missing file or terminal if the input has a
+/// default.
+fn read_source(
+    input: &InputDef,
+    from: &InputFrom,
+    folder: &str,
+    home: &str,
+    prompts: &dyn Prompts,
+) -> Option<Result<String, SourceError>> {
+    match from {
+        InputFrom::Env(name) => std::env::var(name).ok().map(Ok),
+        InputFrom::File(path) => {
+            let path = prepare::absolute(path, folder, home);
+            match std::fs::read(&path) {
+                Ok(bytes) => Some(match text::read(&bytes).map(chomp) {
+                    Ok(text) if text.is_empty() && input.kind == InputType::Secret => {
+                        Err(SourceError::EmptySecret { path })
+                    }
+                    Ok(text) => Ok(text),
+                    Err(why) => Err(SourceError::File { path, why: why.to_string() }),
+                }),
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound && input.default.is_some() => None,
+                Err(error) => Some(Err(SourceError::File { path, why: error.to_string() })),
+            }
+        }
+        InputFrom::Age { file, identity } => {
+            let mut argv = vec!["age".to_owned(), "--decrypt".to_owned()];
+            if let Some(identity) = identity {
+                argv.extend(["--identity".to_owned(), prepare::absolute(identity, folder, home)]);
+            }
+            argv.push(prepare::absolute(file, folder, home));
+            Some(output(&argv, folder))
+        }
+        InputFrom::Command(argv) => Some(output(argv, folder)),
+        InputFrom::Prompt(_) if !prompts.can_read_input() && input.default.is_some() => None,
+        InputFrom::Prompt(_) if !prompts.can_read_input() => Some(Err(SourceError::NoTerminal)),
+        InputFrom::Prompt(text) => {
+            let answer = prompts.ask(&format!("{text}: "), input.kind != InputType::Secret);
+            Some(answer.ok_or(SourceError::NoAnswer))
+        }
+    }
+}
+
+/// Runs a local program and returns its output. It inherits stdin and stderr, because a password store may ask for its
+/// own password.
+fn output(argv: &[String], folder: &str) -> Result<String, SourceError> {
+    let (program, arguments) = argv.split_first().ok_or(SourceError::EmptyCommand)?;
+    let output = Command::new(program)
+        .args(arguments)
+        .current_dir(folder)
+        .stdin(Stdio::inherit())
+        .stderr(Stdio::inherit())
+        .output()
+        .map_err(|error| SourceError::Spawn { program: program.clone(), error })?;
+    if !output.status.success() {
+        return Err(SourceError::Exit { command: argv.join(" "), status: output.status });
+    }
+    let text = text::read(&output.stdout)
+        .map_err(|why| SourceError::NotText { program: program.clone(), why: why.to_string() })?;
+    Ok(chomp(text))
+}
+
+/// Removes one trailing line break.
+fn chomp(mut text: String) -> String {
+    if text.ends_with('\n') {
+        text.pop();
+        if text.ends_with('\r') {
+            text.pop();
+        }
+    }
+    text
+}
+
+/// The reason why the source of an input couldn't be read.
+#[derive(Debug, thiserror::Error)]
+enum SourceError {
+    #[error("{path}: {why}")]
+    File { path: String, why: String },
+    #[error("{path} is empty: write the secret into it")]
+    EmptySecret { path: String },
+    #[error("it is asked for at the terminal, and there is none")]
+    NoTerminal,
+    #[error("there was no answer at the terminal")]
+    NoAnswer,
+    #[error("the command is empty")]
+    EmptyCommand,
+    #[error("`{program}` cannot be started: {error}")]
+    Spawn { program: String, error: std::io::Error },
+    #[error("`{command}` ended with {status}")]
+    Exit { command: String, status: std::process::ExitStatus },
+    #[error("`{program}` did not print text: {why}")]
+    NotText { program: String, why: String },
+}
+
+/// Returns the text that replaces a secret which isn't read.
+pub(crate) fn placeholder(secret: &str) -> String {
+    format!("the secret {secret}")
+}

@@ -1,0 +1,57 @@
+//! The controller: everything that the `runbook` program does, apart from parsing arguments, prompting and printing.
+//!
+//! Functions take option structs, and return data or a [`error::ControllerError`]. They reach the user only through a
+//! [`frontend::Frontend`].
+//!
+//! To run a runbook, call [`session::prepare`] and then [`run::start`].
+//!
+//! The modules form layers. Each uses only its own layer and those that are listed before it, without cycles.
+//!
+//! | layer | modules |
+//! | --- | --- |
+//! | basics | `error`, `frontend`, `clock`, `dirs`, `files`, `steps`, `transport`, `ssh_config`, `notify` |
+//! | stored state | `run_folders`, `standard`, `third_party` |
+//! | loading | `catalog`, `consent`, `load`, `runbook_files`, `inputs`, `inventory` |
+//! | running | `locks`, `session`, `backends`, `reader`, `gate`, `engine`, `launch`, `grants`, `prune`, `run` |
+//! | other commands | `ready`, `rehearse`, `drift`, `bundle`, `schedule`, `documents`, `replay` |
+//! | authoring | `init`, `recoveries`, `plugin`, `packs` |
+
+mod backends;
+pub mod bundle;
+pub mod catalog;
+pub mod clock;
+pub mod consent;
+mod dirs;
+pub mod documents;
+pub mod drift;
+mod engine;
+pub mod error;
+mod files;
+pub mod frontend;
+pub mod gate;
+pub mod grants;
+pub mod init;
+mod inputs;
+mod inventory;
+pub mod launch;
+pub mod load;
+mod locks;
+pub mod notify;
+pub mod packs;
+pub mod plugin;
+pub mod prune;
+mod reader;
+pub mod ready;
+pub mod recoveries;
+pub mod rehearse;
+pub mod replay;
+pub mod run;
+pub mod run_folders;
+mod runbook_files;
+pub mod schedule;
+pub mod session;
+mod ssh_config;
+mod standard;
+pub mod steps;
+pub mod third_party;
+mod transport;

@@ -1,0 +1,248 @@
+//! Prepares a session: a checked runbook with its plugins compiled, its inputs read and its inventory rendered.
+//!
+//! Nothing here connects to a target.
+
+mod selection;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use runbook_engine::run::Header;
+use runbook_engine::scope::Inputs;
+use runbook_language::expr::{self, ExprError, Scope};
+use runbook_language::plan::{InputType, Runbook, Step, Uses};
+use runbook_model::event::PluginPin;
+use runbook_model::redact::SHORTEST;
+use runbook_traits::backend::Secrets;
+use serde_json::Value;
+
+use crate::catalog::Catalog;
+use crate::consent;
+use crate::error::ControllerError;
+use crate::frontend::Frontend;
+use crate::inputs::{self, InputValues};
+use crate::inventory::{self, Inventory};
+use crate::load::{self, FileCheck, LoadedRunbook};
+use crate::locks::{self, UsedTargets};
+use crate::run_folders::RunSettings;
+use crate::steps::{used_plugins, walk};
+
+pub use selection::StepFilter;
+pub(crate) use selection::StepSelection;
+
+/// A runbook file, with values for its inputs and a choice of steps.
+#[derive(Debug, Clone, Default)]
+pub struct SessionRequest {
+    /// The runbook.
+    pub file: PathBuf,
+    /// Values of inputs, as names and values.
+    pub vars: Vec<(String, String)>,
+    /// The steps to run.
+    pub filter: StepFilter,
+}
+
+/// Everything that a run or plan needs before it connects to a target.
+pub struct Session {
+    pub(crate) runbook: Runbook,
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) inputs: Inputs,
+    pub(crate) secrets: Secrets,
+    pub(crate) inventory: Inventory,
+    /// True if diffs also show the text of files that only their owner can read.
+    pub shows_private: bool,
+    /// The ids of the selected steps. Empty means all.
+    pub(crate) only: BTreeSet<String>,
+    /// The step to start at.
+    pub(crate) from: Option<String>,
+}
+
+/// Loads a runbook, and reads and checks everything that can be checked without a target.
+pub async fn prepare(request: &SessionRequest, frontend: &Frontend) -> Result<Session, ControllerError> {
+    // A step that isn't selected may name a missing file.
+    let file_check = if request.filter.is_empty() { FileCheck::Exists } else { FileCheck::Skip };
+    let loaded = load::load(&request.file, file_check, frontend)?;
+    let selection = request.filter.select(&loaded.runbook)?;
+    let values = InputValues { given: request.vars.iter().cloned().collect(), ..InputValues::default() };
+    prepare_loaded(loaded, &values, selection, &request.file, frontend).await
+}
+
+/// Prepares a session with placeholders for all secrets, so that none is read or asked for.
+pub(crate) async fn prepare_without_secrets(
+    file: &Path,
+    vars: &[(String, String)],
+    frontend: &Frontend,
+) -> Result<Session, ControllerError> {
+    let loaded = load::load(file, FileCheck::Exists, frontend)?;
+    let secrets = loaded.runbook.inputs.iter().filter(|input| input.kind == InputType::Secret);
+    let secrets = secrets.map(|input| (input.name.clone(), inputs::placeholder(&input.name))).collect();
+    let values = InputValues { given: vars.iter().cloned().collect(), secrets };
+    prepare_loaded(loaded, &values, StepSelection::default(), file, frontend).await
+}
+
+/// Prepares a later session of a run, with the input values that its journal `recorded`. `vars` overrides them.
+pub(crate) async fn prepare_again(
+    loaded: LoadedRunbook,
+    recorded: &Value,
+    vars: &[(String, String)],
+    selection: StepSelection,
+    frontend: &Frontend,
+) -> Result<Session, ControllerError> {
+    let mut given: BTreeMap<String, String> = BTreeMap::new();
+    for input in loaded.runbook.inputs.iter().filter(|input| input.kind != InputType::Secret) {
+        if let Some(value) = recorded.get(&input.name) {
+            let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+            given.insert(input.name.clone(), text);
+        }
+    }
+    given.extend(vars.iter().cloned());
+    let file = loaded.runbook.file.clone();
+    prepare_loaded(loaded, &InputValues { given, ..InputValues::default() }, selection, Path::new(&file), frontend)
+        .await
+}
+
+/// Prepares a session for a runbook that is loaded already. `file` names it in messages.
+pub(crate) async fn prepare_loaded(
+    loaded: LoadedRunbook,
+    values: &InputValues,
+    selection: StepSelection,
+    file: &Path,
+    frontend: &Frontend,
+) -> Result<Session, ControllerError> {
+    let LoadedRunbook { runbook, mut catalog, folder, home, .. } = loaded;
+    // Grants are checked first, so that nobody types a secret for a run that is then refused.
+    consent::require(&runbook, &mut catalog, frontend)?;
+    let read = inputs::read(&runbook, values, &folder, &home, frontend.prompts.as_ref());
+    let resolved = runbook_language::inputs::resolve(&runbook.inputs, &values.given, &read).map_err(|diagnostics| {
+        frontend.notices.diagnostics(&diagnostics);
+        ControllerError::mistakes(&file.display().to_string(), diagnostics.len())
+    })?;
+    if !catalog.is_empty() {
+        catalog.prepare(&used_plugins(&runbook)).await?;
+    }
+
+    let mut secrets = resolved.secrets;
+    for (name, value) in &secrets {
+        if value.chars().count() < SHORTEST {
+            tracing::warn!("secret `{name}` is shorter than {SHORTEST} characters: it is not looked for in outputs");
+        }
+    }
+    let (inputs, inventory) =
+        inventory::build(&runbook, resolved.values, &mut secrets, folder, home).map_err(|error| invalid(&error))?;
+    Ok(Session {
+        runbook,
+        catalog: Arc::new(catalog),
+        inputs,
+        secrets: Secrets(secrets),
+        shows_private: false,
+        inventory,
+        only: selection.only,
+        from: selection.from,
+    })
+}
+
+fn invalid(error: &ExprError) -> ControllerError {
+    let invalid = ControllerError::invalid(error.to_string());
+    match &error.help {
+        Some(help) => invalid.hint(help.clone()),
+        None => invalid,
+    }
+}
+
+impl Session {
+    /// Returns the details of program, plugins and process for the session's first journal record.
+    pub(crate) fn header(&self) -> Header {
+        Header {
+            program: env!("CARGO_PKG_VERSION").to_owned(),
+            plugins: used_plugins(&self.runbook)
+                .iter()
+                .filter_map(|name| self.catalog.pin(name))
+                .collect::<Vec<PluginPin>>(),
+            pid: std::process::id(),
+            boot_id: locks::boot_id(),
+            ..Header::default()
+        }
+    }
+
+    /// Returns the hosts and clusters that the selected steps may use.
+    pub(crate) fn used_targets(&self) -> UsedTargets {
+        let mut used = UsedTargets::default();
+        let mut visit = |step: &Step| {
+            used.hosts.extend(step.hosts());
+            used.clusters.extend(step.cluster.clone());
+        };
+        for (_, step) in self.selected_steps() {
+            visit(step);
+            if let Uses::Include { runbook, .. } = &step.uses {
+                walk(runbook, &mut visit);
+            }
+        }
+        used
+    }
+
+    /// Copies the session, with only these steps selected.
+    pub(crate) fn restricted_to(&self, only: BTreeSet<String>) -> Self {
+        Self {
+            runbook: self.runbook.clone(),
+            catalog: Arc::clone(&self.catalog),
+            inputs: self.inputs.clone(),
+            secrets: Secrets(self.secrets.0.clone()),
+            inventory: self.inventory.clone(),
+            only,
+            from: None,
+            shows_private: false,
+        }
+    }
+
+    /// Returns the settings to save for later sessions. `path` is the absolute path of the runbook.
+    pub(crate) fn settings(&self, path: PathBuf, run_folder: &Path) -> RunSettings {
+        RunSettings {
+            runbook: self.runbook.clone(),
+            path,
+            folder: self.inventory.folder.clone(),
+            home: self.inventory.home.clone(),
+            only: self.only.clone(),
+            from: self.from.clone(),
+            yes: false,
+            approve: Vec::new(),
+            artifacts: Some(run_folder.join("artifacts").to_string_lossy().into_owned()),
+            key_id: None,
+            earlier: self.inputs.earlier.clone(),
+        }
+    }
+
+    /// Returns a scope for templates, with the values that are known before any step has run.
+    pub(crate) fn scope(&self) -> Scope {
+        Scope {
+            inputs: self.inputs.values.clone(),
+            vars: self.inputs.vars.clone(),
+            hosts: Arc::clone(&self.inputs.hosts),
+            ..Scope::default()
+        }
+    }
+
+    /// Returns the selected steps, each with its index in the runbook.
+    fn selected_steps(&self) -> impl Iterator<Item = (usize, &Step)> {
+        let steps = &self.runbook.steps;
+        let first = self.from.as_ref().and_then(|from| steps.iter().position(|step| step.id == *from)).unwrap_or(0);
+        steps.iter().enumerate().skip(first).filter(|(_, step)| self.only.is_empty() || self.only.contains(&step.id))
+    }
+
+    /// Returns the selected steps, except those whose `when` or `unless` the inputs already rule out.
+    pub(crate) fn steps_that_may_run(&self) -> Vec<&Step> {
+        let known = |name: &str| matches!(name, "inputs" | "vars" | "hosts");
+        let scope = self.scope();
+        let is = |source: &Option<String>, value: bool| {
+            let source = source.as_deref().filter(|source| expr::uses_only(source, known));
+            source.is_some_and(|source| matches!(expr::condition(source, &scope), Ok(Some(found)) if found == value))
+        };
+        let is_off = |when: &Option<String>, unless: &Option<String>| is(when, false) || is(unless, true);
+
+        let mut is_off_by_block = vec![false; self.runbook.steps.len()];
+        for block in self.runbook.blocks.iter().filter(|block| is_off(&block.when, &block.unless)) {
+            is_off_by_block[block.first..block.end].fill(true);
+        }
+        let steps = self.selected_steps().filter(|(index, _)| !is_off_by_block[*index]).map(|(_, step)| step);
+        steps.filter(|step| !is_off(&step.when, &step.unless)).collect()
+    }
+}

@@ -1,0 +1,46 @@
+//! The standard plugins, which are embedded in the program.
+
+use runbook_plugins::Own;
+
+/// An embedded plugin.
+pub(crate) struct StandardPlugin {
+    pub(crate) name: &'static str,
+    pub(crate) own: Own,
+}
+
+/// The standard plugins. `build.rs` compiles them from `plugins/`.
+pub(crate) static STANDARD: &[StandardPlugin] = include!(concat!(env!("OUT_DIR"), "/standard.rs"));
+
+/// Finds a standard plugin by name.
+pub(crate) fn find(name: &str) -> Option<&'static StandardPlugin> {
+    STANDARD.iter().find(|plugin| plugin.name == name)
+}
+
+/// The plugins of the first release. A standard plugin that was added later yields to a third-party plugin of the same
+/// name, so that existing runbooks keep working.
+const RESERVED: [&str; 6] = ["core", "microk8s", "net", "openebs", "pulumi", "volume"];
+
+/// True if no third-party plugin may have this name.
+pub(crate) fn is_reserved(name: &str) -> bool {
+    RESERVED.contains(&name)
+}
+
+#[cfg(test)]
+mod tests {
+    use runbook_plugins::{Host, Options};
+
+    use super::*;
+
+    /// [`Host::load_own`] trusts the embedded plugins, so this test makes the checks that it skips.
+    #[tokio::test]
+    async fn every_standard_plugin_fits_this_program() {
+        assert!(find("core").is_some() && find("none").is_none());
+        let (host, own) = [(); 2].map(|()| Host::new(Options::default()).expect("starts")).into();
+        for StandardPlugin { name, own: part } in STANDARD {
+            let whole = part.inflate().expect("inflates");
+            let checked = host.load(name, whole).unwrap_or_else(|error| panic!("{name}: {error}"));
+            assert_eq!(checked, own.load_own(name, *part).unwrap_or_else(|error| panic!("{name}: {error}")));
+            host.prepare(name).await.unwrap_or_else(|error| panic!("{name}: {error}"));
+        }
+    }
+}
