@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE_NO_PAD};
-use runbook_model::redact::{Redactor, SHORTEST, token};
+use runbook_model::redact::{MIN_SECRET_CHARS, Redactor, token};
 use serde_json::{Value, json};
 
 /// A secret, and after `---` a text in which `\u{1}` to `\u{9}` stand for it in one of nine ways to write it.
@@ -16,7 +16,10 @@ pub(crate) fn redaction(data: &[u8]) {
     let name = "pw";
     let is_in_token =
         ["base64url", "hex", "url", "json"].iter().any(|kind| token(&format!("{name}:{kind}")).contains(secret));
-    if secret.chars().count() < SHORTEST || is_in_token || secret.contains(|c: char| ('\u{1}'..='\u{9}').contains(&c)) {
+    if secret.chars().count() < MIN_SECRET_CHARS
+        || is_in_token
+        || secret.contains(|c: char| ('\u{1}'..='\u{9}').contains(&c))
+    {
         return;
     }
     let ways = ways(secret);
@@ -51,7 +54,7 @@ fn each(value: &Value, visit: &mut impl FnMut(&str)) {
 /// Nothing of it stands between tokens.
 fn gone(ways: &[String], clean: &str) {
     for part in clean.split(['\u{27E6}', '\u{27E7}']) {
-        for way in ways.iter().filter(|way| way.chars().count() >= SHORTEST) {
+        for way in ways.iter().filter(|way| way.chars().count() >= MIN_SECRET_CHARS) {
             assert!(!part.contains(way.as_str()), "{way:?} is left in {part:?}");
         }
     }

@@ -10,7 +10,7 @@ use jiff::tz::TimeZone;
 use runbook_packs::allowed_signers::AllowedSigners;
 use runbook_packs::image::{Digest, Image, Manifest};
 use runbook_packs::layout;
-use runbook_packs::lock::{Lock, Standing, Use};
+use runbook_packs::lock::{Lock, LockStatus, Use};
 use runbook_packs::registry::{Credentials, Reference};
 use runbook_packs::source::Source;
 use runbook_packs::sshsig::{self, SignerKey};
@@ -135,7 +135,7 @@ pub(crate) fn lock(data: &[u8]) {
         let plugin = lock.plugin(runbook, name).unwrap_or_else(|| panic!("{name} is not found"));
         let pack = plugin.pack.as_ref().and_then(|pack| lock.pack(runbook, pack));
         let used = Use { plugin: plugin.clone(), pack: pack.cloned() };
-        assert_eq!(again.check(&used), Ok(Standing::Locked), "what is locked is refused");
+        assert_eq!(again.check(&used), Ok(LockStatus::Locked), "what is locked is refused");
         let mut another = used;
         another.plugin.name.push('x');
         if lock.plugin(runbook, &another.plugin.name).is_none() {

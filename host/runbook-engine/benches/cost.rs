@@ -16,11 +16,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use runbook_engine::broker::{Mode, Pulse, Setup, StepBroker, targets};
+use runbook_engine::broker::{StepBroker, StepPolicy, targets};
+use runbook_engine::caller::{CallCounter, CallerSetup, Mode};
 use runbook_engine::journal::{self, Journal, Watcher};
-use runbook_engine::run::{Actions as _, Engine};
+use runbook_engine::options::Actions as _;
+use runbook_engine::run::Engine;
 use runbook_engine::scope::Inputs;
-use runbook_engine::shared::Shared;
+use runbook_engine::session::{SessionContext, SessionSetup};
 use runbook_language::plan::Runbook;
 use runbook_model::call::{
     Attributes, Call, Change, Content, Effect, FileWant, FilesRead, FilesWrite, ReadOp, Request, Target, Text, WriteOp,
@@ -68,16 +70,16 @@ fn journal(folder: &Path) -> Journal {
     Journal::new(Some(file), fakes::begun(), Redactor::new(&secrets().0), vec![Arc::new(Count::default())])
 }
 
-fn shared(world: &Arc<World>, journal: Journal) -> Arc<Shared> {
+fn session(world: &Arc<World>, journal: Journal) -> Arc<SessionContext> {
     let (redactor, secrets) = (Redactor::new(&secrets().0), Arc::new(secrets().into()));
-    Arc::new(Shared { redactor, secrets, ..common::shared(world.clone(), journal) })
+    SessionContext::new(SessionSetup { redactor, secrets, ..common::setup(world.clone(), journal) })
 }
 
 fn instance() -> Instance {
     Instance { step: "configure".into(), host: Some("n1".into()), item: None }
 }
 
-fn broker(shared: &Arc<Shared>) -> Arc<StepBroker> {
+fn broker(session: &Arc<SessionContext>) -> Arc<StepBroker> {
     let catalog = Catalog::default();
     let (action, _) = catalog.action("t", "write").expect("it is there");
     let roles = vec![("host".to_owned(), vec!["n1".to_owned()])];
@@ -89,21 +91,17 @@ fn broker(shared: &Arc<Shared>) -> Arc<StepBroker> {
         allow: &Allow::Unsaid,
         consent: Consent::Implied,
     });
-    StepBroker::new(Setup {
-        shared: Arc::clone(shared),
-        world: Arc::clone(&shared.backend),
-        instance: instance(),
-        grants: Arc::new(grants),
-        secrets: Default::default(),
-        roles,
-        cluster: None,
-        mode: Mode::Apply,
-        deadline: Instant::now() + Duration::from_secs(3600),
-        pulse: Pulse::after(None, 0),
-        needs_receipt: None,
-        as_user: None,
-        quorum_lost: None,
-    })
+    StepBroker::new(
+        CallerSetup {
+            session: Arc::clone(session),
+            instance: instance(),
+            mode: Mode::Apply,
+            deadline: Instant::now() + Duration::from_secs(3600),
+            counter: CallCounter::after(None, 0),
+            secrets: Default::default(),
+        },
+        StepPolicy::new(grants, roles, None),
+    )
 }
 
 fn n1() -> Target {
@@ -132,13 +130,13 @@ fn calls(criterion: &mut Criterion) {
             let world = Arc::new(World::default());
             world.state().files.insert((n1(), "/f".into()), content.clone());
             let journal = journal(folder.path());
-            let shared = shared(&world, journal.clone());
+            let session = session(&world, journal.clone());
             let request = if kind == "look" { read() } else { write(content.clone()) };
             group.throughput(Throughput::Elements(1));
             group.bench_function(format!("{kind}, {name}"), |bencher| {
                 bencher.iter_custom(|count| {
                     runtime.block_on(async {
-                        let broker = broker(&shared);
+                        let broker = broker(&session);
                         let started = Instant::now();
                         for number in 0..count {
                             let mut request = request.clone();
@@ -150,7 +148,7 @@ fn calls(criterion: &mut Criterion) {
                             }
                             broker.call(request).await.expect("an answer");
                         }
-                        journal.seen().await;
+                        journal.flush().await;
                         started.elapsed()
                     })
                 });
@@ -175,7 +173,7 @@ fn appends(criterion: &mut Criterion) {
                         let event = fakes::step_started(instance(), 1);
                         journal.append(event, durable).await.expect("written");
                     }
-                    journal.seen().await;
+                    journal.flush().await;
                     started.elapsed()
                 })
             });
@@ -219,12 +217,11 @@ impl Work {
 
     async fn exec(&self, world: &Arc<World>, journal: Journal) {
         let engine = Engine {
-            shared: shared(world, journal),
+            session: session(world, journal),
             plugins: Arc::new(Functions::default()),
             actions: Arc::new(Catalog::default()),
             gate: Arc::new(Person(true)),
             options: common::options(Verb::Exec),
-            entered: Default::default(),
         };
         let mut vars = serde_json::Map::new();
         vars.insert("folder".into(), json!("/etc/app"));

@@ -200,7 +200,7 @@ impl Task<'_> {
     async fn start_over(&self, state: &mut AttemptState, divergence: Divergence) -> Result<(), InstanceResult> {
         let Divergence { call, why } = divergence;
         let is_change = |result: &CallResult| matches!(result, CallResult::Changed(it) if may_have_changed(it));
-        let has_changed = self.past().is_some_and(|past| past.call_log.0.values().any(|it| is_change(&it.what)));
+        let has_changed = self.past().is_some_and(|past| past.call_log.0.values().any(|it| is_change(&it.result)));
 
         if has_changed {
             let text = format!(

@@ -249,9 +249,9 @@ impl StepBroker {
     async fn replay_call(&self, call: u32, request: Request, recorded: RecordedCall) -> Response {
         self.caller.counter().set_time(recorded.at);
         let Request { target, call: asked } = request;
-        match (recorded.what, asked) {
-            (CallResult::Looked { response, .. }, _) if contents::is_missing_in(&response) => Err(content_is_missing()),
-            (CallResult::Looked { response, .. }, _) => {
+        match (recorded.result, asked) {
+            (CallResult::Read { response, .. }, _) if contents::is_missing_in(&response) => Err(content_is_missing()),
+            (CallResult::Read { response, .. }, _) => {
                 self.caller.hold_secrets_of(&response);
                 response
             }

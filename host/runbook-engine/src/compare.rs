@@ -96,9 +96,9 @@ pub async fn compare_use(
     let Some((action, consent)) = actions.action(plugin, name) else {
         return Comparison::differs(format!("there is no action {plugin}/{name} any more"));
     };
-    let Some(started) = &attempt.past.started else { return Comparison::differs("it did not begin".to_owned()) };
+    let Some(started) = &attempt.history.started else { return Comparison::differs("it did not begin".to_owned()) };
 
-    let replay = Arc::new(Replay::for_comparison(&attempt.past, session.vault()));
+    let replay = Arc::new(Replay::for_comparison(&attempt.history, session.vault()));
     let counter = CallCounter::after(None, session.now_ms());
     counter.begin_attempt(started.calls, started.at);
     let deadline = clock::now() + TIMEOUT;
@@ -145,7 +145,7 @@ fn difference(
         }
         outputs
     };
-    let ended = attempt.past.ended.as_ref();
+    let ended = attempt.history.ended.as_ref();
     let success = ended.filter(|ended| matches!(ended.outcome, StepOutcome::Unchanged | StepOutcome::Changed));
 
     match (replay.divergence(), replay.next_expected(), result, success) {

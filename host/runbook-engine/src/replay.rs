@@ -91,7 +91,7 @@ impl Replay {
     /// Reads after the last change are made again, since their answers may be outdated. Otherwise, a plugin that edits
     /// a file would write back an old version.
     pub(crate) fn of(history: &History, instance: &Instance, vault: &Vault) -> Option<Self> {
-        let past = history.past(instance).filter(|past| past.ended.is_none() && past.started.is_some())?;
+        let past = history.instance(instance).filter(|past| past.ended.is_none() && past.started.is_some())?;
         if history.is_partly_undone(instance) {
             return None;
         }
@@ -101,7 +101,7 @@ impl Replay {
         let calls_before = replay.calls_before;
         for entry in history.stack.iter().filter(|entry| entry.instance == *instance && entry.call > calls_before) {
             let id = entry.id();
-            match &entry.what {
+            match &entry.kind {
                 StackEntryKind::Change(sent) if history.state.is_in_doubt(&id) => {
                     replay.doubts.insert(entry.call, Doubt::of(entry, sent, vault));
                 }
@@ -138,7 +138,7 @@ impl Replay {
     /// Adapts the recording to paths on the controller that have moved since.
     pub(crate) fn with_moves(mut self, moves: &PathMoves) -> Self {
         for recorded in self.call_log.0.values_mut() {
-            if let CallResult::Looked { response, .. } = &mut recorded.what {
+            if let CallResult::Read { response, .. } = &mut recorded.result {
                 moves.update(response);
             }
         }
@@ -216,7 +216,7 @@ impl Replay {
             (_, Call::Note(_)) => Replayed::Ignored,
             (Some(recorded), _) if is_same(recorded, request, redactor) => {
                 matched.fetch_add(1, Ordering::Relaxed);
-                match recorded.what {
+                match recorded.result {
                     // The answer to this change was lost, so the recording ends here.
                     CallResult::InDoubt => self.diverge(call, request, None),
                     _ => Replayed::Recorded(Box::new(recorded.clone())),
@@ -228,7 +228,7 @@ impl Replay {
 
     /// True if the request is the recorded one, apart from paths that have moved.
     fn has_moved(&self, recorded: &RecordedCall, request: &Request, redactor: &Redactor) -> bool {
-        let clean = journal::cleaned(request, redactor).map(wording::removed);
+        let clean = journal::redacted(request, redactor).map(wording::removed);
         clean.is_some_and(|clean| self.moves.is_same(&wording::removed(recorded.request.clone()), &clean))
     }
 
@@ -249,13 +249,13 @@ impl Replay {
 fn last_change(call_log: &CallLog) -> u32 {
     let is_change =
         |what: &CallResult| matches!(what, CallResult::Deferred | CallResult::Changed(_) | CallResult::InDoubt);
-    call_log.0.iter().rev().find(|(_, recorded)| is_change(&recorded.what)).map_or(0, |(call, _)| *call)
+    call_log.0.iter().rev().find(|(_, recorded)| is_change(&recorded.result)).map_or(0, |(call, _)| *call)
 }
 
 /// True if the request is the recorded one, apart from its wording. The journal has requests without their secrets.
 fn is_same(recorded: &RecordedCall, request: &Request, redactor: &Redactor) -> bool {
     let matches = |clean: Request| wording::removed(clean) == wording::removed(recorded.request.clone());
-    recorded.request == *request || journal::cleaned(request, redactor).is_some_and(matches)
+    recorded.request == *request || journal::redacted(request, redactor).is_some_and(matches)
 }
 
 /// True if the request has the recorded commands, with other details such as environment or timeout.
@@ -263,7 +263,7 @@ fn is_same(recorded: &RecordedCall, request: &Request, redactor: &Redactor) -> b
 /// A step is only replayed if its inputs are the same. So the difference comes from another version of its plugin,
 /// which must not run a command again that has already run.
 fn has_same_commands(recorded: &RecordedCall, request: &Request, redactor: &Redactor) -> bool {
-    let clean = journal::cleaned(request, redactor);
+    let clean = journal::redacted(request, redactor);
     let request = clean.as_ref().unwrap_or(request);
     match (commands(&recorded.request.call), commands(&request.call)) {
         (Some((before, was_change)), Some((now, is_change))) => {
@@ -288,7 +288,7 @@ fn commands(call: &Call) -> Option<(&[Command], bool)> {
 fn decrypted_calls(past: &InstanceHistory, vault: &Vault) -> CallLog {
     let mut call_log = past.call_log.clone();
     for recorded in call_log.0.values_mut() {
-        if let CallResult::Looked { response, kept } = &mut recorded.what
+        if let CallResult::Read { response, kept } = &mut recorded.result
             && let Some(decrypted) = kept.take().and_then(|kept| vault.load(&kept).ok())
         {
             *response = decrypted;

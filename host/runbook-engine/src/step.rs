@@ -246,7 +246,7 @@ impl<'run> StepRunner<'run> {
         let copy = Arc::new(Mutex::new(lock(overlay).clone()));
         let result = self.with_prefetching(at, task, |turn| task.plan(&copy, turn)).await;
         let mut overlay = lock(overlay);
-        overlay.may_issue(&lock(&copy));
+        overlay.note_possible_receipts(&lock(&copy));
 
         if result.outcome == StepOutcome::Unchanged {
             // The step either finds nothing to do or is skipped, and later steps can't know which.
@@ -262,7 +262,7 @@ impl<'run> StepRunner<'run> {
             return result;
         }
 
-        task.targets().iter().for_each(|target| overlay.cover(target, &task.instance.step));
+        task.targets().iter().for_each(|target| overlay.mark_unknown(target, &task.instance.step));
         let refusal = result.reason.filter(|_| is_refused).map(|reason| format!("{why}, and then: {reason}"));
         InstanceResult::without_outputs(StepOutcome::MayChange, refusal.unwrap_or(why))
     }
@@ -284,7 +284,7 @@ impl<'run> StepRunner<'run> {
         let past = self.services.session.past();
         at.level.block_of(at.step).is_some_and(|block| {
             let steps = step_paths(at.level.runbook, block, at.level.prefix());
-            past.was_put_back(&task.instance) && !steps.iter().all(|step| past.ended_well(step))
+            past.was_reverted_at_block_end(&task.instance) && !steps.iter().all(|step| past.has_succeeded(step))
         })
     }
 }

@@ -123,10 +123,10 @@ impl UndoPass<'_> {
         undone: &mut BTreeSet<&'e Instance>,
         result: &mut UndoResult,
     ) -> Result<(), UndoError> {
-        let new_counter = || CallCounter::after(self.history.past(&entry.instance), self.session.now_ms());
+        let new_counter = || CallCounter::after(self.history.instance(&entry.instance), self.session.now_ms());
         let counter = Arc::clone(instance.counter.get_or_insert_with(new_counter));
 
-        match &entry.what {
+        match &entry.kind {
             StackEntryKind::Change(sent) if self.needs_undo(entry, sent) => {
                 if self.undo_change(entry, sent, &counter, result).await? {
                     undone.insert(&entry.instance);
@@ -164,7 +164,7 @@ impl UndoPass<'_> {
         let (id, state) = (entry.id(), &self.history.state);
         let is_in_effect = state.is_in_effect(&id) || (state.is_in_doubt(&id) && !was_deferred(self.history, entry));
         // If a call has two intents, the first one wasn't carried out.
-        let last = self.history.stack.iter().rev().find(|other| other.made().is_some() && other.id() == id);
+        let last = self.history.stack.iter().rev().find(|other| other.sent().is_some() && other.id() == id);
         sent.is_undo == self.scope.redo && is_in_effect && last.is_some_and(|last| last.record == entry.record)
     }
 

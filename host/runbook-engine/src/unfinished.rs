@@ -41,12 +41,12 @@ pub(crate) async fn finish_earlier_sessions(
 pub(crate) async fn finish_instance(session: &Arc<SessionContext>, instance: &Instance) -> Result<(), CallError> {
     let history = session.history().await?;
     let has_changed = history.in_effect(false).any(|entry| entry.instance == *instance);
-    let counter = CallCounter::after(history.past(instance), session.now_ms());
+    let counter = CallCounter::after(history.instance(instance), session.now_ms());
 
     for entry in history.stack.iter().rev().filter(|entry| entry.instance == *instance) {
         let Some(change) = entry.change() else { continue };
         let is_in_doubt = history.state.is_in_doubt(&entry.id());
-        match &entry.what {
+        match &entry.kind {
             StackEntryKind::Change(sent) if is_in_doubt && !was_deferred(&history, entry) => {
                 resolve(&StepBroker::for_entry(session, entry, &counter), entry, change, sent).await?;
             }
@@ -91,7 +91,7 @@ pub(crate) async fn run_deferred(
     let broker = StepBroker::for_entry(session, entry, counter);
 
     let doubt = history.stack.iter().rev().find_map(|other| {
-        let sent = other.made().filter(|_| other.id() == entry.id() && history.state.is_in_doubt(&entry.id()))?;
+        let sent = other.sent().filter(|_| other.id() == entry.id() && history.state.is_in_doubt(&entry.id()))?;
         Some(Doubt::of(other, sent, session.vault()))
     });
     if let Some(doubt) = doubt
@@ -114,7 +114,7 @@ pub(crate) fn original_deferred(session: &SessionContext, entry: &StackEntry, ch
 
 /// True if a change was deferred before it was made.
 pub(crate) fn was_deferred(history: &History, entry: &StackEntry) -> bool {
-    history.stack.iter().any(|other| matches!(other.what, StackEntryKind::Deferred) && other.id() == entry.id())
+    history.stack.iter().any(|other| matches!(other.kind, StackEntryKind::Deferred) && other.id() == entry.id())
 }
 
 /// Takes over the targets that earlier sessions changed, so that closing the backend removes their locks and notes.
@@ -135,7 +135,7 @@ pub(crate) async fn adopt_targets(session: &Arc<SessionContext>) -> Result<(), J
 
     let mut targets: BTreeMap<&Target, Vec<(&StackEntry, &WriteOp)>> = BTreeMap::new();
     for entry in history.stack.iter().filter(|entry| entry.record <= session.past().records) {
-        if let (Some(change), Some(_)) = (entry.change(), entry.made()) {
+        if let (Some(change), Some(_)) = (entry.change(), entry.sent()) {
             targets.entry(&entry.request.target).or_default().push((entry, &change.op));
         }
     }

@@ -13,7 +13,7 @@ impl Api {
     /// Checks that an object could be created. An existing object of the same name is accepted, because the API server
     /// reports that only after all other checks have passed.
     pub(crate) async fn check_create(&self, manifest: &Value) -> Result<(), CallError> {
-        let object = ObjectRef::of(manifest).map_err(CallError::Invalid)?;
+        let object = ObjectRef::of(manifest)?;
         let collection = self.resource(&object.kind).await?.collection(object.namespace.as_deref())?;
         let request = ApiRequest {
             method: Method::POST,

@@ -2,8 +2,8 @@
 //! not use them.
 
 use runbook_model::call::{Condition, ObjectRef, Prior, ResourceKind};
-use runbook_model::condition::{leaving, standing};
-use runbook_model::evidence::word;
+use runbook_model::condition::{evaluate, why_still_present};
+use runbook_model::evidence::judge_write;
 use runbook_traits::backend::Secrets;
 use serde_json::Value;
 
@@ -64,7 +64,7 @@ pub fn answers(bytes: &[u8]) {
     for nonsense in [Value::Null, Value::from("no object"), Value::from(vec![1])] {
         let _ = objects::verdict(&before, &nonsense, None);
     }
-    let _ = word(&before, Some(&answer), "runbook");
+    let _ = judge_write(&before, Some(&answer), "runbook");
 }
 
 fn judge(live: &Value) {
@@ -78,8 +78,8 @@ fn judge(live: &Value) {
             Condition::Equals("/status/phase".to_owned(), Value::Null),
         ];
         for condition in conditions {
-            let _ = standing(&object, &condition, Some(live));
+            let _ = evaluate(&object, &condition, Some(live));
         }
     }
-    let _ = leaving(live);
+    let _ = why_still_present(live);
 }

@@ -71,7 +71,7 @@ impl Api {
                 None => self.get(object).await?,
             };
             let Some(now) = now else { return Ok(()) };
-            let Some(managers) = FieldOwners::of(&now).and_then(|now| now.handed_back(wanted, left)) else {
+            let Some(managers) = FieldOwners::of(&now).and_then(|now| now.restored_managers(wanted, left)) else {
                 return Ok(());
             };
             let version = &now["metadata"]["resourceVersion"];

@@ -213,7 +213,7 @@ impl Api {
     /// Makes a server-side apply, and returns the resulting object. Fields that only runbook manages are taken over
     /// without `force`.
     pub(crate) async fn apply(&self, manifest: &Value, force: bool, mode: WriteMode) -> Result<Value, CallError> {
-        let object = ObjectRef::of(manifest).map_err(CallError::Invalid)?;
+        let object = ObjectRef::of(manifest)?;
         let place = self.locate(&object).await?;
         let request = |force: bool| ApiRequest {
             method: Method::PATCH,
@@ -234,7 +234,7 @@ impl Api {
     }
 
     pub(crate) async fn prior_apply(&self, manifest: &Value, force: bool) -> Result<Prior, CallError> {
-        let object = ObjectRef::of(manifest).map_err(CallError::Invalid)?;
+        let object = ObjectRef::of(manifest)?;
         let place = self.locate(&object).await?;
         let mut tries = 1;
         loop {

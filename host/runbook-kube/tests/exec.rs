@@ -13,7 +13,7 @@ use runbook_model::call::{
     Answer, CallError, ChangeOutcome, KubeRead, KubeWrite, Outcome, PodOutput, PodUndo, Prior, Response, SourceRef,
     Target, Verdict, WriteOp,
 };
-use runbook_model::undo_kube::take_back;
+use runbook_model::undo_kube::inverse_writes;
 use runbook_traits::backend::{Backend as _, CallContext};
 use serde_json::{Value, json};
 use sha2::Digest as _;
@@ -266,7 +266,7 @@ async fn a_file_that_was_copied_in_is_put_back() {
         }
         let (prior, _) = made(&copy).await.unwrap();
         assert_eq!(std::fs::read(&there).unwrap(), b"new");
-        let back = take_back(copied, &prior, None).unwrap();
+        let back = inverse_writes(copied, &prior, None).unwrap();
         let [back] = &back[..] else { panic!("{back:?}") };
         let back = write(back.clone());
         let found = backend.find_outcome(&home(), &back, &Prior::None, &context(20.0)).await;
@@ -301,7 +301,7 @@ async fn a_link_leads_to_the_file_that_is_written_and_stays() {
         let prior = backend.prior(&home(), &copy, &context(20.0)).await.unwrap();
         backend.write(&home(), &copy, &prior, &context(20.0)).await.unwrap();
         assert_eq!(std::fs::read(&there).unwrap(), b"new");
-        let back = write(take_back(copied, &prior, None).unwrap().remove(0));
+        let back = write(inverse_writes(copied, &prior, None).unwrap().remove(0));
         backend.write(&home(), &back, &Prior::None, &context(20.0)).await.unwrap();
         assert_eq!(std::fs::read_to_string(&there).ok().as_deref(), before);
         assert_eq!(std::fs::read_link(&link).unwrap(), Path::new("there"));
@@ -319,7 +319,7 @@ async fn more_than_is_kept_is_said_by_the_undo() {
     let prior = backend.prior(&home(), &copy, &context(20.0)).await.unwrap();
     assert!(matches!(&prior, Prior::PodFile { sha256: Some(_), content: None }));
     let WriteOp::Kube(copied) = &copy else { panic!("a change of a cluster") };
-    let error = take_back(copied, &prior, None).unwrap_err();
+    let error = inverse_writes(copied, &prior, None).unwrap_err();
     assert!(error.to_string().contains("8 MiB"), "{error}");
     std::fs::write(&there, vec![b'x'; 8 << 20]).unwrap();
     let prior = backend.prior(&home(), &copy, &context(20.0)).await.unwrap();

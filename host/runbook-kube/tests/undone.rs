@@ -8,7 +8,7 @@ use runbook_model::call::{
     Answer, CallError, ChangeOutcome, Condition, DeleteOptions, KubeWrite, ObjectRef, PatchType, PodUndo, Prior,
     SourceRef, Target, Verdict,
 };
-use runbook_model::undo_kube::{Conflict, take_back};
+use runbook_model::undo_kube::{Conflict, inverse_writes};
 use runbook_traits::backend::{Backend as _, CallContext};
 use serde_json::{Value, json};
 use sha2::Digest as _;
@@ -35,12 +35,12 @@ impl Room {
 
     /// Takes a change back, twice: the second time there is nothing to do.
     async fn undone(&self, change: &KubeWrite, prior: &Prior, object: &ObjectRef) {
-        let acts = take_back(change, prior, self.get(object.clone()).await.as_ref()).unwrap();
+        let acts = inverse_writes(change, prior, self.get(object.clone()).await.as_ref()).unwrap();
         assert_eq!(acts.len(), 1, "{acts:?}");
         for back in acts {
             assert_eq!(self.change(back).await, Ok(Verdict::Changed));
         }
-        let again = take_back(change, prior, self.get(object.clone()).await.as_ref());
+        let again = inverse_writes(change, prior, self.get(object.clone()).await.as_ref());
         assert_eq!(again, Ok(vec![]), "{change:?}");
     }
 }
@@ -69,11 +69,11 @@ async fn an_object_is_altered_and_put_back_around_what_others_did() {
     // Between the look of an undo and its patch, somebody writes: that is no silent loss.
     let patched = merge(json!({"data": {"a": "5"}}));
     let before = room.made(&patched).await;
-    let acts = take_back(&patched, &before, room.get(reference.clone()).await.as_ref()).unwrap();
+    let acts = inverse_writes(&patched, &before, room.get(reference.clone()).await.as_ref()).unwrap();
     room.change(merge(json!({"data": {"a": "6"}}))).await.unwrap();
     let raced = room.change(acts[0].clone()).await;
     assert!(matches!(raced, Err(CallError::Conflict(_))), "{raced:?}");
-    let disputed = take_back(&patched, &before, room.get(reference.clone()).await.as_ref());
+    let disputed = inverse_writes(&patched, &before, room.get(reference.clone()).await.as_ref());
     assert!(
         matches!(&disputed, Err(Conflict::Fields { fields, .. }) if fields[0].pointer == "/data/a"),
         "{disputed:?}"
@@ -149,7 +149,7 @@ async fn pods_and_their_files_are_put_back() {
             room.run("p", &["sh", "-c", "echo old > /tmp/f"], b"").await.unwrap();
         }
         let prior = room.made(&copy).await;
-        let acts = take_back(&copy, &prior, None).unwrap();
+        let acts = inverse_writes(&copy, &prior, None).unwrap();
         assert_eq!(room.change(acts[0].clone()).await, Ok(Verdict::Changed));
         assert_eq!(room.change(acts[0].clone()).await, Ok(Verdict::Unchanged));
         let now = room.run("p", &["sh", "-c", "cat /tmp/f || true"], b"").await.unwrap();
@@ -167,7 +167,7 @@ async fn pods_and_their_files_are_put_back() {
     assert!(matches!(room.settled(&exec, &Prior::None).await, ChangeOutcome::Unclear(_)));
     room.backend.write(&home(), &write(exec.clone()), &Prior::DoneWhen(false), &context(60.0)).await.unwrap();
     assert!(matches!(room.settled(&exec, &Prior::None).await, ChangeOutcome::Done(_)));
-    let back = take_back(&exec, &Prior::None, None).unwrap();
+    let back = inverse_writes(&exec, &Prior::None, None).unwrap();
     room.backend.write(&home(), &write(back[0].clone()), &Prior::None, &context(60.0)).await.unwrap();
     assert_eq!(room.prior(exec).await, Ok(Prior::DoneWhen(false)));
     // A pod that nobody makes again by himself.

@@ -31,7 +31,7 @@ mod undo;
 use std::fmt;
 use std::sync::Arc;
 
-use runbook_engine::run::Actions;
+use runbook_engine::options::Actions;
 use runbook_traits::plugin::Plugins;
 
 pub use case::{Case, CaseError};

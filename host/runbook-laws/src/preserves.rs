@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use runbook_engine::run::Undo;
+use runbook_engine::run::UndoOptions;
 use runbook_model::event::{Event, Verb};
 use runbook_model::history::History;
 use runbook_world::{How, Is, Kind, Node, State, Thing};
@@ -84,14 +84,14 @@ impl Harness {
         case: &'a Case,
         reference: &ReferenceRun,
         made: &SentWrite<'_>,
-    ) -> Result<(TrialRun<'a>, Undo), TrialError> {
+    ) -> Result<(TrialRun<'a>, UndoOptions), TrialError> {
         let step = &made.instance.step;
         let is_end = |event: &Event| matches!(event, Event::StepFinished { instance, .. } if instance.step == *step);
         let end = reference.records.iter().rev().find(|record| is_end(&record.event));
         let trial = TrialRun::new(self, case, case.world.clone())?;
         // The crash makes the session end with an error.
         drop(trial.run_session(Verb::Exec, end.map(|record| (record.seq, How::Before))).await?);
-        Ok((trial, Undo { step: Some(step.clone()), ..Undo::default() }))
+        Ok((trial, UndoOptions { step: Some(step.clone()), ..UndoOptions::default() }))
     }
 }
 
@@ -100,7 +100,7 @@ fn is_blind(trial: &TrialRun<'_>, made: &SentWrite<'_>) -> bool {
     let Ok(history) = History::of(trial.records()) else { return false };
     let before = |call: u32| history.states.get(&(made.instance.clone(), call)).and_then(|it| it.before.as_ref());
     history.stack.iter().filter(|entry| entry.instance == *made.instance).any(|entry| {
-        entry.made().is_some_and(|inverse| inverse.undoes == Some(made.call)) && before(entry.call) == before(made.call)
+        entry.sent().is_some_and(|inverse| inverse.undoes == Some(made.call)) && before(entry.call) == before(made.call)
     })
 }
 

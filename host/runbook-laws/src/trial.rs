@@ -4,14 +4,17 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
+use runbook_engine::gate::{Confirmation, Gate};
 use runbook_engine::journal::{self, Journal, JournalError, Start, Watcher};
+use runbook_engine::keyring::Keyring;
+use runbook_engine::options::Options;
 use runbook_engine::receipts::Receipts;
-use runbook_engine::run::{Ended, Engine, Gate, Header, Options, Undo, Unwound, Verdict};
-use runbook_engine::secrets::Keyring;
-use runbook_engine::shared::Shared;
+use runbook_engine::run::{Engine, RunResult, SessionHeader, UndoOptions};
+use runbook_engine::session::{SessionContext, SessionSetup};
+use runbook_engine::undo::UndoResult;
 use runbook_engine::vault::Vault;
 use runbook_language::plan::Uses;
-use runbook_model::call::{Call, Change, Request, SshWrite, Undo as Means, WriteOp};
+use runbook_model::call::{Call, Change, Request, SshWrite, UndoOptions as Means, WriteOp};
 use runbook_model::event::{Event, Instance, Record, RunOutcome, StepOutcome, Verb};
 use runbook_model::history::History;
 use runbook_model::redact::Redactor;
@@ -52,8 +55,8 @@ struct Yes;
 
 #[async_trait]
 impl Gate for Yes {
-    async fn confirm(&self, _: &str, _: &str, _: Option<&str>) -> Verdict {
-        Verdict { approved: true, by: "--yes".to_owned() }
+    async fn confirm(&self, _: &str, _: &str, _: Option<&str>) -> Confirmation {
+        Confirmation { approved: true, by: "--yes".to_owned() }
     }
 }
 
@@ -82,7 +85,7 @@ impl<'a> TrialRun<'a> {
         let start = Start::after(&past);
         let redactor = Redactor::new(&self.case.secrets);
         let secrets = Keyring::of_session(Secrets(self.case.secrets.clone()), &past, &vault, &redactor);
-        let shared = Shared {
+        let setup = SessionSetup {
             backend: Arc::clone(&self.backend),
             journal: Journal::new(Some(file), start, redactor.clone(), watchers),
             redactor,
@@ -91,16 +94,11 @@ impl<'a> TrialRun<'a> {
             receipts: Arc::new(Receipts::at(self.folder.path().join("receipts.jsonl"))),
             owner: "a law".to_owned(),
             runs: Arc::new(NoRuns),
-            baselines: Mutex::new(past.baselines.clone()),
             past,
             artifacts: folder.join("artifacts"),
             cancel: Default::default(),
             run: "law".to_owned(),
-            prefetch: Arc::default(),
             shows_private: false,
-            dues: Default::default(),
-            quorums: Default::default(),
-            facts: Default::default(),
         };
         let options = Options {
             verb,
@@ -111,12 +109,11 @@ impl<'a> TrialRun<'a> {
             folder: FOLDER.to_owned(),
         };
         Ok(Engine {
-            shared: Arc::new(shared),
+            session: SessionContext::new(setup),
             plugins: Arc::clone(&self.plugins) as _,
             actions: Arc::clone(&self.harness.actions),
             gate: Arc::new(Yes),
             options,
-            entered: Default::default(),
         })
     }
 
@@ -126,9 +123,9 @@ impl<'a> TrialRun<'a> {
         &self,
         verb: Verb,
         crash: Option<(u64, How)>,
-    ) -> Result<Result<Ended, JournalError>, TrialError> {
+    ) -> Result<Result<RunResult, JournalError>, TrialError> {
         let engine = self.engine(verb, crash)?;
-        let header = Header { program: "law".to_owned(), pid: 1, ..Header::default() };
+        let header = SessionHeader { program: "law".to_owned(), pid: 1, ..SessionHeader::default() };
         let ended = engine.run(&self.case.runbook, self.case.inputs.clone(), header).await;
         if let (Err(_), Some((after, _))) = (&ended, crash) {
             self.tear_journal(after)?;
@@ -154,18 +151,18 @@ impl<'a> TrialRun<'a> {
     }
 
     /// Runs a session without a crash.
-    pub(crate) async fn run(&self, verb: Verb) -> Result<Ended, TrialError> {
+    pub(crate) async fn run(&self, verb: Verb) -> Result<RunResult, TrialError> {
         Ok(self.run_session(verb, None).await??)
     }
 
     /// Undoes the whole run.
-    pub(crate) async fn undo(&self) -> Result<(Ended, Unwound), TrialError> {
-        self.undo_some(&Undo::default()).await
+    pub(crate) async fn undo(&self) -> Result<(RunResult, UndoResult), TrialError> {
+        self.undo_some(&UndoOptions::default()).await
     }
 
     /// Undoes a part of the run.
-    pub(crate) async fn undo_some(&self, what: &Undo) -> Result<(Ended, Unwound), TrialError> {
-        let header = Header { program: "law".to_owned(), pid: 1, ..Header::default() };
+    pub(crate) async fn undo_some(&self, what: &UndoOptions) -> Result<(RunResult, UndoResult), TrialError> {
+        let header = SessionHeader { program: "law".to_owned(), pid: 1, ..SessionHeader::default() };
         let undone = self.engine(Verb::Undo, None)?.undo(&self.case.runbook, what, header).await?;
         self.end_session(true).await;
         Ok(undone)

@@ -143,7 +143,7 @@ fn check_limits(action: &Action, place: &str, mistakes: &mut Mistakes) {
         let wrong = match amount {
             Ok(0) => "is nothing".to_owned(),
             Ok(_) => continue,
-            Err(wrong) => wrong,
+            Err(wrong) => wrong.to_string(),
         };
         mistakes.add(place, Wrong::Limit { name, text: clip(&text), wrong });
     }

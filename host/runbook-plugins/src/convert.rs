@@ -143,7 +143,7 @@ pub(crate) fn name(what: &str, name: String) -> Result<String, HostError> {
 
 /// Parses a creation time into milliseconds since 1970.
 pub(crate) fn made_at(text: &str) -> Result<u64, HostError> {
-    runbook_model::made_at::parse(text).map_err(|wrong| invalid(format!("{:?} {wrong}", line(text))))
+    runbook_model::timestamp::parse(text).map_err(|wrong| invalid(format!("{:?} {wrong}", line(text))))
 }
 
 /// Applies [`name`] to an optional value.

@@ -97,7 +97,7 @@ impl State {
         }
 
         if let FileWant::File { attributes, .. } | FileWant::Directory { attributes } = &op.want {
-            prior.strangers = unknown_owners(tree, attributes);
+            prior.unknown_accounts = unknown_owners(tree, attributes);
         }
         Ok(prior)
     }

@@ -83,7 +83,7 @@ impl Task<'_> {
         if !prediction.is_complete {
             // The step may change anything on its targets, so later steps can't rely on what they read there.
             let targets = if may_change(self.action, &self.inputs) { self.targets() } else { Vec::new() };
-            lock(overlay).give_up(targets, &self.instance.step);
+            lock(overlay).mark_incomplete(targets, &self.instance.step);
         }
         prediction.result
     }

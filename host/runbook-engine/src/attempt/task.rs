@@ -63,7 +63,7 @@ impl Task<'_> {
 
     /// Returns the history of this instance in earlier sessions.
     pub(crate) fn past(&self) -> Option<&InstanceHistory> {
-        self.session.past().past(&self.instance)
+        self.session.past().instance(&self.instance)
     }
 
     /// Returns the result of an earlier session, if the instance succeeded there with the same inputs.

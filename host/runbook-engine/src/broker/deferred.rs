@@ -23,7 +23,7 @@ impl StepBroker {
             let session = self.caller.session();
             let request = Request { target: deferred.target.clone(), call: Call::Change(deferred.change.clone()) };
             // If the journal hides a part of the request, a later session needs an encrypted copy of all of it.
-            let is_hidden = journal::cleaned(&request, session.redactor()).as_ref() != Some(&request);
+            let is_hidden = journal::redacted(&request, session.redactor()).as_ref() != Some(&request);
             let kept = is_hidden.then(|| session.vault().store(&request)).transpose();
             let kept = kept.map_err(|error| CallError::Failed(format!("a change cannot be kept: {error}")))?;
             let event = Event::Deferred { instance: self.instance().clone(), call: deferred.call, request, jail, kept };

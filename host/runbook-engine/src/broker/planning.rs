@@ -103,8 +103,8 @@ impl StepBroker {
                     _ => FilePrior::default(),
                 };
                 let missing_parents = prior.missing_parents.max(real.missing_parents);
-                let prior = FilePrior { strangers: real.strangers, missing_parents, ..prior };
-                lock(overlay).beside(target, op, Prior::File(prior))
+                let prior = FilePrior { unknown_accounts: real.unknown_accounts, missing_parents, ..prior };
+                lock(overlay).adjust_prior(target, op, Prior::File(prior))
             }
             Some(Err(error @ CallError::Conflict(_))) => {
                 lock(&self.result).was_refused = true;
@@ -112,7 +112,7 @@ impl StepBroker {
             }
             Some(planned) => planned,
             None => match self.backend.prior(target, op, context).await {
-                Ok(prior) => lock(overlay).beside(target, op, prior),
+                Ok(prior) => lock(overlay).adjust_prior(target, op, prior),
                 Err(error) => Err(error),
             },
         };
@@ -148,17 +148,17 @@ impl StepBroker {
             // The answer to this change is a guess, and the plugin's next calls may depend on it.
             let was_uncertain = std::mem::replace(&mut result.is_uncertain, true);
             result.unreadable_target.get_or_insert(why);
-            if was_uncertain { Certainty::Perhaps } else { Certainty::UnlessSo }
+            if was_uncertain { Certainty::Perhaps } else { Certainty::IfNeeded }
         };
         if let Err(error) = self.check_guards(&request).await {
             return self.deny(request.call, request.to_request(), error).await;
         }
 
         let change = &request.change;
-        let prior = overlay::unseen(&change.op, |content| self.wanted_sha256(content));
+        let prior = overlay::placeholder_prior(&change.op, |content| self.wanted_sha256(content));
         lock(overlay).record(&self.instance().step, &request.target, change, &prior, certainty);
         self.warn_without_undo(&request, &prior, false).await?;
-        let diff = self.diff_to_show(&request, &prior, delta::unseen(change));
+        let diff = self.diff_to_show(&request, &prior, delta::without_prior(change));
         self.record_planned(&request, diff, certainty).await
     }
 
@@ -197,7 +197,7 @@ impl StepBroker {
         match delta::visible(content) {
             Some(bytes) => {
                 let held = self.caller.held_secrets();
-                delta::sha256(&redact::put_back(&bytes, |name: &str| held.0.get(name).map(String::as_str)))
+                delta::sha256(&redact::fill_in_secrets(&bytes, |name: &str| held.0.get(name).map(String::as_str)))
             }
             None => overlay::plain_sha256(content),
         }

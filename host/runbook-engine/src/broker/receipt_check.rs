@@ -40,7 +40,7 @@ impl ReceiptCheck<'_> {
         for (needs, ignores_age) in of_step.into_iter().chain(of_call.map(|needs| (needs, false))) {
             let (will_be_issued, may_be_issued) = overlay.map_or((false, false), |overlay| {
                 let overlay = lock(overlay);
-                (overlay.issues(&needs.kind, needs.subject.as_deref()), overlay.is_unclear())
+                (overlay.issues(&needs.kind, needs.subject.as_deref()), overlay.is_incomplete())
             });
             if will_be_issued {
                 continue;

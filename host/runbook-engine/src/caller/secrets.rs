@@ -11,7 +11,7 @@ use runbook_language::expr::secret_reference;
 use runbook_language::secret_outputs::full_name;
 use runbook_model::call::{Answer, CallError, Exit, Outcome, Output, ReadOp, Response, SshRead, SshWrite, WriteOp};
 use runbook_model::event::Event;
-use runbook_model::redact::{self, SHORTEST_MADE};
+use runbook_model::redact::{self, MIN_CREATED_SECRET_CHARS};
 use runbook_traits::backend::Secrets;
 use serde_json::Value;
 
@@ -86,7 +86,7 @@ impl Caller {
                 Some(known) => known,
                 // The output isn't a token, so the plugin has seen the value, or has built it from other secrets.
                 None => {
-                    let value = redact::put_back(text.as_bytes(), |name| held.0.get(name).map(String::as_str));
+                    let value = redact::fill_in_secrets(text.as_bytes(), |name| held.0.get(name).map(String::as_str));
                     let token = self.capture(name, &value).await?;
                     redact::names(&token).pop_first().unwrap_or_default()
                 }
@@ -167,9 +167,9 @@ impl Caller {
         if characters == 0 {
             return Ok(String::new());
         }
-        if characters < SHORTEST_MADE {
+        if characters < MIN_CREATED_SECRET_CHARS {
             return Err(refused(format!(
-                "has {characters} characters: with fewer than {SHORTEST_MADE} it cannot be kept out of what is written \
+                "has {characters} characters: with fewer than {MIN_CREATED_SECRET_CHARS} it cannot be kept out of what is written \
                  and shown"
             )));
         }

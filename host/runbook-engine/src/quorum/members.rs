@@ -2,7 +2,7 @@
 
 use runbook_language::plan::Quorum;
 use runbook_model::call::{Change, FileWant, KubeWrite, ObjectRef, SshWrite, Target, WriteOp};
-use runbook_model::facet::{Facet, at_or_below, plain};
+use runbook_model::facet::{Facet, at_or_below, normalize_path};
 use serde_json::Value;
 
 /// In `alters`: the change only starts what its other facets name.
@@ -68,7 +68,7 @@ fn facet(target: &Target, part: &str) -> Facet {
 /// True if removing this path removes a whole part of the member.
 fn removes_it(quorum: &Quorum, path: &str) -> bool {
     let mut own = quorum.alters.iter().filter_map(|part| part.strip_prefix("path:"));
-    own.any(|own| at_or_below(&plain(own), &plain(path)))
+    own.any(|own| at_or_below(&normalize_path(own), &normalize_path(path)))
 }
 
 /// Returns the services that the quorum names in its `alters`.

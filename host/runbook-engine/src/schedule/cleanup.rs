@@ -115,7 +115,7 @@ impl Scheduler<'_> {
             let result = broker.for_cleanup().run_deferred(change).await;
             has_succeeded &= self.report_deferred(broker.instance(), &summary, result).await?;
         }
-        if session.past().waiting().next().is_none() {
+        if session.past().pending_deferred().next().is_none() {
             return Ok(has_succeeded);
         }
 
@@ -126,8 +126,8 @@ impl Scheduler<'_> {
                 && !handled.contains(&entry.id())
                 && !waits_for_stuck_step(&history, entry)
         };
-        for entry in history.waiting().filter(is_left).collect::<Vec<_>>() {
-            let counter = CallCounter::after(history.past(&entry.instance), session.now_ms());
+        for entry in history.pending_deferred().filter(is_left).collect::<Vec<_>>() {
+            let counter = CallCounter::after(history.instance(&entry.instance), session.now_ms());
             let summary = entry.change().map(|change| change.effect.summary.as_str()).unwrap_or_default();
             let result = unfinished::run_deferred(session, &history, entry, &counter).await;
             has_succeeded &= self.report_deferred(&entry.instance, summary, result).await?;

@@ -82,7 +82,7 @@ impl<'run> Scheduler<'run> {
         let block = step.block.as_ref()?;
         let rescue = level.runbook.steps.iter().filter(|other| other.rescues.as_ref() == Some(block));
         let paths: Vec<String> = rescue.map(|step| level.path(&step.id)).collect();
-        let mut started = self.services.session.past().past.iter().filter(|(_, past)| past.started.is_some());
+        let mut started = self.services.session.past().instances.iter().filter(|(_, past)| past.started.is_some());
         let has_begun = !paths.is_empty() && started.any(|(instance, _)| paths.iter().any(|path| instance.is_of(path)));
 
         has_begun.then(|| {

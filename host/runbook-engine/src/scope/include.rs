@@ -72,7 +72,9 @@ impl<'a> Level<'a> {
         let declared: Vec<_> = runbook.inputs.iter().filter(|input| is_known(&input.name)).cloned().collect();
 
         let values = runbook_language::inputs::of_include(&declared, &given);
-        inputs.values = values.map_err(|problems| NotRun::Invalid(problems.join("; ")))?;
+        inputs.values = values.map_err(|problems| {
+            NotRun::Invalid(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
+        })?;
         Ok(inputs)
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use runbook_language::plan::Step;
 use runbook_language::{expr, input_schema, prepare};
-use runbook_model::grant::withheld;
+use runbook_model::grant::predict_denial;
 use runbook_model::manifest::Action;
 use serde_json::{Map, Value};
 
@@ -84,7 +84,7 @@ impl Level<'_> {
         rendered.computed.extend(from_facts.filter_map(|(pointer, _)| Some(pointer.split('/').nth(1)?.to_owned())));
 
         if let Some(unknown) = rendered.unknown.first() {
-            return Err(match withheld(action, &step.with, &rendered.computed, &step.allow) {
+            return Err(match predict_denial(action, &step.with, &rendered.computed, &step.allow) {
                 Some(denial) => NotRun::Invalid(format!("denied: {}", denial.0)),
                 None if unknown.step == USER_CHOICE => NotRun::Unknown(format!("depends on {USER_CHOICE}")),
                 None => NotRun::depends_on(&unknown.step),

@@ -112,6 +112,6 @@ impl StepRunner<'_> {
 
         let machines = at.step.hosts().into_iter().map(Target::Machine);
         let targets = machines.chain(at.step.cluster.iter().cloned().map(Target::Cluster));
-        lock(overlay).give_up(targets.filter(|_| may_change), &at.level.path(&at.step.id));
+        lock(overlay).mark_incomplete(targets.filter(|_| may_change), &at.level.path(&at.step.id));
     }
 }

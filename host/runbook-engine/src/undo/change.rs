@@ -81,7 +81,7 @@ impl<'a> UndoPass<'a> {
     /// Returns the last inverse that an earlier undo sent for a change.
     pub(super) fn last_inverse(&self, of: &StackEntry) -> Option<EarlierInverse<'a>> {
         self.history.stack.iter().rev().find_map(|entry| {
-            let sent = entry.made().filter(|sent| sent.undoes == Some(of.call) && entry.instance == of.instance)?;
+            let sent = entry.sent().filter(|sent| sent.undoes == Some(of.call) && entry.instance == of.instance)?;
             Some(EarlierInverse { entry, change: entry.change()?, sent })
         })
     }
@@ -159,7 +159,7 @@ impl<'a> ChangeUndo<'a> {
                 };
                 Err(Obstacle::new("only a person can take this back", vec![instructions]).into())
             }
-            Inverse::Files { acts, left } => self.undo_files(acts, &left, &prior).await,
+            Inverse::Files { writes: acts, left } => self.undo_files(acts, &left, &prior).await,
             Inverse::Command { op, only_if, unless_undone } => {
                 Ok(self.undo_command(WriteOp::Ssh(op), only_if, unless_undone).await?)
             }
@@ -239,7 +239,7 @@ impl<'a> ChangeUndo<'a> {
         let history = self.pass.history;
         let mut in_effect = history.stack.iter().filter(|entry| {
             entry.instance == self.entry.instance
-                && entry.made().is_some_and(|sent| !sent.is_undo)
+                && entry.sent().is_some_and(|sent| !sent.is_undo)
                 && history.state.is_in_effect(&entry.id())
         });
 
@@ -264,7 +264,7 @@ impl<'a> ChangeUndo<'a> {
     async fn resolve_earlier_inverses(&self) -> Result<(), Obstacle> {
         let history = self.pass.history;
         for inverse in history.stack.iter().filter(|other| other.instance == self.entry.instance) {
-            let (Some(change), Some(sent)) = (inverse.change(), inverse.made()) else { continue };
+            let (Some(change), Some(sent)) = (inverse.change(), inverse.sent()) else { continue };
             let is_meant = sent.undoes == Some(self.entry.call) && !is_process(&change.op);
             if !is_meant || !history.state.is_in_doubt(&inverse.id()) {
                 continue;

@@ -62,7 +62,7 @@ impl ChangeUndo<'_> {
         {
             match self.states().since(&now.hash) {
                 StateComparison::AsLeft => {}
-                StateComparison::Back => return Ok(UndoOutcome::undone("it was so already")),
+                StateComparison::Restored => return Ok(UndoOutcome::undone("it was so already")),
                 since @ (StateComparison::Changed | StateComparison::Unknown) => {
                     self.make_safe(check, since, &mut op).await?
                 }

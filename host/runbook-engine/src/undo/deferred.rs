@@ -60,7 +60,7 @@ impl UndoPass<'_> {
             last_run = repetition.entry.record;
         }
         // An earlier undo may have undone the files, and then been interrupted before the restart.
-        let last_undone = self.history.past(&entry.instance).and_then(|past| past.taken_back);
+        let last_undone = self.history.instance(&entry.instance).and_then(|past| past.last_undo_record);
         if !was_undone && last_undone.is_none_or(|record| record < last_run) {
             return Ok(());
         }

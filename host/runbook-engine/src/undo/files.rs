@@ -51,7 +51,7 @@ impl ChangeUndo<'_> {
         let force = self.pass.scope.force;
         match self.file_status(expected, inverse, prior, &now).await.map_err(|error| stuck(error.to_string()))? {
             FileStatus::AsLeft => Ok(None),
-            FileStatus::Back => Ok(Some(UndoOutcome::undone("it was so already"))),
+            FileStatus::Restored => Ok(Some(UndoOutcome::undone("it was so already"))),
             // Even with `--force`, a saved directory is never merged into another one.
             FileStatus::Other(conflict) if force && is_in_the_way(inverse, &now) => {
                 Ok(Some(UndoOutcome::Left(conflict)))
@@ -74,7 +74,9 @@ impl ChangeUndo<'_> {
                 self.changed_attribute(op, prior, now).await?.map_or(FileStatus::AsLeft, |what| other(&what))
             }
             // Only an earlier undo can have put the saved directory there.
-            (FileStatus::Back, ..) if is_in_the_way(inverse, now) && self.pass.last_inverse(self.entry).is_none() => {
+            (FileStatus::Restored, ..)
+                if is_in_the_way(inverse, now) && self.pass.last_inverse(self.entry).is_none() =>
+            {
                 other("it was removed, and another directory is there now")
             }
             (status, ..) => status,

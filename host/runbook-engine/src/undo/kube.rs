@@ -21,7 +21,7 @@ impl ChangeUndo<'_> {
         let mut current = self.current_object(op).await.map_err(failed)?;
         let mut tries = 1;
         let was_needless = loop {
-            let inverses = match undo_kube::take_back(op, prior, current.as_ref()) {
+            let inverses = match undo_kube::inverse_writes(op, prior, current.as_ref()) {
                 Ok(inverses) => inverses,
                 Err(Conflict::Irreversible(consequence)) => return Ok(UndoOutcome::irreversible(&consequence)),
                 Err(conflict) => return Err(Obstacle::new(conflict, manual())),
@@ -50,7 +50,7 @@ impl ChangeUndo<'_> {
         };
 
         // This waits even if nothing was sent, because an interrupted undo may have sent the inverse.
-        if let Some(wait) = undo_kube::awaited(op, prior) {
+        if let Some(wait) = undo_kube::wait_after_undo(op, prior) {
             self.inspect().read(self.target(), &ReadOp::Kube(wait)).await.map_err(failed)?;
         }
         let how =
@@ -70,7 +70,7 @@ impl ChangeUndo<'_> {
     async fn current_object(&self, op: &KubeWrite) -> Result<Option<Value>, CallError> {
         // A plain read is preferred. A prior includes a dry run, which the server may refuse for the object as it is now.
         let object = match op {
-            KubeWrite::Apply { manifest, .. } => Some(ObjectRef::of(manifest).map_err(CallError::Invalid)?),
+            KubeWrite::Apply { manifest, .. } => Some(ObjectRef::of(manifest)?),
             KubeWrite::Patch { object, subresource: None, .. } => Some(object.clone()),
             _ => None,
         };

@@ -1,13 +1,15 @@
 //! What every run of a test begins with: two machines, the plugin `t`, a person, and nothing before it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use async_trait::async_trait;
+use runbook_engine::gate::{Confirmation, Gate};
 use runbook_engine::journal::Journal;
-use runbook_engine::run::{Actions, Gate, Header, Options, Verdict};
+use runbook_engine::options::{Actions, Options};
+use runbook_engine::run::SessionHeader;
 use runbook_engine::scope::Inputs;
-use runbook_engine::shared::Shared;
+use runbook_engine::session::SessionSetup;
 use runbook_engine::vault::Vault;
 use runbook_language::expr::HostView;
 use runbook_language::plan::Runbook;
@@ -15,12 +17,9 @@ use runbook_language::{diagnostic, parse};
 use runbook_model::call::Command;
 use runbook_model::consent::Consent;
 use runbook_model::event::Verb;
-use runbook_model::history::History;
 use runbook_model::manifest::{Action, Manifest};
-use runbook_model::redact::Redactor;
-use runbook_traits::backend::{Backend, NoRuns};
+use runbook_traits::backend::Backend;
 use serde_json::{Value, json};
-use tokio_util::sync::CancellationToken;
 
 /// The beginning of a runbook.
 pub(crate) const HOSTS: &str = r#"
@@ -40,8 +39,8 @@ pub(crate) type Included = BTreeMap<String, String>;
 struct Files<'a>(&'a Included);
 
 impl parse::Files for Files<'_> {
-    fn read(&self, path: &str) -> Result<String, String> {
-        self.0.get(path).cloned().ok_or_else(|| "no such file".to_owned())
+    fn read(&self, path: &str) -> std::io::Result<String> {
+        self.0.get(path).cloned().ok_or_else(|| std::io::Error::other("no such file"))
     }
 }
 
@@ -51,28 +50,10 @@ pub(crate) fn load(text: &str, included: &Included, catalog: &Catalog) -> Runboo
     runbook.unwrap_or_else(|| panic!("{}", diagnostic::render_all(&diagnostics, false)))
 }
 
-/// What a run in this world shares, with a journal, and nothing before it.
-pub(crate) fn shared(backend: Arc<dyn Backend>, journal: Journal) -> Shared {
-    Shared {
-        backend,
-        journal,
-        redactor: Redactor::default(),
-        secrets: Arc::default(),
-        vault: Arc::new(Vault::fleeting().expect("random bytes")),
-        receipts: Arc::default(),
-        owner: "a test".into(),
-        runs: Arc::new(NoRuns),
-        past: History::default(),
-        artifacts: "/tmp".into(),
-        cancel: CancellationToken::new(),
-        run: "r".into(),
-        baselines: Mutex::default(),
-        prefetch: Arc::default(),
-        shows_private: false,
-        dues: Default::default(),
-        quorums: Default::default(),
-        facts: Default::default(),
-    }
+/// Sets up the first session of a run.
+pub(crate) fn setup(backend: Arc<dyn Backend>, journal: Journal) -> SessionSetup {
+    let vault = Vault::ephemeral().expect("random bytes");
+    SessionSetup { owner: "a test".into(), ..SessionSetup::new("r", backend, journal, vault, "/tmp".into()) }
 }
 
 /// What is to be done with a runbook in the folder `/`.
@@ -80,8 +61,8 @@ pub(crate) fn options(verb: Verb) -> Options {
     Options { verb, only: BTreeSet::new(), from: None, hosts_at_once: 20, home: "/root".into(), folder: "/".into() }
 }
 
-pub(crate) fn header() -> Header {
-    Header { program: "test".into(), pid: 1, ..Header::default() }
+pub(crate) fn header() -> SessionHeader {
+    SessionHeader { program: "test".into(), pid: 1, ..SessionHeader::default() }
 }
 
 /// The hosts of a runbook, and nothing else.
@@ -135,7 +116,7 @@ pub(crate) struct Person(pub(crate) bool);
 
 #[async_trait]
 impl Gate for Person {
-    async fn confirm(&self, _: &str, _: &str, _: Option<&str>) -> Verdict {
-        Verdict { approved: self.0, by: "typed".into() }
+    async fn confirm(&self, _: &str, _: &str, _: Option<&str>) -> Confirmation {
+        Confirmation { approved: self.0, by: "typed".into() }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use runbook_engine::run::Undo;
+use runbook_engine::run::UndoOptions;
 use runbook_language::plan::Runbook;
 use runbook_model::event::{RunOutcome, StepOutcome, Verb};
 
@@ -55,7 +55,7 @@ fn each(count: usize) -> BTreeMap<String, usize> {
 /// How a step ended on a host, and why.
 fn ended(run: &Run<'_>, step: &str, host: &str) -> (StepOutcome, String) {
     let history = run.history();
-    let mut of_step = history.past.iter().filter(|(at, _)| at.step == step && at.host.as_deref() == Some(host));
+    let mut of_step = history.instances.iter().filter(|(at, _)| at.step == step && at.host.as_deref() == Some(host));
     let ended = of_step.next().and_then(|(_, past)| past.ended.clone()).expect("it ended");
     (ended.outcome, ended.reason.unwrap_or_default())
 }
@@ -164,7 +164,7 @@ async fn an_undo_of_the_change_makes_it_due_again() {
     let runbook = steps(false);
     in_a_folder(world(), &runbook, async |run| {
         run.go(Verb::Exec, None).await.expect("the journal is written");
-        let what = Undo { step: Some("unit".into()), ..Undo::default() };
+        let what = UndoOptions { step: Some("unit".into()), ..UndoOptions::default() };
         let (ended, _) = run.undo(&what, None).await.expect("the journal is written");
         assert_eq!(ended.outcome, RunOutcome::Succeeded);
         run.go(Verb::Resume, None).await.expect("the journal is written");

@@ -1,6 +1,6 @@
 //! Steps that each change one file: one change at a time is under way, and a failure stops what comes after it.
 
-use runbook_engine::run::Undo;
+use runbook_engine::run::UndoOptions;
 use runbook_model::event::{Event, Record, RunOutcome, Verb};
 use runbook_world::Node;
 
@@ -91,7 +91,7 @@ async fn changes_are_made_one_at_a_time_and_survive_a_cut_anywhere() {
                     assert_eq!(run.end(), end, "{place}");
                     assert!(!run.history().state.holds_targets(), "{place}");
                 }
-                let (ended, unwound) = run.undo(&Undo::default(), None).await.expect("written");
+                let (ended, unwound) = run.undo(&UndoOptions::default(), None).await.expect("written");
                 assert_eq!((ended.outcome, unwound.stuck), (RunOutcome::Succeeded, None), "{place}");
                 assert_eq!(run.end(), before, "{place}");
             })

@@ -23,15 +23,16 @@ use std::time::Duration;
 use runbook_engine::clock::Clock;
 use runbook_engine::journal::{self, Journal, JournalError, Start, Watcher};
 use runbook_engine::receipts::Receipts;
-use runbook_engine::run::{Ended, Engine, Undo, Unwound};
-use runbook_engine::shared::Shared;
+use runbook_engine::run::{Engine, RunResult, UndoOptions};
+use runbook_engine::session::{SessionContext, SessionSetup};
+use runbook_engine::undo::UndoResult;
 use runbook_engine::vault::Vault;
 use runbook_language::plan::Runbook;
 use runbook_model::event::{Record, RunOutcome, Verb};
 use runbook_model::history::History;
 use runbook_model::journal::{FILE, decode_with};
 use runbook_model::redact::Redactor;
-use runbook_traits::backend::{NoRuns, RunRegistry};
+use runbook_traits::backend::{Backend, NoRuns, RunRegistry};
 use runbook_world::{Crash, How, World};
 
 use common::{Catalog, HOSTS, Included, Person};
@@ -65,6 +66,16 @@ struct Run<'a> {
 
 impl Run<'_> {
     fn engine(&self, verb: Verb, crash: Option<(u64, How)>) -> Engine {
+        self.engine_on(verb, crash, |_| self.world.clone())
+    }
+
+    /// Returns an engine whose backend stands in for the world.
+    fn engine_on(
+        &self,
+        verb: Verb,
+        crash: Option<(u64, How)>,
+        backend: impl FnOnce(&Journal) -> Arc<dyn Backend>,
+    ) -> Engine {
         let created = journal::create(self.folder);
         let vault = self.vault();
         let (file, past) = match created {
@@ -77,23 +88,21 @@ impl Run<'_> {
         }
         let start = Start::after(&past);
         let journal = Journal::simulated(Some(file), start, self.redactor.clone(), watchers, self.clock.clone());
-        let shared = Shared {
+        let setup = SessionSetup {
             redactor: self.redactor.clone(),
             vault: Arc::new(vault),
             receipts: Arc::clone(&self.receipts),
             runs: Arc::clone(&self.runs),
-            baselines: Mutex::new(past.baselines.clone()),
             past,
             run: self.name.into(),
-            ..common::shared(self.world.clone(), journal)
+            ..common::setup(backend(&journal), journal)
         };
         Engine {
-            shared: Arc::new(shared),
+            session: SessionContext::new(setup),
             plugins: Arc::new(Odd),
             actions: Arc::new(Catalog::default()),
             gate: Arc::new(Person(true)),
             options: common::options(verb),
-            entered: Default::default(),
         }
     }
 
@@ -116,7 +125,7 @@ impl Run<'_> {
         }
     }
 
-    async fn go(&self, verb: Verb, crash: Option<(u64, How)>) -> Result<Ended, JournalError> {
+    async fn go(&self, verb: Verb, crash: Option<(u64, How)>) -> Result<RunResult, JournalError> {
         let inputs = common::inputs(self.runbook);
         let ended = self.engine(verb, crash).run(self.runbook, inputs, common::header()).await;
         self.after_a_session(ended.is_err().then_some(crash).flatten()).await;
@@ -132,7 +141,11 @@ impl Run<'_> {
         assert_eq!(self.outcome(verb).await, RunOutcome::Succeeded, "{:?}", self.history().past);
     }
 
-    async fn undo(&self, what: &Undo, crash: Option<(u64, How)>) -> Result<(Ended, Unwound), JournalError> {
+    async fn undo(
+        &self,
+        what: &UndoOptions,
+        crash: Option<(u64, How)>,
+    ) -> Result<(RunResult, UndoResult), JournalError> {
         let verb = if what.redo { Verb::Redo } else { Verb::Undo };
         let undone = self.engine(verb, crash).undo(self.runbook, what, common::header()).await;
         self.after_a_session(undone.is_err().then_some(crash).flatten()).await;

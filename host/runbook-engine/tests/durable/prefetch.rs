@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use runbook_engine::journal::Watcher;
-use runbook_engine::run::{Engine, Undo};
+use runbook_engine::run::{Engine, UndoOptions};
 use runbook_model::call::{Answer, CallError, ChangeOutcome, Note, Prior, ReadOp, Response, SshRead, Target, WriteOp};
 use runbook_model::event::{Event, Record, RunOutcome, StepOutcome, Verb};
 use runbook_traits::backend::{Backend, CallContext, DueNote};
@@ -150,14 +150,13 @@ impl Plugins for Waiting {
 }
 
 fn here(run: &Run<'_>) -> (Engine, Arc<Here>) {
-    let mut engine = run.engine(Verb::Exec, None);
     let here = Arc::new(Here {
         world: Arc::clone(&run.world),
         changing: HOSTS.map(|host| (host.to_owned(), RwLock::default())).into(),
         waits: AtomicUsize::new(0),
         commands: AtomicUsize::new(0),
     });
-    Arc::get_mut(&mut engine.shared).expect("nobody else has it").backend = here.clone();
+    let mut engine = run.engine_on(Verb::Exec, None, |_| here.clone());
     engine.plugins = Arc::new(Waiting(Arc::clone(&run.world)));
     (engine, here)
 }
@@ -272,7 +271,7 @@ async fn a_file_that_somebody_wrote_since_it_was_prefetched_is_read_again() {
         succeeds_here(&run).await;
         let note = || run.world.state().machines["n1"].tree.read("/srv/old/note").map(<[u8]>::to_vec);
         assert_eq!(note(), Ok(b"somebody else's!".to_vec()));
-        run.undo(&Undo::default(), None).await.expect("the journal is written");
+        run.undo(&UndoOptions::default(), None).await.expect("the journal is written");
         assert_eq!(note(), Ok(b"somebody else's".to_vec()));
     })
     .await;

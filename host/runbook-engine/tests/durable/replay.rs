@@ -3,9 +3,10 @@
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
-use runbook_engine::compare::{self, Nowhere};
+use runbook_engine::compare;
 use runbook_engine::journal::{Journal, Start};
-use runbook_engine::shared::Shared;
+use runbook_engine::offline::NoBackend;
+use runbook_engine::session::{SessionContext, SessionSetup};
 use runbook_engine::vault::Vault;
 use runbook_language::plan::Runbook;
 use runbook_model::call::{Call, Level, Note, Request, Target};
@@ -59,16 +60,15 @@ async fn differences(run: &Run<'_>, runbook: &Runbook, newer: Newer) -> Vec<Opti
     let records = run.records();
     let past = History::of(records.clone()).expect("a journal that makes sense");
     let journal = Journal::new(None, Start::default(), Default::default(), Vec::new());
-    let shared = Arc::new(Shared {
+    let session = SessionContext::new(SessionSetup {
         vault: Arc::new(Vault::open(&run.folder.join("key"), run.folder.join("blobs")).expect("a vault")),
-        baselines: Mutex::new(past.baselines.clone()),
         past,
-        ..common::shared(Arc::new(Nowhere), journal)
+        ..common::setup(Arc::new(NoBackend), journal)
     });
     let plugins: Arc<dyn Plugins> = Arc::new(newer);
     let mut found = Vec::new();
     for attempt in history::attempts(records).expect("a journal that makes sense") {
-        let compared = compare::compare(&shared, &plugins, &Catalog::default(), runbook, &attempt).await;
+        let compared = compare::compare(&session, &plugins, &Catalog::default(), runbook, &attempt).await;
         found.push(compared.difference);
     }
     found

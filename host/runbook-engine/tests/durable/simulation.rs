@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use runbook_engine::clock;
-use runbook_engine::run::Undo;
+use runbook_engine::run::UndoOptions;
 use runbook_model::call::{SourceRef, Target};
 use runbook_model::delta::sha256;
 use runbook_model::event::{Event, Receipt, RunOutcome, Verb};
@@ -116,7 +116,7 @@ async fn whoever_changes_their_mind_gets_back_what_was_there() {
                     assert!(crash.is_some() || ended.is_ok(), "seed {seed}: {ended:?}\n{}", tail(&run));
                     continue;
                 }
-                let undone = run.undo(&Undo::default(), crash).await;
+                let undone = run.undo(&UndoOptions::default(), crash).await;
                 figures.cuts += u64::from(undone.is_err());
                 assert!(crash.is_some() || undone.is_ok(), "seed {seed}: {undone:?}\n{}", tail(&run));
                 let Ok((ended, unwound)) = undone else { continue };
@@ -261,7 +261,7 @@ async fn hours(run: &Run<'_>, seed: u64, figures: &mut Figures) {
             return;
         }
         let history = run.history();
-        let mut reasons = history.past.values().filter_map(|past| past.ended.as_ref()?.reason.as_deref());
+        let mut reasons = history.instances.values().filter_map(|past| past.ended.as_ref()?.reason.as_deref());
         if reasons.any(|reason| reason.contains("it needs a receipt")) {
             // A person makes another backup, as they are told.
             let (path, content) = ("/srv/backup".to_owned(), b"all of it");

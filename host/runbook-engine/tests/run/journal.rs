@@ -8,9 +8,10 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use runbook_engine::broker::{Mode, Pulse, Setup, StepBroker};
-use runbook_engine::journal::{Journal, Place, Watcher, create};
-use runbook_engine::shared::Shared;
+use runbook_engine::broker::{StepBroker, StepPolicy};
+use runbook_engine::caller::{CallCounter, CallerSetup, Mode};
+use runbook_engine::journal::{Journal, Position, Watcher, create};
+use runbook_engine::session::{SessionContext, SessionSetup};
 use runbook_model::call::{
     Answer, Call, CallError, ChangeOutcome, KubeRead, Prior, ReadOp, Request, Response, Target, WriteOp,
 };
@@ -80,7 +81,7 @@ async fn a_journal_that_cannot_be_written_stops_all() {
     assert!(error.to_string().contains("/dev/full cannot be written"), "{error}");
     assert!(journal.append(started(3), false).await.is_err(), "nothing goes on after it");
     assert!(journal.append(started(4), true).await.is_err(), "nothing goes on after it");
-    journal.seen().await;
+    journal.flush().await;
     assert_eq!(seen.0.lock().expect("sound").len(), 4, "whoever watches sees all the same");
     assert_eq!(journal.syncs(), 0);
 }
@@ -91,7 +92,7 @@ async fn what_nobody_waits_for_is_written_soon() {
     let (path, file) = create(folder.path()).expect("a journal");
     let journal = Journal::new(Some((path.clone(), file)), begun(), Redactor::default(), Vec::new());
     journal.append(started(1), false).await.expect("written");
-    journal.tell(started(2));
+    journal.append_nowait(started(2));
     let patience = Instant::now() + Duration::from_secs(20);
     while std::fs::read_to_string(&path).expect("it is there").lines().count() < 2 {
         assert!(Instant::now() < patience, "it is not written");
@@ -130,7 +131,7 @@ async fn those_who_wait_at_once_share_one_wait_for_the_disk() {
         // All of them have been appended: they were looked at before this.
         go.send(()).expect("the writer waits");
     });
-    let mut told: Vec<Place> = others.into_iter().collect::<Result<_, _>>().expect("written");
+    let mut told: Vec<Position> = others.into_iter().collect::<Result<_, _>>().expect("written");
     told.insert(0, first.await.expect("no panic").expect("written"));
     assert_eq!(journal.syncs(), 2);
     let text = std::fs::read_to_string(path).expect("it is there");
@@ -153,7 +154,7 @@ async fn nobody_waits_for_a_writer_that_is_gone() {
     let journal = Journal::new(None, begun(), Redactor::default(), vec![Arc::new(Broken)]);
     let error = journal.append(started(1), true).await.expect_err("its writer panics");
     assert!(error.to_string().contains("its writer has ended"), "{error}");
-    journal.seen().await;
+    journal.flush().await;
     assert!(journal.append(started(2), false).await.is_err());
 }
 
@@ -215,32 +216,28 @@ async fn a_number_that_is_a_secret_is_shown_to_the_plugin_alone_and_again_after_
     let seen = Arc::new(Seen::default());
     let journal = Journal::new(None, begun(), redactor.clone(), vec![Arc::clone(&seen) as _]);
     journal.append(started(1), false).await.expect("taken");
-    let shared = Arc::new(Shared { redactor, ..common::shared(Arc::new(Door), journal.clone()) });
+    let session = SessionContext::new(SessionSetup { redactor, ..common::setup(Arc::new(Door), journal.clone()) });
     let target = Target::Cluster("c".into());
-    let broker = StepBroker::new(Setup {
-        shared: Arc::clone(&shared),
-        world: Arc::clone(&shared.backend),
-        instance: instance(),
-        grants: Arc::new(Grants::of_journal(&target, None)),
-        secrets: Default::default(),
-        roles: Vec::new(),
-        cluster: None,
-        mode: Mode::Apply,
-        deadline: Instant::now() + Duration::from_secs(60),
-        pulse: Pulse::after(None, 0),
-        needs_receipt: None,
-        as_user: None,
-        quorum_lost: None,
-    });
+    let broker = StepBroker::new(
+        CallerSetup {
+            session: Arc::clone(&session),
+            instance: instance(),
+            mode: Mode::Apply,
+            deadline: Instant::now() + Duration::from_secs(60),
+            counter: CallCounter::after(None, 0),
+            secrets: Default::default(),
+        },
+        StepPolicy::new(Grants::of_journal(&target, None), Vec::new(), None),
+    );
     let answer = broker.call(Request { target, call: Call::Read(ReadOp::Kube(KubeRead::Uid)) }).await;
     let object = |spec: Value| Answer::Object(Some(json!({"kind": "Door", "spec": spec})));
     assert_eq!(answer, Ok(object(json!({"pin": 4711, "height": 2}))));
 
-    journal.seen().await;
+    journal.flush().await;
     let last = seen.0.lock().expect("sound").pop().expect("a record");
     let Event::Looked { response, kept: Some(kept), .. } = &last.event else { panic!("{last:?}") };
     assert_eq!(*response, Ok(object(json!({"pin": redact::token("pin:number"), "height": 2}))));
-    assert_eq!(shared.vault.recall::<Response>(kept).expect("our own key"), answer);
+    assert_eq!(session.vault().load::<Response>(kept).expect("our own key"), answer);
 }
 
 fn instance() -> Instance {

@@ -13,8 +13,8 @@ use std::sync::{Arc, Mutex};
 use common::{Catalog, HOSTS, Included, Person};
 use fakes::{Functions, World};
 use runbook_engine::journal::{Journal, Start, Watcher};
-use runbook_engine::run::{Ended, Engine};
-use runbook_engine::shared::Shared;
+use runbook_engine::run::{Engine, RunResult};
+use runbook_engine::session::{SessionContext, SessionSetup};
 use runbook_model::call::Target;
 use runbook_model::event::{Event, Record, Verb};
 use runbook_model::redact::Redactor;
@@ -42,7 +42,7 @@ struct Bench {
 }
 
 struct Ran {
-    ended: Ended,
+    ended: RunResult,
     records: Vec<Record>,
     /// How often it was waited for the disk.
     syncs: u64,
@@ -69,14 +69,13 @@ impl Bench {
         let seen = Arc::new(Seen::default());
         let file = self.file.lock().expect("sound").take();
         let journal = Journal::new(file, Start::default(), Redactor::default(), vec![Arc::clone(&seen) as _]);
-        let shared = Shared { cancel: self.cancel.clone(), ..common::shared(self.world.clone(), journal.clone()) };
+        let setup = SessionSetup { cancel: self.cancel.clone(), ..common::setup(self.world.clone(), journal.clone()) };
         let engine = Engine {
-            shared: Arc::new(shared),
+            session: SessionContext::new(setup),
             plugins: Arc::clone(&self.functions) as _,
             actions: Arc::new(catalog),
             gate: Arc::new(Person(self.approve)),
             options: common::options(verb),
-            entered: Default::default(),
         };
         let ended = engine.run(&runbook, common::inputs(&runbook), common::header()).await;
         let ended = ended.expect("the journal is written");

@@ -6,7 +6,7 @@
 
 use runbook_model::call::{Answer, CallError, ChangeOutcome, KubeWrite, ObjectRef, Outcome, PatchType, Prior};
 use runbook_model::delta::{comparable_part, pod_file_wanted, subresource};
-use runbook_model::evidence::{WriteEvidence, done, gone, word};
+use runbook_model::evidence::{WriteEvidence, changed_outcome, judge_deletion, judge_write};
 
 use crate::backend::KubeBackend;
 use crate::exec::Container;
@@ -22,8 +22,9 @@ impl KubeBackend {
     ) -> Result<ChangeOutcome, CallError> {
         match op {
             KubeWrite::Apply { manifest, .. } => {
-                let object = ObjectRef::of(manifest).map_err(CallError::Invalid)?;
-                let evidence = word(prior, api.get_subresource(&object, None).await?.as_ref(), &api.ctx.field_manager);
+                let object = ObjectRef::of(manifest)?;
+                let evidence =
+                    judge_write(prior, api.get_subresource(&object, None).await?.as_ref(), &api.ctx.field_manager);
                 self.object_write_outcome(api, op, evidence, true).await
             }
             KubeWrite::Patch { object, patch_type, subresource, .. } => {
@@ -33,14 +34,15 @@ impl KubeBackend {
                     // Repeating a JSON patch could add a second item to a list.
                     PatchType::JsonPatch => false,
                 };
-                self.object_write_outcome(api, op, word(prior, now.as_ref(), &api.ctx.field_manager), repeats).await
+                self.object_write_outcome(api, op, judge_write(prior, now.as_ref(), &api.ctx.field_manager), repeats)
+                    .await
             }
             KubeWrite::Scale { object, .. } => {
                 let now = api.get_subresource(object, None).await?;
-                self.object_write_outcome(api, op, word(prior, now.as_ref(), &api.ctx.field_manager), true).await
+                self.object_write_outcome(api, op, judge_write(prior, now.as_ref(), &api.ctx.field_manager), true).await
             }
             KubeWrite::Delete { object, .. } | KubeWrite::Evict { pod: object, .. } => {
-                Ok(gone(object, prior, api.get(object).await?.as_ref()))
+                Ok(judge_deletion(object, prior, api.get(object).await?.as_ref()))
             }
             KubeWrite::Exec { pod, container, argv, done_when, .. } => {
                 if let Some(done_when) = done_when {
@@ -58,7 +60,7 @@ impl KubeBackend {
             KubeWrite::CopyIn { pod, container, path, .. } | KubeWrite::PutBack { pod, container, path, .. } => {
                 let sum = api.sha256(Container { pod, name: container.as_deref() }, path).await?;
                 Ok(if pod_file_wanted(op).is_some_and(|wanted| wanted == sum) {
-                    done()
+                    changed_outcome()
                 } else {
                     ChangeOutcome::NotDone
                 })
@@ -74,17 +76,17 @@ impl KubeBackend {
         repeats: bool,
     ) -> Result<ChangeOutcome, CallError> {
         match evidence {
-            WriteEvidence::Made => Ok(done()),
+            WriteEvidence::Made => Ok(changed_outcome()),
             WriteEvidence::NotMade => Ok(ChangeOutcome::NotDone),
-            WriteEvidence::Between if !repeats => Ok(ChangeOutcome::Unclear(
+            WriteEvidence::Inconclusive if !repeats => Ok(ChangeOutcome::Unclear(
                 "the object was changed since, and a JSON patch that is issued twice may act twice".to_owned(),
             )),
-            WriteEvidence::Between => match self.read_prior(api, op).await {
+            WriteEvidence::Inconclusive => match self.read_prior(api, op).await {
                 Ok(Prior::Object { live, would })
                     if live.as_ref().map(|object| comparable_part(object, subresource(op)))
                         == would.as_ref().map(|object| comparable_part(object, subresource(op))) =>
                 {
-                    Ok(done())
+                    Ok(changed_outcome())
                 }
                 // If something prevents the write, the retry reports it.
                 Ok(_) | Err(CallError::Conflict(_) | CallError::NotFound(_) | CallError::Invalid(_)) => {

@@ -41,7 +41,7 @@ pub(crate) enum WaitGoal<'a> {
 impl WaitGoal<'_> {
     fn described(&self) -> String {
         match self {
-            Self::Object(object, condition) => condition::described(object, condition),
+            Self::Object(object, condition) => condition::describe_wait(object, condition),
             Self::None(selector) => {
                 let mut text = format!("no {}", selector.kind.kind);
                 for (word, part) in
@@ -60,7 +60,7 @@ impl WaitGoal<'_> {
         match self {
             Self::Object(object, condition) => {
                 let live = api.get(object).await?;
-                Ok(match condition::standing(object, condition, live.as_ref())? {
+                Ok(match condition::evaluate(object, condition, live.as_ref())? {
                     ConditionStatus::Met => PollResult::Met,
                     ConditionStatus::NotYet { now, progress } => PollResult::NotYet(PendingState { now, progress }),
                     ConditionStatus::Never(why) => PollResult::Never(why),
@@ -69,7 +69,12 @@ impl WaitGoal<'_> {
             Self::None(selector) => {
                 let left = api.list(selector).await?;
                 let Some(first) = left.first() else { return Ok(PollResult::Met) };
-                let now = format!("{} left: {}; of the first: {}", left.len(), names(&left), condition::leaving(first));
+                let now = format!(
+                    "{} left: {}; of the first: {}",
+                    left.len(),
+                    names(&left),
+                    condition::why_still_present(first)
+                );
                 Ok(PollResult::NotYet(PendingState { now, progress: None }))
             }
         }

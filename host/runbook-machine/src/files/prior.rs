@@ -72,15 +72,15 @@ pub(crate) async fn prior(machine: &Arc<Machine>, op: &FilesWrite, ctx: &CallCon
 
     if info.stat.is_empty() {
         let wanted = [("user", &attributes.owner, &info.owner), ("group", &attributes.group, &info.group)];
-        let strangers =
+        let unknown_accounts =
             wanted.into_iter().filter_map(|(sort, name, number)| unknown_account(sort, name.as_ref()?, number));
-        let (strangers, missing_parents) = (strangers.collect(), info.missing_parents);
-        return Ok(FilePrior { wanted_sha256, missing_parents, strangers, ..FilePrior::default() });
+        let (unknown_accounts, missing_parents) = (unknown_accounts.collect(), info.missing_parents);
+        return Ok(FilePrior { wanted_sha256, missing_parents, unknown_accounts, ..FilePrior::default() });
     }
 
     let is_fixed = info.stat.starts_with(NO_MODES);
     let (stat, uid, gid) = stat(&machine.label, &info.stat, Some(info.link_target))?;
-    let (mut ids, mut strangers) = (BTreeMap::new(), Vec::new());
+    let (mut ids, mut unknown_accounts) = (BTreeMap::new(), Vec::new());
     let pairs = [
         ("user", &attributes.owner, info.owner, uid, &stat.owner),
         ("group", &attributes.group, info.group, gid, &stat.group),
@@ -92,7 +92,7 @@ pub(crate) async fn prior(machine: &Arc<Machine>, op: &FilesWrite, ctx: &CallCon
         if *wanted == is || *wanted == *name || number == is {
             ids.insert(format!("{sort}:{wanted}"), name.clone());
         } else if number.is_empty() {
-            strangers.extend(unknown_account(sort, wanted, &number));
+            unknown_accounts.extend(unknown_account(sort, wanted, &number));
         } else {
             ids.insert(format!("{sort}:{wanted}"), number);
         }
@@ -108,7 +108,7 @@ pub(crate) async fn prior(machine: &Arc<Machine>, op: &FilesWrite, ctx: &CallCon
         wanted_sha256,
         ids,
         missing_parents: 0,
-        strangers,
+        unknown_accounts,
     })
 }
 

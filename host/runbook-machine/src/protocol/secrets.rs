@@ -38,7 +38,7 @@ pub(crate) fn materialise_text(text: &Text, secrets: &Secrets) -> Result<Vec<u8>
 
 /// Replaces the tokens of secrets in bytes by their values. See [`materialise`].
 pub(crate) fn materialise_bytes(bytes: &[u8], secrets: &Secrets) -> Vec<u8> {
-    redact::put_back(bytes, |name| secrets.0.get(name).map(String::as_str))
+    redact::fill_in_secrets(bytes, |name| secrets.0.get(name).map(String::as_str))
 }
 
 pub(super) fn secret<'a>(name: &str, secrets: &'a Secrets) -> Result<&'a str, CallError> {

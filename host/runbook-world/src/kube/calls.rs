@@ -7,7 +7,7 @@ use runbook_model::call::{
 };
 use runbook_model::condition::{self, ConditionStatus};
 use runbook_model::delta::{comparable, pod_file_wanted, sha256};
-use runbook_model::evidence::{WriteEvidence, done, gone, word};
+use runbook_model::evidence::{WriteEvidence, changed_outcome, judge_deletion, judge_write};
 use runbook_traits::backend::{CallContext, Secrets};
 use serde_json::{Value, json};
 
@@ -46,9 +46,7 @@ impl State {
                 apply_write(&mut cluster.clone(), &op, ctx).map(|_| Answer::Unit)
             }
             // This cluster has no admission and no quotas.
-            KubeRead::CheckCreate { manifest } => {
-                cluster.get(&ObjectRef::of(manifest).map_err(CallError::Invalid)?).map(|_| Answer::Unit)
-            }
+            KubeRead::CheckCreate { manifest } => cluster.get(&ObjectRef::of(manifest)?).map(|_| Answer::Unit),
             KubeRead::CheckDelete { object } => cluster.get(object).map(|_| Answer::Unit),
             KubeRead::Get { object } => cluster.get(object).map(|object| Answer::Object(object.cloned())),
             KubeRead::List { selector } => cluster.list(selector).map(Answer::Objects),
@@ -58,7 +56,7 @@ impl State {
                 Some(_) if ctx.read_only => Err(CallError::Unknown(format!("{target}: some are left"))),
                 Some(left) => Err(CallError::TimedOut(format!(
                     "{target}: waited for none to be left: {}",
-                    condition::leaving(left)
+                    condition::why_still_present(left)
                 ))),
             },
             KubeRead::Logs { pod, .. } => {
@@ -208,24 +206,24 @@ impl State {
             KubeWrite::Apply { .. } | KubeWrite::Patch { .. } | KubeWrite::Scale { .. } => {
                 let now = current(cluster, op)?;
                 let once = matches!(op, KubeWrite::Patch { patch_type: PatchType::JsonPatch, .. });
-                match word(prior, now.as_ref(), &ctx.field_manager) {
-                    WriteEvidence::Made => Ok(done()),
+                match judge_write(prior, now.as_ref(), &ctx.field_manager) {
+                    WriteEvidence::Made => Ok(changed_outcome()),
                     WriteEvidence::NotMade => Ok(ChangeOutcome::NotDone),
-                    WriteEvidence::Between if once => {
+                    WriteEvidence::Inconclusive if once => {
                         Ok(ChangeOutcome::Unclear("a JSON patch that is issued twice may act twice".to_owned()))
                     }
-                    WriteEvidence::Between => Ok(match self.kube_prior(target, op, ctx) {
+                    WriteEvidence::Inconclusive => Ok(match self.kube_prior(target, op, ctx) {
                         Ok(Prior::Object { live, would })
                             if live.as_ref().map(comparable) == would.as_ref().map(comparable) =>
                         {
-                            done()
+                            changed_outcome()
                         }
                         _ => ChangeOutcome::NotDone,
                     }),
                 }
             }
             KubeWrite::Delete { object, .. } | KubeWrite::Evict { pod: object, .. } => {
-                Ok(gone(object, prior, cluster.get(object)?))
+                Ok(judge_deletion(object, prior, cluster.get(object)?))
             }
             KubeWrite::Exec { pod, argv, done_when, .. } => {
                 if let Some(done_when) = done_when {
@@ -243,7 +241,7 @@ impl State {
             KubeWrite::CopyIn { pod, path, .. } | KubeWrite::PutBack { pod, path, .. } => {
                 let sum = cluster.read(pod, path)?.as_deref().map(sha256);
                 Ok(if pod_file_wanted(op).is_some_and(|wanted| wanted == sum) {
-                    done()
+                    changed_outcome()
                 } else {
                     ChangeOutcome::NotDone
                 })
@@ -255,7 +253,7 @@ impl State {
 /// Returns the object that a write targets, in the same form as in its prior state.
 fn current(cluster: &Cluster, op: &KubeWrite) -> Result<Option<Value>, CallError> {
     let (object, scale) = match op {
-        KubeWrite::Apply { manifest, .. } => (ObjectRef::of(manifest).map_err(CallError::Invalid)?, false),
+        KubeWrite::Apply { manifest, .. } => (ObjectRef::of(manifest)?, false),
         KubeWrite::Patch { object, subresource, .. } => (object.clone(), subresource.as_deref() == Some("scale")),
         KubeWrite::Scale { object, .. } => (object.clone(), false),
         other => return Err(CallError::Invalid(format!("{other:?} writes no object"))),
@@ -290,14 +288,14 @@ fn answer_wait(
     condition: &Condition,
     read_only: bool,
 ) -> Response {
-    let described = condition::described(object, condition);
+    let described = condition::describe_wait(object, condition);
     let live = match cluster.get(object) {
         Ok(live) => live,
         // A kind that isn't served yet may be installed later.
         Err(CallError::NotFound(_)) if *condition != Condition::Absent => None,
         Err(error) => return Err(error),
     };
-    match condition::standing(object, condition, live)? {
+    match condition::evaluate(object, condition, live)? {
         ConditionStatus::Met => Ok(Answer::Unit),
         ConditionStatus::NotYet { now, .. } | ConditionStatus::Never(now) if read_only => {
             Err(CallError::Unknown(format!("cluster {target}: waits for {described}; now: {now}")))

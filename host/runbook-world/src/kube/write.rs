@@ -20,7 +20,7 @@ pub(super) struct Patch<'a> {
 impl Cluster {
     /// Makes a server-side apply, and returns the resulting object.
     pub(super) fn apply(&mut self, manifest: &Value, force: bool, manager: &str) -> Result<Value, CallError> {
-        let name = ObjectRef::of(manifest).map_err(CallError::Invalid)?;
+        let name = ObjectRef::of(manifest)?;
         self.check(&name)?;
         let fields = merge::leaves(manifest);
         let Some(object) = self.objects.get(&key(&name)).cloned() else {
