@@ -11,6 +11,7 @@ use runbook_engine::run::Choice;
 use runbook_language::diagnostic::{Diagnostic, render_all};
 
 use crate::display::{self, LiveDisplay, Styles, hint, safe, status};
+use crate::echo;
 use crate::prompts::{self, Question};
 use crate::signals::Signals;
 
@@ -132,7 +133,7 @@ impl Prompts for Terminal {
     }
 
     fn session_ended(&self) {
-        prompts::restore_echo();
+        echo::restore();
     }
 }
 

@@ -3,6 +3,7 @@
 mod args;
 mod commands;
 mod display;
+mod echo;
 mod error;
 mod frontend;
 mod options;
@@ -43,7 +44,7 @@ fn main() -> ExitCode {
     // Tasks that still wait for a dead host must not keep the program from exiting.
     runtime.shutdown_background();
     // An abandoned password prompt must not leave the terminal's echo off.
-    prompts::restore_echo();
+    echo::restore();
     match result {
         Ok(code) => ExitCode::from(code),
         Err(error) => error::report(&error),

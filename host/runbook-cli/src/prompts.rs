@@ -2,16 +2,15 @@
 
 use std::fs::File;
 use std::io::{IsTerminal as _, Write as _};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcsetattr};
 use tokio::runtime::Handle;
 use tokio::sync::MutexGuard;
 
 use crate::display::{LiveDisplay, Styles, safe};
-use crate::signals;
+use crate::{echo, signals};
 
 /// The interval at which stdin is polled. A blocking read couldn't be abandoned.
 const POLL_INTERVAL: Duration = Duration::from_millis(30);
@@ -19,17 +18,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(30);
 /// Allows one open question at a time.
 static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
-/// The terminal's settings from before echo was switched off.
-static SAVED_SETTINGS: Mutex<Option<Termios>> = Mutex::new(None);
-
 /// True if the user can see messages and type answers.
 pub(crate) fn can_ask() -> bool {
     std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
 }
 
 /// Asks a question outside of a run, and blocks until it is answered. Returns `None` if stdin has ended.
-pub(crate) fn ask(question: &str, echo: bool) -> Option<String> {
-    let asking = async { Question::begin(None).await.ask(question, echo).await };
+pub(crate) fn ask(question: &str, with_echo: bool) -> Option<String> {
+    let asking = async { Question::begin(None).await.ask(question, with_echo).await };
     tokio::task::block_in_place(|| Handle::current().block_on(asking))
 }
 
@@ -76,22 +72,22 @@ impl Question {
     }
 
     /// Shows the text and reads a line. Returns `None` if there will be no answer.
-    pub(crate) async fn ask(&mut self, text: &str, echo: bool) -> Option<String> {
-        if !echo {
-            disable_echo().ok()?;
+    pub(crate) async fn ask(&mut self, text: &str, with_echo: bool) -> Option<String> {
+        if !with_echo {
+            echo::disable().ok()?;
         }
         self.is_open = true;
         show(text);
         let line = read_line().await;
         self.is_open = line.is_none();
-        restore_echo();
+        echo::restore();
         line
     }
 }
 
 impl Drop for Question {
     fn drop(&mut self) {
-        restore_echo();
+        echo::restore();
         if self.is_open {
             let _ = writeln!(anstream::stderr().lock());
         }
@@ -134,25 +130,4 @@ fn has_input() -> bool {
     let stdin = std::io::stdin();
     let mut waiting = [PollFd::new(&stdin, PollFlags::IN)];
     poll(&mut waiting, Some(&Timespec::default())).is_ok_and(|ready| ready > 0)
-}
-
-fn disable_echo() -> rustix::io::Result<()> {
-    let mut before = SAVED_SETTINGS.lock().unwrap_or_else(PoisonError::into_inner);
-    let settings = tcgetattr(std::io::stdin())?;
-    let mut hidden = settings.clone();
-    hidden.local_modes.remove(LocalModes::ECHO);
-    hidden.local_modes.insert(LocalModes::ECHONL);
-    // Ctrl-Z is disabled, because the shell would resume the program with echo on.
-    hidden.special_codes[SpecialCodeIndex::VSUSP] = 0;
-    tcsetattr(std::io::stdin(), OptionalActions::Now, &hidden)?;
-    *before = Some(settings);
-    Ok(())
-}
-
-/// Switches echo back on. Code that exits the program during a question must call this, too.
-pub(crate) fn restore_echo() {
-    let before = SAVED_SETTINGS.lock().unwrap_or_else(PoisonError::into_inner).take();
-    if let Some(before) = before {
-        let _ = tcsetattr(std::io::stdin(), OptionalActions::Now, &before);
-    }
 }

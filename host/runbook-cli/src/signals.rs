@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::display::hint;
-use crate::prompts;
+use crate::echo;
 
 /// True once a run or rehearsal handles the signals, because it has to clean up before the program exits.
 static IS_TAKEN: AtomicBool = AtomicBool::new(false);
@@ -65,7 +65,7 @@ async fn listen(signals: Option<[Signal; 3]>, cancel: CancellationToken) {
             let _ = tokio::time::timeout(PRINT_TIMEOUT, printed).await;
             cancel.cancel();
         } else if !is_hangup {
-            prompts::restore_echo();
+            echo::restore();
             std::process::exit(i32::from(exit_code::CANCELLED));
         }
     }
@@ -79,7 +79,7 @@ pub(crate) fn exit_on_signal() {
         tokio::spawn(async move {
             any(&mut signals).await;
             if !IS_TAKEN.load(Ordering::Relaxed) {
-                prompts::restore_echo();
+                echo::restore();
                 // The question's line is ended without stderr's lock, which the asking thread may hold.
                 let _ = rustix::io::write(std::io::stderr(), b"\n");
                 std::process::exit(i32::from(exit_code::CANCELLED));

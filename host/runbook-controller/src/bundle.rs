@@ -49,10 +49,10 @@ pub fn create(options: &BundleOptions, frontend: &Frontend) -> Result<Bundle, Co
         return Err(ControllerError::usage(format!("{} isn't empty", out.display())).hint("name a new folder"));
     }
     let programs = programs(&options.programs, frontend)?;
-    let (loaded, runbook_files) = runbook_files::collect(&options.file, frontend)?;
+    let (loaded, needed) = runbook_files::collect(&options.file, frontend)?;
     let keys = secrets::key_files(&loaded, &options.vars)?;
 
-    let copied = copy(&loaded, &runbook_files, &keys, &programs, &out).and_then(|()| {
+    let copied = copy(&loaded, &needed, &keys, &programs, &out).and_then(|()| {
         if options.secrets {
             files::write(&out.join("secrets"), secrets::seal(&loaded, &keys, frontend)?)?;
         }
@@ -68,7 +68,7 @@ pub fn create(options: &BundleOptions, frontend: &Frontend) -> Result<Bundle, Co
 
 fn copy(
     loaded: &LoadedRunbook,
-    runbook_files: &RunbookFiles,
+    needed: &RunbookFiles,
     keys: &[PathBuf],
     programs: &[(&'static str, PathBuf)],
     out: &Path,
@@ -76,13 +76,13 @@ fn copy(
     for (architecture, program) in programs {
         copy_tree(program, &out.join("bin").join(format!("runbook-{architecture}")))?;
     }
-    for path in &runbook_files.files {
-        copy_tree(&runbook_files.base.join(path), &out.join("files").join(path))?;
+    for path in &needed.files {
+        copy_tree(&needed.base.join(path), &out.join("files").join(path))?;
     }
 
     let (from, to) = (Path::new(&loaded.home), out.join("home"));
     create_folder(&to)?;
-    for path in runbook_files.home.iter().filter(|path| !keys.contains(path)) {
+    for path in needed.home.iter().filter(|path| !keys.contains(path)) {
         copy_tree(&from.join(path), &to.join(path))?;
     }
     if loaded.runbook.hosts.iter().any(transport::uses_ssh) {
@@ -101,7 +101,7 @@ fn copy(
     if receipts.exists() {
         copy_tree(&receipts, &out.join("receipts.jsonl"))?;
     }
-    let main = runbook_files.main.to_string_lossy().replace('\'', r"'\''");
+    let main = needed.main.to_string_lossy().replace('\'', r"'\''");
     files::write(&out.join("run"), RUN_SCRIPT.replace("@main@", &main))
 }
 

@@ -292,9 +292,8 @@ fn memory_of_all() -> Result<Option<usize>, ControllerError> {
     const NAME: &str = "RUNBOOK_PLUGIN_MEMORY";
     let Some(text) = std::env::var_os(NAME) else { return Ok(None) };
     let text = text.to_string_lossy();
-    let wrong =
-        |why: String| ControllerError::usage(format!("{NAME}: {text:?} {why}")).hint("write a size such as 512MiB");
-    let bytes = runbook_model::size::parse(&text).map_err(|why| wrong(why.to_string()))?;
+    let bytes = runbook_model::size::parse(&text)
+        .map_err(|why| ControllerError::usage(format!("{NAME}: {text:?} {why}")).hint("write a size such as 512MiB"))?;
     Ok(Some(usize::try_from(bytes).unwrap_or(usize::MAX)))
 }
 

@@ -38,7 +38,7 @@ pub(crate) fn lock_entries(
         }
     });
 
-    let mut lock_entries = Vec::new();
+    let mut entries = Vec::new();
     for (name, granted) in asked {
         let (Some(origin), Some(loaded)) = (catalog.origin(&name), catalog.loaded(&name)) else { continue };
         let (pack, in_pack, source) = match origin {
@@ -66,9 +66,9 @@ pub(crate) fn lock_entries(
             }),
             None => None,
         };
-        lock_entries.push(Use { plugin, pack });
+        entries.push(Use { plugin, pack });
     }
-    Ok(lock_entries)
+    Ok(entries)
 }
 
 /// Allows the plugins for a replay. Packs must be signed, but the lock is ignored: a replay reaches no target, and its
@@ -98,7 +98,7 @@ fn check_grants(runbook: &Runbook, catalog: &Catalog) -> Result<GrantCheck, Cont
 
     // An untrusted pack doesn't end the check, so that the user learns about all problems at once.
     let not_trusted: RefCell<BTreeMap<String, ControllerError>> = RefCell::default();
-    let lock_entries = lock_entries(runbook, catalog, |name, pack| {
+    let entries = lock_entries(runbook, catalog, |name, pack| {
         let signer = file.signer_of(&allowed, name, pack);
         Ok(signer.unwrap_or_else(|error| {
             not_trusted.borrow_mut().insert(name.to_owned(), error);
@@ -108,7 +108,7 @@ fn check_grants(runbook: &Runbook, catalog: &Catalog) -> Result<GrantCheck, Cont
     let not_trusted = not_trusted.into_inner();
 
     let command = format!("runbook grant {}", lock_file.path.with_file_name(&lock_file.runbook).display());
-    for wanted in &lock_entries {
+    for wanted in &entries {
         if wanted.pack.as_ref().is_some_and(|pack| not_trusted.contains_key(&pack.name)) {
             continue;
         }

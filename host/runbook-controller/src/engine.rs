@@ -66,7 +66,8 @@ pub(crate) struct EngineParts {
     pub(crate) journal: Journal,
     pub(crate) backends: Arc<Backends>,
     pub(crate) cancel: CancellationToken,
-    pub(crate) run_lock: Option<RunLock>,
+    /// This is the last field, so that the run stays locked until the journal and the connections are dropped.
+    _run_lock: Option<RunLock>,
 }
 
 impl SessionSetup {
@@ -151,8 +152,9 @@ impl SessionSetup {
             options,
             entered: Default::default(),
         };
+
         let (runbook, inputs) = (session.runbook, session.inputs);
-        Ok(EngineParts { engine, runbook, inputs, header, journal, backends, cancel, run_lock: self.run_lock })
+        Ok(EngineParts { engine, runbook, inputs, header, journal, backends, cancel, _run_lock: self.run_lock })
     }
 }
 

@@ -67,7 +67,6 @@ impl ActiveSession {
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.parts.backends.close()).await;
         self.interrupts.abort();
         self.prompts.session_ended();
-        drop(self.parts.run_lock);
     }
 }
 

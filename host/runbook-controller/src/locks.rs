@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::ControllerError;
 use crate::inventory::Inventory;
 use crate::{dirs, files, run_folders};
-use process::Owner;
+use process::ProcessIdentity;
 use run_lock::is_locked;
 
 pub(crate) use process::boot_id;
@@ -34,7 +34,7 @@ struct TargetLock {
     /// The target as the user sees it: "node1 (192.168.1.10:22)".
     target: String,
     run: String,
-    owner: Owner,
+    owner: ProcessIdentity,
 }
 
 /// The target locks of a run. If the run is unfinished when its process ends, they stay on disk.
@@ -91,7 +91,7 @@ impl TargetLocks {
             abandoned.insert(lock.run);
         }
 
-        let owner = Owner::this();
+        let owner = ProcessIdentity::this();
         let mut held = Vec::new();
         for target in targets {
             let path = folder.join(file_name(&target));

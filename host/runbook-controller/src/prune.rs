@@ -53,7 +53,7 @@ impl ScheduledRuns {
     /// of the run that has just ended.
     pub fn prune(&self) {
         if let Err(error) = prune(self.retention_ms, Some(&self.marker)) {
-            tracing::warn!("old runs were not deleted: {}", error.message);
+            tracing::warn!(target: "runbook::commands::prune", "old runs were not deleted: {}", error.message);
         }
     }
 }

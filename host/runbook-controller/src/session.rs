@@ -124,7 +124,10 @@ pub(crate) async fn prepare_loaded(
     let mut secrets = resolved.secrets;
     for (name, value) in &secrets {
         if value.chars().count() < SHORTEST {
-            tracing::warn!("secret `{name}` is shorter than {SHORTEST} characters: it is not looked for in outputs");
+            tracing::warn!(
+                target: "runbook::session",
+                "secret `{name}` is shorter than {SHORTEST} characters: it is not looked for in outputs"
+            );
         }
     }
     let (inputs, inventory) =
@@ -142,10 +145,10 @@ pub(crate) async fn prepare_loaded(
 }
 
 fn invalid(error: &ExprError) -> ControllerError {
-    let invalid = ControllerError::invalid(error.to_string());
+    let converted = ControllerError::invalid(error.to_string());
     match &error.help {
-        Some(help) => invalid.hint(help.clone()),
-        None => invalid,
+        Some(help) => converted.hint(help.clone()),
+        None => converted,
     }
 }
 

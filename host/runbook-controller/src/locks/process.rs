@@ -4,14 +4,14 @@ use serde::{Deserialize, Serialize};
 
 /// Identifies a process even after its id has been reused or the computer has rebooted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Owner {
+pub(crate) struct ProcessIdentity {
     pub(super) pid: u32,
     /// The start time, in clock ticks since boot.
     start: u64,
     boot_id: String,
 }
 
-impl Owner {
+impl ProcessIdentity {
     /// Identifies this process.
     pub(crate) fn this() -> Self {
         let pid = std::process::id();
@@ -49,12 +49,12 @@ mod tests {
 
     #[test]
     fn a_process_is_known_by_id_start_and_boot() {
-        let this = Owner::this();
+        let this = ProcessIdentity::this();
         assert!(this.is_alive());
-        assert!(!Owner { start: this.start + 1, ..this.clone() }.is_alive());
-        assert!(!Owner { boot_id: "another".into(), ..this.clone() }.is_alive());
+        assert!(!ProcessIdentity { start: this.start + 1, ..this.clone() }.is_alive());
+        assert!(!ProcessIdentity { boot_id: "another".into(), ..this.clone() }.is_alive());
         let mut child = std::process::Command::new("true").spawn().expect("it starts");
-        let gone = Owner { pid: child.id(), ..this };
+        let gone = ProcessIdentity { pid: child.id(), ..this };
         child.wait().expect("it ends");
         assert!(!gone.is_alive());
     }

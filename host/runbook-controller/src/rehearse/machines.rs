@@ -22,6 +22,9 @@ use crate::{dirs, files};
 
 const SCRIPT: &str = include_str!("machines.sh");
 
+/// The name that warnings are printed with, and that `RUNBOOK_LOG` selects them by.
+const LOG_TARGET: &str = "runbook::commands::rehearse::machines";
+
 /// The prefix of a rehearsal's folder and network. The id of the outer process follows.
 const PREFIX: &str = "runbook-rehearsal-";
 
@@ -289,7 +292,7 @@ async fn run_nspawn(folder: PathBuf, network: String, name: String, containers: 
     loop {
         let console = match tokio::fs::OpenOptions::new().create(true).append(true).open(own.join("console")).await {
             Ok(console) => console.into_std().await,
-            Err(error) => return tracing::warn!("{name}: {error}"),
+            Err(error) => return tracing::warn!(target: LOG_TARGET, "{name}: {error}"),
         };
         let errors = console.try_clone().map_or_else(|_| Stdio::null(), Stdio::from);
         let mut command = Command::new("setpriv");
@@ -315,7 +318,7 @@ async fn run_nspawn(folder: PathBuf, network: String, name: String, containers: 
 
         let mut child = match command.spawn() {
             Ok(child) => child,
-            Err(error) => return tracing::warn!("{name}: {error}"),
+            Err(error) => return tracing::warn!(target: LOG_TARGET, "{name}: {error}"),
         };
         tokio::select! {
             status = child.wait() => {

@@ -40,24 +40,24 @@ pub struct DoneResult {
 /// Lets a step check the user's manual work, and records it as done if nothing is left to do.
 pub async fn mark_done(options: DoneOptions, frontend: &Frontend) -> Result<DoneResult, ControllerError> {
     let run = run_folders::find_open(options.run.as_deref())?;
-    let mut reopened_run = ReopenedRun::new(run.clone(), options.moved_runbook.as_deref(), frontend)?;
+    let mut opened = ReopenedRun::new(run.clone(), options.moved_runbook.as_deref(), frontend)?;
     let of_step = |instance: &Instance| instance.step == options.step;
-    if reopened_run.past.state.in_doubt().any(|(instance, _)| of_step(instance)) {
+    if opened.past.state.in_doubt().any(|(instance, _)| of_step(instance)) {
         return Err(ControllerError::usage(format!("a change of {} is in doubt", options.step)).hint(format!(
             "first record whether it was done: runbook resolve {run} {} --done | --not-done",
             options.step
         )));
     }
-    let session = reopened_run.session(load::saved(&reopened_run.settings, frontend)?, &[], frontend).await?;
+    let session = opened.session(load::saved(&opened.settings, frontend)?, &[], frontend).await?;
     if session.runbook.step(&options.step).is_none() {
         return Err(ControllerError::usage(format!("the runbook has no step `{}`", options.step)));
     }
 
     let locks = TargetLocks::take(&run, &session.inventory, &session.used_targets(), false)?;
     // The settings are saved again, because the step is recorded with the paths of this session.
-    reopened_run.settings.save(&reopened_run.folder)?;
+    opened.settings.save(&opened.folder)?;
     let gate = ApprovalGate::new(&Approvals::default(), frontend);
-    let mut active = ActiveSession::start(reopened_run.setup(Verb::Done, gate, frontend), session, frontend)?;
+    let mut active = ActiveSession::start(opened.setup(Verb::Done, gate, frontend), session, frontend)?;
     let result = active.done_by_hand(&ByHand { step: options.step, because: options.because }).await;
     active.close().await;
     locks.release(holds_targets(&run, result.as_ref().ok().map(|(ended, _)| ended)));
@@ -82,36 +82,36 @@ pub struct ResolveOptions {
 /// Records the user's finding in the journal, as a session of its own. Returns the name of the run.
 pub async fn resolve(options: &ResolveOptions, frontend: &Frontend) -> Result<String, ControllerError> {
     let run = run_folders::find(Some(&options.run))?;
-    let reopened_run = ReopenedRun::new(run.clone(), None, frontend)?;
-    let (instance, call) = waiting_call(&reopened_run, options)?;
+    let opened = ReopenedRun::new(run.clone(), None, frontend)?;
+    let (instance, call) = waiting_call(&opened, options)?;
     let because = options.because.clone();
-    let event = match (reopened_run.past.state.is_in_doubt(&(instance.clone(), call)), options.done) {
+    let event = match (opened.past.state.is_in_doubt(&(instance.clone(), call)), options.done) {
         (true, done) => Event::Resolved { instance, call, done, because },
         (false, true) => Event::TakenBack { instance, call, how: format!("by hand: {because}") },
         (false, false) => {
             return Err(ControllerError::usage("if it isn't undone, there is nothing to record")
-                .hint(format!("{} tries again", repeat_undo_command(&run, &reopened_run.past))));
+                .hint(format!("{} tries again", repeat_undo_command(&run, &opened.past))));
         }
     };
 
-    let outcome = reopened_run.past.state.finished().unwrap_or(RunOutcome::Stuck);
+    let outcome = opened.past.state.finished().unwrap_or(RunOutcome::Stuck);
     let reopened = Event::Reopened {
-        verb: reopened_run.past.verb.unwrap_or(Verb::Done),
-        session: reopened_run.past.state.sessions() + 1,
+        verb: opened.past.verb.unwrap_or(Verb::Done),
+        session: opened.past.state.sessions() + 1,
         program: env!("CARGO_PKG_VERSION").to_owned(),
-        sha256: reopened_run.past.sha256.clone(),
-        steps: reopened_run.past.steps.clone(),
-        plugins: reopened_run.past.plugins.clone(),
+        sha256: opened.past.sha256.clone(),
+        steps: opened.past.steps.clone(),
+        plugins: opened.past.plugins.clone(),
         edits: Vec::new(),
         force: false,
-        step: reopened_run.past.step.clone(),
+        step: opened.past.step.clone(),
         pid: std::process::id(),
         boot_id: locks::boot_id(),
     };
     let finished = Event::RunFinished { outcome, summary: Default::default(), elapsed_ms: 0 };
 
-    let start = Start::after(&reopened_run.past);
-    let journal = Journal::new(Some(reopened_run.file), start, Redactor::default(), Vec::new());
+    let start = Start::after(&opened.past);
+    let journal = Journal::new(Some(opened.file), start, Redactor::default(), Vec::new());
     for event in [reopened, event, finished] {
         journal.append(event, true).await.map_err(journal_error)?;
     }
@@ -119,16 +119,16 @@ pub async fn resolve(options: &ResolveOptions, frontend: &Frontend) -> Result<St
 }
 
 /// Finds the one call of the step that waits for the user.
-fn waiting_call(reopened_run: &ReopenedRun, options: &ResolveOptions) -> Result<(Instance, u32), ControllerError> {
-    let run = &reopened_run.run;
+fn waiting_call(opened: &ReopenedRun, options: &ResolveOptions) -> Result<(Instance, u32), ControllerError> {
+    let run = &opened.run;
     let is_selected = |instance: &Instance| {
         instance.step == options.step && options.host.as_ref().is_none_or(|host| instance.host.as_ref() == Some(host))
     };
-    let doubts = reopened_run.past.state.in_doubt().filter(|(instance, _)| is_selected(instance));
+    let doubts = opened.past.state.in_doubt().filter(|(instance, _)| is_selected(instance));
     let stuck =
-        reopened_run.past.stuck.iter().filter(|(instance, _)| is_selected(instance)).filter_map(|(instance, stuck)| {
+        opened.past.stuck.iter().filter(|(instance, _)| is_selected(instance)).filter_map(|(instance, stuck)| {
             let id = (instance.clone(), stuck.call?);
-            reopened_run.past.state.is_in_effect(&id).then_some(id)
+            opened.past.state.is_in_effect(&id).then_some(id)
         });
     let calls: Vec<(Instance, u32)> = doubts.cloned().chain(stuck).collect();
 
@@ -151,16 +151,15 @@ fn waiting_call(reopened_run: &ReopenedRun, options: &ResolveOptions) -> Result<
 /// Makes the changes that a held block deferred to its end. `run` is the beginning of the run's name.
 pub async fn release_block(run: &str, block: &str, frontend: &Frontend) -> Result<RunOutcome, ControllerError> {
     let run = run_folders::find(Some(run))?;
-    let reopened_run = ReopenedRun::new(run.clone(), None, frontend)?;
-    if !reopened_run.past.state.blocks().any(|open| open == block) {
+    let opened = ReopenedRun::new(run.clone(), None, frontend)?;
+    if !opened.past.state.blocks().any(|open| open == block) {
         return Err(ControllerError::usage(format!("the block `{block}` is not open in the run {run}")));
     }
-    let session =
-        reopened_run.session(load::saved_without_plugins(&reopened_run.settings, frontend)?, &[], frontend).await?;
+    let session = opened.session(load::saved_without_plugins(&opened.settings, frontend)?, &[], frontend).await?;
 
     let locks = TargetLocks::take(&run, &session.inventory, &session.used_targets(), false)?;
     let gate = ApprovalGate::new(&Approvals::default(), frontend);
-    let active = ActiveSession::start(reopened_run.setup(Verb::Done, gate, frontend), session, frontend)?;
+    let active = ActiveSession::start(opened.setup(Verb::Done, gate, frontend), session, frontend)?;
     let result = active.release(block).await;
     active.close().await;
     locks.release(holds_targets(&run, result.as_ref().ok()));

@@ -39,34 +39,33 @@ pub async fn resume(options: ResumeOptions, frontend: &Frontend) -> Result<RunRe
     if !key.exists() && run_folders::history(&run).is_ok_and(|history| !history.past.is_empty()) {
         return Err(run_folders::other_key(&key));
     }
-    let mut reopened_run = ReopenedRun::new(run.clone(), options.moved_runbook.as_deref(), frontend)?;
-    if reopened_run.past.is_complete() {
+    let mut opened = ReopenedRun::new(run.clone(), options.moved_runbook.as_deref(), frontend)?;
+    if opened.past.is_complete() {
         return Err(ControllerError::usage(format!("the run {run} is finished: there is nothing to resume"))
-            .hint(format!("runbook exec {} starts a new one", reopened_run.settings.path.display())));
+            .hint(format!("runbook exec {} starts a new one", opened.settings.path.display())));
     }
-    if !reopened_run.past.past.is_empty() && reopened_run.settings.has_other_key(&reopened_run.folder)? {
+    if !opened.past.past.is_empty() && opened.settings.has_other_key(&opened.folder)? {
         return Err(run_folders::other_key(&key));
     }
 
-    let (loaded, edits) = current_runbook(&reopened_run.settings, frontend)?;
+    let (loaded, edits) = current_runbook(&opened.settings, frontend)?;
     frontend.notices.runbook_edits(&edits);
-    let session = reopened_run.session(loaded, &options.vars, frontend).await?;
+    let session = opened.session(loaded, &options.vars, frontend).await?;
     // The approvals from the start of the run still count.
     let approvals = Approvals {
-        all: options.approvals.all || reopened_run.settings.yes,
-        steps: reopened_run.settings.approve.iter().chain(&options.approvals.steps).cloned().collect(),
+        all: options.approvals.all || opened.settings.yes,
+        steps: opened.settings.approve.iter().chain(&options.approvals.steps).cloned().collect(),
     };
-    let gate = preflight::confirm_run(&session, &reopened_run.past, &approvals, frontend).await?;
+    let gate = preflight::confirm_run(&session, &opened.past, &approvals, frontend).await?;
 
     let locks = TargetLocks::take(&run, &session.inventory, &session.used_targets(), false)?;
-    let settings = session.settings(reopened_run.settings.path.clone(), &reopened_run.folder);
-    reopened_run.settings = RunSettings { yes: approvals.all, approve: approvals.steps, ..settings };
+    let settings = session.settings(opened.settings.path.clone(), &opened.folder);
+    opened.settings = RunSettings { yes: approvals.all, approve: approvals.steps, ..settings };
     // This run's changes will be the latest, so an undo without a name must pick it.
-    run_folders::make_newest(&reopened_run.folder)
-        .map_err(|error| run_folders::cannot_keep(&reopened_run.folder, &error))?;
-    reopened_run.settings.save(&reopened_run.folder)?;
+    run_folders::make_newest(&opened.folder).map_err(|error| run_folders::cannot_keep(&opened.folder, &error))?;
+    opened.settings.save(&opened.folder)?;
 
-    let mut setup = reopened_run.setup(Verb::Resume, gate, frontend);
+    let mut setup = opened.setup(Verb::Resume, gate, frontend);
     setup.edits = edits;
     setup.faults = options.faults;
     run_to_end(setup, session, locks, frontend).await

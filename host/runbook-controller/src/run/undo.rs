@@ -45,28 +45,23 @@ pub struct UndoResult {
 /// Undoes a run, the last change first.
 pub async fn undo(options: UndoOptions, frontend: &Frontend) -> Result<UndoResult, ControllerError> {
     let run = run_folders::find_open(options.run.as_deref())?;
-    let reopened_run = ReopenedRun::new(run.clone(), options.moved_runbook.as_deref(), frontend)?;
+    let opened = ReopenedRun::new(run.clone(), options.moved_runbook.as_deref(), frontend)?;
     // A run that crashed before its first change still holds its targets, and the undo releases them.
-    let is_open = !options.redo && options.step.is_none() && reopened_run.past.state.holds_targets();
-    if !is_open
-        && reopened_run.past.in_effect(options.redo).next().is_none()
-        && reopened_run.past.waiting().next().is_none()
-    {
+    let is_open = !options.redo && options.step.is_none() && opened.past.state.holds_targets();
+    if !is_open && opened.past.in_effect(options.redo).next().is_none() && opened.past.waiting().next().is_none() {
         return Ok(UndoResult { run, session: None });
     }
-    if let Some(step) =
-        options.step.as_deref().filter(|step| !has_step_or_block(&reopened_run.past, &reopened_run.settings, step))
+    if let Some(step) = options.step.as_deref().filter(|step| !has_step_or_block(&opened.past, &opened.settings, step))
     {
         return Err(ControllerError::usage(format!("the run {run} has no step `{step}`"))
             .hint(format!("runbook show {run} lists them")));
     }
 
-    let session =
-        reopened_run.session(load::saved_without_plugins(&reopened_run.settings, frontend)?, &[], frontend).await?;
+    let session = opened.session(load::saved_without_plugins(&opened.settings, frontend)?, &[], frontend).await?;
     let gate = ApprovalGate::new(&Approvals::default(), frontend);
     let locks = TargetLocks::take(&run, &session.inventory, &session.used_targets(), false)?;
     let verb = if options.redo { Verb::Redo } else { Verb::Undo };
-    let mut setup = reopened_run.setup(verb, gate, frontend);
+    let mut setup = opened.setup(verb, gate, frontend);
     setup.force = options.force;
     setup.faults = options.faults;
 

@@ -36,12 +36,12 @@ pub fn cronjob_manifest(
     image: &str,
     frontend: &Frontend,
 ) -> Result<String, ControllerError> {
-    let (loaded, runbook_files) = runbook_files::collect(&options.file, frontend)?;
-    check_for_pod(&loaded, &runbook_files, options, frontend)?;
+    let (loaded, needed) = runbook_files::collect(&options.file, frontend)?;
+    check_for_pod(&loaded, &needed, options, frontend)?;
 
     let mut files = ConfigMapFiles::new(frontend);
-    for path in &runbook_files.files {
-        files.add_tree(&runbook_files.base, path)?;
+    for path in &needed.files {
+        files.add_tree(&needed.base, path)?;
     }
     let mut env = vec![
         json!({ "name": "HOME", "value": HOME }),
@@ -57,7 +57,7 @@ pub fn cronjob_manifest(
     let verb = if options.exec { "exec" } else { "drift" };
     let name = format!("runbook-{verb}-{}", loaded.runbook.name.to_lowercase().replace(['_', '.'], "-"));
     let name = name.get(..MAX_NAME).unwrap_or(&name).trim_end_matches('-');
-    let main = Path::new(FILES).join(&runbook_files.main);
+    let main = Path::new(FILES).join(&needed.main);
     let mut mounts = vec![
         json!({ "name": "files", "mountPath": FILES }),
         json!({ "name": "state", "mountPath": "/state" }),
@@ -143,7 +143,7 @@ pub fn cronjob_manifest(
 /// Refuses options and files that can't work in a pod, and warns of inputs that it won't have.
 fn check_for_pod(
     loaded: &LoadedRunbook,
-    runbook_files: &RunbookFiles,
+    needed: &RunbookFiles,
     options: &ScheduleOptions,
     frontend: &Frontend,
 ) -> Result<(), ControllerError> {
@@ -164,8 +164,8 @@ fn check_for_pod(
         return Err(ControllerError::usage(format!("--notify {command}: the image has no shell for a command"))
             .hint("name an address that takes a text by POST, such as https://ntfy.sh/your-topic"));
     }
-    if !runbook_files.home.is_empty() {
-        let list: Vec<String> = runbook_files.home.iter().map(|path| format!("~/{}", path.display())).collect();
+    if !needed.home.is_empty() {
+        let list: Vec<String> = needed.home.iter().map(|path| format!("~/{}", path.display())).collect();
         return Err(ControllerError::usage(format!("a pod has no home with {}", list.join(", ")))
             .hint("put these files beside the runbook"));
     }
