@@ -22,8 +22,8 @@ use sha2::{Digest as _, Sha256};
 struct Half<'a>(&'a str);
 
 impl Files for Half<'_> {
-    fn read(&self, path: &str) -> Result<String, String> {
-        if path.contains("none") { Err("no such file".to_owned()) } else { Ok(self.0.to_owned()) }
+    fn read(&self, path: &str) -> std::io::Result<String> {
+        if path.contains("none") { Err(std::io::Error::other("no such file")) } else { Ok(self.0.to_owned()) }
     }
 }
 

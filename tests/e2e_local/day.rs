@@ -319,7 +319,7 @@ fn what_is_missing_is_said_before_the_day() {
     let with = format!("with = {{ kind = \"backup\", subject = \"wiki\", path = \"{}\" }}\n", dump.display());
     env.write("save.toml", local(&format!("[[step]]\nid = \"saved\"\nuses = \"core/receipt\"\non = \"here\"\n{with}")));
     env.run(&["exec", "save.toml"]).ok();
-    env.run(&["ready", "backup.toml"]).ok().stdout_has("? backup of wiki").stdout_has("never restored on trial");
+    env.run(&["ready", "backup.toml"]).ok().stdout_has("? backup of wiki").stdout_has("no test restore yet");
     std::fs::remove_file(&dump).expect("it was there");
     env.run(&["ready", "backup.toml"]).code(10).stdout_has("x backup of wiki").stdout_has("is gone");
 }

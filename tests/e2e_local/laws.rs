@@ -122,7 +122,7 @@ fn what_cannot_be_judged_is_no_pass() {
     let lawless = Lawless::new(&["honest"]);
     lawless.env.write("cases/honest.world.toml", "[machine.n1.files]\n\"/srv\" = \"no directory\"\n");
     let out = lawless.verify(&[]).ok();
-    out.stdout_has("the case does not end well").last_line("incomplete: 0 hold, 8 not judged, 0 broken");
+    out.stdout_has("the case does not succeed").last_line("incomplete: 0 hold, 8 not judged, 0 broken");
     lawless.env.write("cases/honest.world.toml", "[machine.n1]\nfile = 1\n");
     lawless.verify(&[]).code(3).stderr_has("unknown field");
     lawless.verify(&["--case", "none"]).code(2).stderr_has("no case `none`");

@@ -114,7 +114,7 @@ fn what_an_earlier_step_may_make_is_not_refused() {
     ];
     let plan = home.plan(&steps).ok();
     let plan = plan.last_line("plan: 4 steps, 1 would change, 2 may change, 1 unchanged, 0 skipped, 0 failed");
-    plan.stdout_has("+listen = 192.0.2.9").stdout_has("+a line").stdout_has("cannot be looked at before unpack");
+    plan.stdout_has("+listen = 192.0.2.9").stdout_has("+a line").stdout_has("cannot be checked before unpack");
 }
 
 #[test]

@@ -41,7 +41,7 @@ fn a_plan_of_a_fresh_machine_touches_nothing_and_ends_well() {
         .run(&q.args(&["plan"]))
         .ok()
         .last_line("plan: 7 steps, 5 would change, 2 may change, 0 unchanged, 0 skipped, 0 failed")
-        .stdout_has("cannot be looked at before data")
+        .stdout_has("cannot be checked before data")
         .stdout_has("+GREETING=\"good evening\"");
     assert_eq!(out.stderr, "");
     let differences: Vec<String> =

@@ -81,13 +81,9 @@ fn each_end_of_a_run_is_told_as_it_is() {
         }
     }
     let undone = env.run(&["report"]).ok();
-    for word in [
-        "# local: undone",
-        "since undone",
-        "taken back: ",
-        "It was taken back later",
-        "2 changes were left as they are",
-    ] {
+    for word in
+        ["# local: undone", "since undone", "undone: ", "It was undone later", "2 changes were left as they are"]
+    {
         assert!(undone.stdout.contains(word), "{word}:\n{undone}");
     }
 

@@ -70,7 +70,7 @@ fn settings_of_sshd_that_lock_everybody_out_are_taken_back_by_the_host() {
     let (outcome, why) = ended(&out.records(), "ssh", "h1");
     assert_eq!(outcome, StepOutcome::Failed, "{why}");
     let denied = || text(&lab, "h1", &config.display().to_string()).contains("DenyUsers");
-    assert!(!denied(), "it was taken back");
+    assert!(!denied(), "it was undone");
 
     env.write("fine.toml", sshd(&lab, "LoginGraceTime 60", &config));
     env.run(&["exec", "fine.toml", "--abandon"])

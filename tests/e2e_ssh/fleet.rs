@@ -86,7 +86,7 @@ fn a_plan_of_fresh_hosts_changes_nothing_and_an_exec_makes_them_so() {
         .run(&["plan", "x.toml"])
         .ok()
         .last_line("plan: 8 steps, 7 would change, 1 may change, 0 unchanged, 0 skipped, 0 failed")
-        .stdout_has("cannot be looked at before restore");
+        .stdout_has("cannot be checked before restore");
     assert_as_before(&lab, &before);
     homes.iter().for_each(Tree::assert_untouched);
     assert!(out.stdout.contains("+level = loud") && out.stdout.contains("+192.0.2.2 two"), "{out}");

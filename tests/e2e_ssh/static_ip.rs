@@ -219,7 +219,7 @@ fn a_machine_that_cannot_be_reached_afterwards_takes_it_back() {
         .code(1)
         .last_line("failed: 2 steps, 0 changed, 0 unchanged, 1 skipped, 1 failed")
         .stderr_has("nobody could reach h1 in time")
-        .stderr_has("took it back");
+        .stderr_has("reverted it");
     assert_eq!((has(&lab), files(&lab)), (vec![1], before));
     assert!(lab.host("h1").answers() && !lab.host("h1").path("/srv/after").exists());
     let (outcome, reason) = ended(&env.journal(), "take", "h1");
@@ -235,7 +235,7 @@ fn a_netplan_that_fails_half_way_is_taken_back_at_once() {
         "#!/bin/sh\n[ \"$1\" != apply ] || [ ! -e {OWN} ] || {{ rm -rf /run/systemd/system; echo no luck >&2; exit 1; }}\nexec /usr/sbin/netplan \"$@\"\n"
     );
     lab.host("h1").machine().put("/usr/local/sbin/netplan", broken, 0o755);
-    env.run(&["exec", "x.toml"]).code(1).stderr_has("no luck").stderr_has("took it back");
+    env.run(&["exec", "x.toml"]).code(1).stderr_has("no luck").stderr_has("reverted it");
     assert_eq!((has(&lab), files(&lab)), (vec![1], before));
 }
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use runbook_controller::frontend::{Frontend, IrreversibleChange, Notices, Prompts};
+use runbook_engine::gate::Choice;
 use runbook_engine::journal::Watcher;
-use runbook_engine::run::Choice;
 use runbook_language::diagnostic::{Diagnostic, render_all};
 
 use crate::display::{self, LiveDisplay, Styles, hint, safe, status};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use runbook_engine::run::Actions;
+use runbook_engine::options::Actions;
 use runbook_language::diagnostic::name_help;
 use runbook_language::parse::{Mentions, PackMention};
 use runbook_model::consent::Consent;

@@ -8,7 +8,7 @@ use runbook_language::plan::{Runbook, Step, Uses};
 use runbook_model::consent::GrantedPower;
 use runbook_model::words::safe;
 use runbook_packs::image::Digest;
-use runbook_packs::lock::{LOCK, LockedPack, LockedPlugin, Standing, Use};
+use runbook_packs::lock::{LOCK, LockStatus, LockedPack, LockedPlugin, Use};
 use runbook_packs::pack::Pack;
 
 use crate::catalog::{Catalog, PluginOrigin};
@@ -113,8 +113,8 @@ fn check_grants(runbook: &Runbook, catalog: &Catalog) -> Result<GrantCheck, Cont
             continue;
         }
         match lock_file.lock.check(wanted) {
-            Ok(Standing::Locked) => {}
-            Ok(Standing::Newer) => {
+            Ok(LockStatus::Locked) => {}
+            Ok(LockStatus::Newer) => {
                 let (name, version) = (&wanted.plugin.name, &wanted.plugin.version);
                 found.newer.push(format!(
                     "`{name}` {version} is newer than what was granted, and asks for no more; {command} locks it"

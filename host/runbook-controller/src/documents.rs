@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use runbook_engine::run::Actions as _;
+use runbook_engine::options::Actions as _;
 use runbook_language::expr;
 use runbook_report::report::{Report, html, markdown};
 use runbook_report::sheet::{Sheet, SheetHeader};
@@ -53,7 +53,7 @@ pub async fn sheet(
         Err(_) => text.to_owned(),
     };
     let made = jiff::Timestamp::now().to_zoned(clock::local_time()).strftime("%Y-%m-%d").to_string();
-    let header = SheetHeader { made, program: env!("CARGO_PKG_VERSION"), about: &about, say: &say };
+    let header = SheetHeader { printed_at: made, program: env!("CARGO_PKG_VERSION"), about: &about, render: &say };
     let sheet = Sheet::new(&runbook, &hosts, &clusters, &plan.records, &header);
     match format {
         DocumentFormat::Markdown => sheet.markdown().map_err(ControllerError::internal),

@@ -1,23 +1,23 @@
-//! The only place that constructs the engine and its shared state: for real sessions, and for replays.
+//! The only place that constructs the engine and its session: for real sessions, and for replays.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use runbook_engine::compare::{self, Compared, Nowhere};
+use runbook_engine::compare::{self, Comparison};
 use runbook_engine::drill::{Drill, Faults};
 use runbook_engine::journal::{Journal, Start, Watcher};
+use runbook_engine::keyring::Keyring;
+use runbook_engine::offline::{NoBackend, OfflineBackend};
+use runbook_engine::options::Options;
 use runbook_engine::receipts::Receipts;
-use runbook_engine::run::{Engine, Header, Options};
+use runbook_engine::run::{Engine, SessionHeader};
 use runbook_engine::scope::Inputs;
-use runbook_engine::secrets::Keyring;
-use runbook_engine::shared::Shared;
-use runbook_engine::unasked::Unasked;
+use runbook_engine::session::{SessionContext, SessionSetup};
 use runbook_engine::vault::Vault;
 use runbook_language::plan::Runbook;
 use runbook_model::event::Verb;
 use runbook_model::history::{History, RecordedAttempt};
 use runbook_model::redact::Redactor;
-use runbook_traits::backend::NoRuns;
 use runbook_traits::plugin::Plugins;
 use tokio_util::sync::CancellationToken;
 
@@ -34,7 +34,7 @@ use crate::session::Session;
 const HOSTS_AT_ONCE: usize = 50;
 
 /// Describes a session that is about to start.
-pub(crate) struct SessionSetup {
+pub(crate) struct SessionStart {
     pub(crate) verb: Verb,
     /// The name of the run.
     pub(crate) run: String,
@@ -62,7 +62,7 @@ pub(crate) struct EngineParts {
     pub(crate) engine: Engine,
     pub(crate) runbook: Runbook,
     pub(crate) inputs: Inputs,
-    pub(crate) header: Header,
+    pub(crate) header: SessionHeader,
     pub(crate) journal: Journal,
     pub(crate) backends: Arc<Backends>,
     pub(crate) cancel: CancellationToken,
@@ -70,7 +70,7 @@ pub(crate) struct EngineParts {
     _run_lock: Option<RunLock>,
 }
 
-impl SessionSetup {
+impl SessionStart {
     /// Describes a session that has no journal file and no history, and shows its progress on the frontend.
     pub(crate) fn new(verb: Verb, run: String, folder: PathBuf, gate: ApprovalGate, frontend: &Frontend) -> Self {
         Self {
@@ -92,7 +92,7 @@ impl SessionSetup {
     /// Builds the engine, with its vault, backends and journal.
     pub(crate) fn build(mut self, mut session: Session, frontend: &Frontend) -> Result<EngineParts, ControllerError> {
         session.inventory.add_changed_addresses(&self.past);
-        let header = Header { edits: self.edits, force: self.force, ..session.header() };
+        let header = SessionHeader { edits: self.edits, force: self.force, ..session.header() };
         let redactor = Redactor::new(&session.secrets.0);
         let options = Options {
             verb: self.verb,
@@ -105,7 +105,7 @@ impl SessionSetup {
 
         let vault = match &self.file {
             Some(_) => Vault::open(&dirs::key()?, self.folder.join("blobs")),
-            None => Vault::fleeting(),
+            None => Vault::ephemeral(),
         };
         let vault = vault.map_err(|error| {
             ControllerError::internal(format!("the key of this installation: {error}"))
@@ -119,12 +119,12 @@ impl SessionSetup {
         self.watchers.extend(self.faults.watcher());
         let journal = Journal::new(self.file, start, redactor.clone(), self.watchers);
         let backend: Arc<dyn runbook_traits::backend::Backend> = match self.faults.is_empty() {
-            true if self.offline => Arc::new(Unasked { here: Arc::clone(&backends) as _ }),
+            true if self.offline => Arc::new(OfflineBackend { local: Arc::clone(&backends) as _ }),
             true => Arc::clone(&backends) as _,
             false => Arc::new(Drill::new(Arc::clone(&backends) as _, journal.clone(), self.faults)),
         };
 
-        let shared = Shared {
+        let setup = SessionSetup {
             backend,
             journal: journal.clone(),
             redactor,
@@ -136,21 +136,15 @@ impl SessionSetup {
             run: self.run,
             owner: owner(),
             runs: Arc::new(LocalRuns),
-            baselines: Mutex::new(self.past.baselines.clone()),
             past: self.past,
-            prefetch: Default::default(),
             shows_private: session.shows_private,
-            dues: Default::default(),
-            quorums: Default::default(),
-            facts: Default::default(),
         };
         let engine = Engine {
-            shared: Arc::new(shared),
+            session: SessionContext::new(setup),
             plugins: session.catalog.host().plugins(),
             actions: session.catalog,
             gate: Arc::new(self.gate.until(cancel.clone())),
             options,
-            entered: Default::default(),
         };
 
         let (runbook, inputs) = (session.runbook, session.inputs);
@@ -167,33 +161,15 @@ fn owner() -> String {
 
 /// Runs plugins against recorded answers. It has no backend and stores nothing.
 pub(crate) struct Replayer {
-    shared: Arc<Shared>,
+    session: Arc<SessionContext>,
     plugins: Arc<dyn Plugins>,
 }
 
 impl Replayer {
     pub(crate) fn new(run: &str, past: History, vault: Vault, artifacts: PathBuf, catalog: &Catalog) -> Self {
-        let shared = Shared {
-            backend: Arc::new(Nowhere),
-            journal: Journal::new(None, Start::default(), Redactor::default(), Vec::new()),
-            redactor: Redactor::default(),
-            secrets: Arc::default(),
-            vault: Arc::new(vault),
-            receipts: Arc::new(Receipts::default()),
-            artifacts,
-            cancel: CancellationToken::new(),
-            run: run.to_owned(),
-            owner: String::new(),
-            runs: Arc::new(NoRuns),
-            baselines: Mutex::new(past.baselines.clone()),
-            past,
-            prefetch: Default::default(),
-            shows_private: false,
-            dues: Default::default(),
-            quorums: Default::default(),
-            facts: Default::default(),
-        };
-        Self { shared: Arc::new(shared), plugins: catalog.host().plugins() }
+        let journal = Journal::new(None, Start::default(), Redactor::default(), Vec::new());
+        let setup = SessionSetup { past, ..SessionSetup::new(run, Arc::new(NoBackend), journal, vault, artifacts) };
+        Self { session: SessionContext::new(setup), plugins: catalog.host().plugins() }
     }
 
     /// Replays an attempt of a step of this runbook.
@@ -202,17 +178,17 @@ impl Replayer {
         catalog: &Catalog,
         runbook: &Runbook,
         attempt: &RecordedAttempt,
-    ) -> Compared {
-        compare::compare(&self.shared, &self.plugins, catalog, runbook, attempt).await
+    ) -> Comparison {
+        compare::compare(&self.session, &self.plugins, catalog, runbook, attempt).await
     }
 
     /// Replays an attempt of an action without a runbook, as a cassette has it.
     pub(crate) async fn replay_action(
         &self,
         catalog: &Catalog,
-        used: compare::Use<'_>,
+        used: compare::ActionUse<'_>,
         attempt: &RecordedAttempt,
-    ) -> Compared {
-        compare::compare_use(&self.shared, &self.plugins, catalog, used, attempt).await
+    ) -> Comparison {
+        compare::compare_use(&self.session, &self.plugins, catalog, used, attempt).await
     }
 }

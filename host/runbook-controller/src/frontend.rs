@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use runbook_engine::gate::Choice;
 use runbook_engine::journal::Watcher;
-use runbook_engine::run::Choice;
 use runbook_language::diagnostic::Diagnostic;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
-use runbook_engine::run::{Choice, Gate, Picked, Verdict};
+use runbook_engine::gate::{Choice, Confirmation, Gate, Picked};
 use tokio_util::sync::CancellationToken;
 
 use crate::error::ControllerError;
@@ -80,27 +80,27 @@ impl ApprovalGate {
 
 #[async_trait]
 impl Gate for ApprovalGate {
-    async fn confirm(&self, step: &str, text: &str, typed: Option<&str>) -> Verdict {
+    async fn confirm(&self, step: &str, text: &str, typed: Option<&str>) -> Confirmation {
         if self.yes {
-            return Verdict { approved: true, by: "--yes".to_owned() };
+            return Confirmation { approved: true, by: "--yes".to_owned() };
         }
         // An approval of a step covers all of its items.
         let name = step.split('[').next().unwrap_or(step);
         if let Some(value) = self.approved.get(step).or_else(|| self.approved.get(name)) {
             let approved = typed.is_none() || value.as_deref() == typed;
-            return Verdict { approved, by: "--approve".to_owned() };
+            return Confirmation { approved, by: "--approve".to_owned() };
         }
         if !self.frontend.prompts.is_interactive() {
             if self.idle.contains(&without_items(step)) {
                 self.unanswered.0.get_or_init(|| step.to_owned());
             }
-            return Verdict { approved: false, by: "no terminal".to_owned() };
+            return Confirmation { approved: false, by: "no terminal".to_owned() };
         }
         let question = format!("{step}: {text}");
         let asked = self.frontend.prompts.confirm(&question, typed);
         match self.cancel.run_until_cancelled(asked).await {
-            Some(approved) => Verdict { approved, by: "typed".to_owned() },
-            None => Verdict { approved: false, by: CANCELLED.to_owned() },
+            Some(approved) => Confirmation { approved, by: "typed".to_owned() },
+            None => Confirmation { approved: false, by: CANCELLED.to_owned() },
         }
     }
 

@@ -44,7 +44,7 @@ pub(crate) fn read(
     folder: &str,
     home: &str,
     prompts: &dyn Prompts,
-) -> BTreeMap<String, Result<String, String>> {
+) -> BTreeMap<String, std::io::Result<String>> {
     let sources = runbook_language::inputs::to_read(&runbook.inputs, &values.given);
     let mut secrets = supplied_secrets();
     secrets.extend(values.secrets.clone());
@@ -54,7 +54,7 @@ pub(crate) fn read(
             let secrets = secrets.get(&input.name).filter(|_| input.kind == InputType::Secret);
             let value = match secrets {
                 Some(value) => Ok(value.clone()),
-                None => read_source(input, from, folder, home, prompts)?.map_err(|error| error.to_string()),
+                None => read_source(input, from, folder, home, prompts)?.map_err(std::io::Error::other),
             };
             Some((input.name.clone(), value))
         })

@@ -7,10 +7,10 @@ use runbook_engine::scope::Inputs;
 use runbook_language::expr::{ExprError, RunView, Scope};
 use runbook_language::plan::{Become as Elevation, BecomeMethod, Cluster, Host, Runbook, Uses};
 use runbook_language::resolve;
+use runbook_machine::connector::Become;
 use runbook_model::call::{Change, SshWrite, Target, WriteOp};
 use runbook_model::history::History;
 use runbook_ssh::auth::Password;
-use runbook_ssh::r#become::Become;
 use runbook_traits::backend::Secrets;
 use serde_json::{Map, Value};
 

@@ -5,12 +5,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use runbook_engine::journal::{JournalError, Watcher};
-use runbook_engine::run::{ByHand, Ended, Undo, Unwound};
+use runbook_engine::run::{ByHand, SessionResult, UndoRequest};
+use runbook_engine::undo::UndoSummary;
 use runbook_model::event::{Record, Verb};
 use runbook_traits::backend::Backend as _;
 use tokio::task::JoinHandle;
 
-use crate::engine::{EngineParts, SessionSetup};
+use crate::engine::{EngineParts, SessionStart};
 use crate::error::ControllerError;
 use crate::frontend::{Frontend, Prompts};
 use crate::gate::{ApprovalGate, Approvals};
@@ -29,32 +30,35 @@ pub(crate) struct ActiveSession {
 
 impl ActiveSession {
     /// Builds the engine, and lets the frontend's interrupts cancel it.
-    pub(crate) fn start(setup: SessionSetup, session: Session, frontend: &Frontend) -> Result<Self, ControllerError> {
+    pub(crate) fn start(setup: SessionStart, session: Session, frontend: &Frontend) -> Result<Self, ControllerError> {
         let parts = setup.build(session, frontend)?;
         let interrupts = frontend.interrupts.forward_to(parts.cancel.clone());
         Ok(Self { parts, prompts: Arc::clone(&frontend.prompts), interrupts })
     }
 
     /// Runs or plans the selected steps.
-    pub(crate) async fn run(&mut self) -> Result<Ended, JournalError> {
+    pub(crate) async fn run(&mut self) -> Result<SessionResult, JournalError> {
         let EngineParts { engine, runbook, inputs, header, .. } = &mut self.parts;
         engine.run(runbook, std::mem::take(inputs), header.clone()).await
     }
 
     /// Undoes changes of earlier sessions.
-    pub(crate) async fn undo(&self, what: &Undo) -> Result<(Ended, Unwound), JournalError> {
+    pub(crate) async fn undo(&self, what: &UndoRequest) -> Result<(SessionResult, UndoSummary), JournalError> {
         let EngineParts { engine, runbook, header, .. } = &self.parts;
         engine.undo(runbook, what, header.clone()).await
     }
 
     /// Checks a step that the user did by hand. Also returns what the step would still change.
-    pub(crate) async fn done_by_hand(&mut self, by_hand: &ByHand) -> Result<(Ended, Vec<String>), JournalError> {
+    pub(crate) async fn done_by_hand(
+        &mut self,
+        by_hand: &ByHand,
+    ) -> Result<(SessionResult, Vec<String>), JournalError> {
         let EngineParts { engine, runbook, inputs, header, .. } = &mut self.parts;
         engine.done_by_hand(runbook, std::mem::take(inputs), header.clone(), by_hand).await
     }
 
     /// Makes the changes that a held block deferred to its end.
-    pub(crate) async fn release(&self, block: &str) -> Result<Ended, JournalError> {
+    pub(crate) async fn release(&self, block: &str) -> Result<SessionResult, JournalError> {
         let EngineParts { engine, runbook, header, .. } = &self.parts;
         engine.release(runbook, block, header.clone()).await
     }
@@ -73,7 +77,7 @@ impl ActiveSession {
 /// A finished plan.
 pub struct PlanResult {
     /// The outcome and the counts of steps.
-    pub ended: Ended,
+    pub ended: SessionResult,
     /// All records of the plan, including the planned changes.
     pub records: Vec<Record>,
 }
@@ -100,10 +104,10 @@ pub async fn plan_with(
     watcher: Arc<dyn Watcher>,
     offline: bool,
     frontend: &Frontend,
-) -> Result<Ended, ControllerError> {
+) -> Result<SessionResult, ControllerError> {
     let scratch = ScratchFolder::new();
     let gate = ApprovalGate::new(&Approvals { all: true, steps: Vec::new() }, frontend);
-    let mut setup = SessionSetup::new(Verb::Plan, "plan".to_owned(), scratch.path().to_owned(), gate, frontend);
+    let mut setup = SessionStart::new(Verb::Plan, "plan".to_owned(), scratch.path().to_owned(), gate, frontend);
     setup.watchers.push(watcher);
     setup.offline = offline;
 

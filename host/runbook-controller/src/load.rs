@@ -51,13 +51,13 @@ pub enum FileCheck {
 }
 
 impl parse::Files for LocalFiles {
-    fn read(&self, path: &str) -> Result<String, String> {
-        let text = files::read_text(Path::new(path)).map_err(|error| error.to_string())?;
+    fn read(&self, path: &str) -> std::io::Result<String> {
+        let text = files::read_text(Path::new(path)).map_err(std::io::Error::other)?;
         self.found.borrow_mut().insert(path.to_owned());
         Ok(text)
     }
 
-    fn check_exists(&self, path: &str) -> Result<(), String> {
+    fn check_exists(&self, path: &str) -> std::io::Result<()> {
         if self.file_check == FileCheck::Skip {
             return Ok(());
         }
@@ -71,8 +71,8 @@ impl parse::Files for LocalFiles {
             if found.is_file() { std::fs::File::open(&path).map(drop) } else { Ok(()) }
         });
         found.map_err(|error| match error.kind() {
-            std::io::ErrorKind::NotFound => "no such file".to_owned(),
-            _ => error.to_string(),
+            std::io::ErrorKind::NotFound => std::io::Error::other("no such file"),
+            _ => error,
         })?;
         self.found.borrow_mut().insert(named.to_owned());
         Ok(())

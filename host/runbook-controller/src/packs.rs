@@ -11,7 +11,7 @@ use runbook_packs::image::Image;
 use runbook_packs::layout;
 use runbook_packs::pack::Pack;
 use runbook_packs::sshsig::{self, NAMESPACE};
-use runbook_packs::store::Kept;
+use runbook_packs::store::StoredPack;
 use runbook_packs::trust::{self, Trusted};
 
 use crate::error::ControllerError;
@@ -22,7 +22,7 @@ pub use registry::{PushedPack, RegistryOptions, pull, push};
 pub use unpack::{UnpackedPack, unpack};
 
 /// Lists the packs in the local store.
-pub fn list() -> Result<Vec<Kept>, ControllerError> {
+pub fn list() -> Result<Vec<StoredPack>, ControllerError> {
     third_party::pack_store()?.list().map_err(ControllerError::internal)
 }
 

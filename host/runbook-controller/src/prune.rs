@@ -33,7 +33,7 @@ impl ScheduledRuns {
     /// Describes the scheduled runs of a runbook. `retention` is a duration such as "90d".
     pub fn of(file: &Path, retention: &str) -> Result<Self, ControllerError> {
         let refused = |why: &dyn std::fmt::Display| ControllerError::usage(format!("--prune-after {retention} {why}"));
-        let retention_ms = duration::parse(retention).map_err(|wrong| refused(&wrong))?;
+        let retention_ms = duration::parse(retention).map_err(|wrong| refused(&wrong.to_string()))?;
         if duration::parse(SHORTEST_RETENTION).is_ok_and(|shortest| retention_ms < shortest) {
             return Err(refused(&format!("is less than {SHORTEST_RETENTION}"))
                 .hint("runbook runs --delete-older AGE deletes younger runs"));
@@ -121,7 +121,7 @@ fn has_artifacts(folder: &Path) -> bool {
 /// True if the run succeeded and wasn't undone.
 fn is_in_effect(run: &str) -> bool {
     let report = run_folders::read(run).ok().and_then(|records| Report::of(records).ok());
-    report.is_some_and(|report| matches!(report.standing, RunStatus::Succeeded | RunStatus::Redone))
+    report.is_some_and(|report| matches!(report.status, RunStatus::Succeeded | RunStatus::Redone))
 }
 
 /// Returns the latest time at which each run can really have started. `recorded` lists the newest run first.

@@ -125,7 +125,12 @@ fn check_secrets(
                 values.secrets.insert(input.name.clone(), value);
             }
             Some(Err(why)) => {
-                checks.push(ReadyCheck::bad(Readiness::Missing, what, why, "without it, the recovery can't begin"));
+                checks.push(ReadyCheck::bad(
+                    Readiness::Missing,
+                    what,
+                    why.to_string(),
+                    "without it, the recovery can't begin",
+                ));
                 values.secrets.insert(input.name.clone(), placeholder);
             }
             None if input.default.is_some() => checks.push(ReadyCheck::good(what, "left out")),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use runbook_engine::compare::Compared;
+use runbook_engine::compare::Comparison;
 use runbook_engine::vault::Vault;
 use runbook_language::plan::Runbook;
 use runbook_model::call::Request;
@@ -139,7 +139,8 @@ impl Replay {
     /// Finds the attempts to replay, and compiles the plugins.
     pub async fn prepare(self) -> Result<PreparedReplay, ControllerError> {
         let invalid = |error: &dyn std::fmt::Display| ControllerError::invalid(format!("{}: {error}", self.run));
-        let mut attempts = history::attempts(self.records.iter().cloned()).map_err(|error| invalid(&error))?;
+        let mut attempts =
+            history::attempts(self.records.iter().cloned()).map_err(|error| invalid(&error.to_string()))?;
         attempts.retain(|attempt| self.is_selected(&attempt.instance));
         let run = &self.run;
         if let (true, Some(step)) = (attempts.is_empty(), &self.step) {
@@ -159,7 +160,7 @@ impl Replay {
 
 impl PreparedReplay {
     /// Runs the plugin of one attempt again, and compares its calls with the recorded ones.
-    pub async fn compare(&self, attempt: &RecordedAttempt) -> Compared {
+    pub async fn compare(&self, attempt: &RecordedAttempt) -> Comparison {
         self.replayer.replay_step(&self.catalog, &self.runbook, attempt).await
     }
 }

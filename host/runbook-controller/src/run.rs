@@ -12,13 +12,13 @@ use std::sync::Arc;
 
 use runbook_engine::drill::Faults;
 use runbook_engine::journal;
-use runbook_engine::run::Ended;
+use runbook_engine::run::SessionResult;
 use runbook_model::event::{RunOutcome, Verb};
 use runbook_model::history::History;
 use runbook_report::report::Report;
 
 use crate::dirs;
-use crate::engine::SessionSetup;
+use crate::engine::SessionStart;
 use crate::error::ControllerError;
 use crate::frontend::Frontend;
 use crate::gate::Approvals;
@@ -53,7 +53,7 @@ pub struct RunResult {
     /// Tells whether the session started or resumed the run.
     pub verb: Verb,
     /// The outcome and the counts of steps.
-    pub ended: Ended,
+    pub ended: SessionResult,
     /// A line that compares the recovery time with the runbook's target, if it has one and the run succeeded.
     pub recovery_line: Option<String>,
     /// The third-party plugins that used some of their grants, but not all.
@@ -84,7 +84,7 @@ pub async fn start(
     (settings.yes, settings.approve) = (options.approvals.all, options.approvals.steps);
     settings.save(&folder)?;
 
-    let mut setup = SessionSetup::new(Verb::Exec, run, folder, gate, frontend);
+    let mut setup = SessionStart::new(Verb::Exec, run, folder, gate, frontend);
     setup.file = Some(file);
     setup.run_lock = Some(run_lock);
     setup.faults = options.faults;
@@ -93,7 +93,7 @@ pub async fn start(
 
 /// Runs the steps, releases the locks, and collects the result.
 async fn run_to_end(
-    mut setup: SessionSetup,
+    mut setup: SessionStart,
     session: Session,
     locks: TargetLocks,
     frontend: &Frontend,
@@ -129,7 +129,7 @@ fn journal_error(error: journal::JournalError) -> ControllerError {
 
 /// True if the run is unfinished. If the session didn't record its end, the journal decides, and an unreadable journal
 /// counts as unfinished.
-fn holds_targets(run: &str, ended: Option<&Ended>) -> bool {
+fn holds_targets(run: &str, ended: Option<&SessionResult>) -> bool {
     let read = || run_folders::history(run).map_or(true, |history| history.state.holds_targets());
     ended.map_or_else(read, |ended| ended.holds_targets)
 }

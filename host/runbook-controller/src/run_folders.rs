@@ -129,11 +129,11 @@ pub fn previous_content(run: &str, record: u64) -> Result<Vec<u8>, ControllerErr
     let history = history(run)?;
     let nothing = |why: &str| ControllerError::usage(format!("record {record} of the run {run} {why}"));
     let entry = history.stack.iter().find(|entry| entry.record == record).ok_or_else(|| nothing("is no change"))?;
-    let kept = entry.kept.as_ref().filter(|_| entry.made().is_some()).ok_or_else(|| nothing("kept nothing"))?;
+    let kept = entry.kept.as_ref().filter(|_| entry.sent().is_some()).ok_or_else(|| nothing("kept nothing"))?;
 
     let sealed = |error| ControllerError::invalid(format!("record {record} of the run {run}: {error}"));
     let vault = Vault::open(&dirs::key()?, dirs::runs()?.join(run).join("blobs")).map_err(sealed)?;
-    let bytes = match vault.recall::<Prior>(kept).map_err(sealed)? {
+    let bytes = match vault.load::<Prior>(kept).map_err(sealed)? {
         Prior::File(prior) => prior.content.map(|content| content.0),
         Prior::PodFile { content, .. } => content.map(|content| content.0),
         Prior::Object { live: Some(live), .. } => {

@@ -7,7 +7,7 @@ mod systemd;
 
 use std::path::PathBuf;
 
-use runbook_engine::run::Actions as _;
+use runbook_engine::options::Actions as _;
 use runbook_language::plan::{Confirm, InputDef, InputFrom, Uses};
 
 use crate::error::ControllerError;

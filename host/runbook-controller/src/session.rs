@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use runbook_engine::run::Header;
+use runbook_engine::run::SessionHeader;
 use runbook_engine::scope::Inputs;
 use runbook_language::expr::{self, ExprError, Scope};
 use runbook_language::plan::{InputType, Runbook, Step, Uses};
 use runbook_model::event::PluginPin;
-use runbook_model::redact::SHORTEST;
+use runbook_model::redact::MIN_SECRET_CHARS;
 use runbook_traits::backend::Secrets;
 use serde_json::Value;
 
@@ -123,10 +123,10 @@ pub(crate) async fn prepare_loaded(
 
     let mut secrets = resolved.secrets;
     for (name, value) in &secrets {
-        if value.chars().count() < SHORTEST {
+        if value.chars().count() < MIN_SECRET_CHARS {
             tracing::warn!(
                 target: "runbook::session",
-                "secret `{name}` is shorter than {SHORTEST} characters: it is not looked for in outputs"
+                "secret `{name}` is shorter than {MIN_SECRET_CHARS} characters: it is not looked for in outputs"
             );
         }
     }
@@ -154,8 +154,8 @@ fn invalid(error: &ExprError) -> ControllerError {
 
 impl Session {
     /// Returns the details of program, plugins and process for the session's first journal record.
-    pub(crate) fn header(&self) -> Header {
-        Header {
+    pub(crate) fn header(&self) -> SessionHeader {
+        SessionHeader {
             program: env!("CARGO_PKG_VERSION").to_owned(),
             plugins: used_plugins(&self.runbook)
                 .iter()
@@ -163,7 +163,7 @@ impl Session {
                 .collect::<Vec<PluginPin>>(),
             pid: std::process::id(),
             boot_id: locks::boot_id(),
-            ..Header::default()
+            ..SessionHeader::default()
         }
     }
 

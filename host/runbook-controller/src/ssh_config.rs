@@ -5,15 +5,15 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use runbook_language::plan::Host;
-use runbook_ssh::config::{Local, SshConfig, Wanted};
+use runbook_ssh::config::{FileError, HostQuery, LocalUser, SshConfig};
 
 use crate::error::ControllerError;
 
 /// Returns the names of the hosts that have a section.
 pub(crate) fn host_names(home: PathBuf) -> Result<Vec<String>, ControllerError> {
     let file = home.join(".ssh/config");
-    let config = SshConfig::read(&[file], &Local { home, user: String::new() })
-        .map_err(|(path, error)| ControllerError::usage(format!("{}: {error}", path.display())))?;
+    let config = SshConfig::read(&[file], &LocalUser { home, user: String::new() })
+        .map_err(|FileError { path, error }| ControllerError::usage(format!("{}: {error}", path.display())))?;
     Ok(config.names().into_iter().collect())
 }
 
@@ -22,7 +22,7 @@ pub(crate) fn host_names(home: PathBuf) -> Result<Vec<String>, ControllerError> 
 ///
 /// `with_all_sections` adds those of every host that has a section, because any of them may be a jump host.
 pub(crate) fn key_files(home: &Path, hosts: &[Host], with_all_sections: bool) -> Vec<PathBuf> {
-    let local = Local { home: home.to_owned(), user: std::env::var("USER").unwrap_or_default() };
+    let local = LocalUser { home: home.to_owned(), user: std::env::var("USER").unwrap_or_default() };
     // A broken configuration is reported when a connection is made.
     let Ok(config) = SshConfig::read(&[home.join(".ssh/config")], &local) else { return Vec::new() };
     let mut names = config.names();
@@ -31,7 +31,7 @@ pub(crate) fn key_files(home: &Path, hosts: &[Host], with_all_sections: bool) ->
     }
     names.extend(hosts.iter().flat_map(|host| host.addresses.iter().cloned()));
     let mut conditions = |_: &str| Ok(true);
-    let found = names.iter().filter_map(|name| config.lookup(&Wanted::typed(name), &local, &mut conditions).ok());
+    let found = names.iter().filter_map(|name| config.lookup(&HostQuery::typed(name), &local, &mut conditions).ok());
     let files = found.flat_map(|host| host.identity_files.into_iter().flatten().chain(host.certificate_files));
     files.filter_map(|file| file.strip_prefix(home).ok().map(Path::to_path_buf)).collect()
 }
@@ -40,7 +40,7 @@ pub(crate) fn key_files(home: &Path, hosts: &[Host], with_all_sections: bool) ->
 pub(crate) fn addresses_of(host: &Host, home: &Path) -> Result<BTreeSet<String>, ControllerError> {
     let user = ["SUDO_USER", "USER"].iter().find_map(|name| std::env::var(name).ok()).unwrap_or_default();
     // The home is spelled differently, or else the ownership check would refuse the caller's files under sudo.
-    let local = Local { home: home.join(".ssh/.."), user };
+    let local = LocalUser { home: home.join(".ssh/.."), user };
     let files = [home.join(".ssh/config"), PathBuf::from("/etc/ssh/ssh_config")];
     let unknown = |why: String| {
         ControllerError::usage(format!("where ssh finds {} isn't known: {why}", host.name))
@@ -48,15 +48,15 @@ pub(crate) fn addresses_of(host: &Host, home: &Path) -> Result<BTreeSet<String>,
             .hint("give it its IP address in the inventory")
     };
     let config = SshConfig::read(&files, &local);
-    let config = config.map_err(|(path, error)| unknown(format!("{}: {error}", path.display())))?;
+    let config = config.map_err(|FileError { path, error }| unknown(format!("{}: {error}", path.display())))?;
 
     let mut names: BTreeSet<String> = host.addresses.iter().cloned().collect();
     for address in host.addresses.iter().filter(|address| address.parse::<IpAddr>().is_err()) {
-        let wanted = Wanted { typed: address.clone(), user: host.user.clone(), port: host.port };
+        let wanted = HostQuery { typed: address.clone(), user: host.user.clone(), port: host.port };
         // `Match exec` commands aren't run. Both outcomes are looked up, so that no address of the host is missed.
         for answer in [true, false] {
             let found = config.lookup(&wanted, &local, &mut |_: &str| Ok(answer));
-            names.insert(found.map_err(unknown)?.host_name);
+            names.insert(found.map_err(|error| unknown(error.to_string()))?.host_name);
         }
     }
     Ok(names)

@@ -153,7 +153,7 @@ fn difference(
         (Some(_), None, ..) if ended.is_none() => None,
         (Some(divergence), ..) => Some(divergence.why),
         (None, Some(recorded), ..) => Some(format!("it does not ask any more: {}", words::request(&recorded.request))),
-        (None, None, Err(error), Some(_)) => Some(format!("it had ended well, and fails now: {error}")),
+        (None, None, Err(error), Some(_)) => Some(format!("it had succeeded, and fails now: {error}")),
         (None, None, Ok(outputs), Some(ended)) if public(&ended.outputs) != public(&outputs) => {
             Some(format!("its outputs are {outputs}, and were {}", ended.outputs))
         }

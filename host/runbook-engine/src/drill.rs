@@ -9,8 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use async_trait::async_trait;
 use runbook_model::call::{CallError, ChangeOutcome, Prior, ReadOp, Response, Target, WriteOp};
 use runbook_model::event::{Event, Record};
-use runbook_traits::backend::DueNote;
-use runbook_traits::backend::{Backend, CallContext, CallOrigin};
+use runbook_traits::backend::{Backend, CallContext, CallOrigin, DueNote};
 
 use crate::journal::{Journal, Watcher};
 
@@ -116,7 +115,7 @@ impl Drill {
     async fn inject_failure(&self, origin: &CallOrigin) -> Result<(), CallError> {
         if origin.is_undo {
             if self.faults.undo_fails {
-                self.record_fault(origin, "the change that takes it back fails").await;
+                self.record_fault(origin, "its undo fails").await;
                 return Err(CallError::Conflict("a drill: this undo fails".to_owned()));
             }
             return Ok(());

@@ -23,7 +23,7 @@ use crate::schedule::Scheduler;
 use crate::scope::{Inputs, Level};
 use crate::session::SessionContext;
 use crate::step::{Services, StepRunner};
-use crate::undo::{self, UndoResult, UndoScope};
+use crate::undo::{self, UndoScope, UndoSummary};
 use crate::unfinished;
 
 /// Runs one session of a run.
@@ -61,7 +61,7 @@ pub struct SessionHeader {
 
 /// The result of a session.
 #[derive(Debug, Clone)]
-pub struct RunResult {
+pub struct SessionResult {
     /// The outcome of the run.
     pub outcome: RunOutcome,
     /// The counts of its steps.
@@ -72,7 +72,7 @@ pub struct RunResult {
 
 /// The options of an undo.
 #[derive(Debug, Clone, Default)]
-pub struct UndoOptions {
+pub struct UndoRequest {
     /// The step or block to undo. `None` means the whole run.
     pub step: Option<String>,
     /// True if the undo overwrites what others have changed since.
@@ -108,7 +108,7 @@ impl Engine {
         runbook: &Runbook,
         inputs: Inputs,
         header: SessionHeader,
-    ) -> Result<RunResult, JournalError> {
+    ) -> Result<SessionResult, JournalError> {
         let open = self.begin(runbook, Value::Object(inputs.values.clone()), header).await?;
         let overlay = (self.options.verb == Verb::Plan).then(|| initial_overlay(runbook));
         let level = Level::new(runbook, inputs, &self.session, &self.options);
@@ -125,10 +125,10 @@ impl Engine {
     pub async fn undo(
         &self,
         runbook: &Runbook,
-        options: &UndoOptions,
+        options: &UndoRequest,
         header: SessionHeader,
-    ) -> Result<(RunResult, UndoResult), JournalError> {
-        let UndoOptions { step, force, redo } = options;
+    ) -> Result<(SessionResult, UndoSummary), JournalError> {
+        let UndoRequest { step, force, redo } = options;
         let open = self.begin(runbook, Value::Null, SessionHeader { step: step.clone(), ..header }).await?;
         let block = step.as_deref().and_then(|step| runbook.block(step));
         let of_block = block.map(|block| &runbook.steps[block.first..block.end]).unwrap_or_default();
@@ -163,7 +163,7 @@ impl Engine {
         inputs: Inputs,
         header: SessionHeader,
         by_hand: &ByHand,
-    ) -> Result<(RunResult, Vec<String>), JournalError> {
+    ) -> Result<(SessionResult, Vec<String>), JournalError> {
         let open = self.begin(runbook, Value::Object(inputs.values.clone()), header).await?;
         let level = Level::new(runbook, inputs, &self.session, &self.options);
 
@@ -185,7 +185,7 @@ impl Engine {
         runbook: &Runbook,
         block: &str,
         header: SessionHeader,
-    ) -> Result<RunResult, JournalError> {
+    ) -> Result<SessionResult, JournalError> {
         let open = self.begin(runbook, Value::Null, header).await?;
         Scheduler::new(self.services(&open, None)).release_block(block).await?;
         self.end(&open).await
@@ -248,7 +248,7 @@ impl Engine {
     }
 
     /// Records the last event of the session.
-    async fn end(&self, open: &OpenSession) -> Result<RunResult, JournalError> {
+    async fn end(&self, open: &OpenSession) -> Result<SessionResult, JournalError> {
         let journal = self.session.journal();
         let (outcome, summary) = (open.progress.outcome(), open.progress.summary());
         let elapsed_ms = clock::millis_since(open.started);
@@ -256,7 +256,7 @@ impl Engine {
         journal.flush().await;
 
         unfinished::adopt_targets(&self.session).await?;
-        Ok(RunResult { outcome, summary, holds_targets: journal.holds_targets() })
+        Ok(SessionResult { outcome, summary, holds_targets: journal.holds_targets() })
     }
 }
 

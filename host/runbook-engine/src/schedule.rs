@@ -124,7 +124,7 @@ impl<'run> Scheduler<'run> {
                     for index in unstarted.into_iter().filter(|_| level.has_block_failed(&block.id) && outcome.is_ok())
                     {
                         order.set(index, StepState::Ended);
-                        let reason = format!("an earlier step of {} did not end well", block.id);
+                        let reason = format!("an earlier step of {} did not succeed", block.id);
                         self.finish_unstarted(step_at(index), StepOutcome::Skipped, reason).await?;
                     }
                     (&block.id, false)
@@ -139,7 +139,7 @@ impl<'run> Scheduler<'run> {
                 if outcome == StepOutcome::Cancelled {
                     stopped.get_or_insert_with(|| CANCELLED.to_owned());
                 } else if !continues {
-                    stopped.get_or_insert_with(|| format!("{id} did not end well"));
+                    stopped.get_or_insert_with(|| format!("{id} did not succeed"));
                 }
             }
         }

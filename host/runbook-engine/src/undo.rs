@@ -42,7 +42,7 @@ pub(crate) struct UndoScope<'a> {
 
 /// The result of an undo.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct UndoResult {
+pub struct UndoSummary {
     /// The number of changes that were undone.
     pub undone: usize,
     /// The number of changes that stay, for example because they are irreversible.
@@ -60,7 +60,7 @@ pub struct UndoResult {
 /// # Errors
 ///
 /// The journal can't be read or written.
-pub(crate) async fn undo(session: &Arc<SessionContext>, scope: UndoScope<'_>) -> Result<UndoResult, JournalError> {
+pub(crate) async fn undo(session: &Arc<SessionContext>, scope: UndoScope<'_>) -> Result<UndoSummary, JournalError> {
     let history = session.history().await?;
     UndoPass { session, history: &history, scope }.run().await
 }
@@ -87,7 +87,7 @@ struct InstanceUndo<'a> {
 }
 
 impl UndoPass<'_> {
-    async fn run(&self) -> Result<UndoResult, JournalError> {
+    async fn run(&self) -> Result<UndoSummary, JournalError> {
         let entries: Vec<&StackEntry> =
             self.history.stack.iter().rev().filter(|entry| (self.scope.includes)(&entry.instance)).collect();
         let mut instances: BTreeMap<&Instance, InstanceUndo<'_>> = BTreeMap::new();
@@ -96,11 +96,11 @@ impl UndoPass<'_> {
             instances.entry(&entry.instance).or_insert_with(new).remaining += 1;
         }
 
-        let mut result = UndoResult::default();
+        let mut result = UndoSummary::default();
         let mut undone = BTreeSet::new();
         for entry in entries {
             if self.is_cancelled() {
-                return Ok(UndoResult { stuck: Some("it was cancelled".to_owned()), cancelled: true, ..result });
+                return Ok(UndoSummary { stuck: Some("it was cancelled".to_owned()), cancelled: true, ..result });
             }
             let Some(instance) = instances.get_mut(&entry.instance) else { continue };
             match self.visit(entry, instance, &mut undone, &mut result).await {
@@ -108,7 +108,7 @@ impl UndoPass<'_> {
                 Err(UndoError::Journal(error)) => return Err(error),
                 Err(UndoError::Stuck(obstacle)) => {
                     self.record_stuck(entry, &obstacle).await?;
-                    return Ok(UndoResult { stuck: Some(format!("{}: {}", entry.instance, obstacle.why)), ..result });
+                    return Ok(UndoSummary { stuck: Some(format!("{}: {}", entry.instance, obstacle.why)), ..result });
                 }
             }
         }
@@ -121,7 +121,7 @@ impl UndoPass<'_> {
         entry: &'e StackEntry,
         instance: &mut InstanceUndo<'e>,
         undone: &mut BTreeSet<&'e Instance>,
-        result: &mut UndoResult,
+        result: &mut UndoSummary,
     ) -> Result<(), UndoError> {
         let new_counter = || CallCounter::after(self.history.instance(&entry.instance), self.session.now_ms());
         let counter = Arc::clone(instance.counter.get_or_insert_with(new_counter));
@@ -174,7 +174,7 @@ impl UndoPass<'_> {
         entry: &StackEntry,
         sent: &SentChange,
         counter: &Arc<CallCounter>,
-        result: &mut UndoResult,
+        result: &mut UndoSummary,
     ) -> Result<bool, UndoError> {
         let (instance, call) = (entry.instance.clone(), entry.call);
         self.record(Event::TakingBack { instance: instance.clone(), call, summary: sent.diff.summary.clone() }).await?;

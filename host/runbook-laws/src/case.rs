@@ -48,8 +48,8 @@ pub enum CaseError {
 struct NoFiles;
 
 impl parse::Files for NoFiles {
-    fn read(&self, path: &str) -> Result<String, String> {
-        Err(format!("a case is one file, and cannot read {path}"))
+    fn read(&self, path: &str) -> std::io::Result<String> {
+        Err(std::io::Error::other(format!("a case is one file, and cannot read {path}")))
     }
 }
 

@@ -78,7 +78,7 @@ impl Harness {
 
         let (now, once) = (irreversible(&state), irreversible(&reference.end));
         if let Some((what, _)) = now.iter().find(|(what, count)| once.get(*what) != Some(count)) {
-            return Err(broken(format!("{how}, what cannot be taken back is done another number of times: {what}")));
+            return Err(broken(format!("{how}, what cannot be undone is done another number of times: {what}")));
         }
         Ok(())
     }

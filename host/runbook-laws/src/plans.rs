@@ -34,7 +34,7 @@ impl Harness {
         trial.gaps()?;
         let records = trial.records();
         if let Some(why) = failure(&records) {
-            let breach = Breach::of(format!("apply ends well, and the plan fails: {why}"));
+            let breach = Breach::of(format!("apply succeeds, and the plan fails: {why}"));
             return Err(breach.after(calls(&records, u64::MAX)).into());
         }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use runbook_engine::run::UndoOptions;
+use runbook_engine::run::UndoRequest;
 use runbook_model::event::{Event, Verb};
 use runbook_model::history::History;
 use runbook_world::{How, Is, Kind, Node, State, Thing};
@@ -84,14 +84,14 @@ impl Harness {
         case: &'a Case,
         reference: &ReferenceRun,
         made: &SentWrite<'_>,
-    ) -> Result<(TrialRun<'a>, UndoOptions), TrialError> {
+    ) -> Result<(TrialRun<'a>, UndoRequest), TrialError> {
         let step = &made.instance.step;
         let is_end = |event: &Event| matches!(event, Event::StepFinished { instance, .. } if instance.step == *step);
         let end = reference.records.iter().rev().find(|record| is_end(&record.event));
         let trial = TrialRun::new(self, case, case.world.clone())?;
         // The crash makes the session end with an error.
         drop(trial.run_session(Verb::Exec, end.map(|record| (record.seq, How::Before))).await?);
-        Ok((trial, UndoOptions { step: Some(step.clone()), ..UndoOptions::default() }))
+        Ok((trial, UndoRequest { step: Some(step.clone()), ..UndoRequest::default() }))
     }
 }
 

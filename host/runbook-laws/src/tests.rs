@@ -148,7 +148,7 @@ fn what_was_left_excuses_what_it_touched() {
     };
     let mut state = State::default();
     state.done = vec![done(1, false, "/1"), done(2, false, "/2"), done(2, true, "/3")];
-    let leaves = |call: u32| Event::Left { instance: of("a"), call, why: "it cannot be taken back: burnt".to_owned() };
+    let leaves = |call: u32| Event::Left { instance: of("a"), call, why: "it cannot be undone: burnt".to_owned() };
     for (events, excused, said) in [
         (vec![], vec![], 0),
         (vec![intended("a", 1, &file("/1"))], vec![], 0),

@@ -9,12 +9,12 @@ use runbook_engine::journal::{self, Journal, JournalError, Start, Watcher};
 use runbook_engine::keyring::Keyring;
 use runbook_engine::options::Options;
 use runbook_engine::receipts::Receipts;
-use runbook_engine::run::{Engine, RunResult, SessionHeader, UndoOptions};
+use runbook_engine::run::{Engine, SessionHeader, SessionResult, UndoRequest};
 use runbook_engine::session::{SessionContext, SessionSetup};
-use runbook_engine::undo::UndoResult;
+use runbook_engine::undo::UndoSummary;
 use runbook_engine::vault::Vault;
 use runbook_language::plan::Uses;
-use runbook_model::call::{Call, Change, Request, SshWrite, UndoOptions as Means, WriteOp};
+use runbook_model::call::{Call, Change, Request, SshWrite, Undo as Means, WriteOp};
 use runbook_model::event::{Event, Instance, Record, RunOutcome, StepOutcome, Verb};
 use runbook_model::history::History;
 use runbook_model::redact::Redactor;
@@ -123,7 +123,7 @@ impl<'a> TrialRun<'a> {
         &self,
         verb: Verb,
         crash: Option<(u64, How)>,
-    ) -> Result<Result<RunResult, JournalError>, TrialError> {
+    ) -> Result<Result<SessionResult, JournalError>, TrialError> {
         let engine = self.engine(verb, crash)?;
         let header = SessionHeader { program: "law".to_owned(), pid: 1, ..SessionHeader::default() };
         let ended = engine.run(&self.case.runbook, self.case.inputs.clone(), header).await;
@@ -151,17 +151,17 @@ impl<'a> TrialRun<'a> {
     }
 
     /// Runs a session without a crash.
-    pub(crate) async fn run(&self, verb: Verb) -> Result<RunResult, TrialError> {
+    pub(crate) async fn run(&self, verb: Verb) -> Result<SessionResult, TrialError> {
         Ok(self.run_session(verb, None).await??)
     }
 
     /// Undoes the whole run.
-    pub(crate) async fn undo(&self) -> Result<(RunResult, UndoResult), TrialError> {
-        self.undo_some(&UndoOptions::default()).await
+    pub(crate) async fn undo(&self) -> Result<(SessionResult, UndoSummary), TrialError> {
+        self.undo_some(&UndoRequest::default()).await
     }
 
     /// Undoes a part of the run.
-    pub(crate) async fn undo_some(&self, what: &UndoOptions) -> Result<(RunResult, UndoResult), TrialError> {
+    pub(crate) async fn undo_some(&self, what: &UndoRequest) -> Result<(SessionResult, UndoSummary), TrialError> {
         let header = SessionHeader { program: "law".to_owned(), pid: 1, ..SessionHeader::default() };
         let undone = self.engine(Verb::Undo, None)?.undo(&self.case.runbook, what, header).await?;
         self.end_session(true).await;
@@ -214,8 +214,8 @@ impl ReferenceRun {
         }
         match (self.outcome, failure(&self.records)) {
             (RunOutcome::Succeeded, _) => Ok(()),
-            (_, Some(why)) => Err(TrialError::Unjudged(format!("the case does not end well: {why}"))),
-            (outcome, None) => Err(TrialError::Unjudged(format!("the case does not end well: {outcome:?}"))),
+            (_, Some(why)) => Err(TrialError::Unjudged(format!("the case does not succeed: {why}"))),
+            (outcome, None) => Err(TrialError::Unjudged(format!("the case does not succeed: {outcome:?}"))),
         }
     }
 }

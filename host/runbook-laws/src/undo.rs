@@ -20,11 +20,11 @@ impl Harness {
         if self.is_selected(WHOLE) {
             trials += 1;
             match self.undone(case, None, WHOLE).await? {
-                UndoResult::Restored(said) => notes.extend(said),
-                UndoResult::Stuck { by_hand: Some(what), .. } => {
+                UndoSummary::Restored(said) => notes.extend(said),
+                UndoSummary::Stuck { by_hand: Some(what), .. } => {
                     notes.insert(format!("declared: only a person can: {what}"));
                 }
-                UndoResult::Stuck { why, breach, .. } => {
+                UndoSummary::Stuck { why, breach, .. } => {
                     return Err(Breach { what: format!("the undo ends stuck: {why}"), ..breach }.into());
                 }
             }
@@ -36,7 +36,7 @@ impl Harness {
                 let name = trial_name(made.seq, how);
                 if self.is_selected(&name) {
                     trials += 1;
-                    if let UndoResult::Stuck { why, .. } = self.undone(case, Some((made.seq, how)), &name).await? {
+                    if let UndoSummary::Stuck { why, .. } = self.undone(case, Some((made.seq, how)), &name).await? {
                         stuck.push(format!("after {name}: {}", short(&why)));
                     }
                 }
@@ -50,7 +50,7 @@ impl Harness {
     }
 
     /// Runs the case to its end or to a crash, and undoes it.
-    async fn undone(&self, case: &Case, crash: Option<(u64, How)>, name: &str) -> Result<UndoResult, TrialError> {
+    async fn undone(&self, case: &Case, crash: Option<(u64, How)>, name: &str) -> Result<UndoSummary, TrialError> {
         let trial = TrialRun::new(self, case, case.world.clone())?;
         // The error of a run that was crashed on purpose is expected.
         let ended = trial.run_session(Verb::Exec, crash).await?;
@@ -65,7 +65,7 @@ impl Harness {
         let told = |what: String| Breach::of(format!("{when}{what}")).at(name).after(calls(&records, u64::MAX));
         if let Some(why) = unwound.stuck {
             // The earlier changes stay until a person has done the manual part.
-            return Ok(UndoResult::Stuck { by_hand: by_hand(&records), breach: told(String::new()), why });
+            return Ok(UndoSummary::Stuck { by_hand: by_hand(&records), breach: told(String::new()), why });
         }
 
         if ended.outcome != RunOutcome::Succeeded {
@@ -79,12 +79,12 @@ impl Harness {
                 return Err(told(format!("after the undo, {thing} is not as it was before: {contrast}")).into());
             }
         }
-        Ok(UndoResult::Restored(notes(&records)))
+        Ok(UndoSummary::Restored(notes(&records)))
     }
 }
 
 /// The result of an undo that breaks no law by itself.
-enum UndoResult {
+enum UndoSummary {
     /// The earlier state is restored. The strings are notes for the report.
     Restored(BTreeSet<String>),
     /// The undo is stuck.

@@ -128,7 +128,7 @@ impl MachineBackend {
             SshRead::Observe { commands } => machine.observe(commands, self, ctx).await.map(Answer::Outputs),
             SshRead::Http { request } => {
                 if !matches!(request.method.as_str(), "GET" | "HEAD") {
-                    return Err(CallError::Denied(format!("{} is not a look: only GET and HEAD are", request.method)));
+                    return Err(CallError::Denied(format!("{} is not a read: only GET and HEAD are", request.method)));
                 }
                 http::request(machine, request, Lane::Read, None, self, ctx).await.map(Answer::Http)
             }
@@ -194,7 +194,7 @@ impl MachineBackend {
                 | Prior::Process { .. }
                 | Prior::Object { .. }
                 | Prior::PodFile { .. } => {
-                    Err(CallError::Invalid(format!("{} was not looked at before it is changed", op.path)))
+                    Err(CallError::Invalid(format!("{} was not read before it is changed", op.path)))
                 }
             },
             WriteOp::Kube(_) => Err(not_a_cluster(target)),

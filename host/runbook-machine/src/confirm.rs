@@ -290,13 +290,13 @@ impl PendingChange<'_> {
                 let why = begun.map(|error| format!(": {error}")).unwrap_or_default();
                 Err(CallError::Failed(format!("{what} was not begun on {name}{why}")))
             }
-            (Decision::Reverted, Some(0)) => Err(CallError::Failed(format!("{why}; the machine took it back"))),
+            (Decision::Reverted, Some(0)) => Err(CallError::Failed(format!("{why}; the machine reverted it"))),
             (Decision::Reverted, Some(status)) => Err(CallError::Failed(format!(
-                "{why}; taking it back ended with exit code {status}{}; look at {name} before anything else is done",
+                "{why}; reverting it ended with exit code {status}{}; look at {name} before anything else is done",
                 said(&state.revert_stderr)
             ))),
             (Decision::Armed | Decision::Reverted, None) | (Decision::Armed, Some(_)) => {
-                Err(CallError::Failed(format!("{why}; taking it back has not ended yet")))
+                Err(CallError::Failed(format!("{why}; reverting it has not ended yet")))
             }
         }
     }
@@ -313,10 +313,10 @@ impl PendingChange<'_> {
         let left = until.saturating_duration_since(Instant::now()).as_secs();
         let when = match left {
             0 => format!(
-                "the machine takes it back by itself {} s after it began, so it should be as it was by now",
+                "the machine reverts it by itself {} s after it began, so it should be as it was by now",
                 self.window.as_secs()
             ),
-            left => format!("the machine takes it back by itself in {left} s"),
+            left => format!("the machine reverts it by itself in {left} s"),
         };
         if self.ctx.cancel.is_cancelled() {
             return CallError::Failed(format!("cancelled before {what} on {name} was confirmed; {when}"));

@@ -108,7 +108,7 @@ impl std::fmt::Display for GrantedPower {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}: {}", self.action, describe_power(self.call, &self.on, self.privileged))?;
         if self.irreversible {
-            f.write_str(", also what cannot be taken back")?;
+            f.write_str(", also what cannot be undone")?;
         }
         match &self.needs_receipt {
             Some(needs) => write!(f, ", with a receipt of the kind {}", needs.kind),

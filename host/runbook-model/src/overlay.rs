@@ -315,7 +315,7 @@ impl Overlay {
 }
 
 fn unknown_error(step: &str) -> CallError {
-    CallError::Unknown(format!("cannot be looked at before {step}"))
+    CallError::Unknown(format!("cannot be checked before {step}"))
 }
 
 fn unknown(step: &str) -> OverlayRead {

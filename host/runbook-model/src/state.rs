@@ -38,7 +38,7 @@ pub enum TransitionError {
     #[error("call {1} of {0} is not in effect")]
     NotInEffect(Instance, u32),
     /// An undo was sent for a change that isn't in effect.
-    #[error("call {1} of {0} is not in effect: it cannot be taken back")]
+    #[error("call {1} of {0} is not in effect: it cannot be undone")]
     NothingToUndo(Instance, u32),
     /// A change was sent again before it was answered or settled.
     #[error("call {1} of {0} is in flight already")]

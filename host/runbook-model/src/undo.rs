@@ -75,9 +75,7 @@ pub fn inverse(target: &Target, change: &Change, prior: &Prior, response: &Respo
         (WriteOp::Files(op), Prior::File(prior)) => file_inverse(target, op, prior),
         (WriteOp::Files(op), _) => Inverse::ByHand(format!("look at {}: what was there before is not known", op.path)),
         (WriteOp::Kube(_), _) => Inverse::Kube,
-        (WriteOp::Ssh(SshWrite::Reboot { .. }), _) => {
-            Inverse::Nothing("a reboot leaves nothing to take back".to_owned())
-        }
+        (WriteOp::Ssh(SshWrite::Reboot { .. }), _) => Inverse::Nothing("a reboot leaves nothing to undo".to_owned()),
         (WriteOp::Ssh(SshWrite::Confirm { commit, revert, window_ms, .. }), _) => Inverse::Command {
             op: SshWrite::Confirm {
                 commit: revert.clone(),
@@ -124,7 +122,7 @@ fn command_inverse(
         Undo::Harmless => Inverse::Nothing("leaving it as it is does no harm".to_owned()),
         Undo::Irreversible(consequence) => Inverse::Irreversible(consequence.clone()),
         Undo::ByHand(what) => {
-            let what = if what.is_empty() { format!("take back by hand: {}", effect.summary) } else { what.clone() };
+            let what = if what.is_empty() { format!("undo by hand: {}", effect.summary) } else { what.clone() };
             match failed_exit(response) {
                 None => Inverse::ByHand(what),
                 // Waiting for a person here would block the undo of all earlier changes, usually for nothing.

@@ -49,10 +49,10 @@ pub enum Conflict {
         uid: String,
     },
     /// The change can't be undone. The string says why.
-    #[error("it cannot be taken back: {0}")]
+    #[error("it cannot be undone: {0}")]
     Irreversible(String),
     /// Only a person can undo the change, with these instructions.
-    #[error("only a person can take it back: {0}")]
+    #[error("only a person can undo it: {0}")]
     ByHand(String),
     /// The journal doesn't have the state before the change.
     #[error("{0}: what was there before was not recorded")]
@@ -110,7 +110,7 @@ pub fn inverse_writes(op: &KubeWrite, prior: &Prior, current: Option<&Value>) ->
                 argv: argv.clone(),
                 stdin: Vec::new().into(),
                 done_when: None,
-                undo: PodUndo::ByHand("it took another change back".to_owned()),
+                undo: PodUndo::ByHand("it undid another change".to_owned()),
             }]),
             PodUndo::Harmless => Ok(Vec::new()),
             PodUndo::Irreversible(consequence) => Err(Conflict::Irreversible(consequence.clone())),
@@ -118,7 +118,7 @@ pub fn inverse_writes(op: &KubeWrite, prior: &Prior, current: Option<&Value>) ->
         },
         KubeWrite::CopyIn { pod, container, source, path } => undo_copy(pod, container.as_ref(), source, path, prior),
         KubeWrite::PutBack { path, .. } => {
-            Err(Conflict::Irreversible(format!("{path} was put back by an undo, and undos are not taken back")))
+            Err(Conflict::Irreversible(format!("{path} was put back by an undo, and undos are not undone")))
         }
     }
 }
@@ -377,7 +377,7 @@ fn refuse_loss(object: &ObjectRef, patch: &Value, current: &Value) -> Result<(),
     match text(patch, RECLAIM_POLICY) {
         Some(policy) if current["kind"] == "PersistentVolume" && policy != "Retain" && !is_bound => {
             Err(Conflict::Irreversible(format!(
-                "no claim holds {object} any more, and with its former reclaim policy {policy} \
+                "no PVC holds {object} any more, and with its former reclaim policy {policy} \
                  its data would be deleted"
             )))
         }

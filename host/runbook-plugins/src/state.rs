@@ -194,8 +194,8 @@ fn poll_in_runtime<T>(
 fn describe_request(request: &Request) -> String {
     let what = match &request.call {
         Call::Read(ReadOp::Ssh(_)) => "an observation",
-        Call::Read(ReadOp::Files(_)) => "a look at files",
-        Call::Read(ReadOp::Kube(_)) => "a look at Kubernetes objects",
+        Call::Read(ReadOp::Files(_)) => "reading files",
+        Call::Read(ReadOp::Kube(_)) => "reading Kubernetes objects",
         Call::Change(change) => return format!("{:?} on {}", change.effect.summary, request.target),
         Call::Note(Note::Pause { .. }) => return "a pause".to_owned(),
         Call::Note(_) => return "the journal".to_owned(),

@@ -321,7 +321,7 @@ mod tests {
             planned("sync", "run sync", true, false),
             finished("sync", StepOutcome::Changed, ""),
             planned("conf", "write a", false, true),
-            finished("conf", StepOutcome::MayChange, "cannot be looked at before sync"),
+            finished("conf", StepOutcome::MayChange, "cannot be checked before sync"),
         ];
         assert!(learn(&mut DriftState::default(), 1, events).is_empty());
     }

@@ -81,9 +81,9 @@ fn a_failed_run_that_was_undone_has_nothing_in_effect() {
     assert!(motd.is_undone());
     let works: Vec<Activity> = motd.spans.iter().map(|span| span.activity).collect();
     assert_eq!(works, [Activity::Ended(StepOutcome::Failed), Activity::Undoing]);
-    let inverse = motd.changes.iter().find(|change| change.undoes == Some(1)).expect("it was taken back");
+    let inverse = motd.changes.iter().find(|change| change.undoes == Some(1)).expect("it was undone");
     assert_eq!(inverse.status, ChangeStatus::Made);
-    assert_eq!(report.changes(), (3, 3), "what a failed command may have done was taken back, too");
+    assert_eq!(report.changes(), (3, 3), "what a failed command may have done was undone, too");
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn what_an_undo_left_is_told_from_what_stays() {
     let motd = on("motd", "node1");
     let mut records = journals::failed_and_undone();
     let place = records.iter().position(|record| matches!(record.event, Event::TakenBack { call: 2, .. }));
-    let place = place.expect("the command was taken back");
+    let place = place.expect("the command was undone");
     records[place].event = Event::Left { instance: motd, call: 2, why: "it does no harm".into() };
     let left = report(records.clone());
     assert_eq!(left.status, RunStatus::FailedUndone { left: 1 });
@@ -140,7 +140,7 @@ fn what_a_person_did_is_no_recovery() {
     assert_eq!(notes, [(Verb::Exec, false), (Verb::Done, true), (Verb::Undo, false)]);
     let registry = report.rows().find(|row| row.instance == on("registry", "node1")).expect("it was run");
     assert_eq!(registry.by_hand.as_deref(), Some("edited hosts.toml by hand"));
-    assert_eq!(registry.changes[0].status, ChangeStatus::Left("a restart is not taken back".to_owned()));
+    assert_eq!(registry.changes[0].status, ChangeStatus::Left("a restart is not undone".to_owned()));
 }
 
 #[test]

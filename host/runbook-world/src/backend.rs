@@ -6,8 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use runbook_engine::clock;
 use runbook_model::call::{CallError, ChangeOutcome, Prior, ReadOp, Response, Target, WriteOp};
-use runbook_traits::backend::DueNote;
-use runbook_traits::backend::{Backend, CallContext, ChangeMark, RunLiveness};
+use runbook_traits::backend::{Backend, CallContext, ChangeMark, DueNote, RunLiveness};
 
 use crate::World;
 use crate::files::{self, FileContext};

@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 use runbook_model::call::{CallError, Output, Prior, Target, WriteOp};
 use runbook_model::delta::comparable;
 use runbook_model::event::Instance;
-use runbook_traits::backend::CallContext;
-use runbook_traits::backend::DueNote;
+use runbook_traits::backend::{CallContext, DueNote};
 use serde_json::Value;
 
 use crate::kube::Cluster;

@@ -7,7 +7,7 @@ use runbook_controller::{clock, notify};
 use runbook_model::exit_code;
 use runbook_model::words::count;
 use runbook_report::drift::{DriftState, lines};
-use runbook_report::sheet::word;
+use runbook_report::sheet::shell_quote;
 
 use crate::display::{ago, hint, print};
 use crate::{args, frontend};
@@ -54,7 +54,7 @@ pub(crate) async fn run(args: args::Drift) -> Result<u8, ControllerError> {
             notify::send(to, message).await.map_err(|error| error.hint("the next run tells it again"))?;
         } else if is_shown {
             let soon = (now.to_zoned(clock::local_time()).date()).saturating_add(1.month());
-            let step = word(&first.instance.step);
+            let step = shell_quote(&first.instance.step);
             hint(&format!("runbook drift {arguments} --accept {step} --until {soon} says nothing about it until then"));
         }
     }
@@ -65,13 +65,13 @@ pub(crate) async fn run(args: args::Drift) -> Result<u8, ControllerError> {
 /// Formats the runbook, inputs and selection as arguments. Each combination has its own known differences, so a
 /// suggested command must repeat all of them.
 fn arguments(inputs: &args::Inputs) -> String {
-    let mut arguments = word(&inputs.file.to_string_lossy());
+    let mut arguments = shell_quote(&inputs.file.to_string_lossy());
     let vars = inputs.vars.iter().map(|(name, value)| ("--var", format!("{name}={value}")));
     let lists = [("--only", &inputs.only), ("--tags", &inputs.tags), ("--skip-tags", &inputs.skip_tags)];
     let lists = lists.into_iter().filter(|(_, list)| !list.is_empty()).map(|(option, list)| (option, list.join(",")));
     let from = inputs.from.iter().map(|from| ("--from", from.clone()));
     for (option, value) in vars.chain(lists).chain(from) {
-        arguments = format!("{arguments} {option} {}", word(&value));
+        arguments = format!("{arguments} {option} {}", shell_quote(&value));
     }
     arguments
 }

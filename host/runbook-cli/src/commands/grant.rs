@@ -111,7 +111,7 @@ fn show(
 fn show_ask(out: &mut impl Write, action: &str, ask: &Ask, granted: &[GrantedPower]) -> io::Result<()> {
     let (dim, good, perhaps) = (Styles::DIM, Styles::CHANGE, Styles::PERHAPS);
     let power = GrantedPower::of(action, ask);
-    let words = safe(&consent::words(ask.call, &ask.on, ask.privileged));
+    let words = safe(&consent::describe_power(ask.call, &ask.on, ask.privileged));
     let is_new = consent::missing(std::slice::from_ref(&power), granted).len() == 1;
     if is_new {
         writeln!(out, "    {good}+ {words}{good:#}")?;
@@ -123,7 +123,7 @@ fn show_ask(out: &mut impl Write, action: &str, ask: &Ask, granted: &[GrantedPow
         writeln!(out, "        {perhaps}runs during plan, too{perhaps:#}")?;
     }
     if let Some(consequence) = &ask.irreversible {
-        writeln!(out, "        {perhaps}cannot be taken back: {}{perhaps:#}", safe(consequence))?;
+        writeln!(out, "        {perhaps}cannot be undone: {}{perhaps:#}", safe(consequence))?;
     }
     Ok(())
 }

@@ -57,13 +57,13 @@ fn is_undoing(history: &History) -> bool {
 /// Describes the state of a run, in words that follow its name.
 fn describe_state(history: &History) -> &'static str {
     let (state, undoing) = (&history.state, is_undoing(history));
-    match history.carried_out.or(state.finished()) {
+    match history.exec_outcome.or(state.finished()) {
         _ if state.is_abandoned() => "was abandoned",
         _ if state.finished().is_none() => "is unfinished",
         _ if undoing && !history.stuck.is_empty() => "is stuck: its undo needs you",
-        _ if undoing || (history.carried_out.is_none() && history.step.is_some()) => "is partly undone",
-        _ if history.carried_out.is_none() && history.verb == Some(Verb::Redo) => "was redone",
-        _ if history.carried_out.is_none() => "was undone",
+        _ if undoing || (history.exec_outcome.is_none() && history.step.is_some()) => "is partly undone",
+        _ if history.exec_outcome.is_none() && history.verb == Some(Verb::Redo) => "was redone",
+        _ if history.exec_outcome.is_none() => "was undone",
         None => "is unfinished",
         Some(RunOutcome::Succeeded) => "is finished",
         Some(RunOutcome::Failed) => "failed",
@@ -76,7 +76,7 @@ fn describe_state(history: &History) -> &'static str {
 fn write_steps(out: &mut impl Write, history: &History) -> std::io::Result<()> {
     let (state, dim) = (&history.state, Styles::DIM);
     let mut outcomes: HashMap<&str, Option<StepOutcome>> = HashMap::new();
-    for (instance, past) in &history.past {
+    for (instance, past) in &history.instances {
         let worst = outcomes.entry(instance.step.split(['/', '[']).next().unwrap_or_default()).or_default();
         *worst = (*worst).max(past.ended.as_ref().map(|ended| ended.outcome));
     }
@@ -130,7 +130,7 @@ fn write_commands(out: &mut impl Write, run: &str, history: &History) -> std::io
             writeln!(out, "  runbook resume {run}   runs it again")?;
         }
         match history.in_effect(true).next() {
-            Some(_) => writeln!(out, "  runbook undo {run} --redo   takes the undo back"),
+            Some(_) => writeln!(out, "  runbook undo {run} --redo   reverts the undo"),
             None => Ok(()),
         }
     } else if history.is_complete() {
@@ -142,7 +142,7 @@ fn write_commands(out: &mut impl Write, run: &str, history: &History) -> std::io
         match history.in_effect(false).next() {
             Some(_) => writeln!(out, "  runbook undo {run}     undoes what it did"),
             None if history.in_effect(true).next().is_some() => {
-                writeln!(out, "  runbook undo {run} --redo   takes the undo back")
+                writeln!(out, "  runbook undo {run} --redo   reverts the undo")
             }
             None => Ok(()),
         }
@@ -161,7 +161,7 @@ fn unfinished_items(history: &History) -> impl Iterator<Item = String> + '_ {
     let state = &history.state;
     let last = |id: &(Instance, u32)| history.stack.iter().rev().find(|entry| entry.id() == *id);
     let words = |entry: Option<&StackEntry>| match entry {
-        Some(entry) => match entry.made() {
+        Some(entry) => match entry.sent() {
             Some(made) => made.diff.summary.clone(),
             None => entry.change().map(|change| change.effect.summary.clone()).unwrap_or_default(),
         },
@@ -170,9 +170,9 @@ fn unfinished_items(history: &History) -> impl Iterator<Item = String> + '_ {
     let doubt = state.in_doubt().map(move |id| {
         format!("in doubt: {} {}: there was no answer, so it may or may not have been done", id.0, words(last(id)))
     });
-    let waits = history.waiting().map(|entry| {
+    let waits = history.pending_deferred().map(|entry| {
         let what = entry.change().map(|change| change.effect.summary.clone()).unwrap_or_default();
-        format!("waiting for its time: {} {what}", entry.instance)
+        format!("deferred: {} {what}", entry.instance)
     });
     let blocks = state.blocks().map(|block| format!("the block {block} hasn't ended"));
     doubt.chain(waits).chain(blocks)

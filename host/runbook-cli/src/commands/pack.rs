@@ -114,7 +114,7 @@ fn show(out: &mut impl Write, pack: &Pack) -> io::Result<()> {
         for action in &plugin.actions {
             writeln!(out, "  {}/{}", plugin.name, action.name)?;
             for ask in &action.asks {
-                let words = safe(&consent::words(ask.call, &ask.on, ask.privileged));
+                let words = safe(&consent::describe_power(ask.call, &ask.on, ask.privileged));
                 writeln!(out, "    asks {words}  {dim}{}{dim:#}", safe(&ask.reason))?;
             }
         }

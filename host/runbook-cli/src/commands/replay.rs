@@ -48,8 +48,8 @@ fn print_call(traced: &TracedCall<'_>) {
     let result = match result {
         TracedResult::Read(micros) => took(*micros),
         TracedResult::Changed(micros) => format!("{}, a change", took(*micros)),
-        TracedResult::Unchanged => "was so already".to_owned(),
-        TracedResult::Deferred => "waits for its time".to_owned(),
+        TracedResult::Unchanged => "not needed".to_owned(),
+        TracedResult::Deferred => "deferred".to_owned(),
         TracedResult::Denied(reason) => safe(reason),
         TracedResult::Lost => "its answer was lost".to_owned(),
     };
@@ -58,7 +58,9 @@ fn print_call(traced: &TracedCall<'_>) {
     print(&format!("{dim}{seconds:>5}.{millis:03}{dim:#} {instance} #{call}  {request}  {dim}{result}{dim:#}"));
 
     let grant = match ask {
-        Some(ask) => format!("{} — {}", safe(&consent::words(ask.call, &ask.on, ask.privileged)), safe(&ask.reason)),
+        Some(ask) => {
+            format!("{} — {}", safe(&consent::describe_power(ask.call, &ask.on, ask.privileged)), safe(&ask.reason))
+        }
         None => "no grant is needed, or none is left that gives it".to_owned(),
     };
     print(&format!("          {dim}{grant}{dim:#}"));

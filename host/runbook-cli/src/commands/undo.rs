@@ -20,7 +20,7 @@ pub(crate) async fn run(args: args::Undo) -> Result<u8, ControllerError> {
     };
     let UndoResult { run, session } = run::undo(options, &frontend::with_progress(args.json)).await?;
     let Some((ended, unwound)) = session else {
-        let what = if args.redo { "it has no undo to take back" } else { "nothing that it changed is left" };
+        let what = if args.redo { "it has no undo to revert" } else { "nothing that it changed is left" };
         print(&format!("nothing to undo in the run {run}: {what}"));
         if args.run.is_none() {
             hint("runbook runs lists earlier ones; runbook undo RUN undoes one of them");
@@ -43,7 +43,8 @@ pub(crate) async fn run(args: args::Undo) -> Result<u8, ControllerError> {
     }
     if !args.json {
         unwound.notes.iter().for_each(|note| print(&format!("note: {}", safe(note))));
-        print(&format!("{word}: {} changes taken back, {} left as they are", unwound.taken_back, unwound.left));
+        // Scripts read this last line, so its wording stays.
+        print(&format!("{word}: {} changes taken back, {} left as they are", unwound.undone, unwound.left));
     }
     Ok(if unwound.cancelled { exit_code::CANCELLED } else { exit_code::of(ended.outcome) })
 }

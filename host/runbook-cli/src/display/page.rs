@@ -55,9 +55,9 @@ impl RunPage {
             }
             Event::Settled { instance, why, .. } => self.note(instance, format!("it was in doubt: {why}")),
             Event::Lost { instance, error, .. } => self.note(instance, format!("in doubt: {error}")),
-            Event::Diverged { instance, why, .. } => self.note(instance, format!("looked at from its start: {why}")),
+            Event::Diverged { instance, why, .. } => self.note(instance, format!("started over: {why}")),
             Event::Stuck { instance, why, .. } => self.note(instance, format!("it needs a person: {why}")),
-            Event::TakenBack { instance, how, .. } => self.note(instance, format!("taken back: {how}")),
+            Event::TakenBack { instance, how, .. } => self.note(instance, format!("undone: {how}")),
             Event::Left { instance, why, .. } => self.note(instance, format!("left as it is: {why}")),
             Event::Overridden { instance, conflict, .. } => self.note(instance, format!("overwritten: {conflict}")),
             Event::Drilled { instance, fault, .. } => self.note(instance, format!("a drill: {fault}")),

@@ -10,15 +10,14 @@ use async_trait::async_trait;
 use runbook_kube::{Dial, Stream};
 use runbook_language::plan::{Host, Transport as HostTransport};
 use runbook_language::prepare;
+use runbook_machine::backend::MachineBackend;
+use runbook_machine::connector::{Become, Connector};
+use runbook_machine::transport::Transport;
+use runbook_machine::transport::local::LocalTransport;
 use runbook_model::call::CallError;
-use runbook_ssh::auth::{PERSON, Prompts as SshPrompts};
-use runbook_ssh::backend::SshBackend;
-use runbook_ssh::r#become::Become;
+use runbook_ssh::auth::{PROMPT_TIMEOUT, Prompts as SshPrompts};
 use runbook_ssh::client::RusshTransport;
-use runbook_ssh::connect::{ConnectOptions, Endpoint, Later, connect};
-use runbook_ssh::local::LocalTransport;
-use runbook_ssh::machine::Connector;
-use runbook_ssh::transport::Transport;
+use runbook_ssh::connect::{ConnectOptions, Endpoint, LaterAddresses, connect};
 use runbook_traits::backend::Backend;
 use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
@@ -28,7 +27,7 @@ use crate::inventory::Inventory;
 
 /// The backend for machines, together with the connector that it uses.
 pub(super) struct Machines {
-    backend: SshBackend,
+    backend: MachineBackend,
     connector: Arc<HostConnector>,
 }
 
@@ -37,7 +36,7 @@ impl Machines {
         let ssh = ConnectOptions::from_env(Arc::new(LoginPrompts { prompts, cancel }));
         let here: Arc<dyn Transport> = Arc::new(LocalTransport::new(None));
         let connector = Arc::new(HostConnector { inventory, ssh, moved: Mutex::default() });
-        Self { backend: SshBackend::new(Arc::clone(&connector) as _, here), connector }
+        Self { backend: MachineBackend::new(Arc::clone(&connector) as _, here), connector }
     }
 
     pub(super) fn backend(&self) -> &dyn Backend {
@@ -79,7 +78,7 @@ impl HostConnector {
         Endpoint {
             name: host.name.clone(),
             addresses: address.iter().chain(others).cloned().collect(),
-            later: Later { first: host.addresses.first().cloned().unwrap_or_default(), addresses: later },
+            later: LaterAddresses { first: host.addresses.first().cloned().unwrap_or_default(), addresses: later },
             port: host.port,
             user: host.user.clone(),
             identity_file: host.identity_file.as_ref().map(path),
@@ -202,6 +201,6 @@ impl SshPrompts for LoginPrompts {
         if !self.prompts.is_interactive() {
             return None;
         }
-        self.cancel.run_until_cancelled(self.prompts.ask_for_login(question, echo, PERSON)).await.flatten()
+        self.cancel.run_until_cancelled(self.prompts.ask_for_login(question, echo, PROMPT_TIMEOUT)).await.flatten()
     }
 }

@@ -97,7 +97,7 @@ pub(super) fn seal(loaded: &LoadedRunbook, keys: &[PathBuf], frontend: &Frontend
 
     let salt: [u8; 16] = rand::random();
     let vault = Vault::with_passphrase(&passphrase(true, frontend)?, &salt).map_err(ControllerError::internal)?;
-    let sealed = vault.keep(&secrets).map_err(ControllerError::internal)?;
+    let sealed = vault.store(&secrets).map_err(ControllerError::internal)?;
     serde_json::to_vec(&SecretsFile { version: 1, salt: STANDARD.encode(salt), sealed })
         .map_err(ControllerError::internal)
 }
@@ -116,7 +116,7 @@ pub fn unseal(file: &Path, folder: &Path, frontend: &Frontend) -> Result<(), Con
     let secrets: BundleSecrets = loop {
         tries += 1;
         let vault = Vault::with_passphrase(&passphrase(false, frontend)?, &salt).map_err(ControllerError::internal)?;
-        match vault.recall(&sealed) {
+        match vault.load(&sealed) {
             Ok(secrets) => break secrets,
             Err(_) if tries < 3 && std::env::var_os(PASSPHRASE_VARIABLE).is_none() => {
                 frontend.hint("that isn't the passphrase; try again");

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_engine::compare;
-use runbook_engine::run::Actions as _;
+use runbook_engine::options::Actions as _;
 use runbook_language::plan::Runbook;
 use runbook_model::call::{
     Call, Change, Command, Effect, FileWant, FilesWrite, KubeRead, KubeWrite, ObjectRef, ReadOp, Request, SshRead,
@@ -51,7 +51,7 @@ impl<'a> AskFinder<'a> {
     pub(crate) fn of(&self, instance: &Instance, request: &Request) -> Option<(UsedAction<'a>, &'a Ask)> {
         let AttemptStart { inputs, roles } = self.started.get(instance)?;
         let step = *self.runbook.trail(&instance.step)?.last()?;
-        let used = compare::Use::of(step)?;
+        let used = compare::ActionUse::of(step)?;
         let (plugin, name) = (used.plugin, used.action);
         let (action, consent) = self.catalog.action(plugin, name)?;
         let passed = compare::grants(used, action, consent, inputs, roles).check(request).ok()?;

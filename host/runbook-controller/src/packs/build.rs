@@ -20,9 +20,9 @@ use crate::plugin::PluginProject;
 struct PackFiles<'a>(&'a Pack);
 
 impl Files for PackFiles<'_> {
-    fn read(&self, path: &str) -> Result<String, String> {
-        let bytes = self.0.file(path).ok_or("it is no file of the pack")?;
-        String::from_utf8(bytes.to_vec()).map_err(|error| error.to_string())
+    fn read(&self, path: &str) -> std::io::Result<String> {
+        let bytes = self.0.file(path).ok_or_else(|| std::io::Error::other("it is no file of the pack"))?;
+        String::from_utf8(bytes.to_vec()).map_err(std::io::Error::other)
     }
 }
 

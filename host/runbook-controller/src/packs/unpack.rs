@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use runbook_model::pack_source::PackSource;
 use runbook_packs::lock::is_lock_path;
 use runbook_packs::pack::Pack;
-use runbook_packs::store::Kept;
+use runbook_packs::store::StoredPack;
 use runbook_packs::trust::Trusted;
 
 use super::{list, verify};
@@ -64,7 +64,7 @@ fn locate(named: &Path) -> Result<PathBuf, ControllerError> {
     }
     let Ok(PackSource::Stored(reference)) = PackSource::parse(&source) else { return Ok(named.to_owned()) };
     let kept = list()?;
-    let matches = |pack: &&Kept| {
+    let matches = |pack: &&StoredPack| {
         reference.is_of(&pack.name)
             && reference.version().is_none_or(|version| version == pack.version.to_string())
             && reference.digest.as_ref().is_none_or(|digest| digest == pack.digest.as_str())

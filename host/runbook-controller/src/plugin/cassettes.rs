@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use runbook_engine::compare::{Compared, Use};
+use runbook_engine::compare::{ActionUse, Comparison};
 use runbook_engine::vault::Vault;
 use runbook_language::parse::{Component, Mentions};
-use runbook_model::cassette::{Cassette, LARGEST, manifest_digest};
+use runbook_model::cassette::{Cassette, MAX_CASSETTE_BYTES, manifest_digest};
 use runbook_model::event::Instance;
 
 use crate::catalog::Catalog;
@@ -23,7 +23,7 @@ pub struct CassettePlayer {
 /// The result of replaying one cassette.
 pub struct CassetteResult {
     /// The comparison for each recorded attempt.
-    pub attempts: Vec<(Instance, Compared)>,
+    pub attempts: Vec<(Instance, Comparison)>,
     /// The plugin's version at the time of the recording, if its manifest has changed since.
     pub other_version: Option<String>,
 }
@@ -48,8 +48,8 @@ impl CassettePlayer {
         let shown = file.display();
         let wrong = |error: String| ControllerError::invalid(format!("{shown}: {error}"));
         let size = std::fs::metadata(file).map_err(|error| wrong(error.to_string()))?.len();
-        if size > LARGEST as u64 {
-            return Err(wrong(format!("it is larger than {} MiB", LARGEST >> 20)));
+        if size > MAX_CASSETTE_BYTES as u64 {
+            return Err(wrong(format!("it is larger than {} MiB", MAX_CASSETTE_BYTES >> 20)));
         }
         let text = std::fs::read_to_string(file).map_err(|error| wrong(error.to_string()))?;
         let cassette = Cassette::read(&text).map_err(|error| wrong(error.to_string()))?;
@@ -58,8 +58,8 @@ impl CassettePlayer {
         }
 
         let (attempts, history) = cassette.attempts().map_err(|error| wrong(error.to_string()))?;
-        let vault = Vault::fleeting().map_err(ControllerError::internal)?;
-        let used = Use {
+        let vault = Vault::ephemeral().map_err(ControllerError::internal)?;
+        let used = ActionUse {
             plugin: name,
             action: &cassette.action,
             cluster: cassette.cluster.as_deref(),

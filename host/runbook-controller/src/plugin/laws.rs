@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use runbook_engine::run::Actions;
+use runbook_engine::options::Actions;
 use runbook_language::parse::{Component, Mentions};
 use runbook_laws::{Case, CaseError, Harness, Judgement, Law};
 use runbook_model::consent::Consent;

@@ -173,7 +173,7 @@ impl PluginProject {
         let wrong =
             |error: String| ControllerError::invalid(format!("{}: {error}", self.dir.join("plugin.toml").display()));
         let read = |file: &str| fs::read_to_string(self.dir.join(file)).map_err(|error| format!("{file}: {error}"));
-        let (text, _) = with_files(&self.manifest, read).map_err(wrong)?;
+        let (text, _) = with_files(&self.manifest, read).map_err(|error| wrong(error.to_string()))?;
         let manifest = runbook_packs::from_toml(&text).map_err(|error| wrong(error.to_string()))?;
         let json = serde_json::to_string(&manifest).map_err(ControllerError::internal)?;
         let written = fs::create_dir_all(self.dir.join("build"));

@@ -87,11 +87,11 @@ pub(super) fn check(runbook: &Runbook) -> Result<Vec<(ReadyCheck, Option<Receipt
         });
         let trial = trials.map(|receipt| now.saturating_sub(made_at(receipt))).min();
         let tried = match trial {
-            Some(tried) if tried == old => ", and were restored on trial".to_owned(),
-            Some(tried) => format!("; the last that were restored on trial are {} old", age(tried)),
-            None => "; never restored on trial".to_owned(),
+            Some(tried) if tried == old => ", with a test restore".to_owned(),
+            Some(tried) => format!("; the last backup with a test restore is {} old", age(tried)),
+            None => "; no test restore yet".to_owned(),
         };
-        let found = format!("its data are {} old{tried}", age(old));
+        let found = format!("the last backup is {} old{tried}", age(old));
 
         let check = match needs.max_age_ms {
             Some(limit) if old > limit => {
@@ -99,7 +99,7 @@ pub(super) fn check(runbook: &Runbook) -> Result<Vec<(ReadyCheck, Option<Receipt
                 ReadyCheck::bad(Readiness::Missing, what, found, advice)
             }
             _ if needs.kind == "backup" && trial.is_none_or(|tried| tried > STALE_AFTER) => {
-                ReadyCheck::bad(Readiness::Doubtful, what, found, "restore it on trial: `runbook explain backup/prove`")
+                ReadyCheck::bad(Readiness::Doubtful, what, found, "make a test restore: `runbook explain backup/prove`")
             }
             _ => ReadyCheck::good(what, found),
         };

@@ -36,7 +36,7 @@ pub(super) async fn steps_with_nothing_to_do(
 fn steps_to_plan(session: &Session, asking: &[String], past: &History) -> BTreeSet<String> {
     let outermost = |path: &str| path.split(['/', '[']).next().unwrap_or(path).to_owned();
     let mut is_done: BTreeMap<&str, bool> = BTreeMap::new();
-    for (instance, past) in &past.past {
+    for (instance, past) in &past.instances {
         let outcome = past.ended.as_ref().map(|ended| ended.outcome);
         *is_done.entry(&instance.step).or_insert(true) &=
             matches!(outcome, Some(StepOutcome::Changed | StepOutcome::Unchanged));

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use runbook_engine::run::Actions;
+use runbook_engine::options::Actions;
 use runbook_language::plan::{Confirm, Runbook, Step, Uses};
 use runbook_model::history::History;
 
@@ -110,7 +110,7 @@ impl OpenQuestions {
 
 /// Returns the steps that need no question in a resumed run, because they have ended or were confirmed.
 fn settled_steps(past: &History) -> HashSet<&str> {
-    let steps = |ended: bool| past.past.iter().filter(move |(_, past)| past.ended.is_some() == ended);
+    let steps = |ended: bool| past.instances.iter().filter(move |(_, past)| past.ended.is_some() == ended);
     let open: HashSet<&str> = steps(false).map(|(instance, _)| instance.step.as_str()).collect();
     let ended = steps(true).map(|(instance, _)| instance.step.as_str()).filter(|step| !open.contains(step));
     ended.chain(past.confirmed.iter().map(String::as_str)).collect()

@@ -9,7 +9,7 @@ use runbook_model::delta::sha256;
 use runbook_model::event::Verb;
 use runbook_model::history::History;
 
-use crate::engine::SessionSetup;
+use crate::engine::SessionStart;
 use crate::error::ControllerError;
 use crate::frontend::Frontend;
 use crate::gate::ApprovalGate;
@@ -68,8 +68,8 @@ impl ReopenedRun {
     }
 
     /// Describes the run's next session.
-    pub(super) fn setup(self, verb: Verb, gate: ApprovalGate, frontend: &Frontend) -> SessionSetup {
-        let mut setup = SessionSetup::new(verb, self.run, self.folder, gate, frontend);
+    pub(super) fn setup(self, verb: Verb, gate: ApprovalGate, frontend: &Frontend) -> SessionStart {
+        let mut setup = SessionStart::new(verb, self.run, self.folder, gate, frontend);
         setup.file = Some(self.file);
         setup.past = self.past;
         setup.run_lock = Some(self.run_lock);

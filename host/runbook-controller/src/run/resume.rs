@@ -36,7 +36,7 @@ pub struct ResumeOptions {
 pub async fn resume(options: ResumeOptions, frontend: &Frontend) -> Result<RunResult, ControllerError> {
     let (run, key) = (run_folders::find_open(options.run.as_deref())?, dirs::key()?);
     // This is checked before the run is opened, which would create a new key.
-    if !key.exists() && run_folders::history(&run).is_ok_and(|history| !history.past.is_empty()) {
+    if !key.exists() && run_folders::history(&run).is_ok_and(|history| !history.instances.is_empty()) {
         return Err(run_folders::other_key(&key));
     }
     let mut opened = ReopenedRun::new(run.clone(), options.moved_runbook.as_deref(), frontend)?;
@@ -44,7 +44,7 @@ pub async fn resume(options: ResumeOptions, frontend: &Frontend) -> Result<RunRe
         return Err(ControllerError::usage(format!("the run {run} is finished: there is nothing to resume"))
             .hint(format!("runbook exec {} starts a new one", opened.settings.path.display())));
     }
-    if !opened.past.past.is_empty() && opened.settings.has_other_key(&opened.folder)? {
+    if !opened.past.instances.is_empty() && opened.settings.has_other_key(&opened.folder)? {
         return Err(run_folders::other_key(&key));
     }
 

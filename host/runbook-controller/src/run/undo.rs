@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use runbook_engine::drill::Faults;
-use runbook_engine::run::{Ended, Undo, Unwound};
+use runbook_engine::run::{SessionResult, UndoRequest};
+use runbook_engine::undo::UndoSummary;
 use runbook_model::event::Verb;
 use runbook_model::history::History;
 
@@ -39,7 +40,7 @@ pub struct UndoResult {
     /// The name of the run.
     pub run: String,
     /// The outcome of the session and the counts of changes. `None` if there was nothing to undo.
-    pub session: Option<(Ended, Unwound)>,
+    pub session: Option<(SessionResult, UndoSummary)>,
 }
 
 /// Undoes a run, the last change first.
@@ -48,7 +49,10 @@ pub async fn undo(options: UndoOptions, frontend: &Frontend) -> Result<UndoResul
     let opened = ReopenedRun::new(run.clone(), options.moved_runbook.as_deref(), frontend)?;
     // A run that crashed before its first change still holds its targets, and the undo releases them.
     let is_open = !options.redo && options.step.is_none() && opened.past.state.holds_targets();
-    if !is_open && opened.past.in_effect(options.redo).next().is_none() && opened.past.waiting().next().is_none() {
+    if !is_open
+        && opened.past.in_effect(options.redo).next().is_none()
+        && opened.past.pending_deferred().next().is_none()
+    {
         return Ok(UndoResult { run, session: None });
     }
     if let Some(step) = options.step.as_deref().filter(|step| !has_step_or_block(&opened.past, &opened.settings, step))
@@ -66,7 +70,7 @@ pub async fn undo(options: UndoOptions, frontend: &Frontend) -> Result<UndoResul
     setup.faults = options.faults;
 
     let active = ActiveSession::start(setup, session, frontend)?;
-    let result = active.undo(&Undo { step: options.step, force: options.force, redo: options.redo }).await;
+    let result = active.undo(&UndoRequest { step: options.step, force: options.force, redo: options.redo }).await;
     active.close().await;
     locks.release(holds_targets(&run, result.as_ref().ok().map(|(ended, _)| ended)));
     Ok(UndoResult { run, session: Some(result.map_err(journal_error)?) })
@@ -84,5 +88,5 @@ pub fn repeat_undo_command(run: &str, history: &History) -> String {
 }
 
 fn has_step_or_block(past: &History, settings: &RunSettings, step: &str) -> bool {
-    past.past.keys().any(|instance| instance.is_of(step)) || settings.runbook.block(step).is_some()
+    past.instances.keys().any(|instance| instance.is_of(step)) || settings.runbook.block(step).is_some()
 }

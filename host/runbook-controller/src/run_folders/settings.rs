@@ -59,7 +59,7 @@ impl RunSettings {
         let path = folder.join(SETTINGS_FILE);
         let text = match makes_secrets(&self.runbook) {
             true => {
-                let kept = vault.keep(self).map_err(ControllerError::internal)?;
+                let kept = vault.store(self).map_err(ControllerError::internal)?;
                 serde_json::to_vec(&EncryptedSettings { sealed: kept })
             }
             false => serde_json::to_vec(self),
@@ -84,7 +84,7 @@ impl RunSettings {
         let unreadable =
             |error: &dyn std::fmt::Display| ControllerError::invalid(format!("{}: {error}", path.display()));
         let mut settings: Self = match serde_json::from_slice(&text) {
-            Ok(EncryptedSettings { sealed }) => vault(&folder)?.recall(&sealed).map_err(|error| unreadable(&error))?,
+            Ok(EncryptedSettings { sealed }) => vault(&folder)?.load(&sealed).map_err(|error| unreadable(&error))?,
             Err(_) => serde_json::from_slice(&text).map_err(|error| unreadable(&error))?,
         };
 

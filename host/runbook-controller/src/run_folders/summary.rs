@@ -102,7 +102,7 @@ fn undo_outcome(records: &[Record]) -> Option<&'static str> {
     });
     let report = (verb == Some(Verb::Undo)).then(|| Report::of(records.iter().cloned()));
     let report = report?.ok()?;
-    Some(if matches!(report.standing, RunStatus::Undone { .. }) { UNDONE } else { report.outcome() })
+    Some(if matches!(report.status, RunStatus::Undone { .. }) { UNDONE } else { report.outcome() })
 }
 
 /// Returns the summaries of these runs, in the same order. A damaged journal only gives an error for its own run.

@@ -116,7 +116,7 @@ impl Task<'_> {
             }
             // The step may well succeed once the earlier steps have prepared its target.
             (Err(PluginError::Call(error)), Some(pending)) if pending.may_remove(&error, &calls) => {
-                let reason = format!("cannot be looked at before {} ({error})", pending.step);
+                let reason = format!("cannot be checked before {} ({error})", pending.step);
                 Prediction {
                     result: InstanceResult::without_outputs(StepOutcome::MayChange, reason),
                     is_complete: false,

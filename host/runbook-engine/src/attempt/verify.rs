@@ -28,14 +28,18 @@ impl Task<'_> {
             Ok(_) => {}
             // A check can't see past a change that runs every time, such as a command without a guard.
             Err(PluginError::Call(CallError::Unknown(_))) if has_repeating => {}
-            Err(error) => left.push(format!("the look afterwards failed: {error}")),
+            Err(error) => left.push(format!("the check afterwards failed: {error}")),
         }
 
         self.record(Event::Checked { instance: self.instance.clone(), left: left.clone() }).await?;
         if left.is_empty() {
             return Ok(());
         }
-        Err(CallError::Failed(format!("it was carried out, but a second look would still: {}", left.join("; "))).into())
+        Err(CallError::Failed(format!(
+            "the step ran, but a second check still finds something to do: {}",
+            left.join("; ")
+        ))
+        .into())
     }
 
     /// Calls the plugin's `verify`. `converge_broker` is the broker of the `converge` before it.
@@ -93,7 +97,7 @@ impl Task<'_> {
             StepOutcome::Unchanged if self.action.verifies => {}
             StepOutcome::Unchanged => return Vec::new(),
             StepOutcome::Changed => return vec!["the step would still change something".to_owned()],
-            _ => return vec![dry_run.reason.unwrap_or_else(|| "it cannot be looked at".to_owned())],
+            _ => return vec![dry_run.reason.unwrap_or_else(|| "it cannot be checked".to_owned())],
         }
 
         let deadline = clock::now() + self.timeout();

@@ -76,7 +76,7 @@ impl StepBroker {
             _ => overlay.pending(target),
         };
         match step {
-            Some(step) => CallError::Unknown(format!("cannot be looked at before {step} ({error})")),
+            Some(step) => CallError::Unknown(format!("cannot be checked before {step} ({error})")),
             None => error,
         }
     }

@@ -13,7 +13,7 @@ use crate::journal::JournalError;
 use crate::scope::Level;
 use crate::step::WaitingChanges;
 use crate::sync::lock;
-use crate::undo::{self, InstanceFilter, UndoResult, UndoScope};
+use crate::undo::{self, InstanceFilter, UndoScope, UndoSummary};
 use crate::unfinished;
 
 impl Scheduler<'_> {
@@ -58,10 +58,10 @@ impl Scheduler<'_> {
     /// Leaves a failed block open, and tells the user how to go on.
     async fn hold_block(&self, path: String) -> Result<StepOutcome, JournalError> {
         let run = self.services.session.run();
-        let why = "a step of the block did not end well, and it says `on_failure = \"hold\"`".to_owned();
+        let why = "a step of the block did not succeed, and it says `on_failure = \"hold\"`".to_owned();
         let manual = vec![
             format!("look at it; then `runbook resume {run}` goes on with the block"),
-            format!("`runbook undo {run} --step {path}` takes the block back"),
+            format!("`runbook undo {run} --step {path}` undoes the block"),
             format!("`runbook resolve {run} {path} --release` carries out what the block deferred to its end"),
         ];
 
@@ -86,7 +86,7 @@ impl Scheduler<'_> {
         &self,
         level: &Level<'_>,
         includes: InstanceFilter<'_>,
-    ) -> Result<UndoResult, JournalError> {
+    ) -> Result<UndoSummary, JournalError> {
         let spares = |instance: &Instance| {
             let step = instance.step.strip_prefix(level.prefix()).unwrap_or(&instance.step).to_owned();
             undo::is_spared(level.runbook, &Instance { step, ..instance.clone() })

@@ -102,7 +102,7 @@ impl StepRunner<'_> {
                 Ok(None) => continue,
                 Err(result) => {
                     let creator = self.planned_creator(&target).ok_or(result)?;
-                    return Ok(DueState::MaybeDue(format!("cannot be looked at before {creator}")));
+                    return Ok(DueState::MaybeDue(format!("cannot be checked before {creator}")));
                 }
             };
 

@@ -68,7 +68,7 @@ impl<'run> StepRunner<'run> {
             let result = if session.is_cancelled() {
                 InstanceResult::without_outputs(StepOutcome::Cancelled, "the run was cancelled")
             } else {
-                InstanceResult::skipped("another host did not end well")
+                InstanceResult::skipped("another host did not succeed")
             };
             worst = worst.max(self.finish(at, on.host.as_deref(), result, clock::now()).await?);
         }

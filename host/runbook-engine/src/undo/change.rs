@@ -66,7 +66,7 @@ impl UndoOutcome {
     }
 
     pub(super) fn irreversible(consequence: &str) -> Self {
-        Self::Left(format!("it cannot be taken back: {consequence}"))
+        Self::Left(format!("it cannot be undone: {consequence}"))
     }
 }
 
@@ -157,7 +157,7 @@ impl<'a> ChangeUndo<'a> {
                     Target::Machine(name) => format!("on {name}: {instructions}"),
                     Target::Controller | Target::Cluster(_) | Target::Run => instructions,
                 };
-                Err(Obstacle::new("only a person can take this back", vec![instructions]).into())
+                Err(Obstacle::new("only a person can undo this", vec![instructions]).into())
             }
             Inverse::Files { writes: acts, left } => self.undo_files(acts, &left, &prior).await,
             Inverse::Command { op, only_if, unless_undone } => {

@@ -39,7 +39,7 @@ impl ChangeUndo<'_> {
             let left = now.is_some() && !is_back;
             let note = left.then(|| format!("it had failed, and may have left something behind: {}", self.summary()));
             return Ok(UndoOutcome::Undone {
-                how: "it had failed, and there is nothing to take back".to_owned(),
+                how: "it had failed, and there is nothing to undo".to_owned(),
                 notes: Vec::from_iter(note),
             });
         }
@@ -48,9 +48,9 @@ impl ChangeUndo<'_> {
             let words = command.argv.join(" ");
             match self.holds(command).await.map_err(failed)? {
                 true => {}
-                false if is_back => return Ok(UndoOutcome::undone("it was so already")),
+                false if is_back => return Ok(UndoOutcome::undone("it was already as before")),
                 false => {
-                    let why = format!("`{words}` does not say that there is something to take back");
+                    let why = format!("`{words}` does not say that there is something to undo");
                     return Err(Obstacle::new(why, manual));
                 }
             }
@@ -62,14 +62,14 @@ impl ChangeUndo<'_> {
         {
             match self.states().since(&now.hash) {
                 StateComparison::AsLeft => {}
-                StateComparison::Restored => return Ok(UndoOutcome::undone("it was so already")),
+                StateComparison::Restored => return Ok(UndoOutcome::undone("it was already as before")),
                 since @ (StateComparison::Changed | StateComparison::Unknown) => {
                     self.make_safe(check, since, &mut op).await?
                 }
             }
         }
 
-        let mut request = self.inverse_request(op, format!("take back: {}", self.summary()));
+        let mut request = self.inverse_request(op, format!("undo: {}", self.summary()));
         request.change.effect.undo_check = self.check().cloned().map(Box::new);
         let call = request.call;
         if let Some(now) = now {

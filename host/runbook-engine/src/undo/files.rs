@@ -45,13 +45,13 @@ impl ChangeUndo<'_> {
         let stuck = |why: String| Obstacle::new(why, manual.to_vec());
         let now = self.inspect_files().prior(self.target(), &WriteOp::Files(inverse.clone())).await;
         let Prior::File(now) = now.map_err(|error| stuck(error.to_string()))? else {
-            return Err(stuck("a look at a file gave something else".to_owned()).into());
+            return Err(stuck("reading the file gave an unexpected answer".to_owned()).into());
         };
 
         let force = self.pass.scope.force;
         match self.file_status(expected, inverse, prior, &now).await.map_err(|error| stuck(error.to_string()))? {
             FileStatus::AsLeft => Ok(None),
-            FileStatus::Restored => Ok(Some(UndoOutcome::undone("it was so already"))),
+            FileStatus::Restored => Ok(Some(UndoOutcome::undone("it was already as before"))),
             // Even with `--force`, a saved directory is never merged into another one.
             FileStatus::Other(conflict) if force && is_in_the_way(inverse, &now) => {
                 Ok(Some(UndoOutcome::Left(conflict)))

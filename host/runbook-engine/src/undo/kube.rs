@@ -15,7 +15,7 @@ const MAX_TRIES: u32 = 20;
 impl ChangeUndo<'_> {
     pub(super) async fn undo_kube(&self, change: &Change, prior: &Prior) -> Result<UndoOutcome, Obstacle> {
         let WriteOp::Kube(op) = &change.op else { return Ok(UndoOutcome::NeverMade) };
-        let manual = || vec![format!("on the cluster {}, take back by hand: {}", self.target(), self.summary())];
+        let manual = || vec![format!("on the cluster {}, undo by hand: {}", self.target(), self.summary())];
         let failed = |error: CallError| Obstacle::new(error, manual());
 
         let mut current = self.current_object(op).await.map_err(failed)?;
@@ -53,14 +53,13 @@ impl ChangeUndo<'_> {
         if let Some(wait) = undo_kube::wait_after_undo(op, prior) {
             self.inspect().read(self.target(), &ReadOp::Kube(wait)).await.map_err(failed)?;
         }
-        let how =
-            if was_needless { "there was nothing left to take back" } else { "what was there before is there again" };
+        let how = if was_needless { "there was nothing left to undo" } else { "what was there before is there again" };
         Ok(UndoOutcome::undone(how))
     }
 
     async fn send_all(&self, inverses: Vec<KubeWrite>) -> Result<(), CallError> {
         for op in inverses {
-            let request = self.inverse_request(WriteOp::Kube(op), format!("take back: {}", self.summary()));
+            let request = self.inverse_request(WriteOp::Kube(op), format!("undo: {}", self.summary()));
             expect_success("the inverse", self.broker.change(request).await)?;
         }
         Ok(())
@@ -79,7 +78,7 @@ impl ChangeUndo<'_> {
         let found = match object {
             Some(object) => match inspector.read(target, &ReadOp::Kube(KubeRead::Get { object })).await {
                 Ok(Answer::Object(object)) => Ok(object),
-                Ok(_) => Err(CallError::Failed("a look at an object gave something else".to_owned())),
+                Ok(_) => Err(CallError::Failed("reading the object gave an unexpected answer".to_owned())),
                 Err(error) => Err(error),
             },
             None => inspector.prior(target, &WriteOp::Kube(op.clone())).await.map(|prior| match prior {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use runbook_engine::run::UndoOptions;
+use runbook_engine::run::UndoRequest;
 use runbook_language::plan::Runbook;
 use runbook_model::event::{RunOutcome, StepOutcome, Verb};
 
@@ -164,7 +164,7 @@ async fn an_undo_of_the_change_makes_it_due_again() {
     let runbook = steps(false);
     in_a_folder(world(), &runbook, async |run| {
         run.go(Verb::Exec, None).await.expect("the journal is written");
-        let what = UndoOptions { step: Some("unit".into()), ..UndoOptions::default() };
+        let what = UndoRequest { step: Some("unit".into()), ..UndoRequest::default() };
         let (ended, _) = run.undo(&what, None).await.expect("the journal is written");
         assert_eq!(ended.outcome, RunOutcome::Succeeded);
         run.go(Verb::Resume, None).await.expect("the journal is written");

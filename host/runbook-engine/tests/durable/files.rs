@@ -1,6 +1,6 @@
 //! Steps that each change one file: one change at a time is under way, and a failure stops what comes after it.
 
-use runbook_engine::run::UndoOptions;
+use runbook_engine::run::UndoRequest;
 use runbook_model::event::{Event, Record, RunOutcome, Verb};
 use runbook_world::Node;
 
@@ -91,7 +91,7 @@ async fn changes_are_made_one_at_a_time_and_survive_a_cut_anywhere() {
                     assert_eq!(run.end(), end, "{place}");
                     assert!(!run.history().state.holds_targets(), "{place}");
                 }
-                let (ended, unwound) = run.undo(&UndoOptions::default(), None).await.expect("written");
+                let (ended, unwound) = run.undo(&UndoRequest::default(), None).await.expect("written");
                 assert_eq!((ended.outcome, unwound.stuck), (RunOutcome::Succeeded, None), "{place}");
                 assert_eq!(run.end(), before, "{place}");
             })
@@ -119,7 +119,7 @@ async fn an_old_content_that_cannot_be_saved_stops_its_own_step_alone() {
             std::fs::write(run.folder.join("blobs"), "").expect("our own folder");
             assert_eq!(run.outcome(Verb::Exec).await, RunOutcome::Failed);
             let history = run.history();
-            assert_eq!(history.state.in_doubt().count(), 0, "{which}: {:?}", history.past);
+            assert_eq!(history.state.in_doubt().count(), 0, "{which}: {:?}", history.instances);
             let written = || {
                 let state = run.world.state();
                 let content = |id: &str| state.machines["n1"].tree.read(&format!("/srv/{id}")).unwrap_or_default();

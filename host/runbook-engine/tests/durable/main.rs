@@ -17,15 +17,15 @@ mod undo;
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use runbook_engine::clock::Clock;
 use runbook_engine::journal::{self, Journal, JournalError, Start, Watcher};
 use runbook_engine::receipts::Receipts;
-use runbook_engine::run::{Engine, RunResult, UndoOptions};
+use runbook_engine::run::{Engine, SessionResult, UndoRequest};
 use runbook_engine::session::{SessionContext, SessionSetup};
-use runbook_engine::undo::UndoResult;
+use runbook_engine::undo::UndoSummary;
 use runbook_engine::vault::Vault;
 use runbook_language::plan::Runbook;
 use runbook_model::event::{Record, RunOutcome, Verb};
@@ -125,7 +125,7 @@ impl Run<'_> {
         }
     }
 
-    async fn go(&self, verb: Verb, crash: Option<(u64, How)>) -> Result<RunResult, JournalError> {
+    async fn go(&self, verb: Verb, crash: Option<(u64, How)>) -> Result<SessionResult, JournalError> {
         let inputs = common::inputs(self.runbook);
         let ended = self.engine(verb, crash).run(self.runbook, inputs, common::header()).await;
         self.after_a_session(ended.is_err().then_some(crash).flatten()).await;
@@ -138,14 +138,14 @@ impl Run<'_> {
     }
 
     async fn succeeds(&self, verb: Verb) {
-        assert_eq!(self.outcome(verb).await, RunOutcome::Succeeded, "{:?}", self.history().past);
+        assert_eq!(self.outcome(verb).await, RunOutcome::Succeeded, "{:?}", self.history().instances);
     }
 
     async fn undo(
         &self,
-        what: &UndoOptions,
+        what: &UndoRequest,
         crash: Option<(u64, How)>,
-    ) -> Result<(RunResult, UndoResult), JournalError> {
+    ) -> Result<(SessionResult, UndoSummary), JournalError> {
         let verb = if what.redo { Verb::Redo } else { Verb::Undo };
         let undone = self.engine(verb, crash).undo(self.runbook, what, common::header()).await;
         self.after_a_session(undone.is_err().then_some(crash).flatten()).await;

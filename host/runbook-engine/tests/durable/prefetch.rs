@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use runbook_engine::journal::Watcher;
-use runbook_engine::run::{Engine, UndoOptions};
+use runbook_engine::run::{Engine, UndoRequest};
 use runbook_model::call::{Answer, CallError, ChangeOutcome, Note, Prior, ReadOp, Response, SshRead, Target, WriteOp};
 use runbook_model::event::{Event, Record, RunOutcome, StepOutcome, Verb};
 use runbook_traits::backend::{Backend, CallContext, DueNote};
@@ -165,7 +165,7 @@ fn here(run: &Run<'_>) -> (Engine, Arc<Here>) {
 async fn succeeds_here(run: &Run<'_>) -> Arc<Here> {
     let (engine, here) = here(run);
     let ended = engine.run(run.runbook, common::inputs(run.runbook), common::header()).await;
-    assert_eq!(ended.expect("the journal is written").outcome, RunOutcome::Succeeded, "{:?}", run.history().past);
+    assert_eq!(ended.expect("the journal is written").outcome, RunOutcome::Succeeded, "{:?}", run.history().instances);
     here
 }
 
@@ -271,7 +271,7 @@ async fn a_file_that_somebody_wrote_since_it_was_prefetched_is_read_again() {
         succeeds_here(&run).await;
         let note = || run.world.state().machines["n1"].tree.read("/srv/old/note").map(<[u8]>::to_vec);
         assert_eq!(note(), Ok(b"somebody else's!".to_vec()));
-        run.undo(&UndoOptions::default(), None).await.expect("the journal is written");
+        run.undo(&UndoRequest::default(), None).await.expect("the journal is written");
         assert_eq!(note(), Ok(b"somebody else's".to_vec()));
     })
     .await;

@@ -1,6 +1,6 @@
 //! What a run recorded is executed once more without any world: the same plugin acts the same, a changed one is found out.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use runbook_engine::compare;

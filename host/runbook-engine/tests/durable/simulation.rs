@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use runbook_engine::clock;
-use runbook_engine::run::UndoOptions;
+use runbook_engine::run::UndoRequest;
 use runbook_model::call::{SourceRef, Target};
 use runbook_model::delta::sha256;
 use runbook_model::event::{Event, Receipt, RunOutcome, Verb};
@@ -116,7 +116,7 @@ async fn whoever_changes_their_mind_gets_back_what_was_there() {
                     assert!(crash.is_some() || ended.is_ok(), "seed {seed}: {ended:?}\n{}", tail(&run));
                     continue;
                 }
-                let undone = run.undo(&UndoOptions::default(), crash).await;
+                let undone = run.undo(&UndoRequest::default(), crash).await;
                 figures.cuts += u64::from(undone.is_err());
                 assert!(crash.is_some() || undone.is_ok(), "seed {seed}: {undone:?}\n{}", tail(&run));
                 let Ok((ended, unwound)) = undone else { continue };
@@ -135,7 +135,7 @@ async fn whoever_changes_their_mind_gets_back_what_was_there() {
         })
         .await;
     }
-    figures.told("taken back");
+    figures.told("undone");
 }
 
 /// What still goes on although nobody hears of it, comes to its end.

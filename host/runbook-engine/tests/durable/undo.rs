@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use runbook_engine::drill::{Drill, Faults, Point};
 use runbook_engine::journal::Watcher;
-use runbook_engine::run::UndoOptions;
+use runbook_engine::run::UndoRequest;
 use runbook_model::event::{Event, Record, RunOutcome, Verb};
 use tokio_util::sync::CancellationToken;
 
@@ -38,17 +38,17 @@ async fn an_undo_leaves_the_world_as_it_was_and_can_be_undone_itself() {
         run.go(Verb::Exec, None).await.expect("the journal is written");
         let after = run.end();
         assert_ne!(after, before);
-        let (ended, unwound) = run.undo(&UndoOptions::default(), None).await.expect("the journal is written");
+        let (ended, unwound) = run.undo(&UndoRequest::default(), None).await.expect("the journal is written");
         assert_eq!((ended.outcome, unwound.stuck), (RunOutcome::Succeeded, None));
         assert_eq!(run.end(), before);
-        let (_, again) = run.undo(&UndoOptions::default(), None).await.expect("the journal is written");
-        assert_eq!(again.taken_back, 0, "there is nothing left to take back");
+        let (_, again) = run.undo(&UndoRequest::default(), None).await.expect("the journal is written");
+        assert_eq!(again.undone, 0, "there is nothing left to undo");
 
-        let redo = UndoOptions { redo: true, ..UndoOptions::default() };
+        let redo = UndoRequest { redo: true, ..UndoRequest::default() };
         let (ended, unwound) = run.undo(&redo, None).await.expect("the journal is written");
         assert_eq!((ended.outcome, unwound.stuck), (RunOutcome::Succeeded, None));
         assert_eq!(run.end(), after);
-        run.undo(&UndoOptions::default(), None).await.expect("the journal is written");
+        run.undo(&UndoRequest::default(), None).await.expect("the journal is written");
         assert_eq!(run.end(), before);
         // What was taken back is done again by a resume.
         run.succeeds(Verb::Resume).await;
@@ -79,13 +79,13 @@ async fn an_undo_that_is_cancelled_stops_and_can_be_gone_on_with() {
         run.watcher = Some(Arc::clone(&person) as _);
         let engine = run.engine(Verb::Undo, None);
         *person.0.lock().expect("nobody panics") = engine.session.cancel().clone();
-        let undone = engine.undo(&runbook, &UndoOptions::default(), common::header()).await;
+        let undone = engine.undo(&runbook, &UndoRequest::default(), common::header()).await;
         drop(engine);
         run.after_a_session(None).await;
         let (ended, unwound) = undone.expect("the journal is written");
         assert_eq!((ended.outcome, unwound.undone, unwound.cancelled), (RunOutcome::Stuck, 1, true));
         assert_ne!(run.end(), before);
-        let (ended, unwound) = run.undo(&UndoOptions::default(), None).await.expect("the journal is written");
+        let (ended, unwound) = run.undo(&UndoRequest::default(), None).await.expect("the journal is written");
         assert_eq!((ended.outcome, unwound.stuck), (RunOutcome::Succeeded, None));
         assert_eq!(run.end(), before);
     })
@@ -100,7 +100,7 @@ async fn what_took_the_place_of_deleted_data_stays_with_all_that_belongs_to_it()
         in_a_folder(world(), &runbook("", &steps), async |run| {
             run.go(Verb::Exec, None).await.expect("the journal is written");
             let after = run.end();
-            let (ended, unwound) = run.undo(&UndoOptions::default(), None).await.expect("the journal is written");
+            let (ended, unwound) = run.undo(&UndoRequest::default(), None).await.expect("the journal is written");
             assert_eq!((ended.outcome, unwound.stuck), (RunOutcome::Succeeded, None));
             assert_eq!((unwound.undone, unwound.left), (taken_back, 4 - taken_back));
             assert_eq!(run.end() == after, taken_back == 0);
@@ -114,7 +114,7 @@ async fn one_step_is_taken_back_alone() {
     let runbook = runbook("", STEPS);
     in_a_folder(world(), &runbook, async |run| {
         run.go(Verb::Exec, None).await.expect("the journal is written");
-        let what = UndoOptions { step: Some("b".into()), ..UndoOptions::default() };
+        let what = UndoRequest { step: Some("b".into()), ..UndoRequest::default() };
         run.undo(&what, None).await.expect("the journal is written");
         let trees = run.end();
         let has = |path: &str| trees.contains_key(&Thing::Path("n1".into(), path.into()));
@@ -130,7 +130,7 @@ async fn an_undo_that_is_cut_off_anywhere_comes_to_the_same_end() {
     let (first, last) = in_a_folder(world(), &runbook, async |run| {
         run.go(Verb::Exec, None).await.expect("the journal is written");
         let first = run.history().records;
-        run.undo(&UndoOptions::default(), None).await.expect("the journal is written");
+        run.undo(&UndoRequest::default(), None).await.expect("the journal is written");
         (first, run.history().records)
     })
     .await;
@@ -138,9 +138,9 @@ async fn an_undo_that_is_cut_off_anywhere_comes_to_the_same_end() {
         for how in [How::Before, How::After] {
             in_a_folder(world(), &runbook, async |run| {
                 run.go(Verb::Exec, None).await.expect("the journal is written");
-                if run.undo(&UndoOptions::default(), Some((after, how))).await.is_err() {
+                if run.undo(&UndoRequest::default(), Some((after, how))).await.is_err() {
                     let (ended, unwound) =
-                        run.undo(&UndoOptions::default(), None).await.expect("the journal is written");
+                        run.undo(&UndoRequest::default(), None).await.expect("the journal is written");
                     assert_eq!((ended.outcome, unwound.stuck), (RunOutcome::Succeeded, None), "{after} {how:?}");
                 }
                 assert_eq!(run.end(), before, "cut after record {after}, {how:?}");
@@ -169,7 +169,7 @@ async fn an_undo_that_is_cut_off_anywhere_can_be_followed_by_a_resume() {
         let (first, last) = in_a_folder(world(), &runbook, async |run| {
             let _ = run.go(Verb::Exec, cut).await;
             let first = run.history().records;
-            run.undo(&UndoOptions::default(), None).await.expect("the journal is written");
+            run.undo(&UndoRequest::default(), None).await.expect("the journal is written");
             (first, run.history().records)
         })
         .await;
@@ -177,7 +177,7 @@ async fn an_undo_that_is_cut_off_anywhere_can_be_followed_by_a_resume() {
             for how in [How::Before, How::After] {
                 in_a_folder(world(), &runbook, async |run| {
                     let _ = run.go(Verb::Exec, cut).await;
-                    let _ = run.undo(&UndoOptions::default(), Some((after, how))).await;
+                    let _ = run.undo(&UndoRequest::default(), Some((after, how))).await;
                     run.succeeds(Verb::Resume).await;
                     assert_eq!(run.end(), end, "{cut:?}, the undo cut after record {after}, {how:?}");
                     assert!(!run.history().state.holds_targets(), "{cut:?}, {after}, {how:?}");
@@ -203,7 +203,7 @@ async fn what_an_undo_leaves_as_it_is_holds_no_target() {
         in_a_folder(world(), &runbook, async |run| {
             run.go(Verb::Exec, Some((intent, how))).await.expect_err("it is cut off");
             assert_eq!(run.history().state.in_doubt().count(), 1);
-            let (ended, unwound) = run.undo(&UndoOptions::default(), None).await.expect("the journal is written");
+            let (ended, unwound) = run.undo(&UndoRequest::default(), None).await.expect("the journal is written");
             assert_eq!((ended.outcome, unwound.stuck, unwound.left), (RunOutcome::Succeeded, None, left), "{how:?}");
             assert!(!run.history().state.holds_targets(), "{how:?}");
         })
@@ -254,11 +254,11 @@ async fn what_somebody_else_changed_is_not_overwritten_unless_asked() {
             let machine = state.machines.get_mut("n1").expect("a machine");
             machine.tree.put("/srv/b/conf", Node::file("mine", 0o640));
         }
-        let (ended, unwound) = run.undo(&UndoOptions::default(), None).await.expect("the journal is written");
+        let (ended, unwound) = run.undo(&UndoRequest::default(), None).await.expect("the journal is written");
         assert_eq!(ended.outcome, RunOutcome::Stuck);
         assert!(unwound.stuck.is_some_and(|why| why.contains("/srv/b/conf is not as it was left")));
         assert!(run.history().stuck.values().all(|stuck| !stuck.manual.is_empty()));
-        let force = UndoOptions { force: true, ..UndoOptions::default() };
+        let force = UndoRequest { force: true, ..UndoRequest::default() };
         let (ended, _) = run.undo(&force, None).await.expect("the journal is written");
         assert_eq!(ended.outcome, RunOutcome::Succeeded);
         assert_eq!(run.end(), programs::end(&world()));
@@ -303,9 +303,9 @@ async fn wherever_a_run_is_cut_off_its_undo_keeps_what_somebody_wrote_afterwards
                 if resumes {
                     run.succeeds(Verb::Resume).await;
                 }
-                let (ended, _) = run.undo(&UndoOptions::default(), None).await.expect("the journal is written");
+                let (ended, _) = run.undo(&UndoRequest::default(), None).await.expect("the journal is written");
                 assert_eq!((ended.outcome, made(&run)), (RunOutcome::Stuck, theirs), "{cut} {how:?} {resumes}");
-                let forced = UndoOptions { force: true, ..UndoOptions::default() };
+                let forced = UndoRequest { force: true, ..UndoRequest::default() };
                 let (ended, _) = run.undo(&forced, None).await.expect("the journal is written");
                 assert_eq!((ended.outcome, made(&run)), (RunOutcome::Succeeded, None), "{cut} {how:?} {resumes}");
                 1
@@ -322,15 +322,15 @@ async fn wherever_a_guarded_undo_is_cut_off_it_goes_on_and_runs_its_command_once
     let (first, last) = in_a_folder(world(), &runbook, async |run| {
         run.succeeds(Verb::Exec).await;
         let first = run.records().len() as u64 + 1;
-        run.undo(&UndoOptions::default(), None).await.expect("the journal is written");
+        run.undo(&UndoRequest::default(), None).await.expect("the journal is written");
         (first, run.records().len() as u64)
     })
     .await;
     for (cut, how) in (first..last).flat_map(|cut| [(cut, How::Before), (cut, How::After)]) {
         in_a_folder(world(), &runbook, async |run| {
             run.succeeds(Verb::Exec).await;
-            let _ = run.undo(&UndoOptions::default(), Some((cut, how))).await;
-            let (ended, unwound) = run.undo(&UndoOptions::default(), None).await.expect("the journal is written");
+            let _ = run.undo(&UndoRequest::default(), Some((cut, how))).await;
+            let (ended, unwound) = run.undo(&UndoRequest::default(), None).await.expect("the journal is written");
             assert_eq!(
                 (ended.outcome, made(&run), unwound.notes),
                 (RunOutcome::Succeeded, None, vec![]),

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex};
 use common::{Catalog, HOSTS, Included, Person};
 use fakes::{Functions, World};
 use runbook_engine::journal::{Journal, Start, Watcher};
-use runbook_engine::run::{Engine, RunResult};
+use runbook_engine::run::{Engine, SessionResult};
 use runbook_engine::session::{SessionContext, SessionSetup};
 use runbook_model::call::Target;
 use runbook_model::event::{Event, Record, Verb};
@@ -42,7 +42,7 @@ struct Bench {
 }
 
 struct Ran {
-    ended: RunResult,
+    ended: SessionResult,
     records: Vec<Record>,
     /// How often it was waited for the disk.
     syncs: u64,
@@ -202,7 +202,7 @@ with = { path = "/etc/y", content = "1" }
         plan.last_line(Verb::Plan),
         "plan: 4 steps, 1 would change, 3 may change, 0 unchanged, 0 skipped, 0 failed"
     );
-    assert!(plan.steps()[1].contains("cannot be looked at before make"), "{:?}", plan.steps());
+    assert!(plan.steps()[1].contains("cannot be checked before make"), "{:?}", plan.steps());
     assert!(plan.steps()[2].contains("depends on read"), "{:?}", plan.steps());
     let exec = bench.exec(steps).await;
     assert_eq!(exec.last_line(Verb::Exec), "succeeded: 4 steps, 2 changed, 1 unchanged, 1 skipped, 0 failed");
@@ -217,7 +217,7 @@ async fn a_missing_file_fails_a_plan_only_where_nothing_may_still_make_it() {
     let before =
         "[[step]]\nid = \"conf\"\nuses = \"t/write\"\non = \"n1\"\nwith = { path = \"/etc/x\", content = \"1\" }\n";
     let plan = bench.plan(&format!("{before}{read}")).await;
-    assert!(plan.steps()[1].contains("may_change: cannot be looked at before conf"), "{:?}", plan.steps());
+    assert!(plan.steps()[1].contains("may_change: cannot be checked before conf"), "{:?}", plan.steps());
 }
 
 #[tokio::test]
@@ -238,7 +238,7 @@ async fn a_guard_goes_by_what_is_planned_and_a_change_that_nobody_can_check_yet_
         [
             "make on n1 changed",
             "again on n1 unchanged",
-            "fill on n1 may_change: unless it is so already: cannot be looked at before make",
+            "fill on n1 may_change: unless it is so already: cannot be checked before make",
             "same on n1 unchanged",
         ]
     );
@@ -258,7 +258,7 @@ async fn a_step_that_goes_on_without_an_answer_is_not_called_unchanged() {
         format!("[[step]]\nid = \"{id}\"\nuses = \"t/{action}\"\non = \"n1\"\nwith = {{ path = \"/srv/x\"{with} }}\n")
     };
     let plan = bench.plan(&[step("make", "touch", ""), step("clear", "empty", "")].concat()).await;
-    assert_eq!(plan.steps(), ["make on n1 changed", "clear on n1 may_change: cannot be looked at before make"]);
+    assert_eq!(plan.steps(), ["make on n1 changed", "clear on n1 may_change: cannot be checked before make"]);
     let plan = bench.plan(&step("clear", "empty", "")).await;
     assert_eq!(plan.steps(), ["clear on n1 unchanged"]);
 }
@@ -369,7 +369,7 @@ async fn a_step_that_does_not_come_to_rest_has_failed() {
     let bench = Bench::default();
     let ran =
         bench.exec("[[step]]\nid = \"r\"\nuses = \"t/restless\"\non = \"n1\"\nwith = { path = \"/etc/x\" }\n").await;
-    assert!(ran.steps()[0].contains("a second look would still: update /etc/x"), "{:?}", ran.steps());
+    assert!(ran.steps()[0].contains("a second check still finds something to do: update /etc/x"), "{:?}", ran.steps());
     let ran = bench
         .exec("[[step]]\nid = \"w\"\nuses = \"t/write\"\non = \"n1\"\nwith = { path = \"/etc/x\", content = \"new\", wrong = \"no answer\" }\n")
         .await;
@@ -429,8 +429,8 @@ async fn the_first_host_that_fails_stops_the_run_unless_asked_otherwise() {
         ran.steps(),
         [
             "conf on n1 unreachable: unreachable: n1 does not answer",
-            "conf on n2 skipped: another host did not end well",
-            "after skipped: conf did not end well"
+            "conf on n2 skipped: another host did not succeed",
+            "after skipped: conf did not succeed"
         ]
     );
     assert_eq!(ran.last_line(Verb::Exec), "failed: 2 steps, 0 changed, 0 unchanged, 1 skipped, 1 failed");

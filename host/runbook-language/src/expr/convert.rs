@@ -29,7 +29,7 @@ pub(super) enum ConvertError {
     #[error("the result {0} is not a finite number")]
     NotFinite(f64),
     /// The value has this type, such as "a list", and has no text form.
-    #[error("{0} cannot stand in the middle of a text")]
+    #[error("{0} cannot stand in the middle of a string")]
     NotText(&'static str),
     #[error(transparent)]
     Jinja(#[from] minijinja::Error),

@@ -110,7 +110,7 @@ pub fn text(template: &str, scope: &Scope) -> Result<Option<String>, ExprError> 
         Value::Object(map) if map.keys().any(|k| is_reserved(k)) => {
             Err(ExprError::new(template, "a secret cannot be shown here", None))
         }
-        other => Err(ExprError::new(template, format!("this must be a text, not {}", kind(&other)), None)),
+        other => Err(ExprError::new(template, format!("this must be a string, not {}", kind(&other)), None)),
     }
 }
 

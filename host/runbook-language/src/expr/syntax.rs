@@ -171,7 +171,7 @@ pub fn bare(text: &str) -> Result<(&str, usize), SyntaxError> {
     match split(text) {
         Ok(pieces) if pieces.iter().all(|p| matches!(p, Piece::Plain(_))) => Ok((text, 0)),
         _ => Err(SyntaxError {
-            message: "a condition is one expression, not a text with expressions in it".to_owned(),
+            message: "a condition is one expression, not a string with expressions in it".to_owned(),
             range: 0..text.len(),
             help: Some("leave the braces out: `when = \"inputs.a and inputs.b\"`".to_owned()),
         }),

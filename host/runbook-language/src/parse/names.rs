@@ -199,7 +199,7 @@ impl<'k> Names<'k> {
             ("chosen", _) if !self.chosen => {
                 Some(undefined("`chosen` is known only in `with` of a step with `confirm.choose`".to_owned()))
             }
-            ("chosen", _) => Some(undefined("`chosen` is a text, which has no parts".to_owned())),
+            ("chosen", _) => Some(undefined("`chosen` is a string, which has no parts".to_owned())),
             ("host", _) => self.check_host(reference, analysis),
             ("steps", _) => self.check_step(reference),
             (root, _) => Some(self.check_root(root)),
@@ -219,7 +219,7 @@ impl<'k> Names<'k> {
             help = Some(format!("did you mean `{best}`?"));
         }
         let help = help.unwrap_or_else(|| {
-            "names begin with `inputs`, `vars`, `host`, `steps`, `item` or `run`; a text stands in quotes; \
+            "names begin with `inputs`, `vars`, `host`, `steps`, `item` or `run`; a string stands in quotes; \
              for the characters `{{` themselves write {{ \"{{\" }}"
                 .to_owned()
         });

@@ -23,7 +23,7 @@ pub(crate) async fn find_outcome(
     let before = match prior {
         Prior::File(before) => before,
         Prior::None | Prior::DoneWhen(_) | Prior::Process { .. } | Prior::Object { .. } | Prior::PodFile { .. } => {
-            return Err(CallError::Invalid(format!("{path} was not looked at before it was changed")));
+            return Err(CallError::Invalid(format!("{path} was not read before it was changed")));
         }
     };
 

@@ -142,7 +142,7 @@ impl QueryAnswers {
                 let size = size.parse().map_err(|_| garbled(label))?;
                 let changing = |_| {
                     let (path, name) = (&query.path.whole, &label.name);
-                    CallError::Conflict(format!("{path} on {name} keeps changing while it is looked at"))
+                    CallError::Conflict(format!("{path} on {name} keeps changing while it is read"))
                 };
                 Some(answer.bytes(label, size).map_err(changing)?)
             }

@@ -3,8 +3,7 @@
 use std::path::Path;
 
 use runbook_model::call::{Prior, SshWrite, Target, Undo, WriteOp};
-use runbook_traits::backend::{Backend as _, CallContext, ChangeMark};
-use runbook_traits::backend::{DueNote, FollowUp};
+use runbook_traits::backend::{Backend as _, CallContext, ChangeMark, DueNote, FollowUp};
 
 use crate::world::{FLAVOURS, World, argv, mark, node};
 

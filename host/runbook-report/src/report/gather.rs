@@ -160,7 +160,7 @@ impl ReportBuilder {
             }
             Event::Denied { instance, reason, .. } => self.note(at, instance, NoteLevel::Bad, reason.clone()),
             Event::Diverged { instance, why, .. } => {
-                self.note(at, instance, NoteLevel::Warning, format!("looked at from its start: {why}"));
+                self.note(at, instance, NoteLevel::Warning, format!("started over: {why}"));
             }
             Event::Drilled { instance, fault, .. } => {
                 self.note(at, instance, NoteLevel::Warning, format!("a drill: {fault}"));

@@ -125,17 +125,17 @@ pub(super) fn explanation(report: &Report) -> String {
     let stays = match (begun, back) {
         (0, _) => "nothing was changed".to_owned(),
         (_, 0) => "what was done stays".to_owned(),
-        (begun, back) => format!("{back} of {} were taken back, the others stay", count(begun, "change")),
+        (begun, back) => format!("{back} of {} were undone, the others stay", count(begun, "change")),
     };
     let was_undone = |left: usize| match left {
-        0 => "what was done was taken back, and nothing of it is in effect".to_owned(),
-        1 => "what was done was taken back; 1 change was left as it is".to_owned(),
-        left => format!("what was done was taken back; {left} changes were left as they are"),
+        0 => "what was done was undone, and nothing of it is in effect".to_owned(),
+        1 => "what was done was undone; 1 change was left as it is".to_owned(),
+        left => format!("what was done was undone; {left} changes were left as they are"),
     };
 
     match &report.status {
         RunStatus::Unfinished => "The run is unfinished: it was interrupted, or is still running.".to_owned(),
-        RunStatus::Succeeded => "All steps ended well.".to_owned(),
+        RunStatus::Succeeded => "All steps succeeded.".to_owned(),
         RunStatus::Failed => format!("A step failed; {stays}."),
         RunStatus::FailedUndone { left } => format!("A step failed; {}.", was_undone(*left)),
         RunStatus::Cancelled => format!("It was cancelled; {stays}."),
@@ -143,9 +143,9 @@ pub(super) fn explanation(report: &Report) -> String {
         RunStatus::Stuck => "It is stuck until you decide how it continues.".to_owned(),
         RunStatus::Undone { left } => format!("It was undone: {}.", was_undone(*left)),
         RunStatus::PartlyUndone { stay } => {
-            format!("A part of what it did was taken back; {} still in effect.", count_are(*stay, "change"))
+            format!("A part of what it did was undone; {} still in effect.", count_are(*stay, "change"))
         }
-        RunStatus::Redone => "It was taken back, and that undo was taken back in turn.".to_owned(),
+        RunStatus::Redone => "It was undone, and that undo was reverted.".to_owned(),
         RunStatus::Abandoned { because } if because.is_empty() => "A person gave it up.".to_owned(),
         RunStatus::Abandoned { because } => format!("A person gave it up: {because}"),
     }
@@ -213,7 +213,7 @@ pub(super) fn recovery(report: &Report) -> (String, String, Shade) {
 
     if recovery.took_ms.is_some() && matches!(report.status, RunStatus::Undone { .. } | RunStatus::PartlyUndone { .. })
     {
-        detail.push_str(" It was taken back later.");
+        detail.push_str(" It was undone later.");
     }
     (headline, detail, shade)
 }
@@ -268,7 +268,7 @@ pub(super) fn work(work: Activity, verb: Verb) -> (&'static str, Shade) {
             (word, shade)
         }
         Activity::CutOff => ("cut off", "cut"),
-        Activity::Undoing => ("taken back", UNDO),
+        Activity::Undoing => ("undone", UNDO),
     }
 }
 
@@ -276,14 +276,14 @@ pub(super) fn work(work: Activity, verb: Verb) -> (&'static str, Shade) {
 pub(super) fn change_status(status: &ChangeStatus) -> (String, Shade) {
     match status {
         ChangeStatus::Made => ("done".to_owned(), CHANGE),
-        ChangeStatus::Already => ("was so already".to_owned(), GOOD),
+        ChangeStatus::Already => ("not needed".to_owned(), GOOD),
         ChangeStatus::Failed(why) => (format!("failed: {why}"), BAD),
         ChangeStatus::InDoubt => ("in doubt: it is not known whether this was done".to_owned(), BAD),
         ChangeStatus::NeverMade(why) => (format!("not made: {why}"), QUIET),
-        ChangeStatus::Waiting => ("still waits for its time".to_owned(), BAD),
+        ChangeStatus::Waiting => ("still deferred".to_owned(), BAD),
         ChangeStatus::Lapsed => ("waited, and was not needed".to_owned(), QUIET),
-        ChangeStatus::Undone { how, .. } if how.is_empty() => ("taken back".to_owned(), UNDO),
-        ChangeStatus::Undone { how, .. } => (format!("taken back: {how}"), UNDO),
+        ChangeStatus::Undone { how, .. } if how.is_empty() => ("undone".to_owned(), UNDO),
+        ChangeStatus::Undone { how, .. } => (format!("undone: {how}"), UNDO),
         ChangeStatus::Left(why) => (format!("left as it is: {why}"), CHANGE),
         ChangeStatus::Planned { perhaps: false } => ("would be made".to_owned(), CHANGE),
         ChangeStatus::Planned { perhaps: true } => ("would perhaps be made".to_owned(), CHANGE),
@@ -296,7 +296,7 @@ pub(super) fn open(open: &OpenItem) -> String {
         OpenItem::Doubt(instance, what) => {
             format!("{instance}: {what}: it is not known whether this was done")
         }
-        OpenItem::Waits(instance, what) => format!("{instance}: {what}: it waits for its time"),
+        OpenItem::Waits(instance, what) => format!("{instance}: {what}: it is still deferred"),
         OpenItem::Block(block) => format!("the block {block} was entered and has not ended"),
     }
 }
@@ -304,7 +304,7 @@ pub(super) fn open(open: &OpenItem) -> String {
 /// Returns the label for the end of a block.
 pub(super) fn block(how: Option<BlockEnd>) -> &'static str {
     match how {
-        Some(BlockEnd::Well) => "ended well",
+        Some(BlockEnd::Well) => "succeeded",
         Some(BlockEnd::Undone) => "undone",
         Some(BlockEnd::Released) => "released",
         None => "still open",

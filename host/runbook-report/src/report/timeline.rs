@@ -319,7 +319,7 @@ fn lane(report: &Report, row: &Row, y: u32, scale: &Scale, clock: &Clock<'_>) ->
         let x = scale.position(span.began_at).min(100.0 - MIN_BAR_WIDTH);
         let width = percent(((scale.position(span.ended_at) - x).max(MIN_BAR_WIDTH)).min(100.0 - x) / 100.0);
         let duration = phrase::span(span.ended_at.saturating_sub(span.began_at));
-        let what = if span.activity == Activity::Undoing { "taking back" } else { word };
+        let what = if span.activity == Activity::Undoing { "undoing" } else { word };
         let title = format!(
             "{}: {what}, {} to {}, {duration}",
             row.instance,

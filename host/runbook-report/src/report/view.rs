@@ -274,7 +274,7 @@ fn tiles(report: &Report) -> Vec<Tile> {
     }
     if report.verb != Some(Verb::Plan) {
         tiles.push(tile(begun, "changes", phrase::CHANGE));
-        tiles.push(tile(back, "taken back", phrase::UNDO));
+        tiles.push(tile(back, "undone", phrase::UNDO));
     }
     tiles
 }

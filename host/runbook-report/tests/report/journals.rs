@@ -291,7 +291,7 @@ pub(crate) fn resumed() -> Vec<Record> {
     journal.change(&motd, 1, diff("update /etc/motd", Some(MOTD)), None).after(MINUTE);
     journal.intended(&motd, 2, diff("run update-motd", None), None);
     let all = Instance { step: "registry".into(), host: None, item: None };
-    journal.ended(&all, StepOutcome::Skipped, Some("motd did not end well"));
+    journal.ended(&all, StepOutcome::Skipped, Some("motd did not succeed"));
     // The first session has no further records.
     journal.after(3 * HOUR).again(Verb::Resume, house());
     if let Some(Record { event: Event::Reopened { edits, .. }, .. }) = journal.records.last_mut() {
@@ -326,7 +326,7 @@ pub(crate) fn drill() -> Vec<Record> {
     journal.ended(&registry, StepOutcome::Unchanged, Some("done by hand: edited hosts.toml by hand"));
     journal.finished(RunOutcome::Succeeded).after(20 * HOUR).again(Verb::Undo, house()).after(SECOND);
     journal.add(Event::TakingBack { instance: registry.clone(), call: 1, summary: "restart containerd".into() });
-    journal.add(Event::Left { instance: registry, call: 1, why: "a restart is not taken back".into() });
+    journal.add(Event::Left { instance: registry, call: 1, why: "a restart is not undone".into() });
     journal.undone(&motd, 1, 2, "update /etc/motd");
     journal.finished(RunOutcome::Succeeded).records()
 }

@@ -344,7 +344,7 @@ async fn a_machine_that_nobody_can_reach_takes_it_back_by_itself() {
     let world = house.session(&name, 10);
     let op = house.loses(10, SHORT, &[&house.at(11)]);
     let text = failed(make(&world, &op, 1).await);
-    assert!(text.contains("nobody could reach node in time") && text.contains("took it back"), "{text}");
+    assert!(text.contains("nobody could reach node in time") && text.contains("reverted it"), "{text}");
     house.until_it_has(&name, 10);
     assert_eq!(world.text(argv(&["echo", "back"])).await, "back\n");
     assert_eq!(find_outcome(&world, &op, 2).await, ChangeOutcome::NotDone);
@@ -364,13 +364,13 @@ async fn a_commit_that_fails_is_taken_back_at_once() {
     // The window is so long that nobody waits for its end.
     let op = confirmed(privileged(commit), privileged(sh(&write("old"))), Duration::from_secs(150), &[]);
     let text = failed(make(&world, &op, 1).await);
-    assert!(text.contains("exit code 78: no such thing; the machine took it back"), "{text}");
+    assert!(text.contains("exit code 78: no such thing; the machine reverted it"), "{text}");
     assert_eq!(fs::read_to_string(&file).unwrap(), "old\n");
     // Repeat that with a revert that fails too.
     let op =
         confirmed(privileged(sh("exit 1")), privileged(sh("echo hopeless >&2; exit 9")), Duration::from_secs(150), &[]);
     let text = failed(make(&world, &op, 1).await);
-    assert!(text.contains("taking it back ended with exit code 9: hopeless; look at node"), "{text}");
+    assert!(text.contains("reverting it ended with exit code 9: hopeless; look at node"), "{text}");
     assert!(matches!(find_outcome(&world, &op, 2).await, ChangeOutcome::Unclear(text) if text.contains("hopeless")));
 }
 
@@ -383,7 +383,7 @@ async fn who_shows_another_host_key_confirms_nothing() {
     let (mine, theirs) = (house.lab.fingerprint(&name), house.lab.fingerprint(&other));
     let op = house.loses(10, SHORT, &[&house.at(20)]);
     let text = failed(make(&world, &op, 1).await);
-    assert!(text.contains("took it back"), "{text}");
+    assert!(text.contains("reverted it"), "{text}");
     assert!(text.contains(&mine) && text.contains(&theirs), "{text}");
     house.until_it_has(&name, 10);
 }
@@ -407,7 +407,7 @@ async fn when_this_end_dies_the_machine_takes_it_back_by_itself() {
     });
     let text = failed(answer.map(|_| Output { exit: Exit::Code(0), stdout: "".into(), stderr: "".into() }));
     // The remaining time in the message varies with the speed of this computer.
-    assert!(text.contains("cancelled") && text.contains("takes it back by itself"), "{text}");
+    assert!(text.contains("cancelled") && text.contains("reverts it by itself"), "{text}");
     house.until_it_has(&name, 10);
 }
 

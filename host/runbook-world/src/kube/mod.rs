@@ -150,7 +150,7 @@ impl Cluster {
 
     /// Like [`Cluster::add`], but the controllers don't run until [`Cluster::start_controllers`].
     pub(crate) fn admit(&mut self, object: Value) -> Result<(), String> {
-        let name = ObjectRef::of(&object)?;
+        let name = ObjectRef::of(&object).map_err(|error| error.to_string())?;
         self.serve(&name.kind.group, &name.kind.kind);
         if let Some(namespace) = &name.namespace
             && !self.objects.contains_key(&namespace_key(namespace))

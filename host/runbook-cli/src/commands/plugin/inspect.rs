@@ -155,7 +155,7 @@ fn write_ask(out: &mut impl Write, ask: &Ask) -> io::Result<()> {
     let root = if ask.privileged { " as root" } else { "" };
     writeln!(out, "  asks {}{root} {}  {dim}{}{dim:#}", power_name(ask.call), parts.join(" "), ask.reason)?;
     if let Some(consequence) = &ask.irreversible {
-        writeln!(out, "    {change}cannot be taken back: {consequence}{change:#}")?;
+        writeln!(out, "    {change}cannot be undone: {consequence}{change:#}")?;
     }
     Ok(())
 }

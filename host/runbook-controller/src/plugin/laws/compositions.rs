@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use runbook_engine::run::Actions;
+use runbook_engine::options::Actions;
 use runbook_language::diagnostic;
 use runbook_laws::{Case, CaseError, Harness, Judgement};
 
