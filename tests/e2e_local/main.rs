@@ -16,6 +16,7 @@ mod kept;
 mod known_limits;
 mod language;
 mod laws;
+mod layers;
 mod limits;
 mod made_secrets;
 mod manual;

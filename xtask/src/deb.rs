@@ -1,4 +1,6 @@
 //! Packages for Debian, Ubuntu and Raspberry Pi OS.
+//!
+//! `dpkg-deb` writes the archive. This module only lays out the files and the control file, which needs no crate.
 
 use std::fs;
 use std::io;

@@ -1,7 +1,10 @@
-//! The container image: the program for both kinds of machines and nothing else, as an OCI archive, without a daemon.
+//! Builds the container image as an OCI archive, without a daemon. It has the program for amd64 and arm64.
 //!
-//! `skopeo copy --all oci-archive:runbook-image.tar docker://REGISTRY/runbook:VERSION` publishes it, `ctr image import` and `podman load` take
-//! it as it is.
+//! `tar`, `gzip` and `sha256sum` make the layers, and the rest is four small JSON files. The `ocidir` crate would write
+//! those, but it needs OpenSSL, which `deny.toml` bans.
+//!
+//! `skopeo copy --all oci-archive:runbook-image.tar docker://REGISTRY/runbook:VERSION` publishes the image.
+//! `ctr image import` and `podman load` take it as it is.
 
 use std::fs;
 use std::io::{Error, Result};

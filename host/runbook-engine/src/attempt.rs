@@ -196,7 +196,8 @@ impl Task<'_> {
         Some(Arc::new(replay.with_moves(&self.moves)))
     }
 
-    /// Abandons an attempt that can't be replayed, and starts a new one. If it has changed something, the user is asked.
+    /// Abandons an attempt that can't be replayed, and starts a new one. If it has changed something, the user is
+    /// asked.
     async fn start_over(&self, state: &mut AttemptState, divergence: Divergence) -> Result<(), InstanceResult> {
         let Divergence { call, why } = divergence;
         let is_change = |result: &CallResult| matches!(result, CallResult::Changed(it) if may_have_changed(it));

@@ -1,8 +1,8 @@
 //! The engine's two clocks.
 //!
-//! Waits and deadlines use [`now`], the monotonic clock of tokio's timers. Timestamps and ages use the controller's wall
-//! clock, a [`Clock`]. In a simulation both are virtual: tokio's clock stands still while any task can run, and jumps
-//! ahead when all are waiting. The wall clock follows it, unless a test sets it.
+//! Waits and deadlines use [`now`], the monotonic clock of tokio's timers. Timestamps and ages use the controller's
+//! wall clock, a [`Clock`]. In a simulation both are virtual: tokio's clock stands still while any task can run, and
+//! jumps ahead when all are waiting. The wall clock follows it, unless a test sets it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};

@@ -14,6 +14,9 @@ use runbook_traits::backend::FollowUp;
 
 use crate::sync::lock;
 
+/// The start of the reason for which a step that isn't due is skipped. The journal has no other sign of that.
+pub const NOT_DUE: &str = "nothing has changed that it comes after";
+
 /// The most characters of a step's name that go into the name of its note.
 const MAX_NAME: usize = 80;
 

@@ -1,8 +1,8 @@
 //! Writes the events of a run to the journal on disk, and passes them to watchers such as the display.
 //!
 //! One thread writes. It takes all waiting events at once, so that the intents of concurrent steps share one
-//! `fdatasync`. A durable append returns when its record and all earlier ones are on disk. Other appends return at once,
-//! and their events are written in batches.
+//! `fdatasync`. A durable append returns when its record and all earlier ones are on disk. Other appends return at
+//! once, and their events are written in batches.
 
 mod file;
 mod queue;

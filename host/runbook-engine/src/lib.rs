@@ -2,54 +2,45 @@
 //!
 //! The engine reaches plugins, machines and clusters only through the traits of `runbook_traits`.
 //!
-//! Modules are listed from the top down, and each imports only from those below it. A test checks that.
+//! The groups of modules below are listed from the top down. Imports only go downwards, and a test forbids cycles.
 
-// Runs and steps.
-pub mod run;
-
+// Runs and steps: run > schedule > step > scope > attempt.
+mod attempt;
 pub mod compare;
-
+pub mod run;
 mod schedule;
-
+pub mod scope;
 mod step;
 
-pub mod scope;
-
-// One step on one host.
-mod attempt;
-
+// Work from the journal, without a plugin.
 pub mod undo;
-
 mod unfinished;
 
-// One call.
+// One call: broker > caller.
 pub mod broker;
-
 pub mod caller;
 
-// The state of a session.
-pub mod session;
-
+// The session, and the services that it holds.
 mod baselines;
 mod blocks;
 mod facts;
-mod follow_ups;
+pub mod follow_ups;
 pub mod keyring;
 mod prefetch;
 mod progress;
 mod quorum;
 pub mod receipts;
 mod replay;
+pub mod session;
 
 // Backends that wrap or replace the real ones.
 pub mod drill;
 pub mod offline;
 
 // Storage, and what the engine's user provides.
-pub mod journal;
-pub mod options;
-pub mod vault;
-
 pub mod clock;
 pub mod gate;
+pub mod journal;
+pub mod options;
 mod sync;
+pub mod vault;

@@ -4,8 +4,8 @@
 //!
 //! Only plain reads are prefetched (`reads.rs`). Commands never run before their turn, because one may wait for
 //! something, or depend on something that an earlier step waits for. To learn what a step will read, its plugin is
-//! called early, as a check (`step/prefetch.rs`). At its turn the plugin is called again as usual, and gets a prefetched
-//! answer wherever it asks the same question (`backend.rs`).
+//! called early, as a check (`step/prefetch.rs`). At its turn the plugin is called again as usual, and gets a
+//! prefetched answer wherever it asks the same question (`backend.rs`).
 //!
 //! Reads can be sent right after a change on the same machine, without waiting for its result. The machine answers them
 //! after the change has ended, so the rule keeps them.

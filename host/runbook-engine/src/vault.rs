@@ -151,7 +151,8 @@ impl Vault {
         }
     }
 
-    /// Writes a blob, named by the fingerprint of its content. So equal contents share a blob, and names reveal nothing.
+    /// Writes a blob, named by the fingerprint of its content. So equal contents share a blob, and names reveal
+    /// nothing.
     fn write_blob(&self, folder: &Path, plain: &[u8], sealed: &[u8]) -> Result<String, VaultError> {
         let name = self.fingerprint(plain);
         let path = folder.join(&name);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use runbook_engine::follow_ups::NOT_DUE;
 use runbook_model::event::{Event, Instance, Record, StepOutcome, Verb};
 
 use crate::plans::{WriteEntry, missing, planned};
@@ -45,13 +46,8 @@ impl Harness {
                 // The run doesn't reach the steps after a failure.
                 (_, None) if stopped => None,
                 (_, None) => Some("it is no part of the run".to_owned()),
-                // A step that nothing made due is skipped, and has nothing to do either way. The journal only records
-                // that as text.
-                (StepOutcome::Unchanged, Some((StepOutcome::Skipped, why)))
-                    if text(why).starts_with("nothing has changed that it comes after") =>
-                {
-                    None
-                }
+                // A step that nothing made due is skipped, and has nothing to do either way.
+                (StepOutcome::Unchanged, Some((StepOutcome::Skipped, why))) if text(why).starts_with(NOT_DUE) => None,
                 (StepOutcome::Unchanged | StepOutcome::Skipped, Some((other, why))) if *other != outcome => {
                     Some(format!("the plan says {outcome:?}, and the run {other:?} ({})", text(why)))
                 }

@@ -2,8 +2,8 @@
 //! [`client::RusshTransport`].
 //!
 //! The crate connects as the user's own ssh would: it follows `ssh_config` ([`config`]), checks host keys against
-//! `known_hosts` ([`host_key`], [`known_hosts`]), and logs in with the agent, key files or passwords ([`auth`]). The SSH
-//! protocol and all cryptography come from russh.
+//! `known_hosts` ([`host_key`], [`known_hosts`]), and logs in with the agent, key files or passwords ([`auth`]). The
+//! SSH protocol and all cryptography come from russh.
 
 pub mod auth;
 pub mod client;

@@ -20,7 +20,7 @@ pub(crate) async fn run(args: args::Replay) -> Result<u8, ControllerError> {
         let compared = replay.compare(attempt).await;
         calls += compared.same;
         let name = &attempt.instance;
-        let number = attempt.past.attempts;
+        let number = attempt.history.attempts;
         let which = if number > 1 { format!(" (attempt {number})") } else { String::new() };
         let (good, bad, same) = (Styles::GOOD, Styles::BAD, compared.same);
         match &compared.difference {

@@ -49,7 +49,8 @@ impl Task<'_> {
                     Err(result) => return result,
                 },
                 Err(AttemptError::LostAnswer(error)) => {
-                    // The retry continues this attempt, so that it finds out about the lost change and doesn't repeat it.
+                    // The retry continues this attempt, so that it finds out about the lost change and doesn't repeat
+                    // it.
                     state.replay = self.replay_current_attempt().await;
                     if state.replay.is_none() {
                         return self.failure(error, None);

@@ -154,7 +154,8 @@ impl Task<'_> {
         inputs.any(|inputs| started.fingerprint == self.fingerprint(inputs))
     }
 
-    /// Returns a keyed hash of action, inputs, secrets and targets. If it's unchanged, the step would do the same again.
+    /// Returns a keyed hash of action, inputs, secrets and targets. If it's unchanged, the step would do the same
+    /// again.
     pub(super) fn fingerprint(&self, inputs: &Value) -> String {
         let all = self.session.keyring().all();
         let secrets: Vec<_> =

@@ -78,7 +78,8 @@ impl StepBroker {
         Ok(Answer::Unit)
     }
 
-    /// Handles a failed proof command. If an earlier step of a plan may make it succeed, the plan counts on the receipt.
+    /// Handles a failed proof command. If an earlier step of a plan may make it succeed, the plan counts on the
+    /// receipt.
     fn proof_error(&self, on: &Target, kind: &str, subject: &str, error: CallError) -> CallError {
         let error = self.unknown_if_pending(on, error);
         if let (Mode::Plan(overlay), CallError::Unknown(_)) = (self.caller.mode(), &error) {

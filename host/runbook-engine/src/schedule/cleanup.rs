@@ -100,8 +100,8 @@ impl Scheduler<'_> {
         Ok(result)
     }
 
-    /// Makes this session's waiting changes, newest first, and then those of the selected instances that earlier sessions
-    /// left. Returns true if all succeeded.
+    /// Makes this session's waiting changes, newest first, and then those of the selected instances that earlier
+    /// sessions left. Returns true if all succeeded.
     pub(super) async fn run_deferred(
         &self,
         waiting: Vec<WaitingChange>,

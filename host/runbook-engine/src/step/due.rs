@@ -1,4 +1,5 @@
-//! Decides whether a step with `after_change_of` has to run, from the notes on its machines, and removes them afterwards.
+//! Decides whether a step with `after_change_of` has to run, from the notes on its machines, and removes them
+//! afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -10,6 +11,7 @@ use runbook_traits::backend::DueNote;
 use super::{StepRef, StepRunner};
 use crate::attempt::{InstanceResult, Task};
 use crate::caller::Caller;
+use crate::follow_ups::NOT_DUE;
 use crate::journal::JournalError;
 use crate::sync::lock;
 
@@ -115,7 +117,7 @@ impl StepRunner<'_> {
             lock(&self.due.found).push((path.clone(), target, note));
         }
 
-        let not_due = || format!("nothing has changed that it comes after: {}", at.step.after_change_of.join(", "));
+        let not_due = || format!("{NOT_DUE}: {}", at.step.after_change_of.join(", "));
         Ok(due.map_or_else(|| DueState::NotDue(not_due()), DueState::Due))
     }
 

@@ -181,7 +181,8 @@ impl ChangeUndo<'_> {
         self.broker.read_state(self.target(), check, self.inspect()).await.map(Some)
     }
 
-    /// Reads the state after an undo command. A cluster or a device may need a moment to show what the command has done.
+    /// Reads the state after an undo command. A cluster or a device may need a moment to show what the command has
+    /// done.
     async fn read_settled(&self) -> Result<Option<StateDigest>, CallError> {
         for _ in 1..MAX_READS {
             match self.read().await {

@@ -83,7 +83,8 @@ impl ChangeUndo<'_> {
         })
     }
 
-    /// Names an owner, group or mode that somebody has set since the change. Further reads are only made if it seems so.
+    /// Names an owner, group or mode that somebody has set since the change. Further reads are only made if it seems
+    /// so.
     async fn changed_attribute(
         &self,
         op: &FilesWrite,

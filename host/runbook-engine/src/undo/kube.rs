@@ -67,7 +67,8 @@ impl ChangeUndo<'_> {
 
     /// Reads the object that a change wrote to, in the same form as the change's prior has it.
     async fn current_object(&self, op: &KubeWrite) -> Result<Option<Value>, CallError> {
-        // A plain read is preferred. A prior includes a dry run, which the server may refuse for the object as it is now.
+        // A plain read is preferred. A prior includes a dry run, which the server may refuse for the object as it is
+        // now.
         let object = match op {
             KubeWrite::Apply { manifest, .. } => Some(ObjectRef::of(manifest)?),
             KubeWrite::Patch { object, subresource: None, .. } => Some(object.clone()),
