@@ -21,6 +21,7 @@ mod crash;
 pub mod file;
 mod files;
 pub mod kube;
+mod kube_calls;
 mod machine;
 mod rules;
 mod ssh;

@@ -7,13 +7,12 @@
 //! Any other kind is an error, not a missing object. It has no schemas, so it neither sets defaults nor validates
 //! fields.
 
-mod calls;
 mod controllers;
 mod merge;
-mod pods;
+pub(crate) mod pods;
 mod storage;
 mod workloads;
-mod write;
+pub(crate) mod write;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -241,23 +240,23 @@ impl Cluster {
     }
 
     /// Returns the default namespace for a kind. It is empty for a cluster-scoped kind.
-    fn namespace_of(&self, kind: &str) -> &str {
+    pub(crate) fn namespace_of(&self, kind: &str) -> &str {
         if CLUSTER_WIDE.contains(&kind) { "" } else { "default" }
     }
 
-    fn check_kind(&self, kind: &ResourceKind) -> Result<(), CallError> {
+    pub(crate) fn check_kind(&self, kind: &ResourceKind) -> Result<(), CallError> {
         if self.served.contains(&(kind.group.clone(), kind.kind.clone())) {
             return Ok(());
         }
         Err(CallError::NotFound(format!("the cluster does not serve the kind {} of {:?}", kind.kind, kind.group)))
     }
 
-    fn get(&self, object: &ObjectRef) -> Result<Option<&Value>, CallError> {
+    pub(crate) fn get(&self, object: &ObjectRef) -> Result<Option<&Value>, CallError> {
         self.check(object)?;
         Ok(self.object(&key(object)))
     }
 
-    fn list(&self, selector: &Selector) -> Result<Vec<Value>, CallError> {
+    pub(crate) fn list(&self, selector: &Selector) -> Result<Vec<Value>, CallError> {
         self.check_kind(&selector.kind)?;
         let of_kind = self.objects.iter().filter(|([kind, group, namespace, _], _)| {
             *kind == selector.kind.kind

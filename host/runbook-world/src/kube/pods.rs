@@ -8,7 +8,7 @@ use crate::machine::{Invocation, Machine};
 use crate::tree::Node;
 
 /// The reason why a command didn't run in a pod.
-pub(super) enum PodExecError {
+pub(crate) enum PodExecError {
     /// Nobody described the program.
     Program(String),
     Call(CallError),
@@ -16,7 +16,7 @@ pub(super) enum PodExecError {
 
 impl Cluster {
     /// Runs `work` on the machine of a running pod, with its volumes mounted.
-    pub(super) fn within<T>(&mut self, pod: &ObjectRef, work: impl FnOnce(&mut Machine) -> T) -> Result<T, CallError> {
+    pub(crate) fn within<T>(&mut self, pod: &ObjectRef, work: impl FnOnce(&mut Machine) -> T) -> Result<T, CallError> {
         let mounts = match self.get(pod)? {
             None => return Err(CallError::NotFound(format!("{pod} is not there"))),
             Some(live) if live["status"]["phase"] != "Running" => {
@@ -49,11 +49,11 @@ impl Cluster {
     }
 
     /// Returns the content of a file in a pod, or `None` if the file doesn't exist.
-    pub(super) fn read(&mut self, pod: &ObjectRef, path: &str) -> Result<Option<Vec<u8>>, CallError> {
+    pub(crate) fn read(&mut self, pod: &ObjectRef, path: &str) -> Result<Option<Vec<u8>>, CallError> {
         self.within(pod, |machine| machine.tree.read(path).ok().map(<[u8]>::to_vec))
     }
 
-    pub(super) fn execute(
+    pub(crate) fn execute(
         &mut self,
         pod: &ObjectRef,
         call: &Invocation,

@@ -10,16 +10,16 @@ use serde_json::{Value, json};
 use super::{Cluster, Object, key, merge, namespace_key};
 
 /// A patch and its target.
-pub(super) struct Patch<'a> {
-    pub(super) object: &'a ObjectRef,
-    pub(super) kind: PatchType,
-    pub(super) body: &'a Value,
-    pub(super) subresource: Option<&'a str>,
+pub(crate) struct Patch<'a> {
+    pub(crate) object: &'a ObjectRef,
+    pub(crate) kind: PatchType,
+    pub(crate) body: &'a Value,
+    pub(crate) subresource: Option<&'a str>,
 }
 
 impl Cluster {
     /// Makes a server-side apply, and returns the resulting object.
-    pub(super) fn apply(&mut self, manifest: &Value, force: bool, manager: &str) -> Result<Value, CallError> {
+    pub(crate) fn apply(&mut self, manifest: &Value, force: bool, manager: &str) -> Result<Value, CallError> {
         let name = ObjectRef::of(manifest)?;
         self.check(&name)?;
         let fields = merge::leaves(manifest);
@@ -98,7 +98,7 @@ impl Cluster {
     }
 
     /// Patches an object or its subresource, and returns the result.
-    pub(super) fn patch(&mut self, patch: &Patch, manager: &str) -> Result<Value, CallError> {
+    pub(crate) fn patch(&mut self, patch: &Patch, manager: &str) -> Result<Value, CallError> {
         let name = patch.object;
         self.check(name)?;
         let Some(Object { mut live, mut owners }) = self.objects.get(&key(name)).cloned() else {
@@ -154,7 +154,7 @@ impl Cluster {
     }
 
     /// Deletes an object, but only if it has the given UID. Returns true if it existed.
-    pub(super) fn delete(&mut self, name: &ObjectRef, uid: Option<&str>, orphan: bool) -> Result<bool, CallError> {
+    pub(crate) fn delete(&mut self, name: &ObjectRef, uid: Option<&str>, orphan: bool) -> Result<bool, CallError> {
         self.check(name)?;
         let Some(object) = self.objects.get_mut(&key(name)) else { return Ok(false) };
         if let Some(uid) = uid.filter(|uid| object.live["metadata"]["uid"] != **uid) {
@@ -173,7 +173,7 @@ impl Cluster {
 }
 
 /// Returns the `Scale` of a workload.
-pub(super) fn scale_of(workload: &Value) -> Value {
+pub(crate) fn scale_of(workload: &Value) -> Value {
     json!({"kind": "Scale", "apiVersion": "autoscaling/v1", "metadata": workload["metadata"],
         "spec": {"replicas": workload["spec"]["replicas"]}})
 }
@@ -184,7 +184,7 @@ fn disown(object: &mut Value, owner: &Value) {
     }
 }
 
-pub(super) fn with_managers(mut object: Object) -> Object {
+pub(crate) fn with_managers(mut object: Object) -> Object {
     let managers = object.owners.iter().filter(|(_, fields)| !fields.is_empty());
     object.live["metadata"]["managedFields"] =
         managers.map(|(manager, _)| json!({"manager": manager, "operation": "Apply"})).collect();

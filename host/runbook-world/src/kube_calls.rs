@@ -11,9 +11,9 @@ use runbook_model::evidence::{WriteEvidence, changed_outcome, judge_deletion, ju
 use runbook_traits::backend::{CallContext, Secrets};
 use serde_json::{Value, json};
 
-use super::Cluster;
-use super::pods::PodExecError;
-use super::write::{Patch, scale_of};
+use crate::kube::Cluster;
+use crate::kube::pods::PodExecError;
+use crate::kube::write::{Patch, scale_of};
 use crate::machine::Invocation;
 use crate::state::State;
 use crate::tree::Node;
