@@ -184,7 +184,7 @@ fn disown(object: &mut Value, owner: &Value) {
     }
 }
 
-pub(crate) fn with_managers(mut object: Object) -> Object {
+pub(super) fn with_managers(mut object: Object) -> Object {
     let managers = object.owners.iter().filter(|(_, fields)| !fields.is_empty());
     object.live["metadata"]["managedFields"] =
         managers.map(|(manager, _)| json!({"manager": manager, "operation": "Apply"})).collect();
