@@ -110,7 +110,7 @@ pub(crate) fn build(
         }
         levels.extend(level.steps.iter().filter_map(|step| match &step.uses {
             Uses::Include { runbook, .. } => Some(runbook.as_ref()),
-            Uses::Action { .. } => None,
+            Uses::Action { .. } | Uses::None => None,
         }));
     }
 

@@ -43,7 +43,7 @@ pub(crate) fn step_paths(runbook: &Runbook, block: &Block, prefix: &str) -> Vec<
 }
 
 /// Returns the paths of the steps of the block at `path`, or none if the runbook no longer has that block.
-fn step_paths_at(runbook: &Runbook, path: &str) -> Vec<String> {
+pub(crate) fn step_paths_at(runbook: &Runbook, path: &str) -> Vec<String> {
     let (mut runbook, mut prefix, mut rest) = (runbook, String::new(), path);
     while let Some((outer, inner)) = rest.split_once('/') {
         match runbook.step(outer.split('[').next().unwrap_or(outer)).map(|step| &step.uses) {

@@ -54,13 +54,13 @@ pub struct ActionUse<'a> {
 }
 
 impl<'a> ActionUse<'a> {
-    /// Takes the keys from a step. Returns `None` if the step includes a runbook.
+    /// Takes the keys from a step. Returns `None` if it has no action.
     pub fn of(step: &'a Step) -> Option<Self> {
         match &step.uses {
             Uses::Action { plugin, action } => {
                 Some(Self { plugin, action, cluster: step.cluster.as_deref(), allow: &step.allow })
             }
-            Uses::Include { .. } => None,
+            Uses::Include { .. } | Uses::None => None,
         }
     }
 }

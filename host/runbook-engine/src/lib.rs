@@ -23,6 +23,7 @@ pub mod caller;
 // The session, and the services that it holds.
 mod baselines;
 mod blocks;
+pub mod dropped;
 mod facts;
 pub mod follow_ups;
 pub mod keyring;

@@ -12,7 +12,7 @@ use runbook_model::overlay::Overlay;
 use runbook_traits::plugin::Plugins;
 use serde_json::Value;
 
-use crate::blocks::OpenBlocks;
+use crate::blocks::{OpenBlocks, step_paths_at};
 use crate::caller::SharedOverlay;
 use crate::clock;
 use crate::gate::Gate;
@@ -130,11 +130,10 @@ impl Engine {
     ) -> Result<(SessionResult, UndoSummary), JournalError> {
         let UndoRequest { step, force, redo } = options;
         let open = self.begin(runbook, Value::Null, SessionHeader { step: step.clone(), ..header }).await?;
-        let block = step.as_deref().and_then(|step| runbook.block(step));
-        let of_block = block.map(|block| &runbook.steps[block.first..block.end]).unwrap_or_default();
+        let of_block = step.as_deref().map(|path| step_paths_at(runbook, path)).unwrap_or_default();
         let includes = |instance: &Instance| match step {
             None => true,
-            Some(step) => instance.is_of(step) || of_block.iter().any(|inner| instance.is_of(&inner.id)),
+            Some(step) => instance.is_of(step) || of_block.iter().any(|inner| instance.is_of(inner)),
         };
         let spares = |instance: &Instance| undo::is_spared(runbook, instance);
 
@@ -144,7 +143,7 @@ impl Engine {
             open.progress.fail(StepOutcome::Stuck);
         } else if !redo {
             for block in self.session.past().state.blocks().map(str::to_owned).collect::<Vec<_>>() {
-                if step.as_ref().is_none_or(|step| *step == block) {
+                if includes(&Instance { step: block.clone(), host: None, item: None }) {
                     self.session.journal().append(Event::Exited { block, how: BlockEnd::Undone }, false).await?;
                 }
             }

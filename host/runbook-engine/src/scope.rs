@@ -3,8 +3,10 @@
 //! A [`Level`] stands for the main runbook, or for one inclusion of another. It has its own inputs and step results.
 
 mod confirm;
+mod drops;
 mod include;
 mod inputs;
+mod lets;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
@@ -16,12 +18,14 @@ use runbook_model::grant::NeedsReceipt;
 use serde_json::{Map, Value};
 
 use crate::attempt::Outputs;
+use crate::dropped::Dropped;
 use crate::facts::{FactCache, HostFacts};
 use crate::options::Options;
 use crate::replay::replace_in_strings;
 use crate::session::SessionContext;
 use crate::sync::lock;
 use confirm::Answers;
+use lets::Vars;
 
 pub use crate::replay::Location;
 pub use runbook_language::expr::Item;
@@ -35,10 +39,6 @@ pub struct Inputs {
     pub vars: Map<String, Value>,
     /// The hosts, in the order of the inventory.
     pub hosts: Arc<Vec<HostView>>,
-    /// The names ("inputs.NAME", "vars.NAME") whose values were computed from outputs of an including runbook's steps.
-    pub computed: BTreeSet<String>,
-    /// The names whose values are unknown in this plan, each with the step that it depends on.
-    pub unknown: BTreeMap<String, String>,
     /// The directories that earlier sessions of the run used, if they differ from this one's.
     pub earlier: Vec<Location>,
 }
@@ -50,6 +50,8 @@ pub(crate) enum NotRun {
     Skipped(String),
     /// In a plan: the step depends on a value that is unknown.
     Unknown(String),
+    /// A `require` is false. This is its message.
+    Unmet(String),
     /// An expression has no value, or a wrong one.
     Invalid(String),
 }
@@ -76,7 +78,17 @@ pub(crate) struct Level<'a> {
     folder: String,
     /// The user's home directory.
     home: String,
-    inputs: Inputs,
+    /// The values of `inputs.NAME`. Secrets are references.
+    inputs: Map<String, Value>,
+    vars: Mutex<Vars>,
+    /// The item of the block with `for_each` that this level runs.
+    item: Option<Item>,
+    hosts: Arc<Vec<HostView>>,
+    /// The directories that earlier sessions of the run used, if they differ from this one's.
+    earlier: Vec<Location>,
+    /// The ids of the steps that are `trusted`.
+    trusted: Arc<BTreeSet<String>>,
+    dropped: Arc<Dropped>,
     facts: Arc<FactCache>,
     /// The index of each host in the inventory.
     host_indexes: Arc<HashMap<String, usize>>,
@@ -99,7 +111,13 @@ impl<'a> Level<'a> {
             prefix: String::new(),
             folder: options.folder.clone(),
             home: options.home.clone(),
-            inputs,
+            inputs: inputs.values,
+            vars: Mutex::new(Vars { values: inputs.vars, ..Vars::default() }.expect_lets(runbook)),
+            item: None,
+            hosts: inputs.hosts,
+            earlier: inputs.earlier,
+            trusted: Arc::new(trusted_steps(runbook).collect()),
+            dropped: Arc::default(),
             facts: Arc::default(),
             host_indexes: Arc::new(host_indexes),
             run: RunView { id: session.run().to_owned(), dir: session.artifacts().to_string_lossy().into_owned() },
@@ -135,18 +153,21 @@ impl<'a> Level<'a> {
     }
 
     fn scope(&self, host: Option<&str>, item: Option<&Item>) -> Scope {
-        let host_view = |name| self.inputs.hosts.get(*self.host_indexes.get(name)?).cloned();
+        let host_view = |name| self.hosts.get(*self.host_indexes.get(name)?).cloned();
+        let Vars { values, computed, unknown, undefined } = lock(&self.vars).clone();
         let mut scope = Scope {
-            inputs: self.inputs.values.clone(),
-            vars: self.inputs.vars.clone(),
+            inputs: self.inputs.clone(),
+            vars: values,
             host: host.and_then(host_view),
-            hosts: Arc::clone(&self.inputs.hosts),
+            hosts: Arc::clone(&self.hosts),
             steps: Arc::clone(&lock(&self.results)),
             item: None,
             chosen: None,
             run: self.run.clone(),
-            computed: self.inputs.computed.clone(),
-            unknown: self.inputs.unknown.clone(),
+            computed,
+            unknown,
+            undefined,
+            trusted_steps: Arc::clone(&self.trusted),
         };
 
         match host.and_then(|name| self.facts.get(name)) {
@@ -154,9 +175,12 @@ impl<'a> Level<'a> {
             Some(HostFacts::UnknownUntil(step)) => drop(scope.unknown.insert("host".to_owned(), step)),
             None => {}
         }
-        if let Some(item) = item {
+        scope.computed.remove("item");
+        scope.unknown.remove("item");
+        // A step's own item hides that of its block.
+        if let Some(item) = item.or(self.item.as_ref()) {
             scope.item = Some(item.value.clone());
-            scope.computed.extend(item.computed.then(|| "item".to_owned()));
+            scope.computed.extend(item.computed.map(|trust| ("item".to_owned(), trust)));
             scope.unknown.extend(item.unknown.clone().map(|step| ("item".to_owned(), step)));
         }
         scope
@@ -177,7 +201,7 @@ impl<'a> Level<'a> {
             _ if self.used_outputs.as_ref().is_some_and(|used| !used.contains(id)) => expr::Outputs::None,
             Outputs::Known(mut outputs) => {
                 // Outputs from an earlier session may have paths in its artifacts directory.
-                for location in &self.inputs.earlier {
+                for location in &self.earlier {
                     replace_in_strings(&mut outputs, &location.artifacts, &self.run.dir);
                 }
                 expr::Outputs::Known(outputs)
@@ -195,6 +219,15 @@ impl<'a> Level<'a> {
         let views = Arc::make_mut(&mut results).entry(id.to_owned()).or_default();
         let at = views.iter().rposition(|other| !is_later(other)).map_or(0, |last| last + 1);
         views.insert(at, view);
+    }
+
+    /// Puts the results of a step into the order of its items, whichever was the first to end.
+    pub(crate) fn sort_results(&self, id: &str, items: &[Option<Item>]) {
+        let names = items.iter().enumerate().map(|(index, item)| (item.as_ref().map(|item| &item.name), index));
+        let indexes: HashMap<_, _> = names.collect();
+        if let Some(views) = Arc::make_mut(&mut lock(&self.results)).get_mut(id) {
+            views.sort_by_key(|view| indexes.get(&view.item.as_ref()).copied());
+        }
     }
 
     /// Returns the outcomes of a step's instances so far, each with its host.
@@ -225,9 +258,10 @@ impl<'a> Level<'a> {
         let tolerates =
             |step: &Step| step.on_failure == StepOnFailure::Accept || self.is_rescued(step, StepOutcome::Failed);
 
-        let outcomes = results.iter().flat_map(|(id, views)| {
-            let is_tolerant = self.runbook.step(id).is_some_and(tolerates);
-            let outcomes = views.iter().map(|view| view.outcome.unwrap_or(StepOutcome::MayChange));
+        let outcomes = self.runbook.steps.iter().flat_map(|step| {
+            let is_tolerant = tolerates(step);
+            let outcomes =
+                results.get(&step.id).into_iter().flatten().map(|view| view.outcome.unwrap_or(StepOutcome::MayChange));
             outcomes.filter(move |it| !is_tolerant || !matches!(it, StepOutcome::Failed | StepOutcome::Unreachable))
         });
         outcomes.max().unwrap_or(StepOutcome::Skipped)
@@ -251,7 +285,7 @@ impl<'a> Level<'a> {
     /// Checks the conditions that are the same on all hosts. Without an item, those that use `item` are left out too.
     pub(crate) fn check_common_conditions(&self, step: &Step, item: Option<&Item>) -> Result<(), NotRun> {
         self.check_block_conditions(step)?;
-        let is_known = |root: &str| root != "host" && (root != "item" || item.is_some());
+        let is_known = |root: &str| root != "host" && (root != "item" || item.is_some() || step.for_each.is_none());
         let is_common = |condition: &&str| expr::uses_only(condition, is_known);
         self.check(step.when.as_deref().filter(is_common), step.unless.as_deref().filter(is_common), None, item)
     }
@@ -299,4 +333,8 @@ impl<'a> Level<'a> {
         let unknown = || NotRun::Unknown(format!("its hosts depend on a step that has not run: {expr}"));
         expr::on_hosts(expr, among, &self.scope(None, item))?.ok_or_else(unknown)
     }
+}
+
+fn trusted_steps(runbook: &Runbook) -> impl Iterator<Item = String> {
+    runbook.steps.iter().filter(|step| step.trusted).map(|step| step.id.clone())
 }

@@ -1,4 +1,4 @@
-//! Runs a step that uses an action, for one item of its `for_each`: asks for confirmation, then runs it on each host.
+//! Runs a step that includes nothing, for one item of its `for_each`: asks for confirmation, then runs it on each host.
 
 mod by_hand;
 mod confirm;
@@ -7,10 +7,13 @@ mod facts;
 mod hosts;
 mod outcome;
 mod prefetch;
+mod require;
+mod tally;
 
 use std::sync::{Arc, Mutex, OnceLock};
 
-use runbook_language::plan::{BlockOnFailure, OnFailure, Step, StepOnFailure, UndoMode};
+use runbook_language::expr;
+use runbook_language::plan::{BlockOnFailure, OnFailure, Step, StepOnFailure, UndoMode, Uses, no_action};
 use runbook_model::consent::Consent;
 use runbook_model::event::{Event, Instance, StepOutcome};
 use runbook_model::manifest::Action;
@@ -32,6 +35,7 @@ use due::{DueState, DueTracker};
 use hosts::Placement;
 
 pub(crate) use prefetch::Prefetcher;
+pub(crate) use tally::Tally;
 
 /// The changes that wait for the end of a block or level, oldest first.
 pub(crate) type WaitingChanges = Mutex<Vec<WaitingChange>>;
@@ -80,7 +84,23 @@ impl StepRef<'_, '_> {
     pub(crate) fn condition_or(&self, reason: NotRun) -> NotRun {
         match self.level.check_common_conditions(self.step, self.item) {
             Err(condition @ (NotRun::Skipped(_) | NotRun::Unknown(_))) => condition,
-            Err(NotRun::Invalid(_)) | Ok(()) => reason,
+            Err(NotRun::Unmet(_) | NotRun::Invalid(_)) | Ok(()) => self.unmet_or(reason),
+        }
+    }
+
+    /// Picks the reason to report for a step without instances. A `require` that is false comes first, if it needs
+    /// no host or item and the step's conditions let the step run.
+    pub(crate) fn unmet_or(&self, reason: NotRun) -> NotRun {
+        let Self { level, step, item, .. } = *self;
+        // The block's item must not stand in for an item that the step doesn't have.
+        let is_known = |root: &str| root != "host" && (root != "item" || item.is_some() || step.for_each.is_none());
+        let is_common = step.require.iter().all(|require| expr::uses_only(&require.that, is_known));
+
+        let checked =
+            level.check_common_conditions(step, item).and_then(|()| level.check_requirements(step, None, item));
+        match checked {
+            Err(unmet @ NotRun::Unmet(_)) if is_common => unmet,
+            _ => reason,
         }
     }
 }
@@ -109,28 +129,34 @@ impl<'run> StepRunner<'run> {
         (only.is_empty() || only.contains(&at.step.id)) && at.index >= first
     }
 
-    /// Runs a step on all its hosts, and returns the worst outcome.
-    pub(crate) async fn run_action(
-        &'run self,
-        at: StepRef<'_, 'run>,
-        plugin: &'run str,
-        action: &str,
-    ) -> Result<StepOutcome, JournalError> {
+    /// Runs a step on all its hosts.
+    pub(crate) async fn run_on_hosts(&'run self, at: StepRef<'_, 'run>) -> Result<Tally, JournalError> {
         let started = clock::now();
-        let Some(used) = self.find_action(plugin, action) else {
-            let reason = format!("there is no action {plugin}/{action}");
-            return self.finish(at, None, InstanceResult::without_outputs(StepOutcome::Failed, reason), started).await;
+        let used = match &at.step.uses {
+            Uses::Action { plugin, action } => self.find_action(plugin, action),
+            Uses::None => Some(UsedAction { plugin: "", action: no_action(), consent: Consent::Missing }),
+            Uses::Include { .. } => None,
+        };
+        let Some(used) = used else {
+            let result = self.not_run(at, NotRun::Invalid(format!("there is no action {}", at.step.uses)));
+            return self.finish_and_tally(at, None, result, started).await;
         };
         let placements = match hosts::placements(at, used.action) {
             Ok(placements) => placements,
-            Err(reason) => return self.finish(at, None, self.not_run(at, at.condition_or(reason)), started).await,
+            Err(reason) => {
+                let result = self.not_run(at, at.condition_or(reason));
+                return self.finish_and_tally(at, None, result, started).await;
+            }
         };
 
         if at.step.confirm.is_some() {
-            self.gather_facts_of_all(at, &placements).await;
-        }
-        if let Some(declined) = self.confirm(at, used, &placements).await? {
-            return self.finish(at, None, declined, started).await;
+            let left: Vec<_> = placements.iter().filter(|on| on.dropped_result(at).is_none()).cloned().collect();
+            self.gather_facts_of_all(at, &left).await;
+            if !left.is_empty()
+                && let Some(declined) = self.confirm(at, used, &left).await?
+            {
+                return self.finish_and_tally(at, None, declined, started).await;
+            }
         }
         self.fan_out(at, used, placements).await
     }
@@ -148,11 +174,16 @@ impl<'run> StepRunner<'run> {
         self.services.session.journal().append(event, false).await.map(drop)
     }
 
-    /// Evaluates the conditions and inputs of one instance.
+    /// Evaluates the conditions, requirements and inputs of one instance.
     fn prepare(&self, at: StepRef<'_, 'run>, used: UsedAction<'run>, on: Placement) -> Result<Task<'run>, NotRun> {
+        at.level.check_conditions(at.step, on.scope_host(), at.item)?;
+        self.check_requirements(at, &on)?;
+        self.task(at, used, on)
+    }
+
+    fn task(&self, at: StepRef<'_, 'run>, used: UsedAction<'run>, on: Placement) -> Result<Task<'run>, NotRun> {
         let StepRef { level, step, item, .. } = at;
         let host = on.scope_host();
-        level.check_conditions(step, host, item)?;
         let needs_receipt = level.needs_receipt(step, host, item)?;
         let inputs = level.render_inputs(step, used.action, host, item)?;
 
@@ -195,7 +226,10 @@ impl<'run> StepRunner<'run> {
         task: &Task<'run>,
         due: DueState,
     ) -> Result<InstanceResult, JournalError> {
-        let must_run = matches!(due, DueState::Due(_)) || self.was_released(at, task) || was_accepted_failure(task);
+        let must_run = matches!(due, DueState::Due(_))
+            || self.was_released(at, task)
+            || was_accepted_failure(task)
+            || self.has_outdated_result(at, task);
         if !must_run && let Some(result) = task.reuse_result().await? {
             return Ok(result);
         }
@@ -300,5 +334,6 @@ fn is_undone_on_failure(at: StepRef<'_, '_>) -> bool {
     let StepRef { level, step, .. } = at;
     let by_block = level.block_of(step).is_some_and(|block| block.on_failure == BlockOnFailure::Undo);
     let by_runbook = level.runbook.on_failure != OnFailure::Stop && step.on_failure == StepOnFailure::Stop;
-    (by_block || by_runbook) && step.on_failure != StepOnFailure::Accept && step.undo == UndoMode::Auto
+    let fails_block = matches!(step.on_failure, StepOnFailure::Stop | StepOnFailure::Drop);
+    (by_block && fails_block || by_runbook) && step.undo == UndoMode::Auto
 }

@@ -68,10 +68,10 @@ fn strip(step: &mut Value) {
             keys.iter().for_each(|key| drop(map.remove(*key)));
         }
     };
-    remove(step, &["line", "why", "manual", "tags"]);
+    remove(step, &["line", "why", "manual", "tags", "required_by"]);
     if let Some(runbook) = step.pointer_mut("/uses/include/runbook") {
         // The path of a file depends on the folder from which the command was run.
-        remove(runbook, &["file", "sha256", "description", "rehearse"]);
+        remove(runbook, &["file", "sha256", "description", "rehearse", "inherited", "reads_files"]);
         runbook.get_mut("steps").and_then(Value::as_array_mut).into_iter().flatten().for_each(strip);
     }
 }

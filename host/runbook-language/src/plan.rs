@@ -7,14 +7,14 @@ mod input;
 mod inventory;
 mod step;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 pub use input::{InputDef, InputFrom, InputType};
 pub use inventory::{Become, BecomeMethod, Cluster, Host, Kubeconfig, Transport};
-pub use step::{Confirm, On, OnUnreachable, Retry, RoleOn, Step, StepOnFailure, UndoMode, Uses};
+pub use step::{Confirm, On, OnUnreachable, Require, Retry, RoleOn, Step, StepOnFailure, UndoMode, Uses, no_action};
 
 /// A validated runbook.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -37,6 +37,12 @@ pub struct Runbook {
     pub inputs: Vec<InputDef>,
     /// Named values. Their templates may use the inputs and earlier vars.
     pub vars: Map<String, Value>,
+    /// The names that its expressions take from the including runbook, as "inputs.NAME" or "vars.NAME".
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub inherited: BTreeSet<String>,
+    /// True if an input of a step was read from another file.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reads_files: bool,
     /// The plugins that aren't built in: the path of each component, relative to the runbook's folder, by name.
     pub plugins: BTreeMap<String, String>,
     /// The source of each pack, by name.
@@ -104,9 +110,9 @@ impl Runbook {
         let (first, rest) = instance.split_once('/').map_or((instance, None), |(first, rest)| (first, Some(rest)));
         let step = self.step(first.split('[').next().unwrap_or(first))?;
         match (&step.uses, rest) {
-            (Uses::Action { .. }, None) => Some(vec![step]),
+            (Uses::Action { .. } | Uses::None, None) => Some(vec![step]),
             (Uses::Include { runbook, .. }, Some(rest)) => Some([vec![step], runbook.trail(rest)?].concat()),
-            (Uses::Action { .. }, Some(_)) | (Uses::Include { .. }, None) => None,
+            (Uses::Action { .. } | Uses::None, Some(_)) | (Uses::Include { .. }, None) => None,
         }
     }
 

@@ -5,26 +5,29 @@ use serde_json::{Map, Value};
 use crate::expr::{ExprError, HostView, Scope, render, text};
 use crate::plan::{Cluster, Host, Kubeconfig, Runbook};
 
-/// Renders the runbook's vars into a scope that already has its inputs. A var that depends on a computed or unknown
-/// value is marked as computed or unknown too.
+/// Renders the runbook's vars into a scope that already has its inputs, and the vars that it inherits.
 ///
 /// # Errors
 ///
 /// Fails if a var can't be evaluated.
 pub fn vars(runbook: &Runbook, scope: &mut Scope) -> Result<(), ExprError> {
-    scope.vars = Map::new();
-    for (name, template) in &runbook.vars {
-        let wrapped = Value::Object(Map::from_iter([(name.clone(), template.clone())]));
-        let rendered = render(&wrapped, scope).map_err(|e| ExprError { path: format!("vars{}", e.path), ..e })?;
-        if !rendered.computed.is_empty() {
-            scope.computed.insert(format!("vars.{name}"));
-        }
-        if let Some(unknown) = rendered.unknown.into_iter().next() {
-            scope.unknown.insert(format!("vars.{name}"), unknown.step);
-        }
-        if let Value::Object(values) = rendered.value {
-            scope.vars.extend(values);
-        }
+    runbook.vars.iter().try_for_each(|(name, template)| var(name, template, scope))
+}
+
+/// Renders one var into a scope. If it depends on a computed or unknown value, it is marked as such too.
+///
+/// # Errors
+///
+/// Fails if the var can't be evaluated.
+pub fn var(name: &str, template: &Value, scope: &mut Scope) -> Result<(), ExprError> {
+    let wrapped = Value::Object(Map::from_iter([(name.to_owned(), template.clone())]));
+    let rendered = render(&wrapped, scope).map_err(|e| ExprError { path: format!("vars{}", e.path), ..e })?;
+
+    let key = format!("vars.{name}");
+    scope.computed.extend(rendered.computed.into_values().map(|trust| (key.clone(), trust)));
+    scope.unknown.extend(rendered.unknown.into_iter().next().map(|unknown| (key, unknown.step)));
+    if let Value::Object(values) = rendered.value {
+        scope.vars.extend(values);
     }
     Ok(())
 }
@@ -168,9 +171,10 @@ with = {{ that = true }}
         let runbook = runbook("x");
         let mut scope = scope();
         scope.unknown.insert("inputs.ip".to_owned(), "outer".to_owned());
+        scope.computed.insert("inputs.ip".to_owned(), crate::expr::Trust::Untrusted);
         vars(&runbook, &mut scope).expect("vars resolve");
         assert_eq!(scope.unknown.get("vars.below").map(String::as_str), Some("outer"));
-        assert!(scope.computed.contains("vars.below"));
+        assert!(scope.computed.contains_key("vars.below"));
         let error = host(&runbook.hosts[0], &scope).expect_err("an address must be known");
         assert!(error.to_string().contains("hosts.n1.address"), "{error}");
     }

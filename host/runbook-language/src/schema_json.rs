@@ -6,6 +6,7 @@
 use runbook_model::manifest::{Action, Manifest, Need};
 use serde_json::{Map, Value, json};
 
+use crate::parse::is_text_input;
 use crate::syntax::{RunbookFile, step_definition};
 
 /// Returns the JSON Schema (draft 2020-12) of a runbook that can use these plugins.
@@ -44,30 +45,46 @@ fn add_actions<'m>(step: &mut Value, plugins: impl IntoIterator<Item = &'m Manif
     step["allOf"] = rules.into();
 }
 
-/// Builds the rule for `with`, `on` and `cluster` in a step that uses this action.
+/// Builds the rule for `with`, `on` and `cluster` in a step that uses this action. None of them is required, nor is
+/// any input, since they may come from defaults.
 fn action_rule(uses: &str, action: &Action) -> Value {
-    let mut required: Vec<&str> = Vec::new();
-    let mut properties = Map::new();
-    properties.insert("with".to_owned(), allow_templates(&action.inputs, true));
-    if action.inputs.get("required").and_then(Value::as_array).is_some_and(|r| !r.is_empty()) {
-        required.push("with");
+    let mut inputs = allow_templates(&action.inputs, true);
+    if let Value::Object(inputs) = &mut inputs {
+        inputs.remove("required");
+    }
+    let declared = action.inputs.get("properties").and_then(Value::as_object).into_iter().flatten();
+    for (name, _) in declared.filter(|(_, schema)| is_text_input(schema)) {
+        if let Some(input) = inputs.get_mut("properties").and_then(|properties| properties.get_mut(name)) {
+            allow_file(input);
+        }
     }
 
+    let mut properties = Map::from_iter([("with".to_owned(), inputs)]);
     if action.roles.is_empty() {
         properties.insert("on".to_owned(), Value::Bool(false));
-    } else if action.roles.iter().any(|r| !r.optional) {
-        required.push("on");
     }
-    match action.cluster {
-        Need::None => drop(properties.insert("cluster".to_owned(), Value::Bool(false))),
-        Need::Required => required.push("cluster"),
-        Need::Optional => {}
+    if action.cluster == Need::None {
+        properties.insert("cluster".to_owned(), Value::Bool(false));
     }
-
     json!({
         "if": { "properties": { "uses": { "const": uses } }, "required": ["uses"] },
-        "then": { "properties": properties, "required": required },
+        "then": { "properties": properties },
     })
+}
+
+/// Widens the schema of a string input, so that it may be read from a file.
+fn allow_file(input: &mut Value) {
+    let file = json!({
+        "type": "object",
+        "additionalProperties": false,
+        "required": ["file"],
+        "properties": { "file": { "type": "string", "description": "The file that has the text." } },
+    });
+    let description = input.get("description").cloned();
+    *input = json!({ "anyOf": [input.take(), file] });
+    if let Some(description) = description {
+        input["description"] = description;
+    }
 }
 
 /// Widens the input schema of an action so that any value below the top level may be a template.

@@ -80,7 +80,7 @@ impl Case {
     pub fn actions(&self) -> Vec<String> {
         let steps = self.runbook.steps.iter().filter_map(|step| match &step.uses {
             runbook_language::plan::Uses::Action { plugin, action } => Some(format!("{plugin}/{action}")),
-            runbook_language::plan::Uses::Include { .. } => None,
+            runbook_language::plan::Uses::Include { .. } | runbook_language::plan::Uses::None => None,
         });
         steps.collect()
     }

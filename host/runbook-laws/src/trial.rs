@@ -242,7 +242,7 @@ impl Harness {
         let step = case.runbook.trail(&instance.step).and_then(|trail| trail.last().copied());
         let action = step.and_then(|step| match &step.uses {
             Uses::Action { plugin, action } => self.actions.action(plugin, action),
-            Uses::Include { .. } => None,
+            Uses::Include { .. } | Uses::None => None,
         });
         action.is_some_and(|(action, _)| action.needs_block)
     }

@@ -170,7 +170,13 @@ fn sheet_step(number: usize, step: &Step, plan: StepPlan, header: &SheetHeader<'
         Uses::Action { plugin, action } => {
             (header.about)(plugin, action).unwrap_or_else(|| format!("{plugin}/{action}"))
         }
-        Uses::Include { runbook, file } => runbook.description.clone().unwrap_or_else(|| format!("all of {file}")),
+        Uses::None if step.require.is_empty() => "names values for later steps".to_owned(),
+        Uses::None => "checks that the run can go on".to_owned(),
+        Uses::Include { runbook, inline: true, .. } => {
+            let ids: Vec<&str> = runbook.steps.iter().map(|step| step.id.as_str()).collect();
+            format!("for each item: {}", ids.join(", "))
+        }
+        Uses::Include { runbook, file, .. } => runbook.description.clone().unwrap_or_else(|| format!("all of {file}")),
     };
 
     let manual = step.manual.clone().or_else(|| {

@@ -146,7 +146,7 @@ fn is_for_real_cluster(runbook: &Runbook, step: &Step) -> bool {
         |name: &String| runbook.cluster(name).is_some_and(|cluster| matches!(cluster.kubeconfig, Kubeconfig::File(_)));
     let within = match &step.uses {
         Uses::Include { runbook, .. } => runbook.steps.iter().any(|step| is_for_real_cluster(runbook, step)),
-        Uses::Action { .. } => false,
+        Uses::Action { .. } | Uses::None => false,
     };
     within || step.cluster.as_ref().is_some_and(is_real)
 }

@@ -89,6 +89,7 @@ impl OpenQuestions {
             Uses::Include { runbook, .. } => {
                 runbook.steps.iter().for_each(|inner| self.add(inner, &format!("{path}/"), actions));
             }
+            Uses::None => {}
             Uses::Action { plugin, action } => {
                 match &step.confirm {
                     Some(Confirm { choose: Some(_), .. }) => self.choices.push(path.clone()),
@@ -122,6 +123,6 @@ fn has_step(runbook: &Runbook, path: &str) -> bool {
     match (rest, &step.uses) {
         (None, _) => true,
         (Some(rest), Uses::Include { runbook, .. }) => has_step(runbook, rest),
-        (Some(_), Uses::Action { .. }) => false,
+        (Some(_), Uses::Action { .. } | Uses::None) => false,
     }
 }

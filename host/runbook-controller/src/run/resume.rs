@@ -88,8 +88,9 @@ fn current_runbook(
         }
     };
 
-    // A runbook with includes is always loaded again, because an included file may have changed.
-    let is_same = sha256(&text) == settings.runbook.sha256 && settings.runbook.with_includes().len() == 1;
+    // A runbook with includes or scripts is always loaded again, because one of those files may have changed.
+    let is_one_file = settings.runbook.with_includes().len() == 1 && !settings.runbook.reads_files;
+    let is_same = sha256(&text) == settings.runbook.sha256 && is_one_file;
     if is_same {
         return Ok((load::saved(settings, frontend)?, Vec::new()));
     }

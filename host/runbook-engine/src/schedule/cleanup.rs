@@ -27,11 +27,21 @@ impl Scheduler<'_> {
     ) -> Result<StepOutcome, JournalError> {
         let steps = step_paths(level.runbook, block, level.prefix());
         let of_block = |instance: &Instance| steps.iter().any(|step| instance.is_of(step));
-        let waiting: Vec<_> = lock(waiting).extract_if(.., |it| of_block(it.broker.instance())).collect();
+        let mut waiting: Vec<_> = lock(waiting).extract_if(.., |it| of_block(it.broker.instance())).collect();
         let path = level.path(&block.id);
         if self.is_plan() || !self.services.blocks.is_open(&path) {
             self.run_deferred(waiting, &|_| false).await?;
             return Ok(StepOutcome::Skipped);
+        }
+
+        // The block has failed for the hosts and items that it dropped, even if it succeeds for the others.
+        if !has_failed && block.on_failure == BlockOnFailure::Undo && !level.dropped().is_empty() {
+            let is_dropped = |instance: &Instance| of_block(instance) && level.is_dropped_for(instance, of_block);
+            waiting.retain(|it| !is_dropped(it.broker.instance()));
+            if self.undo(level, &is_dropped).await?.stuck.is_some() {
+                self.run_deferred(waiting, &|_| false).await?;
+                return Ok(StepOutcome::Stuck);
+            }
         }
 
         let how = match (has_failed, block.on_failure) {

@@ -1,73 +1,114 @@
-//! Runs one step for each item of its `for_each`: as an action, or as the level of an included runbook.
+//! Runs one step for each item of its `for_each`: on its hosts, or as the level of an included runbook or of a block.
 
-use runbook_language::plan::{Runbook, StepOnFailure, Uses};
-use runbook_model::event::StepOutcome;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use runbook_language::plan::{StepOnFailure, Uses};
+use runbook_model::event::{RunOutcome, StepOutcome};
 use serde_json::{Map, Value};
 
-use super::Scheduler;
+use super::{LevelEnd, Scheduler};
 use crate::attempt::Outputs;
-use crate::clock;
 use crate::journal::JournalError;
-use crate::scope::NotRun;
-use crate::step::StepRef;
+use crate::scope::{Item, Level, NotRun};
+use crate::step::{StepRef, Tally};
 
 impl<'run> Scheduler<'run> {
-    /// Runs a step, and returns the worst outcome of its instances.
-    pub(super) async fn run_step(&'run self, at: StepRef<'_, 'run>) -> Result<StepOutcome, JournalError> {
+    /// Runs all instances of a step.
+    pub(super) async fn run_step(&'run self, at: StepRef<'_, 'run>) -> Result<Tally, JournalError> {
+        at.level.define_lets(at.step);
         let unselected = (!self.runner.is_selected(at)).then(|| "it was not selected".to_owned());
-        if let Some(reason) = unselected.or_else(|| self.skipped_for_rescue(at)) {
-            return self.finish_unstarted(at, StepOutcome::Skipped, reason).await;
-        }
-        let items = match at.level.items(at.step) {
-            Ok(items) => items,
-            Err(reason) => return self.finish_not_run(at, at.condition_or(reason)).await,
+        let items = match unselected.or_else(|| self.skipped_for_rescue(at)) {
+            Some(reason) => Err(NotRun::Skipped(reason)),
+            None => at.level.items(at.step).map_err(|reason| at.condition_or(reason)),
         };
-        if items.is_empty() {
-            return self.finish_unstarted(at, StepOutcome::Skipped, "its `for_each` has no element").await;
-        }
 
-        let mut worst = StepOutcome::Skipped;
-        for (index, item) in items.iter().enumerate() {
-            let at = StepRef { item: item.as_ref(), ..at };
-            let outcome = match &at.step.uses {
-                Uses::Action { plugin, action } => self.runner.run_action(at, plugin, action).await?,
-                Uses::Include { file, runbook } => self.run_include(at, file, runbook).await?,
-            };
-            worst = worst.max(outcome);
-            if index + 1 == items.len() {
-                self.runner.clear_due_notes(at).await?;
+        match items {
+            Ok(items) if items.is_empty() => {
+                // A requirement may be there to rule out just this.
+                let reason = NotRun::Skipped("its `for_each` has no element".to_owned());
+                self.runner.finish_not_run(at, at.unmet_or(reason)).await
             }
-
-            let continues = at.step.on_failure != StepOnFailure::Stop && outcome != StepOutcome::Cancelled;
-            if !outcome.is_ok() && !continues && !self.is_plan() {
-                break;
-            }
+            Ok(items) => self.run_items(at, &items).await,
+            Err(reason) => self.runner.finish_not_run(at, reason).await,
         }
-        Ok(worst)
     }
 
-    async fn run_include(
-        &self,
-        at: StepRef<'_, '_>,
-        file: &str,
-        runbook: &Runbook,
-    ) -> Result<StepOutcome, JournalError> {
+    /// Runs the items in order, as many at once as the step allows. After a failure, running ones finish.
+    async fn run_items(&'run self, at: StepRef<'_, 'run>, items: &[Option<Item>]) -> Result<Tally, JournalError> {
+        let at_once = at.step.parallel.filter(|_| !self.is_plan()).map_or(1, |count| count as usize);
+        let stops_at_failure = matches!(at.step.on_failure, StepOnFailure::Stop | StepOnFailure::Drop);
+        let mut queued = items.iter().map(Option::as_ref);
+        let mut running = FuturesUnordered::new();
+        let (mut tally, mut is_stopped) = (Tally::EMPTY, false);
+
+        loop {
+            while running.len() < at_once && !is_stopped {
+                let Some(item) = queued.next() else { break };
+                running.push(self.run_item(StepRef { item, ..at }));
+            }
+            let Some(ended) = running.next().await else { break };
+            let ended = ended?;
+            tally.add(ended);
+            let stops = ended.has_stopping_failure && stops_at_failure || ended.worst == StepOutcome::Cancelled;
+            is_stopped |= stops && !self.is_plan();
+        }
+
+        if queued.len() == 0 {
+            self.runner.clear_due_notes(at).await?;
+        } else if matches!(at.step.uses, Uses::Include { inline: true, .. }) {
+            for item in queued {
+                let reason = NotRun::Skipped("another item did not succeed".to_owned());
+                self.runner.finish_not_run(StepRef { item, ..at }, reason).await?;
+            }
+        }
+        if at_once > 1 {
+            at.level.sort_results(&at.step.id, items);
+        }
+        Ok(tally)
+    }
+
+    async fn run_item(&'run self, at: StepRef<'_, 'run>) -> Result<Tally, JournalError> {
         let StepRef { level, step, item, .. } = at;
-        let runs = level.check_common_conditions(step, item).and_then(|()| level.check_conditions(step, None, item));
-        let inner = match runs.and_then(|()| level.include(step, file, runbook, item)) {
-            Ok(inner) => inner,
-            Err(reason) => return self.finish_not_run(at, reason).await,
-        };
+        if let Some(reason) = level.drop_reason(step, None, item) {
+            self.runner.finish_not_run(at, NotRun::Skipped(reason)).await?;
+            return Ok(Tally::dropped(StepOutcome::Skipped));
+        }
+        let Uses::Include { file, runbook, inline } = &step.uses else { return self.runner.run_on_hosts(at).await };
 
-        let has_succeeded = self.run_level(&inner).await?;
-        let outcome =
-            if has_succeeded { inner.worst_outcome() } else { inner.worst_outcome().max(StepOutcome::Failed) };
-        level.store_result(&at.instance(None), outcome, Outputs::Known(Value::Object(Map::new())), Default::default());
-        Ok(outcome)
+        let may_run = level.check_common_conditions(step, item).and_then(|()| level.check_conditions(step, None, item));
+        let inner = may_run.and_then(|()| match level.check_requirements(step, None, item) {
+            Ok(()) | Err(NotRun::Unknown(_)) if *inline => Ok(level.enter_item(step, runbook, item)),
+            Ok(()) | Err(NotRun::Unknown(_)) => level.include(step, file, runbook, item),
+            Err(reason) => Err(reason),
+        });
+        match inner {
+            Ok(inner) => self.run_included(at, &inner).await,
+            Err(reason) => self.runner.finish_not_run(at, reason).await,
+        }
     }
 
-    async fn finish_not_run(&self, at: StepRef<'_, '_>, reason: NotRun) -> Result<StepOutcome, JournalError> {
-        self.runner.finish(at, None, self.runner.not_run(at, reason), clock::now()).await
+    async fn run_included(&self, at: StepRef<'_, '_>, inner: &Level<'_>) -> Result<Tally, JournalError> {
+        let StepRef { level, step, item, .. } = at;
+        let end = self.run_level(inner).await?;
+        let least = if end == LevelEnd::Succeeded { StepOutcome::Skipped } else { StepOutcome::Failed };
+        let outcome = inner.worst_outcome().max(least);
+        level.store_result(&at.instance(None), outcome, Outputs::Known(Value::Object(Map::new())), Default::default());
+
+        let must_stop = matches!(self.services.progress.outcome(), RunOutcome::Stuck | RunOutcome::Cancelled);
+        Ok(match end {
+            LevelEnd::WithDrops => {
+                if let Some(item) = item.and_then(|item| level.loop_item(step, &item.name)) {
+                    level.dropped().take_over(inner.dropped(), &item);
+                }
+                let mut tally = Tally::of(StepOutcome::Skipped);
+                tally.add(Tally::dropped(outcome));
+                tally
+            }
+            LevelEnd::Failed if step.on_failure == StepOnFailure::Drop && !must_stop => {
+                if level.drop_failed(step, None, item) { Tally::dropped(outcome) } else { Tally::of(outcome) }
+            }
+            LevelEnd::Succeeded | LevelEnd::Failed => Tally::of(outcome),
+        })
     }
 
     /// Returns the reason to skip a `rescue` step whose block hasn't failed, or a step of a block whose rescue has

@@ -16,21 +16,13 @@ use crate::sync::lock;
 /// The state of the `confirm`s of one level. Its instances have no host, since the user is asked once for all hosts.
 #[derive(Default)]
 pub(super) struct Answers {
-    picked: Mutex<BTreeMap<Instance, PickedValue>>,
+    picked: Mutex<BTreeMap<Instance, String>>,
     /// The instances whose `confirm` wasn't asked, because they had nothing to do.
     unconfirmed: Mutex<BTreeSet<Instance>>,
 }
 
-/// The value that the user picked from `confirm.choose`.
-#[derive(Clone)]
-pub(super) struct PickedValue {
-    pub(super) value: String,
-    /// True if the choices were computed from outputs of steps.
-    pub(super) is_computed: bool,
-}
-
 impl Answers {
-    pub(super) fn picked(&self, instance: &Instance) -> Option<PickedValue> {
+    pub(super) fn picked(&self, instance: &Instance) -> Option<String> {
         lock(&self.picked).get(instance).cloned()
     }
 }
@@ -48,8 +40,8 @@ impl Level<'_> {
         Ok((text(&confirm.text)?, typed))
     }
 
-    /// Renders `confirm.choose`. Also returns whether the choices were computed from outputs of steps.
-    pub(crate) fn choices(&self, choose: &Value, item: Option<&Item>) -> Result<(Vec<Choice>, bool), NotRun> {
+    /// Renders `confirm.choose`.
+    pub(crate) fn choices(&self, choose: &Value, item: Option<&Item>) -> Result<Vec<Choice>, NotRun> {
         let template = Value::Object(Map::from_iter([("choose".to_owned(), choose.clone())]));
         let rendered = expr::render(&template, &self.scope(None, item))?;
         let choices: Option<Vec<Choice>> = match &rendered.value["choose"] {
@@ -64,13 +56,13 @@ impl Level<'_> {
         match choices {
             None => invalid("must be a list of texts, a table, or the table of a step's hosts (`steps.ID.all`)"),
             Some(choices) if choices.is_empty() => invalid("gives nothing to choose from"),
-            Some(choices) => Ok((choices, !rendered.computed.is_empty())),
+            Some(choices) => Ok(choices),
         }
     }
 
     /// Stores the value that the user picked for an instance.
-    pub(crate) fn store_picked(&self, instance: Instance, value: String, is_computed: bool) {
-        lock(&self.answers.picked).insert(instance, PickedValue { value, is_computed });
+    pub(crate) fn store_picked(&self, instance: Instance, value: String) {
+        lock(&self.answers.picked).insert(instance, value);
     }
 
     /// Adds the output `chosen` to the outputs of a step with `confirm.choose`.
@@ -80,7 +72,7 @@ impl Level<'_> {
         }
         match (self.answers.picked(&self.instance(step, None, item)), outputs) {
             (Some(picked), Outputs::Known(Value::Object(mut outputs))) => {
-                outputs.insert("chosen".to_owned(), Value::String(picked.value));
+                outputs.insert("chosen".to_owned(), Value::String(picked));
                 Outputs::Known(Value::Object(outputs))
             }
             // A plan doesn't ask the user.

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use runbook_language::expr::{self, Trust};
 use runbook_language::plan::Step;
-use runbook_language::{expr, input_schema, prepare};
-use runbook_model::grant::predict_denial;
+use runbook_language::{input_schema, prepare};
+use runbook_model::grant::{Allow, predict_denial};
 use runbook_model::manifest::Action;
 use serde_json::{Map, Value};
 
@@ -17,7 +18,7 @@ const USER_CHOICE: &str = "a person's choice";
 /// The inputs of an action.
 pub(crate) struct RenderedInputs {
     pub(crate) values: Value,
-    /// The names of the inputs that were computed from outputs of steps.
+    /// The names of the inputs that were computed from outputs of steps, and that the runbook doesn't trust.
     pub(crate) computed: BTreeSet<String>,
     /// The paths on the controller that have moved since earlier sessions.
     pub(crate) moves: PathMoves,
@@ -44,12 +45,12 @@ impl Level<'_> {
         }
         prepare::fill_defaults(&action.inputs, &mut values);
 
-        let moves = if self.inputs.earlier.is_empty() {
+        let moves = if self.earlier.is_empty() {
             PathMoves::default()
         } else {
             let here =
                 Location { folder: self.folder.clone(), home: self.home.clone(), artifacts: self.run.dir.clone() };
-            PathMoves::of(&action.inputs, &values, &self.inputs.earlier, &here)
+            PathMoves::of(&action.inputs, &values, &self.earlier, &here)
         };
         prepare::resolve_paths(&action.inputs, &mut values, &self.folder, &self.home);
         Ok(RenderedInputs { values, computed, moves })
@@ -64,33 +65,37 @@ impl Level<'_> {
         item: Option<&Item>,
     ) -> Result<(Value, BTreeSet<String>), NotRun> {
         let mut scope = self.scope(host, item);
-        if step.confirm.as_ref().is_some_and(|confirm| confirm.choose.is_some()) {
-            match self.answers.picked(&self.instance(step, None, item)) {
-                Some(picked) => {
-                    scope.chosen = Some(picked.value);
-                    scope.computed.extend(picked.is_computed.then(|| "chosen".to_owned()));
-                }
-                None => drop(scope.unknown.insert("chosen".to_owned(), USER_CHOICE.to_owned())),
+        if let Some(choose) = step.confirm.as_ref().and_then(|confirm| confirm.choose.as_ref()) {
+            let trust = expr::trust_in(choose, &scope);
+            scope.computed.extend(trust.map(|trust| ("chosen".to_owned(), trust)));
+            scope.chosen = self.answers.picked(&self.instance(step, None, item));
+            if scope.chosen.is_none() {
+                scope.unknown.insert("chosen".to_owned(), USER_CHOICE.to_owned());
             }
         }
         // A host's facts are trusted only for that host. They must not steer another host, a cluster or the controller.
         if step.on.len() > 1 || step.cluster.is_some() {
-            scope.computed.insert("host".to_owned());
+            scope.computed.insert("host".to_owned(), Trust::Untrusted);
         }
 
-        let mut rendered = expr::render(&step.with, &scope)?;
+        let rendered = expr::render(&step.with, &scope)?;
+        // A list in `allow` is a limit that the step has set itself, and trust in an earlier step doesn't lift it.
+        let has_limit = matches!(step.allow, Allow::Only(_));
+        let untrusted = rendered.computed.into_iter().filter(|(_, trust)| has_limit || *trust == Trust::Untrusted);
+        let mut computed: BTreeSet<String> = untrusted.map(|(name, _)| name).collect();
+
         let controller_paths = prepare::controller_paths(&action.inputs, &step.with);
         let from_facts = controller_paths.iter().filter(|(_, path)| expr::uses_facts(path));
-        rendered.computed.extend(from_facts.filter_map(|(pointer, _)| Some(pointer.split('/').nth(1)?.to_owned())));
+        computed.extend(from_facts.filter_map(|(pointer, _)| Some(pointer.split('/').nth(1)?.to_owned())));
 
         if let Some(unknown) = rendered.unknown.first() {
-            return Err(match predict_denial(action, &step.with, &rendered.computed, &step.allow) {
+            return Err(match predict_denial(action, &step.with, &computed, &step.allow) {
                 Some(denial) => NotRun::Invalid(format!("denied: {}", denial.0)),
                 None if unknown.step == USER_CHOICE => NotRun::Unknown(format!("depends on {USER_CHOICE}")),
                 None => NotRun::depends_on(&unknown.step),
             });
         }
         let values = if rendered.value.is_null() { Value::Object(Map::new()) } else { rendered.value };
-        Ok((values, rendered.computed))
+        Ok((values, computed))
     }
 }

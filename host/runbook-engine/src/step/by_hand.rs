@@ -18,9 +18,15 @@ impl<'run> StepRunner<'run> {
         let Some((index, step)) = level.runbook.steps.iter().enumerate().find(|(_, step)| step.id == id) else {
             return Ok(vec![format!("the runbook has no step `{id}`")]);
         };
-        let Uses::Action { plugin, action } = &step.uses else {
-            return Ok(vec!["it includes another runbook: name a step of that one".to_owned()]);
+        let (plugin, action) = match &step.uses {
+            Uses::Action { plugin, action } => (plugin, action),
+            Uses::Include { inline: false, .. } => {
+                return Ok(vec!["it includes another runbook: name a step of that one".to_owned()]);
+            }
+            Uses::Include { .. } => return Ok(vec!["it is a block: a resume finds out what is left of it".to_owned()]),
+            Uses::None => return Ok(vec!["it has no action: a resume checks it again".to_owned()]),
         };
+        level.runbook.steps[..=index].iter().for_each(|step| level.define_lets(step));
         let Some(used) = self.find_action(plugin, action) else {
             return Ok(vec![format!("there is no action {plugin}/{action}")]);
         };
@@ -37,7 +43,8 @@ impl<'run> StepRunner<'run> {
             let placements = hosts::placements(at, used.action).unwrap_or_default();
             self.gather_facts_of_all(at, &placements).await;
             for on in placements {
-                match self.prepare(at, used, on) {
+                // The step's `require` is about the time before it was done.
+                match level.check_conditions(step, on.scope_host(), at.item).and_then(|()| self.task(at, used, on)) {
                     Ok(task) => tasks.push((at, task)),
                     Err(reason) => problems.push(self.not_run(at, reason).reason.unwrap_or_default()),
                 }

@@ -70,7 +70,7 @@ impl<'run> StepRunner<'run> {
         }
         let question =
             level.choices(choose, item).and_then(|choices| Ok((choices, level.confirm_texts(confirm, item)?)));
-        let ((choices, is_computed), (text, _)) = match question {
+        let (choices, (text, _)) = match question {
             Ok(question) => question,
             Err(reason) => return Ok(Some(self.not_run(at, reason))),
         };
@@ -79,7 +79,7 @@ impl<'run> StepRunner<'run> {
         let step = instance.to_string();
         let earlier = session.past().chosen.get(&step);
         if let Some(earlier) = earlier.filter(|earlier| choices.iter().any(|choice| choice.value == **earlier)) {
-            level.store_picked(instance, earlier.clone(), is_computed);
+            level.store_picked(instance, earlier.clone());
             return Ok(None);
         }
 
@@ -91,7 +91,7 @@ impl<'run> StepRunner<'run> {
         let Some(value) = picked.value else {
             return Ok(Some(InstanceResult::without_outputs(StepOutcome::Cancelled, "nothing was chosen")));
         };
-        level.store_picked(instance, value, is_computed);
+        level.store_picked(instance, value);
         Ok(None)
     }
 }

@@ -143,7 +143,8 @@ impl StepRunner<'_> {
             let here: Vec<_> = outcomes.iter().filter(|(host, _)| is_here(host)).map(|(_, outcome)| *outcome).collect();
             let all_ok = here.iter().all(|outcome| outcome.is_some_and(StepOutcome::is_ok));
             let has_run = here.iter().any(|outcome| *outcome != Some(StepOutcome::Skipped));
-            if !all_ok || !has_run || !cleared.insert(target.to_string()) {
+            let is_complete = all_ok && has_run && !at.level.dropped().affects(&target.to_string());
+            if !is_complete || !cleared.insert(target.to_string()) {
                 continue;
             }
 

@@ -3,11 +3,12 @@
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use runbook_language::expr::{self, Needs};
-use runbook_language::plan::{On, OnUnreachable, RoleOn, StepOnFailure};
+use runbook_language::plan::{On, OnUnreachable, RoleOn, StepOnFailure, Uses};
 use runbook_model::event::StepOutcome;
 use runbook_model::manifest::{Action, Arity};
 
-use super::{StepRef, StepRunner, UsedAction};
+use super::require::run_without_action;
+use super::{StepRef, StepRunner, Tally, UsedAction};
 use crate::attempt::{InstanceResult, may_change};
 use crate::broker::Roles;
 use crate::clock;
@@ -30,6 +31,26 @@ impl Placement {
         let only = machines.next().filter(|_| machines.next().is_none());
         self.host.as_ref().or(only).map(String::as_str)
     }
+
+    /// Returns the result of the instance if one of its machines is dropped.
+    pub(super) fn dropped_result(&self, at: StepRef<'_, '_>) -> Option<InstanceResult> {
+        if at.level.dropped().is_empty() {
+            return None;
+        }
+        let reason_of = |host: &String| at.level.drop_reason(at.step, Some(host), at.item);
+        if let Some(reason) = self.host.as_ref().and_then(reason_of) {
+            return Some(InstanceResult::skipped(reason));
+        }
+
+        let mut machines = self.roles.iter().flat_map(|(_, hosts)| hosts);
+        let (host, reason) = machines.clone().find_map(|host| Some((host, reason_of(host)?)))?;
+        Some(if machines.all(|host| reason_of(host).is_some()) {
+            InstanceResult::skipped(reason)
+        } else {
+            // The other machines need this step, and it can't do its work without that one.
+            InstanceResult::without_outputs(StepOutcome::Failed, format!("it needs {host}, which was {reason}"))
+        })
+    }
 }
 
 impl<'run> StepRunner<'run> {
@@ -39,29 +60,30 @@ impl<'run> StepRunner<'run> {
         at: StepRef<'_, 'run>,
         used: UsedAction<'run>,
         placements: Vec<Placement>,
-    ) -> Result<StepOutcome, JournalError> {
+    ) -> Result<Tally, JournalError> {
         let session = self.services.session;
         let at_once = at.step.serial.map_or(self.services.options.hosts_at_once, |n| n as usize).max(1);
         let needs = expr::needs_facts(at.step);
         let mut queued = placements.into_iter();
         let mut running = FuturesUnordered::new();
-        let (mut worst, mut is_stopped) = (StepOutcome::Skipped, false);
+        let stops_at_failure = matches!(at.step.on_failure, StepOnFailure::Stop | StepOnFailure::Drop);
+        let (mut tally, mut is_stopped) = (Tally::EMPTY, false);
 
         loop {
             while running.len() < at_once && !is_stopped && !session.is_cancelled() {
                 let Some(on) = queued.next() else { break };
                 running.push(async move {
-                    let (host, started) = (on.host.clone(), clock::now());
-                    Ok::<_, JournalError>((host, self.run_on(at, used, on, needs).await?, started))
+                    let started = clock::now();
+                    let result = self.run_on(at, used, &on, needs).await?;
+                    Ok::<_, JournalError>((on, result, started))
                 });
             }
             let Some(ended) = running.next().await else { break };
-            let (host, mut result, started) = ended?;
+            let (on, mut result, started) = ended?;
 
             lock(at.waiting).append(&mut result.waiting);
-            let outcome = self.finish(at, host.as_deref(), result, started).await?;
-            worst = worst.max(outcome);
-            is_stopped |= !outcome.is_ok() && at.step.on_failure == StepOnFailure::Stop && !self.is_plan();
+            tally.add(self.finish_and_tally(at, Some(&on), result, started).await?);
+            is_stopped = tally.has_stopping_failure && stops_at_failure && !self.is_plan();
         }
 
         for on in queued {
@@ -70,9 +92,9 @@ impl<'run> StepRunner<'run> {
             } else {
                 InstanceResult::skipped("another host did not succeed")
             };
-            worst = worst.max(self.finish(at, on.host.as_deref(), result, clock::now()).await?);
+            tally.add(self.finish_and_tally(at, Some(&on), result, clock::now()).await?);
         }
-        Ok(worst)
+        Ok(tally)
     }
 
     /// Gathers the facts that an instance needs, evaluates its inputs, and runs it.
@@ -80,20 +102,28 @@ impl<'run> StepRunner<'run> {
         &'run self,
         at: StepRef<'_, 'run>,
         used: UsedAction<'run>,
-        on: Placement,
+        on: &Placement,
         needs: Needs,
     ) -> Result<InstanceResult, JournalError> {
-        let host = on.host.clone();
-        let gathered = self.gather_facts(at, needs, on.scope_host()).await;
-        let result = match gathered.map(|()| self.prepare(at, used, on)) {
-            Ok(Ok(task)) => self.run_instance(at, &task).await?,
-            Ok(Err(reason)) => match self.login_failure(at, used, host.as_deref(), &reason).await {
-                Some(result) => result,
-                None => return Ok(self.not_run(at, reason)),
+        if let Some(result) = on.dropped_result(at) {
+            return Ok(result);
+        }
+        if let Err(result) = self.gather_facts(at, needs, on.scope_host()).await {
+            return self.accept_failure(at, result).await;
+        }
+
+        let ran = match &at.step.uses {
+            Uses::None => run_without_action(at, on),
+            _ => match self.prepare(at, used, on.clone()) {
+                Ok(task) => Ok(self.run_instance(at, &task).await?),
+                Err(reason) => self.login_failure(at, used, on.host.as_deref(), &reason).await.ok_or(reason),
             },
-            Err(result) => result,
         };
-        self.accept_failure(at, result).await
+        match ran {
+            Ok(result) => self.accept_failure(at, result).await,
+            Err(unmet @ NotRun::Unmet(_)) => self.accept_failure(at, self.not_run(at, unmet)).await,
+            Err(reason) => Ok(self.not_run(at, reason)),
+        }
     }
 
     /// In a plan, logs in to the host of a step that will certainly run, but whose inputs aren't known yet.

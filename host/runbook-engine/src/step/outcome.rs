@@ -2,12 +2,14 @@
 
 use std::time::Instant;
 
-use runbook_language::plan::{StepOnFailure, Uses};
+use runbook_language::plan::{Step, StepOnFailure, Uses};
 use runbook_language::secret_outputs;
 use runbook_model::call::Target;
 use runbook_model::event::{Event, StepOutcome};
 use serde_json::Value;
 
+use super::hosts::Placement;
+use super::tally::{Tally, can_drop};
 use super::{StepRef, StepRunner};
 use crate::attempt::{InstanceResult, Outputs, may_change};
 use crate::clock;
@@ -73,7 +75,7 @@ impl StepRunner<'_> {
         }
 
         let mut secrets = result.secrets;
-        if self.is_plan() {
+        if self.is_plan() && at.step.uses != Uses::None {
             let machines = host.map_or_else(|| at.step.all_hosts(), |host| vec![host.to_owned()]);
             self.plan_follow_ups(&instance, &machines, outcome);
             // The manifest names the secret outputs, so later steps know them even though the step hasn't run.
@@ -88,6 +90,28 @@ impl StepRunner<'_> {
         Ok(outcome)
     }
 
+    /// Finishes an instance, and drops its host or item if it has failed and the step says so.
+    pub(super) async fn finish_and_tally(
+        &self,
+        at: StepRef<'_, '_>,
+        on: Option<&Placement>,
+        result: InstanceResult,
+        started: Instant,
+    ) -> Result<Tally, JournalError> {
+        let host = on.and_then(Placement::scope_host);
+        let was_dropped = result.outcome.is_ok() && on.is_some_and(|on| on.dropped_result(at).is_some());
+        let outcome = self.finish(at, on.and_then(|on| on.host.as_deref()), result, started).await?;
+
+        let drops = at.step.on_failure == StepOnFailure::Drop && can_drop(outcome);
+        let is_dropped = was_dropped || drops && at.level.drop_failed(at.step, host, at.item);
+        Ok(if is_dropped { Tally::dropped(outcome) } else { Tally::of(outcome) })
+    }
+
+    /// Finishes a step or item that has no instances, because it is skipped or can't be evaluated.
+    pub(crate) async fn finish_not_run(&self, at: StepRef<'_, '_>, reason: NotRun) -> Result<Tally, JournalError> {
+        self.finish_and_tally(at, None, self.not_run(at, reason), clock::now()).await
+    }
+
     /// Returns the result of an instance whose plugin isn't called.
     pub(crate) fn not_run(&self, at: StepRef<'_, '_>, reason: NotRun) -> InstanceResult {
         match reason {
@@ -96,7 +120,9 @@ impl StepRunner<'_> {
                 self.plan_unknown_changes(at);
                 InstanceResult::without_outputs(StepOutcome::MayChange, reason)
             }
-            NotRun::Invalid(reason) => InstanceResult::without_outputs(StepOutcome::Failed, reason),
+            NotRun::Unmet(reason) | NotRun::Invalid(reason) => {
+                InstanceResult::without_outputs(StepOutcome::Failed, reason)
+            }
         }
     }
 
@@ -108,10 +134,20 @@ impl StepRunner<'_> {
                 self.services.actions.action(plugin, action).is_none_or(|(action, _)| may_change(action, &at.step.with))
             }
             Uses::Include { .. } => true,
+            Uses::None => return,
         };
 
-        let machines = at.step.hosts().into_iter().map(Target::Machine);
-        let targets = machines.chain(at.step.cluster.iter().cloned().map(Target::Cluster));
-        lock(overlay).mark_incomplete(targets.filter(|_| may_change), &at.level.path(&at.step.id));
+        let targets = if may_change { targets_within(at.step) } else { Vec::new() };
+        lock(overlay).mark_incomplete(targets, &at.level.path(&at.step.id));
     }
+}
+
+/// Returns the machines and clusters of a step, and of all steps that it includes.
+fn targets_within(step: &Step) -> Vec<Target> {
+    let machines = step.hosts().into_iter().map(Target::Machine);
+    let mut targets: Vec<Target> = machines.chain(step.cluster.iter().cloned().map(Target::Cluster)).collect();
+    if let Uses::Include { runbook, .. } = &step.uses {
+        targets.extend(runbook.steps.iter().flat_map(targets_within));
+    }
+    targets
 }

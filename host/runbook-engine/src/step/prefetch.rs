@@ -101,6 +101,9 @@ impl<'run> StepRunner<'run> {
         let first = reached.map_or(0, |(_, next)| next).max(at.index + 1);
 
         for (index, step) in at.level.runbook.steps.iter().enumerate().take(at.index + 1 + count).skip(first) {
+            if step.uses == Uses::None {
+                continue;
+            }
             // A question to the user, an included runbook, the end of a block and a command would each drop the
             // answers.
             let (Uses::Action { plugin, action }, None) = (&step.uses, &step.confirm) else { break };

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use minijinja::value::Kwargs;
-use minijinja::{Error, ErrorKind, Value as Jinja};
+use minijinja::value::{Object, ObjectRepr, from_args};
+use minijinja::{Error, ErrorKind, State, Value as Jinja};
 use runbook_model::event::StepOutcome;
 use serde_json::{Map, Value};
 
@@ -68,12 +68,16 @@ pub(super) fn build(scope: &Scope, analysis: &Analysis, importer: &mut Importer)
         roots.push(("steps", steps(scope, analysis, importer)?));
     }
 
-    if analysis.functions.iter().any(|f| f.name == "hosts") {
-        let mut all = Vec::with_capacity(scope.hosts.len());
-        for host in scope.hosts.iter() {
-            all.push((host.labels.clone(), host_value(host, importer)?));
+    let calls_hosts = analysis.functions.iter().any(|f| f.name == "hosts");
+    if calls_hosts || uses("hosts") {
+        let wanted = used_keys(analysis, "hosts").filter(|_| !calls_hosts);
+        let is_wanted = |name: &String| wanted.as_ref().is_none_or(|wanted| wanted.contains(name.as_str()));
+        let mut hosts = Vec::new();
+        for host in scope.hosts.iter().filter(|host| is_wanted(&host.name) || host.labels.iter().any(is_wanted)) {
+            let value = host_value(host, importer)?;
+            hosts.push(HostEntry { name: host.name.clone(), labels: host.labels.clone(), value });
         }
-        roots.push(("hosts", hosts_function(Arc::new(all))));
+        roots.push(("hosts", Jinja::from_object(Hosts(hosts))));
     }
     Ok(Jinja::from_pairs(roots))
 }
@@ -112,16 +116,43 @@ fn host_value(host: &HostView, importer: &mut Importer) -> Result<Jinja, Convert
     Ok(Jinja::from_pairs(known))
 }
 
-fn hosts_function(all: Arc<Vec<(Vec<String>, Jinja)>>) -> Jinja {
-    Jinja::from_function(move |label: &str, kwargs: Kwargs| -> Result<Jinja, Error> {
-        kwargs.assert_all_used()?;
-        let found: Vec<Jinja> =
-            all.iter().filter(|(labels, _)| labels.iter().any(|l| l == label)).map(|(_, host)| host.clone()).collect();
+/// The value of `hosts`, which is both a table, as in `hosts.NAME`, and a function, as in `hosts("LABEL")`.
+#[derive(Debug)]
+struct Hosts(Vec<HostEntry>);
+
+#[derive(Debug)]
+struct HostEntry {
+    name: String,
+    labels: Vec<String>,
+    value: Jinja,
+}
+
+impl Hosts {
+    fn labelled(&self, label: &str) -> Vec<Jinja> {
+        let found = self.0.iter().filter(|host| host.labels.iter().any(|it| it == label));
+        found.map(|host| host.value.clone()).collect()
+    }
+}
+
+impl Object for Hosts {
+    fn repr(self: &Arc<Self>) -> ObjectRepr {
+        ObjectRepr::Plain
+    }
+
+    fn get_value(self: &Arc<Self>, key: &Jinja) -> Option<Jinja> {
+        let name = key.as_str()?;
+        let named = self.0.iter().find(|host| host.name == name).map(|host| host.value.clone());
+        named.or_else(|| <[Jinja; 1]>::try_from(self.labelled(name)).ok().map(|[only]| only))
+    }
+
+    fn call(self: &Arc<Self>, _state: &mut State<'_, '_>, args: &[Jinja]) -> Result<Jinja, Error> {
+        let (label,): (&str,) = from_args(args)?;
+        let found = self.labelled(label);
         if found.is_empty() {
             return Err(Error::new(ErrorKind::InvalidOperation, format!("no host has the label `{label}`")));
         }
         Ok(Jinja::from(found))
-    })
+    }
 }
 
 fn steps(scope: &Scope, analysis: &Analysis, importer: &mut Importer) -> Result<Jinja, LookupError> {
@@ -322,6 +353,17 @@ fn explain_one(scope: &Scope, reference: &Reference) -> Option<LookupError> {
                 Outputs::Known(_) | Outputs::Unknown => None,
             }
         }
+        "hosts" => match reference.key(0) {
+            Some(name) => {
+                let host = scope.named_host(name)?;
+                match reference.key(1)? {
+                    "vars" => missing(&Value::Object(host.vars.clone()), 2, &format!("hosts.{name}.vars")),
+                    "address" if host.address.is_none() => Some(LookupError::new(format!("`{name}` has no address"))),
+                    _ => None,
+                }
+            }
+            None => Some(LookupError::new("`hosts[...]` needs the name of a host, or a label that only one host has")),
+        },
         "chosen" => Some(LookupError::new("nothing was chosen for this step")),
         "run" => None,
         root => Some(LookupError::new(format!("`{root}` is not defined"))),

@@ -1,6 +1,6 @@
 //! Evaluates templates and conditions in a [`Scope`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use minijinja::{ErrorKind, Value as Jinja};
@@ -11,9 +11,8 @@ use super::convert::{ConvertError, Importer, export};
 use super::filters::{environment, render_template};
 use super::scope::Scope;
 use super::secret::{from_markers, has_marker, is_reference, is_reserved};
-use super::syntax::{
-    Analysis, Piece, Reference, SyntaxError, analyse, analyse_template, bare, is_template, split, uses, whole,
-};
+use super::syntax::{Analysis, Piece, SyntaxError, analyse, analyse_template, bare, is_template, split, whole};
+use super::trust::{self, Trust};
 use crate::json_pointer::join_pointer;
 
 /// The help for an expression that transforms a secret.
@@ -70,7 +69,7 @@ pub struct Rendered {
     /// The parts that are unknown in this plan.
     pub unknown: Vec<Unknown>,
     /// The top-level keys whose values depend on outputs of steps.
-    pub computed: BTreeSet<String>,
+    pub computed: BTreeMap<String, Trust>,
 }
 
 /// A part of a value that is unknown in this plan.
@@ -88,7 +87,7 @@ pub struct Unknown {
 ///
 /// Fails at the first string that can't be evaluated.
 pub fn render(template: &Value, scope: &Scope) -> Result<Rendered, ExprError> {
-    let mut renderer = Renderer { scope, unknown: Vec::new(), computed: BTreeSet::new() };
+    let mut renderer = Renderer { scope, unknown: Vec::new(), computed: BTreeMap::new() };
     let value = renderer.value(template, "")?;
     Ok(Rendered { value, unknown: renderer.unknown, computed: renderer.computed })
 }
@@ -177,32 +176,10 @@ pub fn on_hosts(template: &str, among: &[String], scope: &Scope) -> Result<Optio
     Ok(Some(names))
 }
 
-/// True if any part of a template depends on outputs of steps.
-pub(super) fn is_computed(template: &Value, scope: &Scope) -> bool {
-    match template {
-        Value::String(text) => {
-            uses(text).is_ok_and(|all| all.iter().any(|(found, _)| depends_on_steps(&found.references, scope)))
-        }
-        Value::Array(items) => items.iter().any(|v| is_computed(v, scope)),
-        Value::Object(map) => map.values().any(|v| is_computed(v, scope)),
-        _ => false,
-    }
-}
-
-fn depends_on_steps<'r>(references: impl IntoIterator<Item = &'r Reference>, scope: &Scope) -> bool {
-    references.into_iter().any(|r| match (r.root.as_str(), r.key(0)) {
-        ("steps", _) => true,
-        ("item" | "chosen", _) => scope.computed.contains(&r.root),
-        ("host", Some(name)) if super::FACTS.contains(&name) => scope.computed.contains("host"),
-        (root, Some(name)) => scope.computed.contains(&format!("{root}.{name}")),
-        (root, None) => scope.computed.iter().any(|c| c.strip_prefix(root).is_some_and(|rest| rest.starts_with('.'))),
-    })
-}
-
 /// The result of an expression, before its markers are turned back into references.
 enum Evaluation {
-    Known { value: Value, issued: BTreeSet<String>, computed: bool },
-    Unknown { step: String, computed: bool },
+    Known { value: Value, issued: BTreeSet<String>, computed: Option<Trust> },
+    Unknown { step: String, computed: Option<Trust> },
 }
 
 impl Evaluation {
@@ -225,16 +202,21 @@ impl Evaluation {
     ) -> Result<Self, ExprError> {
         if let Some(step) = analysis.references.iter().flat_map(|r| scope.pending_steps(r)).next() {
             // A secret doesn't count as computed, because it can't name anything that a grant covers.
-            let waits = |r: &Reference| depends_on_steps([r], scope) || !scope.pending_steps(r).is_empty();
-            let computed = analysis.references.iter().any(|r| !scope.is_secret_output(r) && waits(r));
+            let references = analysis.references.iter().filter(|r| !scope.is_secret_output(r));
+            let computed = references.filter_map(|r| trust::of_reference(r, scope)).max();
             return Ok(Self::Unknown { step, computed });
+        }
+        let mut vars = analysis.references.iter().filter(|r| r.root == "vars").filter_map(|r| r.key(0));
+        if let Some((name, cause)) = vars.find_map(|name| scope.undefined.get_key_value(name)) {
+            let message = format!("`vars.{name}` has no value: {}", cause.message);
+            return Err(ExprError::new(&cause.expression, message, cause.help.clone()));
         }
         if let Some(reference) = analysis.references.iter().find(|r| scope.misuses_secret(r)) {
             let message = format!("`{}` is a secret: it can only be passed on, not computed with", reference.display());
             return Err(ExprError::new(expr, message, Some(SECRET_HELP.to_owned())));
         }
 
-        let computed = depends_on_steps(&analysis.references, scope);
+        let computed = trust::of_references(&analysis.references, scope);
         let mut importer = Importer::default();
         let context = build(scope, analysis, &mut importer).map_err(|error| ExprError::lookup(expr, error))?;
         let value = evaluate(context).map_err(|error| evaluation_error(expr, &error, scope, analysis))?;
@@ -306,7 +288,7 @@ fn restore_references(expr: &str, value: &Value, issued: &BTreeSet<String>) -> R
 struct Renderer<'s> {
     scope: &'s Scope,
     unknown: Vec<Unknown>,
-    computed: BTreeSet<String>,
+    computed: BTreeMap<String, Trust>,
 }
 
 impl Renderer<'_> {
@@ -352,7 +334,7 @@ impl Renderer<'_> {
                 Evaluation::Unknown { step, computed } => Ok(self.set_unknown(path, step, computed)),
                 Evaluation::Known { value, issued, computed } => {
                     let value = restore_references(expr, &value, &issued)?;
-                    self.note_computed(path, computed && !is_reference(&value));
+                    self.note_computed(path, computed.filter(|_| !is_reference(&value)));
                     Ok(value)
                 }
             };
@@ -360,28 +342,28 @@ impl Renderer<'_> {
 
         let mut out = String::new();
         let mut all_issued = BTreeSet::new();
-        let (mut waits, mut is_computed) = (None, false);
+        let (mut waits, mut trust) = (None, None);
         for piece in split(text).map_err(|e| ExprError::syntax(text, e))? {
             match piece {
                 Piece::Plain(plain) => out.push_str(plain),
                 Piece::Expr(expr, _) => match Evaluation::of(expr, self.scope)? {
                     Evaluation::Unknown { step, computed } => {
-                        is_computed |= computed;
+                        trust = trust.max(computed);
                         waits = Some(step);
                     }
                     Evaluation::Known { value, issued, computed } => {
-                        is_computed |= computed;
+                        trust = trust.max(computed);
                         all_issued.extend(issued);
                         out.push_str(&inside_text(expr, &value)?);
                     }
                 },
                 Piece::Template(text) => match Evaluation::of_template(text, self.scope)? {
                     Evaluation::Unknown { step, computed } => {
-                        is_computed |= computed;
+                        trust = trust.max(computed);
                         waits = Some(step);
                     }
                     Evaluation::Known { value, issued, computed } => {
-                        is_computed |= computed;
+                        trust = trust.max(computed);
                         all_issued.extend(issued);
                         out.push_str(value.as_str().unwrap_or_default());
                     }
@@ -390,25 +372,26 @@ impl Renderer<'_> {
         }
 
         match waits {
-            Some(step) => Ok(self.set_unknown(path, step, is_computed)),
+            Some(step) => Ok(self.set_unknown(path, step, trust)),
             None => {
                 // A secret doesn't count as computed, because it can't name anything that a grant covers.
                 let value = restore_references(text, &Value::String(out), &all_issued)?;
-                self.note_computed(path, is_computed && !is_reference(&value));
+                self.note_computed(path, trust.filter(|_| !is_reference(&value)));
                 Ok(value)
             }
         }
     }
 
-    fn set_unknown(&mut self, path: &str, step: String, computed: bool) -> Value {
+    fn set_unknown(&mut self, path: &str, step: String, computed: Option<Trust>) -> Value {
         self.note_computed(path, computed);
         self.unknown.push(Unknown { path: path.to_owned(), step });
         Value::Null
     }
 
-    fn note_computed(&mut self, path: &str, computed: bool) {
-        if computed && let Some(first) = path.split('/').nth(1) {
-            self.computed.insert(first.replace("~1", "/").replace("~0", "~"));
+    fn note_computed(&mut self, path: &str, computed: Option<Trust>) {
+        if let (Some(trust), Some(first)) = (computed, path.split('/').nth(1)) {
+            let known = self.computed.entry(first.replace("~1", "/").replace("~0", "~")).or_insert(trust);
+            *known = trust.max(*known);
         }
     }
 }

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use runbook_model::call::Facts;
 use serde_json::{Map, Value};
 
-use super::syntax::{Reference, analyse, bare, uses};
+use super::syntax::{Reference, references_of_condition, references_of_text};
 use crate::plan::Step;
 
 /// The names after `host.` that are facts. The first ones are known as soon as the host is connected.
@@ -61,13 +61,13 @@ pub enum Needs {
 /// Returns the facts that the expressions of a step need about its host.
 pub fn needs_facts(step: &Step) -> Needs {
     let mut needs = Needs::Nothing;
-    for condition in [&step.when, &step.unless].into_iter().flatten().filter(|text| text.contains("host")) {
-        if let Ok(found) = bare(condition).and_then(|(expr, _)| analyse(expr)) {
-            needs = needs.max(needs_of_references(&found.references));
-        }
+    let conditions = step.when.iter().chain(&step.unless).chain(step.require.iter().map(|require| &require.that));
+    for condition in conditions.filter(|text| text.contains("host")) {
+        needs = needs.max(needs_of_references(&references_of_condition(condition)));
     }
     let mut add = |text: &str| needs = needs.max(needs_of_template(text));
     visit_strings(&step.with, &mut add);
+    step.require.iter().for_each(|require| add(&require.otherwise));
     step.needs_receipt.iter().filter_map(|needs| needs.subject.as_ref()).for_each(|subject| add(subject));
     needs
 }
@@ -81,12 +81,7 @@ fn needs_of_template(text: &str) -> Needs {
     if !text.contains("host") {
         return Needs::Nothing;
     }
-    uses(text)
-        .unwrap_or_default()
-        .iter()
-        .map(|(found, _)| needs_of_references(&found.references))
-        .max()
-        .unwrap_or_default()
+    needs_of_references(&references_of_text(text))
 }
 
 fn needs_of_references(names: &[Reference]) -> Needs {

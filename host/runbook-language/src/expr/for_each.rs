@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::eval::{ExprError, is_computed, kind, render, text};
+use super::eval::{ExprError, kind, render, text};
 use super::scope::Scope;
 use super::secret::is_reserved;
 use super::syntax::bare;
+use super::trust::{Trust, trust_in};
 
 /// The maximum number of items in a `for_each`.
 const MAX_ITEMS: usize = 10_000;
@@ -28,8 +29,8 @@ pub struct Item {
     pub name: String,
     /// The value of `item`.
     pub value: Value,
-    /// True if the value depends on outputs of steps. The caller must then add "item" to [`Scope::computed`].
-    pub computed: bool,
+    /// The trust in the value, if it depends on outputs of steps. It belongs in [`Scope::computed`] as "item".
+    pub computed: Option<Trust>,
     /// The step that must run before the value is known. The caller must add it to [`Scope::unknown`] as "item".
     pub unknown: Option<String>,
 }
@@ -41,7 +42,7 @@ pub struct Item {
 /// Fails if the value can't be evaluated, isn't a list or table, has too many items, or two items have the same name.
 pub fn items(for_each: &Value, key: Option<&str>, scope: &Scope) -> Result<Items, ExprError> {
     let mut found: Vec<Item> = Vec::new();
-    let mut add = |value: Value, computed: bool, unknown: Option<String>| {
+    let mut add = |value: Value, computed: Option<Trust>, unknown: Option<String>| {
         found.push(Item { name: String::new(), value, computed, unknown });
     };
 
@@ -49,14 +50,14 @@ pub fn items(for_each: &Value, key: Option<&str>, scope: &Scope) -> Result<Items
         Value::Array(elements) => {
             for element in elements {
                 let rendered = render(element, scope)?;
-                let computed = is_computed(element, scope);
+                let computed = trust_in(element, scope);
                 add(rendered.value, computed, rendered.unknown.into_iter().next().map(|u| u.step));
             }
         }
         Value::Object(map) => {
             for (name, element) in map {
                 let rendered = render(element, scope)?;
-                let computed = is_computed(element, scope);
+                let computed = trust_in(element, scope);
                 let unknown = rendered.unknown.into_iter().next().map(|u| u.step);
                 add(json!({ "key": name, "value": rendered.value }), computed, unknown);
             }
@@ -67,7 +68,7 @@ pub fn items(for_each: &Value, key: Option<&str>, scope: &Scope) -> Result<Items
             if let Some(unknown) = rendered.unknown.into_iter().next() {
                 return Ok(Items::Unknown(unknown.step));
             }
-            let computed = is_computed(other, scope);
+            let computed = trust_in(other, scope);
             match rendered.value {
                 Value::Array(elements) => elements.into_iter().for_each(|e| add(e, computed, None)),
                 Value::Object(map) if !map.keys().any(|k| is_reserved(k)) => {

@@ -18,6 +18,7 @@ mod referenced_steps;
 mod scope;
 mod secret;
 pub mod syntax;
+mod trust;
 
 pub(crate) use eval::SECRET_HELP;
 pub use eval::{ExprError, Rendered, Unknown, condition, on_hosts, render, text, uses_only};
@@ -27,6 +28,7 @@ pub use for_each::{Item, Items, items, key};
 pub use referenced_steps::wanted_steps;
 pub use scope::{HostView, InstanceView, Outputs, RunView, Scope};
 pub use secret::{SECRET, TEXT, is_reference, is_reserved, reference as secret_reference};
+pub use trust::{Trust, trust_in};
 
 #[cfg(test)]
 mod tests;

@@ -7,6 +7,7 @@ use runbook_model::event::StepOutcome;
 use serde_json::{Map, Value};
 
 use crate::expr::syntax::{Reference, Segment};
+use crate::expr::{ExprError, Trust};
 
 /// The values of the names in expressions, for one instance of a step.
 ///
@@ -21,7 +22,7 @@ pub struct Scope {
     pub vars: Map<String, Value>,
     /// The value of `host`: the host of this instance.
     pub host: Option<HostView>,
-    /// The hosts from which `hosts("label")` selects, in inventory order.
+    /// The hosts from which `hosts.NAME` and `hosts("label")` select, in inventory order.
     pub hosts: Arc<Vec<HostView>>,
     /// The values of `steps.ID`: the instances of the steps that have ended. This must include steps that were skipped
     /// or deselected by `--only`.
@@ -34,7 +35,11 @@ pub struct Scope {
     pub run: RunView,
     /// The names that were computed from outputs of steps, as "item", "inputs.NAME" or "vars.NAME". It contains "host"
     /// if the facts of one host would decide about another host.
-    pub computed: BTreeSet<String>,
+    pub computed: BTreeMap<String, Trust>,
+    /// The ids of the steps that are `trusted`.
+    pub trusted_steps: Arc<BTreeSet<String>>,
+    /// The vars of a `let` that have no value, by name. An expression that uses one fails with its error.
+    pub undefined: Arc<BTreeMap<String, ExprError>>,
     /// The names that are unknown in this plan, in the same form, each with the step that it waits for. It contains
     /// "host" if the facts of the host can't be gathered yet.
     pub unknown: BTreeMap<String, String>,
@@ -132,6 +137,12 @@ impl Scope {
         }
     }
 
+    /// Finds the host for `hosts.NAME`: the one with that name, or else the first one with that label.
+    pub(super) fn named_host(&self, name: &str) -> Option<&HostView> {
+        let labelled = || self.hosts.iter().find(|host| host.labels.iter().any(|label| label == name));
+        self.hosts.iter().find(|host| host.name == name).or_else(labelled)
+    }
+
     /// True if a reference does more with a secret than pass it on: it computes with a value that contains a secret, or
     /// accesses a part of a secret.
     pub(super) fn misuses_secret(&self, reference: &Reference) -> bool {
@@ -150,6 +161,16 @@ impl Scope {
             },
             ("host", None) => {
                 return !reference.passed_on && self.host.as_ref().is_some_and(|h| h.vars.values().any(holds_secret));
+            }
+            ("hosts", name) => {
+                match (name.and_then(|name| self.named_host(name)), reference.key(1), reference.key(2)) {
+                    (_, Some("name" | "address" | "labels"), _) => return false,
+                    (Some(host), Some("vars"), Some(name)) => (host.vars.get(name), &reference.path[3..]),
+                    (host, ..) => {
+                        let hosts = host.map_or(self.hosts.as_slice(), std::slice::from_ref);
+                        return !reference.passed_on && hosts.iter().flat_map(|it| it.vars.values()).any(holds_secret);
+                    }
+                }
             }
             ("steps", Some(id)) => {
                 let (of_all, path) = match (reference.key(1), &reference.path[1..]) {

@@ -182,3 +182,13 @@ pub fn bare(text: &str) -> Result<(&str, usize), SyntaxError> {
 pub fn is_template(text: &str) -> bool {
     text.contains("{{") || has_statements(text)
 }
+
+/// Returns the references of a template. An invalid one has none.
+pub fn references_of_text(text: &str) -> Vec<Reference> {
+    uses(text).unwrap_or_default().into_iter().flat_map(|(found, _)| found.references).collect()
+}
+
+/// Returns the references of a condition. An invalid one has none.
+pub fn references_of_condition(text: &str) -> Vec<Reference> {
+    bare(text).and_then(|(expr, _)| analyse(expr)).map(|found| found.references).unwrap_or_default()
+}

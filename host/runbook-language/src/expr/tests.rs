@@ -223,7 +223,7 @@ fn unknown_places_are_named() {
     let rendered = render(&template, &scope()).expect("renders");
     let paths: Vec<(&str, &str)> = rendered.unknown.iter().map(|u| (u.path.as_str(), u.step.as_str())).collect();
     assert_eq!(paths, [("/whole", "later"), ("/part/1", "later")]);
-    assert_eq!(rendered.computed.into_iter().collect::<Vec<_>>(), ["known", "part", "whole"]);
+    assert_eq!(rendered.computed.into_keys().collect::<Vec<_>>(), ["known", "part", "whole"]);
     assert_eq!(rendered.value["own"], "192.0.2.1");
     assert_eq!(rendered.value["whole"], Value::Null);
 }
@@ -231,20 +231,21 @@ fn unknown_places_are_named() {
 #[test]
 fn computed_and_unknown_are_inherited() {
     let mut inner = scope();
-    inner.computed.insert("inputs.ip".to_owned());
+    inner.computed.extend(["inputs.ip", "inputs.port"].map(|name| (name.to_owned(), super::Trust::Untrusted)));
     inner.unknown.insert("inputs.port".to_owned(), "later".to_owned());
     let rendered = render(&json!({"a": "{{ inputs.ip }}", "b": "{{ inputs.port }}", "c": "{{ inputs.flag }}"}), &inner)
         .expect("renders");
-    assert_eq!(rendered.computed.into_iter().collect::<Vec<_>>(), ["a", "b"]);
+    assert_eq!(rendered.computed.into_keys().collect::<Vec<_>>(), ["a", "b"]);
     assert_eq!(rendered.unknown.len(), 1);
 }
 
 #[test]
 fn items_have_names_and_values() {
     let names = |items: Items| match items {
-        Items::Known(items) => {
-            items.into_iter().map(|i| format!("{}={}{}", i.name, i.value, if i.computed { "!" } else { "" })).collect()
-        }
+        Items::Known(items) => items
+            .into_iter()
+            .map(|i| format!("{}={}{}", i.name, i.value, if i.computed.is_some() { "!" } else { "" }))
+            .collect(),
         Items::Unknown(step) => vec![format!("after {step}")],
     };
     let run = |for_each: Value, key: Option<&str>| items(&for_each, key, &scope()).map(names).map_err(|e| e.message);

@@ -83,6 +83,7 @@ impl StepChecker<'_> {
     fn creates(&self, step: &Step, path: &str) -> FileCreation {
         let (plugin, name) = match &step.uses {
             Uses::Action { plugin, action } => (plugin, action),
+            Uses::None => return FileCreation::No,
             Uses::Include { runbook, .. } => {
                 return runbook.steps.iter().map(|step| self.creates(step, path)).max().unwrap_or(FileCreation::No);
             }

@@ -1,12 +1,14 @@
 //! Merges and checks the hosts and clusters of a runbook, its inventory file and the including runbook.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::diagnostic::{Diagnostic, name_help};
 use crate::expr::syntax::is_template;
+use crate::parse::declarations::Declarations;
 use crate::parse::load::{Document, IncludeContext, Loader};
-use crate::parse::names::{Declarations, Names};
+use crate::parse::names::Names;
 use crate::parse::paths::join_path;
 use crate::plan::{Cluster, Host, Kubeconfig, Step, Transport};
 use crate::syntax::node::Entry;
@@ -18,27 +20,31 @@ pub(super) struct Inventory {
     pub(super) clusters: Vec<Cluster>,
 }
 
+/// The file that a runbook names as its `inventory`.
+pub(super) struct SharedInventory<'l> {
+    pub(super) file: InventoryFile,
+    pub(super) reporter: Reporter<'l>,
+    /// The path as written in the runbook.
+    pub(super) path: String,
+}
+
 /// Merges and checks the hosts and clusters from all three sources.
 pub(super) fn assemble(
-    loader: &Loader<'_>,
     r: &Reporter<'_>,
     file: &RunbookFile,
+    shared: Option<&SharedInventory<'_>>,
     declared: &Declarations<'_>,
     outer: Option<&IncludeContext<'_>>,
 ) -> Inventory {
     let mut builder = InventoryBuilder { hosts: Vec::new(), clusters: Vec::new(), outer };
     let prefix = outer.map(|o| o.path.clone());
     builder.add(r, &file.hosts, &file.clusters, prefix.as_deref());
-    let mut parts = vec![(r.source.clone(), &file.hosts, &file.clusters)];
-    let shared;
-    if let Some(inventory) = &file.inventory
-        && let Some((reporter, InventoryFile { hosts, clusters, .. })) = read_inventory(loader, r, inventory)
-    {
+    let mut parts = vec![(r, &file.hosts, &file.clusters)];
+    if let Some(SharedInventory { file, reporter, path }) = shared {
         // Paths in the inventory are relative to its own folder, and all others to the runbook's folder.
-        let relative_path = join_path(prefix.as_deref().unwrap_or_default(), &inventory.value);
-        builder.add(&reporter, &hosts, &clusters, Some(&relative_path));
-        shared = (reporter.source.clone(), hosts, clusters);
-        parts.push((shared.0.clone(), &shared.1, &shared.2));
+        let relative_path = join_path(prefix.as_deref().unwrap_or_default(), path);
+        builder.add(reporter, &file.hosts, &file.clusters, Some(&relative_path));
+        parts.push((reporter, &file.hosts, &file.clusters));
     }
 
     let mut inventory = Inventory {
@@ -54,26 +60,25 @@ pub(super) fn assemble(
         inventory.clusters.extend(inherited);
     }
 
-    for (source, hosts, clusters) in parts {
-        let reporter = Reporter { source, out: &loader.out };
-        check_hosts(&reporter, hosts, &inventory.hosts, declared);
-        check_clusters(&reporter, clusters, &inventory.hosts, declared);
+    for (reporter, hosts, clusters) in parts {
+        check_hosts(reporter, hosts, &inventory.hosts, declared);
+        check_clusters(reporter, clusters, &inventory.hosts, declared);
     }
     inventory
 }
 
 /// Reads the file that `inventory` names.
-fn read_inventory<'l>(
+pub(super) fn read<'l>(
     loader: &'l Loader<'_>,
     r: &Reporter<'_>,
     inventory: &Spanned<String>,
-) -> Option<(Reporter<'l>, InventoryFile)> {
+) -> Option<SharedInventory<'l>> {
     let path = join_path(&r.source.name, &inventory.value);
     match loader.files.read(&path) {
         Ok(text) => {
             let (root, reporter) = loader.open(Document::parse(&path, text), false);
             let file = InventoryFile::read(&reporter, &root?)?;
-            Some((reporter, file))
+            Some(SharedInventory { file, reporter, path: inventory.value.clone() })
         }
         Err(reason) => {
             r.report(
@@ -222,8 +227,16 @@ fn check_hosts(r: &Reporter<'_>, entries: &[Entry<syntax::Host>], all: &[Host], 
 
         let secret_ok: Vec<&str> =
             plan.vars.values().chain(&plan.elevation.password).chain(&plan.password).flat_map(strings_in).collect();
+        // A password only counts as a use of its inputs if the runbook logs in to that host, which isn't known yet.
+        let unused = RefCell::default();
+        let of_password = Declarations { used: &unused, outer: None, ..*declared };
         for text in &host.templates() {
-            let names = Names::of_values(declared, declared.vars.len());
+            let is_password = [&host.password, &host.elevation.password].into_iter().flatten().any(|it| it == text);
+            // The passwords of an included runbook's hosts are those of the including one, which has checked them.
+            if is_password && declared.outer.is_some() {
+                continue;
+            }
+            let names = Names::of_values(if is_password { &of_password } else { declared }, declared.vars.len());
             names.check_text(r, &text.value, &text.span, secret_ok.contains(&text.value.as_str()));
         }
     }

@@ -9,10 +9,11 @@ use runbook_model::manifest::Manifest;
 use sha2::{Digest as _, Sha256};
 
 use crate::diagnostic::{Diagnostic, Source, has_errors};
+use crate::parse::declarations::{Declarations, Outer};
 use crate::parse::inventory::{self, Inventory};
-use crate::parse::names::{Declarations, Names};
+use crate::parse::names::Names;
 use crate::parse::paths::{join_path, join_source};
-use crate::parse::{quorum, rehearse, steps};
+use crate::parse::{loops, quorum, rehearse, shared_secrets, steps};
 use crate::plan::{Block, Cluster, Host, InputDef, InputFrom, InputType, Quorum, Runbook, Targets};
 use crate::syntax::node::{self, Entry, Node, table_to_json, unspanned_option};
 use crate::syntax::{self, Reporter, RunbookFile, Spanned};
@@ -160,6 +161,8 @@ pub(super) struct IncludeContext<'o> {
     pub(super) clusters: &'o [Cluster],
     /// The quorums of the including runbook.
     pub(super) quorums: &'o [Quorum],
+    /// The inputs and vars of the including runbook.
+    pub(super) names: Outer<'o>,
     /// The default hosts for steps without `on`.
     pub(super) on: Vec<String>,
     /// The path of the included file, relative to the folder of the outermost runbook.
@@ -215,23 +218,34 @@ impl<'a> Loader<'a> {
     fn assemble(
         &self,
         r: &Reporter<'_>,
-        file: RunbookFile,
+        mut file: RunbookFile,
         outer: Option<&IncludeContext<'_>>,
         above: &mut Vec<String>,
     ) -> Option<Runbook> {
-        let inputs: Vec<InputDef> = file.inputs.iter().map(|input| input.value.clone()).collect();
-        if outer.is_some() {
+        let shared = file.inventory.as_ref().and_then(|path| inventory::read(self, r, path));
+        let mut inputs: Vec<InputDef> = file.inputs.iter().map(|input| input.value.clone()).collect();
+        let mut shared_secrets = Vec::new();
+        if let Some(outer) = outer {
             warn_of_unused_sources(r, &file.inputs);
+            shared.iter().for_each(|shared| shared_secrets::warn_unless_inherited(shared, outer.names));
+        } else if let Some(shared) = &shared {
+            shared_secrets = shared_secrets::declare(shared, &mut inputs);
         }
 
-        let secrets = RefCell::default();
-        let declared = Declarations { inputs: &inputs, vars: &file.vars, secrets: &secrets };
+        let (secrets, used) = (RefCell::default(), RefCell::default());
+        let declared = Declarations {
+            inputs: &inputs,
+            vars: &file.vars,
+            outer: outer.map(|outer| outer.names),
+            secrets: &secrets,
+            used: &used,
+        };
         for (index, entry) in file.vars.iter().enumerate() {
             let names = Names::of_values(&declared, index);
             names.check_value(r, &entry.value, true);
         }
 
-        let Inventory { hosts, clusters } = inventory::assemble(self, r, &file, &declared, outer);
+        let Inventory { hosts, clusters } = inventory::assemble(r, &file, shared.as_ref(), &declared, outer);
         self.check_plugins(r, &file);
         let plugins = to_map(&file.plugins);
         let renaming = file.packs.iter().filter(|pack| !pack.value.rename.is_empty());
@@ -248,31 +262,42 @@ impl<'a> Loader<'a> {
             clusters: &clusters,
             quorums: &quorums,
             plugins: &plugins,
+            defaults: &file.defaults,
             outer,
         };
-        let plan_steps = checker.steps(&file.body.steps, &file.body.blocks, above);
-        inventory::check_creators(r, &file, &plan_steps);
+        let reads_files = checker.complete(&mut file.body.steps, &file.body.blocks);
+        let steps = checker.steps(&file.body.steps, &file.body.blocks, above);
 
-        Some(Runbook {
+        let used = used.take();
+        let mut runbook = Runbook {
             schema: 1,
-            name: file.name?,
+            name: file.name.clone().unwrap_or_default(),
             description: unspanned_option(&file.description),
             file: r.source.name.clone(),
             sha256: hex::encode(Sha256::digest(r.source.text.as_bytes())),
             targets: Targets { rto_ms: file.targets.rto_ms },
             on_failure: file.on_failure,
             vars: table_to_json(&file.vars),
-            hosts: inventory::without_foreign_creators(hosts, &plan_steps),
-            clusters: inventory::clusters_without_foreign_creators(clusters, &plan_steps),
+            inherited: used.inherited,
+            reads_files,
+            hosts,
+            clusters,
             plugins,
             packs: file.packs.iter().map(|pack| (pack.key.clone(), pack.value.source.value.clone())).collect(),
             renamed: renaming.map(|pack| (pack.key.clone(), to_map(&pack.value.rename))).collect(),
             blocks: file.body.blocks.iter().map(convert_block).collect(),
-            steps: plan_steps,
+            steps,
             quorums,
             rehearse,
             inputs,
-        })
+        };
+        loops::fold(r, &mut runbook, &file.body.blocks, &file.defaults);
+        shared_secrets::remove_unneeded(&mut runbook, &shared_secrets, &used.inputs);
+
+        inventory::check_creators(r, &file, &runbook.steps);
+        runbook.hosts = inventory::without_foreign_creators(runbook.hosts, &runbook.steps);
+        runbook.clusters = inventory::clusters_without_foreign_creators(runbook.clusters, &runbook.steps);
+        file.name.map(|_| runbook)
     }
 
     fn check_plugins(&self, r: &Reporter<'_>, file: &RunbookFile) {
@@ -411,7 +436,7 @@ fn convert_block(block: &syntax::Block) -> Block {
         end: block.steps.end,
         when: unspanned_option(&block.when),
         unless: unspanned_option(&block.unless),
-        on_failure: block.on_failure,
+        on_failure: block.on_failure.reaction,
         why: unspanned_option(&block.why),
     }
 }

@@ -3,9 +3,15 @@
 //! The private module `syntax` reads each table on its own. This module then checks everything that involves more than
 //! one table, such as names, the order of steps, the inputs of actions and includes, and builds the [`crate::plan`].
 
+mod convert;
+mod declarations;
+mod defaults;
+mod expressions;
 mod files;
 mod inventory;
+mod lets;
 mod load;
+mod loops;
 mod mentions;
 mod names;
 mod on;
@@ -14,7 +20,9 @@ mod paths;
 mod pipes;
 mod quorum;
 mod rehearse;
+mod scripts;
 mod secrets;
+mod shared_secrets;
 mod shell;
 mod step_set;
 mod steps;
@@ -25,6 +33,7 @@ pub use load::{Catalog, Document, Files, load};
 pub use mentions::{Component, Mentions, PackMention};
 pub use paths::{join_path, join_source};
 pub use pipes::HIDDEN_EXIT_CODE;
+pub(crate) use scripts::is_text as is_text_input;
 
 #[cfg(test)]
 mod tests;

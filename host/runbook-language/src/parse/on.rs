@@ -9,13 +9,16 @@ use crate::diagnostic::{Diagnostic, did_you_mean, list, name_help};
 use crate::expr::syntax::{is_template, whole};
 use crate::plan::{Host, On, RoleOn, Transport};
 use crate::syntax::node::{Data, Node};
-use crate::syntax::{LabelSelector, Reporter, Step};
+use crate::syntax::{LabelSelector, Reporter, Step, Uses};
 
 /// An expression in `on`. The caller checks its names later.
 pub(super) struct OnExpression {
     pub(super) text: String,
     pub(super) span: Range<usize>,
 }
+
+/// Returns the `among` for an expression in a step that has none of its own.
+pub(super) type ImpliedAmong<'a> = &'a dyn Fn(&str) -> Option<Node>;
 
 /// Assigns hosts to the roles of an action. `outer` holds the default hosts from the including step.
 pub(super) fn resolve(
@@ -25,8 +28,10 @@ pub(super) fn resolve(
     action: &Action,
     hosts: &[Host],
     outer: &[String],
+    implied_among: ImpliedAmong<'_>,
 ) -> (Vec<RoleOn>, Vec<OnExpression>) {
-    let mut resolver = RoleResolver { r, step, hosts, outer, expressions: Vec::new(), used_among: false };
+    let mut resolver =
+        RoleResolver { r, step, hosts, outer, implied_among, expressions: Vec::new(), used_among: false };
     let roles = resolver.roles(uses, action);
     if let (Some(among), false) = (&step.among, resolver.used_among) {
         let diagnostic = Diagnostic::error("conflict", "`among` has no meaning without an expression in `on`");
@@ -45,7 +50,15 @@ pub(super) fn resolve_for_include(r: &Reporter<'_>, step: &Step, node: &Node, ho
         );
         return Vec::new();
     }
-    let resolver = RoleResolver { r, step, hosts, outer: &[], expressions: Vec::new(), used_among: false };
+    let resolver = RoleResolver {
+        r,
+        step,
+        hosts,
+        outer: &[],
+        implied_among: &|_| None,
+        expressions: Vec::new(),
+        used_among: false,
+    };
     let found = resolver.resolve_hosts(node).unwrap_or_default();
     resolver.check_transport(&found, node);
     found
@@ -57,13 +70,16 @@ struct RoleResolver<'a> {
     hosts: &'a [Host],
     /// The hosts that the including step names.
     outer: &'a [String],
+    implied_among: ImpliedAmong<'a>,
     expressions: Vec<OnExpression>,
     used_among: bool,
 }
 
 impl RoleResolver<'_> {
     fn roles(&mut self, uses: &str, action: &Action) -> Vec<RoleOn> {
-        let needed: Vec<&Role> = action.roles.iter().filter(|r| !r.optional).collect();
+        // The role of a step without an action is optional, but it takes the hosts of the including step.
+        let takes_outer = matches!(self.step.uses, Some(Uses::None)) && !self.outer.is_empty();
+        let needed: Vec<&Role> = action.roles.iter().filter(|r| !r.optional || takes_outer).collect();
         let Some(node) = &self.step.on else {
             if let ([role], false) = (needed.as_slice(), self.outer.is_empty()) {
                 if role.arity == Arity::One && self.outer.len() != 1 {
@@ -181,15 +197,15 @@ impl RoleResolver<'_> {
         }
 
         self.expressions.push(OnExpression { text: text.to_owned(), span: node.span.clone() });
-        let Some(among) = &self.step.among else {
+        let Some(among) = self.step.among.clone().or_else(|| (self.implied_among)(text)) else {
             let diagnostic = Diagnostic::error("missing-key", "an expression in `on` needs `among`").help(
-                "say among which hosts it chooses: `among = \"LABEL\"`; \
-                       access is settled for all of them before the start",
+                "say among which hosts it chooses: `among = \"LABEL\"`, or `trusted = { among = \"LABEL\" }` on the \
+                 step whose output it uses; access is settled for all of them before the start",
             );
             self.r.report(&node.span, diagnostic);
             return None;
         };
-        let among = self.resolve_hosts(among)?;
+        let among = self.resolve_hosts(&among)?;
         Some(On::Expression { expr: text.to_owned(), among })
     }
 

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use crate::diagnostic::{Diagnostic, name_help};
 use crate::parse::step_set::StepSet;
 use crate::parse::steps::StepChecker;
-use crate::plan::Step;
-use crate::syntax::{Spanned, Step as RawStep};
+use crate::plan::{Step, Uses};
+use crate::syntax::{Block, Spanned, Step as RawStep};
 
 impl StepChecker<'_> {
     /// Checks `needs`. Returns, for each step, the set of steps that have ended when it begins.
-    pub(super) fn order(&self, raw: &[RawStep], steps: &[Step], indices: &BTreeMap<&str, usize>) -> Vec<StepSet> {
-        let mut before: Vec<StepSet> = Vec::with_capacity(steps.len());
+    pub(super) fn order(&self, raw: &[RawStep], indices: &BTreeMap<&str, usize>) -> Vec<StepSet> {
+        let mut before: Vec<StepSet> = Vec::with_capacity(raw.len());
         for (i, step) in raw.iter().enumerate() {
             let mut mine = StepSet::default();
             match &step.needs {
@@ -32,7 +32,7 @@ impl StepChecker<'_> {
                                 .maybe_help(name_help(
                                     &need.value,
                                     "steps above",
-                                    steps[..i].iter().map(|s| s.id.as_str()),
+                                    raw[..i].iter().map(|s| s.id.value.as_str()),
                                 ));
                                 self.r.report(&need.span, diagnostic);
                             }
@@ -76,6 +76,7 @@ impl StepChecker<'_> {
         raw: &[RawStep],
         steps: &[Step],
         indices: &BTreeMap<&str, usize>,
+        loops: &[Option<&Block>],
     ) {
         let id = &steps[at].id;
         let own = steps[at].hosts();
@@ -95,6 +96,14 @@ impl StepChecker<'_> {
                 continue;
             };
 
+            if !self.check_same_loop(&raw[at], name, raw, [loops[at], loops[above]]) {
+                continue;
+            }
+            // A step without an action changes nothing. It may be here as a part of its block.
+            if steps[above].uses == Uses::None && raw[above].block.is_some() {
+                continue;
+            }
+
             let changes = steps[above].all_hosts();
             // The invalid `on` of that step has already been reported.
             let message = if changes.is_empty() && raw[above].on.is_some() {
@@ -110,6 +119,31 @@ impl StepChecker<'_> {
                 "for changes elsewhere, write `when = \"steps.ID.outcome == 'changed'\"`, which holds within one run";
             self.r.report(&name.span, Diagnostic::error("role", message).help(help));
         }
+    }
+
+    /// Checks that a name in `after_change_of` doesn't reach into or out of a block with `for_each`. `loops` holds
+    /// those blocks for the step and for the one that it names.
+    fn check_same_loop(
+        &self,
+        step: &RawStep,
+        name: &Spanned<String>,
+        raw: &[RawStep],
+        loops: [Option<&Block>; 2],
+    ) -> bool {
+        let is_named = |other: &RawStep| step.after_change_of.iter().any(|name| name.value == other.id.value);
+        let (message, help) = match loops {
+            [Some(own), other] if other.is_none_or(|other| other.id != own.id) => (
+                format!("a step of a block with `for_each` can't follow changes of `{}`, outside of it", name.value),
+                "write `when = \"steps.ID.outcome == 'changed'\"`, which holds within one run".to_owned(),
+            ),
+            [None, Some(block)] if !raw[block.all_steps()].iter().all(is_named) => (
+                format!("`{}` runs once for each item of its block", name.value),
+                format!("name the block: \"{}\"", block.id.value),
+            ),
+            _ => return true,
+        };
+        self.r.report(&name.span, Diagnostic::error("conflict", message).help(help));
+        false
     }
 
     /// Checks that the step waits for the steps that create its hosts and its cluster.

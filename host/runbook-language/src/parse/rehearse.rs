@@ -2,6 +2,7 @@
 
 use crate::diagnostic::{Diagnostic, name_help};
 use crate::inputs::check_value;
+use crate::parse::loops;
 use crate::plan::{InputDef, Rehearse};
 use crate::syntax::{Reporter, RunbookFile};
 
@@ -26,7 +27,10 @@ pub(super) fn resolve(r: &Reporter<'_>, file: &RunbookFile, inputs: &[InputDef])
         }
     }
 
-    let known = || file.body.steps.iter().map(|step| step.id.value.as_str());
+    // A block with `for_each` counts as one step.
+    let steps = file.body.steps.iter().zip(loops::of_steps(&file.body.blocks, file.body.steps.len()));
+    let ids: Vec<&str> = steps.map(|(step, block)| block.map_or(&step.id, |it| &it.id).value.as_str()).collect();
+    let known = || ids.iter().copied();
     for id in &raw.skip {
         if !known().any(|known| known == id.value) {
             let diagnostic = Diagnostic::error("undefined-step", format!("there is no step `{}`", id.value));

@@ -3,8 +3,9 @@
 use serde_json::Value;
 
 use crate::expr::syntax::{Analysis, Reference, Segment, is_template, uses};
-use crate::parse::names::{Declarations, Names};
-use crate::plan::InputType;
+use crate::parse::declarations::Declarations;
+use crate::parse::names::Names;
+use crate::plan::{Host, InputType};
 use crate::syntax::node::Data;
 
 impl Names<'_> {
@@ -12,13 +13,19 @@ impl Names<'_> {
     pub(super) fn is_secret(&self, reference: &Reference) -> bool {
         is_secret(self.declared, reference)
             || match (reference.root.as_str(), reference.key(0), &self.host) {
-                ("host", Some("vars"), Some(hosts)) => hosts.iter().any(|host| match reference.key(1) {
-                    Some(name) => host.vars.get(name).is_some_and(|v| json_holds_secret(self.declared, v)),
-                    None => host.vars.values().any(|v| json_holds_secret(self.declared, v)),
-                }),
+                ("host", Some("vars"), Some(hosts)) => hosts.iter().any(|it| self.is_secret_var(it, reference.key(1))),
+                ("hosts", Some(name), _) if reference.key(1) == Some("vars") => {
+                    self.hosts_named(name).iter().any(|host| self.is_secret_var(host, reference.key(2)))
+                }
                 ("steps", Some(id), _) => self.is_secret_output(id, reference),
                 _ => false,
             }
+    }
+
+    /// True if a var of a host holds a secret. Without a name, all its vars count.
+    fn is_secret_var(&self, host: &Host, name: Option<&str>) -> bool {
+        let mut vars = host.vars.iter().filter(|(key, _)| name.is_none_or(|name| name == *key));
+        vars.any(|(_, value)| json_holds_secret(self.declared, value))
     }
 
     fn is_secret_output(&self, id: &str, reference: &Reference) -> bool {
@@ -42,10 +49,15 @@ impl Names<'_> {
 /// True if a reference into `inputs` or `vars` leads to a secret.
 fn is_secret(declared: &Declarations<'_>, reference: &Reference) -> bool {
     match (reference.root.as_str(), reference.key(0)) {
-        ("inputs", Some(name)) => declared.inputs.iter().any(|i| i.name == name && i.kind == InputType::Secret),
+        ("inputs", Some(name)) => {
+            declared.all_inputs().find(|i| i.name == name).is_some_and(|i| i.kind == InputType::Secret)
+        }
         ("inputs", None) => declared.inputs.iter().any(|i| i.kind == InputType::Secret),
         ("vars", Some(name)) => {
-            let Some(index) = declared.vars.iter().position(|v| v.key == name) else { return false };
+            let Some(index) = declared.vars.iter().position(|v| v.key == name) else {
+                let outer = declared.outer.filter(|outer| !outer.lets.contains(&name));
+                return outer.is_some_and(|outer| is_secret(outer.declared, reference));
+            };
             let asked = reference.display();
             if let Some(answer) = declared.secrets.borrow().get(&asked) {
                 return *answer;

@@ -1,37 +1,23 @@
 //! Checks the steps of a runbook, and converts them to [`Step`]s.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, HashSet};
 
-use runbook_model::grant::NeedsReceipt;
 use runbook_model::manifest::{Action, Need};
-use serde_json::{Map, Value};
 
 use crate::diagnostic::{Diagnostic, list, name_help};
+use crate::expr::syntax::{references_of_condition, references_of_text};
+use crate::parse::declarations::Declarations;
+use crate::parse::defaults::{self, NearestFirst};
 use crate::parse::inventory::creators;
+use crate::parse::lets::{Lets, Position};
 use crate::parse::load::{IncludeContext, Loader};
-use crate::parse::names::{Declarations, Names, StepInfo, StepNames};
-use crate::parse::on::{self, OnExpression};
-use crate::parse::paths::join_path;
-use crate::parse::{pipes, with};
-use crate::plan::{Cluster, Confirm, Host, On, Quorum, RoleOn, Step, Uses};
+use crate::parse::names::{Names, StepInfo, StepNames};
+use crate::parse::on::{self, HostResolver, OnExpression};
+use crate::parse::{expressions, loops, pipes, scripts, with};
+use crate::plan::{Cluster, Host, On, Quorum, RoleOn, Step, no_action};
 use crate::secret_outputs;
-use crate::syntax::node::{Data, Node, unspanned, unspanned_option};
-use crate::syntax::{Block as RawBlock, Reporter, Spanned, Step as RawStep, Uses as RawUses};
-
-/// The keys that aren't allowed on a step with `include`. They belong on the steps of the included runbook.
-const NOT_FOR_INCLUDES: [&str; 11] = [
-    "as_user",
-    "among",
-    "cluster",
-    "serial",
-    "retry",
-    "timeout",
-    "on_unreachable",
-    "allow",
-    "needs_receipt",
-    "quorum_lost",
-    "after_change_of",
-];
+use crate::syntax::node::Node;
+use crate::syntax::{Block as RawBlock, Defaults, Reporter, Spanned, Step as RawStep, Uses as RawUses};
 
 /// Checks the steps of one runbook against its hosts, clusters, inputs and plugins.
 pub(super) struct StepChecker<'w> {
@@ -42,79 +28,174 @@ pub(super) struct StepChecker<'w> {
     pub(super) clusters: &'w [Cluster],
     pub(super) quorums: &'w [Quorum],
     pub(super) plugins: &'w BTreeMap<String, String>,
+    pub(super) defaults: &'w Defaults,
     pub(super) outer: Option<&'w IncludeContext<'w>>,
 }
 
+/// The steps of a runbook as written, and how they relate to one another.
+struct Outline<'w> {
+    steps: &'w [RawStep],
+    /// The indices into `steps`, by id. For a duplicate id, this is the first step.
+    indices: BTreeMap<&'w str, usize>,
+    /// The block that each step is in, also as a `rescue` step.
+    blocks: Vec<Option<&'w RawBlock>>,
+    /// The same, but only the blocks with `for_each`.
+    loops: Vec<Option<&'w RawBlock>>,
+    lets: Lets,
+}
+
+impl Outline<'_> {
+    /// Returns the `for_each` of a step and of its block, the innermost first.
+    fn loops_around(&self, at: usize) -> Vec<&Node> {
+        self.steps[at].for_each.iter().chain(self.loops[at].and_then(|block| block.for_each.as_ref())).collect()
+    }
+
+    /// Returns the hosts that an expression in a step may choose, if it only uses trusted steps that agree on those.
+    fn trusted_among(&self, at: usize, expression: &str) -> Option<Node> {
+        let sources = self.lets.sources(&references_of_text(expression), &self.loops_around(at), at);
+        let trusted = |id: &String| self.steps[*self.indices.get(id.as_str())?].trusted.as_ref();
+        let declarations: Vec<_> = sources.iter().map(trusted).collect::<Option<_>>()?;
+
+        let mut among = declarations.iter().filter_map(|trusted| trusted.among.as_ref());
+        let first = among.next()?;
+        among.all(|other| other.to_json() == first.to_json()).then(|| first.clone())
+    }
+
+    /// Tells each step which steps have a `require` that depends on it.
+    fn link_requirements(&self, steps: &mut [Step]) {
+        for (at, step) in self.steps.iter().enumerate() {
+            let references: Vec<_> =
+                step.require.iter().flat_map(|it| references_of_condition(&it.that.value)).collect();
+            let sources = self.lets.sources(&references, &self.loops_around(at), at);
+            for source in sources.iter().filter_map(|id| self.indices.get(id.as_str())) {
+                steps[*source].required_by.push(step.id.value.clone());
+            }
+        }
+    }
+}
+
+fn blocks_of_steps(blocks: &[RawBlock], count: usize) -> Vec<Option<&RawBlock>> {
+    let mut of_steps = vec![None; count];
+    blocks.iter().for_each(|block| of_steps[block.all_steps()].fill(Some(block)));
+    of_steps
+}
+
 impl StepChecker<'_> {
+    /// Fills in what the steps take from defaults and from other files. Returns true if it has read such a file.
+    pub(super) fn complete(&self, steps: &mut [RawStep], blocks: &[RawBlock]) -> bool {
+        let hosts = HostResolver { r: self.r, hosts: self.hosts };
+        for defaults in blocks.iter().map(|block| &block.defaults).chain([self.defaults]) {
+            defaults::check(&hosts, defaults, self.clusters, self.loader.catalog);
+        }
+
+        let mut reads_files = false;
+        let blocks = blocks_of_steps(blocks, steps.len());
+        for (step, block) in steps.iter_mut().zip(blocks) {
+            let action = self.action_of(step);
+            NearestFirst::new(block, self.defaults).apply(step, action);
+            if let (Some(with), Some(action)) = (&mut step.with, action) {
+                reads_files |= scripts::read_inputs(self.r, self.loader.files, with, action);
+            }
+            if let Some(among) = step.trusted.as_ref().and_then(|trusted| trusted.among.as_ref()) {
+                hosts.resolve_hosts(among);
+            }
+        }
+        reads_files
+    }
+
     /// Checks and converts all steps. A step with errors is still returned, so that references to it resolve.
     pub(super) fn steps(&self, raw: &[RawStep], blocks: &[RawBlock], above: &mut Vec<String>) -> Vec<Step> {
         self.check_ids(raw, blocks);
+        let loops = loops::of_steps(blocks, raw.len());
+        let outline = Outline {
+            steps: raw,
+            indices: raw.iter().enumerate().rev().map(|(index, step)| (step.id.value.as_str(), index)).collect(),
+            blocks: blocks_of_steps(blocks, raw.len()),
+            lets: Lets::collect(self.r, raw, &loops, self.declared.vars),
+            loops,
+        };
+        let Outline { indices, loops, lets, .. } = &outline;
+        let order = self.order(raw, indices);
+        let position = |step: usize| Position { step, before: &order[step], own_lets: raw[step].lets.len() };
 
-        let mut steps: Vec<Step> = Vec::with_capacity(raw.len());
-        let mut actions: Vec<Option<&Action>> = Vec::with_capacity(raw.len());
-        let mut expressions: Vec<Vec<OnExpression>> = Vec::with_capacity(raw.len());
-        for step in raw {
-            let action = match &step.uses {
-                Some(RawUses::Action(uses)) => self.action(uses),
-                _ => None,
-            };
-            let (on, found) = match (&step.uses, action) {
-                (Some(RawUses::Action(uses)), Some(action)) => {
-                    let outer = self.outer.map(|outer| outer.on.as_slice()).unwrap_or_default();
-                    on::resolve(self.r, step, &uses.value, action, self.hosts, outer)
-                }
-                _ => (Vec::new(), Vec::new()),
-            };
-            let mut plan = self.convert(step, above);
-            plan.on = on;
-            steps.push(plan);
-            actions.push(action);
-            expressions.push(found);
+        let actions: Vec<Option<&Action>> = raw.iter().map(|step| self.action_of(step)).collect();
+        let (mut steps, mut on_expressions) = (Vec::with_capacity(raw.len()), Vec::with_capacity(raw.len()));
+        for (at, step) in raw.iter().enumerate() {
+            let (on, expressions) = self.resolve_on(&outline, at, actions[at]);
+            let includes = matches!(step.uses, Some(RawUses::Include(_)));
+            let known_lets = if includes { lets.known_at(position(at)) } else { Vec::new() };
+            steps.push(Step { on, ..self.convert(step, &known_lets, above) });
+            on_expressions.push(expressions);
         }
 
-        let indices: BTreeMap<&str, usize> = steps.iter().enumerate().rev().map(|(i, s)| (s.id.as_str(), i)).collect();
-        let order = self.order(raw, &steps, &indices);
         let infos: Vec<StepInfo<'_>> =
             steps.iter().zip(raw).zip(&actions).map(|((s, r), a)| step_info(s, r, *a)).collect();
-        let labels: BTreeSet<&str> = self.hosts.iter().flat_map(|h| h.labels.iter().map(String::as_str)).collect();
         let creators = creators(self.hosts, self.clusters);
         let constants = self.constants();
-        let blocks_by_id: BTreeMap<&String, &RawBlock> = blocks.iter().map(|block| (&block.id.value, block)).collect();
-
         for (at, (step, plan)) in raw.iter().zip(&steps).enumerate() {
-            let names = |host, item| Names {
-                declared: self.declared,
-                vars: self.declared.vars.len(),
-                steps: Some(StepNames { all: &infos, indices: &indices, current: at, before: &order[at] }),
-                host,
-                item,
-                chosen: false,
-                labels: Some(&labels),
+            let of_step = Names {
+                steps: Some(StepNames { all: &infos, indices, loops, lets, at: position(at) }),
+                item: loops[at].is_some(),
+                hosts: Some(self.hosts),
+                ..Names::of_values(self.declared, self.declared.vars.len())
             };
-            let candidates = |role: &RoleOn| {
-                let names: HashSet<&String> = role.on.candidates().iter().collect();
-                self.hosts.iter().filter(|h| names.contains(&h.name)).collect()
+            let of_instance = Names {
+                host: plan.host_role().map(|role| self.candidates(role)),
+                item: of_step.item || step.for_each.is_some(),
+                chosen: infos[at].chooses,
+                ..of_step.clone()
             };
-            let block = step.block.as_ref().and_then(|id| blocks_by_id.get(id)).copied();
-            let of_step = names(None, false);
-            let of_key = names(None, true);
-            let mut of_instance = names(plan.host_role().map(candidates), step.for_each.is_some());
-            of_instance.chosen = infos[at].chooses;
 
-            self.check_expressions(step, &expressions[at], &of_step, &of_key, &of_instance);
+            expressions::check_step(self.r, step, &on_expressions[at], &of_step, &of_instance);
+            let block = outline.blocks[at].filter(|_| step.block.is_some());
+            if let Some(block) = block.filter(|block| block.steps.start == at) {
+                expressions::check_block(self.r, block, &of_step);
+            }
             if let (Some(RawUses::Action(uses)), Some(action)) = (&step.uses, actions[at]) {
                 self.check_action(step, plan, &uses.value, action, &of_instance);
                 self.check_files(step, block, action, &steps[..at], &constants);
             }
-            self.check_created(step, plan, &indices, &order[at], &creators);
-            self.check_after_change(at, raw, &steps, &indices);
-            if let Some(block) = block.filter(|block| block.steps.start == at) {
-                for condition in [&block.when, &block.unless].into_iter().flatten() {
-                    of_step.check_condition(self.r, &condition.value, &condition.span);
-                }
-            }
+            self.check_created(step, plan, indices, &order[at], &creators);
+            self.check_after_change(at, raw, &steps, indices, loops);
         }
+
+        outline.link_requirements(&mut steps);
         steps
+    }
+
+    /// Resolves the hosts of a step. Also returns the expressions in its `on`, whose names are checked later.
+    fn resolve_on(
+        &self,
+        outline: &Outline<'_>,
+        at: usize,
+        action: Option<&Action>,
+    ) -> (Vec<RoleOn>, Vec<OnExpression>) {
+        let step = &outline.steps[at];
+        let (uses, action) = match (&step.uses, action) {
+            (Some(RawUses::Action(uses)), Some(action)) => (uses.value.as_str(), action),
+            (Some(RawUses::None), _) => ("require", no_action()),
+            _ => return (Vec::new(), Vec::new()),
+        };
+
+        let default_among = || NearestFirst::new(outline.blocks[at], self.defaults).among().cloned();
+        let implied_among = |expression: &str| outline.trusted_among(at, expression).or_else(default_among);
+        let mut outer = self.outer.map(|outer| outer.on.as_slice()).unwrap_or_default();
+        if matches!(step.uses, Some(RawUses::None)) && !defaults::is_about_one_host(step) {
+            outer = &[];
+        }
+        on::resolve(self.r, step, uses, action, self.hosts, outer, &implied_among)
+    }
+
+    fn candidates(&self, role: &RoleOn) -> Vec<&Host> {
+        let names: HashSet<&String> = role.on.candidates().iter().collect();
+        self.hosts.iter().filter(|host| names.contains(&host.name)).collect()
+    }
+
+    fn action_of(&self, step: &RawStep) -> Option<&Action> {
+        match &step.uses {
+            Some(RawUses::Action(uses)) => self.action(uses),
+            _ => None,
+        }
     }
 
     fn check_ids(&self, raw: &[RawStep], blocks: &[RawBlock]) {
@@ -168,148 +249,6 @@ impl StepChecker<'_> {
             self.r.report(&uses.span, Diagnostic::error("unknown-action", message).maybe_help(help));
         }
         found
-    }
-
-    fn convert(&self, step: &RawStep, above: &mut Vec<String>) -> Step {
-        let uses = match &step.uses {
-            Some(RawUses::Include(file)) => self.include(step, file, above),
-            Some(RawUses::Action(uses)) => {
-                let (plugin, action) = uses.value.split_once('/').unwrap_or((&uses.value, ""));
-                Uses::Action { plugin: plugin.to_owned(), action: action.to_owned() }
-            }
-            None => Uses::Action { plugin: String::new(), action: String::new() },
-        };
-        Step {
-            id: step.id.value.clone(),
-            uses,
-            on: Vec::new(),
-            cluster: unspanned_option(&step.cluster),
-            with: step.with.as_ref().map_or_else(|| Value::Object(Map::new()), Node::to_json),
-            needs: step.needs.as_deref().map(unspanned),
-            after_change_of: unspanned(&step.after_change_of),
-            when: unspanned_option(&step.when),
-            unless: unspanned_option(&step.unless),
-            for_each: step.for_each.as_ref().map(Node::to_json),
-            key: unspanned_option(&step.key),
-            serial: step.serial,
-            retry: step.retry,
-            timeout_ms: step.timeout_ms,
-            on_unreachable: step.on_unreachable,
-            on_failure: step.on_failure,
-            confirm: step.confirm.as_ref().map(|confirm| Confirm {
-                text: confirm.text.value.clone(),
-                typed: unspanned_option(&confirm.typed),
-                choose: confirm.choose.as_ref().map(Node::to_json),
-            }),
-            block: step.block.clone(),
-            rescues: step.rescues.clone(),
-            tags: step.tags.clone(),
-            as_user: unspanned_option(&step.as_user),
-            needs_receipt: step.needs_receipt.as_ref().map(|receipt| NeedsReceipt {
-                kind: receipt.kind.value.clone(),
-                subject: unspanned_option(&receipt.subject),
-                max_age_ms: receipt.max_age_ms,
-                off_host: receipt.off_host,
-            }),
-            quorum_lost: unspanned_option(&step.quorum_lost),
-            undo: step.undo,
-            why: unspanned_option(&step.why),
-            manual: unspanned_option(&step.manual),
-            allow: step.allow.clone(),
-            line: u32::try_from(self.r.source.line(step.spans.table.start)).unwrap_or(u32::MAX),
-        }
-    }
-
-    fn include(&self, step: &RawStep, file: &Spanned<String>, above: &mut Vec<String>) -> Uses {
-        for key in NOT_FOR_INCLUDES {
-            if let Some(span) = step.spans.key(key) {
-                let message =
-                    format!("`{key}` belongs to the steps of the included runbook, not to the step that includes it");
-                self.r.report(span, Diagnostic::error("conflict", message));
-            }
-        }
-
-        let prefix = self.outer.map_or("", |o| o.path.as_str());
-        let on = match &step.on {
-            Some(node) => on::resolve_for_include(self.r, step, node, self.hosts),
-            None => self.outer.map(|outer| outer.on.clone()).unwrap_or_default(),
-        };
-        let outer = IncludeContext {
-            hosts: self.hosts,
-            clusters: self.clusters,
-            quorums: self.quorums,
-            on,
-            path: join_path(prefix, &file.value),
-        };
-        match self.loader.include(self.r, file, &outer, above) {
-            Some(runbook) => {
-                with::check_include(self.r, step, &runbook.inputs);
-                Uses::Include { file: file.value.clone(), runbook: Box::new(runbook) }
-            }
-            None => Uses::Action { plugin: String::new(), action: String::new() },
-        }
-    }
-
-    /// Checks all expressions of a step. `of_key` adds `item` to the names of `of_step`, and `of_instance` adds `host`
-    /// and `chosen` too, each where the step has them.
-    fn check_expressions(
-        &self,
-        step: &RawStep,
-        on: &[OnExpression],
-        of_step: &Names<'_>,
-        of_key: &Names<'_>,
-        of_instance: &Names<'_>,
-    ) {
-        let r = self.r;
-        for expression in on {
-            of_step.check_text(r, &expression.text, &expression.span, false);
-        }
-
-        match (&step.for_each, &step.key) {
-            (Some(node), _) => {
-                let ok = match &node.data {
-                    Data::String(text) => crate::expr::syntax::whole(text).is_some(),
-                    Data::List(_) | Data::Table(_) | Data::Broken => true,
-                    _ => false,
-                };
-                if !ok {
-                    let diagnostic = Diagnostic::error(
-                        "wrong-type",
-                        "`for_each` must be a list, a table, or one whole expression that gives one",
-                    );
-                    r.report(
-                        &node.span,
-                        diagnostic.help("such as `for_each = [\"a\", \"b\"]` or `for_each = \"{{ inputs.names }}\"`"),
-                    );
-                }
-                of_step.check_value(r, node, true);
-            }
-            (None, Some(key)) => {
-                r.report(&key.span, Diagnostic::error("conflict", "`key` has no meaning without `for_each`"));
-            }
-            (None, None) => {}
-        }
-        if let (Some(_), Some(key)) = (&step.for_each, &step.key) {
-            of_key.check_condition(r, &key.value, &key.span);
-        }
-
-        for condition in [&step.when, &step.unless].into_iter().flatten() {
-            of_instance.check_condition(r, &condition.value, &condition.span);
-        }
-        if let Some(confirm) = &step.confirm {
-            for text in [Some(&confirm.text), confirm.typed.as_ref()].into_iter().flatten() {
-                of_step.check_text(r, &text.value, &text.span, false);
-            }
-            if let Some(choose) = &confirm.choose {
-                of_step.check_value(r, choose, false);
-            }
-        }
-        if let Some(subject) = step.needs_receipt.as_ref().and_then(|receipt| receipt.subject.as_ref()) {
-            of_instance.check_text(r, &subject.value, &subject.span, false);
-        }
-        if let Some(node) = &step.with {
-            of_instance.check_value(r, node, true);
-        }
     }
 
     /// Checks a step against the manifest of its action.
@@ -380,6 +319,7 @@ fn step_info<'k>(step: &Step, raw: &RawStep, action: Option<&'k Action>) -> Step
         outputs: action.map(|a| &a.outputs),
         secret_outputs: action.map(|a| secret_outputs::names(&a.outputs, &step.with)).unwrap_or_default(),
         is_include: matches!(raw.uses, Some(RawUses::Include(_))),
+        has_action: !matches!(raw.uses, Some(RawUses::Include(_) | RawUses::None)),
         hosts: fan_out.and_then(|role| match &role.on {
             On::Static(hosts) => Some(hosts.clone()),
             On::Expression { .. } => None,

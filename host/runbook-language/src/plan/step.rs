@@ -1,16 +1,17 @@
 //! A validated step: its action, hosts, conditions and permissions.
 
 use std::collections::HashSet;
+use std::sync::LazyLock;
 
 use runbook_model::grant::{Allow, NeedsReceipt};
-use runbook_model::manifest::Arity;
+use runbook_model::manifest::{Action, Arity};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value, json};
 
 use super::Runbook;
 
 /// A step of a runbook.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Step {
     /// The id of the step, unique in its runbook.
     pub id: String,
@@ -31,11 +32,23 @@ pub struct Step {
     pub when: Option<String>,
     /// An expression that must be false for the step to run.
     pub unless: Option<String>,
+    /// The vars that the step defines when it begins, in order (templates).
+    #[serde(default, rename = "let", skip_serializing_if = "Map::is_empty")]
+    pub lets: Map<String, Value>,
+    /// The conditions without which the step fails.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub require: Vec<Require>,
+    /// The ids of the steps whose `require` depends on the result of this step.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub required_by: Vec<String>,
     /// The items for which the step runs, in order: a list or table with templates, or a template that evaluates to
     /// one. The items of a table are `{"key": .., "value": ..}`.
     pub for_each: Option<Value>,
     /// An expression that names each item of `for_each`. By default, the name is the item's index, starting at 0.
     pub key: Option<String>,
+    /// The largest number of items that run at the same time. `None` means one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parallel: Option<u32>,
     /// The largest number of hosts on which the step runs at the same time. `None` means no limit.
     pub serial: Option<u32>,
     /// The retries after a failure.
@@ -74,6 +87,9 @@ pub struct Step {
     pub manual: Option<String>,
     /// The calls that the runbook allows the step to make.
     pub allow: Allow,
+    /// True if the step's outputs may decide what later steps change.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub trusted: bool,
     /// The line on which the step begins, starting at 1.
     pub line: u32,
 }
@@ -114,7 +130,7 @@ impl Step {
 }
 
 /// The action that a step runs, or the runbook that it includes.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Uses {
     /// An action of a plugin. Loading has checked that both exist.
@@ -130,14 +146,43 @@ pub enum Uses {
         file: String,
         /// The loaded runbook. Its hosts and clusters include those of the including runbook.
         runbook: Box<Runbook>,
+        /// True if this is a block with `for_each` in the same file. It sees the names of the including runbook.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        inline: bool,
     },
+    /// Nothing: the step only has `let` or `require`.
+    #[default]
+    None,
+}
+
+/// Returns the stand-in for the action of a step that has none. It may have hosts, and asks for no power.
+///
+/// # Panics
+///
+/// Never: the manifest is a constant.
+pub fn no_action() -> &'static Action {
+    static ACTION: LazyLock<Action> = LazyLock::new(|| {
+        let manifest = json!({ "name": "require", "summary": "", "role": [{ "name": "host", "optional": true }] });
+        serde_json::from_value(manifest).expect("a valid action")
+    });
+    &ACTION
+}
+
+/// A condition without which a step fails.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Require {
+    /// The expression that must be true.
+    pub that: String,
+    /// The message if it is false, a template.
+    #[serde(rename = "else")]
+    pub otherwise: String,
 }
 
 impl Uses {
     /// Returns the names of all hosts that the steps of an included runbook may use.
     fn hosts_within(&self) -> Vec<String> {
         match self {
-            Self::Action { .. } => Vec::new(),
+            Self::Action { .. } | Self::None => Vec::new(),
             Self::Include { runbook, .. } => {
                 runbook.steps.iter().flat_map(|step| [step.hosts(), step.uses.hosts_within()].concat()).collect()
             }
@@ -149,7 +194,9 @@ impl std::fmt::Display for Uses {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Action { plugin, action } => write!(f, "{plugin}/{action}"),
+            Self::Include { inline: true, .. } => f.write_str("block"),
             Self::Include { file, .. } => f.write_str(file),
+            Self::None => f.write_str("no action"),
         }
     }
 }
@@ -220,6 +267,8 @@ pub enum StepOnFailure {
     Stop,
     /// The remaining hosts and all later steps still run.
     Continue,
+    /// The failed host or item gets no further steps. The others continue, if there are any.
+    Drop,
     /// The failure is a result that later steps can test for. The run can still succeed.
     Accept,
 }

@@ -8,13 +8,15 @@ use std::ops::Range;
 
 use serde_json::{Value, json};
 
-use super::node::{Data, Node, Spanned};
-use super::step::{Step, step, tags};
+use super::defaults::Defaults;
+use super::node::{Data, Entry, Node, Spanned};
+use super::reporter::Reporter;
+use super::step::{COLLECTION, Step, step, tags};
 use super::table::table;
 use super::value_type::{Field, ValueType};
-use super::values::{Condition, Str, StrList, id};
+use super::values::{ANY, Condition, IdMap, Integer, Str, StrList, id};
 use crate::diagnostic::Diagnostic;
-use crate::plan::BlockOnFailure;
+use crate::plan::{BlockOnFailure, StepOnFailure};
 
 table! {
     /// A block of steps. Flattening moves its steps out of `do_steps` and `rescue_steps`.
@@ -34,7 +36,18 @@ table! {
         /// Runs the block only if this expression is false.
         unless: Option<Spanned<String>> = Condition,
         /// Decides whether a failed block is undone, only applies its deferred changes, or waits for a person.
-        on_failure: BlockOnFailure = Str.one_of(&ON_FAILURE),
+        /// With "drop", a failed item of `for_each` is undone, and the other items continue.
+        on_failure: OnFailure = Str.one_of(&ON_FAILURE),
+        /// Runs the block once for each element of a list or table.
+        for_each: Option<Node> = COLLECTION,
+        /// An expression that names each item of `for_each`.
+        key: Option<Spanned<String>> = Str,
+        /// The largest number of items that run at the same time. The default is 1.
+        parallel: Option<u32> = Integer::<u32>(1..=1000),
+        /// Named values that the steps use as `vars.NAME`. With `for_each`, they can use `item`.
+        lets as "let": Vec<Entry> = IdMap("a var", ANY),
+        /// The values for keys that the steps of the block leave out.
+        defaults: Defaults = Defaults::TABLE,
         /// The reason for the block, for people.
         why: Option<Spanned<String>> = Str,
     }
@@ -46,8 +59,32 @@ table! {
     }
 }
 
-const ON_FAILURE: [(&str, BlockOnFailure); 3] =
-    [("undo", BlockOnFailure::Undo), ("release", BlockOnFailure::Release), ("hold", BlockOnFailure::Hold)];
+/// The `on_failure` of a block.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct OnFailure {
+    pub(crate) reaction: BlockOnFailure,
+    /// True if the other items of `for_each` continue.
+    pub(crate) drops_item: bool,
+}
+
+const ON_FAILURE: [(&str, OnFailure); 4] = [
+    ("undo", OnFailure { reaction: BlockOnFailure::Undo, drops_item: false }),
+    ("release", OnFailure { reaction: BlockOnFailure::Release, drops_item: false }),
+    ("hold", OnFailure { reaction: BlockOnFailure::Hold, drops_item: false }),
+    ("drop", OnFailure { reaction: BlockOnFailure::Undo, drops_item: true }),
+];
+
+impl Block {
+    /// Returns the indices of the `do` steps and the `rescue` steps.
+    pub(crate) fn all_steps(&self) -> Range<usize> {
+        self.steps.start..self.rescue.end
+    }
+
+    /// True if a failure of one of its steps must stop the block, because it is then held or rescued as a whole.
+    pub(crate) fn handles_failures(&self) -> bool {
+        self.on_failure.reaction == BlockOnFailure::Hold || !self.rescue.is_empty()
+    }
+}
 
 /// The flattened steps of a runbook.
 #[derive(Debug, Default)]
@@ -146,12 +183,11 @@ fn do_steps() -> impl ValueType<Output = Vec<Step>> {
 /// Reads a block and appends its steps to `steps`. They are appended even if the block is unusable, to be checked.
 fn read_block(field: Field<'_>, steps: &mut Vec<Step>) -> Option<Block> {
     let mut block = Block::TABLE.read(field)?;
-    let rescue_key = block.spans.key("rescue");
 
     let start = steps.len();
     steps.extend(block.do_steps.take()?);
     block.steps = start..steps.len();
-    if rescue_key.is_some() {
+    if block.spans.key("rescue").is_some() {
         steps.extend(block.rescue_steps.take()?);
     }
     block.rescue = block.steps.end..steps.len();
@@ -159,12 +195,13 @@ fn read_block(field: Field<'_>, steps: &mut Vec<Step>) -> Option<Block> {
     if block.id.value.is_empty() {
         return None;
     }
-    if let (BlockOnFailure::Hold, Some(span)) = (block.on_failure, rescue_key) {
-        let diagnostic = Diagnostic::error("conflict", "a block that is held waits for a person, not for `rescue`")
-            .help("leave `on_failure` out, or say `on_failure = \"release\"`");
-        field.reporter.report(span, diagnostic);
-    }
+    check_on_failure(field.reporter, &block, steps);
+    check_loop(field.reporter, &block, steps);
 
+    // The first step defines the vars of the block, before its own.
+    if let Some(first) = steps.get_mut(start) {
+        first.lets.splice(0..0, block.lets.iter().cloned());
+    }
     for step in &mut steps[start..] {
         step.tags.extend(block.tags.iter().cloned());
     }
@@ -177,12 +214,49 @@ fn read_block(field: Field<'_>, steps: &mut Vec<Step>) -> Option<Block> {
     (!block.steps.is_empty()).then_some(block)
 }
 
+fn check_on_failure(r: &Reporter<'_>, block: &Block, steps: &[Step]) {
+    if let (BlockOnFailure::Hold, Some(span)) = (block.on_failure.reaction, block.spans.key("rescue")) {
+        let diagnostic = Diagnostic::error("conflict", "a block that is held waits for a person, not for `rescue`")
+            .help("leave `on_failure` out, or say `on_failure = \"release\"`");
+        r.report(span, diagnostic);
+    }
+
+    let dropping = steps[block.steps.clone()].iter().filter(|step| step.on_failure == StepOnFailure::Drop);
+    for step in dropping.filter(|_| block.handles_failures()) {
+        let message = "a block that is held or rescued fails as a whole, so its steps can't drop a host";
+        let help = "to treat each host on its own, give the block `for_each`";
+        r.report(step.spans.key_or_table("on_failure"), Diagnostic::error("conflict", message).help(help));
+    }
+}
+
+/// Checks the keys that only a block with `for_each` can have, and those that its steps can't have.
+fn check_loop(r: &Reporter<'_>, block: &Block, steps: &[Step]) {
+    if block.spans.key("for_each").is_some() {
+        for span in steps[block.all_steps()].iter().filter_map(|step| step.spans.key("tags")) {
+            let diagnostic = Diagnostic::error("conflict", "a block with `for_each` is selected as a whole");
+            r.report(span, diagnostic.help("move `tags` to the block"));
+        }
+        return;
+    }
+
+    for key in ["key", "parallel"] {
+        if let Some(span) = block.spans.key(key) {
+            r.report(span, Diagnostic::error("conflict", format!("`{key}` has no meaning without `for_each`")));
+        }
+    }
+    if block.on_failure.drops_item {
+        let diagnostic = Diagnostic::error("conflict", "a block without `for_each` has no item to drop")
+            .help("to go on without a host that fails, write `defaults.on_failure = \"drop\"`");
+        r.report(block.spans.key_or_table("on_failure"), diagnostic);
+    }
+}
+
 /// Adds the `needs` of each block to its steps. A step without `needs` also waits for the block's earlier steps.
 fn inherit_needs(steps: &mut [Step], blocks: &[Block]) {
     for block in blocks {
         let Some(needs) = &block.needs else { continue };
         let span = needs.first().map_or(&block.id.span, |need| &need.span);
-        for index in block.steps.start..block.rescue.end {
+        for index in block.all_steps() {
             let own = steps[index].needs.take().unwrap_or_else(|| {
                 let earlier = &steps[block.steps.start..index];
                 earlier.iter().map(|step| Spanned::new(step.id.value.clone(), span.clone())).collect()
@@ -197,7 +271,7 @@ fn inherit_needs(steps: &mut [Step], blocks: &[Block]) {
 fn expand_block_ids(steps: &mut [Step], blocks: &[Block]) {
     let ids: Vec<String> = steps.iter().map(|step| step.id.value.clone()).collect();
     let members: BTreeMap<&str, &[String]> =
-        blocks.iter().map(|block| (block.id.value.as_str(), &ids[block.steps.start..block.rescue.end])).collect();
+        blocks.iter().map(|block| (block.id.value.as_str(), &ids[block.all_steps()])).collect();
     let expand_one = |name: Spanned<String>| match members.get(name.value.as_str()) {
         None => vec![name],
         Some(ids) => ids.iter().map(|id| Spanned::new(id.clone(), name.span.clone())).collect(),

@@ -1,9 +1,9 @@
-//! The syntax of `[inputs.NAME]`.
+//! The syntax of an input: `NAME = DEFAULT`, or the table `[inputs.NAME]`.
 
 use serde_json::{Value, json};
 
 use super::node::{Data, Node, Spanned, unspanned};
-use super::table::table;
+use super::table::{missing_key, table};
 use super::value_type::{Field, ValueType};
 use super::values::{ANY, RequiredStr, Str, StrList, StrOrTable, Unchecked};
 use crate::diagnostic::Diagnostic;
@@ -13,8 +13,8 @@ use crate::plan::{InputDef, InputFrom, InputType};
 table! {
     /// The declaration of an input.
     struct Input("an input") {
-        /// The type of the value.
-        kind as "type": Option<InputType> = RequiredStr(TYPE_HELP).one_of(&TYPES),
+        /// The type of the value. It can be left out if there is a default and no `from`.
+        kind as "type": Option<InputType> = Str.one_of(&TYPES),
         /// The value to use if none is given.
         default: Option<Node> = ANY,
         /// The only values that are allowed.
@@ -65,9 +65,45 @@ const TYPES: [(&str, InputType); 7] = [
 const TYPE_HELP: &str =
     "say what it holds: \"string\", \"number\", \"integer\", \"bool\", \"list\", \"map\" or \"secret\"";
 
-/// The value type of one input. The key is the input's name.
-pub(super) fn input() -> impl ValueType<Output = InputDef> {
-    Input::TABLE.and_then(check_input)
+/// The value type of one input: a table that declares it, or else its default. The key is the input's name.
+pub(super) struct InputDeclaration;
+
+impl ValueType for InputDeclaration {
+    type Output = InputDef;
+
+    fn read(&self, field: Field<'_>) -> Option<InputDef> {
+        let mut input = match field.node.data {
+            Data::Table(_) => Input::TABLE.read(field)?,
+            _ => Input { default: Some(field.node.clone()), ..Input::default() },
+        };
+        if field.node.entry("type").is_none() {
+            // A value from elsewhere may well be a secret, which must not pass for a string by accident.
+            let Some(default) = input.default.as_ref().filter(|_| field.node.entry("from").is_none()) else {
+                return field.reject(missing_key(Input::TABLE.what, "type", TYPE_HELP));
+            };
+            input.kind = type_of(default);
+        }
+        check_input(field, input)
+    }
+
+    fn schema(&self) -> Value {
+        let mut table = Input::TABLE.schema();
+        table["anyOf"] =
+            json!([{ "required": ["type"] }, { "required": ["default"], "not": { "required": ["from"] } }]);
+        json!({ "if": { "type": "object" }, "then": table })
+    }
+}
+
+fn type_of(default: &Node) -> Option<InputType> {
+    match default.data {
+        Data::String(_) | Data::Date(_) => Some(InputType::String),
+        Data::Integer(_) => Some(InputType::Integer),
+        Data::Float(_) => Some(InputType::Number),
+        Data::Bool(_) => Some(InputType::Bool),
+        Data::List(_) => Some(InputType::List),
+        Data::Table(_) => Some(InputType::Map),
+        Data::Broken => None,
+    }
 }
 
 fn check_input(field: Field<'_>, mut input: Input) -> Option<InputDef> {
@@ -119,7 +155,8 @@ fn typed_value(field: Field<'_>, def: &InputDef) -> Option<Value> {
     }
 }
 
-fn input_source() -> impl ValueType<Output = InputFrom> {
+/// The value type of `from`, and of a secret in an inventory.
+pub(super) fn input_source() -> impl ValueType<Output = InputFrom> {
     InputSource::TABLE.and_then(check_source).with_schema(|| json!({ "minProperties": 1, "maxProperties": 1 }))
 }
 

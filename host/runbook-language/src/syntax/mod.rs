@@ -10,6 +10,7 @@
 mod allow;
 mod block;
 mod cluster;
+mod defaults;
 mod host;
 mod input;
 pub(crate) mod node;
@@ -18,14 +19,17 @@ mod packs;
 mod quorum;
 mod rehearse;
 mod reporter;
+mod require;
 mod runbook;
 mod step;
 mod table;
+mod trusted;
 mod value_type;
 mod values;
 
 pub(crate) use block::{Block, step_definition};
 pub(crate) use cluster::Cluster;
+pub(crate) use defaults::Defaults;
 pub(crate) use host::Host;
 pub(crate) use node::Spanned;
 pub(crate) use on::LabelSelector;

@@ -4,8 +4,9 @@ use serde_json::{Value, json};
 
 use super::block::{StepList, Steps};
 use super::cluster::{Cluster, clusters};
+use super::defaults::Defaults;
 use super::host::{Host, hosts};
-use super::input::input;
+use super::input::{InputDeclaration, input_source};
 use super::node::{Data, Entry, Node, Spanned};
 use super::packs::{Pack, packs, plugins};
 use super::quorum::{Quorum, quorum};
@@ -15,7 +16,7 @@ use super::table::table;
 use super::value_type::{Field, ValueType};
 use super::values::{ANY, Duration, IdMap, RequiredStr, Str, Unchecked};
 use crate::diagnostic::Diagnostic;
-use crate::plan::{InputDef, OnFailure};
+use crate::plan::{InputDef, InputFrom, OnFailure};
 
 table! {
     /// A runbook file.
@@ -28,16 +29,18 @@ table! {
         body as "step": Steps = StepList.required("add a step: `[[step]]` with `id` and `uses`"),
         /// The purpose of the runbook.
         description: Option<Spanned<String>> = Str,
-        /// A file with hosts and clusters that several runbooks share.
+        /// A file with hosts, clusters and secrets that several runbooks share.
         inventory: Option<Spanned<String>> = Str,
         /// Decides whether a failed step stops the run, is undone, or undoes the whole run.
         on_failure: OnFailure = Str.one_of(&ON_FAILURE),
         /// The recovery objectives.
         targets: Targets = Targets::TABLE,
         /// Values that are given when the runbook runs.
-        inputs: Vec<Entry<InputDef>> = IdMap("an input", input()),
+        inputs: Vec<Entry<InputDef>> = IdMap("an input", InputDeclaration),
         /// Named values. Each may use the inputs and the vars above it.
         vars: Vec<Entry> = IdMap("a var", ANY),
+        /// The values for keys that steps leave out.
+        defaults: Defaults = Defaults::TABLE,
         /// Plugins that aren't built in, as NAME = "path of the component".
         plugins: Vec<Entry<Spanned<String>>> = plugins(),
         /// Packs whose plugins the steps can use.
@@ -54,7 +57,7 @@ table! {
 }
 
 table! {
-    /// An inventory file, which holds hosts and clusters for several runbooks.
+    /// An inventory file, which holds hosts, clusters and secrets for several runbooks.
     struct InventoryFile("an inventory") {
         /// The version of the language.
         _version as "schema": Option<Node> = VERSION,
@@ -62,6 +65,8 @@ table! {
         hosts: Vec<Entry<Host>> = hosts(),
         /// The Kubernetes clusters.
         clusters: Vec<Entry<Cluster>> = clusters(),
+        /// The source of each secret, which runbooks use as `inputs.NAME`.
+        secrets: Vec<Entry<InputFrom>> = IdMap("a secret", secret_source()),
     }
 }
 
@@ -128,6 +133,17 @@ pub(crate) fn check_version(r: &Reporter<'_>, root: &Node, required: bool) -> bo
     };
     r.report(&entry.value.span, Diagnostic::error("schema-version", message).help(help));
     false
+}
+
+/// Reads a source, and explains a secret that is written down instead.
+fn secret_source() -> impl ValueType<Output = InputFrom> {
+    ANY.and_then(|field, node| match node.data {
+        Data::String(_) => field.reject(
+            Diagnostic::error("secret-in-file", format!("the secret `{}` stands in the file", field.key))
+                .help("say where it is read: `{ env = \"NAME\" }`, or file, age, command, prompt"),
+        ),
+        _ => input_source().read(field),
+    })
 }
 
 fn runbook_name() -> impl ValueType<Output = String> {

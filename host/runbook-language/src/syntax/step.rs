@@ -1,14 +1,18 @@
-//! The syntax of a `[[step]]` that runs an action or includes a runbook.
+//! The syntax of a `[[step]]` that runs an action, includes a runbook, or only has `let` or `require`.
 
 use runbook_model::grant::Allow;
 use serde_json::json;
 
 use super::allow::AskedOrList;
-use super::node::{Data, Node, Spanned, unspanned};
+use super::node::{Data, Entry, Node, Spanned, unspanned};
 use super::on::{AMONG, HOST_SELECTOR};
+use super::require::{Require, Requirements};
 use super::table::{missing_key, table};
+use super::trusted::{BoolOrAmong, Trusted};
 use super::value_type::{Field, ValueType};
-use super::values::{Bool, Condition, Duration, Integer, RequiredStr, Str, StrList, StrOrList, Unchecked, id};
+use super::values::{
+    ANY, Bool, Condition, Duration, IdMap, Integer, RequiredStr, Str, StrList, StrOrList, Unchecked, id,
+};
 use crate::diagnostic::Diagnostic;
 use crate::expr::syntax::whole;
 use crate::plan::{self, OnUnreachable, StepOnFailure, UndoMode};
@@ -41,6 +45,10 @@ table! {
         when: Option<Spanned<String>> = Condition,
         /// Runs the step only if this expression is false.
         unless: Option<Spanned<String>> = Condition,
+        /// Named values that this step and later ones use as `vars.NAME`. They can use the outputs of earlier steps.
+        lets as "let": Vec<Entry> = IdMap("a var", ANY),
+        /// A condition without which the step fails, and the message for that case. A list has several of them.
+        require: Vec<Require> = Requirements,
         /// Runs the step once for each element of a list or table, in order.
         for_each: Option<Node> = COLLECTION,
         /// An expression that names each item of `for_each`.
@@ -50,11 +58,11 @@ table! {
         /// Retries the step if it fails.
         retry: Option<plan::Retry> = Retry::TABLE.and_then(|_, retry| retry.to_plan()),
         /// The time limit for one attempt.
-        timeout_ms as "timeout": Option<u64> = Duration.and_then(check_timeout),
+        timeout_ms as "timeout": Option<u64> = timeout(),
         /// Decides whether the step fails, is skipped or waits if a host doesn't answer.
         on_unreachable: OnUnreachable = Str.one_of(&ON_UNREACHABLE),
-        /// Decides whether the run stops or continues if the step fails on a host. With "accept", it continues and
-        /// can still succeed.
+        /// Decides whether the run stops or continues if the step fails on a host. With "drop", it continues without
+        /// that host or item. With "accept", it continues and can still succeed.
         on_failure: StepOnFailure = on_failure(),
         /// Tags by which `--tags` selects the step.
         tags: Vec<String> = tags(),
@@ -73,9 +81,11 @@ table! {
         /// Limits the step to these of its granted calls. Inputs that are computed from outputs only grant calls
         /// within this limit.
         allow: Allow = AskedOrList,
+        /// Lets the outputs of this step decide what later steps change, and with `among` where they run.
+        trusted: Option<Trusted> = BoolOrAmong,
     }
     computed {
-        /// The checked value of `uses` or `include`. It is `None` if the step has neither, both, or an invalid one.
+        /// The checked value of `uses` or `include`. It is `None` if that is missing or invalid, or if there are both.
         uses: Option<Uses>,
         /// The id of the block whose `do` contains the step.
         block: Option<String>,
@@ -126,12 +136,14 @@ table! {
 pub(crate) enum Uses {
     Action(Spanned<String>),
     Include(Spanned<String>),
+    /// The step only has `let` or `require`.
+    None,
 }
 
 const DEFAULT_BACKOFF_MS: u64 = 5000;
 
 /// A list, a table, or an expression that evaluates to one of these.
-const COLLECTION: Unchecked = Unchecked(|| json!({ "type": ["array", "object", "string"] }));
+pub(super) const COLLECTION: Unchecked = Unchecked(|| json!({ "type": ["array", "object", "string"] }));
 
 const ON_UNREACHABLE: [(&str, OnUnreachable); 3] =
     [("stop", OnUnreachable::Stop), ("skip", OnUnreachable::Skip), ("wait", OnUnreachable::Wait)];
@@ -144,9 +156,10 @@ impl Retry {
 
 /// The value type of one step.
 pub(super) fn step() -> impl ValueType<Output = Step> {
-    Step::TABLE
-        .and_then(|field, step| Some(Step { uses: check_uses(field, &step), ..step }))
-        .with_schema(|| json!({ "oneOf": [{ "required": ["uses"] }, { "required": ["include"] }] }))
+    Step::TABLE.and_then(|field, step| Some(Step { uses: check_uses(field, &step), ..step })).with_schema(|| {
+        let one_of = ["uses", "include", "let", "require"].map(|key| json!({ "required": [key] }));
+        json!({ "anyOf": one_of, "not": { "required": ["uses", "include"] } })
+    })
 }
 
 fn check_uses(field: Field<'_>, step: &Step) -> Option<Uses> {
@@ -162,6 +175,7 @@ fn check_uses(field: Field<'_>, step: &Step) -> Option<Uses> {
             field.reporter.report(step.spans.key_or_table("include"), diagnostic);
             None
         }
+        (None, None) if ["let", "require"].iter().any(|key| step.spans.key(key).is_some()) => Some(Uses::None),
         (None, None) => {
             let help = "say what it does: `uses = \"plugin/action\"`, or `include = \"other.toml\"`";
             field.reject(missing_key(Step::TABLE.what, "uses", help))
@@ -200,6 +214,11 @@ fn check_after_change_of(field: Field<'_>, steps: Vec<Spanned<String>>) -> Optio
     Some(steps)
 }
 
+/// The value type of `timeout`, in a step or in defaults.
+pub(super) fn timeout() -> impl ValueType<Output = u64> {
+    Duration.and_then(check_timeout)
+}
+
 fn check_timeout(field: Field<'_>, ms: u64) -> Option<u64> {
     if ms == 0 { field.reject(Diagnostic::error("bad-duration", "`timeout` leaves no time at all")) } else { Some(ms) }
 }
@@ -212,9 +231,10 @@ enum FailureKeyword {
     RunbookOnly,
 }
 
-const ON_FAILURE: [(&str, FailureKeyword); 8] = [
+const ON_FAILURE: [(&str, FailureKeyword); 9] = [
     ("stop", FailureKeyword::Step(StepOnFailure::Stop)),
     ("continue", FailureKeyword::Step(StepOnFailure::Continue)),
+    ("drop", FailureKeyword::Step(StepOnFailure::Drop)),
     ("accept", FailureKeyword::Step(StepOnFailure::Accept)),
     ("undo", FailureKeyword::BlockOnly),
     ("release", FailureKeyword::BlockOnly),
@@ -241,7 +261,7 @@ fn check_on_failure(field: Field<'_>, keyword: FailureKeyword) -> Option<StepOnF
         }
     };
     let message = format!("`on_failure = \"{}\"` {problem}", field.node.as_str()?);
-    let help = format!("a step has \"stop\", \"continue\" or \"accept\"; {advice}");
+    let help = format!("a step has \"stop\", \"continue\", \"drop\" or \"accept\"; {advice}");
     field.reject(Diagnostic::error("bad-value", message).help(help))
 }
 
