@@ -4,6 +4,7 @@ mod ask;
 mod authoring;
 mod corpus;
 mod day;
+mod described;
 mod disks;
 mod durable;
 mod ending;

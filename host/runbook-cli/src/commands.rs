@@ -1,6 +1,7 @@
 //! One module for each command.
 
 mod bundle;
+mod description;
 mod done;
 mod drift;
 mod exec;

@@ -1,5 +1,9 @@
 //! The plugins that a runbook can use: standard plugins, and those from files and packs.
 
+mod former_names;
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
@@ -7,25 +11,31 @@ use std::sync::Arc;
 use runbook_engine::options::Actions;
 use runbook_language::diagnostic::name_help;
 use runbook_language::parse::{Mentions, PackMention};
+use runbook_language::plan::{Runbook, Uses};
 use runbook_model::consent::Consent;
 use runbook_model::event::PluginPin;
-use runbook_model::manifest::{Action, Manifest};
+use runbook_model::manifest::{Action, FormerName, Manifest};
 use runbook_model::pack_source::PackSource;
 use runbook_packs::MAX_COMPONENT;
 use runbook_packs::lock::LOCK;
 use runbook_packs::pack::Pack;
 use runbook_plugins::{Host, Loaded, Options};
+use runbook_traits::plugin::Plugins;
 
+use self::former_names::{FormerNames, Redirect, STANDARD_TABLE, TableRow};
 use crate::dirs;
 use crate::error::ControllerError;
 use crate::frontend::Frontend;
 use crate::standard::{self, STANDARD, StandardPlugin};
+use crate::steps::walk;
 use crate::third_party::{self, PluginLock};
 
 /// A set of plugins that are loaded, but not necessarily compiled yet.
 pub struct Catalog {
     host: Host,
     plugins: BTreeMap<String, Arc<Loaded>>,
+    /// The former names of the plugins' actions.
+    former: FormerNames,
     /// The origins of the third-party plugins.
     origins: BTreeMap<String, PluginOrigin>,
     /// The source and content of each pack, by its name in the runbook.
@@ -53,21 +63,79 @@ pub(crate) enum PluginOrigin {
 impl Catalog {
     /// Loads all standard plugins.
     pub fn standard(frontend: &Frontend) -> Result<Self, ControllerError> {
-        let plugins = STANDARD.iter().map(|plugin| plugin.name.to_owned()).collect();
+        let of_former_names = former_names::parse_table(STANDARD_TABLE)?.into_iter().map(|row| row.old.0);
+        let plugins = STANDARD.iter().map(|plugin| plugin.name.to_owned()).chain(of_former_names).collect();
         let mut catalog = Self::empty(frontend)?;
         catalog.add_standard(&Mentions { plugins, ..Mentions::default() })?;
         Ok(catalog)
     }
 
-    /// Adds the standard plugins that are mentioned, unless the catalog already has a plugin of that name.
+    /// Adds the standard plugins that are mentioned, unless the catalog already has a plugin of that name. Then adds
+    /// the former names of all plugins, so this comes last.
     fn add_standard(&mut self, mentions: &Mentions) -> Result<(), ControllerError> {
+        self.add_standard_with(mentions, STANDARD_TABLE)
+    }
+
+    fn add_standard_with(&mut self, mentions: &Mentions, table: &str) -> Result<(), ControllerError> {
         for plugin in mentions.plugins.iter().filter_map(|name| standard::find(name)) {
-            if !self.plugins.contains_key(plugin.name) {
-                let loaded = self.host.load_own(plugin.name, plugin.own).map_err(ControllerError::internal)?;
-                self.plugins.insert(plugin.name.to_owned(), loaded);
+            self.add_own(plugin)?;
+        }
+        for row in former_names::parse_table(table)? {
+            if mentions.plugins.contains(&row.old.0) && !self.is_third_party(&row.old.0) {
+                self.add_table_row(row)?;
             }
         }
+        self.add_former_names_of_manifests();
         Ok(())
+    }
+
+    /// Adds a standard plugin, unless the catalog already has a plugin of that name.
+    fn add_own(&mut self, plugin: &StandardPlugin) -> Result<(), ControllerError> {
+        if !self.plugins.contains_key(plugin.name) {
+            let loaded = self.host.load_own(plugin.name, plugin.own).map_err(ControllerError::internal)?;
+            self.plugins.insert(plugin.name.to_owned(), loaded);
+        }
+        Ok(())
+    }
+
+    /// Adds the former name of a standard action, and loads the plugin that has the action now.
+    fn add_table_row(&mut self, TableRow { old, new, former }: TableRow) -> Result<(), ControllerError> {
+        let wrong = |why: String| ControllerError::internal(format!("the table of former names: {why}"));
+        let missing = || wrong(format!("there is no action {}", former.now));
+        let plugin = standard::find(&new.0).ok_or_else(missing)?;
+        self.add_own(plugin)?;
+        // If a third-party plugin has the same name, the standard one is loaded under a name that no runbook can use.
+        let name = if self.is_third_party(plugin.name) { format!("{} (standard)", plugin.name) } else { new.0 };
+        let loaded = self.host.load_own_as(&name, plugin.name, plugin.own).map_err(ControllerError::internal)?;
+        let present = loaded.manifest.action(&new.1).ok_or_else(missing)?;
+
+        let manifest = self.plugins.get(&old.0).map(|loaded| &loaded.manifest);
+        if manifest.is_some_and(|manifest| manifest.action(&old.1).is_some()) {
+            return Err(wrong(format!("{}/{} still exists", old.0, old.1)));
+        }
+        self.former.add(old, manifest, present, Redirect { plugin: name, action: new.1, former, is_standard: true });
+        Ok(())
+    }
+
+    /// Adds the former names that plugins declare for their own actions.
+    fn add_former_names_of_manifests(&mut self) {
+        for (plugin, Loaded { manifest, .. }) in self.plugins.iter().map(|(name, loaded)| (name, loaded.as_ref())) {
+            for (name, former) in &manifest.former_names {
+                let Some(present) = manifest.action(&former.now) else { continue };
+                let redirect = Redirect {
+                    plugin: plugin.clone(),
+                    action: present.name.clone(),
+                    former: FormerName { now: format!("{plugin}/{}", present.name), with: former.with.clone() },
+                    is_standard: false,
+                };
+                self.former.add((plugin.clone(), name.clone()), Some(manifest), present, redirect);
+            }
+        }
+    }
+
+    /// True if the name refers to a loaded plugin that isn't a standard plugin.
+    pub(crate) fn is_third_party(&self, name: &str) -> bool {
+        self.plugins.contains_key(name) && !self.is_standard(name)
     }
 
     /// True if the name refers to a standard plugin, and not to a third-party plugin that replaces it.
@@ -83,8 +151,8 @@ impl Catalog {
         let compiling = frontend.on_slow_compile;
         let options = Options { cache_dir, memory_of_all, compiling, ..Options::default() };
         let host = Host::new(options).map_err(ControllerError::internal)?;
-        let (plugins, origins, packs) = Default::default();
-        Ok(Self { host, plugins, origins, packs, lock_file: None, consented: false })
+        let (plugins, former, origins, packs) = Default::default();
+        Ok(Self { host, plugins, former, origins, packs, lock_file: None, consented: false })
     }
 
     /// Loads the plugins for a project's test cases or cassettes. Those reach no real target, so no lock is needed.
@@ -261,6 +329,57 @@ impl Catalog {
         &self.host
     }
 
+    /// Returns the plugins as the engine calls them, also by the former names of their actions.
+    pub(crate) fn plugins(&self) -> Arc<dyn Plugins> {
+        self.former.wrap(self.host.plugins())
+    }
+
+    /// Returns the names of the plugins that a runbook's steps call. For a former name, that is the present plugin.
+    pub(crate) fn plugins_of(&self, runbook: &Runbook) -> BTreeSet<String> {
+        let mut used = BTreeSet::new();
+        walk(runbook, &mut |step| {
+            if let Uses::Action { plugin, action } = &step.uses {
+                used.insert(self.former.redirect(plugin, action).map_or(plugin, |redirect| &redirect.plugin).clone());
+            }
+        });
+        used
+    }
+
+    /// Finds an action by its present name or a former one.
+    pub fn find(&self, plugin: &str, action: &str) -> Option<&Action> {
+        self.with_former_names(plugin)?.action(action)
+    }
+
+    /// Returns the action that a step uses, or `None` if it uses none.
+    pub(crate) fn action_of(&self, uses: &Uses) -> Option<&Action> {
+        let Uses::Action { plugin, action } = uses else { return None };
+        self.find(plugin, action)
+    }
+
+    /// Returns a plugin's manifest with one more action for each former name.
+    fn with_former_names(&self, plugin: &str) -> Option<&Manifest> {
+        self.former.manifests().get(plugin).or_else(|| self.plugins.get(plugin).map(|loaded| &loaded.manifest))
+    }
+
+    /// Returns the present `plugin/action` and the defaults of a former name, or `None` for any other name.
+    pub fn former_name(&self, plugin: &str, action: &str) -> Option<&FormerName> {
+        self.former.redirect(plugin, action).map(|redirect| &redirect.former)
+    }
+
+    /// Returns the manifests of all plugins with their former names, whose summaries point to the present ones.
+    pub fn manifests_for_editors(&self) -> Vec<Manifest> {
+        let names: BTreeSet<&String> = self.plugins.keys().chain(self.former.manifests().keys()).collect();
+        let mut manifests: Vec<Manifest> = names.iter().filter_map(|it| self.with_former_names(it)).cloned().collect();
+        for manifest in &mut manifests {
+            for action in &mut manifest.actions {
+                if let Some(former) = self.former_name(&manifest.name, &action.name) {
+                    action.summary = format!("The former name of {}.", former.now);
+                }
+            }
+        }
+        manifests
+    }
+
     /// Returns the version and digest by which the journal pins a plugin.
     pub(crate) fn pin(&self, name: &str) -> Option<PluginPin> {
         let loaded = self.plugins.get(name)?;
@@ -299,18 +418,19 @@ fn memory_of_all() -> Result<Option<usize>, ControllerError> {
 
 impl Actions for Catalog {
     fn action(&self, plugin: &str, action: &str) -> Option<(&Action, Consent)> {
-        let consent = match (self.is_standard(plugin), self.consented) {
+        let is_in_table = self.former.redirect(plugin, action).is_some_and(|redirect| redirect.is_standard);
+        let consent = match (is_in_table || self.is_standard(plugin), self.consented) {
             (true, _) => Consent::Implied,
             (false, true) => Consent::Granted,
             (false, false) => Consent::Missing,
         };
-        Some((self.plugins.get(plugin)?.manifest.action(action)?, consent))
+        Some((self.find(plugin, action)?, consent))
     }
 }
 
 impl runbook_language::parse::Catalog for Catalog {
     fn manifest(&self, plugin: &str) -> Option<&Manifest> {
-        self.plugins.get(plugin).map(|loaded| &loaded.manifest)
+        self.with_former_names(plugin)
     }
 
     fn names(&self) -> Vec<String> {

@@ -28,9 +28,11 @@ pub(crate) fn lock_entries(
     let mut asked: BTreeMap<String, Vec<GrantedPower>> = BTreeMap::new();
     walk(runbook, &mut |step: &Step| {
         let Uses::Action { plugin, action } = &step.uses else { return };
-        let Some(loaded) = catalog.origin(plugin).and_then(|_| catalog.loaded(plugin)) else { return };
+        if catalog.origin(plugin).is_none() {
+            return;
+        }
         let powers = asked.entry(plugin.clone()).or_default();
-        let of_action = loaded.manifest.action(action).map(GrantedPower::of_action).unwrap_or_default();
+        let of_action = catalog.find(plugin, action).map(GrantedPower::of_action).unwrap_or_default();
         for power in of_action {
             if !powers.contains(&power) {
                 powers.push(power);

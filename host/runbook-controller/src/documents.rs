@@ -4,12 +4,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use runbook_engine::options::Actions as _;
-use runbook_language::expr;
+use runbook_language::expr::{self, Scope};
+use runbook_language::plan::Runbook;
+use runbook_model::event::Instance;
 use runbook_report::report::{Report, html, markdown};
-use runbook_report::sheet::{Sheet, SheetHeader};
+use runbook_report::sheet::{Instructions, Sheet, SheetHeader, StepValues};
 
+use crate::catalog::Catalog;
 use crate::error::ControllerError;
 use crate::frontend::Frontend;
+use crate::known_inputs::known_inputs;
 use crate::{clock, files, launch, run_folders, session};
 
 /// The format of a document.
@@ -52,13 +56,46 @@ pub async fn sheet(
         Ok(rendered) => rendered.value.as_str().unwrap_or(text).to_owned(),
         Err(_) => text.to_owned(),
     };
+    let by_hand = |instance: &Instance, planned| instructions(&runbook, &catalog, &scope, instance, planned);
     let made = jiff::Timestamp::now().to_zoned(clock::local_time()).strftime("%Y-%m-%d").to_string();
-    let header = SheetHeader { printed_at: made, program: env!("CARGO_PKG_VERSION"), about: &about, render: &say };
+    let header = SheetHeader {
+        printed_at: made,
+        program: env!("CARGO_PKG_VERSION"),
+        about: &about,
+        render: &say,
+        by_hand: &by_hand,
+    };
     let sheet = Sheet::new(&runbook, &hosts, &clusters, &plan.records, &header);
     match format {
         DocumentFormat::Markdown => sheet.markdown().map_err(ControllerError::internal),
         DocumentFormat::Html => sheet.html().map_err(ControllerError::internal),
     }
+}
+
+/// Returns the instructions that an action's manifest has for an instance of a step. `planned` has its values, unless
+/// the plan couldn't start it because some of them depend on the run.
+fn instructions(
+    runbook: &Runbook,
+    catalog: &Catalog,
+    scope: &Scope,
+    instance: &Instance,
+    planned: Option<StepValues>,
+) -> Option<Instructions> {
+    let trail = runbook.trail(&instance.step)?;
+    let step = trail.last()?;
+    let action = catalog.action_of(&step.uses).filter(|action| !action.by_hand.is_empty())?;
+    let values = planned.unwrap_or_else(|| {
+        let roles = step.on.iter().map(|role| match (&instance.host, step.fan_out()) {
+            (Some(host), Some(each)) if each == role => (role.role.clone(), vec![host.clone()]),
+            _ => (role.role.clone(), role.on.candidates().to_vec()),
+        });
+        // An included runbook has its own inputs, so the scope doesn't apply to it.
+        StepValues { inputs: known_inputs(step, action, (trail.len() == 1).then_some(scope)), roles: roles.collect() }
+    });
+    Some(match (Instructions::of(&action.by_hand, &values)?, &step.cluster) {
+        (Instructions::Shell(lines), Some(cluster)) => Instructions::Shell(format!("# Cluster {cluster}:\n{lines}")),
+        (instructions, _) => instructions,
+    })
 }
 
 /// Writes a document to a file that the user named.

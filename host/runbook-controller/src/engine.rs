@@ -101,6 +101,8 @@ impl SessionStart {
             hosts_at_once: HOSTS_AT_ONCE,
             home: session.inventory.home.clone(),
             folder: session.inventory.folder.clone(),
+            // A printed sheet fills them into the instructions of actions.
+            records_inputs: self.offline,
         };
 
         let vault = match &self.file {
@@ -141,7 +143,7 @@ impl SessionStart {
         };
         let engine = Engine {
             session: SessionContext::new(setup),
-            plugins: session.catalog.host().plugins(),
+            plugins: session.catalog.plugins(),
             actions: session.catalog,
             gate: Arc::new(self.gate.until(cancel.clone())),
             options,
@@ -169,7 +171,7 @@ impl Replayer {
     pub(crate) fn new(run: &str, past: History, vault: Vault, artifacts: PathBuf, catalog: &Catalog) -> Self {
         let journal = Journal::new(None, Start::default(), Redactor::default(), Vec::new());
         let setup = SessionSetup { past, ..SessionSetup::new(run, Arc::new(NoBackend), journal, vault, artifacts) };
-        Self { session: SessionContext::new(setup), plugins: catalog.host().plugins() }
+        Self { session: SessionContext::new(setup), plugins: catalog.plugins() }
     }
 
     /// Replays an attempt of a step of this runbook.

@@ -11,7 +11,7 @@
 //! | --- | --- |
 //! | basics | `error`, `frontend`, `clock`, `dirs`, `files`, `steps`, `transport`, `ssh_config`, `notify` |
 //! | stored state | `run_folders`, `standard`, `third_party` |
-//! | loading | `catalog`, `consent`, `load`, `runbook_files`, `inputs`, `inventory` |
+//! | loading | `catalog`, `consent`, `load`, `runbook_files`, `inputs`, `known_inputs`, `inventory` |
 //! | running | `locks`, `session`, `backends`, `reader`, `gate`, `engine`, `launch`, `grants`, `prune`, `run` |
 //! | other commands | `ready`, `rehearse`, `drift`, `bundle`, `schedule`, `documents`, `replay` |
 //! | authoring | `init`, `recoveries`, `plugin`, `packs` |
@@ -33,6 +33,7 @@ pub mod grants;
 pub mod init;
 mod inputs;
 mod inventory;
+mod known_inputs;
 pub mod launch;
 pub mod load;
 mod locks;

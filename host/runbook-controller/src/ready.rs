@@ -72,7 +72,7 @@ pub async fn check(
     let placeholders = values.secrets.iter().filter(|(name, value)| **value == inputs::placeholder(name));
     let placeholders: Vec<String> = placeholders.map(|(_, value)| value.clone()).collect();
     let (of_backups, receipts): (Vec<ReadyCheck>, Vec<Option<Receipt>>) =
-        receipts::check(&runbook)?.into_iter().unzip();
+        receipts::check(&runbook, &loaded.catalog)?.into_iter().unzip();
 
     let session = session::prepare_loaded(loaded, &values, StepSelection::default(), file, frontend).await?;
     let (of_targets, gone) = targets::check(session, &placeholders, &receipts, frontend).await;

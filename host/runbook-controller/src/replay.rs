@@ -17,7 +17,6 @@ use crate::frontend::Frontend;
 use crate::grants::AskFinder;
 use crate::load::{self, LoadedRunbook};
 use crate::run_folders::{self, RunSettings};
-use crate::steps::used_plugins;
 use crate::{consent, dirs};
 
 /// A recorded run, with its plugins as they are now.
@@ -148,7 +147,7 @@ impl Replay {
                 .hint(format!("runbook show {run} lists its steps")));
         }
 
-        self.catalog.prepare(&used_plugins(&self.runbook)).await?;
+        self.catalog.prepare(&self.catalog.plugins_of(&self.runbook)).await?;
         let past = History::of(self.records).map_err(|error| invalid(&error))?;
         let folder = dirs::runs()?.join(run);
         let vault = Vault::open(&dirs::key()?, folder.join("blobs"))

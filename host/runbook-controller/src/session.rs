@@ -26,7 +26,7 @@ use crate::inventory::{self, Inventory};
 use crate::load::{self, FileCheck, LoadedRunbook};
 use crate::locks::{self, UsedTargets};
 use crate::run_folders::RunSettings;
-use crate::steps::{used_plugins, walk};
+use crate::steps::walk;
 
 pub use selection::StepFilter;
 pub(crate) use selection::StepSelection;
@@ -118,7 +118,7 @@ pub(crate) async fn prepare_loaded(
         ControllerError::mistakes(&file.display().to_string(), diagnostics.len())
     })?;
     if !catalog.is_empty() {
-        catalog.prepare(&used_plugins(&runbook)).await?;
+        catalog.prepare(&catalog.plugins_of(&runbook)).await?;
     }
 
     let mut secrets = resolved.secrets;
@@ -157,7 +157,9 @@ impl Session {
     pub(crate) fn header(&self) -> SessionHeader {
         SessionHeader {
             program: env!("CARGO_PKG_VERSION").to_owned(),
-            plugins: used_plugins(&self.runbook)
+            plugins: self
+                .catalog
+                .plugins_of(&self.runbook)
                 .iter()
                 .filter_map(|name| self.catalog.pin(name))
                 .collect::<Vec<PluginPin>>(),
@@ -211,7 +213,23 @@ impl Session {
             artifacts: Some(run_folder.join("artifacts").to_string_lossy().into_owned()),
             key_id: None,
             earlier: self.inputs.earlier.clone(),
+            is_encrypted: self.makes_secrets(),
         }
+    }
+
+    /// True if a step may switch on an input that makes one of its outputs a secret.
+    fn makes_secrets(&self) -> bool {
+        let mut makes = false;
+        walk(&self.runbook, &mut |step| {
+            let Uses::Action { plugin, action } = &step.uses else { return };
+            let outputs = self.catalog.find(plugin, action).and_then(|it| it.outputs.get("properties")?.as_object());
+            let switches = outputs.into_iter().flatten().filter_map(|(_, schema)| schema.get("x-secret")?.as_str());
+            // Earlier versions went by this name alone, and plugins from others may rely on that.
+            let by_name = self.catalog.is_third_party(plugin).then_some("secret_output");
+            let is_on = |name: &str| step.with.get(name).is_some_and(|value| *value != Value::Bool(false));
+            makes |= switches.chain(by_name).any(is_on);
+        });
+        makes
     }
 
     /// Returns a scope for templates, with the values that are known before any step has run.

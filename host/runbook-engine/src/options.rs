@@ -27,4 +27,6 @@ pub struct Options {
     pub home: String,
     /// The absolute path of the runbook's directory.
     pub folder: String,
+    /// True if a plan records the inputs and hosts of its steps, as a run always does.
+    pub records_inputs: bool,
 }

@@ -218,12 +218,13 @@ impl<'run> StepRunner<'run> {
         if let DueState::NotDue(why) = due {
             return Ok(InstanceResult::skipped(why));
         }
+        let records_inputs = self.services.options.records_inputs;
         let event = Event::StepStarted {
             instance: task.instance.clone(),
             attempt: 1,
             calls: 0,
-            inputs: Value::Null,
-            roles: Vec::new(),
+            inputs: if records_inputs { task.inputs.clone() } else { Value::Null },
+            roles: if records_inputs { task.roles.clone() } else { Vec::new() },
             fingerprint: String::new(),
             ahead: false,
         };

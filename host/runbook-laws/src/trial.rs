@@ -107,6 +107,7 @@ impl<'a> TrialRun<'a> {
             hosts_at_once: 10,
             home: "/root".to_owned(),
             folder: FOLDER.to_owned(),
+            records_inputs: false,
         };
         Ok(Engine {
             session: SessionContext::new(setup),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use runbook_model::manifest::{Action, Manifest};
+use runbook_model::manifest::{self, Action, Manifest};
 use runbook_model::{duration, size};
 
 use crate::pattern;
@@ -62,6 +62,9 @@ pub enum Wrong {
         /// The problem.
         wrong: String,
     },
+    /// The description of an action's images, receipts, manual steps or former names is wrong.
+    #[error("{0}")]
+    Description(String),
     /// The pattern of an ask is invalid.
     #[error(transparent)]
     Pattern(#[from] PatternError),
@@ -89,7 +92,14 @@ pub fn check(manifest: &Manifest) -> Vec<Mistake> {
             mistakes.add(&place, Wrong::Twice);
         }
         check_action(action, &place, &mut mistakes);
+        for found in [manifest::check::description(action), manifest::check::former_names_of(manifest, action)] {
+            mistakes.descriptions(&place, found.with_inputs_of(action));
+        }
     }
+    if manifest.former_names.len() > MAX_ITEMS {
+        mistakes.add("plugin", Wrong::TooMany("former_names"));
+    }
+    mistakes.descriptions("plugin", manifest::check::former_names(manifest));
     mistakes.0
 }
 
@@ -154,6 +164,13 @@ struct Mistakes(Vec<Mistake>);
 impl Mistakes {
     fn add(&mut self, place: &str, wrong: Wrong) {
         self.0.push(Mistake { place: place.to_owned(), wrong });
+    }
+
+    /// Adds mistakes of a description. They quote the manifest, so they are shortened.
+    fn descriptions(&mut self, place: &str, messages: Vec<String>) {
+        for message in messages.into_iter().take(MAX_ITEMS) {
+            self.add(place, Wrong::Description(message.chars().take(MAX_LINE).collect()));
+        }
     }
 
     /// Checks a name: it starts with a letter, and has only lower-case letters, digits and the character `join`.

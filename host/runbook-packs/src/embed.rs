@@ -116,6 +116,20 @@ mod tests {
     }
 
     #[test]
+    fn a_description_is_checked_and_kept() {
+        let described =
+            |keys: &str| from_toml(&PLUGIN.replace("name = \"hello\"", &format!("name = \"hello\"\n{keys}")));
+        let told = described("issues_receipts = [{ kind = \"${input.kind}\" }]").expect_err("is wrong").to_string();
+        assert_eq!(told, "action `hello`: issues_receipts: there is no input \"kind\"");
+
+        let json = serde_json::to_string(&described("issues_receipts = []").expect("is right")).expect("writes");
+        assert!(json.contains(r#""issues_receipts":[]"#), "{json}");
+        // A cassette pins the digest of this text, so it must not change for a manifest without the new keys.
+        let json = serde_json::to_string(&described("").expect("is right")).expect("writes");
+        assert!(["receipts", "by_hand", "former_names"].iter().all(|key| !json.contains(key)), "{json}");
+    }
+
+    #[test]
     fn every_mistake_of_a_toml_is_told() {
         let wrong = PLUGIN.replace("0.1.0", "1").replace("/etc/motd", "etc/motd");
         let told = from_toml(&wrong).expect_err("is wrong").to_string();

@@ -204,8 +204,17 @@ impl Host {
     ///
     /// Fails if the component isn't a plugin, has another name, or is incompatible.
     pub fn load_own(&self, name: &str, own: Own) -> Result<Arc<Loaded>, LoadError> {
+        self.load_own_as(name, name, own)
+    }
+
+    /// Like [`Host::load_own`], but registers the plugin `itself` under the alias `name`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the component isn't a plugin, has another name, or is incompatible.
+    pub fn load_own_as(&self, name: &str, itself: &str, own: Own) -> Result<Arc<Loaded>, LoadError> {
         let read = runbook_packs::read_own(own.outline, own.sha256.to_owned());
-        self.register(name.to_owned(), name, Source::Own(own), read)
+        self.register(name.to_owned(), itself, Source::Own(own), read)
     }
 
     fn register(

@@ -5,6 +5,7 @@
 
 mod by_hand;
 mod gather;
+mod instructions;
 
 use std::collections::BTreeMap;
 
@@ -14,11 +15,12 @@ use serde::Serialize;
 
 pub use self::by_hand::shell_quote;
 use self::gather::{StepPlan, gather};
+pub use self::instructions::{Instructions, StepValues};
 use crate::report::{html, markdown, template};
 use runbook_language::plan::{
     Cluster, Host, InputDef, InputFrom, InputType, Kubeconfig, Runbook, Step, Transport, Uses, Waits,
 };
-use runbook_model::event::Record;
+use runbook_model::event::{Instance, Record};
 use runbook_model::words;
 
 const MARKDOWN: &str = include_str!("sheet/sheet.md.j2");
@@ -76,7 +78,8 @@ struct SheetStep {
     why: Option<String>,
     when: Option<String>,
     ask: Option<String>,
-    manual: Option<String>,
+    /// The instructions of the step and of its action, as paragraphs.
+    manual: Vec<String>,
     parts: Vec<CommandGroup>,
     notes: Vec<String>,
     /// True if the step may do more, depending on what it finds.
@@ -102,6 +105,8 @@ pub struct SheetHeader<'a> {
     pub about: &'a dyn Fn(&str, &str) -> Option<String>,
     /// Fills the values of the inputs into a template string.
     pub render: &'a dyn Fn(&str) -> String,
+    /// Returns the instructions of a step's action, given the values of the instance if the plan has started it.
+    pub by_hand: &'a dyn Fn(&Instance, Option<StepValues>) -> Option<Instructions>,
 }
 
 impl Sheet {
@@ -114,7 +119,7 @@ impl Sheet {
         records: &[Record],
         header: &SheetHeader<'_>,
     ) -> Self {
-        let mut plan = gather(records);
+        let mut plan = gather(records, header);
         let (mut steps, mut left_out) = (Vec::new(), Vec::new());
         for (index, step) in runbook.steps.iter().enumerate() {
             match plan.remove(&step.id).unwrap_or_default() {
@@ -173,10 +178,7 @@ fn sheet_step(number: usize, step: &Step, plan: StepPlan, header: &SheetHeader<'
         Uses::Include { runbook, file } => runbook.description.clone().unwrap_or_else(|| format!("all of {file}")),
     };
 
-    let manual = step.manual.clone().or_else(|| {
-        let instructions = step.with.get("instructions")?.as_str()?;
-        (step.uses.to_string() == "core/manual").then(|| instructions.to_owned())
-    });
+    let manual = step.manual.as_deref().map(header.render);
     let condition = match (&step.when, &step.unless) {
         (Some(when), _) => Some(format!("only if {when}")),
         (None, Some(unless)) => Some(format!("not if {unless}")),
@@ -189,10 +191,10 @@ fn sheet_step(number: usize, step: &Step, plan: StepPlan, header: &SheetHeader<'
         why: step.why.as_ref().map(|why| why.trim_end_matches('.').to_owned()),
         when: condition,
         ask: step.confirm.as_ref().map(|confirm| (header.render)(&confirm.text)),
-        manual: manual.map(|text| (header.render)(&text)),
+        manual: manual.into_iter().chain(plan.texts).collect(),
         parts: plan.parts,
         notes: plan.notes.iter().map(|note| words::safe(note)).collect(),
-        open: plan.open,
+        open: plan.open && step.manual.is_none(),
     }
 }
 

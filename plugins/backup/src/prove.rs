@@ -11,10 +11,6 @@ use crate::time;
 /// Restores into scratch places, counts, removes them.
 pub(crate) const PROVE: &str = include_str!("../scripts/prove.sh");
 
-/// The `known_by` of a receipt that a test restore has issued. Don't reword it: it is stored in receipts and journals,
-/// and `runbook ready` recognises a test restore by it.
-const TEST_RESTORE: &str = "restored on trial";
-
 /// What later steps can refer to. In a plan nobody sees it.
 #[derive(Default, Output)]
 pub(crate) struct Proven {
@@ -46,7 +42,7 @@ pub(crate) fn converge(input: Prove) -> Result<Proven> {
         return Ok(Proven::default());
     };
     repository::check(&output, &format!("test restore of {}", input.name))?;
-    repository.receipt(&snapshot, TEST_RESTORE)?;
+    repository.receipt(&snapshot, runbook_sdk::run::TEST_RESTORE)?;
     Ok(Proven {
         age: time::age(snapshot.age()),
         parts: parts(&output.text()),

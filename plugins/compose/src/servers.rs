@@ -12,6 +12,7 @@ use crate::up::{Options, start};
 #[derive(Input)]
 pub(crate) struct Wanted {
     /// Folder of the stack.
+    #[input(image = "compose-folder")]
     path: TargetPath,
     /// Name of its project.
     #[input(pattern = "^[a-z0-9][a-z0-9_-]*$")]
@@ -26,7 +27,7 @@ pub(crate) struct Wanted {
     #[input(default)]
     databases: Vec<String>,
     /// Images to download in exactly this version if they're missing, such as { "postgres:17" = "postgres@sha256:..." }.
-    #[input(default)]
+    #[input(default, image = "name", image_unless = ["newest_images"])]
     images: BTreeMap<String, String>,
     /// If the registry no longer has a version in `images`, uses whatever its tag stands for today.
     #[input(default = false)]

@@ -16,6 +16,7 @@ use crate::stack::Stack;
 #[derive(Input)]
 pub(crate) struct Wanted {
     /// Folder of the stack.
+    #[input(image = "compose-folder")]
     path: TargetPath,
     /// Name of the project. By default, the one that its containers have, or else the one that Compose chooses.
     #[input(default = "", pattern = "^[a-z0-9_-]*$")]
@@ -27,7 +28,7 @@ pub(crate) struct Wanted {
     #[input(default)]
     services: Vec<String>,
     /// Images to download in exactly this version if they're missing, such as { "nginx:latest" = "nginx@sha256:..." }.
-    #[input(default)]
+    #[input(default, image = "name", image_unless = ["newest_images"])]
     images: BTreeMap<String, String>,
     /// If the registry no longer has a version in `images`, uses whatever its tag stands for today.
     #[input(default = false)]

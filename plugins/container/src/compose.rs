@@ -17,8 +17,10 @@ pub(crate) enum State {
 #[derive(Input)]
 pub(crate) struct Wanted {
     /// The project's folder on the host, with its Compose file. Use `core/copy` or `core/file` to get it there.
+    #[input(image = "compose-folder", image_unless = ["state=absent", "file"])]
     path: TargetPath,
     /// Content of the Compose file, which is written as compose.yaml. By default, the existing file is used.
+    #[input(image = "manifest", image_unless = ["state=absent"])]
     file: Option<Text>,
     /// What the services should do.
     #[input(default = "started")]

@@ -11,7 +11,7 @@ use crate::run::{Engine, engine_of};
 #[derive(Input)]
 pub(crate) struct Wanted {
     /// Name with a tag, such as "ghcr.io/ann/app:1.2".
-    #[input(pattern = "^[A-Za-z0-9][^\\s]*$")]
+    #[input(pattern = "^[A-Za-z0-9][^\\s]*$", image = "name", image_unless = ["state=absent", "build"])]
     name: String,
     /// Whether it should exist.
     #[input(default = "present")]

@@ -74,7 +74,7 @@ pub(crate) struct Wanted {
     #[input(default = "started")]
     state: State,
     /// The image, with a tag or digest, such as "docker.io/library/nginx:1.27".
-    #[input(pattern = "^[A-Za-z0-9][^\\s]*$")]
+    #[input(pattern = "^[A-Za-z0-9][^\\s]*$", image = "name", image_unless = ["state=absent"])]
     image: Option<String>,
     /// Command to run instead of the image's own.
     #[input(default)]

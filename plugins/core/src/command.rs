@@ -67,7 +67,7 @@ pub(crate) struct CommandInput {
     #[input(flatten)]
     way: Way,
     /// Program and arguments that undo it. Without them, you have to undo it by hand.
-    #[input(min_items = 1)]
+    #[input(min_items = 1, undo)]
     undo: Option<Vec<String>>,
     /// A command that prints the state of what the program changes, and changes nothing. `undo` runs only if it prints the same as right
     /// after the program, and must bring back what it printed before. Without it, an undo says "ran, not checked".
@@ -86,7 +86,7 @@ pub(crate) struct ScriptInput {
     script: String,
     /// A pipe fails if any of its commands fails, in all scripts of the step. If the host's `sh` can't do that, as dash up to 0.5.12,
     /// they run in bash, BusyBox's ash, ksh or mksh. If it has none of those, the step fails before anything runs.
-    #[input(default = false)]
+    #[input(default = false, pipefail)]
     pipefail: bool,
     /// Its arguments: "$1", "$2" and so on. `unless`, `undo` and `undo_state` get them, too.
     #[input(default, min_items = 1)]
@@ -101,7 +101,7 @@ pub(crate) struct ScriptInput {
     #[input(flatten)]
     way: Way,
     /// Script that undoes it. Without one, you have to undo it by hand.
-    #[input(min_length = 1)]
+    #[input(min_length = 1, undo)]
     undo: Option<String>,
     /// A script that prints the state of what the main script changes, and changes nothing. `undo` runs only if it prints the same as
     /// right after the main script, and must bring back what it printed before. Without it, an undo says "ran, not checked".

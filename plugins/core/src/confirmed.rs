@@ -14,7 +14,7 @@ pub(crate) struct Input {
     #[input(min_length = 1)]
     script: String,
     /// Script that undoes it. The host runs it by itself if nobody logs in over a new connection within `window`.
-    #[input(min_length = 1)]
+    #[input(min_length = 1, undo)]
     undo: String,
     /// A script that prints the state of what `script` changes, and changes nothing. `runbook undo` runs `undo` only if it prints the same
     /// as right after `script`, and checks that it prints the same as before. Without it, an undo says "ran, not checked".

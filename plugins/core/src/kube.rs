@@ -26,9 +26,10 @@ const CLUSTER_WIDE: [&str; 8] = [
 #[input(one_of("manifest", "file"))]
 pub(crate) struct ApplyInput {
     /// The objects: YAML or JSON text with one or more documents, a table, or a list of tables.
-    #[input(secret)]
+    #[input(secret, image = "manifest")]
     manifest: Option<Objects>,
     /// YAML or JSON file on this computer with the objects.
+    #[input(image = "manifest-file")]
     file: Option<ControllerPath>,
     /// Namespace for objects that don't name one. By default, the one of the kubeconfig's context, or else `default`, as
     /// with kubectl.

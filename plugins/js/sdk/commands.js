@@ -5,6 +5,9 @@
 import { CallError, call, fail } from "./errors.js";
 import { fromUtf8, parts } from "./text.js";
 
+/** The `knownBy` of a receipt that a test restore has issued. `runbook ready` recognises a test restore by it. */
+export const TEST_RESTORE = "restored on trial";
+
 /** What a command gave. `code` is null where a signal ended it. */
 export class Output {
   constructor(said, { exit, stdout, stderr }) {
@@ -122,6 +125,18 @@ export class Cmd {
       String(this),
       call(() => this.#machine.observe(this.#raw)),
     );
+  }
+
+  /**
+   * Issues a receipt. The command only looks, and prints the same as long as the backup exists, as `sha256sum FILE` does. It runs now,
+   * and again before a change that needs the receipt. List the receipt in the manifest's `issues_receipts`, too.
+   * @param {string} kind
+   * @param {string} subject
+   * @param {string} made the age of the data: a time such as "2026-01-31T03:00:00Z", or seconds since 1970
+   * @param {string} knownBy tells people how that is known, such as "by the file's time"
+   */
+  prove(kind, subject, made, knownBy) {
+    call(() => this.#machine.prove(kind, subject, this.#raw, made, knownBy));
   }
 
   /**

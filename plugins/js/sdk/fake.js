@@ -27,6 +27,8 @@ export class World {
   altered = [];
   /** What the plugin said. */
   log = [];
+  /** The kind and subject of each receipt that was issued. A plan issues none. */
+  receipts = [];
   /** The files of the controller. */
   controller = new FakeTree(this);
 
@@ -158,6 +160,12 @@ class FakeMachine {
     }
     const key = JSON.stringify(command.argv);
     return this.#said(this.#looks, key, "answers");
+  }
+
+  prove(kind, subject, look, _made, _knownBy) {
+    if (this.#world.planning) return;
+    if (this.observe(look).exit.val !== 0) refuse("failed", `${this.#name}: the proof of ${subject} failed`);
+    this.#world.receipts.push([kind, subject]);
   }
 
   /** Nothing is undone here. */

@@ -3,17 +3,22 @@
 //! Authors write it as `plugin.toml`. The build stores it as JSON in the component's custom section [`SECTION`], where
 //! the host reads it without running the plugin.
 
+pub mod check;
+pub mod condition;
+pub mod description;
 pub mod duration;
 pub mod files;
 mod quantity;
 mod schema;
 pub mod size;
+pub mod template;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub use description::{ByHand, FormerName, ImageInput, ImageSource, ReceiptPattern};
 pub use quantity::QuantityError;
 pub use schema::Schema;
 
@@ -33,6 +38,9 @@ pub struct Manifest {
     /// The actions that the plugin offers.
     #[serde(rename = "action")]
     pub actions: Vec<Action>,
+    /// The names that actions had in earlier versions. Runbooks can still use them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub former_names: BTreeMap<String, FormerName>,
 }
 
 impl Manifest {
@@ -57,7 +65,7 @@ pub struct Action {
     #[serde(default)]
     pub cluster: Need,
     /// The JSON Schema of a step's `with`. The formats `controller-path` and `target-path` mark paths, and `x-secret`
-    /// marks values that may be secret.
+    /// marks values that may be secret. [`description`] has more keywords.
     #[serde(default = "empty_inputs")]
     pub inputs: Schema,
     /// The JSON Schema of the outputs.
@@ -80,6 +88,16 @@ pub struct Action {
     /// The input values with which the action only reads. A plan then knows that the step changes nothing.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub looks_if: BTreeMap<String, Value>,
+    /// The receipts that the action issues. `None` if the manifest doesn't say, as in plugins that are older than this
+    /// key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issues_receipts: Option<Vec<ReceiptPattern>>,
+    /// The receipts of the backups that the action reads. It also runs without them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub wants_receipts: Vec<ReceiptPattern>,
+    /// The instructions for doing a step without runbook. On a printed sheet, they replace the commands of its plan.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub by_hand: Vec<ByHand>,
     /// A description of the action's undo, for people.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub undo: String,

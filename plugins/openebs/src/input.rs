@@ -32,7 +32,7 @@ pub(crate) struct Input {
     pub(crate) allow_empty: bool,
     /// Image of the copying pod. It needs a shell and GNU tar, or busybox (then without ACLs and extended attributes).
     /// It's only pulled if the node doesn't have it.
-    #[input(default = "docker.io/library/debian:12-slim", min_length = 1)]
+    #[input(default = "docker.io/library/debian:12-slim", min_length = 1, image = "name")]
     pub(crate) image: String,
     /// Requests and limits of the copying pod, as in a container's `resources`. Only needed if a quota or a policy demands them.
     pub(crate) resources: Option<BTreeMap<String, BTreeMap<String, String>>>,

@@ -1,5 +1,6 @@
 //! `#[input(...)]`, and doc comments.
 
+use runbook_manifest::description::{IMAGE, IMAGE_UNLESS, ImageSource, PIPEFAIL, UNDO};
 use serde_json::{Map, Value};
 use syn::meta::ParseNestedMeta;
 use syn::parse::{Parse, ParseStream};
@@ -51,7 +52,7 @@ pub(crate) enum WhenLeftOut {
 }
 
 /// Keywords of JSON Schema, as attribute and as keyword.
-const KEYWORDS: [(&str, &str); 10] = [
+const KEYWORDS: [(&str, &str); 14] = [
     ("pattern", "pattern"),
     ("format", "format"),
     ("min_length", "minLength"),
@@ -62,7 +63,14 @@ const KEYWORDS: [(&str, &str); 10] = [
     ("minimum", "minimum"),
     ("maximum", "maximum"),
     ("secret", "x-secret"),
+    ("image", IMAGE),
+    ("image_unless", IMAGE_UNLESS),
+    ("pipefail", PIPEFAIL),
+    ("undo", UNDO),
 ];
+
+/// The attributes that have no value.
+const FLAGS: [&str; 3] = ["secret", "pipefail", "undo"];
 
 impl Attributes {
     /// Those of a type.
@@ -120,7 +128,13 @@ impl Attributes {
                     let names = KEYWORDS.map(|(name, _)| format!("`{name}`")).join(", ");
                     return Err(meta.error(format!("a field knows `name`, `default`, `flatten`, {names}")));
                 };
-                let value = if *name == "secret" { Value::Bool(true) } else { json(&meta.value()?.parse()?)? };
+                let value = if FLAGS.contains(name) { Value::Bool(true) } else { json(&meta.value()?.parse()?)? };
+                if *keyword == IMAGE && ImageSource::parse(&value).is_none() {
+                    return Err(meta.error(format!("`image` must be one of {}", ImageSource::choices())));
+                }
+                if *keyword == IMAGE_UNLESS && !value.as_array().is_some_and(|all| all.iter().all(Value::is_string)) {
+                    return Err(meta.error("`image_unless` must be a list such as [\"state=absent\"]"));
+                }
                 // What else holds for the items, their type says.
                 let value = match *name {
                     "item_pattern" => serde_json::json!([{ "items": { "pattern": value } }]),

@@ -1,7 +1,7 @@
 //! What a manifest must fulfil beyond its shape. The host checks it again; here it is said to the author, at once.
 
 use runbook_manifest::{Action, Ask, Manifest, Pattern, Power, WantedLimits, is_script};
-use runbook_manifest::{duration, size};
+use runbook_manifest::{check as described, duration, size};
 use serde_json::{Map, Value};
 
 /// What of an action the manifest leaves to the types of its function.
@@ -65,10 +65,28 @@ pub(crate) fn check(manifest: &Manifest, typed: &[Typed]) -> (Vec<String>, Vec<R
         let typed = typed.get(index).copied().unwrap_or_default();
         let mut inputs = if typed.inputs { Inputs::Typed(Vec::new()) } else { Inputs::Schema(&action.inputs) };
         check_action(action, typed, &mut inputs, &mut say);
+        for found in [described::description(action), described::former_names_of(manifest, action)] {
+            let wrong = match &mut inputs {
+                Inputs::Schema(_) => found.with_inputs_of(action),
+                Inputs::Typed(references) => {
+                    references.extend(found.inputs.into_iter().map(|input| Reference {
+                        action: index,
+                        name: input.name,
+                        spread: None,
+                        otherwise: input.otherwise,
+                    }));
+                    found.mistakes
+                }
+            };
+            for message in wrong {
+                say(format!("action {}: {message}", action.name));
+            }
+        }
         if let Inputs::Typed(found) = inputs {
             references.extend(found.into_iter().map(|reference| Reference { action: index, ..reference }));
         }
     }
+    mistakes.extend(described::former_names(manifest));
     (mistakes, references)
 }
 
@@ -355,6 +373,18 @@ mod tests {
         assert_eq!(mistakes, [""; 0]);
         let [reference] = references.as_slice() else { panic!("one reference") };
         assert_eq!((reference.name.as_str(), reference.spread), ("until", None));
+    }
+
+    #[test]
+    fn a_description_refers_to_inputs_that_exist() {
+        let described = "name = \"hello\"\nissues_receipts = [{ kind = \"backup\", subject = \"${input.db}\" }]";
+        let expected = "issues_receipts: there is no input \"db\"";
+        assert_eq!(mistakes("name = \"hello\"", described), format!("action hello: {expected}"));
+
+        let manifest = toml::from_str(&GOOD.replace("name = \"hello\"", described)).expect("a manifest");
+        let (mistakes, references) = check(&manifest, &[Typed { inputs: true, outputs: true }]);
+        assert_eq!(mistakes, [""; 0]);
+        assert!(references.iter().any(|reference| reference.name == "db" && reference.otherwise == expected));
     }
 
     #[test]

@@ -5,6 +5,8 @@
 
 use proc_macro2::TokenStream;
 use quote::quote;
+use runbook_manifest::condition::Condition;
+use runbook_manifest::description::{IMAGE, IMAGE_UNLESS};
 use serde_json::Value;
 use syn::spanned::Spanned as _;
 use syn::{Data, DataEnum, DataStruct, DeriveInput, Fields, Ident, LitStr, Type};
@@ -127,6 +129,7 @@ fn of_struct(side: Side, input: &DeriveInput, data: &DataStruct, whole: &Attribu
             return Err(syn::Error::new(key.span(), "there is no field of this name that may be left out"));
         }
     }
+    fields.iter().try_for_each(|field| check_image_unless(field, &fields))?;
 
     let path = side.path();
     let schema = struct_schema(&path, &fields, whole);
@@ -180,6 +183,23 @@ fn of_struct(side: Side, input: &DeriveInput, data: &DataStruct, whole: &Attribu
         }
         #serde
     })
+}
+
+/// Checks that a field's `image_unless` names fields. Those of flattened structs are left to `runbook plugin build`.
+fn check_image_unless(field: &Field<'_>, fields: &[Field<'_>]) -> syn::Result<()> {
+    let keyword = |wanted: &str| field.attributes.keywords.iter().find(|(keyword, _)| *keyword == wanted);
+    let Some((_, unless)) = keyword(IMAGE_UNLESS) else { return Ok(()) };
+    if keyword(IMAGE).is_none() {
+        return Err(syn::Error::new(field.ident.span(), "`image_unless` needs `image`"));
+    }
+
+    for condition in unless.as_array().into_iter().flatten().filter_map(Value::as_str) {
+        let name = Condition::parse(condition).input().split('.').next().unwrap_or_default();
+        if !fields.iter().any(|other| other.key == name || other.attributes.flatten) {
+            return Err(syn::Error::new(field.ident.span(), format!("`image_unless`: there is no field {name:?}")));
+        }
+    }
+    Ok(())
 }
 
 fn struct_schema(path: &TokenStream, fields: &[Field<'_>], whole: &Attributes) -> TokenStream {
@@ -350,7 +370,14 @@ mod tests {
 
     #[test]
     fn mistakes_are_named() {
-        let cases: [(DeriveInput, &str); 10] = [
+        let cases: [(DeriveInput, &str); 14] = [
+            (parse_quote! { struct A { /** x */ #[input(image = "docker")] a: String } }, "must be one of \"name\""),
+            (parse_quote! { struct A { /** x */ #[input(image_unless = "a")] a: String } }, "must be a list"),
+            (parse_quote! { struct A { /** x */ #[input(image_unless = ["a"])] a: String } }, "needs `image`"),
+            (
+                parse_quote! { struct A { /** x */ #[input(image = "name", image_unless = ["b=1"])] a: String } },
+                "there is no field \"b\"",
+            ),
             (parse_quote! { struct A { a: String } }, "needs a doc comment"),
             (parse_quote! { struct A(String); }, "its fields need names"),
             (parse_quote! { struct A<T> { /** x */ a: T } }, "must not be generic"),

@@ -60,6 +60,9 @@ pub fn baseline<T: Serialize + DeserializeOwned>(key: &str, value: &T) -> Result
     Ok(serde_json::from_str(&world::baseline(key, &serde_json::to_string(value)?)?)?)
 }
 
+/// The `known_by` of a receipt that a test restore has issued. `runbook ready` recognises a test restore by it.
+pub const TEST_RESTORE: &str = "restored on trial";
+
 /// Issues a receipt: proof that something of this `kind` ("backup"), of this `subject` ("pvc/home/chime"), lies at `place` since
 /// `made_at`. Steps that say `needs_receipt` are let through by it, after the host looked at its digest again.
 ///

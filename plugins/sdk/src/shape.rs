@@ -64,6 +64,8 @@ use Piece::{Of, Text as Is};
 /// - `pattern`, `format` (texts), `min_length`, `max_length`, `min_items`, `max_items`, `minimum` and `maximum` (numbers) say more, as
 ///   JSON Schema has them; `item_pattern` is the `pattern` of a list's texts; `secret` lets secrets stand in a table;
 ///   `name = "..."` is the key where it is not the field's name.
+/// - `image = "name"`, `image_unless = ["state=absent"]`, `pipefail` and `undo` describe an input to `runbook ready` and `validate`:
+///   see "Describing an action" in the README of the plugins.
 /// - `#[input(one_of("a", "b"))]` on the struct: exactly one of these optional fields is given; `any_of`: one at least.
 ///   In `one_of("a", ("b", "c"))`, `b` and `c` are given together. There may be several `one_of`.
 /// - `#[input(rules = r#"{ "dependentRequired": { "a": ["b"] } }"#)]` on the struct: what else JSON Schema can say of its fields.

@@ -39,7 +39,7 @@ pub(crate) struct Input {
     #[input(min_length = 1)]
     pub(crate) node: Option<String>,
     /// Image of the seeding pod. It needs a shell, sha256sum, stat and head, as in busybox. It's only pulled if the node doesn't have it.
-    #[input(min_length = 1, default = "docker.io/library/busybox:1.35")]
+    #[input(min_length = 1, default = "docker.io/library/busybox:1.35", image = "name")]
     pub(crate) image: String,
     /// Removes files that an earlier seed of this name put there and that are no longer wanted. Other files are never touched.
     #[input(default = false)]

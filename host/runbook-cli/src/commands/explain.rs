@@ -7,9 +7,10 @@ use runbook_controller::error::ControllerError;
 use runbook_controller::load::{self, FileCheck};
 use runbook_language::diagnostic::name_help;
 use runbook_model::exit_code;
-use runbook_model::manifest::{Action, Arity, Manifest, Need};
+use runbook_model::manifest::{Action, Arity, FormerName, Manifest, Need};
 use serde_json::Value;
 
+use super::description;
 use crate::display::{Styles, safe};
 use crate::{args, frontend};
 
@@ -20,8 +21,8 @@ const WIDTH: usize = 100;
 pub(crate) fn run(args: &args::Explain) -> Result<u8, ControllerError> {
     let frontend = frontend::plain();
     let standard = Catalog::standard(&frontend)?;
-    let third_party = args.file.as_deref().map(|file| load::load(file, FileCheck::Skip, &frontend)).transpose()?;
-    let third_party = third_party.iter().flat_map(|loaded| loaded.catalog.manifests());
+    let loaded = args.file.as_deref().map(|file| load::load(file, FileCheck::Skip, &frontend)).transpose()?;
+    let third_party = loaded.iter().flat_map(|loaded| loaded.catalog.manifests());
     let manifests: Vec<&Manifest> =
         standard.manifests().chain(third_party.filter(|it| standard.loaded(&it.name).is_none())).collect();
 
@@ -32,6 +33,11 @@ pub(crate) fn run(args: &args::Explain) -> Result<u8, ControllerError> {
         return Ok(exit_code::SUCCESS);
     };
     let (plugin, action) = asked.split_once('/').unwrap_or((asked, ""));
+    let mut catalogs = loaded.iter().map(|loaded| &loaded.catalog).chain([&standard]);
+    if let Some(former) = catalogs.find_map(|catalog| catalog.former_name(plugin, action)) {
+        let _ = writeln!(out, "{}\n", wrapped(&safe(&former_name_note(asked, former)), WIDTH).join("\n"));
+        return run(&args::Explain { action: Some(former.now.clone()), file: args.file.clone() });
+    }
     let manifest = manifests.iter().find(|manifest| manifest.name == plugin);
     if let (Some(manifest), true) = (manifest, action.is_empty()) {
         let _ = overview(&mut out, manifest);
@@ -53,6 +59,15 @@ pub(crate) fn run(args: &args::Explain) -> Result<u8, ControllerError> {
         Some(help) if named.is_empty() => error.hint(format!("{help} `runbook explain` lists all")),
         _ => error.hint(format!("it could be {}", named.join(" or "))),
     })
+}
+
+fn former_name_note(name: &str, former: &FormerName) -> String {
+    let defaults: Vec<String> = former.with.iter().map(|(input, value)| format!("{input} = {value}")).collect();
+    let defaults = match defaults.is_empty() {
+        true => String::new(),
+        false => format!(", with its own defaults: {}", defaults.join(", ")),
+    };
+    format!("{name} is now called {}. The old name still works{defaults}.", former.now)
 }
 
 fn overview(out: &mut impl Write, manifest: &Manifest) -> io::Result<()> {
@@ -87,6 +102,13 @@ fn explain(out: &mut impl Write, manifest: &Manifest, action: &Action) -> io::Re
             out,
             "\nWorks only in a block of steps (`[[step.do]]`): the end of the block puts back what it changed."
         )?;
+    }
+    for sentence in description::sentences(manifest, action) {
+        writeln!(out, "\n{}", wrapped(&safe(&sentence), WIDTH).join("\n"))?;
+    }
+    if !action.by_hand.is_empty() {
+        writeln!(out, "\n{bold}by hand{bold:#} (`runbook print` fills in the values)")?;
+        description::by_hand(action).iter().try_for_each(|line| writeln!(out, "  {}", safe(line)))?;
     }
     if !action.undo.is_empty() {
         writeln!(out, "\n{bold}undo{bold:#}\n  {}", wrapped(&safe(&action.undo), WIDTH - 2).join("\n  "))?;

@@ -93,7 +93,7 @@ fn show(
 
     let granted = before.map(|before| before.granted.as_slice()).unwrap_or_default();
     for (action, places) in places(runbook, &plugin.name) {
-        let Some(action) = loaded.manifest.action(&action) else { continue };
+        let Some(action) = catalog.find(&plugin.name, &action) else { continue };
         writeln!(out, "\n  {bold}{}{bold:#} may do this {}:", action.name, places)?;
         for ask in &action.asks {
             show_ask(out, &action.name, ask, granted)?;

@@ -63,13 +63,12 @@ pub async fn verify(
     let subject = PluginUnderTest::find(options, frontend)?;
     let laws = laws(options)?;
     let cases = subject.read(options, frontend)?;
-    for plugin in used_plugins(&cases) {
+    for plugin in used_plugins(&cases).into_iter().filter(|name| subject.catalog.0.loaded(name).is_some()) {
         subject.catalog.0.host().prepare(&plugin).await.map_err(ControllerError::refused)?;
     }
     let actions = Arc::clone(&subject.catalog) as Arc<dyn Actions>;
     let about = runbook_laws::Subject { plugin: subject.name.clone(), has_undo_checks: subject.has_undo_checks() };
-    let harness =
-        Arc::new(Harness::new(subject.catalog.0.host().plugins(), actions, options.trial.clone()).about(about));
+    let harness = Arc::new(Harness::new(subject.catalog.0.plugins(), actions, options.trial.clone()).about(about));
     let uncovered = subject.uncovered(&cases);
 
     let mut rows: Vec<_> = cases.iter().map(|case| (case.name.clone(), Vec::new())).collect();

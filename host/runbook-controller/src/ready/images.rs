@@ -1,4 +1,4 @@
-//! Checks that the container images which the steps name can still be pulled.
+//! Checks that the container images which the steps name can still be pulled. Manifests say which inputs name images.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -9,6 +9,8 @@ use runbook_language::expr::{self, Scope};
 use runbook_language::plan::{Step, Uses};
 use runbook_language::prepare;
 use runbook_model::call::{Answer, Command, ReadOp, SshRead, Target};
+use runbook_model::manifest::condition::{self, Condition};
+use runbook_model::manifest::{ImageInput, ImageSource};
 use runbook_packs::registry::{Client, Credentials, Options, Reference};
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -17,6 +19,7 @@ use tokio::time::timeout_at;
 
 use super::{Readiness, ReadyCheck};
 use crate::files;
+use crate::known_inputs::known_inputs;
 use crate::reader::TargetReader;
 use crate::session::Session;
 use crate::steps::walk;
@@ -55,65 +58,73 @@ impl NamedImages {
     }
 
     fn add(&mut self, session: &Session, id: &str, step: &Step, scope: Option<&Scope>) {
+        let Some(action) = session.catalog.action_of(&step.uses) else { return };
+        if action.image_inputs().next().is_none() {
+            return;
+        }
         let exists = |name: &String| session.inventory.hosts.get(name).is_some_and(|host| host.created_by.is_none());
         let mut targets: Vec<Target> = step.hosts().into_iter().filter(exists).map(Target::Machine).collect();
         if targets.is_empty() {
             targets.push(Target::Controller);
         }
-        let is_known = |name: &String| {
-            !name.starts_with('-')
-                && !name.contains(['$', '{'])
-                && (targets != [Target::Controller] || !name.starts_with('/'))
+        let is_known = |name: &String| match name.starts_with('/') {
+            _ if name.contains(['$', '{']) => false,
+            true => targets != [Target::Controller],
+            false => !name.starts_with('-') && !name.contains(char::is_whitespace),
         };
-        match names(session, step, scope).filter(|names| names.iter().all(is_known)) {
-            Some(names) if names.is_empty() => {}
-            Some(names) => {
-                for target in targets {
-                    self.by_target.entry(target).or_default().extend(names.iter().cloned());
+
+        let inputs = known_inputs(step, action, scope);
+        for input in action.image_inputs().filter(|input| is_pulled(input, &inputs)) {
+            let Some(value) = condition::input(&inputs, input.name) else { continue };
+            match names(session, input.source, value).filter(|names| names.iter().all(is_known)) {
+                Some(names) if names.is_empty() => {}
+                Some(names) => {
+                    for target in &targets {
+                        self.by_target.entry(target.clone()).or_default().extend(names.iter().cloned());
+                    }
                 }
-            }
-            None => {
-                self.open.insert(id.to_owned());
+                None => {
+                    self.open.insert(id.to_owned());
+                }
             }
         }
     }
 }
 
-/// Returns the images that a step names, or the folder of its stack. Returns `None` if they are only known at run time.
-fn names(session: &Session, step: &Step, scope: Option<&Scope>) -> Option<Vec<String>> {
-    let value = |key: &str| step.with.get(key);
-    let rendered = |key: &str| match scope {
-        Some(scope) => {
-            let rendered = expr::render(value(key)?, scope).ok()?;
-            rendered.unknown.is_empty().then_some(rendered.value)
-        }
-        None => {
-            let has_template = |text: &str| text.contains("{{") || text.contains("{%");
-            value(key).filter(|value| !has_template(&value.to_string())).cloned()
-        }
-    };
-    let text = |key: &str| rendered(key)?.as_str().map(str::to_owned);
-    let objects = |key: &str| {
-        let value = rendered(key)?;
-        match without_secrets(&value) {
-            Some(text) => in_yaml(&text),
-            None => Some(in_objects(&value)),
-        }
-    };
+/// True unless a condition of the manifest rules the input out. An input that is only known during the run counts as
+/// set, and as different from any value.
+fn is_pulled(input: &ImageInput<'_>, inputs: &Value) -> bool {
+    !input.unless.iter().any(|unless| unless.holds(inputs).unwrap_or(matches!(unless, Condition::Set(_))))
+}
 
-    match step.uses.to_string().as_str() {
-        _ if value("state").is_some_and(|state| state == "absent") => Some(Vec::new()),
-        "container/image" if value("build").is_none() => Some(vec![text("name")?]),
-        "container/run" | "volume/seed" if value("image").is_some() => Some(vec![text("image")?]),
-        "container/compose" if value("file").is_some() => objects("file"),
-        "container/compose" | "compose/up" => Some(vec![text("path")?]),
-        "core/kube-apply" if value("manifest").is_some() => objects("manifest"),
-        "core/kube-apply" => {
-            let file = prepare::absolute(&text("file")?, &session.inventory.folder, &session.inventory.home);
+/// Returns the images that an input names, or the folder of its stack. Returns `None` if they are only known at run
+/// time.
+fn names(session: &Session, source: ImageSource, value: &Value) -> Option<Vec<String>> {
+    if condition::is_unknown(value) {
+        return None;
+    }
+    match source {
+        ImageSource::Name => in_names(value),
+        ImageSource::ComposeFolder => Some(vec![value.as_str().filter(|path| path.starts_with('/'))?.to_owned()]),
+        ImageSource::Manifest => match without_secrets(value) {
+            Some(text) => in_yaml(&text),
+            None => Some(in_objects(value)),
+        },
+        ImageSource::ManifestFile => {
+            let file = prepare::absolute(value.as_str()?, &session.inventory.folder, &session.inventory.home);
             in_yaml(&files::read_text(Path::new(&file)).ok()?)
         }
-        _ => Some(Vec::new()),
     }
+}
+
+/// Returns a name, or those in a list or table, except empty ones. Returns `None` for anything else, such as a secret.
+fn in_names(value: &Value) -> Option<Vec<String>> {
+    let all: Vec<&Value> = match value {
+        Value::Array(items) => items.iter().collect(),
+        Value::Object(map) if !expr::is_reference(value) => map.values().collect(),
+        _ => vec![value],
+    };
+    all.into_iter().filter(|name| *name != "").map(|name| name.as_str().map(str::to_owned)).collect()
 }
 
 /// Returns a string value with a placeholder for each secret in it, or `None` for any other value.
@@ -273,6 +284,8 @@ fn to_checks(place: &str, output: &str) -> Vec<ReadyCheck> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -284,6 +297,16 @@ mod tests {
         let stack = "services:\n  web: { image: nginx }\n  own: { image: own, build: . }\n";
         assert_eq!(in_yaml(stack), Some(vec!["nginx".to_owned()]));
         assert_eq!(in_yaml("a: ["), None);
+    }
+
+    #[test]
+    fn names_come_alone_or_in_lists_and_tables() {
+        for value in [json!("a:1"), json!(["a:1", ""]), json!({"a:latest": "a:1"})] {
+            assert_eq!(in_names(&value), Some(vec!["a:1".to_owned()]), "{value}");
+        }
+        for value in [json!({"$secret": "a"}), json!([{"name": "a:1"}])] {
+            assert_eq!(in_names(&value), None, "{value}");
+        }
     }
 
     #[test]

@@ -8,11 +8,9 @@ use runbook_engine::vault::Vault;
 use runbook_language::plan::Runbook;
 use runbook_model::journal;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::{cannot_keep, read_journal_text};
 use crate::error::ControllerError;
-use crate::steps::walk;
 use crate::{dirs, files};
 
 /// The runbook and options with which a run was started. The field names are a file format.
@@ -43,6 +41,9 @@ pub(crate) struct RunSettings {
     /// The fingerprint of the key that the run started with. Runs of version 0.2.0 and earlier don't have it.
     #[serde(default)]
     pub(crate) key_id: Option<String>,
+    /// True if the file is encrypted, because a step outputs a secret.
+    #[serde(skip)]
+    pub(crate) is_encrypted: bool,
 }
 
 /// The name of the file in the run's folder.
@@ -57,7 +58,7 @@ impl RunSettings {
         let vault = vault(folder)?;
         self.key_id.get_or_insert_with(|| vault.fingerprint(KEY_ID));
         let path = folder.join(SETTINGS_FILE);
-        let text = match makes_secrets(&self.runbook) {
+        let text = match self.is_encrypted {
             true => {
                 let kept = vault.store(self).map_err(ControllerError::internal)?;
                 serde_json::to_vec(&EncryptedSettings { sealed: kept })
@@ -84,7 +85,9 @@ impl RunSettings {
         let unreadable =
             |error: &dyn std::fmt::Display| ControllerError::invalid(format!("{}: {error}", path.display()));
         let mut settings: Self = match serde_json::from_slice(&text) {
-            Ok(EncryptedSettings { sealed }) => vault(&folder)?.load(&sealed).map_err(|error| unreadable(&error))?,
+            Ok(EncryptedSettings { sealed }) => {
+                Self { is_encrypted: true, ..vault(&folder)?.load(&sealed).map_err(|error| unreadable(&error))? }
+            }
             Err(_) => serde_json::from_slice(&text).map_err(|error| unreadable(&error))?,
         };
 
@@ -136,15 +139,6 @@ pub(crate) fn vault(folder: &Path) -> Result<Vault, ControllerError> {
         ControllerError::internal(format!("the key of this installation: {error}"))
             .hint("it encrypts what an undo needs; XDG_STATE_HOME sets where it is kept")
     })
-}
-
-/// True if a step declares its output to be a secret.
-fn makes_secrets(runbook: &Runbook) -> bool {
-    let mut makes = false;
-    walk(runbook, &mut |step| {
-        makes |= step.with.get("secret_output").is_some_and(|value| *value != Value::Bool(false))
-    });
-    makes
 }
 
 /// Builds the error for a run that ended before it wrote its first record.

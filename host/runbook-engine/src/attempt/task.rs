@@ -151,7 +151,21 @@ impl Task<'_> {
     /// True if a recorded attempt had the same inputs, here or in the directory that an earlier session used.
     pub(super) fn has_same_inputs(&self, started: &AttemptStart) -> bool {
         let mut inputs = std::iter::once(&self.inputs).chain(&self.moves.earlier_inputs);
-        inputs.any(|inputs| started.fingerprint == self.fingerprint(inputs))
+        let is_same = |inputs: &Value| started.fingerprint == self.fingerprint(inputs);
+        inputs
+            .any(|inputs| is_same(inputs) || self.without_new_defaults(inputs, started).is_some_and(|it| is_same(&it)))
+    }
+
+    /// Returns the inputs with only the keys of a recorded attempt, in its order. An action may have gained inputs
+    /// since, as when it was merged with another one. Returns `None` if such an input doesn't have its default.
+    fn without_new_defaults(&self, inputs: &Value, started: &AttemptStart) -> Option<Value> {
+        let (inputs, recorded) = (inputs.as_object()?, started.inputs.as_object()?);
+        let is_default =
+            |name: &str, value: &Value| self.action.inputs["properties"][name].get("default") == Some(value);
+        if !inputs.iter().all(|(name, value)| recorded.contains_key(name) || is_default(name, value)) {
+            return None;
+        }
+        recorded.keys().map(|name| Some((name.clone(), inputs.get(name)?.clone()))).collect()
     }
 
     /// Returns a keyed hash of action, inputs, secrets and targets. If it's unchanged, the step would do the same

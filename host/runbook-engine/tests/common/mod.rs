@@ -58,7 +58,15 @@ pub(crate) fn setup(backend: Arc<dyn Backend>, journal: Journal) -> SessionSetup
 
 /// What is to be done with a runbook in the folder `/`.
 pub(crate) fn options(verb: Verb) -> Options {
-    Options { verb, only: BTreeSet::new(), from: None, hosts_at_once: 20, home: "/root".into(), folder: "/".into() }
+    Options {
+        verb,
+        only: BTreeSet::new(),
+        from: None,
+        hosts_at_once: 20,
+        home: "/root".into(),
+        folder: "/".into(),
+        records_inputs: false,
+    }
 }
 
 pub(crate) fn header() -> SessionHeader {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use runbook_model::manifest::Action;
+use runbook_model::manifest::description::{PIPEFAIL, UNDO};
 
 use crate::diagnostic::Diagnostic;
 use crate::parse::shell::{hidden_exit_codes, script_argument};
@@ -25,20 +26,21 @@ pub(super) fn check_step(r: &Reporter<'_>, with: &Node, action: &Action) {
 
     let input = |name: &str| name.split('.').try_fold(with, |node, key| Some(&node.entry(key)?.value));
     // The exit code of an `undo` script doesn't serve as a check, so that script is skipped.
-    let inputs = |names: BTreeSet<&str>| names.into_iter().filter(|name| *name != "undo").filter_map(input).collect();
+    let (undo, option) = (action.input_marked(UNDO), action.input_marked(PIPEFAIL));
+    let inputs =
+        |names: BTreeSet<&str>| names.into_iter().filter(|name| Some(*name) != undo).filter_map(input).collect();
     let (scripts, command_lines): (Vec<&Node>, Vec<&Node>) = (inputs(scripts), inputs(command_lines));
 
-    if input("pipefail").is_none_or(|node| matches!(node.data, Data::Bool(false))) {
-        let has_option = action.inputs.pointer("/properties/pipefail").is_some();
+    if option.and_then(input).is_none_or(|node| matches!(node.data, Data::Bool(false))) {
         for script in scripts {
-            check_script(r, script, has_option);
+            check_script(r, script, option);
         }
     }
     for command_line in command_lines {
         let Data::List(items) = &command_line.data else { continue };
         let argv: Vec<&str> = items.iter().map(|item| item.as_str().unwrap_or_default()).collect();
         if let Some(index) = script_argument(&argv) {
-            check_script(r, &items[index], false);
+            check_script(r, &items[index], None);
         }
     }
 }
@@ -48,15 +50,15 @@ fn input_name<'p>(pattern: &'p str, end: &str) -> Option<&'p str> {
     pattern.strip_prefix("${input.")?.strip_suffix(end)
 }
 
-/// Warns about each pipe in a script that hides an exit code. `has_option` is true if the action has the input
-/// `pipefail`.
-fn check_script(r: &Reporter<'_>, node: &Node, has_option: bool) {
+/// Warns about each pipe in a script that hides an exit code. `option` is the action's input that prevents this, if it
+/// has one.
+fn check_script(r: &Reporter<'_>, node: &Node, option: Option<&str>) {
     let Some(script) = node.as_str() else { return };
     for found in hidden_exit_codes(script) {
         let (hidden, filter) = (&found.hidden, &found.filter);
         let message = format!("the pipe hides the exit code of `{hidden}`: if it fails, `{filter}` still succeeds");
         let by_hand = format!("run it first, as in `output=$({hidden} ...)`; add `|| true` if it may fail");
-        let help = if has_option { format!("set `pipefail = true`, or {by_hand}") } else { by_hand };
+        let help = option.map(|option| format!("set `{option} = true`, or {by_hand}")).unwrap_or(by_hand);
         let span = inner_span(&r.source, &node.span, script, &found.range).unwrap_or(node.span.clone());
         r.report(&span, Diagnostic::warning(HIDDEN_EXIT_CODE, message).help(help));
     }

@@ -24,8 +24,11 @@ pub(super) fn lines(change: &Change, edits: bool) -> String {
         WriteOp::Files(op) => files(op, edits, &change.effect.summary),
         WriteOp::Kube(op) => kube(op),
     };
-    let text = without_tokens(text.trim_end());
-    // The note keeps the reader from typing the placeholder itself.
+    with_note_on_hidden(&without_tokens(text.trim_end()))
+}
+
+/// Adds a note that keeps the reader from typing the placeholder of a hidden value.
+pub(super) fn with_note_on_hidden(text: &str) -> String {
     let note = if text.contains(HIDDEN) { "# What is (hidden) here stands in the runbook's files.\n" } else { "" };
     format!("{note}{text}")
 }
@@ -35,7 +38,7 @@ fn without_tokens(text: &str) -> String {
     redact::names(text).iter().fold(text.to_owned(), |text, name| text.replace(&redact::token(name), &secret(name)))
 }
 
-fn secret(name: &str) -> String {
+pub(super) fn secret(name: &str) -> String {
     format!("<{name}>")
 }
 
@@ -287,7 +290,7 @@ fn describe_source(source: &SourceRef) -> String {
 }
 
 /// Hides values that look like secrets but aren't declared as such.
-fn hide_secrets(text: &str) -> String {
+pub(super) fn hide_secrets(text: &str) -> String {
     let lines: String = text.split_inclusive('\n').map(|line| format!(" {line}")).collect();
     hide::secrets(&lines).split_inclusive('\n').filter_map(|line| line.get(1..)).collect()
 }

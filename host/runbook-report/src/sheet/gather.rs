@@ -1,16 +1,19 @@
-//! Collects the commands of each step from the records of a plan.
+//! Collects the commands of each step from the records of a plan, or from the instructions of its action.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_model::call::{Call, CallError, FilesRead, FilesWrite, Level, ReadOp, Target, WriteOp};
 use runbook_model::event::{Event, Instance, Record, StepOutcome};
+use runbook_model::words;
 
-use super::{CommandGroup, by_hand};
+use super::{CommandGroup, Instructions, SheetHeader, StepValues, by_hand};
 
 /// The planned commands and warnings of one top-level step.
 #[derive(Default)]
 pub(super) struct StepPlan {
     pub(super) parts: Vec<CommandGroup>,
+    /// The instructions of actions that need no commands.
+    pub(super) texts: Vec<String>,
     pub(super) notes: Vec<String>,
     /// True if some instance planned nothing, or didn't finish planning.
     pub(super) open: bool,
@@ -29,16 +32,20 @@ impl StepPlan {
 type CommandsByHost = BTreeMap<(String, Option<String>), Vec<String>>;
 
 /// Returns the plan of each top-level step, by step id. Hosts with equal commands share one group.
-pub(super) fn gather(records: &[Record]) -> BTreeMap<String, StepPlan> {
+pub(super) fn gather(records: &[Record], header: &SheetHeader<'_>) -> BTreeMap<String, StepPlan> {
     let mut all: BTreeMap<String, StepPlan> = BTreeMap::new();
     // The files that a step tried to read and got no answer for.
     let mut unread: BTreeSet<(&Instance, &str)> = BTreeSet::new();
     let mut planned: BTreeMap<&Instance, Vec<String>> = BTreeMap::new();
+    let mut started: BTreeMap<&Instance, StepValues> = BTreeMap::new();
     let mut shells: BTreeMap<String, CommandsByHost> = BTreeMap::new();
     let mut order: Vec<(String, String)> = Vec::new();
 
     for record in records {
         match &record.event {
+            Event::StepStarted { instance, inputs, roles, .. } if inputs.is_object() => {
+                started.insert(instance, StepValues { inputs: inputs.clone(), roles: roles.clone() });
+            }
             Event::Looked { instance, request, response: Err(CallError::Unknown(_)), .. } => {
                 if let Call::Read(ReadOp::Files(FilesRead::Read { path, .. })) = &request.call {
                     unread.insert((instance, path));
@@ -65,14 +72,28 @@ pub(super) fn gather(records: &[Record]) -> BTreeMap<String, StepPlan> {
             Event::StepFinished { instance, outcome, .. } => {
                 let step = top_level_id(&instance.step);
                 let step_plan = all.entry(step.clone()).or_default();
-                let lines = planned.remove(instance).unwrap_or_default();
+                let mut lines = planned.remove(instance).unwrap_or_default();
                 step_plan.ended += 1;
-                step_plan.skipped += usize::from(*outcome == StepOutcome::Skipped);
-                step_plan.open |= (lines.is_empty() || !outcome.is_ok()) && *outcome != StepOutcome::Skipped;
+                if *outcome == StepOutcome::Skipped {
+                    step_plan.skipped += 1;
+                    continue;
+                }
+
+                let inner = instance.step.split_once('/').map_or("", |(_, inner)| inner).to_owned();
+                match (header.by_hand)(instance, started.remove(instance)) {
+                    Some(Instructions::Shell(shell)) => lines = vec![words::safe(&shell)],
+                    Some(Instructions::Text(text)) => {
+                        let text = words::safe(&if inner.is_empty() { text } else { format!("{inner}: {text}") });
+                        if !step_plan.texts.contains(&text) {
+                            step_plan.texts.push(text);
+                        }
+                        continue;
+                    }
+                    None => step_plan.open |= lines.is_empty() || !outcome.is_ok(),
+                }
                 if lines.is_empty() {
                     continue;
                 }
-                let inner = instance.step.split_once('/').map_or("", |(_, inner)| inner).to_owned();
                 if !order.contains(&(step.clone(), inner.clone())) {
                     order.push((step.clone(), inner.clone()));
                 }

@@ -3,8 +3,9 @@
 import assert from "node:assert/strict";
 import test from "node:test";
 
-import { Outcome, Output } from "../commands.js";
+import { Cmd, Outcome, Output } from "../commands.js";
 import { call, settled } from "../errors.js";
+import { World } from "../fake.js";
 import { CallError, component, conflict, fail, ifFound, ifKnown } from "../index.js";
 import { fromUtf8, parts } from "../text.js";
 
@@ -136,4 +137,21 @@ test("chance differs from call to call, and not for the same call", (t) => {
     assert.notDeepEqual(other, first);
   assert.notEqual(first[0], first[1]);
   assert.ok(first.every((number) => number >= 0 && number < 1));
+});
+
+test("a proof reaches the host in the order of the interface", () => {
+  const calls = [];
+  const machine = { prove: (kind, subject, look, ...rest) => calls.push([kind, subject, look.argv, ...rest]) };
+  new Cmd(machine, ["sha256sum", "/b"]).prove("backup", "wiki", "2026-01-31", "as stated");
+  assert.deepEqual(calls, [["backup", "wiki", ["sha256sum", "/b"], "2026-01-31", "as stated"]]);
+});
+
+test("the fake world keeps only receipts whose proof succeeds", () => {
+  const world = new World();
+  const node = world.machine("nas");
+  node.answers(["cat", "/there"]);
+  node.answers(["cat", "/gone"], { code: 1 });
+  new Cmd(node, ["cat", "/there"]).prove("backup", "wiki", "0", "as stated");
+  assert.throws(() => new Cmd(node, ["cat", "/gone"]).prove("backup", "shop", "0", "as stated"), CallError);
+  assert.deepEqual(world.receipts, [["backup", "wiki"]]);
 });

@@ -18,6 +18,9 @@ AT_STEP_END = Timing.STEP_END
 AT_STEP_END_IF_CHANGED = Timing.STEP_END_IF_CHANGED
 AT_BLOCK_END = Timing.BLOCK_END
 
+# The `known_by` of a receipt that a test restore has issued. `runbook ready` recognises a test restore by it.
+TEST_RESTORE = "restored on trial"
+
 
 @dataclass(frozen=True)
 class Output:
@@ -107,6 +110,15 @@ class Cmd:
     def observe(self) -> Output:
         """Runs it; it only looks. Also run in plans. Any exit code is an answer: `.ok()` wants 0."""
         return Output.of_wit(str(self), call(self.machine.observe, self.to_wit()))
+
+    def prove(self, kind: str, subject: str, made: str, known_by: str) -> None:
+        """Issues a receipt. The command only looks, and prints the same as long as the backup exists, as `sha256sum FILE` does. It runs
+        now, and again before a change that needs the receipt.
+
+        `made` is the age of the data: a time such as "2026-01-31T03:00:00Z", or seconds since 1970. `known_by` tells people how that is
+        known, such as "by the file's time". List the receipt in the manifest's `issues_receipts`, too.
+        """
+        call(self.machine.prove, kind, subject, self.to_wit(), made, known_by)
 
     def change(
         self,

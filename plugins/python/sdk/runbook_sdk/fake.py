@@ -46,6 +46,8 @@ class World:
         """The files of the controller."""
         self.log: list[str] = []
         """What the plugin said."""
+        self.receipts: list[tuple[str, str]] = []
+        """The kind and subject of each receipt that was issued. A plan issues none."""
         self._planning = False
         self._changes: list[str] = []
         self._pending: list[tuple[types.Timing, str, Callable[[], object]]] = []
@@ -152,6 +154,13 @@ class FakeMachine:
             if not altered or not command.reads or altered & set(command.reads):
                 raise Err(types.CallError_Unknown(f"{self._name}: a planned change may alter what this reads"))
         return _said(self._looks, tuple(command.argv), "answers", self._name)
+
+    def prove(self, kind: str, subject: str, look: machines.Command, made: str, known_by: str) -> None:
+        if self._world._planning:
+            return
+        if self.observe(look).exit != machines.Exit_Code(0):
+            raise Err(types.CallError_Failed(f"{self._name}: the proof of {subject} failed"))
+        self._world.receipts.append((kind, subject))
 
     def with_undo_check(self, check: machines.UndoCheck) -> "FakeMachine":
         """Nothing is undone here."""

@@ -154,5 +154,24 @@ class Exports(unittest.TestCase):
             self.assertIn(words, raised.exception.value.value)
 
 
+class Receipts(unittest.TestCase):
+    def test_a_proof_reaches_the_host_in_the_order_of_the_interface(self):
+        handle = mock.Mock()
+        Machine(handle).cmd(["sha256sum", "/b"]).prove("backup", "wiki", "2026-01-31", "as stated")
+        kind, subject, look, made, known_by = handle.prove.call_args.args
+        self.assertEqual((kind, subject, made, known_by), ("backup", "wiki", "2026-01-31", "as stated"))
+        self.assertEqual(look.argv, ["sha256sum", "/b"])
+
+    def test_the_fake_world_keeps_only_receipts_whose_proof_succeeds(self):
+        world = World()
+        node = world.machine("nas")
+        node.answers(["cat", "/there"])
+        node.answers(["cat", "/gone"], code=1)
+        Machine(node).cmd(["cat", "/there"]).prove("backup", "wiki", "0", "as stated")
+        with self.assertRaises(Failed):
+            Machine(node).cmd(["cat", "/gone"]).prove("backup", "shop", "0", "as stated")
+        self.assertEqual(world.receipts, [("backup", "wiki")])
+
+
 if __name__ == "__main__":
     unittest.main()

@@ -12,7 +12,8 @@ use runbook_model::manifest::{Action, Arity, Ask, Manifest, Need, WantedLimits};
 use runbook_plugins::Limits;
 use serde_json::Value;
 
-use crate::display::Styles;
+use crate::commands::description;
+use crate::display::{Styles, safe};
 use crate::{args, frontend};
 
 /// Shows the actions of a plugin and the permissions that they ask for.
@@ -26,6 +27,8 @@ pub(crate) fn run(args: &args::Inspect) -> Result<u8, ControllerError> {
         return Ok(exit_code::SUCCESS);
     };
 
+    let former = asked.split_once('/').and_then(|(plugin, action)| catalog.former_name(plugin, action));
+    let asked = former.map_or(asked, |former| &former.now);
     let known = catalog.names().collect::<Vec<_>>().join(", ");
     let (name, action) = asked.split_once('/').map_or((asked.as_str(), None), |(name, action)| (name, Some(action)));
     let (component, action) = match catalog.loaded(name) {
@@ -96,6 +99,7 @@ fn write_action(out: &mut impl Write, manifest: &Manifest, action: &Action) -> i
     if action.needs_block {
         writeln!(out, "  only in a block of steps (`[[step.do]]`): the end of the block puts back what it changed")?;
     }
+    description::sentences(manifest, action).iter().try_for_each(|sentence| writeln!(out, "  {}", safe(sentence)))?;
     write_properties(out, "with", &action.inputs)?;
     write_properties(out, "outputs", &action.outputs)?;
     write_asks(out, action)?;

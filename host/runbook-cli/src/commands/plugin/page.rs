@@ -8,12 +8,14 @@ use runbook_model::manifest::{Action, Arity, Ask, Manifest, Need, Pattern};
 use runbook_plugins::Loaded;
 use serde_json::Value;
 
+use crate::commands::description;
+
 /// The number of characters that are shown of each argument in an ask. Scripts are longer, and are cut.
 const LONGEST_WORD: usize = 60;
 
 /// Renders the page. Each example comes with the output of its plan, or `None` if it was only validated.
 pub(super) fn page(loaded: &Loaded, examples: &[(PluginExample, Option<String>)]) -> String {
-    let Manifest { name, version, summary, actions } = &loaded.manifest;
+    let Manifest { name, version, summary, actions, .. } = &loaded.manifest;
     let mut page = format!("# {}\n\n{} Version {}.\n", text(name), text(summary), text(version));
     let capabilities: Vec<String> =
         loaded.imports.iter().filter(|import| is_capability(import)).map(|import| code(import)).collect();
@@ -21,7 +23,7 @@ pub(super) fn page(loaded: &Loaded, examples: &[(PluginExample, Option<String>)]
     // Writing to a string cannot fail, here and below.
     let _ = writeln!(page, "\nInterfaces: {used}. The plugin has only the permissions listed below.");
     for action in actions {
-        write_action(&mut page, name, action);
+        write_action(&mut page, &loaded.manifest, action);
     }
     for (example, planned) in examples {
         write_example(&mut page, example, planned.as_deref());
@@ -35,8 +37,8 @@ fn is_capability(import: &str) -> bool {
     import.starts_with("runbook:") && !import.starts_with("runbook:base/") && !import.starts_with("runbook:plugin/")
 }
 
-fn write_action(page: &mut String, plugin: &str, action: &Action) {
-    let _ = writeln!(page, "\n## {}/{}\n\n{}", text(plugin), text(&action.name), text(&action.summary));
+fn write_action(page: &mut String, manifest: &Manifest, action: &Action) {
+    let _ = writeln!(page, "\n## {}/{}\n\n{}", text(&manifest.name), text(&action.name), text(&action.summary));
     let targets = targets(action);
     if !targets.is_empty() {
         page.push('\n');
@@ -49,6 +51,14 @@ fn write_action(page: &mut String, plugin: &str, action: &Action) {
     }
     if !action.undo.is_empty() {
         let _ = writeln!(page, "\nUndo: {}", text(&action.undo));
+    }
+    let sentences = description::sentences(manifest, action);
+    if !sentences.is_empty() {
+        let _ = writeln!(page, "\n{}", text(&sentences.join(" ")));
+    }
+    if !action.by_hand.is_empty() {
+        let lines = block("sh", &description::by_hand(action).join("\n"));
+        let _ = writeln!(page, "\nBy hand (`runbook print` fills in the values):\n\n{lines}");
     }
     write_properties(page, "with", &action.inputs);
     write_properties(page, "outputs", &action.outputs);
