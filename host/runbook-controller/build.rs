@@ -60,6 +60,10 @@ fn run() -> Result<(), String> {
     println!("cargo::rerun-if-changed={}", runbooks.display());
     let list = recoveries::list(&files).map_err(|error| format!("{}: {error}", runbooks.display()))?;
     write_output(&out, "recoveries.rs", list.as_bytes())?;
+    let history = path("CARGO_MANIFEST_DIR")?.join("history");
+    println!("cargo::rerun-if-changed={}", history.display());
+    let deflated = recoveries::compress(&files_below(&history, &history)?);
+    write_output(&out, "history.deflated", &deflated.map_err(|error| format!("{}: {error}", history.display()))?)?;
     target_installed()?;
 
     let built = build(&plugins, &target_dir(&out)?)?;

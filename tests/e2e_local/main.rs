@@ -40,4 +40,5 @@ mod size;
 mod support;
 mod translated;
 mod undo;
+mod update;
 mod whole;

@@ -43,6 +43,6 @@ fn a_person_is_asked_for_machines_and_inputs() {
     assert!(hosts.contains("labels = [\"backup\", \"server\"]") && hosts.contains("192.168.1.8"), "{hosts}");
     let _ = ask("quickstart", &[("[/tmp/runbook-quickstart]: ", ""), ("[good evening]: ", "good \"morning\"")]);
     let text = written("quickstart.toml");
-    assert!(text.contains("default = \"/tmp/runbook-quickstart\"") && text.contains("morning"), "{text}");
+    assert!(text.contains("= \"/tmp/runbook-quickstart\"") && text.contains("morning"), "{text}");
     env.run(&["validate", "quickstart.toml"]).ok();
 }

@@ -1,8 +1,8 @@
-//! Logins that want a password, a second factor, or both: given by the inventory, or typed at a terminal.
+//! Logins, sudo and su that want a password or a second factor: given by the inventory, or typed at a terminal.
 
 use std::process::Command;
 
-use runbook_tests::{LOGIN_PASSWORD, Outcome, PASSWORD, SshLab, TestEnv};
+use runbook_tests::{LOGIN_PASSWORD, Outcome, PASSWORD, SshLab, TestEnv, Tree};
 
 const STEP: &str = "[[step]]\nid = \"who\"\nuses = \"core/command\"\non = \"h1\"\nwith = { argv = [\"id\", \"-un\"], harmless = true }\n";
 const INPUT: &str = "[inputs.login]\ntype = \"secret\"\nfrom = { env = \"LOGIN\" }\n";
@@ -82,5 +82,57 @@ fn a_run_that_is_ended_while_a_password_is_typed_leaves_the_terminal_as_it_was()
         command.envs(inner.get_envs().filter_map(|(name, value)| Some((name, value?))));
         let out = Outcome::of(&mut command).ok().stdout_has("code 6").stdout_has(" icanon ").stdout_has(" echo ");
         assert!(!out.stdout.contains("-echo "), "{out}");
+    }
+}
+
+/// Returns a runbook that writes as root on each host. Its steps run side by side, so several shells want the password.
+fn as_root(lab: &SshLab, method: &str) -> String {
+    let step = |(host, id): (&str, &str)| {
+        format!(
+            "[[step]]\nid = \"{host}_{id}\"\nuses = \"core/script\"\non = \"{host}\"\nneeds = []\nwith.script = \"id -un > /srv/{method}-{id}\"\n"
+        )
+    };
+    let steps = [("h1", "a"), ("h1", "b"), ("h2", "a")].map(step).concat();
+    format!("schema = 1\nname = \"x\"\n{}\n{steps}", lab.inventory(LOGIN_PASSWORD, &format!("become = \"{method}\"")))
+}
+
+#[test]
+fn the_password_of_sudo_or_su_is_typed_once_for_each_host() {
+    let lab = SshLab::start(2);
+    for host in lab.hosts() {
+        // root gets the password of the login user, in the host's own copy of the file.
+        let shadow = std::fs::read_to_string(host.path("/etc/shadow")).expect("the host has one");
+        let entry = shadow.lines().find_map(|line| line.strip_prefix(&format!("{LOGIN_PASSWORD}:"))).expect("a user");
+        let others: Vec<&str> = shadow.lines().filter(|line| !line.starts_with("root:")).collect();
+        std::fs::write(host.path("/etc/shadow"), format!("root:{entry}\n{}\n", others.join("\n"))).expect("it is ours");
+    }
+
+    for method in ["sudo", "su"] {
+        let env = TestEnv::new();
+        env.write("x.toml", as_root(&lab, method));
+        let written =
+            |host: &str, id: &str| std::fs::read_to_string(lab.host(host).path(&format!("/srv/{method}-{id}"))).ok();
+        let [first, again, other] = [("password", "h1"), ("again", "h1"), ("password", "h2")]
+            .map(|(word, host)| format!("{word} for {method} on {host}: "));
+        let asked = |out: &Outcome| {
+            [&first, &again, &other].map(|question| out.stdout.to_lowercase().matches(question).count())
+        };
+
+        env.run(&["plan", "x.toml"]).code(1).stdout_has("asks for a password; give it in hosts.h1");
+
+        let wrong = [(first.as_str(), "wrong horse"), (&again, "wrong horse"), (&other, PASSWORD)];
+        let out = env.at_a_terminal(&["plan", "x.toml"], &wrong).code(1).nowhere("horse");
+        assert_eq!(asked(&out), [1, 2, 1], "{out}");
+
+        let corrected = [(first.as_str(), "wrong horse"), (&again, PASSWORD), (&other, PASSWORD)];
+        let out = env.at_a_terminal(&["exec", "x.toml"], &corrected).ok().nowhere("horse");
+        assert_eq!(asked(&out), [1, 1, 1], "{out}");
+        for (host, id) in [("h1", "a"), ("h1", "b"), ("h2", "a")] {
+            assert_eq!(written(host, id).as_deref(), Some("root\n"), "{method} on {host}");
+        }
+        for path in Tree::of(env.xdg()).paths() {
+            let stored = std::fs::read(env.xdg().join(path)).unwrap_or_default();
+            assert!(!String::from_utf8_lossy(&stored).contains("horse"), "{}", path.display());
+        }
     }
 }

@@ -125,6 +125,15 @@ pub(crate) enum Command {
   runbook new                             list them
   runbook new --from microk8s-recover     write it, and hosts.toml for your machines")]
     New(NewRecovery),
+    /// Update your copy of a recovery, keeping your answers and edits
+    ///
+    /// Merges the copy with the version that comes with this program, and shows the difference. The old files are kept
+    /// in a folder next to it. If an edit of yours conflicts with the new version, nothing is changed.
+    #[command(after_help = "Examples:
+  runbook update dr.toml --diff              only show what would change
+  runbook update dr.toml                     update it
+  runbook update dr.toml --prefer shipped    in conflicts, take the new text")]
+    Update(UpdateCopy),
     /// Explain an action: an example to paste, its inputs, and what an undo does
     #[command(after_help = "Examples:
   runbook explain               all actions

@@ -25,6 +25,7 @@ mod schema;
 mod show;
 mod undo;
 mod unseal;
+mod update;
 mod validate;
 
 use runbook_controller::error::ControllerError;
@@ -44,6 +45,7 @@ pub(crate) async fn run(args: Args) -> Result<u8, ControllerError> {
         Command::Validate(args) => validate::run(&args),
         Command::Init(args) => init::run(args).await,
         Command::New(args) => new::run(&args),
+        Command::Update(args) => update::run(&args),
         Command::Explain(args) => explain::run(&args),
         Command::Schema(args) => schema::run(&args),
         Command::Runs(args) => runs::run(&args),

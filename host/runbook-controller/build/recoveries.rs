@@ -1,5 +1,6 @@
-//! Generates the list of the recoveries that are shipped with the program.
+//! Generates the list of the recoveries that are shipped with the program, and compresses their history.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::{fs, io};
@@ -28,4 +29,11 @@ pub(crate) fn list(files: &[(String, PathBuf)]) -> io::Result<String> {
     }
     list.push_str("]\n");
     Ok(list)
+}
+
+/// Returns a deflated JSON object with the text of each file, for `src/recoveries/history.rs`.
+pub(crate) fn compress(files: &[(String, PathBuf)]) -> io::Result<Vec<u8>> {
+    let texts = files.iter().map(|(name, path)| Ok((name, fs::read_to_string(path)?)));
+    let texts: BTreeMap<_, _> = texts.collect::<io::Result<_>>()?;
+    Ok(miniz_oxide::deflate::compress_to_vec(&serde_json::to_vec(&texts)?, 9))
 }

@@ -77,7 +77,7 @@ pub trait Prompts: Send + Sync {
     /// Lets the user pick one of the choices, and returns its value.
     async fn choose(&self, question: &str, choices: &[Choice]) -> Option<String>;
 
-    /// Asks for a passphrase, password or code for an SSH login. Gives up when the question has been shown for `limit`.
+    /// Asks for a passphrase, password or code for SSH, sudo or su. Gives up after showing the question for `limit`.
     async fn ask_for_login(&self, question: &str, echo: bool, limit: Duration) -> Option<String>;
 
     /// Cleans up after a session, which may have ended while a login question was still open.

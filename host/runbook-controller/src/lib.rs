@@ -13,8 +13,8 @@
 //! | stored state | `run_folders`, `standard`, `third_party` |
 //! | loading | `catalog`, `consent`, `load`, `runbook_files`, `inputs`, `inventory` |
 //! | running | `locks`, `session`, `backends`, `reader`, `gate`, `engine`, `launch`, `grants`, `prune`, `run` |
-//! | other commands | `ready`, `rehearse`, `drift`, `bundle`, `schedule`, `documents`, `replay` |
-//! | authoring | `init`, `recoveries`, `plugin`, `packs` |
+//! | other commands | `recoveries`, `ready`, `rehearse`, `drift`, `bundle`, `schedule`, `documents`, `replay` |
+//! | authoring | `init`, `plugin`, `packs` |
 
 mod backends;
 pub mod bundle;

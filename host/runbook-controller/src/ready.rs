@@ -17,6 +17,7 @@ use crate::error::ControllerError;
 use crate::frontend::Frontend;
 use crate::inputs::{self, InputValues};
 use crate::load::{self, FileCheck, LoadedRunbook};
+use crate::recoveries::Corrections;
 use crate::session::{self, StepSelection};
 
 /// The difference between two computers' clocks that is tolerated, in milliseconds.
@@ -68,6 +69,9 @@ pub async fn check(
     let (name, runbook) = (loaded.runbook.name.clone(), loaded.runbook.clone());
     let mut values = InputValues { given: vars.iter().cloned().collect(), ..InputValues::default() };
     let mut checks = vec![ReadyCheck::good("runbook", "no mistakes")];
+    if let Some(corrections) = Corrections::missing_in(file) {
+        checks.push(ReadyCheck::bad(Readiness::Doubtful, "recovery", corrections.message(), corrections.advice()));
+    }
     checks.extend(check_secrets(&loaded, &mut values, frontend)?);
     let placeholders = values.secrets.iter().filter(|(name, value)| **value == inputs::placeholder(name));
     let placeholders: Vec<String> = placeholders.map(|(_, value)| value.clone()).collect();

@@ -1,5 +1,12 @@
 //! The recoveries that are shipped with the program, and copies of them for the user to adapt.
 
+mod answers;
+mod history;
+mod merge;
+mod origin;
+mod outline;
+pub mod update;
+
 use std::fmt::Write as _;
 use std::path::Path;
 
@@ -9,6 +16,8 @@ use toml::{Table, Value};
 use crate::error::ControllerError;
 use crate::files;
 use crate::frontend::Frontend;
+
+pub use origin::Corrections;
 
 /// A runbook from the repository's `runbooks/` folder.
 pub struct Recovery {
@@ -73,7 +82,12 @@ impl Recovery {
         }
         let document: Table = text.parse().map_err(|error| ControllerError::internal(format!("{file}: {error}")))?;
         let is_interactive = frontend.prompts.is_interactive();
-        let text = if is_interactive { ask_for_inputs(text, &document, frontend)? } else { (*text).to_owned() };
+        let text = if is_interactive {
+            answers::fill_in(text, &|question| ask(question, frontend))?
+        } else {
+            (*text).to_owned()
+        };
+        let text = origin::with_record(&text, self, self.newest().number);
 
         let needs_hosts = document.get("inventory").and_then(Value::as_str) == Some(INVENTORY_FILE);
         let labels = labels(&document);
@@ -114,7 +128,9 @@ fn labels(document: &Table) -> Vec<&str> {
         }
     }
     let steps = document.get("step").and_then(Value::as_array);
-    let on = steps.into_iter().flatten().filter_map(|step| step.get("on")).flat_map(words);
+    let steps = steps.into_iter().flatten().flat_map(|step| [Some(step), step.get("defaults")]);
+    let places = [document.get("defaults")].into_iter().chain(steps).flatten();
+    let on = places.filter_map(|place| place.get("on")).flat_map(words);
     let mut labels = Vec::new();
     for label in on.filter(|label| !label.contains("{{") && *label != "here") {
         if !labels.contains(&label) {
@@ -122,40 +138,6 @@ fn labels(document: &Table) -> Vec<&str> {
         }
     }
     if labels.is_empty() { vec!["nodes"] } else { labels }
-}
-
-/// Asks for the value of each simple input, and returns the runbook's text with the answers as defaults.
-fn ask_for_inputs(text: &str, document: &Table, frontend: &Frontend) -> Result<String, ControllerError> {
-    let inputs = document.get("inputs").and_then(Value::as_table);
-    let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
-    let mut at = 0;
-    while at < lines.len() {
-        let name = lines[at].strip_prefix("[inputs.").and_then(|rest| rest.strip_suffix(']')).map(str::to_owned);
-        at += 1;
-        let Some(input) = name.as_ref().and_then(|name| inputs?.get(name)) else { continue };
-        let Some(default @ (Value::String(_) | Value::Integer(_) | Value::Boolean(_))) = input.get("default") else {
-            continue;
-        };
-        let question = input.get("description").and_then(Value::as_str).or(name.as_deref()).unwrap_or_default();
-        let shown = default.as_str().map_or_else(|| default.to_string(), str::to_owned);
-        let value = loop {
-            let answer = ask(&format!("{question} [{shown}]: "), frontend)?;
-            let value = match default {
-                _ if answer.is_empty() => Some(default.clone()),
-                Value::String(_) => Some(Value::String(answer)),
-                // Numbers and booleans are parsed as TOML.
-                _ => format!("v = {answer}").parse::<Table>().ok().and_then(|mut table| table.remove("v")),
-            };
-            if let Some(value) = value.filter(|value| value.same_type(default)) {
-                break value;
-            }
-        };
-        let section = lines[at..].iter().position(|line| line.starts_with('[')).map_or(lines.len(), |end| at + end);
-        if let Some(line) = lines[at..section].iter_mut().find(|line| line.starts_with("default = ")) {
-            *line = format!("default = {value}");
-        }
-    }
-    Ok(lines.join("\n") + "\n")
 }
 
 /// A host for the new inventory.

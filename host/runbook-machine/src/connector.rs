@@ -54,6 +54,24 @@ pub trait Connector: Send + Sync {
 
     /// Returns the way in which commands become root on a machine.
     fn become_of(&self, machine: &str) -> Become;
+
+    /// Asks the user for a password that sudo or su wants, and that [`Become`] doesn't name. `None`, the default, if
+    /// there is no answer.
+    async fn ask_password(&self, question: PasswordQuestion<'_>) -> Option<String> {
+        let _ = question;
+        None
+    }
+}
+
+/// A request for the password that makes commands root on a machine.
+#[derive(Debug, Clone, Copy)]
+pub struct PasswordQuestion<'a> {
+    /// The name of the machine.
+    pub machine: &'a str,
+    /// The program that wants it: "sudo" or "su".
+    pub program: &'a str,
+    /// True if the last answer was refused.
+    pub is_repeated: bool,
 }
 
 /// The way in which commands become root on a machine.
@@ -64,14 +82,14 @@ pub enum Become {
     None,
     /// Commands become root through sudo.
     Sudo {
-        /// The name of the secret that holds the password. `None` if sudo needs no password.
+        /// The name of the secret that holds the password. With `None`, the user is asked if sudo wants one.
         password: Option<String>,
     },
     /// Commands become root through doas. It must not ask for a password, because it only reads one from a terminal.
     Doas,
     /// Commands become root through su.
     Su {
-        /// The name of the secret that holds root's password. `None` if su needs no password.
+        /// The name of the secret that holds root's password. With `None`, the user is asked if su wants it.
         password: Option<String>,
     },
 }

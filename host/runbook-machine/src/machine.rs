@@ -17,6 +17,7 @@ use crate::machine::batch::ReadQueue;
 use crate::machine::connection::Connection;
 use crate::machine::pipelining::Pipelining;
 use crate::protocol::output::MachineLabel;
+use crate::shell::typed_password::TypedPassword;
 use crate::transport::Transport;
 
 /// The file in which Linux shows an id that changes with each boot.
@@ -41,6 +42,7 @@ pub(crate) struct Machine {
     pub(crate) label: MachineLabel,
     source: ConnectionSource,
     become_method: Become,
+    typed_password: Arc<tokio::sync::Mutex<TypedPassword>>,
     pub(crate) options: MachineOptions,
     connection: tokio::sync::Mutex<Option<Arc<Connection>>>,
     login_reads: ReadQueue,
@@ -95,12 +97,17 @@ impl Machine {
         options: MachineOptions,
     ) -> Self {
         let lacks_become = matches!(target, Target::Machine(_)) && become_method == Become::None;
+        let connector = match &source {
+            ConnectionSource::Connector(connector) => Some(Arc::clone(connector)),
+            ConnectionSource::Local(_) => None,
+        };
         Self {
             target,
             name: name.to_owned(),
             label: MachineLabel { name: name.to_owned(), lacks_become },
             source,
             become_method,
+            typed_password: Arc::new(TypedPassword::new(connector).into()),
             options,
             connection: tokio::sync::Mutex::default(),
             login_reads: ReadQueue::default(),

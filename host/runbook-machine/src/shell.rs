@@ -10,6 +10,7 @@ pub(crate) mod open;
 pub(crate) mod pool;
 pub(crate) mod reads;
 mod stop;
+pub(crate) mod typed_password;
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -21,6 +21,35 @@ pub(crate) struct NewRecovery {
     pub(crate) from: Option<String>,
 }
 
+/// `runbook update`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct UpdateCopy {
+    /// Your copy of a recovery
+    #[arg(value_name = "FILE")]
+    pub(crate) file: PathBuf,
+    /// Only show the difference; the exit code is 10 if there is one
+    #[arg(long, alias = "dry-run")]
+    pub(crate) diff: bool,
+    /// The text to take in conflicts
+    #[arg(long, value_name = "SIDE")]
+    pub(crate) prefer: Option<Prefer>,
+    /// The recovery that it is a copy of, if that isn't recognised
+    #[arg(long, value_name = "NAME")]
+    pub(crate) from: Option<String>,
+    /// Update it even if one of its runs is unfinished
+    #[arg(long)]
+    pub(crate) force: bool,
+}
+
+/// The values of `--prefer`.
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+pub(crate) enum Prefer {
+    /// The text of your copy
+    Mine,
+    /// The text of the new version
+    Shipped,
+}
+
 /// `runbook init`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Init {

@@ -11,7 +11,7 @@ use runbook_kube::{Dial, Stream};
 use runbook_language::plan::{Host, Transport as HostTransport};
 use runbook_language::prepare;
 use runbook_machine::backend::MachineBackend;
-use runbook_machine::connector::{Become, Connector};
+use runbook_machine::connector::{Become, Connector, PasswordQuestion};
 use runbook_machine::transport::Transport;
 use runbook_machine::transport::local::LocalTransport;
 use runbook_model::call::CallError;
@@ -33,9 +33,10 @@ pub(super) struct Machines {
 
 impl Machines {
     pub(super) fn new(inventory: Arc<Inventory>, prompts: Arc<dyn Prompts>, cancel: CancellationToken) -> Self {
-        let ssh = ConnectOptions::from_env(Arc::new(LoginPrompts { prompts, cancel }));
+        let prompts = Arc::new(LoginPrompts { prompts, cancel });
+        let ssh = ConnectOptions::from_env(Arc::clone(&prompts) as _);
         let here: Arc<dyn Transport> = Arc::new(LocalTransport::new(None));
-        let connector = Arc::new(HostConnector { inventory, ssh, moved: Mutex::default() });
+        let connector = Arc::new(HostConnector { inventory, ssh, prompts, moved: Mutex::default() });
         Self { backend: MachineBackend::new(Arc::clone(&connector) as _, here), connector }
     }
 
@@ -62,6 +63,7 @@ impl Machines {
 struct HostConnector {
     inventory: Arc<Inventory>,
     ssh: ConnectOptions,
+    prompts: Arc<LoginPrompts>,
     /// The new address and the host key of each host that changed its address during this session.
     moved: Mutex<BTreeMap<String, (String, Option<String>)>>,
 }
@@ -158,6 +160,16 @@ impl Connector for HostConnector {
     fn become_of(&self, machine: &str) -> Become {
         self.inventory.elevation.get(machine).cloned().unwrap_or_default()
     }
+
+    async fn ask_password(&self, question: PasswordQuestion<'_>) -> Option<String> {
+        let PasswordQuestion { machine, program, is_repeated } = question;
+        let start = match (is_repeated, program) {
+            (true, _) => "Wrong password. Try again",
+            (false, "su") => "Root's password",
+            (false, _) => "Password",
+        };
+        self.prompts.answer(&format!("{start} for {program} on {machine}: "), false).await
+    }
 }
 
 /// An SSH tunnel to a Kubernetes API server.
@@ -184,7 +196,7 @@ impl Dial for SshTunnel {
     }
 }
 
-/// Passes SSH's login questions to the frontend.
+/// Passes the questions of SSH logins, sudo and su to the frontend.
 struct LoginPrompts {
     prompts: Arc<dyn Prompts>,
     /// Abandons an open question. Otherwise a cancelled run would wait for its connections, and those for an answer.

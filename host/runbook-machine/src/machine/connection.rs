@@ -162,6 +162,7 @@ impl Machine {
             root: run_as == RunAs::Root,
             become_method: self.become_method.clone(),
             password,
+            typed_password: self.typed_password.clone(),
             perl: self.options.perl,
             boot_id_file: self.options.boot_id_file.clone(),
             boot_id: connection.boot_id.clone(),

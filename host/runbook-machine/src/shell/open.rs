@@ -4,14 +4,16 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use runbook_model::call::CallError;
+use tokio::sync::{Mutex, MutexGuard};
 
 use crate::connector::Become;
 use crate::protocol::quote::{nonce, tail};
 use crate::protocol::worker::WORKER;
+use crate::shell::typed_password::TypedPassword;
 use crate::shell::{Shell, chunks};
 use crate::transport::{Output, Process, Transport};
 
-/// The time limit for opening a shell.
+/// The time limit for each stage of opening a shell. It doesn't run while the user is asked for a password.
 const OPEN_LIMIT: Duration = Duration::from_secs(30);
 /// The number of bytes of login output, such as banners, that are kept while searching for the greeting.
 const MAX_NOISE: usize = 64 << 10;
@@ -43,8 +45,10 @@ pub(crate) struct ShellOpener {
     pub(crate) root: bool,
     /// The way to become root.
     pub(crate) become_method: Become,
-    /// The password for sudo or su.
+    /// The inventory's password for sudo or su.
     pub(crate) password: Option<String>,
+    /// The password that is used if the inventory has none.
+    pub(crate) typed_password: Arc<Mutex<TypedPassword>>,
     /// True if the perl worker may be used on a machine that has perl.
     pub(crate) perl: bool,
     /// The file in which the machine shows its boot id.
@@ -90,22 +94,27 @@ impl Greetings {
 impl ShellOpener {
     /// Opens a shell. The shell is set up later, together with its first job.
     pub(crate) async fn open(&self, deadline: Instant) -> Result<Shell, CallError> {
-        let deadline = deadline.min(Instant::now() + OPEN_LIMIT);
         let opening = async {
-            let (process, kind) = if self.root { self.start_root().await? } else { self.start_login().await? };
+            let (process, kind) =
+                if self.root { self.start_root().await? } else { self.limited(self.start_login()).await?? };
             if kind == HelperKind::Perl {
                 for piece in chunks(WORKER.first.as_bytes()) {
-                    process.stdin.send(piece).await.map_err(|_| self.lost())?;
+                    self.limited(process.stdin.send(piece)).await?.map_err(|_| self.lost())?;
                 }
             }
             Ok(Shell::new(self.clone(), process, kind))
         };
-        tokio::time::timeout_at(deadline.into(), opening).await.unwrap_or_else(|_| {
-            Err(CallError::TimedOut(format!(
-                "{} gave no {}shell in time",
-                self.machine,
-                if self.root { "root " } else { "" }
-            )))
+        self.until(deadline, opening).await?
+    }
+
+    async fn limited<T>(&self, stage: impl Future<Output = T>) -> Result<T, CallError> {
+        self.until(Instant::now() + OPEN_LIMIT, stage).await
+    }
+
+    async fn until<T>(&self, deadline: Instant, stage: impl Future<Output = T>) -> Result<T, CallError> {
+        tokio::time::timeout_at(deadline.into(), stage).await.map_err(|_| {
+            let root = if self.root { "root " } else { "" };
+            CallError::TimedOut(format!("{} gave no {root}shell in time", self.machine))
         })
     }
 
@@ -136,12 +145,17 @@ impl ShellOpener {
         };
 
         let line = format!("exec sh -c 'if [ \"$(id -u)\" = 0 ]; then {shell}; fi; {elevated}'");
-        let mut process = self.transport.start(&line).await?;
+        let mut limit = Instant::now() + OPEN_LIMIT;
+        let mut process = self.until(limit, self.transport.start(&line)).await??;
         let mut output = StartupOutput::default();
         let mut answered = false;
+        let mut typed: Option<MutexGuard<'_, TypedPassword>> = None;
 
         loop {
             if let Some(kind) = greetings.helper_kind(&output) {
+                if let Some(typed) = &mut typed {
+                    typed.accept();
+                }
                 return Ok((process, kind));
             }
             let is_prompted = match program {
@@ -150,41 +164,79 @@ impl ShellOpener {
             };
             if is_prompted {
                 output.forget();
-                process.stdin.send(self.answer(program, answered)?).await.map_err(|_| self.lost())?;
+                if self.password.is_none() && typed.is_none() {
+                    typed = Some(self.typed_password.lock().await);
+                }
+                let answer = self.answer(program, answered, typed.as_deref_mut()).await?;
+                limit = Instant::now() + OPEN_LIMIT;
+                self.until(limit, process.stdin.send(answer)).await?.map_err(|_| self.lost())?;
                 answered = true;
             }
-            if let Some(ended) = output.receive(&mut process).await {
-                let machine = &self.machine;
-                let advice = match program {
-                    "su" if answered => {
-                        format!("check the secret that hosts.{machine}.become names: it is root's password")
-                    }
-                    "su" => "root needs a password there, and the login user the right to use su".to_owned(),
-                    "doas" => "it has to work without a password, since doas takes one from a terminal only: \
-                               `permit nopass USER as root` in doas.conf"
-                        .to_owned(),
-                    _ => "the login user needs the right to run `sh` by sudo".to_owned(),
-                };
-                return Err(CallError::Failed(format!("{program} on {machine} did not give root: {ended}; {advice}")));
+
+            let Some(ended) = self.until(limit, output.receive(&mut process)).await? else { continue };
+            let failure = self.no_root(program, &ended, answered);
+            match typed.as_mut().filter(|_| !self.transport.is_closed()) {
+                // sudo asks again after a wrong password, but su ends.
+                Some(typed) if program == "su" && typed.has_tries_left() => typed.reject(),
+                Some(typed) => {
+                    typed.give_up(failure.clone());
+                    return Err(failure);
+                }
+                None => return Err(failure),
             }
+            process = self.until(limit, self.transport.start(&line)).await??;
+            (output, answered) = (StartupOutput::default(), false);
         }
     }
 
-    fn answer(&self, program: &str, answered: bool) -> Result<Vec<u8>, CallError> {
+    /// Returns the line that answers a prompt. `answered` is true if the program has refused an earlier answer.
+    async fn answer(
+        &self,
+        program: &str,
+        answered: bool,
+        typed: Option<&mut TypedPassword>,
+    ) -> Result<Vec<u8>, CallError> {
         let machine = &self.machine;
-        match &self.password {
-            Some(password) if !answered && !password.contains(['\n', '\0']) => Ok(format!("{password}\n").into_bytes()),
-            Some(_) => Err(CallError::Failed(format!(
-                "{program} on {machine} refused the password; check the secret that hosts.{machine}.become names"
-            ))),
-            None => {
-                let or = if program == "sudo" { ", or allow the login user NOPASSWD in sudoers" } else { "" };
-                Err(CallError::Failed(format!(
-                    "{program} on {machine} asks for a password; give it in hosts.{machine}: become = {{ method = \
-                     {program:?}, password = \"{{{{ inputs.X }}}}\" }} with a secret input X{or}"
-                )))
+        let password = match (&self.password, typed) {
+            (Some(password), _) if !answered && !password.contains(['\n', '\0']) => Some(password.clone()),
+            (Some(_), _) => {
+                return Err(CallError::Failed(format!(
+                    "{program} on {machine} refused the password; check the secret that hosts.{machine}.become names"
+                )));
             }
-        }
+            (None, Some(typed)) => {
+                if answered {
+                    typed.reject();
+                }
+                typed.get(machine, program).await?
+            }
+            (None, None) => None,
+        };
+
+        password.map(|password| format!("{password}\n").into_bytes()).ok_or_else(|| {
+            let or = if program == "sudo" { ", or allow the login user NOPASSWD in sudoers" } else { "" };
+            CallError::Failed(format!(
+                "{program} on {machine} asks for a password; give it in hosts.{machine}: become = {{ method = \
+                 {program:?}, password = \"{{{{ inputs.X }}}}\" }} with a secret input X{or}"
+            ))
+        })
+    }
+
+    /// Builds the error for a program that ended without starting the root shell.
+    fn no_root(&self, program: &str, ended: &str, answered: bool) -> CallError {
+        let machine = &self.machine;
+        let is_typed = answered && self.password.is_none();
+        let advice = match program {
+            "su" if is_typed => "su wants root's password".to_owned(),
+            "su" if answered => format!("check the secret that hosts.{machine}.become names: it is root's password"),
+            "su" => "root needs a password there, and the login user the right to use su".to_owned(),
+            "doas" => "it has to work without a password, since doas takes one from a terminal only: \
+                       `permit nopass USER as root` in doas.conf"
+                .to_owned(),
+            _ if is_typed => "sudo wants the password of the login user, who needs the right to run `sh`".to_owned(),
+            _ => "the login user needs the right to run `sh` by sudo".to_owned(),
+        };
+        CallError::Failed(format!("{program} on {machine} did not give root: {ended}; {advice}"))
     }
 
     fn lost(&self) -> CallError {

@@ -1,0 +1,202 @@
+//! Updates a copy of a recovery to the shipped version, and keeps the user's answers and edits.
+
+mod checks;
+mod install;
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use similar::TextDiff;
+
+use super::Recovery;
+use super::history::Version;
+pub use super::merge::{Conflict, Side};
+use super::merge::{Merger, Three};
+use super::origin::{Origin, with_record, without_record};
+use crate::error::ControllerError;
+use crate::files::{self, ReadTextError};
+use crate::frontend::Frontend;
+
+/// A file that an update writes or removes.
+#[derive(Debug)]
+pub struct FileChange {
+    /// The path, relative to the runbook's folder.
+    pub path: String,
+    /// The present text. `None` if the file is new.
+    pub old: Option<String>,
+    /// The new text. `None` if the file is removed.
+    pub new: Option<String>,
+}
+
+impl FileChange {
+    /// Formats the change as a unified diff.
+    pub fn diff(&self) -> String {
+        let [old, new] = [&self.old, &self.new].map(|text| text.as_deref().unwrap_or_default());
+        let [from, to] = [&self.old, &self.new].map(|text| text.as_ref().map_or("/dev/null", |_| &self.path));
+        TextDiff::from_lines(old, new).unified_diff().header(from, to).to_string()
+    }
+}
+
+/// An update that is prepared, but not written.
+#[derive(Debug)]
+pub struct Update {
+    /// The name of the recovery.
+    pub recovery: &'static str,
+    /// The version that the copy has.
+    pub from: usize,
+    /// The version that it gets.
+    pub to: usize,
+    /// The faults that the update corrects.
+    pub faults: Vec<String>,
+    /// The changes, in the order in which they are made. Empty if the copy is up to date.
+    pub changes: Vec<FileChange>,
+    /// The places that both sides have changed. `changes` has the preferred side of each.
+    pub conflicts: Vec<Conflict>,
+    /// Things that the user should know, such as other runbooks that use a changed file.
+    pub notes: Vec<String>,
+    file: PathBuf,
+}
+
+impl Update {
+    /// Merges a copy with the shipped version. `from` names its recovery, if it isn't to be recognised. Nothing is
+    /// written.
+    pub fn prepare(file: &Path, from: Option<&str>, preferred: Side) -> Result<Self, ControllerError> {
+        let shown = file.display();
+        let text = read(file)?.ok_or_else(|| ControllerError::usage(format!("{shown}: no such file")))?;
+        if let Err(error) = text.parse::<toml::Table>() {
+            let error = ControllerError::invalid(format!("{shown} isn't TOML: {}", error.message()));
+            return Err(error.hint(format!("`runbook validate {shown}` shows where")));
+        }
+        let origin = Origin::of(file, &text, from.map(Recovery::find).transpose()?).ok_or_else(|| {
+            ControllerError::usage(format!("{shown} isn't a copy of a recovery that comes with runbook"))
+                .hint("if it is one that you have changed a lot, name the recovery with --from")
+        })?;
+        let (recovery, newest) = (origin.recovery, origin.recovery.newest());
+        let base = origin.versions.iter().find(|version| version.number == origin.number).ok_or_else(|| {
+            ControllerError::usage(format!(
+                "{shown} is a copy of version {} of {}, but this program only has version {}",
+                origin.number, recovery.name, newest.number
+            ))
+            .hint("install a newer runbook")
+        })?;
+
+        let name = file.file_name().unwrap_or_default().to_string_lossy();
+        let mut merger = Merger::new(&name, preferred);
+        let merged = merger.merge(Three { base: &base.text, mine: &without_record(&text), shipped: &newest.text });
+        let mut update = Self {
+            recovery: recovery.name,
+            from: origin.oldest,
+            to: newest.number,
+            faults: origin.faults(),
+            changes: Vec::new(),
+            conflicts: merger.conflicts,
+            notes: Vec::new(),
+            file: file.to_owned(),
+        };
+        if update.from == update.to {
+            return Ok(update);
+        }
+
+        for path in base.extra_files.keys().chain(newest.extra_files.keys()).collect::<BTreeSet<_>>() {
+            update.merge_extra_file(path, [base, &newest], &origin, &merged, preferred)?;
+        }
+        let new = Some(with_record(&merged, recovery, newest.number));
+        update.changes.push(FileChange { path: name.into_owned(), old: Some(text), new });
+        // The runbook gets its new record when the files that it needs are there, and before the others go.
+        update.changes.sort_by_key(|change| change.new.is_none());
+        Ok(update)
+    }
+
+    fn merge_extra_file(
+        &mut self,
+        path: &str,
+        [base, newest]: [&Version; 2],
+        origin: &Origin,
+        runbook: &str,
+        preferred: Side,
+    ) -> Result<(), ControllerError> {
+        let old = read(&self.file.with_file_name(path))?;
+        let (mine, shipped) = (old.as_deref(), newest.extra_files.get(path).map(String::as_str));
+        let is_unedited = |text| origin.versions.iter().any(|it| it.extra_files.get(path).is_some_and(|it| it == text));
+        let base = mine.filter(|text| is_unedited(*text)).or(base.extra_files.get(path).map(String::as_str));
+        let texts = Three { base, mine, shipped }.map(Option::unwrap_or_default);
+
+        let mut merger = Merger::new(path, preferred);
+        let new = match (mine, shipped) {
+            _ if base == shipped || mine == shipped => return Ok(()),
+            _ if base == mine => shipped.map(str::to_owned),
+            (Some(_), Some(_)) => Some(merger.merge(texts)),
+            (None, _) if mentions(runbook, path) => shipped.map(str::to_owned),
+            (None, _) => {
+                let side = merger.conflict("the file, which you have moved or removed", texts);
+                shipped.filter(|_| side == Side::Shipped).map(str::to_owned)
+            }
+            (Some(mine), None) => {
+                // The recovery no longer includes the file, so only the user can carry its edits over.
+                let diff = TextDiff::from_lines(texts.base, mine).unified_diff().to_string();
+                let place = "your edits of the file, which the recovery no longer uses";
+                (merger.conflict(place, Three { base: "", mine: &diff, shipped: "" }) == Side::Mine)
+                    .then(|| mine.to_owned())
+            }
+        };
+        self.conflicts.append(&mut merger.conflicts);
+        if new == old {
+            return Ok(());
+        }
+
+        let others = self.others_that_use(path);
+        if new.is_none() && (mentions(runbook, path) || !others.is_empty()) {
+            self.notes.push(format!("{path} stays, because it is still used"));
+            return Ok(());
+        }
+        if !others.is_empty() {
+            self.notes.push(format!("{path} is also used by {}: update and validate that, too", others.join(", ")));
+        }
+        self.changes.push(FileChange { path: path.to_owned(), old, new });
+        Ok(())
+    }
+
+    /// Returns the other TOML files in the runbook's folder that name a file.
+    fn others_that_use(&self, path: &str) -> Vec<String> {
+        let entries = std::fs::read_dir(self.file.with_file_name(".")).into_iter().flatten().flatten();
+        let others = entries.filter(|entry| Some(entry.file_name().as_os_str()) != self.file.file_name());
+        let others =
+            others.map(|entry| entry.path()).filter(|it| it.is_file() && it.extension() == Some("toml".as_ref()));
+        // Included files name each other without their folder, so all files of a folder count as used together.
+        let used = path.split_inclusive('/').next().unwrap_or(path);
+        let users = others.filter(|other| files::read_text(other).is_ok_and(|text| mentions(&text, used)));
+        let names = users.filter_map(|other| Some(other.file_name()?.to_string_lossy().into_owned()));
+        names.collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    /// Checks that the updated runbook would be valid. Its mistakes go to the frontend.
+    pub fn check(&self, frontend: &Frontend) -> Result<(), ControllerError> {
+        checks::validate(&self.file, &self.changes, frontend)
+    }
+
+    /// Fails if a run of the runbook is unfinished.
+    pub fn check_no_open_run(&self) -> Result<(), ControllerError> {
+        checks::no_open_run(&self.file)
+    }
+
+    /// Checks and writes the update, and returns the folder that has the earlier files.
+    pub fn apply(&self, frontend: &Frontend) -> Result<PathBuf, ControllerError> {
+        self.check(frontend)?;
+        install::install(&self.file, &self.changes)
+    }
+}
+
+/// True if a string in the text begins with this path.
+fn mentions(text: &str, path: &str) -> bool {
+    ["\"", "'", "\"./", "'./"].iter().any(|start| text.contains(&format!("{start}{path}")))
+}
+
+/// Reads a file of the copy. `None` if it doesn't exist.
+fn read(file: &Path) -> Result<Option<String>, ControllerError> {
+    match files::read_text(file) {
+        Ok(text) => Ok(Some(text)),
+        Err(ReadTextError::Io(error)) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(ControllerError::usage(format!("{}: {error}", file.display()))),
+    }
+}
