@@ -58,7 +58,7 @@ fn the_quickstart_of_each_release_runs_is_idempotent_and_undoes() {
         let settled = Tree::of(&scratch);
         env.run(&exec).ok().last_line("succeeded: 7 steps, 0 changed, 7 unchanged, 0 skipped, 0 failed");
         settled.assert_unchanged();
-        env.run(&["undo", &first, "--yes"]).ok();
+        env.run(&["undo", &first]).ok();
         assert!(!scratch.exists(), "{release}");
     }
 }
@@ -84,7 +84,7 @@ fn a_new_copy_records_its_origin_and_is_up_to_date() {
 fn an_edited_and_renamed_copy_is_recognised_and_corrected() {
     let env = copy_of("talos-recover", "0.2.0");
     edit(&env, "talos-recover.toml", "name = \"talos-recover\"", "name = \"cellar\" # ask Ann");
-    let own = "\n[[step]]\nid = \"own\"\nuses = \"core/assert\"\nwith.that = true\n";
+    let own = "\n[[step]]\nid = \"own\"\nuses = \"core/assert\"\nwith = { that = true, message = \"no\" }\n";
     let windows = format!("\u{feff}{}{own}", read(&env, "talos-recover.toml")).replace('\n', "\r\n");
     let file = env.write("cellar.toml", &windows);
     fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).expect("it is ours");
@@ -100,7 +100,7 @@ fn an_edited_and_renamed_copy_is_recognised_and_corrected() {
     let text = read(&env, "cellar.toml");
     let mut expected = toml(&(shipped("talos-recover.toml") + own));
     expected["name"] = "cellar".into();
-    assert_eq!(toml(text.strip_prefix('\u{feff}').expect("the mark stays")), expected);
+    assert_eq!(toml(text.strip_prefix('\u{feff}').expect("the mark stays").replace("\r\n", "\n").as_str()), expected);
     assert!(text.contains("# ask Ann\r\n"), "{text}");
     assert_eq!(file.metadata().expect("it is there").permissions().mode() & 0o777, 0o600);
     env.run(&["validate", "cellar.toml"]).ok().nowhere("corrected");
@@ -126,7 +126,7 @@ fn other_runbooks_are_left_alone() {
     let env = copy_of("talos-recover", "0.2.0");
     env.write(
         "own.toml",
-        "schema = 1\nname = \"talos-recover\"\n[[step]]\nid = \"a\"\nuses = \"core/assert\"\nwith.that = true\n",
+        "schema = 1\nname = \"talos-recover\"\n[[step]]\nid = \"a\"\nuses = \"core/assert\"\nwith = { that = true, message = \"no\" }\n",
     );
     env.write("parted.toml", format!("# runbook: not a copy\n{}", read(&env, "talos-recover.toml")));
     env.write("broken.toml", read(&env, "talos-recover.toml") + "[[");
@@ -183,11 +183,38 @@ fn a_fault_in_an_included_file_is_found() {
 }
 
 #[test]
+fn new_does_not_hide_the_fault_of_an_included_file_that_it_keeps() {
+    let env = copy_of("talos-ladder", "0.2.0");
+    fs::remove_file(env.work().join("talos-ladder.toml")).expect("it was copied");
+    env.run(&["new", "--from", "talos-ladder"]).ok().stdout_has("kept talos-ladder/rung.toml");
+    env.run(&["validate", "talos-ladder.toml"]).ok().stderr_has("one quoted line");
+    env.run(&["update", "talos-ladder.toml"]).ok();
+    assert_eq!(read(&env, "talos-ladder/rung.toml"), shipped("talos-ladder/rung.toml"));
+
+    // A file that the new version needs is added.
+    let env = copy_of("talos-ladder", "0.2.0");
+    fs::remove_dir_all(env.work().join("talos-ladder")).expect("it was copied");
+    env.run(&["update", "talos-ladder.toml"]).ok();
+    assert_eq!(read(&env, "talos-ladder/rung.toml"), shipped("talos-ladder/rung.toml"));
+}
+
+#[test]
+fn an_edit_of_an_included_file_is_never_dropped_silently() {
+    let (env, included) = (copy_of("claims-save", "0.2.0"), "claims-save/namespace.toml");
+    edit(&env, included, "is a disk without files", "is a raw disk");
+    let before = env.snapshot();
+    env.run(&["update", "claims-save.toml"]).code(5).stdout_has(included).stdout_has("is a raw disk");
+    before.assert_untouched();
+    env.run(&["update", "claims-save.toml", "--prefer", "shipped"]).ok();
+    assert!(read(&env, &format!("claims-save.before-update/{included}")).contains("is a raw disk"));
+}
+
+#[test]
 fn an_update_that_would_be_invalid_changes_nothing() {
     let env = copy_of("claims-save", "0.2.0");
-    let own =
-        "\n[[step]]\nid = \"own\"\nuses = \"core/assert\"\nwith.that = \"{{ steps.sets.outputs.objects == [] }}\"\n";
+    let own = "\n[[step]]\nid = \"own\"\nuses = \"core/assert\"\nwith.that = \"{{ steps.sets.outputs.objects == [] }}\"\nwith.message = \"no\"\n";
     env.write("claims-save.toml", read(&env, "claims-save.toml") + own);
+    env.run(&["validate", "claims-save.toml"]).ok();
     let before = env.snapshot();
     env.run(&["update", "claims-save.toml"]).code(3).stderr_has("sets").stderr_has("nothing was changed");
     before.assert_untouched();

@@ -111,7 +111,7 @@ fn the_password_of_sudo_or_su_is_typed_once_for_each_host() {
         let env = TestEnv::new();
         env.write("x.toml", as_root(&lab, method));
         let written =
-            |host: &str, id: &str| std::fs::read_to_string(lab.host(host).path(&format!("/srv/{method}-{id}"))).ok();
+            |host: &str, id: &str| std::fs::read_to_string(lab.host(host).path(format!("/srv/{method}-{id}"))).ok();
         let [first, again, other] = [("password", "h1"), ("again", "h1"), ("password", "h2")]
             .map(|(word, host)| format!("{word} for {method} on {host}: "));
         let asked = |out: &Outcome| {

@@ -1,6 +1,6 @@
 //! Finds out which recovery and version a runbook was copied from, and what has been corrected since.
 //!
-//! `runbook new` writes that into a comment, which older programs ignore. A copy without one is recognised by its lines.
+//! `runbook new` writes that into a comment, which older programs ignore. Other copies are recognised by their lines.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -139,7 +139,8 @@ pub struct Corrections {
 impl Corrections {
     /// Returns the corrections that a file lacks. `None` if there are none, or the file is no copy or can't be read.
     pub fn missing_in(file: &Path) -> Option<Self> {
-        let text = files::read_text(file).ok()?;
+        // A pipe has been read already, and opening it again could block.
+        let text = file.is_file().then(|| files::read_text(file).ok())??;
         let origin = Origin::of(file, &text, None)?;
         let faults = Some(origin.faults()).filter(|faults| !faults.is_empty())?;
         let source = Arc::new(Source::new(file.to_string_lossy(), text));

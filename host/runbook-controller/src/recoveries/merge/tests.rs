@@ -121,12 +121,13 @@ fn hosts_comments_and_additions_are_kept() {
         ("name = \"x\"\n", "name = \"x\"\ninventory = \"more.toml\"\n"),
         ("\"192.168.1.10\"", "\"10.0.0.1\" # in the cellar\nport = 2222"),
         ("type = \"integer\"\n", "type = \"integer\"\nfrom = { env = \"PORT\" }\n"),
-        ("a = 1\n", "a = 1\nb = 2\n"),
+        ("\na = 1\n", "\na = 1\nb = 2\n"),
         ("id = \"first\"\n", "id = \"first\"\ntags = [\"mine\"]\n"),
         ("[[step]]\nid = \"former\"", "[[step]]\nid = \"own\"\n\n[[step]]\nid = \"former\""),
         (
             "id = \"last\"\nuses = \"core/wait\"\non = \"node\"\n",
-            "id = \"last\"\nuses = \"core/wait\"\non = \"node\"\n\n[hosts.nas]\naddress = \"nas\"\n\n[[step]]\nid = \"end\"\n",
+            "id = \"last\"\nuses = \"core/wait\"\non = \"node\"\n\n\
+             [hosts.nas]\naddress = \"nas\"\n\n[[step]]\nid = \"end\"\n",
         ),
     ];
     let expected = [
@@ -148,7 +149,7 @@ fn hosts_comments_and_additions_are_kept() {
 fn edits_that_have_no_place_are_conflicts() {
     for (old, new, place) in [
         ("default = \"a\"", "default = \"mine\"", "inputs.gone"),
-        ("a = 1", "a = \"mine\"", "vars.a"),
+        ("\na = 1", "\na = \"mine\"", "vars.a"),
         ("[ -e /x ]", "[ -e /mine ]", "step first"),
         // The new step has the same lines, but is another step.
         ("timeout = \"1m\"\n\n", "timeout = \"mine\"\n\n", "step former"),
