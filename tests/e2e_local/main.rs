@@ -41,4 +41,5 @@ mod size;
 mod support;
 mod translated;
 mod undo;
+mod update;
 mod whole;
