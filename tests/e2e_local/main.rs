@@ -24,6 +24,7 @@ mod mistakes;
 mod moved;
 mod new;
 mod old_runs;
+mod output;
 mod packs;
 mod pipefail;
 mod pipes;

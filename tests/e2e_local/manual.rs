@@ -167,7 +167,7 @@ fn plain(line: &str) -> String {
 
 #[test]
 fn the_first_evening_goes_as_it_is_told() {
-    let env = TestEnv::new();
+    let env = TestEnv::new().var("RUNBOOK_VERBOSE", "0");
     let there = |text: &str| text.replace("/tmp/", &format!("{}/", env.dir().join("tmp").display()));
     let text = there(&page("first-evening.md"));
     std::fs::create_dir_all(env.dir().join("tmp")).expect("a folder of our own");

@@ -96,7 +96,8 @@ impl TestEnv {
         Tree::of(self.work())
     }
 
-    /// `runbook ARGS`, ready to run. Nothing of this process' environment comes along.
+    /// `runbook ARGS`, ready to run. Nothing of this process' environment comes along. It prints its full output, unless
+    /// the test sets `RUNBOOK_VERBOSE` to 0.
     ///
     /// # Panics
     ///
@@ -114,6 +115,7 @@ impl TestEnv {
             .env("HOME", self.home())
             .env("LANG", "C.UTF-8")
             .env("TERM", "dumb")
+            .env("RUNBOOK_VERBOSE", "1")
             .env("USER", "tester");
         for (name, folder) in [("XDG_CONFIG_HOME", "config"), ("XDG_DATA_HOME", "data"), ("XDG_STATE_HOME", "state")] {
             command.env(name, self.xdg().join(folder));

@@ -1,11 +1,19 @@
 //! Terminal output: the displays of a run's journal records, and helpers that print a line.
 
+mod closing;
 mod json;
 mod line;
 mod live;
+mod names;
+mod outline;
 mod page;
+mod recap;
+mod rows;
+mod short;
+mod shorten;
 mod style;
 mod throttle;
+mod wrap;
 
 use std::io::{IsTerminal as _, Write as _};
 use std::sync::Arc;
@@ -18,7 +26,9 @@ use line::PlainLines;
 pub(crate) use live::LiveDisplay;
 pub(crate) use page::{PageWatcher, RunPage};
 pub(crate) use runbook_model::words::{elapsed, safe};
+pub(crate) use short::{ShortOutput, next_commands, wrapped_status};
 pub(crate) use style::{Signs, Styles};
+pub(crate) use wrap::Width;
 
 /// Prints advice on stderr.
 pub(crate) fn hint(text: &str) {
@@ -42,15 +52,15 @@ pub(crate) fn print_raw(text: &str) {
 }
 
 /// Chooses the display of a run: JSON lines on request, the live display on a terminal, and plain lines otherwise. The
-/// live display is also returned on its own, so that questions can hide it.
-pub(crate) fn progress(json: bool) -> (Arc<dyn Watcher>, Option<Arc<LiveDisplay>>) {
+/// live display is also returned on its own, so that questions can hide it. Without `short`, all lines are shown.
+pub(crate) fn progress(json: bool, short: Option<Arc<ShortOutput>>) -> (Arc<dyn Watcher>, Option<Arc<LiveDisplay>>) {
     if json {
         (Arc::new(JsonLines), None)
     } else if std::io::stderr().is_terminal() && std::env::var_os("TERM").is_some_and(|term| term != "dumb") {
-        let live = Arc::new(LiveDisplay::new());
+        let live = Arc::new(LiveDisplay::new(short));
         (Arc::clone(&live) as Arc<dyn Watcher>, Some(live))
     } else {
-        (Arc::new(PlainLines::default()), None)
+        (Arc::new(PlainLines::new(short)), None)
     }
 }
 

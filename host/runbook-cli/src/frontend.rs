@@ -10,26 +10,33 @@ use runbook_engine::gate::Choice;
 use runbook_engine::journal::Watcher;
 use runbook_language::diagnostic::{Diagnostic, render_all};
 
-use crate::display::{self, LiveDisplay, Styles, hint, safe, status};
+use crate::display::{self, LiveDisplay, ShortOutput, Styles, Width, hint, safe, status};
 use crate::echo;
 use crate::prompts::{self, Question};
 use crate::signals::Signals;
 
 /// Returns a frontend for a command that runs no steps.
 pub(crate) fn plain() -> Frontend {
-    build(None, None)
+    build(None, Terminal { live: None, short: None })
 }
 
-/// Returns a frontend that shows the progress of a run or plan.
+/// Returns a frontend that shows the progress of a run or plan in full.
 pub(crate) fn with_progress(json: bool) -> Frontend {
-    let (watcher, live) = display::progress(json);
-    build(Some(watcher), live)
+    with_output(json, true).0
 }
 
-fn build(watcher: Option<Arc<dyn Watcher>>, live: Option<Arc<LiveDisplay>>) -> Frontend {
+/// Returns a frontend that shows the progress of a run or plan. If that is the short output, it is returned too, so
+/// that the command can print its end.
+pub(crate) fn with_output(json: bool, verbose: bool) -> (Frontend, Option<Arc<ShortOutput>>) {
+    let short = (!json && !verbose).then(Arc::<ShortOutput>::default);
+    let (watcher, live) = display::progress(json, short.clone());
+    (build(Some(watcher), Terminal { live, short: short.clone() }), short)
+}
+
+fn build(watcher: Option<Arc<dyn Watcher>>, terminal: Terminal) -> Frontend {
     Frontend {
         notices: Arc::new(Stderr),
-        prompts: Arc::new(Terminal { live }),
+        prompts: Arc::new(terminal),
         interrupts: Arc::new(Signals),
         watcher,
         on_slow_compile: Some(say_compiling),
@@ -71,6 +78,25 @@ impl Notices for Stderr {
 struct Terminal {
     /// The live display, which is hidden while a question is open.
     live: Option<Arc<LiveDisplay>>,
+    short: Option<Arc<ShortOutput>>,
+}
+
+impl Terminal {
+    /// Takes the terminal for a question, below all that the run has done so far.
+    async fn begin_question(&self) -> Question {
+        let question = Question::begin(self.live.clone()).await;
+        self.short.iter().for_each(|short| short.flush());
+        question
+    }
+
+    /// Wraps a text in the short output. A blank at its end stays, since the answer follows it.
+    fn wrap(&self, text: &str, indent: usize) -> String {
+        let blank = if text.ends_with(' ') { " " } else { "" };
+        match self.short {
+            Some(_) => Width::of(&std::io::stderr()).wrap(text.trim_end_matches(' '), indent) + blank,
+            None => text.to_owned(),
+        }
+    }
 }
 
 #[async_trait]
@@ -92,14 +118,14 @@ impl Prompts for Terminal {
         let mut out = anstream::stderr().lock();
         let _ = writeln!(out, "{bold}This run may make changes that can't be undone:{bold:#}");
         for IrreversibleChange { step, consequence } in changes {
-            let _ = writeln!(out, "  {step}: {consequence}");
+            let _ = writeln!(out, "{}", self.wrap(&format!("  {step}: {consequence}"), 4));
         }
         drop(out);
         prompts::confirm("Continue?")
     }
 
     async fn confirm(&self, question: &str, typed: Option<&str>) -> bool {
-        let line = Question::begin(self.live.clone()).await.ask(&prompts::yes_or_no(question, typed), true).await;
+        let line = self.begin_question().await.ask(&self.wrap(&prompts::yes_or_no(question, typed), 0), true).await;
         line.is_some_and(|line| prompts::is_yes(&line, typed))
     }
 
@@ -107,13 +133,13 @@ impl Prompts for Terminal {
     async fn choose(&self, question: &str, choices: &[Choice]) -> Option<String> {
         let (bold, dim) = (Styles::BOLD, Styles::DIM);
         let of_choice = |(place, Choice { value, about }): (usize, &Choice)| {
-            format!("  {}  {bold}{}{bold:#}  {dim}{}{dim:#}\n", place + 1, safe(value), safe(about))
+            self.wrap(&format!("  {}  {bold}{}{bold:#}  {dim}{}{dim:#}", place + 1, safe(value), safe(about)), 5) + "\n"
         };
         let list: String = choices.iter().enumerate().map(of_choice).collect();
         let which = format!("{bold}Which one?{bold:#} [1-{}, or its name; Enter alone stops the run] ", choices.len());
-        let mut text = format!("{bold}{}{bold:#}\n{list}{which}", safe(question));
+        let mut text = format!("{bold}{}{bold:#}\n{list}{which}", self.wrap(&safe(question), 0));
 
-        let mut asking = Question::begin(self.live.clone()).await;
+        let mut asking = self.begin_question().await;
         loop {
             let line = asking.ask(&text, true).await?;
             let word = line.trim();
@@ -128,7 +154,7 @@ impl Prompts for Terminal {
     }
 
     async fn ask_for_login(&self, question: &str, echo: bool, limit: Duration) -> Option<String> {
-        let mut asking = Question::begin(self.live.clone()).await;
+        let mut asking = self.begin_question().await;
         tokio::time::timeout(limit, asking.ask(question, echo)).await.ok().flatten()
     }
 

@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use super::Detail;
+
 /// `runbook validate`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Validate {
@@ -30,6 +32,8 @@ pub(crate) struct Init {
     /// Take everything that's found, without questions
     #[arg(long, short)]
     pub(crate) yes: bool,
+    #[command(flatten)]
+    pub(crate) detail: Detail,
 }
 
 /// `runbook explain`.

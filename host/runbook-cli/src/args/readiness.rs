@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use super::{Inputs, name_and_value};
+use super::{Detail, Inputs, name_and_value};
 
 /// A runbook, and values for its inputs.
 #[derive(Debug, Clone, clap::Args)]
@@ -60,6 +60,8 @@ pub(crate) struct Rehearse {
     /// Write the report as an HTML page
     #[arg(long, value_name = "FILE")]
     pub(crate) html: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) detail: Detail,
     /// Inside of the rehearsal's network: its folder
     #[arg(long, value_name = "FOLDER", hide = true)]
     pub(crate) inside: Option<PathBuf>,

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::ArgAction;
+use clap::builder::FalseyValueParser;
 
 use super::name_and_value;
 
@@ -40,6 +41,14 @@ impl Inputs {
     }
 }
 
+/// The choice between the short output and the full one.
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub(crate) struct Detail {
+    /// Show every step and change, with conditions, scripts and long diffs
+    #[arg(long, short, env = "RUNBOOK_VERBOSE", hide_env_values = true, value_parser = FalseyValueParser::new())]
+    pub(crate) verbose: bool,
+}
+
 /// `runbook exec`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Exec {
@@ -58,6 +67,8 @@ pub(crate) struct Exec {
     /// 35d
     #[arg(long, value_name = "AGE")]
     pub(crate) prune_after: Option<String>,
+    #[command(flatten)]
+    pub(crate) detail: Detail,
     #[command(flatten)]
     pub(crate) drill: Drill,
 }
@@ -109,6 +120,8 @@ pub(crate) struct Resume {
     #[arg(long)]
     pub(crate) json: bool,
     #[command(flatten)]
+    pub(crate) detail: Detail,
+    #[command(flatten)]
     pub(crate) drill: Drill,
 }
 
@@ -132,6 +145,8 @@ pub(crate) struct Undo {
     /// Print events as JSON lines
     #[arg(long)]
     pub(crate) json: bool,
+    #[command(flatten)]
+    pub(crate) detail: Detail,
     #[command(flatten)]
     pub(crate) drill: Drill,
 }
@@ -198,4 +213,6 @@ pub(crate) struct Plan {
     /// Also show the text of files that only their owner can read
     #[arg(long)]
     pub(crate) show_private: bool,
+    #[command(flatten)]
+    pub(crate) detail: Detail,
 }

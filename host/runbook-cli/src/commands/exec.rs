@@ -10,36 +10,46 @@ use runbook_model::event::RunOutcome;
 use runbook_model::exit_code;
 use runbook_model::summary::last_line;
 
-use crate::display::{hint, print, status};
+use crate::display::{ShortOutput, Styles, hint, next_commands, print, status, wrapped_status};
 use crate::{args, error, frontend};
 
 /// Starts a new run.
 pub(crate) async fn run(args: args::Exec) -> Result<u8, ControllerError> {
     let faults = args.drill.faults()?;
     let scheduled = args.prune_after.map(|age| ScheduledRuns::of(&args.inputs.file, &age)).transpose()?;
-    let frontend = frontend::with_progress(args.inputs.json);
+    let (frontend, short) = frontend::with_output(args.inputs.json, args.detail.verbose);
     let session = session::prepare(&args.inputs.request(), &frontend).await?;
 
     let approvals = Approvals { all: args.yes, steps: args.approve };
     let options = StartOptions { approvals, abandon: args.abandon, faults, scheduled: scheduled.clone() };
     let result = run::start(session, &args.inputs.file, options, &frontend).await;
-    let code = result.map(|result| show_result(&result, args.inputs.json));
+    short.iter().for_each(|short| short.flush());
+    let code = result.map(|result| show_result(&result, args.inputs.json, short.as_deref()));
     // Old runs are also pruned after an error, which may have been a full disk.
     scheduled.inspect(ScheduledRuns::prune);
     code
 }
 
 /// Prints how a run ended and what the user can do next, and returns the exit code.
-pub(super) fn show_result(result: &RunResult, json: bool) -> u8 {
+pub(super) fn show_result(result: &RunResult, json: bool, short: Option<&ShortOutput>) -> u8 {
     let RunResult { run, verb, ended, recovery_line, unused_grants, unanswered } = result;
+    if let Some(short) = short {
+        short.print_closing(run);
+    }
     if let Some(line) = recovery_line {
-        status(line);
+        if short.is_some() { wrapped_status(line) } else { status(line) }
     }
     if !unused_grants.is_empty() {
         let describe =
             |plugin: &UnusedGrants| format!("{} of {} of `{}`", plugin.unused.len(), plugin.granted, plugin.plugin);
         let list = unused_grants.iter().map(describe).collect::<Vec<_>>().join(", ");
-        hint(&format!("grants that this run did not use: {list}; runbook grant --unused {run} lists them"));
+        let (unused, style) = (format!("grants that this run did not use: {list}"), Styles::PERHAPS);
+        match short {
+            Some(_) => {
+                wrapped_status(&format!("{style}hint:{style:#} {unused}; `runbook grant --unused {run}` lists them"))
+            }
+            None => hint(&format!("{unused}; runbook grant --unused {run} lists them")),
+        }
     }
     if let Some(error) = unanswered {
         error::report(error);
@@ -47,6 +57,14 @@ pub(super) fn show_result(result: &RunResult, json: bool) -> u8 {
 
     match ended.outcome {
         RunOutcome::Succeeded => {}
+        _ if short.is_some() && ended.holds_targets => {
+            next_commands(&[(format!("runbook next {run}"), "what is open, and how to continue")]);
+        }
+        _ if short.is_some() => next_commands(&[
+            (format!("runbook resume {run}"), "once the cause is corrected"),
+            (format!("runbook undo {run}"), "undoes the run"),
+            (format!("runbook show {run}"), "every step in full"),
+        ]),
         _ if ended.holds_targets => {
             hint(&format!("unfinished: runbook next {run} shows what is still open, and which command continues"));
         }

@@ -14,7 +14,7 @@ pub(crate) async fn run(args: args::Init) -> Result<u8, ControllerError> {
     init::write_files(args.ansible, asks.then_some(&pick as init::Picker<'_>))?;
     print(&format!("wrote {INVENTORY_FILE}: your machines\nwrote {RUNBOOK_FILE}: a runbook that looks at them\n"));
     let inputs = args::Inputs::of(RUNBOOK_FILE);
-    super::plan::run(args::Plan { inputs, detailed_exitcode: false, show_private: false }).await
+    super::plan::run(args::Plan { inputs, detailed_exitcode: false, show_private: false, detail: args.detail }).await
 }
 
 /// Asks which of the names to keep, until the answer is valid. An empty answer keeps all.

@@ -11,12 +11,15 @@ use crate::{args, frontend};
 
 /// Shows what a run would change.
 pub(crate) async fn run(args: args::Plan) -> Result<u8, ControllerError> {
-    let frontend = frontend::with_progress(args.inputs.json);
+    let (frontend, short) = frontend::with_output(args.inputs.json, args.detail.verbose);
     let mut session = session::prepare(&args.inputs.request(), &frontend).await?;
     session.shows_private = args.show_private;
     let pages = Arc::new(PageWatcher::default());
     let ended = launch::plan_with(session, Arc::clone(&pages) as _, false, &frontend).await?;
-    if !args.inputs.json {
+    if let Some(short) = short {
+        short.print_plan();
+        let _ = pages.with(|page| page.write_end(&mut anstream::stdout().lock()));
+    } else if !args.inputs.json {
         let mut out = anstream::stdout().lock();
         let _ = pages.with(|page| page.write_steps(&mut out).and_then(|()| page.write_end(&mut out)));
     }

@@ -61,6 +61,9 @@ async fn run_inner(args: &args::Rehearse, rehearsal: &Rehearsal) -> Result<u8, C
     if args.yes {
         command.arg("--yes");
     }
+    if args.detail.verbose {
+        command.arg("--verbose");
+    }
     for approved in &args.approve {
         command.arg("--approve").arg(approved);
     }
@@ -86,12 +89,14 @@ async fn run_inner(args: &args::Rehearse, rehearsal: &Rehearsal) -> Result<u8, C
 }
 
 async fn inside(args: &args::Rehearse, folder: &Path) -> Result<u8, ControllerError> {
-    let frontend = frontend::with_progress(false);
+    let (frontend, short) = frontend::with_output(false, args.detail.verbose);
     let session = rehearse::prepare_inside(&args.given.file, folder, &frontend).await?;
     let approvals = Approvals { all: args.yes, steps: args.approve.clone() };
     let options = StartOptions { approvals, ..StartOptions::default() };
-    let result = run::start(session, &args.given.file, options, &frontend).await?;
-    let code = show_result(&result, false);
+    let result = run::start(session, &args.given.file, options, &frontend).await;
+    short.iter().for_each(|short| short.flush());
+    let result = result?;
+    let code = show_result(&result, false, short.as_deref());
     if let Some(page) = &args.html {
         documents::save(page, &documents::report(&result.run, DocumentFormat::Html)?)?;
         rehearse::give_to_caller(page)?;

@@ -16,6 +16,8 @@ pub(crate) async fn run(args: args::Resume) -> Result<u8, ControllerError> {
         vars: args.vars,
         approvals: Approvals { all: args.yes, steps: args.approve },
     };
-    let result = run::resume(options, &frontend::with_progress(args.json)).await?;
-    Ok(show_result(&result, args.json))
+    let (frontend, short) = frontend::with_output(args.json, args.detail.verbose);
+    let result = run::resume(options, &frontend).await;
+    short.iter().for_each(|short| short.flush());
+    Ok(show_result(&result?, args.json, short.as_deref()))
 }

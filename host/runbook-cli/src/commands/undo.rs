@@ -5,7 +5,7 @@ use runbook_controller::run::{self, UndoOptions, UndoResult};
 use runbook_model::event::RunOutcome;
 use runbook_model::exit_code;
 
-use crate::display::{Styles, hint, print, safe, status};
+use crate::display::{Styles, Width, hint, next_commands, print, safe, status};
 use crate::{args, frontend};
 
 /// Undoes a run, and prints what was undone.
@@ -18,7 +18,10 @@ pub(crate) async fn run(args: args::Undo) -> Result<u8, ControllerError> {
         force: args.force,
         redo: args.redo,
     };
-    let UndoResult { run, session } = run::undo(options, &frontend::with_progress(args.json)).await?;
+    let (frontend, short) = frontend::with_output(args.json, args.detail.verbose);
+    let result = run::undo(options, &frontend).await;
+    short.iter().for_each(|short| short.flush());
+    let UndoResult { run, session } = result?;
     let Some((ended, unwound)) = session else {
         let what = if args.redo { "it has no undo to revert" } else { "nothing that it changed is left" };
         print(&format!("nothing to undo in the run {run}: {what}"));
@@ -34,7 +37,14 @@ pub(crate) async fn run(args: args::Undo) -> Result<u8, ControllerError> {
         _ if unwound.cancelled => "cancelled",
         _ => "stuck",
     };
-    if unwound.cancelled {
+    if let Some(short) = &short {
+        short.print_closing(&run);
+        if unwound.cancelled {
+            next_commands(&[(run::undo_command(&run, args.step.as_deref(), args.redo), "continues")]);
+        } else if unwound.stuck.is_some() {
+            next_commands(&[(format!("runbook next {run}"), "what is open, and how to continue")]);
+        }
+    } else if unwound.cancelled {
         hint(&format!("{} continues", run::undo_command(&run, args.step.as_deref(), args.redo)));
     } else if let Some(why) = &unwound.stuck {
         let bad = Styles::BAD;
@@ -42,7 +52,9 @@ pub(crate) async fn run(args: args::Undo) -> Result<u8, ControllerError> {
         hint(&format!("runbook next {run} shows what to do by hand, and which command continues"));
     }
     if !args.json {
-        unwound.notes.iter().for_each(|note| print(&format!("note: {}", safe(note))));
+        for note in unwound.notes.iter().map(|note| format!("note: {}", safe(note))) {
+            print(&if short.is_some() { Width::of(&std::io::stdout()).wrap(&note, 4) } else { note });
+        }
         // Scripts read this last line, so its wording stays.
         print(&format!("{word}: {} changes taken back, {} left as they are", unwound.undone, unwound.left));
     }

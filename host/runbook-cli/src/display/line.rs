@@ -1,7 +1,7 @@
 //! Prints a run as plain lines on stderr, for pipes and logs.
 
 use std::io::Write as _;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use anstyle::Style;
 use runbook_engine::journal::Watcher;
@@ -9,13 +9,20 @@ use runbook_model::call::Level;
 use runbook_model::event::{BlockEnd, Event, Instance, Record, Settlement, Verb};
 use runbook_model::words;
 
+use super::short::ShortOutput;
 use super::style::Styles;
 use super::throttle::Throttle;
 
 /// The display for a stderr that isn't a terminal.
-#[derive(Default)]
 pub(crate) struct PlainLines {
+    short: Option<Arc<ShortOutput>>,
     state: Mutex<State>,
+}
+
+impl PlainLines {
+    pub(super) fn new(short: Option<Arc<ShortOutput>>) -> Self {
+        Self { short, state: Mutex::default() }
+    }
 }
 
 #[derive(Default)]
@@ -31,7 +38,11 @@ impl Watcher for PlainLines {
             state.verb = Some(*started);
         }
         let verb = state.verb.unwrap_or(Verb::Exec);
-        for line in state.throttle.lines(&record.event, verb) {
+        let lines = match &self.short {
+            Some(short) => short.lines(record),
+            None => state.throttle.lines(&record.event, verb),
+        };
+        for line in lines {
             let _ = writeln!(anstream::stderr().lock(), "{line}");
         }
     }

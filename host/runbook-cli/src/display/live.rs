@@ -2,7 +2,7 @@
 //! current activity.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
@@ -10,6 +10,8 @@ use runbook_engine::journal::Watcher;
 use runbook_model::event::{Event, Instance, Record, StepOutcome, Verb};
 use runbook_model::words;
 
+use super::short::ShortOutput;
+use super::shorten;
 use super::throttle::Throttle;
 
 /// The interval at which a step's bar is redrawn.
@@ -21,6 +23,7 @@ const CLOCK: Duration = Duration::from_millis(250);
 /// The display for a stderr that is a terminal.
 pub(crate) struct LiveDisplay {
     bars: MultiProgress,
+    short: Option<Arc<ShortOutput>>,
     state: Mutex<State>,
 }
 
@@ -37,8 +40,8 @@ struct State {
 }
 
 impl LiveDisplay {
-    pub(crate) fn new() -> Self {
-        Self { bars: MultiProgress::new(), state: Mutex::new(State::default()) }
+    pub(crate) fn new(short: Option<Arc<ShortOutput>>) -> Self {
+        Self { bars: MultiProgress::new(), short, state: Mutex::new(State::default()) }
     }
 
     /// Hides the display for a question. The run continues, and its lines are held back.
@@ -100,9 +103,16 @@ impl Watcher for LiveDisplay {
                     old.finish_and_clear();
                 }
             }
+            Event::Intended { instance, diff, request, .. }
+                if self.short.is_some() && shorten::quotes_script(&diff.summary, request) =>
+            {
+                self.update(instance, &state, "run a script");
+            }
             Event::Intended { instance, diff, .. } => self.update(instance, &state, &diff.summary),
             Event::Looked { instance, request, .. } => {
-                self.update(instance, &state, &runbook_model::words::call(&request.call))
+                let call = words::call(&request.call);
+                let is_hidden = self.short.is_some() && call.contains("sh ") && call.contains(" -c ");
+                self.update(instance, &state, if is_hidden { "checking" } else { &call });
             }
             Event::Progress { instance, message, done, total, unit } => {
                 self.update(instance, &state, &progress_text(message, *done, *total, unit));
@@ -129,7 +139,11 @@ impl Watcher for LiveDisplay {
             _ => {}
         }
         let verb = state.verb.unwrap_or(Verb::Exec);
-        for text in state.throttle.lines(&record.event, verb) {
+        let lines = match &self.short {
+            Some(short) => short.lines(record),
+            None => state.throttle.lines(&record.event, verb),
+        };
+        for text in lines {
             let text = if colours() { text } else { anstream::adapter::strip_str(&text).to_string() };
             match &mut state.held {
                 Some(held) => held.push(text),

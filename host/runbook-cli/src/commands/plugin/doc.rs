@@ -35,7 +35,7 @@ pub(crate) async fn run(args: &args::Doc) -> Result<u8, ControllerError> {
 fn plan(file: &Path) -> Result<String, ControllerError> {
     let program = env::current_exe().map_err(ControllerError::internal)?;
     let mut command = Command::new(program);
-    let output = command.arg("plan").arg(file).env("NO_COLOR", "1").stdin(Stdio::null()).output();
+    let output = command.args(["plan", "--verbose"]).arg(file).env("NO_COLOR", "1").stdin(Stdio::null()).output();
     let output = output.map_err(ControllerError::internal)?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
