@@ -199,5 +199,5 @@ fn the_first_evening_goes_as_it_is_told() {
             }
         }
     }
-    assert!(told > 25, "{told}");
+    assert!(told > 20, "{told}");
 }

@@ -127,6 +127,9 @@ fn a_failure_ends_with_its_cause_and_the_next_commands() {
     let piped = Outcome::of(env.command(&["resume"]).env_remove("COLUMNS")).code(1);
     piped.stderr_has(cause.trim()).stderr_has("= 1 step done before: first");
 
+    // Once the script has succeeded, only a person can undo it.
+    std::fs::write(&gate, "").expect("the folder is ours");
+    env.run(&["resume"]).ok();
     let stuck = env.run(&["undo"]).code(5);
     says(&stuck, &["x restore on here needs you", "changes in effect: first, restore", &format!("runbook next {run}")]);
 }

@@ -5,7 +5,7 @@ use runbook_controller::run::{self, UndoOptions, UndoResult};
 use runbook_model::event::RunOutcome;
 use runbook_model::exit_code;
 
-use crate::display::{Styles, Width, hint, next_commands, print, safe, status};
+use crate::display::{Styles, Width, hint, next_commands, print, safe, status, wrapped_status};
 use crate::{args, frontend};
 
 /// Undoes a run, and prints what was undone.
@@ -41,7 +41,10 @@ pub(crate) async fn run(args: args::Undo) -> Result<u8, ControllerError> {
         short.print_closing(&run);
         if unwound.cancelled {
             next_commands(&[(run::undo_command(&run, args.step.as_deref(), args.redo), "continues")]);
-        } else if unwound.stuck.is_some() {
+        } else if let Some(why) = &unwound.stuck {
+            if !short.names_obstacle() {
+                wrapped_status(&format!("stuck: {}", safe(why)));
+            }
             next_commands(&[(format!("runbook next {run}"), "what is open, and how to continue")]);
         }
     } else if unwound.cancelled {

@@ -6,7 +6,7 @@ use runbook_model::event::{Instance, StepOutcome, Verb};
 use runbook_model::words::{self, count, safe};
 
 use super::closing::{self, INDENT};
-use super::names::{self, distinct, grouped};
+use super::names::{self, grouped};
 use super::recap::{EndedInstance, PlannedChange, Recap};
 use super::shorten::{self, Ending};
 use super::style::{Signs, Styles};
@@ -242,7 +242,7 @@ impl<'a> Outline<'a> {
 /// remove)".
 fn more_changes(changes: &[&PlannedChange]) -> String {
     let by_verb = grouped(changes.iter().map(|change| (change.summary.split(' ').next().unwrap_or_default(), ())));
-    let verbs = distinct(by_verb.iter().map(|(verb, all)| format!("{} {}", all.len(), safe(verb))));
+    let verbs = by_verb.iter().map(|(verb, all)| format!("{} {}", all.len(), safe(verb))).collect::<Vec<_>>();
     format!("{} ({})", count(changes.len(), "more change"), verbs.join(", "))
 }
 

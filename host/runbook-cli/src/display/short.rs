@@ -45,6 +45,11 @@ impl ShortOutput {
         rows.flush(recap, Width::of(&stderr())).iter().for_each(|line| status(line));
     }
 
+    /// True if the closing lines say what a person has to settle.
+    pub(crate) fn names_obstacle(&self) -> bool {
+        !self.state().recap.obstacles.is_empty()
+    }
+
     /// Prints a finished plan on stdout, without its last line.
     pub(crate) fn print_plan(&self) {
         outline::lines(&self.state().recap, Width::of(&stdout())).iter().for_each(|line| print(line));
