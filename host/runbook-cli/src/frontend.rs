@@ -15,6 +15,10 @@ use crate::echo;
 use crate::prompts::{self, Question};
 use crate::signals::Signals;
 
+/// The time that a question leaves for the last records to reach the display, which gets them from the journal's
+/// writer. A record that takes longer is shown after the answer.
+const DISPLAY_DELAY: Duration = Duration::from_millis(100);
+
 /// Returns a frontend for a command that runs no steps.
 pub(crate) fn plain() -> Frontend {
     build(None, Terminal { live: None, short: None })
@@ -84,6 +88,9 @@ struct Terminal {
 impl Terminal {
     /// Takes the terminal for a question, below all that the run has done so far.
     async fn begin_question(&self) -> Question {
+        if self.short.is_some() {
+            tokio::time::sleep(DISPLAY_DELAY).await;
+        }
         let question = Question::begin(self.live.clone()).await;
         self.short.iter().for_each(|short| short.flush());
         question

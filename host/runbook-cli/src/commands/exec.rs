@@ -58,7 +58,7 @@ pub(super) fn show_result(result: &RunResult, json: bool, short: Option<&ShortOu
     match ended.outcome {
         RunOutcome::Succeeded => {}
         _ if short.is_some() && ended.holds_targets => {
-            next_commands(&[(format!("runbook next {run}"), "what is open, and how to continue")]);
+            next_commands(&[(format!("runbook next {run}"), "shows how to continue")]);
         }
         _ if short.is_some() => next_commands(&[
             (format!("runbook resume {run}"), "once the cause is corrected"),

@@ -45,7 +45,7 @@ pub(crate) async fn run(args: args::Undo) -> Result<u8, ControllerError> {
             if !short.names_obstacle() {
                 wrapped_status(&format!("stuck: {}", safe(why)));
             }
-            next_commands(&[(format!("runbook next {run}"), "what is open, and how to continue")]);
+            next_commands(&[(format!("runbook next {run}"), "shows how to continue")]);
         }
     } else if unwound.cancelled {
         hint(&format!("{} continues", run::undo_command(&run, args.step.as_deref(), args.redo)));

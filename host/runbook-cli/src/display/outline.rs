@@ -254,3 +254,51 @@ fn diff_line(line: &str) -> String {
     };
     format!("      {style}{line}{style:#}")
 }
+
+#[cfg(test)]
+mod tests {
+    use runbook_model::event::{Event, StepSketch};
+
+    use super::*;
+
+    /// Formats a plan of steps without changes, each given by its id, `uses`, host, outcome and reason.
+    fn plan(steps: &[(&str, &str, &str, StepOutcome, &str)]) -> String {
+        let mut recap = Recap::default();
+        for (id, uses, host, outcome, reason) in steps.iter().copied() {
+            let sketch = StepSketch { id: id.into(), uses: uses.into(), hosts: Vec::new(), cluster: None, why: None };
+            recap.sketches.insert(id.into(), sketch);
+            let instance = Instance { step: id.into(), host: Some(host.into()), item: None };
+            let (outputs, reason) = (serde_json::Value::Null, Some(reason.into()));
+            recap.read(&Event::StepFinished { instance, outcome, outputs, reason, elapsed_ms: 0 });
+        }
+        anstream::adapter::strip_str(&lines(&recap, Width(None)).join("\n")).to_string()
+    }
+
+    #[test]
+    fn a_dropped_host_is_named_with_the_step_that_failed() {
+        let dropped = "dropped: stop on nas did not succeed";
+        let text = plan(&[
+            ("stop", "core/service", "nas", StepOutcome::Failed, "no such unit"),
+            ("copy", "core/copy", "nas", StepOutcome::Skipped, dropped),
+            ("start", "core/service", "nas", StepOutcome::Skipped, dropped),
+        ]);
+        let expected = "dropped: stop on nas did not succeed; left out: copy, start on nas\nx stop on nas  failed\n";
+        assert!(text.starts_with(expected), "{text}");
+    }
+
+    #[test]
+    fn steps_without_an_action_get_no_row_but_a_question_does() {
+        let text = plan(&[
+            ("size", "let", "nas", StepOutcome::Unchanged, ""),
+            ("name", "let", "nas", StepOutcome::MayChange, "depends on find, which has not run"),
+            ("room", "require", "nas", StepOutcome::MayChange, "depends on find, which has not run"),
+            ("off", "core/fence", "nas", StepOutcome::MayChange, "only a person can tell, and is asked"),
+        ]);
+        let expected = [
+            "? off on nas  may change (core/fence): only a person can tell, and is asked",
+            "? may change, depending on earlier steps: name, room on nas",
+            "= 1 step unchanged: size",
+        ];
+        assert_eq!(text, expected.join("\n"));
+    }
+}
