@@ -25,6 +25,7 @@ mod mistakes;
 mod moved;
 mod new;
 mod old_runs;
+mod output;
 mod packs;
 mod pipefail;
 mod pipes;
