@@ -3,12 +3,37 @@
 use std::path::{Path, PathBuf};
 
 use runbook_model::event::{Event, Record, StepOutcome};
-use runbook_tests::TestEnv;
 pub(crate) use runbook_tests::behind;
+use runbook_tests::{TestEnv, Tree};
 
 /// A runbook with these steps for this machine, `here`.
 pub(crate) fn local(steps: &str) -> String {
     format!("schema = 1\nname = \"local\"\n\n[hosts.here]\ntransport = \"local\"\n\n{steps}")
+}
+
+/// Writes `x.toml`, with three hosts of the label `nodes` that are all this machine. Each has an empty folder,
+/// `host.vars.root`, in the returned one. In `text`, SCRATCH stands for that.
+pub(crate) fn three_hosts(text: &str) -> (TestEnv, PathBuf) {
+    let env = TestEnv::new();
+    let scratch = folder(&env, "scratch");
+    let hosts = ["n1", "n2", "n3"].map(|name| {
+        folder(&env, &format!("scratch/{name}"));
+        format!("[hosts.{name}]\ntransport = \"local\"\nlabels = [\"nodes\"]\nvars.root = \"SCRATCH/{name}\"\n")
+    });
+    let runbook = format!("schema = 1\nname = \"three\"\n{text}\n{}", hosts.concat());
+    env.write("x.toml", runbook.replace("SCRATCH", &scratch.display().to_string()));
+    (env, scratch)
+}
+
+/// The regular files below a folder, by their relative paths.
+pub(crate) fn files_in(folder: &Path) -> Vec<String> {
+    let tree = Tree::of(folder);
+    tree.paths().filter(|path| folder.join(path).is_file()).map(|path| path.display().to_string()).collect()
+}
+
+/// The name of the latest run.
+pub(crate) fn last_run(env: &TestEnv) -> String {
+    env.last_run().file_name().expect("a run is a folder").to_string_lossy().into_owned()
 }
 
 /// A fresh folder of the world, for steps to fill.

@@ -54,5 +54,13 @@ pub(crate) fn step_paths_at(runbook: &Runbook, path: &str) -> Vec<String> {
         prefix.push('/');
         rest = inner;
     }
-    runbook.block(rest).map(|block| step_paths(runbook, block, &prefix)).unwrap_or_default()
+
+    let Some((id, _item)) = rest.split_once('[') else {
+        return runbook.block(rest).map(|block| step_paths(runbook, block, &prefix)).unwrap_or_default();
+    };
+    let Some(Uses::Include { runbook, inline: true, .. }) = runbook.step(id).map(|step| &step.uses) else {
+        return Vec::new();
+    };
+    prefix = format!("{prefix}{rest}/");
+    runbook.block(id).map(|block| step_paths(runbook, block, &prefix)).unwrap_or_default()
 }

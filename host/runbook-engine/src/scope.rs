@@ -133,9 +133,17 @@ impl<'a> Level<'a> {
         &self.prefix
     }
 
-    /// Returns the path of a step or block: its id after those of the including steps.
+    /// Returns the path of a step: its id after those of the including steps.
     pub(crate) fn path(&self, id: &str) -> String {
         format!("{}{id}", self.prefix)
+    }
+
+    /// Returns the path of a block. An item of a block with `for_each` is its own level, and has the level's path.
+    pub(crate) fn block_path(&self, block: &Block) -> String {
+        match self.item {
+            Some(_) => self.prefix.trim_end_matches('/').to_owned(),
+            None => self.path(&block.id),
+        }
     }
 
     pub(crate) fn instance(&self, step: &Step, host: Option<&str>, item: Option<&Item>) -> Instance {

@@ -305,7 +305,7 @@ impl<'run> StepRunner<'run> {
     /// Opens the step's block, if this is its first step that does any work.
     async fn open_block(&self, at: StepRef<'_, '_>) -> Result<(), JournalError> {
         let Some(block) = at.level.block_of(at.step) else { return Ok(()) };
-        let path = at.level.path(&block.id);
+        let path = at.level.block_path(block);
         if self.services.blocks.is_open(&path) {
             return Ok(());
         }

@@ -35,6 +35,16 @@ needs = ["a"]
 when = "steps.a.outputs.stdout == ''"
 with = { path = "/a", content = """
 {{ vars.a }}""" }
+[defaults]
+on = "cp"
+with."core/*".mode = "0600"
+[[step]]
+id = "c"
+for_each = ["x"]
+let.y = "{{ item }}{{ hosts.n1.name }}"
+[[step.do]]
+id = "d"
+require = { that = "vars.y != ''", else = "no" }
 "#;
 
 fn check(text: &str) {

@@ -184,6 +184,8 @@ fn sheet_step(number: usize, step: &Step, plan: StepPlan, header: &SheetHeader<'
         Uses::Include { runbook, file, .. } => runbook.description.clone().unwrap_or_else(|| format!("all of {file}")),
     };
 
+    let requirements =
+        step.require.iter().map(|it| format!("Stop if this applies: {}", (header.render)(&it.otherwise)));
     let manual = step.manual.as_deref().map(header.render);
     let condition = match (&step.when, &step.unless) {
         (Some(when), _) => Some(format!("only if {when}")),
@@ -197,7 +199,7 @@ fn sheet_step(number: usize, step: &Step, plan: StepPlan, header: &SheetHeader<'
         why: step.why.as_ref().map(|why| why.trim_end_matches('.').to_owned()),
         when: condition,
         ask: step.confirm.as_ref().map(|confirm| (header.render)(&confirm.text)),
-        manual: manual.into_iter().chain(plan.texts).collect(),
+        manual: requirements.chain(manual).chain(plan.texts).collect(),
         parts: plan.parts,
         notes: plan.notes.iter().map(|note| words::safe(note)).collect(),
         open: plan.open && step.manual.is_none(),

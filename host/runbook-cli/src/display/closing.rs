@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anstyle::Style;
+use runbook_engine::dropped::DROPPED;
 use runbook_model::event::{Instance, RunOutcome, StepOutcome, Verb};
 use runbook_model::words::{self, count, safe};
 
 use super::names::{self, distinct, grouped};
 use super::recap::{EndedInstance, Obstacle, Recap};
-use super::shorten::{self, DROPPED, Ending};
+use super::shorten::{self, Ending};
 use super::style::{Signs, Styles};
 use super::wrap::{USUAL_COLUMNS, Width};
 

@@ -3,13 +3,11 @@
 //! Records give their reasons only as text. A reason that isn't recognised here is shown in full, so a reworded one
 //! makes the output longer, and hides nothing.
 
+use runbook_engine::dropped::DROPPED;
 use runbook_engine::follow_ups::NOT_DUE;
 use runbook_model::call::{Call, KubeWrite, Request, SshWrite, WriteOp};
 use runbook_model::event::StepOutcome;
 use runbook_model::words::{count, safe};
-
-/// The beginning of the reason of an instance that `on_failure = "drop"` has left out.
-pub(super) const DROPPED: &str = "dropped: ";
 
 /// The beginning of the reason of a failure that `on_failure = "accept"` has turned into "unchanged".
 const ACCEPTED: &str = "the answer is `";

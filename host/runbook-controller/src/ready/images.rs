@@ -49,9 +49,13 @@ impl NamedImages {
         let mut named = Self::default();
         for step in session.steps_that_may_run() {
             named.add(session, &step.id, step, Some(&scope));
-            if let Uses::Include { runbook, .. } = &step.uses {
-                // An included runbook has its own inputs, so this scope doesn't apply to it.
-                walk(runbook, &mut |inner| named.add(session, &step.id, inner, None));
+            let Uses::Include { runbook, inline, .. } = &step.uses else { continue };
+            for inner in &runbook.steps {
+                // An included runbook has its own inputs, so this scope only applies to the steps of a block.
+                named.add(session, &step.id, inner, Some(&scope).filter(|_| *inline));
+                if let Uses::Include { runbook, .. } = &inner.uses {
+                    walk(runbook, &mut |included| named.add(session, &step.id, included, None));
+                }
             }
         }
         named

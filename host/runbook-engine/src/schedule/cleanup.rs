@@ -28,7 +28,7 @@ impl Scheduler<'_> {
         let steps = step_paths(level.runbook, block, level.prefix());
         let of_block = |instance: &Instance| steps.iter().any(|step| instance.is_of(step));
         let mut waiting: Vec<_> = lock(waiting).extract_if(.., |it| of_block(it.broker.instance())).collect();
-        let path = level.path(&block.id);
+        let path = level.block_path(block);
         if self.is_plan() || !self.services.blocks.is_open(&path) {
             self.run_deferred(waiting, &|_| false).await?;
             return Ok(StepOutcome::Skipped);

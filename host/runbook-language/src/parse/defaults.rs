@@ -2,6 +2,9 @@
 //!
 //! A step only gets a default that it can use, so a default never makes a step invalid that is valid without it.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
 use runbook_model::manifest::{Action, Need};
 
 use crate::diagnostic::{Diagnostic, name_help};
@@ -66,13 +69,13 @@ impl<'d> NearestFirst<'d> {
 
     /// Returns the default inputs of an action, in the order of their precedence.
     fn inputs(&self, uses: &str, action: &Action) -> Vec<&'d Entry> {
-        let plugin = uses.split_once('/').map_or(uses, |(plugin, _)| plugin);
-        let patterns = [uses, &format!("{plugin}/*"), "*"];
-
         let mut inputs = Vec::new();
         for defaults in self.all() {
-            let tables = patterns.iter().filter_map(|pattern| defaults.with.iter().find(|table| table.key == *pattern));
-            inputs.extend(tables.flat_map(|table| &table.value).filter(|input| has_input(action, &input.key)));
+            let mut tables: Vec<_> = defaults.with.iter().filter(|table| matches(&table.key, uses)).collect();
+            tables.sort_by_key(|table| (table.key.ends_with('*'), Reverse(table.key.len())));
+            inputs.extend(
+                tables.into_iter().flat_map(|table| &table.value).filter(|input| has_input(action, &input.key)),
+            );
         }
         inputs
     }
@@ -112,6 +115,11 @@ pub(super) fn is_about_one_host(step: &Step) -> bool {
         "steps" => matches!(reference.key(1), Some("outputs" | "outcome_here")),
         root => root == "host",
     })
+}
+
+/// True if a name equals a pattern, or begins with what comes before its final `*`.
+fn matches(pattern: &str, name: &str) -> bool {
+    pattern.strip_suffix('*').map_or(pattern == name, |start| name.starts_with(start))
 }
 
 fn has_input(action: &Action, name: &str) -> bool {
@@ -158,11 +166,11 @@ fn matching_actions<'c>(
             format!("there is no plugin `{plugin}`"),
         )
         .maybe_help(name_help(plugin, "plugins", plugins.iter().map(String::as_str))),
-        Some((plugin, "*")) => return Some(catalog.manifest(plugin)?.actions.iter().collect()),
         Some((plugin, name)) => {
             let manifest = catalog.manifest(plugin)?;
-            if let Some(action) = manifest.action(name) {
-                return Some(vec![action]);
+            let actions: Vec<&Action> = manifest.actions.iter().filter(|action| matches(name, &action.name)).collect();
+            if !actions.is_empty() {
+                return Some(actions);
             }
             Diagnostic::error("unknown-action", format!("the plugin `{plugin}` has no action `{name}`"))
                 .maybe_help(name_help(name, "actions", manifest.actions.iter().map(|action| action.name.as_str())))
@@ -175,7 +183,7 @@ fn matching_actions<'c>(
 fn check_inputs(r: &Reporter<'_>, table: &Entry<Vec<Entry>>, actions: &[&Action]) {
     for input in table.value.iter().filter(|input| !actions.iter().any(|action| has_input(action, &input.key))) {
         let known = actions.iter().filter_map(|action| action.inputs.get("properties")?.as_object());
-        let known: std::collections::BTreeSet<&str> = known.flat_map(|it| it.keys().map(String::as_str)).collect();
+        let known: BTreeSet<&str> = known.flat_map(|it| it.keys().map(String::as_str)).collect();
         let message = format!("no action that matches `{}` has the input `{}`", table.key, input.key);
         let diagnostic = Diagnostic::error("unknown-input", message);
         r.report(&input.key_span, diagnostic.maybe_help(name_help(&input.key, "inputs", known)));

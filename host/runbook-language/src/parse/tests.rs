@@ -328,9 +328,15 @@ fn the_schema_accepts_what_the_parser_accepts() {
     let errors: Vec<String> =
         validator.iter_errors(&json!(value)).map(|e| format!("{e} at {}", e.instance_path())).collect();
     assert_eq!(errors, Vec::<String>::new());
+    let short: toml::Value = toml::from_str(include_str!("../../../../tests/ui/good-short.toml")).expect("TOML");
+    let errors: Vec<String> = validator.iter_errors(&json!(short)).map(|e| e.to_string()).collect();
+    assert_eq!(errors, Vec::<String>::new());
+
     for wrong in [
         "[[step]]\nid = \"a\"\nuses = \"core/file\"\non = \"cp\"\nwith = { path = \"relative\", contents = \"x\" }\n",
-        "[[step]]\nid = \"a\"\nuses = \"core/file\"\non = \"cp\"\n",
+        "[[step]]\nid = \"a\"\non = \"cp\"\n",
+        "[[step]]\nid = \"a\"\nrequire = { that = \"true\" }\n",
+        "[[step]]\nid = \"a\"\nlet.b = 1\n[defaults]\non_failure = \"accept\"\n",
         "[[step]]\nid = \"a-b\"\nuses = \"core/file\"\non = \"cp\"\nwith = { path = \"/a\", content = \"x\" }\n",
         "[[step]]\nid = \"a\"\nuses = \"core/file\"\non = \"cp\"\ncluster = \"home\"\nwith = { path = \"/a\", content = \"x\" }\n",
     ] {

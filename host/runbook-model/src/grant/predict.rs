@@ -9,8 +9,8 @@ use crate::grant::Allow;
 use crate::manifest::{Action, Pattern, Power};
 
 /// The advice for a step that is denied because its inputs are computed.
-pub(super) const COMPUTED_INPUT_ADVICE: &str = "write `allow = \"asked\"` into the step, or name it there: \
-    `allow = [{ call = \"files.write\", path = \"/srv/**\" }]`";
+pub(super) const COMPUTED_INPUT_ADVICE: &str = "write `trusted = true` into the step that has the output, \
+    or `allow = \"asked\"` into this one, or name it here: `allow = [{ call = \"files.write\", path = \"/srv/**\" }]`";
 
 /// The powers that change something.
 const WRITE_POWERS: [Power; 10] = [

@@ -137,11 +137,14 @@ stdout = "@{deb {name}}"
 struct Profile {
     /// The names of their hosts.
     hosts: &'static [&'static str],
+    /// Their tables besides hosts, clusters and steps.
+    tables: &'static str,
     /// Generates a step from the earlier steps, the step's first lines, and a path, which may be a template.
     step: fn(&mut Rng, &[String], &str, &str) -> String,
 }
 
-const PLAIN: Profile = Profile { hosts: &["n1"], step: |rng, _, head, path| format!("{head}{}\n", rng.step(path)) };
+const PLAIN: Profile =
+    Profile { hosts: &["n1"], tables: "", step: |rng, _, head, path| format!("{head}{}\n", rng.step(path)) };
 
 /// A SplitMix64 random number generator.
 struct Rng(u64);
@@ -279,7 +282,7 @@ impl Rng {
         for (number, host) in (1..).zip(profile.hosts) {
             let _ = writeln!(runbook, "[hosts.{host}]\naddress = \"192.0.2.{number}\"");
         }
-        runbook + "[clusters.home]\nkubeconfig = \"kubeconfig\"\n" + &steps.concat()
+        runbook + "[clusters.home]\nkubeconfig = \"kubeconfig\"\n" + profile.tables + &steps.concat()
     }
 }
 
@@ -304,19 +307,21 @@ async fn check_seed(profile: Profile, seed: u64, harness: &Harness, catalog: &Gr
     Some(format!("seed {seed}: {what}\n\n{described}\n{runbook}"))
 }
 
+/// Blocks only have file steps, because the world doesn't simulate the commands that undo other steps.
+fn is_of_files(step: &str) -> bool {
+    ["core/directory", "core/file", "core/link", "core/line", "core/absent"].iter().any(|uses| step.contains(uses))
+}
+
 /// Some steps are in blocks, most of which are undone if one of their steps fails.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_plan_says_comes_true_in_blocks() {
-    // Blocks only have file steps, because the world doesn't simulate the commands that undo other steps.
-    const OF_FILES: [&str; 5] = ["core/directory", "core/file", "core/link", "core/line", "core/absent"];
     fn step(rng: &mut Rng, above: &[String], head: &str, path: &str) -> String {
         let goes_on = above.last().is_some_and(|last| last.contains("[[step.do]]"));
         let is_inside = goes_on != rng.once_in(3);
         if !is_inside {
             return format!("{head}{}\n", rng.step(path));
         }
-        let is_of_files = |step: &String| OF_FILES.iter().any(|uses| step.contains(uses));
-        let step = std::iter::repeat_with(|| rng.step(path)).find(is_of_files).expect("many are");
+        let step = std::iter::repeat_with(|| rng.step(path)).find(|step| is_of_files(step)).expect("many are");
         let inner = format!("{}{step}\n", head.replace("[[step]]", "[[step.do]]"));
         if goes_on {
             return inner;
@@ -352,6 +357,69 @@ async fn comes_true(profile: Profile, seeds: u64) {
     assert!(wrong.is_empty(), "{} of {seeds}:\n{shown}", wrong.len());
 }
 
+/// Steps take their hosts and inputs from defaults, their paths from `let`, and have requirements.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_a_plan_says_comes_true_with_defaults_and_requirements() {
+    fn step(rng: &mut Rng, above: &[String], head: &str, path: &str) -> String {
+        let (number, mut keys, mut path) = (above.len(), String::new(), path.to_owned());
+        if !path.contains("item") && rng.once_in(2) {
+            // Through the outcome of a trusted step, the path counts as computed.
+            let condition = if number > 0 { " if steps.s0.outcome else ''" } else { "" };
+            let _ = writeln!(keys, "let.p{number} = \"{{{{ '{path}'{condition} }}}}\"");
+            path = format!("{{{{ vars.p{number} }}}}");
+        }
+        if number > 0 && rng.once_in(4) {
+            let (before, outcome) = (rng.roll(number), rng.of(&["changed", "unchanged", "skipped"]));
+            let that = format!("steps.s{before}.outcome != '{outcome}'");
+            let _ = writeln!(keys, "require = {{ that = \"{that}\", else = \"{{{{ hosts.n1.address }}}}\" }}");
+        }
+        if !keys.is_empty() && number > 0 && rng.once_in(5) {
+            return format!("{head}{keys}");
+        }
+        let trusted = if number == 0 { "trusted = true\n" } else { "" };
+        format!(
+            "{head}{keys}{trusted}{}\n",
+            rng.step(&path).replace("on = \"n1\"\n", "").replace("cluster = \"home\"\n", "")
+        )
+    }
+    let tables = "[inputs]\nmode = \"0750\"\n[defaults]\non = \"n1\"\ncluster = \"home\"\ntimeout = \"1h\"\n\
+                  with.\"core/dir*\".mode = \"{{ inputs.mode }}\"\n";
+    comes_true(Profile { step, tables, ..PLAIN }, SEEDS_OF_OTHERS).await;
+}
+
+/// A host on which a step fails is dropped, and the other one goes on.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_a_plan_says_comes_true_with_drops() {
+    fn step(rng: &mut Rng, _: &[String], head: &str, path: &str) -> String {
+        format!("{head}{}\n", rng.step(path).replace("on = \"n1\"\n", ""))
+    }
+    let tables = "[defaults]\non = [\"n1\", \"n2\"]\non_failure = \"drop\"\n";
+    comes_true(Profile { hosts: &["n1", "n2"], tables, step }, SEEDS_OF_OTHERS).await;
+}
+
+/// Some steps are blocks that run for each of two paths.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_a_plan_says_comes_true_in_loops() {
+    fn step(rng: &mut Rng, above: &[String], head: &str, path: &str) -> String {
+        if head.contains("for_each") || rng.once_in(2) {
+            return format!("{head}{}\n", rng.step(path));
+        }
+        // Items that run side by side must not interfere, so their paths are in different folders.
+        let (first, second) = (rng.of(&["/srv/a", "/srv/a/x"]), rng.of(&["/srv/b", "/srv/b/x"]));
+        let (parallel, on_failure) = (1 + rng.roll(2), rng.of(&["undo", "drop", "release"]));
+        let mut block = format!(
+            "{head}for_each = [\"{first}\", \"{second}\"]\nparallel = {parallel}\non_failure = \"{on_failure}\"\n"
+        );
+        for number in 0..=rng.roll(3) {
+            let is_independent = |step: &String| is_of_files(step) && !step.contains("core/link");
+            let step = std::iter::repeat_with(|| rng.step("{{ item }}")).find(is_independent).expect("many are");
+            let _ = writeln!(block, "[[step.do]]\nid = \"s{}_{number}\"\n{step}", above.len());
+        }
+        block
+    }
+    comes_true(Profile { step, ..PLAIN }, SEEDS_OF_OTHERS).await;
+}
+
 /// Some steps run on another machine, or on both at once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_plan_says_comes_true_on_several_hosts() {
@@ -360,7 +428,7 @@ async fn what_a_plan_says_comes_true_on_several_hosts() {
         let step = rng.step(path).replace("on = \"n1\"", &format!("on = {on}"));
         format!("{head}{step}\n")
     }
-    comes_true(Profile { hosts: &["n1", "n2"], step }, SEEDS_OF_OTHERS).await;
+    comes_true(Profile { hosts: &["n1", "n2"], step, ..PLAIN }, SEEDS_OF_OTHERS).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,0 +1,1 @@
+echo "${HOME}" {{ not_an_expression }}
