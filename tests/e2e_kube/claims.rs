@@ -45,9 +45,7 @@ impl House {
         lab.host("h1").machine().put("/etc/machine-id", id + "\n", 0o444);
         install_restic(lab.host("h1"));
         create_restic_repository(&lab.host("h1").path("/srv/restic"), "correct-horse");
-        for file in
-            ["claims-save.toml", "claims-save/namespace.toml", "claims-restore.toml", "claims-restore/claim.toml"]
-        {
+        for file in ["claims-save.toml", "claims-restore.toml"] {
             bench.env.write(file, std::fs::read(tests_dir().join("../runbooks").join(file)).expect("it is shipped"));
         }
         let house = Self { bench, lab };
@@ -72,6 +70,18 @@ impl House {
         let args = args.iter().map(|arg| arg.replace("${NAMESPACE}", self.bench.cluster.namespace()));
         let args: Vec<String> = args.collect();
         self.bench.env.run(&args.iter().map(String::as_str).collect::<Vec<_>>()).nowhere("correct-horse")
+    }
+
+    /// Runs restic on the node, and returns what it prints.
+    fn restic(&self, args: &str) -> String {
+        let script = format!("RESTIC_PASSWORD=correct-horse restic -r /srv/restic {args}");
+        String::from_utf8_lossy(&self.lab.host("h1").run(&["sh", "-c", &script]).stdout).into_owned()
+    }
+
+    /// Returns the generation of the app, which grows whenever it is scaled.
+    fn generation(&self) -> u64 {
+        let app = self.bench.cluster.get("deployment/chime").expect("the app exists");
+        app["metadata"]["generation"].as_u64().expect("a Deployment has a generation")
     }
 
     /// The app runs, and reads this from its claim.
@@ -108,10 +118,14 @@ fn what_an_app_wrote_comes_back() {
         "rm -r /srv/www /srv/chime.mp3; echo broken > /srv/today",
     ]);
     let restore = ["exec", "claims-restore.toml", "--var", "claim=${NAMESPACE}/chime", "--abandon"];
+    // The app isn't stopped without an answer.
+    let generation = house.generation();
+    house.run(&[&restore[..], &["--approve", "restored=${NAMESPACE}/chime"]].concat()).code(2).stderr_has("stopped");
+    assert_eq!(house.generation(), generation);
     // What is there is newer, and stays without a typed yes. The app runs again.
-    house.run(&[&restore[..], &["--approve", "claim/restored=yes"]].concat()).code(6);
+    house.run(&[&restore[..], &["--approve", "stopped", "--approve", "restored=yes"]].concat()).code(6);
     house.serves("broken\n");
-    house.run(&[&restore[..], &["--approve", "claim/restored=${NAMESPACE}/chime"]].concat()).ok();
+    house.run(&[&restore[..], &["--approve", "stopped", "--approve", "restored=${NAMESPACE}/chime"]].concat()).ok();
     house.serves("ding\n");
     assert_eq!(was.differences(&Tree::of(house.bench.volume("old"))), Vec::<String>::new());
     let aside = std::fs::read_dir(cluster.root()).expect("it is there").filter_map(Result::ok);
@@ -138,9 +152,7 @@ fn a_claim_that_is_not_in_a_folder_of_a_known_node_is_refused() {
 
     // The other one is saved nevertheless.
     house.run(&["exec", "claims-save.toml"]).code(1).stderr_has(&films);
-    let saved =
-        house.lab.host("h1").run(&["sh", "-c", "RESTIC_PASSWORD=correct-horse restic -r /srv/restic snapshots"]);
-    let saved = String::from_utf8_lossy(&saved.stdout).into_owned();
+    let saved = house.restic("snapshots");
     assert!(saved.contains(&format!("{}.chime", cluster.namespace())) && !saved.contains("films"), "{saved}");
     house.run(&["exec", "claims-save.toml", "--abandon", "--var", "except=[\"${NAMESPACE}/films\"]"]).ok();
     house.run(&["plan", "claims-restore.toml", "--var", "claim=${NAMESPACE}/films"]).code(1).stdout_has(&films);
@@ -184,9 +196,8 @@ fn a_claim_that_was_made_anew_gets_its_data() {
     cluster.kubectl(&["exec", "db-0", "--", "sh", "-c", "echo rows > /srv/table"]);
     house.run(&["exec", "claims-save.toml"]).ok();
     let name = format!("{}.data-db-0", cluster.namespace());
-    let list = format!("RESTIC_PASSWORD=correct-horse restic -r /srv/restic snapshots --json --host {name}");
-    let list = house.lab.host("h1").run(&["sh", "-c", &list]).stdout;
-    let list: serde_json::Value = serde_json::from_slice(&list).expect("restic lists its snapshots");
+    let list = house.restic(&format!("snapshots --json --host {name}"));
+    let list: serde_json::Value = serde_json::from_str(&list).expect("restic lists its snapshots");
     let good = format!("snapshot={}", list[0]["short_id"].as_str().expect("it made one"));
     cluster.kubectl(&["delete", "statefulset/db", "pvc/data-db-0"]);
 
@@ -239,19 +250,68 @@ fn claims_that_fail_do_not_keep_the_others_from_being_saved() {
         std::fs::write(cluster.root().join(claim).join("file"), claim).expect("it was just made");
     }
     house.run(&["exec", "claims-save.toml"]).code(1).stderr_has("a-missing");
-    let restic = |args: &str| {
-        let output = house.lab.host("h1").run(&[
-            "sh",
-            "-c",
-            &format!("RESTIC_PASSWORD=correct-horse restic -r /srv/restic {args}"),
-        ]);
-        String::from_utf8_lossy(&output.stdout).into_owned()
-    };
     for claim in ["fields", "labels"] {
         let file = cluster.root().join(claim).join("file");
-        assert_eq!(restic(&format!("dump --host {}.{claim} latest {}", cluster.namespace(), file.display())), claim);
+        assert_eq!(
+            house.restic(&format!("dump --host {}.{claim} latest {}", cluster.namespace(), file.display())),
+            claim
+        );
     }
-    let saved = restic("snapshots");
+    let saved = house.restic("snapshots");
     assert!(saved.contains(".chime") && !saved.contains("b-away"), "{saved}");
     house.bench.settle();
+}
+
+/// A PVC that no volume will ever be bound to.
+const PENDING: &str = r#"
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: waiting, namespace: "${NAMESPACE}"}
+spec: {storageClassName: "", volumeName: "${NAMESPACE}-none", accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
+"#;
+
+#[test]
+fn whatever_is_not_saved_is_named() {
+    let house = House::new();
+    let cluster = &house.bench.cluster;
+    let snapshots = || house.restic("snapshots").matches(&format!("{}.chime", cluster.namespace())).count();
+    cluster.apply_text(PENDING);
+    let out = house.run(&["exec", "claims-save.toml"]).ok();
+    assert!(format!("{out}").contains(&format!("{}/waiting is left out", cluster.namespace())), "{out}");
+    assert_eq!(snapshots(), 1);
+
+    // A misspelt exception fails the run, but costs no backup.
+    house
+        .run(&["exec", "claims-save.toml", "--var", "except=[\"${NAMESPACE}/chmie\"]"])
+        .code(1)
+        .stderr_has(&format!("{}/chmie", cluster.namespace()));
+    assert_eq!(snapshots(), 2);
+
+    cluster.kubectl(&["delete", "deployment/chime", "pvc/chime", "pvc/waiting"]);
+    house.run(&["exec", "claims-save.toml", "--abandon"]).code(1).stderr_has("there is no PVC that can be saved");
+}
+
+#[test]
+fn no_app_is_stopped_if_none_of_its_nodes_is_left() {
+    let house = House::new();
+    let cluster = &house.bench.cluster;
+    let generation = house.generation();
+    house.lab.host("h1").machine().put("/etc/machine-id", "another\n", 0o444);
+    house.run(&["exec", "claims-save.toml"]).code(1).stderr_has("isn't the machine that the cluster calls");
+    assert_eq!(house.generation(), generation);
+
+    // Neither this node nor its host has a machine ID.
+    house.hosts("blank");
+    house.lab.host("h1").machine().put("/etc/machine-id", "", 0o444);
+    std::fs::write(house.bench.volume("new1").join("file"), "data").expect("our own folder");
+    cluster.apply_text("apiVersion: v1\nkind: Node\nmetadata: {name: blank, labels: {test: '${NAMESPACE}'}}");
+    let term = "{matchFields: [{key: metadata.name, operator: In, values: [blank]}]}";
+    cluster.apply_text(&PINNED.replace("CLAIM", "new1").replace("TERM", term));
+    cluster.wait_for("pvc/new1", "is bound", |claim| claim["status"]["phase"] == "Bound");
+    house
+        .run(&["exec", "claims-save.toml", "--abandon", "--var", "except=[\"${NAMESPACE}/chime\"]"])
+        .code(1)
+        .stderr_has("blank has no machine ID");
+    let saved = house.restic("snapshots");
+    assert!(!saved.contains(cluster.namespace()), "{saved}");
 }

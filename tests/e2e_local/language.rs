@@ -20,6 +20,26 @@ fn names(dir: &PathBuf) -> Vec<String> {
 }
 
 #[test]
+fn a_host_without_an_address_can_be_used_as_a_whole() {
+    let env = TestEnv::new();
+    let steps = r#"
+[hosts.node1]
+transport = "local"
+labels = ["nodes"]
+
+[[step]]
+id = "folders"
+uses = "core/directory"
+on = "here"
+for_each = "{{ hosts('nodes') }}"
+with.path = "TOP/{{ item.name }}"
+"#;
+    env.write("x.toml", local(&steps.replace("TOP", &env.dir().display().to_string())));
+    env.run(&["exec", "x.toml"]).ok();
+    assert!(env.dir().join("node1").is_dir());
+}
+
+#[test]
 fn a_step_for_each_element_in_order_until_one_fails() {
     let (env, scratch) = world(
         r#"

@@ -112,6 +112,9 @@ pub(crate) struct Restore {
     /// "postgres://db2/a" }.
     #[input(default)]
     pub(crate) into: BTreeMap<String, String>,
+    /// Instead of `into`, if only one folder or file is restored: its place, wherever it was saved from.
+    #[input(pattern = "^/")]
+    pub(crate) to: Option<String>,
     /// What to do with existing data. By default, they're moved aside, and the step needs a `confirm` with `type`.
     pub(crate) existing: Option<Existing>,
     /// To restore the same snapshot once more, give any word that you haven't used here before.

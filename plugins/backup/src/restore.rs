@@ -38,7 +38,7 @@ struct Place<'a> {
 
 impl<'a> Place<'a> {
     fn target(&self, item: &Item) -> String {
-        self.input.into.get(&item.name).cloned().unwrap_or_else(|| item.name.clone())
+        self.input.to.as_ref().or_else(|| self.input.into.get(&item.name)).unwrap_or(&item.name).clone()
     }
 
     /// What a look at its place depends on.
@@ -84,6 +84,7 @@ pub(crate) fn converge(input: Restore) -> Result<Restored> {
     if let Some(wrong) = input.into.keys().find(|name| !items.iter().any(|item| item.name == **name)) {
         invalid!("into: {wrong} is not among what is restored");
     }
+    check_to(&input, &items)?;
     let place = Place { machine: &machine, input: &input, snapshot: &snapshot };
     let states = place.state("states", &items.iter().collect::<Vec<_>>()).observe().if_known()?;
     let states = match states {
@@ -149,6 +150,19 @@ pub(crate) fn converge(input: Restore) -> Result<Restored> {
     Ok(Restored { snapshot: snapshot.id, time: snapshot.time, restored, kept })
 }
 
+/// Fails if `to` is given, and it isn't clear what goes there.
+fn check_to(input: &Restore, items: &[Item]) -> Result<()> {
+    let Some(to) = &input.to else { return Ok(()) };
+    if !input.into.is_empty() {
+        invalid!("give `to` or `into`, not both");
+    }
+    if !matches!(items, [only] if only.kind == "path") {
+        let names: Vec<String> = items.iter().map(Item::said).collect();
+        invalid!("`to` takes one folder or file, but this would restore [{}]: use `paths` or `into`", names.join(", "));
+    }
+    check("to", std::slice::from_ref(to))
+}
+
 #[cfg(test)]
 mod tests {
     use std::fs::{self, Permissions};
@@ -156,6 +170,24 @@ mod tests {
     use std::process::Command;
 
     use super::*;
+
+    #[test]
+    fn to_takes_exactly_one_folder() {
+        let checked = |into: Value, items: &[(&str, &str)]| {
+            let input = json!({ "repository": "/r", "password": "p", "name": "n", "to": "/new", "into": into });
+            let item = |&(kind, name): &(&str, &str)| Item {
+                kind: kind.to_owned(),
+                name: name.to_owned(),
+                place: name.to_owned(),
+                options: Vec::new(),
+            };
+            check_to(&serde_json::from_value(input).unwrap(), &items.iter().map(item).collect::<Vec<_>>())
+        };
+        assert_eq!(checked(json!({}), &[("path", "/old")]), Ok(()));
+        assert!(checked(json!({}), &[("path", "/a"), ("path", "/b")]).unwrap_err().message().contains("[/a, /b]"));
+        assert!(checked(json!({}), &[("volume", "db")]).is_err() && checked(json!({}), &[]).is_err());
+        assert!(checked(json!({ "/old": "/x" }), &[("path", "/old")]).unwrap_err().message().contains("not both"));
+    }
 
     #[test]
     fn a_folder_that_stays_gets_the_saved_mode_exactly() {

@@ -203,12 +203,12 @@ pub(crate) fn shell(script: String) -> Vec<String> {
 /// Runs a script in the first shell that has `set -o pipefail`.
 const PIPEFAIL: &str = include_str!("../scripts/pipefail.sh");
 
-fn shell_with_pipefail(script: String) -> Vec<String> {
+pub(crate) fn shell_with_pipefail(script: String) -> Vec<String> {
     vec!["sh".to_owned(), "-c".to_owned(), PIPEFAIL.to_owned(), "pipefail".to_owned(), script]
 }
 
 /// Fails if the host has no such shell. Otherwise, `unless` or `exit_codes` could take that for the answer of a script.
-fn require_pipefail() -> Result<()> {
+pub(crate) fn require_pipefail() -> Result<()> {
     let machine = Machine::target("host")?;
     let probe = machine.cmd(shell_with_pipefail(":".to_owned())).reads(["package"]).observe().if_known()?;
     match probe.filter(|output| !output.success()) {

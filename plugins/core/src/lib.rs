@@ -5,6 +5,7 @@
 mod apt;
 mod assert;
 mod command;
+mod command_probe;
 mod confirmed;
 mod copy;
 mod download;
@@ -81,5 +82,6 @@ runbook_sdk::plugin! {
         "kube-look" => kube_look::converge;
         "kube-absent" => kube_absent::converge;
         "secret" => secret::converge;
+        "probe" => command_probe::converge;
     }
 }

@@ -5,10 +5,14 @@
 //! - `look`: what is there, seen through a pod;
 //! - `seed`: what is to be done, and doing it;
 //! - `verify`: whether it worked;
-//! - `locate`, `writers`: where the data of PVCs are, and who writes to them.
+//! - `locate`, `writers`: where the data of PVCs are, and who writes to them;
+//! - `located`: the outputs of `locate`, arranged for the loops of a runbook;
+//! - `check_node`: whether a host is the node of its name.
 
+mod check_node;
 mod input;
 mod locate;
+mod located;
 mod look;
 mod pod;
 mod seed;
@@ -22,5 +26,6 @@ runbook_sdk::plugin! {
     actions: {
         "seed" => seed::converge, verify verify::verify;
         "locate" => locate::converge;
+        "check-node" => check_node::converge;
     }
 }

@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_sdk::placement::{self, NoNode};
 use runbook_sdk::prelude::*;
+use serde_json::Map;
 
+use crate::located::{Found, Located};
 use crate::users::{items, text};
-use crate::writers::{Writer, writers};
+use crate::writers::{Workload, Writer, writers};
 
 /// The fields of a volume's `spec` that aren't its source.
 const NO_SOURCE: [&str; 9] = [
@@ -32,16 +34,24 @@ pub(crate) struct Wanted {
     except: Vec<String>,
     /// Names of the nodes that the runbook can log in to. A PVC on any other node is refused. By default, all nodes.
     nodes: Option<Vec<String>>,
+    /// Instead of `nodes`: these hosts, as `hosts("LABEL")` gives them. Only their names are used.
+    #[input(secret)] // The vars of a host may hold secrets.
+    hosts: Option<Vec<Map<String, Value>>>,
 }
 
-/// What later steps can refer to.
-#[derive(Output, Default)]
-pub(crate) struct Located {
-    /// The PVCs that can be copied from a node's disk. Each has `namespace`, `name`, `created`, `node`, the node's `machine_id`, `path`,
-    /// and `workloads`: what to scale to 0 for it, each as KIND/NAMESPACE/NAME.
-    claims: Vec<Value>,
-    /// A sentence for each of the other PVCs, with the reason.
-    refused: Vec<String>,
+impl Wanted {
+    /// Returns the names of the nodes that the runbook can log in to, or `None` for all.
+    fn known_nodes(&self) -> Result<Option<Vec<String>>> {
+        let Some(hosts) = &self.hosts else { return Ok(self.nodes.clone()) };
+        if self.nodes.is_some() {
+            invalid!("give `nodes` or `hosts`, not both");
+        }
+        let names = hosts.iter().map(|host| match host.get("name").and_then(Value::as_str) {
+            Some(name) => Ok(name.to_owned()),
+            None => invalid!("hosts: one of them has no `name`"),
+        });
+        names.collect::<Result<_>>().map(Some)
+    }
 }
 
 /// The objects that decide where PVCs are.
@@ -54,6 +64,7 @@ struct Surroundings<'a> {
 }
 
 pub(crate) fn converge(wanted: Wanted) -> Result<Located> {
+    let known_nodes = wanted.known_nodes()?;
     let cluster = Cluster::target()?;
     let claims: Vec<Value> = match wanted.claim.as_deref().and_then(|claim| claim.split_once('/')) {
         Some((namespace, name)) => {
@@ -63,11 +74,23 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Located> {
     };
     let volumes: Vec<Value> = cluster.list(&Selector::new("PersistentVolume"))?;
     let nodes: Vec<Value> = cluster.list(&Selector::new("Node"))?;
-    let mut namespaces: BTreeMap<&str, Vec<&Value>> = BTreeMap::new();
-    for claim in claims.iter().filter(|claim| has_data(claim) && !wanted.except.contains(&key(claim))) {
-        namespaces.entry(text(claim, "/metadata/namespace")).or_default().push(claim);
-    }
+
     let mut located = Located::default();
+    if wanted.claim.is_none() {
+        let exists = |name: &String| claims.iter().any(|claim| key(claim) == *name);
+        located.unmatched = wanted.except.iter().filter(|name| !exists(name)).cloned().collect();
+    }
+    let mut namespaces: BTreeMap<&str, Vec<&Value>> = BTreeMap::new();
+    for claim in claims.iter().filter(|claim| !wanted.except.contains(&key(claim))) {
+        match reason_to_leave_out(claim) {
+            Some(why) => located.left_out.push(format!("{} is left out: {why}", key(claim))),
+            None => namespaces.entry(text(claim, "/metadata/namespace")).or_default().push(claim),
+        }
+    }
+    for sentence in &located.left_out {
+        warn!("{sentence}");
+    }
+
     for (namespace, claims) in namespaces {
         let writers = match writers(&cluster, namespace) {
             Ok(writers) => writers,
@@ -78,13 +101,15 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Located> {
             Err(error) => return Err(error),
         };
         let around =
-            Surroundings { volumes: &volumes, nodes: &nodes, writers: &writers, known_nodes: wanted.nodes.as_deref() };
+            Surroundings { volumes: &volumes, nodes: &nodes, writers: &writers, known_nodes: known_nodes.as_deref() };
+        let mut found = Vec::new();
         for claim in claims {
             match around.locate(claim) {
-                Ok(found) => located.claims.push(found),
+                Ok(one) => found.push(one),
                 Err(why) => located.refused.push(format!("{} {why}", key(claim))),
             }
         }
+        located.add_namespace(namespace, &found);
     }
     Ok(located)
 }
@@ -93,16 +118,22 @@ fn key(claim: &Value) -> String {
     format!("{}/{}", text(claim, "/metadata/namespace"), text(claim, "/metadata/name"))
 }
 
-/// False for a PVC that has never had a volume, is being deleted, or goes with its pod.
-fn has_data(claim: &Value) -> bool {
-    matches!(text(claim, "/status/phase"), "Bound" | "Lost")
-        && claim["metadata"]["deletionTimestamp"].is_null()
-        && !items(claim, "/metadata/ownerReferences").iter().any(|owner| owner["kind"] == "Pod")
+/// Returns why a PVC has no data that are meant to last, if that is so.
+fn reason_to_leave_out(claim: &Value) -> Option<&'static str> {
+    if !matches!(text(claim, "/status/phase"), "Bound" | "Lost") {
+        Some("it is Pending, and has no volume yet")
+    } else if !claim["metadata"]["deletionTimestamp"].is_null() {
+        Some("it is being deleted")
+    } else if items(claim, "/metadata/ownerReferences").iter().any(|owner| owner["kind"] == "Pod") {
+        Some("it is deleted with its pod")
+    } else {
+        None
+    }
 }
 
 impl Surroundings<'_> {
     /// The error completes a sentence that begins with the PVC.
-    fn locate(&self, claim: &Value) -> Result<Value, String> {
+    fn locate(&self, claim: &Value) -> Result<Found, String> {
         let volume = self.volumes.iter().find(|volume| volume["metadata"]["name"] == claim["spec"]["volumeName"]);
         let Some(volume) = volume.filter(|_| claim["status"]["phase"] == "Bound") else {
             return Err(format!("has lost its volume {}", text(claim, "/spec/volumeName")));
@@ -129,14 +160,18 @@ impl Surroundings<'_> {
         if self.is_silent(name) {
             return Err(format!("is on {name}, which doesn't answer the cluster"));
         }
-        Ok(json!({
-            "namespace": claim["metadata"]["namespace"], "name": claim["metadata"]["name"], "created": text(claim, "/metadata/creationTimestamp"),
-            "node": name, "machine_id": text(node, "/status/nodeInfo/machineID"), "path": path, "workloads": self.workloads(&own)?,
-        }))
+        Ok(Found {
+            name: text(claim, "/metadata/name").to_owned(),
+            created: text(claim, "/metadata/creationTimestamp").to_owned(),
+            node: name.to_owned(),
+            machine_id: text(node, "/status/nodeInfo/machineID").to_owned(),
+            path: path.to_owned(),
+            workloads: self.workloads(&own)?,
+        })
     }
 
     /// Returns the workloads of these pods, if scaling them to 0 would end all their pods.
-    fn workloads<'w>(&self, own: &[&'w Writer]) -> Result<BTreeSet<&'w str>, String> {
+    fn workloads(&self, own: &[&Writer]) -> Result<BTreeSet<Workload>, String> {
         let stuck: Vec<&str> =
             own.iter().filter(|writer| writer.workload.is_none()).map(|writer| writer.pod.as_str()).collect();
         if !stuck.is_empty() {
@@ -145,9 +180,9 @@ impl Surroundings<'_> {
                 stuck.join(", ")
             ));
         }
-        let workloads: BTreeSet<&str> = own.iter().filter_map(|writer| writer.workload.as_deref()).collect();
+        let workloads: BTreeSet<Workload> = own.iter().filter_map(|writer| writer.workload.clone()).collect();
         let mut related =
-            self.writers.iter().filter(|writer| writer.workload.as_deref().is_some_and(|of| workloads.contains(of)));
+            self.writers.iter().filter(|writer| writer.workload.as_ref().is_some_and(|of| workloads.contains(of)));
         match related.find(|writer| self.is_silent(&writer.node)) {
             Some(writer) => {
                 Err(format!("belongs to an app that also runs on {}, which doesn't answer the cluster", writer.node))
@@ -271,8 +306,68 @@ mod tests {
         assert_eq!(outputs["refused"], refused);
         let web = json!({
             "namespace": "x", "name": "web", "created": "", "node": "node1", "machine_id": "id-of-node1", "path": "/srv/loose",
-            "workloads": ["Deployment/x/web"],
+            "workloads": ["Deployment/x/web"], "key": "web",
         });
         assert_eq!(outputs["claims"], json!([web]));
+    }
+
+    /// Two nodes. The app `web` has a PVC on each of them, and the PVC `new` waits for its volume.
+    fn two_nodes() -> World {
+        let mut pending = claim("new", "");
+        pending["status"]["phase"] = json!("Pending");
+        let mut deleted = claim("old", "near");
+        deleted["metadata"]["deletionTimestamp"] = json!("2026-01-31T03:00:00Z");
+        let pods =
+            [pod("web-0", ("StatefulSet", "web"), "node1", "a"), pod("web-1", ("StatefulSet", "web"), "node2", "b")];
+        let cluster = fake::Cluster::new("home")
+            .objects("Node", [node("node1", "moe", "True"), node("node2", "lisa", "True")])
+            .objects("PersistentVolumeClaim", [claim("a", "near"), claim("b", "far"), pending, deleted])
+            .objects("PersistentVolume", [local("near", "moe"), local("far", "lisa")])
+            .objects("Pod", pods)
+            .objects("StatefulSet", []);
+        World::new().cluster(cluster)
+    }
+
+    #[test]
+    fn a_namespace_lists_each_of_its_nodes_and_apps_once() {
+        let outputs = two_nodes().plan(converge, json!({})).outputs.unwrap();
+        let apps = json!([{ "kind": "StatefulSet", "namespace": "x", "name": "web", "key": "x.StatefulSet.web" }]);
+        let namespace = json!({
+            "name": "x", "nodes": ["node1", "node2"], "machine_ids": { "node1": "id-of-node1", "node2": "id-of-node2" },
+            "claims": outputs["claims"], "workloads": ["StatefulSet/x/web"], "apps": apps,
+        });
+        assert_eq!(outputs["namespaces"], json!([namespace]));
+        assert_eq!(outputs["apps"], apps);
+        assert_eq!(outputs["claims"][1]["path"], "/srv/far");
+    }
+
+    #[test]
+    fn claims_without_lasting_data_and_misspelt_exceptions_are_named() {
+        let run = two_nodes().plan(converge, json!({ "except": ["x/a", "x/b", "x/bb", "b"] }));
+        let left_out =
+            ["x/new is left out: it is Pending, and has no volume yet", "x/old is left out: it is being deleted"];
+        assert!(left_out.iter().all(|line| run.messages.iter().any(|said| said.contains(line))), "{:?}", run.messages);
+        let outputs = run.outputs.unwrap();
+        assert_eq!(outputs["left_out"], json!(left_out));
+        assert_eq!(outputs["unmatched"], json!(["x/bb", "b"]));
+        assert_eq!(outputs["namespaces"], json!([]));
+
+        let outputs = two_nodes().plan(converge, json!({ "except": ["x/new", "x/old"] })).outputs.unwrap();
+        assert_eq!((&outputs["left_out"], &outputs["unmatched"]), (&json!([]), &json!([])));
+    }
+
+    #[test]
+    fn hosts_count_by_their_names() {
+        let hosts = json!([{ "name": "node1", "address": "192.0.2.1", "vars": { "token": { "$secret": "token" } } }]);
+        let outputs = two_nodes().plan(converge, json!({ "hosts": hosts })).outputs.unwrap();
+        assert_eq!(outputs["namespaces"][0]["nodes"], json!(["node1"]));
+        assert_eq!(
+            outputs["refused"],
+            json!(["x/b is on node2, which hosts.toml doesn't have with the label `nodes`"])
+        );
+
+        for wrong in [json!({ "hosts": hosts, "nodes": ["node1"] }), json!({ "hosts": [{}] })] {
+            assert_eq!(two_nodes().plan(converge, wrong).outputs.unwrap_err().kind(), Kind::Invalid);
+        }
     }
 }

@@ -4,14 +4,22 @@ use runbook_sdk::prelude::*;
 
 use crate::users::{items, text};
 
+/// A Deployment, StatefulSet or ReplicaSet.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Workload {
+    pub(crate) kind: String,
+    pub(crate) namespace: String,
+    pub(crate) name: String,
+}
+
 /// A pod that hasn't ended, with one of its PVCs.
 pub(crate) struct Writer {
     pub(crate) claim: String,
     pub(crate) pod: String,
     /// Empty if the pod isn't scheduled yet.
     pub(crate) node: String,
-    /// The workload to scale to 0, as KIND/NAMESPACE/NAME; `None` if scaling can't stop the pod for a while.
-    pub(crate) workload: Option<String>,
+    /// The workload to scale to 0; `None` if scaling can't stop the pod for a while.
+    pub(crate) workload: Option<Workload>,
 }
 
 pub(crate) fn writers(cluster: &Cluster, namespace: &str) -> Result<Vec<Writer>> {
@@ -26,7 +34,11 @@ pub(crate) fn writers(cluster: &Cluster, namespace: &str) -> Result<Vec<Writer>>
             claim: claim.to_owned(),
             pod: text(pod, "/metadata/name").to_owned(),
             node: text(pod, "/spec/nodeName").to_owned(),
-            workload: workload(pod, &sets).map(|(kind, name)| format!("{kind}/{namespace}/{name}")),
+            workload: workload(pod, &sets).map(|(kind, name)| Workload {
+                kind: kind.to_owned(),
+                namespace: namespace.to_owned(),
+                name: name.to_owned(),
+            }),
         }));
     }
     Ok(writers)

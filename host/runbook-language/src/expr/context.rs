@@ -102,10 +102,12 @@ fn used_values(
 fn host_value(host: &HostView, importer: &mut Importer) -> Result<Jinja, ConvertError> {
     let mut known = vec![
         ("name", Jinja::from(host.name.clone())),
-        ("address", host.address.clone().map_or(Jinja::UNDEFINED, Jinja::from)),
         ("labels", Jinja::from(host.labels.clone())),
         ("vars", importer.map(&host.vars, Origin::Runbook)?),
     ];
+    if let Some(address) = &host.address {
+        known.insert(1, ("address", Jinja::from(address.clone())));
+    }
     for (name, value) in &host.facts {
         known.push((name, importer.value(value, Origin::Untrusted)?));
     }

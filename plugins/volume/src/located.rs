@@ -1,0 +1,166 @@
+//! The outputs of `locate`, arranged so that a runbook can loop over them without computing anything.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use runbook_sdk::prelude::*;
+
+use crate::writers::Workload;
+
+/// The most characters that the `key` of an item of `for_each` may have.
+const LONGEST_KEY: usize = 64;
+
+/// A PVC whose folder was found.
+pub(crate) struct Found {
+    pub(crate) name: String,
+    pub(crate) created: String,
+    pub(crate) node: String,
+    pub(crate) machine_id: String,
+    pub(crate) path: String,
+    pub(crate) workloads: BTreeSet<Workload>,
+}
+
+/// What later steps can refer to.
+#[derive(Output, Default)]
+pub(crate) struct Located {
+    /// The PVCs that can be copied from a node's disk. Each has `namespace`, `name`, `created`, `node`, the node's
+    /// `machine_id`, `path`, a `key` for `for_each`, and `workloads`: what to scale to 0 for it, each as
+    /// KIND/NAMESPACE/NAME.
+    claims: Vec<Claim>,
+    /// A sentence for each PVC that has data but can't be copied, with the reason.
+    pub(crate) refused: Vec<String>,
+    /// A sentence for each PVC that is Pending, is being deleted, or goes with its pod. These are also warnings.
+    pub(crate) left_out: Vec<String>,
+    /// The entries of `except` that name no PVC of the cluster.
+    pub(crate) unmatched: Vec<String>,
+    /// The workloads of all `claims`. Each has `kind`, `namespace`, `name`, and a `key` for `for_each`.
+    apps: Vec<App>,
+    /// The namespaces of `claims`. Each has its `name`, `claims`, `apps`, `workloads`, `nodes`, and the `machine_ids`
+    /// of these by name.
+    namespaces: Vec<Namespace>,
+}
+
+/// A PVC in a folder of a node.
+#[derive(Output, Clone)]
+struct Claim {
+    /// Its namespace.
+    namespace: String,
+    /// Its name.
+    name: String,
+    /// Its name, shortened if it's too long for the `key` of `for_each`.
+    key: String,
+    /// When it was created.
+    created: String,
+    /// The node that has its folder.
+    node: String,
+    /// The machine ID that the node reports to the cluster.
+    machine_id: String,
+    /// Its folder.
+    path: String,
+    /// The workloads that write to it, each as KIND/NAMESPACE/NAME.
+    workloads: Vec<String>,
+}
+
+/// A workload that writes to a PVC.
+#[derive(Output, Clone)]
+struct App {
+    /// "Deployment", "StatefulSet" or "ReplicaSet".
+    kind: String,
+    /// Its namespace.
+    namespace: String,
+    /// Its name.
+    name: String,
+    /// A `key` for `for_each` that is unique in the cluster.
+    key: String,
+}
+
+/// The PVCs of a namespace, which are copied together.
+#[derive(Output)]
+struct Namespace {
+    /// Its name.
+    name: String,
+    /// Its PVCs.
+    claims: Vec<Claim>,
+    /// The workloads that write to them.
+    apps: Vec<App>,
+    /// These workloads, each as KIND/NAMESPACE/NAME.
+    workloads: Vec<String>,
+    /// The nodes that have the folders.
+    nodes: Vec<String>,
+    /// The machine ID of each of these nodes.
+    machine_ids: BTreeMap<String, String>,
+}
+
+impl Located {
+    /// Adds the PVCs that were found in a namespace. A namespace without any isn't listed.
+    pub(crate) fn add_namespace(&mut self, name: &str, found: &[Found]) {
+        if found.is_empty() {
+            return;
+        }
+        let workloads: BTreeSet<Workload> = found.iter().flat_map(|claim| claim.workloads.clone()).collect();
+        let machine_ids: BTreeMap<String, String> =
+            found.iter().map(|claim| (claim.node.clone(), claim.machine_id.clone())).collect();
+        let namespace = Namespace {
+            name: name.to_owned(),
+            claims: found.iter().map(|claim| Claim::new(name, claim)).collect(),
+            apps: workloads.iter().map(App::new).collect(),
+            workloads: references(&workloads),
+            nodes: machine_ids.keys().cloned().collect(),
+            machine_ids,
+        };
+
+        self.claims.extend_from_slice(&namespace.claims);
+        self.apps.extend_from_slice(&namespace.apps);
+        self.namespaces.push(namespace);
+    }
+}
+
+impl Claim {
+    fn new(namespace: &str, found: &Found) -> Self {
+        Self {
+            namespace: namespace.to_owned(),
+            name: found.name.clone(),
+            key: item_key(&found.name),
+            created: found.created.clone(),
+            node: found.node.clone(),
+            machine_id: found.machine_id.clone(),
+            path: found.path.clone(),
+            workloads: references(&found.workloads),
+        }
+    }
+}
+
+impl App {
+    fn new(workload: &Workload) -> Self {
+        let Workload { kind, namespace, name } = workload.clone();
+        Self { key: item_key(&format!("{namespace}.{kind}.{name}")), kind, namespace, name }
+    }
+}
+
+/// Formats workloads as `gitops/pause` takes them.
+fn references(workloads: &BTreeSet<Workload>) -> Vec<String> {
+    workloads.iter().map(|Workload { kind, namespace, name }| format!("{kind}/{namespace}/{name}")).collect()
+}
+
+/// Shortens a name that is too long for a key. A hash of the whole name (FNV-1a) keeps similar names apart.
+fn item_key(name: &str) -> String {
+    if name.chars().count() <= LONGEST_KEY {
+        return name.to_owned();
+    }
+    let hash = name.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
+    let suffix = format!("-{hash:08x}");
+    name.chars().take(LONGEST_KEY - suffix.len()).chain(suffix.chars()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_names_give_keys_that_fit_and_differ() {
+        let long = "x".repeat(64);
+        assert_eq!(item_key(&long), long);
+        let names = [format!("{long}a"), format!("{long}b"), format!("a{long}"), format!("b{long}")];
+        let keys: BTreeSet<String> = names.iter().map(|name| item_key(name)).collect();
+        assert!(keys.len() == 4 && keys.iter().all(|key| key.len() == 64), "{keys:?}");
+    }
+}
