@@ -63,7 +63,7 @@ fn not_knowing_is_no_answer() {
         (r#"script = "no-such-program | grep -q x""#, "is missing"),
         (r#"script = "! no-such-program""#, "is missing"),
         (r#"script = "kill -KILL $$""#, "SIGKILL"),
-        (r#"argv = ["sleep", "60"], timeout = "1s""#, "1s"),
+        (r#"argv = ["sleep", "60"], timeout = "1s""#, "timed out"),
         (r#"argv = ["echo", "text"], json = true"#, "JSON"),
     ] {
         let env = TestEnv::new();
@@ -89,7 +89,7 @@ fn a_host_that_is_down_gives_no_answer() {
 #[test]
 fn a_plan_asks_unless_an_earlier_step_may_change_the_answer() {
     let env = TestEnv::new();
-    let with = r#"argv = ["test", "-d", "TOP/made"]"#;
+    let with = r#"argv = ["ls", "TOP/made"]"#;
     write_probe(&env, "", with);
     env.run(&["plan", "x.toml"]).ok().stdout_has("false").stdout_has("1 would change, 0 may change, 1 unchanged");
 
