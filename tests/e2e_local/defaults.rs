@@ -93,7 +93,10 @@ with.content = "{{ vars.late }} {{ inputs.hidden }} {{ inputs.token }}"
     );
     let env = env.var("TOKEN", "a-very-secret-token");
     env.run(&["exec", "x.toml"]).ok().nowhere("a-very-secret-token");
-    assert_eq!(fs::read_to_string(scratch.join("n2/outer.txt")).expect("the file is there"), "OUTER inner a-very-secret-token");
+    assert_eq!(
+        fs::read_to_string(scratch.join("n2/outer.txt")).expect("the file is there"),
+        "OUTER inner a-very-secret-token"
+    );
 }
 
 #[test]
@@ -153,7 +156,10 @@ with = {{ path = "{}/note", content = "{{{{ inputs.token }}}} {{{{ inputs.declar
     );
     env.write("x.toml", &runbook);
     env.run(&["exec", "x.toml"]).ok().nowhere("token-of-the-inventory");
-    assert_eq!(fs::read_to_string(scratch.join("note")).expect("the file is there"), "token-of-the-inventory token-of-the-inventory");
+    assert_eq!(
+        fs::read_to_string(scratch.join("note")).expect("the file is there"),
+        "token-of-the-inventory token-of-the-inventory"
+    );
 
     env.write("x.toml", runbook.replace("on = \"here\"", "on = \"nas\""));
     env.run(&["exec", "x.toml"]).code(2).stderr_has("of_the_nas").nowhere("unused");

@@ -72,6 +72,15 @@ fn a_dropped_item_is_undone_and_the_others_go_on() {
 }
 
 #[test]
+fn one_approval_covers_a_step_in_all_items() {
+    let (env, scratch) =
+        three_hosts(&apps("").replace("id = \"file\"", "id = \"file\"\nconfirm.text = \"Write {{ item }}?\""));
+    env.run(&["exec", "x.toml"]).code(2).stderr_has("--approve apps/file");
+    env.run(&["exec", "x.toml", "--approve", "apps/file"]).ok();
+    assert_eq!(files_in(&scratch), ["a", "b", "c", "summary"]);
+}
+
+#[test]
 fn a_held_item_is_undone_by_the_command_that_the_run_names() {
     let (env, scratch) = three_hosts(&apps("on_failure = \"hold\""));
     fs::write(scratch.join("bad-b"), "").expect("the folder can be written to");

@@ -72,6 +72,12 @@ impl ApprovalGate {
         self.unanswered.clone()
     }
 
+    /// Finds the `--approve` for a step instance. One without items covers all items of the step and of its blocks.
+    fn approval_of(&self, path: &str) -> Option<&Option<String>> {
+        let before_items = path.split('[').next().unwrap_or(path);
+        [path, &without_items(path), before_items].into_iter().find_map(|name| self.approved.get(name))
+    }
+
     /// Makes open questions end when this token is cancelled.
     pub(crate) fn until(self, cancel: CancellationToken) -> Self {
         Self { cancel, ..self }
@@ -84,9 +90,7 @@ impl Gate for ApprovalGate {
         if self.yes {
             return Confirmation { approved: true, by: "--yes".to_owned() };
         }
-        // An approval of a step covers all of its items.
-        let name = step.split('[').next().unwrap_or(step);
-        if let Some(value) = self.approved.get(step).or_else(|| self.approved.get(name)) {
+        if let Some(value) = self.approval_of(step) {
             let approved = typed.is_none() || value.as_deref() == typed;
             return Confirmation { approved, by: "--approve".to_owned() };
         }
@@ -105,8 +109,7 @@ impl Gate for ApprovalGate {
     }
 
     async fn choose(&self, step: &str, text: &str, choices: &[Choice]) -> Picked {
-        let name = step.split('[').next().unwrap_or(step);
-        if let Some(Some(value)) = self.approved.get(step).or_else(|| self.approved.get(name)) {
+        if let Some(Some(value)) = self.approval_of(step) {
             let value = choices.iter().find(|choice| choice.value == *value).map(|choice| choice.value.clone());
             if value.is_none() {
                 let known = choices.iter().map(|choice| choice.value.as_str()).collect::<Vec<_>>().join(", ");
