@@ -43,10 +43,10 @@ with = { path = "{{ host.vars.root }}/own", mode = "0644" }
 [[step]]
 id = "without_hosts"
 uses = "core/assert"
-with.that = true
+with = { that = true, message = "never" }
 "#,
     );
-    env.run(&["exec", "x.toml", "--var", "copies=many"]).code(2).stderr_has("must be an integer");
+    env.run(&["exec", "x.toml", "--var", "copies=many"]).code(3).stderr_has("must be an integer");
     env.run(&["exec", "x.toml", "--var", "copies=4"]).ok();
 
     assert_eq!(files_in(&scratch), ["n1/file", "n2/block", "n2/file", "n3/file", "n3/own"]);
@@ -162,5 +162,5 @@ with = {{ path = "{}/note", content = "{{{{ inputs.token }}}} {{{{ inputs.declar
     );
 
     env.write("x.toml", runbook.replace("on = \"here\"", "on = \"nas\""));
-    env.run(&["exec", "x.toml"]).code(2).stderr_has("of_the_nas").nowhere("unused");
+    env.run(&["exec", "x.toml"]).code(3).stderr_has("of_the_nas").nowhere("unused");
 }

@@ -30,8 +30,7 @@ fn a_host_that_fails_gets_no_further_steps_and_a_resume_catches_up() {
 
     let env: TestEnv = env.var("RUNBOOK_VERBOSE", "0");
     let out = env.run(&["exec", "x.toml"]).code(1);
-    let end = out.stdout.split_once("dropped:").unwrap_or_else(|| panic!("{out}")).1;
-    assert!(end.contains("n2") && !end.contains("n1"), "{out}");
+    out.stderr_has("dropped: check on n2 did not succeed; left out: a, included/b on n2");
     assert_eq!(files_in(&scratch), ["n1/a", "n1/b", "n2/bad", "n3/a", "n3/b"]);
 
     fs::remove_file(scratch.join("n2/bad")).expect("the folder can be written to");

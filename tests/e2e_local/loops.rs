@@ -48,7 +48,7 @@ fn each_item_is_a_block_of_its_own() {
     let (env, scratch) = three_hosts(&apps(""));
     fs::write(scratch.join("bad-b"), "").expect("the folder can be written to");
     env.run(&["plan", "x.toml"]).ok().stdout_has("apps[c]/file");
-    env.run(&["exec", "x.toml"]).code(1).stdout_has("apps[b]/check");
+    env.run(&["exec", "x.toml"]).code(1).stderr_has("apps[b]/check");
     assert_eq!(files_in(&scratch), ["a", "bad-b"]);
 
     fs::remove_file(scratch.join("bad-b")).expect("the folder can be written to");
@@ -88,7 +88,7 @@ fn a_held_item_is_undone_by_the_command_that_the_run_names() {
     assert_eq!(files_in(&scratch), ["a", "b", "bad-b"], "{out}");
 
     let run = last_run(&env);
-    out.stdout_has(&format!("runbook undo {run} --step apps[b]"));
+    out.stderr_has(&format!("runbook undo {run} --step apps[b]"));
     env.run(&["undo", &run, "--step", "apps[b]", "--yes"]).ok();
     assert_eq!(files_in(&scratch), ["a", "bad-b"]);
 }
@@ -100,13 +100,14 @@ fn as_many_items_run_side_by_side_as_the_block_allows() {
         r#"
 [[step]]
 id = "apps"
-for_each = ["a", "b", "c", "d", "e"]
+for_each = ["n1", "n2", "n3"]
 parallel = 2
 
 [[step.do]]
 id = "work"
 uses = "core/script"
-on = "n1"
+on = "{{ item }}"
+among = "nodes"
 timeout = "60s"
 with.harmless = true
 with.script = """
@@ -121,7 +122,7 @@ rm n2/{{ item }}
     );
     env.run(&["exec", "x.toml"]).ok();
     let running = fs::read_to_string(scratch.join("running")).expect("the file is there");
-    assert_eq!((running.lines().count(), running.lines().max()), (5, Some("2")), "{running}");
+    assert_eq!((running.lines().count(), running.lines().max()), (3, Some("2")), "{running}");
 }
 
 #[test]

@@ -27,11 +27,11 @@ fn a_step_does_not_start_where_its_requirement_is_false_and_a_resume_looks_again
     let (env, scratch) = three_hosts(CHECKED);
     fs::write(scratch.join("n2/old"), "").expect("the folder can be written to");
     env.run(&["plan", "x.toml"]).code(1).stdout_has("n2 still has old");
-    env.run(&["exec", "x.toml"]).code(1).stdout_has("n2 still has old");
+    env.run(&["exec", "x.toml"]).code(1).stderr_has("n2 still has old");
     assert_eq!(files_in(&scratch), ["n1/restored", "n2/old", "n3/restored"]);
 
     let run = last_run(&env);
-    env.run(&["resume", &run]).code(1).stdout_has("n2 still has old");
+    env.run(&["resume", &run]).code(1).stderr_has("n2 still has old");
     // The other hosts aren't empty any more either, but they are past their requirement.
     fs::remove_file(scratch.join("n2/old")).expect("the folder can be written to");
     env.run(&["resume", &run]).ok();
@@ -63,7 +63,7 @@ with = { path = "SCRATCH/n1/after", content = "{{ vars.count * 2 }}" }
     );
     fs::write(scratch.join("count"), "2").expect("the folder can be written to");
     env.run(&["plan", "x.toml"]).ok().stdout_has("`require` depends on a step that has not run");
-    env.run(&["exec", "x.toml"]).code(1).stdout_has("only 2 copies");
+    env.run(&["exec", "x.toml"]).code(1).stderr_has("only 2 copies");
     assert_eq!(files_in(&scratch), ["count"]);
 
     fs::write(scratch.join("count"), "3").expect("the folder can be written to");
@@ -111,7 +111,7 @@ with = { path = "SCRATCH/third", content = "{{ vars.missing | default('') }}" }
     assert_eq!(files_in(&scratch), ["second"]);
 
     let out = env.run(&["exec", "x.toml", "--var", "wanted=true"]).code(1);
-    out.stdout_has("`vars.missing` has no value: step `never` was skipped");
+    out.stderr_has("`vars.missing` has no value: step `never` was skipped");
     assert_eq!(files_in(&scratch), ["first", "second"]);
 }
 
@@ -127,8 +127,8 @@ id = "each"
 uses = "core/assert"
 for_each = "{{ inputs.names }}"
 require = { that = "inputs.names != []", else = "there is nothing to restore" }
-with.that = true
+with = { that = true, message = "never" }
 "#,
     );
-    env.run(&["exec", "x.toml"]).code(1).stdout_has("there is nothing to restore");
+    env.run(&["exec", "x.toml"]).code(1).stderr_has("there is nothing to restore");
 }

@@ -55,7 +55,7 @@ fn only_a_value_that_is_trusted_throughout_decides_what_is_changed() {
         for (value, is_trusted) in values {
             let (out, scratch, _env) = run(&route.replace("VALUE", value), a_path);
             assert_eq!(scratch.join("n3/planted").exists(), is_trusted, "{route} with {value}: {out}");
-            assert_eq!(out.stdout.contains("computed from outputs"), !is_trusted, "{route} with {value}: {out}");
+            assert_eq!(out.stderr.contains("computed from outputs"), !is_trusted, "{route} with {value}: {out}");
         }
     }
 }
@@ -63,7 +63,7 @@ fn only_a_value_that_is_trusted_throughout_decides_what_is_changed() {
 #[test]
 fn a_step_of_an_included_runbook_is_not_trusted_for_its_name() {
     let (env, scratch) = three_hosts(
-        "[[step]]\nid = \"good\"\nuses = \"core/assert\"\ntrusted = true\nwith.that = true\n\
+        "[[step]]\nid = \"good\"\nuses = \"core/assert\"\ntrusted = true\nwith = { that = true, message = \"never\" }\n\
          [[step]]\nid = \"included\"\ninclude = \"inner.toml\"\n",
     );
     env.write(
@@ -75,7 +75,7 @@ fn a_step_of_an_included_runbook_is_not_trusted_for_its_name() {
             a_path(&scratch)
         ),
     );
-    env.run(&["exec", "x.toml"]).code(1).stdout_has("computed from outputs");
+    env.run(&["exec", "x.toml"]).code(1).stderr_has("computed from outputs");
     assert_eq!(files_in(&scratch), [""; 0]);
 }
 
@@ -101,6 +101,6 @@ fn a_trusted_output_chooses_only_among_its_hosts() {
     assert_eq!(files_in(&scratch), ["answer", "n2/chosen"]);
 
     let (out, scratch, _env) = run(step, |_| "n3".to_owned());
-    out.code(1).stdout_has("`n3` is not one of the hosts in `among`");
+    out.code(1).stderr_has("`n3` is not one of the hosts in `among`");
     assert_eq!(files_in(&scratch), ["answer"]);
 }

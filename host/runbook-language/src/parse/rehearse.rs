@@ -29,7 +29,8 @@ pub(super) fn resolve(r: &Reporter<'_>, file: &RunbookFile, inputs: &[InputDef])
 
     // A block with `for_each` counts as one step.
     let steps = file.body.steps.iter().zip(loops::of_steps(&file.body.blocks, file.body.steps.len()));
-    let ids: Vec<&str> = steps.map(|(step, block)| block.map_or(&step.id, |it| &it.id).value.as_str()).collect();
+    let mut ids: Vec<&str> = steps.map(|(step, block)| block.map_or(&step.id, |it| &it.id).value.as_str()).collect();
+    ids.dedup();
     let known = || ids.iter().copied();
     for id in &raw.skip {
         if !known().any(|known| known == id.value) {

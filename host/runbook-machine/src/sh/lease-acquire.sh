@@ -41,8 +41,11 @@ lease_guard "$1 $2 $((now+$4)) $3"
 held "$RB_G"
 lease_session "$d"
 if [ "$RB_X" -gt "$2" ] || { [ "$r" = "$1" ] && [ "$s" -gt "$2" ]; }; then printf 'N\0'; exit; fi
+# If two hosts of a runbook are this machine, a command of the other one may be reading the file.
+if [ "$RB_X" != "$2" ] || [ -z "$RB_Y" ]; then
 [ "$RB_X" -gt 0 ] && [ -n "$RB_Y" ] || RB_Y=$2
 e=$({ printf '%s %s\n' "$2" "$RB_Y" >"$d/session"; } 2>&1) || lease_refuse "$e"
+fi
 y=$RB_Y
 lease_take
 # The old run's marks aren't needed. Without its folder, its late commands refuse to run.

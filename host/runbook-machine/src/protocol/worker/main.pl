@@ -527,8 +527,11 @@ sub acquire {
         undef $temp;
         return "N\0";
     }
-    $y = $session if $x == 0 || $y eq "";
-    note("$d/session", "$session $y") or fail("$!");
+    # If two hosts of a runbook are this machine, a command of the other one may be reading the file.
+    if ($x != $session || $y eq "") {
+        $y = $session if $x == 0 || $y eq "";
+        note("$d/session", "$session $y") or fail("$!");
+    }
     rename $temp, "$g/lock" or fail("$!");
     undef $temp;
     # The old run's marks aren't needed. Without its folder, its late commands refuse to run.
