@@ -132,3 +132,27 @@ with = { that = true, message = "never" }
     );
     env.run(&["exec", "x.toml"]).code(1).stderr_has("there is nothing to restore");
 }
+
+#[test]
+fn a_step_whose_condition_uses_a_var_counts_as_one_that_may_run() {
+    let (env, scratch) = three_hosts(
+        r#"
+[[step]]
+id = "first"
+uses = "core/file"
+on = "n1"
+let.wanted = true
+with = { path = "SCRATCH/first", content = "" }
+
+[[step]]
+id = "asks"
+uses = "core/file"
+on = "n1"
+when = "vars.wanted | default(false)"
+confirm.text = "Write it?"
+with = { path = "SCRATCH/second", content = "" }
+"#,
+    );
+    env.run(&["exec", "x.toml"]).code(2).stderr_has("--approve asks");
+    assert_eq!(files_in(&scratch), [""; 0]);
+}

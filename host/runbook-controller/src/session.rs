@@ -234,7 +234,15 @@ impl Session {
 
     /// Returns a scope for templates, with the values that are known before any step has run.
     pub(crate) fn scope(&self) -> Scope {
+        // These names get their values during the run. If they were merely missing, `| default(...)` would apply.
+        let mut unknown = BTreeMap::from([("item".to_owned(), String::new())]);
+        walk(&self.runbook, &mut |step| {
+            let lets = step.lets.keys().filter(|name| !self.inputs.vars.contains_key(*name));
+            unknown.extend(lets.map(|name| (format!("vars.{name}"), step.id.clone())));
+        });
+
         Scope {
+            unknown,
             inputs: self.inputs.values.clone(),
             vars: self.inputs.vars.clone(),
             hosts: Arc::clone(&self.inputs.hosts),

@@ -1,1 +1,1 @@
-echo "${HOME}" {{ not_an_expression }}
+echo '{{ not_an_expression }}'

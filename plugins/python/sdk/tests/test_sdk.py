@@ -2,6 +2,7 @@
 
 import json
 import unittest
+from typing import Any
 from unittest import mock
 
 from componentize_py_types import Err
@@ -164,7 +165,7 @@ class Receipts(unittest.TestCase):
 
     def test_the_fake_world_keeps_only_receipts_whose_proof_succeeds(self):
         world = World()
-        node = world.machine("nas")
+        node: Any = world.machine("nas")
         node.answers(["cat", "/there"])
         node.answers(["cat", "/gone"], code=1)
         Machine(node).cmd(["cat", "/there"]).prove("backup", "wiki", "0", "as stated")
