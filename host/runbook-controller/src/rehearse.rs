@@ -32,7 +32,7 @@ pub struct RehearsalOptions {
     pub file: PathBuf,
     /// Values of inputs.
     pub vars: Vec<(String, String)>,
-    /// The program that runs the machines. The default is the first that is installed.
+    /// The container runtime for the throw-away machines. By default, the first [`Runner`] that is installed.
     pub runner: Option<Runner>,
     /// The root file system of the machines. The default is a Debian that is installed once.
     pub root: Option<PathBuf>,

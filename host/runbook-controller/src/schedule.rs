@@ -28,7 +28,7 @@ pub struct ScheduleOptions {
     pub exec: bool,
     /// True to answer the runbook's questions with yes.
     pub yes: bool,
-    /// The time at which it runs.
+    /// The days and the time of day at which the job runs.
     pub when: ScheduleTime,
     /// The address or command that gets messages about drift or failed runs.
     pub notify: Option<String>,

@@ -65,7 +65,7 @@ pub enum Disagreement {
     /// The names differ.
     #[error("the component calls itself `{0}`")]
     Name(String),
-    /// The versions differ.
+    /// A plugin's version in the pack's config differs from the one in its component.
     #[error("the pack says version {said}, the component {found}")]
     Version {
         /// The version in the config.

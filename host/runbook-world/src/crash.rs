@@ -10,7 +10,7 @@ use crate::World;
 /// The fate of the write that is in flight when the process crashes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum How {
-    /// The write never arrives.
+    /// The crash comes first, so the write never reaches its target.
     Before,
     /// The write is carried out, but its response is lost.
     After,

@@ -62,7 +62,7 @@ impl<'a> ActionStep<'a> {
     fn issued(&self) -> Vec<(String, Option<String>)> {
         match &self.action.issues_receipts {
             Some(all) => all.iter().filter_map(|it| self.receipt(&it.kind, it.subject.as_deref())).collect(),
-            // Before manifests had this key, the names of these inputs were the only way for a plugin to say so.
+            // A plugin from before `issues_receipts` is taken to issue the receipt that its inputs name.
             None if self.is_third_party => Vec::from_iter(self.receipt("${input.kind}", Some("${input.subject}"))),
             None => Vec::new(),
         }

@@ -187,7 +187,7 @@ impl Update {
     }
 }
 
-/// True if a string in the text begins with this path.
+/// True if a runbook's text names a file: one of its quoted strings begins with this path.
 fn mentions(text: &str, path: &str) -> bool {
     ["\"", "'", "\"./", "'./"].iter().any(|start| text.contains(&format!("{start}{path}")))
 }

@@ -20,7 +20,7 @@ pub struct StackEntry {
     /// An encrypted value. For a sent change it is the prior with file contents. For a deferred change it is the
     /// request, if `request` hides some of its values.
     pub kept: Option<String>,
-    /// Tells a sent change from a deferred one.
+    /// Says whether the change was sent, or only deferred to the end of its step or block.
     pub kind: StackEntryKind,
 }
 

@@ -85,7 +85,7 @@ fn non_empty(patch: Map<String, Value>) -> Option<Value> {
     (!patch.is_empty()).then_some(Value::Object(patch))
 }
 
-/// True if the object shows a write: at least one field that the write altered is, in `now`, as the write left it.
+/// True if a write is still in effect: at least one field that it altered has the written value in `now`.
 pub fn shows_write(before: &Value, left: &Value, now: &Value) -> bool {
     fn one(before: Option<&Value>, left: Option<&Value>, now: Option<&Value>) -> bool {
         let [before, left, now] = [before, left, now].map(|value| value.filter(|value| !value.is_null()));

@@ -9,7 +9,7 @@ use crate::tree::Node;
 
 /// The reason why a command didn't run in a pod.
 pub(crate) enum PodExecError {
-    /// Nobody described the program.
+    /// The simulated world has no rule for the program that the pod should run.
     Program(String),
     Call(CallError),
 }
