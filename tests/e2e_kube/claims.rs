@@ -274,7 +274,7 @@ spec: {storageClassName: "", volumeName: "${NAMESPACE}-none", accessModes: [Read
 fn whatever_is_not_saved_is_named() {
     let house = House::new();
     let cluster = &house.bench.cluster;
-    let snapshots = || house.restic("snapshots").matches(&format!("{}.chime", cluster.namespace())).count();
+    let snapshots = || house.restic("list snapshots").lines().count();
     cluster.apply_text(PENDING);
     let out = house.run(&["exec", "claims-save.toml"]).ok();
     assert!(format!("{out}").contains(&format!("{}/waiting is left out", cluster.namespace())), "{out}");
@@ -303,11 +303,12 @@ fn no_app_is_stopped_if_none_of_its_nodes_is_left() {
     // Neither this node nor its host has a machine ID.
     house.hosts("blank");
     house.lab.host("h1").machine().put("/etc/machine-id", "", 0o444);
-    std::fs::write(house.bench.volume("new1").join("file"), "data").expect("our own folder");
+    std::fs::create_dir(house.bench.volume("pinned")).expect("our own folder");
+    std::fs::write(house.bench.volume("pinned").join("file"), "data").expect("our own folder");
     cluster.apply_text("apiVersion: v1\nkind: Node\nmetadata: {name: blank, labels: {test: '${NAMESPACE}'}}");
     let term = "{matchFields: [{key: metadata.name, operator: In, values: [blank]}]}";
-    cluster.apply_text(&PINNED.replace("CLAIM", "new1").replace("TERM", term));
-    cluster.wait_for("pvc/new1", "is bound", |claim| claim["status"]["phase"] == "Bound");
+    cluster.apply_text(&PINNED.replace("CLAIM", "pinned").replace("TERM", term));
+    cluster.wait_for("pvc/pinned", "is bound", |claim| claim["status"]["phase"] == "Bound");
     house
         .run(&["exec", "claims-save.toml", "--abandon", "--var", "except=[\"${NAMESPACE}/chime\"]"])
         .code(1)
