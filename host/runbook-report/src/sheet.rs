@@ -175,11 +175,11 @@ fn sheet_step(number: usize, step: &Step, plan: StepPlan, header: &SheetHeader<'
         Uses::Action { plugin, action } => {
             (header.about)(plugin, action).unwrap_or_else(|| format!("{plugin}/{action}"))
         }
-        Uses::None if step.require.is_empty() => "names values for later steps".to_owned(),
-        Uses::None => "checks that the run can go on".to_owned(),
+        Uses::None if step.require.is_empty() => "Names values for later steps".to_owned(),
+        Uses::None => "Checks that the run can go on".to_owned(),
         Uses::Include { runbook, inline: true, .. } => {
             let ids: Vec<&str> = runbook.steps.iter().map(|step| step.id.as_str()).collect();
-            format!("for each item: {}", ids.join(", "))
+            format!("For each item: {}", ids.join(", "))
         }
         Uses::Include { runbook, file, .. } => runbook.description.clone().unwrap_or_else(|| format!("all of {file}")),
     };
@@ -202,7 +202,7 @@ fn sheet_step(number: usize, step: &Step, plan: StepPlan, header: &SheetHeader<'
         manual: requirements.chain(manual).chain(plan.texts).collect(),
         parts: plan.parts,
         notes: plan.notes.iter().map(|note| words::safe(note)).collect(),
-        open: plan.open && step.manual.is_none(),
+        open: plan.open && step.manual.is_none() && step.uses != Uses::None,
     }
 }
 
