@@ -57,7 +57,7 @@ fn each_item_is_a_block_of_its_own() {
     assert_eq!(files_in(&scratch), ["a", "b", "c", "summary"]);
     assert_eq!(fs::read_to_string(scratch.join("c")).expect("the file is there"), "c of a b c");
 
-    env.run(&["undo", &run, "--yes"]).ok();
+    env.run(&["undo", &run]).ok();
     assert_eq!(files_in(&scratch), [""; 0]);
 }
 
@@ -89,7 +89,7 @@ fn a_held_item_is_undone_by_the_command_that_the_run_names() {
 
     let run = last_run(&env);
     out.stderr_has(&format!("runbook undo {run} --step apps[b]"));
-    env.run(&["undo", &run, "--step", "apps[b]", "--yes"]).ok();
+    env.run(&["undo", &run, "--step", "apps[b]"]).ok();
     assert_eq!(files_in(&scratch), ["a", "bad-b"]);
 }
 

@@ -58,7 +58,7 @@ require = [{ that = "true", else = "never" }, { that = "vars.count > 2", else = 
 [[step]]
 id = "after"
 uses = "core/file"
-with = { path = "SCRATCH/n1/after", content = "{{ vars.count * 2 }}" }
+with = { path = "SCRATCH/n1/after", content = "twice: {{ vars.count * 2 }}" }
 "#,
     );
     fs::write(scratch.join("count"), "2").expect("the folder can be written to");
@@ -68,7 +68,7 @@ with = { path = "SCRATCH/n1/after", content = "{{ vars.count * 2 }}" }
 
     fs::write(scratch.join("count"), "3").expect("the folder can be written to");
     env.run(&["exec", "x.toml"]).ok();
-    assert_eq!(fs::read_to_string(scratch.join("n1/after")).expect("the file is there"), "6");
+    assert_eq!(fs::read_to_string(scratch.join("n1/after")).expect("the file is there"), "twice: 6");
 }
 
 #[test]

@@ -20,6 +20,21 @@ fn ends(records: &[Record]) -> StepOutcomes {
     ends.collect()
 }
 
+/// Returns the instances that ran after a failure which the plan didn't foresee. The run goes on after one if it drops
+/// the host or item, but the plan has assumed that the failed step did its work.
+fn after_unforeseen_failure<'r>(run: &'r [Record], plan: &StepOutcomes) -> Vec<&'r Instance> {
+    let mut ends = run.iter().filter_map(|record| match &record.event {
+        Event::StepFinished { instance, outcome, .. } => Some((instance, *outcome)),
+        _ => None,
+    });
+    let is_foreseen = |instance: &Instance| plan.get(instance).is_some_and(|(outcome, _)| !outcome.is_ok());
+    let Some((failed, _)) = ends.find(|(instance, outcome)| !outcome.is_ok() && !is_foreseen(instance)) else {
+        return Vec::new();
+    };
+    // The same step on other hosts runs at the same time, and doesn't depend on it.
+    ends.map(|(instance, _)| instance).filter(|it| (&it.step, &it.item) != (&failed.step, &failed.item)).collect()
+}
+
 impl Harness {
     /// Plans a runbook, runs it, and compares the two. Steps that the plan calls unchanged must be unchanged, certain
     /// changes must happen, and refusals must have the same message. "May change" promises nothing.
@@ -40,7 +55,12 @@ impl Harness {
 
         // A plan continues after a refused step, but a run skips the rest.
         run_outcomes.retain(|_, (outcome, _)| !(stopped && *outcome == StepOutcome::Skipped));
-        for (instance, (outcome, reason)) in ends(&plan_records) {
+        let plan_outcomes = ends(&plan_records);
+        for instance in after_unforeseen_failure(&done, &plan_outcomes) {
+            run_outcomes.remove(instance);
+        }
+
+        for (instance, (outcome, reason)) in plan_outcomes {
             let breach = match (outcome, run_outcomes.get(&instance)) {
                 (StepOutcome::MayChange, _) => None,
                 // The run doesn't reach the steps after a failure.

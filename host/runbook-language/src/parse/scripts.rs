@@ -47,7 +47,7 @@ fn read(r: &Reporter<'_>, files: &dyn Files, node: &Node) -> Option<String> {
         match files.read(&path) {
             Ok(text) if text.len() <= MAX_BYTES => return Some(as_literal(&text)),
             Ok(_) => Diagnostic::error("bad-value", format!("{path} is larger than {} MiB", MAX_BYTES >> 20))
-                .help("copy a large file to the host with `core/file` and `source`"),
+                .help("copy a large file to the host in a step of its own"),
             Err(reason) => Diagnostic::error("unreadable", format!("cannot read {path}: {reason}")),
         }
     };
