@@ -127,6 +127,17 @@ fn the_schema_accepts_the_quickstart_and_refuses_mistakes() {
 }
 
 #[test]
+fn the_schema_of_inventories_knows_secrets() {
+    let schema: Value =
+        serde_json::from_str(&TestEnv::new().run(&["schema", "--inventory"]).ok().stdout).expect("JSON");
+    let validator = jsonschema::validator_for(&schema).expect("a schema");
+    let is_valid = |text: &str| validator.is_valid(&toml::from_str::<Value>(text).expect("TOML"));
+    assert!(is_valid("hosts.nas.address = \"192.0.2.1\"\nsecrets.token = { env = \"TOKEN\" }"));
+    assert!(!is_valid("secrets.token = \"hunter2\""));
+    assert!(!is_valid("secrets.token = { environment = \"TOKEN\" }"));
+}
+
+#[test]
 fn plugins_can_be_looked_into_without_running_them() {
     let env = TestEnv::new();
     env.run(&["plugin", "inspect"])

@@ -7,7 +7,7 @@ use runbook_model::manifest::{Action, Manifest, Need};
 use serde_json::{Map, Value, json};
 
 use crate::parse::is_text_input;
-use crate::syntax::{RunbookFile, step_definition};
+use crate::syntax::{InventoryFile, RunbookFile, step_definition};
 
 /// Returns the JSON Schema (draft 2020-12) of a runbook that can use these plugins.
 ///
@@ -22,6 +22,14 @@ pub fn schema<'m>(plugins: impl IntoIterator<Item = &'m Manifest>) -> Value {
         schema.extend(keywords);
     }
     schema["$defs"] = json!({ "step": step_definition(|step| add_actions(step, plugins)) });
+    schema
+}
+
+/// Returns the JSON Schema (draft 2020-12) of an inventory.
+pub fn inventory_schema() -> Value {
+    let mut schema = InventoryFile::schema();
+    schema["$schema"] = "https://json-schema.org/draft/2020-12/schema".into();
+    schema["title"] = "runbook inventory".into();
     schema
 }
 

@@ -61,7 +61,15 @@ impl Case {
     /// Returns the mistakes in the runbook or the world.
     pub fn read(name: &str, file: &str, runbook: &str, world: &str, catalog: &dyn Catalog) -> Result<Self, CaseError> {
         let (loaded, diagnostics) = parse::load(file, runbook, &NoFiles, catalog);
-        let runbook = loaded.ok_or(CaseError::Runbook(diagnostics))?;
+        Self::of(name, loaded.ok_or(CaseError::Runbook(diagnostics))?, world)
+    }
+
+    /// Makes a case of a runbook that is already loaded, and so may consist of several files.
+    ///
+    /// # Errors
+    ///
+    /// Returns the mistakes in the runbook's inputs or the world.
+    pub fn of(name: &str, runbook: runbook_language::plan::Runbook, world: &str) -> Result<Self, CaseError> {
         let file::Read { state: world, sabotage, unnoticed } = file::read(world)?;
         let made_up = |def: &&runbook_language::plan::InputDef| def.kind == InputType::Secret;
         let read = runbook.inputs.iter().filter(made_up).map(|def| (def.name.clone(), Ok(secret(&def.name))));

@@ -79,6 +79,9 @@ pub(crate) struct Explain {
 /// `runbook schema`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Schema {
+    /// Print the schema of inventories instead
+    #[arg(long, conflicts_with = "file")]
+    pub(crate) inventory: bool,
     /// Include this runbook's own plugins
     #[arg(value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,

@@ -102,6 +102,11 @@ impl RunbookFile {
 }
 
 impl InventoryFile {
+    /// Returns the JSON Schema of an inventory.
+    pub(crate) fn schema() -> Value {
+        Self::TABLE.schema()
+    }
+
     /// Reads an inventory from the root of its document.
     pub(crate) fn read(reporter: &Reporter<'_>, root: &Node) -> Option<Self> {
         Self::TABLE.read(Field { reporter, key: "inventory", node: root })
@@ -144,6 +149,7 @@ fn secret_source() -> impl ValueType<Output = InputFrom> {
         ),
         _ => input_source().read(field),
     })
+    .with_schema(|| input_source().schema())
 }
 
 fn runbook_name() -> impl ValueType<Output = String> {

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use runbook_engine::options::Actions;
-use runbook_language::diagnostic;
+use runbook_language::{diagnostic, parse};
 use runbook_laws::{Case, CaseError, Harness, Judgement};
 
 use super::GrantedCatalog;
@@ -131,6 +131,24 @@ argv = ["sh", "-c", "{script}", "apt", "{name}"]
 stdout = "@{deb {name}}"
 [cluster.home]
 "#;
+
+/// The files that the runbooks can name.
+struct OtherFiles;
+
+impl parse::Files for OtherFiles {
+    fn read(&self, path: &str) -> std::io::Result<String> {
+        let text = match path {
+            "shared.toml" => "[secrets]\ntoken = { env = \"TOKEN\" }\n",
+            "text.txt" => "one {{ literal }}\r\n",
+            "heir.toml" => {
+                "schema = 1\nname = \"heir\"\n[[step]]\nid = \"file\"\nuses = \"core/file\"\non = \"n1\"\n\
+                 with = { path = \"{{ vars.path }}\", content = \"{{ inputs.text }}\" }\n"
+            }
+            _ => return Err(std::io::ErrorKind::NotFound.into()),
+        };
+        Ok(text.to_owned())
+    }
+}
 
 /// Describes the runbooks that one test generates.
 #[derive(Clone, Copy)]
@@ -278,7 +296,7 @@ impl Rng {
             let step = (profile.step)(self, &steps, &head, path);
             steps.push(step);
         }
-        let mut runbook = String::from("schema = 1\nname = \"made-up\"\n");
+        let mut runbook = String::from("schema = 1\nname = \"made-up\"\ninventory = \"shared.toml\"\n");
         for (number, host) in (1..).zip(profile.hosts) {
             let _ = writeln!(runbook, "[hosts.{host}]\naddress = \"192.0.2.{number}\"");
         }
@@ -290,7 +308,8 @@ impl Rng {
 async fn check_seed(profile: Profile, seed: u64, harness: &Harness, catalog: &GrantedCatalog) -> Option<String> {
     let mut rng = Rng(seed);
     let (world, runbook) = (rng.world(profile.hosts), rng.runbook(profile));
-    let case = match Case::read("made-up", "made-up.toml", &runbook, &world, catalog) {
+    let (loaded, diagnostics) = parse::load("made-up.toml", &runbook, &OtherFiles, catalog);
+    let case = match loaded.ok_or(CaseError::Runbook(diagnostics)).and_then(|it| Case::of("made-up", it, &world)) {
         Ok(case) => case,
         Err(CaseError::Runbook(wrong)) => {
             return Some(format!("seed {seed}: {}\n{runbook}", diagnostic::render_all(&wrong, false)));
@@ -384,6 +403,22 @@ async fn what_a_plan_says_comes_true_with_defaults_and_requirements() {
     }
     let tables = "[inputs]\nmode = \"0750\"\n[defaults]\non = \"n1\"\ncluster = \"home\"\ntimeout = \"1h\"\n\
                   with.\"core/dir*\".mode = \"{{ inputs.mode }}\"\n";
+    comes_true(Profile { step, tables, ..PLAIN }, SEEDS_OF_OTHERS).await;
+}
+
+/// Some steps take their content from a file or from a secret of the inventory, or include a file that inherits it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_a_plan_says_comes_true_with_other_files() {
+    fn step(rng: &mut Rng, _: &[String], head: &str, path: &str) -> String {
+        let content = match rng.roll(6) {
+            0 => "{ file = \"text.txt\" }",
+            1 => "\"{{ inputs.token }}\"",
+            2 => return format!("{head}include = \"heir.toml\"\n"),
+            _ => return format!("{head}{}\n", rng.step(path)),
+        };
+        format!("{head}uses = \"core/file\"\non = \"n1\"\nwith = {{ path = \"{path}\", content = {content} }}\n")
+    }
+    let tables = "[inputs]\ntext = \"two\"\n[vars]\npath = \"/srv/a/x\"\n";
     comes_true(Profile { step, tables, ..PLAIN }, SEEDS_OF_OTHERS).await;
 }
 
