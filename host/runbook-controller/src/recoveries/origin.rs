@@ -131,7 +131,7 @@ pub(super) fn with_record(text: &str, recovery: &Recovery, number: usize) -> Str
 pub struct Corrections {
     /// The name of the recovery.
     pub recovery: &'static str,
-    /// What goes wrong in the copy, for each correction.
+    /// The faults of the copy, one for each correction that it lacks.
     pub faults: Vec<String>,
     source: Arc<Source>,
 }

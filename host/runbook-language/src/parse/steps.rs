@@ -39,7 +39,7 @@ struct Outline<'w> {
     indices: BTreeMap<&'w str, usize>,
     /// The block that each step is in, also as a `rescue` step.
     blocks: Vec<Option<&'w RawBlock>>,
-    /// The same, but only the blocks with `for_each`.
+    /// The block with `for_each` that each step is in.
     loops: Vec<Option<&'w RawBlock>>,
     lets: Lets,
 }
