@@ -11,7 +11,7 @@ use crate::lan::Renderer;
 use crate::machine::MachineSpec;
 use crate::programs::programs;
 use crate::sshd::{LOGIN_FREE, SshHost, SshLab};
-use crate::tools::{open_temp_dir, put, read, text, wait_until};
+use crate::tools::{must, open_temp_dir, put, read, text, wait_until};
 
 /// Each host of a [`DockerLab`] reaches the lab's registry at this address of its own loopback.
 pub const LAB_REGISTRY: &str = "127.0.0.1:5000";
@@ -27,8 +27,10 @@ ip route flush default
 usermod -aG docker "$2"
 "#;
 
-/// Containers enter the root of their mount namespace, so that has to be the machine's, `$1`. The LAN has hidden its control groups.
-const DOCKERD: &str = r#"
+/// Makes the machine's root, `$1`, the root of its mount namespace, as on a real host: `docker exec` and `nsenter` start from there.
+/// Also shows the control groups, which the LAN has hidden.
+const OWN_ROOT: &str = r#"
+[ ! "$1" -ef / ] || exit 0
 cd "$1"
 mount --rbind /sys/fs/cgroup sys/fs/cgroup
 mkdir -p .below
@@ -36,8 +38,24 @@ pivot_root . .below
 cd /
 umount -l /.below
 rmdir /.below
-exec dockerd --data-root "$2/data" --exec-root "$2/run" --pidfile "$2/pid" --iptables=false --ip6tables=false
 "#;
+
+/// Starts Docker in the folder `$1`.
+const DOCKERD: &str = r#"
+exec dockerd --data-root "$1/data" --exec-root "$1/run" --pidfile "$1/pid" --iptables=false --ip6tables=false
+"#;
+
+/// Ends the sandboxes of compose-prove that a test has left in the machine's layer, `$1`. They have namespaces of their own, and
+/// would outlive the machine.
+const END_SANDBOXES: &str = concat!(
+    include_str!("../../plugins/compose/scripts/sandbox.sh"),
+    r#"
+fail() { echo "$1" >&2; exit 1; }
+find "$1" -maxdepth 7 -type f -name runbook-sandbox | while IFS= read -r marker; do
+  (folder=${marker%/*}; sandbox_read_marker; sandbox_end_processes)
+done
+"#
+);
 
 /// SSH hosts that have a network namespace each, and a registry for them.
 #[derive(Debug)]
@@ -108,6 +126,8 @@ impl DockerLab {
     pub fn start_docker_with_old_compose(&self, host: &str) -> DockerHost<'_> {
         let host = self.host(host);
         let (folder, root) = (host.root().join("docker"), host.machine().layer().with_file_name("merged"));
+        let pid = host.machine().pid().to_string();
+        must(&["nsenter", "-t", &pid, "--mount", "sh", "-euc", OWN_ROOT, "sh", text(&root)]);
         let prepared = host.run(&["sh", "-euc", PREPARE, "sh", text(&folder), LOGIN_FREE]);
         assert!(prepared.status.success(), "{}", String::from_utf8_lossy(&prepared.stderr));
         host.machine().put("/etc/resolv.conf", "nameserver 127.0.0.1\n", 0o644);
@@ -117,7 +137,7 @@ impl DockerLab {
         let spawn = |argv: &[&str]| {
             let shared = || output.try_clone().expect("a file can be shared");
             let mut command = Command::new("nsenter");
-            command.args(["-t", &host.machine().pid().to_string(), "--net"]).args(argv);
+            command.args(["-t", &pid, "--net"]).args(argv);
             command.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
             command
                 .stdin(Stdio::null())
@@ -128,7 +148,7 @@ impl DockerLab {
         };
         let registry = spawn(&["docker-registry", "serve", text(&self.registry.path().join("config.yml"))]);
         let own_mounts = ["--mount", "--uts", "unshare", "--mount", "--propagation", "unchanged"];
-        let daemon = spawn(&[&own_mounts[..], &["sh", "-euc", DOCKERD, "sh", text(&root), text(&folder)]].concat());
+        let daemon = spawn(&[&own_mounts[..], &["sh", "-euc", DOCKERD, "sh", text(&folder)]].concat());
         let mut docker = DockerHost { host, daemon, registry, log };
         wait_until("Docker and the registry have started", Duration::from_secs(120), || {
             let ended = [&mut docker.daemon, &mut docker.registry].map(|child| child.try_wait().ok().flatten());
@@ -187,6 +207,7 @@ impl DockerHost<'_> {
 
 impl Drop for DockerHost<'_> {
     fn drop(&mut self) {
+        drop(Command::new("sh").args(["-c", END_SANDBOXES, "sh", text(&self.host.machine().layer())]).output());
         drop(self.host.run(&["sh", "-c", "docker ps -aq | xargs -r docker rm -f"]));
         if let Ok(None) = self.daemon.try_wait() {
             let _ = kill_process(Pid::from_child(&self.daemon), Signal::TERM);

@@ -6,7 +6,8 @@
 #   pid, log         its first process, and the output of its daemons
 #   borrowed         the images that were pulled for it with the host's Docker
 # All mounts are made in its own namespace, and end with its processes. The runner sets `enter_script` to enter.sh.
-# shellcheck disable=SC2016 # Scripts in single quotes are expanded in the sandbox.
+# Scripts in single quotes are expanded in the sandbox, and each public function keeps its variables in a subshell.
+# shellcheck disable=SC2016,SC2030,SC2031
 
 # Starts a sandbox and waits for its Docker: FOLDER [hide=PATH]... [device=PATH]... [link=NAME]...
 start_sandbox() (
@@ -186,6 +187,10 @@ sandbox_detach() (
   # shellcheck disable=SC3045 # dash, bash and busybox have these options.
   ulimit -n "$(ulimit -H -n)" || true
   cd /
+  # Only bash can close descriptors above 9, which a caller such as a cron script may have passed on.
+  if command -v bash > /dev/null; then
+    set -- bash -c 'for fd in /proc/self/fd/??*; do [ ! -e "$fd" ] || eval "exec ${fd##*/}>&-"; done; exec "$@"' - "$@"
+  fi
   exec env -i PATH="$PATH" setsid --fork "$@" < /dev/null >> "$folder/log" 2>&1 3>&- 4>&- 5>&- 6>&- 7>&- 8>&- 9>&-
 )
 
@@ -423,12 +428,13 @@ sandbox_host_lacks() {
   esac
 }
 
-# Removes the borrowed images from the host's Docker, except those that its containers have begun to use.
+# Removes the borrowed images from the host's Docker, except those that it needs for its containers.
 sandbox_return_images() {
   [ -e "$folder/borrowed" ] || return 0
   while IFS= read -r reference; do
     if sandbox_host_lacks "$reference"; then continue; fi
-    users=$(docker ps --all --quiet --filter "ancestor=$reference")
-    [ -n "$users" ] || docker image rm -- "$reference" > /dev/null
+    answer=$(docker image rm -- "$reference" 2>&1) ||
+      [ -n "$(docker ps --all --quiet --filter "ancestor=$reference")" ] ||
+      fail "the borrowed image $reference could not be removed: $answer"
   done < "$folder/borrowed"
 }
