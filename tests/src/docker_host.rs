@@ -112,7 +112,7 @@ impl DockerLab {
         let compose = programs("compose").join("bin/docker-compose");
         let docker = self.start_docker_with_old_compose(host);
         docker.sudo(&format!(
-            "ln -s '{}' /usr/local/lib/docker/cli-plugins/; rm -f /usr/bin/docker-compose",
+            "ln -sf '{}' /usr/local/lib/docker/cli-plugins/; rm -f /usr/bin/docker-compose",
             text(&compose)
         ));
         docker
