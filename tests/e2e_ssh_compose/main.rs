@@ -1,6 +1,13 @@
 //! Compose stacks that come back on another machine: real Docker, Compose, restic and databases.
 
-mod databases;
+mod applications;
+mod forms;
 mod house;
+mod older;
+mod oracle;
+mod prove;
+mod random;
 mod recovery;
-mod stacks;
+#[path = "../e2e_ssh_random/rng.rs"]
+#[expect(dead_code, reason = "the random runbooks use the rest")]
+mod rng;

@@ -1,114 +1,126 @@
-//! `runbooks/compose-save.toml` and `runbooks/compose-host.toml`, from the disaster to the proof.
+//! `runbooks/compose-save.toml` and `runbooks/compose-host.toml` on a bad day.
 
-use runbook_tests::{DockerHost, Outcome, cheapen_restic_key, every_cut};
+use runbook_tests::{DockerHost, Outcome};
 
-use crate::house::{House, PASSWORD, RECOVER, SAVE};
-use crate::stacks::{CURRENT, DB_PASSWORD, DEBIANS};
+use crate::forms::{set_up, with_functions};
+use crate::house::{House, belongings, lines_with, wipe, words};
+use crate::oracle::{assert_kept, running};
 
-/// Removes all that the machine has from being a Docker host, except for its images.
-fn wipe(docker: &DockerHost<'_>) {
-    docker.sudo(
-        "docker ps -aq | xargs -r docker rm -fv; docker volume ls -q | xargs -r docker volume rm; docker network prune -f\n\
-         rm -rf /srv/* /var/lib/runbook-backup /var/lib/runbook-compose",
+fn with_wrong_password(house: &House, recovery: &str) -> Outcome {
+    let mut command = house.env.command(&words(&house.arguments("exec", recovery, &[])));
+    Outcome::of(command.env("RESTIC_PASSWORD", "wrong-password")).code(1)
+}
+
+/// Tries all that must leave a fresh host as it is.
+fn assert_nothing_happens_too_early(house: &House, new: &DockerHost<'_>) {
+    let fresh = belongings(new);
+    with_wrong_password(house, "compose-save");
+    // The nightly backup comes before the recovery. It finds no stack here, and must forget none.
+    house.exec("compose-save", &[]).ok();
+    with_wrong_password(house, "compose-host").stderr_has("key on nas").stderr_has("password");
+    let plan = house.env.run(&words(&house.arguments("plan", "compose-host", &[])));
+    plan.ok().stdout_has("photos").stdout_has("web");
+    assert_eq!(belongings(new), fresh);
+
+    new.sudo("mount -t tmpfs -o size=1m,mode=755 tmpfs /srv");
+    let small = belongings(new);
+    house.exec("compose-host", &[]).code(1).stderr_has("/srv");
+    assert_eq!(belongings(new), small, "a disk that is too small is refused before anything changes");
+    new.sudo("umount /srv");
+}
+
+/// Adds newer data, and checks that a recovery keeps and names them. Redis then has keys only in database 1.
+fn assert_newer_data_stay(house: &House, new: &DockerHost<'_>) {
+    with_functions(
+        new,
+        "sql photobase photos \"insert into markers values ('new')\"; echo new > /srv/web/html/day\n\
+         inside photos-cache-1 redis-cli flushall; inside photos-cache-1 redis-cli -n 1 set marker new",
     );
+    let out = house.exec("compose-host", &[]).ok().stdout_has(" 0 changed,");
+    assert_kept(&out, &["/srv/web"]);
+    assert_kept(&out, &["photobase", "photos_db"]);
+    assert_kept(&out, &["photos-cache-1", "photos_cache"]);
+    let look = "sql photobase photos 'select count(*) from markers'; cat /srv/web/html/day\n\
+                inside photos-cache-1 redis-cli -n 1 get marker; inside photos-cache-1 redis-cli dbsize";
+    assert_eq!(with_functions(new, look), "2\nnew\nnew\n0");
 }
 
 #[test]
 fn stacks_come_back_on_another_machine() {
     let house = House::new();
-    let old = house.start_docker("h1");
-    CURRENT.start_and_save(&house, &old);
-    let image = old.sh("docker inspect -f '{{.Image}}' web-web-1");
+    let old = house.start_nas("h1");
+    let oracle = set_up(&old, &["photos", "web"]);
+    old.sh("echo old > /srv/web/html/day; head -c 3000000 /dev/urandom > /srv/web/html/film");
+    let image = old.sh("docker inspect -f '{{.Image}}' web-app-1");
+    // A host that is off keeps nobody from saving the others. This is the only backup with the stacks.
+    house.another_is_off();
+    house.exec("compose-save", &[]).code(1).stderr_has("is the machine up");
     // The tag means something else by now.
-    house.lab.publish("postgres", "busy:1");
+    house.lab.publish("declaring", "busy:1");
     drop(old);
 
-    house.nas_is("h2");
-    let new = house.start_docker("h2");
-    // The nightly backup comes first, with a wrong password at that. It finds no stack here, and forgets none.
-    let mut wrong = house.env.command(&SAVE);
-    drop(Outcome::of(wrong.env("RESTIC_PASSWORD", "wrong-password")).code(1));
-    let save = [&SAVE[..], &["--abandon"]].concat();
-    // A host that is off keeps nobody from saving the others.
+    let new = house.start_nas("h2");
+    assert_nothing_happens_too_early(&house, &new);
     house.another_is_off();
-    let snapshots = || new.sudo("ls /mnt/backup/restic/snapshots").lines().count();
-    let before = snapshots();
-    drop(house.env.run(&save).code(1).stderr_has("is the machine up"));
-    assert_eq!(snapshots(), before + 1);
+    house.exec("compose-host", &[]).code(1).stderr_has("is the machine up");
     house.nas_is("h2");
-    house.env.run(&save).ok();
-    // A wrong password is noticed before anything is done.
-    let mut wrong = house.env.command(&RECOVER);
-    let wrong = Outcome::of(wrong.env("RESTIC_PASSWORD", "wrong-password")).code(1);
-    assert!(wrong.stderr.contains("key on nas"), "{wrong}");
-    let plan = house.env.run(&["plan", RECOVER[1], RECOVER[2], RECOVER[3]]).ok();
-    let _ = plan.stdout_has("restore /srv/photos from").stdout_has("restore the volume photos_thumbnails from");
-    assert_eq!(new.sh("docker ps -aq; docker volume ls -q; ls /srv"), "");
+    oracle.assert_recovered(&house, &new);
+    assert_eq!(new.sh("docker inspect -f '{{.Image}}' web-app-1"), image, "the image is the one that ran");
 
-    // Nor does it keep them from coming back.
-    house.another_is_off();
-    let recover = [&RECOVER[..], &["--abandon"]].concat();
-    let out = house.env.run(&recover).code(1).stderr_has("is the machine up");
-    let _ = out.nowhere(DB_PASSWORD).nowhere(PASSWORD);
-    house.nas_is("h2");
-    house.env.run(&recover).ok().stdout_has(" 0 changed,");
-    CURRENT.assert_recovered(&house, &new);
-    assert_eq!(new.sh("docker inspect -f '{{.Image}}' web-web-1"), image, "the image is the one that ran");
-    let journal = std::fs::read_to_string(house.env.last_run().join("journal.jsonl")).unwrap_or_default();
-    assert!(!journal.contains(DB_PASSWORD), "the journal has no secret of a stack");
-
-    // Life goes on, and nothing of it is replaced by something older.
-    new.sh("docker exec photos-db-1 psql -U app -d photos -c \"insert into photos values ('new')\"; echo new > /srv/web/html/new");
-    house.env.run(&RECOVER).ok().stdout_has(" 0 changed,");
-    assert_eq!(
-        new.sh(
-            "docker exec photos-db-1 psql -U app -d photos -Atc 'select count(*) from photos'; cat /srv/web/html/new"
-        ),
-        "1001\nnew"
-    );
+    assert_newer_data_stay(&house, &new);
 
     // Somebody types one letter too many.
     new.sh("cd /srv/photos; docker compose down -v");
-    house.env.run(&RECOVER).ok();
-    CURRENT.assert_recovered(&house, &new);
+    house.exec("compose-host", &[]).ok();
+    oracle.assert_recovered(&house, &new);
+    assert_eq!(new.sh("cat /srv/web/html/day"), "new");
 }
 
 #[test]
-fn they_come_back_although_the_laptop_dies_on_the_way() {
+fn a_recovery_is_undone_to_restore_an_earlier_night() {
     let house = House::new();
-    let old = house.start_docker("h1");
-    CURRENT.start_and_save(&house, &old);
-    drop(old);
-    house.nas_is("h2");
-    let new = house.start_docker("h2");
-    let all = ["files", "files:after", "databases/servers", "databases/loaded", "databases/loaded:after", "up"];
-    let some = if every_cut() { all.len() } else { 2 };
-    for step in all.iter().cycle().skip(std::process::id() as usize % all.len()).step_by(3).take(some) {
-        let step = format!("stack[nas.photos]/{step}");
-        house.env.cut_and_resume(&RECOVER, &step);
-        CURRENT.assert_recovered(&house, &new);
-        wipe(&new);
-    }
+    let docker = house.start_nas("h1");
+    let oracle = set_up(&docker, &["small"]);
+    let write = |day: &str| {
+        let files = format!("docker exec small-app-1 sh -c 'echo {day} | tee /files/day /data/day'");
+        docker.sh(&format!("{files}; docker exec small-cache-1 redis-cli set day {day}"));
+    };
+    let read =
+        || docker.sh("docker exec small-app-1 cat /files/day /data/day; docker exec small-cache-1 redis-cli get day");
+    write("monday");
+    house.exec("compose-save", &[]).ok();
+    let monday = format!("night={}", &house.snapshots(&docker)[0][..8]);
+    write("tuesday");
+    house.exec("compose-save", &[]).ok();
+    wipe(&docker);
+
+    let wiped = belongings(&docker);
+    house.exec("compose-host", &["night=2001-02-03"]).code(1).stderr_has("2001-02-03");
+    assert_eq!(belongings(&docker), wiped);
+    house.exec("compose-host", &[]).ok();
+    assert_eq!(read(), "tuesday\ntuesday\ntuesday");
+
+    write("wednesday");
+    house.env.run(&["undo"]).ok();
+    assert_eq!(running(&docker), [].into());
+    house.exec("compose-host", &[&monday]).ok();
+    assert_eq!(read(), "monday\nmonday\nmonday");
+    oracle.assert_whole(&docker);
+    let aside = docker
+        .sudo("find /srv /var/lib/docker /var/lib/runbook* -type f -name day -exec grep -l wednesday {} + || true");
+    assert_eq!(aside.lines().count(), 2, "the newer files of the folder and of the volume are set aside: {aside}");
 }
 
-/// This is the one test with Debian's Compose 1.29 and restic 0.14.
 #[test]
-fn stacks_saved_with_debians_programs_come_back_with_them_and_with_current_ones() {
-    let house = House::without_repository();
-    let old = house.lab.start_docker_with_old_compose("h1");
-    let versions =
-        old.sh("! docker compose version > /dev/null 2>&1 && docker-compose version --short && restic version");
-    assert!(versions.starts_with("1.29.") && versions.contains("restic 0.14."), "{versions}");
-    DEBIANS.start_and_save(&house, &old);
-    cheapen_restic_key(&house.repository(), PASSWORD);
-    wipe(&old);
-    house.env.run(&RECOVER).ok().nowhere(DB_PASSWORD).nowhere(PASSWORD);
-    DEBIANS.assert_recovered(&house, &old);
-    drop(old);
+fn a_broken_cache_does_not_keep_the_database_from_loading() {
+    let house = House::new();
+    let docker = house.start_nas("h1");
+    let mut oracle = set_up(&docker, &["fragile"]);
+    oracle.save(&house, &docker);
+    wipe(&docker);
 
-    // Containers have other names here than in the backup.
-    house.nas_is("h2");
-    let new = house.start_docker("h2");
-    house.env.run(&RECOVER).ok();
-    CURRENT.assert_recovered(&house, &new);
+    docker.sudo("mkdir /srv/switch; touch /srv/switch/broken");
+    let out = house.exec("compose-host", &[]).code(1);
+    assert!(lines_with(&out, "cache").iter().any(|line| out.stderr.contains(line)), "the error names it: {out}");
+    oracle.assert_facts(&docker);
 }

@@ -5,6 +5,7 @@
 //! | `evenings` | a run in the simulated world, in which calls are lost or take hours, and the process is killed and resumed |
 //! | `plans` | a random runbook in the simulated world: what its plan says must come true |
 //! | `random` | a random runbook on real SSH hosts, compared with an oracle |
+//! | `compose` | a random Docker host that is saved and restored, and a record after which a recovery of five stacks is killed |
 //! | `hosts` | a place at which runs on SSH hosts, on nodes with containerd and with pulumi are killed or lose their connection. Rehearsals and repeated drift checks come with it |
 //! | `cluster` | a record after which `runbooks/dr.toml` is killed on a real Kubernetes. Runs that are killed at each change come with it |
 //! | `kubeadm` | one of the scenarios in which machines with the real kubeadm are switched off |
@@ -15,7 +16,7 @@
 //!
 //! SEEDS may also be a number N, or be left out. Then the seeds begin at the time of day, every place and scenario is tried, and each
 //! target is fuzzed for ten minutes. For `fuzz` alone, N is that time in seconds. For all soaks together, N counts the evenings; there
-//! are ten times as many plans, and 3 random runbooks for every 100.
+//! are ten times as many plans, and 3 random runbooks and 1 Docker host for every 100.
 //!
 //! `random` to `kubeadm` need root, and what `tests/run ssh kube` installs. `fuzz` needs a nightly compiler and cargo-fuzz.
 
@@ -51,10 +52,11 @@ const KUBEADM: [&str; 3] = [
 /// Runs one soak, and returns true if it has found nothing.
 type Soak = fn(&Request) -> bool;
 
-const SOAKS: [(&str, Soak); 7] = [
+const SOAKS: [(&str, Soak); 8] = [
     ("evenings", evenings),
     ("plans", plans),
     ("random", random),
+    ("compose", compose),
     ("hosts", hosts),
     ("cluster", cluster),
     ("kubeadm", kubeadm),
@@ -125,6 +127,12 @@ fn plans(request: &Request) -> bool {
 fn random(request: &Request) -> bool {
     let test = ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_random", "random_runbooks"];
     program() && seeded(&test, request, 3)
+}
+
+fn compose(request: &Request) -> bool {
+    let test = |name| ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_compose", name];
+    let killed = || ends_well(request.at_its_places(cargo(&["test"]).args(test("applications::"))));
+    program() && seeded(&test("random::"), request, 1) && killed()
 }
 
 fn seeded(test: &[&str], request: &Request, percent: u64) -> bool {

@@ -1,0 +1,86 @@
+//! `runbooks/compose-prove.toml`, next to the stacks whose backup it tries.
+
+use std::path::{Path, PathBuf};
+
+use runbook_tests::{DockerHost, Outcome};
+
+use crate::forms::{Form, set_up};
+use crate::house::{House, belongings};
+
+/// Prints all that a test restore must leave as it is.
+const LIVE: &str = r"
+docker ps -aq | sort | xargs docker inspect -f '{{.Id}} {{.State.StartedAt}} {{.State.Status}}'
+docker images -q | sort
+find /srv -printf '%p %i %s %T@ %m %U\n' | sort
+ss -ltnH | awk '{ print $4 }' | sort
+ip -br link | cut -d ' ' -f 1
+cut -d ' ' -f 2 /proc/mounts | sort
+";
+
+/// Counts the receipts for the backup of `nas`.
+fn receipts(house: &House) -> usize {
+    let text = std::fs::read_to_string(house.env.xdg().join("state/runbook/receipts.jsonl")).unwrap_or_default();
+    let all = text.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).expect("a receipt is JSON"));
+    all.filter(|receipt| receipt["kind"] == "backup" && receipt["subject"] == "nas").count()
+}
+
+/// Lists the processes that have a folder in their command line or among their mounts.
+fn processes_using(folder: &Path) -> Vec<PathBuf> {
+    let processes = Path::new("/proc").read_dir().expect("Linux has /proc").flatten().map(|entry| entry.path());
+    let names_it = |file: PathBuf| {
+        String::from_utf8_lossy(&std::fs::read(file).unwrap_or_default()).contains(&*folder.to_string_lossy())
+    };
+    processes.filter(|process| names_it(process.join("cmdline")) || names_it(process.join("mountinfo"))).collect()
+}
+
+/// Runs compose-prove, and checks that it touches nothing, leaves nothing, and issues a receipt only if it succeeds.
+fn prove(house: &House, docker: &DockerHost<'_>, inputs: &[&str]) -> Outcome {
+    let scratch = house.lab.host("h1").root().join("scratch");
+    docker.sudo(&format!("mkdir -p {scratch:?}"));
+    let look = || (docker.sudo(LIVE), belongings(docker));
+    let (before, earlier_receipts) = (look(), receipts(house));
+    let out = house.exec("compose-prove", &[inputs, &[&format!("scratch={}", scratch.display())]].concat());
+    assert_eq!(look(), before, "{out}");
+    assert_eq!(docker.sudo(&format!("ls -A {scratch:?}")), "", "{out}");
+    assert_eq!(processes_using(&scratch), [] as [PathBuf; 0], "{out}");
+    assert_eq!(receipts(house) - earlier_receipts, usize::from(out.code == Some(0)), "{out}");
+    out
+}
+
+/// Finds the largest pack of a repository.
+fn largest_pack(repository: &Path) -> PathBuf {
+    let entries = |folder: PathBuf| folder.read_dir().expect("it is a folder").flatten().map(|entry| entry.path());
+    let packs = entries(repository.join("data")).flat_map(entries);
+    packs.max_by_key(|pack| pack.metadata().expect("it is a file").len()).expect("the repository has data")
+}
+
+#[test]
+fn a_backup_is_proven_next_to_the_live_stacks() {
+    let house = House::new();
+    let docker = house.start_nas("h1");
+    // Vaultwarden publishes a port, which its copy must not ask for.
+    let mut oracle = set_up(&docker, &["photos", "vaultwarden"]);
+    docker.sh("head -c 3000000 /dev/urandom > /srv/vaultwarden/vw-data/attachment");
+    oracle.save(&house, &docker);
+    // The live stack has moved on, and must stay so.
+    docker.sh("docker exec photobase psql -U app photos -c 'create table newer (n int)'");
+    prove(&house, &docker, &[]).ok();
+    oracle.assert_whole(&docker);
+    assert_eq!(docker.sh("docker exec photobase psql -U app photos -Atc 'select count(*) from newer'"), "0");
+
+    // The middle of the largest pack belongs to the attachment.
+    let pack = largest_pack(&house.repository_folder());
+    let mut bytes = std::fs::read(&pack).expect("a pack can be read");
+    let middle = bytes.len() / 2;
+    let mut flip = || {
+        bytes[middle] ^= 1;
+        std::fs::write(&pack, &bytes).expect("root can write to a pack");
+    };
+    flip();
+    prove(&house, &docker, &["only=[\"vaultwarden\"]"]).code(1);
+    flip();
+
+    Form::plain("sick").set_up(&docker);
+    house.exec("compose-save", &[]).ok();
+    prove(&house, &docker, &["only=[\"sick\"]"]).code(1).stderr_has("sick").stderr_has("health");
+}
