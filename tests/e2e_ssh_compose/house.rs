@@ -129,7 +129,7 @@ impl House {
     #[must_use = "say how it is to end"]
     pub(crate) fn exec(&self, recovery: &str, inputs: &[&str]) -> Outcome {
         let out = self.env.run(&words(&self.arguments("exec", recovery, inputs))).nowhere(SECRET);
-        assert_ne!(out.code, Some(2), "{out}");
+        assert!(self.env.xdg().join("state/runbook/runs").exists(), "no run has begun: {out}");
         self.assert_no_secret_in_journal();
         out
     }
