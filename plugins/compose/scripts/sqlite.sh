@@ -1,8 +1,89 @@
-# SQLite's databases in folders, and in volumes (volume:NAME).
-for p; do
-d=$p
-case $p in volume:*) d=$(docker volume inspect --format '{{.Mountpoint}}' "${p#volume:}" 2>/dev/null) || continue ;; esac
-find "$d" -xdev -type f \( -name '*.db' -o -name '*.db3' -o -name '*.sqlite' -o -name '*.sqlite3' \) -size +0 2>/dev/null | while read -r f; do
-[ "$(head -c 15 "$f" | tr -d '\0')" != 'SQLite format 3' ] || printf '%s\n' "$p${f#"$d"}"
-done
-done
+# Saves and checks SQLite files, with the host's sqlite3 or, without that, its Python.
+#
+# A database's folder has `dump`, which is a database itself, and `about`, with its owner and mode.
+# Functions in round brackets keep their variables to themselves.
+
+# Does what this file needs of the program sqlite3.
+sqlite_in_python='
+import sqlite3, sys, urllib.parse
+path = sys.argv[1]
+if not path.startswith("file:"):
+    path = "file:" + urllib.parse.quote(path, errors="surrogateescape") + "?mode=ro"
+try:
+    database = sqlite3.connect(path, uri=True, timeout=60, isolation_level=None)
+    for command in sys.argv[2:]:
+        if command == ".backup dump":
+            copy = sqlite3.connect("dump")
+            database.backup(copy)
+            copy.close()
+        elif command == ".open dump":
+            database.close()
+            database = sqlite3.connect("dump")
+        else:
+            for row in database.execute(command):
+                print(row[0], flush=True)
+    database.close()
+except sqlite3.Error as error:
+    sys.exit(str(error))'
+
+# Opens a database read-only, and runs commands until one fails: FILE COMMAND...
+sqlite_run() {
+  if command -v sqlite3 > /dev/null; then
+    sqlite3 -batch -bail -init /dev/null -readonly -cmd '.timeout 60000' "$@"
+  elif command -v python3 > /dev/null; then
+    python3 -c "$sqlite_in_python" "$@"
+  else
+    fail 'neither sqlite3 nor python3 is installed'
+  fi
+}
+
+# Fails unless an output ends with the word `checking` and a good result of the integrity check: FILE OUTPUT
+# Where a program sorts or searches in its own way, as Plex does, nobody else can check that. The copy is still whole.
+sqlite_judge() {
+  case $2 in
+    *checking?ok) ;;
+    *checking*'no such collation'* | *checking*'unknown tokenizer'* | *checking*'no such module'*) ;;
+    *checking*'no such function'* | *checking*'unknown function'*) ;;
+    *checking*) fail "the database $1 is damaged: $(printf '%s\n' "${2#*checking?}" | head -n 3 | tr '\n' ' ')" ;;
+    *) fail "the database $1 can't be read: $(printf '%s\n' "$2" | tail -n 1)" ;;
+  esac
+}
+
+# Copies a database that may be in use, and checks the copy: FILE FOLDER
+dump_sqlite() (
+  file=$1 folder=$2
+  case $file in /*) ;; *) file=$PWD/$file ;; esac
+  [ -s "$file" ] || fail "there is no database $file"
+  umask 077
+  mkdir -p "$folder"
+  cd "$folder" || exit 1
+  [ ! -e dump ] || rm -f dump dump-wal dump-shm dump-journal
+  # With a log, it's read in one transaction: the copy would begin anew after each change, and never end while somebody
+  # writes. Without one, a transaction would keep the writers waiting.
+  set --
+  [ ! -e "$file-wal" ] || set -- begin 'select count(*) from sqlite_master'
+  output=$(sqlite_run "$file" "$@" '.backup dump' '.open dump' "select 'checking'" 'pragma integrity_check' 2>&1) || :
+  sqlite_judge "$file" "$output"
+  [ ! -e dump-wal ] || rm -f dump-wal dump-shm
+  stat -L -c '%u:%g %a' "$file" > about
+  read -r owner mode < about
+  chown "$owner" dump
+  chmod "$mode" dump
+  touch -r "$file" dump
+)
+
+# Checks a database that isn't in use, and prints its number of rows: FILE
+look_sqlite_rows() (
+  file=$1 source=$1
+  [ -s "$file" ] || fail "there is no database $file"
+  # Even a reader makes a log, unless it is told that nothing changes. A log that has data must be read, though.
+  [ -s "$file-wal" ] || source="file:$(printf '%s\n' "$file" | sed 's/%/%25/g; s/?/%3f/g; s/#/%23/g')?immutable=1"
+  [ ! -s "$file-wal" ] || [ -e "$file-shm" ] || trap 'rm -f "$file-shm"' EXIT
+  output=$(sqlite_run "$source" "select 'checking'" 'pragma integrity_check' 2>&1) || :
+  sqlite_judge "$file" "$output"
+  # Virtual tables have no pages: their rows are in ordinary tables. An index may need a collation that isn't here.
+  counts=$(sqlite_run "$source" "
+    select ', ((select count(*) from \"' || replace(name, '\"', '\"\"') || '\" not indexed))' from sqlite_master
+    where type = 'table' and rootpage > 0 and substr(name, 1, 7) <> 'sqlite_'")
+  sqlite_run "$source" "select sum(column1) from (values (0) $counts)"
+)
