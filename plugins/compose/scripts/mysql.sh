@@ -3,6 +3,7 @@
 # A server's folder has `users.sql`, and `mysqld-auto.cnf` if `SET PERSIST` was used. A database's folder has `dump`,
 # `about` and `users.sql`. There is no `users.sql` where root's password is unknown: see `look_mysql`.
 # Functions in round brackets keep their variables to themselves. The helpers read `$container` and `$folder`.
+# shellcheck disable=SC2030,SC2031 # Helpers are called inside the subshell that sets their variables.
 
 # Runs in the container: logs in, and becomes the client (if $0 is `client`) or the dump program, with the arguments $@.
 # Nobody knows a random password of root. The user that the image made may do everything in the image's database.
@@ -34,7 +35,7 @@ mysql_dump() {
 mysql_try() (
   message=$1
   shift
-  { errors=$("$@" 2>&1 >&3); } 3>&1 || fail "$message: $(printf '%s\n' "$errors" | mysql_last_error)"
+  { errors=$("$@" 2>&1 >&4); } 4>&1 || fail "$message: $(printf '%s\n' "$errors" | mysql_last_error)"
 )
 
 # Prints the last error of the messages on stdin, in short.

@@ -1,8 +1,10 @@
 # Saves and loads PostgreSQL servers in containers. Calls for one server must come one after the other.
 #
-# A server's folder has `roles.sql` and `config.tar`. A database's folder has `dump`, `about`, `locale`, `options`,
-# `settings`, `roles.sql`, and `timescaledb` if it needs that. Older backups lack `config.tar`, `locale` and `options`.
+# A server's folder has `roles.sql`, `config.tar` and `config.folders`. A database's folder has `dump`, `about`,
+# `locale`, `options`, `settings`, `roles.sql`, and `timescaledb` if it needs that. Older backups lack `config.*`,
+# `locale` and `options`.
 # Functions in round brackets keep their variables to themselves. The helpers read `$container` and `$folder`.
+# shellcheck disable=SC2030,SC2031 # Helpers are called inside the subshell that sets their variables.
 
 # Runs in the container: logs in as the image's superuser, to the database $0, and becomes the program $@.
 # The name goes into PGDATABASE, because `-d` would read one with `=` as a connection string.
@@ -38,7 +40,7 @@ postgres_sql() (
 postgres_try() (
   message=$1
   shift
-  { errors=$("$@" 2>&1 >&3); } 3>&1 ||
+  { errors=$("$@" 2>&1 >&4); } 4>&1 ||
     fail "$message: $(printf '%s\n' "$errors" | tail -n 3 | cut -c 1-300 | tr -s '\n\t' '  ')"
 )
 
@@ -119,16 +121,23 @@ dump_postgres_server() (
   mkdir -p "$folder"
   postgres_dump_roles
   data=$(postgres_data_folder)
-  # Settings can include any file and name certificates, so this takes all small files that aren't the server's own.
-  postgres_try "the settings of $container can't be read" docker exec "$container" sh -ec '
-    cd "$0"
-    files=$(find . -mindepth 1 \( -path ./base -o -path ./global -o -path ./log -o -name lost+found \
-      -o -path "./pg_*" ! -type f -o -type d -exec test -e {}/PG_VERSION \; \) -prune \
-      -o \( -type d -o -type l -o -type f -size -1024k \) ! -name PG_VERSION ! -name "postmaster.*" \
-      ! -name "*.signal" ! -name "backup_label*" ! -name "tablespace_map*" ! -name recovery.conf \
-      ! -name current_logfiles ! -name "*.log" ! -name "*.runbook" -print)
-    printf "%s\n" "$files" | tar -cf - --no-recursion -T -' "$data" > "$folder/config.tar"
+  entries=$(postgres_try "the settings of $container can't be read" postgres_list_config "$data")
+  printf '%s\n' "$entries" | sed -n 's/^folder //p' > "$folder/config.folders"
+  printf '%s\n' "$entries" | sed '/^folder /d' | postgres_try "the settings of $container can't be read" \
+    docker exec -i -w "$data" "$container" tar -cf - -T - > "$folder/config.tar"
 )
+
+# Lists the small files of the data folder that aren't the server's own, and such folders, behind `folder`: PATH
+# Settings can include any file, and name certificates and folders, without which the server doesn't start.
+postgres_list_config() {
+  docker exec -w "$1" "$container" find . -mindepth 1 \
+    \( -path ./base -o -path ./global -o -path ./log -o -name lost+found -o -name '*.runbook' \
+    -o -path './pg_*' ! -type f -o -type d -exec test -e '{}/PG_VERSION' \; \) -prune \
+    -o -type d -exec printf 'folder %s\n' {} \; \
+    -o \( -type l -o -type f -size -1024k \) ! -name PG_VERSION ! -name 'postmaster.*' ! -name '*.signal' \
+    ! -name recovery.conf ! -name 'backup_label*' ! -name 'tablespace_map*' ! -name current_logfiles ! -name '*.log' \
+    -print
+}
 
 # Writes `roles.sql`, which also has the tablespaces.
 postgres_dump_roles() {
@@ -232,6 +241,8 @@ postgres_install_config() (
     mkdir "$saved"
     trap "cd /; rm -rf \"\$saved\"" EXIT
     cd "$saved"
+    umask 077
+    printf "%s\n" "$2" | while IFS= read -r folder; do mkdir -p "./$folder"; done
     tar -xpf -
     [ "$1" = all ] || rm -f pg_hba.conf pg_ident.conf
     [ "$(id -u)" != 0 ] || chown -hR "$(stat -c %u:%g "$data")" .
@@ -241,7 +252,7 @@ postgres_install_config() (
       target=$data/${file#./}
       [ -e "$file" ] || [ -L "$file" ] || continue
       [ -d "$target" ] || grep -qF " $target " /proc/self/mountinfo || mv -f "$file" "$target"
-    done' "$data" "$1" < "$folder/config.tar"
+    done' "$data" "$1" "$(cat "$folder/config.folders")" < "$folder/config.tar"
 )
 
 # Puts the settings in force, with a restart if one of them needs it.
@@ -361,10 +372,18 @@ select pg_terminate_backend(pid) from pg_stat_activity where datname = :'name' a
 drop database if exists :"name" :force;
 :creation;
 SQL
-    [ ! -e "$folder/settings" ] || awk -F '\t' '{ print $1 " :\"name\" " $2 ";" }' "$folder/settings"
+    [ ! -e "$folder/settings" ] || postgres_settings
   } | postgres_sql "$other_database" -v "name=$name" -v "owner=$owner" -v "encoding=$encoding" \
     -v "collate=$collate" -v "ctype=$ctype" -v "options=$options"
 )
+
+# Prints `settings` as statements about the database :"name". In older backups, a value may go on in the next lines.
+postgres_settings() {
+  awk '
+    /^(alter|comment|grant|revoke) [^\t]*database\t/ { print ";"; sub(/\t/, " :\"name\" ") }
+    { print }
+    END { print ";" }' "$folder/settings"
+}
 
 # Succeeds if the dump needs TimescaleDB. Only old backups have to be searched for it.
 postgres_needs_timescale() {

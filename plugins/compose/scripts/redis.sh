@@ -2,6 +2,7 @@
 #
 # Its folder has `dump`, an RDB file. A server's folder is empty: settings and users that outlast a restart are in files
 # which are saved like any others. Functions in round brackets keep their variables to themselves.
+# shellcheck disable=SC2030,SC2031 # Helpers are called inside the subshell that sets their variables.
 
 # Runs in the container: prints `redis` or `valkey`, and the address in the title of the server's process.
 # Valkey has links with the names of Redis, or only its own names.
@@ -12,17 +13,31 @@ redis_probe='
     case $program in redis-server | valkey-server) tr "\0" " " < "$process/cmdline"; echo ;; esac
   done | sed -n "s/^[^ ]*-server \([^ ]*:[0-9/][^ ]*\).*/\1/p" | head -n 1'
 
-# Finds the server and its password, and sets the variables that the other helpers read: CONTAINER
+# Finds the server, its password and its settings, and sets the variables that the other helpers read: CONTAINER
 redis_connect() {
-  container=$1 password=''
+  container=$1 password='' variables=''
   probed=$(docker exec "$container" sh -c "$redis_probe" 2>&1) || fail "Redis in $container doesn't answer: $probed"
   flavor=${probed%%[!a-z]*}
   address=${probed#"$flavor"}
   address=${address#?}
-  [ -n "$address" ] || address=:$(redis_option port 6379)
+  [ -n "$address" ] || { redis_inspect; address=:$(redis_option port 6379); }
   answer=$(redis_cli ping 2>&1) || :
-  case $answer in NOAUTH* | NOPERM*) redis_log_in ;; esac
+  case $answer in NOAUTH* | NOPERM*) redis_inspect; redis_log_in ;; esac
   [ "$answer" = PONG ] || fail "Redis in $container doesn't answer: $(printf '%s\n' "$answer" | head -n 1)"
+  settings=$(redis_cli config get '*') || fail "Redis in $container doesn't answer any more"
+  case $settings in ERR* | NOPERM*) settings=''; redis_inspect ;; esac
+}
+
+# Sets the container's `$variables`, its `$arguments`, one on a line, and the text of its `$configuration` files.
+# Some images take further arguments from a variable.
+redis_inspect() {
+  [ -z "$variables" ] || return 0
+  variables=$(docker inspect -f '{{range .Config.Env}}{{println .}}{{end}}' "$container")
+  arguments=$(
+    docker inspect -f '{{range .Args}}{{println .}}{{end}}' "$container"
+    printf '%s\n' "$variables" | sed -nE 's/^(REDIS|VALKEY)_(ARGS|EXTRA_FLAGS)=//p'
+  )
+  configuration=$(redis_configuration)
 }
 
 # Sets `$password` to the one that the server takes, and `$answer` to its reply.
@@ -51,20 +66,10 @@ redis_cli() (
     exec "$@"' sh "$flavor-cli" "$@"
 )
 
-# Prints the container's arguments, one on a line, and the variables in which images take further ones.
-redis_arguments() {
-  docker inspect -f '{{range .Args}}{{println .}}{{end}}' "$container"
-  redis_environment | sed -nE 's/^(REDIS|VALKEY)_(ARGS|EXTRA_FLAGS)=//p'
-}
-
-# Prints the container's variables.
-redis_environment() {
-  docker inspect -f '{{range .Config.Env}}{{println .}}{{end}}' "$container"
-}
-
 # Prints the configuration files that the arguments name, or the usual ones, and the files that those name.
 redis_configuration() {
-  { redis_arguments | grep -oE "[^ \"'=>]+\.(conf|acl)" || printf '/etc/%s.conf\n' redis/redis valkey/valkey; } |
+  printf '%s\n' "$arguments" |
+    { grep -oE "[^ \"'=>]+\.(conf|acl)" || printf '/etc/%s.conf\n' redis/redis valkey/valkey; } |
     docker exec -i "$container" sh -c '
       show() {
         [ -r "$1" ] && [ "$2" -lt 5 ] || return 0
@@ -77,8 +82,7 @@ redis_configuration() {
 
 # Prints every value that the files and arguments give to an option. The last one counts: NAME
 redis_option_values() (
-  redis_configuration | sed -nE "s/[[:space:]]+\$//; s/^[[:space:]]*$1[[:space:]]+//p" | redis_unquote
-  arguments=$(redis_arguments)
+  printf '%s\n' "$configuration" | sed -nE "s/[[:space:]]+\$//; s/^[[:space:]]*$1[[:space:]]+//p" | redis_unquote
   printf '%s\n' "$arguments" | sed -n "/^--$1\$/{n;p;}"
   # An argument can be a whole command line. If a shell ran it, the container's shell expands the one word again.
   substitution='\$\([^)]*\)'
@@ -102,23 +106,24 @@ redis_option() {
 
 # Prints whatever the container has that may be the server's password.
 redis_passwords() (
-  variables=$(redis_environment)
   printf '%s\n' "$variables" | sed -nE 's/^(REDIS|VALKEY)CLI_AUTH=//p'
   redis_option_values requirepass
   printf '%s\n' "$variables" | sed -nE 's/^(REDIS|VALKEY)[A-Z_]*PASS(WORD)?=//p'
-  redis_configuration | grep '^ *user default ' | tr ' ' '\n' | sed -n 's/^>//p'
+  printf '%s\n' "$configuration" | grep '^ *user default ' | tr ' ' '\n' | sed -n 's/^>//p'
   printf '%s\n' "$variables" | sed -nE 's/^(REDIS|VALKEY)[A-Z_]*PASS(WORD)?_FILE=//p' |
     docker exec -i "$container" sh -c 'while read -r file; do cat "$file"; echo; done' 2> /dev/null || :
 )
 
 # Prints a setting of the running server, or what its files say if CONFIG is renamed or forbidden: NAME DEFAULT
-redis_setting() (
-  reply=$(redis_cli config get "$1")
-  case $reply in
-    "$1"*) printf '%s\n' "$reply" | sed 1d ;;
-    *) redis_option "$1" "$2" ;;
-  esac
-)
+redis_setting() {
+  if [ -n "$settings" ]; then
+    printf '%s\n' "$settings" | awk -v name="$1" -v value="$2" '
+      NR % 2 && $0 == name { value = ""; getline value; exit }
+      END { print value }'
+  else
+    redis_option "$1" "$2"
+  fi
+}
 
 # Prints the folder of the server's files.
 redis_folder() (
@@ -199,7 +204,7 @@ dump_redis() (
 # Lets a server that writes snapshots anyway write one now, and fails for any other.
 # Those are read as by a replica, which a server keeps waiting for five seconds, but which leaves them no file to load.
 redis_save_snapshot() {
-  [ -n "$(redis_cli config get save | sed -n '1{/^save$/!q;};2p')" ] &&
+  [ -n "$(redis_setting save default)" ] &&
     [ "$(redis_cli bgsave)" = 'Background saving started' ] &&
     redis_wait_for persistence rdb_bgsave_in_progress:0 &&
     redis_info persistence | grep -qx rdb_last_bgsave_status:ok
@@ -227,16 +232,15 @@ redis_check_file() (
     fail "the keys in the dump of Redis in $container can't be counted"
 )
 
-# Checks that a new server answers; it needs nothing else before its data: CONTAINER FOLDER
-prepare_redis() (
-  redis_connect "$1"
-)
+# Does nothing, since a new server needs nothing before its data: CONTAINER FOLDER
+prepare_redis() {
+  :
+}
 
-# Waits until the loaded data are on the disk: CONTAINER FOLDER
-finish_redis() (
-  redis_connect "$1"
-  redis_persist
-)
+# Does nothing, since `load_redis` only ends when the data are on the disk: CONTAINER FOLDER
+finish_redis() {
+  :
+}
 
 # Does nothing, since users come back with the server's files: CONTAINER FOLDER
 add_redis_users() {
@@ -270,7 +274,7 @@ load_redis() (
   docker exec -i "$container" sh -c 'cat > "$0/dump.rdb"' "$scratch" < "$2/dump"
   redis_check_file "$scratch/dump.rdb" > /dev/null
   port=$(redis_start_helper)
-  trap 'redis_cli replicaof ${master} > /dev/null; redis_end_helpers' EXIT
+  trap 'redis_cli replicaof $master > /dev/null || :; redis_end_helpers' EXIT
   reply=$(redis_cli replicaof 127.0.0.1 "$port")
   case $reply in OK*) ;; *) fail "Redis in $container doesn't take the data over: $reply" ;; esac
   redis_wait_for_copy
@@ -331,7 +335,7 @@ redis_end_helpers() {
     done' "$flavor"
 }
 
-# Prints the living keys of the dump and of the server, with a digest of that and of the lasting ones: CONTAINER FOLDER
+# Prints the living keys of the dump and of the server, with a digest of the counts: CONTAINER FOLDER NAME
 look_redis_rows() (
   redis_connect "$1"
   scratch=$(redis_make_scratch)

@@ -37,15 +37,17 @@ sqlite_run() {
   fi
 }
 
-# Fails unless an output ends with the word `checking` and a good result of the integrity check: FILE OUTPUT
+# Fails unless an output has the word `checking` and a good result of the integrity check: FILE OUTPUT
 # Where a program sorts or searches in its own way, as Plex does, nobody else can check that. The copy is still whole.
 sqlite_judge() {
   case $2 in
-    *checking?ok) ;;
-    *checking*'no such collation'* | *checking*'unknown tokenizer'* | *checking*'no such module'*) ;;
-    *checking*'no such function'* | *checking*'unknown function'*) ;;
-    *checking*) fail "the database $1 is damaged: $(printf '%s\n' "${2#*checking?}" | head -n 3 | tr '\n' ' ')" ;;
+    *checking?ok) return 0 ;;
+    *checking*) ;;
     *) fail "the database $1 can't be read: $(printf '%s\n' "$2" | tail -n 1)" ;;
+  esac
+  case $2 in
+    *'no such collation'* | *'unknown tokenizer'* | *'no such module'* | *'no such function'* | *'unknown function'*) ;;
+    *) fail "the database $1 is damaged: $(printf '%s\n' "$2" | sed '/^checking$/d' | head -n 3 | tr '\n' ' ')" ;;
   esac
 }
 
