@@ -237,7 +237,7 @@ mysql_choose_users() {
       sub(/^[A-Z]* /, "", account)
       is_root = account ~ /^.root.@/
       if (account ~ /^.(healthcheck|mariadb\.sys|mysql\.[a-z]*).@/) next
-      if (account in existing && ENVIRON["MODE"] == "missing" && !/ WITH ADMIN OPTION/) next
+      if (account in existing && ENVIRON["MODE"] == "missing" && !(is_root && / WITH ADMIN OPTION/)) next
     }
     /^CREATE USER / {
       if (match($0, / DEFAULT ROLE .* REQUIRE (NONE|SSL|X509|SUBJECT|ISSUER|CIPHER)/)) {
@@ -256,11 +256,12 @@ mysql_choose_users() {
 }
 
 # Runs the statements about users on stdin. These errors don't count: a role exists already (1396), or a grant names a
-# column (1054), user (1133, 1410), table (1146) or routine (1305) that isn't there. `load_mysql` repeats such grants.
+# database (1049), column (1054), user (1133, 1410), table (1146) or routine (1305) that isn't there.
+# `load_mysql` repeats such grants.
 mysql_grant() (
   answers=$({ cat; echo "select 'finished';"; } | mysql_sql --force 2>&1) || :
   errors=$(printf '%s\n' "$answers" | grep '^ERROR ' |
-    grep -vE '^ERROR (1054|1133|1146|1305|1410) |^ERROR 1396 .*CREATE ROLE') || :
+    grep -vE '^ERROR (1049|1054|1133|1146|1305|1410) |^ERROR 1396 .*CREATE ROLE') || :
   [ -z "$errors" ] && printf '%s\n' "$answers" | grep -qx finished ||
     fail "the users of $container can't be loaded: $(printf '%s\n' "${errors:-$answers}" | mysql_last_error)"
 )

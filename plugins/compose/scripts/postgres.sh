@@ -123,8 +123,10 @@ dump_postgres_server() (
   data=$(postgres_data_folder)
   entries=$(postgres_try "the settings of $container can't be read" postgres_list_config "$data")
   printf '%s\n' "$entries" | sed -n 's/^folder //p' > "$folder/config.folders"
-  printf '%s\n' "$entries" | sed '/^folder /d' | postgres_try "the settings of $container can't be read" \
-    docker exec -i -w "$data" "$container" tar -cf - -T - > "$folder/config.tar"
+  printf '%s\n' "$entries" | sed '/^folder /d' |
+    postgres_try "the settings of $container can't be read" docker exec -i -w "$data" "$container" sh -c '
+      while IFS= read -r file; do set -- "$@" "$file"; done
+      exec tar -cf - "$@"' > "$folder/config.tar"
 )
 
 # Lists the small files of the data folder that aren't the server's own, and such folders, behind `folder`: PATH
