@@ -273,7 +273,8 @@ load_redis() (
   scratch=$(redis_make_scratch)
   docker exec -i "$container" sh -c 'cat > "$0/dump.rdb"' "$scratch" < "$2/dump"
   redis_check_file "$scratch/dump.rdb" > /dev/null
-  port=$(redis_start_helper)
+  redis_start_helper
+  port=$(redis_wait_for_helper)
   trap 'redis_cli replicaof $master > /dev/null || :; redis_end_helpers' EXIT
   reply=$(redis_cli replicaof 127.0.0.1 "$port")
   case $reply in OK*) ;; *) fail "Redis in $container doesn't take the data over: $reply" ;; esac
@@ -285,29 +286,35 @@ load_redis() (
   redis_persist
 )
 
-# Starts a second server in `$scratch`, on a free port of the loopback, and prints the port once the dump is loaded.
+# Starts a second server in `$scratch`, on the first free one of ten ports of the loopback.
 # Data of modules can only be loaded with them. Built-in ones, such as Valkey's Lua, are no files.
 redis_start_helper() (
-  databases=$(redis_setting databases 16)
-  redis_cli module list | sed -n '/^path$/{n;p;}' | docker exec -i "$container" sh -c '
-    flavor=$0 databases=$2
-    cd "$1" || exit 1
+  modules=$(redis_cli module list | sed -n '/^path$/{n;p;}')
+  docker exec -d -w "$scratch" "$container" sh -c '
+    flavor=$0 databases=$1 modules=$2
     set --
-    while read -r module; do [ ! -f "$module" ] || set -- "$@" --loadmodule "$module"; done
-    unset REDISCLI_AUTH VALKEYCLI_AUTH
+    for module in $modules; do [ ! -f "$module" ] || set -- "$@" --loadmodule "$module"; done
     ln -s "$(command -v "$flavor-server")" helper
-    for port in 17380 17381 17382 17383 17384 17385 17386 17387 17388 17389; do
-      ./helper --port "$port" --bind 127.0.0.1 --unixsocket "$PWD/socket" --dir "$PWD" --save "" --appendonly no \
-        --databases "$databases" --repl-diskless-sync no "$@" < /dev/null > log 2>&1 &
-      while kill -0 $! 2> /dev/null; do
-        if "$flavor-cli" -s socket info persistence 2> /dev/null | grep -q "^loading:0"; then echo "$port"; exit; fi
-        sleep 0.05
-      done
-      grep -q "Address already in use" log || break
+    for digit in 0 1 2 3 4 5 6 7 8 9; do
+      ./helper --port "1738$digit" --bind 127.0.0.1 --unixsocket "$PWD/socket" --dir "$PWD" --save "" \
+        --appendonly no --databases "$databases" --repl-diskless-sync no "$@" > log 2>&1
+      grep -q "in use" log || break
     done
-    tail -n 3 log >&2
-    exit 1' "$flavor" "$scratch" "$databases" || fail "the dump of Redis can't be loaded in $container"
+    : > ended' "$flavor" "$(redis_setting databases 16)" "$modules"
 )
+
+# Prints the helper's port, once it has loaded the dump.
+redis_wait_for_helper() {
+  docker exec -w "$scratch" "$container" sh -c '
+    unset REDISCLI_AUTH VALKEYCLI_AUTH
+    deadline=$(($(date +%s) + 3600))
+    until "$0-cli" -s socket info persistence 2> /dev/null | grep -q "^loading:0"; do
+      [ ! -e ended ] || { tail -n 3 log >&2; exit 1; }
+      [ "$(date +%s)" -lt "$deadline" ] || exit 1
+      sleep 0.05
+    done
+    "$0-cli" -s socket config get port | tail -n 1' "$flavor" || fail "the dump of Redis can't be loaded in $container"
+}
 
 # Waits until the server has the helper's data, and gives up when no transfer has been under way for 100 looks.
 redis_wait_for_copy() (
@@ -325,13 +332,14 @@ redis_wait_for_copy() (
 )
 
 # Ends helpers and removes their folders, also those of a load that broke off.
+# An ending helper leaves one last file, which can get in the way of the first try.
 redis_end_helpers() {
   docker exec "$container" sh -c '
     unset REDISCLI_AUTH VALKEYCLI_AUTH
     for scratch in /tmp/runbook.?????? "$PWD"/runbook.??????; do
       [ -f "$scratch/dump.rdb" ] || continue
       "$0-cli" -s "$scratch/socket" shutdown nosave > /dev/null 2>&1
-      rm -rf "$scratch"
+      rm -rf "$scratch" || rm -rf "$scratch"
     done' "$flavor"
 }
 

@@ -47,7 +47,7 @@ sqlite_judge() {
   esac
   case $2 in
     *'no such collation'* | *'unknown tokenizer'* | *'no such module'* | *'no such function'* | *'unknown function'*) ;;
-    *) fail "the database $1 is damaged: $(printf '%s\n' "$2" | sed '/^checking$/d' | head -n 3 | tr '\n' ' ')" ;;
+    *) fail "the database $1 is damaged: $(printf '%s\n' "$2" | grep -vxE 'checking|[0-9]+' | head -n 3 | tr '\n' ' ')" ;;
   esac
 }
 
