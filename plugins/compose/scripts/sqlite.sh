@@ -46,9 +46,11 @@ sqlite_judge() {
     *) fail "the database $1 can't be read: $(printf '%s\n' "$2" | tail -n 1)" ;;
   esac
   case $2 in
-    *'no such collation'* | *'unknown tokenizer'* | *'no such module'* | *'no such function'* | *'unknown function'*) ;;
-    *) fail "the database $1 is damaged: $(printf '%s\n' "$2" | grep -vxE 'checking|[0-9]+' | head -n 3 | tr '\n' ' ')" ;;
+    *'no such collation'* | *'unknown tokenizer'* | *'no such module'* | *'no such function'* | *'unknown function'*)
+      return 0
+      ;;
   esac
+  fail "the database $1 is damaged: $(printf '%s\n' "$2" | grep -vxE 'checking|[0-9]+' | head -n 3 | tr '\n' ' ')"
 }
 
 # Copies a database that may be in use, and checks the copy: FILE FOLDER
