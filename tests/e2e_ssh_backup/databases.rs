@@ -22,7 +22,11 @@ fn start_postgres(home: &Home, version: &str) {
     ));
     assert!(sql(home, "postgres", "show server_version").starts_with(version));
     sql(home, "postgres", "create role app login password 'old'");
-    sql(home, "postgres", "create database shop owner app");
+    sql(
+        home,
+        "postgres",
+        "create database shop owner app template template0 encoding 'UTF8' locale_provider icu icu_locale 'de-DE'",
+    );
     // Both are written in one transaction, so they must be equal in each dump.
     sql(
         home,
@@ -112,12 +116,21 @@ fn own_path_comes_back(home: Home, usage: &str) {
     home.exec(&[]).ok();
     home.env.run(&["show", "--json"]).ok().stdout_has("3 tables with 3 rows, loaded");
 
-    sql(&home, "postgres", "drop database shop");
+    // As on a new server, whose image has made an empty one.
+    sql(&home, "postgres", "drop database shop; create database shop owner app");
     home.step("restore", "", "env = { PGHOST = \"/srv/pg\" }\nexisting = \"keep\"");
     home.exec(&[]).ok();
     assert_eq!(sql(&home, "shop", "select plain(name) from people"), "ann");
     let public = "select count(*) from pg_database, aclexplode(datacl) where datname = 'shop' and grantee = 0 and privilege_type = 'CONNECT'";
     assert_eq!(sql(&home, "shop", public), "0");
+    assert_eq!(
+        sql(&home, "shop", "select 'apfel' < 'Zebra', datlocprovider from pg_database where datname = 'shop'"),
+        "t|i"
+    );
+    assert_eq!(sql(&home, "postgres", "select datname from pg_database where datname like 'shop%'"), "shop");
+    home.env.run(&["undo"]).ok();
+    let empty = "select to_regclass('people') is null, pg_get_userbyid(datdba) from pg_database where datname = 'shop'";
+    assert_eq!(sql(&home, "shop", empty), "t|app");
     home.sh(STOP_POSTGRES);
 }
 
@@ -195,6 +208,13 @@ fn keys_and_sqlite_come_back(home: &Home, server: &str) {
     home.env.run(&["undo"]).ok();
     assert_eq!((redis("get house"), redis("dbsize")), ("burnt".to_owned(), "2".to_owned()));
     assert_eq!(sqlite("select group_concat(n) from t"), "9");
+
+    // A server has data, too, if its keys are in another database than the first.
+    redis("flushall");
+    redis("-n 1 set session newer");
+    home.step("restore", "", "existing = \"keep\"\nenv = { REDISCLI_AUTH = \"geheim-geheim\" }");
+    home.exec(&[]).ok().stdout_has(&format!("kept redis://:{port}: it has data already"));
+    assert_eq!((redis("-n 1 get session"), redis("dbsize")), ("newer".to_owned(), "0".to_owned()));
     redis("shutdown || :");
 }
 
@@ -211,7 +231,12 @@ library.executescript("insert into titles values (1), (2)")
 fn a_database_that_only_its_own_program_can_check_comes_back() {
     let home = Home::new();
     home.sh(OWN_ORDER);
-    home.step("save", "", "create = true\ndatabases = [\"sqlite:///srv/plex/library.db\"]");
+    // These names differ only in letters beyond ASCII.
+    home.sh(
+        "cd /srv/plex; for name in ä ö; do sqlite3 $name.db \"create table t as select '$name'\"; done; chown daemon *",
+    );
+    let databases = ["library", "ä", "ö"].map(|name| format!("sqlite:///srv/plex/{name}.db"));
+    home.step("save", "", &format!("create = true\ndatabases = {databases:?}"));
     home.exec(&[]).ok();
     home.step("prove", "", "");
     home.exec(&[]).ok();
@@ -220,6 +245,10 @@ fn a_database_that_only_its_own_program_can_check_comes_back() {
     home.step("restore", "", "existing = \"keep\"");
     home.exec(&[]).ok();
     assert_eq!(home.sh("sqlite3 /srv/plex/library.db 'select group_concat(title) from titles not indexed'"), "1,2");
+    assert_eq!(
+        home.sh("cd /srv/plex; stat -c %U .; for name in ä ö; do sqlite3 $name.db 'select * from t'; done"),
+        "daemon\nä\nö"
+    );
 }
 
 #[test]

@@ -50,6 +50,27 @@ fn a_lost_folder_comes_back_and_stays() {
 }
 
 #[test]
+fn parent_folders_and_holes_come_back() {
+    let home = Home::new();
+    home.sh(
+        "mkdir -p /srv/apps/vm/disks; truncate -s 20M /srv/apps/vm/disks/a.img; echo end >> /srv/apps/vm/disks/a.img",
+    );
+    home.sh("chown daemon:mail /srv/apps /srv/apps/vm; chmod 2750 /srv/apps/vm");
+    home.step("save", "", "paths = [\"/srv/apps/vm/disks\"]");
+    home.exec(&[]).ok();
+    let look = "stat -c '%U:%G %a' /srv/apps /srv/apps/vm; cksum /srv/apps/vm/disks/a.img";
+    let before = home.sh(look);
+
+    home.sh("rm -r /srv/apps; chmod 711 /srv");
+    home.step("restore", "", "existing = \"keep\"");
+    home.exec(&[]).ok();
+    assert_eq!(home.sh(look), before);
+    assert_eq!(home.sh("stat -c %a /srv"), "711", "a folder that was there stays as it is");
+    let kilobytes: u32 = home.sh("du -k /srv/apps/vm/disks/a.img | cut -f 1").parse().expect("a number");
+    assert!(kilobytes < 2000, "{kilobytes} KB");
+}
+
+#[test]
 fn newer_data_need_a_typed_word_and_are_kept() {
     let home = with_photos(Home::new());
     home.exec(&[]).ok();
@@ -61,7 +82,7 @@ fn newer_data_need_a_typed_word_and_are_kept() {
     home.step("restore", "", "existing = \"refuse\"");
     home.exec(&[]).code(1).stderr_has("newer than the backup");
     home.step("restore", "", "existing = \"keep\"");
-    home.exec(&[]).ok().stdout_has(" 0 changed,");
+    home.exec(&[]).ok().stdout_has(" 0 changed,").stdout_has("kept /srv/photos: it has data already");
     home.step("restore", REPLACE, "");
     home.env.run(&["plan", "x.toml"]).ok().stdout_has("NEWER than the backup");
     home.exec(&[]).code(2);

@@ -80,7 +80,7 @@ fn volumes_come_back_by_their_names() {
     host.machine().put("/srv/disk/films/one", "newer", 0o644);
     redis("flushall");
     step("restore", "", "existing = \"keep\"");
-    exec(&[]).ok();
+    exec(&[]).ok().stdout_has("kept the volume media");
     assert_eq!(
         docker.ok("volume inspect -f {{.Labels}} shop_data"),
         "map[com.docker.compose.project:shop com.docker.compose.volume:data]"
@@ -101,4 +101,11 @@ fn volumes_come_back_by_their_names() {
     exec(&["--approve", "it=replace"]).ok();
     assert_eq!(docker.running(), ["app", "redis"]);
     docker.ok("exec app cmp /data/file /etc/group");
+
+    // A shell gives this server its password.
+    let command = r#"sh -c 'exec redis-server --repl-diskless-sync-delay 0 --requirepass "$WORD"'"#;
+    docker.ok(&format!("run -d --name cache -e 'WORD=two $words' {LAB_REGISTRY}/redis:7 {command}"));
+    docker.0.wait_for("docker exec cache redis-cli ping");
+    step("save", "", "databases = [\"redis://cache\"]");
+    exec(&[]).ok().nowhere("two $words");
 }

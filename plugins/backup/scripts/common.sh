@@ -9,6 +9,11 @@ die() { printf '%s\n' "$*" >&2; exit 1; }
 word() { printf %s "$1" | tr -c 'A-Za-z0-9.-' _; }
 # The same for what is restored: no two have the same.
 mark() { printf '%s-%s' "$(word "$1")" "$(printf %s "$1" | cksum | cut -d ' ' -f 1)"; }
+# Restores with holes in sparse files, where restic can: from version 0.15.
+restic_restore() {
+  if restic restore --help | grep -e --sparse >/dev/null; then set -- "$@" --sparse; fi
+  restic restore "$@"
+}
 # Lists behind words such as -paths go to files, a line for each element.
 wanted() {
 rm -rf "$s/want"; mkdir -p "$s/want"; chmod 700 "$s"

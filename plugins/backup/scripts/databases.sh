@@ -36,22 +36,37 @@ w=redis; command -v redis-cli >/dev/null || w=valkey
 case $(readlink -f "$(command -v redis-cli)" 2>/dev/null) in *valkey*) w=valkey ;; esac
 export REDIS="$w"
 if [ -z "$REDISCLI_AUTH" ] && [ "$("$REDIS-cli" -p "$REDIS_PORT" ping </dev/null 2>/dev/null)" != PONG ]; then
-w=${REQUIREPASS:-$REDIS_PASSWORD}
+w=$REQUIREPASS
+# A shell has expanded this word when the container started, and does it again here.
+[ -n "$w" ] || [ -z "$REQUIREPASS_WORD" ] || eval "w=$REQUIREPASS_WORD"
+w=${w:-${REDIS_PASSWORD:-$VALKEY_PASSWORD}} f=${REDIS_PASSWORD_FILE:-$VALKEY_PASSWORD_FILE}
+[ -n "$w" ] || [ ! -r "$f" ] || w=$(cat "$f")
+[ -n "$w" ] || w=$(printf "%s\n" "$REDIS_ARGS $VALKEY_EXTRA_FLAGS" | sed -n "s/.*--requirepass  *\([^ ]*\).*/\1/p")
 [ -n "$w" ] || w=$(sed -n "s/^requirepass  *//p" /etc/redis/redis.conf /etc/valkey/valkey.conf "$REDIS_CONF" 2>/dev/null | tail -n 1 | tr -d "\"")
 [ -z "$w" ] || export REDISCLI_AUTH="$w"
 fi ;;
 esac
 exec "$@"'
+# Prints the word behind --requirepass, with its quotes, if the arguments on stdin are those of a shell.
+password_word() (
+  arguments=$(cat)
+  printf '%s\n' "$arguments" | grep -qxE -e '-[a-z]*c' || exit 0
+  substitution='\$\([^)]*\)'
+  word="(\"($substitution|[^\"\\\\]|\\\\.)*\"|'[^']*'|$substitution|\`[^\`]*\`|\\\\.|[^ ;&|<>()\"'\\\\])+"
+  printf '%s\n' "$arguments" | grep -oE -e "--requirepass +$word" | sed -n '$s/^--requirepass  *//p'
+)
 at() {
 if [ -z "$c" ]; then (cd / && exec sh -c "$as" "$k" "$u" "$p" "$@"); return; fi
-# Redis gets its password as an argument, or in a file that is one.
-REQUIREPASS='' REDIS_CONF=''
+# Redis gets its password as an argument, in the command line of a shell, or in a file that is an argument.
+REQUIREPASS='' REQUIREPASS_WORD='' REDIS_CONF=''
 if [ "$k" = redis ]; then
-w=$("$e" inspect -f '{{range .Config.Cmd}}{{println .}}{{end}}' "$c" </dev/null) || return 1
+w=$("$e" inspect -f '{{range .Args}}{{println .}}{{end}}' "$c" </dev/null) || return 1
 REQUIREPASS=$(printf '%s\n' "$w" | sed -n '/^--requirepass$/{n;p;}') REDIS_CONF=$(printf '%s\n' "$w" | sed -n '/^\/.*\.conf$/{p;q;}')
+REQUIREPASS_WORD=$(printf '%s\n' "$w" | password_word)
 fi
-export REQUIREPASS REDIS_CONF
-"$e" exec -i ${PGPASSWORD:+-ePGPASSWORD} ${MYSQL_PWD:+-eMYSQL_PWD} ${REDISCLI_AUTH:+-eREDISCLI_AUTH} ${REQUIREPASS:+-eREQUIREPASS} ${REDIS_CONF:+-eREDIS_CONF} "$c" sh -c "$as" "$k" "$u" "$p" "$@"
+export REQUIREPASS REQUIREPASS_WORD REDIS_CONF
+"$e" exec -i ${PGPASSWORD:+-ePGPASSWORD} ${MYSQL_PWD:+-eMYSQL_PWD} ${REDISCLI_AUTH:+-eREDISCLI_AUTH} ${REQUIREPASS:+-eREQUIREPASS} \
+${REQUIREPASS_WORD:+-eREQUIREPASS_WORD} ${REDIS_CONF:+-eREDIS_CONF} "$c" sh -c "$as" "$k" "$u" "$p" "$@"
 }
 # Each kind has four functions: _dump into the folder $1; _there says how much is in it now, `none` where there is none;
 # _fill loads the folder $1 into the database $2, which is new; _inside counts what is in $1.
@@ -66,6 +81,13 @@ where setdatabase = (select oid from pg_database where datname = current_databas
 union all select 'revoke all on database', 'from public' from pg_database where datname = current_database() and datacl is not null
 union all select format('grant %s on database', privilege_type), 'to ' || case when grantee = 0 then 'public' else quote_ident(pg_get_userbyid(grantee)) end
 from pg_database, aclexplode(datacl) where datname = current_database()"
+# The clause of `create database` that says who sorts. Its columns differ between versions, and JSON has null for those that are missing.
+provider="select case d->>'datlocprovider'
+  when 'i' then format('locale_provider icu icu_locale %L', coalesce(d->>'datlocale', d->>'daticulocale'))
+    || coalesce(' icu_rules ' || quote_literal(d->>'daticurules'), '')
+  when 'b' then format('locale_provider builtin builtin_locale %L', d->>'datlocale')
+  when 'c' then 'locale_provider libc' end
+from (select to_json(pg_database) as d from pg_database where datname = current_database()) as databases"
 tables="from pg_tables where schemaname not in ('pg_catalog', 'information_schema')"
 # Whether the dump in the folder $1 needs TimescaleDB. Its program is only asked where the text is there, which may also be a row's.
 timescale() {
@@ -77,6 +99,7 @@ at pg_dump -Fc -Z0 -d "$x" </dev/null > "$1/dump"
 # It is read to its end: a list of what is in it also comes from one that was cut off.
 at pg_restore -f /dev/null < "$1/dump"
 ask "$x" "select pg_get_userbyid(datdba), pg_encoding_to_char(encoding), datcollate, datctype from pg_database where datname = current_database()" > "$1/about"
+ask "$x" "$provider" > "$1/locale"
 ask "$x" "$settings" > "$1/settings"
 ! timescale "$1" || ask "$x" "select extversion from pg_extension where extname = 'timescaledb'" > "$1/timescaledb"
 at pg_dumpall --globals-only </dev/null > "$1/roles.sql" || at pg_dumpall --globals-only --no-role-passwords </dev/null > "$1/roles.sql"
@@ -85,9 +108,29 @@ postgres_there() {
 w=$(ask template1 "select 1 from pg_database where datname = '$x'") || return 1
 if [ -n "$w" ]; then ask "$x" "select count(*) $tables"; else echo none; fi
 }
+# Creates the database $2 as the folder $1 describes it; for a trial ($3), without its owner.
+# A locale of the system that is not here is left out, with a warning. Older backups don't name the provider.
+postgres_create() (
+  IFS="$tab" read -r owner encoding collate ctype < "$1/about"
+  [ -z "$3" ] || owner=
+  clause=$(cat "$1/locale" 2>/dev/null) || :
+  with() {
+    if [ -z "$clause" ]; then
+      at createdb -T template0 -E "$encoding" ${owner:+"--owner=$owner"} ${2:+"--lc-collate=$2" "--lc-ctype=$3"} "$1" </dev/null
+    else
+      printf '%s\n' "create database :\"name\" template template0 encoding :'encoding' ${owner:+owner :\"owner\"}" \
+        "${2:+lc_collate :'collate' lc_ctype :'ctype'} $clause" |
+        at psql -Xq -v ON_ERROR_STOP=1 -d template1 -v "name=$1" -v "encoding=$encoding" -v "owner=$owner" -v "collate=$2" -v "ctype=$3"
+    fi
+  }
+  # Servers before version 15 only have libc, and don't know the clause.
+  [ "$clause" != 'locale_provider libc' ] || [ "$(ask template1 'show server_version_num')" -ge 150000 ] || clause=
+  if with "$2" "$collate" "$ctype"; then exit 0; fi
+  with "$2" '' '' || exit 1
+  [ -n "$3" ] || echo "warning: the database $x has the server's default locale now, since $collate is missing there"
+)
 postgres_fill() {
-IFS="$tab" read -r o w a b < "$1/about"
-if [ -n "$3" ]; then o=; else
+if [ -z "$3" ]; then
 # Roles that are here keep their passwords.
 ask template1 'select rolname from pg_roles' > "$s/roles"
 ROLES="$s/roles" awk 'BEGIN { while ((getline r < ENVIRON["ROLES"]) > 0) known[r] }
@@ -95,8 +138,7 @@ ROLES="$s/roles" awk 'BEGIN { while ((getline r < ENVIRON["ROLES"]) > 0) known[r
 rm -f "$s/roles"
 fi
 at dropdb --if-exists "$2" </dev/null 2>/dev/null
-# A locale that is not here is left out.
-at createdb -T template0 -E "$w" ${o:+"--owner=$o"} "--lc-collate=$a" "--lc-ctype=$b" "$2" </dev/null || at createdb -T template0 -E "$w" ${o:+"--owner=$o"} "$2" </dev/null
+postgres_create "$1" "$2" "$3"
 [ ! -e "$1/settings" ] || NAME=$2 awk -F "$tab" '{ print $1 " \"" ENVIRON["NAME"] "\" " $2 ";" }' "$1/settings" | at psql -Xq -d template1 >/dev/null
 # TimescaleDB only takes its tables between two calls, and in the version that dumped them.
 w=
@@ -133,8 +175,8 @@ at mariadb-dump --system=users </dev/null > "$1/users.sql" 2>/dev/null || mysql_
 }
 # MySQL has no such option. Its passwords are bytes, and only newer versions write them as text.
 mysql_users() {
-w=$(at mariadb -NBe "select concat('show create user ', quote(user), '@', quote(host), '; show grants for ', quote(user), '@', quote(host), ';') from mysql.user where user not in ('', 'root') and user not like 'mysql.%'" </dev/null) || return 1
-printf '%s\n' '/*!80017 set print_identified_as_hex = 1 */;' "$w" | at mariadb --force -NBr | sed 's/$/;/'
+w=$(at mariadb -NBre "select concat('show create user ', quote(user), '@', quote(host), '; show grants for ', quote(user), '@', quote(host), ';') from mysql.user where user not in ('', 'root') and user not like 'mysql.%'" </dev/null) || return 1
+printf '%s\n' '/*!80017 set print_identified_with_as_hex = 1 */;' "$w" | at mariadb --force -NBr | sed 's/$/;/'
 }
 mariadb_whole() { tail -n 1 "$1/dump" | grep -q '^-- Dump completed' || die "the dump of $x was cut off"; }
 mariadb_there() {
@@ -173,8 +215,9 @@ cat "$f"' </dev/null > "$1/dump"
 [ -s "$1/dump" ]
 }
 redis_there() {
-w=$(at sh -c '"$REDIS-cli" -p "$REDIS_PORT" dbsize' </dev/null)
-case $w in 0) echo none ;; *[!0-9]* | '') echo "redis: $w" >&2; return 1 ;; *) echo "$w" ;; esac
+w=$(at sh -c '"$REDIS-cli" -p "$REDIS_PORT" info keyspace' </dev/null)
+case $w in '# Keyspace'*) ;; *) echo "redis: $w" >&2; return 1 ;; esac
+printf '%s\n' "$w" | awk -F '[=,]' '/^db/ { keys += $2 } END { if (keys) printf "%.0f\n", keys; else print "none" }'
 }
 redis_inside() {
 at sh -ec 'f=$(mktemp); trap "rm -f $f" EXIT; cat > "$f"; "$REDIS-check-rdb" "$f"' < "$1/dump" | sed -n 's/^\[info\] \([0-9]* keys\) read/\1 read/p'
@@ -186,21 +229,24 @@ l() { "$REDIS-cli" -p "$REDIS_PORT" "$@"; }
 q() { (unset REDISCLI_AUTH; "$REDIS-cli" -p $p "$@" 2>/dev/null) }
 # Redis 8 comes with modules, and data of theirs can only be loaded with them. Those that are built in, such as Lua in Valkey, are no files.
 m=$(l module list | sed -n "/^path$/{n;p;}" | while read -r a; do [ ! -f "$a" ] || echo "--loadmodule $a"; done)
+# Keys that expire can be gone a moment later, so only the others are counted, in all databases.
+lasting() { "$@" info keyspace | sed -n "s/^db[0-9]*:keys=\([0-9]*\),expires=\([0-9]*\).*/\1 \2/p" | { n=0; while read -r a b; do n=$((n+a-b)); done; echo $n; }; }
+d=$(l config get databases | sed -n "2{/^[0-9][0-9]*$/p;}")
 trap "l replicaof no one >/dev/null; [ -z \"\$s\" ] || kill \$s; rm -rf $f" EXIT
 i=0
 # Until it is this one that answers: somebody else may have the port.
 until [ "$(q config get dir | tail -n 1)" = "$f" ] && [ "$(q ping)" = PONG ]; do
 if [ -z "$s" ] || ! kill -0 $s 2>/dev/null; then
 p=$((p+1)); [ $p -lt 17390 ] || { tail -n 3 "$f/log" >&2; exit 1; }
-"$REDIS-server" --port $p --bind 127.0.0.1 --dir "$f" --dbfilename dump.rdb --save "" --appendonly no $m > "$f/log" 2>&1 & s=$!
+"$REDIS-server" --port $p --bind 127.0.0.1 --dir "$f" --dbfilename dump.rdb --save "" --appendonly no --databases "${d:-16}" $m > "$f/log" 2>&1 & s=$!
 fi
 i=$((i+1)); [ $i -lt 3600 ] || { echo "the dump cannot be loaded" >&2; exit 1; }
 sleep 1
 done
-w=$(q dbsize)
+w=$(lasting q)
 r=$(l replicaof 127.0.0.1 $p); [ "$r" = OK ] || { echo "$r" >&2; exit 1; }
 i=0; until l info replication | grep -q "^master_link_status:up"; do i=$((i+1)); [ $i -lt 3600 ] || { echo "the server does not take the data over" >&2; exit 1; }; sleep 1; done
-r=$(l dbsize); [ "$r" = "$w" ] || { echo "$r of $w keys arrived" >&2; exit 1; }' < "$1/dump"
+r=$(lasting l); [ "$r" = "$w" ] || { echo "$r of $w keys arrived" >&2; exit 1; }' < "$1/dump"
 }
 redis_gone() { :; }
 

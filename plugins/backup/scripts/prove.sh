@@ -11,7 +11,7 @@ rm -rf "$t"; mkdir -p "$t"; chmod 700 "$t"
 while [ $# -ge 3 ]; do printf '%s\t%s\t%s\n' "$3" "$2" "$1" >> "$s/trial"; shift 3; done
 set --
 while IFS="$tab" read -r a b w <&3; do set -- "$@" --include "$(printf %s "$b" | sed 's/[][*?\\]/\\&/g')"; done 3< "$s/trial"
-restic restore "$id" --no-lock --verify --target "$t" "$@"
+restic_restore "$id" --no-lock --verify --target "$t" "$@"
 sizes "$id" "$s/trial" > "$s/trial.sizes"
 while IFS="$tab" read -r a b w <&3; do
 [ -e "$t$b" ] || [ -L "$t$b" ] || die "$a is not in the backup"

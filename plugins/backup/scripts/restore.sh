@@ -13,7 +13,7 @@ begun() { printf '%s\n' "$t" > "$h"; }
 is() { [ -e "$1" ] || [ -L "$1" ]; }
 fetched() {
 rm -rf "$2"; mkdir -p "$2"; chmod 700 "$2"
-restic restore "$id" --no-lock --target "$2" --include "$(printf %s "$1" | sed 's/[][*?\\]/\\&/g')" || { rm -rf "$2"; exit 1; }
+restic_restore "$id" --no-lock --target "$2" --include "$(printf %s "$1" | sed 's/[][*?\\]/\\&/g')" || { rm -rf "$2"; exit 1; }
 is "$2$1" || { rm -rf "$2"; die "the snapshot $id has no $1"; }
 }
 # Nobody may write there meanwhile.
@@ -28,10 +28,28 @@ a=$("$e" inspect -f '{{range .Mounts}}{{.Source}}{{"\t"}}{{$.Name}}{{"\n"}}{{end
 moved() { find "$1" -mindepth 1 -maxdepth 1 ! -name '.runbook*' ! -name lost+found -exec sh -c 'd=$1; shift; mv "$@" "$d"' sh "$2" {} +; }
 # With fewer than five digits, chmod leaves a folder its setgid bit.
 like() { chown "$(stat -c %u:%g "$1")" "$2"; chmod "0000$(stat -c %a "$1")" "$2"; }
+# Notes the folders above $1 that are missing. The note outlasts a restore that breaks off after it has made them.
+note_parents() {
+  parent=${1%/*}
+  while [ -n "$parent" ] && ! is "$parent"; do
+    printf '%s\n' "$parent" >> "$s/parents-$me"
+    parent=${parent%/*}
+  done
+}
+# Gives the noted folders the owners and modes that they have in the restored tree $1.
+own_parents() {
+  [ -e "$s/parents-$me" ] || return 0
+  while IFS= read -r parent; do
+    [ ! -d "$1$parent" ] || like "$1$parent" "$parent"
+  done < "$s/parents-$me"
+  rm "$s/parents-$me"
+}
 put() {
 p=$2; ! mountpoint -q "$2" || p=$2/.runbook
 new=$p.new old=$p.before-$t
+[ "$1" != "$2" ] || note_parents "$2"
 if [ ! -e "$h.in" ]; then fetched "$1" "$new"; begun; : > "$h.in"; fi
+own_parents "$new"
 if [ "$p" != "$2" ]; then
 if [ ! -e "$h.out" ]; then mkdir -p "$old"; moved "$2" "$old"; : > "$h.out"; fi
 if is "$new$1"; then moved "$new$1" "$2"; like "$new$1" "$2"; fi
@@ -63,19 +81,30 @@ ask template1 "alter database \"$1\" allow_connections true"
 postgres_jobs() {
 [ -z "$(ask "$x" "select 1 from pg_extension where extname = 'timescaledb'")" ] || ask "$x" 'select public.timescaledb_post_restore()' >/dev/null || :
 }
+# A database without tables, as a new server has one, is only kept as a dump.
 postgres_put() {
-postgres_fill "$1" "$x.new" ''
-if [ "$(postgres_there)" = none ]; then ask template1 "alter database \"$x.new\" rename to \"$x\""
-else postgres_swap "$x.before-$t" "$x.new"; old=$x.before-$t; fi
-postgres_jobs
+  postgres_fill "$1" "$x.new" ''
+  there=$(postgres_there)
+  dump=$s/before/$me-$t
+  if [ "$there" = 0 ]; then mkdir -p "$dump"; postgres_dump "$dump"; fi
+  if [ "$there" = none ]; then
+    ask template1 "alter database \"$x.new\" rename to \"$x\""
+  else
+    old=$x.before-$t
+    postgres_swap "$old" "$x.new"
+    if [ "$there" = 0 ] && at dropdb "$old" </dev/null; then old=$dump; fi
+  fi
+  postgres_jobs
 }
 mariadb_put() { kept; begun; mariadb_fill "$1" "$x" ''; }
 redis_put() { kept; begun; redis_fill "$1"; }
 sqlite_put() {
 sqlite_file; unused "$f"
 old=$f.before-$t
-mkdir -p "${f%/*}"; cp "$1/dump" "$f.new"
-read -r a b < "$1/about"; chown "$a" "$f.new"; chmod "$b" "$f.new"
+read -r a b < "$1/about"
+# Its owner has to write the log beside it.
+[ -d "${f%/*}/" ] || { mkdir -p "${f%/*}"; chown "$a" "${f%/*}"; }
+cp "$1/dump" "$f.new"; chown "$a" "$f.new"; chmod "$b" "$f.new"
 begun
 # An old log beside it would be played over it.
 if ! is "$old"; then for a in -wal -shm -journal ''; do ! is "$f$a" || mv "$f$a" "$old$a"; done; fi
@@ -92,7 +121,9 @@ case $kind in
 database)
 url "$dst"
 case $k in
-postgres) if [ -n "$old" ]; then postgres_swap "$x.$t" "$old"; postgres_jobs; else ask template1 "alter database \"$x\" rename to \"$x.$t\""; fi
+postgres)
+case $old in "$s"/before/*) postgres_fill "$old" "$x.new" ''; old=$x.new ;; esac
+if [ -n "$old" ]; then postgres_swap "$x.$t" "$old"; postgres_jobs; else ask template1 "alter database \"$x\" rename to \"$x.$t\""; fi
 aside="the database $x.$t" ;;
 sqlite)
 sqlite_file; unused "$f"
@@ -129,7 +160,7 @@ new=
 "$e" volume inspect "$dst" >/dev/null 2>&1 || { "$e" volume create "$@" "$dst" >/dev/null; new=yes; }
 mounted "$dst"
 # On another machine, such as a share of the NAS.
-if [ -n "$new" ] && [ -n "$(ls -A "$m")" ]; then echo "the volume $dst has its data already: they stay"
+if [ -n "$new" ] && [ -n "$(ls -A "$m")" ]; then echo "warning: kept the volume $dst: it has data already, so it was not restored"
 else unused "$m"; put "$src" "$m"; fi ;;
 database)
 url "$dst"

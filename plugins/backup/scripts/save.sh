@@ -61,7 +61,9 @@ while read -r a <&3; do set -- "$@" "--exclude=$a"; done 3< "$s/want/exclude"
 while read -r a <&3; do set -- "$@" --tag "$a"; done 3< "$s/want/tags"
 while read -r a <&3; do
 echo "dump $a"
-url "$a"; b=$d/$(word "$a"); mkdir "$b"
+url "$a"; b=$d/$(word "$a")
+[ ! -e "$b" ] || b=$d/$(mark "$a") # Names may differ only in characters that `word` replaces.
+mkdir "$b"
 "${k}_dump" "$b"
 also "$a" "$b"
 printf 'database\t%s\t%s\n' "$a" "$b" >> "$d/manifest"

@@ -97,7 +97,10 @@ pub(crate) fn converge(input: Restore) -> Result<Restored> {
         match (state.as_str(), input.existing) {
             ("done", _) => {}
             ("silent", _) => fail!("{target} does not answer on {}: start its server first", machine.name()),
-            ("old" | "new", Some(Existing::Keep)) => kept.push(target),
+            ("old" | "new", Some(Existing::Keep)) => {
+                warn!("kept {}: it has data already, so it was not restored", said(&item.kind, &target));
+                kept.push(target);
+            }
             ("old" | "new", Some(Existing::Refuse)) => {
                 let newer = if state == "new" { ", newer than the backup" } else { "" };
                 conflict!("{} has data already{newer}: nothing was changed", said(&item.kind, &target));
@@ -144,6 +147,9 @@ pub(crate) fn converge(input: Restore) -> Result<Restored> {
         let outcome = change.undo(back).checked_by(earlier).alters(place.facets(item)).run_unjudged()?;
         if let Outcome::Done(output) = outcome {
             repository::check(&output, &format!("restoring {}", said(&item.kind, &target)))?;
+            for warning in output.text().lines().filter_map(|line| line.strip_prefix("warning: ")) {
+                warn!("{warning}");
+            }
         }
     }
     let restored = items.iter().map(|item| place.target(item)).filter(|target| !kept.contains(target)).collect();
