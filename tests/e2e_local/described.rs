@@ -268,7 +268,7 @@ const MAY_NAME: [(&str, &[&str]); 6] = [
     ("runbook-cli/src/args.rs", &["core/file", "core/copy"]),
     ("runbook-cli/src/args/plugin.rs", &["core/file"]),
     // The runbook that `init` writes.
-    ("runbook-controller/src/init/render.rs", &["core/look", "core/kube-look", "container/compose"]),
+    ("runbook-controller/src/init/render.rs", &["core/look", "core/kube-look", "compose/up"]),
     // Advice, and the kind of receipt that has the same name as a plugin.
     ("runbook-controller/src/ready/receipts.rs", &["backup/prove", "backup"]),
     ("runbook-engine/src/broker/quorum_check.rs", &["backup"]),

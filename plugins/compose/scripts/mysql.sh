@@ -286,6 +286,12 @@ load_mysql() (
   [ ! -e "$folder/users.sql" ] || mysql_grant_objects "$quoted"
 )
 
+# Drops a database of a new server, with what its image has made in it: CONTAINER NAME
+clear_mysql() (
+  container=$1
+  printf 'drop database if exists %s;\n' "$(mysql_quote "$2")" | mysql_sql
+)
+
 # Repeats the grants on single tables and routines, which can only be given once those exist: QUOTED_NAME
 mysql_grant_objects() (
   grants=$(DATABASE=" $1.\`" awk '/^GRANT / && index($0, ENVIRON["DATABASE"])' "$folder/users.sql")

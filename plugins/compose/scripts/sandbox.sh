@@ -5,9 +5,12 @@
 #   layers/          its changes to /usr and /etc
 #   pid, log         its first process, and the output of its daemons
 #   borrowed         the images that were pulled for it with the host's Docker
-# All mounts are made in its own namespace, and end with its processes. The runner sets `enter_script` to enter.sh.
+# All mounts are made in its own namespace, and end with its processes.
 # Scripts in single quotes are expanded in the sandbox, and each public function keeps its variables in a subshell.
 # shellcheck disable=SC2016,SC2030,SC2031
+
+# Takes the text of enter.sh. Each job calls this first.
+use_enter_script() { enter_script=$1; }
 
 # Starts a sandbox and waits for its Docker: FOLDER [hide=PATH]... [device=PATH]... [link=NAME]...
 start_sandbox() (

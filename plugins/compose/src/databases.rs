@@ -1,137 +1,151 @@
-//! Databases among the containers of a stack: their files can't be copied while they run, so they're saved by their own dumps.
+//! Recognises database servers. Their files can't be copied while they run, so they are dumped or stopped.
 
 use runbook_sdk::prelude::*;
 
-/// A container, as scripts/stack.sh says it.
-#[derive(Debug, Clone, Deserialize)]
-pub(crate) struct Container {
-    pub(crate) service: String,
-    name: String,
-    pub(crate) running: bool,
-    /// Its image, as the file says it, and the id of what it really runs.
-    pub(crate) image: String,
-    pub(crate) id: String,
-    /// Some variables of its environment, which say what it is.
-    set: Vec<String>,
-}
+use crate::docker::{Image, repository_of};
+use crate::jobs::{Ended, Job};
 
-/// How a database is saved.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+/// A database server that the scripts can dump and load.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Engine {
     Postgres,
-    MariaDb,
+    /// MySQL or MariaDB.
+    Mysql,
+    /// Redis or Valkey.
     Redis,
-    /// Its container stands still while its files are copied.
-    Other,
 }
 
-/// What images of databases set.
-const MARKS: [(&str, Kind); 12] = [
-    ("PG_MAJOR", Kind::Postgres),
-    ("MARIADB_VERSION", Kind::MariaDb),
-    ("MYSQL_VERSION", Kind::MariaDb),
-    ("MYSQL_MAJOR", Kind::MariaDb),
-    ("REDIS_VERSION", Kind::Redis),
-    ("VALKEY_VERSION", Kind::Redis),
-    ("MONGO_VERSION", Kind::Other),
-    ("INFLUXDB_VERSION", Kind::Other),
-    ("COUCHDB_VERSION", Kind::Other),
-    ("CLICKHOUSE_VERSION", Kind::Other),
-    ("NEO4J_EDITION", Kind::Other),
-    ("PROMETHEUS_VERSION", Kind::Other),
+/// The name of the one dump that has all databases of a Redis.
+pub(crate) const ALL_OF_REDIS: &str = "all";
+
+/// The variables by which the official images of the engines are known.
+const ENGINE_VARIABLES: [(&str, Engine); 6] = [
+    ("PG_MAJOR", Engine::Postgres),
+    ("MARIADB_VERSION", Engine::Mysql),
+    ("MYSQL_VERSION", Engine::Mysql),
+    ("MYSQL_MAJOR", Engine::Mysql),
+    ("REDIS_VERSION", Engine::Redis),
+    ("VALKEY_VERSION", Engine::Redis),
 ];
 
-/// In names of images that set no such mark, or have a database inside, such as linuxserver/mariadb and jacobalberty/unifi.
-const DATABASES: [&str; 30] = [
-    "arangodb",
-    "cassandra",
-    "clickhouse",
-    "cockroach",
-    "couchdb",
-    "elasticsearch",
-    "gitlab",
-    "influxdb",
-    "mariadb",
-    "meilisearch",
-    "mongo",
-    "mongodb",
-    "mysql",
-    "neo4j",
-    "omada",
-    "opensearch",
-    "percona",
-    "postgis",
-    "postgres",
-    "postgresql",
-    "prometheus",
-    "qdrant",
-    "questdb",
-    "rethinkdb",
-    "surrealdb",
-    "timescaledb",
-    "typesense",
-    "unifi",
-    "victoria",
-    "weaviate",
+/// The variables that the images of other databases set.
+const OTHER_VARIABLES: [&str; 6] = [
+    "MONGO_VERSION",
+    "INFLUXDB_VERSION",
+    "COUCHDB_VERSION",
+    "CLICKHOUSE_VERSION",
+    "NEO4J_EDITION",
+    "PROMETHEUS_VERSION",
 ];
 
-/// In names of images that only work with a database.
-const TOOLS: [&str; 9] =
-    ["admin", "backup", "client", "dashboards", "exporter", "express", "operator", "poller", "runner"];
+/// Words in the names of images that set no such variable, or have a database inside, such as jacobalberty/unifi.
+const OTHER_NAMES: &str = "arangodb cassandra clickhouse cockroach couchdb elasticsearch gitlab influxdb mariadb \
+    meilisearch mongo mongodb mysql neo4j omada opensearch percona postgis postgres postgresql prometheus qdrant questdb \
+    rethinkdb surrealdb timescaledb typesense unifi victoria weaviate";
 
-/// Whether an image has a database, by its name.
-fn has_database(image: &str) -> bool {
-    let name = image.split('@').next().unwrap_or(image);
-    let name = name.rsplit('/').next().unwrap_or(name);
-    let name = name.split(':').next().unwrap_or(name);
-    let has = |words: &[&str]| name.split(['-', '_']).any(|part| words.contains(&part));
-    has(&DATABASES) && !has(&TOOLS)
-}
+/// Words in the names of images that only work with a database.
+const TOOL_NAMES: &str = "admin backup client dashboards exporter express operator poller runner";
 
-impl Container {
-    /// Reads the lines of the script.
-    pub(crate) fn read(text: &str) -> Result<Vec<Self>> {
-        text.lines().filter(|line| !line.is_empty()).map(|line| Ok(serde_json::from_str(line)?)).collect()
+/// A pattern for the programs that reveal a database inside any image.
+pub(crate) const SERVER_PROGRAMS: &str = "postgres|mysqld|mariadbd|mongod|influxd";
+
+impl Engine {
+    /// Recognises an engine by its image. A container's own variables don't count: an `env_file` may set any.
+    pub(crate) fn of(image: &Image) -> Option<Self> {
+        let is_set = |variable: &str| image.variables.iter().any(|name| name == variable);
+        ENGINE_VARIABLES.iter().find(|(variable, _)| is_set(variable)).map(|(_, engine)| *engine)
     }
 
-    pub(crate) fn name(&self) -> &str {
-        self.name.trim_start_matches('/')
+    /// Returns the name of one of its shell functions, in which `*` stands for the engine.
+    pub(crate) fn function(self, pattern: &str) -> String {
+        let name = match self {
+            Self::Postgres => "postgres",
+            Self::Mysql => "mysql",
+            Self::Redis => "redis",
+        };
+        pattern.replace('*', name)
     }
 
-    pub(crate) fn variable(&self, name: &str) -> Option<&str> {
-        self.set.iter().filter_map(|set| set.split_once('=')).find(|(key, _)| *key == name).map(|(_, value)| value)
-    }
-
-    pub(crate) fn kind(&self) -> Option<Kind> {
-        let marked = MARKS.iter().find(|(mark, _)| self.variable(mark).is_some()).map(|(_, kind)| *kind);
-        marked.or_else(|| has_database(&self.image).then_some(Kind::Other))
-    }
-
-    /// Whether its database keeps its data there.
-    pub(crate) fn keeps_data_in(&self, target: &str) -> bool {
-        match self.kind() {
-            Some(Kind::Postgres) => {
-                let own = self.variable("PGDATA").unwrap_or("/var/lib/postgresql");
-                target.starts_with("/var/lib/postgresql")
-                    || crate::paths::is_in(own, target)
-                    || crate::paths::is_in(target, own)
-            }
-            Some(Kind::MariaDb) => target == "/var/lib/mysql",
-            Some(Kind::Redis) => target == "/data",
-            Some(Kind::Other) | None => false,
-        }
-    }
-}
-
-impl Kind {
-    /// How scripts/databases.sh and `backup/save` call it.
-    pub(crate) fn scheme(self) -> Option<&'static str> {
+    /// True if this is the name of its server's process.
+    pub(crate) fn is_server(self, program: &str) -> bool {
         match self {
-            Self::Postgres => Some("postgres"),
-            Self::MariaDb => Some("mariadb"),
-            Self::Redis => Some("redis"),
-            Self::Other => None,
+            Self::Postgres => matches!(program, "postgres" | "postmaster"),
+            Self::Mysql => matches!(program, "mysqld" | "mariadbd"),
+            Self::Redis => matches!(program, "redis-server" | "valkey-server"),
         }
+    }
+
+    /// Returns the name that the plugin `backup` has for a database.
+    pub(crate) fn url(self, container: &str, database: &str) -> String {
+        match self {
+            Self::Postgres => format!("postgres://{container}/{database}"),
+            Self::Mysql => format!("mariadb://{container}/{database}"),
+            Self::Redis => format!("redis://{container}"),
+        }
+    }
+
+    /// Splits such a name into the engine, the container and the database.
+    pub(crate) fn parse_url(url: &str) -> Option<(Self, &str, &str)> {
+        let (scheme, rest) = url.split_once("://")?;
+        let (server, database) = rest.split_once('/').unwrap_or((rest, ""));
+        let container = server.rsplit('@').next().unwrap_or(server);
+        match scheme {
+            "postgres" => Some((Self::Postgres, container, database)),
+            "mariadb" | "mysql" => Some((Self::Mysql, container, database)),
+            "redis" => Some((Self::Redis, container, ALL_OF_REDIS)),
+            _ => None,
+        }
+    }
+
+    /// Returns the look whose result [`Answer::read`] takes. It fails until the server is really up.
+    pub(crate) fn ask(self, container: &str) -> Job {
+        Job::new(self.function("look_*")).arg(container)
+    }
+}
+
+/// True if an image has a database that can't be dumped, by its variables or its name.
+pub(crate) fn has_other_database(name: &str, image: Option<&Image>) -> bool {
+    let name = repository_of(name).rsplit('/').next().unwrap_or_default();
+    let has = |words: &str| name.split(['-', '_']).any(|part| words.split(' ').any(|word| word == part));
+    let mut variables = image.iter().flat_map(|image| &image.variables);
+    variables.any(|variable| OTHER_VARIABLES.contains(&variable.as_str())) || has(OTHER_NAMES) && !has(TOOL_NAMES)
+}
+
+/// What a running server says about itself.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Answer {
+    /// The folders with its files, inside the container.
+    pub(crate) folders: Vec<String>,
+    /// If there are any, only these entries of the folders are the server's.
+    pub(crate) entries: Vec<String>,
+    /// The name of each database, with its number of tables or keys.
+    pub(crate) databases: Vec<(String, u64)>,
+    /// The user whose databases alone can be seen, if root's password is unknown.
+    pub(crate) limited_to: Option<String>,
+}
+
+impl Answer {
+    pub(crate) fn read(ended: Ended) -> Result<Self> {
+        let mut answer = Self::default();
+        for line in ended.ok()? {
+            match line.splitn(3, '\t').collect::<Vec<_>>()[..] {
+                ["files", folder] if folder.starts_with('/') => answer.folders.push(crate::paths::join("/", folder)),
+                ["limited", user] => answer.limited_to = Some(user.to_owned()),
+                ["name", entry] => answer.entries.push(entry.to_owned()),
+                ["database", count, name] => {
+                    answer.databases.push((name.to_owned(), count.parse().ok().context("a count is no number")?));
+                }
+                _ => fail!("the server's answer can't be read: {line:?}"),
+            }
+        }
+        ensure!(!answer.folders.is_empty(), "the server doesn't say where its files are");
+        Ok(answer)
+    }
+
+    /// Returns the number of tables or keys in a database, or `None` if there is no such database.
+    pub(crate) fn count_of(&self, database: &str) -> Option<u64> {
+        self.databases.iter().find(|(name, _)| name == database).map(|(_, count)| *count)
     }
 }
 
@@ -140,25 +154,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn databases_are_known_by_their_images() {
-        let text = r#"{"service":"db","name":"/photos-db-1","running":true,"image":"pg:17","id":"sha256:1","set":["PG_MAJOR=17","PGDATA=/pg/data",""]}
-{"service":"web","name":"/web","running":false,"image":"nginx","id":"sha256:2","set":[""]}
-"#;
-        let all = Container::read(text).unwrap();
-        assert_eq!((all[0].name(), all[0].kind(), all[1].kind()), ("photos-db-1", Some(Kind::Postgres), None));
+    fn images_with_other_databases_are_known_by_their_names() {
+        let has = |name| has_other_database(name, None);
         assert!(
-            all[0].keeps_data_in("/pg")
-                && all[0].keeps_data_in("/var/lib/postgresql/data")
-                && !all[0].keeps_data_in("/conf")
+            ["lscr.io/linuxserver/mariadb:latest", "jc21/mariadb-aria", "a:5000/prometheus@sha256:1"].map(has)
+                == [true; 3]
         );
-        assert!(!all[1].keeps_data_in("/data"));
-    }
-
-    #[test]
-    fn other_images_with_databases_are_known_by_their_names() {
-        let has = ["lscr.io/linuxserver/mariadb:latest", "jc21/mariadb-aria", "home:5000/prom/prometheus@sha256:1"];
-        assert!(has.into_iter().all(has_database));
-        let none = ["mysql/backup:1", "prom/mysqld-exporter", "mongo-express", "postgres/app", "gitlab/gitlab-runner"];
-        assert!(!none.into_iter().any(has_database));
+        assert!(!["mysql/backup:1", "prom/mysqld-exporter", "mongo-express", "postgres/app"].into_iter().any(has));
     }
 }

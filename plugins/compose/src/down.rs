@@ -1,7 +1,11 @@
 //! `down`: none of a stack's services runs. Volumes always stay.
 
+use std::collections::BTreeMap;
+
 use runbook_sdk::prelude::*;
 
+use crate::jobs::{Job, Kit};
+use crate::project::Project;
 use crate::stack::Stack;
 
 /// What stands under `with`.
@@ -19,9 +23,36 @@ pub(crate) struct Wanted {
 
 pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let machine = Machine::target("host")?;
-    let stack = Stack { machine: &machine, path: &wanted.path, project: &wanted.project, files: &wanted.files };
-    let down = stack.cmd("down").follow().change(format!("stop the services of {}", stack.path));
-    let change = down.done_when(stack.cmd("is-down")).undo(stack.cmd("up")).checked_by(stack.cmd("is-down"));
-    change.alters([stack.facet()]).alters(["quorum:down"]).run()?;
-    Ok(())
+    let project =
+        Project { name: wanted.project, folder: wanted.path.to_string(), files: wanted.files, env_files: Vec::new() };
+    let stack = Stack::open(&machine, project, BTreeMap::new(), &[])?;
+    if stack.containers.is_some() && stack.running().is_empty() {
+        return Ok(());
+    }
+    stop(&stack, Job::new("take_down").arg(&stack.project.name).args(stack.project.options(true)))
+}
+
+/// Removes the containers of the stack's services, for `state = "absent"` of `up`.
+pub(crate) fn remove(stack: &Stack<'_>) -> Result<()> {
+    let is_meant = |service: &String| stack.services.is_empty() || stack.services.contains(service);
+    if stack.containers.as_ref().is_some_and(|all| !all.iter().any(|container| is_meant(&container.service))) {
+        return Ok(());
+    }
+    let compose = Job::new("look_at_all_profiles").and(stack.project.compose_live());
+    let command: &[&str] =
+        if stack.services.is_empty() { &["down", "--remove-orphans"] } else { &["rm", "--stop", "--force"] };
+    stop(stack, compose.args(command).args(stack.services))
+}
+
+/// Runs a job that stops services. Its undo starts those that ran.
+fn stop(stack: &Stack<'_>, job: Job) -> Result<()> {
+    let running = stack.running();
+    let up = match running.is_empty() {
+        true => Job::new("look_is_nothing"),
+        false => stack.project.compose().args(["up", "--detach", "--no-recreate"]).args(running),
+    };
+    let change =
+        stack.site.long_change(format!("stop the services of {}", stack.project.folder), Kit::Docker, &[job])?;
+    let change = change.undo(up, Job::new("look_other_services").arg(&stack.project.name))?;
+    change.with(|change| change.alters([stack.facet()]).alters(["quorum:down"])).run_all().map(drop)
 }

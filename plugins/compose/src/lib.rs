@@ -1,25 +1,45 @@
-//! The `compose` plugin: a Docker Compose stack as one thing, which is saved whole and comes back whole.
+//! The `compose` plugin: starts and stops Docker Compose stacks, and saves, restores and proves whole Docker hosts.
 //!
-//! What each action takes and may touch stands in `plugin.toml`. What a stack consists of is said by the resolved form of its files; the
-//! shell scripts leave out of it whatever may be a secret, so that nothing of that gets here.
+//! A backup is a restic snapshot with a [`catalog::Catalog`] in it. `survey` makes the catalog from what Docker
+//! reports, `save` writes the snapshot, and `restore` brings back what a host lacks of it. `prove` runs that restore in
+//! a sandbox.
+//!
+//! All commands are functions of the shell libraries in `scripts/`, which `jobs` runs side by side. They keep whatever
+//! may be secret on the host, so that none of it reaches the plugin or the journal.
 
+mod backups;
+mod catalog;
 mod databases;
+mod docker;
 mod down;
+mod files;
+mod health;
+mod jobs;
 mod look;
-mod model;
 mod names;
 mod paths;
+mod project;
+mod prove;
+mod repository;
+mod restore;
+mod save;
 mod servers;
 mod stack;
+mod survey;
 mod up;
+mod words;
 
 runbook_sdk::plugin! {
     manifest: "plugin.toml",
     actions: {
+        "up" => up::converge;
+        "down" => down::converge;
+        "save" => save::converge;
+        "backups" => backups::converge;
+        "restore" => restore::converge;
+        "prove" => prove::converge;
         "look" => look::converge;
         "databases" => servers::converge;
         "names" => names::converge;
-        "up" => up::converge;
-        "down" => down::converge;
     }
 }

@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use runbook_sdk::prelude::*;
 
+use crate::docker::Container;
+use crate::jobs::{Job, Site};
+
 /// What stands under `with`.
 #[derive(Input)]
 pub(crate) struct Wanted {
@@ -21,17 +24,17 @@ pub(crate) struct Named {
     into: BTreeMap<String, String>,
 }
 
-pub(crate) const NAMES: &str = include_str!("../scripts/names.sh");
-
 pub(crate) fn converge(wanted: Wanted) -> Result<Named> {
     let machine = Machine::target("host")?;
     // A plan asks before the containers are there, and goes by how they will be called.
-    let ask = machine.cmd(["sh", "-c", NAMES, "names", &wanted.project]).privileged().reads(["package"]);
-    let lines = ask.observe()?.ok()?.lines();
-    let (between, here) = lines.split_first().context("Docker says nothing")?;
+    let site = Site { reads: vec!["package".to_owned()], ..Site::new(&machine) };
+    let [plugin, containers] = site.look_at([Job::new("look_has_compose_plugin"), Container::job()])?;
+    let between = if plugin.failure().is_none() { "-" } else { "_" };
+    let here: Vec<String> =
+        Container::read(containers)?.into_iter().filter(|it| it.is_of(&wanted.project)).map(|it| it.name).collect();
     let into = wanted.databases.iter().filter_map(|url| {
         let container = server_of(url)?;
-        let new = renamed(container, &wanted.project, between, here)?;
+        let new = renamed(container, &wanted.project, between, &here)?;
         Some((url.clone(), url.replacen(container, &new, 1)))
     });
     Ok(Named { into: into.collect() })

@@ -1,12 +1,21 @@
 //! `databases`: the database servers of a stack run alone, so that their dumps can be loaded before anybody uses them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_sdk::prelude::*;
-use runbook_sdk::run::{Probe, wait_until};
 
-use crate::stack::Stack;
-use crate::up::{Options, start};
+use crate::databases::{Answer, Engine};
+use crate::docker::{Container, Docker};
+use crate::files::{self, Contents};
+use crate::health::poll;
+use crate::jobs::{Job, Kit, NOTES, Site};
+use crate::project::Project;
+use crate::repository::seconds_now;
+use crate::stack::{DataCheck, Stack, Start};
+use crate::words::list;
+
+/// The seconds for which a note that a server is new counts.
+const NOTE_LIFE: i64 = 7 * 86400;
 
 /// What stands under `with`.
 #[derive(Input)]
@@ -20,8 +29,7 @@ pub(crate) struct Wanted {
     /// Its Compose files. By default, those that Compose finds by itself.
     #[input(default)]
     files: Vec<String>,
-    /// Services with databases, and the volume or folder that has their files, as in the output `servers` of `compose/look`: { db = "photos_db"
-    /// }.
+    /// Services with databases, and the volume or folder that has their files, as in the output `servers` of `compose/look`: { db = "photos_db" }.
     servers: BTreeMap<String, String>,
     /// The databases to restore, named as in the output of `compose/look`.
     #[input(default)]
@@ -40,101 +48,108 @@ pub(crate) struct Wanted {
     timeout: Period,
 }
 
-pub(crate) const SERVERS: &str = include_str!("../scripts/servers.sh");
-
 pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let machine = Machine::target("host")?;
-    let Wanted { path, project, servers, databases, .. } = &wanted;
-    let stack = Stack { machine: &machine, path, project, files: &wanted.files };
-    let all: Vec<String> = servers.iter().map(|(service, place)| format!("{service}={place}")).collect();
-    if let Some(wrong) = all.iter().find(|server| server.starts_with(['-', '='])) {
-        invalid!("servers: {wrong:?} has no name");
-    }
-    let places = || {
-        servers
-            .values()
-            .map(|place| format!("{}:{place}", if place.starts_with('/') { "path" } else { "container:volume" }))
+    let services: Vec<String> = wanted.servers.keys().cloned().collect();
+    let (name, folder) = (wanted.project.clone(), wanted.path.to_string());
+    let project = Project { name, folder, files: wanted.files.clone(), env_files: Vec::new() };
+    let stack = Stack::open(&machine, project, BTreeMap::new(), &services)?;
+    let facet =
+        |place: &String| format!("{}:{place}", if place.starts_with('/') { "path" } else { "container:volume" });
+    let reads = wanted.servers.values().map(facet).chain([stack.facet(), "compose:new".to_owned()]).collect();
+    let site = Site { reads, ..stack.site.clone() };
+
+    let (noted, empty) = match &stack.containers {
+        Some(containers) => find_new(&site, &wanted, containers).if_known()?.unwrap_or_default(),
+        None => Default::default(),
     };
-    let facets: Vec<String> = places().chain([stack.facet(), "compose:new".to_owned()]).collect();
-    let ask = |what: &str| machine.cmd(["sh", "-c", SERVERS, what, project]).privileged().reads(&facets);
-    let new = ask("new").args(&all).observe().if_known()?.map(|output| output.ok()).transpose()?;
-    let new = new.map(|output| output.lines()).unwrap_or_default();
-    if !new.is_empty() {
-        let note = ask("note").args(&all).change(format!("note that {} begins with nothing", new.join(", ")));
-        note.done_when(ask("noted").args(&all)).harmless().alters(["compose:new"]).run()?;
-    }
-    let services: Vec<String> = servers.keys().cloned().collect();
-    start(
-        &stack,
-        &Options {
-            services: &services,
-            images: &wanted.images,
-            newest_images: wanted.newest_images,
-            new_volumes: servers.values().cloned().collect(),
-            unset: &wanted.unset,
-            timeout: wanted.timeout,
-            steady: Period::seconds(0),
-            // As `backup` calls them.
-            alters: databases.iter().map(|url| format!("database:{url}")).collect(),
-        },
-    )?;
-    for service in &new {
-        let server = format!("{service}={}", servers.get(service).map(String::as_str).unwrap_or_default());
-        // It can be healthy before: what came into its databases later would be taken for data that is to stay.
-        let what = format!("the image of {service} to set its databases up");
-        wait_until(&what, wanted.timeout, Period::seconds(1), || {
-            let output = ask("is-set-up").arg(&server).observe()?;
-            if output.success() {
-                return Ok(Probe::Ready(()));
-            }
-            let said = output.stderr_text();
-            Ok(Probe::NotYet(if said.is_empty() { "it's still at it".to_owned() } else { said }))
-        })
-        .if_known()?;
-        let clear = ask("clear")
-            .arg(&server)
-            .args(databases)
-            .change(format!("remove what the image of {service} made in its new databases"));
-        clear.done_when(ask("cleared").arg(&server)).harmless().alters(["compose:new"]).run()?;
+    let notes: Vec<Job> =
+        empty.iter().map(|service| Job::new("append_note").arg(note_name(&wanted, service)).arg("")).collect();
+    let note = site.change(format!("note that {} begins with nothing", list(&empty)), Kit::Docker, &notes)?;
+    note.with(|change| change.alters(["compose:new"])).run_all()?;
+
+    let places: Vec<String> = wanted.servers.values().cloned().collect();
+    let containers = stack.start(&Start {
+        images: &wanted.images,
+        newest_images: wanted.newest_images,
+        pull: false,
+        build: false,
+        remove_orphans: false,
+        check: Some(DataCheck { new_volumes: &places, unset: &wanted.unset }),
+        wait: Some(wanted.timeout),
+        steady: Period::seconds(0),
+        // As `backup` calls them.
+        alters: wanted.databases.iter().map(|url| format!("database:{url}")).collect(),
+    })?;
+    for service in noted.union(&empty) {
+        clear(&site, &wanted, service, containers.iter().find(|container| container.service == *service))?;
     }
     Ok(())
 }
 
-#[cfg(test)]
-mod tests {
-    use std::process::Command;
+/// Returns the name of the note that a service's server has nothing but what its image has made.
+fn note_name(wanted: &Wanted, service: &str) -> String {
+    format!("{}.{service}.new", wanted.project)
+}
 
-    use super::*;
+/// Returns the services that are noted as new, and those whose places are empty.
+fn find_new(
+    site: &Site<'_>,
+    wanted: &Wanted,
+    containers: &[Container],
+) -> Result<(BTreeSet<String>, BTreeSet<String>)> {
+    let path = |service: &String| format!("{NOTES}/{}", note_name(wanted, service));
+    let notes = files::describe(site, &Vec::from_iter(wanted.servers.keys().map(path)))?;
+    // If the rest of the stack has containers, somebody has started it without us, and the data are theirs.
+    let is_ours = containers.iter().all(|container| wanted.servers.contains_key(&container.service));
+    let is_noted = |it: &&String| {
+        is_ours && notes.get(&path(it)).is_some_and(|note| seconds_now().saturating_sub(note.modified) < NOTE_LIFE)
+    };
+    let noted = wanted.servers.keys().filter(is_noted).cloned().collect();
 
-    /// Which servers of a stack are new: with a volume that Docker tells of like this, and containers of this service.
-    fn new(volume: &str, containers: &str, notes: &str) -> String {
-        let docker = format!("docker() {{ case $1 in volume) echo '{volume}' ;; ps) echo '{containers}' ;; esac; }}");
-        let script = format!("{docker}\n{}", SERVERS.replace("/var/lib/runbook-compose", notes));
-        let output = Command::new("sh").args(["-c", &script, "new", "photos", "db=photos_db"]).output().unwrap();
-        String::from_utf8(output.stdout).unwrap()
+    let [volumes] = site.look_at([Job::new("look_volumes")])?;
+    let docker = Docker { volumes: volumes.json()?, ..Docker::default() };
+    let mut empty = BTreeSet::new();
+    for (service, place) in &wanted.servers {
+        let own = || containers.iter().filter(|container| container.service == *service);
+        let is_empty = |folder: &str| {
+            site.look_at([Job::new("look_contents").arg(folder)])
+                .and_then(|[it]| Contents::read(it))
+                .map(|it| it < Contents::Files)
+        };
+        let has_nothing = match docker.volume(place) {
+            // Redis writes no file until it saves.
+            _ if own().any(Container::is_running) => false,
+            _ if place.is_empty() => own().next().is_none(),
+            _ if place.starts_with('/') => is_empty(place)?,
+            Some(volume) => volume.foreign_kind().is_none() && is_empty(volume.data())?,
+            None => true,
+        };
+        empty.extend(has_nothing.then(|| service.clone()));
     }
+    Ok((noted, empty))
+}
 
-    #[test]
-    fn a_database_with_data_is_not_new() {
-        let is_new = |volume: &str| new(volume, "", "/none") == "db\n";
-        assert!(is_new("local /none") && is_new("rw,bind /none"));
-        assert!(!is_new("local /") && !is_new("bind /"));
-        // Nobody sees from here what a share has.
-        assert!(!is_new("addr=nas :/db") && !is_new("username=ann //nas/db"));
+/// Drops what the image has made in a new server's databases. `container` is `None` in a plan.
+fn clear(site: &Site<'_>, wanted: &Wanted, service: &str, container: Option<&Container>) -> Result<()> {
+    let name = container.map_or("", |container| &container.name);
+    // Compose 1 names containers differently.
+    let is_its = |(_, server, _): &(Engine, &str, &str)| server.replace('_', "-") == name.replace('_', "-");
+    let databases: Vec<_> = wanted.databases.iter().filter_map(|url| Engine::parse_url(url)).filter(is_its).collect();
+    let mut job = Job::default();
+    if let Some((engine, ..)) = databases.first() {
+        // The container can be healthy while its image still sets the databases up.
+        let mut answer = Err(Error::failed(""));
+        poll(wanted.timeout, || {
+            answer = site.look(Kit::Databases, &[engine.ask(name)])?.pop().context("no answer").and_then(Answer::read);
+            Ok(answer.as_ref().err().map(|error| error.message().to_owned()))
+        })?;
+        let answer = answer.context(format!("waiting for the image of {service} to set its databases up"))?;
+        let filled = databases.iter().filter(|(_, _, it)| *engine != Engine::Redis && answer.count_of(it).is_some());
+        job = filled.fold(job, |job, (_, _, database)| job.then(engine.function("clear_*")).arg(name).arg(database));
     }
-
-    #[test]
-    fn a_server_that_runs_without_files_is_not_new() {
-        assert_eq!(new("local /none", "db", "/none"), "");
-    }
-
-    #[test]
-    fn a_note_is_void_once_somebody_else_has_started_the_stack() {
-        let notes = std::env::temp_dir().join(format!("runbook-compose-{}", std::process::id()));
-        std::fs::create_dir_all(&notes).unwrap();
-        std::fs::write(notes.join("photos.db.new"), "").unwrap();
-        let new = |containers: &str| new("local /", containers, notes.to_str().unwrap());
-        assert_eq!((new("db").as_str(), new("app").as_str()), ("db\n", ""));
-        std::fs::remove_dir_all(&notes).unwrap();
-    }
+    let job = job.then("remove_paths").arg(format!("{NOTES}/{}", note_name(wanted, service)));
+    let change =
+        site.change(format!("remove what the image of {service} made in its new databases"), Kit::Databases, &[job])?;
+    change.with(|change| change.alters(["compose:new"])).run_all().map(drop)
 }

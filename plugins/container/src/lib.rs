@@ -1,8 +1,7 @@
-//! The `container` plugin: containers of Docker and Podman, Compose projects, and Helm charts.
+//! The `container` plugin: containers of Docker and Podman, and Helm charts.
 //!
 //! What each action takes and may touch stands in `plugin.toml`.
 
-mod compose;
 mod helm;
 mod image;
 mod login;
@@ -17,7 +16,6 @@ runbook_sdk::plugin! {
     manifest: "plugin.toml",
     actions: {
         "run" => run::converge, verify run::verify;
-        "compose" => compose::converge;
         "helm" => helm::converge;
         "network" => network::converge;
         "image" => image::converge;

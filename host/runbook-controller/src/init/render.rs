@@ -86,7 +86,7 @@ inventory = \"hosts.toml\"
         let path = quoted(path);
         let _ = write!(
             text,
-            "\n[[step]]\nid = \"{id}\"\nuses = \"container/compose\"\non = \"here\"\nwith = {{ path = {path} }}\n"
+            "\n[[step]]\nid = \"{id}\"\nuses = \"compose/up\"\non = \"here\"\nwith = {{ path = {path} }}\n"
         );
     }
     text

@@ -1,0 +1,149 @@
+# Runs Docker Compose. Most functions take the project's folder, and then Compose's options for the project.
+# shellcheck disable=SC2154 # jobs.sh sets $scratch.
+
+look_has_compose_plugin() {
+  for plugins in /usr/libexec /usr/lib /usr/local/libexec /usr/local/lib; do
+    [ ! -x "$plugins/docker/cli-plugins/docker-compose" ] || return 0
+  done
+  docker compose version > /dev/null 2>&1
+}
+
+look_compose_is_installed() {
+  command -v docker && { look_has_compose_plugin || command -v docker-compose; }
+}
+
+run_compose() (
+  cd "$1" 2> /dev/null || fail "there is no folder $1"
+  shift
+  if look_has_compose_plugin; then exec docker compose "$@"; fi
+  command -v docker-compose > /dev/null || fail "Docker Compose is missing: install docker-compose-plugin"
+  exec docker-compose "$@"
+)
+
+# Runs Compose, and shows its messages meanwhile.
+run_compose_live() {
+  { code=0; run_compose "$@" 2>&1 || code=$?; echo "$code" > "$scratch.code"; } | tee "$scratch" >&3
+  [ "$(cat "$scratch.code")" = 0 ] || fail "$(tail -n 4 "$scratch")"
+}
+
+# Lets the following calls of the job see the services of all profiles.
+look_at_all_profiles() { export COMPOSE_PROFILES='*'; }
+
+# Runs Compose with its output in $scratch. Of its complaints, only lines that quote no values are passed on.
+ask_compose() {
+  code=0
+  run_compose "$@" > "$scratch" 2> "$scratch.said" || code=$?
+  sed -n 's/.*The [\\"]*\([A-Za-z_][A-Za-z0-9_]*\)[\\"]* variable is not set.*/#unset \1/p' "$scratch.said"
+  [ "$code" != 0 ] || return 0
+  sed 's/ interpolating .* in service / in service /' "$scratch.said" | grep -E -e 'ot found|no such file|is missing' \
+    -e 'ouldn.t find|an.t find a suitable|no configuration file|multiple config files|there is no folder' \
+    -e 'yaml: line|, line [0-9]*, column|missing a value|Missing mandatory|nsupported config option| not allowed' \
+    -e 'any of the regexes|undefined|ermission denied' >&2 || echo "\`docker compose config -q\` there says why" >&2
+  return "$code"
+}
+
+# Prints the resolved files, without what may be secret: environments, commands and options.
+look_config() {
+  ask_compose "$@" config
+  awk '
+    /^name: / { print; next }
+    /^[^ ]/ { section = $1; is_shown = section ~ /^(services|volumes|secrets|configs):$/ }
+    !is_shown { next }
+    /^(  )?[^ ]/ { print; key = ""; next }
+    /^    [^ -]/ {
+      key = $1
+      if (key == "driver_opts:") print "    driver_opts: true"
+      else if (section != "services:") { if (key ~ /^(name|external|file):$/) print }
+      else if (key ~ /^(volumes|build|deploy|depends_on):$/) print "    " key
+      else if (key == "scale:") print
+      next
+    }
+    key ~ /^(volumes|external|depends_on):$/ { print }
+    key == "build:" && /^      context:/ || key == "deploy:" && /^      replicas:/ { print }' "$scratch"
+}
+
+# Prints each service with the hash that Compose puts on its containers.
+look_hashes() {
+  ask_compose "$@" config --hash '*'
+  cat "$scratch"
+}
+
+# look_resolved_hashes PROJECT FOLDER OPTION...: the hashes with the variables of `env_file`, which some versions of
+# `config --hash` leave out.
+look_resolved_hashes() {
+  project=$1
+  shift
+  ask_compose "$@" config
+  run_compose "$1" --project-name="$project" --file=- config --hash '*' < "$scratch" 2> /dev/null
+}
+
+# look_interpolated TEXT FOLDER OPTION...: the Compose file TEXT, with the values of its variables.
+look_interpolated() {
+  text=$1
+  shift
+  printf '%s\n' "$text" | run_compose "$@" --file=- config 2> /dev/null
+}
+
+# look_defaults FOLDER: what decides the project's name and files, if no option does.
+look_defaults() {
+  cd "$1" 2> /dev/null || fail "there is no folder $1"
+  printf 'FOLDER=%s\n' "$(pwd -P)"
+  grep -saE '^(export +)?COMPOSE_(PROJECT_NAME|FILE)=' .env || :
+  env | grep -E '^COMPOSE_(PROJECT_NAME|FILE)=' || :
+  for file in compose.*ml docker-compose.*ml; do [ ! -f "$file" ] || printf 'FOUND=%s\n' "$file"; done
+}
+
+# look_named_files FILE: the values of the keys in a Compose file that name other files, each after its key.
+look_named_files() {
+  awk '
+    /^[ \t]*#/ || !/[^ \t\r]/ { next }
+    { match($0, /^ */); indent = RLENGTH }
+    block != "" && (indent < block_indent || indent == block_indent && !/^ *-/) { block = "" }
+    block != "" { print block "\t" $0; next }
+    {
+      rest = $0
+      while (match(rest, /(^[^A-Za-z0-9]*|[{,] *)(env_file|include|extends|build|context) *: */)) {
+        key = substr(rest, RSTART, RLENGTH); gsub(/[^a-z_]/, "", key)
+        rest = substr(rest, RSTART + RLENGTH)
+        if (rest ~ /^(#.*)?\r?$/) { if (key !~ /build|context/) { block = key; block_indent = indent }; break }
+        if (key == "build" && rest ~ /^[{]/) continue
+        if (rest ~ /^[[{]/) match(rest, /^([$][{][^}]*[}]|[^]}])*/); else match(rest, /^([$][{][^}]*[}]|[^,}])*/)
+        print key "\t" substr(rest, 1, RLENGTH)
+      }
+    }' "$1"
+}
+
+# look_for_compose_files FOLDER...: the Compose files in these folders, and up to two levels below.
+look_for_compose_files() {
+  find -H "$@" -maxdepth 3 -xdev -mindepth 1 \( -name '.*' -o -name node_modules \) -prune -o -type f \
+    \( -name 'compose.y*ml' -o -name 'docker-compose.y*ml' \) -print 2> /dev/null || :
+}
+
+# keep_services PROJECT SERVICE...: stops the project's other services.
+keep_services() {
+  others=$(look_other_services "$@")
+  for service in $others; do
+    ids=$(docker ps --quiet --filter "label=com.docker.compose.project=$1" \
+      --filter "label=com.docker.compose.service=$service")
+    # shellcheck disable=SC2086 # Each id is a word.
+    stop_containers $ids
+  done
+}
+
+# look_other_services PROJECT SERVICE...: the project's other services that run.
+look_other_services() {
+  docker ps --filter "label=com.docker.compose.project=$1" \
+    --filter label=com.docker.compose.oneoff=False --format '{{.Label "com.docker.compose.service"}}' > "$scratch"
+  shift
+  sort -u "$scratch" | grep -vxF "$(printf '%s\n' "$@")" || [ $? = 1 ]
+}
+
+# take_down PROJECT FOLDER OPTION...: removes the project's containers. If one has a volume without a name, which
+# nobody would find again, they are only stopped.
+take_down() {
+  project=$1
+  shift
+  look_at_all_profiles
+  docker ps --all --no-trunc --filter "label=com.docker.compose.project=$project" --format '{{.Mounts}}' > "$scratch"
+  if grep -qE '(^|,)[0-9a-f]{64}(,|$)' "$scratch"; then run_compose "$@" stop; else run_compose "$@" down; fi
+}

@@ -1,0 +1,208 @@
+# Looks at files, and moves restored ones into their places.
+# shellcheck disable=SC2154 # jobs.sh sets $notes and $scratch.
+
+exists() { [ -e "$1" ] || [ -L "$1" ]; }
+
+# Prints the type and the place of each mounted file system.
+look_mounts() { awk '{ for (i = 7; $i != "-"; i++); print $(i + 1), $5 }' /proc/self/mountinfo; }
+
+look_real_paths() { realpath -m -- "$@"; }
+
+# look_files PATH...: describes those that exist. Links aren't followed.
+look_files() {
+  stat --printf '%F\t%s\t%Y\t%i\t%u\t%U\t%n\n' -- "$@" 2> "$scratch" ||
+    ! grep -v -e 'No such file or directory' -e 'Not a directory' "$scratch" >&2
+}
+
+# look_links PATH: the symbolic links on the way to it.
+look_links() (
+  path=$1
+  while [ -n "$path" ]; do
+    if [ -L "$path" ]; then
+      folder=$(realpath -e -- "${path%/*}/") target=$(readlink -- "$path")
+      printf '%s\n' "${folder%/}/${path##*/}"
+      case $target in /*) look_links "$target" ;; *) look_links "$folder/$target" ;; esac
+    fi
+    path=${path%/*}
+  done
+)
+
+# find_in FOLDER PATTERN... -- EXPRESSION...: runs `find` without the paths that match a pattern.
+find_in() {
+  folder=$1 is_pattern=yes
+  shift
+  for word; do
+    shift
+    if [ -z "$is_pattern" ]; then set -- "$@" "$word"
+    elif [ "$word" = -- ]; then is_pattern=
+    else set -- "$@" -path "$word" -prune -o; fi
+  done
+  find -H "$folder" -mindepth 1 \( -name lost+found -o -name '.runbook-*' \) -prune -o "$@"
+}
+
+# look_contents FOLDER PATTERN...: `files`, `folders` if there are only those, or `empty`.
+look_contents() {
+  [ -d "$1" ] || { if exists "$1"; then echo files; else echo empty; fi; return 0; }
+  file=$(find_in "$@" -- ! -type d -printf files -quit)
+  [ -n "$file" ] || file=$(find_in "$@" -- -printf folders -quit)
+  echo "${file:-empty}"
+}
+
+# look_has_files FOLDER PATTERN...: prints FOLDER if there are files in it.
+look_has_files() {
+  contents=$(look_contents "$@")
+  [ "$contents" != files ] || printf '%s\n' "$1"
+}
+
+# look_inside FOLDER PATTERN...: prints the numbers of files, folders and bytes, and then the SQLite databases.
+look_inside() {
+  find_in "$@" -- -printf '%y %b %n\n' -type f -size +0 \( -name '*.db' -o -name '*.db3' -o -name '*.sqlite*' \) \
+    -fprint0 "$scratch" 2> /dev/null | awk '
+      $1 == "d" { folders++; next }
+      { files++; bytes += 512 * $2 / $3 }
+      END { printf "%d %d %.0f\n", files, folders, bytes }'
+  xargs -0r sh -c 'for file; do [ "$(head -c 15 "$file")" != "SQLite format 3" ] || printf "%s\0" "$file"; done' sh \
+    < "$scratch" 2> /dev/null | tr '\n\0' '\t\n'
+}
+
+look_is_sqlite() { [ "$(head -c 15 "$1" | tr -d '\0')" = "SQLite format 3" ]; }
+
+look_bytes() { du -sk "$1" | awk '{ printf "%.0f\n", 1024 * $1 }'; }
+
+# look_nearest PATH...: for each, the nearest folder above it that exists, and the real path of that folder.
+look_nearest() {
+  for path; do
+    until [ -d "$path/" ]; do path=${path%/*}; done
+    printf '%s\t%s\n' "${path:-/}" "$(cd "$path/" && pwd -P)"
+  done
+}
+
+# look_room MOUNT_POINT: the free bytes, and those that an unfinished restore has fetched already.
+look_room() {
+  stat -f -c '%a %S' "$1" | awk '{ printf "%.0f\n", $1 * $2 }'
+  [ ! -d "$1/.runbook-restore" ] || look_bytes "$1/.runbook-restore"
+}
+
+look_users() { cut -d : -f 1,3 /etc/passwd; }
+
+# look_note NAME: prints a file of the plugin's notes, if it's there.
+look_note() { [ ! -e "$notes/$1" ] || cat "$notes/$1"; }
+
+make_private_folder() { mkdir -p "$1" && chmod 700 "$1"; }
+
+# append_note NAME LINE...
+append_note() {
+  make_private_folder "$notes"
+  name=$1
+  shift
+  printf '%s\n' "$@" >> "$notes/$name"
+  sync "$notes/$name"
+}
+
+# note_restored SNAPSHOT PATH...: notes how these places are now, to tell later whether they have been emptied.
+note_restored() {
+  snapshot=$1
+  shift
+  for place; do
+    printf 'done %s:%s %s\n' "$snapshot" "$(stat -c %i:%Y -- "$place" 2> /dev/null)" "$place"
+  done >> "$notes/restores"
+}
+
+remove_paths() { rm -rf -- "$@"; }
+
+make_missing_folders() {
+  for folder; do exists "$folder" || mkdir -p "$folder" || :; done
+}
+
+look_is_nothing() { :; }
+
+copy_file() { cp "$1" "$2"; }
+
+write_file() { printf '%s\n' "$2" > "$1"; }
+
+# make_parents FETCHED PLACE: gives the folders above PLACE, if they're missing or empty, the owners and modes of
+# those above FETCHED.
+make_parents() {
+  set -- "${1%/*}" "${2%/*}"
+  [ -n "$2" ] || return 0
+  if [ ! -d "$2" ]; then
+    make_parents "$1" "$2"
+    mkdir "$2"
+  elif [ "$(look_contents "$2")" != empty ]; then
+    return 0
+  fi
+  chown --reference="$1" "$2"
+  chmod --reference="$1" "$2"
+}
+
+# merge_into FETCHED PLACE: moves what PLACE lacks, and overwrites nothing.
+merge_into() {
+  [ -L "$2" ] || rmdir "$2" 2> /dev/null || :
+  if ! exists "$2"; then
+    # If mv has to copy, the place gets its name only when it's complete.
+    rm -rf "${2%/*}/.runbook-moving"
+    mv -T "$1" "${2%/*}/.runbook-moving"
+    mv -T "${2%/*}/.runbook-moving" "$2"
+  elif [ -d "$1" ] && [ ! -L "$1" ] && [ -d "$2" ]; then
+    for entry in "$1"/* "$1"/.[!.]* "$1"/..?*; do
+      if exists "$entry"; then merge_into "$entry" "$2/${entry##*/}"; fi
+    done
+    cp -a -T "$1" "$2/"
+    rmdir "$1"
+  else
+    rm -rf "$1"
+  fi
+}
+
+# check_fetched FETCHED PLACE
+check_fetched() { exists "$1" || fail "the backup lacks $2"; }
+
+# put_in_place FETCHED PLACE
+put_in_place() {
+  make_parents "$1" "$2"
+  merge_into "$1" "$2"
+}
+
+# put_sqlite DUMP FILE: a log that a lost database has left would be played over the new one.
+put_sqlite() {
+  read -r owner mode < "${1%/*}/about"
+  chown "$owner" "$1"
+  chmod "$mode" "$1"
+  [ -s "$2" ] || [ -d "$2" ] || rm -f "$2"
+  [ -d "${2%/*}" ] || { mkdir -p "${2%/*}"; chown "$owner" "${2%/*}"; }
+  for log in "$2-wal" "$2-shm" "$2-journal"; do
+    if exists "$log"; then mv -T --backup=numbered "$log" "$log.before"; fi
+  done
+  merge_into "$1" "$2"
+}
+
+# replace_new_volume FETCHED FOLDER: drops what Docker has copied from the image into a volume that was never used.
+replace_new_volume() {
+  find "$2" -mindepth 1 -delete
+  merge_into "$1" "$2"
+}
+
+# move_aside PATH ASIDE KEPT...: moves PATH below the folder ASIDE, except for the kept paths in it. With a slash at
+# the end of PATH, the folder itself stays.
+move_aside() (
+  path=${1%/} aside=$2 stays=
+  [ "$path" = "$1" ] || stays=yes
+  shift 2
+  for kept; do
+    case $kept in "$path") return 0 ;; "$path"/*) stays=yes ;; esac
+  done
+  case ${path##*/} in lost+found | .runbook-*) return 0 ;; esac
+  exists "$path" || return 0
+  if [ -n "$stays" ] || mountpoint -q "$path"; then
+    for entry in "$path"/* "$path"/.[!.]* "$path"/..?*; do move_aside "$entry" "$aside" "$@"; done
+  else
+    make_private_folder "$aside"
+    mkdir -p "$aside${path%/*}"
+    mv -T --backup=numbered "$path" "$aside$path"
+  fi
+)
+
+# say_moved_aside ASIDE: tells the person who undoes a restore where the data are.
+say_moved_aside() {
+  [ ! -d "$1" ] || echo "note: what was restored, and all that was written there since, is now in $1"
+}

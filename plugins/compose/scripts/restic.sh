@@ -1,0 +1,117 @@
+# Runs restic. The repository and its password are in the environment.
+# shellcheck disable=SC2154 # jobs.sh sets $notes and $scratch.
+export RESTIC_CACHE_DIR="${RESTIC_CACHE_DIR:-/var/cache/restic}" RESTIC_PROGRESS_FPS=0.5
+
+# Reads without a lock, since a host that died may have left one, and without creating a cache.
+read_repository() {
+  [ -d "$RESTIC_CACHE_DIR" ] || set -- --no-cache "$@"
+  restic --no-lock "$@"
+}
+
+# Prints the members of the snapshots' JSON that matter, a line each. The id ends a snapshot.
+look_snapshots() {
+  read_repository snapshots --json > "$scratch"
+  grep -oE '"(time|hostname|id)":"[^"]*"|"tags":\[[^]]*\]|"/var/lib/runbook-compose/stacks.json"' "$scratch" ||
+    grep -qxE '\[\]|null' "$scratch"
+}
+
+look_in_snapshot() { read_repository dump "$1" "$2"; }
+
+# look_snapshot_exists ID [FOLDER]: a repository in a folder is asked without its key.
+look_snapshot_exists() {
+  if [ $# = 2 ]; then ls "$2/snapshots/$1"*; else read_repository cat snapshot "$1"; fi > /dev/null
+}
+
+# Only digests of the repositories in use are noted, since an address may contain a password.
+known_repositories=/var/lib/runbook-backup/.repositories
+repository_digest() { printf %s "$RESTIC_REPOSITORY" | sha256sum; }
+
+create_repository() {
+  ! grep -qsxF "$(repository_digest)" "$known_repositories" ||
+    fail "the repository of earlier backups is gone: is its disk mounted? To start a new one, remove $known_repositories"
+  # Another host may be creating it, too.
+  restic init > /dev/null || read_repository cat config > /dev/null
+}
+
+# Waits up to ten minutes while somebody else has the repository to themselves.
+wait_for_repository() {
+  for _ in $(seq 60); do
+    if restic cat config > /dev/null 2> "$scratch.said"; then return 0; fi
+    grep -q 'already locked' "$scratch.said" || break
+    progress "waiting: the repository is locked"
+    restic unlock > /dev/null 2>&1 || : # This only removes locks of processes that are gone.
+    sleep 10
+  done
+  fail "$(cat "$scratch.said")"
+}
+
+# Prints bytes, speed and time left for one of restic's status lines.
+describe_status() {
+  awk '
+    function field(name) { return match($0, "\"" name "\":[0-9]+") ? substr($0, RSTART + length(name) + 3) + 0 : 0 }
+    function size(bytes) { return bytes < 1e9 ? sprintf("%.0f MB", bytes / 1e6) : sprintf("%.1f GB", bytes / 1e9) }
+    {
+      done = field("bytes_done") + field("bytes_restored") + field("bytes_skipped")
+      total = field("total_bytes"); seconds = field("seconds_elapsed")
+      if (!done || !seconds) exit
+      left = total > done ? (total - done) * seconds / done : 0
+      left = left < 90 ? sprintf("%d s", left) : sprintf("%.0f min", left / 60)
+      printf "%s of %s, %s/s, %s left\n", size(done), size(total), size(done / seconds), left
+    }'
+}
+
+# with_progress COMMAND...: shows restic's status lines, and keeps its other output in $scratch and $scratch.said.
+# Sets $code.
+with_progress() {
+  { code=0; "$@" 2> "$scratch.said" || code=$?; echo "$code" > "$scratch.code"; } | while IFS= read -r line; do
+    case $line in
+      *'"message_type":"status"'*) printf '%s\n' "$line" | describe_status >&3 ;;
+      *) printf '%s\n' "$line" ;;
+    esac
+  done > "$scratch"
+  read -r code < "$scratch.code"
+}
+
+# back_up ARG...: prints the snapshot's id, the bytes that were added, and restic's lines about files it couldn't read.
+back_up() {
+  with_progress restic backup --json "$@"
+  if [ "$code" != 0 ] && grep -q 'already locked' "$scratch.said"; then
+    wait_for_repository
+    with_progress restic backup --json "$@"
+  fi
+  case $code in 0 | 3) ;; *) fail "$(tail -n 5 "$scratch.said")" ;; esac
+  snapshot=$(sed -n 's/.*"snapshot_id":"\([0-9a-f]*\)".*/\1/p' "$scratch")
+  echo "snapshot $snapshot $code $(sed -n 's/.*"data_added":\([0-9]*\).*/\1/p' "$scratch")"
+  head -n 1000 "$scratch.said"
+}
+
+# remember_backup CATALOG: after back_up, keeps the catalog here, so that the next night needn't fetch it.
+remember_backup() {
+  { echo "$snapshot"; cat "$1"; } > "$notes/last-backup.new"
+  mv "$notes/last-backup.new" "$notes/last-backup"
+  digest=$(repository_digest)
+  grep -qsxF "$digest" "$known_repositories" || (umask 077; printf '%s\n' "$digest" >> "$known_repositories")
+}
+
+tag_snapshot() { restic tag --add "$2" "$1" > /dev/null; }
+
+# fetch_files SNAPSHOT TARGET [FOLDER PATH]... -- OPTION...: restores into TARGET, where each PATH leads to a FOLDER.
+# So one restic writes to several disks. Only that process sees the mounts.
+fetch_files() {
+  case $(restic restore --help) in *--sparse*) set -- "$@" --sparse ;; esac
+  # shellcheck disable=SC2016 # The inner shell expands them.
+  with_progress unshare --mount sh -ec '
+    snapshot=$1 target=$2
+    shift 2
+    mkdir -p "$target"
+    while [ "$1" != -- ]; do
+      mkdir -p "$1" "$target$2"
+      mount --bind "$1" "$target$2"
+      shift 2
+    done
+    shift
+    exec restic restore "$snapshot" --json --no-lock --target "$target" "$@"' sh "$@"
+  [ "$code" != 0 ] || return 0
+  head -n 1000 "$scratch.said"
+  fail "$(tail -n 3 "$scratch.said")"
+}

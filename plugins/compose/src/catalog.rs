@@ -1,0 +1,419 @@
+//! The catalog of a backup: what a Docker host had, and where that is in the repository.
+//!
+//! It's stored as JSON in each snapshot, so a field may be added, but never renamed or removed. Everything is named by
+//! its path on the saved host, also what is in volumes.
+
+pub(crate) mod earlier;
+pub(crate) mod legacy;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use runbook_sdk::prelude::*;
+
+use crate::databases::Engine;
+use crate::docker::Network;
+use crate::files::Contents;
+use crate::paths::{Skip, is_in};
+use crate::project::Project;
+use crate::words::count;
+
+/// The version of the format. A program refuses later ones.
+pub(crate) const FORMAT: u32 = 1;
+
+/// The reason for leaving out a mount that every host has by itself.
+pub(crate) const SYSTEM: &str = "part of the host's system";
+
+/// Returns the folder in which a backup's catalog, dumps and settings are, on the host and in the snapshot.
+pub(crate) fn data_folder(name: &str) -> String {
+    format!("/var/lib/runbook-backup/{name}/data")
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Catalog {
+    pub(crate) format: u32,
+    /// Identifies the installation of Docker.
+    pub(crate) docker_id: String,
+    pub(crate) stacks: Vec<Stack>,
+    /// Sorted by path.
+    pub(crate) places: Vec<Place>,
+    pub(crate) volumes: Vec<Volume>,
+    pub(crate) networks: Vec<Network>,
+    pub(crate) left_out: Vec<LeftOut>,
+    /// The ids of the people who own places, by their login names.
+    pub(crate) owners: BTreeMap<String, u32>,
+    /// The servers of the stacks that [`Catalog::only`] has taken out.
+    #[serde(skip)]
+    pub(crate) other_servers: Vec<Server>,
+}
+
+/// A file or folder in a snapshot.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Stored {
+    /// In the stored catalog, it's empty for the catalog's own snapshot.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) snapshot: String,
+    pub(crate) path: String,
+    /// The room that it needs on a disk, without the places inside it.
+    #[serde(default)]
+    pub(crate) bytes: u64,
+}
+
+impl Stored {
+    /// Returns a path in the snapshot that is being made.
+    pub(crate) fn at(path: impl Into<String>) -> Self {
+        Self { path: path.into(), ..Self::default() }
+    }
+}
+
+/// A Compose project, or a container that belongs to none.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Stack {
+    pub(crate) name: String,
+    pub(crate) project: Option<Project>,
+    /// True if Compose makes the same containers from the project's files. Otherwise, they're made from their settings.
+    pub(crate) is_as_its_files: bool,
+    /// The files that define it, each with its [version](crate::files::File::version).
+    pub(crate) definition: BTreeMap<String, String>,
+    /// The variables that its files use, but that have no value.
+    pub(crate) unset: BTreeSet<String>,
+    /// Empty if it's down.
+    pub(crate) containers: Vec<Container>,
+    pub(crate) images: Vec<Image>,
+    pub(crate) servers: Vec<Server>,
+    /// The time of the backup that it comes from, if that is an earlier one.
+    pub(crate) as_of: Option<String>,
+}
+
+impl Stack {
+    /// True if the path is its folder, or one of the files that define it.
+    pub(crate) fn is_defined_by(&self, path: &str) -> bool {
+        self.definition.contains_key(path) || self.project.as_ref().is_some_and(|project| project.folder == path)
+    }
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Container {
+    pub(crate) name: String,
+    pub(crate) service: String,
+    pub(crate) number: String,
+    /// The name and the id of its image.
+    pub(crate) image: String,
+    pub(crate) image_id: String,
+    pub(crate) runs: bool,
+    /// True if it was unhealthy or kept restarting. A restore then doesn't wait for it.
+    pub(crate) was_unwell: bool,
+    /// True if it has a database, so that it starts before the other stacks in its networks.
+    pub(crate) has_database: bool,
+    /// Its settings as Docker has them, with their secrets.
+    pub(crate) settings: Option<Stored>,
+    /// True if its host name isn't one that Docker has chosen.
+    pub(crate) has_hostname: bool,
+    /// Members of its `HostConfig` that refer to other containers, with names in place of ids.
+    pub(crate) references: BTreeMap<String, Value>,
+    /// The containers whose namespaces or volumes it uses. They have to exist first.
+    pub(crate) needs: Vec<String>,
+    /// The containers of its stack that start before it.
+    pub(crate) after: Vec<String>,
+    /// The one that it was created in comes first.
+    pub(crate) networks: Vec<Endpoint>,
+    pub(crate) devices: Vec<String>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Endpoint {
+    pub(crate) network: String,
+    pub(crate) aliases: Vec<String>,
+    /// Its fixed addresses, or empty.
+    pub(crate) ipv4: String,
+    pub(crate) ipv6: String,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Image {
+    pub(crate) name: String,
+    pub(crate) id: String,
+    /// The address of exactly this image in a registry.
+    pub(crate) digest: Option<String>,
+    pub(crate) bytes: u64,
+    /// True if `name` stood for another image by then.
+    pub(crate) is_superseded: bool,
+}
+
+impl Image {
+    /// True if its name is a tag, and not a digest or an id.
+    pub(crate) fn has_tag(&self) -> bool {
+        let is_id = !self.id.is_empty() && self.name.len() >= 12 && self.id.contains(&self.name);
+        !is_id && !self.name.contains('@')
+    }
+}
+
+/// A database server that was dumped.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Server {
+    pub(crate) engine: Engine,
+    pub(crate) container: String,
+    /// Its service. An old backup may leave open which of several it is.
+    pub(crate) services: Vec<String>,
+    /// The folders on the host that it fills, and single files of it. None of these are in a snapshot.
+    pub(crate) folders: Vec<String>,
+    pub(crate) entries: Vec<String>,
+    /// Its users and settings.
+    pub(crate) settings: Stored,
+    pub(crate) databases: Vec<Database>,
+}
+
+impl Server {
+    pub(crate) fn runs_in(&self, container: &Container) -> bool {
+        self.container == container.name || container.image.is_empty() && self.services.contains(&container.service)
+    }
+
+    pub(crate) fn files(&self) -> impl Iterator<Item = &String> {
+        self.folders.iter().chain(&self.entries)
+    }
+
+    pub(crate) fn skips(&self) -> impl Iterator<Item = Skip> {
+        self.folders.iter().cloned().map(Skip::Contents).chain(self.entries.iter().cloned().map(Skip::Entry))
+    }
+
+    pub(crate) fn stored(&self) -> impl Iterator<Item = &Stored> {
+        self.databases.iter().map(|database| &database.dump).chain([&self.settings])
+    }
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Database {
+    pub(crate) name: String,
+    /// Its number of tables or keys.
+    pub(crate) count: u64,
+    pub(crate) dump: Stored,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum PlaceKind {
+    #[default]
+    Folder,
+    File,
+    Link,
+    /// An SQLite database. It's stored as a folder with its dump.
+    Sqlite,
+    /// A file or a folder: old backups don't say.
+    Unknown,
+}
+
+/// Something that is restored or kept as a whole: a mount, a stack's folder, a file that defines it. Places may lie in
+/// one another.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Place {
+    /// Its real path.
+    pub(crate) path: String,
+    pub(crate) kind: PlaceKind,
+    pub(crate) stored: Stored,
+    /// What a folder had, besides other places.
+    pub(crate) contents: Contents,
+    /// The mount point of its disk.
+    pub(crate) disk: String,
+    /// The stacks that use it. A volume may have none.
+    pub(crate) stacks: BTreeSet<String>,
+    /// True if the user has excluded what is in it.
+    pub(crate) is_excluded: bool,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Volume {
+    pub(crate) name: String,
+    /// Docker's folder for it. Empty if its data are elsewhere, as its options say.
+    pub(crate) path: String,
+    /// True if its data aren't in a folder of the host.
+    pub(crate) is_foreign: bool,
+    /// The arguments of `docker volume create`, or `None` if that is left to Compose.
+    pub(crate) arguments: Option<Vec<String>>,
+    /// A file with further arguments, which may be secret.
+    pub(crate) options: Option<Stored>,
+    /// If it has no name of its own: its container, and its path in there.
+    pub(crate) anonymous: Option<(String, String)>,
+    pub(crate) stacks: BTreeSet<String>,
+}
+
+/// Something that a backup lacks.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LeftOut {
+    /// A path, or words such as "the volume media".
+    pub(crate) what: String,
+    pub(crate) why: String,
+    /// True if this is a path without which its stacks must not start.
+    #[serde(default)]
+    pub(crate) is_needed: bool,
+    /// True if it should be in the backup, and its stacks can't come back without it.
+    #[serde(default)]
+    pub(crate) is_lost: bool,
+    #[serde(default)]
+    pub(crate) stacks: BTreeSet<String>,
+}
+
+impl LeftOut {
+    /// Returns the entry for something that couldn't be saved.
+    pub(crate) fn lost(what: String, why: &str, stack: &str) -> Self {
+        Self { what, why: why.to_owned(), is_lost: true, stacks: [stack.to_owned()].into(), ..Self::default() }
+    }
+}
+
+impl Catalog {
+    /// Parses the catalog of a snapshot.
+    pub(crate) fn parse(text: &str, snapshot: &str) -> Result<Self> {
+        let unreadable = |error| Error::failed(format!("the catalog of the snapshot {snapshot} is damaged: {error}"));
+        let value: Value = serde_json::from_str(text).map_err(unreadable)?;
+        ensure!(
+            value["format"].as_u64().is_some_and(|format| format <= FORMAT.into()),
+            "a newer runbook has made the snapshot {snapshot}: update this one"
+        );
+        let mut catalog: Self = serde_json::from_value(value).map_err(unreadable)?;
+        catalog.stored_mut().filter(|it| it.snapshot.is_empty()).for_each(|it| snapshot.clone_into(&mut it.snapshot));
+        catalog.check()?;
+        Ok(catalog)
+    }
+
+    /// Refuses paths that would make the scripts work on something else than they name.
+    pub(crate) fn check(&mut self) -> Result<()> {
+        let stored: Vec<String> = self.stored_mut().map(|stored| stored.path.clone()).collect();
+        let places = self.places.iter().map(|place| &place.path);
+        for path in stored.iter().chain(places).chain(self.servers().flat_map(Server::files)) {
+            let is_plain = crate::paths::is_usable(path) && path != "/" && *path == crate::paths::join("/", path);
+            ensure!(is_plain, "the backup's catalog has a path that can't be used: {path:?}");
+        }
+        Ok(())
+    }
+
+    /// Returns all references to snapshots.
+    pub(crate) fn stored_mut(&mut self) -> impl Iterator<Item = &mut Stored> {
+        let of_stacks = self.stacks.iter_mut().flat_map(|Stack { containers, servers, .. }| {
+            let dumps = servers.iter_mut().flat_map(|Server { settings, databases, .. }| {
+                databases.iter_mut().map(|database| &mut database.dump).chain([settings])
+            });
+            containers.iter_mut().filter_map(|container| container.settings.as_mut()).chain(dumps)
+        });
+        let of_volumes = self.volumes.iter_mut().filter_map(|volume| volume.options.as_mut());
+        self.places.iter_mut().map(|place| &mut place.stored).chain(of_stacks).chain(of_volumes)
+    }
+
+    /// Reduces it to some stacks, and those whose containers they can't do without. No names mean all.
+    pub(crate) fn only(mut self, names: &[String]) -> Result<Self> {
+        let lost = self.left_out.iter().filter(|it| it.is_lost).flat_map(|it| &it.stacks);
+        let known: BTreeSet<&String> = self.stacks.iter().map(|stack| &stack.name).chain(lost).collect();
+        if let Some(wrong) = names.iter().find(|name| !known.contains(name)) {
+            fail!("`only` names {wrong}, which isn't in the backup. There are: {}", crate::words::list(known));
+        }
+        if names.is_empty() {
+            return Ok(self);
+        }
+        let mut chosen: BTreeSet<String> = names.iter().cloned().collect();
+        for _ in &self.stacks {
+            let own = self.containers().filter(|(stack, _)| chosen.contains(&stack.name));
+            let needed: Vec<&String> = own.flat_map(|(_, container)| &container.needs).collect();
+            chosen.extend(
+                self.containers().filter(|(_, it)| needed.contains(&&it.name)).map(|(stack, _)| stack.name.clone()),
+            );
+        }
+        let (stacks, others): (Vec<Stack>, Vec<Stack>) =
+            self.stacks.into_iter().partition(|it| chosen.contains(&it.name));
+        (self.stacks, self.other_servers) = (stacks, others.into_iter().flat_map(|stack| stack.servers).collect());
+        // A place inside a chosen one is a part of it.
+        let roots: Vec<String> =
+            self.places.iter().filter(|it| !it.stacks.is_disjoint(&chosen)).map(|it| it.path.clone()).collect();
+        self.places.retain(|place| roots.iter().any(|root| is_in(&place.path, root)));
+        let has_place = |volume: &Volume| {
+            self.places.iter().any(|place| !volume.path.is_empty() && is_in(&place.path, &volume.path))
+        };
+        self.volumes.retain(|volume| !volume.stacks.is_disjoint(&chosen) || has_place(volume));
+        self.left_out.retain(|it| !it.stacks.is_disjoint(&chosen));
+        let networks: BTreeSet<String> =
+            self.containers().flat_map(|(_, it)| &it.networks).map(|it| it.network.clone()).collect();
+        self.networks.retain(|network| networks.contains(&network.name));
+        Ok(self)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.stacks.is_empty() && self.places.is_empty() && !self.left_out.iter().any(|it| it.is_lost)
+    }
+
+    /// Returns the servers of all stacks, also of those that [`Catalog::only`] has taken out.
+    pub(crate) fn all_servers(&self) -> impl Iterator<Item = &Server> {
+        self.servers().chain(&self.other_servers)
+    }
+
+    pub(crate) fn stack(&self, name: &str) -> Option<&Stack> {
+        self.stacks.iter().find(|stack| stack.name == name)
+    }
+
+    /// Returns all containers, each with its stack.
+    pub(crate) fn containers(&self) -> impl Iterator<Item = (&Stack, &Container)> {
+        self.stacks.iter().flat_map(|stack| stack.containers.iter().map(move |container| (stack, container)))
+    }
+
+    pub(crate) fn servers(&self) -> impl Iterator<Item = &Server> {
+        self.stacks.iter().flat_map(|stack| &stack.servers)
+    }
+
+    pub(crate) fn place(&self, path: &str) -> Option<&Place> {
+        self.places.iter().find(|place| place.path == path)
+    }
+
+    /// Returns the volume that a path is in.
+    pub(crate) fn volume_of(&self, path: &str) -> Option<&Volume> {
+        self.volumes.iter().find(|volume| !volume.path.is_empty() && is_in(path, &volume.path))
+    }
+
+    /// Names a path as the user knows it.
+    pub(crate) fn describe(&self, path: &str) -> String {
+        let Some(volume) = self.volume_of(path) else { return path.to_owned() };
+        match (&volume.anonymous, path[volume.path.len()..].strip_prefix('/')) {
+            (Some((container, inside)), _) => format!("{inside}{} of {container}", &path[volume.path.len()..]),
+            (None, Some(file)) => format!("{file} in the volume {}", volume.name),
+            (None, None) => format!("the volume {}", volume.name),
+        }
+    }
+
+    /// Returns the name that the plugin `backup` has for an SQLite database.
+    pub(crate) fn sqlite_url(&self, path: &str) -> String {
+        match self.volume_of(path) {
+            Some(volume) => format!("sqlite://{}{}", volume.name, &path[volume.path.len()..]),
+            None => format!("sqlite://{path}"),
+        }
+    }
+
+    /// Sums it up: "3 stacks, 2 volumes and 1 database".
+    pub(crate) fn summary(&self) -> String {
+        let files = self.places.iter().filter(|place| place.kind == PlaceKind::Sqlite).count();
+        let databases = self.servers().map(|server| server.databases.len()).sum::<usize>() + files;
+        let volumes = self.volumes.iter().filter(|volume| !volume.is_foreign).count();
+        format!(
+            "{}, {} and {}",
+            count(self.stacks.len(), "stack"),
+            count(volumes, "volume"),
+            count(databases, "database")
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_catalog_that_is_too_new_or_leads_astray_is_refused() {
+        let parse = |format: u32, path: &str| {
+            let place = json!({ "path": path, "stored": { "path": "/a" } });
+            Catalog::parse(&json!({ "format": format, "places": [place] }).to_string(), "ab12")
+        };
+        assert_eq!(parse(1, "/a").unwrap().places[0].stored.snapshot, "ab12");
+        assert!(parse(2, "/a").unwrap_err().message().contains("a newer runbook"));
+        assert!(["/", "a", "/a/../b", "/a\nb"].iter().all(|path| parse(1, path).is_err()));
+    }
+}

@@ -1,0 +1,318 @@
+//! `restore`: brings back what a Docker host lacks of a backup, up to healthy containers.
+//!
+//! It looks at the whole host first, and refuses what would stop it halfway. Then come the files, Docker's objects, the
+//! databases, and the other containers. A stack in trouble is set aside, and the others go on.
+
+mod containers;
+mod images;
+mod loading;
+mod needs;
+pub(crate) mod notes;
+mod objects;
+mod order;
+mod placing;
+mod staging;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use runbook_sdk::prelude::*;
+
+use self::containers::Method;
+use self::notes::Notes;
+use self::staging::Staging;
+use crate::catalog::{self, Catalog, Stack};
+use crate::docker::{self, Docker};
+use crate::files::Mounts;
+use crate::jobs::{Batch, Ended, Job, Site};
+use crate::paths::rebase;
+use crate::repository::{INCOMPLETE_TAG, Repository, Snapshot, wanted_with_key};
+use crate::survey::left_out_lines;
+use crate::words::list;
+
+/// The inputs that choose what is restored.
+#[derive(Input)]
+pub(crate) struct Choice {
+    /// The backup to take: a date such as "2026-12-24", a time such as "2026-12-24 03:00", or a snapshot's ID. If empty, the newest one.
+    #[input(default = "")]
+    night: String,
+    /// Names of stacks. By default, all of them, and also the volumes and networks that no stack uses.
+    #[input(default)]
+    only: Vec<String>,
+    /// If a registry no longer has an image, takes what its tag stands for today.
+    #[input(default = false)]
+    newest_images: bool,
+    /// How long to wait until containers are healthy.
+    #[input(default = "10m")]
+    wait: Period,
+    /// How long each container must run without a restart.
+    #[input(default = "5s")]
+    steady: Period,
+}
+
+impl Choice {
+    pub(crate) fn is_whole(&self) -> bool {
+        self.only.is_empty()
+    }
+}
+
+wanted_with_key! {
+    #[input(flatten)]
+    choice: Choice,
+}
+
+/// What later steps can refer to.
+#[derive(Output)]
+pub(crate) struct Restored {
+    /// ID of the snapshot.
+    snapshot: String,
+    /// When it was made.
+    time: String,
+    /// Names of the stacks that are back.
+    stacks: Vec<String>,
+    /// Folders, files, volumes and databases that had data, and stayed as they were.
+    kept: Vec<String>,
+}
+
+pub(crate) fn converge(wanted: Wanted) -> Result<Restored> {
+    let machine = Machine::target("host")?;
+    let (host, is_outdated) = Site::even_in_a_plan(&machine)?;
+    let repository = Repository::new(&host, wanted.key());
+    let (backup, catalog) = open(&repository, &wanted.choice)?;
+    let mut restore = Restore::new(&host, &repository, &backup, &catalog, &wanted.choice, None)?;
+    restore.run()?;
+    if is_outdated && !restore.is_plan {
+        return Err(Error::unknown("nothing is missing today, but earlier steps change the host"));
+    }
+    restore.conclude()?;
+    let stacks = catalog.stacks.iter().map(|stack| stack.name.clone()).collect();
+    Ok(Restored { snapshot: backup.id.clone(), time: backup.time.clone(), stacks, kept: restore.kept })
+}
+
+/// Returns the chosen backup, and the chosen part of its catalog.
+pub(crate) fn open(repository: &Repository<'_>, choice: &Choice) -> Result<(Snapshot, Catalog)> {
+    let [snapshots] = repository.site.look_at([Repository::snapshots_job()])?;
+    let snapshots = repository.snapshots(&snapshots)?;
+    let backup = snapshots.choose(&repository.key.name, &choice.night)?;
+    let catalog = repository.catalog(backup, &snapshots)?.only(&choice.only)?;
+    ensure!(
+        !catalog.is_empty(),
+        "the backup of {} has nothing in it. To take an earlier one, give its `night`",
+        backup.minute()
+    );
+    Ok((backup.clone(), catalog))
+}
+
+/// The settings of a restore into a sandbox.
+pub(crate) struct Trial<'a> {
+    pub(crate) folder: &'a str,
+    /// The host's own Docker, which lends its images.
+    pub(crate) outer: &'a Docker,
+    /// The stacks of which only the database servers start.
+    pub(crate) data_only: &'a BTreeSet<String>,
+}
+
+/// A restore that is under way.
+pub(crate) struct Restore<'a> {
+    /// The host, or the sandbox on it.
+    site: Site<'a>,
+    repository: &'a Repository<'a>,
+    backup: &'a Snapshot,
+    catalog: &'a Catalog,
+    choice: &'a Choice,
+    trial: Option<Trial<'a>>,
+
+    docker: Docker,
+    mounts: Mounts,
+    notes: Notes,
+    staging: Staging,
+    /// The places to restore.
+    missing: Vec<&'a catalog::Place>,
+    /// The paths of the places that have data.
+    present: BTreeSet<&'a str>,
+    /// The stacks of which older data than the backup's, or newer ones, are on the host.
+    with_own_data: BTreeSet<&'a str>,
+    /// The stacks whose files differ from the saved ones.
+    edited: BTreeSet<&'a str>,
+    /// The folders that existed already, and the files of the servers that have data. An undo leaves both in place.
+    found: BTreeSet<String>,
+    kept_server_files: Vec<String>,
+    methods: BTreeMap<&'a str, Method>,
+    /// In a plan, the containers that would have been started by now.
+    planned: BTreeSet<&'a str>,
+    /// The containers that aren't created, although they are missing.
+    dropped: BTreeSet<&'a str>,
+    /// The containers that this restore has stopped, by their saved names.
+    stopped: BTreeSet<&'a str>,
+
+    /// True once a change has only been planned. From then on, the host can't be asked what has become of it.
+    is_plan: bool,
+    has_changed: bool,
+    /// The stacks that can't go on.
+    blocked: BTreeSet<String>,
+    problems: Vec<String>,
+    kept: Vec<String>,
+    /// In a sandbox, the number of rows in each database.
+    pub(crate) rows: BTreeMap<String, u64>,
+}
+
+impl<'a> Restore<'a> {
+    pub(crate) fn new(
+        host: &Site<'a>,
+        repository: &'a Repository<'a>,
+        backup: &'a Snapshot,
+        catalog: &'a Catalog,
+        choice: &'a Choice,
+        trial: Option<Trial<'a>>,
+    ) -> Result<Self> {
+        let site = Site { sandbox: trial.as_ref().map(|trial| trial.folder.to_owned()), ..host.clone() };
+        let [a, b, c, d, e] = Docker::jobs();
+        let [a, b, c, d, e, mounts, notes] = site.look_at([a, b, c, d, e, Mounts::job(), Notes::job()])?;
+        let docker = match a.code {
+            127 if !site.reads.is_empty() => Docker::fresh(),
+            127 => fail!("Docker is missing on {}: install it first", site.machine.name()),
+            _ => Docker::read([a, b, c, d, e])?,
+        };
+        // Only the sandbox's root is visible from outside, where restic runs.
+        let mounts = if trial.is_some() { Mounts::default() } else { Mounts::read(mounts)? };
+        Ok(Self {
+            site,
+            repository,
+            backup,
+            catalog,
+            choice,
+            trial,
+            docker,
+            mounts,
+            notes: Notes::read(notes)?,
+            staging: Staging::default(),
+            missing: Vec::new(),
+            present: BTreeSet::new(),
+            with_own_data: BTreeSet::new(),
+            edited: BTreeSet::new(),
+            found: BTreeSet::new(),
+            kept_server_files: Vec::new(),
+            methods: BTreeMap::new(),
+            planned: BTreeSet::new(),
+            dropped: BTreeSet::new(),
+            stopped: BTreeSet::new(),
+            is_plan: false,
+            has_changed: false,
+            blocked: BTreeSet::new(),
+            problems: Vec::new(),
+            kept: Vec::new(),
+            rows: BTreeMap::new(),
+        })
+    }
+
+    pub(crate) fn run(&mut self) -> Result<()> {
+        let anonymous = self.docker.volumes.iter().filter(|volume| volume.is_anonymous());
+        let volumes = run::baseline("anonymous volumes", &anonymous.map(|volume| volume.name.clone()).collect())?;
+        self.find_missing_places()?;
+        let mut loads = self.find_missing_databases()?;
+        self.name_what_is_kept(&loads)?;
+        self.check_what_was_left_out()?;
+        self.choose_methods();
+        let fetches = self.plan_fetch(self.items_to_fetch(&loads))?;
+
+        self.fetch_with_images(fetches)?;
+        self.stop_users(&loads)?;
+        self.create_volumes_and_networks()?;
+        self.put_places()?;
+        self.check_compose_files()?;
+
+        self.claim_new_servers(&loads)?;
+        self.create_containers()?;
+        self.fill_anonymous_volumes(&volumes)?;
+        self.load_databases(&mut loads)?;
+        self.start_stacks()
+    }
+
+    /// Says what the person has to know, and fails if something hasn't come back.
+    pub(crate) fn conclude(&self) -> Result<()> {
+        if !self.kept.is_empty() {
+            warn!("kept, since they have data: {}", list(&self.kept));
+        }
+        if self.has_changed {
+            let lacking = self.catalog.left_out.iter().filter(|it| !it.is_lost && it.why != catalog::SYSTEM);
+            left_out_lines(lacking).iter().for_each(|line| warn!("not in the backup: {line}"));
+            for stack in &self.catalog.stacks {
+                stack.as_of.iter().for_each(|time| warn!("{} was gone by that night: it's from {time}", stack.name));
+            }
+        }
+        let mut problems = self.problems.clone();
+        if self.backup.has_tag(INCOMPLETE_TAG) {
+            let what = "the backup lacks files that couldn't be read that night. An earlier `night` may have them";
+            if self.trial.is_some() { problems.push(what.to_owned()) } else { warn!("{what}") }
+        }
+        if self.is_plan {
+            problems.iter().for_each(|problem| warn!("{problem}"));
+            return Ok(());
+        }
+        let stacks = if self.blocked.is_empty() {
+            "not everything".to_owned()
+        } else {
+            format!("{} did not", list(&self.blocked))
+        };
+        let verb = if self.blocked.is_empty() { "came" } else { "come" };
+        ensure!(problems.is_empty(), "{stacks} {verb} back:\n{}", problems.join("\n"));
+        Ok(())
+    }
+
+    /// Runs a change, and returns a result for each of its jobs. In a plan, there are none.
+    fn make(&mut self, batch: Batch<'_>) -> Result<Vec<Ended>> {
+        let results = batch.run()?;
+        self.is_plan |= results.is_none();
+        self.has_changed |= results.as_ref().is_none_or(|results| !results.is_empty());
+        Ok(results.unwrap_or_default())
+    }
+
+    /// Looks at Docker again after a change.
+    fn refresh(&mut self) -> Result<()> {
+        if !self.is_plan {
+            self.docker = Docker::read(self.site.look_at(Docker::jobs())?)?;
+        }
+        Ok(())
+    }
+
+    /// Notes a problem, because of which these stacks can't go on.
+    fn block(&mut self, stacks: impl IntoIterator<Item = impl AsRef<str>>, problem: impl Into<String>) {
+        self.blocked.extend(stacks.into_iter().map(|stack| stack.as_ref().to_owned()));
+        self.problems.push(problem.into());
+    }
+
+    fn goes_on(&self, stack: &Stack) -> bool {
+        !self.blocked.contains(&stack.name)
+    }
+
+    /// Returns the host's container for a saved one. Compose 1 names containers differently.
+    fn container_now(&self, stack: &Stack, saved: &catalog::Container) -> Option<&docker::Container> {
+        let project = stack.project.as_ref().map_or("", |project| &project.name);
+        let is_its = |it: &&docker::Container| match project {
+            "" => it.name == saved.name,
+            _ => it.is_of(project) && it.service == saved.service && it.number == saved.number,
+        };
+        self.docker.containers.iter().find(is_its)
+    }
+
+    /// Returns the path that a saved path has on this host. That isn't known for an anonymous volume without its
+    /// container.
+    fn destination(&self, path: &str) -> Option<String> {
+        let Some(volume) = self.catalog.volume_of(path) else { return Some(path.to_owned()) };
+        let name = match &volume.anonymous {
+            None => &volume.name,
+            Some((container, inside)) => {
+                let (stack, saved) = self.catalog.containers().find(|(_, it)| it.name == *container)?;
+                let mount =
+                    self.container_now(stack, saved)?.mounts.iter().find(|mount| mount.destination == *inside)?;
+                return Some(rebase(path, &volume.path, self.docker.source_of(mount)));
+            }
+        };
+        let future = || format!("{}/volumes/{name}/_data", self.docker.root);
+        Some(rebase(path, &volume.path, &self.docker.volume(name).map_or_else(future, |it| it.data().to_owned())))
+    }
+
+    /// Returns a job that adds a line for each key to the notes.
+    fn note(state: &str, keys: impl IntoIterator<Item = impl AsRef<str>>) -> Job {
+        Notes::set(state, "-", keys)
+    }
+}

@@ -1,0 +1,172 @@
+//! Gets the images that the missing containers ran.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use runbook_sdk::prelude::*;
+
+use super::Restore;
+use super::containers::Method;
+use crate::catalog::{Container, Image, Stack};
+use crate::docker::Docker;
+use crate::jobs::{ENTER, Ended, Job, Kit, Site};
+
+/// A job that gets an image.
+pub(super) struct Pull<'a> {
+    pub(super) job: Job,
+    image: &'a Image,
+}
+
+/// Returns the id under which a Docker has exactly this image.
+fn exact<'d>(docker: &'d Docker, image: &Image) -> Option<&'d str> {
+    let by_id = Some(&image.id).filter(|id| !id.is_empty()).and_then(|id| docker.image(id));
+    by_id.or_else(|| docker.image(image.digest.as_ref()?)).map(|image| image.id.as_str())
+}
+
+fn uses(container: &Container, image: &Image) -> bool {
+    // An old backup doesn't say which container has which image.
+    container.image.is_empty() || (&container.image, &container.image_id) == (&image.name, &image.id)
+}
+
+impl<'a> Restore<'a> {
+    /// Returns the images of the containers that are to be created, each with its stack.
+    fn needed_images(&self) -> Vec<(&'a Stack, &'a Image)> {
+        let of = |stack: &'a Stack| {
+            let containers = self.containers_to_create(stack);
+            let images = stack.images.iter().filter(move |image| containers.iter().any(|it| uses(it, image)));
+            images.map(move |image| (stack, image))
+        };
+        let mut all: Vec<_> = self.catalog.stacks.iter().flat_map(of).collect();
+        // A tag goes to the image that had it.
+        all.sort_by_key(|(_, image)| image.is_superseded);
+        all
+    }
+
+    /// True if a container can't be made, because its image is nowhere.
+    pub(super) fn lacks_image(&self, stack: &Stack, container: &Container) -> bool {
+        let docker = self.trial.as_ref().map_or(&self.docker, |trial| trial.outer);
+        let is_nowhere = |image: &Image| {
+            image.digest.is_none() && exact(docker, image).is_none() && docker.image(&image.name).is_none()
+        };
+        !container.image.is_empty() && stack.images.iter().any(|image| uses(container, image) && is_nowhere(image))
+    }
+
+    pub(super) fn plan_images(&self) -> Vec<Pull<'a>> {
+        let mut pulls: Vec<Pull<'a>> = Vec::new();
+        let mut tagged: BTreeSet<&str> = BTreeSet::new();
+        for (stack, image) in self.needed_images() {
+            let name = stack.name.as_str();
+            let has_name = self.docker.image(&image.name).is_some();
+            // Data that stay may be newer than the saved image can read.
+            let is_todays = self.with_own_data.contains(name) && (has_name || self.edited.contains(name));
+            if is_todays
+                || has_name && image.id.is_empty()
+                || pulls.iter().any(|it| (&it.image.name, &it.image.id) == (&image.name, &image.id))
+            {
+                continue;
+            }
+            let tag = if image.has_tag() && !has_name && tagged.insert(&image.name) { image.name.as_str() } else { "" };
+            let newest = if self.choice.newest_images && image.has_tag() { image.name.as_str() } else { "" };
+            let job = match (exact(&self.docker, image), &image.digest) {
+                (Some(id), _) if !tag.is_empty() => Job::new("tag_image").arg(id).arg(tag),
+                (Some(_), _) if has_name || image.has_tag() || image.digest.is_none() => continue,
+                (_, Some(digest)) => Job::new("pull_image").arg(digest).arg(newest).arg(tag),
+                _ if has_name || self.methods.get(name) == Some(&Method::Files) || newest.is_empty() => continue,
+                _ => Job::new("pull_image").arg(newest).args(["", ""]),
+            };
+            pulls.push(Pull { job, image });
+        }
+        pulls
+    }
+
+    pub(super) fn judge_pulls(&mut self, pulls: &[Pull<'a>], results: Vec<Ended>) {
+        for (pull, ended) in pulls.iter().zip(results) {
+            let hint = "`newest_images = true` takes what its tag stands for today";
+            let hint = if self.choice.newest_images {
+                String::new()
+            } else {
+                format!(". If the registry no longer has it, {hint}")
+            };
+            if let Some(why) = ended.failure() {
+                self.give_up(pull.image, format!("the image {} can't be pulled: {why}{hint}", pull.image.name));
+            }
+        }
+    }
+
+    /// Drops the containers with this image. Their stacks go on if they weren't running.
+    fn give_up(&mut self, image: &Image, problem: String) {
+        let mut blocked = Vec::new();
+        for stack in self
+            .catalog
+            .stacks
+            .iter()
+            .filter(|it| it.images.iter().any(|it| (&it.name, &it.id) == (&image.name, &image.id)))
+        {
+            for container in self.containers_to_create(stack).into_iter().filter(|it| uses(it, image)) {
+                self.dropped.insert(&container.name);
+                blocked.extend(container.runs.then_some(&stack.name));
+            }
+        }
+        self.block(blocked, problem);
+    }
+
+    /// Returns the calls that let a stack's tags stand for its saved images, until the job ends.
+    pub(super) fn pins(&self, stack: &Stack, containers: &[&Container]) -> Job {
+        let mut job = Job::default();
+        let images = stack.images.iter().filter(|image| image.has_tag() && !image.id.is_empty());
+        for image in images.filter(|image| self.trial.is_none() && containers.iter().any(|it| uses(it, image))) {
+            let Some(id) = exact(&self.docker, image) else { continue };
+            match self.docker.image(&image.name) {
+                None => job = job.then("tag_image").arg(id).arg(&image.name),
+                Some(today) if today.id == id || self.with_own_data.contains(stack.name.as_str()) => {}
+                Some(_) => job = job.then("pin_image").arg(id).arg(&image.name),
+            }
+        }
+        job
+    }
+
+    /// Returns the name of the image from which a container is made.
+    pub(super) fn image_name(&self, stack: &Stack, container: &Container) -> String {
+        let image = stack.images.iter().find(|image| uses(container, image));
+        match image {
+            Some(image) if self.trial.is_some() => sandbox_tag(image),
+            Some(image) if self.docker.image(&image.name).is_none() => {
+                exact(&self.docker, image).unwrap_or(&image.name).to_owned()
+            }
+            _ => container.image.clone(),
+        }
+    }
+
+    /// Copies the images into the sandbox, which has no route to a registry.
+    pub(super) fn lend_images(&mut self) -> Result<()> {
+        let Some(trial) = &self.trial else { return Ok(()) };
+        let images: BTreeMap<(&String, &String), &'a Image> =
+            self.needed_images().into_iter().map(|(_, it)| ((&it.name, &it.id), it)).collect();
+        let job = |image: &&Image| {
+            let present = exact(trial.outer, image);
+            let is_by_tag = self.choice.newest_images && image.has_tag();
+            let source = present.or(image.digest.as_deref().filter(|_| !is_by_tag)).unwrap_or(&image.name);
+            let mut job = Job::new("use_enter_script").arg(ENTER);
+            // An image that was built here has no registry, and one of the same name there is another.
+            if present.is_none() && (image.digest.is_some() || is_by_tag) {
+                job = job.then("borrow_image").arg(trial.folder).arg(source);
+            }
+            let job = job.then("copy_image").arg(trial.folder).arg(source).arg(sandbox_tag(image));
+            job.args(image.has_tag().then_some(&image.name))
+        };
+        let jobs: Vec<Job> = images.values().map(job).collect();
+        let host = Site { width: 2, ..Site::new(self.site.machine) };
+        let batch = host.long_change("copy the images into the sandbox", Kit::Sandbox, &jobs)?.with(|it| it.repeats());
+        for (image, ended) in images.into_values().zip(self.make(batch)?) {
+            if let Some(why) = ended.failure() {
+                self.give_up(image, format!("the image {} can't be had: {why}", image.name));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns an image's name in the sandbox. A copied image loses its digest, and a tag may have stood for several.
+fn sandbox_tag(image: &Image) -> String {
+    let unique = image.digest.as_ref().filter(|_| image.id.is_empty()).unwrap_or(&image.id);
+    format!("runbook-proof:{}", unique.rsplit(':').next().unwrap_or_default())
+}

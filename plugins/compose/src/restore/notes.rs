@@ -1,0 +1,79 @@
+//! The notes that restores keep on the host, so that a later run can tell what one has left unfinished.
+//!
+//! Each line has a state, a stamp and a key. The last line of a key counts.
+
+use std::collections::BTreeMap;
+
+use runbook_sdk::prelude::*;
+
+use crate::files::File;
+use crate::jobs::{Ended, Job};
+
+/// The name of the file in the folder of notes.
+pub(crate) const FILE: &str = "restores";
+
+/// A place is being filled. It may look as if it had data.
+pub(super) const MOVING: &str = "moving";
+/// A server, a database or an anonymous volume is ours, and hasn't got its data yet.
+pub(super) const NEW: &str = "new";
+pub(super) const DONE: &str = "done";
+
+#[derive(Debug, Default)]
+pub(crate) struct Notes(BTreeMap<String, (String, String)>);
+
+impl Notes {
+    pub(crate) fn job() -> Job {
+        Job::new("look_note").arg(FILE)
+    }
+
+    pub(crate) fn read(ended: Ended) -> Result<Self> {
+        let entry = |line: &String| {
+            let [state, stamp, key] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else { return None };
+            Some((key.to_owned(), (state.to_owned(), stamp.to_owned())))
+        };
+        Ok(Self(ended.ok().context("reading the notes of earlier restores")?.iter().filter_map(entry).collect()))
+    }
+
+    /// Returns a job that adds a line for each key.
+    pub(super) fn set(state: &str, stamp: &str, keys: impl IntoIterator<Item = impl AsRef<str>>) -> Job {
+        let lines: Vec<String> = keys.into_iter().map(|key| format!("{state} {stamp} {}", key.as_ref())).collect();
+        if lines.is_empty() { Job::default() } else { Job::new("append_note").arg(FILE).args(lines) }
+    }
+
+    pub(super) fn is(&self, key: &str, state: &str) -> bool {
+        self.0.get(key).is_some_and(|(noted, _)| noted == state)
+    }
+
+    pub(super) fn is_done_with(&self, key: &str, stamp: &str) -> bool {
+        self.0.get(key).is_some_and(|(state, noted)| state == DONE && noted == stamp)
+    }
+
+    /// True if a folder is exactly as a restore from this snapshot has left it.
+    pub(super) fn is_untouched(&self, path: &str, snapshot: &str, file: &File) -> bool {
+        self.is_done_with(path, &format!("{snapshot}:{}:{}", file.inode, file.modified))
+    }
+
+    /// Returns a place that a restore has begun to fill, and hasn't finished.
+    pub(crate) fn unfinished_move(&self) -> Option<&str> {
+        self.0.iter().find(|(_, (state, _))| state == MOVING).map(|(path, _)| path.as_str())
+    }
+
+    /// True if a restore hasn't finished loading this server, or one of its databases.
+    pub(crate) fn is_loading(&self, container: &str) -> bool {
+        let (server, databases) = (server_key(container), database_key(container, ""));
+        self.0.iter().any(|(key, (state, _))| state == NEW && (*key == server || key.starts_with(&databases)))
+    }
+}
+
+/// Returns the key of a server. It's the same for the names that Compose 1 and 2 give its container.
+pub(super) fn server_key(container: &str) -> String {
+    format!("server:{}", container.replace('_', "-"))
+}
+
+pub(super) fn database_key(container: &str, database: &str) -> String {
+    format!("{}/{database}", server_key(container))
+}
+
+pub(super) fn volume_key(name: &str) -> String {
+    format!("volume:{name}")
+}

@@ -1,0 +1,127 @@
+//! Creates the missing volumes and networks, before any container needs them.
+
+use std::net::IpAddr;
+
+use runbook_sdk::prelude::*;
+
+use super::Restore;
+use crate::catalog::Volume;
+use crate::docker::{Network, PROJECT_LABEL};
+use crate::jobs::{Job, Kit};
+use crate::words::list;
+
+impl<'a> Restore<'a> {
+    pub(super) fn volumes_to_create(&self) -> Vec<&'a Volume> {
+        let is_due =
+            |it: &&Volume| it.arguments.is_some() && it.anonymous.is_none() && self.docker.volume(&it.name).is_none();
+        self.catalog.volumes.iter().filter(is_due).collect()
+    }
+
+    /// Returns the missing networks. All are made before the first stack starts, with their old subnets: otherwise,
+    /// Docker might give away a subnet that a later stack asks for.
+    fn networks_to_create(&self) -> Vec<&'a Network> {
+        let is_left_to_compose = |network: &Network| {
+            let owner = network.labels.get(PROJECT_LABEL).and_then(|project| self.catalog.stack(project));
+            owner.is_some_and(|stack| self.edited.contains(stack.name.as_str()))
+        };
+        let is_missing = |network: &Network| !self.docker.networks.iter().any(|it| it.name == network.name);
+        self.catalog.networks.iter().filter(|it| is_missing(it) && !is_left_to_compose(it)).collect()
+    }
+
+    pub(super) fn create_volumes_and_networks(&mut self) -> Result<()> {
+        let is_fetched = |volume: &&Volume| !volume.options.as_ref().is_some_and(|it| self.staging.has_failed(it));
+        let volumes: Vec<&Volume> = self.volumes_to_create().into_iter().filter(is_fetched).collect();
+        let networks = self.networks_to_create();
+        let mut jobs: Vec<Job> = volumes.iter().map(|volume| self.volume_job(volume)).collect();
+        jobs.extend(networks.iter().map(|network| self.network_job(network)));
+
+        let mut parts = Vec::new();
+        parts.extend((!volumes.is_empty()).then(|| format!("the volumes {}", list(volumes.iter().map(|it| &it.name)))));
+        parts.extend(
+            (!networks.is_empty()).then(|| format!("the networks {}", list(networks.iter().map(|it| &it.name)))),
+        );
+        let facets = volumes
+            .iter()
+            .map(|volume| format!("container:volume:{}", volume.name))
+            .chain(["container:network".to_owned()]);
+        let batch = self.site.change(format!("create {}", parts.join(" and ")), Kit::Docker, &jobs)?;
+        let mut results = self.make(batch.with(|change| change.alters(facets)))?.into_iter();
+        for (volume, ended) in volumes.iter().zip(results.by_ref()) {
+            if let Some(why) = ended.failure() {
+                self.block(&volume.stacks, format!("the volume {} can't be created: {why}", volume.name));
+            }
+        }
+        for (network, ended) in networks.iter().zip(results) {
+            let users =
+                self.catalog.containers().filter(|(_, it)| it.networks.iter().any(|it| it.network == network.name));
+            if let Some(why) = ended.failure() {
+                let problem =
+                    format!("the network {} can't be created: {why}. Create it by hand, and resume", network.name);
+                self.block(users.map(|(stack, _)| &stack.name), problem);
+            }
+        }
+        if self.has_changed { self.refresh() } else { Ok(()) }
+    }
+
+    fn volume_job(&self, volume: &Volume) -> Job {
+        // A sandbox reaches no share, so an empty volume stands in for it.
+        let stands_in = self.trial.is_some() && volume.is_foreign;
+        let options = volume.options.as_ref().filter(|_| !stands_in).and_then(|options| self.staging.get(options));
+        let arguments = volume.arguments.iter().flatten().filter(|it| !stands_in || it.starts_with("--label="));
+        Job::new("create_volume").arg(options.unwrap_or("/dev/null")).args(arguments).arg("--").arg(&volume.name)
+    }
+
+    fn network_job(&self, network: &Network) -> Job {
+        let mut taken =
+            self.docker.networks.iter().flat_map(|it| it.subnets.iter().map(move |subnet| (it, &subnet.subnet)));
+        let rival = taken.find(|(_, taken)| network.subnets.iter().any(|it| overlap(&it.subnet, taken)));
+        if let Some((rival, subnet)) = rival {
+            warn!("the network {} gets other addresses, since {} has {subnet} here", network.name, rival.name);
+        }
+        Job::new("create_network").arg(&network.name).args(network_arguments(network, rival.is_none()))
+    }
+}
+
+fn network_arguments(network: &Network, with_subnets: bool) -> Vec<String> {
+    let mut words = vec![format!("--driver={}", network.driver)];
+    let switches = [("--ipv6", network.ipv6), ("--internal", network.internal), ("--attachable", network.attachable)];
+    words.extend(switches.into_iter().filter(|(_, is_on)| *is_on).map(|(switch, _)| switch.to_owned()));
+    // Compose replaces a network whose hash differs, which it may in another version.
+    let labels = network.labels.iter().filter(|(key, _)| *key != "com.docker.compose.config-hash");
+    words.extend(labels.map(|(key, value)| format!("--label={key}={value}")));
+    words.extend(network.options.iter().map(|(key, value)| format!("--opt={key}={value}")));
+    for subnet in network.subnets.iter().filter(|_| with_subnets) {
+        // Some versions report the gateway with the length of its prefix.
+        let gateway = subnet.gateway.split('/').next().unwrap_or_default();
+        let given = [("subnet", subnet.subnet.as_str()), ("gateway", gateway), ("ip-range", &subnet.range)];
+        words.extend(given.into_iter().filter(|(_, it)| !it.is_empty()).map(|(key, value)| format!("--{key}={value}")));
+        words.extend(subnet.auxiliary_addresses.iter().map(|(key, value)| format!("--aux-address={key}={value}")));
+    }
+    words
+}
+
+/// True if two subnets, such as 172.18.0.0/16, have addresses in common.
+fn overlap(one: &str, other: &str) -> bool {
+    let parse = |subnet: &str| {
+        let (address, length) = subnet.split_once('/')?;
+        let length: u32 = length.parse().ok()?;
+        match address.parse().ok()? {
+            IpAddr::V4(address) => Some((address.to_ipv6_mapped().to_bits(), length.saturating_add(96))),
+            IpAddr::V6(address) => Some((address.to_bits(), length)),
+        }
+    };
+    parse(one)
+        .zip(parse(other))
+        .is_some_and(|((a, a_length), (b, b_length))| (a ^ b).leading_zeros() >= a_length.min(b_length))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn subnets_overlap_if_one_contains_the_other() {
+        assert!(overlap("172.18.0.0/16", "172.18.5.0/24") && overlap("fd00::/48", "fd00:0:0:1::/64"));
+        assert!(!overlap("172.18.0.0/16", "172.19.0.0/16") && !overlap("10.0.0.0/8", "fd00::/8") && !overlap("", ""));
+    }
+}

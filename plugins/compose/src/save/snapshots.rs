@@ -1,0 +1,200 @@
+//! Makes the snapshots of a backup: one for each stack that has to be stopped, and then the one with the catalog.
+
+use runbook_sdk::prelude::*;
+
+use crate::catalog::{Catalog, PlaceKind, data_folder};
+use crate::files;
+use crate::jobs::{Ended, Job, Kit, Site};
+use crate::paths::{Skip, exclusions, is_in, outermost};
+use crate::repository::{INCOMPLETE_TAG, PART_TAG, Repository, Snapshots, TAGS, restic_error};
+use crate::survey::{Hold, Picture};
+use crate::words::{list, size};
+
+/// A snapshot that has been made.
+pub(super) struct Made {
+    pub(super) id: String,
+    /// The bytes that were new to the repository.
+    pub(super) added: u64,
+    /// The files that it lacks, because they couldn't be read.
+    unread: Vec<String>,
+}
+
+/// Makes the snapshots. Returns the one with the catalog, or `None` in a plan.
+pub(super) fn make(
+    host: &Site<'_>,
+    repository: &Repository<'_>,
+    all: &Snapshots,
+    picture: &mut Picture,
+) -> Result<Option<Made>> {
+    let maker = Maker { host, repository, all };
+    let folder = data_folder(&repository.key.name);
+    // The jobs clean up by themselves, unless they are killed. Dumps may have secrets.
+    let clean_up = Job::new("remove_paths").arg(&folder).then("release_containers");
+    let summary =
+        if picture.holds.is_empty() { "remove the dumps" } else { "remove the dumps, and start what is stopped" };
+    let clean_up = host.change(summary, Kit::Docker, &[clean_up])?;
+    clean_up.with(|change| change.repeats().alters([format!("path:{folder}")]).at_step_end()).run()?;
+
+    let mut made_parts = Vec::new();
+    for stack in picture.holds.keys().cloned().collect::<Vec<_>>() {
+        made_parts.extend(maker.make_part(&stack, picture)?);
+    }
+    let Some(mut made) = maker.make_main(picture)? else { return Ok(None) };
+    for mut part in made_parts {
+        made.added += part.added;
+        made.unread.append(&mut part.unread);
+    }
+    if !made.unread.is_empty() {
+        picture.problems.push(format!("these files can't be read: {}", list(made.unread.iter().take(20))));
+        let tag = Job::new("tag_snapshot").arg(&made.id).arg(INCOMPLETE_TAG);
+        repository
+            .site
+            .change("mark the snapshot as incomplete", Kit::Docker, &[tag])?
+            .with(|it| it.repeats())
+            .run_all()?;
+    }
+    Ok(Some(made))
+}
+
+struct Maker<'a> {
+    host: &'a Site<'a>,
+    repository: &'a Repository<'a>,
+    all: &'a Snapshots,
+}
+
+impl Maker<'_> {
+    /// Saves the folders of a stack's held containers, unless an earlier part has them.
+    fn make_part(&self, stack: &str, picture: &mut Picture) -> Result<Option<Made>> {
+        let own = &picture.holds[stack];
+        let is_held = |path: &str| own.folders.iter().any(|folder| is_in(path, folder));
+        let paths: Vec<String> = unsaved(&picture.catalog).filter(|path| is_held(path)).map(str::to_owned).collect();
+        if paths.is_empty() {
+            return Ok(None);
+        }
+        // The containers of another stack may write to the same folders.
+        let overlaps =
+            |hold: &&Hold| hold.folders.iter().any(|it| paths.iter().any(|path| is_in(it, path) || is_in(path, it)));
+        let held: Vec<(&String, &bool)> =
+            picture.holds.values().filter(overlaps).flat_map(|hold| &hold.containers).collect();
+        let mut job = Job::new("wait_for_repository");
+        for (container, is_paused) in &held {
+            job = job.then("hold_container").arg(if **is_paused { "pause" } else { "stop" }).arg(container);
+        }
+        let name = format!("{}.{stack}", self.repository.key.name);
+        job = job.and(self.back_up(&name, &[PART_TAG], &Vec::from_iter(paths.iter().map(String::as_str)), picture));
+
+        let described = outermost(paths.iter().map(String::as_str)).into_iter().map(|it| picture.catalog.describe(it));
+        let summary =
+            format!("save {}; {} stopped meanwhile", list(described), list(held.iter().map(|(name, _)| name)));
+        let change = self.repository.site.long_change(summary, Kit::Docker, &[job])?;
+        let ended = change.with(|it| it.repeats().alters([self.repository.facet()])).run()?.and_then(|mut it| it.pop());
+        // If a container doesn't start again, the job fails after it has made the snapshot.
+        let made = match &ended {
+            Some(ended) if ended.code != 0 && !ended.lines.is_empty() => {
+                picture.problems.push(restic_error(ended));
+                Some(self.read(&Ended { code: 0, ..ended.clone() })?)
+            }
+            ended => ended.as_ref().map(|ended| self.read(ended)).transpose()?,
+        };
+        let id = made.as_ref().map_or("planned", |made| &made.id);
+        let places = picture.catalog.places.iter_mut().filter(|place| paths.contains(&place.path));
+        places.for_each(|place| id.clone_into(&mut place.stored.snapshot));
+        Ok(made)
+    }
+
+    fn make_main(&self, picture: &Picture) -> Result<Option<Made>> {
+        let (catalog, name) = (&picture.catalog, &self.repository.key.name);
+        let folder = data_folder(name);
+        let paths: Vec<&str> = unsaved(catalog).chain([folder.as_str()]).collect();
+        let job = Job::new("copy_file").arg("{saved-catalog}").arg(format!("{folder}/catalog.json"));
+        let job = job.then("copy_file").arg("{saved-manifest}").arg(format!("{folder}/manifest"));
+        let job = job.and(self.back_up(name, &TAGS, &paths, picture)).then("remember_backup").arg("{saved-catalog}");
+
+        let bytes = catalog.places.iter().filter(|it| it.stored.snapshot.is_empty()).map(|it| it.stored.bytes).sum();
+        let stacks = catalog.stacks.iter().filter(|stack| stack.as_of.is_none()).map(|stack| &stack.name);
+        let summary = format!("save {} with {} of files as {name}: {}", catalog.summary(), size(bytes), list(stacks));
+        let command = self.repository.site.change_command(Kit::Docker, &[job])?.follow();
+        let command = command.temporary_file("saved-catalog", serde_json::to_string(catalog)?);
+        let change = command.temporary_file("saved-manifest", manifest(catalog)).change(summary.trim_end_matches(": "));
+        let ended = self.host.batch(change.repeats().alters([self.repository.facet()]), 1).run()?;
+        ended.and_then(|mut ended| ended.pop()).map(|ended| self.read(&ended)).transpose()
+    }
+
+    /// Returns the call of restic for some of the places.
+    fn back_up(&self, name: &str, tags: &[&str], paths: &[&str], picture: &Picture) -> Job {
+        let mut skips = picture.skips.clone();
+        for place in &picture.catalog.places {
+            if place.kind == PlaceKind::Sqlite && place.stored.snapshot.is_empty() {
+                skips.extend(["", "-wal", "-shm", "-journal"].map(|end| Skip::Entry(format!("{}{end}", place.path))));
+            } else if place.kind == PlaceKind::Folder && !place.stored.snapshot.is_empty() {
+                skips.push(Skip::Contents(place.path.clone()));
+            }
+        }
+        let patterns = exclusions(&skips, paths).into_iter().chain(picture.patterns.iter().cloned());
+        let patterns = patterns.chain([".runbook-restore".to_owned()]);
+        // restic would only take the last snapshot with the same paths, and otherwise read all files again.
+        let parent = self.all.0.iter().rfind(|it| it.host == name && tags.iter().all(|tag| it.has_tag(tag)));
+        Job::new("back_up")
+            .arg(format!("--host={name}"))
+            .args(tags.iter().map(|tag| format!("--tag={tag}")))
+            .args(parent.map(|parent| format!("--parent={}", parent.id)))
+            .args(patterns.map(|pattern| format!("--exclude={pattern}")))
+            .args(outermost(paths.iter().copied()))
+    }
+
+    /// Reads the result of `back_up`.
+    fn read(&self, ended: &Ended) -> Result<Made> {
+        ensure!(ended.code == 0, "nothing was saved: {}", restic_error(ended));
+        let (first, complaints) = ended.lines.split_first().context("restic says nothing of a snapshot")?;
+        let ["snapshot", id, code, added] = first.split(' ').collect::<Vec<_>>()[..] else {
+            fail!("restic says {first:?}")
+        };
+        ensure!(id.len() >= 8, "restic says nothing of a snapshot");
+
+        // A file that was removed during the copy is no loss. One that is there and can't be read is.
+        let item = |line: &String| Some(serde_json::from_str::<Value>(line).ok()?["item"].as_str()?.to_owned());
+        let items: Vec<String> = complaints.iter().filter_map(item).collect();
+        let (known, mut unread): (Vec<String>, Vec<String>) =
+            items.iter().cloned().partition(|it| crate::paths::is_usable(it));
+        unread.extend(files::describe(self.host, &known)?.into_keys());
+        unread.extend(
+            complaints.iter().filter_map(|line| line.strip_suffix(" does not exist, skipping")).map(str::to_owned),
+        );
+        if code != "0" && unread.is_empty() && (items.is_empty() || complaints.len() >= 1000) {
+            unread.push(format!("those that restic complains about: {}", complaints.last().map_or("", String::as_str)));
+        }
+        Ok(Made { id: id.to_owned(), added: added.parse().unwrap_or_default(), unread })
+    }
+}
+
+/// Returns the paths of the places that are saved as files, and have no snapshot yet.
+fn unsaved(catalog: &Catalog) -> impl Iterator<Item = &str> {
+    let places = catalog.places.iter().filter(|it| it.kind != PlaceKind::Sqlite && it.stored.snapshot.is_empty());
+    places.map(|place| place.path.as_str())
+}
+
+/// Describes the snapshot in the format of the plugin `backup`, so that `backup/restore` can replace single parts.
+fn manifest(catalog: &Catalog) -> String {
+    let files = unsaved(catalog).filter(|path| catalog.volume_of(path).is_none());
+    let mut lines: Vec<String> = outermost(files).into_iter().map(|path| format!("path\t{path}")).collect();
+    for volume in
+        catalog.volumes.iter().filter(|it| it.anonymous.is_none() && unsaved(catalog).any(|path| path == it.path))
+    {
+        let arguments =
+            volume.arguments.iter().flatten().filter(|it| !it.contains(['\t', '\n'])).map(|it| format!("\t{it}"));
+        lines.push(format!("volume\t{}\t{}{}", volume.name, volume.path, String::from_iter(arguments)));
+    }
+    for server in catalog.servers() {
+        for database in server.databases.iter().filter(|it| it.count > 0 && it.dump.snapshot.is_empty()) {
+            lines.push(format!(
+                "database\t{}\t{}",
+                server.engine.url(&server.container, &database.name),
+                database.dump.path
+            ));
+        }
+    }
+    for file in catalog.places.iter().filter(|it| it.kind == PlaceKind::Sqlite && it.stored.snapshot.is_empty()) {
+        lines.push(format!("database\t{}\t{}", catalog.sqlite_url(&file.path), file.stored.path));
+    }
+    lines.join("\n") + "\n"
+}

@@ -1,0 +1,116 @@
+//! Makes the catalog of a Docker host, from what Docker reports. It changes nothing.
+//!
+//! Each mount of each container ends up as a place in the catalog, or in its list of what is left out.
+
+mod contents;
+mod definitions;
+mod places;
+mod servers;
+mod stacks;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use runbook_sdk::prelude::*;
+
+use crate::catalog::{Catalog, FORMAT, LeftOut};
+use crate::docker::Docker;
+use crate::files::Mounts;
+use crate::jobs::Site;
+use crate::paths::Skip;
+
+/// What the user wants saved.
+#[derive(Default)]
+pub(crate) struct Wishes<'a> {
+    /// Only the stack in this folder.
+    pub(crate) only: Option<&'a str>,
+    /// The names of stacks and containers to leave out.
+    pub(crate) except: &'a [String],
+    /// Paths, volumes and patterns to leave out.
+    pub(crate) exclude: &'a [String],
+    /// The repository's folder, if it's on the host.
+    pub(crate) repository: Option<&'a str>,
+    /// The folder for dumps and settings.
+    pub(crate) data_folder: &'a str,
+    /// The catalog of the last backup, which knows the folders of stacks that are down by now.
+    pub(crate) earlier: Option<&'a Catalog>,
+}
+
+/// The containers of a stack that have to stand still while their files are read.
+#[derive(Debug, Default)]
+pub(crate) struct Hold {
+    /// The name of each container, and whether it's paused instead of stopped.
+    pub(crate) containers: BTreeMap<String, bool>,
+    /// The folders that they write to.
+    pub(crate) folders: BTreeSet<String>,
+}
+
+/// The result of a survey.
+#[derive(Debug, Default)]
+pub(crate) struct Picture {
+    pub(crate) catalog: Catalog,
+    /// What stays out of all snapshots, besides the SQLite files.
+    pub(crate) skips: Vec<Skip>,
+    /// The user's patterns for restic.
+    pub(crate) patterns: Vec<String>,
+    /// By stack.
+    pub(crate) holds: BTreeMap<String, Hold>,
+    /// The stacks whose files Compose can't read, with the reason.
+    pub(crate) unreadable: BTreeMap<String, String>,
+    pub(crate) warnings: Vec<String>,
+    /// Faults that make the backup fail, after it has saved the rest.
+    pub(crate) problems: Vec<String>,
+}
+
+/// The state of a survey that is under way.
+struct Survey<'a> {
+    site: &'a Site<'a>,
+    docker: &'a Docker,
+    mounts: &'a Mounts,
+    wishes: &'a Wishes<'a>,
+    /// The name of each container's stack, by the container's name. Excepted stacks aren't here.
+    stack_of: BTreeMap<String, String>,
+    /// The paths that stacks need, as they name them, with those stacks.
+    wanted: BTreeMap<String, BTreeSet<String>>,
+    /// The paths that define stacks if they exist, with those stacks.
+    defining: BTreeMap<String, BTreeSet<String>>,
+    /// The volumes of stacks that are down, with those stacks.
+    down_volumes: BTreeMap<String, BTreeSet<String>>,
+    picture: Picture,
+}
+
+impl Survey<'_> {
+    fn leave_out(
+        &mut self,
+        what: impl Into<String>,
+        why: impl Into<String>,
+        stacks: &BTreeSet<String>,
+    ) -> &mut LeftOut {
+        let (what, why, all) = (what.into(), why.into(), &mut self.picture.catalog.left_out);
+        let at = all.iter().position(|it| it.what == what).unwrap_or_else(|| {
+            all.push(LeftOut { what, why, ..LeftOut::default() });
+            all.len() - 1
+        });
+        all[at].stacks.extend(stacks.iter().cloned());
+        &mut all[at]
+    }
+}
+
+pub(crate) fn survey(site: &Site<'_>, docker: &Docker, mounts: &Mounts, wishes: &Wishes<'_>) -> Result<Picture> {
+    let catalog = Catalog { format: FORMAT, docker_id: docker.id.clone(), ..Catalog::default() };
+    let picture = Picture { catalog, ..Picture::default() };
+    let (stack_of, wanted, defining, down_volumes) = Default::default();
+    let mut survey = Survey { site, docker, mounts, wishes, stack_of, wanted, defining, down_volumes, picture };
+    survey.list_stacks();
+    survey.read_definitions()?;
+    survey.ask_servers()?;
+    survey.find_places()?;
+    survey.look_inside()?;
+    Ok(survey.picture)
+}
+
+/// Groups what is left out by its reason: "/a, /b: they are ...".
+pub(crate) fn left_out_lines<'l>(left_out: impl IntoIterator<Item = &'l LeftOut>) -> Vec<String> {
+    let mut by_reason: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    left_out.into_iter().for_each(|it| by_reason.entry(&it.why).or_default().push(&it.what));
+    by_reason.into_iter().map(|(why, all)| format!("{} ({why})", crate::words::list(all))).collect()
+}

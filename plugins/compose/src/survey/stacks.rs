@@ -1,0 +1,135 @@
+//! Groups a host's containers into stacks, and records how to make them again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use runbook_sdk::prelude::*;
+
+use super::Survey;
+use crate::catalog::{self, Endpoint, Stack, Stored};
+use crate::docker::{Container, Docker, PROJECT_LABEL};
+use crate::health::Health;
+use crate::project::Project;
+
+impl Survey<'_> {
+    /// Adds the stacks that have containers, and the networks.
+    pub(super) fn list_stacks(&mut self) {
+        let docker = self.docker;
+        let mut groups: BTreeMap<String, Vec<&Container>> = BTreeMap::new();
+        for container in &docker.containers {
+            let is_taken = docker.containers.iter().any(|other| other.project == container.name);
+            let name = match (container.project.is_empty(), is_taken) {
+                (false, _) => container.project.clone(),
+                (true, false) => container.name.clone(),
+                (true, true) => format!("{}.container", container.name),
+            };
+            groups.entry(name).or_default().push(container);
+        }
+        for (name, containers) in groups {
+            if self.wishes.only.is_some_and(|folder| !containers.iter().any(|it| it.folder == folder)) {
+                continue;
+            }
+            if self.wishes.except.contains(&name) {
+                self.leave_out(format!("the stack {name}"), "in `except`", &BTreeSet::new());
+                continue;
+            }
+            self.stack_of.extend(containers.iter().map(|container| (container.name.clone(), name.clone())));
+            self.add_stack(name, &containers);
+        }
+
+        let is_used = |name: &String| {
+            self.picture.catalog.containers().any(|(_, it)| it.networks.iter().any(|it| it.network == *name))
+        };
+        let networks = docker.networks.iter().filter(|network| network.scope == "local");
+        let networks = networks.filter(|it| is_used(&it.name) || !it.labels.contains_key(PROJECT_LABEL));
+        self.picture.catalog.networks = networks.cloned().collect();
+    }
+
+    fn add_stack(&mut self, name: String, containers: &[&Container]) {
+        for container in containers.iter().filter(|container| !container.orchestrator.is_empty()) {
+            let why = format!("{} runs it; its mounts are saved", container.orchestrator);
+            self.leave_out(format!("the container {}", container.name), why, &[name.clone()].into());
+        }
+        let own: Vec<&Container> =
+            containers.iter().copied().filter(|it| !it.is_one_off() && it.orchestrator.is_empty()).collect();
+        // After a file has been added, only the containers that it changes have it in their labels.
+        let newest =
+            containers.iter().filter(|it| it.folder.starts_with('/')).max_by_key(|it| (!it.is_one_off(), &it.created));
+        let mut images: Vec<catalog::Image> = own.iter().map(|container| image_of(self.docker, container)).collect();
+        images.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
+        images.dedup();
+        let containers = own.iter().map(|container| self.record(container, &own)).collect();
+        let project = newest.map(|container| Project::of(container));
+        self.picture.catalog.stacks.push(Stack { name, project, containers, images, ..Stack::default() });
+    }
+
+    fn record(&self, container: &Container, siblings: &[&Container]) -> catalog::Container {
+        let name_of = |reference: &str| self.docker.container(reference).map_or(reference, |it| &it.name).to_owned();
+        let mut references = BTreeMap::new();
+        let modes = [
+            ("NetworkMode", &container.network_mode),
+            ("PidMode", &container.pid_mode),
+            ("IpcMode", &container.ipc_mode),
+        ];
+        for (key, mode) in modes {
+            let owner = mode.strip_prefix("container:").map(name_of);
+            references.extend(owner.map(|owner| (key.to_owned(), json!(format!("container:{owner}")))));
+        }
+        let lenders = container.volumes_from.iter().map(|it| it.split_once(':').unwrap_or((it, "rw")));
+        if !container.volumes_from.is_empty() {
+            let lenders = lenders.clone().map(|(lender, mode)| format!("{}:{mode}", name_of(lender)));
+            references.insert("VolumesFrom".to_owned(), lenders.collect());
+        }
+        let is_dependency = |other: &&&Container| container.dependencies().any(|(service, _)| service == other.service);
+
+        catalog::Container {
+            name: container.name.clone(),
+            service: container.service.clone(),
+            number: container.number.clone(),
+            image: container.image.clone(),
+            image_id: container.image_id.clone(),
+            runs: container.is_running(),
+            was_unwell: container.is_running()
+                && container.health != "starting"
+                && Health::of(container) != Health::Well,
+            has_database: false,
+            settings: Some(Stored::at(format!("{}/settings/{}.container", self.wishes.data_folder, container.name))),
+            has_hostname: !container.id.starts_with(&container.hostname) && !references.contains_key("NetworkMode"),
+            references,
+            needs: container.namespace_owners().chain(lenders.map(|(lender, _)| lender)).map(name_of).collect(),
+            after: siblings.iter().filter(is_dependency).map(|other| other.name.clone()).collect(),
+            networks: endpoints(container),
+            devices: container.devices.iter().map(|device| device.path.clone()).collect(),
+        }
+    }
+}
+
+fn image_of(docker: &Docker, container: &Container) -> catalog::Image {
+    let image = docker.image(&container.image_id);
+    let is_pinned = container.image.contains('@');
+    catalog::Image {
+        name: container.image.clone(),
+        id: container.image_id.clone(),
+        digest: if is_pinned { Some(&container.image) } else { image.and_then(|it| it.digest(&container.image)) }
+            .cloned(),
+        bytes: image.map_or(0, |image| image.bytes),
+        is_superseded: docker.image(&container.image).is_some_and(|today| today.id != container.image_id),
+    }
+}
+
+fn endpoints(container: &Container) -> Vec<Endpoint> {
+    let endpoint = |(network, endpoint): (&String, &crate::docker::Endpoint)| Endpoint {
+        network: network.clone(),
+        aliases: endpoint
+            .aliases
+            .iter()
+            .filter(|alias| alias.len() != 12 || !container.id.starts_with(*alias))
+            .cloned()
+            .collect(),
+        ipv4: endpoint.fixed.ipv4.clone(),
+        ipv6: endpoint.fixed.ipv6.clone(),
+    };
+    let first = if container.network_mode == "default" { "bridge" } else { &container.network_mode };
+    let mut all: Vec<Endpoint> = container.networks.iter().map(endpoint).collect();
+    all.sort_by_key(|endpoint| endpoint.network != first);
+    all
+}

@@ -1,0 +1,70 @@
+//! Reads restic's output, for the plugins `backup` and `compose`.
+
+pub mod time;
+
+/// The reason why a repository didn't open.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Trouble {
+    /// The password is wrong.
+    Key,
+    /// There is no repository at that place.
+    Missing,
+    /// The repository has a format that this restic doesn't know.
+    Old,
+    /// Anything else, such as a server that doesn't answer.
+    Other,
+}
+
+impl Trouble {
+    /// Classifies a failure of restic. Since 0.17, restic has exit codes for a wrong password and a missing repository.
+    /// For older versions, and for a format that is too new, this parses its standard error.
+    pub fn of(code: Option<i32>, said: &str) -> Self {
+        let says = |words: &[&str]| words.iter().any(|word| said.contains(word));
+        let gone = ["no such file", "does not exist", "not exist", "(404)", "NoSuchKey"];
+        match code {
+            Some(12) => Self::Key,
+            Some(10) => Self::Missing,
+            _ if says(&["wrong password", "no key found"]) => Self::Key,
+            _ if says(&["unsupported repository version"]) => Self::Old,
+            _ if says(&["Is there a repository"]) && says(&gone) => Self::Missing,
+            _ => Self::Other,
+        }
+    }
+
+    /// Explains it to a person. `said` is restic's standard error on `host`.
+    pub fn explain(self, host: &str, said: &str) -> String {
+        match self {
+            Self::Key => "the password does not open the repository. A backup without its key is no backup: find the \
+                          right one before you need it"
+                .to_owned(),
+            Self::Missing => format!("there is no repository: {said}"),
+            Self::Old => format!(
+                "restic on {host} is too old for this repository: put version 0.14 or newer into /usr/local/bin there, \
+                 from https://github.com/restic/restic/releases"
+            ),
+            Self::Other => format!("the repository does not open on {host}: {said}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn restic_says_what_is_wrong_in_each_version() {
+        let missing = "Fatal: unable to open config file: stat /r/config: no such file or directory\nIs there a repository at the following location?\n/r";
+        assert!(matches!(Trouble::of(Some(1), missing), Trouble::Missing));
+        assert!(matches!(Trouble::of(Some(10), "Fatal: repository does not exist"), Trouble::Missing));
+        assert!(matches!(Trouble::of(Some(1), "Fatal: wrong password or no key found"), Trouble::Key));
+        assert!(matches!(Trouble::of(Some(12), "Fatal: wrong password or no key found"), Trouble::Key));
+        // 0.12 and 0.13 with a repository of 0.14.
+        let old = "Fatal: config cannot be loaded: unsupported repository version";
+        assert!(matches!(Trouble::of(Some(1), old), Trouble::Old));
+        let refused = "Fatal: unable to open config file: dial tcp 192.0.2.1:8000: connection refused\nIs there a repository at the following location?\nrest:http://nas:8000/";
+        assert!(
+            matches!(Trouble::of(Some(1), refused), Trouble::Other),
+            "nobody knows what is on a server that does not answer"
+        );
+    }
+}
