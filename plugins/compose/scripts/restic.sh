@@ -15,7 +15,7 @@ look_snapshots() {
     grep -qxE '\[\]|null' "$scratch"
 }
 
-look_in_snapshot() { read_repository dump "$1" "$2"; }
+look_in_snapshot() { read_repository dump -- "$1" "$2"; }
 
 # look_snapshot_exists ID [FOLDER]: a repository in a folder is asked without its key.
 look_snapshot_exists() {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use runbook_sdk::prelude::*;
 use serde::Deserializer;
 
-use crate::jobs::{Ended, Job};
+use crate::jobs::{Ended, Job, Site};
 use crate::paths::{is_in, rebase};
 
 /// Reads `null`, which Go writes for empty lists and maps, as the default.
@@ -42,6 +42,15 @@ impl Docker {
         let Info { id, root } = info.json()?.pop().context("Docker doesn't describe itself")?;
         ensure!(root.starts_with('/'), "Docker doesn't say where its data are");
         Ok(Self { id, root, containers, images: images.json()?, volumes: volumes.json()?, networks: networks.json()? })
+    }
+
+    /// Looks at its objects again.
+    pub(crate) fn refresh(&mut self, site: &Site<'_>) -> Result<()> {
+        let [_, looks @ ..] = Self::jobs();
+        let [containers, images, volumes, networks] = site.look_at(looks)?;
+        self.containers = Container::read(containers)?;
+        (self.images, self.volumes, self.networks) = (images.json()?, volumes.json()?, networks.json()?);
+        Ok(())
     }
 
     /// Returns a Docker that has just been installed.

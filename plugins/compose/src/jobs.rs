@@ -223,17 +223,24 @@ impl<'a> Site<'a> {
 
     /// Prepares a change. All jobs can be repeated, so after a crash they simply run again.
     pub(crate) fn change(&self, summary: impl Into<String>, kit: Kit, jobs: &[Job]) -> Result<Batch<'a>> {
-        Ok(self.batch(self.change_command(kit, jobs)?.change(summary), jobs.len()))
+        Ok(self.batch(summary, self.change_command(kit, jobs)?, jobs.len()))
     }
 
     /// Prepares a change whose jobs report their progress.
     pub(crate) fn long_change(&self, summary: impl Into<String>, kit: Kit, jobs: &[Job]) -> Result<Batch<'a>> {
-        Ok(self.batch(self.change_command(kit, jobs)?.follow().change(summary), jobs.len()))
+        Ok(self.batch(summary, self.change_command(kit, jobs)?.follow(), jobs.len()))
     }
 
-    pub(crate) fn batch(&self, change: Change<'a>, jobs: usize) -> Batch<'a> {
-        let change = if self.sandbox.is_some() { change.repeats() } else { change };
-        Batch { site: self.clone(), change: change.harmless(), jobs }
+    /// Prepares a change from the command for a number of jobs.
+    pub(crate) fn batch(&self, summary: impl Into<String>, command: Cmd<'a>, jobs: usize) -> Batch<'a> {
+        let summary = summary.into();
+        let change = command.change(&summary).harmless();
+        Batch {
+            site: self.clone(),
+            summary,
+            change: if self.sandbox.is_some() { change.repeats() } else { change },
+            jobs,
+        }
     }
 }
 
@@ -241,6 +248,7 @@ impl<'a> Site<'a> {
 #[must_use = "a change does nothing until `run`"]
 pub(crate) struct Batch<'a> {
     site: Site<'a>,
+    summary: String,
     change: Change<'a>,
     jobs: usize,
 }
@@ -253,9 +261,15 @@ impl<'a> Batch<'a> {
         }
         let undo = self.site.change_command(Kit::Docker, &[undo])?;
         let state = self.site.look_command(Kit::Docker, &[state])?;
-        // With a guard that never holds, a change that broke off runs again, and nobody is asked.
-        let never = self.site.machine.cmd(["false"]).reads(["elsewhere"]);
-        Ok(self.with(|change| change.done_when(never).undo(undo).checked_by(state)))
+        Ok(self.again_after_a_crash().with(|change| change.undo(undo).checked_by(state)))
+    }
+
+    /// Gives it a guard that never holds. So if it breaks off, it runs again, and nobody is asked.
+    pub(crate) fn again_after_a_crash(self) -> Self {
+        // A plan takes a guard for met once it has seen it, so each change needs one of its own.
+        let time = run::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default().as_millis();
+        let never = self.site.machine.cmd(["false".to_owned(), self.summary.clone(), time.to_string()]);
+        self.with(|change| change.done_when(never.reads(["elsewhere"])))
     }
 
     /// Sets anything else about the change.

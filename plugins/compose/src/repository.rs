@@ -208,11 +208,15 @@ impl<'a> Repository<'a> {
         self.snapshots_if_any(ended)?.context(Trouble::Missing.explain("", &restic_error(ended)))
     }
 
+    /// Returns the look that prints a snapshot's catalog.
+    pub(crate) fn catalog_job(&self, id: &str) -> Job {
+        Job::new("look_in_snapshot").arg(id).arg(format!("{}/catalog.json", data_folder(&self.key.name)))
+    }
+
     /// Reads the catalog of a backup.
     pub(crate) fn catalog(&self, backup: &Snapshot, all: &Snapshots) -> Result<Catalog> {
-        let path = format!("{}/catalog.json", data_folder(&self.key.name));
-        let path = if backup.has_catalog() { path.as_str() } else { legacy::LIST };
-        let text = self.site.lines(Job::new("look_in_snapshot").arg(&backup.id).arg(path));
+        let list = || Job::new("look_in_snapshot").arg(&backup.id).arg(legacy::LIST);
+        let text = self.site.lines(if backup.has_catalog() { self.catalog_job(&backup.id) } else { list() });
         let text = text.context(format!("reading the backup of {}", backup.minute()))?.join("\n");
         if backup.has_catalog() { Catalog::parse(&text, &backup.id) } else { self.old_catalog(&text, backup, all) }
     }

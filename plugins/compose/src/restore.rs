@@ -23,7 +23,7 @@ use self::staging::Staging;
 use crate::catalog::{self, Catalog, Stack};
 use crate::docker::{self, Docker};
 use crate::files::Mounts;
-use crate::jobs::{Batch, Ended, Job, Site};
+use crate::jobs::{Batch, Ended, Job, Kit, Site};
 use crate::paths::rebase;
 use crate::repository::{INCOMPLETE_TAG, Repository, Snapshot, wanted_with_key};
 use crate::survey::left_out_lines;
@@ -45,7 +45,7 @@ pub(crate) struct Choice {
     #[input(default = "10m")]
     wait: Period,
     /// How long each container must run without a restart.
-    #[input(default = "5s")]
+    #[input(default = "3s")]
     steady: Period,
 }
 
@@ -90,10 +90,17 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Restored> {
 
 /// Returns the chosen backup, and the chosen part of its catalog.
 pub(crate) fn open(repository: &Repository<'_>, choice: &Choice) -> Result<(Snapshot, Catalog)> {
-    let [snapshots] = repository.site.look_at([Repository::snapshots_job()])?;
-    let snapshots = repository.snapshots(&snapshots)?;
+    // Each start of restic takes most of a second, so with a snapshot's whole id, both run at once.
+    let early = (choice.night.len() == 64).then(|| repository.catalog_job(&choice.night));
+    let jobs: Vec<Job> = [Repository::snapshots_job()].into_iter().chain(early).collect();
+    let mut results = repository.site.look(Kit::Docker, &jobs)?.into_iter();
+    let snapshots = repository.snapshots(&results.next().unwrap_or_default())?;
     let backup = snapshots.choose(&repository.key.name, &choice.night)?;
-    let catalog = repository.catalog(backup, &snapshots)?.only(&choice.only)?;
+    let catalog = match results.next().filter(|ended| backup.has_catalog() && ended.code == 0) {
+        Some(ended) => Catalog::parse(&ended.lines.join("\n"), &backup.id)?,
+        None => repository.catalog(backup, &snapshots)?,
+    };
+    let catalog = catalog.only(&choice.only)?;
     ensure!(
         !catalog.is_empty(),
         "the backup of {} has nothing in it. To take an earlier one, give its `night`",
@@ -141,6 +148,8 @@ pub(crate) struct Restore<'a> {
     planned: BTreeSet<&'a str>,
     /// The containers that aren't created, although they are missing.
     dropped: BTreeSet<&'a str>,
+    /// The stacks whose containers Compose creates when it starts them.
+    created_at_start: BTreeSet<&'a str>,
     /// The containers that this restore has stopped, by their saved names.
     stopped: BTreeSet<&'a str>,
 
@@ -194,6 +203,7 @@ impl<'a> Restore<'a> {
             methods: BTreeMap::new(),
             planned: BTreeSet::new(),
             dropped: BTreeSet::new(),
+            created_at_start: BTreeSet::new(),
             stopped: BTreeSet::new(),
             is_plan: false,
             has_changed: false,
@@ -269,7 +279,7 @@ impl<'a> Restore<'a> {
     /// Looks at Docker again after a change.
     fn refresh(&mut self) -> Result<()> {
         if !self.is_plan {
-            self.docker = Docker::read(self.site.look_at(Docker::jobs())?)?;
+            self.docker.refresh(&self.site)?;
         }
         Ok(())
     }

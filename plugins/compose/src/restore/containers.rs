@@ -164,9 +164,25 @@ impl<'a> Restore<'a> {
         wave
     }
 
+    /// True if nothing has to happen between the creation and the start of a whole stack, so that one `up` does both.
+    fn is_plain(&self, unit: &Unit<'a>) -> bool {
+        let Unit { stack, containers } = unit;
+        let is_own = |name: &String| containers.iter().any(|container| container.name == *name);
+        let is_needed =
+            self.catalog.containers().any(|(other, it)| other.name != stack.name && it.needs.iter().any(is_own));
+        let has_anonymous =
+            self.catalog.volumes.iter().any(|it| it.anonymous.as_ref().is_some_and(|(owner, _)| is_own(owner)));
+        let is_whole = containers.len() == stack.containers.len() && containers.iter().all(|container| container.runs);
+        let is_ordinary =
+            self.project_of(stack).is_some() && self.trial.is_none() && self.pins(stack, containers).is_empty();
+        is_whole && is_ordinary && stack.servers.is_empty() && !is_needed && !has_anonymous
+    }
+
     pub(super) fn create_containers(&mut self) -> Result<()> {
         let mut first = Self::note(NEW, self.new_anonymous_volumes());
-        let units = self.units(|stack| self.containers_to_create(stack));
+        let (plain, units): (Vec<_>, Vec<_>) =
+            self.units(|stack| self.containers_to_create(stack)).into_iter().partition(|it| self.is_plain(it));
+        self.created_at_start.extend(plain.iter().map(|unit| unit.stack.name.as_str()));
         if units.is_empty() {
             return Ok(());
         }
@@ -309,15 +325,18 @@ impl<'a> Restore<'a> {
                 ),
             };
             let jobs: Vec<Job> = wave.iter().map(job).collect();
-            let mut filters = Vec::new();
+            let (mut filters, mut created) = (Vec::new(), Vec::new());
             for unit in &wave {
-                filters.extend(
-                    self.filters(unit, |it| !self.container_now(unit.stack, it).is_some_and(|now| now.is_running())),
-                );
+                let own =
+                    self.filters(unit, |it| !self.container_now(unit.stack, it).is_some_and(|now| now.is_running()));
+                if self.created_at_start.contains(unit.stack.name.as_str()) {
+                    created.extend(own.iter().cloned());
+                }
+                filters.extend(own);
             }
+            let undo = Job::new("stop_matching").args(&filters).then("remove_containers").args(created);
             let batch = self.site.change(format!("start {}", list(wave.iter().map(name_of))), Kit::Docker, &jobs)?;
-            let batch =
-                batch.undo(Job::new("stop_matching").args(&filters), Job::new("look_running").args(&filters))?;
+            let batch = batch.undo(undo, Job::new("look_running").args(&filters))?;
             let facets = self.facets(wave.iter().map(|unit| unit.stack));
             for (unit, ended) in
                 wave.iter().zip(self.make(batch.with(|change| change.alters(facets).alters(["quorum:up"])))?)

@@ -242,8 +242,8 @@ impl<'a> Restore<'a> {
             .long_change(format!("load {what}"), Kit::Databases, &jobs)?
             .with(|it| it.alters(urls.map(|url| format!("database:{url}"))).alters(["compose:new"]));
         if are_existing {
-            let never = self.site.machine.cmd(["false"]).reads(["elsewhere"]);
-            batch = batch.with(|change| change.done_when(never).undo_by_hand(format!("drop what was loaded: {what}")));
+            let by_hand = format!("drop what was loaded: {what}");
+            batch = batch.again_after_a_crash().with(|change| change.undo_by_hand(by_hand));
         }
         let results = self.make(batch)?;
         for ((load, _), ended) in loads.iter().zip(results) {

@@ -136,6 +136,11 @@ impl<'a> Restore<'a> {
             }
         }
         let (paths, servers): (Vec<&str>, Vec<&str>) = kept.into_iter().partition(|name| name.starts_with('/'));
+        // A file that defines a stack is only worth naming if it differs from the saved one.
+        let is_as_saved = |path: &&str| {
+            catalog.stacks.iter().any(|it| it.definition.contains_key(*path) && !self.edited.contains(it.name.as_str()))
+        };
+        let paths: Vec<&str> = paths.into_iter().filter(|path| !is_as_saved(path)).collect();
         self.kept = outermost(paths).into_iter().map(|path| catalog.describe(path)).collect();
         self.kept.extend(servers.into_iter().map(|server| format!("the databases of {server}")));
         Ok(())

@@ -115,8 +115,9 @@ impl Maker<'_> {
         let summary = format!("save {} with {} of files as {name}: {}", catalog.summary(), size(bytes), list(stacks));
         let command = self.repository.site.change_command(Kit::Docker, &[job])?.follow();
         let command = command.temporary_file("saved-catalog", serde_json::to_string(catalog)?);
-        let change = command.temporary_file("saved-manifest", manifest(catalog)).change(summary.trim_end_matches(": "));
-        let ended = self.host.batch(change.repeats().alters([self.repository.facet()]), 1).run()?;
+        let command = command.temporary_file("saved-manifest", manifest(catalog));
+        let batch = self.host.batch(summary.trim_end_matches(": "), command, 1);
+        let ended = batch.with(|change| change.repeats().alters([self.repository.facet()])).run()?;
         ended.and_then(|mut ended| ended.pop()).map(|ended| self.read(&ended)).transpose()
     }
 
