@@ -213,7 +213,7 @@ fn keys_and_sqlite_come_back(home: &Home, server: &str) {
     redis("flushall");
     redis("-n 1 set session newer");
     home.step("restore", "", "existing = \"keep\"\nenv = { REDISCLI_AUTH = \"geheim-geheim\" }");
-    home.exec(&[]).ok().stdout_has(&format!("kept redis://:{port}: it has data already"));
+    home.exec(&[]).ok().stderr_has(&format!("kept redis://:{port}: it has data already"));
     assert_eq!((redis("-n 1 get session"), redis("dbsize")), ("newer".to_owned(), "0".to_owned()));
     redis("shutdown || :");
 }

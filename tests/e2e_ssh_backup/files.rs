@@ -82,7 +82,7 @@ fn newer_data_need_a_typed_word_and_are_kept() {
     home.step("restore", "", "existing = \"refuse\"");
     home.exec(&[]).code(1).stderr_has("newer than the backup");
     home.step("restore", "", "existing = \"keep\"");
-    home.exec(&[]).ok().stdout_has(" 0 changed,").stdout_has("kept /srv/photos: it has data already");
+    home.exec(&[]).ok().stdout_has(" 0 changed,").stderr_has("kept /srv/photos: it has data already");
     home.step("restore", REPLACE, "");
     home.env.run(&["plan", "x.toml"]).ok().stdout_has("NEWER than the backup");
     home.exec(&[]).code(2);

@@ -80,7 +80,7 @@ fn volumes_come_back_by_their_names() {
     host.machine().put("/srv/disk/films/one", "newer", 0o644);
     redis("flushall");
     step("restore", "", "existing = \"keep\"");
-    exec(&[]).ok().stdout_has("kept the volume media");
+    exec(&[]).ok().stderr_has("kept the volume media");
     assert_eq!(
         docker.ok("volume inspect -f {{.Labels}} shop_data"),
         "map[com.docker.compose.project:shop com.docker.compose.volume:data]"
@@ -103,8 +103,8 @@ fn volumes_come_back_by_their_names() {
     docker.ok("exec app cmp /data/file /etc/group");
 
     // A shell gives this server its password.
-    let command = r#"sh -c 'exec redis-server --repl-diskless-sync-delay 0 --requirepass "$WORD"'"#;
-    docker.ok(&format!("run -d --name cache -e 'WORD=two $words' {LAB_REGISTRY}/redis:7 {command}"));
+    let command = r#"-c 'exec redis-server --repl-diskless-sync-delay 0 --requirepass "$WORD"'"#;
+    docker.ok(&format!("run -d --name cache --entrypoint sh -e 'WORD=two $words' {LAB_REGISTRY}/redis:7 {command}"));
     docker.0.wait_for("docker exec cache redis-cli ping");
     step("save", "", "databases = [\"redis://cache\"]");
     exec(&[]).ok().nowhere("two $words");
