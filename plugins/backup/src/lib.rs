@@ -9,7 +9,6 @@ mod prove;
 mod repository;
 mod restore;
 mod save;
-mod time;
 
 runbook_sdk::plugin! {
     manifest: "plugin.toml",

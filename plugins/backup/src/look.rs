@@ -1,10 +1,10 @@
 //! `look`: whether a backup is there, opens, and is new enough.
 
+use runbook_restic::time;
 use runbook_sdk::prelude::*;
 
 use crate::inputs::Look;
 use crate::repository::Repository;
-use crate::time;
 
 /// What later steps can refer to.
 #[derive(Output)]

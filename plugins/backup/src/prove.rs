@@ -1,12 +1,12 @@
 //! `prove`: makes a test restore of a backup.
 
+use runbook_restic::time;
 use runbook_sdk::Outcome;
 use runbook_sdk::prelude::*;
 
 use crate::inputs::Prove;
 use crate::repository::{self, COMMON, DATABASES, Repository, check_databases};
 use crate::save::{Part, check, parts};
-use crate::time;
 
 /// Restores into scratch places, counts, removes them.
 pub(crate) const PROVE: &str = include_str!("../scripts/prove.sh");

@@ -2,11 +2,11 @@
 
 use std::time::SystemTime;
 
+use runbook_restic::{Trouble, time};
 use runbook_sdk::prelude::*;
 use runbook_sdk::{Cmd, Output, run};
 
 use crate::inputs::Key;
-use crate::time;
 
 /// What all scripts share.
 pub(crate) const COMMON: &str = include_str!("../scripts/common.sh");
@@ -15,7 +15,6 @@ pub(crate) const DATABASES: &str = include_str!("../scripts/databases.sh");
 /// Starts again what was stopped.
 pub(crate) const RELEASE: &str = include_str!("../scripts/release.sh");
 
-const WRONG_PASSWORD: &str = "the password does not open the repository. A backup without its key is no backup: find the right one before you need it";
 const LOOK: &str = include_str!("../scripts/look.sh");
 
 pub(crate) struct Repository<'a> {
@@ -116,9 +115,9 @@ impl<'a> Repository<'a> {
         if listed.as_ref().is_err_and(|error| error.kind() == Kind::Unknown)
             && let Ok(today) = self.script("snapshots", &[&tags]).reads(["elsewhere"]).observe()
             && !today.success()
-            && matches!(judge(today.code(), &today.stderr_text()), Trouble::Key)
+            && Trouble::of(today.code(), &today.stderr_text()) == Trouble::Key
         {
-            return Err(Error::new(Kind::Denied, WRONG_PASSWORD));
+            return Err(Error::new(Kind::Denied, Trouble::Key.explain("", "")));
         }
         listed
     }
@@ -131,15 +130,9 @@ impl<'a> Repository<'a> {
             return Ok(Opened::Snapshots(all));
         }
         let said = output.stderr_text();
-        let machine = self.machine.name();
-        match judge(output.code(), &said) {
-            Trouble::Key => fail!("{WRONG_PASSWORD}"),
+        match Trouble::of(output.code(), &said) {
             Trouble::Missing => Ok(Opened::Missing(said)),
-            Trouble::Old => fail!(
-                "restic on {machine} is too old for this repository: put version 0.14 or newer into /usr/local/bin there, from \
-                 https://github.com/restic/restic/releases"
-            ),
-            Trouble::Other => fail!("the repository does not open on {machine}: {said}"),
+            trouble => fail!("{}", trouble.explain(&self.machine.name(), &said)),
         }
     }
 
@@ -243,29 +236,6 @@ pub(crate) fn check(output: &Output, doing: &str) -> Result<()> {
         return Err(output.error().context(doing));
     }
     fail!("{doing}: {}", lines[lines.len().saturating_sub(6)..].join("\n"))
-}
-
-enum Trouble {
-    Key,
-    Missing,
-    /// The repository has a format that this restic doesn't know.
-    Old,
-    Other,
-}
-
-/// Classifies a failure of restic. Since 0.17, restic has exit codes for a wrong password and a missing repository. For
-/// older versions, and for a format that is too new, this parses its standard error.
-fn judge(code: Option<i32>, said: &str) -> Trouble {
-    let says = |words: &[&str]| words.iter().any(|word| said.contains(word));
-    let gone = ["no such file", "does not exist", "not exist", "(404)", "NoSuchKey"];
-    match code {
-        Some(12) => Trouble::Key,
-        Some(10) => Trouble::Missing,
-        _ if says(&["wrong password", "no key found"]) => Trouble::Key,
-        _ if says(&["unsupported repository version"]) => Trouble::Old,
-        _ if says(&["Is there a repository"]) && says(&gone) => Trouble::Missing,
-        _ => Trouble::Other,
-    }
 }
 
 fn item(line: &str) -> Option<Item> {
@@ -381,23 +351,6 @@ esac; }}"#
         );
         assert_eq!(scripts(&programs, "at sh -c 'echo $REDIS'"), "valkey\n");
         std::fs::remove_dir_all(&place).unwrap();
-    }
-
-    #[test]
-    fn restic_says_what_is_wrong_in_each_version() {
-        let missing = "Fatal: unable to open config file: stat /r/config: no such file or directory\nIs there a repository at the following location?\n/r";
-        assert!(matches!(judge(Some(1), missing), Trouble::Missing));
-        assert!(matches!(judge(Some(10), "Fatal: repository does not exist"), Trouble::Missing));
-        assert!(matches!(judge(Some(1), "Fatal: wrong password or no key found"), Trouble::Key));
-        assert!(matches!(judge(Some(12), "Fatal: wrong password or no key found"), Trouble::Key));
-        // 0.12 and 0.13 with a repository of 0.14.
-        let old = "Fatal: config cannot be loaded: unsupported repository version";
-        assert!(matches!(judge(Some(1), old), Trouble::Old));
-        let refused = "Fatal: unable to open config file: dial tcp 192.0.2.1:8000: connection refused\nIs there a repository at the following location?\nrest:http://nas:8000/";
-        assert!(
-            matches!(judge(Some(1), refused), Trouble::Other),
-            "nobody knows what is on a server that does not answer"
-        );
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Times of snapshots, as restic writes them, and ages for people.
 //!
 //! No date crate is used: restic writes one format with a numeric offset, which takes twenty lines to parse, and no
-//! time zone rules are needed. A crate would be compiled into this plugin's component for that alone.
+//! time zone rules are needed. A crate would be compiled into the plugins' components for that alone.
 
 /// Seconds since 1970 of "2026-12-18T03:44:04.344+01:00".
 pub fn parse(text: &str) -> Option<i64> {
