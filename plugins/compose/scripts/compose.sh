@@ -54,12 +54,12 @@ look_config() {
       key = $1
       if (key == "driver_opts:") print "    driver_opts: true"
       else if (section != "services:") { if (key ~ /^(name|external|file):$/) print }
-      else if (key ~ /^(volumes|build|deploy|depends_on):$/) print "    " key
+      else if (key ~ /^(volumes|deploy|depends_on):$/) print "    " key
       else if (key == "scale:") print
       next
     }
     key ~ /^(volumes|external|depends_on):$/ { print }
-    key == "build:" && /^      context:/ || key == "deploy:" && /^      replicas:/ { print }' "$scratch"
+    key == "deploy:" && /^      replicas:/ { print }' "$scratch"
 }
 
 # Prints each service with the hash that Compose puts on its containers.
@@ -99,7 +99,7 @@ look_named_files() {
     /^[ \t]*#/ || !/[^ \t\r]/ { next }
     { match($0, /^ */); indent = RLENGTH }
     block != "" && (indent < block_indent || indent == block_indent && !/^ *-/) { block = "" }
-    block != "" { print block "\t" $0; next }
+    block != "" { if (!/:\/\//) print block "\t" $0; next }
     {
       rest = $0
       while (match(rest, /(^[^A-Za-z0-9]*|[{,] *)(env_file|include|extends|build|context) *: */)) {
@@ -108,7 +108,7 @@ look_named_files() {
         if (rest ~ /^(#.*)?\r?$/) { if (key !~ /build|context/) { block = key; block_indent = indent }; break }
         if (key == "build" && rest ~ /^[{]/) continue
         if (rest ~ /^[[{]/) match(rest, /^([$][{][^}]*[}]|[^]}])*/); else match(rest, /^([$][{][^}]*[}]|[^,}])*/)
-        print key "\t" substr(rest, 1, RLENGTH)
+        if (substr(rest, 1, RLENGTH) !~ /:\/\//) print key "\t" substr(rest, 1, RLENGTH)
       }
     }' "$1"
 }

@@ -32,6 +32,7 @@ look_containers() {
     "mounts":{{json .Mounts}},"networks":{{json .NetworkSettings.Networks}},
     {{with .HostConfig}}"restart":{{json .RestartPolicy.Name}},"auto_remove":{{.AutoRemove}},
     "ports":{{len .PortBindings}},"devices":{{json .Devices}},"volumes_from":{{json .VolumesFrom}},
+    "sources":[{{range .Mounts}}{{json .Source}},{{end}}{{range .Binds}}{{json .}},{{end}}""],
     "network_mode":{{json .NetworkMode}},"pid_mode":{{json .PidMode}},"ipc_mode":{{json .IpcMode}}{{end}}}' --all
 }
 
@@ -84,7 +85,7 @@ save_settings() {
   mkdir -p "$1"
   inspect_all container '{{.Name}}.container {{json .Config}}{{println}}{{.Name}}.container {{json .HostConfig}}' \
     --all > "$1/all"
-  inspect_all volume '{{range $k, $v := .Options}}/{{$.Name}}.volume --opt={{$k}}={{$v}}{{println}}{{end}}' >> "$1/all"
+  inspect_all volume '{{if .Options}}/{{.Name}}.volume {{json .Options}}{{end}}' >> "$1/all"
   FOLDER=$1 awk '/^\// { file = ENVIRON["FOLDER"] $1; print substr($0, length($1) + 2) >> file; close(file) }' "$1/all"
   rm "$1/all"
 }
@@ -112,12 +113,12 @@ pin_image() {
 # create_network NAME OPTION...
 create_network() { docker network inspect "$1" > /dev/null 2>&1 || docker network create "$@" > /dev/null; }
 
-# create_volume FILE OPTION... NAME: FILE has further options, a line each.
-create_volume() {
-  options=$1
-  shift
-  while IFS= read -r option; do set -- "$option" "$@"; done < "$options"
-  docker volume create "$@" > /dev/null
+create_volume() { docker volume create "$@" > /dev/null; }
+
+# create_volume_with_options FILE MEMBERS: FILE has the options as JSON, and MEMBERS are the rest of the request.
+create_volume_with_options() {
+  printf '{%s,"DriverOpts":%s}' "$2" "$(cat "$1")" > "$scratch.request"
+  post_to_docker /volumes/create "$scratch.request"
 }
 
 # create_container NAME FILE CHANGES HOST_CHANGES: creates it from the two lines of JSON that save_settings wrote.

@@ -56,8 +56,9 @@ look_has_files() {
 
 # look_inside FOLDER PATTERN...: prints the numbers of files, folders and bytes, and then the SQLite databases.
 look_inside() {
-  find_in "$@" -- -printf '%y %b %n\n' -type f -size +0 \( -name '*.db' -o -name '*.db3' -o -name '*.sqlite*' \) \
-    -fprint0 "$scratch" 2> /dev/null | awk '
+  find_in "$@" -- \( -name '*-wal' -o -name '*-shm' -o -name '*-journal' \) -type f -o -printf '%y %b %n\n' \
+    -type f -size +0 \( -name '*.db' -o -name '*.db3' -o -name '*.sqlite*' \) -fprint0 "$scratch" 2> /dev/null |
+    awk '
       $1 == "d" { folders++; next }
       { files++; bytes += 512 * $2 / $3 }
       END { printf "%d %d %.0f\n", files, folders, bytes }'
@@ -154,17 +155,22 @@ merge_into() {
   fi
 }
 
-# check_fetched FETCHED PLACE
-check_fetched() { exists "$1" || fail "the backup lacks $2"; }
+# check_fetched FETCHED PLACE: if this runs again after a crash, it may have been moved already.
+check_fetched() {
+  exists "$1" || { exists "$2" && sed -n 's/^moving [0-9]* //p' "$notes/restores" | grep -qxF "$2"; } ||
+    fail "the backup lacks $2"
+}
 
 # put_in_place FETCHED PLACE
 put_in_place() {
+  exists "$1" || return 0
   make_parents "$1" "$2"
   merge_into "$1" "$2"
 }
 
 # put_sqlite DUMP FILE: a log that a lost database has left would be played over the new one.
 put_sqlite() {
+  exists "$1" || return 0
   read -r owner mode < "${1%/*}/about"
   chown "$owner" "$1"
   chmod "$mode" "$1"
@@ -178,6 +184,7 @@ put_sqlite() {
 
 # replace_new_volume FETCHED FOLDER: drops what Docker has copied from the image into a volume that was never used.
 replace_new_volume() {
+  exists "$1" || return 0
   find "$2" -mindepth 1 -delete
   merge_into "$1" "$2"
 }

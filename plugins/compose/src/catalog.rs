@@ -239,6 +239,8 @@ pub(crate) struct Volume {
     pub(crate) options: Option<Stored>,
     /// If it has no name of its own: its container, and its path in there.
     pub(crate) anonymous: Option<(String, String)>,
+    /// True if that container's settings have its name, as they do once Compose has replaced the container.
+    pub(crate) is_in_settings: bool,
     pub(crate) stacks: BTreeSet<String>,
 }
 

@@ -152,6 +152,8 @@ pub(crate) struct Container {
     pub(crate) devices: Vec<Device>,
     #[serde(deserialize_with = "or_default")]
     pub(crate) volumes_from: Vec<String>,
+    /// The sources of the mounts that were asked for, some with `:` and more after them.
+    pub(crate) sources: Vec<String>,
     pub(crate) network_mode: String,
     pub(crate) pid_mode: String,
     pub(crate) ipc_mode: String,

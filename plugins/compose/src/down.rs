@@ -24,7 +24,7 @@ pub(crate) struct Wanted {
 pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let machine = Machine::target("host")?;
     let project =
-        Project { name: wanted.project, folder: wanted.path.to_string(), files: wanted.files, env_files: Vec::new() };
+        Project { name: wanted.project, folder: wanted.path.to_string(), files: wanted.files, ..Project::default() };
     let stack = Stack::open(&machine, project, BTreeMap::new(), &[])?;
     if stack.containers.is_some() && stack.running().is_empty() {
         return Ok(());
@@ -38,7 +38,10 @@ pub(crate) fn remove(stack: &Stack<'_>) -> Result<()> {
     if stack.containers.as_ref().is_some_and(|all| !all.iter().any(|container| is_meant(&container.service))) {
         return Ok(());
     }
-    let compose = Job::new("look_at_all_profiles").and(stack.project.compose_live());
+    // A profile that isn't in use may name a file that is missing.
+    let is_readable = stack.containers.is_some() && stack.look(stack.project.config_job(true))?.failure().is_none();
+    let profiles = if is_readable { Job::new("look_at_all_profiles") } else { Job::default() };
+    let compose = profiles.and(stack.project.compose_live());
     let command: &[&str] =
         if stack.services.is_empty() { &["down", "--remove-orphans"] } else { &["rm", "--stop", "--force"] };
     stop(stack, compose.args(command).args(stack.services))

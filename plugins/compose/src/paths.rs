@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 /// Paths that each host has by itself, with everything below them.
-const SYSTEM: [&str; 29] = [
+const SYSTEM: [&str; 28] = [
     "/bin",
     "/boot",
     "/dev",
@@ -29,14 +29,14 @@ const SYSTEM: [&str; 29] = [
     "/usr/sbin",
     "/usr/share/ca-certificates",
     "/usr/share/zoneinfo",
-    "/usr/src",
     "/var/lib/containerd",
     "/var/lib/dbus",
     "/var/log",
 ];
 
 /// Folders of the system that may have a stack's data below them.
-const SYSTEM_FOLDERS: [&str; 8] = ["/", "/etc", "/tmp", "/usr", "/usr/local", "/usr/share", "/var", "/var/lib"];
+const SYSTEM_FOLDERS: [&str; 9] =
+    ["/", "/etc", "/tmp", "/usr", "/usr/local", "/usr/share", "/usr/src", "/var", "/var/lib"];
 
 /// True if `path` is `folder`, or below it.
 pub(crate) fn is_in(path: &str, folder: &str) -> bool {

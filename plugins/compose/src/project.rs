@@ -6,7 +6,7 @@ use runbook_sdk::prelude::*;
 
 use crate::docker::Container;
 use crate::jobs::{Ended, Job, Site};
-use crate::paths::{file_name, join};
+use crate::paths::{file_name, is_system, join, parent};
 
 /// The files that Compose looks for, in its order.
 const DEFAULT_FILES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
@@ -21,14 +21,21 @@ pub(crate) struct Project {
     pub(crate) files: Vec<String>,
     /// Empty if it's the folder's `.env`.
     pub(crate) env_files: Vec<String>,
+    /// True if it was started with `--project-directory`. Otherwise, paths begin at the first file's folder.
+    #[serde(default)]
+    pub(crate) is_folder_given: bool,
 }
 
 impl Project {
     /// Reads the options from a container's labels.
     pub(crate) fn of(container: &Container) -> Self {
         let Container { project, folder, files, env_files, .. } = container;
-        let paths = |list: &str| list.split(',').filter(|it| !it.is_empty()).map(|it| join(folder, it)).collect();
-        Self { name: project.clone(), folder: folder.clone(), files: paths(files), env_files: paths(env_files) }
+        let paths = |list: &str| -> Vec<String> {
+            list.split(',').filter(|it| !it.is_empty()).map(|it| join(folder, it)).collect()
+        };
+        let files = paths(files);
+        let is_folder_given = files.first().is_some_and(|file| parent(file) != *folder);
+        Self { name: project.clone(), folder: folder.clone(), files, env_files: paths(env_files), is_folder_given }
     }
 
     /// Returns the folder and the options, as the shell functions take them. `with_files` is false if the file is
@@ -36,9 +43,7 @@ impl Project {
     pub(crate) fn options(&self, with_files: bool) -> Vec<String> {
         let mut words = vec![self.folder.clone()];
         words.extend((!self.name.is_empty()).then(|| format!("--project-name={}", self.name)));
-        // Compose would take the first file's folder.
-        let is_elsewhere = |file: &String| file.starts_with('/') && crate::paths::parent(file) != self.folder;
-        if !with_files || self.files.first().is_some_and(is_elsewhere) {
+        if !with_files || self.is_folder_given {
             words.push(format!("--project-directory={}", self.folder));
         }
         words.extend(self.files.iter().filter(|_| with_files).map(|file| format!("--file={file}")));
@@ -92,7 +97,10 @@ impl Project {
         }
         let newest = here.iter().filter(|it| it.project == self.name).max_by_key(|it| &it.created);
         if let Some(container) = newest.filter(|_| self.env_files.is_empty() && !is_chosen) {
-            self.env_files = Self::of(container).env_files;
+            // It may have been a temporary file, or a pipe.
+            let named = Self::of(container).env_files;
+            let files = crate::files::describe(site, &named)?;
+            self.env_files = named.into_iter().filter(|file| files.contains_key(file) && !is_system(file)).collect();
         }
         Ok((self, containers))
     }
@@ -213,7 +221,8 @@ pub(crate) struct Config {
 #[derive(Debug, Deserialize)]
 struct Service {
     volumes: Option<Vec<Mounted>>,
-    depends_on: Option<BTreeMap<String, Value>>,
+    /// A table, or in old versions a list.
+    depends_on: Option<Value>,
     scale: Option<u64>,
     deploy: Option<Value>,
 }
@@ -258,14 +267,18 @@ impl Config {
 
     /// Returns the services that Compose starts for these names, or for none.
     pub(crate) fn started_by(&self, names: &[String]) -> BTreeSet<String> {
-        let mut due: Vec<&String> =
-            if names.is_empty() { self.services.keys().collect() } else { names.iter().collect() };
+        let mut due: Vec<String> =
+            if names.is_empty() { self.services.keys().cloned().collect() } else { names.to_vec() };
         let mut started = BTreeSet::new();
         while let Some(name) = due.pop() {
-            let service = self.services.get(name).and_then(Option::as_ref);
+            let service = self.services.get(&name).and_then(Option::as_ref);
             let replicas = service.and_then(|it| it.scale.or(it.deploy.as_ref()?.get("replicas")?.as_u64()));
             if replicas != Some(0) && started.insert(name.clone()) {
-                due.extend(service.iter().flat_map(|it| it.depends_on.iter().flat_map(BTreeMap::keys)));
+                match service.and_then(|service| service.depends_on.as_ref()) {
+                    Some(Value::Object(table)) => due.extend(table.keys().cloned()),
+                    Some(Value::Array(list)) => due.extend(list.iter().filter_map(Value::as_str).map(str::to_owned)),
+                    _ => {}
+                }
             }
         }
         started

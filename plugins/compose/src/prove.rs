@@ -66,6 +66,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
     restore.conclude()?;
 
     let runs = catalog.stacks.iter().filter(|stack| stack.containers.iter().any(|container| container.runs));
+    let runs = runs.filter(|stack| !stack.containers.iter().any(|container| container.was_unwell));
     let stacks: Vec<String> = runs.map(|stack| stack.name.clone()).filter(|name| !data_only.contains(name)).collect();
     let bytes = catalog.places.iter().map(|place| place.stored.bytes).sum();
     let rows = restore.rows.values().fold(0, |sum: u64, rows| sum.saturating_add(*rows));
@@ -73,6 +74,11 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
     info!("{healthy} became healthy; {} of files and {rows} rows in {databases} are as they were saved", size(bytes));
     if !data_only.is_empty() {
         warn!("not started, so only their data are proven: {}", list(&data_only));
+    }
+    let lent: BTreeSet<&String> =
+        catalog.stacks.iter().flat_map(|it| &it.images).filter(|it| it.digest.is_none()).map(|it| &it.name).collect();
+    if !lent.is_empty() {
+        warn!("no registry has the images {}, so this host's were used. A recovery has to build them", list(lent));
     }
     // A receipt stands for the whole backup.
     if wanted.choice.is_whole() {

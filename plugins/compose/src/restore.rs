@@ -25,7 +25,7 @@ use crate::docker::{self, Docker};
 use crate::files::Mounts;
 use crate::jobs::{Batch, Ended, Job, Kit, Site};
 use crate::paths::rebase;
-use crate::repository::{INCOMPLETE_TAG, Repository, Snapshot, wanted_with_key};
+use crate::repository::{INCOMPLETE_TAG, Repository, Snapshot, seconds_now, wanted_with_key};
 use crate::survey::left_out_lines;
 use crate::words::list;
 
@@ -134,6 +134,8 @@ pub(crate) struct Restore<'a> {
     staging: Staging,
     /// The places to restore.
     missing: Vec<&'a catalog::Place>,
+    /// The paths of those that are in anonymous volumes which nobody has used yet.
+    in_new_volumes: BTreeSet<&'a str>,
     /// The paths of the places that have data.
     present: BTreeSet<&'a str>,
     /// The stacks of which older data than the backup's, or newer ones, are on the host.
@@ -195,6 +197,7 @@ impl<'a> Restore<'a> {
             notes: Notes::read(notes)?,
             staging: Staging::default(),
             missing: Vec::new(),
+            in_new_volumes: BTreeSet::new(),
             present: BTreeSet::new(),
             with_own_data: BTreeSet::new(),
             edited: BTreeSet::new(),
@@ -215,13 +218,13 @@ impl<'a> Restore<'a> {
     }
 
     pub(crate) fn run(&mut self) -> Result<()> {
-        let anonymous = self.docker.volumes.iter().filter(|volume| volume.is_anonymous());
-        let volumes = run::baseline("anonymous volumes", &anonymous.map(|volume| volume.name.clone()).collect())?;
         self.find_missing_places()?;
+        let volumes = self.used_volumes();
         let mut loads = self.find_missing_databases()?;
         self.name_what_is_kept(&loads)?;
         self.check_what_was_left_out()?;
         self.choose_methods();
+        self.drop_removed_services()?;
         let fetches = self.plan_fetch(self.items_to_fetch(&loads))?;
 
         self.fetch_with_images(fetches)?;
@@ -245,13 +248,18 @@ impl<'a> Restore<'a> {
         if self.has_changed {
             let lacking = self.catalog.left_out.iter().filter(|it| !it.is_lost && it.why != catalog::SYSTEM);
             left_out_lines(lacking).iter().for_each(|line| warn!("not in the backup: {line}"));
+            let unwell = list(self.catalog.containers().filter(|(_, it)| it.was_unwell).map(|(_, it)| &it.name));
+            if !unwell.is_empty() {
+                warn!("not checked, since they didn't work when they were saved: {unwell}");
+            }
             for stack in &self.catalog.stacks {
                 stack.as_of.iter().for_each(|time| warn!("{} was gone by that night: it's from {time}", stack.name));
             }
         }
         let mut problems = self.problems.clone();
         if self.backup.has_tag(INCOMPLETE_TAG) {
-            let what = "the backup lacks files that couldn't be read that night. An earlier `night` may have them";
+            let what =
+                "that night's backup failed in part: what couldn't be saved is missing, or from an earlier night";
             if self.trial.is_some() { problems.push(what.to_owned()) } else { warn!("{what}") }
         }
         if self.is_plan {
@@ -310,6 +318,7 @@ impl<'a> Restore<'a> {
         let Some(volume) = self.catalog.volume_of(path) else { return Some(path.to_owned()) };
         let name = match &volume.anonymous {
             None => &volume.name,
+            Some(_) if self.is_reattached(volume) => &volume.name,
             Some((container, inside)) => {
                 let (stack, saved) = self.catalog.containers().find(|(_, it)| it.name == *container)?;
                 let mount =
@@ -321,8 +330,20 @@ impl<'a> Restore<'a> {
         Some(rebase(path, &volume.path, &self.docker.volume(name).map_or_else(future, |it| it.data().to_owned())))
     }
 
+    /// True if an anonymous volume still exists, and its container has it, or gets it back from its settings.
+    fn is_reattached(&self, volume: &catalog::Volume) -> bool {
+        let owner = volume.anonymous.as_ref().map(|(container, _)| container);
+        let Some((stack, saved)) = self.catalog.containers().find(|(_, it)| Some(&it.name) == owner) else {
+            return false;
+        };
+        match self.container_now(stack, saved) {
+            Some(now) => now.status != "created" && now.mounts.iter().any(|mount| mount.name == volume.name),
+            None => volume.is_in_settings && !stack.is_as_its_files && self.docker.volume(&volume.name).is_some(),
+        }
+    }
+
     /// Returns a job that adds a line for each key to the notes.
     fn note(state: &str, keys: impl IntoIterator<Item = impl AsRef<str>>) -> Job {
-        Notes::set(state, "-", keys)
+        Notes::set(state, &run::baseline("began", &seconds_now()).unwrap_or_default().to_string(), keys)
     }
 }

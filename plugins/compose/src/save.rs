@@ -4,6 +4,8 @@
 
 mod snapshots;
 
+use std::collections::BTreeSet;
+
 use runbook_sdk::prelude::*;
 
 use crate::catalog::earlier::{Earlier, Findings};
@@ -12,6 +14,7 @@ use crate::databases::Engine;
 use crate::docker::Docker;
 use crate::files::Mounts;
 use crate::jobs::{Ended, Job, Kit, NOTES, Site};
+use crate::paths::is_below;
 use crate::repository::{Repository, Snapshot, Snapshots, seconds_now, wanted_with_key};
 use crate::restore::notes::Notes;
 use crate::survey::{Picture, Wishes, left_out_lines, survey};
@@ -64,8 +67,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
     let (except, exclude, earlier) = (&wanted.except, &wanted.exclude, last.as_ref().map(|(catalog, _)| catalog));
     let wishes = Wishes { only: None, except, exclude, repository: repository.folder(), data_folder: &folder, earlier };
     let mut picture = survey(&host, &docker, &mounts, &wishes)?;
+    let still_there = earlier.map(|it| still_there(&host, it, &picture)).transpose()?.unwrap_or_default();
     let ids = snapshots.0.iter().map(|snapshot| snapshot.id.as_str()).collect();
-    let earlier = last.as_ref().map(|(catalog, time)| Earlier { catalog, time, snapshots: ids });
+    let earlier = last.as_ref().map(|(catalog, time)| Earlier { catalog, time, snapshots: ids, still_there });
 
     if is_new {
         let create = repository.site.change("create the repository", Kit::Docker, &[Job::new("create_repository")])?;
@@ -94,9 +98,26 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
         "the backup is incomplete; the rest is saved:\n{}",
         picture.problems.join("\n")
     );
-    repository.receipt(&made.id, &began.to_string(), "by the time of the snapshot")?;
+    let Catalog { stacks, places, .. } = &picture.catalog;
+    if stacks.iter().any(|stack| stack.as_of.is_none()) || places.iter().any(|place| place.stored.snapshot.is_empty()) {
+        repository.receipt(&made.id, &began.to_string(), "by the time of the snapshot")?;
+    } else {
+        warn!("not saved: anything, since root's Docker has no containers or volumes. Rootless Docker isn't supported");
+    }
     let stacks = picture.catalog.stacks.into_iter().map(|stack| stack.name).collect();
     Ok(Saved { snapshot: made.id, stacks, added: made.added, not_saved })
+}
+
+/// Returns the earlier places that no stack names any more, but that have data inside a place of tonight.
+fn still_there(host: &Site<'_>, earlier: &Catalog, picture: &Picture) -> Result<BTreeSet<String>> {
+    let is_saved = |path: &&String| {
+        let is_inside = picture.catalog.places.iter().any(|place| is_below(path, &place.path));
+        is_inside && picture.catalog.place(path).is_none() && !picture.skips.iter().any(|skip| skip.covers(path))
+    };
+    let paths: Vec<&String> = earlier.places.iter().map(|place| &place.path).filter(is_saved).collect();
+    let jobs: Vec<Job> = paths.iter().map(|path| Job::new("look_has_files").arg(path)).collect();
+    let results = host.look(Kit::Docker, &jobs)?;
+    Ok(paths.into_iter().zip(results).filter(|(_, ended)| !ended.lines.is_empty()).map(|(it, _)| it.clone()).collect())
 }
 
 /// Returns the catalog of the last backup, with its time. The host usually has a copy, which saves a start of restic.

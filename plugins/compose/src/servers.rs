@@ -52,7 +52,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let machine = Machine::target("host")?;
     let services: Vec<String> = wanted.servers.keys().cloned().collect();
     let (name, folder) = (wanted.project.clone(), wanted.path.to_string());
-    let project = Project { name, folder, files: wanted.files.clone(), env_files: Vec::new() };
+    let project = Project { name, folder, files: wanted.files.clone(), ..Project::default() };
     let stack = Stack::open(&machine, project, BTreeMap::new(), &services)?;
     let facet =
         |place: &String| format!("{}:{place}", if place.starts_with('/') { "path" } else { "container:volume" });

@@ -6,7 +6,7 @@ use runbook_sdk::prelude::*;
 
 use crate::docker::{Container, Docker};
 use crate::files;
-use crate::health::{self, Health, has_done_its_work, poll};
+use crate::health::{self, Health, has_done_its_work, is_awaited, poll};
 use crate::jobs::{Job, Kit, Site};
 use crate::paths::is_system;
 use crate::project::{Config, Hashes, Project};
@@ -78,11 +78,15 @@ impl<'a> Stack<'a> {
         let jobs = [self.project.config_job(!self.services.is_empty()), self.project.hashes_job(), same];
         let [config, hashes, same] = self.site.look_at(jobs)?;
         let context = format!("Compose can't read the files of {}", self.project.folder);
-        let config = Config::read(config).context(&context)?;
+        // A profile that isn't in use may name a file that is missing.
+        let config = match Config::read(config) {
+            Err(_) if !self.services.is_empty() => Config::read(self.look(self.project.config_job(false))?),
+            config => config,
+        };
+        let config = config.context(&context)?;
         if let Some(wrong) = self.services.iter().find(|service| !config.has(service)) {
             fail!("{} has no service {wrong}", self.project.folder);
         }
-        // A profile that isn't in use may name a file that is missing.
         let mut hashes = match Hashes::read(hashes) {
             Ok(hashes) => hashes,
             Err(_) => {
@@ -96,7 +100,7 @@ impl<'a> Stack<'a> {
         Ok((config, hashes))
     }
 
-    fn look(&self, job: Job) -> Result<crate::jobs::Ended> {
+    pub(crate) fn look(&self, job: Job) -> Result<crate::jobs::Ended> {
         self.site.look_at([job]).map(|[ended]| ended)
     }
 
@@ -107,9 +111,16 @@ impl<'a> Stack<'a> {
         let Some((config, hashes)) = &files else { return self.run_up(start).map(|_| containers) };
         let services = config.started_by(self.services);
         let all: Vec<&Container> = containers.iter().collect();
+        // A service that has been stopped looks like one that has done its work, unless it has run in this step.
+        let run = |container: &Container| format!("{} {}", container.id, container.started);
+        let earlier: BTreeSet<String> = run::baseline("containers", &containers.iter().map(run).collect())?;
+        let is_excused = |it: &Container| {
+            is_awaited(it, &all) || !earlier.contains(&run(it)) || start.check.is_some() && !self.running().is_empty()
+        };
         let is_up = |service: &String| {
             let mut own = containers.iter().filter(|it| it.service == *service).peekable();
-            let is_done = |it: &Container| !self.services.contains(service) && has_done_its_work(it, &all);
+            let is_done =
+                |it: &Container| !self.services.contains(service) && has_done_its_work(it, &all) && is_excused(it);
             own.peek().is_some() && own.all(|it| hashes.matches(it) && (it.is_running() || is_done(it)))
         };
         if start.pull || start.build || !services.iter().all(is_up) {
@@ -170,7 +181,7 @@ impl<'a> Stack<'a> {
             let create = self.site.change(
                 format!("make the volume {name}"),
                 Kit::Docker,
-                &[Job::new("create_volume").args(["/dev/null", "--", name])],
+                &[Job::new("create_volume").args(["--", name])],
             )?;
             create.with(|change| change.alters([format!("container:volume:{name}")])).run_all()?;
         }
@@ -268,12 +279,12 @@ impl<'a> Stack<'a> {
             let (all, now) = health::look(&self.site)?;
             containers = all.into_iter().filter(|container| container.is_of(&self.project.name)).collect::<Vec<_>>();
             let all: Vec<&Container> = containers.iter().collect();
-            let is_awaited = |it: &&&Container| {
+            let is_wanted = |it: &&&Container| {
                 services.contains(&it.service) && (self.services.contains(&it.service) || !has_done_its_work(it, &all))
             };
             unwell = all
                 .iter()
-                .filter(is_awaited)
+                .filter(is_wanted)
                 .map(|it| Health::after(it, start.steady, now))
                 .filter(|it| *it != Health::Well)
                 .collect::<Vec<_>>();

@@ -73,6 +73,8 @@ struct Survey<'a> {
     wanted: BTreeMap<String, BTreeSet<String>>,
     /// The paths that define stacks if they exist, with those stacks.
     defining: BTreeMap<String, BTreeSet<String>>,
+    /// The folders that the databases of excepted stacks write to.
+    excepted: BTreeSet<String>,
     /// The volumes of stacks that are down, with those stacks.
     down_volumes: BTreeMap<String, BTreeSet<String>>,
     picture: Picture,
@@ -98,8 +100,9 @@ impl Survey<'_> {
 pub(crate) fn survey(site: &Site<'_>, docker: &Docker, mounts: &Mounts, wishes: &Wishes<'_>) -> Result<Picture> {
     let catalog = Catalog { format: FORMAT, docker_id: docker.id.clone(), ..Catalog::default() };
     let picture = Picture { catalog, ..Picture::default() };
-    let (stack_of, wanted, defining, down_volumes) = Default::default();
-    let mut survey = Survey { site, docker, mounts, wishes, stack_of, wanted, defining, down_volumes, picture };
+    let (stack_of, wanted, defining, excepted, down_volumes) = Default::default();
+    let mut survey =
+        Survey { site, docker, mounts, wishes, stack_of, wanted, defining, excepted, down_volumes, picture };
     survey.list_stacks();
     survey.read_definitions()?;
     survey.ask_servers()?;

@@ -96,7 +96,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Started> {
         machine.files().file(format!("{}/compose.yaml", &*wanted.path)).text(text.clone()).ensure()?;
     }
     let (name, folder) = (wanted.project, wanted.path.to_string());
-    let project = Project { name, folder, files: wanted.files, env_files: wanted.env_files };
+    let project = Project { name, folder, files: wanted.files, env_files: wanted.env_files, is_folder_given: false };
     let stack = Stack::open(&machine, project, wanted.env, &wanted.services)?;
     if wanted.state == State::Absent {
         return crate::down::remove(&stack).map(|()| Started::default());

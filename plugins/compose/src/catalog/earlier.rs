@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Catalog, Place, PlaceKind, Server, Stack};
+use super::{Catalog, Place, PlaceKind, Server, Stack, Stored};
 use crate::files::{Contents, Mounts};
 use crate::paths::is_in;
 
@@ -13,6 +13,8 @@ pub(crate) struct Earlier<'a> {
     pub(crate) time: &'a str,
     /// The ids of the snapshots that the repository still has.
     pub(crate) snapshots: Vec<&'a str>,
+    /// Those of its places that still have data, inside a place of tonight. They needn't be taken over.
+    pub(crate) still_there: BTreeSet<String>,
 }
 
 /// What the person has to know about the entries that were taken over.
@@ -111,8 +113,13 @@ impl Earlier<'_> {
                     let present = now.places.iter_mut().filter(|it| it.path == path);
                     present.for_each(|it| it.stacks.extend(place.stacks.iter().cloned()));
                 }
-                // Tonight's copy of a folder has the SQLite files that are still in it.
-                None if place.kind == PlaceKind::Sqlite && self.is_saved_tonight(place, now) => {}
+                None if self.still_there.contains(&place.path) => {
+                    let (kind, stored) = (
+                        if place.kind == PlaceKind::Sqlite { PlaceKind::File } else { place.kind },
+                        Stored::at(&place.path),
+                    );
+                    missing.push(Place { kind, stored, ..place.clone() });
+                }
                 None => missing.push(place.clone()),
             }
         }
@@ -126,11 +133,6 @@ impl Earlier<'_> {
                 None => {}
             }
         }
-    }
-
-    fn is_saved_tonight(&self, place: &Place, now: &Catalog) -> bool {
-        let around = now.places.iter().filter(|it| is_in(&place.path, &it.path)).max_by_key(|it| it.path.len());
-        around.is_some_and(|it| it.stored.snapshot.is_empty() && it.contents == Contents::Files)
     }
 
     /// Keeps the earlier copy of each place that has nothing tonight, while the disk that it was on isn't mounted.
@@ -190,7 +192,12 @@ mod tests {
         let places = json!([place("/mnt/big/photos", "files"), place(VOLUME, "files")]);
         let volumes = json!([{ "name": "photos_db", "path": VOLUME, "stacks": ["photos"] }]);
         let catalog = Catalog::parse(&catalog(json!([{ "name": "db" }]), places, volumes).to_string(), "ab12").unwrap();
-        let earlier = Earlier { catalog: &catalog, time: "yesterday", snapshots: snapshots.to_vec() };
+        let earlier = Earlier {
+            catalog: &catalog,
+            time: "yesterday",
+            snapshots: snapshots.to_vec(),
+            still_there: BTreeSet::new(),
+        };
         let (mut now, mut findings) = (serde_json::from_value(now).unwrap(), Findings::default());
         earlier.add_lost_stacks(&mut now, except, &mut findings);
         earlier.add_unmounted_places(&mut now, &Mounts::of([("ext4", disk)]), &mut findings);

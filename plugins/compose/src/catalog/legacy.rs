@@ -95,7 +95,7 @@ pub(crate) fn add_stack(catalog: &mut Catalog, listed: &Listed, snapshot: &str, 
     let files = listed.files.iter().map(|file| join(&listed.path, file)).collect();
     catalog.stacks.push(Stack {
         name: name.clone(),
-        project: Some(Project { name: name.clone(), folder: listed.path.clone(), files, env_files: Vec::new() }),
+        project: Some(Project { name: name.clone(), folder: listed.path.clone(), files, ..Project::default() }),
         is_as_its_files: true,
         unset: listed.unset.clone(),
         containers: listed.services.iter().map(container).collect(),

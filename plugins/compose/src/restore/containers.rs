@@ -6,6 +6,7 @@ use runbook_sdk::prelude::*;
 
 use super::Restore;
 use super::notes::NEW;
+use super::objects::members;
 use super::order::{Unit, waves};
 use crate::catalog::{Container, Endpoint, Stack};
 use crate::health::{self, Health, is_awaited, poll};
@@ -43,6 +44,9 @@ impl<'a> Restore<'a> {
                 }
             }
         }
+    }
+
+    fn forget_places_of_dropped_containers(&mut self) {
         let is_dropped = |path: &str| {
             let owner = self.catalog.volume_of(path).and_then(|volume| volume.anonymous.as_ref());
             owner.is_some_and(|(container, _)| self.dropped.contains(container.as_str()))
@@ -80,6 +84,33 @@ impl<'a> Restore<'a> {
         now.status == "exited" && now.exit_code == 0 && is_awaited(now, &project)
     }
 
+    /// Drops the missing containers whose services have been removed from a stack's files since the backup.
+    pub(super) fn drop_removed_services(&mut self) -> Result<()> {
+        let is_due =
+            |it: &&'a Stack| self.edited.contains(it.name.as_str()) && !self.containers_to_create(it).is_empty();
+        let due: Vec<_> =
+            self.catalog.stacks.iter().filter(is_due).filter_map(|it| Some((it, it.project.as_ref()?))).collect();
+        let jobs: Vec<Job> = due.iter().map(|(_, project)| project.config_job(true)).collect();
+        for ((stack, _), ended) in due.into_iter().zip(self.site.look(Kit::Docker, &jobs)?) {
+            let Ok(config) = Config::read(ended) else { continue };
+            for container in self.containers_to_create(stack).into_iter().filter(|it| !config.has(&it.service)) {
+                self.dropped.insert(&container.name);
+                let (name, service) = (&stack.name, &container.service);
+                warn!(
+                    "the files of {name} no longer have {service}. Start what replaces it with `docker compose up -d`"
+                );
+            }
+        }
+        self.forget_places_of_dropped_containers();
+        Ok(())
+    }
+
+    /// True if a stack's settings would give a container an anonymous volume that still exists.
+    fn has_old_anonymous_volume(&self, stack: &Stack) -> bool {
+        let own = self.catalog.volumes.iter().filter(|volume| volume.stacks.contains(&stack.name));
+        own.filter(|volume| volume.is_in_settings).any(|volume| self.docker.volume(&volume.name).is_some())
+    }
+
     /// Checks that Compose can read the files of each stack that needs it, with all their variables.
     pub(super) fn check_compose_files(&mut self) -> Result<()> {
         let is_due = |stack: &&'a Stack| {
@@ -97,11 +128,11 @@ impl<'a> Restore<'a> {
             });
             let (name, missing) = (&stack.name, self.containers_to_create(stack));
             let can_do_without = missing.is_empty()
-                || !self.edited.contains(name.as_str()) && missing.iter().all(|it| it.settings.is_some());
+                || !self.edited.contains(name.as_str())
+                    && missing.iter().all(|it| it.settings.is_some())
+                    && !self.has_old_anonymous_volume(stack);
             match config {
                 Ok(config) => {
-                    self.dropped
-                        .extend(missing.iter().filter(|it| !config.has(&it.service)).map(|it| it.name.as_str()));
                     if !config.unset.is_empty() && !missing.is_empty() {
                         warn!(
                             "{name} starts without values for {}, as Compose said when it was saved",
@@ -287,16 +318,13 @@ impl<'a> Restore<'a> {
             host_changes["NetworkMode"] = json!(first.network);
         }
 
-        let members = |object: Value| {
-            object.to_string().strip_prefix('{').and_then(|it| it.strip_suffix('}')).unwrap_or_default().to_owned()
-        };
         let settings = container.settings.as_ref().and_then(|settings| self.staging.get(settings)).unwrap_or_default();
         job = job
             .then("create_container")
             .arg(&container.name)
             .arg(settings)
-            .arg(members(changes))
-            .arg(members(host_changes));
+            .arg(members(&changes))
+            .arg(members(&host_changes));
         for endpoint in container.networks.iter().skip(1) {
             let addresses =
                 [("ip", &endpoint.ipv4), ("ip6", &endpoint.ipv6)].into_iter().filter(|(_, it)| !it.is_empty());

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use runbook_sdk::prelude::*;
 
 use super::Restore;
-use super::notes::{DONE, NEW, Notes, database_key, server_key};
+use super::notes::{DONE, FILE, NEW, Notes, database_key, server_key};
 use crate::catalog::{Container, Database, Server, Stack};
 use crate::databases::{Answer, Engine};
 use crate::docker;
 use crate::files::Contents;
 use crate::health::poll;
-use crate::jobs::{Ended, Job, Kit};
+use crate::jobs::{Ended, Job, Kit, NOTES};
 use crate::words::list;
 
 /// What a server needs.
@@ -75,31 +75,17 @@ impl<'a> Restore<'a> {
             let has_data = paths.iter().any(|it| with_data.contains(it))
                 || now.is_some_and(|it| it.is_running() || paths.is_empty() && it.status != "created");
             let is_unfinished = self.notes.is(&server_key(&server.container), NEW);
-            let is_client = |it: &&Container| {
-                !it.has_database
-                    && !stack.servers.iter().any(|server| server.runs_in(it))
-                    && !self.provides_for_a_server(it)
-            };
-            // Those that a server depends on start with it.
-            let is_first = |it: &Container| {
-                stack.containers.iter().any(|server| server.has_database && server.after.contains(&it.name))
-            };
-            let client = stack
-                .containers
-                .iter()
-                .filter(is_client)
-                .filter(|it| !is_first(it))
-                .filter_map(|it| self.container_now(stack, it))
-                .find(|it| it.is_running());
-            let is_in_use = is_unfinished && has_data && client.is_some();
-            if let Some(client) = client.filter(|_| is_in_use && server.engine != Engine::Redis) {
+            let doubt = if is_unfinished && has_data { self.sign_of_use(stack, server) } else { None };
+            if let Some(sign) = doubt.as_ref().filter(|_| server.engine != Engine::Redis) {
                 let problem = format!(
-                    "the dumps of {} were never loaded, and {} is using it. Stop that and resume: what it has written is then replaced",
-                    server.container, client.name
+                    "the dumps of {} were never loaded, but it may have data by now: {sign}. To load them, stop its stack \
+                     and move its files away. To keep it as it is, remove {NOTES}/{FILE}",
+                    server.container
                 );
                 self.block([&stack.name], problem);
                 continue;
             }
+            let is_in_use = doubt.is_some();
             let is_new = !has_data || is_unfinished && !is_in_use;
             if !is_new {
                 self.kept_server_files.extend(paths);
@@ -109,6 +95,28 @@ impl<'a> Restore<'a> {
         }
         self.ask(&mut loads, |load| !load.is_new)?;
         Ok(loads)
+    }
+
+    /// Returns a reason to believe that somebody has used a server since a restore left it unfinished.
+    fn sign_of_use(&self, stack: &Stack, server: &Server) -> Option<String> {
+        if self.notes.is_stale(&server_key(&server.container)) {
+            return Some("that was more than a day ago".to_owned());
+        }
+        let own = stack.containers.iter().find(|container| server.runs_in(container));
+        let is_up = self.server_now(stack, server).is_some_and(docker::Container::is_running);
+        let networks: Vec<&String> =
+            own.iter().flat_map(|it| &it.networks).map(|it| &it.network).filter(|it| *it != "none").collect();
+        let is_client = |(other, it): &(&Stack, &Container)| {
+            // The servers, and what they depend on, start before the load.
+            let is_first = other.servers.iter().any(|server| server.runs_in(it))
+                || other.containers.iter().any(|server| server.has_database && server.after.contains(&it.name))
+                || self.provides_for_a_server(it);
+            !is_first
+                && (other.name == stack.name || is_up && it.networks.iter().any(|it| networks.contains(&&it.network)))
+        };
+        let mut clients =
+            self.catalog.containers().filter(is_client).filter_map(|(stack, it)| self.container_now(stack, it));
+        clients.find(|client| client.is_running()).map(|client| format!("{} is running", client.name))
     }
 
     /// Asks the running servers that haven't answered yet, and returns why the others don't, by container.
@@ -140,7 +148,9 @@ impl<'a> Restore<'a> {
             }
             // An old backup doesn't say whether a dump has tables.
             let is_as_loaded = database.dump.bytes == 0 && self.notes.is_done_with(&key, &now.id);
-            count.is_none() || self.notes.is(&key, NEW) || count == Some(0) && database.count > 0 && !is_as_loaded
+            count.is_none()
+                || self.notes.is(&key, NEW) && !self.notes.is_stale(&key)
+                || count == Some(0) && database.count > 0 && !is_as_loaded
         };
         server.databases.iter().filter(is_lacking).collect()
     }

@@ -61,6 +61,9 @@ impl<'a> Restore<'a> {
         self.found =
             files.iter().filter(|(_, file)| file.kind == FileKind::Folder).map(|(path, _)| path.clone()).collect();
         for (place, path) in &located {
+            if path.is_none() || self.is_in_new_volume(place) {
+                self.in_new_volumes.insert(&place.path);
+            }
             let verdict = match path {
                 None => Verdict::Restore,
                 Some(path) if self.notes.is(path, MOVING) || self.is_in_new_volume(place) => Verdict::Restore,
@@ -99,7 +102,9 @@ impl<'a> Restore<'a> {
         let Some((container, _)) = &volume.anonymous else { return false };
         let saved = self.catalog.containers().find(|(_, it)| it.name == *container);
         let now = saved.and_then(|(stack, saved)| self.container_now(stack, saved));
-        self.notes.is(&volume_key(&volume.name), NEW) && now.is_some_and(|it| it.status == "created")
+        self.notes.is(&volume_key(&volume.name), NEW)
+            && !self.is_reattached(volume)
+            && now.is_some_and(|it| it.status == "created")
     }
 
     /// Returns the paths that don't count as the data of a folder around them, each with its pattern for `find`.

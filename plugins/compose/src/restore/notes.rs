@@ -8,6 +8,7 @@ use runbook_sdk::prelude::*;
 
 use crate::files::File;
 use crate::jobs::{Ended, Job};
+use crate::repository::seconds_now;
 
 /// The name of the file in the folder of notes.
 pub(crate) const FILE: &str = "restores";
@@ -42,6 +43,12 @@ impl Notes {
 
     pub(super) fn is(&self, key: &str, state: &str) -> bool {
         self.0.get(key).is_some_and(|(noted, _)| noted == state)
+    }
+
+    /// True if a key has been new for more than a day. By then, somebody may have filled it by hand.
+    pub(super) fn is_stale(&self, key: &str) -> bool {
+        let noted = self.0.get(key).filter(|(state, _)| state == NEW).and_then(|(_, time)| time.parse().ok());
+        noted.is_some_and(|noted| seconds_now().saturating_sub(noted) > 86400)
     }
 
     pub(super) fn is_done_with(&self, key: &str, stamp: &str) -> bool {

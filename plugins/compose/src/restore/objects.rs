@@ -1,5 +1,6 @@
 //! Creates the missing volumes and networks, before any container needs them.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use runbook_sdk::prelude::*;
@@ -68,7 +69,14 @@ impl<'a> Restore<'a> {
         let stands_in = self.trial.is_some() && volume.is_foreign;
         let options = volume.options.as_ref().filter(|_| !stands_in).and_then(|options| self.staging.get(options));
         let arguments = volume.arguments.iter().flatten().filter(|it| !stands_in || it.starts_with("--label="));
-        Job::new("create_volume").arg(options.unwrap_or("/dev/null")).args(arguments).arg("--").arg(&volume.name)
+        let Some(options) = options else {
+            return Job::new("create_volume").args(arguments).arg("--").arg(&volume.name);
+        };
+        // Options may have a password, so they don't go on a command line.
+        let labels = arguments.clone().filter_map(|it| it.strip_prefix("--label=")?.split_once('='));
+        let driver = arguments.clone().find_map(|argument| argument.strip_prefix("--driver="));
+        let request = json!({ "Name": volume.name, "Driver": driver, "Labels": BTreeMap::from_iter(labels) });
+        Job::new("create_volume_with_options").arg(options).arg(members(&request))
     }
 
     fn network_job(&self, network: &Network) -> Job {
@@ -80,6 +88,11 @@ impl<'a> Restore<'a> {
         }
         Job::new("create_network").arg(&network.name).args(network_arguments(network, rival.is_none()))
     }
+}
+
+/// Returns a JSON object without its braces.
+pub(super) fn members(object: &Value) -> String {
+    object.to_string().strip_prefix('{').and_then(|it| it.strip_suffix('}')).unwrap_or_default().to_owned()
 }
 
 fn network_arguments(network: &Network, with_subnets: bool) -> Vec<String> {

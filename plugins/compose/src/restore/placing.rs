@@ -9,6 +9,7 @@ use super::loading::Load;
 use super::needs::patterns_in;
 use super::notes::{DONE, MOVING, volume_key};
 use crate::catalog::{Place, PlaceKind};
+use crate::docker::Volume;
 use crate::files;
 use crate::jobs::{Job, Kit};
 use crate::paths::{is_below, is_in, join, outermost, rebase};
@@ -66,14 +67,9 @@ impl<'a> Restore<'a> {
         self.refresh()
     }
 
-    fn is_anonymous(&self, place: &Place) -> bool {
-        self.catalog.volume_of(&place.path).is_some_and(|volume| volume.anonymous.is_some())
-    }
-
     /// True if the place is in an anonymous volume that is made with its container.
     fn comes_with_its_container(&self, place: &Place) -> bool {
-        let root = self.catalog.volume_of(&place.path).and_then(|volume| self.catalog.place(&volume.path));
-        self.is_anonymous(place) && root.is_some_and(|root| self.missing.iter().any(|it| it.path == root.path))
+        self.in_new_volumes.contains(place.path.as_str())
     }
 
     /// Puts the missing places where they belong, except for new anonymous volumes.
@@ -96,26 +92,29 @@ impl<'a> Restore<'a> {
         names.into_iter().collect()
     }
 
-    /// Fills the anonymous volumes that Docker has made for new containers. `before` are the names of all volumes from
-    /// before this step.
-    pub(super) fn fill_anonymous_volumes(&mut self, before: &BTreeSet<String>) -> Result<()> {
-        let mut places = Vec::new();
-        let due: Vec<&Place> = self.missing.iter().copied().filter(|it| self.comes_with_its_container(it)).collect();
-        for place in due {
+    /// Fills the anonymous volumes that Docker has made for new containers. `used` are the folders of the volumes that
+    /// may have data.
+    pub(super) fn fill_anonymous_volumes(&mut self, used: &BTreeSet<String>) -> Result<()> {
+        let (mut places, mut kept) = (Vec::new(), Vec::new());
+        for place in self.missing.iter().copied().filter(|place| self.comes_with_its_container(place)) {
             let Some(volume) = self.catalog.volume_of(&place.path) else { continue };
             let mounted = self.destination(&volume.path);
-            // A container gets an old volume back if its settings name it. That has data, which stay.
-            let is_old = before.contains(&volume.name)
-                && self.docker.volume(&volume.name).map(|it| it.data()) == mounted.as_deref();
             let is_new =
-                self.docker.volumes.iter().any(|it| it.is_anonymous() && Some(it.data()) == mounted.as_deref());
-            if self.is_plan || is_new && !is_old {
+                |it: &Volume| it.is_anonymous() && Some(it.data()) == mounted.as_deref() && !used.contains(it.data());
+            if self.is_plan || self.docker.volumes.iter().any(is_new) {
                 places.push(place);
             } else if mounted.is_some() && place.path == volume.path {
-                self.kept.push(self.catalog.describe(&place.path));
+                kept.push(self.catalog.describe(&place.path));
             }
         }
+        self.kept.append(&mut kept);
         self.put(&places, true)
+    }
+
+    /// Returns the folders of all volumes, except those that an earlier attempt has made and not filled.
+    pub(super) fn used_volumes(&self) -> BTreeSet<String> {
+        let unused: Vec<String> = self.in_new_volumes.iter().filter_map(|path| self.destination(path)).collect();
+        self.docker.volumes.iter().map(|volume| volume.data().to_owned()).filter(|it| !unused.contains(it)).collect()
     }
 
     fn put(&mut self, places: &[&'a Place], is_new_volume: bool) -> Result<()> {

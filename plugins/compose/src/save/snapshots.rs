@@ -5,7 +5,7 @@ use runbook_sdk::prelude::*;
 use crate::catalog::{Catalog, PlaceKind, data_folder};
 use crate::files;
 use crate::jobs::{Ended, Job, Kit, Site};
-use crate::paths::{Skip, exclusions, is_in, outermost};
+use crate::paths::{Skip, exclusions, is_in, literal, outermost};
 use crate::repository::{INCOMPLETE_TAG, PART_TAG, Repository, Snapshots, TAGS, restic_error};
 use crate::survey::{Hold, Picture};
 use crate::words::{list, size};
@@ -127,17 +127,22 @@ impl Maker<'_> {
         for place in &picture.catalog.places {
             if place.kind == PlaceKind::Sqlite && place.stored.snapshot.is_empty() {
                 skips.extend(["", "-wal", "-shm", "-journal"].map(|end| Skip::Entry(format!("{}{end}", place.path))));
-            } else if place.kind == PlaceKind::Folder && !place.stored.snapshot.is_empty() {
+            } else if !place.stored.snapshot.is_empty()
+                && picture.holds.values().any(|it| it.folders.contains(&place.path))
+            {
                 skips.push(Skip::Contents(place.path.clone()));
             }
         }
         let patterns = exclusions(&skips, paths).into_iter().chain(picture.patterns.iter().cloned());
-        let patterns = patterns.chain([".runbook-restore".to_owned()]);
+        // No pattern of the user's may hit the dumps and the catalog.
+        let own = format!("!{}", literal(&data_folder(&self.repository.key.name)));
+        let patterns = patterns.chain([".runbook-restore".to_owned(), own]);
         // restic would only take the last snapshot with the same paths, and otherwise read all files again.
         let parent = self.all.0.iter().rfind(|it| it.host == name && tags.iter().all(|tag| it.has_tag(tag)));
         Job::new("back_up")
             .arg(format!("--host={name}"))
             .args(tags.iter().map(|tag| format!("--tag={tag}")))
+            .args((tags == TAGS && !picture.problems.is_empty()).then(|| format!("--tag={INCOMPLETE_TAG}")))
             .args(parent.map(|parent| format!("--parent={}", parent.id)))
             .args(patterns.map(|pattern| format!("--exclude={pattern}")))
             .args(outermost(paths.iter().copied()))

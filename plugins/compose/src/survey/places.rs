@@ -37,6 +37,7 @@ impl Survey<'_> {
         let mounted: BTreeSet<String> = self.wanted.keys().map(|path| real[path].clone()).collect();
         self.add_links(&real, &mut wanted)?;
         wanted.retain(|path, stacks| self.is_saved(path, stacks, mounted.contains(path)));
+        self.skip_excepted_databases(&real, &wanted);
         self.add_inner_mounts(&mut wanted);
 
         let files = files::describe(self.site, &Vec::from_iter(wanted.keys()))?;
@@ -89,7 +90,9 @@ impl Survey<'_> {
             }
             let anonymous =
                 owner.filter(|_| volume.is_anonymous()).map(|(it, mount)| (it.name.clone(), mount.destination.clone()));
-            let saved = catalog::Volume { anonymous, stacks, ..self.record_volume(volume) };
+            let names_it = |source: &String| source.split(':').next() == Some(&volume.name);
+            let is_in_settings = anonymous.is_some() && owner.is_some_and(|(it, _)| it.sources.iter().any(names_it));
+            let saved = catalog::Volume { anonymous, is_in_settings, stacks, ..self.record_volume(volume) };
             self.picture.catalog.volumes.push(saved);
         }
         if unused > 0 {
@@ -140,7 +143,9 @@ impl Survey<'_> {
             self.leave_out(what, format!("on another machine: {share}"), stacks).is_needed = true;
             return false;
         }
-        if is_mounted && (is_system(path) || is_dockers) {
+        let mut projects = self.picture.catalog.stacks.iter().filter_map(|stack| stack.project.as_ref());
+        let is_missed = is_mounted || projects.any(|project| project.files.iter().any(|file| file == path));
+        if is_missed && (is_system(path) || is_dockers) {
             self.leave_out(path, SYSTEM, stacks);
         }
         !is_system(path) && !is_dockers
@@ -148,7 +153,7 @@ impl Survey<'_> {
 
     /// Returns the real path of each path in question, and puts the real ones into the catalog.
     fn resolve_all(&mut self) -> Result<BTreeMap<String, String>> {
-        let Survey { wanted, defining, wishes, picture, docker, mounts, .. } = self;
+        let Survey { wanted, defining, excepted, wishes, picture, docker, mounts, .. } = self;
         let excluded = wishes.exclude.iter().filter_map(|entry| excluded_path(entry));
         let own = wishes.repository.into_iter().chain([docker.root.as_str()]);
         let mut all: BTreeSet<String> = excluded.chain(own).map(str::to_owned).collect();
@@ -157,7 +162,7 @@ impl Survey<'_> {
         let servers = picture.catalog.stacks.iter_mut().flat_map(|stack| &mut stack.servers);
         let mut named: Vec<&mut String> = servers.flat_map(|it| it.folders.iter_mut().chain(&mut it.entries)).collect();
         named.extend(picture.catalog.volumes.iter_mut().map(|volume| &mut volume.path).filter(|path| !path.is_empty()));
-        named.extend(picture.skips.iter_mut().map(|(Skip::Entry(path) | Skip::Contents(path))| path));
+        all.extend(excepted.iter().cloned());
         all.extend(named.iter().map(|path| (**path).clone()));
         all.extend(picture.holds.values().flat_map(|hold| &hold.folders).cloned());
 
@@ -202,6 +207,16 @@ impl Survey<'_> {
         picture.skips.extend(wishes.repository.map(|folder| Skip::Entry(real[folder].clone())));
         picture.skips.push(Skip::Entry(NOTES.to_owned()));
         excluded
+    }
+
+    /// Leaves out the folders of databases in excepted stacks, where another stack mounts a folder above them.
+    fn skip_excepted_databases(&mut self, real: &BTreeMap<String, String>, wanted: &BTreeMap<String, Stacks>) {
+        for folder in self.excepted.clone().iter().map(|folder| &real[folder]) {
+            if wanted.keys().any(|it| is_below(folder, it)) && !wanted.keys().any(|it| is_in(it, folder)) {
+                self.picture.skips.push(Skip::Contents(folder.clone()));
+                self.leave_out(folder, "a database in `except` writes to it", &Stacks::new());
+            }
+        }
     }
 
     /// Adds the symbolic links on the way to the wanted paths.

@@ -10,7 +10,7 @@ use crate::databases::{Answer, Engine, SERVER_PROGRAMS, has_other_database};
 use crate::docker::Container;
 use crate::health::poll;
 use crate::jobs::{Job, Kit};
-use crate::paths::{Skip, is_system, join};
+use crate::paths::{is_system, join};
 
 /// How long a server that is just starting may take to answer.
 const PATIENCE: Period = Period::seconds(20);
@@ -35,7 +35,7 @@ impl Survey<'_> {
             let Some(stack) = self.stack_of.get(name).cloned() else {
                 // Another stack may mount a folder above its files.
                 if has_database && self.wishes.only.is_none() {
-                    self.picture.skips.extend(self.written_by(container).into_iter().map(Skip::Contents));
+                    self.excepted.extend(self.written_by(container));
                 }
                 continue;
             };

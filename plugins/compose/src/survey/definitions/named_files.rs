@@ -109,7 +109,7 @@ fn paths_in(line: &str) -> Vec<(Role, String)> {
         let piece =
             if closes_a_map { piece.trim_end().trim_end_matches([']', ' ']).trim_end_matches('}') } else { piece };
         let piece = piece.trim_end_matches([']', ' ']).trim_matches(['"', '\'']);
-        (!piece.is_empty() && !piece.contains("://")).then(|| (role, piece.to_owned()))
+        (!piece.is_empty()).then(|| (role, piece.to_owned()))
     };
     yaml.split(" #").next().unwrap_or_default().split(',').filter_map(path).collect()
 }
@@ -143,6 +143,7 @@ services:
       required: false
     build: three
     command: geheim
+  four: { build: "https://geheim@git.home/four.git" }
 "#;
 
     #[test]
