@@ -82,5 +82,5 @@ fn a_backup_is_proven_next_to_the_live_stacks() {
 
     Form::plain("sick").set_up(&docker);
     house.exec("compose-save", &[]).ok();
-    prove(&house, &docker, &["only=[\"sick\"]"]).code(1).stderr_has("sick").stderr_has("health");
+    prove(&house, &docker, &["only=[\"sick\"]", "wait=5s"]).code(1).stderr_has("sick").stderr_has("health");
 }

@@ -54,16 +54,19 @@ look_has_files() {
   [ "$contents" != files ] || printf '%s\n' "$1"
 }
 
-# look_inside FOLDER PATTERN...: prints the numbers of files, folders and bytes, and then the SQLite databases.
+# look_inside FOLDER PATTERN...: prints the numbers of files, folders and bytes, and then the SQLite databases. Those
+# are known by their names, or by their logs.
 look_inside() {
-  find_in "$@" -- \( -name '*-wal' -o -name '*-shm' -o -name '*-journal' \) -type f -o -printf '%y %b %n\n' \
-    -type f -size +0 \( -name '*.db' -o -name '*.db3' -o -name '*.sqlite*' \) -fprint0 "$scratch" 2> /dev/null |
-    awk '
+  find_in "$@" -- -printf '%y %b %n\n' -type f \( -name '*.db' -o -name '*.db3' -o -name '*.sqlite*' -o -name '*-wal' \) \
+    -fprint0 "$scratch" 2> /dev/null | awk '
       $1 == "d" { folders++; next }
       { files++; bytes += 512 * $2 / $3 }
       END { printf "%d %d %.0f\n", files, folders, bytes }'
-  xargs -0r sh -c 'for file; do [ "$(head -c 15 "$file")" != "SQLite format 3" ] || printf "%s\0" "$file"; done' sh \
-    < "$scratch" 2> /dev/null | tr '\n\0' '\t\n'
+  # shellcheck disable=SC2016 # The inner shell expands them.
+  xargs -0r sh -c 'for file; do
+    file=${file%-wal}
+    [ ! -f "$file" ] || [ -L "$file" ] || [ "$(head -c 15 "$file")" != "SQLite format 3" ] || printf "%s\0" "$file"
+  done' sh < "$scratch" 2> /dev/null | tr '\n\0' '\t\n'
 }
 
 look_is_sqlite() { [ "$(head -c 15 "$1" | tr -d '\0')" = "SQLite format 3" ]; }

@@ -165,7 +165,7 @@ impl<'a> Restore<'a> {
             return Ok(());
         }
         let keys: Vec<String> = servers.iter().map(|server| server_key(&server.container)).collect();
-        let summary = format!("note that {} begin without data", list(servers.iter().map(|it| &it.container)));
+        let summary = format!("note the servers without data: {}", list(servers.iter().map(|it| &it.container)));
         let mut batch = self.site.change(summary, Kit::Docker, &[Self::note(NEW, &keys)])?;
         let paths: Vec<String> =
             servers.iter().flat_map(|server| server.files()).filter_map(|it| self.destination(it)).collect();

@@ -109,7 +109,7 @@ impl<'a> Restore<'a> {
 
     /// Returns the paths that don't count as the data of a folder around them, each with its pattern for `find`.
     pub(super) fn not_own_data(&self) -> Vec<(String, String)> {
-        let places = self.catalog.places.iter().map(|place| &place.path);
+        let places = self.catalog.places.iter().filter(|it| it.kind != PlaceKind::Sqlite).map(|place| &place.path);
         let needed = self.catalog.left_out.iter().filter(|it| it.is_needed).map(|it| &it.what);
         let entries = self.catalog.all_servers().flat_map(|server| &server.entries);
         let whole = places.chain(needed).chain(entries).filter_map(|path| self.destination(path));

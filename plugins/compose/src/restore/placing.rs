@@ -11,7 +11,7 @@ use super::notes::{DONE, MOVING, volume_key};
 use crate::catalog::{Place, PlaceKind};
 use crate::docker::Volume;
 use crate::files;
-use crate::jobs::{Job, Kit};
+use crate::jobs::{Job, Kit, NOTES};
 use crate::paths::{is_below, is_in, join, outermost, rebase};
 use crate::repository::seconds_now;
 use crate::words::list;
@@ -204,7 +204,11 @@ impl<'a> Restore<'a> {
         let time = run::baseline("began", &seconds_now()).unwrap_or_default();
         // Inner places come first, since they may be on other disks.
         for path in BTreeSet::from_iter(paths.iter().copied()).into_iter().rev() {
-            let aside = join(self.mounts.point_of(path), &format!(".runbook-undone-{time}"));
+            let disk = self.mounts.point_of(path);
+            let aside = match disk == self.mounts.point_of(NOTES) {
+                true => format!("{NOTES}/undone-{time}"),
+                false => join(disk, &format!(".runbook-undone-{time}")),
+            };
             let stays = path.ends_with("/_data") || self.found.contains(path);
             let kept = staying.iter().filter(|kept| is_below(kept, path));
             undo = undo

@@ -1,5 +1,7 @@
 //! Looks into the places: how much is in them, and which SQLite databases have to be dumped.
 
+use std::collections::BTreeSet;
+
 use runbook_sdk::prelude::*;
 
 use super::Survey;
@@ -45,10 +47,10 @@ impl Survey<'_> {
             };
             let found =
                 lines.into_iter().skip(1).filter(|file| is_below(file, &folder.path) && self.is_in_use(file, folder));
-            let found: Vec<String> = found.collect();
+            let found: BTreeSet<String> = found.collect();
             for place in self.picture.catalog.places.iter_mut().filter(|place| place.path == folder.path) {
                 place.stored.bytes = bytes;
-                place.contents = match (files > found.len() as u64, subfolders > 0) {
+                place.contents = match (files > 0, subfolders > 0) {
                     (true, _) => Contents::Files,
                     (false, true) => Contents::Folders,
                     (false, false) => Contents::Empty,
