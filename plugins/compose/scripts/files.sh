@@ -103,6 +103,17 @@ append_note() {
   sync "$notes/$name"
 }
 
+# note_state STATE KEY...: notes the state of each key, with the time.
+note_state() {
+  stamped="$1 $(date +%s)"
+  shift
+  for key; do
+    shift
+    set -- "$@" "$stamped $key"
+  done
+  append_note restores "$@"
+}
+
 # note_restored SNAPSHOT PATH...: notes how these places are now, to tell later whether they have been emptied.
 note_restored() {
   snapshot=$1

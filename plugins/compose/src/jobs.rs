@@ -177,6 +177,11 @@ impl<'a> Site<'a> {
         Ok((Self { reads, ..Self::new(machine) }, is_outdated))
     }
 
+    /// Tells a plan that the rest of the step depends on the outcome of planned changes that alter `facets`.
+    pub(crate) fn depends_on(&self, facets: impl IntoIterator<Item = String>) -> Result<()> {
+        self.machine.cmd(["false"]).reads(facets).observe().if_known().map(drop)
+    }
+
     /// Returns the same site, with jobs running one after the other.
     pub(crate) fn in_order(&self) -> Self {
         Self { width: 1, ..self.clone() }
@@ -267,8 +272,7 @@ impl<'a> Batch<'a> {
     /// Gives it a guard that never holds. So if it breaks off, it runs again, and nobody is asked.
     pub(crate) fn again_after_a_crash(self) -> Self {
         // A plan takes a guard for met once it has seen it, so each change needs one of its own.
-        let time = run::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default().as_millis();
-        let never = self.site.machine.cmd(["false".to_owned(), self.summary.clone(), time.to_string()]);
+        let never = self.site.machine.cmd(["false", &self.summary]);
         self.with(|change| change.done_when(never.reads(["elsewhere"])))
     }
 

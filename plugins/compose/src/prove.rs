@@ -52,11 +52,12 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
     let folder = join(&wanted.scratch, "runbook-sandbox");
     let call = |function: &str| Job::new("use_enter_script").arg(ENTER).then(function).arg(&folder);
     let facet = [format!("path:{folder}")];
-    let remove = host.change("remove the sandbox", Kit::Sandbox, &[call("remove_sandbox")])?;
-    remove.with(|change| change.repeats().alters(&facet).at_step_end()).run()?;
+    let remove = || host.change("remove the sandbox", Kit::Sandbox, &[call("remove_sandbox")]);
+    remove()?.with(|change| change.repeats().alters(&facet).at_step_end()).run()?;
     let summary = format!("start a sandbox in {folder} for {} of {}", catalog.summary(), backup.said());
     let start = host.change(summary, Kit::Sandbox, &[call("start_sandbox").args(sandbox_options(&catalog))])?;
     if !start.with(|change| change.repeats().alters(&facet)).run_all()? {
+        host.depends_on(facet)?;
         return repository.receipt_to_come().map(|()| Proven::default());
     }
 
@@ -64,6 +65,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
     let mut restore = Restore::new(&host, &repository, &backup, &catalog, &wanted.choice, Some(trial))?;
     restore.run()?;
     restore.conclude()?;
+    // `resume` repeats the looks after the last change, and by then the sandbox may be gone.
+    remove()?.with(|change| change.repeats().alters(&facet)).run_all()?;
 
     let runs = catalog.stacks.iter().filter(|stack| stack.containers.iter().any(|container| container.runs));
     let runs = runs.filter(|stack| !stack.containers.iter().any(|container| container.was_unwell));

@@ -25,7 +25,7 @@ use crate::docker::{self, Docker};
 use crate::files::Mounts;
 use crate::jobs::{Batch, Ended, Job, Kit, Site};
 use crate::paths::rebase;
-use crate::repository::{INCOMPLETE_TAG, Repository, Snapshot, seconds_now, wanted_with_key};
+use crate::repository::{INCOMPLETE_TAG, Repository, Snapshot, wanted_with_key};
 use crate::survey::left_out_lines;
 use crate::words::list;
 
@@ -344,6 +344,7 @@ impl<'a> Restore<'a> {
 
     /// Returns a job that adds a line for each key to the notes.
     fn note(state: &str, keys: impl IntoIterator<Item = impl AsRef<str>>) -> Job {
-        Notes::set(state, &run::baseline("began", &seconds_now()).unwrap_or_default().to_string(), keys)
+        let mut keys = keys.into_iter().peekable();
+        if keys.peek().is_none() { Job::default() } else { Job::new("note_state").arg(state).args(keys) }
     }
 }

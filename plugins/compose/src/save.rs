@@ -163,7 +163,9 @@ fn dump(
     let sqlite = files.map(|file| Job::new("dump_sqlite").arg(&file.path).arg(&file.stored.path));
     let jobs: Vec<Job> = catalog.servers().map(dump_job).chain(sqlite).collect();
     let change = host.change(format!("dump {}", list(&names)), Kit::Databases, &jobs)?;
-    let Some(results) = change.with(|it| it.repeats().alters([format!("path:{folder}")])).run()? else { return Ok(()) };
+    let Some(results) = change.with(|it| it.repeats().alters([format!("path:{folder}")])).run()? else {
+        return host.depends_on([format!("path:{folder}")]);
+    };
 
     let mut results = results.into_iter();
     for stack in &mut catalog.stacks {

@@ -81,6 +81,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         // As `backup` calls them.
         alters: wanted.databases.iter().map(|url| format!("database:{url}")).collect(),
     })?;
+    if containers.is_empty() {
+        site.depends_on([stack.facet()])?;
+    }
     for service in noted.union(&empty) {
         clear(&site, &wanted, service, containers.iter().find(|container| container.service == *service))?;
     }

@@ -179,6 +179,9 @@ impl<'a> Restore<'a> {
     }
 
     pub(super) fn load_databases(&mut self, loads: &mut Vec<Load<'a>>) -> Result<()> {
+        if self.is_plan {
+            self.site.depends_on(self.facets(&self.catalog.stacks))?;
+        }
         let providers: BTreeSet<&String> = self
             .catalog
             .containers()

@@ -13,7 +13,6 @@ use crate::docker::Volume;
 use crate::files;
 use crate::jobs::{Job, Kit, NOTES};
 use crate::paths::{is_below, is_in, join, outermost, rebase};
-use crate::repository::seconds_now;
 use crate::words::list;
 
 impl<'a> Restore<'a> {
@@ -201,13 +200,13 @@ impl<'a> Restore<'a> {
         let foreign = self.not_own_data();
 
         let (mut undo, mut state, mut asides) = (Job::default(), Job::default(), BTreeSet::new());
-        let time = run::baseline("began", &seconds_now()).unwrap_or_default();
+        let id = self.backup.id.get(..8).unwrap_or(&self.backup.id);
         // Inner places come first, since they may be on other disks.
         for path in BTreeSet::from_iter(paths.iter().copied()).into_iter().rev() {
             let disk = self.mounts.point_of(path);
             let aside = match disk == self.mounts.point_of(NOTES) {
-                true => format!("{NOTES}/undone-{time}"),
-                false => join(disk, &format!(".runbook-undone-{time}")),
+                true => format!("{NOTES}/undone-{id}"),
+                false => join(disk, &format!(".runbook-undone-{id}")),
             };
             let stays = path.ends_with("/_data") || self.found.contains(path);
             let kept = staying.iter().filter(|kept| is_below(kept, path));
