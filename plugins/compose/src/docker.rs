@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use runbook_sdk::prelude::*;
 use serde::Deserializer;
 
-use crate::jobs::{Ended, Job};
+use crate::jobs::{Ended, Job, Site};
 use crate::paths::{is_in, rebase};
 
 /// Reads `null`, which Go writes for empty lists and maps, as the default.
@@ -42,6 +42,15 @@ impl Docker {
         let Info { id, root } = info.json()?.pop().context("Docker doesn't describe itself")?;
         ensure!(root.starts_with('/'), "Docker doesn't say where its data are");
         Ok(Self { id, root, containers, images: images.json()?, volumes: volumes.json()?, networks: networks.json()? })
+    }
+
+    /// Looks at its objects again.
+    pub(crate) fn refresh(&mut self, site: &Site<'_>) -> Result<()> {
+        let [_, looks @ ..] = Self::jobs();
+        let [containers, images, volumes, networks] = site.look_at(looks)?;
+        self.containers = Container::read(containers)?;
+        (self.images, self.volumes, self.networks) = (images.json()?, volumes.json()?, networks.json()?);
+        Ok(())
     }
 
     /// Returns a Docker that has just been installed.
@@ -143,6 +152,8 @@ pub(crate) struct Container {
     pub(crate) devices: Vec<Device>,
     #[serde(deserialize_with = "or_default")]
     pub(crate) volumes_from: Vec<String>,
+    /// The sources of the mounts that were asked for, some with `:` and more after them.
+    pub(crate) sources: Vec<String>,
     pub(crate) network_mode: String,
     pub(crate) pid_mode: String,
     pub(crate) ipc_mode: String,

@@ -23,9 +23,9 @@ use self::staging::Staging;
 use crate::catalog::{self, Catalog, Stack};
 use crate::docker::{self, Docker};
 use crate::files::Mounts;
-use crate::jobs::{Batch, Ended, Job, Site};
+use crate::jobs::{Batch, Ended, Job, Kit, Site};
 use crate::paths::rebase;
-use crate::repository::{INCOMPLETE_TAG, Repository, Snapshot, wanted_with_key};
+use crate::repository::{INCOMPLETE_TAG, Repository, Snapshot, seconds_now, wanted_with_key};
 use crate::survey::left_out_lines;
 use crate::words::list;
 
@@ -45,7 +45,7 @@ pub(crate) struct Choice {
     #[input(default = "10m")]
     wait: Period,
     /// How long each container must run without a restart.
-    #[input(default = "5s")]
+    #[input(default = "3s")]
     steady: Period,
 }
 
@@ -90,10 +90,17 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Restored> {
 
 /// Returns the chosen backup, and the chosen part of its catalog.
 pub(crate) fn open(repository: &Repository<'_>, choice: &Choice) -> Result<(Snapshot, Catalog)> {
-    let [snapshots] = repository.site.look_at([Repository::snapshots_job()])?;
-    let snapshots = repository.snapshots(&snapshots)?;
+    // Each start of restic takes most of a second, so with a snapshot's whole id, both run at once.
+    let early = (choice.night.len() == 64).then(|| repository.catalog_job(&choice.night));
+    let jobs: Vec<Job> = [Repository::snapshots_job()].into_iter().chain(early).collect();
+    let mut results = repository.site.look(Kit::Docker, &jobs)?.into_iter();
+    let snapshots = repository.snapshots(&results.next().unwrap_or_default())?;
     let backup = snapshots.choose(&repository.key.name, &choice.night)?;
-    let catalog = repository.catalog(backup, &snapshots)?.only(&choice.only)?;
+    let catalog = match results.next().filter(|ended| backup.has_catalog() && ended.code == 0) {
+        Some(ended) => Catalog::parse(&ended.lines.join("\n"), &backup.id)?,
+        None => repository.catalog(backup, &snapshots)?,
+    };
+    let catalog = catalog.only(&choice.only)?;
     ensure!(
         !catalog.is_empty(),
         "the backup of {} has nothing in it. To take an earlier one, give its `night`",
@@ -127,6 +134,8 @@ pub(crate) struct Restore<'a> {
     staging: Staging,
     /// The places to restore.
     missing: Vec<&'a catalog::Place>,
+    /// The paths of those that are in anonymous volumes which nobody has used yet.
+    in_new_volumes: BTreeSet<&'a str>,
     /// The paths of the places that have data.
     present: BTreeSet<&'a str>,
     /// The stacks of which older data than the backup's, or newer ones, are on the host.
@@ -141,6 +150,8 @@ pub(crate) struct Restore<'a> {
     planned: BTreeSet<&'a str>,
     /// The containers that aren't created, although they are missing.
     dropped: BTreeSet<&'a str>,
+    /// The stacks whose containers Compose creates when it starts them.
+    created_at_start: BTreeSet<&'a str>,
     /// The containers that this restore has stopped, by their saved names.
     stopped: BTreeSet<&'a str>,
 
@@ -186,6 +197,7 @@ impl<'a> Restore<'a> {
             notes: Notes::read(notes)?,
             staging: Staging::default(),
             missing: Vec::new(),
+            in_new_volumes: BTreeSet::new(),
             present: BTreeSet::new(),
             with_own_data: BTreeSet::new(),
             edited: BTreeSet::new(),
@@ -194,6 +206,7 @@ impl<'a> Restore<'a> {
             methods: BTreeMap::new(),
             planned: BTreeSet::new(),
             dropped: BTreeSet::new(),
+            created_at_start: BTreeSet::new(),
             stopped: BTreeSet::new(),
             is_plan: false,
             has_changed: false,
@@ -205,13 +218,13 @@ impl<'a> Restore<'a> {
     }
 
     pub(crate) fn run(&mut self) -> Result<()> {
-        let anonymous = self.docker.volumes.iter().filter(|volume| volume.is_anonymous());
-        let volumes = run::baseline("anonymous volumes", &anonymous.map(|volume| volume.name.clone()).collect())?;
         self.find_missing_places()?;
+        let volumes = self.used_volumes();
         let mut loads = self.find_missing_databases()?;
         self.name_what_is_kept(&loads)?;
         self.check_what_was_left_out()?;
         self.choose_methods();
+        self.drop_removed_services()?;
         let fetches = self.plan_fetch(self.items_to_fetch(&loads))?;
 
         self.fetch_with_images(fetches)?;
@@ -235,13 +248,18 @@ impl<'a> Restore<'a> {
         if self.has_changed {
             let lacking = self.catalog.left_out.iter().filter(|it| !it.is_lost && it.why != catalog::SYSTEM);
             left_out_lines(lacking).iter().for_each(|line| warn!("not in the backup: {line}"));
+            let unwell = list(self.catalog.containers().filter(|(_, it)| it.was_unwell).map(|(_, it)| &it.name));
+            if !unwell.is_empty() {
+                warn!("not checked, since they didn't work when they were saved: {unwell}");
+            }
             for stack in &self.catalog.stacks {
                 stack.as_of.iter().for_each(|time| warn!("{} was gone by that night: it's from {time}", stack.name));
             }
         }
         let mut problems = self.problems.clone();
         if self.backup.has_tag(INCOMPLETE_TAG) {
-            let what = "the backup lacks files that couldn't be read that night. An earlier `night` may have them";
+            let what =
+                "that night's backup failed in part: what couldn't be saved is missing, or from an earlier night";
             if self.trial.is_some() { problems.push(what.to_owned()) } else { warn!("{what}") }
         }
         if self.is_plan {
@@ -269,7 +287,7 @@ impl<'a> Restore<'a> {
     /// Looks at Docker again after a change.
     fn refresh(&mut self) -> Result<()> {
         if !self.is_plan {
-            self.docker = Docker::read(self.site.look_at(Docker::jobs())?)?;
+            self.docker.refresh(&self.site)?;
         }
         Ok(())
     }
@@ -300,6 +318,7 @@ impl<'a> Restore<'a> {
         let Some(volume) = self.catalog.volume_of(path) else { return Some(path.to_owned()) };
         let name = match &volume.anonymous {
             None => &volume.name,
+            Some(_) if self.is_reattached(volume) => &volume.name,
             Some((container, inside)) => {
                 let (stack, saved) = self.catalog.containers().find(|(_, it)| it.name == *container)?;
                 let mount =
@@ -311,8 +330,20 @@ impl<'a> Restore<'a> {
         Some(rebase(path, &volume.path, &self.docker.volume(name).map_or_else(future, |it| it.data().to_owned())))
     }
 
+    /// True if an anonymous volume still exists, and its container has it, or gets it back from its settings.
+    fn is_reattached(&self, volume: &catalog::Volume) -> bool {
+        let owner = volume.anonymous.as_ref().map(|(container, _)| container);
+        let Some((stack, saved)) = self.catalog.containers().find(|(_, it)| Some(&it.name) == owner) else {
+            return false;
+        };
+        match self.container_now(stack, saved) {
+            Some(now) => now.status != "created" && now.mounts.iter().any(|mount| mount.name == volume.name),
+            None => volume.is_in_settings && !stack.is_as_its_files && self.docker.volume(&volume.name).is_some(),
+        }
+    }
+
     /// Returns a job that adds a line for each key to the notes.
     fn note(state: &str, keys: impl IntoIterator<Item = impl AsRef<str>>) -> Job {
-        Notes::set(state, "-", keys)
+        Notes::set(state, &run::baseline("began", &seconds_now()).unwrap_or_default().to_string(), keys)
     }
 }

@@ -6,6 +6,7 @@ use runbook_sdk::prelude::*;
 
 use super::Restore;
 use super::notes::NEW;
+use super::objects::members;
 use super::order::{Unit, waves};
 use crate::catalog::{Container, Endpoint, Stack};
 use crate::health::{self, Health, is_awaited, poll};
@@ -43,6 +44,9 @@ impl<'a> Restore<'a> {
                 }
             }
         }
+    }
+
+    fn forget_places_of_dropped_containers(&mut self) {
         let is_dropped = |path: &str| {
             let owner = self.catalog.volume_of(path).and_then(|volume| volume.anonymous.as_ref());
             owner.is_some_and(|(container, _)| self.dropped.contains(container.as_str()))
@@ -80,6 +84,33 @@ impl<'a> Restore<'a> {
         now.status == "exited" && now.exit_code == 0 && is_awaited(now, &project)
     }
 
+    /// Drops the missing containers whose services have been removed from a stack's files since the backup.
+    pub(super) fn drop_removed_services(&mut self) -> Result<()> {
+        let is_due =
+            |it: &&'a Stack| self.edited.contains(it.name.as_str()) && !self.containers_to_create(it).is_empty();
+        let due: Vec<_> =
+            self.catalog.stacks.iter().filter(is_due).filter_map(|it| Some((it, it.project.as_ref()?))).collect();
+        let jobs: Vec<Job> = due.iter().map(|(_, project)| project.config_job(true)).collect();
+        for ((stack, _), ended) in due.into_iter().zip(self.site.look(Kit::Docker, &jobs)?) {
+            let Ok(config) = Config::read(ended) else { continue };
+            for container in self.containers_to_create(stack).into_iter().filter(|it| !config.has(&it.service)) {
+                self.dropped.insert(&container.name);
+                let (name, service) = (&stack.name, &container.service);
+                warn!(
+                    "the files of {name} no longer have {service}. Start what replaces it with `docker compose up -d`"
+                );
+            }
+        }
+        self.forget_places_of_dropped_containers();
+        Ok(())
+    }
+
+    /// True if a stack's settings would give a container an anonymous volume that still exists.
+    fn has_old_anonymous_volume(&self, stack: &Stack) -> bool {
+        let own = self.catalog.volumes.iter().filter(|volume| volume.stacks.contains(&stack.name));
+        own.filter(|volume| volume.is_in_settings).any(|volume| self.docker.volume(&volume.name).is_some())
+    }
+
     /// Checks that Compose can read the files of each stack that needs it, with all their variables.
     pub(super) fn check_compose_files(&mut self) -> Result<()> {
         let is_due = |stack: &&'a Stack| {
@@ -97,11 +128,11 @@ impl<'a> Restore<'a> {
             });
             let (name, missing) = (&stack.name, self.containers_to_create(stack));
             let can_do_without = missing.is_empty()
-                || !self.edited.contains(name.as_str()) && missing.iter().all(|it| it.settings.is_some());
+                || !self.edited.contains(name.as_str())
+                    && missing.iter().all(|it| it.settings.is_some())
+                    && !self.has_old_anonymous_volume(stack);
             match config {
                 Ok(config) => {
-                    self.dropped
-                        .extend(missing.iter().filter(|it| !config.has(&it.service)).map(|it| it.name.as_str()));
                     if !config.unset.is_empty() && !missing.is_empty() {
                         warn!(
                             "{name} starts without values for {}, as Compose said when it was saved",
@@ -164,9 +195,25 @@ impl<'a> Restore<'a> {
         wave
     }
 
+    /// True if nothing has to happen between the creation and the start of a whole stack, so that one `up` does both.
+    fn is_plain(&self, unit: &Unit<'a>) -> bool {
+        let Unit { stack, containers } = unit;
+        let is_own = |name: &String| containers.iter().any(|container| container.name == *name);
+        let is_needed =
+            self.catalog.containers().any(|(other, it)| other.name != stack.name && it.needs.iter().any(is_own));
+        let has_anonymous =
+            self.catalog.volumes.iter().any(|it| it.anonymous.as_ref().is_some_and(|(owner, _)| is_own(owner)));
+        let is_whole = containers.len() == stack.containers.len() && containers.iter().all(|container| container.runs);
+        let is_ordinary =
+            self.project_of(stack).is_some() && self.trial.is_none() && self.pins(stack, containers).is_empty();
+        is_whole && is_ordinary && stack.servers.is_empty() && !is_needed && !has_anonymous
+    }
+
     pub(super) fn create_containers(&mut self) -> Result<()> {
         let mut first = Self::note(NEW, self.new_anonymous_volumes());
-        let units = self.units(|stack| self.containers_to_create(stack));
+        let (plain, units): (Vec<_>, Vec<_>) =
+            self.units(|stack| self.containers_to_create(stack)).into_iter().partition(|it| self.is_plain(it));
+        self.created_at_start.extend(plain.iter().map(|unit| unit.stack.name.as_str()));
         if units.is_empty() {
             return Ok(());
         }
@@ -271,16 +318,13 @@ impl<'a> Restore<'a> {
             host_changes["NetworkMode"] = json!(first.network);
         }
 
-        let members = |object: Value| {
-            object.to_string().strip_prefix('{').and_then(|it| it.strip_suffix('}')).unwrap_or_default().to_owned()
-        };
         let settings = container.settings.as_ref().and_then(|settings| self.staging.get(settings)).unwrap_or_default();
         job = job
             .then("create_container")
             .arg(&container.name)
             .arg(settings)
-            .arg(members(changes))
-            .arg(members(host_changes));
+            .arg(members(&changes))
+            .arg(members(&host_changes));
         for endpoint in container.networks.iter().skip(1) {
             let addresses =
                 [("ip", &endpoint.ipv4), ("ip6", &endpoint.ipv6)].into_iter().filter(|(_, it)| !it.is_empty());
@@ -309,15 +353,18 @@ impl<'a> Restore<'a> {
                 ),
             };
             let jobs: Vec<Job> = wave.iter().map(job).collect();
-            let mut filters = Vec::new();
+            let (mut filters, mut created) = (Vec::new(), Vec::new());
             for unit in &wave {
-                filters.extend(
-                    self.filters(unit, |it| !self.container_now(unit.stack, it).is_some_and(|now| now.is_running())),
-                );
+                let own =
+                    self.filters(unit, |it| !self.container_now(unit.stack, it).is_some_and(|now| now.is_running()));
+                if self.created_at_start.contains(unit.stack.name.as_str()) {
+                    created.extend(own.iter().cloned());
+                }
+                filters.extend(own);
             }
+            let undo = Job::new("stop_matching").args(&filters).then("remove_containers").args(created);
             let batch = self.site.change(format!("start {}", list(wave.iter().map(name_of))), Kit::Docker, &jobs)?;
-            let batch =
-                batch.undo(Job::new("stop_matching").args(&filters), Job::new("look_running").args(&filters))?;
+            let batch = batch.undo(undo, Job::new("look_running").args(&filters))?;
             let facets = self.facets(wave.iter().map(|unit| unit.stack));
             for (unit, ended) in
                 wave.iter().zip(self.make(batch.with(|change| change.alters(facets).alters(["quorum:up"])))?)
