@@ -64,16 +64,16 @@ look_containers_running() {
   grep -lxE "$1" /proc/[0-9]*/comm 2> /dev/null | sed 's/comm$/cgroup/' | xargs -r grep -ohE '[0-9a-f]{64}' | sort -u
 }
 
-# list_containers OPTION FILTER...: the names of the containers that match any of the filters. A filter may consist
-# of several, with spaces between them.
+# list_containers OPTION FILTER...: the names of the containers that match any of the filters. A filter is `name=X`,
+# `project=X`, or `project=X service=Y`.
 list_containers() {
-  option=$1
+  project='project={{.Label "com.docker.compose.project"}}'
+  docker ps "$1" --format "name={{.Names}};$project;$project "'service={{.Label "com.docker.compose.service"}}' \
+    > "$scratch"
   shift
-  for filter; do
-    # shellcheck disable=SC2046 # Each is a word.
-    docker ps "$option" --format '{{.Names}}' $(printf '%s\n' "$filter" | sed 's/[^ ][^ ]*/--filter=&/g')
-  done > "$scratch"
-  sort -u "$scratch"
+  FILTERS=$(printf '%s;' "$@") awk -F ';' '
+    BEGIN { for (i = split(ENVIRON["FILTERS"], filters); i > 0; i--) wanted[filters[i]] }
+    $1 in wanted || $2 in wanted || $3 in wanted { print substr($1, 6) }' "$scratch" | sort
 }
 
 look_running() { list_containers --all=false "$@"; }

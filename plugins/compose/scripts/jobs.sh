@@ -15,6 +15,7 @@ fail() {
 }
 
 # Shows a line while the job runs.
+# shellcheck disable=SC2317 # The libraries call it.
 progress() { printf '%s\n' "$*" >&3; }
 
 call() {

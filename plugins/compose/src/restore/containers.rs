@@ -11,6 +11,7 @@ use super::order::{Unit, waves};
 use crate::catalog::{Container, Endpoint, Stack};
 use crate::health::{self, Health, is_awaited, poll};
 use crate::jobs::{Job, Kit};
+use crate::paths::is_in;
 use crate::project::{Config, Project};
 use crate::words::list;
 
@@ -111,11 +112,25 @@ impl<'a> Restore<'a> {
         own.filter(|volume| volume.is_in_settings).any(|volume| self.docker.volume(&volume.name).is_some())
     }
 
+    /// True if all of a stack's files are in its own folder, as they were when Compose made its containers from them.
+    fn has_all_it_had(&self, stack: &Stack) -> bool {
+        let Some(project) = stack.project.as_ref().filter(|it| self.catalog.place(&it.folder).is_some()) else {
+            return false;
+        };
+        let is_back = |file: &String| is_in(file, &project.folder) && self.catalog.place(file).is_some();
+        let is_unchanged = !self.edited.contains(stack.name.as_str()) && !stack.definition.is_empty();
+        is_unchanged && stack.unset.is_empty() && stack.definition.keys().all(is_back)
+    }
+
     /// Checks that Compose can read the files of each stack that needs it, with all their variables.
     pub(super) fn check_compose_files(&mut self) -> Result<()> {
         let is_due = |stack: &&'a Stack| {
             let has_work = !self.containers_to_create(stack).is_empty() || !self.containers_to_start(stack).is_empty();
-            !self.is_plan && has_work && self.goes_on(stack) && self.methods[stack.name.as_str()] == Method::Files
+            !self.is_plan
+                && has_work
+                && !self.has_all_it_had(stack)
+                && self.goes_on(stack)
+                && self.methods[stack.name.as_str()] == Method::Files
         };
         let due: Vec<(&Stack, &Project)> =
             self.catalog.stacks.iter().filter(is_due).filter_map(|it| Some((it, it.project.as_ref()?))).collect();
@@ -245,21 +260,21 @@ impl<'a> Restore<'a> {
         self.refresh()
     }
 
-    /// Returns Docker's filters for the containers that a unit's job may touch, and that satisfy `is_meant`. Compose
+    /// Returns the filters for the containers that a unit's job may touch, and that satisfy `is_meant`. Compose
     /// also touches the services that others depend on.
     fn filters(&self, unit: &Unit<'a>, is_meant: impl Fn(&Container) -> bool) -> BTreeSet<String> {
         let Some(project) = self.project_of(unit.stack) else {
-            return unit.containers.iter().map(|container| format!("name=^{}$", container.name)).collect();
+            return unit.containers.iter().map(|container| format!("name={}", container.name)).collect();
         };
         let is_untouched = !self.docker.containers.iter().any(|container| container.project == project.name);
-        let project = format!("label=com.docker.compose.project={}", project.name);
+        let project = format!("project={}", project.name);
         if is_untouched {
             return [project].into();
         }
         let is_whole =
             |service: &String| unit.stack.containers.iter().filter(|it| it.service == *service).all(&is_meant);
         let services = unit.stack.containers.iter().map(|container| &container.service).filter(|it| is_whole(it));
-        services.map(|service| format!("{project} label=com.docker.compose.service={service}")).collect()
+        services.map(|service| format!("{project} service={service}")).collect()
     }
 
     fn create_job(&self, unit: &Unit<'a>) -> Job {

@@ -52,7 +52,7 @@ impl<'a> Restore<'a> {
             Kit::Docker,
             &[Job::new("stop_containers").args(&names)],
         )?;
-        let running = Job::new("look_running").args(names.iter().map(|name| format!("name=^{name}$")));
+        let running = Job::new("look_running").args(names.iter().map(|name| format!("name={name}")));
         let batch = batch.undo(Job::new("start_containers").args(&names), running)?;
         let facets = self.facets(
             self.catalog
