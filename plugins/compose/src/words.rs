@@ -10,6 +10,11 @@ pub(crate) fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
+/// Lists names behind their noun: "the volume a", "the volumes a, b". Returns `None` if there are none.
+pub(crate) fn named(noun: &str, names: &[&String]) -> Option<String> {
+    (!names.is_empty()).then(|| format!("the {noun}{} {}", if names.len() == 1 { "" } else { "s" }, list(names)))
+}
+
 /// Formats a size: "12 kB", "340 MB", "1.2 GB".
 pub(crate) fn size(bytes: u64) -> String {
     match bytes {

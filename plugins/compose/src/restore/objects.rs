@@ -9,7 +9,7 @@ use super::Restore;
 use crate::catalog::Volume;
 use crate::docker::{Network, PROJECT_LABEL};
 use crate::jobs::{Job, Kit};
-use crate::words::list;
+use crate::words::named;
 
 impl<'a> Restore<'a> {
     pub(super) fn volumes_to_create(&self) -> Vec<&'a Volume> {
@@ -36,11 +36,9 @@ impl<'a> Restore<'a> {
         let mut jobs: Vec<Job> = volumes.iter().map(|volume| self.volume_job(volume)).collect();
         jobs.extend(networks.iter().map(|network| self.network_job(network)));
 
-        let mut parts = Vec::new();
-        parts.extend((!volumes.is_empty()).then(|| format!("the volumes {}", list(volumes.iter().map(|it| &it.name)))));
-        parts.extend(
-            (!networks.is_empty()).then(|| format!("the networks {}", list(networks.iter().map(|it| &it.name)))),
-        );
+        let volume_names = named("volume", &Vec::from_iter(volumes.iter().map(|volume| &volume.name)));
+        let network_names = named("network", &Vec::from_iter(networks.iter().map(|network| &network.name)));
+        let parts: Vec<String> = volume_names.into_iter().chain(network_names).collect();
         let facets = volumes
             .iter()
             .map(|volume| format!("container:volume:{}", volume.name))
