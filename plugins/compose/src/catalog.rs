@@ -215,7 +215,7 @@ pub(crate) struct Place {
     pub(crate) path: String,
     pub(crate) kind: PlaceKind,
     pub(crate) stored: Stored,
-    /// What a folder had, besides other places.
+    /// The contents that a folder had, besides other places.
     pub(crate) contents: Contents,
     /// The mount point of its disk.
     pub(crate) disk: String,

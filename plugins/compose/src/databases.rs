@@ -112,7 +112,7 @@ pub(crate) fn has_other_database(name: &str, image: Option<&Image>) -> bool {
     variables.any(|variable| OTHER_VARIABLES.contains(&variable.as_str())) || has(OTHER_NAMES) && !has(TOOL_NAMES)
 }
 
-/// What a running server says about itself.
+/// A running server's description of its files and databases.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Answer {
     /// The folders with its files, inside the container.

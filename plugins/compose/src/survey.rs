@@ -18,7 +18,7 @@ use crate::files::Mounts;
 use crate::jobs::Site;
 use crate::paths::Skip;
 
-/// What the user wants saved.
+/// The user's choice of what is saved.
 #[derive(Default)]
 pub(crate) struct Wishes<'a> {
     /// Only the stack in this folder.
@@ -48,7 +48,7 @@ pub(crate) struct Hold {
 #[derive(Debug, Default)]
 pub(crate) struct Picture {
     pub(crate) catalog: Catalog,
-    /// What stays out of all snapshots, besides the SQLite files.
+    /// The paths that stay out of all snapshots, besides the SQLite files.
     pub(crate) skips: Vec<Skip>,
     /// The user's patterns for restic.
     pub(crate) patterns: Vec<String>,

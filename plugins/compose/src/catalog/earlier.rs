@@ -13,11 +13,11 @@ pub(crate) struct Earlier<'a> {
     pub(crate) time: &'a str,
     /// The ids of the snapshots that the repository still has.
     pub(crate) snapshots: Vec<&'a str>,
-    /// Those of its places that still have data, inside a place of tonight. They needn't be taken over.
+    /// The earlier places that still have data, inside a place of tonight. They needn't be taken over.
     pub(crate) still_there: BTreeSet<String>,
 }
 
-/// What the person has to know about the entries that were taken over.
+/// The warnings and problems that come with the entries that were taken over.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     pub(crate) warnings: Vec<String>,

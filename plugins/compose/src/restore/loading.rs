@@ -14,7 +14,7 @@ use crate::health::poll;
 use crate::jobs::{Ended, Job, Kit, NOTES};
 use crate::words::list;
 
-/// What a server needs.
+/// A server, and the dumps to load into it.
 pub(super) struct Load<'a> {
     pub(super) stack: &'a Stack,
     pub(super) server: &'a Server,

@@ -35,7 +35,7 @@ pub(super) struct Fetch<'a> {
     items: Vec<Item<'a>>,
 }
 
-/// What has been fetched, or in a plan would be.
+/// The places of the items that have been fetched, or in a plan would be.
 #[derive(Debug, Default)]
 pub(super) struct Staging {
     places: BTreeMap<Stored, String>,
