@@ -25,7 +25,6 @@ const TO_REWRITE: &[&str] = &[
     "k3s-restore",
     "kubeadm-ha",
     "microk8s-ha",
-    "microk8s-recover",
     "network-controller-backup",
     "network-controller",
     "node-failure-drill",

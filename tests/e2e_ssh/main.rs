@@ -6,6 +6,7 @@ mod compose;
 mod containers;
 mod counts;
 mod disk;
+mod dqlite;
 mod durable;
 mod elevation;
 mod etcd;

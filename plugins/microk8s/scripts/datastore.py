@@ -1,200 +1,205 @@
-# Reads the datastore (dqlite) in the folder that it is given, and changes nothing. Says how far its log is whole, and what is in its way.
-from __future__ import annotations
-
+# Prints the facts about the datastore in a folder, as JSON. It changes and judges nothing: src/datastore/facts.rs reads them.
+#   FOLDER
 import ctypes
 import hashlib
 import json
 import os
 import re
+import shutil
 import struct
+import subprocess
 import sys
-import zlib
+import time
+from typing import TYPE_CHECKING
 
-d = sys.argv[1]
-REVERSED = bytes(int(format(i, "08b")[::-1], 2) for i in range(256))
-names = sorted(os.listdir(d))
-problems: list[str] = []
-aside: list[str] = []
+if TYPE_CHECKING:
+    from dqlite_files import SEGMENT, SNAPSHOT, Entry, crc, is_in_use, read, runs_of
 
-
-def read(name: str) -> bytes:
-    with open(os.path.join(d, name), "rb") as f:
-        return f.read()
+LZ4_MAGIC = b"\x04\x22\x4d\x18"
 
 
-def crc(data: bytes) -> int:
-    # CRC-32 with the high bit first: as zlib has it, with all bits turned round.
-    c = zlib.crc32(data.translate(REVERSED), 0xFFFFFFFF) ^ 0xFFFFFFFF
-    return int(format(c, "032b")[::-1], 2)
+def time_of(name: str) -> str:
+    return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(os.stat(name).st_mtime))
 
 
-def segment(name: str) -> tuple[list[tuple[int, int, int | None]], str]:
-    # Term, kind and a mark of each entry that is whole, and what is wrong behind them.
-    found: list[tuple[int, int, int | None]] = []
-    b, o, is_open = read(name), 8, name.startswith("open")
-    if not any(b[:16]):
-        return found, "" if is_open else "is empty"
-    if b[:8] != struct.pack("<Q", 1):
-        return found, "has another format"
-    while o < len(b):
-        if o + 16 > len(b):
-            return found, "is cut off"
-        head_crc, data_crc, n = struct.unpack_from("<IIQ", b, o)
-        if n == 0:
-            return found, "" if is_open else "ends too early"
-        head = b[o + 8 : o + 16 + (n << 4)] if n < 1 << 20 else b""
-        if len(head) < 8 + (n << 4) or crc(head) != head_crc:
-            return found, "is damaged"
-        entries = [struct.unpack_from("<QB3xI", head, 8 + (i << 4)) for i in range(n)]
-        o += 8 + len(head)
-        size = sum((length + 7) & ~7 for _, _, length in entries)
-        if len(b) < o + size or crc(b[o : o + size]) != data_crc:
-            return found, "is damaged"
-        for term, kind, length in entries:
-            # What a write put into the database is never twice the same.
-            found.append((term, kind, zlib.crc32(b[o : o + length]) if length > 512 else None))
-            o += (length + 7) & ~7
-    return found, ""
+def after_name(data: bytes, start: int) -> int:
+    """Returns the offset after a string that is padded to eight bytes."""
+    return (data.index(b"\0", start) + 8) & ~7
 
 
-def goes_on(last: int, entries: list[tuple[int, int, int | None]]) -> int | None:
-    # The term behind these entries. None: it went back, so they were written by another node, or before the others.
-    for term, kind, _ in entries:
-        if term < last and (term, kind) != (1, 3):
-            return None
-        last = term
-    return last
+def members_in(configuration: bytes) -> list[dict[str, object]]:
+    """Decodes a list of members. Raft and cluster.yaml have different numbers for the roles."""
+    members: list[dict[str, object]] = []
+    at = 9
+    for _ in range(struct.unpack_from("<Q", configuration, 1)[0]):
+        end = configuration.index(b"\0", at + 8)
+        (number,) = struct.unpack_from("<Q", configuration, at)
+        role = ("standby", "voter", "spare")[configuration[end + 1]]
+        address = configuration[at + 8 : end].decode()
+        members.append({"id": str(number), "address": address, "role": role, "host": ""})
+        at = end + 2
+    return members
 
 
-def unpacks(name: str) -> bool:
-    b = read(name)
-    if b[:4] != bytes([4, 34, 77, 24]):
-        return len(b) > 0
-    try:
-        z = ctypes.CDLL("liblz4.so.1")
-    except OSError:
-        problems.append(name + " cannot be checked: liblz4 is missing")
-        return True
+def decompress(packed: bytes) -> bytes:
+    """Returns the content of an LZ4 frame, or nothing if the frame is damaged."""
+    lz4 = ctypes.CDLL("liblz4.so.1")
     size, context = ctypes.c_size_t, ctypes.c_void_p()
-    z.LZ4F_decompress.restype = size
-    z.LZ4F_createDecompressionContext(ctypes.byref(context), 100)
-    data, out, o = ctypes.create_string_buffer(b, len(b)), ctypes.create_string_buffer(1 << 20), 0
+    lz4.LZ4F_decompress.restype = size
+    lz4.LZ4F_createDecompressionContext(ctypes.byref(context), 100)
+    source, chunk = ctypes.create_string_buffer(packed, len(packed)), ctypes.create_string_buffer(1 << 20)
+    chunks, at = [], 0
     while True:
-        took, gave = size(len(b) - o), size(len(out))
-        left = z.LZ4F_decompress(context, out, ctypes.byref(gave), ctypes.byref(data, o), ctypes.byref(took), None)
-        o += took.value
-        if z.LZ4F_isError(size(left)):
-            return False
-        if left == 0 or took.value + gave.value == 0:
-            return left == 0 and o == len(b)
+        took, gave = size(len(packed) - at), size(len(chunk))
+        rest = ctypes.byref(source, at)
+        left = lz4.LZ4F_decompress(context, chunk, ctypes.byref(gave), rest, ctypes.byref(took), None)
+        if lz4.LZ4F_isError(size(left)) or took.value + gave.value == 0:
+            return b""
+        chunks.append(ctypes.string_at(chunk, gave.value))
+        at += took.value
+        if left == 0:
+            return b"".join(chunks) if at == len(packed) else b""
 
 
-def numbered(pattern: str) -> list[tuple[tuple[int, ...], str]]:
-    found = [m for m in map(re.compile(pattern).fullmatch, names) if m]
-    return sorted((tuple(int(n) for n in m.groups()), m.group()) for m in found)
+def pages_in(snapshot: bytes) -> set[int] | None:
+    """Returns the hashes of the pages in a snapshot's databases and their WALs, or None if its lengths don't add up."""
+    pages: set[int] = set()
+    try:
+        version, databases = struct.unpack_from("<QQ", snapshot)
+        at = 16
+        for _ in range(databases):
+            at = after_name(snapshot, at) + 16
+            main, wal = struct.unpack_from("<QQ", snapshot, at - 16)
+            if at + main + wal > len(snapshot) or (main and not snapshot.startswith(b"SQLite format 3\0", at)):
+                return None
+            size = struct.unpack_from(">H", snapshot, at + 16)[0] if main else 4096
+            size = 65536 if size == 1 else size
+            starts = [*range(at, at + main, size), *range(at + main + 56, at + main + wal, size + 24)]
+            pages.update(hash(snapshot[start : start + size]) for start in starts)
+            at += main + wal
+    except (struct.error, ValueError):
+        return None
+    return pages if version == 1 and at == len(snapshot) else None
 
 
-def is_at_work() -> bool:
-    inside = os.path.realpath(d) + "/"
-    for pid in filter(str.isdigit, os.listdir("/proc")):
+def pages_of(entry: Entry) -> dict[int, bytes]:
+    """Returns the pages that an entry writes to the database, by their numbers."""
+    if entry.header[8] != 1 or entry.data[1:2] != b"\2":
+        return {}
+    start = after_name(entry.data, 8) + 24
+    count, size = struct.unpack_from("<IH", entry.data, start - 8)
+    size = size if size > 1 else 65536
+    numbers = struct.unpack_from(f"<{count}Q", entry.data, start)
+    starts = range(start + 8 * count, len(entry.data), size)
+    return {numbers[position]: entry.data[at : at + size] for position, at in enumerate(starts[:count])}
+
+
+def growth(pages: dict[int, bytes]) -> tuple[int, int]:
+    """Returns how many pages the database had at least before a write, and how many after it, or 0 if it doesn't say."""
+    after = int.from_bytes(pages.get(1, b"")[28:32], "big")
+    before = after or max(pages, default=0)
+    while after and before in pages:
+        before -= 1
+    return before, after
+
+
+def describe_segment(name: str, writes: dict[str, int], members: dict[str, object]) -> dict[str, object]:
+    """Describes a segment, and adds its writes and its lists of members to those of the folder."""
+    modified, content = time_of(name), read(name)
+    runs, is_torn = runs_of(content)
+
+    def describe(entry: Entry) -> tuple[int, str, str, int, int]:
+        mark, pages = entry.mark(), pages_of(entry)
+        if pages:
+            writes[mark] = hash(pages[max(pages)])
+        if entry.header[8] == 3:
+            members[mark] = members_in(entry.data)
+        kind = "write" if pages else "members" if entry.header[8] == 3 else "other"
+        return (struct.unpack_from("<Q", entry.header)[0], kind, mark, *growth(pages))
+
+    return {
+        "name": name,
+        "modified": modified,
+        "size": len(content.rstrip(b"\0")),
+        "format": int.from_bytes(content[:8], "little"),
+        "runs": [[describe(entry) for entry in run] for run in runs],
+        "is_torn": is_torn,
+    }
+
+
+def describe_snapshot(name: str, writes: dict[str, int]) -> dict[str, object]:
+    content = read(name)
+    pages = pages_in(decompress(content) if content.startswith(LZ4_MAGIC) else content)
+    meta = (read(name + ".meta") if os.path.exists(name + ".meta") else b"").ljust(32)
+    version, checksum, _, length = struct.unpack_from("<4Q", meta)
+    is_meta_whole = version == 1 and length > 0 and crc(meta[16 : 32 + length]) == checksum
+    return {
+        "name": name,
+        "modified": time_of(name),
+        "size": len(content),
+        "holds": None if pages is None else [mark for mark, page in writes.items() if page in pages],
+        "members": members_in(meta[32:]) if is_meta_whole else None,
+    }
+
+
+def describe_log(names: list[str]) -> dict[str, object]:
+    """Describes all segments and snapshots. A running dqlite may remove some of them meanwhile."""
+    writes: dict[str, int] = {}
+    members: dict[str, object] = {}
+    segments, snapshots = [], []
+    for name in sorted(names, key=lambda name: name.startswith("snapshot")):
         try:
-            fds = os.listdir("/proc/" + pid + "/fd")
-            if any(os.readlink("/proc/" + pid + "/fd/" + fd).startswith(inside) for fd in fds):
-                return True
-        except OSError:
+            if SEGMENT.fullmatch(name):
+                segments.append(describe_segment(name, writes, members))
+            elif SNAPSHOT.fullmatch(name):
+                snapshots.append(describe_snapshot(name, writes))
+        except FileNotFoundError:
             continue
-    return False
+    return {"segments": segments, "snapshots": snapshots, "members": members}
 
 
-snapshot, claimed = (0, 0), 0
-for (term, index, _), name in numbered("snapshot-([0-9]+)-([0-9]+)-([0-9]+)"):
-    claimed = max(claimed, index)
-    if name + ".meta" not in names:
-        problems.append(name + " has no .meta, and does not count")
-        continue
-    meta = read(name + ".meta").ljust(32)
-    version, meta_crc, _, length = struct.unpack_from("<4Q", meta)
-    if version != 1 or crc(meta[16 : 32 + length]) != meta_crc or not unpacks(name):
-        problems.append(name + " is damaged")
-        aside += [name, name + ".meta"]
-        continue
-    snapshot = max(snapshot, (term, index))
+def digest_of_pem(name: str) -> str | None:
+    """Returns the checksum of a certificate, or None if it's missing, zeroed or cut off."""
+    content = read(name) if os.path.exists(name) else b""
+    is_whole = content and b"\0" not in content and content.count(b"-----BEGIN") == content.count(b"-----END")
+    return hashlib.sha256(content).hexdigest()[:16] if is_whole else None
 
-chain: list[str] = []
-marks: set[int] = set()
-last, end, broken = 0, 0, False
-for (first, final), name in numbered("([0-9]{16})-([0-9]{16})"):
-    claimed = max(claimed, final)
-    if broken:
-        aside.append(name)
-        continue
-    entries, wrong = segment(name)
-    if not wrong and len(entries) != final - first + 1:
-        wrong = "does not hold the entries that its name says"
-    now = goes_on(last, entries)
-    if not wrong and now is None:
-        wrong = "was written by another node, or before the others"
-    joins = first == end + 1 if chain else first <= snapshot[1] + 1
-    if (wrong and final <= snapshot[1]) or (not wrong and not joins and first <= snapshot[1] + 1):
-        # The snapshot has what is missing here, and all before.
-        aside += chain
-        chain = []
-        if wrong:
-            problems.append(name + " " + wrong + "; the snapshot has what was in it")
-            aside.append(name)
-            continue
-    elif wrong or not joins:
-        problems.append(name + " " + (wrong or "does not follow on what is before it"))
-        aside.append(name)
-        broken = True
-        continue
-    chain.append(name)
-    marks |= {mark for _, _, mark in entries if mark}
-    last, end = now or last, final
-if not chain:
-    end = snapshot[1]
 
-behind, opened = end < snapshot[1], False
-for _number, name in numbered("open-([0-9]+)"):
-    if broken:
-        aside.append(name)
-        continue
-    entries, wrong = segment(name)
-    now = goes_on(max(last, 0 if chain else snapshot[0]), entries)
-    if now is None or any(mark in marks for _, _, mark in entries if mark):
-        problems.append(name + " was written by another node, or before the others")
-        aside.append(name)
-        broken = True
-        continue
-    if entries:
-        last, end, opened = now, end + len(entries), True
-    if wrong:
-        problems.append(name + " " + wrong + " behind entry " + str(end))
-        broken = True
-claimed = max(claimed, end)
-if opened and end < snapshot[1]:
-    problems.append("a segment is missing before the open ones")
-    aside += chain + [name for _number, name in numbered("open-([0-9]+)") if name not in aside]
-    opened = False
-term, index = (last, end) if end > snapshot[1] else snapshot
+def describe_folder(folder: str) -> dict[str, object]:
+    os.chdir(folder)
+    names = sorted(os.listdir())
+    return {
+        **describe_log(names),
+        "yaml": {name: read(name).decode(errors="replace") for name in ("info.yaml", "cluster.yaml") if name in names},
+        "metadata": {name: list(read(name)[:33]) for name in ("metadata1", "metadata2") if name in names},
+        "certificate": digest_of_pem("cluster.crt"),
+        "has_key": digest_of_pem("cluster.key") is not None,
+    }
 
-versions = [read(name)[8:16] for name in ("metadata1", "metadata2") if name in names]
-if len(versions) == 2 and versions[0] == versions[1]:
-    problems.append("metadata1 and metadata2 have the same version")
-    aside.append("metadata2")
-certificate = hashlib.sha256(read("cluster.crt")).hexdigest()[:16] if "cluster.crt" in names else ""
-print(
-    json.dumps(
-        {
-            "term": term,
-            "index": index,
-            "claimed": claimed,
-            "problems": problems,
-            "aside": aside,
-            "runs": is_at_work(),
-            "sure": not (behind and opened),
-            "cluster": certificate,
-            "corrupt": [name for name in names if name.startswith("corrupt-")],
-        }
-    )
-)
+
+def describe_disk(path: str) -> dict[str, int]:
+    while not os.path.exists(path):
+        path = os.path.dirname(path)
+    disk = os.statvfs(path)
+    return {"device": os.stat(path).st_dev, "free": disk.f_bavail * disk.f_frsize}
+
+
+def addresses() -> list[str]:
+    listed = subprocess.run(["ip", "-o", "address"], stdout=subprocess.PIPE, text=True, check=True)
+    return re.findall(r" inet6? ([0-9a-f.:]+)", listed.stdout)
+
+
+def main(folder: str) -> None:
+    facts = {
+        "is_worker": os.path.exists("/var/snap/microk8s/current/var/lock/clustered.lock"),
+        "is_in_use": is_in_use(folder),
+        "has_shell": shutil.which("dqlite") is not None,
+        "addresses": addresses() if shutil.which("ip") else None,
+        "disk": describe_disk(folder),
+        "disk_of_copies": describe_disk("/var/tmp"),
+        "folder": describe_folder(folder) if os.path.isdir(folder) else None,
+    }
+    json.dump(facts, sys.stdout, separators=(",", ":"))
+
+
+main(sys.argv[1])

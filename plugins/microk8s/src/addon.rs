@@ -1,6 +1,7 @@
 //! `addon`: an add-on is on, or off.
 
 use runbook_sdk::prelude::*;
+use runbook_sdk::run::{Probe, wait_until};
 
 use crate::nodes::{MICROK8S, SERVICE, Script, Status, script, status};
 
@@ -33,9 +34,13 @@ const DISABLED: Script = ("disabled", include_str!("../scripts/disabled.sh"));
 pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let machine = Machine::target("host")?;
     let Wanted { name, args, state } = wanted;
-    if status(&machine).if_known()? == Some(Status::Worker) {
-        invalid!("{} is a worker: run the step on a node of the control plane", machine.name());
-    }
+    // Until MicroK8s is ready, it calls every add-on "disabled".
+    wait_until("MicroK8s to run", Period::minutes(5), Period::seconds(5), || match status(&machine).if_known()? {
+        Some(Status::Worker) => invalid!("{} is a worker: run the step on a node of the control plane", machine.name()),
+        Some(Status::Stopped) => fail!("MicroK8s is stopped on {}: start it with `microk8s start`", machine.name()),
+        Some(Status::Down(said)) => Ok(Probe::NotYet(said)),
+        Some(Status::Running) | None => Ok(Probe::Ready(())),
+    })?;
     let on = machine.cmd([MICROK8S, "enable", &name]).args(args).privileged();
     let off = machine.cmd([MICROK8S, "disable", &name]).privileged();
     let (verb, switch, back, look) = match state {

@@ -18,7 +18,12 @@ runbook_sdk::plugin! {
         "leave" => leave::leave;
         "remove" => leave::remove;
         "addon" => addon::converge;
-        "datastore" => datastore::converge;
+        "datastore" => datastore::compare::converge;
+        "diagnose" => datastore::diagnose::converge;
+        "keep" => datastore::service::keep;
+        "rebuild" => datastore::rebuild::converge;
+        "start" => datastore::service::start;
+        "prove" => datastore::prove::converge;
         "registry" => registry::converge, verify registry::verify;
     }
 }

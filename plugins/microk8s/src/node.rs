@@ -96,7 +96,7 @@ const FROM: Script = ("from", include_str!("../scripts/from.sh"));
 /// Whether snapd leaves it alone.
 const HELD: Script = ("held", include_str!("../scripts/held.sh"));
 /// Whether nobody has stopped it.
-const STARTED: Script = ("started", include_str!("../scripts/started.sh"));
+pub(crate) const STARTED: Script = ("started", include_str!("../scripts/started.sh"));
 
 /// Whether an upgrade is one that MicroK8s supports, at a time when the cluster can do without the node.
 fn judge(machine: &Machine, from: &str, to: &str) -> Result<()> {
