@@ -20,7 +20,6 @@ const TO_REWRITE: &[&str] = &[
     "dr-site-activate",
     "dr-site-failback",
     "dr-site-refresh",
-    "etcd-third-member",
     "k3s-promote",
     "k3s-restore",
     "kubeadm-ha",

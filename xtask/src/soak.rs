@@ -6,6 +6,7 @@
 //! | `plans` | a random runbook in the simulated world: what its plan says must come true |
 //! | `random` | a random runbook on real SSH hosts, compared with an oracle |
 //! | `compose` | a random Docker host that is saved and restored, and a record after which a recovery of five stacks is killed |
+//! | `etcd` | a damaged etcd cluster and a kind of snapshot, from which it's restored |
 //! | `hosts` | a place at which runs on SSH hosts, on nodes with containerd and with pulumi are killed or lose their connection. Rehearsals and repeated drift checks come with it |
 //! | `cluster` | a record after which `runbooks/dr.toml` is killed on a real Kubernetes. Runs that are killed at each change come with it |
 //! | `kubeadm` | one of the scenarios in which machines with the real kubeadm are switched off |
@@ -52,11 +53,12 @@ const KUBEADM: [&str; 3] = [
 /// Runs one soak, and returns true if it has found nothing.
 type Soak = fn(&Request) -> bool;
 
-const SOAKS: [(&str, Soak); 8] = [
+const SOAKS: [(&str, Soak); 9] = [
     ("evenings", evenings),
     ("plans", plans),
     ("random", random),
     ("compose", compose),
+    ("etcd", etcd),
     ("hosts", hosts),
     ("cluster", cluster),
     ("kubeadm", kubeadm),
@@ -133,6 +135,11 @@ fn compose(request: &Request) -> bool {
     let test = |name| ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_compose", name];
     let killed = || ends_well(request.at_its_places(cargo(&["test"]).args(test("applications::"))));
     program() && seeded(&test("random::"), request, 1) && killed()
+}
+
+fn etcd(request: &Request) -> bool {
+    let test = ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh", "etcd::random::"];
+    program() && seeded(&test, request, 1)
 }
 
 fn seeded(test: &[&str], request: &Request, percent: u64) -> bool {

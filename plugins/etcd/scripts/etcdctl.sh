@@ -1,34 +1,78 @@
-e=$1 a=; shift
-k=/etc/kubernetes/pki/etcd r=/var/lib/rancher/k3s/server/tls/etcd
-if [ -e $k/ca.crt ]; then a="--cacert=$k/ca.crt --cert=$k/server.crt --key=$k/server.key"
-elif [ -e $r/server-ca.crt ]; then a="--cacert=$r/server-ca.crt --cert=$r/client.crt --key=$r/client.key"; fi
-if [ -z "$e" ] && [ -n "$a" ]; then e=https://127.0.0.1:2379; elif [ -z "$e" ]; then e=http://127.0.0.1:2379; fi
+# Talks to a running etcd. $0 is the verb, and $1 the endpoint, or empty for the host's own.
+endpoint=$1
+shift
 export ETCDCTL_API=3
-c='etcdctl'
-if ! command -v etcdctl >/dev/null; then
-i=$(crictl ps --quiet --name '^etcd$' 2>/dev/null | head -n 1)
-[ -n "$i" ] || { echo "etcdctl is missing, and no container of etcd runs here: install etcd-client" >&2; exit 127; }
-c="crictl exec $i etcdctl"
+
+kubeadm=/etc/kubernetes/pki/etcd
+k3s=/var/lib/rancher/k3s/server/tls/etcd
+certificates=
+if [ -e $kubeadm/ca.crt ]; then
+  certificates="--cacert=$kubeadm/ca.crt --cert=$kubeadm/server.crt --key=$kubeadm/server.key"
+elif [ -e $k3s/server-ca.crt ]; then
+  certificates="--cacert=$k3s/server-ca.crt --cert=$k3s/client.crt --key=$k3s/client.key"
 fi
-# shellcheck disable=SC2086 # Several words each.
-c() { $c --endpoints="$e" $a "$@"; }
-list() { l=$(c member list) || exit 2; }
-line() { list; printf '%s\n' "$l" | grep -F ", $1,"; }
-again() {
-n=0
-until o=$(c "$@" 2>&1); do
-n=$((n+1))
-if [ $n -ge 20 ] || ! printf '%s\n' "$o" | grep -qE 'unhealthy cluster|in sync with leader'; then printf '%s\n' "$o" >&2; exit 1; fi
-sleep 3
-done
-printf '%s\n' "$o"
+[ -n "$endpoint" ] || endpoint=http${certificates:+s}://127.0.0.1:2379
+
+container=
+if ! command -v etcdctl > /dev/null; then
+  container=$(crictl ps --quiet --name '^etcd$' 2> /dev/null | head -n 1)
+  if [ -z "$container" ]; then
+    echo "etcdctl is missing, and no container of etcd runs here: install etcd-client" >&2
+    exit 127
+  fi
+fi
+
+# Runs etcdctl on the host, or else in etcd's container.
+ctl() {
+  # shellcheck disable=SC2086 # The certificates are several options.
+  ${container:+crictl exec "$container"} etcdctl --endpoints="$endpoint" $certificates "$@"
 }
+
+# Sets $member to the line of the member with this peer address, which is empty if there is none.
+find_member() {
+  members=$(ctl member list) || exit 2
+  member=$(printf '%s\n' "$members" | grep -F ", $1,")
+}
+
+# Repeats a change of the members for a minute, since etcd refuses it for some seconds after a member has started.
+retry() {
+  tries=0
+  until answer=$(ctl "$@" 2>&1); do
+    tries=$((tries + 1))
+    if [ $tries -ge 20 ] || ! printf '%s\n' "$answer" | grep -qE 'unhealthy cluster|in sync with leader'; then
+      printf '%s\n' "$answer" >&2
+      exit 1
+    fi
+    sleep 3
+  done
+  printf '%s\n' "$answer"
+}
+
+# Drops the history before a revision, and waits until this member has done so, even if it was asked before.
+compact() {
+  answer=$(ctl --command-timeout=10m compact --physical "$1" 2>&1) && return
+  case $answer in *'has been compacted'*) return 0 ;; esac
+  printf '%s\n' "$answer" >&2
+  exit 1
+}
+
+# Writes a key through each of these endpoints, and deletes it again.
+test_writes() {
+  for endpoint; do
+    ctl put runbook-write-test ok && ctl del runbook-write-test || exit 1
+  done
+}
+
 case $0 in
-run) c "$@" ;;
-listed) line "$1" >/dev/null ;;
-voter) line "$1" | grep -q 'false$' ;;
-gone) list; ! printf '%s\n' "$l" | grep -qF ", $1," ;;
-add) again member add "$2" --learner --peer-urls="$1" ;;
-promote) again member promote "$(line "$1" | cut -d, -f1 | tr -d ' ')" ;;
-remove) again member remove "$(line "$1" | cut -d, -f1 | tr -d ' ')" ;;
+  run) ctl "$@" ;;
+  listed) find_member "$1" ;;
+  voter) find_member "$1" && [ "${member##*, }" = false ] ;;
+  gone) ! find_member "$1" ;;
+  add) retry member add "$2" --learner --peer-urls="$1" ;;
+  promote | remove) find_member "$1"; retry member "$0" "$(echo "${member%%,*}" | tr -d ' ')" ;;
+  compacted) ctl get runbook-write-test --rev=$(($1 - 1)) 2>&1 | grep -q 'has been compacted' ;;
+  compact) compact "$1" ;;
+  defragment) compact "$1" && ctl --command-timeout=10m defrag ;;
+  disarm) ctl alarm disarm && test_writes "$@" ;;
+  *) exit 2 ;;
 esac

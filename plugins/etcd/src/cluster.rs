@@ -1,5 +1,7 @@
 //! `look`, and what the other actions know of a cluster.
 
+use std::collections::BTreeSet;
+
 use runbook_sdk::Cmd;
 use runbook_sdk::prelude::*;
 
@@ -33,10 +35,23 @@ impl<'a> Etcd<'a> {
         // Members that do not answer are left out, with exit code 1.
         let status = self.ctl("run", &["endpoint", "status", "--cluster", "-w", "json"]).observe()?.ok_if(&[0, 1])?;
         let status: Vec<Endpoint> = status.json().unwrap_or_default();
-        let of = |id: u64| status.iter().map(|one| &one.status).find(|one| one.header.member_id == id);
+        let of = |id: u64| status.iter().find(|one| one.status.header.member_id == id);
         let leader = status.iter().map(|one| one.status.leader).find(|id| *id != 0);
+        let server = |one: &Listed| {
+            let Endpoint { address, status } = of(one.id).filter(|_| !one.learner)?;
+            Some(Server {
+                name: one.name.clone(),
+                peer: one.peers.first().cloned().unwrap_or_default(),
+                endpoint: address.clone(),
+                revision: status.header.revision,
+                leads: leader == Some(one.id),
+            })
+        };
+        let servers = list.members.iter().filter_map(server).collect();
+        let errors = status.iter().flat_map(|one| &one.status.errors).filter(|error| error.contains("alarm:"));
+        let known_alarms = errors.map(|alarm| alarm.trim().to_owned()).collect();
         let member = |one: Listed| Member {
-            healthy: of(one.id).is_some_and(|status| status.leader != 0),
+            healthy: of(one.id).is_some_and(|one| one.status.leader != 0),
             leads: leader == Some(one.id),
             name: one.name,
             peer: one.peers.into_iter().next().unwrap_or_default(),
@@ -44,12 +59,17 @@ impl<'a> Etcd<'a> {
         };
         let asked = list.members.iter().find(|one| one.id == list.header.member_id);
         let asked = asked.and_then(|one| one.peers.first()).cloned().unwrap_or_default();
-        Ok(Cluster { members: list.members.into_iter().map(member).collect(), asked })
+        Ok(Cluster { members: list.members.into_iter().map(member).collect(), asked, servers, known_alarms })
+    }
+
+    /// Returns the active alarms. Fails without a quorum.
+    pub(crate) fn alarms(&self) -> Result<Vec<String>> {
+        Ok(self.ctl("run", &["alarm", "list"]).observe()?.ok()?.lines())
     }
 }
 
 /// The last line that a program said: older ones repeat their tries before it.
-fn last_line(text: &str) -> String {
+pub(crate) fn last_line(text: &str) -> String {
     text.trim().lines().last().unwrap_or_default().to_owned()
 }
 
@@ -74,6 +94,8 @@ struct Listed {
 
 #[derive(Deserialize)]
 struct Endpoint {
+    #[serde(rename = "Endpoint", default)]
+    address: String,
     #[serde(rename = "Status")]
     status: Status,
 }
@@ -83,6 +105,8 @@ struct Status {
     header: Header,
     #[serde(default)]
     leader: u64,
+    #[serde(default)]
+    errors: Vec<String>,
 }
 
 /// Who answered.
@@ -90,6 +114,8 @@ struct Status {
 struct Header {
     #[serde(default)]
     member_id: u64,
+    #[serde(default)]
+    revision: u64,
 }
 
 /// A member.
@@ -107,7 +133,20 @@ pub(crate) struct Member {
     pub(crate) leads: bool,
 }
 
+/// A member that has a vote, and answers.
+pub(crate) struct Server {
+    pub(crate) name: String,
+    pub(crate) peer: String,
+    /// Its address for clients.
+    pub(crate) endpoint: String,
+    pub(crate) revision: u64,
+    pub(crate) leads: bool,
+}
+
 pub(crate) struct Cluster {
+    pub(crate) servers: Vec<Server>,
+    /// The alarms that the members report by themselves, even without a quorum.
+    known_alarms: BTreeSet<String>,
     pub(crate) members: Vec<Member>,
     /// Peer address of the member that said so. Empty where it isn't known.
     pub(crate) asked: String,
@@ -164,13 +203,19 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Seen> {
     let machine = Machine::target("host")?;
     let etcd = Etcd { machine: &machine, endpoint: wanted.endpoint.as_deref() };
     let cluster = etcd.cluster()?;
-    let alarms = etcd.ctl("run", &["alarm", "list"]).observe()?;
+    let alarms = match etcd.alarms() {
+        Err(error) if error.kind() == Kind::Failed => {
+            warn!("etcd can't list its alarms, so only those are known that its members report by themselves");
+            cluster.known_alarms.iter().cloned().collect()
+        }
+        listed => listed?,
+    };
     let count = |number: usize| u64::try_from(number).unwrap_or_default();
     Ok(Seen {
         voters: count(cluster.voters()),
         healthy: count(cluster.healthy()),
         needed: count(needed(cluster.voters())),
         members: cluster.members,
-        alarms: if alarms.success() { alarms.lines() } else { Vec::new() },
+        alarms,
     })
 }

@@ -2,10 +2,17 @@
 //!
 //! What each action takes and may touch stands in `plugin.toml`.
 
+mod bolt;
 mod cluster;
+mod facts;
+mod folder;
 mod member;
+mod replace;
 mod restore;
 mod snapshot;
+mod snapshot_file;
+mod space;
+mod survey;
 
 runbook_sdk::plugin! {
     manifest: "plugin.toml",
@@ -13,6 +20,9 @@ runbook_sdk::plugin! {
         "look" => cluster::converge;
         "member" => member::converge;
         "snapshot" => snapshot::converge;
-        "restore" => restore::converge;
+        "check-restore" => restore::check;
+        "restore-cluster" => restore::cluster;
+        "restore" => restore::one_member;
+        "free-space" => space::converge;
     }
 }

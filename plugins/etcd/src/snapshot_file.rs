@@ -1,0 +1,97 @@
+//! Judges a snapshot, or a copy of `member/snap/db`, without changing it.
+
+use runbook_sdk::prelude::*;
+
+use crate::bolt::Meta;
+use crate::cluster::last_line;
+use crate::facts::{Facts, inspect};
+
+/// A snapshot is a database, whose size is a multiple of 512, followed by its SHA-256.
+const DIGEST_SIZE: u64 = 32;
+
+/// The file that a host has under the snapshot's path.
+#[derive(Debug, Clone)]
+pub(crate) struct SnapshotFile {
+    pub(crate) size: u64,
+    pub(crate) sha256: String,
+    /// The time of its last change, in seconds since 1970.
+    pub(crate) modified: u64,
+    is_locked: bool,
+}
+
+/// The content of a file that can be restored.
+#[derive(Debug, Clone)]
+pub(crate) struct Content {
+    pub(crate) revision: u64,
+    pub(crate) alarms: Vec<String>,
+    /// False for a copy of `member/snap/db`.
+    pub(crate) has_checksum: bool,
+}
+
+/// The content of a file, or what is wrong with it: "is cut off".
+pub(crate) type Judgement = std::result::Result<Content, String>;
+
+#[derive(Deserialize)]
+struct Status {
+    revision: u64,
+}
+
+impl SnapshotFile {
+    pub(crate) fn find(machine: &Machine, path: &str) -> Result<Option<Self>> {
+        let facts = Facts::gather(machine, "digest", &[path])?;
+        if facts.has("missing") {
+            return Ok(None);
+        }
+        let sha256 = facts.text("sha256")?;
+        ensure!(
+            sha256.len() == 64 && sha256.bytes().all(|byte| byte.is_ascii_hexdigit()),
+            "{} gave no SHA-256 of {path}",
+            machine.name()
+        );
+        let (size, modified) = (facts.number("size")?, facts.number("modified")?);
+        Ok(Some(Self { size, sha256, modified, is_locked: facts.has("locked") }))
+    }
+
+    pub(crate) fn judge(&self, machine: &Machine, path: &str, tool: &str) -> Result<Judgement> {
+        let fault = |words: &str| Ok(Err(words.to_owned()));
+        if self.is_locked {
+            return fault("is the database of a running etcd: stop that first, or use `etcd/snapshot`");
+        }
+        let read = |offset: u64, size: u64| {
+            if offset >= self.size {
+                return Ok(Vec::new());
+            }
+            let text = inspect(machine, "bytes", &[path, &offset.to_string(), &size.to_string()]).observe()?.ok()?;
+            let bytes: Option<Vec<u8>> =
+                text.text().split_whitespace().map(|byte| u8::from_str_radix(byte, 16).ok()).collect();
+            bytes.context(format!("{} gave no bytes of {path}", machine.name()))
+        };
+        let Some(meta) = Meta::read(&read)? else {
+            return fault("is damaged, or no snapshot of etcd. If it's compressed, unpack it");
+        };
+        let has_checksum = self.size % 512 == DIGEST_SIZE;
+        if self.size < meta.size() || !(has_checksum || self.size.is_multiple_of(512)) {
+            let expected = meta.size().saturating_add(DIGEST_SIZE);
+            return fault(&format!("is cut off or damaged: it has {} bytes, and should have {expected}", self.size));
+        }
+        if has_checksum {
+            let sums = Facts::gather(machine, "checksums", &[path, &(self.size - DIGEST_SIZE).to_string()])?;
+            if sums.text("stored")? != sums.text("computed")? {
+                return fault("is damaged: it doesn't match its checksum");
+            }
+        }
+        let Some(alarms) = meta.alarms(&read)? else { return fault("is damaged, or the database of another program") };
+        let status = inspect(machine, "status", &[path, tool]).timeout(Period::minutes(10)).observe()?;
+        if !status.success() {
+            let said = status.stderr_text();
+            let reason = said.lines().find(|line| line.starts_with("panic") || line.starts_with("Error"));
+            return fault(&format!("is damaged. {tool} says: {}", reason.map_or(last_line(&said), str::to_owned)));
+        }
+        // etcdctl 3.5 first prints that the command has moved to etcdutl.
+        let status: Status = serde_json::from_str(&last_line(&status.text()))
+            .ok()
+            .context(format!("{tool} on {} gave no status of {path}", machine.name()))?;
+        let alarms = alarms.into_iter().map(str::to_owned).collect();
+        Ok(Ok(Content { revision: status.revision, alarms, has_checksum }))
+    }
+}
