@@ -73,8 +73,8 @@ fn run() -> Result<(), String> {
         let sha256 = hex::encode(Sha256::digest(&bytes));
         let outline = outline::outline(&bytes).ok_or_else(|| format!("{} is no WebAssembly", component.display()))?;
         let outline = write_output(&out, &format!("{name}.outline"), &outline)?;
-        let deflated =
-            write_output(&out, &format!("{name}.deflated"), &miniz_oxide::deflate::compress_to_vec(&bytes, 9))?;
+        let deflated = miniz_oxide::deflate::compress_to_vec(&bytes, if is_debug() { 1 } else { 9 });
+        let deflated = write_output(&out, &format!("{name}.deflated"), &deflated)?;
         let size = bytes.len();
         // Writing to a string cannot fail.
         let _ = writeln!(
@@ -86,6 +86,10 @@ fn run() -> Result<(), String> {
     list.push_str("]\n");
     let list_file = out.join("standard.rs");
     fs::write(&list_file, list).map_err(|error| format!("{} cannot be written: {error}", list_file.display()))
+}
+
+fn is_debug() -> bool {
+    env::var("PROFILE").is_ok_and(|profile| profile == "debug")
 }
 
 /// Writes a file for the crate to include, and returns its path.
@@ -221,7 +225,7 @@ fn build(plugins: &Path, target_dir: &Path) -> Result<BTreeMap<String, PathBuf>,
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args(["build", "--release", "--target", TARGET, "--message-format=json-render-diagnostics"]);
     cargo.arg("--target-dir").arg(target_dir);
-    if env::var("PROFILE").is_ok_and(|profile| profile == "debug") {
+    if is_debug() {
         for setting in DEBUG_PROFILE {
             cargo.args(["--config", &format!("profile.release.{setting}")]);
         }
