@@ -2,6 +2,7 @@
 //! that crashed.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use runbook_model::call::{KubeWrite, PodUndo, SshWrite, Undo, WriteOp};
 use runbook_model::event::{Event, Instance, Record, RunOutcome, Verb};
@@ -73,8 +74,10 @@ impl Harness {
         }
         let state = trial.world.state().clone();
         let excused = touched(&state, &left(&records));
+        let before = case.world.things();
+        let is_set_aside = |thing: &Thing| !before.contains_key(thing) && is_named(thing, undo_notes(&records));
         for thing in differences(&case.world, &state) {
-            if !excused.contains(&thing) {
+            if !excused.contains(&thing) && !is_set_aside(&thing) {
                 let contrast = contrast(&thing, &state, &case.world);
                 return Err(told(format!("after the undo, {thing} is not as it was before: {contrast}")).into());
             }
@@ -89,6 +92,20 @@ enum UndoSummary {
     Restored(BTreeSet<String>),
     /// The undo is stuck.
     Stuck { by_hand: Option<String>, why: String, breach: Breach },
+}
+
+fn undo_notes(records: &[Record]) -> impl Iterator<Item = &str> {
+    records.iter().filter_map(|record| match &record.event {
+        Event::UndoNote { note, .. } => Some(note.as_str()),
+        _ => None,
+    })
+}
+
+/// True if a thing is a path that one of the notes names, or lies below one.
+fn is_named<'a>(thing: &Thing, notes: impl Iterator<Item = &'a str>) -> bool {
+    let Thing::Path(_, path) = thing else { return false };
+    let words = notes.flat_map(str::split_whitespace).map(|word| word.trim_end_matches(['.', ',', ':', ';', '/']));
+    words.filter(|word| word.starts_with('/')).any(|word| Path::new(path).starts_with(word))
 }
 
 /// Returns the writes that the undo left in place. It only does so for writes that declare it.
@@ -132,4 +149,21 @@ pub(crate) fn notes(records: &[Record]) -> BTreeSet<String> {
         _ => None,
     });
     left.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_note_names_its_paths_and_what_is_below_them() {
+        let is_named = |path: &str| {
+            is_named(
+                &Thing::Path("n1".to_owned(), path.to_owned()),
+                ["see / or /var/aside, then delete it"].into_iter(),
+            )
+        };
+        assert_eq!(["/var/aside", "/var/aside/log"].map(is_named), [true; 2]);
+        assert_eq!(["/var", "/var/aside2", "/etc/hosts"].map(is_named), [false; 3]);
+    }
 }
