@@ -12,6 +12,14 @@ const HEALTHY: &str = "ETCDCTL_API=3 etcdctl --endpoints=https://127.0.0.1:2379 
                        --cert=/etc/kubernetes/pki/etcd/server.crt --key=/etc/kubernetes/pki/etcd/server.key \
                        endpoint health --cluster > /dev/null 2>&1 && echo yes; true";
 
+/// Returns a command that raises or clears the alarm of a full database.
+fn set_alarm(action: &str) -> String {
+    format!(
+        "cd /etc/kubernetes/pki/etcd; curl -fsS --noproxy '*' --cacert ca.crt --cert server.crt --key server.key \
+         https://127.0.0.1:2379/v3/maintenance/alarm -d '{{\"action\":\"{action}\",\"memberID\":1,\"alarm\":\"NOSPACE\"}}'"
+    )
+}
+
 fn all_vote(house: &House) -> bool {
     house.members("h1") == ["h1", "h2", "h3"].map(|name| (name.to_owned(), true))
 }
@@ -32,6 +40,12 @@ fn with_a_third_vote_any_machine_may_be_switched_off() {
     house.run("exec", THIRD, &third).ok();
     assert!(all_vote(&house));
     house.run("exec", THIRD, &third).ok().stdout_has(" 0 changed,");
+
+    // Three healthy members are no proof while etcd refuses writes.
+    house.sh("h1", &set_alarm("ACTIVATE"));
+    house.run("exec", THIRD, &third).code(1).stderr_has("etcd refuses writes");
+    house.sh("h1", &set_alarm("DEACTIVATE"));
+
     for (off, other) in [("h1", "h2"), ("h2", "h1"), ("h3", "h2")] {
         house.switch_off(off);
         house.works(other);

@@ -71,12 +71,31 @@ pub(super) fn require_data(facts: &Facts, plan: &Plan) -> Result<()> {
 fn require_integrity(machine: &Machine, path: &str) -> Result<()> {
     let output = script(machine, INTEGRITY, &[path]).observe()?;
     let said = if output.success() { output.text() } else { output.stderr_text() };
-    let first = said.lines().next().unwrap_or_default();
-    if said.contains("malformed") || (output.success() && !["ok", ""].contains(&said.as_str())) {
-        fail!("the cluster runs, but its database is damaged: {first}. Undo this run, and choose another `source`");
-    }
-    if said != "ok" {
-        warn!("SQLite's check of the database couldn't be made: {first}");
+    if !is_checked(output.success(), &said)? {
+        warn!("SQLite's check of the database couldn't be made: {}", said.lines().next().unwrap_or_default());
     }
     Ok(())
+}
+
+/// True if SQLite says that the database is whole, and false if it gave no verdict. Fails if it found damage.
+fn is_checked(has_answered: bool, said: &str) -> Result<bool> {
+    if said.contains("malformed") || (has_answered && !["ok", ""].contains(&said)) {
+        let first = said.lines().next().unwrap_or_default();
+        fail!("the cluster runs, but its database is damaged: {first}. Undo this run, and choose another `source`");
+    }
+    Ok(has_answered && said == "ok")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_checked;
+
+    #[test]
+    fn only_ok_is_a_whole_database() {
+        assert_eq!(is_checked(true, "ok").ok(), Some(true));
+        assert!(is_checked(true, "*** in database main ***\nPage 7 is never used").is_err());
+        assert!(is_checked(false, "Error: database disk image is malformed").is_err());
+        assert_eq!(is_checked(true, "").ok(), Some(false));
+        assert_eq!(is_checked(false, "Error: no available dqlite leader server found").ok(), Some(false));
+    }
 }
