@@ -58,7 +58,8 @@ fn run() -> Result<(), String> {
     let runbooks = root.join("runbooks");
     let files = files_below(&runbooks, &runbooks)?;
     println!("cargo::rerun-if-changed={}", runbooks.display());
-    let list = recoveries::list(&files).map_err(|error| format!("{}: {error}", runbooks.display()))?;
+    let list =
+        recoveries::list(&files, &root.join("docs")).map_err(|error| format!("{}: {error}", runbooks.display()))?;
     write_output(&out, "recoveries.rs", list.as_bytes())?;
     let history = path("CARGO_MANIFEST_DIR")?.join("history");
     println!("cargo::rerun-if-changed={}", history.display());

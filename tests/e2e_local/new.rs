@@ -11,7 +11,10 @@ fn recoveries_are_copied_beside_their_inventory() {
     for name in &names {
         // Each has its own machines.
         let _ = std::fs::remove_file(env.work().join("hosts.toml"));
-        env.run(&["new", "--from", name]).ok().stdout_has("next: runbook plan");
+        let out = env.run(&["new", "--from", name]).ok().stdout_has("next: runbook plan");
+        let tested = out.stdout.lines().find_map(|line| line.strip_prefix("tested against: ")).unwrap_or_default();
+        let is_plain_text = tested.ends_with('.') && !tested.contains("](") && tested.len() < 500;
+        assert!(is_plain_text, "{name}'s page needs a short paragraph without links below \"Tested against\": {out}");
         if ["microk8s-recover", "rolling-upgrade", "quickstart"].contains(name) {
             env.run(&["validate", &format!("{name}.toml")]).ok();
         }

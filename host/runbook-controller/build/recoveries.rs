@@ -2,12 +2,22 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::{fs, io};
+
+/// The pages in `docs/` that describe several recoveries, each after the start of their names. Any other recovery has
+/// the page of its own name.
+const SHARED_PAGES: [(&str, &str); 5] = [
+    ("claims-", "claims"),
+    ("compose-", "compose-host"),
+    ("dr-site-", "dr-site"),
+    ("network-controller", "network-controller"),
+    ("proxmox-guests-", "proxmox-guests"),
+];
 
 /// Returns the list that `src/recoveries.rs` includes. A recovery is a file directly in `runbooks/` that has steps. Its
 /// extra files are those in the folder of its name, and others that it names.
-pub(crate) fn list(files: &[(String, PathBuf)]) -> io::Result<String> {
+pub(crate) fn list(files: &[(String, PathBuf)], docs: &Path) -> io::Result<String> {
     let texts = files.iter().map(|(name, path)| Ok((name, path, fs::read_to_string(path)?)));
     let texts: Vec<_> = texts.collect::<io::Result<_>>()?;
     let is_recovery = |name: &str, text: &str| !name.contains('/') && text.contains("\n[[step]]\n");
@@ -21,14 +31,26 @@ pub(crate) fn list(files: &[(String, PathBuf)]) -> io::Result<String> {
                 let _ = write!(extra_files, "({other:?}, include_str!({path:?})), ");
             }
         }
+        let tested_against = tested_against(name, docs);
         // Writing to a string cannot fail.
         let _ = writeln!(
             list,
-            "    Recovery {{ name: {name:?}, text: include_str!({path:?}), extra_files: &[{extra_files}] }},"
+            "    Recovery {{ name: {name:?}, tested_against: {tested_against:?}, text: include_str!({path:?}), \
+             extra_files: &[{extra_files}] }},"
         );
     }
     list.push_str("]\n");
     Ok(list)
+}
+
+/// Returns the first paragraph below "Tested against" on a recovery's page, or nothing if there is none yet.
+fn tested_against(name: &str, docs: &Path) -> String {
+    let shared = SHARED_PAGES.iter().find(|(start, _)| name.starts_with(start));
+    let page = docs.join(shared.map_or(name, |(_, page)| page)).with_extension("md");
+    println!("cargo::rerun-if-changed={}", page.display());
+    let text = fs::read_to_string(&page).unwrap_or_default();
+    let lines = text.lines().skip_while(|line| *line != "## Tested against").skip(2);
+    lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join(" ")
 }
 
 /// Returns a deflated JSON object with the text of each file, for `src/recoveries/history.rs`.

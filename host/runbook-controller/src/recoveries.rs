@@ -23,6 +23,8 @@ pub use origin::Corrections;
 pub struct Recovery {
     /// The name of its file, without `.toml`.
     pub name: &'static str,
+    /// The real programs and the stand-ins that its tests use, as its page says.
+    pub tested_against: &'static str,
     text: &'static str,
     /// The other files that it needs, as paths and contents.
     extra_files: &'static [(&'static str, &'static str)],
@@ -73,7 +75,7 @@ impl Recovery {
     /// Copies the recovery into the current folder, and reports each file to `report`. If the frontend is interactive,
     /// the user is asked for the defaults of inputs, and for the hosts.
     pub fn copy(&self, frontend: &Frontend, report: &dyn Fn(CopyEvent<'_>)) -> Result<(), ControllerError> {
-        let Self { name, text, extra_files } = self;
+        let Self { name, text, extra_files, .. } = self;
         let file = format!("{name}.toml");
         if Path::new(&file).exists() {
             return Err(

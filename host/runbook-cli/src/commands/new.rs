@@ -4,7 +4,7 @@ use runbook_controller::error::ControllerError;
 use runbook_controller::recoveries::{CopyEvent, INVENTORY_FILE, RECOVERIES, Recovery};
 use runbook_model::exit_code;
 
-use crate::display::{Styles, print};
+use crate::display::{Styles, Width, print};
 use crate::{args, frontend};
 
 /// Lists the shipped recoveries, or copies one.
@@ -33,6 +33,9 @@ fn describe(recovery: &Recovery, event: CopyEvent<'_>) -> String {
         }
         CopyEvent::Kept(path) => format!("kept {path}, which is there already"),
         CopyEvent::Wrote(path) => format!("wrote {path}"),
-        CopyEvent::WroteRunbook(file) => format!("wrote {file}: {}\nnext: runbook plan {file}", recovery.description()),
+        CopyEvent::WroteRunbook(file) => {
+            let tested = Width::of(&std::io::stdout()).wrap(&format!("tested against: {}", recovery.tested_against), 2);
+            format!("wrote {file}: {}\n{tested}\nnext: runbook plan {file}", recovery.description())
+        }
     }
 }
