@@ -63,6 +63,7 @@ folder() {
     [ ! -e "$entry" ] || printf 'entry %s\n' "$entry"
   done
   sed 's/^/restored /' "$1/member/runbook-restored" 2> /dev/null
+  [ -z "$(find "$1/member/snap/db" -newer "$1/member/runbook-restored" 2> /dev/null)" ] || echo "has-run yes"
   sed 's/^/restored-earlier /' "$1.restored" 2> /dev/null
   user_of "$1" | sed 's/^/user /'
 }

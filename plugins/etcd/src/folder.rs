@@ -77,6 +77,8 @@ pub(crate) struct Folder {
     pub(crate) user: Option<String>,
     /// The mark of the restore that made the data.
     pub(crate) mark: Option<String>,
+    /// True if etcd has written to the data since that restore.
+    pub(crate) has_run: bool,
     /// The owner of the new data, for `chown`.
     pub(crate) owner: String,
     pub(crate) free_bytes: u64,
@@ -98,7 +100,7 @@ impl Folder {
             let below = signs.configured.union(&signs.found).find(|other| is_below(other, path));
             let is_expected = |entry: &str| entry == snapshot || entry.ends_with("/lost+found") || is_set_aside(entry);
             match (has_member, below, inside().find(|entry| !is_expected(entry))) {
-                (false, Some(below), _) => {
+                (_, Some(below), _) if !has_member || signs.configured.contains(below) => {
                     invalid!("etcd on {host} keeps its data in {below}, not in {path}: correct `data`")
                 }
                 (false, _, Some(other)) => invalid!(
@@ -140,6 +142,7 @@ impl Folder {
             exists: facts.has("exists"),
             user: facts.get("user").map(str::to_owned),
             mark: mark.map(str::to_owned),
+            has_run: facts.has("has-run"),
             owner,
             free_bytes: facts.number("free-kib")?.saturating_mul(1024),
             live,
@@ -183,6 +186,11 @@ mod tests {
         for (host, folder, words) in [
             ("unit-data /var/lib/etcd/default", "", "keeps its data in /var/lib/etcd/default"),
             ("found /var/lib/etcd/default", "entry /var/lib/etcd/default", "keeps its data in /var/lib/etcd/default"),
+            (
+                "unit-data /var/lib/etcd/default",
+                "entry /var/lib/etcd/member",
+                "keeps its data in /var/lib/etcd/default",
+            ),
             ("", "entry /var/lib/etcd/photos", "it has /var/lib/etcd/photos, but no `member`"),
             ("unit-data /var/lib/etcd\nunit-wal /fast", "entry /var/lib/etcd/member", "keeps its log in /fast"),
         ] {

@@ -119,6 +119,12 @@ fn restore(machines: &[Machine], members: &[String], input: &ClusterInput, endpo
     let hosts = survey(machines, path, input.data.as_deref())?;
     let sources = sources(&hosts, input.source.as_deref())?;
     if is_done(&hosts, &sources, path, &input.token) {
+        if hosts.iter().any(|host| host.folder.has_run) {
+            let token = &input.token;
+            warn!(
+                "nothing is restored: etcd has run on the restore with the token `{token}`. To restore again, use a new one"
+            );
+        }
         return Ok(());
     }
     hosts.iter().try_for_each(|host| check_stopped(host, endpoint))?;
@@ -144,6 +150,10 @@ fn restore(machines: &[Machine], members: &[String], input: &ClusterInput, endpo
     }
 
     let recipe = Recipe { path, chosen: &chosen, token: &input.token, bump, members: initial_cluster };
+    // Members that began again under the same IDs would disagree with one that has gone on.
+    if let Some(host) = hosts.iter().find(|host| host.folder.has_run && host.folder.mark == Some(recipe.mark())) {
+        conflict!("{} has run since it was restored with the token `{}`: use a new token", host.name, input.token);
+    }
     let pending = hosts.iter().zip(members).filter(|(host, _)| host.folder.mark != Some(recipe.mark()));
     let places: Vec<_> =
         pending.filter_map(|(host, name)| Some(Place { host, name, peer: input.members.get(name)? })).collect();
@@ -264,6 +274,7 @@ mod tests {
             ("found /var/lib/etcd", FOLDER, "b has no program that restores snapshots"),
             (HOST, &FOLDER.replace("900000", "9000"), "b needs 129 MiB for /var/lib/etcd, and has 8 MiB free"),
             (HOST, &format!("{FOLDER}\nuser process 7 (etcd)"), "etcd runs on b, where process 7 (etcd) has"),
+            (HOST, &format!("{FOLDER}\nrestored t {} 1000000000\nhas-run yes", "a".repeat(64)), "b has run since"),
             (HOST, "", "no answer for `owner`"),
         ] {
             let run = plan(host, folder);
