@@ -43,6 +43,13 @@ fn a_cluster_comes_back_with_the_newest_whole_data() {
     undo(&house);
     assert_eq!(NODES.map(|node| house.sh(node, "cat /var/log/datastore-at-start")), own);
 
+    // Files that dqlite writes while the run is interrupted are in no copy, so they stay.
+    damage(&house);
+    house.env.run(&[&RUN[..], &["--drill-fail", "rebuild"]].concat()).code(5);
+    house.sh("h1", &format!("touch {DATA}/open-99"));
+    house.env.run(&["resume"]).code(5).stderr_has("has changed since it was judged and copied");
+    house.sh("h1", &format!("[ -e {DATA}/open-99 ]"));
+
     // While two nodes serve, only the third is stopped, and only after the question.
     house.reset([ROWS; 3]);
     house.sh("h1", &format!("rm -r {DATA}"));

@@ -202,4 +202,7 @@ def main(folder: str) -> None:
     json.dump(facts, sys.stdout, separators=(",", ":"))
 
 
-main(sys.argv[1])
+try:
+    main(sys.argv[1])
+except OSError as error:
+    sys.exit(f"the datastore can't be read: {error}. If this node's disk is failing, switch it off, and leave it out")

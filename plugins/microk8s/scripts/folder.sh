@@ -33,6 +33,14 @@ pack() {
   mv -fT "$part" "$1"
 }
 
+# Fails if the folder has data that the copy lacks, as after MicroK8s was started by hand.
+require_copied() {
+  new_names=$(each_file -printf './%f\n' | grep -vxF "$(tar -tzf "$copy")" || true)
+  [ -z "$new_names" ] && tar -C "$folder" --exclude='./.new*' --exclude='cluster.[ck]??' -dzf "$copy" >&2 && return
+  echo "$folder has changed since it was judged and copied. Undo this run, and start a new one" >&2
+  exit 1
+}
+
 # Unpacks the archive on standard input beside the old files, and then exchanges them.
 replace() {
   new=$folder/.new
@@ -42,11 +50,15 @@ replace() {
   printf '%s' "$1" > "$new/info.yaml"
   chown --reference="$folder" "$new"/*
   chmod 660 "$new"/*
+  # Once the exchange has begun, the old files are only in the copy.
+  grep -qsxF "$copy" "$new-begun" || require_copied
+  echo "$copy" > "$new-begun"
   each_file -delete
   mv "$new"/* "$folder/"
   rmdir "$new"
   sync -f "$folder"
   echo "$copy" > "$folder/recovered"
+  rm "$new-begun"
 }
 
 # Puts the files of the copy back, and keeps those that are there now.
@@ -55,7 +67,7 @@ restore() {
   undone=${copy%.tgz}.undone.tgz
   [ -e "$undone" ] || pack "$undone"
   echo "note: the datastore from before the undo is in $undone"
-  rm -rf "$folder/.new"
+  rm -rf "$folder/.new" "$folder/.new-begun"
   each_file -delete
   tar -C "$folder" --exclude=cluster.crt --exclude=cluster.key -xzpf "$copy"
 }

@@ -99,7 +99,9 @@ pub(super) fn diagnose(facts: &[Facts], states: &[Status], source: &str, address
     };
     let serving = Serving::find(&survey, &having(Status::Running));
     let diagnosis = match &serving {
-        Some(serving) if serving.keeps_its_data(&survey, chosen) => repair(&survey, serving)?,
+        Some(serving) if serving.keeps_its_quorum(&survey) && serving.keeps_its_data(&survey, chosen) => {
+            repair(&survey, serving)?
+        }
         _ => rebuild(&survey, chosen, serving.as_ref(), addresses)?,
     };
     require_room(&survey, &diagnosis.plan)?;
@@ -157,6 +159,16 @@ impl<'n, 'a> Serving<'n, 'a> {
 
     fn is_behind(&self, node: &Node<'a>) -> bool {
         self.lacks(node) > self.lead.loadable.writes_beyond(&node.data)
+    }
+
+    /// True if most voters are left when the other nodes stop. A node's API also works through the datastores of others.
+    fn keeps_its_quorum(&self, survey: &Survey<'a>) -> bool {
+        let voters = || self.members.iter().filter(|member| member.role == Role::Voter);
+        let stopped = || voters().filter_map(|member| survey.node(&member.host)).filter(|node| !self.has(node));
+        // Members that weren't read may be off, so they only count if no stopped voter takes part.
+        let unread = voters().filter(|member| member.host.is_empty()).count();
+        !stopped().any(|node| node.facts.is_in_use)
+            || (voters().count() - stopped().count() - unread) * 2 > voters().count()
     }
 
     fn keeps_its_data(&self, survey: &Survey<'a>, chosen: Option<&Node<'a>>) -> bool {

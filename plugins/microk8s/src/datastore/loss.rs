@@ -49,6 +49,7 @@ impl Loss {
             ([], _) => format!("The end of the log is missing or damaged on {}", damaged.join(", ")),
             _ => format!("Newer data may be on {}", absent.join(", ")),
         });
+        let doubt = describe_separated(source, survey).or(doubt);
         let is_agreed = count == 0 && is_majority(&|node| has_all(node) && has_whole_end(node));
         Self { count, doubt, is_agreed, members }
     }
@@ -69,6 +70,22 @@ impl Loss {
         let absent = members.iter().filter(|member| member.host.is_empty());
         absent.map(|member| format!("{}: a member that isn't among these hosts, so it wasn't read", member.ip()))
     }
+}
+
+/// Names the nodes that the source has gone on without, for so long that their logs have no entry to compare.
+fn describe_separated(source: &Node<'_>, survey: &Survey<'_>) -> Option<String> {
+    let members = survey.with_hosts(source.members_in(&source.data));
+    let is_separated = |node: &&Node<'_>| {
+        let is_member = node.name() == source.name() || members.iter().any(|member| member.host == node.name());
+        !is_member && (1..source.data.first()).contains(&node.data.end())
+    };
+    let names: Vec<&str> = survey.nodes.iter().filter(is_separated).map(Node::name).collect();
+    (!names.is_empty()).then(|| {
+        let (source, names) = (source.name(), names.join(", "));
+        format!(
+            "Earlier ones may be lost, too: {source} has run without {names}, whose data can't be compared with its own"
+        )
+    })
 }
 
 /// Counts the entries that any file of any node shows, and that the data lack.

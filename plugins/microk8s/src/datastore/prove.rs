@@ -71,31 +71,35 @@ pub(super) fn require_data(facts: &Facts, plan: &Plan) -> Result<()> {
 fn require_integrity(machine: &Machine, path: &str) -> Result<()> {
     let output = script(machine, INTEGRITY, &[path]).observe()?;
     let said = if output.success() { output.text() } else { output.stderr_text() };
-    if !is_checked(output.success(), &said)? {
-        warn!("SQLite's check of the database couldn't be made: {}", said.lines().next().unwrap_or_default());
-    }
-    Ok(())
+    require_ok(output.success(), &said)
 }
 
-/// True if SQLite says that the database is whole, and false if it gave no verdict. Fails if it found damage.
-fn is_checked(has_answered: bool, said: &str) -> Result<bool> {
+fn require_ok(has_answered: bool, said: &str) -> Result<()> {
+    let first = said.lines().next().unwrap_or("no answer");
     if said.contains("malformed") || (has_answered && !["ok", ""].contains(&said)) {
-        let first = said.lines().next().unwrap_or_default();
         fail!("the cluster runs, but its database is damaged: {first}. Undo this run, and choose another `source`");
     }
-    Ok(has_answered && said == "ok")
+    ensure!(
+        has_answered && said == "ok",
+        "the cluster runs, but SQLite's check of its database couldn't be made: {first}. `runbook resume` tries again"
+    );
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::is_checked;
+    use super::require_ok;
 
     #[test]
     fn only_ok_is_a_whole_database() {
-        assert_eq!(is_checked(true, "ok").ok(), Some(true));
-        assert!(is_checked(true, "*** in database main ***\nPage 7 is never used").is_err());
-        assert!(is_checked(false, "Error: database disk image is malformed").is_err());
-        assert_eq!(is_checked(true, "").ok(), Some(false));
-        assert_eq!(is_checked(false, "Error: no available dqlite leader server found").ok(), Some(false));
+        assert!(require_ok(true, "ok").is_ok());
+        for (has_answered, said, words) in [
+            (true, "*** in database main ***\nPage 7 is never used", "is damaged"),
+            (false, "Error: database disk image is malformed", "is damaged"),
+            (true, "", "couldn't be made: no answer"),
+            (false, "Error: no available dqlite leader server found", "couldn't be made"),
+        ] {
+            assert!(require_ok(has_answered, said).unwrap_err().message().contains(words), "{said}");
+        }
     }
 }

@@ -214,6 +214,22 @@ fn a_cluster_that_serves_keeps_running_unless_it_has_less() {
 }
 
 #[test]
+fn no_repair_stops_the_voters_that_a_serving_node_depends_on() {
+    let in_use = |facts| Facts { is_in_use: true, ..facts };
+    let facts = [in_use(fresh(1)), in_use(fresh(2)), in_use(stale(3))];
+    let found = try_with(&facts, &["n3"], "").unwrap();
+    assert_eq!((&*found.plan.source, found.plan.is_repair()), ("n1", false), "{}", found.summary);
+    assert!(!try_with(&facts[1..], &["n3"], "").unwrap().plan.is_repair());
+    assert!(try_with(&facts, &["n1", "n2"], "").unwrap().plan.is_repair());
+}
+
+#[test]
+fn a_node_that_has_run_alone_for_long_may_lack_the_writes_of_the_others() {
+    let alone = Snapshot { members: Some(members(&[3])), ..snapshot(512) };
+    check(&[fresh(1), fresh(2), node(3, vec![alone], vec![open(513..=520)])], "n3", 520, "n3 has run without n1, n2");
+}
+
+#[test]
 fn obstacles_are_refused() {
     let refusal = |second: Facts| try_with(&[fresh(1), second], &[], "").unwrap_err();
     let full = Facts { disk_of_copies: Disk { device: 2, free: 0 }, ..fresh(2) };
