@@ -130,7 +130,7 @@ fn labels(document: &Table) -> Vec<&str> {
     let steps = document.get("step").and_then(Value::as_array);
     let steps = steps.into_iter().flatten().flat_map(|step| [Some(step), step.get("defaults")]);
     let places = [document.get("defaults")].into_iter().chain(steps).flatten();
-    let on = places.filter_map(|place| place.get("on")).flat_map(words);
+    let on = places.flat_map(|place| [place.get("on"), place.get("among")]).flatten().flat_map(words);
     let mut labels = Vec::new();
     for label in on.filter(|label| !label.contains("{{") && *label != "here") {
         if !labels.contains(&label) {
