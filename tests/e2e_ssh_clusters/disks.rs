@@ -33,7 +33,6 @@ fn a_dying_disk_is_named_before_it_dies() {
     sh(&lab, "h1", &format!("printf '{package}' >> /var/lib/dpkg/status"));
     env.write("hosts.toml", on_lan(&lab, "h1", "labels = [\"disks\"]"));
     ship(&env, "quiet-disks.toml");
-    ship(&env, "quiet-disks/disk-wear");
     let exec = || env.run(&["exec", "--abandon", "quiet-disks.toml", "--var", "notify=http://127.0.0.1:8080"]);
 
     exec().code(1).stderr_has("/dev/sda CT1000MX500SSD1: REPLACE IT SOON: 88 % worn");
@@ -55,5 +54,5 @@ fn a_dying_disk_is_named_before_it_dies() {
 
     // It was replaced.
     sh(&lab, "h1", "rm /srv/disks/sda.json");
-    exec().ok().stdout_has(" 0 changed,");
+    exec().ok().stdout_has(" 0 changed,").stderr_has("/dev/sdb: unknown");
 }

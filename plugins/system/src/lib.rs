@@ -8,6 +8,7 @@ mod apt_source;
 mod capabilities;
 mod clean;
 mod database;
+mod disks;
 mod filesystem;
 mod firewall;
 mod firewalld;
@@ -44,6 +45,8 @@ runbook_sdk::plugin! {
         "apt-source" => apt_source::converge;
         "cron" => schedule::cron;
         "timer" => schedule::timer;
+        "disk-wear" => disks::install;
+        "disk-health" => disks::check;
         "hostname" => hostname::converge;
         "timezone" => timezone::converge;
         "locale" => locale::converge;
