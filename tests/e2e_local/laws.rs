@@ -217,6 +217,11 @@ fn openebs_keeps_the_laws() {
 }
 
 #[test]
+fn proxmox_keeps_the_laws() {
+    keeps_the_laws("proxmox");
+}
+
+#[test]
 fn pulumi_keeps_the_laws() {
     keeps_the_laws("pulumi");
 }
@@ -292,6 +297,7 @@ fn each_shipped_plugin_is_tried() {
             "microk8s",
             "net",
             "openebs",
+            "proxmox",
             "pulumi",
             "system",
             "talos",

@@ -4,6 +4,7 @@ use runbook_tests::{LOGIN_FREE, Outcome, SshLab, TestEnv, tests_dir};
 use serde_json::{Value, json};
 
 const STATE: &str = "/srv/proxmox.json";
+const RESTORE: [&str; 3] = ["exec", "--abandon", "proxmox-guests-restore.toml"];
 
 /// Another machine, which is off.
 const OFF: &str = "[hosts.pve2]\naddress = \"127.0.0.1\"\nport = 1\nlabels = [\"proxmox\"]\n";
@@ -17,30 +18,35 @@ impl Node {
     /// A virtual machine, a container, one whose disk can't have snapshots, and a template.
     fn new() -> Self {
         let it = Self { lab: SshLab::start(1), env: TestEnv::new() };
-        let runbooks = tests_dir().join("../runbooks");
-        for name in [
-            "proxmox-guests-snapshot.toml",
-            "proxmox-guests-snapshot/node.toml",
-            "proxmox-guests-snapshot/guest.toml",
-            "proxmox-guests-restore.toml",
-            "proxmox-guests-restore/guest.toml",
-        ] {
-            it.env.write(name, std::fs::read(runbooks.join(name)).expect("it is shipped"));
+        // The first recovery decides which label hosts.toml gets.
+        for name in ["proxmox-guests-restore", "proxmox-guests-snapshot"] {
+            it.env.run(&["new", "--from", name]).ok();
         }
+        let written = std::fs::read_to_string(it.env.work().join("hosts.toml")).expect("it was written");
+        assert!(written.contains("labels = [\"proxmox\"]"), "{written}");
         it.machines("");
         let standin = std::fs::read(tests_dir().join("standins/house/proxmox")).expect("it is part of the project");
         for name in ["pvesh", "pvesm", "qm", "pct", "qmrestore"] {
             it.lab.host("h1").machine().put(format!("/usr/local/bin/{name}"), &standin, 0o755);
         }
-        let storage = |name: &str, content: &str, used: f64| json!({ "storage": name, "content": content, "active": 1, "used_fraction": used, "avail": (10000.0 * (1.0 - used)) as u64 });
+        it.lab.host("h1").machine().put("/srv/films/one", "", 0o644);
+        let storage = |name: &str, content: &str, used: f64| json!({ "storage": name, "content": content, "enabled": 1, "active": 1, "used_fraction": used, "avail": 100u64 << 30 });
+        let container = json!({
+            "hostname": "dns",
+            "onboot": 1,
+            "rootfs": "local-lvm:vm-101-disk-0,size=8G",
+            "mp0": "tank:subvol-101-disk-0,mp=/data,backup=1,size=20G",
+        });
         it.write(&json!({
+            // Proxmox then lists each guest without a name, and with the status "unknown".
+            "hangs": true,
             "guests": {
-                "99": { "type": "qemu", "name": "raw", "status": "stopped", "config": { "scsi0": "nas:99/vm-99-disk-0.raw,size=8G" } },
-                "100": { "type": "qemu", "name": "web", "status": "running", "data": "today", "config": { "scsi0": "local-lvm:vm-100-disk-0,size=8G", "ide2": "local:iso/debian.iso,media=cdrom", "onboot": 1, "tags": "house" } },
-                "101": { "type": "lxc", "name": "dns", "status": "running", "data": "today", "config": { "rootfs": "local-lvm:subvol-101-disk-0,size=8G" } },
-                "900": { "type": "qemu", "name": "template", "status": "stopped", "template": 1, "config": {} },
+                "99": { "type": "qemu", "status": "stopped", "config": { "name": "raw", "scsi0": "nas:99/vm-99-disk-0.raw,size=8G" } },
+                "100": { "type": "qemu", "status": "running", "data": "today", "config": { "name": "web", "scsi0": "local-lvm:vm-100-disk-0,size=8G", "scsi1": "tank:vm-100-disk-0,backup=0,size=2T", "ide2": "local:iso/debian.iso,media=cdrom", "onboot": "1", "tags": "house" } },
+                "101": { "type": "lxc", "status": "running", "data": "today", "config": container },
+                "900": { "type": "qemu", "status": "stopped", "config": { "template": 1 } },
             },
-            "storages": [storage("local", "iso,backup", 0.99), storage("local-lvm", "images,rootdir", 0.4), storage("nas", "images,backup", 0.5)],
+            "storages": [storage("local", "iso,backup", 0.99), storage("local-lvm", "images,rootdir", 0.4), storage("tank", "images,rootdir", 0.4), storage("nas", "images,backup", 0.5)],
             "backups": [],
         }));
         it
@@ -67,7 +73,7 @@ impl Node {
         self.write(&state);
     }
 
-    /// How a guest is, and what is on its disks.
+    /// Describes the status of a guest, and the data on its disks.
     fn guest(&self, number: &str) -> String {
         let guest = &self.state()["guests"][number];
         format!("{} with {}", guest["status"].as_str().unwrap_or("gone"), guest["data"].as_str().unwrap_or("nothing"))
@@ -99,9 +105,17 @@ impl Node {
         self
     }
 
+    fn setting(&self, number: &str, key: &str) -> Value {
+        self.state()["guests"][number]["config"][key].clone()
+    }
+
+    /// Sets how Proxmox's tasks end from now on.
+    fn tasks_end(&self, status: &str) {
+        self.lab.host("h1").machine().put("/srv/task", status, 0o644);
+    }
+
     fn restore(&self, more: &[&str]) -> Outcome {
-        let yes = ["--approve", "guest/agreed=100"];
-        self.env.run(&[&["exec", "--abandon", "proxmox-guests-restore.toml"], &yes[..], more].concat())
+        self.env.run(&[&RESTORE[..], more].concat())
     }
 }
 
@@ -114,96 +128,100 @@ fn guests_have_a_snapshot_for_the_time_of_the_maintenance() {
         state["guests"]["100"]["snapshots"] = json!([old("runbook-20260528-202640"), old("mine")]);
     });
     let before = node.state();
-    let plan = node.env.run(&["plan", "proxmox-guests-snapshot.toml"]).code(1);
-    let plan =
-        plan.stdout_has("run qm snapshot 100 runbook-").stdout_has("run qm delsnapshot 100 runbook-20260528-202640");
-    drop(plan.stdout_has("raw (99) can't have a snapshot"));
+    let plan = node.env.run(&["plan", "proxmox-guests-snapshot.toml"]).ok();
+    let plan = plan.stdout_has("take the snapshot runbook-").stdout_has("remove the snapshot runbook-20260528-202640");
+    drop(plan.stdout_has("raw (99) gets no snapshot"));
     assert_eq!(node.state(), before);
 
-    // One that can't have any doesn't keep the others from it, nor does a machine that is off.
+    // A guest that can't have any doesn't keep the others from it, nor does a machine that is off.
     node.machines(OFF);
-    exec(&[]).code(1).stderr_has("raw (99) can't have a snapshot").stderr_has("is the machine up");
+    exec(&[]).code(1).stderr_has("raw (99) gets no snapshot").stderr_has("is the machine up");
     node.machines("");
     assert_eq!((node.snapshots("100"), node.snapshots("101"), node.snapshots("900")), (2, 1, 0));
     let before = node.state();
-    exec(&["--var", "only=[100, 101]"]).ok().stdout_has(" 0 changed,");
+    exec(&["--var", "only=[100, 555]"]).code(1).stderr_has("No machine in hosts.toml has the guest 555");
     assert_eq!(node.state(), before);
-    // All is well. What somebody else made stays.
+    // All is well. Snapshots that somebody else made stay.
     exec(&["--var", "well=true"]).ok();
     assert_eq!(node.state()["guests"]["100"]["snapshots"][0]["name"], "mine");
     assert_eq!((node.snapshots("100"), node.snapshots("101")), (1, 0));
 
-    // A full storage would stop all guests on it.
-    node.change(|state| state["storages"][1]["used_fraction"] = 0.93.into());
-    exec(&["--var", "only=[100]"]).code(1).stderr_has("web (100) gets no snapshot: local-lvm is more than 85 % full");
     // A task that ends with warnings is done, one that ends otherwise isn't.
-    let task = |ended: &str| node.lab.host("h1").machine().put("/srv/task", ended, 0o644);
-    let anyway = ["--var", "only=[100]", "--var", "full=95"];
-    task("job errors");
-    exec(&anyway).code(1).stderr_has("job errors");
-    task("WARNINGS: 1");
-    exec(&anyway).ok();
+    node.tasks_end("job errors");
+    exec(&["--var", "only=[100]"]).code(1).stderr_has("job errors");
+    node.tasks_end("WARNINGS: 1");
+    exec(&["--var", "only=[100]"]).ok();
     assert_eq!(node.snapshots("100"), 2);
 }
 
 #[test]
-fn a_guest_that_is_gone_comes_back_under_its_number() {
+fn a_container_that_is_gone_comes_back_with_each_volume_on_its_storage() {
     let node = Node::new().with_backups();
     node.machines(OFF);
-    node.change(|state| drop(state["guests"].as_object_mut().and_then(|guests| guests.remove("101"))));
+    let lose = || node.change(|state| drop(state["guests"].as_object_mut().and_then(|guests| guests.remove("101"))));
+    lose();
     let guest = ["--var", "guest=101"];
     let plan = node.env.run(&[&["plan", "proxmox-guests-restore.toml"], &guest[..]].concat()).ok();
-    drop(plan.stdout_has("run pct restore 101 nas:backup/ct/101/2026-12-21T03:00:00Z --storage local-lvm"));
+    drop(plan.stdout_has("restore nas:backup/ct/101/2026-12-21T03:00:00Z as 101").stdout_has("start 101"));
+    node.restore(&["--var", "guest=101", "--var", "answers=127.0.0.1"]).code(1).stderr_has("an address with a port");
     assert_eq!(node.guest("101"), "gone with nothing");
     node.restore(&guest).ok();
     assert_eq!(node.guest("101"), "running with last night");
-    node.restore(&guest).ok().stdout_has(" 0 changed,");
-    node.restore(&["--var", "guest=555"]).code(1).stderr_has("there is no backup of 555");
+    assert_eq!(node.setting("101", "rootfs"), "local-lvm:vm-101-rootfs,size=8G");
+    assert_eq!(node.setting("101", "mp0"), "tank:vm-101-mp0,mp=/data,backup=1,size=20G");
+    assert_eq!(node.setting("101", "onboot"), "1");
+    node.restore(&guest).ok().stdout_has(" 0 changed,").stderr_has("nothing is restored");
+
+    // A backup that lacks volumes is only restored after a question.
+    lose();
+    node.change(|state| {
+        let saved = &mut state["backups"][3]["guest"]["config"];
+        saved["mp1"] = "tank:subvol-101-disk-1,mp=/photos,size=2T".into();
+        saved["mp2"] = "/srv/films,mp=/films".into();
+    });
+    let empty = "EMPTY in the restored guest: mp1 (/photos, 2 TiB on tank)";
+    node.restore(&["--var", "guest=101", "--approve", "guest/agreed=no"]).code(6).stderr_has(empty);
+    assert_eq!(node.guest("101"), "gone with nothing");
+    let unanswered = ["--approve", "guest/agreed=101", "--var", "answers=127.0.0.1:1", "--var", "wait=1s"];
+    node.restore(&[&guest[..], &unanswered].concat()).code(1).stderr_has("127.0.0.1:1 accepts no connection");
+    assert_eq!(node.setting("101", "mp1"), "tank:vm-101-mp1,mp=/photos,size=2048G");
+    assert_eq!(node.setting("101", "mp2"), "/srv/films,mp=/films");
 }
 
 #[test]
 fn a_running_guest_is_replaced_only_after_a_typed_yes() {
     let node = Node::new().with_backups();
     let before = node.state();
-    // It's there, so it's left alone.
-    node.restore(&["--var", "guest=100"]).ok().stdout_has(" 0 changed,");
-    let back = ["--var", "guest=100", "--var", "replace=true"];
-    let wrong = ["exec", "--abandon", "proxmox-guests-restore.toml", "--approve", "guest/agreed=yes"];
-    node.env.run(&[&wrong[..], &back].concat()).code(6);
-    for (key, value, message) in [
-        ("lock", "backup", "100 is locked (backup)"),
-        ("hastate", "started", "100 is managed by HA"),
-        ("node", "pve2", "100 is on pve2"),
-    ] {
-        node.change(|state| state["guests"]["100"][key] = value.into());
-        node.restore(&back).code(1).stderr_has(message);
-        node.write(&before);
-    }
-    node.change(|state| state["storages"][1]["avail"] = 2000.into());
-    node.restore(&back).code(1).stderr_has("there is no room for 100");
-    node.write(&before);
+    let replace = ["--var", "guest=100", "--var", "replace=true"];
+    let missing = "MISSING from the restored guest: scsi1 (2 TiB on tank)";
+    let asked = node.env.at_a_terminal(&[&RESTORE[..], &replace].concat(), &[("to continue] ", "yes")]).code(6);
+    let question = asked.stdout.split_once("It replaces web (100), which is RUNNING").map_or("", |(_, rest)| rest);
+    assert!(question.lines().take(4).any(|line| line.contains(missing)), "{asked}");
+    assert_eq!(node.state(), before);
 
-    // Its machine is dead, as far as the others know.
-    node.change(|state| {
-        state["guests"]["100"]["node"] = "pve2".into();
-        state["guests"]["100"]["status"] = "unknown".into();
-    });
-    node.restore(&["--var", "guest=100"]).code(1).stderr_has("pvecm delnode pve2");
-    node.write(&before);
+    // A backup that can't be restored costs nothing.
+    let agreed = [&replace[..], &["--approve", "guest/agreed=100"]].concat();
+    node.tasks_end("wrong vma extent header chechsum");
+    node.restore(&agreed).code(1).stderr_has("wrong vma extent header");
+    assert_eq!(node.state(), before);
+    node.tasks_end("OK");
 
-    // A backup that can't be restored costs nothing: the guest still runs, and an undo puts its settings back.
-    node.change(|state| state["backups"][0]["guest"]["config"]["scsi0"] = "local:vm-100-disk-0".into());
-    node.restore(&back).code(1);
-    assert_eq!(node.guest("100"), "running with today");
+    // After an undo, only the earlier guest runs or starts at boot.
+    let out = Outcome::of(node.env.command(&[&RESTORE[..], &agreed].concat()).env_remove("RUNBOOK_VERBOSE")).ok();
+    let end = out.stderr.rsplit_once("guest/started").map_or("", |(_, end)| end);
+    assert!(end.contains(missing) && end.contains("Don't destroy 100 yet: only it has the data of scsi1"), "{out}");
     node.env.run(&["undo"]).ok();
-    node.change(|state| state["backups"] = before["backups"].clone());
-    assert_eq!(node.state()["guests"]["100"]["config"]["tags"], "house");
+    assert_eq!(node.state()["guests"]["100"], before["guests"]["100"]);
+    assert_eq!((node.guest("102"), node.setting("102", "onboot")), ("stopped with last night".into(), "0".into()));
+    node.write(&before);
 
     // The laptop dies on the way.
-    let exec = ["exec", "--abandon", "proxmox-guests-restore.toml", "--approve", "guest/agreed=100"];
-    let step = ["agreed", "restored", "tagged", "stopped", "started"][std::process::id() as usize % 5];
-    node.env.cut_and_resume(&[&exec[..], &back].concat(), &format!("guest/{step}"));
+    let cut = ["guest/agreed", "guest/started"][std::process::id() as usize % 2];
+    node.env.cut_and_resume(&[&RESTORE[..], &agreed].concat(), cut);
     assert_eq!((node.guest("100"), node.guest("102")), ("stopped with today".into(), "running with last night".into()));
-    assert_eq!(node.state()["guests"]["100"]["config"]["onboot"], "0");
-    node.restore(&back).ok().stdout_has(" 0 changed,");
+    assert_eq!((node.setting("100", "onboot"), node.setting("102", "onboot")), ("0".into(), "1".into()));
+    node.restore(&agreed).ok().stdout_has(" 0 changed,");
+    // The proof fails once both run.
+    node.change(|state| state["guests"]["100"]["status"] = "running".into());
+    node.restore(&agreed).code(1).stderr_has("100 is running beside 102");
 }
