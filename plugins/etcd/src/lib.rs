@@ -2,7 +2,6 @@
 //!
 //! What each action takes and may touch stands in `plugin.toml`.
 
-mod bolt;
 mod cluster;
 mod facts;
 mod folder;

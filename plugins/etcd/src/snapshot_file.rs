@@ -1,13 +1,10 @@
 //! Judges a snapshot, or a copy of `member/snap/db`, without changing it.
 
+use runbook_bolt::{DIGEST_SIZE, Database, parse_bytes};
 use runbook_sdk::prelude::*;
 
-use crate::bolt::Meta;
 use crate::cluster::last_line;
 use crate::facts::{Facts, inspect};
-
-/// A snapshot is a database, whose size is a multiple of 512, followed by its SHA-256.
-const DIGEST_SIZE: u64 = 32;
 
 /// The file that a host has under the snapshot's path.
 #[derive(Debug, Clone)]
@@ -62,18 +59,12 @@ impl SnapshotFile {
                 return Ok(Vec::new());
             }
             let text = inspect(machine, "bytes", &[path, &offset.to_string(), &size.to_string()]).observe()?.ok()?;
-            let bytes: Option<Vec<u8>> =
-                text.text().split_whitespace().map(|byte| u8::from_str_radix(byte, 16).ok()).collect();
-            bytes.context(format!("{} gave no bytes of {path}", machine.name()))
+            parse_bytes(&text.text()).context(format!("{} gave no bytes of {path}", machine.name()))
         };
-        let Some(meta) = Meta::read(&read)? else {
-            return fault("is damaged, or no snapshot of etcd. If it's compressed, unpack it");
+        let Database { meta, has_checksum } = match Database::open(self.size, &read)? {
+            Ok(database) => database,
+            Err(words) => return Ok(Err(words)),
         };
-        let has_checksum = self.size % 512 == DIGEST_SIZE;
-        if self.size < meta.size() || !(has_checksum || self.size.is_multiple_of(512)) {
-            let expected = meta.size().saturating_add(DIGEST_SIZE);
-            return fault(&format!("is cut off or damaged: it has {} bytes, and should have {expected}", self.size));
-        }
         if has_checksum {
             let sums = Facts::gather(machine, "checksums", &[path, &(self.size - DIGEST_SIZE).to_string()])?;
             if sums.text("stored")? != sums.text("computed")? {

@@ -2,9 +2,16 @@
 //!
 //! etcd's tools show neither without a running server. All numbers in the file are little-endian.
 
+mod tree;
+
 use std::collections::BTreeSet;
 
 use runbook_sdk::prelude::*;
+
+pub use tree::PageHeaders;
+
+/// A snapshot is a database, whose size is a multiple of 512, followed by its SHA-256.
+pub const DIGEST_SIZE: u64 = 32;
 
 const MAGIC: u64 = 0xED0C_DAED;
 /// The size of a page's header, of each element after it, and of a bucket's header.
@@ -16,11 +23,43 @@ const MAX_DEPTH: usize = 8;
 const MAX_OVERFLOW: u64 = 64;
 
 /// Reads at most so many bytes, from an offset.
-pub(crate) type Reader<'a> = &'a dyn Fn(u64, u64) -> Result<Vec<u8>>;
+pub type Reader<'a> = &'a dyn Fn(u64, u64) -> Result<Vec<u8>>;
+
+/// A fact about a file, or what is wrong with the file: "is cut off".
+pub type Judgement<T> = std::result::Result<T, String>;
+
+/// A snapshot, or a copy of `member/snap/db`, that has the right size.
+#[derive(Debug, Clone, Copy)]
+pub struct Database {
+    /// The page that describes its latest state.
+    pub meta: Meta,
+    /// False for a copy of `member/snap/db`.
+    pub has_checksum: bool,
+}
+
+impl Database {
+    /// Checks the beginning and the size of a file. The caller compares the checksum.
+    pub fn open(size: u64, read: Reader<'_>) -> Result<Judgement<Self>> {
+        let Some(meta) = Meta::read(read)? else {
+            return Ok(Err("is damaged, or no snapshot of etcd. If it's compressed, unpack it".to_owned()));
+        };
+        let has_checksum = size % 512 == DIGEST_SIZE;
+        if size < meta.size() || !(has_checksum || size.is_multiple_of(512)) {
+            let expected = meta.size().saturating_add(DIGEST_SIZE);
+            return Ok(Err(format!("is cut off or damaged: it has {size} bytes, and should have {expected}")));
+        }
+        Ok(Ok(Self { meta, has_checksum }))
+    }
+}
+
+/// Parses the output of `od -An -v -tx1`.
+pub fn parse_bytes(text: &str) -> Option<Vec<u8>> {
+    text.split_whitespace().map(|byte| u8::from_str_radix(byte, 16).ok()).collect()
+}
 
 /// One of the two pages at the beginning of the file. The one with the later transaction counts.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Meta {
+pub struct Meta {
     page_size: u64,
     root: u64,
     pages: u64,
@@ -29,7 +68,7 @@ pub(crate) struct Meta {
 
 impl Meta {
     /// Returns none if the file doesn't begin like a database.
-    pub(crate) fn read(read: Reader<'_>) -> Result<Option<Self>> {
+    fn read(read: Reader<'_>) -> Result<Option<Self>> {
         let first = Self::parse(&read(0, META_SIZE)?);
         let second = Self::parse(&read(first.map_or(4096, |meta| meta.page_size), META_SIZE)?);
         Ok(first.into_iter().chain(second).max_by_key(|meta| meta.transaction))
@@ -48,12 +87,17 @@ impl Meta {
     }
 
     /// Returns the size that the file has at least, if it's complete.
-    pub(crate) fn size(&self) -> u64 {
+    fn size(&self) -> u64 {
         self.pages.saturating_mul(self.page_size)
     }
 
+    /// Returns the size of a page in bytes.
+    pub fn page_size(&self) -> u64 {
+        self.page_size
+    }
+
     /// Returns the kinds of the active alarms, or none if the file has no readable list of them.
-    pub(crate) fn alarms(&self, read: Reader<'_>) -> Result<Option<BTreeSet<&'static str>>> {
+    pub fn alarms(&self, read: Reader<'_>) -> Result<Option<BTreeSet<&'static str>>> {
         // Of etcd's buckets, `alarm` comes first.
         let Some(buckets) = self.first_leaf(read, self.root)? else { return Ok(None) };
         let bucket = entries(&buckets).and_then(|all| all.into_iter().find(|(name, _)| *name == b"alarm"));
@@ -120,12 +164,12 @@ fn fnv(bytes: &[u8]) -> u64 {
 mod tests {
     use super::*;
 
-    fn meta(root: u64, transaction: u64) -> Vec<u8> {
+    pub(crate) fn meta(root: u64, transaction: u64) -> Vec<u8> {
         let fields = [MAGIC | (2 << 32), 512, root, 0, 0, 6, transaction].map(u64::to_le_bytes).concat();
         [&[0; HEADER][..], &fields, &fnv(&fields).to_le_bytes()].concat()
     }
 
-    fn leaf(key: &[u8], value: &[u8]) -> Vec<u8> {
+    pub(crate) fn leaf(key: &[u8], value: &[u8]) -> Vec<u8> {
         let words = [0, 0, 2 | (1 << 16), 0, 0, 16, key.len() as u32, value.len() as u32];
         [&words.map(u32::to_le_bytes).concat(), key, value].concat()
     }
