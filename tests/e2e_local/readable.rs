@@ -32,8 +32,6 @@ const TO_REWRITE: &[&str] = &[
     "quiet-disks",
     "rolling-upgrade",
     "rook-ceph",
-    "talos-ladder",
-    "talos-recover",
 ];
 
 /// The recoveries of release a531bae, with the inputs that people set in their scripts.

@@ -144,7 +144,7 @@ fn other_runbooks_are_left_alone() {
 fn a_conflict_is_shown_and_nothing_changes_until_a_side_is_chosen() {
     for (side, is_kept) in [("shipped", false), ("mine", true)] {
         let env = copy_of("talos-recover", "0.2.0");
-        edit(&env, "talos-recover.toml", "--wait-timeout 20m", "--wait-timeout 21m");
+        edit(&env, "talos-recover.toml", "with = { nodes =", "with = { timeout = \"21m\", nodes =");
         let before = env.snapshot();
         env.run(&["update", "talos-recover.toml"])
             .code(5)
@@ -187,8 +187,9 @@ fn new_does_not_hide_the_fault_of_an_included_file_that_it_keeps() {
     let env = copy_of("talos-ladder", "0.2.0");
     fs::remove_file(env.work().join("talos-ladder.toml")).expect("it was copied");
     env.run(&["new", "--from", "talos-ladder"]).ok().stdout_has("kept talos-ladder/rung.toml");
-    env.run(&["validate", "talos-ladder.toml"]).ok().stderr_has("one quoted line");
+    env.run(&["validate", "talos-ladder.toml"]).code(3).stderr_has("one quoted line");
     env.run(&["update", "talos-ladder.toml"]).ok();
+    env.run(&["validate", "talos-ladder.toml"]).ok().nowhere("corrected");
     assert_eq!(read(&env, "talos-ladder/rung.toml"), shipped("talos-ladder/rung.toml"));
 
     // A file that the new version needs is added.

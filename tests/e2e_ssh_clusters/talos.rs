@@ -13,8 +13,8 @@ struct House {
 
 /// A node of the control plane, with data of etcd.
 fn control(version: &str) -> Value {
-    let kubelet = if version == "v1.9.5" { "1.32.1" } else { "1.23.1" };
-    json!({ "version": version, "kubelet": kubelet, "role": "controlplane", "etcd": "house=home", "index": 123_456 })
+    let kubelet = if version.starts_with("v1.1.") { "1.23.1" } else { "1.33.1-slim" };
+    json!({ "version": version, "kubelet": kubelet, "role": "controlplane", "etcd": "new", "index": 123_456 })
 }
 
 impl House {
@@ -23,8 +23,6 @@ impl House {
             vec![(programs("talos"), "/opt/talos".into()), (tests_dir().join("standins/talos"), "/opt/nodes".into())];
         let lab = SshLab::start_on_lan_as(1, Renderer::Ifupdown, &MachineSpec { binds, ..MachineSpec::default() });
         let it = Self { lab, env: TestEnv::new() };
-        // The runbooks count their tries, and the nodes count calls: neither needs the five seconds in between.
-        it.lab.host("h1").machine().put("/usr/local/bin/sleep", "#!/bin/sh\nexec /bin/sleep 0.1\n", 0o755);
         sh(&it.lab, "h1", &format!("/opt/nodes/start {LOGIN_FREE}"));
         let voters = nodes.iter().filter(|(_, node)| node["role"] == "controlplane").enumerate();
         let members: serde_json::Map<String, Value> =
@@ -56,7 +54,28 @@ impl House {
         serde_json::from_str(&sh(&self.lab, "h1", "cat /srv/talos/state.json")).expect("the nodes write JSON")
     }
 
-    /// What somebody types himself.
+    fn edit(&self, change: impl FnOnce(&mut Value)) {
+        let mut state = self.state();
+        change(&mut state);
+        self.put(&state);
+    }
+
+    /// Returns the names of the data that the two control-plane nodes have.
+    fn data(&self) -> Value {
+        let state = self.state();
+        json!(["10.0.0.11", "10.0.0.12"].map(|node| &state["nodes"][node]["etcd"]))
+    }
+
+    /// Checks that no record of the last run has the cluster's token, or the one on the kernel's command line.
+    fn assert_no_secrets(&self) {
+        let token = sh(&self.lab, "h1", "awk '$1 == \"token:\" { print $2; exit }' /srv/talos/controlplane.yaml");
+        let journal = std::fs::read_to_string(self.env.last_run().join(runbook_model::journal::FILE))
+            .expect("a run has a journal");
+        assert!(journal.contains("type controlplane"), "the journal doesn't have the answers as text");
+        assert!(token.len() > 10 && !journal.contains(&token) && !journal.contains("hush-link"));
+    }
+
+    /// Runs talosctl as a person would.
     fn talosctl(&self, node: &str, words: &str) -> bool {
         let line = format!("talosctl --talosconfig /srv/talos/talosconfig --nodes {node} --endpoints {node} {words}");
         self.lab.host("h1").run(&["sh", "-c", &line]).status.success()
@@ -68,84 +87,107 @@ fn recover(house: &House, more: &[&str]) -> Outcome {
     house.env.run(&[&all, more].concat())
 }
 
-fn is_back(house: &House) {
-    let state = house.state();
-    for node in ["10.0.0.11", "10.0.0.12"] {
-        assert_eq!(state["nodes"][node]["etcd"], "house=home", "{state:#}");
-    }
-    assert_eq!(state["members"].as_object().map(serde_json::Map::len), Some(2));
-    recover(house, &[]).ok().stdout_has(" 0 changed,");
+fn two_nodes(version: &str) -> House {
+    House::new("talos-recover.toml", &[("10.0.0.11", control(version)), ("10.0.0.12", control(version))])
 }
+
+const CRASHES: &str = "Error running Containerd(etcd), going to restart forever: task \"etcd\" failed: exit code 2";
+const OLD_SNAPSHOT: &str = "snapshot=/srv/talos/old.snapshot";
 
 #[test]
 fn a_cluster_without_a_leader_comes_back() {
-    let house = House::new("talos-recover.toml", &[("10.0.0.11", control("v1.1.2")), ("10.0.0.12", control("v1.1.2"))]);
-    recover(&house, &[]).ok().stdout_has(" 0 changed,");
-
+    let house = two_nodes("v1.1.2");
     // The old one is reset although its vote is needed: it can't leave, and is wiped.
     assert!(!house.talosctl("10.0.0.11", "reset"));
     assert!(!house.talosctl("10.0.0.12", "etcd members"));
     house.talosctl("10.0.0.11", "version");
-    house.talosctl("10.0.0.11", "version");
+    let broken = house.state();
     let plan = house.env.run(&["plan", "talos-recover.toml"]).ok();
     assert!(format!("{plan}").contains("there is no etcd leader"), "{plan}");
     house.env.run(&["exec", "talos-recover.toml", "--approve", "wiped=no"]).code(5).stderr_has("it was not confirmed");
-    assert_eq!(house.state()["nodes"]["10.0.0.12"]["etcd"], "house=home");
-    recover(&house, &[]).ok();
-    is_back(&house);
+    assert_eq!(house.state(), broken);
+    let out = recover(&house, &["--var", OLD_SNAPSHOT]).ok();
+    assert!(format!("{out}").contains("The snapshot isn't used"), "{out}");
+    assert_eq!(house.data(), json!(["new", "new"]));
+    house.assert_no_secrets();
 
-    // Without a leader no snapshot can be had: then the file below it is copied. Here, that is on a partition of its own.
-    let mut state = house.state();
-    state["nodes"]["10.0.0.11"]["etcd"] = Value::Null;
-    state["nodes"]["10.0.0.12"]["version"] = json!("v1.14.0");
-    state["nodes"]["10.0.0.12"]["disk"] = json!("/dev/sdb1");
-    state["no_snapshot"] = json!(true);
-    house.put(&state);
-    recover(&house, &[]).ok();
-    is_back(&house);
-
-    // Nobody has anything left but a snapshot of last week.
-    let saved = sh(&house.lab, "h1", "ls /var/tmp/talos/recovery-*.db | head -n 1; chmod -R a+rX /var/tmp/talos");
-    for node in ["10.0.0.11", "10.0.0.12"] {
-        state["nodes"][node]["etcd"] = Value::Null;
-    }
-    state["members"] = json!({});
-    house.put(&state);
-    recover(&house, &[]).code(1).stderr_has("no node has any etcd data");
-    recover(&house, &["--var", &format!("snapshot={saved}")]).ok();
-    is_back(&house);
-
-    // One that is cut off from the others is no reason to begin anew.
-    let mut state = house.state();
-    state["nodes"]["10.0.0.12"]["alone"] = json!(true);
-    house.put(&state);
-    let words = "10.0.0.11 of the control plane answers, too";
-    recover(&house, &["--var", "control=10.0.0.12"]).code(1).stderr_has(words);
-    state["nodes"]["10.0.0.12"]["alone"] = json!(false);
-    house.put(&state);
     house.move_settings();
     recover(&house, &[]).code(1).stderr_has("no control-plane node answers");
     recover(&house, &["--var", "talosconfig=/srv/talosconfig"]).ok().stdout_has(" 0 changed,");
 }
 
 #[test]
-fn the_recovery_fails_if_the_cluster_is_not_healthy_afterwards() {
-    let house = House::new("talos-recover.toml", &[("10.0.0.11", control("v1.1.2")), ("10.0.0.12", control("v1.1.2"))]);
-    let mut state = house.state();
-    state["nodes"]["10.0.0.11"]["etcd"] = Value::Null;
-    state["unhealthy"] = json!(true);
-    house.put(&state);
-    let out = recover(&house, &[]).stderr_has("healthcheck error");
-    assert!(matches!(out.code, Some(1 | 5)), "{out}");
+fn the_data_of_every_node_are_saved_and_the_newest_are_used() {
+    let house = two_nodes("v1.14.0");
+    // Neither etcd answers, so their files are copied. One is on a partition of its own.
+    house.edit(|state| {
+        state["nodes"]["10.0.0.11"]["etcd"] = json!("old");
+        state["nodes"]["10.0.0.11"]["waits"] = json!(CRASHES);
+        state["nodes"]["10.0.0.12"]["disk"] = json!("/dev/sdb1");
+        state["no_snapshot"] = json!(true);
+    });
+    recover(&house, &[]).ok();
+    assert_eq!(house.data(), json!(["new", "new"]));
+    let compare = "cd /var/tmp/talos; cmp *-10.0.0.11.db /srv/talos/data/old; cmp *-10.0.0.12.db /srv/talos/data/new";
+    assert_eq!(sh(&house.lab, "h1", &format!("{compare}; stat -c %a . *")), "700\n600\n600");
+}
+
+#[test]
+fn damaged_data_are_noticed_before_the_wipe_and_a_snapshot_takes_their_place() {
+    let house = two_nodes("v1.12.6");
+    house.edit(|state| {
+        state["nodes"]["10.0.0.11"]["etcd"] = Value::Null;
+        state["nodes"]["10.0.0.12"]["etcd"] = json!("damaged");
+        state["nodes"]["10.0.0.12"]["waits"] = json!(CRASHES);
+    });
+    let broken = house.state();
+    recover(&house, &[]).code(1).stderr_has("the copy of 10.0.0.12 is damaged: its page");
+    sh(&house.lab, "h1", "cd /srv; cp talos/old.snapshot bad.db; sed -i s/home/hole/ bad.db");
+    recover(&house, &["--var", "snapshot=/srv/bad.db"]).code(1).stderr_has("doesn't match its checksum");
+    assert_eq!(house.state(), broken);
+    recover(&house, &["--var", OLD_SNAPSHOT]).ok();
+    assert_eq!(house.data(), json!(["old", "old"]));
+}
+
+#[test]
+fn nothing_is_wiped_unless_the_quorum_is_lost_and_can_be_restored() {
+    let house = two_nodes("v1.12.6");
+    let healthy = house.state();
+    let refuses = |changes: &[(&str, &str, Value)], control: &str, words: &str| {
+        let mut state = healthy.clone();
+        changes.iter().for_each(|(node, key, value)| state["nodes"][node][key] = value.clone());
+        house.put(&state);
+        recover(&house, &["--var", &format!("control={control}")]).code(1).stderr_has(words);
+        assert_eq!(house.state(), state);
+    };
+    let (first, second, both) = ("10.0.0.11", "10.0.0.12", "10.0.0.11 10.0.0.12");
+    refuses(&[(second, "waits", json!("Waiting for time sync"))], both, "(Waiting for time sync). That is no lost");
+    refuses(&[(second, "alone", json!(true))], second, "10.0.0.11 of the control plane answers, too");
+    refuses(&[(second, "alone", json!(true))], both, "etcd has a leader, so nothing is wiped");
+    refuses(&[(second, "off", json!(true))], both, "10.0.0.12 does not answer");
+    refuses(&[(second, "off", json!(true)), (first, "type", json!("init"))], first, "machine type `init`");
+}
+
+#[test]
+fn the_recovery_fails_if_the_cluster_is_not_healthy_or_has_other_data() {
+    let house = two_nodes("v1.1.2");
+    house.edit(|state| {
+        state["nodes"]["10.0.0.11"]["etcd"] = Value::Null;
+        state["unhealthy"] = json!(true);
+        state["starts_with"] = json!("old");
+    });
+    recover(&house, &[]).code(1).stderr_has("healthcheck error");
+    house.edit(|state| state["unhealthy"] = json!(false));
+    house.env.run(&["resume"]).code(1).stderr_has("it has revision 2, and the copy has 3");
 }
 
 #[test]
 fn it_comes_back_although_the_laptop_dies_on_the_way() {
-    let house = House::new("talos-recover.toml", &[("10.0.0.11", control("v1.9.5")), ("10.0.0.12", control("v1.9.5"))]);
-    house.talosctl("10.0.0.11", "reset");
+    let house = two_nodes("v1.9.5");
+    house.edit(|state| state["nodes"]["10.0.0.11"]["etcd"] = Value::Null);
     let step = ["saved", "wiped", "bootstrapped"][std::process::id() as usize % 3];
     house.env.cut_and_resume(&["exec", "talos-recover.toml", "--approve", "wiped=recover"], step);
-    is_back(&house);
+    assert_eq!(house.data(), json!(["new", "new"]));
 }
 
 /// Releases as GitHub and Kubernetes name them, and talosctl in each version.
@@ -156,7 +198,7 @@ fn releases(house: &House) -> Vec<String> {
         "h1",
         &format!(
             "mkdir -p /srv/www/tags /srv/www/k8s; cd /srv/www\n\
-             for v in v1.1.0 v1.1.2 v1.2.9 v1.3.7 v1.9.5 v1.10.3; do\n\
+             for v in v1.1.0 v1.1.2 v1.2.9 v1.3.7 v1.9.5 v1.10.3 v1.13.9 v1.14.1; do\n\
              printf '[{{\"ref\":\"refs/tags/%s\"}},{{\"ref\":\"refs/tags/%s-beta.0\"}}]' $v $v > tags/${{v%.*}}.\n\
              mkdir -p dl/$v; cp /opt/nodes/release dl/$v/talosctl-linux-amd64\n\
              (cd dl/$v; sha256sum talosctl-linux-amd64 > sha256sum.txt)\n\
@@ -194,11 +236,14 @@ fn an_old_cluster_gets_to_a_new_version_step_by_step() {
     house.move_settings();
 
     ladder(&house, "plan", &vars, &["--var", "talos=1.3"]).ok().stdout_has("10.0.0.21 v1.3.7");
+    ladder(&house, "exec", &vars, &["--var", "talos=1.3"]).code(2).stderr_has("agreed");
     assert_eq!(house.state()["done"], Value::Null);
     // The laptop dies on the way.
-    let cut = format!("@{}", 20 + std::process::id() % 40);
+    let cut = format!("@{}", 100 + std::process::id() % 200);
     let vars_of: Vec<&str> = vars.iter().map(String::as_str).collect();
-    house.env.cut_and_resume(&[&["exec", "talos-ladder.toml", "--var", "talos=1.3"], &vars_of[..]].concat(), &cut);
+    house
+        .env
+        .cut_and_resume(&[&["exec", "talos-ladder.toml", "--yes", "--var", "talos=1.3"], &vars_of[..]].concat(), &cut);
     let state = house.state();
     let done = [
         "10.0.0.11 v1.1.2",
@@ -211,9 +256,38 @@ fn an_old_cluster_gets_to_a_new_version_step_by_step() {
     assert_eq!(state["done"], json!(done));
     let installers = ["10.0.0.11", "10.0.0.21"].map(|node| state["nodes"][node]["installed_from"].as_str());
     assert_eq!(installers, [Some("ghcr.io/siderolabs/installer"), Some(own)]);
-    assert_eq!(state["nodes"]["10.0.0.11"]["etcd"], "house=home");
+    assert_eq!(state["nodes"]["10.0.0.11"]["etcd"], "new");
     ladder(&house, "exec", &vars, &["--var", "talos=1.3"]).ok().stdout_has(" 0 changed,");
     ladder(&house, "exec", &vars, &["--var", "talos=1.2"]).code(1).stderr_has("Talos isn't downgraded");
+}
+
+#[test]
+fn nodes_keep_their_extensions_or_the_upgrades_stop() {
+    let schematic = "5a".repeat(32);
+    let worker = |extensions: Value| json!({ "version": "v1.13.9", "kubelet": "1.33.1", "role": "worker", "etcd": null, "extensions": extensions });
+    // All configurations name Talos' plain installer.
+    let nodes = [
+        ("10.0.0.11", control("v1.13.9")),
+        ("10.0.0.21", worker(json!({ "zfs": "2.3.4", "modules.dep": "6.18", "schematic": schematic }))),
+        ("10.0.0.22", worker(json!({ "iscsi-tools": "v0.2.0" }))),
+        ("10.0.0.23", worker(json!({}))),
+    ];
+    let house = House::new("talos-ladder.toml", &nodes);
+    let mut vars = releases(&house);
+    let more = ["control=10.0.0.11", "workers=10.0.0.21 10.0.0.22 10.0.0.23", "talos=1.14"];
+    vars.extend(more.into_iter().flat_map(|value| ["--var", value]).map(str::to_owned));
+    ladder(&house, "exec", &vars, &["--yes"]).code(1).stderr_has("10.0.0.22 would lose extensions (iscsi-tools)");
+    assert_eq!(house.state()["done"], Value::Null);
+
+    // Its configuration now names an installer that should have the extension, but doesn't.
+    house.edit(|state| state["nodes"]["10.0.0.22"]["image"] = json!("registry.example:5000/me/talos"));
+    ladder(&house, "exec", &vars, &["--yes"]).code(1).stderr_has("10.0.0.22 lacks extensions: iscsi-tools");
+    house.assert_no_secrets();
+    let state = house.state();
+    let installers = nodes.map(|(node, _)| state["nodes"][node]["installed_from"].clone());
+    let plain = "factory.talos.dev/metal-installer/376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba";
+    let own = format!("factory.example/metal-installer/{schematic}");
+    assert_eq!(json!(installers), json!([plain, own, "registry.example:5000/me/talos", null]));
 }
 
 #[test]
@@ -231,16 +305,18 @@ fn a_node_whose_vote_is_needed_is_not_reset() {
     state["nodes"]["10.0.0.12"]["off"] = json!(true);
     house.put(&state);
     retire("left=retire").code(1).stderr_has("10.0.0.11 still needs its vote");
-    assert_eq!(house.state()["nodes"]["10.0.0.11"]["etcd"], "house=home");
+    assert_eq!(house.state()["nodes"]["10.0.0.11"]["etcd"], "new");
 
     state["nodes"]["10.0.0.12"]["off"] = json!(false);
     house.put(&state);
+    retire("left=no").code(6).stderr_has("it was not confirmed");
+    assert_eq!(house.state(), state);
     retire("left=retire").ok();
     let state = house.state();
     assert_eq!(state["members"], json!({ "2222222222222222": "10.0.0.12" }));
     assert_eq!(
         (&state["nodes"]["10.0.0.11"]["etcd"], &state["nodes"]["10.0.0.12"]["etcd"]),
-        (&Value::Null, &json!("house=home"))
+        (&Value::Null, &json!("new"))
     );
     retire("left=retire").ok().stdout_has(" 0 changed,");
 
@@ -251,9 +327,13 @@ fn a_node_whose_vote_is_needed_is_not_reset() {
         state["members"][id] = json!(node);
     }
     state["nodes"]["10.0.0.14"]["off"] = json!(true);
+    state["nodes"]["10.0.0.21"] = json!({ "version": "v1.9.5", "role": "worker", "etcd": null });
     house.put(&state);
     let dead =
         ["--var", "control=10.0.0.12 10.0.0.13 10.0.0.14", "--var", "retire=10.0.0.14", "--approve", "left=retire"];
     ladder(&house, "exec", &vars, &dead).ok();
     assert_eq!(house.state()["members"], json!({ "2222222222222222": "10.0.0.12", "3333333333333333": "10.0.0.13" }));
+
+    let worker = ["--var", "control=10.0.0.12 10.0.0.13", "--var", "retire=10.0.0.21", "--approve", "left=retire"];
+    ladder(&house, "exec", &vars, &worker).code(1).stderr_has("doesn't seem to be a control-plane node");
 }

@@ -6,9 +6,12 @@ use std::collections::BTreeMap;
 
 use runbook_sdk::prelude::*;
 
+use crate::config::{Outline, running_kubelet};
+use crate::installer::{Installation, Installer};
+use crate::talosctl::Talosctl;
 use crate::versions::{Minor, Version, minor, said, version, way};
 
-/// What stands under `with`.
+/// The `with` of the step.
 #[derive(Input)]
 pub(crate) struct Wanted {
     /// Addresses of the control-plane nodes. Don't use the shared address (VIP).
@@ -23,6 +26,9 @@ pub(crate) struct Wanted {
     /// The Kubernetes version to upgrade to, such as "1.32". By default, Kubernetes is only upgraded if Talos needs it.
     #[input(pattern = "^(v?1\\.[0-9]+)?$")]
     kubernetes: Option<String>,
+    /// Installers to use in place of the nodes' own, each as "ADDRESS=IMAGE". The image's tag is replaced.
+    #[input(default = [], item_pattern = "^[^\\s=]+=[^\\s=]+$")]
+    installers: Vec<String>,
     /// Settings file for talosctl. By default, its usual one.
     #[input(pattern = "^(/.*)?$")]
     talosconfig: Option<String>,
@@ -47,45 +53,71 @@ pub(crate) struct Rung {
     image: String,
     /// Version of talosctl to use, which is the node's own version.
     client: String,
+    /// The system extensions that the node must still have afterwards, for `talos/ready`.
+    extensions: Vec<String>,
 }
 
-/// What later steps can refer to.
+impl Rung {
+    fn describe(&self) -> String {
+        if self.image.is_empty() { self.name.clone() } else { format!("{}: {}", self.node, self.image) }
+    }
+}
+
+/// The outputs of the step.
 #[derive(Debug, PartialEq, Eq, Output)]
 pub(crate) struct Ladder {
     /// The upgrades, in order.
     rungs: Vec<Rung>,
     /// The versions of talosctl that they need.
     clients: Vec<String>,
+    /// The upgrades with their installers, as a text for people.
+    summary: String,
 }
 
-/// Asks each node.
-pub(crate) const VERSIONS: &str = include_str!("../scripts/versions.sh");
-
-/// What a node has.
+/// The facts about a node that decide its upgrades.
 #[derive(Debug, Clone)]
 struct Node {
     address: String,
     talos: Version,
-    /// Its installer's image without the version, where that is one of your own.
-    image: Option<String>,
+    kubernetes: Version,
+    installation: Installation,
+}
+
+impl Node {
+    fn ask(talosctl: &Talosctl, address: &str, installer: Option<&str>) -> Result<Self> {
+        let talos = talosctl.version(address)?;
+        let config = Outline::read(talosctl, "config", address)?;
+        let kubernetes = config.kubelet().map_or_else(|| running_kubelet(talosctl, address), Ok)?;
+        let installation = match installer {
+            Some(image) => Installation::named(image),
+            None => Installation::ask(talosctl, address, &config)?,
+        };
+        Ok(Self { address: address.to_owned(), talos, kubernetes, installation })
+    }
+
+    fn installer(&self, release: Version) -> Result<Installer> {
+        let address = &self.address;
+        self.installation.installer(self.talos, release).map_err(|refusal| {
+            Error::conflict(format!(
+                "{address} {refusal}. Find its installer at https://factory.talos.dev, and name it: \
+                 `--var installers={address}=IMAGE`"
+            ))
+        })
+    }
 }
 
 pub(crate) fn converge(wanted: Wanted) -> Result<Ladder> {
-    let machine = Machine::target("host")?;
-    let config = wanted.talosconfig.as_deref().unwrap_or_default();
-    let look = machine.cmd(["sh", "-c", VERSIONS, "versions", config]).args(&wanted.control).args(&wanted.workers);
-    let mut nodes = Vec::new();
-    let mut kubernetes = None;
-    for line in look.reads(["talos"]).observe()?.ok()?.lines() {
-        let parts: Vec<&str> = line.split('\t').collect();
-        let [address, talos, kubelet, image] = parts[..] else { fail!("talosctl says something unknown: {line}") };
-        let Some(talos) = version(talos) else { fail!("{address} has Talos {talos:?}, which isn't a final release") };
-        let is_own = !["", OLD_INSTALLER, INSTALLER].contains(&image);
-        nodes.push(Node { address: address.to_owned(), talos, image: is_own.then(|| image.to_owned()) });
-        // The oldest: nodes may differ for a while.
-        kubernetes = [kubernetes, version(kubelet)].into_iter().flatten().min();
+    let talosctl = Talosctl::new(wanted.talosconfig.clone())?;
+    let machine = &talosctl.machine;
+    let addresses = [&wanted.control[..], &wanted.workers].concat();
+    let installers: BTreeMap<&str, &str> = wanted.installers.iter().filter_map(|it| it.split_once('=')).collect();
+    if let Some(unknown) = installers.keys().find(|named| !addresses.iter().any(|address| address == *named)) {
+        invalid!("`installers` names {unknown}, which is neither in `control` nor in `workers`");
     }
-    let Some(kubernetes) = kubernetes else { fail!("no node says which Kubernetes it runs") };
+    let ask = |address: &String| Node::ask(&talosctl, address, installers.get(address.as_str()).copied());
+    let nodes = addresses.iter().map(ask).collect::<Result<Vec<Node>>>()?;
+    // The oldest one counts, since nodes may differ for a while.
+    let kubernetes = nodes.iter().map(|node| node.kubernetes).min().context("`control` is empty")?;
     let mut releases = BTreeMap::new();
     let newest = |talos: bool, of: Minor| -> Result<Version> {
         if let Some(known) = releases.get(&(talos, of)) {
@@ -109,7 +141,19 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Ladder> {
             clients.push(rung.client.clone());
         }
     }
-    Ok(Ladder { rungs, clients })
+    let mut lines: Vec<String> = rungs.iter().map(Rung::describe).collect();
+    if let Some(first) = addresses.first().filter(|_| !rungs.is_empty()) {
+        for other in talosctl.discovered(first)?.iter().filter(|other| !other.is_among(&addresses)) {
+            let line = format!(
+                "{} ({}) wasn't named, so its Talos isn't upgraded",
+                other.hostname,
+                other.addresses.join(", ")
+            );
+            warn!("{line}");
+            lines.push(line);
+        }
+    }
+    Ok(Ladder { rungs, clients, summary: lines.join("\n") })
 }
 
 fn climb(
@@ -121,29 +165,28 @@ fn climb(
     let (Some(to), Some(oldest)) = (minor(&wanted.talos), nodes.iter().map(|node| node.talos).min()) else {
         invalid!("`talos` isn't a version: {}", wanted.talos)
     };
-    let mut nodes = nodes.to_vec();
+    // Each node, with the version that it has after the upgrades so far.
+    let mut nodes: Vec<(&Node, Version)> = nodes.iter().map(|node| (node, node.talos)).collect();
     let mut rungs = Vec::new();
     let way = way((oldest.0, oldest.1), to)?;
     for (at, (talos, lowest, highest)) in way.iter().enumerate() {
         let exact = version(&wanted.talos).filter(|_| *talos == to);
         let release = match exact {
             Some(exact) => exact,
-            None if nodes.iter().all(|node| (node.talos.0, node.talos.1) > *talos) => continue,
+            None if nodes.iter().all(|(_, has)| (has.0, has.1) > *talos) => continue,
             None => newest(true, *talos)?,
         };
-        for node in nodes.iter_mut().filter(|node| node.talos < release) {
+        for (node, has) in nodes.iter_mut().filter(|(_, has)| *has < release) {
+            let Installer { repository, extensions } = node.installer(release)?;
             rungs.push(Rung {
                 name: format!("{} {}", node.address, said(release)),
                 node: node.address.clone(),
                 version: said(release),
-                image: format!(
-                    "{}:{}",
-                    node.image.clone().unwrap_or_else(|| installer(release).to_owned()),
-                    said(release)
-                ),
-                client: said(node.talos),
+                image: format!("{repository}:{}", said(release)),
+                client: said(*has),
+                extensions,
             });
-            node.talos = release;
+            *has = release;
         }
         // As far as the next one needs it, and at the end as far as it's wanted.
         let goal = match way.get(at + 1) {
@@ -162,13 +205,14 @@ fn climb(
         while kubernetes.1 < goal {
             kubernetes = newest(false, (1, kubernetes.1 + 1))?;
             let version = said(kubernetes).replacen('v', "", 1);
-            let Some(first) = nodes.first() else { break };
+            let Some((first, has)) = nodes.first() else { break };
             rungs.push(Rung {
                 name: format!("kubernetes {version}"),
                 node: first.address.clone(),
                 version,
                 image: String::new(),
-                client: said(first.talos),
+                client: said(*has),
+                extensions: Vec::new(),
             });
         }
     }
@@ -181,14 +225,6 @@ fn climb(
     Ok(rungs)
 }
 
-/// Talos' own installer, and where it was before 1.0.
-const INSTALLER: &str = "ghcr.io/siderolabs/installer";
-const OLD_INSTALLER: &str = "ghcr.io/talos-systems/installer";
-
-fn installer(release: Version) -> &'static str {
-    if release.0 == 0 { OLD_INSTALLER } else { INSTALLER }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -199,12 +235,17 @@ mod tests {
             workers: Vec::new(),
             talos: talos.to_owned(),
             kubernetes: kubernetes.map(str::to_owned),
+            installers: Vec::new(),
             talosconfig: None,
             talos_releases: String::new(),
             kubernetes_releases: String::new(),
         };
-        let node =
-            |(at, talos): (usize, &Version)| Node { address: format!("n{}", at + 1), talos: *talos, image: None };
+        let node = |(at, talos): (usize, &Version)| Node {
+            address: format!("n{}", at + 1),
+            talos: *talos,
+            kubernetes: (1, 23, 1),
+            installation: Installation::default(),
+        };
         let nodes: Vec<Node> = have.iter().enumerate().map(node).collect();
         let rungs = climb(&wanted, &nodes, (1, 23, 1), |_, (major, minor)| Ok((major, minor, 9)))?;
         Ok(rungs.into_iter().map(|rung| format!("{} by {}", rung.name, rung.client)).collect())

@@ -1,7 +1,8 @@
 """Mock of the gRPC API of Talos nodes, as far as the real talosctl needs it for the runbooks. The nodes themselves are in cluster.py.
 
 The messages follow siderolabs/talos v1.12.6: api/machine/machine.proto, api/common/common.proto and api/cluster/cluster.proto. Resources are those of
-COSI's `State` service, as cmd/talosctl/cmd/talos/output reads them. Events are those that cmd/talosctl/pkg/talos/action waits for.
+COSI's `State` service, as cmd/talosctl/cmd/talos/output reads them. Events are those that cmd/talosctl/pkg/talos/action waits for. Their fields follow
+pkg/machinery/resources, and the events of services internal/app/machined/pkg/system/service_runner.go and runner/restart/restart.go.
 """
 
 from __future__ import annotations
@@ -24,15 +25,19 @@ from wire import Field, decode, encode
 
 METHODS = {
     "machine.MachineService": "Bootstrap Copy EtcdForfeitLeadership EtcdLeaveCluster EtcdMemberList EtcdRecover "
-    "EtcdRemoveMemberByID EtcdSnapshot EtcdStatus Events Read Reset ServiceList Upgrade Version",
+    "EtcdRemoveMemberByID EtcdSnapshot EtcdStatus Events List Read Reset ServiceList Upgrade Version",
     "cluster.ClusterService": "HealthCheck",
     "cosi.resource.State": "Get List",
 }
-STREAMS = ("Copy", "EtcdSnapshot", "HealthCheck", "Read")
+STREAMS = ("Copy", "EtcdSnapshot", "HealthCheck", "List", "Read")
+DATABASE = "/var/lib/etcd/member/snap/db"
 # By the word that users type: the first Talos that has it, its type, its namespace, and its columns with their fields.
 RESOURCES: dict[str, tuple[str, str, str, dict[str, str]]] = {
     "machineconfig": ("0.14", "MachineConfigs.config.talos.dev", "config", {}),
-    "machinestatus": ("1.3", "MachineStatuses.runtime.talos.dev", "runtime", {}),
+    "extensions": ("1.0", "ExtensionStatuses.runtime.talos.dev", "runtime", {}),
+    "kubeletspec": ("0.14", "KubeletSpecs.kubernetes.talos.dev", "k8s", {}),
+    "securitystate": ("1.5", "SecurityStates.talos.dev", "runtime", {}),
+    "machinestatus": ("1.2", "MachineStatuses.runtime.talos.dev", "runtime", {}),
     "members": (
         "0.14",
         "Members.cluster.talos.dev",
@@ -78,6 +83,16 @@ def specs(cluster: Cluster, address: str, kind: str) -> dict[str, str]:
     match kind.split(".")[0]:
         case "MachineConfigs":
             return {"v1alpha1": cluster.machine_config(address)}
+        case "ExtensionStatuses":
+            author = "Image Factory (https://factory.example/)"
+            return {
+                str(number): json.dumps({"metadata": {"name": name, "version": version, "author": author}})
+                for number, (name, version) in enumerate(node.get("extensions", {}).items())
+            }
+        case "KubeletSpecs":
+            return {"kubelet": f"image: ghcr.io/siderolabs/kubelet:v{node['kubelet']}\n"}
+        case "SecurityStates":
+            return {"securitystate": "secureBoot: false\n"}
         case "MachineStatuses":
             return {"machine": f"stage: running\nstatus:\n    ready: {json.dumps(not node.pop('late', 0))}\n"}
         case "VolumeStatuses":
@@ -145,6 +160,22 @@ def etcd(cluster: Cluster, address: str, method: str, request: bytes) -> list[Fi
     return []
 
 
+def service_info(name: str, state: str, is_healthy: bool, event: str) -> Field:
+    latest = encode((1, encode((1, event), (2, state), (3, encode((1, 1))))))
+    return (2, encode((1, name), (2, state), (3, latest), (4, encode((1, state != "Running"), (2, is_healthy)))))
+
+
+def services(cluster: Cluster, address: str) -> Iterator[Field]:
+    node = cluster.nodes[address]
+    yield service_info("kubelet", "Running", not node.pop("late", 0), "Started task kubelet")
+    if node.get("waits"):
+        yield service_info("etcd", "Waiting", False, node["waits"])
+    elif node["etcd"]:
+        yield service_info("etcd", "Running", cluster.knows_leader(address), "Started task etcd")
+    elif node["role"] == "controlplane":
+        yield service_info("etcd", "Preparing", False, "Running pre state")
+
+
 def machine(cluster: Cluster, address: str, method: str, request: bytes) -> list[Field]:
     """Gives the fields of a node's answer, except for its metadata."""
     node, asked = cluster.nodes[address], decode(request)
@@ -152,14 +183,17 @@ def machine(cluster: Cluster, address: str, method: str, request: bytes) -> list
         case "Version":
             return [(2, encode((1, node["version"]), (5, "linux"), (6, "amd64")))]
         case "ServiceList":
-            health = encode((1, not node["etcd"]), (2, cluster.knows_leader(address)))
-            return [(2, encode((1, "etcd"), (2, "Running" if node["etcd"] else "Preparing"), (3, b""), (4, health)))]
+            return list(services(cluster, address))
+        case "Read" if asked[1] == [b"/proc/cmdline"]:
+            return [(2, "talos.platform=metal siderolink.api=https://omni.example?jointoken=hush-link\n")]
         case "Read":
             return [(2, f"boot-{boots[address]}")]
+        case "Copy" | "List" if asked[1] != [DATABASE.encode()] or not node["etcd"]:
+            raise Refused(f"lstat {asked[1][0].decode()}: no such file or directory")
+        case "List":
+            return [(2, DATABASE), (9, "db")]
         case "Copy":
-            if asked[1] != [b"/var/lib/etcd/member/snap/db"]:
-                raise Refused("no such file or directory")
-            packed, data, entry = io.BytesIO(), cluster.data(address), tarfile.TarInfo("db")
+            packed, data, entry = io.BytesIO(), cluster.file(address), tarfile.TarInfo("db")
             entry.size = len(data)
             with tarfile.open(fileobj=packed, mode="w:gz") as tar:
                 tar.addfile(entry, io.BytesIO(data))
@@ -198,7 +232,7 @@ def watch(address: str, context: Any) -> Iterator[bytes]:
             return
 
 
-def call(method: str, requests: Iterator[bytes], context: Any) -> Iterator[bytes]:
+def call(service: str, method: str, requests: Iterator[bytes], context: Any) -> Iterator[bytes]:
     headers, request = dict(context.invocation_metadata()), b"".join(requests)
     address = headers.get("node") or headers["nodes"]
     if method == "Events":
@@ -211,7 +245,7 @@ def call(method: str, requests: Iterator[bytes], context: Any) -> Iterator[bytes
             node["down"] -= 1
         if is_down or node.get("off"):
             context.abort(grpc.StatusCode.UNAVAILABLE, f"dial tcp {address}:50000: connect: connection refused")
-        if method in ("Get", "List"):
+        if service == "cosi.resource.State":
             return iter(resources(cluster, address, request))
         try:
             answer = encode((1, encode((1, address))), *machine(cluster, address, method, request))
@@ -228,7 +262,9 @@ def call(method: str, requests: Iterator[bytes], context: Any) -> Iterator[bytes
 def main() -> None:
     server = grpc.server(ThreadPoolExecutor(16))
     for service, methods in METHODS.items():
-        handlers = {name: grpc.stream_stream_rpc_method_handler(partial(call, name)) for name in methods.split()}
+        handlers = {
+            name: grpc.stream_stream_rpc_method_handler(partial(call, service, name)) for name in methods.split()
+        }
         server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(service, handlers)])
     key, certificate, authority = ((FOLDER / name).read_bytes() for name in ("node.key", "node.crt", "ca.crt"))
     credentials = grpc.ssl_server_credentials([(key, certificate)], authority, require_client_auth=True)

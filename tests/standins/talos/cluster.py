@@ -2,17 +2,20 @@
 
 The rules and error texts follow siderolabs/talos v1.12.6: internal/app/machined/internal/server/v1alpha1/v1alpha1_server.go and
 internal/pkg/etcd/etcd.go. Members count as in the real etcd: without more than half of them there is no leader. A node that is reset while its vote is
-needed does what write-ups tell of: the command fails, and the node is wiped all the same. A node that restarts doesn't answer the next two calls.
+needed does what write-ups tell of: the command fails, and the node is wiped all the same. A node that restarts doesn't answer the next call.
 
 /srv/talos/state.json has:
 
-  nodes        by address: version, kubelet, image (its installer), role ("controlplane", "worker"), etcd (a file of /srv/talos/data; null: no data),
+  nodes        by address: version, kubelet, image (its installer), role ("controlplane", "worker"), type (in its configuration, if that differs),
+               etcd (a file of /srv/talos/data; null: no data),
                index (how far they go), off, down (calls to come), disk (of a volume that only etcd has), alone (cut off from the others),
-               late (calls to come until it is ready), installed_from (the installer of its last upgrade)
+               late (calls to come until it is ready), installed_from (the installer of its last upgrade), extensions (versions, by name),
+               waits (the latest event of an etcd that doesn't run)
   members      addresses of etcd's members, by id
   done         the upgrades so far
   no_snapshot  without a leader, etcd gives no snapshot
   unhealthy    `health` fails although etcd has a leader, as when a node or a pod isn't ready
+  starts_with  the data that etcd has after a bootstrap, whatever it was given
 """
 
 from __future__ import annotations
@@ -54,13 +57,16 @@ class Cluster:
 
     def healthy(self) -> list[str]:
         up = [address for address, node in self.nodes.items() if not node.get("off") and not node.get("down")]
-        return [address for address in self.members.values() if address in up and self.nodes[address]["etcd"]]
+        return [address for address in self.members.values() if address in up and self.runs_etcd(address)]
+
+    def runs_etcd(self, address: str) -> bool:
+        return bool(self.nodes[address]["etcd"]) and not self.nodes[address].get("waits")
 
     def has_leader(self) -> bool:
         return len(self.healthy()) * 2 > len(self.members)
 
     def knows_leader(self, address: str) -> bool:
-        return bool(self.nodes[address]["etcd"]) and self.has_leader() and not self.nodes[address].get("alone")
+        return self.runs_etcd(address) and self.has_leader() and not self.nodes[address].get("alone")
 
     def control_plane(self) -> dict[str, dict[str, Any]]:
         """Gives the control-plane nodes that are on."""
@@ -69,10 +75,13 @@ class Cluster:
     def member_id(self, address: str) -> str:
         return next((number for number, member in self.members.items() if member == address), "0")
 
+    def file(self, address: str) -> bytes:
+        return (FOLDER / "data" / str(self.nodes[address]["etcd"])).read_bytes()
+
     def data(self, address: str) -> bytes:
-        if not (name := self.nodes[address]["etcd"]):
+        if not self.runs_etcd(address):
             raise Refused("failed to create etcd client: connection refused")
-        return (FOLDER / "data" / str(name)).read_bytes()
+        return self.file(address)
 
     def require_leader(self, address: str) -> None:
         self.data(address)
@@ -83,6 +92,7 @@ class Cluster:
         """Gives the text that `talosctl gen config` wrote, with the node's own images."""
         node = self.nodes[address]
         text = (FOLDER / f"{node['role']}.yaml").read_text()
+        text = re.sub(r"(?m)^    type: \w+", f"    type: {node.get('type', node['role'])}", text)
         text = re.sub(r"/kubelet:v[0-9.]+", f"/kubelet:v{node['kubelet']}", text)
         return re.sub(r"\S+/installer:\S+", f"{node.get('image', 'ghcr.io/siderolabs/installer')}:v1.0.0", text)
 
@@ -100,8 +110,8 @@ class Cluster:
         if leaves and not fails:
             self.leave(address)
         if not labels or ("ETCD" if node.get("disk") else "EPHEMERAL") in labels:
-            node |= {"etcd": None, "index": 0}
-        node |= {"down": 2} if reboot or fails else {"off": True}
+            node |= {"etcd": None, "index": 0, "waits": None}
+        node |= {"down": 1} if reboot or fails else {"off": True}
         if not any(other["etcd"] for other in self.control_plane().values()):
             self.members.clear()
         return "failed to leave cluster: etcdserver: re-configuration failed due to not enough started members" * fails
@@ -118,7 +128,7 @@ class Cluster:
         for number, (other, node) in enumerate(self.control_plane().items(), 1):
             if node["etcd"]:
                 raise Refused(f"{other} still has data: two clusters")
-            node |= {"etcd": name, "index": 1}
+            node |= {"etcd": self.state.get("starts_with", name), "index": 1}
             self.members[f"{number}" * 16] = other
 
     def upgrade(self, address: str, image: str, preserve: bool) -> None:
@@ -128,6 +138,8 @@ class Cluster:
             raise Refused(f"the node has {node['version']}, and talosctl is {client}")
         if any(other.get("late") for other in self.nodes.values()):
             raise Refused("the node before isn't ready yet")
+        if installer == "ghcr.io/siderolabs/installer" and minor(to) >= minor("1.14"):
+            raise Refused(f'error validating installer image "{image}": not found')
         if minor(to) > minor(node["version"]) + 1:
             raise Refused(f'error validating installer image "{image}": {node["version"]} is too old')
         if node["role"] == "controlplane" and minor(node["version"]) < minor("1.13"):
@@ -137,8 +149,10 @@ class Cluster:
                 raise Refused(f"error validating etcd for upgrade: etcd member {sick[0]} is not healthy")
         if minor(node["version"]) < minor("1.8") and not preserve:
             node["etcd"] = None
+        if not installer.endswith(f"/{node.get('extensions', {}).get('schematic')}"):
+            node.pop("extensions", None)
         self.state.setdefault("done", []).append(f"{address} {to}")
-        node |= {"version": to, "installed_from": installer, "down": 2, "late": int(minor(to) >= minor("1.3"))}
+        node |= {"version": to, "installed_from": installer, "down": 1, "late": 1}
 
     def upgrade_kubernetes(self, version: str) -> None:
         for node in self.nodes.values():
