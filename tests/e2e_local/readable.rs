@@ -29,8 +29,6 @@ const TO_REWRITE: &[&str] = &[
     "node-failure-drill",
     "rolling-upgrade",
     "rook-ceph",
-    "talos-ladder",
-    "talos-recover",
 ];
 
 /// The recoveries of release a531bae, with the inputs that people set in their scripts.
