@@ -20,8 +20,6 @@ const TO_REWRITE: &[&str] = &[
     "dr-site-activate",
     "dr-site-failback",
     "dr-site-refresh",
-    "k3s-promote",
-    "k3s-restore",
     "kubeadm-ha",
     "microk8s-ha",
     "network-controller-backup",

@@ -1,13 +1,14 @@
 //! `k3s-restore.toml` and `k3s-promote.toml`: from a machine that is gone to a cluster with all its objects, for each datastore.
 
-use runbook_tests::{LOGIN_FREE, MachineSpec, Renderer, SshLab, TestEnv, apiserver_binds};
+use runbook_tests::{LOGIN_FREE, MachineSpec, Renderer, SshLab, TestEnv, apiserver_binds, tests_dir};
 
 use crate::support::{on_lan, sh, ship, standin};
 
 const DATA: &str = "/var/lib/rancher/k3s/server";
 /// The token of the cluster that is lost.
 const TOKEN: &str = "K10aabbcc::server:0123456789abcdef0123456789abcdef";
-/// What it keeps: its certificates under the token's digest, an application, the server, and a password of that.
+const INSTALLER: &str = "installer=file:///srv/k3s-install.sh";
+/// The cluster's certificates under the token's digest, an application, the server, and the server's password.
 const OBJECTS: &str =
     "/bootstrap/$key /registry/namespaces/shop /registry/minions/h1 /registry/secrets/kube-system/h1.node-password.k3s";
 
@@ -48,20 +49,19 @@ impl House {
     }
 
     /// A snapshot of a real etcd, as k3s names it.
-    fn etcd(&self, name: &str, more: &str) {
+    fn etcd(&self, name: &str) {
         let address = self.lab.host("h2").address();
         self.nas(&format!(
             "export ETCDCTL_API=3; url=http://{address}:2379; rm -rf etcd\n\
              etcd --data-dir etcd --heartbeat-interval 10 --election-timeout 100 --listen-client-urls $url --advertise-client-urls $url --listen-peer-urls http://{address}:2380 > etcd.log 2>&1 &\n\
              until etcdctl --endpoints=$url endpoint health; do sleep 0.2; done\n\
-             for name in {OBJECTS} {more}; do etcdctl --endpoints=$url put $name v1.31.4+k3s1; done\n\
+             for name in {OBJECTS}; do etcdctl --endpoints=$url put $name v1.31.4+k3s1; done\n\
              etcdctl --endpoints=$url snapshot save backup/k3s/{name}; kill $!; wait $! || true"
         ));
     }
 
     fn exec(&self, more: &[&str]) -> runbook_tests::Outcome {
-        let installer = "installer=file:///srv/k3s-install.sh";
-        let all = ["exec", "--abandon", "k3s-restore.toml", "--var", installer, "--approve", "stopped=restore"];
+        let all = ["exec", "--abandon", "k3s-restore.toml", "--var", INSTALLER, "--approve", "stopped=restore"];
         self.env.run(&[&all, more].concat())
     }
 
@@ -98,18 +98,21 @@ fn objects(lab: &SshLab, host: &str) -> String {
 #[test]
 fn a_new_machine_gets_the_cluster_back_from_sqlite() {
     let house = House::new();
-    // A backup without its token is none, and neither is one with that of another cluster.
     house.sqlite();
-    house.nas("mv backup/k3s/token token");
-    house.exec(&[]).code(1).stderr_has("there is no token in /srv/backup/k3s on h2");
-    house.nas("echo K10dd::server:another > backup/k3s/token");
+    // As in a copy of a server's folder, the newest write is only in the write-ahead log.
+    house.nas(
+        "sqlite3 backup/k3s/state.db \"delete from kine where name like '%/shop'\" 'pragma journal_mode = wal'\n\
+         sqlite3 backup/k3s/state.db '.dbconfig no_ckpt_on_close on' \"insert into kine (name) values ('/registry/namespaces/shop')\"\n\
+         test -s backup/k3s/state.db-wal",
+    );
+    house.nas("mv backup/k3s/token token; echo K10dd::server:another > backup/k3s/token");
     house.exec(&[]).code(1).stderr_has("was made with another token");
     house.nas("mv token backup/k3s/token");
 
     // One of several servers is lost, and the cluster isn't.
     let other = format!("http://{}:8080", house.lab.host("h2").address());
     house.nas(&format!(
-        "mkdir www; echo pong > www/ping; echo 'server: {other}' > backup/k3s/config.yaml\n\
+        "mkdir www; echo pong > www/ping; echo '\"server\": {other}' > backup/k3s/config.yaml\n\
          setsid /usr/bin/python3 -m http.server 8080 --bind {} --directory www > /dev/null 2>&1 < /dev/null &\n\
          until curl -fs {other}/ping > /dev/null; do sleep 0.2; done",
         house.lab.host("h2").address()
@@ -117,44 +120,68 @@ fn a_new_machine_gets_the_cluster_back_from_sqlite() {
     house.exec(&[]).code(1).stderr_has("another server of the cluster answers");
     house.nas("rm backup/k3s/config.yaml");
 
-    let plan = house.env.run(&["plan", "k3s-restore.toml"]).ok();
+    let plan = house.env.run(&["plan", "k3s-restore.toml", "--var", INSTALLER]).ok();
     assert!(format!("{plan}").contains("state.db of "), "{plan}");
     assert!(!house.lab.host("h1").path("/usr/local/bin/k3s").exists());
     house.exec(&[]).ok().nowhere("0123456789abcdef0123456789abcdef");
     house.is_back();
     assert_eq!(sh(&house.lab, "h1", "/usr/local/bin/k3s --version | head -n 1"), "k3s version v1.31.4+k3s1 (a562d090)");
-
-    // Somebody deletes what he still needs: back on purpose, once. An undo gives him what he had.
-    sh(&house.lab, "h1", &format!("rm {DATA}/restored; echo /registry/namespaces/shop >> {DATA}/db/gone"));
-    house.exec(&[]).ok().stdout_has(" 0 changed,");
-    house.exec(&["--var", "replace=true"]).ok();
-    house.is_back();
-    house.exec(&["--var", "replace=true"]).ok().stdout_has(" 0 changed,");
+    assert_eq!(sh(&house.lab, "h1", "ls /var/lib/rancher/k3s | grep -c ^restore- || true"), "0", "the copy is gone");
 }
 
 #[test]
-fn the_newest_whole_snapshot_of_etcd_is_restored() {
+fn the_proof_fails_if_k3s_starts_with_an_empty_cluster() {
     let house = House::new();
-    house.etcd("on-demand-h1-1789800000", "");
-    house.etcd("on-demand-h1-1789900000", "/registry/namespaces/newer");
-    house.nas("printf x | dd of=backup/k3s/on-demand-h1-1789900000 bs=1 seek=9000 conv=notrunc 2>&1");
-    house.nas("printf 'cluster-cidr: 10.52.0.0/16\\nserver: https://192.0.2.1:6443\\n' > backup/k3s/config.yaml");
-    // A machine that runs something else is not wiped by mistake.
-    sh(
-        &house.lab,
-        "h1",
-        "/srv/k3s-install server; sqlite3 /var/lib/rancher/k3s/server/db/state.db \"insert into kine (name) values ('/registry/namespaces/photos')\"",
+    house.nas("sqlite3 backup/k3s/state.db 'create table kine (id integer primary key, name text, value blob)'");
+    house.exec(&[]).code(5).stderr_has("x proof").stderr_has("k3s runs, but with a new, empty cluster");
+}
+
+#[test]
+fn a_copy_of_the_released_recovery_still_restores() {
+    let house = House::new();
+    house.sqlite();
+    let released = tests_dir().join("../host/runbook-controller/history/k3s-restore/1/k3s-restore.toml");
+    house.env.write("k3s-restore.toml", std::fs::read(released).expect("it is part of the project"));
+    house.exec(&[]).ok();
+    // Today's recovery knows the mark that it has left on the server.
+    ship(&house.env, "k3s-restore.toml");
+    house.exec(&["--var", "replace=true"]).ok().stdout_has(" 0 changed,").stderr_has("got this backup before");
+    assert_eq!(objects(&house.lab, "h1"), "namespace/shop");
+}
+
+#[test]
+fn a_packed_snapshot_replaces_a_cluster_only_after_a_yes_and_can_be_undone() {
+    let house = House::new();
+    house.etcd("on-demand-h1-1789800000");
+    // Like k3s, this writes a zip archive as a stream. The newer snapshot is damaged.
+    house.nas(
+        "cd backup/k3s; name=on-demand-h1-1789800000\n\
+         python3 -c 'import sys, zipfile as z; a = z.ZipFile(sys.stdout.buffer, \"w\", z.ZIP_DEFLATED); a.write(sys.argv[1]); a.close()' $name | cat > $name.zip\n\
+         mv $name on-demand-h1-1789900000; printf x | dd of=on-demand-h1-1789900000 bs=1 seek=9000 conv=notrunc 2>&1",
     );
+    // The machine runs another cluster, with settings that would stop the restore.
+    let own = format!("cluster-cidr: 10.52.0.0/16\nserver: https://{}:6443", house.lab.host("h1").address());
+    house.lab.host("h1").machine().put("/etc/rancher/k3s/config.yaml", &own, 0o600);
+    let photos =
+        format!("sqlite3 {DATA}/db/state.db \"insert into kine (name) values ('/registry/namespaces/photos')\"");
+    sh(&house.lab, "h1", &format!("INSTALL_K3S_VERSION=v1.31.4+k3s1 /srv/k3s-install server; {photos}"));
     house.exec(&[]).code(1).stderr_has("h1 runs another cluster, with photos in it");
-    house.exec(&["--var", "replace=true"]).code(1).stderr_has("install v1.31.4+k3s1 first");
-    sh(&house.lab, "h1", "rm /usr/local/bin/k3s");
+
+    let before = house.lab.host("h1").changes();
+    let no = ["exec", "--abandon", "k3s-restore.toml", "--var", INSTALLER, "--var", "replace=true"];
+    house.env.run(&[&no[..], &["--approve", "stopped=no"]].concat()).code(6).stderr_has("UTC are lost");
+    assert_eq!(objects(&house.lab, "h1"), "namespace/photos");
+    let touched = before.differences(&house.lab.host("h1").changes());
+    assert!(!touched.iter().any(|path| path.contains("rancher")), "{touched:?}");
+
     let out = house.exec(&["--var", "replace=true"]).ok();
-    assert!(format!("{out}").contains("on-demand-h1-1789900000 of 2026-09-20 10:26 UTC is damaged"), "{out}");
-    house.is_back();
+    out.stderr_has("on-demand-h1-1789900000 of 2026-09-20 10:26 UTC is damaged");
+    assert_eq!(objects(&house.lab, "h1"), "namespace/shop");
     assert_eq!(sh(&house.lab, "h1", "cat /etc/rancher/k3s/config.yaml"), "cluster-cidr: 10.52.0.0/16");
-    // Its own data of before are still there.
-    let kept = "sqlite3 /var/lib/rancher/k3s/server.before-*/db/state.db 'select name from kine' | grep photos";
-    assert_eq!(sh(&house.lab, "h1", kept), "/registry/namespaces/photos");
+
+    house.env.run(&["undo"]).ok();
+    assert_eq!(objects(&house.lab, "h1"), "namespace/photos");
+    assert_eq!(sh(&house.lab, "h1", "cat /etc/rancher/k3s/config.yaml"), own);
 }
 
 #[test]
@@ -188,11 +215,12 @@ fn an_external_database_is_used_as_it_is_or_gets_its_dump() {
 fn it_comes_back_although_the_laptop_dies_on_the_way() {
     let house = House::new();
     house.use_real_apiserver();
-    house.etcd("on-demand-h1-1789800000", "");
-    let step = ["carried", "installed", "aside", "restored", "started"][std::process::id() as usize % 5];
-    let exec =
-        ["exec", "k3s-restore.toml", "--var", "installer=file:///srv/k3s-install.sh", "--approve", "stopped=restore"];
+    house.etcd("on-demand-h1-1789800000");
+    house.nas("echo 'cluster-cidr: 10.52.0.0/16' > backup/k3s/config.yaml");
+    let step = ["stopped", "installed", "restored", "started"][std::process::id() as usize % 4];
+    let exec = ["exec", "k3s-restore.toml", "--var", INSTALLER, "--approve", "stopped=restore"];
     house.env.cut_and_resume(&exec, step);
+    assert_eq!(sh(&house.lab, "h1", "cat /etc/rancher/k3s/config.yaml"), "cluster-cidr: 10.52.0.0/16");
     house.is_back();
 }
 
@@ -228,7 +256,7 @@ fn an_agent_becomes_the_server_once_the_old_one_is_off() {
         let word = format!("fenced={word}");
         let all =
             ["exec", "--abandon", "k3s-promote.toml", "--var", "old=h2", "--var", &old, "--var", "taint=dedicated"];
-        env.run(&[&all[..], &["--var", "installer=file:///srv/k3s-install.sh", "--approve", &word]].concat())
+        env.run(&[&all[..], &["--var", INSTALLER, "--approve", &word]].concat())
     };
     let is_agent = || sh(lab, "h1", "systemctl is-active k3s-agent && ! systemctl is-active k3s && echo yes") == "yes";
     exec("it is off").code(1).stderr_has("h2 is alive");
@@ -238,9 +266,8 @@ fn an_agent_becomes_the_server_once_the_old_one_is_off() {
     exec("perhaps").code(6);
     assert!(is_agent());
     // The laptop dies on the way, too.
-    let step = ["agent_off", "configured", "restored", "removed"][std::process::id() as usize % 4];
-    let vars =
-        ["--var", "old=h2", "--var", &old, "--var", "taint=dedicated", "--var", "installer=file:///srv/k3s-install.sh"];
+    let step = ["carried", "agent_off", "restored", "removed"][std::process::id() as usize % 4];
+    let vars = ["--var", "old=h2", "--var", &old, "--var", "taint=dedicated", "--var", INSTALLER];
     env.cut_and_resume(
         &[&["exec", "--abandon", "k3s-promote.toml", "--approve", "fenced=it is off"], &vars[..]].concat(),
         step,
@@ -254,5 +281,12 @@ fn an_agent_becomes_the_server_once_the_old_one_is_off() {
         sh(lab, "h1", "cd /etc/rancher/k3s; cat config.yaml config.yaml.d/cluster.yaml"),
         "node-name: \"h1\"\nnode-ip: 10.0.0.1\ndisable: traefik\ncluster-dns: 10.53.0.10"
     );
+    let promotion = env.last_run().file_name().expect("it has a name").to_string_lossy().into_owned();
     exec("it is off").ok().stdout_has(" 0 changed,");
+
+    // After an undo, only the agent starts at the next boot.
+    env.run(&["undo", &promotion]).ok();
+    assert!(is_agent());
+    assert_eq!(sh(lab, "h1", "ls /etc/systemd/system/multi-user.target.wants | grep k3s"), "k3s-agent.service");
+    assert!(sh(lab, "h1", "cat /etc/rancher/k3s/config.yaml").starts_with("server: https://h2:6443\ntoken: x\n"));
 }

@@ -1,60 +1,149 @@
-p=${1%/} t='' c='' e=''
-LC_ALL=C; export LC_ALL
-g() { grep -a "$@"; }
-echo x | grep -aq x 2>/dev/null || g() { grep "$@"; }
-for f in "$p/token" "$p/node-token"; do if [ -s "$f" ]; then t=$f; break; fi; done
-w=$([ -z "$t" ] || tr -d ' \n\r\t' < "$t")
-case $w in K10*::*:*) c=${w#K10} c=${c%%::*} w=${w#*::} w=${w#*:} ;; esac
-h=$(printf %s "$w" | sha256sum | cut -c1-12)
-printf 'token\t%s\t%s\n' "$t" "$c"
-if [ -e "$p/config.yaml" ]; then
-e=$(sed -n "s/^[\"']*datastore-endpoint[\"']*: *[\"']*\([a-z]*\):.*/\1/p" "$p/config.yaml")
-printf 'config\t%s\t%s\n' "$p/config.yaml" "$e"
-fi
-[ ! -e "$p/registries.yaml" ] || printf 'beside\t%s\n' "$p/registries.yaml"
-# All that a datastore is, unpacked.
-all() {
-case $1 in
-*.gz) gzip -dc "$1" ;;
-*.zip) if command -v unzip >/dev/null; then unzip -p "$1"; else busybox unzip -p "$1"; fi ;;
-*) cat "$1"; [ ! -e "$1-wal" ] || cat "$1-wal" ;;
-esac 2>/dev/null
+# Describes the backup of k3s in the folder $1. Each line is one fact, with tabs between its parts.
+folder=${1%/}
+export LC_ALL=C
+
+fact() {
+  (IFS=$(printf '\t'); printf '%s\n' "$*")
 }
-# The same for grep: that of busybox sees nothing behind a zero byte.
-lines() { all "$1" | tr '\0' '\n'; }
-hex() { od -An -v -tx1 | tr -d ' \n'; }
-snapshot() { [ "$(all "$1" | head -c -32 | sha256sum | cut -c1-64)" = "$(all "$1" | tail -c 32 | hex)" ]; }
-sqlite() {
-d=$(mktemp -d)
-for s in '' -wal; do [ ! -e "$1$s" ] || cp "$1$s" "$d/db$s"; done
-if command -v sqlite3 >/dev/null; then o=$(sqlite3 "$d/db" 'pragma integrity_check' 2>&1)
-elif command -v python3 >/dev/null; then o=$(python3 -c 'import sqlite3,sys;print(sqlite3.connect(sys.argv[1]).execute("pragma integrity_check").fetchone()[0])' "$d/db" 2>&1)
-else
-# Its header says how many pages it has, and how large they are.
-set -- "$1" "$(head -c 32 "$1" | hex)"
-s=$(printf %s "$2" | cut -c33-36) n=$(printf %s "$2" | cut -c57-64); s=$((0x$s)); [ $s != 1 ] || s=65536
-if [ $((s * 0x$n)) -le "$(wc -c < "$1")" ]; then o=ok; else o=short; fi
-fi
-rm -rf "$d"
-[ "$o" = ok ]
+
+size() {
+  stat -L -c %s "$1"
 }
-for f in "$p"/* "$p"/db/* "$p"/snapshots/* "$p"/db/snapshots/*; do
-case $f in *-wal | *-shm | *.yaml | *token) continue ;; esac
-[ -f "$f" ] && [ -s "$f" ] || continue
-m=$(all "$f" | head -c 20 | hex)
-case $m in
-53514c69746520666f726d61742033*) k=sqlite; case $f in *.gz | *.zip) o=packed ;; *) if sqlite "$f"; then o=whole; else o=damaged; fi ;; esac ;;
-# k3s itself unpacks a .zip.
-????????????????????????????????edda0ced) k=etcd; case $f in *.gz) o=packed ;; *) if snapshot "$f"; then o=whole; else o=damaged; fi ;; esac ;;
-*)
-all "$f" | head -c 400 | grep -qE 'PostgreSQL database dump|MySQL dump|MariaDB dump' || continue
-k=external; if all "$f" | tail -c 400 | grep -qE 'dump complete|Dump completed'; then o=whole; else o=damaged; fi ;;
+
+# Prints a file, unpacked. GNU's gzip also reads a zip archive with one file.
+content() {
+  case $1 in
+    *.gz) gzip -dc < "$1" ;;
+    *.zip)
+      if command -v unzip > /dev/null; then unzip -p "$1"
+      elif gzip -t < "$1"; then gzip -dc < "$1"
+      else busybox unzip -p "$1"
+      fi ;;
+    *) cat "$1" ;;
+  esac 2> /dev/null
+}
+
+hex() {
+  od -An -v -tx1 | tr -d ' \n'
+}
+
+checksum() {
+  sha256sum | cut -c1-64
+}
+
+# Prints the parts of a datastore that match $2. The grep of busybox sees nothing behind a zero byte, and may lack -a.
+matches() {
+  text=-a
+  echo x | grep -aq x 2> /dev/null || text=
+  { content "$1"; cat "$1-wal" 2> /dev/null; } | tr '\0' '\n' | grep ${text:+"$text"} -oE "$2" | sort -u
+}
+
+kind_of() {
+  case $(content "$1" | head -c 20 | hex) in
+    53514c69746520666f726d61742033*) echo sqlite ;;
+    ????????????????????????????????edda0ced) echo etcd ;;
+    *) ! content "$1" | head -c 400 | grep -qE 'PostgreSQL database dump|MySQL dump|MariaDB dump' || echo external ;;
+  esac
+}
+
+# Checks a private copy of an SQLite database, since opening one writes to it.
+is_whole_sqlite() {
+  check='pragma integrity_check'
+  if command -v sqlite3 > /dev/null; then
+    [ "$(sqlite3 "$1" "$check" 2>&1)" = ok ]
+  elif command -v python3 > /dev/null; then
+    program='import sqlite3, sys; print(sqlite3.connect(sys.argv[1]).execute(sys.argv[2]).fetchone()[0])'
+    [ "$(python3 -c "$program" "$1" "$check" 2>&1)" = ok ]
+  else
+    fact shallow
+    page_size=$((0x$(head -c 18 "$1" | tail -c 2 | hex)))
+    [ $page_size != 1 ] || page_size=65536
+    [ $((page_size * 0x$(head -c 32 "$1" | tail -c 4 | hex))) -le "$(size "$1")" ]
+  fi
+}
+
+is_whole() {
+  case $1 in
+    sqlite)
+      scratch=$(mktemp -d) || exit
+      trap 'rm -rf "$scratch"' EXIT
+      content "$2" | cat > "$scratch/db" || exit
+      [ ! -e "$2-wal" ] || cp "$2-wal" "$scratch/db-wal" || exit
+      is_whole_sqlite "$scratch/db"
+      result=$?
+      rm -rf "$scratch"
+      return $result ;;
+    # A snapshot ends with its SHA-256.
+    etcd) [ "$(content "$2" | head -c -32 | checksum)" = "$(content "$2" | tail -c 32 | hex)" ] ;;
+    external) content "$2" | tail -c 400 | grep -qE 'dump complete|Dump completed' ;;
+  esac
+}
+
+describe() {
+  file=$1
+  # k3s ends the name of a snapshot with its time.
+  seconds=$(printf %s "$file" | sed -nE 's/.*-([0-9]{10})(\.zip|\.gz)?$/\1/p')
+  kind=$(kind_of "$file")
+  if [ -z "$kind" ]; then
+    case $seconds:$file in
+      ?*:/* | *.db | *.db.gz | *.db.zip | *.sql | *.sql.gz) fact unreadable "$file" ;;
+    esac
+    return
+  fi
+  [ -n "$seconds" ] || seconds=$(stat -L -c %Y "$file")
+  fact data "$kind" "$file" "$(size "$file")" "$seconds" "$(date -u -d "@$seconds" '+%Y-%m-%d %H:%M')"
+  fact content "$(content "$file" | wc -c)" "$(content "$file" | checksum)"
+  [ ! -s "$file-wal" ] || fact wal "$(size "$file-wal")" "$(checksum < "$file-wal")"
+  ! is_whole "$kind" "$file" || fact whole
+
+  # The cluster's certificates are stored under a name with the token's digest.
+  keys=$(matches "$file" '/bootstrap/[0-9a-f]{12}')
+  case $keys in
+    *"/bootstrap/$digest"*) fact fits yes ;;
+    ?*) fact fits no ;;
+  esac
+  # Any byte may follow a version, also a digit.
+  version='v1\.[0-9]+\.[0-9]+\+k3s[0-9]' node='/registry/minions/[a-z0-9.-]+'
+  member='"id":[0-9]+,"peerURLs":\["https?://[^"]+'
+  matches "$file" "$version|$node|$member" | while read -r found; do
+    case $found in
+      v*) fact version "$found" ;;
+      /*) fact node "${found##*/}" ;;
+      *) found=${found#*://}; [ "$kind" != etcd ] || fact member "${found%:*}" ;;
+    esac
+  done
+}
+
+# Prints a setting of config.yaml, whose keys may be quoted.
+setting() {
+  sed -n "s/^[\"']*$1[\"']*: *[\"']*\([^\"' ]*\).*/\1/p" "$folder/config.yaml"
+}
+
+token=
+for file in "$folder/token" "$folder/node-token"; do
+  [ -s "$file" ] || continue
+  token=$(tr -d ' \n\r\t' < "$file")
+  fact token "$file" "$(size "$file")"
+  break
+done
+# The long form of a token is K10CLUSTER::USER:PASSWORD.
+case $token in
+  K10*::*:*) cluster=${token#K10}; fact cluster "${cluster%%::*}"; token=${token#*::*:} ;;
 esac
-s=$(printf %s "${f%.zip}" | sed -n 's/.*-\([0-9]\{10\}\)$/\1/p')
-[ -n "$s" ] || s=$(stat -L -c %Y "$f")
-if lines "$f" | g -F "/bootstrap/$h" >/dev/null; then y=yes; elif lines "$f" | g '/bootstrap/[0-9a-f]' >/dev/null; then y=no; else y=unknown; fi
-v=$(lines "$f" | g -oE 'v1\.[0-9]+\.[0-9]+\+k3s[0-9]+' | sort -u | sort -t. -k2,2n -k3,3n | tail -n 1)
-# etcd notes its members in its data.
-r=; [ $k != etcd ] || r=$(lines "$f" | g -oE '"id":[0-9]+,"peerURLs":\["https?://[^"]+' | sed 's/.*:\/\///; s/:[0-9]*$//' | sort -u | tr '\n' ' ')
-printf 'data\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n' "$k" "$f" "$(wc -c < "$f")" "$s" "$(date -u -d "@$s" '+%Y-%m-%d %H:%M')" "$o" "$y" "$v" "$r"
+digest=$(printf %s "$token" | checksum | cut -c1-12)
+
+for file in "$folder/config.yaml" "$folder/registries.yaml"; do
+  [ ! -e "$file" ] || fact settings "$file" "$(size "$file")"
+done
+if [ -e "$folder/config.yaml" ]; then
+  # The rest of this address has a password.
+  fact endpoint "$(setting datastore-endpoint | sed -n 's/^\([a-z]*\):.*/\1/p')"
+  fact server "$(setting server)"
+  fact data-dir "$(setting data-dir)"
+fi
+
+for file in "$folder"/* "$folder"/db/* "$folder"/snapshots/* "$folder"/db/snapshots/*; do
+  # A state.db.migrated is left from the time before etcd.
+  case $file in *-wal | *-shm | *.migrated | *.yaml | *token) continue ;; esac
+  [ ! -f "$file" ] || describe "$file"
 done

@@ -1,63 +1,83 @@
-c=$1 f=$2 n=$3
-u=$(sed -n "s/^[\"']*datastore-endpoint[\"']*: *[\"']*\([^\"' ]*\).*/\1/p" "$c")
-l=${u#*://} r=${l##*@} l=${l%@*}
-# In an address of PostgreSQL, @ is %40.
-plain() {
-w=$1 o=
-while case $w in *%??*) ;; *) false ;; esac; do
-o=$o${w%%\%*} w=${w#*%}
-o=$o$(printf %b "\\0$(printf %o "0x${w%"${w#??}"}")") w=${w#??}
-done
-printf %s "$o$w"
+# Loads the dump $2 into the database that the settings $1 name. Its earlier data are kept under the name $3, if there
+# is one. $0 is the verb.
+settings=$1 dump=$2 aside=$3
+url=$(sed -n "s/^[\"']*datastore-endpoint[\"']*: *[\"']*\([^\"' ]*\).*/\1/p" "$settings")
+login=${url#*://}
+place=${login##*@} login=${login%@*}
+
+# Decodes the password in an address of PostgreSQL, where @ is %40.
+decode() {
+  rest=$1 decoded=
+  while case $rest in *%??*) ;; *) false ;; esac; do
+    decoded=$decoded${rest%%\%*} rest=${rest#*%}
+    decoded=$decoded$(printf %b "\\0$(printf %o "0x${rest%"${rest#??}"}")") rest=${rest#??}
+  done
+  printf %s "$decoded$rest"
 }
-case $u in
-postgres*)
-p=psql; PGPASSWORD=$(plain "${l#*:}"); export PGPASSWORD
-q() { psql -qAt -v ON_ERROR_STOP=1 "postgres://${l%%:*}@$r" "$@"; }
-is_full() {
-[ "$(q -c 'select count(*) > 0 from kine' 2>/dev/null)" = t ] || return 1
-[ -z "$n" ] || [ "$(q -c "select count(*) from pg_namespace where nspname = '$n'")" = 1 ]
-}
-o=-c ;;
-mysql*)
-p=mysql; command -v $p >/dev/null || p=mariadb
-export MYSQL_PWD="${l#*:}"
-a=${r#*\(} d=${r##*/}; a=${a%%\)*} d=${d%%\?*}
-q() { $p --user="${l%%:*}" --host="${a%:*}" --port="${a##*:}" --skip-column-names "$d" "$@"; }
-is_full() {
-[ "$(q -e 'select count(*) > 0 from kine' 2>/dev/null)" = 1 ] || return 1
-[ -z "$(q -e "show tables like 'kine-loading'")" ] || return 1
-[ -z "$n" ] || [ -n "$(q -e "show tables like '$n'")" ]
-}
-o=-e ;;
-*) echo "$c names no PostgreSQL and no MySQL as \`datastore-endpoint\`" >&2; exit 1 ;;
+
+case $url in
+  postgres*)
+    kind=postgres program=psql statement=-c
+    PGPASSWORD=$(decode "${login#*:}")
+    export PGPASSWORD
+    client() { psql -qAt -v ON_ERROR_STOP=1 "postgres://${login%%:*}@$place" "$@"; }
+    is_loaded() {
+      [ "$(client -c 'select count(*) > 0 from kine' 2> /dev/null)" = t ] || return 1
+      [ -z "$aside" ] || [ "$(client -c "select count(*) from pg_namespace where nspname = '$aside'")" = 1 ]
+    } ;;
+  mysql*)
+    kind=mysql program=mysql statement=-e
+    command -v mysql > /dev/null || program=mariadb
+    export MYSQL_PWD="${login#*:}"
+    # The place has the form tcp(HOST:PORT)/NAME?OPTIONS.
+    address=${place#*\(} name=${place##*/}
+    address=${address%%\)*} name=${name%%\?*}
+    client() {
+      $program --user="${login%%:*}" --host="${address%:*}" --port="${address##*:}" --skip-column-names "$name" "$@"
+    }
+    has_table() { [ -n "$(client -e "show tables like '$1'")" ]; }
+    is_loaded() {
+      [ "$(client -e 'select count(*) > 0 from kine' 2> /dev/null)" = 1 ] && ! has_table kine-loading &&
+        { [ -z "$aside" ] || has_table "$aside"; }
+    } ;;
+  *) echo "$settings names no PostgreSQL and no MySQL as \`datastore-endpoint\`" >&2; exit 1 ;;
 esac
-command -v $p >/dev/null || { echo "$p is missing here: install it" >&2; exit 1; }
-file() { case $f in *.gz) gzip -dc "$f" ;; *) cat "$f" ;; esac; }
-if [ "$0" = full ]; then is_full; exit; fi
+command -v $program > /dev/null || { echo "$program is missing here: install it" >&2; exit 1; }
+
+content() {
+  case $dump in *.gz) gzip -dc "$dump" ;; *) cat "$dump" ;; esac
+}
+
+if [ "$0" = full ]; then is_loaded; exit; fi
 if [ "$0" = load ]; then
-# A server that was still starting has looked empty.
-q $o 'select 1' >/dev/null
-if is_full; then exit; fi
-# A dump that was cut off loads without an error.
-case $f in *.gz) gzip -t "$f" ;; esac
-if file | head -c 400 | grep -qE 'PostgreSQL database dump|MySQL dump|MariaDB dump' && ! file | tail -c 400 | grep -qE 'dump complete|Dump completed'; then
-echo "$f is cut off: copy it again, or take an older one" >&2; exit 1; fi
+  # A database that was still starting has looked empty.
+  client $statement 'select 1' > /dev/null
+  if is_loaded; then exit; fi
+  # A dump that is missing or cut off would load without an error.
+  content > /dev/null
+  if content | head -c 400 | grep -qE 'PostgreSQL database dump|MySQL dump|MariaDB dump' &&
+    ! content | tail -c 400 | grep -qE 'dump complete|Dump completed'; then
+    echo "$dump is cut off: copy it again, or take an older one" >&2
+    exit 1
+  fi
 fi
-case $0-${u%%:*} in
-load-postgres*)
-# All or nothing.
-{ [ -z "$n" ] || printf 'alter schema public rename to "%s";\ncreate schema public;\n' "$n"; file; } | q -1 >/dev/null
-;;
-back-postgres*) q -1 -c "alter schema public rename to \"undone-$n\"" -c "alter schema \"$n\" rename to public" ;;
-load-mysql*)
-# What broke off in the middle is loaded again: the dump replaces its table.
-[ -z "$n" ] || [ -n "$(q -e "show tables like '$n'")" ] || q -e "rename table kine to \`$n\`"
-q -e 'create table if not exists `kine-loading` (id int)'
-# The first line stops older clients.
-file | sed '1{/enable the sandbox mode/d;}' | q
-q -e 'drop table `kine-loading`'
-;;
-back-mysql*) q -e "rename table kine to \`undone-$n\`, \`$n\` to kine" ;;
+
+case $0-$kind in
+  load-postgres)
+    {
+      [ -z "$aside" ] || printf 'alter schema public rename to "%s";\ncreate schema public;\n' "$aside"
+      content
+    } | client --single-transaction > /dev/null ;;
+  back-postgres)
+    client --single-transaction -c "alter schema public rename to \"undone-$aside\"" \
+      -c "alter schema \"$aside\" rename to public" ;;
+  load-mysql)
+    # An interrupted load is repeated, since the dump replaces its table.
+    [ -z "$aside" ] || has_table "$aside" || client -e "rename table kine to \`$aside\`"
+    client -e "create table if not exists \`kine-loading\` (id int)"
+    # The first line stops older clients.
+    content | sed '1{/enable the sandbox mode/d;}' | client
+    client -e "drop table \`kine-loading\`" ;;
+  back-mysql) client -e "rename table kine to \`undone-$aside\`, \`$aside\` to kine" ;;
 esac
-[ "$0" != back ] || echo "note: the data that were loaded, and all that was written since, were moved aside to undone-$n in the database"
+[ "$0" != back ] || echo "note: the loaded data, and all that was written since, were moved aside to undone-$aside"

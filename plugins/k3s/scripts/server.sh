@@ -1,14 +1,66 @@
-d=$1 PATH=$PATH:/usr/local/bin:/usr/local/sbin
-is() { if command -v systemctl >/dev/null; then systemctl is-active --quiet "$1"; else rc-service "$1" status; fi >/dev/null 2>&1; }
-k() { k3s kubectl --request-timeout=10s "$@" 2>/dev/null; }
-if command -v k3s >/dev/null; then printf 'version\t%s\n' "$(k3s --version | sed -n 's/^k3s version \([^ ]*\).*/\1/p')"; fi
-if is k3s-agent; then echo agent; fi
-if is k3s; then echo runs; fi
-printf 'restored\t%s\n' "$(cat "$d/server/restored" 2>/dev/null)"
-printf 'cluster\t%s\n' "$(sed -n 's/^K10\([0-9a-f]*\)::.*/\1/p' "$d/server/token" 2>/dev/null)"
-s=$(find "$d/server/db/state.db" "$d/server/db/state.db-wal" "$d/server/db/etcd/member" -type f -exec stat -c %Y {} + 2>/dev/null | sort -n | tail -n 1)
-[ -z "$s" ] || printf 'own\t%s\t%s\n' "$s" "$(date -u -d "@$s" '+%Y-%m-%d %H:%M')"
-if [ "$(k get --raw=/readyz)" = ok ]; then
-echo ready
-printf 'namespaces\t%s\n' "$(k get namespaces --output=name | grep -vE '^namespace/(default|kube-(system|public|node-lease))$' | cut -d/ -f2 | tr '\n' ' ')"
+# Describes a machine that is to be a server of k3s, with the data folder $1. Each line is one fact, with tabs between
+# its parts.
+data=$1
+PATH=$PATH:/usr/local/bin:/usr/local/sbin
+
+fact() {
+  (IFS=$(printf '\t'); printf '%s\n' "$*")
+}
+
+runs() {
+  if command -v systemctl; then systemctl is-active --quiet "$1"; else rc-service "$1" status; fi > /dev/null 2>&1
+}
+
+kubectl() {
+  k3s kubectl --request-timeout=10s "$@" 2> /dev/null
+}
+
+# Prints a setting of the file $file, whose keys may be quoted.
+setting() {
+  sed -n "s/^[\"']*$1[\"']*: *[\"']*\([^\"' ]*\).*/\1/p" "$file"
+}
+
+if command -v k3s > /dev/null; then
+  fact version "$(k3s --version | sed -n 's/^k3s version \([^ ]*\).*/\1/p')"
+  if systemctl cat k3s > /dev/null 2>&1 || [ -e /etc/init.d/k3s ]; then fact installed; fi
 fi
+! runs k3s || fact runs
+# An agent without a server never finishes starting.
+if runs k3s-agent || { ! runs k3s && systemctl is-enabled --quiet k3s-agent 2> /dev/null; }; then
+  fact agent
+  # The installer writes each argument on a line of its own, in quotes.
+  sed -n "s/^[[:space:]]*'\(--[a-z-]*\)[=' ].*/\1/p" /etc/systemd/system/k3s-agent.service 2> /dev/null |
+    while read -r option; do fact agent-option "$option"; done
+fi
+
+fact restored "$(cat "$data/server/restored" 2> /dev/null)"
+fact cluster "$(sed -n 's/^K10\([0-9a-f]*\)::.*/\1/p' "$data/server/token" 2> /dev/null)"
+db=$data/server/db
+written=$(find "$db/state.db" "$db/state.db-wal" "$db/etcd/member" -type f -exec stat -c %Y {} + 2> /dev/null |
+  sort -n | tail -n 1)
+[ -z "$written" ] || fact written "$written" "$(date -u -d "@$written" '+%Y-%m-%d %H:%M')"
+if [ "$(kubectl get --raw=/readyz)" = ok ]; then
+  fact ready
+  ! namespaces=$(kubectl get namespaces --output=name) || fact namespaces "$(echo "$namespaces" | tr '\n' ' ')"
+fi
+
+fact node "$(uname -n)"
+[ ! -e /etc/rancher/k3s/config.yaml ] || fact configured
+for file in /etc/rancher/k3s/config.yaml /etc/rancher/k3s/config.yaml.d/*.yaml; do
+  [ -e "$file" ] || continue
+  [ -z "$(setting datastore-endpoint)" ] || fact endpoint-in "$file"
+  [ -z "$(setting server)" ] || fact server "$(setting server)"
+  [ -z "$(setting data-dir)" ] || fact data-dir "$(setting data-dir)"
+  [ -z "$(setting node-name)" ] || fact node "$(setting node-name)"
+done
+! grep -qsi 'datastore.endpoint' /etc/systemd/system/k3s.service /etc/systemd/system/k3s.service.env ||
+  fact endpoint-in-service
+
+for tool in curl psql mysql mariadb; do
+  ! command -v $tool > /dev/null || fact tool $tool
+done
+ip -o addr 2> /dev/null | while read -r _ _ _ address _; do fact address "${address%/*}"; done
+! mountpoint -q "$data/server" 2> /dev/null || fact mounted
+existing=$data
+until [ -e "$existing" ]; do existing=$(dirname "$existing"); done
+fact free "$(df -Pk "$existing" | awk 'NR == 2 { print $4 }')"

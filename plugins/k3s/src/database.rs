@@ -1,8 +1,8 @@
-//! `database`: a dump goes into the database that k3s uses, unless a cluster's data are still in there: those are newer.
+//! `database`: loads a dump into the database of k3s, unless that still has a cluster's data, which are newer.
 
 use runbook_sdk::prelude::*;
 
-/// What stands under `with`.
+/// The `with` of the step.
 #[derive(Input)]
 pub(crate) struct Wanted {
     /// Dump made by `pg_dump` or `mysqldump`. It may end in `.gz`.
@@ -15,16 +15,18 @@ pub(crate) struct Wanted {
     aside: Option<String>,
 }
 
-/// Asks the database, loads the dump, and undoes that, as what it's called says.
-pub(crate) const DATABASE: &str = include_str!("../scripts/database.sh");
+const DATABASE: &str = include_str!("../scripts/database.sh");
 
-pub(crate) fn converge(wanted: Wanted) -> Result<()> {
-    let machine = Machine::target("host")?;
-    let aside = wanted.aside.unwrap_or_default();
-    let words: [&str; 3] = [&wanted.config, &wanted.path, &aside];
+pub(crate) fn converge(Wanted { path, config, aside }: Wanted) -> Result<()> {
+    load(&Machine::target("host")?, &config, &path, &aside.unwrap_or_default())
+}
+
+/// Loads a dump into the database that a file of settings names. Unless `aside` is empty, it replaces the data there.
+pub(crate) fn load(machine: &Machine, settings: &str, dump: &str, aside: &str) -> Result<()> {
+    let words = [settings, dump, aside];
     let full = machine.cmd(["sh", "-c", DATABASE, "full"]).args(words).privileged().reads(["k3s:database"]);
     let sh = |verb: &str| machine.cmd(["sh", "-e", "-c", DATABASE, verb]).args(words).privileged();
-    let load = sh("load").change(format!("load {} into the database of k3s", &*wanted.path)).done_when(full.clone());
+    let load = sh("load").change(format!("load {dump} into the database of k3s")).done_when(full.clone());
     let load = if aside.is_empty() { load.harmless() } else { load.undo(sh("back")).checked_by(full) };
     load.alters(["k3s:database"]).run()?;
     Ok(())
@@ -34,7 +36,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
 mod tests {
     use std::process::Command;
 
-    use super::*;
+    use super::DATABASE;
 
     /// Loads a dump into a database that has data ('t') or not ('f'). Gives whether that ended well, and with which password it was loaded.
     fn load(has_data: char, dump: &str) -> (bool, Option<String>) {

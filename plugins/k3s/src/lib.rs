@@ -1,14 +1,30 @@
-//! The `k3s` plugin: which backup brings a server back, and whether it needs one.
+//! The `k3s` plugin: finds the backup that brings a server back, restores it, and proves the result.
 //!
-//! What each action takes and may touch stands in `plugin.toml`.
+//! `facts` has what the hosts report, and `plan` what the actions of a recovery hand to each other. The other modules are
+//! actions; `plugin.toml` says what each may touch.
 
 mod backup;
 mod database;
-mod seen;
+mod facts;
+mod inspect;
+mod install;
+mod plan;
+mod prepare;
+mod prove;
+mod restore;
+mod take_over;
+#[cfg(test)]
+mod tests;
 
 runbook_sdk::plugin! {
     manifest: "plugin.toml",
     actions: {
+        "inspect" => inspect::converge;
+        "prepare" => prepare::converge;
+        "install" => install::converge;
+        "restore" => restore::converge;
+        "prove" => prove::converge;
+        "take-over" => take_over::converge;
         "backup" => backup::converge;
         "database" => database::converge;
     }
