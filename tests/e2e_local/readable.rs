@@ -20,7 +20,6 @@ const TO_REWRITE: &[&str] = &[
     "dr-site-activate",
     "dr-site-failback",
     "dr-site-refresh",
-    "kubeadm-ha",
     "microk8s-ha",
     "network-controller-backup",
     "network-controller",

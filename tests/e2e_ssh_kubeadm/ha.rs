@@ -3,7 +3,7 @@
 use runbook_tests::wait_until;
 use rustix::process::Signal;
 
-use crate::house::{House, SOON};
+use crate::house::{House, SOON, shipped};
 
 const RUNBOOK: &str = "kubeadm-ha.toml";
 
@@ -56,20 +56,29 @@ fn a_cluster_that_is_down_gets_no_second_one_beside_it() {
 fn nobody_joins_while_a_vote_is_missing() {
     let mut house = House::with_cluster(4, &["h1", "h2", "h3"], &[]);
     house.switch_off("h3");
+    house.works("h1");
     house.has(&["h4", "h1", "h2"], &[]);
     let out = house.run("exec", RUNBOOK, &[]).code(1);
     // etcd knows first; Kubernetes takes a while to call the node not ready.
     let reasons = ["h3 of the control plane is not ready", "2 of 3 members of etcd are healthy"];
     assert!(reasons.iter().any(|reason| out.stderr.contains(reason)), "{out}");
     assert_eq!(house.members("h1").len(), 3);
-    assert!(!house.lab.host("h4").path("/etc/kubernetes/kubelet.conf").exists());
+    assert!(!house.lab.host("h4").path("/usr/share/kubeadm").exists(), "it's refused before anything is installed");
 }
 
 #[test]
-fn address_and_number_must_be_free() {
+fn it_needs_a_yes_and_a_free_address_and_number() {
     let house = House::new(2);
     house.has(&["h1"], &[]);
     let address = house.address();
+    // Without a yes, the machine stays as it is.
+    let args = house.args("exec", RUNBOOK, &[]);
+    let unanswered: Vec<&str> = args.iter().map(String::as_str).filter(|word| *word != "--yes").collect();
+    let state = || house.sh("h1", "ls /etc/apt/sources.list.d; systemctl show --property=InvocationID containerd");
+    let before = state();
+    house.env.run(&unanswered).code(2).stderr_has("agreed");
+    assert_eq!(state(), before);
+
     let pods = ["--var", "pods=198.18.0.0/15"];
     house.run("exec", RUNBOOK, &pods).code(1).stderr_has("pods would get 198.18.0.0/15: choose other addresses");
     house.sh("h2", &format!("ip addr add {address}/24 dev eth0"));
@@ -125,4 +134,20 @@ fn it_goes_on_although_the_laptop_dies_on_the_way() {
     house.assert_secrets_stay();
     house.works("h1");
     house.run("exec", RUNBOOK, &[]).ok().stdout_has(" 0 changed,");
+
+    // The proof fails if keepalived is down, and if the address leads to the API server of another cluster.
+    let address = house.address();
+    house.sh("h1", &format!("systemctl stop keepalived; ip addr add {address}/32 dev eth0"));
+    house.sh(
+        "h2",
+        "cd /etc/kubernetes/pki; openssl req -x509 -newkey ed25519 -nodes -subj /CN=x -keyout x.key -out ca.crt",
+    );
+    let text = shipped(RUNBOOK);
+    let (head, _) = text.split_once("[[step]]").expect("it has steps");
+    let (_, proof) = text.rsplit_once("[[step]]").expect("it has steps");
+    let proof = proof.replace("{{ steps.seen.outputs.first }}", "h1");
+    house.env.write("proof.toml", format!("{head}[[step]]{proof}with.timeout = \"1s\"\n"));
+    let out = house.run("exec", "proof.toml", &["--var", &format!("address={address}")]);
+    let out = out.code(1).stderr_has("keepalived doesn't run");
+    out.stderr_has(&format!("no ready API server of its cluster answers at {address}"));
 }

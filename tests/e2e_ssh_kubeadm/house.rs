@@ -59,15 +59,9 @@ impl House {
         });
         let address = it.address();
         let keepalived = |host: &str| {
-            // As the runbook writes it.
-            let text = shipped("kubeadm-ha.toml").split("with.content = '''\n").nth(1).unwrap_or_default().to_owned();
-            let text = text
-                .split("'''")
-                .next()
-                .unwrap_or_default()
-                .replace("{{ host.default_interface }}", "eth0")
-                .replace("{{ host.name }}", host);
-            let text = text.replace("{{ inputs.router_id }}", "101").replace("{{ inputs.address }}", &address);
+            let template = include_str!("../../plugins/kubeadm/src/keepalived.conf");
+            let text = template.replace("{interface}", "eth0").replace("{host}", host);
+            let text = text.replace("{router_id}", "101").replace("{address}", &address);
             it.lab.host(host).machine().put("/etc/keepalived/keepalived.conf", text, 0o644);
             it.sh(host, "systemctl enable --now keepalived 2> /dev/null");
         };
@@ -126,6 +120,9 @@ impl House {
                 ["--skip-tags", "kernel", "--var", &address, "--var", "packages=http://127.0.0.1:8000"]
                     .map(str::to_owned),
             );
+            if verb == "exec" {
+                args.push("--yes".to_owned());
+            }
         }
         args.extend(more.iter().map(|word| (*word).to_owned()));
         args

@@ -1,88 +1,134 @@
-# $0 says what is done. A mark says for as long as it takes that the data here belong to nobody yet.
-k=/etc/kubernetes u=/etc/kubernetes/unfinished
-ctl() { kubectl --kubeconfig $k/admin.conf --server https://127.0.0.1:6443 --tls-server-name kubernetes --request-timeout 30s "$@"; }
-# Not the folder of the network plugins: containerd watches it, and sees nothing of what comes after it was removed.
-clean() { kubeadm reset --force; rm -rf /etc/cni/net.d/* $u; }
-api_version() { kubeadm config print join-defaults | grep -m 1 '^apiVersion: '; }
+# Changes a machine's part in a cluster. $0 is the verb. While kubeadm works, a mark says that its data aren't in use.
+etc=/etc/kubernetes unfinished=/etc/kubernetes/unfinished
+
+ctl() {
+  kubectl --kubeconfig $etc/admin.conf --server https://127.0.0.1:6443 --tls-server-name kubernetes \
+    --request-timeout 30s "$@"
+}
+
+# Leaves the folder of the network plugins in place, since containerd would stop watching it.
+clean() {
+  kubeadm reset --force
+  rm -rf /etc/cni/net.d/* $unfinished
+}
+
+api_version() {
+  kubeadm config print join-defaults | grep -m 1 '^apiVersion: '
+}
+
 # This phase takes a version only from a configuration. Without one, it asks the internet.
 upload_certs() {
-printf '%s\nkind: ClusterConfiguration\nkubernetesVersion: %s\n' "$(api_version)" "$(kubeadm version --output short)" |
-kubeadm init phase upload-certs --upload-certs --config /dev/stdin
+  printf '%s\nkind: ClusterConfiguration\nkubernetesVersion: %s\n' "$(api_version)" \
+    "$(kubeadm version --output short)" | kubeadm init phase upload-certs --upload-certs --config /dev/stdin
 }
+
+# Removes what an interrupted attempt has left, and sets the mark.
 begin() {
-if [ -e $u ]; then
-# The data may be in use by now, and whoever has looked counts them as a cluster.
-if [ -e $k/kubelet.conf ] && [ -z "$(find $u -mmin -60)" ]; then
-echo "kubeadm broke off here more than an hour ago, and its data may be in use by now: if not, run \`kubeadm reset\`" >&2
-exit 1
-fi
-clean
-fi
-mkdir -p $k
-: > $u
+  if [ -e $unfinished ]; then
+    if [ -e $etc/kubelet.conf ] && [ -z "$(find $unfinished -mmin -60)" ]; then
+      echo "kubeadm broke off here more than an hour ago, and its data may be in use by now:" \
+        "if not, run \`kubeadm reset\`" >&2
+      exit 1
+    fi
+    clean
+  fi
+  mkdir -p $etc
+  : > $unfinished
 }
+
+create_cluster() {
+  address=$1
+  shift
+  case $address in *:*) address="[$address]" ;; esac
+  # kubeadm creates CoreDNS last. If that is there, only the mark was left.
+  if [ ! -e $unfinished ] || ! ctl get --namespace kube-system deployment coredns --output name; then
+    begin
+    # Without a version, it asks the internet for one. Tokens and keys are made when a machine joins.
+    kubeadm init --control-plane-endpoint "$address:6443" --kubernetes-version "$(kubeadm version --output short)" \
+      --skip-token-print "$@"
+  fi
+  rm -f $unfinished
+}
+
+# Prints the endpoint, a token, the authority's hash and, unless $1 is `worker`, the key of the certificates.
+invite() {
+  key=
+  [ "$1" = worker ] || key=$(upload_certs | tail -n 1 | grep -xE '[0-9a-f]{64}')
+  # kubeadm join ENDPOINT --token TOKEN --discovery-token-ca-cert-hash HASH
+  command=$(kubeadm token create --ttl 15m --print-join-command | grep '^kubeadm join ')
+  # shellcheck disable=SC2086 # It's split into its words.
+  set -- $command
+  echo "$3 $5 $7 $key"
+}
+
+join_cluster() {
+  read -r endpoint token hash key || true
+  # No machine may join under the name of a ready node, and the cluster takes a minute to miss this one's kubelet.
+  pause=0
+  [ ! -e $unfinished ] || [ ! -e $etc/kubelet.conf ] || pause=60
+  begin
+  sleep $pause
+  # Every user could read the token in an argument. This file is in memory, and private.
+  config=$(mktemp -p /run)
+  trap 'rm -f "$config"' EXIT
+  {
+    api_version
+    printf 'kind: JoinConfiguration\ndiscovery:\n  bootstrapToken:\n'
+    printf '    apiServerEndpoint: "%s"\n    token: "%s"\n    caCertHashes: ["%s"]\n' "$endpoint" "$token" "$hash"
+    [ -z "$key" ] || printf 'controlPlane:\n  certificateKey: "%s"\n' "$key"
+  } > "$config"
+  kubeadm join --config "$config"
+  rm -f $unfinished
+}
+
+# Keeps the data of a removed member of etcd beside their folder, or in it if it's a disk of its own.
+move_member_aside() {
+  folder=/var/lib/etcd seconds=0
+  while ls -l /proc/[0-9]*/fd 2> /dev/null | grep -qF " -> $folder/member/"; do
+    seconds=$((seconds + 1))
+    if [ $seconds -ge 120 ]; then
+      echo "etcd doesn't stop, although its manifest is gone: look at \`journalctl -u kubelet\`" >&2
+      exit 1
+    fi
+    sleep 1
+  done
+  ! mountpoint -q $folder 2> /dev/null || folder=$folder/member
+  aside=$folder.undone-$(date +%s)
+  if [ -e $folder ]; then
+    mv $folder "$aside"
+    echo "note: $folder was moved aside to $aside"
+  fi
+}
+
+# Keeps the data of etcd and their keys, which kubeadm would delete.
+keep_data() {
+  [ -e /var/lib/etcd/member ] || return 0
+  aside=/var/lib/etcd.undone-$(date +%s)
+  mkdir -m 700 "$aside"
+  cp -a $etc "$aside/kubernetes"
+  # Hard links get what etcd writes until it has stopped. From a disk of its own, it has to be a copy.
+  if ! cp -al /var/lib/etcd/member "$aside/" 2> /dev/null; then
+    rm -rf "$aside/member"
+    cp -a /var/lib/etcd/member "$aside/"
+  fi
+  echo "note: the data of etcd and $etc were moved aside to $aside"
+}
+
 case $0 in
-init)
-a=$1; shift
-case $a in *:*) a="[$a]" ;; esac
-# DNS comes last: where it is there, only the mark was left.
-if [ ! -e $u ] || ! ctl get --namespace kube-system deployment coredns --output name; then
-begin
-# Without a version it asks the internet for one. Tokens and keys are made when somebody joins, and never printed here.
-kubeadm init --control-plane-endpoint "$a:6443" --kubernetes-version "$(kubeadm version --output short)" --skip-token-print "$@"
-fi
-rm -f $u ;;
-invite)
-# Without its key, a machine would join as a worker.
-c=; [ "$1" = worker ] || c=$(upload_certs | tail -n 1 | grep -xE '[0-9a-f]{64}')
-# kubeadm join ENDPOINT --token TOKEN --discovery-token-ca-cert-hash HASH
-t=$(kubeadm token create --ttl 15m --print-join-command | grep '^kubeadm join ')
-# shellcheck disable=SC2086 # Its words.
-set -- $t
-echo "$3 $5 $7 $c" ;;
-again) begin ;;
-join)
-read -r e t h c || true
-# Nobody may join under the name of a node that is ready, and the cluster takes up to a minute to notice that this one's kubelet has stopped.
-w=0; [ ! -e $u ] || [ ! -e $k/kubelet.conf ] || w=60
-begin
-sleep $w
-# In memory, for root alone: arguments are seen by everybody.
-f=$(mktemp -p /run)
-trap 'rm -f "$f"' EXIT
-{
-api_version
-printf 'kind: JoinConfiguration\ndiscovery:\n  bootstrapToken:\n    apiServerEndpoint: "%s"\n    token: "%s"\n    caCertHashes: ["%s"]\n' "$e" "$t" "$h"
-[ -z "$c" ] || printf 'controlPlane:\n  certificateKey: "%s"\n' "$c"
-} > "$f"
-kubeadm join --config "$f"
-rm -f $u ;;
-key)
-mkdir -p $k/manifests $k/pki/etcd
-umask 077
-openssl ecparam -name prime256v1 -genkey -noout -out $k/pki/etcd/server.new
-mv $k/pki/etcd/server.new $k/pki/etcd/server.key ;;
-room) umask 077; mkdir -p /var/lib/etcd/member ;;
-# The member is being removed, and nobody can start with its data any more: they're kept beside the folder. On a disk of its own, in it.
-aside)
-d=/var/lib/etcd n=0
-while ls -l /proc/[0-9]*/fd 2>/dev/null | grep -qF " -> $d/member/"; do
-n=$((n+1)); [ $n -lt 120 ] || { echo "etcd doesn't stop, although its manifest is gone: look at \`journalctl -u kubelet\`" >&2; exit 1; }
-sleep 1
-done
-! mountpoint -q $d 2>/dev/null || d=$d/member
-aside=$d.undone-$(date +%s)
-if [ -e $d ]; then mv $d "$aside"; echo "note: $d was moved aside to $aside"; fi ;;
-forget) ctl delete node --ignore-not-found "$1" ;;
-reset)
-# kubeadm deletes the data of etcd, with all that was created in the cluster since, and the keys that belong to them.
-if [ -e /var/lib/etcd/member ]; then
-aside=/var/lib/etcd.undone-$(date +%s)
-mkdir -m 700 "$aside"
-cp -a $k "$aside/kubernetes"
-# Hard links get what etcd writes until it has stopped. From a disk of its own, it has to be a copy.
-cp -al /var/lib/etcd/member "$aside/" 2>/dev/null || { rm -rf "$aside/member"; cp -a /var/lib/etcd/member "$aside/"; }
-echo "note: the data of etcd and $k were moved aside to $aside"
-fi
-clean ;;
+  init) create_cluster "$@" ;;
+  invite) invite "$1" ;;
+  again) begin ;;
+  join) join_cluster ;;
+  key)
+    mkdir -p $etc/manifests $etc/pki/etcd
+    umask 077
+    openssl ecparam -name prime256v1 -genkey -noout -out $etc/pki/etcd/server.new
+    mv $etc/pki/etcd/server.new $etc/pki/etcd/server.key ;;
+  room) umask 077; mkdir -p /var/lib/etcd/member ;;
+  aside) move_member_aside ;;
+  forget) ctl delete node --ignore-not-found "$1" ;;
+  untaint) ctl taint node "$1" "$2:NoSchedule-" ;;
+  taint) ctl taint node "$1" "$2:NoSchedule" ;;
+  reset) keep_data; clean ;;
+  *) exit 2 ;;
 esac

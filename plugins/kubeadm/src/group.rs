@@ -7,7 +7,7 @@ use runbook_sdk::prelude::*;
 
 use crate::nodes::look;
 
-/// What stands under `with`.
+/// The `with` of the step.
 #[derive(Input)]
 pub(crate) struct Wanted {
     /// IP address that the control plane shares. If there's no cluster yet, the host that holds it may create one.

@@ -5,7 +5,7 @@ use runbook_sdk::prelude::*;
 use crate::group::{State, judge};
 use crate::nodes::{ALTERS, change, look};
 
-/// What stands under `with`.
+/// The `with` of the step.
 #[derive(Input)]
 pub(crate) struct Wanted {
     /// Address that the control plane shares. It must already lead to this machine.

@@ -5,7 +5,7 @@ use runbook_sdk::prelude::*;
 use crate::group::State;
 use crate::nodes::{ALTERS, Node, change, etcdctl, look, nodes, require_whole, settled, wait_ready};
 
-/// What stands under `with`.
+/// The `with` of the step.
 #[derive(Input)]
 pub(crate) struct Wanted {
     /// Joins as a worker, which runs pods but has no part in the control plane.
@@ -114,7 +114,7 @@ fn compare(machine: &Machine, member: &Machine, nodes: &[Node]) -> Result<()> {
 }
 
 /// "1.34", from "v1.34.2".
-fn minor(version: &str) -> Option<(&str, &str)> {
+pub(crate) fn minor(version: &str) -> Option<(&str, &str)> {
     let mut numbers = version.trim_start_matches('v').split('.');
     Some((numbers.next()?, numbers.next()?))
 }

@@ -39,7 +39,7 @@ pub(crate) struct Node {
     /// Why it is not ready; None where it is.
     pub(crate) trouble: Option<String>,
     /// Its kubelet still reports: what is missing may be on its way.
-    is_alive: bool,
+    pub(crate) is_alive: bool,
     /// It has an API server and a member of etcd.
     pub(crate) is_control_plane: bool,
     /// "v1.34.2"
