@@ -41,7 +41,7 @@ fn a_person_is_asked_for_machines_and_inputs() {
     let server = ("the server machines, with blanks between them: ", "192.168.1.7");
     let _ = ask("k3s-restore", &[&inputs[..], &[backup, server, ("[ubuntu]: ", "")]].concat());
     let hosts = written("hosts.toml");
-    assert!(hosts.contains("labels = [\"backup\", \"server\"]") && hosts.contains("192.168.1.8"), "{hosts}");
+    assert!(hosts.contains("labels = [\"server\", \"backup\"]") && hosts.contains("192.168.1.8"), "{hosts}");
     let _ = ask("quickstart", &[("[/tmp/runbook-quickstart]: ", ""), ("[good evening]: ", "good \"morning\"")]);
     let text = written("quickstart.toml");
     assert!(text.contains("= \"/tmp/runbook-quickstart\"") && text.contains("morning"), "{text}");
