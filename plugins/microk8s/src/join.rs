@@ -67,6 +67,11 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     wait_ready(&member, &name)
 }
 
+/// Returns the namespaces in which the owner of a running cluster has pods.
+pub(crate) fn own_namespaces(machine: &Machine) -> Result<Vec<String>> {
+    Ok(script(machine, PODS, &[]).observe()?.ok()?.lines())
+}
+
 /// What stands against it, on either side.
 fn judge(machine: &Machine, member: &Machine, node: &Node) -> Result<()> {
     let place = machine.name();
@@ -84,7 +89,7 @@ fn judge(machine: &Machine, member: &Machine, node: &Node) -> Result<()> {
     );
     machine.agrees_on_time_with(member)?;
     if status(machine)? == Status::Running {
-        let pods = script(machine, PODS, &[]).observe()?.ok()?.lines();
+        let pods = own_namespaces(machine)?;
         ensure!(
             pods.is_empty(),
             "{place} has a cluster of its own with pods in {}, and joining deletes it. Move them first, or remove them",

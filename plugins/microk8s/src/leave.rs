@@ -3,7 +3,8 @@
 use runbook_sdk::Change;
 use runbook_sdk::prelude::*;
 
-use crate::nodes::{JOINED, MICROK8S, SERVICE, Script, name_of, nodes, require_whole, script};
+use crate::members::{DqliteMember, REMOVE, REMOVED, members};
+use crate::nodes::{JOINED, MICROK8S, Node, SERVICE, Script, name_of, nodes, require_whole, script};
 
 const GONE: Script = ("gone", include_str!("../scripts/gone.sh"));
 
@@ -38,21 +39,62 @@ pub(crate) struct Wanted {
     /// Name of the node, as in `kubectl get nodes`.
     #[input(pattern = "^[a-z0-9][a-z0-9.-]*$")]
     node: String,
+    /// Its IP address. With this, it also leaves the datastore if Kubernetes has no such node any more.
+    #[input(pattern = "^[0-9a-fA-F.:]+$")]
+    address: Option<String>,
 }
 
-pub(crate) fn remove(wanted: Wanted) -> Result<()> {
+const REJOIN: &str = "To come back, it has to join again, with an empty datastore.";
+
+pub(crate) fn remove(Wanted { node: name, address }: Wanted) -> Result<()> {
     let member = Machine::target("host")?;
-    let name = wanted.node;
     let cluster = nodes(&member)?;
-    let Some(node) = cluster.iter().find(|node| node.name == name) else { return Ok(()) };
-    if node.is_ready {
+    let node = cluster.iter().find(|node| node.name == name);
+    if node.is_some_and(|node| node.is_ready) {
         conflict!("{name} is ready: let it leave with `microk8s/leave` instead");
     }
-    require_whole(&cluster, &name, "removing another one")?;
-    forget(&member, &name, &["--force"])
-        .irreversible("To come back, it has to join again, with an empty datastore.")
-        .run()?;
+    // `remove-node` finds the member by the address of its node.
+    let members = if node.is_some() && address.is_none() { Vec::new() } else { members(&member)? };
+    let dead = find_dead(&members, &cluster, &name, address.as_deref())?;
+    if node.is_some() || dead.is_some() {
+        require_whole(&cluster, &name, "removing another one")?;
+    }
+    if let Some(DqliteMember { endpoint, .. }) = dead {
+        let remove = script(&member, REMOVE, &[endpoint]).change(format!("take {endpoint} out of dqlite"));
+        let remove = remove.done_when(script(&member, REMOVED, &[endpoint]));
+        remove.irreversible(REJOIN).alters(["microk8s:nodes"]).run()?;
+    }
+    if node.is_some() {
+        forget(&member, &name, &["--force"]).irreversible(REJOIN).run()?;
+    }
     Ok(())
+}
+
+/// Finds the member of dqlite that a dead node has left behind.
+fn find_dead<'a>(
+    members: &'a [DqliteMember],
+    cluster: &[Node],
+    name: &str,
+    address: Option<&str>,
+) -> Result<Option<&'a DqliteMember>> {
+    let node_at = |ip: &str| cluster.iter().find(|node| node.address == ip);
+    let Some(address) = address else {
+        if let Some(DqliteMember { ip, .. }) = members.iter().find(|one| !one.is_online && node_at(&one.ip).is_none()) {
+            fail!(
+                "Kubernetes has no node {name}, but dqlite still has a member at {ip} that doesn't answer. If that's \
+                 {name}, give this step its `address`, or run `microk8s remove-node {ip} --force`"
+            );
+        }
+        return Ok(None);
+    };
+    if let Some(other) = node_at(address).filter(|node| node.name != name) {
+        invalid!("address: {address} is the address of {}, not of {name}", other.name);
+    }
+    let dead = members.iter().find(|member| member.ip == address);
+    if dead.is_some_and(|member| member.is_online) {
+        conflict!("{name} is alive: its datastore answers at {address}");
+    }
+    Ok(dead)
 }
 
 fn forget<'a>(member: &'a Machine, name: &str, how: &[&str]) -> Change<'a> {
@@ -67,6 +109,19 @@ mod tests {
     use runbook_sdk::fake::{Machine, World};
 
     use super::*;
+
+    #[test]
+    fn a_member_without_a_node_is_not_overlooked() {
+        let ip = "192.0.2.3";
+        let member = |is_online| {
+            [DqliteMember { endpoint: format!("{ip}:19001"), ip: ip.to_owned(), is_voter: true, is_online }]
+        };
+        let (dead, alive) = (member(false), member(true));
+        assert_eq!(find_dead(&dead, &[], "n3", Some(ip)).unwrap(), dead.first());
+        assert!(find_dead(&dead, &[], "n3", None).unwrap_err().message().contains("remove-node 192.0.2.3 --force"));
+        assert!(find_dead(&alive, &[], "n3", Some(ip)).unwrap_err().message().contains("n3 is alive"));
+        assert_eq!(find_dead(&alive, &[], "n3", None).unwrap(), None);
+    }
 
     #[test]
     fn a_node_that_left_is_forgotten() {

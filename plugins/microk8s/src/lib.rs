@@ -3,9 +3,11 @@
 //! What each action takes and may touch stands in `plugin.toml`, what it knows in `README.md`.
 
 mod addon;
+mod cluster;
 mod datastore;
 mod join;
 mod leave;
+mod members;
 mod node;
 mod nodes;
 mod registry;
@@ -17,6 +19,9 @@ runbook_sdk::plugin! {
         "join" => join::converge;
         "leave" => leave::leave;
         "remove" => leave::remove;
+        "survey" => cluster::survey::converge;
+        "prove-cluster" => cluster::prove::converge;
+        "check-upgrade" => node::check_upgrade;
         "addon" => addon::converge;
         "datastore" => datastore::compare::converge;
         "diagnose" => datastore::diagnose::converge;

@@ -1,4 +1,4 @@
-//! `node`: MicroK8s is installed from a channel, and runs.
+//! `node` installs MicroK8s from a channel, and `check-upgrade` tells beforehand whether it would upgrade it.
 
 use runbook_sdk::prelude::*;
 use runbook_sdk::run::{Probe, wait_until};
@@ -98,8 +98,18 @@ const HELD: Script = ("held", include_str!("../scripts/held.sh"));
 /// Whether nobody has stopped it.
 pub(crate) const STARTED: Script = ("started", include_str!("../scripts/started.sh"));
 
-/// Whether an upgrade is one that MicroK8s supports, at a time when the cluster can do without the node.
+/// Refuses an upgrade that MicroK8s doesn't support, or at a time when the cluster can't do without the node.
 fn judge(machine: &Machine, from: &str, to: &str) -> Result<()> {
+    require_next_version(from, to)?;
+    // A worker has no API server, and no part in the datastore.
+    if status(machine)? == Status::Running {
+        require_whole(&nodes(machine)?, &name_of(machine)?, "restarting another node")?;
+    }
+    Ok(())
+}
+
+/// Refuses a change of the channel that goes back, or skips a version.
+pub(crate) fn require_next_version(from: &str, to: &str) -> Result<()> {
     if let (Some(old), Some(new)) = (minor(from), minor(to)) {
         if new < old {
             fail!("MicroK8s doesn't go back from {from} to {to}: the datastore would be lost");
@@ -113,11 +123,45 @@ fn judge(machine: &Machine, from: &str, to: &str) -> Result<()> {
             );
         }
     }
-    // A worker has no API server, and no part in the datastore.
-    if status(machine)? == Status::Running {
-        require_whole(&nodes(machine)?, &name_of(machine)?, "restarting another node")?;
-    }
     Ok(())
+}
+
+/// Returns the channel of MicroK8s, or `None` if it isn't installed.
+pub(crate) fn installed_channel(machine: &Machine) -> Result<Option<String>> {
+    let output = machine.cmd(["snap", "list", "microk8s"]).reads(["snap"]).observe()?;
+    if output.code() == Some(1) {
+        return Ok(None);
+    }
+    let table = output.ok().context("MicroK8s needs snapd")?.text();
+    Ok(Some(Row::read(&table).context("`snap list` does not say which channel it is from")?.channel))
+}
+
+/// The `with` of `check-upgrade`.
+#[derive(Input)]
+pub(crate) struct CheckUpgrade {
+    /// The snap channel, such as "1.33/stable". If it's empty, nothing is checked.
+    #[input(pattern = "^([0-9]+\\.[0-9]+(-[a-z]+)?/[a-z][A-Za-z0-9._/-]*)?$")]
+    channel: String,
+}
+
+/// The outputs of `check-upgrade`.
+#[derive(Output)]
+pub(crate) struct Upgrades {
+    /// The hosts that have another channel.
+    due: Vec<String>,
+}
+
+pub(crate) fn check_upgrade(CheckUpgrade { channel }: CheckUpgrade) -> Result<Upgrades> {
+    let mut due = Vec::new();
+    for machine in Machine::targets("nodes").iter().filter(|_| !channel.is_empty()) {
+        let name = machine.name();
+        let from = installed_channel(machine)?.context(format!("{name} has no MicroK8s to upgrade to {channel}"))?;
+        if from != channel {
+            judge(machine, &from, &channel).context(&name)?;
+            due.push(name);
+        }
+    }
+    Ok(Upgrades { due })
 }
 
 /// Waits while snapd is busy with the same snap.

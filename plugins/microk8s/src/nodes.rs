@@ -119,10 +119,15 @@ pub(crate) fn require_whole(nodes: &[Node], except: &str, what: &str) -> Result<
     Ok(())
 }
 
-/// Waits until the cluster has a node, and it is ready.
+/// Waits until the cluster has a node, and it is ready. The first join restarts the member's datastore, so its API
+/// server may fail for a while.
 pub(crate) fn wait_ready(member: &Machine, name: &str) -> Result<()> {
     wait_until(&format!("{name} to be ready"), Period::minutes(15), Period::seconds(5), || {
-        Ok(match nodes(member)?.iter().find(|node| node.name == name) {
+        let nodes = match nodes(member) {
+            Err(error) if error.kind() == Kind::Failed => return Ok(Probe::NotYet(error.message().to_owned())),
+            nodes => nodes?,
+        };
+        Ok(match nodes.iter().find(|node| node.name == name) {
             Some(node) if node.is_ready => Probe::Ready(()),
             Some(_) => Probe::NotYet("it is in the cluster".to_owned()),
             None => Probe::NotYet("the cluster does not know it yet".to_owned()),
@@ -138,7 +143,18 @@ pub(crate) fn minor(version: &str) -> Option<(u32, u32)> {
 
 #[cfg(test)]
 mod tests {
+    use runbook_sdk::fake;
+
     use super::*;
+
+    #[test]
+    fn a_failing_api_server_is_waited_for() {
+        let member =
+            fake::Machine::new("n1").fails([MICROK8S, "kubectl", "get", "nodes", "--output", "json"], 1, "refused");
+        let wait = |_: Value| wait_ready(&Machine::target("host")?, "n2");
+        let error = fake::World::new().machine(member).apply(wait, json!({})).outputs.unwrap_err();
+        assert!(error.kind() == Kind::TimedOut && error.message().contains("refused"), "{error:?}");
+    }
 
     #[test]
     fn nodes_are_read() {

@@ -42,6 +42,7 @@ fn status_is_as_recorded_in_every_form_and_state() {
         call(&json!({ "status": "worker" }), &["microk8s", "kubectl", "get", "pods"]).ok().stdout,
         recorded("microk8s_kubectl_worker.txt")
     );
+    call(&json!({ "status": "stopped" }), &["microk8s", "kubectl", "get", "pods"]).code(1).stderr_has("microk8s start");
 }
 
 #[test]
