@@ -263,7 +263,7 @@ fn a_run_is_resumed_after_its_action_was_merged_into_another() {
 }
 
 /// The places where the host may name a standard plugin or action. None of them treats a step by its name.
-const MAY_NAME: [(&str, &[&str]); 6] = [
+const MAY_NAME: &[(&str, &[&str])] = &[
     // Examples in `--help`.
     ("runbook-cli/src/args.rs", &["core/file", "core/copy"]),
     ("runbook-cli/src/args/plugin.rs", &["core/file"]),
@@ -272,6 +272,9 @@ const MAY_NAME: [(&str, &[&str]); 6] = [
     // Advice, and the kind of receipt that has the same name as a plugin.
     ("runbook-controller/src/ready/receipts.rs", &["backup/prove", "backup"]),
     ("runbook-engine/src/broker/quorum_check.rs", &["backup"]),
+    // A label, and the resource of Kubernetes, that have the same name as a plugin.
+    ("runbook-controller/src/recoveries.rs", &["nodes"]),
+    ("runbook-kube/src/gate.rs", &["nodes"]),
     // The names that plugins from others can't have.
     ("runbook-controller/src/standard.rs", &["core", "microk8s", "net", "openebs", "pulumi", "volume"]),
 ];

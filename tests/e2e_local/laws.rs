@@ -212,6 +212,11 @@ fn net_keeps_the_laws() {
 }
 
 #[test]
+fn nodes_keeps_the_laws() {
+    keeps_the_laws("nodes");
+}
+
+#[test]
 fn openebs_keeps_the_laws() {
     keeps_the_laws("openebs");
 }
@@ -291,6 +296,7 @@ fn each_shipped_plugin_is_tried() {
             "kubeadm",
             "microk8s",
             "net",
+            "nodes",
             "openebs",
             "pulumi",
             "system",

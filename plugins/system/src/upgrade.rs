@@ -17,6 +17,9 @@ pub(crate) struct Wanted {
     /// Removes the downloaded package files.
     #[input(default = false)]
     clean: bool,
+    /// Only fetches the package lists, and names the packages that have newer versions.
+    #[input(default = false)]
+    list_only: bool,
 }
 
 /// What later steps can refer to.
@@ -109,6 +112,12 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Upgraded> {
     // In a plan: by the lists that are there.
     let look = machine.cmd(manager.look.iter().chain(how).copied()).privileged().reads(["package"]).observe()?;
     let packages = newer(&look.ok_if(manager.codes)?.text());
+    if wanted.list_only {
+        if !packages.is_empty() {
+            warn!("updates are available for {}", packages.join(", "));
+        }
+        return Ok(Upgraded { packages });
+    }
     if !packages.is_empty() {
         let change =
             quiet(run(manager.upgrade).args(how.iter().copied())).change(format!("upgrade {}", packages.join(", ")));
