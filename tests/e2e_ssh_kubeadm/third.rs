@@ -29,7 +29,7 @@ fn with_a_third_vote_any_machine_may_be_switched_off() {
     let mut house = House::with_cluster(3, &["h1", "h2"], &["h3"]);
     house.has(&["h2", "h1"], &["h3"]);
     let drill = ["--var", "node=h2", "--yes"];
-    let words = "2 of 2 members of etcd are healthy, and 2 are needed. Without h2 too few would be left";
+    let words = "2 of 2 voters healthy, and needs 2. Without h2, too few would be left";
     house.run("exec", DRILL, &drill).code(1).stderr_has(words);
     house
         .run("exec", THIRD, &["--var", "worker=h2"])
@@ -69,10 +69,17 @@ fn with_a_third_vote_any_machine_may_be_switched_off() {
 fn a_drill_measures_what_survives() {
     let house = House::with_cluster(3, &["h1", "h2", "h3"], &[]);
     house.has(&["h1", "h2", "h3"], &[]);
-    // The one that has the address.
-    // Who takes their time to answer loses nothing of what is measured.
+    // Nothing begins with a service that is down already, or without an answer.
+    let typo = format!("services=[\"http://{}:1/\"]", house.lab.host("h2").address());
+    house
+        .run("exec", DRILL, &["--var", "node=h1", "--var", &typo, "--yes"])
+        .code(1)
+        .stderr_has("even before the drill");
+    house.run("exec", DRILL, &["--abandon", "--var", "node=h1"]).code(2).stderr_has("watch");
+    assert_eq!(house.sh("h1", "ls /var/tmp | grep -c drill; true"), "0");
+    // h1 has the shared address.
     let drill = ["--var", "node=h1", "--var", "seconds=40", "--var", "allowed=60", "--approve", "watch=yes"];
-    house.run("exec", DRILL, &drill).ok();
+    house.run("exec", DRILL, &[&drill[..], &["--abandon"]].concat()).ok();
     let said = house.env.run(&["show", "--json"]).ok();
     said.stdout_has("the machine was away for ")
         .stdout_has("the API server was away for ")
@@ -85,27 +92,19 @@ fn a_drill_measures_what_survives() {
 fn a_machine_that_was_switched_off_comes_back() {
     let mut house = House::with_cluster(3, &["h1", "h2", "h3"], &[]);
     house.has(&["h1", "h2", "h3"], &[]);
-    let drill = [
-        "exec",
-        DRILL,
-        "--var",
-        "node=h3",
-        "--var",
-        "power=true",
-        "--var",
-        "seconds=20",
-        "--var",
-        "allowed=0",
-        "--yes",
-    ];
+    // This service runs only on the machine that is switched off.
+    let service = format!("https://{}:6443/readyz", house.lab.host("h3").address());
+    let services = format!("services=[{service:?}]");
+    let drill =
+        ["exec", DRILL, "--var", "node=h3", "--var", "power=true", "--var", "seconds=20", "--var", &services, "--yes"];
     let running = house.env.start(&drill);
     wait_until("it is off", SOON, || house.lab.host("h3").machine().processes().is_empty());
     house.switch_off("h3");
-    let report = "ls /var/tmp/*-node-failure-drill-???? > /dev/null 2>&1 && echo yes; true";
+    let report = "ls /var/tmp/*-node-failure-drill-????/report > /dev/null 2>&1 && echo yes; true";
     wait_until("the others were watched", SOON, || house.sh("h1", report) == "yes");
     house.switch_on("h3");
-    // Longer than allowed is a failure, and the machine is back all the same.
-    running.wait().code(1).stderr_has("the API server was away for ");
+    // The drill fails, and the machine is back all the same.
+    running.wait().code(1).stderr_has(&format!("{service} was away for ")).stderr_has("wasn't back at the end");
     wait_until("it votes again", SOON, || all_vote(&house));
 }
 
