@@ -20,11 +20,8 @@ const TO_REWRITE: &[&str] = &[
     "dr-site-activate",
     "dr-site-failback",
     "dr-site-refresh",
-    "microk8s-ha",
     "network-controller-backup",
     "network-controller",
-    "node-failure-drill",
-    "rolling-upgrade",
     "rook-ceph",
 ];
 
