@@ -17,9 +17,6 @@ const MAX_EXPRESSION: usize = 100;
 
 /// The recoveries that don't meet the limits yet. Remove a name when you've rewritten its recovery.
 const TO_REWRITE: &[&str] = &[
-    "dr-site-activate",
-    "dr-site-failback",
-    "dr-site-refresh",
     "k3s-promote",
     "k3s-restore",
     "kubeadm-ha",

@@ -30,6 +30,8 @@ fn run(house: &Pools) -> String {
 #[test]
 fn a_clone_takes_the_place_of_a_dataset_and_gives_it_back() {
     let house = house();
+    // `zfs rename` mounts a shared dataset again.
+    house.sh("h1", "zfs set lab:sharenfs=on tank/live");
     let plan = house.env.run(&["plan", "zfs.toml"]).ok();
     plan.stdout_has("move tank/live aside, to tank/live.before-mon, and clone tank/copy@mon in its place");
     house.exec().ok();
@@ -55,6 +57,14 @@ fn datasets_below_do_not_vanish_with_the_one_that_is_replaced() {
     let exec = house.exec();
     assert!(exec.code != Some(0) && format!("{exec}").contains("has datasets below it"), "{exec}");
     assert_eq!(house.sh("h1", "cat /srv/live/data /srv/live/uploads/1.jpg"), "old\nphoto");
+}
+
+#[test]
+fn a_dataset_that_a_standby_serves_from_is_not_replaced() {
+    let house = house();
+    house.sh("h1", "zfs set runbook:active=yes tank/live");
+    house.exec().code(1).stderr_has("the standby has taken over");
+    assert_eq!(house.sh("h1", "cat /srv/live/data"), "old");
 }
 
 #[test]
@@ -93,6 +103,7 @@ with = { dataset = "tank/live", older_than = "1d" }
     assert_eq!(house.sh("h1", "cat /srv/live/data"), "new");
     // What was moved aside today stays. A week later it goes.
     house.sh("h1", "zfs set runbook:moved=1500000000 tank/live.before-mon");
+    house.sh("h1", "zfs snapshot tank/live.before-mon@home; zfs hold runbook tank/live.before-mon@home");
     house.exec().ok();
     assert_eq!(house.sh("h1", "zfs list -H -o name -t filesystem -r tank"), "tank\ntank/copy\ntank/live");
 }

@@ -2,7 +2,9 @@
 
 mod clones;
 mod pools;
+mod services;
 mod site;
 mod sites;
 mod snapshots;
+mod stored;
 mod transfers;

@@ -9,7 +9,7 @@ pub(crate) struct Pools {
 }
 
 /// Each host has a daemon and a pool of its own, in a file.
-const START: &str = "mkdir -p /run/zfs /run/lock && truncate -s 200M /srv/pool
+const START: &str = "mkdir -p /run/zfs /run/lock /var/lib/zfs-more && truncate -s 200M /srv/pool
 setsid zfs-fuse --no-daemon --no-kstat-mount > /srv/zfs-fuse.log 2>&1 < /dev/null &
 for i in $(seq 300); do zpool list > /dev/null 2>&1 && break; sleep 0.1; done
 zpool create -m none tank /srv/pool > /dev/null 2>&1";
@@ -21,9 +21,11 @@ impl Pools {
 
     pub(crate) fn on(lab: SshLab) -> Self {
         let it = Self { lab, env: TestEnv::new() };
-        let zfs = std::fs::read(tests_dir().join("e2e_ssh_zfs/zfs")).expect("it's beside this file");
         for host in it.lab.hosts() {
-            host.machine().put("/usr/local/sbin/zfs", &zfs, 0o755);
+            for name in ["zfs", "zpool"] {
+                let text = std::fs::read(tests_dir().join("e2e_ssh_zfs").join(name)).expect("it's beside this file");
+                host.machine().put(format!("/usr/local/sbin/{name}"), text, 0o755);
+            }
             it.sh(host.name(), START);
         }
         it

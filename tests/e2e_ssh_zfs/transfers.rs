@@ -32,8 +32,10 @@ fn a_copy_gets_all_snapshots_and_then_the_new_ones() {
     house.exec().ok().stdout_has(" 0 changed,");
 
     // What comes next is sent from where both are. That is held on both ends, and older ones no more.
+    // A name that is used again doesn't get in the way.
+    house.sh("h1", "zfs destroy tank/db@mon; zfs snapshot tank/db@mon");
     house.sh("h1", "echo more >> /srv/db/data; zfs snapshot tank/db@wed");
-    house.exec().ok();
+    house.exec().ok().stderr_has("the copy of the old one is now tank/copies/db@mon.");
     assert_eq!(house.digest("h2", "tank/copies/db@wed"), house.digest("h1", "tank/db@wed"));
     for (host, dataset) in [("h1", "tank/db"), ("h2", "tank/copies/db")] {
         let held = ["mon", "tue", "wed"].map(|name| house.get(host, "userrefs", &format!("{dataset}@{name}")));

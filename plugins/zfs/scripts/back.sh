@@ -6,8 +6,8 @@ if is "$d" && { [ -z "$a" ] || is "$a"; }; then
   [ "$(v mounted "$d")" != yes ] || zfs unmount "$d"
   # What was written since then is kept.
   if [ "$(v written "$d")" != 0 ] || ! zfs destroy "$d" 2> /dev/null; then
+    [ "$(v type "$d")" != filesystem ] || zfs set canmount=noauto "$d"
     zfs rename "$d" "$after"
-    [ "$(v type "$after")" != filesystem ] || zfs set canmount=noauto "$after"
     zfs set runbook:moved="$(date +%s)" "$after"
     echo "note: $d, with all that was written there since, was moved aside to $after"
   fi

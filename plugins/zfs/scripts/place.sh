@@ -6,6 +6,8 @@ if [ -n "$a" ] && ! is "$a"; then
   [ "$(v mounted "$d")" != yes ] || zfs unmount "$d"
   zfs rename "$d" "$a"
 fi
+# The rename mounts a dataset again if it's shared by NFS or SMB.
+if [ -n "$a" ] && ! is "$d" && [ "$(v mounted "$a")" = yes ]; then zfs unmount "$a"; fi
 if [ -n "$s" ] && ! is "$d"; then
   if [ -n "$a" ]; then
     given=" $* "

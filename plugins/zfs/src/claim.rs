@@ -20,13 +20,13 @@ pub(crate) struct Wanted {
     #[input(min_length = 1)]
     claim: String,
     /// The snapshot, such as "backup/db@monday". Without "@", the newest one of that dataset.
-    #[input(pattern = "^[A-Za-z][A-Za-z0-9_.:/-]*(@[A-Za-z0-9_.:-]+)?$")]
+    #[input(pattern = "^[A-Za-z][A-Za-z0-9_.: /-]*(@[A-Za-z0-9_.: -]+)?$")]
     snapshot: Option<String>,
     /// Another PVC in the same namespace whose data it gets, from the newest snapshot in `copies`.
     #[input(min_length = 1)]
     from_claim: Option<String>,
     /// The dataset on the host that contains the copies of the volumes, under their original names, such as "backup/encrypted/k3s".
-    #[input(pattern = "^[A-Za-z][A-Za-z0-9_.:/-]*$")]
+    #[input(pattern = "^[A-Za-z][A-Za-z0-9_.: /-]*$")]
     copies: Option<String>,
 }
 
@@ -64,7 +64,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Given> {
     let found = existing(&machine, source)?;
     let newest = format!("{source}@{}", found.snapshot(name, &machine.name())?.name);
     if old.as_ref().and_then(|old| old.origin.as_deref()) != Some(&newest) {
-        unused(&cluster, &wanted)?;
+        unused(&cluster, &wanted.namespace, &wanted.claim)?;
     }
     // One that is there has its settings, which the clone gets.
     let properties = if old.is_some() { BTreeMap::new() } else { volume.properties };
@@ -74,18 +74,18 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Given> {
 
 /// A volume that zfs-localpv made.
 #[derive(Debug, PartialEq)]
-struct Volume {
+pub(crate) struct Volume {
     /// Of the dataset, without those above it.
     name: String,
     /// The dataset above it.
     pool: String,
     node: String,
     /// The settings that zfs-localpv gave it.
-    properties: BTreeMap<String, String>,
+    pub(crate) properties: BTreeMap<String, String>,
 }
 
 impl Volume {
-    fn of(cluster: &Cluster, namespace: &str, claim: &str) -> Result<Self> {
+    pub(crate) fn of(cluster: &Cluster, namespace: &str, claim: &str) -> Result<Self> {
         let object = ObjectRef::new("PersistentVolumeClaim", claim).namespace(namespace);
         let Some(live) = cluster.get::<Value>(&object)? else {
             return Err(Error::new(Kind::NotFound, format!("there is no {object}")));
@@ -137,29 +137,27 @@ impl Volume {
         }
     }
 
-    fn dataset(&self) -> String {
+    pub(crate) fn dataset(&self) -> String {
         format!("{}/{}", self.pool, self.name)
     }
 }
 
 /// Checks that no pod has the PVC. In a plan, those that an earlier step will have stopped don't count.
-fn unused(cluster: &Cluster, wanted: &Wanted) -> Result<()> {
-    let pods: Option<Vec<Value>> = cluster.list(&Selector::new("Pod").namespace(&wanted.namespace)).if_known()?;
+pub(crate) fn unused(cluster: &Cluster, namespace: &str, claim: &str) -> Result<()> {
+    let pods: Option<Vec<Value>> = cluster.list(&Selector::new("Pod").namespace(namespace)).if_known()?;
     let users: Vec<String> = pods
         .iter()
         .flatten()
         .filter(|pod| !matches!(text(pod, "/status/phase"), "Succeeded" | "Failed"))
         .filter(|pod| {
             let volumes = pod.pointer("/spec/volumes").and_then(Value::as_array);
-            volumes.into_iter().flatten().any(|one| text(one, "/persistentVolumeClaim/claimName") == wanted.claim)
+            volumes.into_iter().flatten().any(|one| text(one, "/persistentVolumeClaim/claimName") == claim)
         })
         .map(|pod| text(pod, "/metadata/name").to_owned())
         .collect();
     if !users.is_empty() {
         conflict!(
-            "PVC {}/{} is in use by {}: scale that to 0 in the same block (core/kube-scale)",
-            wanted.namespace,
-            wanted.claim,
+            "PVC {namespace}/{claim} is in use by {}: scale that to 0 in the same block (core/kube-scale)",
             users.join(", ")
         );
     }

@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 
 use runbook_sdk::prelude::*;
 
-use crate::dataset::{existing, find};
+use crate::dataset::{Dataset, existing, find, is_within};
 use crate::{place, time};
 
 /// What stands under `with`.
 #[derive(Input)]
 pub(crate) struct Wanted {
     /// The snapshot, such as "backup/db@monday". Without "@", the newest one of that dataset.
-    #[input(pattern = "^[A-Za-z][A-Za-z0-9_.:/-]*(@[A-Za-z0-9_.:-]+)?$")]
+    #[input(pattern = "^[A-Za-z][A-Za-z0-9_.: /-]*(@[A-Za-z0-9_.: -]+)?$")]
     snapshot: String,
     /// The dataset to replace, in the same pool. If it exists, it's moved aside, and its settings are kept.
-    #[input(pattern = "^[A-Za-z][A-Za-z0-9_.:-]*(/[A-Za-z0-9_.:-]+)+$")]
+    #[input(pattern = "^[A-Za-z][A-Za-z0-9_.:-]*(/[A-Za-z0-9_.: -]+)+$")]
     dataset: String,
     /// Settings for the new dataset, such as { mountpoint = "legacy", quota = "10G" }.
     #[input(default)]
@@ -44,9 +44,6 @@ pub(crate) fn put(
     properties: &BTreeMap<String, String>,
 ) -> Result<Cloned> {
     let (source, name) = snapshot.split_once('@').map_or((snapshot, None), |(source, name)| (source, Some(name)));
-    let is_within = |inner: &str, outer: &str| {
-        inner.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    };
     if is_within(source, dataset) {
         invalid!("{source} would be moved aside with {dataset}: a clone of it cannot take its place");
     }
@@ -61,6 +58,12 @@ pub(crate) fn put(
     let old = find(machine, dataset)?;
     let mut moved = None;
     if old.as_ref().and_then(|old| old.origin.as_deref()) != Some(&snapshot) {
+        if old.as_ref().is_some_and(Dataset::is_active) {
+            conflict!(
+                "the standby has taken over, and {dataset} on {} has the newest data: run dr-site-failback.toml first",
+                machine.name()
+            );
+        }
         let clone = place::Clone { snapshot: Some(&snapshot), dataset, properties, takes_snapshots: false };
         moved = clone.put(machine, old.as_ref(), &found.name)?;
     }

@@ -6,8 +6,7 @@ use runbook_sdk::Cmd;
 use runbook_sdk::prelude::*;
 
 /// What is asked of it. Of a snapshot some of them are "-".
-const PROPERTIES: &str =
-    "type,guid,createtxg,creation,userrefs,origin,mounted,mountpoint,readonly,written,receive_resume_token";
+const PROPERTIES: &str = "type,guid,createtxg,creation,userrefs,origin,mounted,mountpoint,readonly,written,receive_resume_token,runbook:active";
 
 /// A snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,6 +40,8 @@ pub(crate) struct Dataset {
     pub(crate) token: Option<String>,
     /// Datasets right below it. Their data aren't its own.
     pub(crate) below: Vec<String>,
+    /// True if it has the property of a standby site that has taken over.
+    pub(crate) is_marked_active: bool,
 }
 
 /// What a look at a dataset reads, and a change of it alters.
@@ -54,8 +55,21 @@ pub(crate) fn facets(dataset: &str) -> [String; 1] {
 ///
 /// Where it cannot be looked at.
 pub(crate) fn find(machine: &Machine, name: &str) -> Result<Option<Dataset>> {
+    read(name, look(machine, name).observe()?)
+}
+
+/// Looks at several datasets in one round trip.
+pub(crate) fn find_all(machine: &Machine, names: &[&str]) -> Result<Vec<Option<Dataset>>> {
+    let outputs = machine.observe_all(names.iter().map(|name| look(machine, name)))?;
+    names.iter().zip(outputs).map(|(name, output)| read(name, output)).collect()
+}
+
+fn look<'a>(machine: &'a Machine, name: &str) -> Cmd<'a> {
     let cmd = machine.cmd(["zfs", "get", "-Hp", "-d", "1", "-o", "name,property,value", PROPERTIES, name]);
-    let output = cmd.privileged().reads(facets(name)).observe()?;
+    cmd.privileged().reads(facets(name))
+}
+
+fn read(name: &str, output: Output) -> Result<Option<Dataset>> {
     if output.code() == Some(1) && is_missing_dataset(&output.stderr_text()) {
         return Ok(None);
     }
@@ -106,11 +120,34 @@ fn parse(dataset: &str, text: &str) -> Dataset {
         readonly: value("readonly").as_deref() == Some("on"),
         written: value("written").and_then(|text| text.parse().ok()).unwrap_or_default(),
         token: value("receive_resume_token"),
+        is_marked_active: value("runbook:active").is_some(),
         below: all.keys().filter(|name| is_below(name)).map(|name| (*name).to_owned()).collect(),
     }
 }
 
+/// True if `inner` is the dataset `outer`, or one below it.
+pub(crate) fn is_within(inner: &str, outer: &str) -> bool {
+    inner.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// Returns the dataset above one. A pool has none, and stands for itself.
+pub(crate) fn parent(dataset: &str) -> &str {
+    dataset.rsplit_once('/').map_or(dataset, |(parent, _)| parent)
+}
+
 impl Dataset {
+    /// True if a standby site serves from it. The failback of release 0.2.0 doesn't remove the property, but ends with a
+    /// snapshot `home-...`.
+    pub(crate) fn is_active(&self) -> bool {
+        let is_returned = self.written == 0 && self.snapshots.last().is_some_and(|last| last.name.starts_with("home-"));
+        self.is_marked_active && !is_returned
+    }
+
+    /// Returns its snapshot with this GUID.
+    pub(crate) fn by_guid(&self, guid: &str) -> Option<&Snapshot> {
+        self.snapshots.iter().find(|snapshot| snapshot.guid == guid)
+    }
+
     /// Datasets below it that nobody has copied to below this copy of it.
     pub(crate) fn left_out(&self, copy: &Self) -> Vec<&str> {
         let last = |name: &str| name.rsplit('/').next().map(str::to_owned);
@@ -137,12 +174,20 @@ impl Dataset {
     }
 }
 
+/// The tag of the holds that transfers use by default.
+pub(crate) const TAG: &str = "runbook";
+
 /// Whether a snapshot has a hold (`held`), or has it no more (`free`).
 const HELD: &str = include_str!("../scripts/held.sh");
 
 fn is<'a>(machine: &'a Machine, word: &str, tag: &str, snapshot: &str) -> Cmd<'a> {
     let dataset = snapshot.split('@').next().unwrap_or_default();
     machine.cmd(["sh", "-c", HELD, word, tag, snapshot]).privileged().reads(facets(dataset))
+}
+
+/// True if a snapshot has a hold with this tag.
+pub(crate) fn is_held(machine: &Machine, tag: &str, snapshot: &str) -> Result<bool> {
+    Ok(is(machine, "held", tag, snapshot).observe()?.ok_if(&[0, 1])?.success())
 }
 
 fn hand<'a>(machine: &'a Machine, verb: &str, tag: &str, snapshot: &str) -> Cmd<'a> {

@@ -4,14 +4,14 @@ use std::time::SystemTime;
 
 use runbook_sdk::prelude::*;
 
-use crate::dataset::facets;
+use crate::dataset::{TAG, facets, let_go};
 use crate::time;
 
 /// What stands under `with`.
 #[derive(Input)]
 pub(crate) struct Wanted {
     /// The dataset whose old versions are destroyed.
-    #[input(pattern = "^[A-Za-z][A-Za-z0-9_.:-]*(/[A-Za-z0-9_.:-]+)+$")]
+    #[input(pattern = "^[A-Za-z][A-Za-z0-9_.:-]*(/[A-Za-z0-9_.: -]+)+$")]
     dataset: String,
     /// Only those that were moved aside longer ago than this.
     #[input(pattern = "^([0-9]+(ms|s|m|h|d))+$", default = "30d")]
@@ -43,6 +43,13 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Forgotten> {
         let Some(moved) = moved.parse::<u64>().ok().filter(|_| is_ours && !rest.contains('@')) else { continue };
         if now.saturating_sub(moved) < older_than.duration().as_secs() {
             continue;
+        }
+        // Transfers have left their holds on it.
+        let holds = machine.cmd(["zfs", "get", "-H", "-r", "-o", "name,value", "userrefs", name]);
+        for line in holds.privileged().reads(facets(name)).observe()?.ok()?.lines() {
+            if let Some((snapshot, _)) = line.split_once('\t').filter(|(_, count)| !matches!(*count, "0" | "-")) {
+                let_go(&machine, TAG, snapshot)?;
+            }
         }
         let gone = machine.cmd(["sh", "-c", GONE, "gone", name]).privileged().reads(facets(dataset));
         // With its snapshots. Where a clone needs one of them, zfs refuses.

@@ -20,10 +20,18 @@ pub(crate) struct Gap<'a> {
 
 impl<'a> Gap<'a> {
     pub(crate) fn new(source: &'a Dataset, wanted: &Snapshot, copy: Option<&'a Dataset>) -> Self {
+        Self::of_first(source, source.snapshots.iter().position(|one| one == wanted).map_or(0, |at| at + 1), copy)
+    }
+
+    /// Returns the gap up to the source's newest snapshot, if it has any.
+    pub(crate) fn of_all(source: &'a Dataset, copy: Option<&'a Dataset>) -> Self {
+        Self::of_first(source, source.snapshots.len(), copy)
+    }
+
+    fn of_first(source: &'a Dataset, wanted: usize, copy: Option<&'a Dataset>) -> Self {
         let theirs: &[Snapshot] = copy.map(|copy| copy.snapshots.as_slice()).unwrap_or_default();
         let place = |in_source: &Snapshot| theirs.iter().position(|other| other.guid == in_source.guid);
         let common = source.snapshots.iter().rposition(|snapshot| place(snapshot).is_some());
-        let wanted = source.snapshots.iter().position(|snapshot| snapshot == wanted).map_or(0, |at| at + 1);
         let first = common.map_or(0, |at| at + 1);
         let common = common.map(|at| &source.snapshots[at]);
         let own = common.and_then(place).map_or(0, |at| at + 1);
@@ -39,6 +47,15 @@ impl<'a> Gap<'a> {
     /// Whether something on the copy would have to go before it could get what it lacks.
     pub(crate) fn is_diverged(&self) -> bool {
         self.is_used && (!self.own.is_empty() || self.written > 0 || self.common.is_none())
+    }
+
+    /// Says why a copy that has diverged can't get what it lacks. `copy` and `source` name them with their hosts.
+    pub(crate) fn obstacle(&self, copy: &str, source: &str) -> String {
+        let own = self.own_words();
+        match self.common {
+            Some(_) => format!("{copy} has what {source} lacks, and would lose it: {own}"),
+            None => format!("{copy} has no snapshot in common with {source}, and would lose all that it has: {own}"),
+        }
     }
 
     /// What the copy alone has, for people.
@@ -96,6 +113,7 @@ mod tests {
         let stranger = dataset("b", &[("mon", 9)]);
         let gap = Gap::new(&source, &source.snapshots[1], Some(&stranger));
         assert_eq!((gap.common, names(&gap.own), names(&gap.missing)), (None, vec!["mon"], vec!["mon", "tue"]));
+        assert!(gap.obstacle("b", "a").starts_with("b has no snapshot in common with a"));
         let mut written = dataset("b", &[("mon", 1)]);
         written.written = 2048;
         let gap = Gap::new(&source, &source.snapshots[1], Some(&written));

@@ -24,12 +24,18 @@ pub(crate) fn lend(machine: &Machine, source: &Dataset, copy: Option<&Dataset>) 
     if has(copy, source) || !has(copy, &existing(machine, parent)?) {
         return Ok(false);
     }
+    lend_from(machine, parent, &source.name)?;
+    Ok(true)
+}
+
+/// Lends the snapshots of `parent` to its clone until the end of the step.
+pub(crate) fn lend_from(machine: &Machine, parent: &str, clone: &str) -> Result<()> {
     let promote =
         |dataset: &str, other: &str| machine.cmd(["sh", "-e", "-c", PROMOTE, "promote", dataset, other]).privileged();
-    let both = || facets(&source.name).into_iter().chain(facets(parent));
-    let back = promote(parent, &source.name).change(format!("give {parent} its snapshots back"));
+    let both = || facets(clone).into_iter().chain(facets(parent));
+    let back = promote(parent, clone).change(format!("give {parent} its snapshots back"));
     back.harmless().repeats().at_step_end().alters(both()).run()?;
-    let lend = promote(&source.name, parent).change(format!("lend the snapshots of {parent} to {}", source.name));
+    let lend = promote(clone, parent).change(format!("lend the snapshots of {parent} to {clone}"));
     lend.harmless().repeats().alters(both()).run()?;
-    Ok(true)
+    Ok(())
 }

@@ -10,10 +10,10 @@ use crate::time;
 #[derive(Input)]
 pub(crate) struct Wanted {
     /// The dataset.
-    #[input(pattern = "^[A-Za-z][A-Za-z0-9_.:/-]*$")]
+    #[input(pattern = "^[A-Za-z][A-Za-z0-9_.: /-]*$")]
     dataset: String,
     /// The dataset on the host `other` to compare it with. By default, the one with the same name.
-    #[input(pattern = "^[A-Za-z][A-Za-z0-9_.:/-]*$")]
+    #[input(pattern = "^[A-Za-z][A-Za-z0-9_.: /-]*$")]
     other: Option<String>,
 }
 

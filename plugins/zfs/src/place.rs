@@ -83,7 +83,7 @@ impl Clone<'_> {
 }
 
 /// Where the old dataset goes: a name that is free, or that a try which broke off has taken. None: there is nothing to move.
-fn aside(machine: &Machine, dataset: &str, word: &str, is_there: bool) -> Result<Option<String>> {
+pub(crate) fn aside(machine: &Machine, dataset: &str, word: &str, is_there: bool) -> Result<Option<String>> {
     let Some((parent, _)) = dataset.rsplit_once('/') else {
         invalid!("{dataset} is a whole pool: nothing can take its place");
     };
@@ -103,7 +103,7 @@ fn free(taken: &[String], dataset: &str, word: &str, is_there: bool) -> Option<S
 }
 
 /// Waits until nothing has it mounted; a plan does not wait.
-fn unmounted(machine: &Machine, dataset: &str) -> Result<()> {
+pub(crate) fn unmounted(machine: &Machine, dataset: &str) -> Result<()> {
     let look =
         || machine.cmd(["zfs", "get", "-H", "-o", "value", "mounted", dataset]).privileged().reads(facets(dataset));
     run::wait_until(&format!("{dataset} to be unmounted"), UNMOUNTED, Period::seconds(2), || {

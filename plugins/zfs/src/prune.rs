@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use runbook_sdk::prelude::*;
 
-use crate::dataset::{Snapshot, existing, facets};
+use crate::dataset::{Dataset, Snapshot, existing, facets};
 use crate::time::{self, Span};
 
 /// What stands under `with`.
@@ -12,11 +12,14 @@ use crate::time::{self, Span};
 #[input(any_of("last", "hourly", "daily", "weekly", "monthly", "yearly"))]
 pub(crate) struct Wanted {
     /// The dataset.
-    #[input(pattern = "^[A-Za-z][A-Za-z0-9_.:/-]*$")]
+    #[input(pattern = "^[A-Za-z][A-Za-z0-9_.: /-]*$")]
     dataset: String,
     /// Only snapshots whose names begin with this, such as "autosnap_". All others stay.
     #[input(default = "")]
     prefix: String,
+    /// Does the same for each dataset below it.
+    #[input(default = false)]
+    recursive: bool,
     /// How many of the newest snapshots to keep, whatever their age.
     #[input(minimum = 1)]
     last: Option<usize>,
@@ -40,7 +43,7 @@ pub(crate) struct Wanted {
 /// What later steps can refer to.
 #[derive(Output)]
 pub(crate) struct Pruned {
-    /// Old snapshots that were destroyed.
+    /// Old snapshots that were destroyed. Those of datasets below have their full names.
     destroyed: Vec<String>,
     /// Old snapshots that stay, because they're held or cloned.
     needed: Vec<String>,
@@ -54,8 +57,21 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Pruned> {
     let origins = machine.cmd(["zfs", "list", "-H", "-r", "-o", "origin", "-t", "filesystem,volume", pool]);
     let origins: BTreeSet<String> = origins.privileged().reads(["zfs"]).observe()?.ok()?.lines().into_iter().collect();
     let mut pruned = Pruned { destroyed: Vec::new(), needed: Vec::new() };
-    for old in too_old(&wanted, &dataset.snapshots) {
+    prune(&machine, &wanted, &dataset, &origins, &mut pruned)?;
+    Ok(pruned)
+}
+
+fn prune(
+    machine: &Machine,
+    wanted: &Wanted,
+    dataset: &Dataset,
+    origins: &BTreeSet<String>,
+    pruned: &mut Pruned,
+) -> Result<()> {
+    let name = &dataset.name;
+    for old in too_old(wanted, &dataset.snapshots) {
         let snapshot = format!("{name}@{}", old.name);
+        let shown = if *name == wanted.dataset { old.name.clone() } else { snapshot.clone() };
         let why = match (old.holds, origins.contains(&snapshot)) {
             (0, false) => None,
             (0, true) => Some("a clone needs it"),
@@ -63,16 +79,19 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Pruned> {
         };
         if let Some(why) = why {
             info!("{snapshot} stays although it's old: {why}");
-            pruned.needed.push(old.name.clone());
+            pruned.needed.push(shown);
             continue;
         }
         let gone = machine.cmd(["sh", "-c", GONE, "gone", &snapshot]).privileged().reads(facets(name));
         let destroy = machine.cmd(["zfs", "destroy", &snapshot]).privileged();
         let destroy = destroy.change(format!("destroy {snapshot} of {}", time::utc(old.created))).done_when(gone);
         destroy.irreversible("Data that only this snapshot had are lost.").alters(facets(name)).run()?;
-        pruned.destroyed.push(old.name.clone());
+        pruned.destroyed.push(shown);
     }
-    Ok(pruned)
+    for below in dataset.below.iter().filter(|_| wanted.recursive) {
+        prune(machine, wanted, &existing(machine, below)?, origins, pruned)?;
+    }
+    Ok(())
 }
 
 /// Whether a snapshot is gone, and not only out of sight.

@@ -8,7 +8,7 @@ use crate::dataset::{existing, facets, hold};
 #[derive(Input)]
 pub(crate) struct Wanted {
     /// The dataset.
-    #[input(pattern = "^[A-Za-z][A-Za-z0-9_.:/-]*$")]
+    #[input(pattern = "^[A-Za-z][A-Za-z0-9_.: /-]*$")]
     dataset: String,
     /// Name of the snapshot. If it already exists, nothing is done. "before-{{ run.id }}" takes a new one in each run.
     #[input(pattern = "^[A-Za-z0-9_.:-]+$")]
