@@ -2,6 +2,7 @@
 
 mod clones;
 mod pools;
+mod random;
 mod services;
 mod site;
 mod sites;

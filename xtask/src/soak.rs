@@ -8,6 +8,7 @@
 //! | `compose` | a random Docker host that is saved and restored, and a record after which a recovery of five stacks is killed |
 //! | `dqlite` | damage to a real dqlite cluster, from which `microk8s-recover` must get the most rows |
 //! | `etcd` | a damaged etcd cluster and a kind of snapshot, from which it's restored |
+//! | `sites` | a sequence of refreshes, take-overs and failbacks of services on real ZFS pools, with writes on both sites |
 //! | `hosts` | a place at which runs on SSH hosts, on nodes with containerd and with pulumi are killed or lose their connection. Rehearsals and repeated drift checks come with it |
 //! | `cluster` | a record after which `runbooks/dr.toml` is killed on a real Kubernetes. Runs that are killed at each change come with it |
 //! | `kubeadm` | one of the scenarios in which machines with the real kubeadm are switched off |
@@ -54,13 +55,14 @@ const KUBEADM: [&str; 3] = [
 /// Runs one soak, and returns true if it has found nothing.
 type Soak = fn(&Request) -> bool;
 
-const SOAKS: [(&str, Soak); 10] = [
+const SOAKS: [(&str, Soak); 11] = [
     ("evenings", evenings),
     ("plans", plans),
     ("random", random),
     ("compose", compose),
     ("dqlite", dqlite),
     ("etcd", etcd),
+    ("sites", sites),
     ("hosts", hosts),
     ("cluster", cluster),
     ("kubeadm", kubeadm),
@@ -146,6 +148,11 @@ fn dqlite(request: &Request) -> bool {
 
 fn etcd(request: &Request) -> bool {
     let test = ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh", "etcd::random::"];
+    program() && seeded(&test, request, 1)
+}
+
+fn sites(request: &Request) -> bool {
+    let test = ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_zfs", "random::"];
     program() && seeded(&test, request, 1)
 }
 
