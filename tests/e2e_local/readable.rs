@@ -17,9 +17,6 @@ const MAX_EXPRESSION: usize = 100;
 
 /// The recoveries that don't meet the limits yet. Remove a name when you've rewritten its recovery.
 const TO_REWRITE: &[&str] = &[
-    "dr-site-activate",
-    "dr-site-failback",
-    "dr-site-refresh",
     "network-controller-backup",
     "network-controller",
     "rook-ceph",

@@ -2,7 +2,10 @@
 
 mod clones;
 mod pools;
+mod random;
+mod services;
 mod site;
 mod sites;
 mod snapshots;
+mod stored;
 mod transfers;
