@@ -64,6 +64,13 @@ impl Bench {
         });
     }
 
+    /// Adds the Deployment `stuck`, whose pod finds no node.
+    pub(crate) fn add_stuck_deployment(&self) {
+        let patch = r#"--patch={"spec": {"replicas": 1, "template": {"spec": {"nodeSelector": {"no": "node"}}}}}"#;
+        self.cluster.kubectl(&["create", "deployment", "stuck", "--replicas=0", "--image", BUSYBOX]);
+        self.cluster.kubectl(&["patch", "deployment/stuck", patch]);
+    }
+
     /// Directory of the node that is the volume `old`, `new1` or `new2`.
     pub(crate) fn volume(&self, name: &str) -> PathBuf {
         self.cluster.root().join(name)

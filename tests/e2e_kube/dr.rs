@@ -78,6 +78,7 @@ impl House {
             "{said}"
         );
         assert_eq!(self.project.model()["world"], self.project.model()["program"], "{said}");
+        self.project.assert_got_kubeconfig(&self.bench.cluster.kubeconfig());
         let node = self.nodes.lab().host("h1");
         let hosts =
             node.path(format!("/var/snap/microk8s/current/args/certs.d/{}/hosts.toml", self.registry.endpoint()));
@@ -114,6 +115,12 @@ fn the_house_comes_back() {
     house.assert_is_back(&done.to_string());
     house.nothing_is_left_to_do();
     house.chart_can_be_upgraded();
+
+    // The proof fails if an application doesn't run.
+    let text = std::fs::read_to_string(house.bench.env.work().join("dr.toml")).expect("it was written");
+    house.bench.env.write("dr.toml", text.replace("with.timeout = \"15m\"", "with.timeout = \"5s\""));
+    house.bench.add_stuck_deployment();
+    house.run("exec").code(1).stderr_has("proof").stderr_has("stuck");
 }
 
 #[test]

@@ -6,20 +6,6 @@ use runbook_tests::{LOGIN_FREE, MachineSpec, Outcome, PulumiProject, Renderer, S
 
 use crate::bench::{Bench, noise};
 
-/// What is not installed on the fresh PC, and cannot be here: packages leave a file, and the controller comes with a service.
-const APT: &str = r#"#!/bin/sh
-mkdir -p /srv/packages
-case "$*" in
-*--simulate*) ;;
-*install*) for last; do :; done; touch "/srv/packages/$last"; [ "$last" != unifi ] || systemctl start unifi ;;
-esac
-"#;
-const DPKG: &str = r#"#!/bin/sh
-for last; do :; done
-[ -e "/srv/packages/$last" ] || exit 1
-printf 'Package: %s\nStatus: install ok installed\nVersion: 1\n' "$last"
-"#;
-
 struct House {
     /// Backup of the network controller, of yesterday.
     backup: PathBuf,
@@ -44,21 +30,14 @@ impl House {
         for (name, text) in [("/snap/bin/microk8s", "house/microk8s"), ("/usr/local/bin/snap", "house/microk8s")] {
             machine.put(name, read(text), 0o755);
         }
-        machine.put("/usr/local/sbin/unifi", read("house/unifi"), 0o755);
-        machine.put("/usr/local/bin/apt-get", APT, 0o755);
-        machine.put("/usr/local/bin/dpkg-query", DPKG, 0o755);
+        for name in ["unifi", "unifi-packages"] {
+            machine.put(format!("/srv/packages/{name}"), read(&format!("house/{name}")), 0o755);
+        }
         let args = "/var/snap/microk8s/current/args";
         machine.put(format!("{args}/containerd-template.toml"), read("containerd-template.toml"), 0o660);
-        // Else they would be fetched.
-        for name in ["mongodb", "unifi"] {
-            machine.put(format!("/etc/apt/keyrings/{name}.asc"), "-----BEGIN PGP PUBLIC KEY BLOCK-----\n", 0o644);
-        }
         machine.put("/srv/registry/v2/index.html", "{}", 0o644);
-        let certificate = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=unifi -keyout /srv/key -out /srv/cert 2>&1";
-        assert!(lab.host("h1").run(&["sh", "-c", certificate]).status.success());
         for (name, command) in [
             ("iscsid", "/bin/sleep infinity"),
-            ("unifi", "/usr/local/sbin/unifi /srv/cert /srv/key"),
             ("registry", "/usr/bin/python3 -m http.server 32000 --directory /srv/registry"),
         ] {
             let unit = format!("[Service]\nExecStart={command}\n[Install]\nWantedBy=multi-user.target\n");
@@ -66,7 +45,8 @@ impl House {
         }
         let start =
             "hostname newpc; echo '127.0.1.1 newpc' >> /etc/hosts; systemctl daemon-reload; systemctl start registry";
-        assert!(lab.host("h1").run(&["sh", "-c", start]).status.success());
+        let started = lab.host("h1").run(&["sh", "-ec", &format!("{start}; /srv/packages/unifi-packages")]);
+        assert!(started.status.success(), "{started:?}");
         std::fs::write(shared.join("newpc.json"), format!("{{\"address\": \"{}\"}}", lab.lan().at(1)))
             .expect("it can be written");
         assert!(lab.host("h2").run(&["ip", "link", "set", "eth0", "down"]).status.success());
@@ -75,13 +55,20 @@ impl House {
         let sound = noise(1 << 20, 7);
         bench.env.write("chime.mp3", &sound);
         let name = bench.env.other(&["date", "-d", "yesterday", "+autobackup_9.0.114_%Y%m%d_%H%M_%s000.unf"]).ok();
-        let backup = bench.env.write(name.stdout.trim(), "backup");
-        let text = std::fs::read_to_string(tests_dir().join("../runbooks/new-pc.toml")).expect("it is shipped");
-        let user = "user = \"{{ inputs.user }}\"";
-        assert!(text.contains(user), "{text}");
-        let login =
-            format!("{user}\nidentity_file = {:?}\nhost_key = \"{}\"", lab.identity(), lab.host("h1").fingerprint());
-        bench.env.write("new-pc.toml", text.replace(user, &login));
+        let backup = bench.env.write(name.stdout.trim(), r#"{"version": "9.0.114", "devices": {}}"#);
+        let mut text = std::fs::read_to_string(tests_dir().join("../runbooks/new-pc.toml")).expect("it is shipped");
+        let login = format!("identity_file = {:?}\nhost_key = \"{}\"", lab.identity(), lab.host("h1").fingerprint());
+        for (shipped, edited) in [
+            ("become = \"sudo\"", format!("become = \"sudo\"\n{login}")),
+            ("\"unifi/download\"", "\"unifi/download\"\nwith.url = \"http://127.0.0.1:8000/unifi_VERSION.deb\"".into()),
+            ("patience = \"2h\"", "patience = \"1s\"".into()),
+            // Other tests leave their Deployments in the cluster for a while.
+            ("timeout = \"15m\" }", format!("timeout = \"5s\", namespace = {:?} }}", bench.cluster.namespace())),
+        ] {
+            assert_eq!(text.matches(shipped).count(), 1, "{shipped}");
+            text = text.replace(shipped, &edited);
+        }
+        bench.env.write("new-pc.toml", text);
         Self { backup, bench, lab, project, sound }
     }
 
@@ -105,9 +92,16 @@ impl House {
         [verb.to_owned(), "new-pc.toml".to_owned()].into_iter().chain(vars).chain(approve).collect()
     }
 
-    fn run(&self, verb: &str) -> Outcome {
+    fn run(&self, verb: &str, more: &[&str]) -> Outcome {
         let args = self.args(verb);
-        self.bench.env.run(&args.iter().map(String::as_str).collect::<Vec<_>>()).nowhere("correct-horse")
+        let args: Vec<&str> = args.iter().map(String::as_str).chain(more.iter().copied()).collect();
+        self.bench.env.run(&args).nowhere("correct-horse")
+    }
+
+    fn sh(&self, script: &str) -> String {
+        let output = self.lab.host("h1").run(&["sh", "-ec", script]);
+        assert!(output.status.success(), "{script}: {output:?}");
+        String::from_utf8_lossy(&output.stdout).trim().to_owned()
     }
 
     fn is_back(&self) {
@@ -116,19 +110,54 @@ impl House {
         let sound = self.bench.volume("old").join("chime.mp3");
         assert_eq!(std::fs::read(sound).ok().as_ref(), Some(&self.sound));
         assert_eq!(self.project.model()["world"], self.project.model()["program"]);
-        self.run("exec").ok().stdout_has(" 0 changed,");
+        self.project.assert_got_kubeconfig(&self.bench.cluster.kubeconfig());
+        assert_eq!(self.sh("stat -c %a /root/microk8s.kubeconfig; apt-mark showhold unifi"), "600\nunifi");
+        self.run("exec", &[]).ok().stdout_has(" 0 changed,");
     }
 }
 
 #[test]
 fn a_new_pc_takes_the_place_of_the_dead_one() {
     let house = House::new();
-    let plan = house.run("plan").ok();
-    plan.stdout_has("only a person can tell").stdout_has("install MicroK8s 1.32/stable").stdout_has("install unifi");
-    // Once more from where it stopped: the PC may be anywhere between its two addresses.
-    let args = house.args("exec");
-    let args: Vec<&str> = args.iter().map(String::as_str).collect();
-    let cuts = ["address", "microk8s", "unifi", "applications", "sound"];
-    house.bench.env.cut_and_resume(&args, cuts[std::process::id() as usize % cuts.len()]);
+    let env = &house.bench.env;
+    let plan = house.run("plan", &[]).ok();
+    plan.stdout_has("install MicroK8s 1.32/stable").stdout_has("install UniFi 9.0.114").stdout_has(":8443 and restore");
+
+    // All refusals come before the PC takes the address or gets MicroK8s.
+    let old = env.write("autobackup_9.0.114_20240131_0300_1706670000000.unf", "{}");
+    for (wrong, said) in [
+        (format!("controller_backup={}", old.display()), "days old"),
+        ("controller_version=9.5.21".to_owned(), "missing-library"),
+        ("pulumi_stack=other".to_owned(), "other"),
+        ("sound=nowhere.mp3".to_owned(), "nowhere.mp3"),
+    ] {
+        let refused = house.run("exec", &["--abandon", "--var", &wrong]).stderr_has(said);
+        assert!(matches!(refused.code, Some(1 | 2)), "{refused}");
+        assert_eq!(house.lab.lan().addresses(0), [format!("{}/24", house.lab.lan().at(1))], "{refused}");
+        assert!(!house.sh("cat /srv/house/newpc.json").contains("channel"), "{refused}");
+    }
+
+    // Once more from where it stopped: the PC may be anywhere between its two addresses. Then the controller dies on its setup page.
+    let pick = |steps: [&'static str; 3]| steps[std::process::id() as usize % steps.len()];
+    house.sh("touch /srv/crash");
+    let killed = house.run("exec", &["--abandon", "--drill-kill", pick(["address", "microk8s", "unifi"])]);
+    assert_eq!(killed.signal, Some(9), "{killed}");
+    env.run(&["resume"]).code(1).stderr_has("for the backup to be restored; last seen: no answer on port 8443");
+    house.sh("rm /srv/crash; systemctl start unifi");
+    let (file, url) =
+        (format!("@{}", house.backup.display()), format!("https://{}:8443/upload", house.lab.lan().at(2)));
+    env.other(&["curl", "-skf", "--retry", "9", "--retry-connrefused", "--data-binary", &file, &url]).ok();
+
+    house.bench.add_stuck_deployment();
+    let killed = env.run(&["resume", "--drill-kill", pick(["kubeconfig", "applications", "sound"])]);
+    assert_eq!(killed.signal, Some(9), "{killed}");
+    env.run(&["resume"]).code(1).stderr_has("proof").stderr_has("stuck");
+    house.bench.cluster.kubectl(&["delete", "deployment/stuck"]);
+    env.run(&["resume"]).ok();
     house.is_back();
+
+    let kubeconfig = std::fs::read_to_string(house.bench.cluster.kubeconfig()).expect("the cluster is up");
+    let journals = env.xdg().join("state").display().to_string();
+    let longest = kubeconfig.split_whitespace().max_by_key(|word| word.len()).expect("it has a login");
+    env.other(&["grep", "-rlF", longest, &journals]).code(1);
 }

@@ -267,6 +267,11 @@ fn talos_keeps_the_laws() {
 }
 
 #[test]
+fn unifi_keeps_the_laws() {
+    keeps_the_laws("unifi");
+}
+
+#[test]
 fn zfs_keeps_the_laws() {
     keeps_the_laws("zfs");
 }
@@ -295,6 +300,7 @@ fn each_shipped_plugin_is_tried() {
             "pulumi",
             "system",
             "talos",
+            "unifi",
             "volume",
             "zfs"
         ]

@@ -24,8 +24,6 @@ const TO_REWRITE: &[&str] = &[
     "k3s-restore",
     "kubeadm-ha",
     "microk8s-ha",
-    "network-controller-backup",
-    "network-controller",
     "node-failure-drill",
     "proxmox-guests-restore",
     "proxmox-guests-snapshot",

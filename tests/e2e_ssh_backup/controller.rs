@@ -1,5 +1,5 @@
-//! `network-controller.toml` and `network-controller-backup.toml`: the UniFi controller moves, dies and comes back. The machines, their systemd and
-//! dpkg are real, and what its package installs is a stand-in.
+//! `network-controller.toml` and `network-controller-backup.toml`: the UniFi controller moves, dies and comes back. The machines, their systemd,
+//! apt and dpkg are real, and what its package installs is a stand-in.
 
 use std::time::Duration;
 
@@ -10,26 +10,8 @@ const PASSWORD: &str = "a \"quoted\" one";
 const AP: &str = "74:ac:b9:00:00:01";
 const SWITCH: &str = "74:ac:b9:00:00:02";
 
-/// Makes the packages, on the NAS, which gives them to the others.
-const PACKAGES: &str = r#"
-cd /srv/packages
-package() { # NAME VERSION DEPENDS
-  mkdir -p "$1/DEBIAN"
-  printf 'Package: %s\nVersion: %s\nArchitecture: all\nMaintainer: x\nDescription: x\nDepends: %s\n' "$1" "$2" "$3" > "$1/DEBIAN/control"
-  dpkg-deb --root-owner-group --build "$1" "$1_${2%%-*}.deb"
-}
-package mongodb-org-server 7.0.14 dpkg
-mkdir -p unifi/usr/lib/unifi unifi/lib/systemd/system unifi/DEBIAN
-cp controller unifi/usr/lib/unifi
-printf '[Service]\nExecStart=/usr/lib/unifi/controller\n[Install]\nWantedBy=multi-user.target\n' > unifi/lib/systemd/system/unifi.service
-printf '#!/bin/sh\nset -e\nmkdir -p /var/lib/unifi\nsystemctl daemon-reload\nsystemctl enable unifi\nsystemctl restart unifi\n' > unifi/DEBIAN/postinst
-chmod 755 unifi/DEBIAN/postinst
-for version in 8.6.9 9.0.114; do
-  echo $version > unifi/usr/lib/unifi/version
-  package unifi $version-27919-1 'mongodb-server | mongodb-org-server'
-done
-systemd-run --unit=packages /usr/bin/python3 -m http.server 8000 --directory /srv/packages
-"#;
+/// The answers to both questions.
+const APPROVALS: [&str; 4] = ["--approve", "dead=it is off", "--approve", "stop"];
 
 /// h1 has the controller, h2 may take it, h3 keeps the backups.
 struct House {
@@ -42,13 +24,7 @@ impl House {
         let lab = SshLab::start_on_lan_with_systemd(3, Renderer::Netplan);
         let it = Self { lab, env: TestEnv::new().var("UNIFI_PASSWORD", PASSWORD) };
         let runbooks = tests_dir().join("../runbooks");
-        for name in [
-            "network-controller.toml",
-            "network-controller/machine.toml",
-            "network-controller/controller-devices",
-            "network-controller-backup.toml",
-            "network-controller-backup/copies.toml",
-        ] {
+        for name in ["network-controller.toml", "network-controller-backup.toml"] {
             it.env.write(name, std::fs::read(runbooks.join(name)).expect("it is shipped"));
         }
         let host = |number: u8, label: &str| {
@@ -62,16 +38,16 @@ impl House {
         };
         it.env.write("hosts.toml", [host(1, "controller"), host(2, "controller"), host(3, "backup")].concat());
 
-        let standin = std::fs::read(tests_dir().join("standins/house/controller")).expect("it is part of the project");
-        it.lab.host("h3").machine().put("/srv/packages/controller", standin, 0o755);
-        it.sh("h3", PACKAGES);
-        let fetch = format!("curl -sf --retry 9 --retry-connrefused http://{}:8000", it.lab.lan().at(3));
         for host in ["h1", "h2"] {
-            it.sh(host, &format!("{fetch}/mongodb-org-server_7.0.14.deb > /srv/m.deb; dpkg -i /srv/m.deb"));
-            it.sh(host, &format!("echo {AP} {SWITCH} > /srv/reporting"));
+            for name in ["unifi", "unifi-packages"] {
+                let text = std::fs::read(tests_dir().join("standins/house").join(name)).expect("it is there");
+                it.lab.host(host).machine().put(format!("/srv/packages/{name}"), text, 0o755);
+            }
+            it.sh(host, &format!("/srv/packages/unifi-packages; echo {AP} {SWITCH} > /srv/reporting"));
         }
         it.data(&json!({ AP: "living room, left" }));
-        it.sh("h1", &format!("{fetch}/unifi_9.0.114.deb > /srv/u.deb; dpkg -i /srv/u.deb"));
+        it.sh("h1", "cd /srv/packages; dpkg -i apt/mongodb*7.0.14.deb apt/temurin*.deb unifi_9.0.114.deb");
+        it.wait_for_controller("h1");
         it.autobackup("h1", 2);
         it.autobackup("h1", 1);
         // Copies have another time than what they are copies of.
@@ -111,40 +87,57 @@ impl House {
         self.env.run(&["exec", "--abandon", "network-controller-backup.toml", "--var", "user=ann"]).nowhere("quoted")
     }
 
+    fn wait_for_controller(&self, host: &str) {
+        self.sh(host, "curl -sk --retry 99 --retry-delay 1 --retry-connrefused https://127.0.0.1:8443/status");
+    }
+
+    fn assert_states(&self, h1: &str, h2: &str) {
+        assert_eq!([self.state("h1"), self.state("h2")], [h1, h2]);
+    }
+
     /// What would happen. Nothing does.
     fn plan(&self, more: &[&str]) -> Outcome {
-        let args = self.args(more);
-        let args: Vec<&str> = args.iter().map(String::as_str).collect();
         let before = (self.state("h1"), self.state("h2"));
-        // Nobody is asked.
-        let plan = self.env.run(&[&["plan"], &args[2..3], &args[5..]].concat()).ok();
+        let plan = self.env.run(&[&["plan"], &args(more)[2..]].concat()).ok().nowhere("quoted");
         assert_eq!((self.state("h1"), self.state("h2")), before);
         plan
     }
 
-    fn args(&self, more: &[&str]) -> Vec<String> {
-        let package = format!("package=http://{}:8000/unifi_VERSION.deb", self.lab.lan().at(3));
-        let all = ["exec", "--abandon", "network-controller.toml", "--approve", "controller/dead=it is off"];
-        let all = [&all[..], &["--var", "user=ann", "--var", &package], more].concat();
-        all.into_iter().map(str::to_owned).collect()
+    /// Somebody is asked to restore the file, which is at hand, and does so on a host.
+    fn restore_by_hand(&self, mut running: Running, host: u8, file: &str, said: &str) {
+        let mut asked = || {
+            let journal = std::fs::read_to_string(self.env.last_run().join(runbook_model::journal::FILE));
+            let is_asked = journal.is_ok_and(|text| text.contains(&format!("{file} there.")) && text.contains(said));
+            is_asked || !running.is_running()
+        };
+        wait_until("a person is asked", Duration::from_secs(600), &mut asked);
+        let (file, address) = (self.env.home().join(file).display().to_string(), self.lab.lan().at(host));
+        let upload = ["curl", "-skf", "--data-binary", &format!("@{file}"), &format!("https://{address}:8443/upload")];
+        let uploaded = self.env.other(&upload);
+        drop(running.wait().ok().nowhere("quoted"));
+        drop(uploaded.ok());
     }
 
-    /// Somebody is asked to restore the file, which is at hand, and does.
-    fn restored_by_hand(&self, running: Running, file: &str, said: &str) {
-        let asked = || {
-            let journal = std::fs::read_to_string(self.env.last_run().join(runbook_model::journal::FILE));
-            journal.is_ok_and(|text| text.contains(file) && text.contains(said))
-        };
-        wait_until("a person is asked", Duration::from_secs(240), asked);
-        let (file, address) = (self.env.home().join(file).display().to_string(), self.lab.lan().at(2));
-        let upload = ["curl", "-skf", "--data-binary", &format!("@{file}"), &format!("https://{address}:8443/upload")];
-        drop(self.env.other(&upload).ok());
-        drop(running.wait().ok().nowhere("quoted"));
+    /// Starts a run, and waits until it's the latest one.
+    fn start(&self, more: &[&str]) -> Running {
+        let before = self.env.last_run();
+        let running = self.env.start(&[&args(more)[..], &APPROVALS].concat());
+        wait_until("the run has begun", Duration::from_secs(300), || self.env.last_run() != before);
+        running
     }
 
     fn exec(&self, more: &[&str]) -> Outcome {
-        self.env.run(&self.args(more).iter().map(String::as_str).collect::<Vec<_>>()).nowhere("quoted")
+        self.env.run(&[&args(more)[..], &APPROVALS].concat()).nowhere("quoted")
     }
+
+    fn newest(&self, host: &str, folder: &str) -> String {
+        self.sh(host, &format!("ls {folder}/*.unf | tail -n 1 | xargs basename"))
+    }
+}
+
+fn args<'a>(more: &[&'a str]) -> Vec<&'a str> {
+    let package = "package=http://127.0.0.1:8000/unifi_VERSION.deb";
+    [&["exec", "--abandon", "network-controller.toml", "--var", "user=ann", "--var", package], more].concat()
 }
 
 #[test]
@@ -153,46 +146,74 @@ fn the_controller_moves_with_its_data_and_its_backup_follows() {
     house.back_up().ok();
     house.back_up().ok().stdout_has(" 0 changed,");
     assert_eq!(house.sh("h3", "cat /srv/backup/unifi/devices"), format!("{AP} 1 living room, left"));
-    // It runs where it is to run.
-    house.exec(&[]).ok();
-    house.exec(&[]).ok().stdout_has(" 0 changed,");
+    assert_eq!(house.sh("h3", "stat -c %a /srv/backup/unifi /srv/backup/unifi/*.unf"), "700\n600");
 
-    house.plan(&["--var", "on=h2"]).stdout_has("stop unifi").stdout_has("fetch http").nowhere("quoted");
-    let step = ["left", "installed", "data", "started"][std::process::id() as usize % 4];
-    let args = house.args(&["--var", "on=h2"]);
-    let args: Vec<&str> = args.iter().map(String::as_str).collect();
-    house.env.cut_and_resume(&args, &format!("controller/{step}"));
-    assert_eq!((house.state("h1"), house.state("h2")), ("inactive disabled".into(), "active enabled".into()));
+    // Nothing stops without an answer, or for a package that can't be installed.
+    let move_to_h2 = ["--var", "on=h2"];
+    let process = || house.sh("h1", "systemctl show --property=MainPID unifi");
+    let before = process();
+    house.plan(&move_to_h2).stdout_has("stop unifi").stdout_has("fetch http");
+    house.env.run(&args(&move_to_h2)).code(2).stderr_has("--approve stop");
+    house.exec(&["--var", "on=h2", "--var", "version=9.5.21"]).code(1).stderr_has("missing-library");
+    assert_eq!(process(), before);
+
+    let step = ["stop", "installed", "data", "started"][std::process::id() as usize % 4];
+    let killed = house.exec(&["--var", "on=h2", "--drill-kill", step]);
+    assert_eq!(killed.signal, Some(9), "{killed}");
+    house.env.run(&["resume"]).ok();
+    house.assert_states("inactive disabled", "active enabled");
     assert_eq!(house.sh("h2", "cat /var/lib/unifi/db.json"), house.sh("h1", "cat /var/lib/unifi/db.json"));
     // It doesn't work there, though it has been in use.
     house.sh("h2", "echo >> /var/lib/unifi/db.json");
     house.env.run(&["undo"]).ok();
-    assert_eq!((house.state("h1"), house.state("h2")), ("active enabled".into(), "inactive".into()));
+    house.assert_states("active enabled", "inactive");
     // The laptop dies before the data have arrived, and somebody begins anew.
-    let killed = house.env.run(&[&args[..], &["--drill-kill", "controller/data"]].concat());
+    let killed = house.exec(&["--var", "on=h2", "--drill-kill", "data"]);
     assert_eq!(killed.signal, Some(9), "{killed}");
-    house.exec(&["--var", "on=h2"]).ok();
+    house.exec(&move_to_h2).ok();
     assert_eq!(house.sh("h2", "cat /var/lib/unifi/db.json"), house.sh("h1", "cat /var/lib/unifi/db.json"));
     house.exec(&[]).ok().stdout_has(" 0 changed,");
 
     // The next backup comes from there, whatever the machine that it left still has.
     house.autobackup("h2", 0);
-    let newest = house.sh("h2", "ls /var/lib/unifi/backup/autobackup/*.unf | tail -n 1 | xargs basename");
-    house.back_up().ok();
-    assert_eq!(house.sh("h3", "ls /srv/backup/unifi/*.unf | tail -n 1 | xargs basename"), newest);
+    let newest = house.newest("h2", "/var/lib/unifi/backup/autobackup");
+    house
+        .env
+        .run(&["exec", "network-controller-backup.toml", "--var", "keep=1", "--var", "folder=/srv/backup/unifi/"])
+        .ok();
+    assert_eq!(house.sh("h3", "cd /srv/backup/unifi; ls *.unf*"), newest);
 
     // Somebody starts the earlier one.
-    house.sh("h1", "systemctl start unifi; until curl -sk https://127.0.0.1:8443/status; do sleep 0.1; done");
+    house.sh("h1", "systemctl start unifi");
     house.exec(&[]).code(1).stderr_has("h1 and h2 have a controller each");
     house.back_up().code(1).stderr_has("exactly one machine must run the controller, not h1 and h2");
     // After the next power cut, there would be two again.
     house.sh("h1", "systemctl stop unifi; systemctl enable unifi");
     house.exec(&[]).ok();
-    assert_eq!((house.state("h1"), house.state("h2")), ("inactive disabled".into(), "active enabled".into()));
-    // A controller that makes no backups any more is no secret.
+    house.assert_states("inactive disabled", "active enabled");
+    // A controller whose backups are cut short, or that makes none any more, is no secret.
+    house.sh("h2", &format!("truncate -s 16 /var/lib/unifi/backup/autobackup/{newest}"));
+    house.back_up().code(1).stderr_has("on h2 isn't whole");
     house.sh("h2", "cd /var/lib/unifi/backup/autobackup; rm *.unf");
     house.autobackup("h2", 3);
     house.back_up().code(1).stderr_has("the newest backup on h2 is 3 days old");
+
+    // Its files don't fit the MongoDB of h1 any more, so it goes back by way of the backup.
+    house.sh("h2", "dpkg -i /srv/packages/apt/mongodb-org-server_4.4.29.deb");
+    house
+        .env
+        .run(&args(&["--var", "on=h1"]))
+        .code(1)
+        .stderr_has("those of MongoDB 4.4, but on h1 the controller gets MongoDB 7.0");
+    house.assert_states("inactive disabled", "active enabled");
+    house.restore_by_hand(house.start(&["--var", "on=h1", "--var", "restore=true"]), 1, &newest, "will be missing");
+    house.assert_states("active enabled", "inactive disabled");
+
+    // An upgrade keeps a copy of the data, and the package is held again.
+    house.sh("h1", "rm -r /var/lib/unifi.before-*");
+    house.exec(&["--var", "version=9.1.120"]).ok();
+    house.sh("h1", "cmp /var/lib/unifi/db.json /var/lib/unifi.before-*/db.json");
+    assert_eq!(house.sh("h1", "cat /usr/lib/unifi/version; apt-mark showhold unifi"), "9.1.120\nunifi");
 }
 
 #[test]
@@ -202,7 +223,7 @@ fn a_dead_machines_controller_comes_back_from_its_newest_backup() {
     // A device that came after the backup.
     house.data(&json!({ AP: "living room, left", SWITCH: "new switch" }));
     house.back_up().ok();
-    let newest = house.sh("h3", "ls /srv/backup/unifi/*.unf | tail -n 1 | xargs basename");
+    let newest = house.newest("h3", "/srv/backup/unifi");
 
     // It doesn't let anybody in, but lives.
     house.sh("h1", "systemctl stop lab");
@@ -210,26 +231,29 @@ fn a_dead_machines_controller_comes_back_from_its_newest_backup() {
     house.exec(&here).code(1).stderr_has("network-controller is alive");
     assert_eq!(house.state("h2"), "inactive");
     house.sh("h1", "ip link set eth0 down");
-    house.exec(&[&here[..], &["--var", "version=8.6.9"]].concat()).code(1).stderr_has("needs version 9.0.114");
 
     let day = newest.split('_').nth(2).expect("the third part of its name");
     let day = format!("{}-{}-{}", &day[..4], &day[4..6], &day[6..]);
-    drop(house.plan(&here).stdout_has(&newest).stdout_has(&format!("It's of {day}")).nowhere("quoted"));
-    let args = house.args(&here);
-    let args: Vec<&str> = args.iter().map(String::as_str).collect();
-    let killed = house.env.run(&[&args[..], &["--drill-kill", "controller/installed"]].concat());
+    drop(house.plan(&here).stdout_has(&newest).stdout_has(&format!("the settings of {day}")));
+    let killed = house.exec(&["--var", "on=h2", "--drill-kill", "installed"]);
     assert_eq!(killed.signal, Some(9), "{killed}");
-    let running = house.env.start(&["resume"]);
-    house.restored_by_hand(running, &newest, "adopt them again afterwards: new switch");
+    house.restore_by_hand(house.env.start(&["resume"]), 2, &newest, "adopt them again afterwards: new switch");
     assert_eq!(house.state("h2"), "active enabled");
-    assert_eq!(house.sh("h2", "dpkg-query -W -f '${Version}' unifi; apt-mark showhold"), "9.0.114-27919-1unifi");
-    house.exec(&[]).ok().stdout_has(" 0 changed,");
+    assert_eq!(house.sh("h2", "dpkg-query -W -f '${Version}' unifi; apt-mark showhold unifi"), "9.0.114-27919-1unifi");
 
-    // It works, and somebody wants the settings of last night back.
-    house.sh("h2", "sed -i 's/living room/spoilt/' /var/lib/unifi/db.json");
-    let args = house.args(&["--var", "restore=true"]);
-    let running = house.env.start(&args.iter().map(String::as_str).collect::<Vec<_>>());
-    house.restored_by_hand(running, &newest, "adopt them again afterwards: new switch");
-    assert!(house.sh("h2", "cat /var/lib/unifi/db.json").contains("living room, left"));
+    // It works, and somebody wants the settings of last night back. Then the access point stays away.
+    house.sh("h2", "sed -i 's/living room/spoilt/' /var/lib/unifi/db.json; : > /srv/reporting");
+    let text = std::fs::read_to_string(house.env.work().join("network-controller.toml")).expect("it was written");
+    let impatient = text.replace("with.timeout = \"10m\"", "with.timeout = \"1s\"");
+    assert_ne!(impatient, text);
+    house.env.write("network-controller.toml", impatient);
+    let killed = house.exec(&["--var", "restore=true", "--drill-kill", "started"]);
+    assert_eq!(killed.signal, Some(9), "{killed}");
+    house.sh("h2", "systemctl start unifi");
+    house.lab.host("h2").machine().put("/var/lib/unifi/db.json", house.sh("h3", "cat /srv/backup/unifi/*.unf"), 0o600);
+    house.env.run(&["resume"]).code(1).stderr_has("don't report to the controller: living room, left");
     assert!(house.sh("h2", "cat /var/lib/unifi.before-*/db.json").contains("spoilt"));
+    house.env.run(&["undo"]).ok();
+    assert_eq!(house.state("h2"), "active enabled");
+    assert!(house.sh("h2", "cat /var/lib/unifi/db.json").contains("spoilt"));
 }

@@ -139,6 +139,25 @@ impl PulumiProject {
         self.lock_path().exists()
     }
 
+    /// Asserts that each `up` so far was given a private file with the same content as `kubeconfig`.
+    ///
+    /// # Panics
+    ///
+    /// When that isn't so, or there was no `up`.
+    pub fn assert_got_kubeconfig(&self, kubeconfig: &Path) {
+        let log = std::fs::read_to_string(self.dir.join("Pulumi.calls.log")).unwrap_or_default();
+        let calls = log.lines().map(|line| serde_json::from_str::<Value>(line).expect("the stand-in writes JSON"));
+        let ups: Vec<Value> = calls.filter(|call| call["argv"][0] == "up").collect();
+        assert!(!ups.is_empty(), "{log}");
+        let wanted = std::fs::read(kubeconfig).expect("the cluster is up");
+        for call in ups {
+            let path = call["env"]["KUBECONFIG"].as_str().expect("pulumi was given a kubeconfig");
+            assert!(std::fs::read(path).is_ok_and(|given| given == wanted), "{path} is of another cluster");
+            let permissions = std::fs::metadata(path).expect("it was just read").permissions();
+            assert_eq!(std::os::unix::fs::PermissionsExt::mode(&permissions) & 0o777, 0o600, "{path}");
+        }
+    }
+
     /// The arguments of all calls of the stand-in so far.
     ///
     /// # Panics

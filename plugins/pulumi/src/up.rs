@@ -31,6 +31,9 @@ pub(crate) fn converge(input: Input) -> Result<Outputs> {
     let machine = Machine::target("host")?;
     let stack = Stack::new(&machine, &input);
     let version = stack.check()?;
+    if input.check_only {
+        return Ok(Outputs { changed: false, outputs: stack.outputs()?, changes: BTreeMap::new() });
+    }
 
     let mut preview = look(&stack, version)?;
     judge(&stack, &preview, &input)?;
@@ -72,6 +75,9 @@ pub(crate) fn converge(input: Input) -> Result<Outputs> {
 }
 
 pub(crate) fn verify(input: Input) -> Result<Vec<String>> {
+    if input.check_only {
+        return Ok(Vec::new());
+    }
     let machine = Machine::target("host")?;
     let stack = Stack::new(&machine, &input);
     let row = stack.row(Version::NEWEST)?;

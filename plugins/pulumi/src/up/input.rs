@@ -34,6 +34,10 @@ pub(crate) struct Input {
     /// killed.
     #[input(default = false)]
     pub(super) refresh: bool,
+    /// Only checks that pulumi, the project and the stack are there, and that the stack opens. That needs no cluster, so it can
+    /// be the first step of a recovery.
+    #[input(default = false)]
+    pub(super) check_only: bool,
     /// Only updates the resources with these URNs. By default, all of them.
     #[input(default, min_items = 1)]
     pub(super) targets: Vec<String>,
