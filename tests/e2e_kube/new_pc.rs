@@ -131,7 +131,7 @@ fn a_new_pc_takes_the_place_of_the_dead_one() {
         ("pulumi_stack=other".to_owned(), "other"),
         ("sound=nowhere.mp3".to_owned(), "nowhere.mp3"),
     ] {
-        let refused = house.run("exec", &["--abandon", "--var", &wrong]).stderr_has(said);
+        let refused = house.run("exec", &["--abandon", "--yes", "--var", &wrong]).stderr_has(said);
         assert!(matches!(refused.code, Some(1 | 2)), "{refused}");
         assert_eq!(house.lab.lan().addresses(0), [format!("{}/24", house.lab.lan().at(1))], "{refused}");
         assert!(!house.sh("cat /srv/house/newpc.json").contains("channel"), "{refused}");

@@ -201,8 +201,7 @@ fn the_controller_moves_with_its_data_and_its_backup_follows() {
     // Its files don't fit the MongoDB of h1 any more, so it goes back by way of the backup.
     house.sh("h2", "dpkg -i /srv/packages/apt/mongodb-org-server_4.4.29.deb");
     house
-        .env
-        .run(&args(&["--var", "on=h1"]))
+        .exec(&["--var", "on=h1"])
         .code(1)
         .stderr_has("those of MongoDB 4.4, but on h1 the controller gets MongoDB 7.0");
     house.assert_states("inactive disabled", "active enabled");
