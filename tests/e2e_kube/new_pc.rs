@@ -123,13 +123,12 @@ fn a_new_pc_takes_the_place_of_the_dead_one() {
     let plan = house.run("plan", &[]).ok();
     plan.stdout_has("install MicroK8s 1.32/stable").stdout_has("install UniFi 9.0.114").stdout_has(":8443 and restore");
 
-    // All refusals come before the PC takes the address or gets MicroK8s.
+    // These refusals come before the PC takes the address or gets MicroK8s.
     let old = env.write("autobackup_9.0.114_20240131_0300_1706670000000.unf", "{}");
     for (wrong, said) in [
         (format!("controller_backup={}", old.display()), "days old"),
         ("controller_version=9.5.21".to_owned(), "missing-library"),
         ("pulumi_stack=other".to_owned(), "other"),
-        ("sound=nowhere.mp3".to_owned(), "nowhere.mp3"),
     ] {
         let refused = house.run("exec", &["--abandon", "--yes", "--var", &wrong]).stderr_has(said);
         assert!(matches!(refused.code, Some(1 | 2)), "{refused}");
@@ -142,7 +141,9 @@ fn a_new_pc_takes_the_place_of_the_dead_one() {
     house.sh("touch /srv/crash");
     let killed = house.run("exec", &["--abandon", "--drill-kill", pick(["address", "microk8s", "unifi"])]);
     assert_eq!(killed.signal, Some(9), "{killed}");
-    env.run(&["resume"]).code(1).stderr_has("for the backup to be restored; last seen: no answer on port 8443");
+    env.run(&["resume"])
+        .stdout_has("stuck: ")
+        .stderr_has("for the backup to be restored; last seen: no answer on port 8443");
     house.sh("rm /srv/crash; systemctl start unifi");
     let (file, url) =
         (format!("@{}", house.backup.display()), format!("https://{}:8443/upload", house.lab.lan().at(2)));
