@@ -277,6 +277,11 @@ fn talos_keeps_the_laws() {
 }
 
 #[test]
+fn unifi_keeps_the_laws() {
+    keeps_the_laws("unifi");
+}
+
+#[test]
 fn zfs_keeps_the_laws() {
     keeps_the_laws("zfs");
 }
@@ -307,6 +312,7 @@ fn each_shipped_plugin_is_tried() {
             "pulumi",
             "system",
             "talos",
+            "unifi",
             "volume",
             "zfs"
         ]
