@@ -262,6 +262,11 @@ fn kubeadm_keeps_the_laws() {
 }
 
 #[test]
+fn rook_keeps_the_laws() {
+    keeps_the_laws("rook");
+}
+
+#[test]
 fn talos_keeps_the_laws() {
     keeps_the_laws("talos");
 }
@@ -293,6 +298,7 @@ fn each_shipped_plugin_is_tried() {
             "net",
             "openebs",
             "pulumi",
+            "rook",
             "system",
             "talos",
             "volume",

@@ -31,7 +31,6 @@ const TO_REWRITE: &[&str] = &[
     "proxmox-guests-snapshot",
     "quiet-disks",
     "rolling-upgrade",
-    "rook-ceph",
     "talos-ladder",
     "talos-recover",
 ];

@@ -1,5 +1,5 @@
-# The fields of Rook's kinds that a runbook sets; anything else would be dropped by the API server, and noticed. The real ones have `status` as a
-# subresource, which kubectl 1.20 can't write.
+# The fields of Rook's kinds that the recovery and the operator set, as in deploy/examples/crds.yaml of Rook 1.18.8. The API server
+# refuses to apply any other one.
 {{- $text := dict "type" "string" }}
 {{- $any := dict "type" "object" "x-kubernetes-preserve-unknown-fields" true }}
 {{- $bool := dict "type" "boolean" }}
@@ -7,10 +7,11 @@
 {{- $tolerations := dict "type" "array" "items" $any }}
 {{- $device := dict "type" "object" "properties" (dict "name" $text) }}
 {{- $devices := dict "type" "array" "items" $device }}
-{{- $node := dict "type" "object" "properties" (dict "name" $text "devices" $devices) }}
+{{- $node := dict "type" "object" "properties" (dict "name" $text "devices" $devices "resources" $any) }}
 {{- $storage := dict "useAllNodes" $bool "useAllDevices" $bool "nodes" (dict "type" "array" "items" $node) }}
 {{- $cluster := dict
   "cephVersion" (dict "type" "object" "properties" (dict "image" $text))
+  "external" $any
   "dataDirHostPath" (dict "type" "string" "pattern" "^/(\\S+)")
   "cephConfig" (dict "type" "object" "additionalProperties" (dict "type" "object" "additionalProperties" $text))
   "mon" (dict "type" "object" "properties" (dict "count" $count "allowMultiplePerNode" $bool))
@@ -35,6 +36,7 @@ spec:
     - name: v1
       served: true
       storage: true
+      subresources: {status: {}}
       schema:
         openAPIV3Schema:
           type: object
