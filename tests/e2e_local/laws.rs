@@ -272,6 +272,11 @@ fn kubeadm_keeps_the_laws() {
 }
 
 #[test]
+fn rook_keeps_the_laws() {
+    keeps_the_laws("rook");
+}
+
+#[test]
 fn talos_keeps_the_laws() {
     keeps_the_laws("talos");
 }
@@ -310,6 +315,7 @@ fn each_shipped_plugin_is_tried() {
             "openebs",
             "proxmox",
             "pulumi",
+            "rook",
             "system",
             "talos",
             "unifi",

@@ -17,7 +17,6 @@ const MAX_EXPRESSION: usize = 100;
 
 /// The recoveries that don't meet the limits yet. Remove a name when you've rewritten its recovery.
 const TO_REWRITE: &[&str] = &[
-    "rook-ceph",
 ];
 
 /// The recoveries of release a531bae, with the inputs that people set in their scripts.
