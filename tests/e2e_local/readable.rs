@@ -15,10 +15,6 @@ const MAX_COLUMNS: usize = 120;
 const MAX_SCRIPT_LINES: usize = 5;
 const MAX_EXPRESSION: usize = 100;
 
-/// The recoveries that don't meet the limits yet. Remove a name when you've rewritten its recovery.
-const TO_REWRITE: &[&str] = &[
-];
-
 /// The recoveries of release a531bae, with the inputs that people set in their scripts.
 const RELEASED_INPUTS: &[(&str, &str)] = &[
     ("claims-restore", "claim repository password snapshot kubeconfig"),
@@ -248,8 +244,8 @@ fn missing_inputs<'n>(runbook: &str, names: &'n str) -> Vec<&'n str> {
     names.split_whitespace().filter(|name| document.get("inputs").and_then(|all| all.get(name)).is_none()).collect()
 }
 
-/// Compares the recoveries in a folder with the list of those that may exceed the limits.
-fn complaints(folder: &Path, to_rewrite: &[&str]) -> Vec<String> {
+/// Returns each limit that a recovery in a folder exceeds.
+fn complaints(folder: &Path) -> Vec<String> {
     let files =
         std::fs::read_dir(folder).expect("the folder exists").map(|entry| entry.expect("it is readable").path());
     let files = files.filter(|file| file.extension().is_some_and(|extension| extension == "toml"));
@@ -258,22 +254,17 @@ fn complaints(folder: &Path, to_rewrite: &[&str]) -> Vec<String> {
         .map(|file| file.file_stem().expect("it has a name").to_string_lossy().into_owned())
         .collect();
 
-    let gone = to_rewrite.iter().filter(|name| !recoveries.contains(**name));
-    let mut complaints: Vec<String> = gone.map(|name| format!("{name} doesn't exist: take it off the list")).collect();
+    let mut complaints = Vec::new();
     for name in &recoveries {
         let excesses = Review::of(&folder.join(format!("{name}.toml")));
-        if !to_rewrite.contains(&name.as_str()) {
-            complaints.extend(excesses.iter().map(|(limit, place)| format!("{name}: {limit:?}: {place}")));
-        } else if excesses.is_empty() {
-            complaints.push(format!("{name} meets the limits: take it off the list"));
-        }
+        complaints.extend(excesses.iter().map(|(limit, place)| format!("{name}: {limit:?}: {place}")));
     }
     complaints
 }
 
 #[test]
-fn shipped_recoveries_meet_the_limits_unless_they_are_listed() {
-    let complaints = complaints(&tests_dir().join("../runbooks"), TO_REWRITE);
+fn shipped_recoveries_meet_the_limits() {
+    let complaints = complaints(&tests_dir().join("../runbooks"));
     assert!(complaints.is_empty(), "{}", complaints.join("\n"));
 }
 
@@ -292,17 +283,12 @@ fn a_renamed_input_is_noticed() {
 }
 
 #[test]
-fn the_list_must_be_exact() {
+fn each_file_with_steps_is_measured() {
     let env = TestEnv::new();
     env.write("short.toml", "[[step]]\n");
     env.write("long.toml", "[[step]]\n".repeat(201));
     env.write("hosts.toml", "\n".repeat(201));
-    assert_eq!(complaints(&env.work(), &["long"]), [""; 0]);
-    assert_eq!(complaints(&env.work(), &[]), ["long: Lines: 201 > 200: all files together"]);
-    assert_eq!(
-        complaints(&env.work(), &["long", "short", "gone"]),
-        ["gone doesn't exist: take it off the list", "short meets the limits: take it off the list"]
-    );
+    assert_eq!(complaints(&env.work()), ["long: Lines: 201 > 200: all files together"]);
 }
 
 /// Returns the limits that a runbook exceeds. `other` is the text of the files beside it.
