@@ -445,7 +445,7 @@ fn what_is_not_safe_is_refused() {
     let sample = house.bench.volume("new2").join("sample");
     std::fs::create_dir_all(house.bench.volume("new2")).and_then(|()| symlink("/dev/null", sample)).expect("it is new");
     let with_wipe = || exec(&["--approve=ceph", "--approve=moved", &typed], &[&SHARE[..], &[&wipe]].concat());
-    house.with_operator(&healthy(), with_wipe).code(1).stderr_has("doesn't keep what is written to it");
+    house.with_operator(&healthy(), with_wipe).code(1).stderr_has("a pod can't write to a volume");
     assert_eq!(disk.read(0), osd_label(1).1.as_bytes());
     assert_eq!([disk.read((1 << 20) + 1024), disk.read(1 << 30)], [[0; 60]; 2]);
     assert!(!Path::new(&partition).exists());

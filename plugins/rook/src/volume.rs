@@ -2,7 +2,6 @@
 
 use runbook_sdk::Condition;
 use runbook_sdk::prelude::*;
-use runbook_sdk::run::{Probe, wait_until};
 
 use crate::ceph::{CLASS, CONTROL_PLANE, Osd, ROOK, cluster_ref, items, text};
 
@@ -42,7 +41,7 @@ pub(crate) fn converge(Wanted { timeout }: Wanted) -> Result<()> {
 /// Runs the Job, unless it was started for the same disks and hasn't failed.
 fn test(cluster: &Cluster, job: &ObjectRef, subject: &str, image: &str, timeout: Period) -> Result<()> {
     let earlier: Option<Value> = cluster.get(job)?;
-    let counts = |one: &Value| one["metadata"]["annotations"][TESTED] == subject && !has_condition(one, "Failed");
+    let counts = |one: &Value| one["metadata"]["annotations"][TESTED] == subject && !has_failed(one);
     if !earlier.as_ref().is_some_and(counts) {
         if earlier.is_some() {
             cluster.delete(job).summary("remove the earlier test").run()?;
@@ -51,22 +50,13 @@ fn test(cluster: &Cluster, job: &ObjectRef, subject: &str, image: &str, timeout:
         let manifest = manifest(subject, image);
         cluster.apply(&manifest)?.summary("write to a new volume, and read it back").run()?;
     }
-    wait_until("the test of a volume", timeout, Period::seconds(1), || {
-        ensure!(
-            !has_condition(&cluster.get(job)?.unwrap_or_default(), "Failed"),
-            "a volume of {CLASS} doesn't keep what is written to it: see `kubectl -n {ROOK} logs job/{JOB}`"
-        );
-        match cluster.wait(job, &Condition::Status("Complete".to_owned(), "True".to_owned()), Period::seconds(3)) {
-            Err(error) if error.kind() == Kind::TimedOut => Ok(Probe::NotYet(format!(
-                "its pod hasn't finished\nSee `kubectl -n {ROOK} describe pod -l job-name={JOB}`"
-            ))),
-            ended => ended.map(Probe::Ready),
-        }
-    })
+    // The wait ends early if the Job fails, and its error has the pod's events.
+    let ended = cluster.wait(job, &Condition::Status("Complete".to_owned(), "True".to_owned()), timeout);
+    ended.context(format!("a pod can't write to a volume of {CLASS} and read it back"))
 }
 
-fn has_condition(job: &Value, kind: &str) -> bool {
-    items(&job["status"]["conditions"]).any(|one| one["type"] == kind && one["status"] == "True")
+fn has_failed(job: &Value) -> bool {
+    items(&job["status"]["conditions"]).any(|one| one["type"] == "Failed" && one["status"] == "True")
 }
 
 /// Returns the Job. It runs Ceph's own image, which the nodes have already.
