@@ -42,11 +42,25 @@ pub struct Lan {
     _claim: File,
 }
 
+/// Claims a network to which this computer has no route yet. The switch of a test that was killed keeps its route, and
+/// would get the packets.
+fn claim_network() -> (u32, File) {
+    // Each claim is held until the end, so that the next one is another.
+    let mut passed = Vec::new();
+    loop {
+        let (number, file) = claim("lan", 256);
+        if must(&["ip", "route", "show", &format!("198.18.{number}.0/24")]).is_empty() {
+            return (number, file);
+        }
+        passed.push(file);
+    }
+}
+
 impl Lan {
     pub(crate) fn create() -> Self {
         let bridge = format!("rbl{}x{}", std::process::id() % 1_000_000, serial());
         // Out of the first half of the benchmarking range, which is nobody's LAN.
-        let (number, claim) = claim("lan", 256);
+        let (number, claim) = claim_network();
         let [_, _, _, number] = number.to_be_bytes();
         let lan = Self {
             bridge,
