@@ -120,12 +120,12 @@ fn what_an_app_wrote_comes_back() {
     let restore = ["exec", "claims-restore.toml", "--var", "claim=${NAMESPACE}/chime", "--abandon"];
     // The app isn't stopped without an answer.
     let generation = house.generation();
-    house.run(&[&restore[..], &["--approve", "restored=${NAMESPACE}/chime"]].concat()).code(2).stderr_has("stopped");
+    house.run(&[&restore[..], &["--approve", "restored=${NAMESPACE}/chime"]].concat()).code(2).stderr_has("agreed");
     assert_eq!(house.generation(), generation);
     // What is there is newer, and stays without a typed yes. The app runs again.
-    house.run(&[&restore[..], &["--approve", "stopped", "--approve", "restored=yes"]].concat()).code(6);
+    house.run(&[&restore[..], &["--approve", "agreed", "--approve", "restored=yes"]].concat()).code(6);
     house.serves("broken\n");
-    house.run(&[&restore[..], &["--approve", "stopped", "--approve", "restored=${NAMESPACE}/chime"]].concat()).ok();
+    house.run(&[&restore[..], &["--approve", "agreed", "--approve", "restored=${NAMESPACE}/chime"]].concat()).ok();
     house.serves("ding\n");
     assert_eq!(was.differences(&Tree::of(house.bench.volume("old"))), Vec::<String>::new());
     let aside = std::fs::read_dir(cluster.root()).expect("it is there").filter_map(Result::ok);

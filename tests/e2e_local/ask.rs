@@ -139,6 +139,26 @@ fn the_wrong_word_is_no_yes() {
     }
 }
 
+#[test]
+fn no_is_no_yes() {
+    for (answer, code) in [("no", 6), ("N", 6), ("False", 6), ("yes", 0)] {
+        let (env, scratch) = world();
+        let text = std::fs::read_to_string(env.work().join("ask.toml")).expect("our own file");
+        env.write("ask.toml", text.replace(", type = \"here\"", ""));
+        env.run(&["exec", "ask.toml", "--approve", &format!("wipe={answer}")]).code(code);
+        assert_eq!(scratch.join("old").exists(), code != 0, "{answer}");
+    }
+}
+
+#[test]
+fn a_missing_answer_does_not_hide_that_the_run_would_fail() {
+    let (env, _) = world();
+    let text = std::fs::read_to_string(env.work().join("ask.toml")).expect("our own file");
+    let refusal = "[[step]]\nid = \"room\"\nuses = \"core/probe\"\non = \"here\"\nwith.argv = [\"false\"]\n[[step]]";
+    env.write("ask.toml", text.replacen("[[step]]", refusal, 1));
+    env.run(&["exec", "ask.toml"]).code(2).stderr_has("there is no terminal: wipe").stderr_has("room would fail");
+}
+
 /// `runbook exec ask.toml` at a terminal, where somebody does this once they are asked. What is to be seen there is in the file `seen`, too: at
 /// last, how the terminal was left.
 fn with_somebody(env: &TestEnv, does: &str) -> Outcome {

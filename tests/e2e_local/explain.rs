@@ -24,7 +24,9 @@ kubeconfig = "kubeconfig"
 
 /// The manifests of the plugins that the program brings.
 fn manifests(env: &TestEnv) -> Vec<Value> {
-    let names = ["ansible", "container", "core", "etcd", "microk8s", "net", "openebs", "pulumi", "system", "volume"];
+    let plugins = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../plugins")).expect("the plugins' folder");
+    let standard = plugins.flatten().filter(|folder| folder.path().join("plugin.toml").exists());
+    let names: Vec<String> = standard.map(|folder| folder.file_name().to_string_lossy().into_owned()).collect();
     let manifest = |name: &str| env.run(&["plugin", "inspect", "--json", name]).ok().stdout;
     names.iter().map(|name| serde_json::from_str(&manifest(name)).expect("a manifest")).collect()
 }

@@ -13,8 +13,21 @@ fn must(argv: &[&str]) -> String {
     Outcome::of(Command::new(argv[0]).args(&argv[1..])).ok().stdout
 }
 
-/// What a rehearsal leaves on this computer: networks, folders and machines.
+/// Lists what rehearsals have left. The machines of another test's rehearsal may outlive it for a moment.
 fn leftovers(env: &TestEnv) -> Vec<String> {
+    let mut left = traces_of_rehearsals(env);
+    for _ in 0..20 {
+        if left.is_empty() {
+            break;
+        }
+        std::thread::sleep(Duration::from_secs(1));
+        let now = traces_of_rehearsals(env);
+        left.retain(|name| now.contains(name));
+    }
+    left
+}
+
+fn traces_of_rehearsals(env: &TestEnv) -> Vec<String> {
     let process = |name: &str| name.split('-').nth(2).unwrap_or_default().to_owned();
     // Others may be rehearsing at the same time.
     let is_over = |name: &String| !Path::new("/proc").join(process(name)).exists();

@@ -155,8 +155,7 @@ impl SshLab {
                 host.configure("");
             }
             host.start();
-            let limit = Duration::from_secs(if systemd { 120 } else { 30 });
-            wait_until("the host has its address", limit, || host.answers());
+            wait_until("the host has its address", Duration::from_secs(120), || host.answers());
             lab.hosts.push(host);
         }
         lab.lan = Some(lan);

@@ -91,7 +91,10 @@ impl Gate for ApprovalGate {
             return Confirmation { approved: true, by: "--yes".to_owned() };
         }
         if let Some(value) = self.approval_of(step) {
-            let approved = typed.is_none() || value.as_deref() == typed;
+            let approved = match typed {
+                Some(_) => value.as_deref() == typed,
+                None => !value.as_deref().is_some_and(means_no),
+            };
             return Confirmation { approved, by: "--approve".to_owned() };
         }
         if !self.frontend.prompts.is_interactive() {
@@ -126,6 +129,12 @@ impl Gate for ApprovalGate {
             None => Picked { value: None, by: CANCELLED.to_owned() },
         }
     }
+}
+
+/// Tells whether the value of an `--approve` declines a question that takes yes or no. Any other value approves it,
+/// since one `--approve` can also carry a choice, or the word for another step of the same block.
+fn means_no(value: &str) -> bool {
+    ["no", "n", "false"].iter().any(|no| value.trim().eq_ignore_ascii_case(no))
 }
 
 /// Builds the error for steps that need a confirmation which nobody can give. Returns `None` for no steps.

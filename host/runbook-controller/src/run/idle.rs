@@ -1,7 +1,7 @@
 //! Finds the steps with a `confirm` that have nothing to do, so that a run without a terminal can still start.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use runbook_engine::journal::Watcher;
 use runbook_language::expr;
@@ -14,13 +14,21 @@ use crate::gate::without_items;
 use crate::launch;
 use crate::session::Session;
 
-/// Makes a hidden plan, and returns those of the `asking` steps that are certain to change nothing.
-pub(super) async fn steps_with_nothing_to_do(
+/// The result of a plan that the user doesn't see.
+pub(super) struct HiddenPlan {
+    /// The asking steps that are certain to change nothing.
+    pub(super) idle: BTreeSet<String>,
+    /// The first step that failed.
+    pub(super) failed: Option<String>,
+}
+
+/// Makes a hidden plan up to the last of the `asking` steps.
+pub(super) async fn plan_asking_steps(
     session: &Session,
     asking: &[String],
     past: &History,
     frontend: &Frontend,
-) -> Result<BTreeSet<String>, ControllerError> {
+) -> Result<HiddenPlan, ControllerError> {
     let idle = Arc::new(IdleSteps::default());
     let planned = session.restricted_to(steps_to_plan(session, asking, past));
     let hidden = Frontend { watcher: None, ..frontend.clone() };
@@ -28,7 +36,8 @@ pub(super) async fn steps_with_nothing_to_do(
     if ended.outcome == RunOutcome::Cancelled {
         return Err(ControllerError::cancelled("cancelled; nothing was touched"));
     }
-    Ok(asking.iter().filter(|step| idle.contains(step)).cloned().collect())
+    let failed = idle.failed.get().filter(|_| ended.outcome == RunOutcome::Failed).cloned();
+    Ok(HiddenPlan { idle: asking.iter().filter(|step| idle.contains(step)).cloned().collect(), failed })
 }
 
 /// Returns the steps up to the last one that asks. Steps that earlier sessions completed are left out, unless others
@@ -52,12 +61,18 @@ fn steps_to_plan(session: &Session, asking: &[String], past: &History) -> BTreeS
 
 /// Records for each step of a plan whether all of its instances have nothing to do.
 #[derive(Default)]
-struct IdleSteps(Mutex<BTreeMap<String, bool>>);
+struct IdleSteps {
+    steps: Mutex<BTreeMap<String, bool>>,
+    failed: OnceLock<String>,
+}
 
 impl Watcher for IdleSteps {
     fn record(&self, record: &Record) {
         if let Event::StepFinished { instance, outcome, .. } = &record.event {
-            let mut steps = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            if *outcome == StepOutcome::Failed {
+                self.failed.get_or_init(|| instance.step.clone());
+            }
+            let mut steps = self.steps.lock().unwrap_or_else(PoisonError::into_inner);
             *steps.entry(without_items(&instance.step)).or_insert(true) &=
                 matches!(outcome, StepOutcome::Unchanged | StepOutcome::Skipped);
         }
@@ -66,7 +81,7 @@ impl Watcher for IdleSteps {
 
 impl IdleSteps {
     fn contains(&self, path: &str) -> bool {
-        let steps = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let steps = self.steps.lock().unwrap_or_else(PoisonError::into_inner);
         // An include has an outcome of its own only if its steps weren't planned.
         let includes = path.match_indices('/').map(|(end, _)| &path[..end]);
         let known: Vec<bool> = includes.chain([path]).filter_map(|path| steps.get(path).copied()).collect();

@@ -45,8 +45,10 @@ pub(super) async fn confirm_run(
         return Err(ControllerError::cancelled("not confirmed; nothing was touched"));
     }
 
+    let mut failed = None;
     if irreversible.is_empty() && !questions.is_empty() {
-        gate.idle = idle::steps_with_nothing_to_do(session, &questions, past, frontend).await?;
+        let plan = idle::plan_asking_steps(session, &questions, past, frontend).await?;
+        (gate.idle, failed) = (plan.idle, plan.failed);
         questions.retain(|step| !gate.idle.contains(step));
     }
     let mut steps: Vec<&String> = questions.iter().collect();
@@ -58,6 +60,9 @@ pub(super) async fn confirm_run(
     let Some(mut error) = no_terminal(&steps) else { return Ok(gate) };
     for IrreversibleChange { step, consequence } in &irreversible {
         error = error.hint(format!("{step}: {consequence}"));
+    }
+    if let Some(step) = failed {
+        error = error.hint(format!("the step {step} would fail: `runbook plan` shows why"));
     }
     Err(error)
 }
