@@ -62,7 +62,7 @@ impl House {
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
     }
 
-    /// What the controller on h1 knows.
+    /// Gives the controller on h1 its data.
     fn data(&self, devices: &Value) {
         let data = json!({ "version": "9.0.114", "account": ["ann", PASSWORD], "devices": devices });
         self.lab.host("h1").machine().put("/var/lib/unifi/db.json", data.to_string(), 0o600);
@@ -78,7 +78,7 @@ impl House {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
 
-    /// Whether it runs there, and starts with the machine.
+    /// Returns the states of the service on a host, such as "active enabled".
     fn state(&self, host: &str) -> String {
         self.sh(host, "systemctl is-active unifi || true; systemctl is-enabled unifi || true").replace('\n', " ")
     }
@@ -95,7 +95,7 @@ impl House {
         assert_eq!([self.state("h1"), self.state("h2")], [h1, h2]);
     }
 
-    /// What would happen. Nothing does.
+    /// Makes a plan, and checks that it leaves the services alone.
     fn plan(&self, more: &[&str]) -> Outcome {
         let before = (self.state("h1"), self.state("h2"));
         let plan = self.env.run(&[&["plan"], &args(more)[2..]].concat()).ok().nowhere("quoted");

@@ -42,7 +42,7 @@ impl Microk8s {
         Self::start_with(n, generation, &[])
     }
 
-    /// The same, with directories of this computer seen by every node: `(from, to)`. A `certs.d` of a cluster's node, say.
+    /// Starts nodes with directories of this computer seen by every node: `(from, to)`. A `certs.d` of a cluster's node, say.
     ///
     /// # Panics
     ///
@@ -129,7 +129,7 @@ impl Microk8s {
         std::fs::read_to_string(host.path(STATE).join("calls.log")).unwrap_or_default()
     }
 
-    /// What containerd of a host logged since its last start.
+    /// Returns the lines that containerd of a host has logged since its last start.
     pub fn containerd_log(&self, host: &SshHost) -> String {
         std::fs::read_to_string(host.path(STATE).join("containerd.log")).unwrap_or_default()
     }
@@ -138,7 +138,7 @@ impl Microk8s {
     ///
     /// # Errors
     ///
-    /// What containerd says is wrong.
+    /// Returns containerd's error message.
     pub fn pull(&self, host: &SshHost, image: &str) -> Result<String, String> {
         cri_pull(&self.commons.path().join(host.name()).join("run/containerd.sock"), image)
     }

@@ -5,7 +5,7 @@ use runbook_sdk::run::{Probe, wait_until};
 
 use crate::nodes::{MICROK8S, SERVICE, Script, Status, script, status};
 
-/// What becomes of it.
+/// The state of an add-on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Input)]
 pub(crate) enum State {
     /// It's on.
@@ -14,7 +14,7 @@ pub(crate) enum State {
     Disabled,
 }
 
-/// What stands under `with`.
+/// The `with` of the step.
 #[derive(Input)]
 pub(crate) struct Wanted {
     /// Name of the add-on, such as "dns". For community add-ons, enable `community` first.
@@ -23,7 +23,7 @@ pub(crate) struct Wanted {
     /// Options for `microk8s enable`, such as "--size=40Gi". They only have an effect when the add-on is switched on, also by an undo.
     #[input(default)]
     args: Vec<String>,
-    /// Whether the add-on should be on.
+    /// The wanted state of the add-on.
     #[input(default = "enabled")]
     state: State,
 }

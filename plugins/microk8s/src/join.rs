@@ -6,7 +6,7 @@ use crate::nodes::{
     JOINED, MICROK8S, Node, SERVICE, Script, Status, minor, name_of, nodes, require_whole, script, status, wait_ready,
 };
 
-/// What stands under `with`.
+/// The `with` of the step.
 #[derive(Input)]
 pub(crate) struct Wanted {
     /// Joins as a worker, which runs pods but has no part in the control plane.
@@ -72,7 +72,7 @@ pub(crate) fn own_namespaces(machine: &Machine) -> Result<Vec<String>> {
     Ok(script(machine, PODS, &[]).observe()?.ok()?.lines())
 }
 
-/// What stands against it, on either side.
+/// Refuses a machine that doesn't fit the cluster, or that would lose pods by joining.
 fn judge(machine: &Machine, member: &Machine, node: &Node) -> Result<()> {
     let place = machine.name();
     if machine.facts()?.hostname.chars().any(char::is_uppercase) {

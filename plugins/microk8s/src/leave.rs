@@ -8,7 +8,7 @@ use crate::nodes::{JOINED, MICROK8S, Node, SERVICE, Script, name_of, nodes, requ
 
 const GONE: Script = ("gone", include_str!("../scripts/gone.sh"));
 
-/// Nothing stands under `with`: who leaves is in `on`.
+/// The `with` of `leave` is empty: `on` names the node that leaves.
 #[derive(Input)]
 pub(crate) struct Nothing {}
 
@@ -33,7 +33,7 @@ pub(crate) fn leave(_: Nothing) -> Result<()> {
     Ok(())
 }
 
-/// What stands under `with`.
+/// The `with` of `remove`.
 #[derive(Input)]
 pub(crate) struct Wanted {
     /// Name of the node, as in `kubectl get nodes`.

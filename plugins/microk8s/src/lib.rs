@@ -1,6 +1,6 @@
 //! The `microk8s` plugin: nodes are installed, join and leave, trust registries, and come back with the newest data.
 //!
-//! What each action takes and may touch stands in `plugin.toml`, what it knows in `README.md`.
+//! `plugin.toml` says what each action may touch, and `README.md` explains how they work.
 
 mod addon;
 mod cluster;

@@ -5,7 +5,7 @@ use runbook_sdk::run::{Probe, wait_until};
 
 use crate::nodes::{SERVICE, Script, Status, microk8s, minor, name_of, nodes, require_whole, script, status};
 
-/// What stands under `with`.
+/// The `with` of the step.
 #[derive(Input)]
 pub(crate) struct Wanted {
     /// The snap channel, such as "1.32/stable".
@@ -20,7 +20,7 @@ pub(crate) struct Wanted {
 const BUSY: i32 = 10;
 /// Removes the snap, and keeps its data.
 const REMOVE: &str = include_str!("../../core/scripts/snap-remove.sh");
-/// What a new node changes.
+/// The parts of a machine that an installation changes.
 const ALTERS: [&str; 4] = [SERVICE, "snap", "path:/snap", "path:/var/snap"];
 
 pub(crate) fn converge(wanted: Wanted) -> Result<()> {
@@ -91,11 +91,11 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     })
 }
 
-/// Whether it is from a channel.
+/// Succeeds if MicroK8s is from a channel.
 const FROM: Script = ("from", include_str!("../scripts/from.sh"));
-/// Whether snapd leaves it alone.
+/// Succeeds if snapd holds its updates.
 const HELD: Script = ("held", include_str!("../scripts/held.sh"));
-/// Whether nobody has stopped it.
+/// Succeeds unless somebody has stopped MicroK8s.
 pub(crate) const STARTED: Script = ("started", include_str!("../scripts/started.sh"));
 
 /// Refuses an upgrade that MicroK8s doesn't support, or at a time when the cluster can't do without the node.
@@ -173,7 +173,7 @@ fn insist(summary: &str, mut change: impl FnMut() -> Result<Outcome>) -> Result<
     })
 }
 
-/// What `snap list microk8s` says.
+/// The row that `snap list microk8s` prints.
 #[derive(Debug, PartialEq)]
 struct Row {
     channel: String,

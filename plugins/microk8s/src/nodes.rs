@@ -1,11 +1,11 @@
-//! What `microk8s` says of a machine, and of the nodes that it is together with.
+//! Asks `microk8s` for the state of a machine, and for the nodes of its cluster.
 
 use runbook_sdk::Cmd;
 use runbook_sdk::prelude::*;
 use runbook_sdk::run::{Probe, wait_until};
 
 pub(crate) const MICROK8S: &str = "/snap/bin/microk8s";
-/// What the actions here change, as a quorum would name it.
+/// The service that these actions change, as a quorum names it.
 pub(crate) const SERVICE: &str = "service:microk8s";
 
 /// The command with rights of root, which it needs even for a look.
@@ -21,10 +21,10 @@ pub(crate) fn script<'a>(machine: &'a Machine, (name, text): Script, words: &[&s
 /// Its name, and its text.
 pub(crate) type Script = (&'static str, &'static str);
 
-/// Whether a machine is in the same cluster as a node.
+/// Succeeds if a machine is in the same cluster as a node.
 pub(crate) const JOINED: Script = ("joined", include_str!("../scripts/joined.sh"));
 
-/// What MicroK8s does on a machine.
+/// The state of MicroK8s on a machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Status {
     /// It runs, and has the API server of the cluster.
@@ -85,7 +85,7 @@ impl Node {
 /// The nodes of the cluster that a machine with an API server is in.
 pub(crate) fn nodes(machine: &Machine) -> Result<Vec<Node>> {
     let output = microk8s(machine, ["kubectl", "get", "nodes", "--output", "json"]).observe()?.ok()?;
-    // What is no answer of the API server ends with exit code 0, too.
+    // A worker prints a notice instead, also with exit code 0.
     if !output.text().starts_with('{') {
         fail!("{} has no API server to ask: {}", machine.name(), output.text());
     }

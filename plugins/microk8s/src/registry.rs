@@ -16,7 +16,7 @@ use input::{Authority, Input, Registry};
 use node::{Node, Status};
 use template::{Generation, Word};
 
-/// What stands under `outputs`.
+/// The outputs of the step.
 #[derive(Output)]
 pub(crate) struct Outputs {
     /// How containerd on the node is told about registries: by a file for each (1.23 and later), or in its template (nodes first installed
@@ -24,7 +24,7 @@ pub(crate) struct Outputs {
     generation: Word,
     /// The file on the node that has the registry.
     path: String,
-    /// Whether anything on the node has changed.
+    /// True if anything on the node has changed.
     changed: bool,
 }
 
@@ -34,7 +34,7 @@ pub(crate) fn converge(input: Input) -> Result<Outputs> {
     let template = node.template()?;
     let generation = node.generation(&template)?;
     refuse_a_pull_that_cannot_be(&registry, &node, &generation)?;
-    // What cannot be written is refused here, before anything is changed.
+    // Settings that can't be written are refused here, before anything is changed.
     let authority = authority(&registry, &node)?;
     let text = wanted(&registry, &node, &template, &generation, authority.as_deref())?;
 
@@ -49,7 +49,7 @@ pub(crate) fn converge(input: Input) -> Result<Outputs> {
             node.template_path()
         }
     };
-    // What was changed is proved by `verify`. What was not, here: an earlier run may have ended before its proof.
+    // `verify` only runs after a change, and an earlier run may have ended before its proof.
     if !changed {
         match &registry.pull {
             Some(image) if !pull::has(&node, image)? => prove(&registry, &node, &generation, image)?,
@@ -142,7 +142,7 @@ fn authority(registry: &Registry, node: &Node) -> Result<Option<String>> {
     }
 }
 
-/// What the node's file about registries is to be.
+/// Returns the wanted content of the node's file about registries.
 fn wanted(
     registry: &Registry,
     node: &Node,
@@ -169,7 +169,7 @@ fn wanted(
 fn certs_d(registry: &Registry, node: &Node, text: String) -> Result<bool> {
     let files = node.machine.files();
     let directory = node.hosts_dir(registry);
-    // What is there keeps its mode: older versions made it 0770 for the group microk8s, which does as well.
+    // An existing file keeps its mode: older versions made it 0770 for the group microk8s, which does as well.
     let mode = |path: &str, new: u32| -> Result<Option<Mode>> {
         Ok(if files.exists(path)? { None } else { Some(Mode::new(new)) })
     };
@@ -198,8 +198,8 @@ fn mirrors(registry: &Registry, node: &Node, text: String, plugin: &str, authori
         changed |= files.file(format!("{directory}/ca.crt")).text(pem).mode(0o644_u32).ensure()? != Verdict::Unchanged;
     }
 
-    // What containerd was started with is made of the template at each start: it says whether the template has been read. So a
-    // restart that was missed, by whatever became of an earlier run, is found here.
+    // containerd's configuration is rendered from the template at each start, so it shows a restart that an earlier run
+    // has missed.
     let rendered_path = node.rendered_path();
     let rendered = files.read_text_if_found(&rendered_path)?.unwrap_or_default();
     // It may have been written on Windows, once.

@@ -22,7 +22,7 @@ pub(crate) struct Judged {
     pub(super) source: String,
     /// Files on that node that would prevent a start, or hide that something is missing.
     pub(super) aside: Vec<String>,
-    /// Whether all nodes have the same, undamaged data.
+    /// True if all nodes have the same, undamaged data.
     pub(super) well: bool,
     /// Nodes whose datastore is in use, so that their data change while they're read.
     running: Vec<String>,

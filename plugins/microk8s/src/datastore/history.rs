@@ -16,7 +16,7 @@ pub(super) type Positions<'a> = BTreeMap<&'a str, u64>;
 /// The parts of a folder that a history may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reach {
-    /// Those that dqlite loads, once the other files are out of its way.
+    /// The files that dqlite loads, once the other files are out of its way.
     Loadable,
     /// All whole entries, also in damaged files and in those that dqlite has set aside.
     Everything,

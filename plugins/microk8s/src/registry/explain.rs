@@ -1,4 +1,4 @@
-//! What containerd says when a pull fails, in words that say what to do.
+//! Turns containerd's errors of a failed pull into advice.
 
 use super::input::Registry;
 

@@ -1,8 +1,8 @@
-//! What stands under `with`, and what it means.
+//! The inputs of `registry`, and their meaning.
 
 use runbook_sdk::prelude::*;
 
-/// What stands under `with`.
+/// The `with` of the step.
 #[derive(Input)]
 pub(crate) struct Input {
     /// The registry as in the names of images: HOST:PORT, such as "registry.localdomain:32000".
@@ -24,7 +24,7 @@ pub(crate) struct Input {
     /// With `mirror_of`: the whole path of the mirror's API, if it has a prefix, such as "/v2/dockerhub".
     #[input(pattern = "^/[A-Za-z0-9._/-]*[A-Za-z0-9._-]$")]
     mirror_path: Option<String>,
-    /// What the node may use it for. By default, the node's setting doesn't change, and a new registry gets "pull" and
+    /// The operations that the node may use it for. By default, the node's setting doesn't change, and a new registry gets "pull" and
     /// "resolve".
     #[input(min_items = 1)]
     capabilities: Option<Vec<Capability>>,
@@ -47,7 +47,7 @@ pub(crate) struct Input {
     data_dir: String,
 }
 
-/// What containerd may ask a registry for.
+/// An operation that containerd may ask a registry for.
 #[derive(Clone, Copy, Input)]
 enum Capability {
     Pull,
@@ -86,7 +86,7 @@ pub(super) struct Registry {
     pub(super) authority: Option<Authority>,
     /// Any certificate is trusted. None: as it is.
     pub(super) skip_verify: Option<bool>,
-    /// What it mirrors.
+    /// The registry that it mirrors.
     pub(super) mirror_of: Option<String>,
     /// Path of the API at a mirror.
     pub(super) mirror_path: Option<String>,
@@ -179,12 +179,12 @@ impl Registry {
         self.endpoint.split_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(default)
     }
 
-    /// Whether the step says that any certificate will do.
+    /// True if the step accepts any certificate.
     pub(super) fn trusts_any(&self) -> bool {
         self.skip_verify == Some(true)
     }
 
-    /// What a host that is new may be used for.
+    /// Returns the operations that a new host may be used for.
     pub(super) fn capabilities(&self) -> Vec<String> {
         self.capabilities.clone().unwrap_or_else(|| ["pull", "resolve"].map(str::to_owned).to_vec())
     }
@@ -207,7 +207,7 @@ impl Registry {
         format!("{}://{}{}", self.scheme(), self.endpoint, self.mirror_path.as_deref().unwrap_or_default())
     }
 
-    /// What stands before the first `/` of the images that are pulled from it.
+    /// Returns the part before the first `/` of the images that are pulled from it.
     pub(super) fn namespace_host(&self) -> &str {
         self.mirror_of.as_deref().unwrap_or(&self.endpoint)
     }

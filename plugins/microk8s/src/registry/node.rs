@@ -5,7 +5,7 @@ use runbook_sdk::prelude::*;
 use super::input::Registry;
 use super::template::{self, Generation};
 
-/// What `microk8s status` means. Its exit code does not say: it is 0 on a node that is stopped, and on a worker.
+/// The state that `microk8s status` prints. Its exit code is also 0 on a stopped node, and on a worker.
 #[derive(Debug, PartialEq)]
 pub(super) enum Status {
     /// The API server answers.
@@ -55,7 +55,7 @@ impl Node {
         format!("{}/args/containerd-template.toml", self.data_dir)
     }
 
-    /// What containerd was started with; made of the template at each start, never to be edited.
+    /// Returns the path of containerd's configuration. Each start renders it from the template, so it's never edited.
     pub(super) fn rendered_path(&self) -> String {
         format!("{}/args/containerd.toml", self.data_dir)
     }

@@ -1,11 +1,11 @@
-//! Whether the registry answers the node, and if not: its name, the connection, or the scheme.
+//! Checks that the registry answers the node, and tells whether its name, the connection or the scheme is at fault.
 
 use runbook_sdk::prelude::*;
 
 use super::input::{Authority, Registry};
 use super::node::Node;
 
-/// What is wrong, in words; nothing where the registry's API answers the node.
+/// Returns the problems, or none if the registry's API answers the node.
 pub(super) fn answers(registry: &Registry, node: &Node) -> Result<Vec<String>> {
     let authority = match &registry.authority {
         Some(Authority::Pem(pem)) => Some(pem.clone()),

@@ -16,7 +16,7 @@ use super::template::Generation;
 /// kubelet tries again after ten: until then, a name that is not known is no answer.
 const STALE_NAME_POLLS: u32 = 10;
 
-/// Whether the node has the image already. Where that cannot be seen, it is pulled to be sure.
+/// True if the node has the image already. If that can't be seen, it's pulled to be sure.
 pub(super) fn has(node: &Node, image: &str) -> Result<bool> {
     let wanted = format!("name=={image}");
     let look = node
@@ -29,7 +29,7 @@ pub(super) fn has(node: &Node, image: &str) -> Result<bool> {
     Ok(look.success() && look.lines().iter().any(|line| line.trim() == image))
 }
 
-/// What is wrong, in words; nothing where the node has pulled the image.
+/// Returns the problems, or none if the node has pulled the image.
 pub(super) fn pulls(registry: &Registry, node: &Node, generation: &Generation, image: &str) -> Result<Vec<String>> {
     let failure = match Cluster::optional() {
         Some(cluster) => match by_pod(registry, node, &cluster, image) {
@@ -145,7 +145,7 @@ fn manifest(name: &str, namespace: &str, node: &str, image: &str) -> Value {
     })
 }
 
-/// What a pod's status says of its image.
+/// The state of an image, according to a pod's status.
 #[derive(Debug, PartialEq)]
 enum Seen {
     Pulled,

@@ -22,7 +22,7 @@ pub(super) enum Generation {
     },
 }
 
-/// The same, as the outputs have it.
+/// The generation, as the outputs name it.
 #[derive(Output)]
 pub(super) enum Word {
     #[output(name = "certs.d")]
@@ -95,7 +95,7 @@ fn beside_config_path(registry: &dyn TableLike) -> Vec<String> {
 ///
 /// # Errors
 ///
-/// What about it is not as containerd reads it.
+/// Describes the part of the template that containerd couldn't read.
 pub(super) fn edit(text: &str, plugin: &str, registry: &Registry, authority: Option<&str>) -> Result<String, String> {
     let mut document = parse(text)?;
     let tables = table(&mut document, &["plugins", plugin, "registry"])?;
@@ -110,7 +110,7 @@ pub(super) fn edit(text: &str, plugin: &str, registry: &Registry, authority: Opt
     };
     let url = registry.url();
     if !there.contains(&url.as_str()) {
-        // The same place with another scheme is this one; others are asked after it.
+        // An endpoint that only differs in its scheme is replaced. Others are asked after this one.
         let mut wanted = if there.is_empty() { registry.endpoints() } else { vec![url.clone()] };
         wanted.extend(there.iter().filter(|other| place(other) != place(&url)).map(|&other| other.to_owned()));
         set(mirror, "endpoint", list(wanted.iter().map(String::as_str)));
