@@ -7,9 +7,11 @@
 //! - `verify`: whether it worked;
 //! - `locate`, `writers`: where the data of PVCs are, and who writes to them;
 //! - `located`: the outputs of `locate`, arranged for the loops of a runbook;
+//! - `check_source`: whether the files of a seed are there;
 //! - `check_node`: whether a host is the node of its name.
 
 mod check_node;
+mod check_source;
 mod input;
 mod locate;
 mod located;
@@ -25,6 +27,7 @@ runbook_sdk::plugin! {
     manifest: "plugin.toml",
     actions: {
         "seed" => seed::converge, verify verify::verify;
+        "check-source" => check_source::converge;
         "locate" => locate::converge;
         "check-node" => check_node::converge;
     }
