@@ -7,6 +7,7 @@ pub(crate) mod compare;
 pub(crate) mod diagnose;
 mod facts;
 mod history;
+mod integrity;
 mod loss;
 pub(crate) mod prove;
 pub(crate) mod rebuild;

@@ -98,3 +98,26 @@ fn judge(machine: &Machine, member: &Machine, node: &Node) -> Result<()> {
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    /// Runs `pods.sh` with a shell function in place of `microk8s`. Returns its exit code and its output.
+    fn namespaces(microk8s: &str) -> (Option<i32>, String) {
+        let script = format!("microk8s() {{ {microk8s}; }}\n{}", PODS.1.replace(MICROK8S, "microk8s"));
+        let output = Command::new("sh").args(["-c", &script]).output().unwrap();
+        (output.status.code(), String::from_utf8(output.stdout).unwrap())
+    }
+
+    #[test]
+    fn only_a_list_without_pods_of_the_owner_counts_as_empty() {
+        let pods = |names: &str| namespaces(&format!("printf '%s   web-0   1/1   Running   0   2d\\n' {names}"));
+        assert_eq!(pods("media kube-system media ingress-test"), (Some(0), "ingress-test\nmedia\n".to_owned()));
+        assert_eq!(pods("kube-system ingress openebs"), (Some(0), String::new()));
+        assert_eq!(namespaces("echo 'No resources found' >&2"), (Some(0), String::new()));
+        assert_eq!(namespaces("echo 'The connection was refused' >&2; return 1"), (Some(1), String::new()));
+    }
+}

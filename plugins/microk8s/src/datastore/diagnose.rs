@@ -6,6 +6,7 @@ use runbook_sdk::prelude::*;
 
 use super::facts::{Facts, Member, Role, ip_of};
 use super::history::{History, Reach};
+use super::integrity::Integrity;
 use super::loss::Loss;
 use super::survey::{LOCALHOST, Node, Survey, read_all};
 use crate::nodes::{Status, status};
@@ -77,12 +78,23 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Diagnosis> {
     let machines = Machine::targets("nodes");
     let states = machines.iter().map(status).collect::<Result<Vec<Status>>>()?;
     let facts = read_all(&machines, &wanted.path)?;
-    let diagnosis = diagnose(&facts, &states, &wanted.source, &wanted.addresses)?;
+    let check = |name: &str| {
+        let machine = machines.iter().find(|machine| machine.name() == name).context("the node is no host")?;
+        Integrity::read(machine, &wanted.path)
+    };
+    let diagnosis = diagnose(&facts, &states, &wanted.source, &wanted.addresses, check)?;
     diagnosis.summary.lines().for_each(|line| warn!("{line}"));
     Ok(diagnosis)
 }
 
-pub(super) fn diagnose(facts: &[Facts], states: &[Status], source: &str, addresses: &[String]) -> Result<Diagnosis> {
+/// Decides on the recovery. `check` asks a node that serves for the state of the database.
+pub(super) fn diagnose(
+    facts: &[Facts],
+    states: &[Status],
+    source: &str,
+    addresses: &[String],
+    check: impl FnOnce(&str) -> Result<Integrity>,
+) -> Result<Diagnosis> {
     let survey = Survey::new(facts, Reach::Everything)?;
     let having = |wanted: Status| -> BTreeSet<&str> {
         facts.iter().zip(states).filter(|(_, state)| **state == wanted).map(|(one, _)| one.node.as_str()).collect()
@@ -100,7 +112,17 @@ pub(super) fn diagnose(facts: &[Facts], states: &[Status], source: &str, address
     let serving = Serving::find(&survey, &having(Status::Running));
     let diagnosis = match &serving {
         Some(serving) if serving.keeps_its_quorum(&survey) && serving.keeps_its_data(&survey, chosen) => {
-            repair(&survey, serving)?
+            match check(serving.lead.name())? {
+                Integrity::Whole => repair(&survey, serving, None)?,
+                Integrity::Unknown(said) => repair(&survey, serving, Some(&said))?,
+                Integrity::Damaged(_) if chosen.is_some() => rebuild(&survey, chosen, Some(serving), addresses)?,
+                Integrity::Damaged(said) => conflict!(
+                    "the cluster serves on {}, but its database is damaged: {said}. Name a node whose data may be \
+                     whole as `source`, which stops all nodes, or restore a backup. Nothing was stopped\n{}",
+                    names(serving.nodes.iter().copied()),
+                    survey.describe(None).join("\n")
+                ),
+            }
         }
         _ => rebuild(&survey, chosen, serving.as_ref(), addresses)?,
     };
@@ -181,8 +203,8 @@ impl<'n, 'a> Serving<'n, 'a> {
     }
 }
 
-/// Plans to give the nodes that don't serve the data of one that does.
-fn repair<'a>(survey: &Survey<'a>, serving: &Serving<'_, 'a>) -> Result<Diagnosis> {
+/// Plans to give the nodes that don't serve the data of one that does. `unchecked` says why SQLite's check is missing.
+fn repair<'a>(survey: &Survey<'a>, serving: &Serving<'_, 'a>, unchecked: Option<&str>) -> Result<Diagnosis> {
     let (lead, well) = (serving.lead, names(serving.nodes.iter().copied()));
     let sick: Vec<&Node<'a>> = survey.nodes.iter().filter(|node| !serving.has(node)).collect();
     if let Some(node) = sick.iter().find(|node| !serving.has_member(node)) {
@@ -195,6 +217,7 @@ fn repair<'a>(survey: &Survey<'a>, serving: &Serving<'_, 'a>) -> Result<Diagnosi
     }
     let mut lines = survey.describe(Some(&lead.loadable).filter(|_| !sick.is_empty()));
     lines.extend(Loss::describe_absent(&serving.members));
+    lines.extend(unchecked.map(|said| format!("SQLite's check of the running database couldn't be made: {said}")));
     for node in survey.nodes.iter().filter(|node| serving.lacks(node) > 0) {
         let (name, count) = (node.name(), serving.lacks(node));
         let time = node.data.written_at().unwrap_or_default();

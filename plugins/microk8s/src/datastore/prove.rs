@@ -6,10 +6,9 @@ use runbook_sdk::run::{Probe, wait_until};
 use super::diagnose::Plan;
 use super::facts::Facts;
 use super::history::{Positions, Reach};
+use super::integrity::Integrity;
 use super::survey::Node;
-use crate::nodes::{SERVICE, Script, Status, script, status};
-
-const INTEGRITY: Script = ("integrity", include_str!("../../scripts/integrity.sh"));
+use crate::nodes::{SERVICE, Status, status};
 
 /// The `with` of the step.
 #[derive(Input)]
@@ -44,8 +43,10 @@ pub(crate) fn converge(Wanted { path, plan, timeout }: Wanted) -> Result<()> {
     if require_data(&Facts::read(&machine, &path)?, &plan).is_err() {
         require_data(&Facts::read(&machine, &path)?, &plan)?;
     }
-    if plan.source == machine.name() {
-        require_integrity(&machine, &path)?;
+    // The leader answers, whichever node asks, so one check is enough.
+    let asks = plan.stop.first().filter(|_| plan.is_repair()).unwrap_or(&plan.source);
+    if *asks == machine.name() {
+        require_whole(Integrity::read(&machine, &path)?)?;
     }
     Ok(())
 }
@@ -67,39 +68,33 @@ pub(super) fn require_data(facts: &Facts, plan: &Plan) -> Result<()> {
     Ok(())
 }
 
-/// Lets SQLite check the database, which shows a gap that no file of the log has shown.
-fn require_integrity(machine: &Machine, path: &str) -> Result<()> {
-    let output = script(machine, INTEGRITY, &[path]).observe()?;
-    let said = if output.success() { output.text() } else { output.stderr_text() };
-    require_ok(output.success(), &said)
-}
-
-fn require_ok(has_answered: bool, said: &str) -> Result<()> {
-    let first = said.lines().next().unwrap_or("no answer");
-    if said.contains("malformed") || (has_answered && !["ok", ""].contains(&said)) {
-        fail!("the cluster runs, but its database is damaged: {first}. Undo this run, and choose another `source`");
+fn require_whole(integrity: Integrity) -> Result<()> {
+    match integrity {
+        Integrity::Whole => Ok(()),
+        Integrity::Damaged(said) => {
+            fail!("the cluster runs, but its database is damaged: {said}. Undo this run, and choose another `source`")
+        }
+        Integrity::Unknown(said) => fail!(
+            "the cluster runs, but SQLite's check of its database couldn't be made: {said}. `runbook resume` tries again"
+        ),
     }
-    ensure!(
-        has_answered && said == "ok",
-        "the cluster runs, but SQLite's check of its database couldn't be made: {first}. `runbook resume` tries again"
-    );
-    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::require_ok;
+    use super::*;
 
     #[test]
     fn only_ok_is_a_whole_database() {
-        assert!(require_ok(true, "ok").is_ok());
+        assert!(require_whole(Integrity::parse(true, "ok")).is_ok());
         for (has_answered, said, words) in [
             (true, "*** in database main ***\nPage 7 is never used", "is damaged"),
             (false, "Error: database disk image is malformed", "is damaged"),
             (true, "", "couldn't be made: no answer"),
             (false, "Error: no available dqlite leader server found", "couldn't be made"),
         ] {
-            assert!(require_ok(has_answered, said).unwrap_err().message().contains(words), "{said}");
+            let error = require_whole(Integrity::parse(has_answered, said)).unwrap_err();
+            assert!(error.message().contains(words), "{said}");
         }
     }
 }

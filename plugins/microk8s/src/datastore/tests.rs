@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 
 use super::diagnose::{Diagnosis, diagnose};
 use super::facts::{Disk, Entry, EntryKind, Facts, Member, Role, Segment, Snapshot};
+use super::integrity::Integrity;
 use super::{compare, prove, rebuild};
 use crate::nodes::Status;
 
@@ -93,7 +94,8 @@ fn reconfigured(facts: Facts, n: u8, index: u64) -> Facts {
 fn try_with(facts: &[Facts], running: &[&str], source: &str) -> Result<Diagnosis, String> {
     let state = |one: &Facts| if running.contains(&&*one.node) { Status::Running } else { Status::Down(String::new()) };
     let states: Vec<Status> = facts.iter().map(state).collect();
-    diagnose(facts, &states, source, &["10.0.9.1".to_owned()]).map_err(|error| error.message().to_owned())
+    diagnose(facts, &states, source, &["10.0.9.1".to_owned()], |_| Ok(Integrity::Whole))
+        .map_err(|error| error.message().to_owned())
 }
 
 #[track_caller]
@@ -214,6 +216,19 @@ fn a_cluster_that_serves_keeps_running_unless_it_has_less() {
 }
 
 #[test]
+fn a_damaged_database_is_not_copied_although_its_cluster_serves() {
+    let facts = [fresh(1), fresh(2), fresh(3)];
+    for third in [Status::Running, Status::Down(String::new())] {
+        let states = [Status::Running, Status::Running, third];
+        let after = |said, source| diagnose(&facts, &states, source, &[], |_| Ok(Integrity::parse(true, said)));
+        assert!(after("Page 7 is never used", "").unwrap_err().message().contains("its database is damaged: Page 7"));
+        assert_eq!(after("Page 7 is never used", "n2").unwrap().plan.stop, ["n1", "n2", "n3"]);
+        assert!(after("ok", "n2").unwrap().plan.is_repair());
+        assert!(after("", "").unwrap().summary.contains("couldn't be made: no answer"));
+    }
+}
+
+#[test]
 fn no_repair_stops_the_voters_that_a_serving_node_depends_on() {
     let in_use = |facts| Facts { is_in_use: true, ..facts };
     let facts = [in_use(fresh(1)), in_use(fresh(2)), in_use(stale(3))];
@@ -236,7 +251,8 @@ fn obstacles_are_refused() {
     assert!(refusal(full).contains("n2 needs 2 MiB on the disk of /var/tmp"));
     assert!(refusal(with(fresh(2), |folder| folder.certificate = Some("other".to_owned()))).contains("n1 against n2"));
     assert!(try_with(&[node(1, vec![], vec![])], &[], "").unwrap_err().contains("restore a backup"));
-    let by_hand = diagnose(&[Facts { is_in_use: true, ..fresh(1) }], &[Status::Stopped], "", &[]);
+    let by_hand =
+        diagnose(&[Facts { is_in_use: true, ..fresh(1) }], &[Status::Stopped], "", &[], |_| Ok(Integrity::Whole));
     assert!(by_hand.unwrap_err().message().contains("a process uses its datastore"));
 }
 
