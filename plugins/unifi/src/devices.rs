@@ -28,14 +28,31 @@ impl Device {
     }
 }
 
+/// An account of the controller.
+#[derive(Input)]
+pub(crate) struct Login {
+    /// A local account of the controller that may list the devices. Without it, they are neither noted nor checked.
+    #[input(default)]
+    user: String,
+    /// The password of that account.
+    #[input(default)]
+    password: Text,
+}
+
+impl Login {
+    pub(crate) fn is_given(&self) -> bool {
+        !self.user.is_empty()
+    }
+}
+
 /// Logs in to the controller on a machine, and lists the devices of its default site.
-pub(crate) fn list(machine: &Machine, user: &str, password: &Text) -> Result<Vec<Device>> {
+pub(crate) fn list(machine: &Machine, Login { user, password }: &Login) -> Result<Vec<Device>> {
     #[derive(Deserialize)]
     struct Answer {
         data: Vec<Device>,
     }
     let script = machine.cmd(["sh", "-c", DEVICES, "devices"]).reads([SERVICE, DATA, "package"]);
-    let output = script.env("UNIFI_USER", user).env("UNIFI_PASSWORD", password.clone()).observe()?;
+    let output = script.env("UNIFI_USER", user.as_str()).env("UNIFI_PASSWORD", password.clone()).observe()?;
     if output.code() == Some(NO_LOGIN) {
         let (host, why) = (machine.name(), output.stderr_text());
         fail!(

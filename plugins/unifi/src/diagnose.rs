@@ -6,7 +6,7 @@ use runbook_sdk::prelude::*;
 
 use crate::backup::{Backup, DAY};
 use crate::controller::Page;
-use crate::devices::{self, Device};
+use crate::devices::{self, Device, Login};
 use crate::facts::{Site, Survey, machine, names};
 use crate::needs::{Offers, choose_mongodb, require_java};
 use crate::plan::{Origin, Plan};
@@ -34,12 +34,8 @@ pub(crate) struct Wanted {
     file: String,
     /// Refuses to restore a backup that is older, such as "30d".
     max_age: Option<Period>,
-    /// A local account of the controller. Before a move, it lists the devices that have to come back.
-    #[input(default)]
-    user: String,
-    /// The password of that account.
-    #[input(default)]
-    password: Text,
+    #[input(flatten)]
+    login: Login,
     /// How long to wait for a controller that is starting.
     #[input(default = "2m")]
     timeout: Period,
@@ -85,9 +81,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Diagnosis> {
     };
     let mut diagnosis = diagnose(&wanted, &situation, |name| Offers::read(machine(&machines, name)?))?;
     let plan = &mut diagnosis.plan;
-    let answers = |site: &Site| site.name == plan.source && matches!(site.page, Some(Page::Configured(_)));
-    if plan.data == Origin::Files && !wanted.user.is_empty() && situation.survey.sites.iter().any(answers) {
-        plan.devices = connected(&devices::list(machine(&machines, &plan.source)?, &wanted.user, &wanted.password)?);
+    let working = situation.survey.sites.iter().find(|site| matches!(site.page, Some(Page::Configured(_))));
+    if let Some(home) = working.filter(|_| wanted.login.is_given() && (plan.data == Origin::Files || plan.upgrades())) {
+        plan.devices = connected(&devices::list(machine(&machines, &home.name)?, &wanted.login)?);
     }
     diagnosis.summary.lines().for_each(|line| warn!("{line}"));
     Ok(diagnosis)
@@ -184,6 +180,8 @@ pub(crate) fn diagnose(
             name(mongodb)
         );
         require_files(source)?;
+    }
+    if data == Origin::Files || plan.upgrades() {
         plan.devices = connected(&situation.devices);
     }
     require_room(&plan, target, owner)?;
@@ -306,6 +304,15 @@ fn summarize(plan: &Plan, survey: &Survey, home: Option<&Site>, saved: Option<&S
                  and run `systemctl enable unifi` there"
             ));
         }
+    }
+    if let Some(Site { name, .. }) = home.filter(|_| !plan.fence.is_empty() && plan.data != Origin::Backup) {
+        lines.push(format!(
+            "the data on {name} may be old. If the controller last ran on {}, stop here, and add `--var restore=true`",
+            plan.fence.join(" or ")
+        ));
+    }
+    if !plan.disable.is_empty() {
+        lines.push(format!("the stopped controller on {} will no longer start at boot", plan.disable.join(" and ")));
     }
     if !plan.stop.is_empty() {
         let kept = if plan.keep { format!(", and the present data of {target} are kept") } else { String::new() };

@@ -67,4 +67,9 @@ impl Plan {
     pub(crate) fn replaces_data(&self) -> bool {
         matches!(self.data, Origin::Files | Origin::Backup)
     }
+
+    /// True if the controller keeps its data, and gets another version.
+    pub(crate) fn upgrades(&self) -> bool {
+        self.data == Origin::Own && self.install
+    }
 }

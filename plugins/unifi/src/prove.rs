@@ -4,7 +4,7 @@ use runbook_sdk::prelude::*;
 use runbook_sdk::run::{Probe, wait_until};
 
 use crate::controller::Page;
-use crate::devices;
+use crate::devices::{self, Login};
 use crate::plan::{Origin, Plan};
 
 /// The `with` of `restore`.
@@ -50,18 +50,14 @@ pub(crate) struct Prove {
     plan: Plan,
     /// The address of the machine, for messages.
     address: String,
-    /// A local account of the controller that may list the devices. Without it, they aren't checked.
-    #[input(default)]
-    user: String,
-    /// The password of that account.
-    #[input(default)]
-    password: Text,
+    #[input(flatten)]
+    login: Login,
     /// How long the controller may take to start, and how long the devices may take to come back.
     #[input(default = "10m")]
     timeout: Period,
 }
 
-pub(crate) fn prove(Prove { plan, address, user, password, timeout }: Prove) -> Result<()> {
+pub(crate) fn prove(Prove { plan, address, login, timeout }: Prove) -> Result<()> {
     let machine = Machine::target("host")?;
     let name = machine.name();
     match Page::wait(&machine, timeout)? {
@@ -72,17 +68,25 @@ pub(crate) fn prove(Prove { plan, address, user, password, timeout }: Prove) -> 
         _ if plan.data == Origin::Nothing => warn!("the controller is new: set it up at https://{address}:8443"),
         _ => fail!("the controller on {name} shows its setup page, so it has none of its settings"),
     }
-    if !plan.replaces_data() {
+    if !plan.replaces_data() && !plan.upgrades() {
+        // An earlier run may have failed here, so devices that are still away are named.
+        if plan.data == Origin::Own && login.is_given() {
+            let devices = devices::list(&machine, &login)?;
+            let all: Vec<String> = devices.iter().map(|device| device.mac.clone()).collect();
+            if let Some(complaint) = devices::complaint(&all, &devices, &address) {
+                warn!("{complaint}");
+            }
+        }
         return Ok(());
     }
-    if user.is_empty() || plan.devices.is_empty() {
+    if !login.is_given() || plan.devices.is_empty() {
         warn!("the devices weren't checked: see at https://{address}:8443 whether they are back");
     }
-    if user.is_empty() {
+    if !login.is_given() {
         return Ok(());
     }
     wait_until("the devices to come back", timeout, Period::seconds(5), || {
-        let devices = devices::list(&machine, &user, &password)?;
+        let devices = devices::list(&machine, &login)?;
         Ok(devices::complaint(&plan.devices, &devices, &address).map_or(Probe::Ready(()), Probe::NotYet))
     })
 }

@@ -3,7 +3,7 @@
 use runbook_sdk::prelude::*;
 
 use crate::backup::{Backup, DAY, INDEX};
-use crate::devices;
+use crate::devices::{self, Login};
 use crate::facts::{Site, Survey, machine, names};
 
 const AUTOBACKUP: &str = "/var/lib/unifi/backup/autobackup";
@@ -20,19 +20,15 @@ pub(crate) struct Wanted {
     /// The step fails if the newest backup is older.
     #[input(default = "2d")]
     max_age: Period,
-    /// A local account of the controller that may list the devices. With it, the step notes which devices each backup has.
-    #[input(default)]
-    user: String,
-    /// The password of that account.
-    #[input(default)]
-    password: Text,
+    #[input(flatten)]
+    login: Login,
     /// How long to wait for a controller that is starting.
     #[input(default = "2m")]
     timeout: Period,
 }
 
 pub(crate) fn converge(wanted: Wanted) -> Result<()> {
-    let Wanted { folder, keep, max_age, user, password, timeout } = wanted;
+    let Wanted { folder, keep, max_age, login, timeout } = wanted;
     let (machines, store) = (Machine::targets("machines"), Machine::target("backup")?);
     let home = machine(&machines, &find_running(&Survey::read(&machines, timeout)?)?)?;
     let (host, from, to) = (home.name(), home.files(), store.files());
@@ -44,6 +40,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let is_whole = content.size() > 0 && backup.listed_size(&from, AUTOBACKUP)? == Some(content.size());
     ensure!(is_whole, "{name} on {host} isn't whole: is the disk full?");
 
+    if host == store.name() {
+        warn!("{host} runs the controller and keeps its backups, so both are lost with that machine");
+    }
     let earlier = Backup::list(&to, &folder)?;
     let path = format!("{folder}/{name}");
     to.directory(&*folder).mode(0o700).ensure()?;
@@ -55,8 +54,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         run::receipt_of("backup", "network-controller", &copy, &backup.made.to_string(), "by the file's name")?;
     }
 
-    if !user.is_empty() {
-        let text = devices::to_text(&devices::list(home, &user, &password)?);
+    if login.is_given() {
+        let text = devices::to_text(&devices::list(home, &login)?);
         // The list beside a backup stays as it is, so that a restore can tell which devices came later.
         if !to.exists(&format!("{path}.devices"))? {
             to.file(format!("{path}.devices")).text(text.clone()).mode(0o600).ensure()?;

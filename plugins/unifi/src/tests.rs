@@ -128,7 +128,8 @@ fn there_is_never_a_second_controller() {
     for sites in [[a.clone(), b.clone()], [asleep(&a), asleep(&b)]] {
         assert_refused(decide(&situation(sites), json!({})), "a and b have a controller each");
     }
-    assert_eq!(decide(&situation([asleep(&a), b.clone()]), json!({})).unwrap().plan.disable, ["a"]);
+    let Diagnosis { summary, plan } = decide(&situation([asleep(&a), b.clone()]), json!({})).unwrap();
+    assert!(plan.disable == ["a"] && summary.contains("on a will no longer start at boot"), "{summary}");
 
     let mut lost = situation([Site { is_enabled: false, ..asleep(&b) }]);
     lost.survey.silent.push(("a".to_owned(), "no route".to_owned()));
@@ -140,7 +141,9 @@ fn there_is_never_a_second_controller() {
     // The silent machine may run a controller, unless another one is seen to.
     for (site, fence) in [(asleep(&b), vec!["a"]), (b, vec![])] {
         lost.survey.sites = vec![site];
-        assert_eq!(decide(&lost, json!({})).unwrap().plan.fence, fence);
+        let Diagnosis { summary, plan } = decide(&lost, json!({})).unwrap();
+        assert_eq!(plan.fence, fence);
+        assert_eq!(summary.contains("the data on b may be old"), !fence.is_empty(), "{summary}");
     }
 }
 
@@ -242,6 +245,21 @@ fn only_a_controller_that_answers_with_its_settings_counts_as_restored() {
         wait_for(prove::prove, page(login, &STATUS.replace("9.0.114", "8.6.9")), json!({})),
         "version 8.6.9",
     );
+}
+
+#[test]
+fn devices_have_to_come_back_after_an_upgrade() {
+    let mut home = situation([running("b", "8.6.9", "7.0.14")]);
+    home.devices = devices::from_text("m1 1 hall");
+    let plan = decide(&home, json!({ "version": "9.0.114" })).unwrap().plan;
+    let with_state = |state: u8| {
+        let machine = fake::Machine::new("b")
+            .answers(["sh", "-c", "*", "page"], format!("200 https://127.0.0.1:8443/manage\n{STATUS}"))
+            .answers(["sh", "-c", "*", "devices"], json!({ "data": [{ "mac": "m1", "state": state }] }).to_string());
+        wait_for(prove::prove, machine, json!({ "plan": plan, "user": "ann" }))
+    };
+    assert!(with_state(1).is_ok());
+    assert_refused(with_state(0), "don't report to the controller: m1");
 }
 
 #[test]
