@@ -1,6 +1,7 @@
 //! `prove`: waits until a node is back in its cluster, with its API server and its vote.
 
 use runbook_sdk::prelude::*;
+use runbook_sdk::run::{Probe, wait_until};
 
 use crate::check::describe_trouble;
 use crate::patience::patiently;
@@ -20,7 +21,39 @@ pub(crate) struct Wanted {
 }
 
 pub(crate) fn converge(Wanted { node, version, timeout }: Wanted) -> Result<()> {
-    patiently(&format!("{node} to be back"), timeout, || require_back(&Survey::read()?, &node, &version))
+    let wait_until_back = || {
+        patiently(&format!("{node} to be back"), timeout, || {
+            let survey = Survey::read()?;
+            require_back(&survey, &node, &version)?;
+            Ok(survey.node_of(&node)?.name.clone())
+        })
+    };
+    let name = wait_until_back()?;
+    if let Some(cluster) = Cluster::optional()
+        && wait_for_heartbeat(&cluster, &name, timeout).if_known()? == Some(true)
+    {
+        wait_until_back()?;
+    }
+    Ok(())
+}
+
+/// Waits until a kubelet renews its Lease, which it does every 10 seconds. The node of a kubelet that has just died is
+/// still ready, and has the right boot. Returns false if there is no Lease.
+fn wait_for_heartbeat(cluster: &Cluster, name: &str, timeout: Period) -> Result<bool> {
+    let lease = ObjectRef::new("Lease.coordination.k8s.io", name).namespace("kube-node-lease");
+    let renewed = || cluster.get(&lease).map(|lease: Option<Value>| lease.map(|it| it["spec"]["renewTime"].clone()));
+    let Some(before) = patiently(&format!("the Lease of {name}"), timeout, renewed)? else {
+        warn!("{name} has no Lease, so its kubelet may have stopped within the last minute");
+        return Ok(false);
+    };
+    wait_until(&format!("the kubelet of {name} to report"), timeout, Period::seconds(2), || {
+        Ok(match renewed() {
+            Ok(Some(now)) if now != before => Probe::Ready(true),
+            Ok(_) => Probe::NotYet(format!("its Lease was last renewed at {before}")),
+            Err(error) if error.kind() == Kind::Failed => Probe::NotYet(error.message().to_owned()),
+            Err(error) => return Err(error),
+        })
+    })
 }
 
 pub(crate) fn require_back(survey: &Survey, host: &str, version: &str) -> Result<()> {

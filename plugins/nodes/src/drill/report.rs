@@ -2,6 +2,11 @@
 
 use runbook_sdk::prelude::*;
 
+/// A probe takes up to 2 seconds, and a pause of 1 follows. One that takes this long has waited out an outage.
+const LONGEST_GAP: u64 = 10;
+/// Kubernetes notices a lost node after up to 50 seconds, and the workloads are listed 15 before a drill ends.
+const SHORTEST_FOR_WORKLOADS: u64 = 70;
+
 /// The `with` of the step.
 #[derive(Input)]
 pub(crate) struct Wanted {
@@ -42,8 +47,9 @@ impl Outage {
         let (mut last_answer, _) = *samples.peek()?;
         let mut outage = Self { seconds: 0, is_open: false };
         for (time, is_up) in samples {
-            if !is_up || outage.is_open {
-                outage.seconds = outage.seconds.max(time.saturating_sub(last_answer));
+            let gap = time.saturating_sub(last_answer);
+            if !is_up || outage.is_open || gap > LONGEST_GAP {
+                outage.seconds = outage.seconds.max(gap);
             }
             if is_up {
                 last_answer = time;
@@ -80,6 +86,11 @@ fn judge(samples: &str, seconds: u64, allowed: u64, services: &[String]) -> Resu
         summary.push(format!("{shown} was away for {seconds} s{end}"));
     }
     summary.extend(workloads_without_replicas(&lines));
+    if seconds < SHORTEST_FOR_WORKLOADS {
+        summary.push(format!(
+            "a drill under {SHORTEST_FOR_WORKLOADS} s may not show all workloads that lose their replicas"
+        ));
+    }
     let summary = summary.join("\n");
     ensure!(has_survived, "the cluster hasn't survived the drill, which allows {allowed} s:\n{summary}");
     Ok(Report { summary })
@@ -117,7 +128,8 @@ mod tests {
     #[test]
     fn outages_and_workloads_are_named() {
         let workloads = "workload a plex 1 <none>\nworkload a idle 0 <none>\nworkload a dns 2 1\n";
-        let wanted = "the machine was away for 40 s\nthe API server was away for 20 s\na/plex had no replica left";
+        let wanted = "the machine was away for 40 s\nthe API server was away for 20 s\na/plex had no replica left\n\
+                      a drill under 70 s may not show all workloads that lose their replicas";
         assert_eq!(verdict("#...#", "#.#.#", workloads, &[]).unwrap(), wanted);
         let unlisted = verdict("#....", "#####", "", &[]).unwrap();
         assert!(unlisted.contains("server was away for 0 s\nthe workloads couldn't be listed"), "{unlisted}");
@@ -130,6 +142,7 @@ mod tests {
             (verdict("#...#", "#..##", "", &[]), "the API server was away for 30 s"),
             (verdict("#...#", "####.", "", &[]), "wasn't back at the end"),
             (verdict("#####", "#####", "", &[]), "away for 0 s instead of 40"),
+            (verdict("#...#", "##", "sample api 40 up\n", &[]), "the API server was away for 30 s"),
             (verdict("#...#", "", "", &[]), "no measurements of api"),
             (verdict("#...#", "#####", "", &wiki), "no measurements of http://wiki/"),
             (verdict("#...#", "#####", &samples(&wiki[0], "#...#"), &wiki), "http://wiki/ was away for 40 s"),
