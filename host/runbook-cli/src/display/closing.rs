@@ -109,7 +109,7 @@ fn by_text<'a>(label: &str, texts: impl Iterator<Item = (&'a Instance, &'a str)>
 /// Returns all warnings of a plan in full. A run has shown its warnings before, so long ones are cut.
 fn warnings(recap: &Recap) -> Vec<String> {
     let denied: BTreeMap<_, _> = recap.ended_as(Ending::Failed).map(|it| (&it.instance, it.reason.as_str())).collect();
-    let is_cause = |instance, text: &str| denied.get(instance).is_some_and(|reason| *reason == text);
+    let is_cause = |instance, text: &str| denied.get(instance).is_some_and(|reason| shorten::repeats(reason, text));
     let warnings = recap.warnings.iter().filter(|(instance, text)| !is_cause(instance, text));
     let (most, lines) = if recap.is_plan() { (usize::MAX, usize::MAX) } else { (WARNINGS_PER_STEP, NOTE_LINES) };
 

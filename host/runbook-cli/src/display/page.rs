@@ -9,6 +9,7 @@ use runbook_model::event::{Diff, Event, Instance, Record, RunOutcome, StepOutcom
 use runbook_model::summary::last_line;
 use runbook_model::words;
 
+use super::shorten;
 use super::style::Styles;
 
 /// The number of lines that are shown of a diff. The rest are only counted.
@@ -139,7 +140,8 @@ impl RunPage {
             for (diff, perhaps) in self.changes.get(&step.instance).into_iter().flatten() {
                 write_change(out, diff, *perhaps)?;
             }
-            for note in self.notes.get(&step.instance).into_iter().flatten() {
+            let is_new = |note: &&String| !step.reason.as_ref().is_some_and(|reason| shorten::repeats(reason, note));
+            for note in self.notes.get(&step.instance).into_iter().flatten().filter(is_new) {
                 writeln!(out, "    {}", words::safe(note))?;
             }
             if let Some(reason) = &step.reason {

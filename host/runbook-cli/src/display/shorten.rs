@@ -58,6 +58,11 @@ impl Ending {
     }
 }
 
+/// True if the reason for which a step has failed repeats one of its notes, as it mostly does a denial.
+pub(super) fn repeats(reason: &str, note: &str) -> bool {
+    reason == note || (note.starts_with("denied: ") && reason.contains(note.trim_start_matches("denied: ")))
+}
+
 /// Splits the reason of an accepted failure into its outcome, such as "unreachable", and its cause.
 pub(super) fn accepted(reason: &str) -> (&str, &str) {
     reason.strip_prefix(ACCEPTED).and_then(|rest| rest.split_once("`: ")).unwrap_or(("failed", reason))
