@@ -42,7 +42,7 @@ fn a_clone_takes_the_place_of_a_dataset_and_gives_it_back() {
     );
     house.exec().ok().stdout_has(" 0 changed,");
 
-    // What was written to the clone is not lost with an undo, either.
+    // An undo keeps what was written to the clone.
     house.sh("h1", "echo later > /srv/live/later");
     house.env.run(&["undo", &run(&house)]).ok();
     assert_eq!(house.sh("h1", "cat /srv/live/data"), "old");
@@ -101,7 +101,7 @@ with = { dataset = "tank/live", older_than = "1d" }
     house.exec().ok();
     assert_eq!(house.snapshots("h1", "tank/copy"), ["mon", "b", "d"]);
     assert_eq!(house.sh("h1", "cat /srv/live/data"), "new");
-    // What was moved aside today stays. A week later it goes.
+    // A dataset that was moved aside today stays. A week later it goes.
     house.sh("h1", "zfs set runbook:moved=1500000000 tank/live.before-mon");
     house.sh("h1", "zfs snapshot tank/live.before-mon@home; zfs hold runbook tank/live.before-mon@home");
     house.exec().ok();

@@ -29,7 +29,7 @@ pub(crate) enum Shape {
     SeparateEntry,
 }
 
-/// What production is like when it comes back.
+/// Production's state when it comes back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Repair {
     Untouched,

@@ -17,7 +17,7 @@ options { directory "/srv/dns"; listen-on { any; }; listen-on-v6 { none; }; recu
 zone "blog.test" { type master; file "/srv/dns/zone"; allow-update { key runbook; }; };
 "#;
 
-/// What the standby has of Kubernetes.
+/// The standby's cluster and its PVCs.
 pub(crate) struct Claims {
     /// Further entries of `data`.
     pub(crate) data: String,
@@ -106,7 +106,7 @@ impl Sites {
         self.0.env.run(&[&["exec", &file], more].concat())
     }
 
-    /// What a reader gets, and where the name leads.
+    /// Returns the page of a site, and the address that the name leads to.
     pub(crate) fn page(&self, site: u8) -> (String, String) {
         let look = |argv: &[&str]| self.0.env.other(argv).ok().stdout.trim().to_owned();
         let url = format!("http://{}:8080/page", self.at(site));

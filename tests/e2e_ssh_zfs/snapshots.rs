@@ -25,7 +25,7 @@ fn a_recursive_snapshot_is_one_of_each_dataset_below() {
         assert_eq!(house.snapshots("h1", dataset), ["before"], "{dataset}");
     }
 
-    // What that run did is undone, and no more.
+    // Only that run's changes are undone.
     let run = house.env.last_run().file_name().expect("it has a name").to_string_lossy().into_owned();
     house.env.run(&["undo", &run]).ok();
     assert!(house.snapshots("h1", "tank/srv/new").is_empty());

@@ -31,7 +31,7 @@ fn a_copy_gets_all_snapshots_and_then_the_new_ones() {
     assert_eq!(house.get("h2", "readonly", "tank/copies/db"), "on");
     house.exec().ok().stdout_has(" 0 changed,");
 
-    // What comes next is sent from where both are. That is held on both ends, and older ones no more.
+    // The next transfer begins at the common snapshot. Only that one is held, on both ends.
     // A name that is used again doesn't get in the way.
     house.sh("h1", "zfs destroy tank/db@mon; zfs snapshot tank/db@mon");
     house.sh("h1", "echo more >> /srv/db/data; zfs snapshot tank/db@wed");

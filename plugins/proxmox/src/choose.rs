@@ -35,7 +35,7 @@ pub(crate) struct Choice {
     restores: bool,
     /// True if a person should agree first: a guest is replaced, or there is a warning.
     asks: bool,
-    /// What will be done, and what will be missing.
+    /// Says what will be done, and what will be missing.
     summary: String,
     /// The decision, for the other actions. It's left out if the guest exists and stays.
     plan: Option<Plan>,

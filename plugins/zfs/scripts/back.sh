@@ -4,7 +4,7 @@ v() { zfs get -Hp -o value "$1" "$2"; }
 if is "$d" && { [ -z "$a" ] || is "$a"; }; then
   if [ -n "$a" ]; then case $(v origin "$a") in "$d@"*) zfs promote "$a" ;; esac; fi
   [ "$(v mounted "$d")" != yes ] || zfs unmount "$d"
-  # What was written since then is kept.
+  # Data that were written since then are kept.
   if [ "$(v written "$d")" != 0 ] || ! zfs destroy "$d" 2> /dev/null; then
     [ "$(v type "$d")" != filesystem ] || zfs set canmount=noauto "$d"
     zfs rename "$d" "$after"

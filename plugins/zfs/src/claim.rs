@@ -9,7 +9,7 @@ use crate::dataset::{existing, find};
 
 const DRIVER: &str = "zfs.csi.openebs.io";
 
-/// What stands under `with`.
+/// The `with` of the step.
 #[derive(Input)]
 #[input(one_of("snapshot", "from_claim"))]
 pub(crate) struct Wanted {
@@ -30,7 +30,7 @@ pub(crate) struct Wanted {
     copies: Option<String>,
 }
 
-/// What later steps can refer to.
+/// The outputs of the step.
 #[derive(Output)]
 pub(crate) struct Given {
     /// The dataset of the PVC.

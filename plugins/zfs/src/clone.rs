@@ -7,7 +7,7 @@ use runbook_sdk::prelude::*;
 use crate::dataset::{Dataset, existing, find, is_within};
 use crate::{place, time};
 
-/// What stands under `with`.
+/// The `with` of the step.
 #[derive(Input)]
 pub(crate) struct Wanted {
     /// The snapshot, such as "backup/db@monday". Without "@", the newest one of that dataset.
@@ -21,7 +21,7 @@ pub(crate) struct Wanted {
     properties: BTreeMap<String, String>,
 }
 
-/// What later steps can refer to.
+/// The outputs of the step.
 #[derive(Output)]
 pub(crate) struct Cloned {
     /// The snapshot.

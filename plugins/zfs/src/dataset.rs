@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use runbook_sdk::Cmd;
 use runbook_sdk::prelude::*;
 
-/// What is asked of it. Of a snapshot some of them are "-".
+/// The properties that are read. For a snapshot, some of them are "-".
 const PROPERTIES: &str = "type,guid,createtxg,creation,userrefs,origin,mounted,mountpoint,readonly,written,receive_resume_token,runbook:active";
 
 /// A snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Snapshot {
-    /// What stands behind the `@`.
+    /// The name after the `@`.
     pub(crate) name: String,
-    /// The same in all copies of it, on whatever machine.
+    /// Identifies it in all copies, on any machine.
     pub(crate) guid: String,
     /// Seconds since 1970.
     pub(crate) created: u64,
@@ -44,16 +44,16 @@ pub(crate) struct Dataset {
     pub(crate) is_marked_active: bool,
 }
 
-/// What a look at a dataset reads, and a change of it alters.
+/// Returns the facet that a look at a dataset reads, and that a change of it alters.
 pub(crate) fn facets(dataset: &str) -> [String; 1] {
     [format!("zfs:{dataset}")]
 }
 
-/// Looks at a dataset; none where there is no such one.
+/// Looks at a dataset. Returns none if it doesn't exist.
 ///
 /// # Errors
 ///
-/// Where it cannot be looked at.
+/// Fails if it can't be read.
 pub(crate) fn find(machine: &Machine, name: &str) -> Result<Option<Dataset>> {
     read(name, look(machine, name).observe()?)
 }
@@ -76,11 +76,11 @@ fn read(name: &str, output: Output) -> Result<Option<Dataset>> {
     Ok(Some(parse(name, &output.ok()?.text())))
 }
 
-/// The same for one that has to be there.
+/// Looks at a dataset that has to be there.
 ///
 /// # Errors
 ///
-/// Where it is not.
+/// Fails if it doesn't exist.
 pub(crate) fn existing(machine: &Machine, name: &str) -> Result<Dataset> {
     let found = find(machine, name)?;
     found.ok_or_else(|| Error::new(Kind::NotFound, format!("there is no dataset {name} on {}", machine.name())))
@@ -159,7 +159,7 @@ impl Dataset {
     ///
     /// # Errors
     ///
-    /// Where there is none.
+    /// Fails if there is none.
     pub(crate) fn snapshot(&self, name: Option<&str>, place: &str) -> Result<&Snapshot> {
         let found = match name {
             Some(name) => self.snapshots.iter().find(|snapshot| snapshot.name == name),
@@ -177,7 +177,7 @@ impl Dataset {
 /// The tag of the holds that transfers use by default.
 pub(crate) const TAG: &str = "runbook";
 
-/// Whether a snapshot has a hold (`held`), or has it no more (`free`).
+/// Checks that a snapshot has a hold (`held`), or no longer has it (`free`).
 const HELD: &str = include_str!("../scripts/held.sh");
 
 fn is<'a>(machine: &'a Machine, word: &str, tag: &str, snapshot: &str) -> Cmd<'a> {
@@ -198,7 +198,7 @@ fn hand<'a>(machine: &'a Machine, verb: &str, tag: &str, snapshot: &str) -> Cmd<
 ///
 /// # Errors
 ///
-/// What keeps it from being held.
+/// Fails if `zfs hold` does.
 pub(crate) fn hold(machine: &Machine, tag: &str, snapshot: &str) -> Result<()> {
     let hold = hand(machine, "hold", tag, snapshot).change(format!("hold {snapshot}"));
     let hold = hold.done_when(is(machine, "held", tag, snapshot)).undo(hand(machine, "release", tag, snapshot));
@@ -208,11 +208,11 @@ pub(crate) fn hold(machine: &Machine, tag: &str, snapshot: &str) -> Result<()> {
     Ok(())
 }
 
-/// Takes that hold away, where it is.
+/// Releases a hold, if the snapshot has it.
 ///
 /// # Errors
 ///
-/// What keeps it from going.
+/// Fails if `zfs release` does.
 pub(crate) fn let_go(machine: &Machine, tag: &str, snapshot: &str) -> Result<()> {
     let release = hand(machine, "release", tag, snapshot).change(format!("let go of {snapshot}"));
     let release = release.done_when(is(machine, "free", tag, snapshot)).undo(hand(machine, "hold", tag, snapshot));

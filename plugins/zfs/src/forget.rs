@@ -1,4 +1,4 @@
-//! `forget`: what `clone` and `replicate` moved aside goes, when nobody missed it for long enough.
+//! `forget`: destroys the datasets that were moved aside long enough ago.
 
 use std::time::SystemTime;
 
@@ -7,7 +7,7 @@ use runbook_sdk::prelude::*;
 use crate::dataset::{TAG, facets, let_go};
 use crate::time;
 
-/// What stands under `with`.
+/// The `with` of the step.
 #[derive(Input)]
 pub(crate) struct Wanted {
     /// The dataset whose old versions are destroyed.
@@ -18,14 +18,14 @@ pub(crate) struct Wanted {
     older_than: Period,
 }
 
-/// What later steps can refer to.
+/// The outputs of the step.
 #[derive(Output)]
 pub(crate) struct Forgotten {
     /// The destroyed datasets.
     destroyed: Vec<String>,
 }
 
-/// Whether a dataset is gone, and not only out of sight.
+/// Checks that a dataset is gone. Any other error of `zfs` fails the check.
 const GONE: &str = include_str!("../scripts/gone.sh");
 
 pub(crate) fn converge(wanted: Wanted) -> Result<Forgotten> {

@@ -1,16 +1,16 @@
-//! What a copy lacks, and what it alone has.
+//! Compares a dataset with its copy.
 
 use crate::dataset::{Dataset, Snapshot};
 use crate::time;
 
-/// Between a dataset and its copy.
+/// The difference between a dataset and its copy.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Gap<'a> {
     /// The newest that both have, as the source names it.
     pub(crate) common: Option<&'a Snapshot>,
-    /// What the copy lacks up to the wanted one, the oldest first.
+    /// The snapshots that the copy lacks up to the wanted one, the oldest first.
     pub(crate) missing: Vec<&'a Snapshot>,
-    /// What the copy alone has, and is newer than the common one.
+    /// The snapshots after the common one that only the copy has.
     pub(crate) own: Vec<&'a Snapshot>,
     /// Bytes that were written to the copy since its newest snapshot.
     pub(crate) written: u64,
@@ -44,7 +44,7 @@ impl<'a> Gap<'a> {
         }
     }
 
-    /// Whether something on the copy would have to go before it could get what it lacks.
+    /// True if something on the copy would have to go before it could get what it lacks.
     pub(crate) fn is_diverged(&self) -> bool {
         self.is_used && (!self.own.is_empty() || self.written > 0 || self.common.is_none())
     }
@@ -58,7 +58,7 @@ impl<'a> Gap<'a> {
         }
     }
 
-    /// What the copy alone has, for people.
+    /// Describes what only the copy has.
     pub(crate) fn own_words(&self) -> String {
         let mut words: Vec<String> = Vec::new();
         match self.own.as_slice() {

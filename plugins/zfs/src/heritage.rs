@@ -8,11 +8,11 @@ use crate::dataset::{Dataset, existing, facets};
 /// A clone and its origin change places, if they haven't.
 const PROMOTE: &str = include_str!("../scripts/promote.sh");
 
-/// Lends them to a clone until the end of the step, where its copy has none but those. Whether it did.
+/// Lends them to a clone until the end of the step, if its copy has only those. Returns true if it did.
 ///
 /// # Errors
 ///
-/// Where its origin cannot be looked at.
+/// Fails if its origin can't be read.
 pub(crate) fn lend(machine: &Machine, source: &Dataset, copy: Option<&Dataset>) -> Result<bool> {
     let has = |copy: &Dataset, other: &Dataset| {
         copy.snapshots.iter().any(|one| other.snapshots.iter().any(|o| o.guid == one.guid))

@@ -6,7 +6,7 @@ use crate::dataset::{Snapshot, existing, find};
 use crate::gap::Gap;
 use crate::time;
 
-/// What stands under `with`.
+/// The `with` of the step.
 #[derive(Input)]
 pub(crate) struct Wanted {
     /// The dataset.
@@ -17,7 +17,7 @@ pub(crate) struct Wanted {
     other: Option<String>,
 }
 
-/// What later steps can refer to.
+/// The outputs of the step.
 #[derive(Output)]
 pub(crate) struct Seen {
     /// Its newest snapshot. null if it has none.
@@ -28,7 +28,7 @@ pub(crate) struct Seen {
     age: Option<String>,
     /// The newest snapshot that both have.
     common: Option<String>,
-    /// Whether it has something that the other one lacks.
+    /// True if it has something that the other one lacks.
     ahead: bool,
     /// All of this in one sentence, such as for a question in a `confirm`.
     summary: String,
@@ -53,7 +53,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Seen> {
     let (mut common, mut ahead) = (None, false);
     if let Some(other) = Machine::optional("other")? {
         let theirs = wanted.other.as_deref().unwrap_or(name);
-        // What it has and the other one lacks is what the other one would lose.
+        // The gap is taken as if the other one were sent here.
         match find(&other, theirs)? {
             Some(found) => {
                 let last = found.snapshots.last().cloned();

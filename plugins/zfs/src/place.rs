@@ -1,4 +1,4 @@
-//! A clone takes the place of a dataset. What was there is moved aside, and nothing is destroyed.
+//! A clone takes the place of a dataset. The old one is moved aside, and nothing is destroyed.
 
 use std::collections::BTreeMap;
 
@@ -9,22 +9,22 @@ use crate::dataset::{Dataset, facets};
 /// Moves a dataset aside and clones a snapshot in its place, with the settings that it had.
 const PLACE: &str = include_str!("../scripts/place.sh");
 
-/// Whether that was done to its end.
+/// Checks that the clone is in its place.
 const PLACED: &str = include_str!("../scripts/placed.sh");
 
 /// Puts back what was moved aside. A clone that was written to is moved aside in its turn.
 const BACK: &str = include_str!("../scripts/back.sh");
 
-/// What stands in the name of a dataset that was moved aside, before that of the snapshot which took its place.
+/// The infix in the name of a dataset that was moved aside. The name of the snapshot that took its place follows.
 pub(crate) const ASIDE: &str = ".before-";
 
-/// The same of a clone that an undo took away.
+/// The infix in the name of a clone that an undo took away.
 pub(crate) const AFTER: &str = ".after-";
 
 /// How long an unmount may take: Kubernetes needs up to a minute after the last pod.
 const UNMOUNTED: Period = Period::minutes(3);
 
-/// What takes a place.
+/// A clone that takes a dataset's place.
 pub(crate) struct Clone<'a> {
     /// The snapshot; none: the place stays empty.
     pub(crate) snapshot: Option<&'a str>,
@@ -40,7 +40,7 @@ impl Clone<'_> {
     ///
     /// # Errors
     ///
-    /// Where the old one is in use.
+    /// Fails if the old one is in use.
     pub(crate) fn put(&self, machine: &Machine, old: Option<&Dataset>, word: &str) -> Result<Option<String>> {
         let Self { dataset, takes_snapshots, .. } = *self;
         if let Some(old) = old.filter(|old| !old.below.is_empty()) {
@@ -82,7 +82,7 @@ impl Clone<'_> {
     }
 }
 
-/// Where the old dataset goes: a name that is free, or that a try which broke off has taken. None: there is nothing to move.
+/// Returns the old dataset's new name: a free one, or that of an interrupted try. None if there is nothing to move.
 pub(crate) fn aside(machine: &Machine, dataset: &str, word: &str, is_there: bool) -> Result<Option<String>> {
     let Some((parent, _)) = dataset.rsplit_once('/') else {
         invalid!("{dataset} is a whole pool: nothing can take its place");

@@ -1,4 +1,4 @@
-//! `prune`: old snapshots go, by age. What is held, cloned or the newest stays.
+//! `prune`: destroys old snapshots. The newest stays, and so do those that are held or cloned.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use runbook_sdk::prelude::*;
 use crate::dataset::{Dataset, Snapshot, existing, facets};
 use crate::time::{self, Span};
 
-/// What stands under `with`.
+/// The `with` of the step.
 #[derive(Input)]
 #[input(any_of("last", "hourly", "daily", "weekly", "monthly", "yearly"))]
 pub(crate) struct Wanted {
@@ -40,7 +40,7 @@ pub(crate) struct Wanted {
     yearly: Option<usize>,
 }
 
-/// What later steps can refer to.
+/// The outputs of the step.
 #[derive(Output)]
 pub(crate) struct Pruned {
     /// Old snapshots that were destroyed. Those of datasets below have their full names.
@@ -94,10 +94,10 @@ fn prune(
     Ok(())
 }
 
-/// Whether a snapshot is gone, and not only out of sight.
+/// Checks that a snapshot is gone. Any other error of `zfs` fails the check.
 const GONE: &str = include_str!("../scripts/gone.sh");
 
-/// What no rule keeps, the oldest first. The newest of all is kept: the next copy begins with it.
+/// Returns the snapshots that no rule keeps, the oldest first. The newest is kept: the next copy begins with it.
 fn too_old<'a>(wanted: &Wanted, snapshots: &'a [Snapshot]) -> Vec<&'a Snapshot> {
     let ours: Vec<&Snapshot> = snapshots.iter().rev().filter(|one| one.name.starts_with(&wanted.prefix)).collect();
     let mut kept: BTreeSet<&str> = snapshots.last().map(|newest| newest.name.as_str()).into_iter().collect();

@@ -9,7 +9,7 @@ use crate::gap::Gap;
 use crate::transfer::Link;
 use crate::{heritage, place, time};
 
-/// What becomes of a target that has something which the source lacks.
+/// The treatment of a target that has something which the source lacks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Input)]
 pub(crate) enum Diverged {
     /// Changes nothing. The step fails, and says what the target has.
@@ -18,7 +18,7 @@ pub(crate) enum Diverged {
     Aside,
 }
 
-/// What stands under `with`.
+/// The `with` of the step.
 #[derive(Input)]
 pub(crate) struct Wanted {
     /// The dataset on the host `from`.
@@ -30,7 +30,7 @@ pub(crate) struct Wanted {
     /// Name of the snapshot to copy. By default, the newest one.
     #[input(pattern = "^[A-Za-z0-9_.:-]+$")]
     snapshot: Option<String>,
-    /// What to do if the target has something that the source lacks.
+    /// Says what to do if the target has something that the source lacks.
     #[input(default = "refuse")]
     diverged: Diverged,
     /// Keeps the copy read-only, since writing to it would block the next transfer.
@@ -51,7 +51,7 @@ pub(crate) struct Wanted {
     folder: TargetPath,
 }
 
-/// What later steps can refer to.
+/// The outputs of the step.
 #[derive(Output)]
 pub(crate) struct Replicated {
     /// The newest snapshot that both have.

@@ -4,7 +4,7 @@ use runbook_sdk::prelude::*;
 
 use crate::dataset::{existing, facets, hold};
 
-/// What stands under `with`.
+/// The `with` of the step.
 #[derive(Input)]
 pub(crate) struct Wanted {
     /// The dataset.
@@ -21,7 +21,7 @@ pub(crate) struct Wanted {
     hold: Option<String>,
 }
 
-/// What later steps can refer to.
+/// The outputs of the step.
 #[derive(Output)]
 pub(crate) struct Taken {
     /// The snapshot, as "DATASET@NAME".

@@ -45,7 +45,7 @@ fn span(seconds: u64) -> String {
     }
 }
 
-/// What a snapshot is kept for.
+/// A period of which one snapshot is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Span {
     Hour,

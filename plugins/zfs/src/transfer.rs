@@ -1,7 +1,7 @@
 //! Sends snapshots to another machine in parts, so that a lost connection costs one part.
 //!
 //! Each part is read into a file where the dataset is, and streamed from there through runbook: the two machines need no way to each other,
-//! and no keys. What has arrived is looked at before each part, so a transfer goes on wherever it broke off.
+//! and no keys. The target is read before each part, so a transfer goes on wherever it broke off.
 
 use runbook_sdk::prelude::*;
 
@@ -15,16 +15,16 @@ const PART: &str = include_str!("../scripts/part.sh");
 /// Receives a part. One that ends in the middle is kept.
 const RECEIVE: &str = include_str!("../scripts/receive.sh");
 
-/// Whether something of a part has arrived.
+/// Checks that something of a part has arrived.
 const RECEIVED: &str = include_str!("../scripts/received.sh");
 
-/// Whether the copy is read-only.
+/// Checks that the copy is read-only.
 const READONLY: &str = include_str!("../scripts/readonly.sh");
 
-/// Whether a transfer that broke off can go on.
+/// Checks that an interrupted transfer can continue.
 const RESUMES: &str = include_str!("../scripts/resumes.sh");
 
-/// About how large a transfer is.
+/// Estimates the size of a transfer.
 const SIZE: &str = include_str!("../scripts/size.sh");
 
 /// Two machines, and how snapshots get from one to the other.

@@ -51,7 +51,7 @@ pub(crate) struct Wanted {
 pub(crate) struct Checked {
     /// True if the standby has taken over.
     active: bool,
-    /// What will be done, and what will be lost or moved aside.
+    /// Says what will be done, and what will be lost or moved aside.
     summary: String,
 }
 

@@ -3,7 +3,7 @@
 use runbook_sdk::prelude::*;
 
 use super::layout::{Entry, Layout, Side};
-use super::mirror::{Moves, Route, snapshot_and_send};
+use super::mirror::{Moves, Parts, Route, snapshot_and_send};
 use super::pools::Pools;
 use super::settings::{Profile, STORED, Settings};
 use super::swap;
@@ -23,28 +23,17 @@ pub(crate) struct Wanted {
     /// The service is stopped, and nothing may be lost: the step fails if the data keep changing.
     #[input(default = false)]
     last: bool,
-    /// What to do if a copy has something that production lacks.
+    /// Says what to do if a copy has something that production lacks.
     #[input(default = "refuse")]
     diverged: Diverged,
-    /// How many MiB to send at once. `folder` needs as much room.
-    #[input(default = 1024, minimum = 1)]
-    part: u64,
-    /// Folder for these parts, in production.
-    #[input(default = "/var/tmp")]
-    folder: TargetPath,
+    #[input(flatten)]
+    parts: Parts,
 }
 
 pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let (production, standby) = (Machine::target("production")?, Machine::target("standby")?);
     let layout = Layout::new(&wanted.data)?;
-    let link = Link {
-        from: &production,
-        to: &standby,
-        raw: false,
-        part: wanted.part,
-        folder: &wanted.folder,
-        hold: Some(TAG),
-    };
+    let link = wanted.parts.link(&production, &standby, Some(TAG));
     let send = |snapshot: &str| copy(&link, layout, snapshot, wanted.diverged);
     snapshot_and_send(&production, &layout.roots(Side::Source), (&wanted.name, wanted.last), send)
 }

@@ -3,7 +3,7 @@
 use runbook_sdk::prelude::*;
 
 use super::layout::{Entry, Layout, Member, Side};
-use super::mirror::{Moves, Route, snapshot_and_send};
+use super::mirror::{Moves, Parts, Route, snapshot_and_send};
 use super::pools::Pools;
 use super::renew::read_standby;
 use super::settings::{Profile, Profiles};
@@ -25,12 +25,8 @@ pub(crate) struct Wanted {
     /// A new name, such as "{{ run.id }}". The last snapshot at the standby is "dr-home-NAME".
     #[input(pattern = "^[A-Za-z0-9_.:-]+$")]
     name: String,
-    /// How many MiB to send at once. `folder` needs as much room.
-    #[input(default = 1024, minimum = 1)]
-    part: u64,
-    /// Folder for these parts, at the standby.
-    #[input(default = "/var/tmp")]
-    folder: TargetPath,
+    #[input(flatten)]
+    parts: Parts,
 }
 
 pub(crate) fn converge(wanted: Wanted) -> Result<()> {
@@ -42,8 +38,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         return Ok(());
     }
     if is_needed(&production, layout, &state)? {
-        let link =
-            Link { from: &standby, to: &production, raw: false, part: wanted.part, folder: &wanted.folder, hold: None };
+        let link = wanted.parts.link(&standby, &production, None);
         let send = |snapshot: &str| Return::plan(&production, &standby, layout)?.run(&link, snapshot);
         snapshot_and_send(
             &standby,

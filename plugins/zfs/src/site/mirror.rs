@@ -14,6 +14,23 @@ use crate::transfer::Link;
 /// How often a stopped service's data are sent, if they keep changing. Access times may be written late.
 const ROUNDS: usize = 3;
 
+/// The inputs that say how a stream is cut into parts.
+#[derive(Input)]
+pub(super) struct Parts {
+    /// How many MiB to send at once. `folder` needs as much room.
+    #[input(default = 1024, minimum = 1)]
+    part: u64,
+    /// Folder for these parts, on the site that sends them.
+    #[input(default = "/var/tmp")]
+    folder: TargetPath,
+}
+
+impl Parts {
+    pub(super) fn link<'a>(&'a self, from: &'a Machine, to: &'a Machine, hold: Option<&'a str>) -> Link<'a> {
+        Link { from, to, raw: false, part: self.part, folder: &self.folder, hold }
+    }
+}
+
 /// A dataset, and the one on the other site that gets its snapshots.
 pub(super) struct Route<'a> {
     pub(super) member: Member<'a>,

@@ -25,7 +25,7 @@ pub(super) struct Listed {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Node {
     values: BTreeMap<String, String>,
-    /// Those that are set on the dataset itself.
+    /// The properties that are set on the dataset itself.
     pub(super) own: BTreeMap<String, String>,
 }
 
@@ -154,7 +154,7 @@ fn parse_nodes(text: &str) -> BTreeMap<String, Node> {
 pub(super) mod tests {
     use super::*;
 
-    /// Makes datasets from their properties, as in "mountpoint=/srv !quota=5". Those with `!` are set on the dataset itself.
+    /// Makes datasets from their properties, as in "mountpoint=/srv !quota=5". A `!` sets one on the dataset itself.
     pub(in crate::site) fn pools(datasets: &[(&str, &str)]) -> Pools {
         let mut lines = Vec::new();
         for (name, properties) in datasets {

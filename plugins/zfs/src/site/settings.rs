@@ -37,7 +37,7 @@ pub(super) type Settings = BTreeMap<String, String>;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Profile {
-    /// Those that are set on the dataset itself.
+    /// The settings that are made on the dataset itself.
     pub(super) settings: Settings,
     /// Its mountpoint, which may be inherited. It's empty for a volume.
     pub(super) mountpoint: String,

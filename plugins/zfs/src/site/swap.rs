@@ -60,7 +60,7 @@ pub(super) fn set(machine: &Machine, name: &str, settings: &Settings) -> Result<
     Ok(())
 }
 
-/// Unmounts these datasets and those below them, the innermost folder first. Those with a legacy mountpoint are left.
+/// Unmounts these datasets and those below them, the innermost folder first. Legacy mountpoints are left.
 pub(super) fn unmount(machine: &Machine, pools: &Pools, roots: &[&str]) -> Result<()> {
     let mut mounted = pools.within(roots);
     mounted.retain(|(_, node)| node.is_mounted() && node.get("mountpoint") != "legacy");
