@@ -186,6 +186,8 @@ fn a_container_that_is_gone_comes_back_with_each_volume_on_its_storage() {
     node.restore(&[&guest[..], &unanswered].concat()).code(1).stderr_has("127.0.0.1:1 accepts no connection");
     assert_eq!(node.setting("101", "mp1"), "tank:vm-101-mp1,mp=/photos,size=2048G");
     assert_eq!(node.setting("101", "mp2"), "/srv/films,mp=/films");
+    // The guest exists now, and still doesn't answer.
+    node.restore(&[&guest[..], &unanswered[2..]].concat()).code(1).stderr_has("127.0.0.1:1 accepts no connection");
 }
 
 #[test]

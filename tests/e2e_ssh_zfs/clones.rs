@@ -104,6 +104,8 @@ with = { dataset = "tank/live", older_than = "1d" }
     // A dataset that was moved aside today stays. A week later it goes.
     house.sh("h1", "zfs set runbook:moved=1500000000 tank/live.before-mon");
     house.sh("h1", "zfs snapshot tank/live.before-mon@home; zfs hold runbook tank/live.before-mon@home");
+    // An older one is a clone of it, and comes later in the list.
+    house.sh("h1", "zfs clone -o runbook:moved=1400000000 tank/live.before-mon@home tank/live.before-sun");
     house.exec().ok();
     assert_eq!(house.sh("h1", "zfs list -H -o name -t filesystem -r tank"), "tank\ntank/copy\ntank/live");
 }

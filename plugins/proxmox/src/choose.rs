@@ -58,6 +58,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Choice> {
         if !wanted.replace {
             let is_here = listed.node == node.name;
             let status = if is_here { listed.guest().status(&machine)? } else { listed.status.clone() };
+            if status == "stopped" && is_here {
+                require_started(&machine, listed.guest())?;
+            }
             let state = format!("{number} exists on {} ({status}), so nothing is restored", listed.node);
             return Ok(Choice::nothing(format!("{state}. If it's broken, add `--var replace=true`"), None));
         }
@@ -142,6 +145,20 @@ fn require_known_state(node: &Node, listed: &ListedGuest) -> Result<()> {
         conflict!(
             "{number} is locked (create). If no task is restoring it any more, remove what is left, with \
              `{tool} unlock {number}` and `{tool} destroy {number}`"
+        );
+    }
+    Ok(())
+}
+
+/// Refuses a stopped guest that a restore has made, since that restore may not have finished.
+fn require_started(machine: &Machine, guest: Guest) -> Result<()> {
+    let (config, number) = (guest.config(machine)?, guest.number);
+    let is_retired = config.is_on("template") || config.tags().any(|tag| tag == REPLACED);
+    if !is_retired && config.tags().any(is_restore_tag) {
+        conflict!(
+            "{number} was restored earlier, but is stopped. If that run has failed, `runbook resume` finishes it. \
+             Otherwise, start it with `{} start {number}`, or add `--var replace=true`",
+            guest.tool()
         );
     }
     Ok(())

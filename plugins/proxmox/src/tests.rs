@@ -198,6 +198,22 @@ fn a_copy_that_runs_is_not_restored_again() {
 }
 
 #[test]
+fn a_restore_that_never_started_its_guest_is_no_success() {
+    let stopped = |config: Value| {
+        let pve = Pve::new().listing(&json!({})).with("status", json!("stopped"));
+        pve.with("/nodes/localhost/lxc/101/config", config)
+    };
+    stopped(json!({ "tags": "house;restored-101-1000" })).refuses(json!({}), "was restored earlier, but is stopped");
+    for config in [
+        json!({ "tags": "house" }),
+        json!({ "tags": "replaced;restored-101-1000" }),
+        json!({ "tags": "restored-101-1000", "template": 1 }),
+    ] {
+        assert_eq!(stopped(config).choose(json!({})).unwrap()["restores"], false);
+    }
+}
+
+#[test]
 fn the_newest_sound_backup_is_chosen() {
     let pve = Pve::new().backups(json!([
         { "volid": "nas:backup/ct/101/d", "ctime": 4, "size": 1 },

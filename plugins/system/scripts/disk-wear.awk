@@ -29,6 +29,12 @@ END {
   if (spare != "" && spare + 0 < fact[nvme "available_spare_threshold"] + 0)
     fault("only " spare " % of its spare blocks are left")
 
+  if (fact["scsi_percentage_used_endurance_indicator"] != "") wear(fact["scsi_percentage_used_endurance_indicator"] + 0)
+  if (fact["scsi_grown_defect_list"] + 0) fault(fact["scsi_grown_defect_list"] " blocks were replaced")
+  pages = split("read write verify", page, " ")
+  for (i = 1; i <= pages; i++) uncorrected += fact["scsi_error_counter_log." page[i] ".total_uncorrected_errors"]
+  if (uncorrected) fault(uncorrected " errors that could not be corrected")
+
   for (i = 0; fact[(row = "ata_smart_attributes.table[" i "].") "id"] != ""; i++) {
     means = meaning[fact[row "id"], fact[row "name"]]
     left = fact[row "value"]

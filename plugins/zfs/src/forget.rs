@@ -35,15 +35,20 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Forgotten> {
     let all = machine.cmd(["zfs", "get", "-H", "-d", "1", "-s", "local", "-o", "name,value", "runbook:moved", parent]);
     let all = all.privileged().reads(facets(dataset)).observe()?.ok()?;
     let now = run::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
-    let mut destroyed = Vec::new();
-    for line in all.lines() {
+    let (lines, mut expired) = (all.lines(), Vec::new());
+    for line in &lines {
         let Some((name, moved)) = line.split_once('\t') else { continue };
         let rest = name.strip_prefix(dataset.as_str()).unwrap_or_default();
         let is_ours = [crate::place::ASIDE, crate::place::AFTER].iter().any(|word| rest.starts_with(word));
         let Some(moved) = moved.parse::<u64>().ok().filter(|_| is_ours && !rest.contains('@')) else { continue };
-        if now.saturating_sub(moved) < older_than.duration().as_secs() {
-            continue;
+        if now.saturating_sub(moved) >= older_than.duration().as_secs() {
+            expired.push((moved, name));
         }
+    }
+    // The oldest goes first, since it may be a clone of the dataset that took its place.
+    expired.sort_unstable();
+    let mut destroyed = Vec::new();
+    for (moved, name) in expired {
         // Transfers have left their holds on it.
         let holds = machine.cmd(["zfs", "get", "-H", "-r", "-o", "name,value", "userrefs", name]);
         for line in holds.privileged().reads(facets(name)).observe()?.ok()?.lines() {

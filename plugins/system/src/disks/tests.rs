@@ -85,6 +85,22 @@ fn nvme_disks_are_judged_by_their_log() {
 }
 
 #[test]
+fn sas_disks_are_judged_by_their_counters() {
+    for (fact, expected) in [
+        ("scsi_grown_defect_list = 0", "fine"),
+        ("scsi_grown_defect_list = 12", "REPLACE IT SOON: 12 blocks were replaced"),
+        ("scsi_percentage_used_endurance_indicator = 91", "REPLACE IT SOON: 91 % worn"),
+        ("scsi_error_counter_log.read.total_errors_corrected = 7", "fine"),
+        (
+            "scsi_error_counter_log.write.total_uncorrected_errors = 2",
+            "REPLACE IT SOON: 2 errors that could not be corrected",
+        ),
+    ] {
+        assert_eq!(verdict(&["smart_status.passed = true", fact].map(str::to_owned)), expected);
+    }
+}
+
+#[test]
 fn a_check_that_was_not_made_is_never_fine() {
     assert_eq!(verdict(&[]), "unknown, it reports no health");
     assert!(with_smartctl("return 127").unwrap_err().message().contains("the disks can't be checked"));

@@ -63,8 +63,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Checked> {
     let lines = match wanted.before {
         Task::Refresh => {
             state.require_idle(layout)?;
-            read_production(&production()?, layout)?;
-            Vec::new()
+            read_production(&production()?, layout)?.unmounted(&layout.roots(Side::Source))
         }
         Task::Takeover | Task::Move if active => {
             vec!["The standby has taken over already, and keeps its data.".to_owned()]
@@ -123,9 +122,11 @@ fn planned_move(standby: &Machine, layout: Layout<'_>, pools: &mut Pools, state:
     }
     sort(&mut members, Side::Live)?;
     let names: Vec<String> = members.iter().map(|member| member.at(Side::Source)).collect();
-    let moved = format!("{} gets the last data of {}, so nothing is lost.", pools.host, names.join(", "));
+    let unmounted = sources.unmounted(&layout.roots(Side::Source));
+    let promise = if unmounted.is_empty() { ", so nothing is lost" } else { "" };
+    let moved = format!("{} gets the last data of {}{promise}.", pools.host, names.join(", "));
     let present = |member: &Member<'_>, _: &Pools| sources.get(&member.at(Side::Source)).map(Profile::of);
-    Ok([vec![moved], describe_clones(standby, layout, pools, state, &members, present)?].concat())
+    Ok([vec![moved], unmounted, describe_clones(standby, layout, pools, state, &members, present)?].concat())
 }
 
 /// Says where the live datasets are mounted, and what they replace. Refuses if one wouldn't be mounted.

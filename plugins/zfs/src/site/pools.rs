@@ -6,6 +6,7 @@ use runbook_sdk::prelude::*;
 
 use super::ALL;
 use crate::dataset::{is_within, parent};
+use crate::place::{AFTER, ASIDE};
 
 const COLUMNS: &str = "name,origin,readonly,runbook:moved,runbook:active,runbook:idle";
 
@@ -95,9 +96,26 @@ impl Pools {
     }
 
     /// Returns the names of these datasets and of those below them, without those that were moved aside.
+    ///
+    /// The name counts, too: a dataset that a person has renamed back still has the property, and its children inherit it.
     pub(super) fn in_use(&self, roots: &[&str]) -> Vec<&str> {
-        let is_aside = |name: &str| self.listed.get(name).is_some_and(|listed| listed.moved.is_some());
+        let is_aside = |name: &str| {
+            let mut rests = roots.iter().filter(|root| is_within(name, root)).map(|root| &name[root.len()..]);
+            rests.any(|rest| rest.contains(ASIDE) || rest.contains(AFTER))
+                && self.listed.get(name).is_some_and(|listed| listed.moved.is_some())
+        };
         self.within(roots).into_iter().map(|(name, _)| name).filter(|name| !is_aside(name)).collect()
+    }
+
+    /// Returns a sentence for each of these datasets that should be mounted, and isn't.
+    pub(super) fn unmounted(&self, roots: &[&str]) -> Vec<String> {
+        let sentence = |name: &str| {
+            let node = self.get(name)?;
+            let (folder, host) = (node.get("mountpoint"), &self.host);
+            (folder.starts_with('/') && node.get("canmount") == "on" && !node.is_mounted())
+                .then(|| format!("{name} on {host} isn't mounted, so anything written to {folder} there isn't copied."))
+        };
+        self.in_use(roots).into_iter().filter_map(sentence).collect()
     }
 
     /// Refuses if one of these datasets can't be created, or its key isn't loaded.
@@ -172,6 +190,26 @@ pub(super) mod tests {
         found.listed = parse_list("t/a\tt/c@x\toff\t-\tyes\t-\nt/a/db.before-x\t-\ton\t17\t-\t-");
         assert_eq!(found.in_use(&["t/a"]), ["t/a", "t/a/db"]);
         assert!(found.listed["t/a"].is_active && found.listed["t/a"].origin.as_deref() == Some("t/c"));
+    }
+
+    #[test]
+    fn a_dataset_that_was_renamed_back_is_in_use() {
+        let mut found = pools(&[("t/a", ""), ("t/a/db", ""), ("t/b.before-x", "")]);
+        let moved = ["t/a", "t/a/db", "t/b.before-x"].map(|name| format!("{name}\t-\toff\t17\t-\t-"));
+        found.listed = parse_list(&moved.join("\n"));
+        assert_eq!(found.in_use(&["t/a", "t/b.before-x"]), ["t/a", "t/a/db", "t/b.before-x"]);
+    }
+
+    #[test]
+    fn only_datasets_that_should_be_mounted_are_missed() {
+        let found = pools(&[
+            ("t/a", "mountpoint=/a canmount=on mounted=yes"),
+            ("t/a/db", "mountpoint=/a/db canmount=on mounted=no"),
+            ("t/a/pvc", "mountpoint=legacy canmount=on mounted=no"),
+            ("t/a/spare", "mountpoint=/a/db canmount=noauto mounted=no"),
+        ]);
+        let missed = found.unmounted(&["t/a"]);
+        assert_eq!(missed, ["t/a/db on nas isn't mounted, so anything written to /a/db there isn't copied."]);
     }
 
     #[test]
