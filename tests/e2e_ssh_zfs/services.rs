@@ -197,6 +197,14 @@ impl Services {
         self.pools.env.write(&format!("{name}/dr-site.toml"), text);
     }
 
+    /// Replaces a text in the inventory of a service.
+    pub(crate) fn edit_inventory(&self, at: usize, old: &str, new: &str) {
+        let file = format!("{}/dr-site.toml", self.all[at].name);
+        let text = std::fs::read_to_string(self.pools.env.work().join(&file)).expect("it was written");
+        assert!(text.contains(old), "{text}");
+        self.pools.env.write(&file, text.replace(old, new));
+    }
+
     fn new_pool(&self, name: &str) {
         self.pools
             .sh(PRODUCTION, &format!("truncate -s 80M /srv/{name}.pool; zpool create -m none {name} /srv/{name}.pool"));

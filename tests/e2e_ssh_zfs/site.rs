@@ -1,6 +1,6 @@
 //! `runbooks/dr-site-*.toml`: a web server whose data are on ZFS moves to the standby site on a bad day, and back.
 
-use crate::services::{PRODUCTION, STANDBY, Services, Shape};
+use crate::services::{Event, PRODUCTION, STANDBY, Services, Shape};
 use crate::sites::{Claims, Sites};
 
 #[test]
@@ -102,5 +102,48 @@ fn a_snapshot_of_unknown_origin_has_to_be_chosen_and_a_failback_needs_room() {
     it.exec(0, "failback", &[]).code(1).stderr_has("free, and needs about 3.");
     for site in [PRODUCTION, STANDBY] {
         it.pools.sh(site, "test -e /run/blog");
+    }
+}
+
+#[test]
+fn no_doubt_about_production_is_taken_for_an_answer() {
+    let mut it = Services::new(&[("blog", Shape::Single)]);
+    it.happen(0, Event::Refresh);
+
+    // As with private addresses at two places, only this computer reaches production.
+    let address = it.pools.lab.host(PRODUCTION).address();
+    it.pools.sh(STANDBY, &format!("ip route add blackhole {address}"));
+    it.exec(0, "activate", &[]).code(1).stderr_has("production is alive: it answers over SSH");
+    it.check();
+
+    // The question promises nothing if the dataset isn't mounted, or if `runs` doesn't find the service.
+    it.pools.sh(PRODUCTION, "mv /run/blog /run/hidden; zfs unmount blog/data");
+    let planned = ["exec", "--abandon", "blog/dr-site-activate.toml", "--var", "planned=true"];
+    let asked = it.pools.env.at_a_terminal(&planned, &[("[y/n] ", "n")]).code(6).to_string();
+    assert!(asked.contains("anything written to /srv/blog there isn't copied"), "{asked}");
+    assert!(asked.contains("`runs` doesn't find the service") && !asked.contains("nothing is lost"), "{asked}");
+    it.pools.sh(PRODUCTION, "mv /run/hidden /run/blog; zfs mount blog/data");
+
+    // A dataset that was moved aside, and that somebody has renamed back, moves like any other.
+    it.pools.sh(PRODUCTION, "zfs set runbook:moved=1500000000 blog/data");
+    it.happen(0, Event::Move);
+
+    // A start that fails halfway is stopped before the standby serves again.
+    it.pools.sh(PRODUCTION, "touch /run/fails");
+    it.edit_inventory(0, ".start >> /run/blog.log", ".start >> /run/blog.log; test ! -e /run/fails");
+    it.exec(0, "failback", &[]).code(1);
+    it.check();
+    it.pools.sh(PRODUCTION, "rm /run/fails");
+
+    // The last proof fails if the service is gone after its start, although its page answers.
+    let (runs, once) = ("test -e /run/blog", "test -e /run/blog && mkdir /run/once");
+    for (recovery, site) in [("activate", STANDBY), ("failback", PRODUCTION)] {
+        it.edit_inventory(0, runs, once);
+        let proof = it.exec(0, recovery, &["--var", "wait=1s"]).code(1);
+        assert!(proof.stderr.contains("running on") && proof.stderr.contains("/run/once"), "{site}: {proof}");
+        it.edit_inventory(0, once, runs);
+        if site == STANDBY {
+            it.exec(0, "failback", &[]).ok();
+        }
     }
 }
