@@ -29,7 +29,7 @@ pub(crate) enum Shape {
     SeparateEntry,
 }
 
-/// What production is like when it comes back.
+/// Production's state when it comes back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Repair {
     Untouched,
@@ -195,6 +195,14 @@ impl Services {
             entry("data", name, name),
         );
         self.pools.env.write(&format!("{name}/dr-site.toml"), text);
+    }
+
+    /// Replaces a text in the inventory of a service.
+    pub(crate) fn edit_inventory(&self, at: usize, old: &str, new: &str) {
+        let file = format!("{}/dr-site.toml", self.all[at].name);
+        let text = std::fs::read_to_string(self.pools.env.work().join(&file)).expect("it was written");
+        assert!(text.contains(old), "{text}");
+        self.pools.env.write(&file, text.replace(old, new));
     }
 
     fn new_pool(&self, name: &str) {

@@ -1,4 +1,4 @@
-//! `forget`: what `clone` and `replicate` moved aside goes, when nobody missed it for long enough.
+//! `forget`: destroys the datasets that were moved aside long enough ago.
 
 use std::time::SystemTime;
 
@@ -7,7 +7,7 @@ use runbook_sdk::prelude::*;
 use crate::dataset::{TAG, facets, let_go};
 use crate::time;
 
-/// What stands under `with`.
+/// The `with` of the step.
 #[derive(Input)]
 pub(crate) struct Wanted {
     /// The dataset whose old versions are destroyed.
@@ -18,14 +18,14 @@ pub(crate) struct Wanted {
     older_than: Period,
 }
 
-/// What later steps can refer to.
+/// The outputs of the step.
 #[derive(Output)]
 pub(crate) struct Forgotten {
     /// The destroyed datasets.
     destroyed: Vec<String>,
 }
 
-/// Whether a dataset is gone, and not only out of sight.
+/// Checks that a dataset is gone. Any other error of `zfs` fails the check.
 const GONE: &str = include_str!("../scripts/gone.sh");
 
 pub(crate) fn converge(wanted: Wanted) -> Result<Forgotten> {
@@ -35,15 +35,20 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Forgotten> {
     let all = machine.cmd(["zfs", "get", "-H", "-d", "1", "-s", "local", "-o", "name,value", "runbook:moved", parent]);
     let all = all.privileged().reads(facets(dataset)).observe()?.ok()?;
     let now = run::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
-    let mut destroyed = Vec::new();
-    for line in all.lines() {
+    let (lines, mut expired) = (all.lines(), Vec::new());
+    for line in &lines {
         let Some((name, moved)) = line.split_once('\t') else { continue };
         let rest = name.strip_prefix(dataset.as_str()).unwrap_or_default();
         let is_ours = [crate::place::ASIDE, crate::place::AFTER].iter().any(|word| rest.starts_with(word));
         let Some(moved) = moved.parse::<u64>().ok().filter(|_| is_ours && !rest.contains('@')) else { continue };
-        if now.saturating_sub(moved) < older_than.duration().as_secs() {
-            continue;
+        if now.saturating_sub(moved) >= older_than.duration().as_secs() {
+            expired.push((moved, name));
         }
+    }
+    // The oldest goes first, since it may be a clone of the dataset that took its place.
+    expired.sort_unstable();
+    let mut destroyed = Vec::new();
+    for (moved, name) in expired {
         // Transfers have left their holds on it.
         let holds = machine.cmd(["zfs", "get", "-H", "-r", "-o", "name,value", "userrefs", name]);
         for line in holds.privileged().reads(facets(name)).observe()?.ok()?.lines() {
