@@ -90,7 +90,7 @@ fn furnish(lab: &SshLab, host: &str) {
     sh(lab, host, &format!("hostname {host}; echo 127.0.1.1 {host} >> /etc/hosts"));
 }
 
-/// The namespaces that somebody made.
+/// Lists the namespaces other than the built-in ones.
 fn objects(lab: &SshLab, host: &str) -> String {
     sh(lab, host, "/usr/local/bin/k3s kubectl get namespaces --output=name | grep -vE '/(default|kube-.*)$'")
 }
@@ -127,13 +127,23 @@ fn a_new_machine_gets_the_cluster_back_from_sqlite() {
     house.is_back();
     assert_eq!(sh(&house.lab, "h1", "/usr/local/bin/k3s --version | head -n 1"), "k3s version v1.31.4+k3s1 (a562d090)");
     assert_eq!(sh(&house.lab, "h1", "ls /var/lib/rancher/k3s | grep -c ^restore- || true"), "0", "the copy is gone");
+
+    // Only the datastore is lost, so k3s starts an empty cluster with the same token.
+    let restart = format!("systemctl stop k3s; rm {DATA}/db/*; systemctl start k3s; echo {TOKEN} > {DATA}/token");
+    sh(&house.lab, "h1", &restart);
+    house.exec(&[]).ok().stderr_has("UTC, after the backup");
+    assert_eq!(objects(&house.lab, "h1"), "namespace/shop");
+
+    // A new run repeats the proof. Here, k3s hasn't written to the folder since the restore.
+    sh(&house.lab, "h1", &format!("touch -d '+1 hour' {DATA}/restored"));
+    house.exec(&[]).code(1).stderr_has("k3s runs, but not with the restored data");
 }
 
 #[test]
 fn the_proof_fails_if_k3s_starts_with_an_empty_cluster() {
     let house = House::new();
     house.nas("sqlite3 backup/k3s/state.db 'create table kine (id integer primary key, name text, value blob)'");
-    house.exec(&[]).code(5).stderr_has("x proof").stderr_has("k3s runs, but with a new, empty cluster");
+    house.exec(&[]).code(1).stderr_has("x proof").stderr_has("k3s runs, but with a new, empty cluster");
 }
 
 #[test]

@@ -173,11 +173,14 @@ fn the_recovery_fails_if_the_cluster_is_not_healthy_or_has_other_data() {
     let house = two_nodes("v1.1.2");
     house.edit(|state| {
         state["nodes"]["10.0.0.11"]["etcd"] = Value::Null;
-        state["unhealthy"] = json!(true);
+        state["gone"] = json!(["10.0.0.13"]);
+        state["cancelled"] = json!(true);
         state["starts_with"] = json!("old");
     });
-    recover(&house, &[]).code(1).stderr_has("healthcheck error");
-    house.edit(|state| state["unhealthy"] = json!(false));
+    recover(&house, &[]).code(1).stderr_has("healthcheck error").stderr_has("still lists 10.0.0.13, which");
+    house.edit(|state| state["gone"] = json!([]));
+    house.env.run(&["resume"]).code(1).stderr_has("has ended before its last check");
+    house.edit(|state| state["cancelled"] = json!(false));
     house.env.run(&["resume"]).code(1).stderr_has("it has revision 2, and the copy has 3");
 }
 
@@ -311,7 +314,7 @@ fn a_node_whose_vote_is_needed_is_not_reset() {
     house.put(&state);
     retire("left=no").code(6).stderr_has("it was not confirmed");
     assert_eq!(house.state(), state);
-    retire("left=retire").ok();
+    retire("left=retire").ok().stderr_has("Kubernetes still lists 10.0.0.11");
     let state = house.state();
     assert_eq!(state["members"], json!({ "2222222222222222": "10.0.0.12" }));
     assert_eq!(

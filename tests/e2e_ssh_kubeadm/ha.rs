@@ -44,7 +44,14 @@ fn a_cluster_that_is_down_gets_no_second_one_beside_it() {
     house.has(&["h3"], &[]);
     house.run("exec", RUNBOOK, &["--abandon"]).code(1).stderr_has("a cluster answers at ");
     house.has(&["h3", "h2", "h1"], &[]);
-    // Whoever is in it already stays as it is.
+    // Leftovers and the name of another machine are refused before anything is installed.
+    house.sh("h3", "mkdir -p /var/lib/etcd/member");
+    house.run("exec", RUNBOOK, &["--abandon"]).code(1).stderr_has("h3 has data of another cluster");
+    house.sh("h3", "rm -r /var/lib/etcd; echo 127.0.1.1 h2 >> /etc/hosts; hostname h2");
+    house.run("exec", RUNBOOK, &["--abandon"]).code(1).stderr_has("both have the host name h2");
+    house.sh("h3", "hostname h3");
+    assert!(!house.lab.host("h3").path("/usr/share/kubeadm").exists());
+    // Machines that are in the cluster stay as they are.
     let out = house.run("exec", RUNBOOK, &["--abandon"]).ok();
     let changed: Vec<&str> =
         out.stderr.lines().filter(|line| line.starts_with("~ ") && !line.contains(" on h3 ")).collect();
@@ -86,8 +93,9 @@ fn it_needs_a_yes_and_a_free_address_and_number() {
     let other = "vrrp_instance x {\n interface eth0\n virtual_router_id 101\n priority 1\n virtual_ipaddress {\n 198.18.250.7\n }\n}\n";
     house.lab.host("h2").machine().put("/etc/keepalived/keepalived.conf", other, 0o644);
     house.sh("h2", &format!("ip addr del {address}/24 dev eth0; systemctl start keepalived"));
+    wait_until("it announces its number", SOON, || house.sh("h2", "ip -o addr").contains(" 198.18.250.7/"));
     house.run("exec", RUNBOOK, &["--abandon"]).code(1).stderr_has("another keepalived has the number 101");
-    assert!(!house.lab.host("h1").path("/etc/kubernetes").exists());
+    assert_eq!(state(), before);
 }
 
 #[test]

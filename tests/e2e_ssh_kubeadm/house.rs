@@ -186,7 +186,7 @@ impl House {
         self.lab.hosts().iter().position(|one| one.name() == host).expect("it is in the lab")
     }
 
-    /// Who holds the shared address, of those that are on.
+    /// Returns the running machines that hold the shared address.
     pub(crate) fn holders(&self) -> Vec<String> {
         let own = format!("{}/32", self.address());
         let on = self.lab.hosts().iter().filter(|host| !host.machine().processes().is_empty());
@@ -212,7 +212,7 @@ impl House {
 
 #[allow(clippy::print_stderr, reason = "a test's own output")]
 impl Drop for House {
-    /// What the machines said, for whoever looks at a test that failed.
+    /// Prints the machines' logs if the test has failed.
     fn drop(&mut self) {
         if !std::thread::panicking() {
             return;

@@ -7,7 +7,7 @@ use crate::house::{House, SOON};
 const THIRD: &str = "etcd-third-member.toml";
 const DRILL: &str = "node-failure-drill.toml";
 
-/// Whether all members are healthy.
+/// Prints "yes" if all members are healthy.
 const HEALTHY: &str = "ETCDCTL_API=3 etcdctl --endpoints=https://127.0.0.1:2379 --cacert=/etc/kubernetes/pki/etcd/ca.crt \
                        --cert=/etc/kubernetes/pki/etcd/server.crt --key=/etc/kubernetes/pki/etcd/server.key \
                        endpoint health --cluster > /dev/null 2>&1 && echo yes; true";

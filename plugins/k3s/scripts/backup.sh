@@ -63,11 +63,14 @@ is_whole_sqlite() {
 }
 
 is_whole() {
+  # The pipes here and in `describe` would hide a read error, and the wrong checksum of a packed file.
+  content "$2" > /dev/null || return 1
+  [ ! -e "$2-wal" ] || cat "$2-wal" > /dev/null || return 1
   case $1 in
     sqlite)
       scratch=$(mktemp -d) || exit
       trap 'rm -rf "$scratch"' EXIT
-      content "$2" | cat > "$scratch/db" || exit
+      content "$2" > "$scratch/db" || { echo "$2 can't be checked: make room for a copy in ${scratch%/*}" >&2; exit 1; }
       [ ! -e "$2-wal" ] || cp "$2-wal" "$scratch/db-wal" || exit
       is_whole_sqlite "$scratch/db"
       result=$?
@@ -93,7 +96,7 @@ describe() {
   [ -n "$seconds" ] || seconds=$(stat -L -c %Y "$file")
   fact data "$kind" "$file" "$(size "$file")" "$seconds" "$(date -u -d "@$seconds" '+%Y-%m-%d %H:%M')"
   fact content "$(content "$file" | wc -c)" "$(content "$file" | checksum)"
-  [ ! -s "$file-wal" ] || fact wal "$(size "$file-wal")" "$(checksum < "$file-wal")"
+  [ ! -s "$file-wal" ] || fact wal "$(size "$file-wal")" "$(content "$file-wal" | checksum)"
   ! is_whole "$kind" "$file" || fact whole
 
   # The cluster's certificates are stored under a name with the token's digest.

@@ -13,12 +13,17 @@ node_name() {
   } | tail -n 1 | tr '[:upper:]' '[:lower:]'
 }
 
-# Prints when the data in the folder $1 were restored, when their cluster was created, and when this node has reported.
+# Prints the times of the restore in the folder $1, of its backup, of the cluster's creation and of this node's report.
 report() {
   node=$(node_name)
   echo "node $node"
-  echo "restored $(date -u -r "$1/server/restored" +%Y-%m-%dT%H:%M:%S)"
+  mark=$1/server/restored
+  echo "restored $(date -u -r "$mark" +%Y-%m-%dT%H:%M:%S)"
+  seconds=$(sed -n 's/.* \([0-9][0-9]*\)$/\1/p' "$mark")
+  [ -z "$seconds" ] || echo "saved $(date -u -d "@$seconds" +%Y-%m-%dT%H:%M:%S)"
   [ "$(kubectl get --raw=/readyz)" = ok ] || exit 1
+  # At each start, k3s writes to its data folder.
+  [ -z "$(find "$1/server/" -type f -newer "$mark" | head -n 1)" ] || echo "used yes"
   created=$(kubectl get namespace kube-system '--output=jsonpath={.metadata.creationTimestamp}') || exit 1
   echo "created $created"
   echo "reported $(kubectl --namespace=kube-node-lease get lease "$node" '--output=jsonpath={.spec.renewTime}')"

@@ -12,14 +12,20 @@ move_aside() {
   echo "note: $server was moved aside to $aside"
 }
 
-# k3s may end with exit code 0 after a failure, too, so only its words count.
+# Restores the snapshot. k3s may end with exit code 0 after a failure, too, so its words and its database must be there.
 reset_etcd() {
-  log=$staged/reset.log settings=/etc/rancher/k3s/config.yaml s3=
+  log=$staged/reset.log settings=/etc/rancher/k3s/config.yaml s3='' code=0
   # With settings for S3, it would look for the file there.
   ! grep -qsE '^.?etcd-s3.?: *.?true' $settings $settings.d/*.yaml || s3=--etcd-s3=false
   k3s server --data-dir="$data" --cluster-reset --cluster-reset-restore-path="$staged/data" \
-    --token-file="$staged/token" ${s3:+"$s3"} > "$log" 2>&1 || true
-  grep -q 'cluster membership has been reset' "$log" || { tail -n 5 "$log" >&2; exit 1; }
+    --token-file="$staged/token" ${s3:+"$s3"} > "$log" 2>&1 || code=$?
+  if ! grep -q 'cluster membership has been reset' "$log" || [ ! -s "$server/db/etcd/member/snap/db" ]; then
+    tail -n 5 "$log" >&2
+    echo "k3s hasn't restored the snapshot, and has ended with exit code $code" >&2
+    exit 1
+  fi
+  # k3s prints these words last, so only its shutdown can have failed.
+  [ $code = 0 ] || echo "note: k3s has restored the snapshot, but has then ended with exit code $code"
 }
 
 place() {

@@ -15,6 +15,12 @@ decode() {
   printf %s "$decoded$rest"
 }
 
+# Succeeds if a query gives a value other than 0. Ends the script if it fails, since that isn't an empty database.
+holds() {
+  answer=$(client "$statement" "$1") || exit 2
+  [ -n "$answer" ] && [ "$answer" != 0 ]
+}
+
 case $url in
   postgres*)
     kind=postgres program=psql statement=-c
@@ -22,8 +28,8 @@ case $url in
     export PGPASSWORD
     client() { psql -qAt -v ON_ERROR_STOP=1 "postgres://${login%%:*}@$place" "$@"; }
     is_loaded() {
-      [ "$(client -c 'select count(*) > 0 from kine' 2> /dev/null)" = t ] || return 1
-      [ -z "$aside" ] || [ "$(client -c "select count(*) from pg_namespace where nspname = '$aside'")" = 1 ]
+      [ -z "$aside" ] || holds "select count(*) from pg_namespace where nspname = '$aside'" || return 1
+      holds "select to_regclass('kine')" && holds 'select count(*) from kine'
     } ;;
   mysql*)
     kind=mysql program=mysql statement=-e
@@ -35,10 +41,10 @@ case $url in
     client() {
       $program --user="${login%%:*}" --host="${address%:*}" --port="${address##*:}" --skip-column-names "$name" "$@"
     }
-    has_table() { [ -n "$(client -e "show tables like '$1'")" ]; }
+    has_table() { holds "show tables like '$1'"; }
     is_loaded() {
-      [ "$(client -e 'select count(*) > 0 from kine' 2> /dev/null)" = 1 ] && ! has_table kine-loading &&
-        { [ -z "$aside" ] || has_table "$aside"; }
+      [ -z "$aside" ] || has_table "$aside" || return 1
+      ! has_table kine-loading && has_table kine && holds 'select count(*) from kine'
     } ;;
   *) echo "$settings names no PostgreSQL and no MySQL as \`datastore-endpoint\`" >&2; exit 1 ;;
 esac
@@ -50,8 +56,7 @@ content() {
 
 if [ "$0" = full ]; then is_loaded; exit; fi
 if [ "$0" = load ]; then
-  # A database that was still starting has looked empty.
-  client $statement 'select 1' > /dev/null
+  # The database may still have been starting at the first look.
   if is_loaded; then exit; fi
   # A dump that is missing or cut off would load without an error.
   content > /dev/null

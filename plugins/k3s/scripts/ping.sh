@@ -1,2 +1,3 @@
-# Succeeds if a server of k3s answers at the URL $1. The exit code is 127 without curl.
-curl --silent --fail --insecure --max-time 5 --output /dev/null "$1/ping"
+# Asks for a server of k3s at the URL $1, and ends with the exit code of curl. That is 0 for any answer, also for the
+# error of a server that is still starting.
+curl --silent --show-error --insecure --noproxy '*' --max-time 5 --output /dev/null "$1/ping"

@@ -41,6 +41,8 @@ written=$(find "$db/state.db" "$db/state.db-wal" "$db/etcd/member" -type f -exec
 [ -z "$written" ] || fact written "$written" "$(date -u -d "@$written" '+%Y-%m-%d %H:%M')"
 if [ "$(kubectl get --raw=/readyz)" = ok ]; then
   fact ready
+  created=$(kubectl get namespace kube-system '--output=jsonpath={.metadata.creationTimestamp}' | tr TZ '  ')
+  if [ -n "$created" ] && seconds=$(date -u -d "${created% }" +%s); then fact created "$seconds" "${created%:*}"; fi
   ! namespaces=$(kubectl get namespaces --output=name) || fact namespaces "$(echo "$namespaces" | tr '\n' ' ')"
 fi
 
@@ -53,8 +55,10 @@ for file in /etc/rancher/k3s/config.yaml /etc/rancher/k3s/config.yaml.d/*.yaml; 
   [ -z "$(setting data-dir)" ] || fact data-dir "$(setting data-dir)"
   [ -z "$(setting node-name)" ] || fact node "$(setting node-name)"
 done
-! grep -qsi 'datastore.endpoint' /etc/systemd/system/k3s.service /etc/systemd/system/k3s.service.env ||
-  fact endpoint-in-service
+service=$(cat /etc/systemd/system/k3s.service.env /etc/systemd/system/k3s.service 2> /dev/null)
+! printf '%s\n' "$service" | grep -qi 'datastore.endpoint' || fact endpoint-in-service
+fact data-dir-in-service "$(printf '%s\n' "$service" | tr -s "\\\\'\"= \t" '\n' |
+  awk 'is_value { folder = $0 } { is_value = /^(--data-dir|-d|K3S_DATA_DIR)$/ } END { print folder }')"
 
 for tool in curl psql mysql mariadb; do
   ! command -v $tool > /dev/null || fact tool $tool

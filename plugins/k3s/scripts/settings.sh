@@ -27,7 +27,9 @@ apply() {
     mv "$kept.partial" "$kept"
   fi
   for file in "$etc/config.yaml" "$etc"/config.yaml.d/*.yaml; do
-    [ ! -e "$file" ] || write_without "$(foreign_keys "$file")" "$file" "$file"
+    [ -e "$file" ] || continue
+    keys=$(foreign_keys "$file")
+    write_without "$keys" "$file" "$file"
   done
   if [ -e "$staged/config.yaml" ]; then
     keys=$(foreign_keys "$staged/config.yaml")
@@ -58,10 +60,16 @@ put_back() {
   echo "note: the settings of the restored server were moved aside to $undone"
 }
 
+checksums() {
+  for file in "$etc/config.yaml" "$etc/registries.yaml" "$etc"/config.yaml.d/*.yaml; do
+    [ ! -e "$file" ] || sha256sum "$file" || exit
+  done
+}
+
 case $0 in
   apply) apply "$3" ;;
   applied) [ -e "$kept/applied" ] ;;
   put-back) put_back ;;
-  checksums) sha256sum $etc/config.yaml $etc/registries.yaml $etc/config.yaml.d/*.yaml 2> /dev/null || true ;;
+  checksums) checksums ;;
   *) exit 2 ;;
 esac

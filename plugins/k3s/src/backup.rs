@@ -30,9 +30,9 @@ pub(crate) struct Wanted {
 /// The outputs of the step.
 #[derive(Debug, PartialEq, Eq, Output)]
 pub(crate) struct Judged {
-    /// Whether the server needs the backup.
+    /// True if the server needs the backup.
     due: bool,
-    /// Where the cluster's objects are stored.
+    /// The kind of datastore that has the cluster's objects.
     datastore: Datastore,
     /// Name of the file with these objects. Empty if they're in an external database, and the backup has no dump of it.
     file: String,
@@ -75,12 +75,11 @@ impl Judgement<'_> {
         self.snapshot.map_or(Datastore::External, |snapshot| snapshot.datastore)
     }
 
-    /// Shows the notes, so that the plan of a recovery begins with what is restored.
-    pub(crate) fn announce(&self, wanted: &Wanted) {
-        if self.due || wanted.replace {
-            for line in &self.notes {
-                warn!("{line}");
-            }
+    /// Shows the notes, so that a recovery says what it restores, or else the last one, which says why it doesn't.
+    pub(crate) fn announce(&self) {
+        let first = if self.due { 0 } else { self.notes.len().saturating_sub(1) };
+        for line in &self.notes[first..] {
+            warn!("{line}");
         }
     }
 
@@ -102,7 +101,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Judged> {
     let backup = Backup::of(&Machine::target("backup")?, &wanted.path)?;
     let server = Server::of(&Machine::target("server")?, &wanted.data)?;
     let judgement = judge(&backup, &server, &wanted, Reader::Direct)?;
-    judgement.announce(&wanted);
+    judgement.announce();
     Ok(judgement.outputs(&backup))
 }
 
@@ -131,7 +130,7 @@ pub(crate) fn judge<'a>(backup: &'a Backup, server: &Server, wanted: &Wanted, re
         }
     };
     let is_same = !backup.cluster.is_empty() && backup.cluster == server.cluster;
-    let due = is_due(server, wanted, &mark, is_same, &mut notes)?;
+    let due = is_due(server, wanted, snapshot, &mark, is_same, &mut notes)?;
     let version = snapshot.map(|snapshot| snapshot.version.clone()).unwrap_or_default();
     if due {
         if let (Some(snapshot), Some(written)) = (snapshot, &server.written)
@@ -159,24 +158,40 @@ pub(crate) fn judge<'a>(backup: &'a Backup, server: &Server, wanted: &Wanted, re
     Ok(Judgement { due, token, snapshot, version, mark, notes })
 }
 
-fn is_due(server: &Server, wanted: &Wanted, mark: &str, is_same: bool, notes: &mut Vec<String>) -> Result<bool> {
+fn is_due(
+    server: &Server,
+    wanted: &Wanted,
+    snapshot: Option<&Snapshot>,
+    mark: &str,
+    is_same: bool,
+    notes: &mut Vec<String>,
+) -> Result<bool> {
     let name = &server.name;
     if !server.is_ready || server.is_agent {
         return Ok(true);
     }
-    if server.restored == mark {
-        if wanted.replace {
-            let marker = format!("{}/server/restored", wanted.data);
-            notes.push(format!("{name} got this backup before: to restore it once more, remove {marker} there"));
-        }
+    // If only its datastore is lost, k3s creates an empty cluster with the token and the certificates of the earlier one.
+    let recreated = server.created.as_ref().filter(|at| snapshot.is_some_and(|it| at.seconds > it.made.seconds));
+    if let Some(created) = recreated {
+        notes.push(format!("the cluster on {name} was created at {}, after the backup", created.text));
+    } else if server.restored == mark {
+        let marker = format!("{}/server/restored", wanted.data);
+        notes.push(format!(
+            "{name} got this backup before: to restore it once more, remove {marker} there, and set `replace`"
+        ));
         return Ok(false);
     }
     if wanted.replace {
         return Ok(true);
     }
-    if is_same {
-        notes.push(format!("{name} works, and is this cluster's server: nothing is restored"));
+    if is_same && recreated.is_none() {
+        notes.push(format!("{name} works as this cluster's server: nothing is restored without `replace`"));
         return Ok(false);
+    }
+    if recreated.is_some() && (server.endpoint_in.is_some() || server.has_endpoint_in_service) {
+        conflict!(
+            "the database of {name} has a cluster that was created after the backup. To replace it, set `replace`"
+        );
     }
     match server.namespaces.as_deref() {
         // A new installation has an empty cluster of its own.
@@ -208,8 +223,12 @@ fn describe(snapshot: &Snapshot, server: &str) -> Vec<String> {
 /// Returns the newest file that can be restored, and what is wrong with those that were passed over.
 fn choose(backup: &Backup, reader: Reader) -> Result<(Option<&Snapshot>, Vec<String>)> {
     let mut notes: Vec<String> = backup.unreadable.iter().map(|name| format!("{name} can't be read")).collect();
+    let flaw = |snapshot: &Snapshot| flaw(snapshot, &backup.endpoint, reader);
+    // A job that saves a lost datastore writes a file that is whole, and empty.
+    let has_cluster = backup.snapshots.iter().any(|snapshot| snapshot.fits == Some(true) && flaw(snapshot).is_none());
     for snapshot in &backup.snapshots {
-        match flaw(snapshot, &backup.endpoint, reader) {
+        let is_empty = has_cluster && snapshot.fits.is_none();
+        match flaw(snapshot).or_else(|| is_empty.then(|| "has no certificates of a cluster".to_owned())) {
             Some(flaw) => notes.push(format!("{} of {} {flaw}", snapshot.file.name(), snapshot.made.text)),
             None => return Ok((Some(snapshot), notes)),
         }

@@ -38,14 +38,15 @@ mod tests {
 
     use super::DATABASE;
 
-    /// Loads a dump into a database that has data ('t') or not ('f'). Gives whether that ended well, and with which password it was loaded.
-    fn load(has_data: char, dump: &str) -> (bool, Option<String>) {
+    /// Loads a dump into a database whose rows the command `count` counts. Returns true if that has ended well, and the
+    /// password with which the dump was loaded.
+    fn load(count: &str, dump: &str) -> (bool, Option<String>) {
         let place = std::env::temp_dir().join(format!("runbook-k3s-{}", std::process::id()));
         std::fs::create_dir_all(&place).unwrap();
         std::fs::write(place.join("config.yaml"), "datastore-endpoint: postgres://k3s:p%40ss@db/k3s\n").unwrap();
         std::fs::write(place.join("dump"), dump).unwrap();
         let psql = format!(
-            "psql() {{ case $* in *'select 1') ;; *'from kine') echo {has_data} ;; *) cat > /dev/null; printf %s \"$PGPASSWORD\" > loaded ;; esac; }}"
+            "psql() {{ case $* in *to_regclass*) echo kine ;; *'from kine') {count} ;; *) cat > /dev/null; printf %s \"$PGPASSWORD\" > loaded ;; esac; }}"
         );
         let script = format!("{psql}\n{DATABASE}");
         let words = ["-e", "-c", &script, "load", "config.yaml", "dump", ""];
@@ -58,8 +59,9 @@ mod tests {
     #[test]
     fn only_a_whole_dump_is_loaded_and_never_over_data() {
         let dump = "-- PostgreSQL database dump\ncreate table kine ();\n-- PostgreSQL database dump complete\n";
-        assert_eq!(load('f', dump), (true, Some("p@ss".to_owned())));
-        assert_eq!(load('t', dump), (true, None));
-        assert_eq!(load('f', &dump[..50]), (false, None));
+        assert_eq!(load("echo 0", dump), (true, Some("p@ss".to_owned())));
+        assert_eq!(load("echo 7", dump), (true, None));
+        assert_eq!(load("false", dump), (false, None), "a query that fails is no empty database");
+        assert_eq!(load("echo 0", &dump[..50]), (false, None));
     }
 }

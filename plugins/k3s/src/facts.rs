@@ -3,7 +3,7 @@
 use runbook_sdk::prelude::*;
 
 pub(crate) const BACKUP: &str = include_str!("../scripts/backup.sh");
-const SERVER: &str = include_str!("../scripts/server.sh");
+pub(crate) const SERVER: &str = include_str!("../scripts/server.sh");
 
 /// The place where a cluster stores its objects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Input, Output)]
@@ -182,6 +182,8 @@ pub(crate) struct Server {
     pub(crate) restored: String,
     /// The last write to its own data.
     pub(crate) written: Option<Moment>,
+    /// The creation of the cluster that it serves.
+    pub(crate) created: Option<Moment>,
     /// The namespaces other than the built-in ones, if they could be listed.
     pub(crate) namespaces: Option<Vec<String>>,
     /// True if it has a config.yaml.
@@ -194,6 +196,8 @@ pub(crate) struct Server {
     pub(crate) joined: String,
     /// The setting `data-dir`.
     pub(crate) data_dir: String,
+    /// The data folder that its service names, which overrides the setting.
+    pub(crate) data_dir_in_service: String,
     pub(crate) tools: Vec<String>,
     pub(crate) addresses: Vec<String>,
     /// True if its folder `server` is a mount point.
@@ -222,6 +226,7 @@ impl Server {
                 ["cluster", cluster] => this.cluster = cluster.to_owned(),
                 ["restored", mark] => this.restored = mark.to_owned(),
                 ["written", seconds, time] => this.written = Some(Moment::new(seconds, time)?),
+                ["created", seconds, time] => this.created = Some(Moment::new(seconds, time)?),
                 ["namespaces", names] => {
                     let built_in = ["default", "kube-system", "kube-public", "kube-node-lease"];
                     let names = names.split_whitespace().map(file_name).filter(|name| !built_in.contains(name));
@@ -232,6 +237,7 @@ impl Server {
                 ["endpoint-in-service"] => this.has_endpoint_in_service = true,
                 ["server", url] => this.joined = url.to_owned(),
                 ["data-dir", path] => this.data_dir = path.to_owned(),
+                ["data-dir-in-service", path] => this.data_dir_in_service = path.to_owned(),
                 ["tool", tool] => this.tools.push(tool.to_owned()),
                 ["address", address] => this.addresses.push(address.to_owned()),
                 ["mounted"] => this.is_mounted = true,

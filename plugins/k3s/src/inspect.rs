@@ -7,6 +7,9 @@ use crate::facts::{Backup, Datastore, Server};
 use crate::plan::{Plan, PlannedFile};
 
 const PING: &str = include_str!("../scripts/ping.sh");
+/// The exit codes with which curl says that nobody answers: an unknown name, no connection, no answer in time, and
+/// three ways in which a load balancer without servers hangs up.
+const SILENCE: [i32; 6] = [6, 7, 28, 35, 52, 56];
 const MIB: u64 = 1024 * 1024;
 
 /// The `with` of the step.
@@ -33,7 +36,9 @@ pub(crate) struct Wanted {
 pub(crate) struct Inspection {
     /// True if the server needs the backup.
     due: bool,
-    /// What is wrong, which backup is restored, and what is lost.
+    /// True if the server needs the backup, or has got one before. An earlier run may have failed at its proof.
+    needs_proof: bool,
+    /// A text for people that names the fault, the backup that is restored, and the changes that are lost.
     summary: String,
     /// The version of k3s to install. Empty if unknown.
     version: String,
@@ -57,8 +62,9 @@ pub(crate) fn converge(Wanted { path, data, old, replace, any_version }: Wanted)
         require_means(&plan, &backup, &server, &wanted.data)?;
         explain(&mut judgement, &server, &wanted, old.as_deref())?;
     }
-    judgement.announce(&wanted);
-    Ok(Inspection { due: judgement.due, summary: judgement.notes.join("\n"), version: judgement.version, plan })
+    judgement.announce();
+    let Judgement { due, notes, version, .. } = judgement;
+    Ok(Inspection { due, needs_proof: due || !server.restored.is_empty(), summary: notes.join("\n"), version, plan })
 }
 
 pub(crate) fn plan(judgement: &Judgement<'_>, backup: &Backup, server: &Server, wanted: &backup::Wanted) -> Plan {
@@ -103,7 +109,7 @@ pub(crate) fn other_servers(judgement: &Judgement<'_>, backup: &Backup, server: 
     urls
 }
 
-fn require_silence(prober: &Machine, url: &str, promote: bool) -> Result<()> {
+pub(crate) fn require_silence(prober: &Machine, url: &str, promote: bool) -> Result<()> {
     let output = prober.cmd(["sh", "-c", PING, "ping", url.trim_end_matches('/')]).observe()?;
     match output.code() {
         Some(0) if promote => conflict!(
@@ -113,8 +119,9 @@ fn require_silence(prober: &Machine, url: &str, promote: bool) -> Result<()> {
             "another server of the cluster answers at {url}: let this one join it again, with `--server {url}` and the token. To go \
              back to the backup all the same, add --var replace=true"
         ),
-        Some(126 | 127) | None => fail!("install curl on {}, to check that no server answers at {url}", prober.name()),
-        Some(_) => Ok(()),
+        Some(126 | 127) => fail!("install curl on {}, to check that no server answers at {url}", prober.name()),
+        Some(code) if SILENCE.contains(&code) => Ok(()),
+        _ => fail!("{} can't tell if a server answers at {url}: {}", prober.name(), output.stderr_text()),
     }
 }
 
@@ -123,9 +130,13 @@ pub(crate) fn require_means(plan: &Plan, backup: &Backup, server: &Server, data:
     let name = &server.name;
     let gets_settings = plan.promote || !server.is_configured;
     let data_dir = if gets_settings && !backup.data_dir.is_empty() { &backup.data_dir } else { &server.data_dir };
+    let (source, data_dir) = match &server.data_dir_in_service {
+        folder if folder.is_empty() => ("config.yaml", data_dir),
+        folder => ("k3s.service", folder),
+    };
     ensure!(
         data_dir.is_empty() || data_dir.trim_end_matches('/') == data.trim_end_matches('/'),
-        "config.yaml tells k3s to keep its data in {data_dir}, not in {data}: set `data` in the runbook to that folder"
+        "{source} tells k3s to keep its data in {data_dir}, not in {data}: set `data` in the runbook to that folder"
     );
     ensure!(!server.is_mounted, "{data}/server is a mount point on {name}, so it can't be moved aside: unmount it");
 

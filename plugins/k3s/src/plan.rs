@@ -10,7 +10,7 @@ pub(crate) const SERVICE: &str = "service:k3s";
 /// The backup that a server gets.
 #[derive(Debug, Clone, Input, Output)]
 pub(crate) struct Plan {
-    /// Where the cluster's objects are stored.
+    /// The kind of datastore that has the cluster's objects.
     pub(crate) datastore: Datastore,
     /// The files that are copied to the server.
     pub(crate) files: Vec<PlannedFile>,

@@ -23,6 +23,10 @@ pub(crate) struct Wanted {
 pub(crate) struct Report {
     node: String,
     restored: String,
+    /// The time of the restored backup, if it had a file with objects.
+    saved: Option<String>,
+    /// True if k3s has written to the restored folder.
+    is_used: bool,
     /// The creation of the namespace kube-system.
     created: String,
     /// The last renewal of the node's lease.
@@ -37,12 +41,14 @@ impl Report {
         Ok(Self {
             node: value("node").filter(|node| is_name(node)).context("the server doesn't tell its name")?.to_owned(),
             restored: time("restored").context("no backup was restored on the server")?,
+            saved: time("saved"),
+            is_used: value("used").is_some(),
             created: time("created").context("the cluster doesn't tell when it was created")?,
             reported: time("reported"),
         })
     }
 
-    /// Refuses a cluster that k3s has created because it found no data.
+    /// Refuses a cluster that k3s has created because it found no data, or that it has from somewhere else.
     pub(crate) fn require_earlier_cluster(&self) -> Result<()> {
         ensure!(
             self.created < self.restored,
@@ -50,6 +56,17 @@ impl Report {
              objects, or the service has options that lead k3s to other data",
             self.created
         );
+        ensure!(
+            self.is_used,
+            "k3s runs, but not with the restored data: it hasn't written to their folder. See if its service names another one"
+        );
+        if let Some(saved) = self.saved.as_ref().filter(|saved| **saved < self.created) {
+            fail!(
+                "k3s runs, but with another cluster: it was created at {} UTC, and the backup is of {saved} UTC. If an external \
+                 database has that cluster, start a new run with --var replace=true",
+                self.created
+            );
+        }
         Ok(())
     }
 

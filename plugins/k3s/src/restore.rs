@@ -49,7 +49,9 @@ pub(crate) fn converge(Wanted { data, name, plan }: Wanted) -> Result<()> {
     };
     // The undo of `prepare` moves these data aside.
     let place = workspace.run(DATA, "place").args([datastore, &plan.mark]).change(summary);
-    place.done_when(is_placed()).harmless().alters([workspace.facet()]).run()?;
+    if let Outcome::Done(output) = place.done_when(is_placed()).harmless().alters([workspace.facet()]).run()? {
+        output.lines().iter().filter_map(|line| line.strip_prefix("note: ")).for_each(|note| warn!("{note}"));
+    }
 
     if plan.datastore == Datastore::External && plan.files.iter().any(|file| file.name == "data") {
         let aside = if plan.replace { format!("before-{name}") } else { String::new() };

@@ -3,11 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use runbook_sdk::fake::{self, World};
 use runbook_sdk::prelude::*;
 
 use crate::backup::{Reader, Wanted, judge};
-use crate::facts::{BACKUP, Backup, Server};
-use crate::inspect::{explain, other_servers, plan, require_means};
+use crate::facts::{BACKUP, Backup, SERVER, Server};
+use crate::inspect::{explain, other_servers, plan, require_means, require_silence};
 use crate::prepare::{DATA, STAGE};
 use crate::prove::Report;
 use crate::restore::SETTINGS;
@@ -54,6 +55,7 @@ fn the_newest_file_that_can_be_restored_is_chosen_and_the_others_are_named() {
         (&[TOKEN, &NEW.replace("yes", "no"), OLD], "[old] new of 2026-09-19 06:40 UTC was made with another token"),
         (&[TOKEN, "unreadable|/b/newest.zip", OLD], "[old] newest.zip can't be read"),
         (&[TOKEN, &OLD.replace("fits|yes", "")], "no certificates with which its token could be checked"),
+        (&[TOKEN, &NEW.replace("fits|yes", ""), OLD], "[old] new of 2026-09-19 06:40 UTC has no certificates"),
         (&[TOKEN, "endpoint|postgres"], "[] the objects are in an external database"),
         (&[TOKEN, "endpoint|https", NEW], "an etcd outside of k3s"),
         (&[TOKEN, &NEW.replace("/new", "/new.gz")], "[new.gz]"),
@@ -77,9 +79,13 @@ fn a_server_that_works_is_left_alone() {
     assert_eq!(due(&["ready", "cluster|abc"], true), Ok(true));
     assert_eq!(due(&["ready", "cluster|abc", "restored|new 10 200"], true), Ok(false));
     assert_eq!(due(&["ready", "cluster|def", "namespaces|namespace/default "], false), Ok(true));
+    // k3s has found no datastore, and has made an empty cluster with its old certificates.
+    let emptied = |created: &'static str| ["ready", "cluster|abc", "restored|new 10 200", "namespaces|", created];
+    assert_eq!([due(&emptied("created|200|x"), false), due(&emptied("created|201|x"), false)], [Ok(false), Ok(true)]);
     for (facts, told) in [
         (&["ready", "cluster|def", "namespaces|namespace/default namespace/shop"][..], "another cluster, with shop"),
         (&["ready", "cluster|def"], "can't be listed"),
+        (&["ready", "cluster|abc", "created|201|x", "namespaces|", "endpoint-in-service"], "created after the backup"),
         (&["agent"], "k3s-promote"),
         (&["version|v1.33.1+k3s1"], "install v1.31.4+k3s1 first"),
     ] {
@@ -103,6 +109,7 @@ fn obstacles_are_refused_before_anything_stops() {
         (&[TOKEN, NEW], &["installed", "mounted"], "is a mount point"),
         (&[TOKEN, "data-dir|/srv/k3s", NEW], &["installed"], "keep its data in /srv/k3s"),
         (&[TOKEN, "data-dir|/srv/k3s", NEW], &["installed", "configured"], "none"),
+        (&[TOKEN, NEW], &["installed", "data-dir|/data", "data-dir-in-service|/mnt"], "k3s.service tells k3s"),
         (&[TOKEN, NEW], &["installed", "endpoint-in-service"], "would ignore the restored data"),
         (&[TOKEN, DUMP], &["installed", "configured", "tool|psql"], "on n1 names none"),
         (&[TOKEN, DUMP], &["installed", "tool|mysql"], "install psql on n1"),
@@ -127,6 +134,16 @@ fn other_servers_are_asked_but_not_this_one() {
 }
 
 #[test]
+fn a_check_that_could_not_be_made_is_no_silence() {
+    let is_silent = |code| {
+        let world = World::new().machine(fake::Machine::new("n1").fails(["sh", "-c", "*", "ping", "*"], code, ""));
+        let check = |_: Value| require_silence(&Machine::target("host")?, "https://192.0.2.2:6443", false);
+        world.plan(check, json!({})).outputs.is_ok()
+    };
+    assert_eq!([7, 28, 2, 3, 127].map(is_silent), [true, true, false, false, false]);
+}
+
+#[test]
 fn the_question_says_what_is_wrong_and_what_is_lost() {
     let backup = backup(&[TOKEN, NEW, "node|hassio"]);
     let server = server(&["agent", "agent-option|--server", "agent-option|--node-ip"]);
@@ -146,7 +163,8 @@ fn the_question_says_what_is_wrong_and_what_is_lost() {
 #[test]
 fn the_proof_needs_the_earlier_cluster_and_a_new_report() {
     let report = |created: &str, reported: &str| {
-        Report::parse(&format!("node n1\nrestored 2026-09-20T03:00:00\ncreated {created}\nreported {reported}"))
+        let times = "restored 2026-09-20T03:00:00\nsaved 2026-09-19T06:40:00";
+        Report::parse(&format!("node n1\nused yes\n{times}\ncreated {created}\nreported {reported}"))
     };
     let (before, after) = ("2026-09-19T06:40:00Z", "2026-09-20T03:00:07.120000Z");
     let good = report(before, after).unwrap();
@@ -154,6 +172,8 @@ fn the_proof_needs_the_earlier_cluster_and_a_new_report() {
     assert!(report(after, after).unwrap().require_earlier_cluster().is_err());
     assert!(!report(before, before).unwrap().is_alive() && !report(before, "").unwrap().is_alive());
     assert!(report("", after).is_err());
+    let other = report("2026-09-19T22:00:00Z", after).unwrap().require_earlier_cluster();
+    assert_has(other.unwrap_err().message(), "but with another cluster");
 }
 
 #[test]
@@ -181,7 +201,7 @@ impl Folder {
     /// Runs a script with the folder as `$1`, and returns its output if it succeeds.
     fn sh(&self, script: &str, verb: &str, more: &[&str]) -> Option<String> {
         let script = script.replace("/etc/rancher/k3s", self.0.join("etc").to_str().unwrap());
-        let flags = if verb == "backup" { "-c" } else { "-ec" };
+        let flags = if ["backup", "server"].contains(&verb) { "-c" } else { "-ec" };
         let mut command = Command::new("sh");
         let output =
             command.args([flags, &script, verb]).arg(&self.0).args(more).current_dir(&self.0).output().unwrap();
@@ -233,6 +253,50 @@ fn the_script_finds_token_members_and_wal_behind_zero_bytes() {
 }
 
 #[test]
+fn a_packed_database_with_a_wrong_checksum_is_not_whole() {
+    // SQLite's own check is left out, since it doesn't notice a changed value.
+    let folder = Folder::new("packed", &[("state.db", b"SQLite format 3\0")]);
+    let is_whole = || {
+        let said = folder.sh(&format!("sqlite3() {{ echo ok; }}\n{BACKUP}"), "backup", &[]).unwrap();
+        Backup::parse(String::new(), &said).unwrap().snapshots[0].is_whole
+    };
+    folder.sh("gzip state.db", "pack", &[]).unwrap();
+    assert!(is_whole());
+    let mut packed = std::fs::read(folder.0.join("state.db.gz")).unwrap();
+    let checksum = packed.len() - 8;
+    packed[checksum] ^= 1;
+    std::fs::write(folder.0.join("state.db.gz"), packed).unwrap();
+    assert!(!is_whole());
+}
+
+#[test]
+fn the_data_folder_is_read_from_the_service() {
+    let start = "ExecStart=/usr/local/bin/k3s \\\n    server \\\n";
+    for (file, text, found) in [
+        ("k3s.service", format!("{start}\t'--data-dir' \\\n\t'/mnt/k3s' \\\n"), "/mnt/k3s"),
+        ("k3s.service", format!("{start}\t'--data-dir=/mnt/k3s' \\\n"), "/mnt/k3s"),
+        ("k3s.service.env", "K3S_DATA_DIR='/mnt/k3s'\n".to_owned(), "/mnt/k3s"),
+        ("k3s.service", format!("{start}\t'--disable' \\\n\t'traefik' \\\n"), ""),
+    ] {
+        let folder = Folder::new("service", &[(file, text.as_bytes())]);
+        let script = SERVER.replace("/etc/systemd/system/", "./");
+        let said = folder.sh(&format!("k3s() {{ false; }}; systemctl() {{ false; }}\n{script}"), "server", &[]);
+        assert_eq!(Server::parse(String::new(), &said.unwrap()).unwrap().data_dir_in_service, found, "{text}");
+    }
+}
+
+#[test]
+fn a_reset_needs_its_words_and_its_database_and_tells_its_exit_code() {
+    let folder = Folder::new("reset", &[("server.before-r/token", b"mine"), ("restore-r/token", b"theirs")]);
+    let place = |k3s: &str| folder.sh(&format!("k3s() {{ {k3s}; }}\n{DATA}"), "place", &["r", "etcd", "mark"]);
+    let words = "echo Managed etcd cluster membership has been reset";
+    let database = "mkdir -p server/db/etcd/member/snap; echo keys > server/db/etcd/member/snap/db";
+    assert_eq!([place(words), place(database)], [None, None]);
+    assert_eq!(folder.read("server/restored"), "");
+    assert_has(&place(&format!("{database}; {words}; return 2")).unwrap(), "has then ended with exit code 2");
+}
+
+#[test]
 fn a_copy_that_differs_is_not_accepted() {
     let folder = Folder::new("stage", &[("source", b"abc")]);
     let script = format!("exec < source\n{STAGE}");
@@ -276,4 +340,7 @@ fn settings_lose_only_what_leads_to_another_cluster() {
     assert_eq!(now, ["# Mine.\ntoken: abc\ndisable:\n- traefik\n", "tls-san: x\n", "mirrors: {}\n"]);
     folder.sh(SETTINGS, "put-back", &["r"]).unwrap();
     assert_eq!(folder.sh(SETTINGS, "checksums", &["r"]), before);
+    assert_eq!(before.unwrap().lines().count(), 2);
+    std::fs::create_dir(folder.0.join("etc/registries.yaml")).unwrap();
+    assert_eq!(folder.sh(SETTINGS, "checksums", &["r"]), None, "a file that can't be read isn't left out");
 }

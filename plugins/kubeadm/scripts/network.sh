@@ -6,6 +6,21 @@ accepts() {
   timeout 2 bash -c ': < "/dev/tcp/$0/$1"' "$1" "$2" 2> /dev/null
 }
 
+# Prints the number in each announcement of VRRP that arrives within 4 seconds at the interface with the address $1.
+# A fresh Debian or Ubuntu has Perl, but no tcpdump.
+listen() {
+  perl -MSocket=:DEFAULT,IPPROTO_IP,IP_ADD_MEMBERSHIP -e '
+    socket(my $vrrp, AF_INET, SOCK_RAW, 112) or die "$!\n";
+    setsockopt($vrrp, IPPROTO_IP, IP_ADD_MEMBERSHIP, inet_aton("224.0.0.18") . inet_aton($ARGV[0])) or die "$!\n";
+    $SIG{ALRM} = sub { print "end\n"; exit };
+    alarm 4;
+    while (defined recv($vrrp, my $packet, 1500, 0)) {
+      my $header_size = (vec($packet, 0, 8) & 15) * 4;
+      print vec($packet, $header_size + 1, 8), "\n";
+    }
+    die "$!\n"' "$1"
+}
+
 case $0 in
   facts)
     routes=$(ip -4 route show) || exit
@@ -27,7 +42,10 @@ case $0 in
     if accepts "$1" 6443; then echo cluster; exit; fi
     neighbour=$(ip neigh show to "$1") || exit
     printf '%s\n' "$neighbour" | grep -o 'lladdr [^ ]*' || echo free ;;
-  # Each keepalived announces its number every second. The exit code is 124 if nobody has the number $1.
-  listen) timeout 4 tcpdump -Z root -Q in -i "$2" -n -c 1 "ip proto 112 and ip[21] = $1" > /dev/null ;;
+  # Each keepalived group announces its number every second.
+  listen)
+    route=$(ip -o route get "$1") || exit
+    own=${route##* src }
+    listen "${own%% *}" ;;
   *) exit 2 ;;
 esac

@@ -1,7 +1,7 @@
-//! `look`: which cluster the machines of a group have, or which of them may begin one.
+//! `look`: finds the cluster of a group of machines, or the machine that may create one.
 //!
-//! Whoever runs `kubeadm init` by the order of a list makes a second cluster on the day that the first machine is replaced. So what runs
-//! decides, then what lies on the disks, and only then a name.
+//! Running `kubeadm init` on the first machine of a list makes a second cluster once that machine is replaced. So a running API server
+//! decides, then the data on the disks, and only then a name.
 
 use runbook_sdk::prelude::*;
 
@@ -18,12 +18,12 @@ pub(crate) struct Wanted {
     workers: Vec<String>,
 }
 
-/// What later steps can refer to.
+/// The outputs of the step.
 #[derive(Debug, PartialEq, Output)]
 pub(crate) struct Group {
     /// The host to join: it runs the cluster, or may create it.
     pub(crate) first: String,
-    /// Whether there's already a cluster.
+    /// True if there's already a cluster.
     pub(crate) exists: bool,
     /// Hosts that aren't in a cluster yet.
     pub(crate) new: Vec<String>,
@@ -31,7 +31,7 @@ pub(crate) struct Group {
     pub(crate) control: Vec<String>,
 }
 
-/// What a machine has of a cluster.
+/// A machine's part in a cluster.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct State {
     pub(crate) host: String,
@@ -39,11 +39,11 @@ pub(crate) struct State {
     pub(crate) data: Vec<String>,
     /// Tells clusters apart; empty where it is in none.
     pub(crate) cluster: String,
-    /// `init` or `join` broke off here within the last hour.
+    /// True if `init` or `join` was interrupted here within the last hour.
     pub(crate) is_unfinished: bool,
-    /// Its own API server is ready.
+    /// True if its own API server is ready.
     pub(crate) answers: bool,
-    /// It holds the shared address.
+    /// True if it holds the shared address.
     pub(crate) is_shared: bool,
 }
 
@@ -68,7 +68,7 @@ impl State {
         state
     }
 
-    /// It went through `init` or `join`.
+    /// True if it has finished `init` or `join`.
     pub(crate) fn is_member(&self) -> bool {
         !self.is_unfinished && self.data.iter().any(|path| path.ends_with("/kubelet.conf"))
     }
@@ -114,7 +114,7 @@ pub(crate) fn judge(mut states: Vec<State>, workers: &[String]) -> Result<Group>
         );
     }
     let may = || states.iter().filter(|state| !workers.contains(&state.host));
-    // Where it broke off, it goes on: another one would leave half a cluster behind.
+    // An interrupted machine continues, since choosing another one would leave half a cluster behind.
     let first = may().find(|state| state.is_unfinished && !state.data.is_empty());
     match first.or_else(|| may().find(|state| state.is_shared)).or_else(|| may().next()) {
         Some(first) => Ok(Group { first: first.host.clone(), exists: false, new, control }),

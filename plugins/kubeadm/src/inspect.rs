@@ -5,9 +5,9 @@ use std::net::Ipv4Addr;
 use runbook_sdk::prelude::*;
 
 use crate::group::{Group, State, judge};
-use crate::join::minor;
+use crate::join::{minor, require_fresh};
 use crate::network::{AddressRange, Setup, network};
-use crate::nodes::{Node, nodes, require_whole};
+use crate::nodes::{nodes, require_whole};
 
 /// The `with` of the step.
 #[derive(Input)]
@@ -36,11 +36,11 @@ pub(crate) struct Inspection {
     exists: bool,
     /// The hosts that aren't in the cluster yet.
     new: Vec<String>,
-    /// Those of them that join the control plane.
+    /// The new hosts that join the control plane.
     new_control: Vec<String>,
     /// The hosts that take turns in holding the shared address, including new ones.
     sharing: Vec<String>,
-    /// What happens to the new hosts.
+    /// A text for people that says what happens to the new hosts.
     summary: String,
 }
 
@@ -63,19 +63,35 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Inspection> {
 
     let first = machines.iter().find(|machine| machine.name() == group.first).context("there are no machines")?;
     require_fitting_setups(&inspection, &setups, &wanted)?;
+    let names = machines.iter().map(|it| Ok(it.facts()?.hostname.to_lowercase())).collect::<Result<Vec<_>>>()?;
+    require_own_names(&states, &names)?;
     if group.exists {
         let mut nodes = nodes(first)?;
-        require_same_version(&nodes, &group, &setups, &wanted.version)?;
+        for (state, name) in states.iter().zip(&names).filter(|(state, _)| !state.is_member()) {
+            require_fresh(state, name, nodes.iter().any(|node| node.name == *name))?;
+        }
+        let control = nodes.iter().find(|node| node.is_control_plane);
+        let control = control.context(format!("{} lists no node of the control plane", group.first))?;
+        require_same_version(&control.version, &group, &setups, &wanted.version)?;
         // `join` removes the vote of an interrupted attempt, and waits for nodes that are only starting.
         if !states.iter().any(|state| state.is_unfinished) {
             nodes.retain(|node| !node.is_alive);
             require_whole(first, &nodes)?;
         }
     } else {
+        let own = setups.iter().find(|setup| setup.host == group.first).and_then(|setup| setup.kubeadm.as_ref());
+        require_same_version(own.unwrap_or(&wanted.version), &group, &setups, &wanted.version)?;
         require_room_for_pods(&setups, &wanted)?;
         if !states.iter().any(|state| state.host == group.first && state.is_shared) {
             require_free(address, &group.first, &network(first, "owner", &[address]).observe()?.ok()?.text())?;
         }
+    }
+    // A group of ours that runs already would be heard, too. Its number was compared above.
+    if !setups.iter().any(|setup| setup.shares && setup.keepalived_runs)
+        && let Some(listener) = machines.iter().find(|machine| inspection.new_control.contains(&machine.name()))
+    {
+        let heard = network(listener, "listen", &[address]).observe()?.ok();
+        require_free_number(*router_id, &heard.context("listening for other keepalived groups")?.lines())?;
     }
     for machine in machines.iter().filter(|it| it.name() != group.first && group.new.contains(&it.name())) {
         machine.agrees_on_time_with(first)?;
@@ -144,9 +160,30 @@ fn require_fitting_setups(inspection: &Inspection, setups: &[Setup], wanted: &Wa
     Ok(())
 }
 
-fn require_same_version(nodes: &[Node], group: &Group, setups: &[Setup], version: &str) -> Result<()> {
-    let control = nodes.iter().find(|node| node.is_control_plane);
-    let cluster = &control.context(format!("{} lists no node of the control plane", group.first))?.version;
+/// Refuses two machines with one host name, which is the name of their node. `names` has one for each state.
+fn require_own_names(states: &[State], names: &[String]) -> Result<()> {
+    for (at, (state, name)) in states.iter().zip(names).enumerate() {
+        if let Some(earlier) = names[..at].iter().position(|other| other == name) {
+            conflict!(
+                "{} and {} both have the host name {name}, and each node needs its own: change one with `system/hostname`",
+                states[earlier].host,
+                state.host
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Refuses the number of another group, since the two would keep taking their addresses from each other.
+fn require_free_number(router_id: u32, heard: &[String]) -> Result<()> {
+    ensure!(heard.last().is_some_and(|line| line == "end"), "the check for other keepalived groups didn't finish");
+    if heard.contains(&router_id.to_string()) {
+        conflict!("another keepalived has the number {router_id}: choose another one with --var router_id=NUMBER");
+    }
+    Ok(())
+}
+
+fn require_same_version(cluster: &str, group: &Group, setups: &[Setup], version: &str) -> Result<()> {
     for setup in setups.iter().filter(|setup| group.new.contains(&setup.host)) {
         let (verb, own) = setup.kubeadm.as_deref().map_or(("would get", version), |own| ("has", own));
         ensure!(
@@ -238,15 +275,21 @@ mod tests {
 
     #[test]
     fn an_installed_kubeadm_counts_before_the_wanted_version() {
-        let version = "v1.33.5".to_owned();
-        let nodes = [Node { name: "a".to_owned(), trouble: None, is_alive: true, is_control_plane: true, version }];
         let refusal = |own: &str, version: &str| {
             let (group, setups) = joining(["", own, own]);
-            refusal(require_same_version(&nodes, &group, &setups, version))
+            refusal(require_same_version("v1.33.5", &group, &setups, version))
         };
         assert_eq!([refusal("", "1.33"), refusal("kubeadm v1.33.1", "1.34")], ["", ""]);
         assert!(refusal("", "1.34").starts_with("b would get kubeadm 1.34, and the cluster has v1.33.5"));
         assert!(refusal("kubeadm v1.34.0", "1.33").starts_with("b has kubeadm v1.34.0"));
+    }
+
+    #[test]
+    fn a_number_is_only_free_after_the_machine_has_listened_to_the_end() {
+        let is_free = |heard: &str| {
+            require_free_number(101, &heard.split_whitespace().map(str::to_owned).collect::<Vec<_>>()).is_ok()
+        };
+        assert_eq!(["end", "10 7 end", "7 101 end", "7", ""].map(is_free), [true, true, false, false, false]);
     }
 
     #[test]

@@ -16,7 +16,7 @@ pub(crate) struct Wanted {
 pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let (machine, member) = (Machine::target("host")?, Machine::target("member")?);
     if machine.name() == member.name() {
-        // One of several that are to be in a cluster, and the one that has it.
+        // This machine has the cluster that the others join.
         return Ok(());
     }
     let name = machine.facts()?.hostname.to_lowercase();
@@ -29,7 +29,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         if own.is_member() && own.cluster == id && is_listed {
             return wait_ready(&member, &name);
         }
-        judge(&machine, own, &name, is_listed)?;
+        require_fresh(own, &name, is_listed)?;
         compare(&machine, &member, nodes)?;
         if own.is_unfinished {
             leave_etcd(&machine, &member)?;
@@ -76,12 +76,12 @@ fn leave_etcd(machine: &Machine, member: &Machine) -> Result<()> {
     Ok(())
 }
 
-/// What is on the machine already.
-fn judge(machine: &Machine, own: &State, name: &str, is_listed: bool) -> Result<()> {
+/// Refuses a machine that has data of a cluster, or the name of another node.
+pub(crate) fn require_fresh(own: &State, name: &str, is_listed: bool) -> Result<()> {
     if own.is_unfinished {
         return Ok(());
     }
-    let place = machine.name();
+    let place = &own.host;
     if !own.data.is_empty() {
         conflict!(
             "{place} has data of another cluster, or of one that has removed it: {}. If nobody needs them, run `kubeadm reset` there",
@@ -98,7 +98,7 @@ fn judge(machine: &Machine, own: &State, name: &str, is_listed: bool) -> Result<
     Ok(())
 }
 
-/// What the two sides have to agree on.
+/// Refuses a machine whose version or time differs from the cluster's.
 fn compare(machine: &Machine, member: &Machine, nodes: &[Node]) -> Result<()> {
     let place = machine.name();
     let version = machine.cmd(["kubeadm", "version", "--output", "short"]).reads(["package"]).observe().if_known()?;
@@ -113,7 +113,7 @@ fn compare(machine: &Machine, member: &Machine, nodes: &[Node]) -> Result<()> {
     machine.agrees_on_time_with(member)
 }
 
-/// "1.34", from "v1.34.2".
+/// Returns the first two numbers of a version such as "v1.34.2".
 pub(crate) fn minor(version: &str) -> Option<(&str, &str)> {
     let mut numbers = version.trim_start_matches('v').split('.');
     Some((numbers.next()?, numbers.next()?))

@@ -1,4 +1,4 @@
-//! What a cluster knows of its nodes, and how it is.
+//! Reads the nodes of a cluster and the health of its etcd, and waits for them.
 
 use std::fmt;
 
@@ -6,14 +6,14 @@ use runbook_sdk::Cmd;
 use runbook_sdk::prelude::*;
 use runbook_sdk::run::{Probe, wait_until};
 
-/// Looks, and changes nothing.
+/// The script that only looks.
 pub(crate) const LOOK: &str = include_str!("../scripts/look.sh");
-/// Changes something.
+/// The script that makes the changes.
 pub(crate) const CHANGE: &str = include_str!("../scripts/change.sh");
-/// The one of the plugin `etcd`: it finds certificates, and etcdctl in the container.
+/// The script of the plugin `etcd`, which finds certificates, and etcdctl in the container.
 pub(crate) const ETCDCTL: &str = include_str!("../scripts/etcdctl.sh");
 
-/// What the actions here change, as a quorum would name it.
+/// The facets that the actions of this plugin change, as a quorum names them.
 pub(crate) const ALTERS: [&str; 5] =
     ["path:/etc/kubernetes", "path:/var/lib/etcd", "path:/etc/cni/net.d", "service:kubelet", "etcd"];
 
@@ -36,13 +36,13 @@ pub(crate) fn etcdctl<'a>(member: &'a Machine, verb: &str, words: &[&str]) -> Cm
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Node {
     pub(crate) name: String,
-    /// Why it is not ready; None where it is.
+    /// The reason why it isn't ready, or `None` if it is.
     pub(crate) trouble: Option<String>,
-    /// Its kubelet still reports: what is missing may be on its way.
+    /// True if its kubelet still reports, so that it may become ready by itself.
     pub(crate) is_alive: bool,
-    /// It has an API server and a member of etcd.
+    /// True if it has an API server and a member of etcd.
     pub(crate) is_control_plane: bool,
-    /// "v1.34.2"
+    /// The version of its kubelet, such as "v1.34.2".
     pub(crate) version: String,
 }
 

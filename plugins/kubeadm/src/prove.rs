@@ -30,6 +30,12 @@ pub(crate) fn converge(Wanted { address, timeout }: Wanted) -> Result<()> {
             Err(error) if error.kind() == Kind::Failed => return Ok(Probe::NotYet(error.message().to_owned())),
             nodes => nodes?,
         };
+        // The shared address shows only that one API server works.
+        if nodes.iter().any(|node| node.name == name && node.is_control_plane)
+            && look(&machine, "reached", &["127.0.0.1"]).observe()?.text() != "ok"
+        {
+            return Ok(Probe::NotYet("its own API server isn't ready, so it can't take the address over".to_owned()));
+        }
         Ok(trouble(&name, &nodes, &Setup::of(&machine, &address)?).map_or(Probe::Ready(()), Probe::NotYet))
     })
 }
@@ -46,7 +52,30 @@ fn trouble(name: &str, nodes: &[Node], setup: &Setup) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use runbook_sdk::fake::{Machine, World};
+
     use super::*;
+
+    #[test]
+    fn a_node_of_the_control_plane_needs_an_api_server_of_its_own() {
+        let prove = |own_answer: &str| {
+            let node = json!({
+                "metadata": { "name": "n1", "labels": { "node-role.kubernetes.io/control-plane": "" } },
+                "status": { "conditions": [{ "type": "Ready", "status": "True" }] },
+            });
+            let [hostname, os_id, os_version, arch, boot_id] = ["n1", "debian", "12", "x86_64", "1"].map(str::to_owned);
+            let host = Machine::new("n1")
+                .facts(runbook_sdk::Facts { hostname, os_id, os_version, arch, boot_id })
+                .answers(["sh", "-c", "*", "reached", "192.0.2.9"], "ok")
+                .answers(["sh", "-c", "*", "reached", "127.0.0.1"], own_answer)
+                .answers(["sh", "-c", "*", "facts", "*"], "");
+            let member = Machine::new("n2").answers(["sh", "-c", "*", "nodes"], json!({ "items": [node] }).to_string());
+            let mut world = World::new().machine(host.role("host")).machine(member.role("member"));
+            world.apply(converge, json!({ "address": "192.0.2.9", "timeout": "1s" })).outputs
+        };
+        prove("ok").unwrap();
+        assert!(prove("[-]etcd failed").unwrap_err().message().contains("its own API server isn't ready"));
+    }
 
     #[test]
     fn a_node_must_be_listed_and_ready() {

@@ -9,7 +9,7 @@ use runbook_sdk::run::{Probe, wait_until};
 use crate::group::State;
 use crate::nodes::{ALTERS, change, etcdctl, look, votes_missing};
 
-/// Nothing stands under `with`: who votes is in `on`.
+/// The `with` of the step, which is empty, since `on` names the machine.
 #[derive(Input)]
 pub(crate) struct Nothing {}
 
@@ -122,7 +122,7 @@ pub(crate) fn converge(_: Nothing) -> Result<()> {
     })
 }
 
-/// Whether one more vote makes the cluster stronger, and now is the time.
+/// Refuses a vote that wouldn't make the cluster stronger, or that would come while a member is down.
 fn judge(own: &State, member: &Machine, list: &[Member], is_learner: bool) -> Result<()> {
     let place = &own.host;
     ensure!(own.is_member(), "{place} is in no cluster: let it join with `kubeadm/join` first");
@@ -141,7 +141,7 @@ fn judge(own: &State, member: &Machine, list: &[Member], is_learner: bool) -> Re
     }
 }
 
-/// Why one more vote would not help.
+/// Returns the reason why one more vote wouldn't help.
 fn useless(voters: usize) -> Option<String> {
     let survives = |voters: usize| voters.saturating_sub(1) / 2;
     match voters {

@@ -25,8 +25,9 @@ signatures_of() {
   wipefs --parsable --output TYPE,UUID,LABEL "$1" || exit
   blocks=$(label_blocks "$1") || exit
   for block in $blocks; do
-    dd if="$1" of=/dev/null bs=4096 skip="$block" count=1 status=none || exit
-    label=$(dd if="$1" bs=4096 skip="$block" count=1 status=none | head -c 59 | tr -c 'a-z0-9-' ' ')
+    label=$(dd if="$1" bs=59 count=1 skip=$((block * 4096)) iflag=skip_bytes status=none | tr -c 'a-z0-9-' ' ')
+    # The pipe hides the exit code of dd, but each byte that was read gives one character.
+    [ ${#label} = 59 ] || fail "block $block of $1 can't be read"
     case $label in "bluestore block device "*) echo "ceph_bluestore,${label##* }," ;; esac
   done
 }

@@ -30,9 +30,13 @@ users() {
   for device in $devices $(lsblk --nodeps --noheadings --paths --output PKNAME "$disk"); do
     openers "$device"
   done
-  findmnt --fstab --evaluate --noheadings --raw --output SOURCE,TARGET | while read -r source target; do
-    [ ! -b "$source" ] || echo "fstab $(readlink -f "$source") $target"
-  done
+  # findmnt also fails for a file without entries.
+  if grep -qs '^[[:space:]]*[^#[:space:]]' /etc/fstab; then
+    entries=$(findmnt --fstab --evaluate --noheadings --raw --output SOURCE,TARGET)
+    printf '%s\n' "$entries" | while read -r source target; do
+      [ ! -b "$source" ] || echo "fstab $(readlink -f "$source") $target"
+    done
+  fi
   if command -v pvs > /dev/null; then
     volumes=$(pvs --readonly --noheadings --options pv_name,vg_name)
     printf '%s\n' "$volumes" | while read -r source group; do

@@ -7,7 +7,7 @@ use runbook_sdk::prelude::*;
 use crate::capacity::{GIB, in_gib};
 
 pub(crate) const CONTENTS: &str = include_str!("../scripts/contents.sh");
-const DISK: &str = include_str!("../scripts/disk.sh");
+pub(crate) const DISK: &str = include_str!("../scripts/disk.sh");
 
 /// The facet that a wipe alters.
 pub(crate) const DISKS: &str = "disks";

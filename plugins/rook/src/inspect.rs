@@ -42,7 +42,7 @@ pub(crate) struct Wanted {
 /// The outputs of the step.
 #[derive(Output)]
 pub(crate) struct Inspection {
-    /// What happens to each disk, and how much room there will be.
+    /// A text for people, with the fate of each disk and the room that Ceph will have.
     summary: String,
     /// The signatures on the disk that is to be wiped, for `rook/wipe`.
     signatures: Vec<String>,

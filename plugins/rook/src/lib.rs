@@ -9,6 +9,8 @@ mod host;
 mod inspect;
 mod node;
 mod pool;
+#[cfg(test)]
+mod script_tests;
 mod share;
 mod survey;
 #[cfg(test)]

@@ -6,7 +6,7 @@ use crate::ceph::Ceph;
 use crate::disk::{CONTENTS, DISKS, look};
 use crate::survey::{ChosenDisk, DiskState};
 
-const WIPE: &str = include_str!("../scripts/wipe.sh");
+pub(crate) const WIPE: &str = include_str!("../scripts/wipe.sh");
 
 /// The `with` of the step.
 #[derive(Input)]

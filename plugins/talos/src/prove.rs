@@ -1,8 +1,13 @@
 //! `prove`: checks that a cluster is healthy, and that it has the data from which it was recovered.
 
+use std::net::IpAddr;
+
 use runbook_sdk::prelude::*;
 
 use crate::talosctl::Talosctl;
+
+/// The end of the last line of a `talosctl health` that has passed, from Talos 0.14 to 1.14.
+const LAST_CHECK: &str = "all k8s nodes to report schedulable: OK";
 
 /// The `with` of the step.
 #[derive(Input)]
@@ -24,24 +29,50 @@ pub(crate) struct Wanted {
 pub(crate) fn converge(Wanted { node, revision, talosconfig, timeout }: Wanted) -> Result<()> {
     let talosctl = Talosctl::new(talosconfig)?;
     let seconds = timeout.duration().as_secs().max(1).to_string();
-    require_health(&talosctl.question("health", &node, &[&seconds]).follow().observe()?)?;
+    let health = talosctl.question("health", &node, &[&seconds]).follow().observe()?;
+    if !has_passed(&health) {
+        fail!("{}", describe_failure(&talosctl, &health)?);
+    }
     if revision > 0 {
         require_revision(&talosctl.ask("revision", &node, &[])?.ok()?.text(), revision)?;
     }
     Ok(())
 }
 
-fn require_health(output: &Output) -> Result<()> {
-    let lines = output.lines();
-    if output.success() && lines.iter().any(|line| line.ends_with(": OK")) {
-        return Ok(());
-    }
+/// True if all checks have passed. talosctl also ends with exit code 0 if the node cancels them halfway.
+fn has_passed(output: &Output) -> bool {
+    output.success() && output.lines().iter().any(|line| line.ends_with(LAST_CHECK))
+}
+
+/// Returns the addresses in the last list that follows these words, as in `discovered nodes: ["10.0.0.11" "10.0.0.12"]`.
+fn addresses_after<'a>(text: &'a str, words: &str) -> Vec<&'a str> {
+    let list = text.rsplit_once(words).and_then(|(_, rest)| rest.split_once(']')).map_or("", |(list, _)| list);
+    list.split('"').filter(|word| word.parse::<IpAddr>().is_ok()).collect()
+}
+
+/// Describes a failed check, and names the nodes that the cluster still lists although they don't answer.
+fn describe_failure(talosctl: &Talosctl, output: &Output) -> Result<String> {
+    let (text, lines) = (output.text(), output.lines());
     let end = lines[lines.len().saturating_sub(5)..].join("\n");
-    let advice = match end.contains("unexpected nodes") {
-        true => "\nKubernetes still lists a node that is gone: `kubectl delete node NAME`, and try again",
-        false => "",
+    let mut message = match output.success() {
+        true => format!("`talosctl health` has ended before its last check:\n{end}"),
+        false => format!("the cluster isn't healthy ({} of `talosctl health`):\n{end}", output.exit),
     };
-    fail!("the cluster isn't healthy ({} of `talosctl health`):\n{end}{advice}", output.exit)
+    // Discovery lists a node for a while after it has gone. After that, only Kubernetes does.
+    let mut silent = addresses_after(&end, "unexpected nodes with IPs");
+    for address in addresses_after(&text, "discovered nodes:") {
+        if talosctl.tag(address)?.is_err() {
+            silent.push(address);
+        }
+    }
+    if !silent.is_empty() {
+        message = format!(
+            "{message}\nThe cluster still lists {}, which it doesn't reach. If a node is gone for good, find its name with `kubectl \
+             get nodes -o wide`, run `kubectl delete node NAME`, and resume. Talos forgets it 30 minutes after it went off",
+            silent.join(" and ")
+        );
+    }
+    Ok(message)
 }
 
 /// Reads the line "snapshot info: hash c25fd181, revision 4193, total keys 1287, total size 3035136".
@@ -61,12 +92,13 @@ mod tests {
 
     #[test]
     fn only_a_check_that_was_made_and_passed_counts() {
-        let health = |code, text: &str| require_health(&Output::new("", Exit::Code(code), text, ""));
-        let passed = "waiting for etcd to be healthy: OK\n";
-        assert_eq!(health(0, passed), Ok(()));
-        assert!(health(0, "").is_err());
-        let gone = format!("{passed}waiting for all k8s nodes to report: unexpected nodes with IPs [\"10.0.0.13\"]");
-        assert!(health(1, &gone).unwrap_err().message().contains("kubectl delete node"));
+        let passes = |code, text: &str| has_passed(&Output::new("", Exit::Code(code), text, ""));
+        let first = "waiting for etcd to be healthy: OK\n";
+        let all = format!("{first}waiting for all k8s nodes to report schedulable: OK\n");
+        assert_eq!([passes(0, &all), passes(1, &all), passes(0, first), passes(0, "")], [true, false, false, false]);
+        let gone =
+            "waiting for all k8s nodes to report: unexpected nodes with IPs [\"10.0.0.13\" \"fd00::3\"]\n\"::1\"";
+        assert_eq!(addresses_after(gone, "unexpected nodes with IPs"), ["10.0.0.13", "fd00::3"]);
 
         let info = "snapshot info: hash c25fd181, revision 4193, total keys 1287, total size 3035136";
         assert_eq!([4193, 4194].map(|wanted| require_revision(info, wanted).is_ok()), [true, false]);

@@ -60,12 +60,11 @@ pub(crate) fn converge(Wanted { node, staying, snapshot, talosconfig }: Wanted) 
         }
     }
     match partitions {
-        Some(partitions) => erase(&talosctl, node, &partitions),
-        None => {
-            warn!("{node} doesn't answer, so it wasn't wiped: reset it before you connect it again");
-            Ok(())
-        }
+        Some(partitions) => erase(&talosctl, node, &partitions)?,
+        None => warn!("{node} doesn't answer, so it wasn't wiped: reset it before you connect it again"),
     }
+    warn!("Kubernetes still lists {node}: remove it there with `kubectl delete node NAME`");
+    Ok(())
 }
 
 /// Refuses unless the nodes that stay are healthy, and a majority without this one.

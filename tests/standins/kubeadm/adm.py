@@ -262,7 +262,7 @@ def join(config: str) -> None:
 
 
 def reset() -> None:
-    # What it needs to know about its member is kept with the node. The data go in any case.
+    # kubeadm finds its member only through the node. The data go in any case.
     is_known = (K8S / "admin.conf").exists() and call(endpoint("admin.conf"), "GET", f"/nodes/{ME}")[0] == 200
     if is_known and (MANIFESTS / "etcd.yaml").exists():
         try:

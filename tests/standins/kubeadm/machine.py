@@ -1,4 +1,4 @@
-"""What the stand-ins know of their machine, and how they ask an API server."""
+"""Gives the stand-ins the facts about their machine, and a way to ask an API server."""
 
 from __future__ import annotations
 

@@ -29,7 +29,7 @@ METHODS = {
     "cluster.ClusterService": "HealthCheck",
     "cosi.resource.State": "Get List",
 }
-STREAMS = ("Copy", "EtcdSnapshot", "HealthCheck", "List", "Read")
+STREAMS = ("Copy", "EtcdSnapshot", "List", "Read")
 DATABASE = "/var/lib/etcd/member/snap/db"
 # By the word that users type: the first Talos that has it, its type, its namespace, and its columns with their fields.
 RESOURCES: dict[str, tuple[str, str, str, dict[str, str]]] = {
@@ -198,10 +198,6 @@ def machine(cluster: Cluster, address: str, method: str, request: bytes) -> list
             with tarfile.open(fileobj=packed, mode="w:gz") as tar:
                 tar.addfile(entry, io.BytesIO(data))
             return [(2, packed.getvalue())]
-        case "HealthCheck":
-            if not cluster.has_leader() or cluster.state.get("unhealthy"):
-                raise Refused("context deadline exceeded")
-            return [(2, "waiting for all k8s nodes to report schedulable: OK")]
         case "Reset":
             labels = [decode(partition)[1][0].decode() for partition in asked[3]]
             if error := cluster.reset(address, bool(asked[1]), bool(asked[2]), labels):
@@ -232,6 +228,20 @@ def watch(address: str, context: Any) -> Iterator[bytes]:
             return
 
 
+def health(cluster: Cluster, address: str, context: Any) -> Iterator[bytes]:
+    """Follows `HealthCheck` in internal/app/machined/internal/server/v1alpha1/v1alpha1_cluster.go, and pkg/cluster/check/default.go."""
+    node, gone = encode((1, address)), cluster.state.get("gone", [])
+    addresses = " ".join(map(json.dumps, [*cluster.nodes, *gone]))
+    yield encode((1, node), (2, f"discovered nodes: [{addresses}]"))
+    if gone or not cluster.has_leader():
+        yield encode((1, encode((1, address), (2, "context deadline exceeded"))))
+        return
+    yield encode((1, node), (2, "waiting for etcd to be healthy: OK"))
+    if cluster.state.get("cancelled"):
+        context.abort(grpc.StatusCode.CANCELLED, "context canceled")
+    yield encode((1, node), (2, "waiting for all k8s nodes to report schedulable: OK"))
+
+
 def call(service: str, method: str, requests: Iterator[bytes], context: Any) -> Iterator[bytes]:
     headers, request = dict(context.invocation_metadata()), b"".join(requests)
     address = headers.get("node") or headers["nodes"]
@@ -247,6 +257,8 @@ def call(service: str, method: str, requests: Iterator[bytes], context: Any) -> 
             context.abort(grpc.StatusCode.UNAVAILABLE, f"dial tcp {address}:50000: connect: connection refused")
         if service == "cosi.resource.State":
             return iter(resources(cluster, address, request))
+        if method == "HealthCheck":
+            return health(cluster, address, context)
         try:
             answer = encode((1, encode((1, address))), *machine(cluster, address, method, request))
         except Refused as error:

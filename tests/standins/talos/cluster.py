@@ -14,7 +14,8 @@ needed does what write-ups tell of: the command fails, and the node is wiped all
   members      addresses of etcd's members, by id
   done         the upgrades so far
   no_snapshot  without a leader, etcd gives no snapshot
-  unhealthy    `health` fails although etcd has a leader, as when a node or a pod isn't ready
+  gone         addresses that discovery still lists, of nodes that are off; `health` fails for them
+  cancelled    the node cancels `health` after its first check
   starts_with  the data that etcd has after a bootstrap, whatever it was given
 """
 
