@@ -110,7 +110,15 @@ fn the_house_comes_back() {
     assert_same(&before, &house.bench.objects());
     assert_eq!(house.project.model()["world"], serde_json::json!({}));
 
-    let done = house.run("exec").ok();
+    // Nothing changes without an answer, or without the mp3.
+    let args = house.args("exec");
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    house.bench.env.run(&args[..args.len() - 1]).code(2).stderr_has("storage");
+    let missing = house.bench.env.run(&[&args[..], &["--var", "chime=typo.mp3"]].concat());
+    missing.code(1).stderr_has("there is nothing at").stdout_has(" 0 changed,");
+
+    let anew = [&args[..], &["--abandon"]].concat();
+    let done = house.bench.env.run(&anew).ok().nowhere("correct-horse").nowhere("hunter2");
     assert!(done.stdout.contains("succeeded: "), "{done}");
     house.assert_is_back(&done.to_string());
     house.nothing_is_left_to_do();
@@ -121,6 +129,11 @@ fn the_house_comes_back() {
     house.bench.env.write("dr.toml", text.replace("with.timeout = \"15m\"", "with.timeout = \"5s\""));
     house.bench.add_stuck_deployment();
     house.run("exec").code(1).stderr_has("proof").stderr_has("stuck");
+
+    // The empty file of a failed export doesn't count as the kubeconfig.
+    let failed_export = "/snap/bin/microk8s stop; : > /root/microk8s.kubeconfig";
+    assert!(house.nodes.lab().host("h1").run(&["sh", "-ec", failed_export]).status.success());
+    house.bench.env.run(&[&anew[..], &["--only", "export"]].concat()).code(1).stderr_has("try microk8s start");
 }
 
 #[test]

@@ -129,6 +129,7 @@ fn a_new_pc_takes_the_place_of_the_dead_one() {
         (format!("controller_backup={}", old.display()), "days old"),
         ("controller_version=9.5.21".to_owned(), "missing-library"),
         ("pulumi_stack=other".to_owned(), "other"),
+        ("sound=typo.mp3".to_owned(), "there is nothing at"),
     ] {
         let refused = house.run("exec", &["--abandon", "--yes", "--var", &wrong]).stderr_has(said);
         assert!(matches!(refused.code, Some(1 | 2)), "{refused}");

@@ -56,7 +56,7 @@ fn a_node_gets_its_updates() {
     // The lab's kubelet runs outside of the machine, and reports this computer's boot.
     assert!(lab.host("h1").run(&["umount", "/proc/sys/kernel/random/boot_id"]).status.success());
     let done = running.wait().ok().to_string();
-    assert!(done.contains("has the only API server"), "{done}");
+    assert!(done.contains("has the only API server") && !done.contains("has no Lease"), "{done}");
     assert_ne!(about()["spec"]["unschedulable"], true);
     env.run(&args).ok().stdout_has(" 0 changed,");
     cluster.kubectl(&["label", "node", &cluster.node(), &format!("{ROLE}-")]);

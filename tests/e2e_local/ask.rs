@@ -154,7 +154,8 @@ fn no_is_no_yes() {
 fn a_missing_answer_does_not_hide_that_the_run_would_fail() {
     let (env, _) = world();
     let text = std::fs::read_to_string(env.work().join("ask.toml")).expect("our own file");
-    let refusal = "[[step]]\nid = \"room\"\nuses = \"core/probe\"\non = \"here\"\nwith.argv = [\"false\"]\n[[step]]";
+    let refusal =
+        "[[step]]\nid = \"room\"\nuses = \"core/probe\"\non = \"here\"\nwith.argv = [\"no-such-program\"]\n[[step]]";
     env.write("ask.toml", text.replacen("[[step]]", refusal, 1));
     env.run(&["exec", "ask.toml"]).code(2).stderr_has("there is no terminal: wipe").stderr_has("room would fail");
 }

@@ -8,6 +8,8 @@ name = "example"
 [inputs.size]
 type = "integer"
 default = 20
+[inputs.restic_password]
+type = "secret"
 [hosts.nas]
 address = "192.0.2.1"
 [hosts.node1]
@@ -15,8 +17,14 @@ address = "192.0.2.2"
 labels = ["nodes", "microk8s"]
 [hosts.node3]
 address = "192.0.2.3"
-labels = ["nodes"]
+labels = ["nodes", "kubernetes"]
+[hosts.node2]
+address = "192.0.2.4"
+[hosts.standby]
+address = "192.0.2.5"
 [hosts.here]
+transport = "local"
+[hosts.laptop]
 transport = "local"
 [clusters.home]
 kubeconfig = "kubeconfig"

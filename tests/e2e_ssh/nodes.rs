@@ -200,7 +200,41 @@ fn nodes_are_upgraded_while_the_quorum_allows_it() {
     let nodes =
         house.sh("h1", &format!("/snap/bin/microk8s kubectl get nodes --no-headers --output {columns} | xargs"));
     assert_eq!(nodes, "v1.32.7 <none> v1.32.7 <none> v1.33.7 <none> v1.33.7 <none>");
+
+    // The node of a kubelet that has just died is still ready. Only its Lease shows that.
+    let renew = |count: u32| {
+        let lease = json!({
+            "apiVersion": "coordination.k8s.io/v1",
+            "kind": "Lease",
+            "metadata": { "name": "h4", "namespace": "kube-node-lease" },
+            "spec": { "renewTime": format!("2026-01-31T03:00:00.{count:06}Z") },
+        });
+        house.sh("h1", &format!("echo '{lease}' | /snap/bin/microk8s kubectl apply --server-side --filename -"));
+    };
+    renew(0);
+    house.env.write("back.toml", BACK.replace("KUBECONFIG", &kubeconfig["kubeconfig=".len()..]));
+    let prove = ["exec", "back.toml"];
+    house.env.run(&["plan", "back.toml"]).ok();
+    house.run_impatiently("back.toml", "2m", &prove).code(1).stderr_has("the kubelet of h4 to report");
+    let (mut running, mut count) = (house.env.start(&[&prove[..], &["--abandon"]].concat()), 0);
+    while running.is_running() {
+        count += 1;
+        renew(count);
+    }
+    running.wait().ok();
 }
+
+const BACK: &str = r#"schema = 1
+name = "back"
+inventory = "hosts.toml"
+clusters.home.kubeconfig = "KUBECONFIG"
+[[step]]
+id = "back"
+uses = "nodes/prove"
+on = "nodes"
+cluster = "home"
+with = { node = "h4", timeout = "2m" }
+"#;
 
 #[test]
 fn an_upgrade_asks_first_and_skips_no_version() {

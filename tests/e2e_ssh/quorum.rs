@@ -41,7 +41,10 @@ fn a_member_goes_only_where_enough_others_stay() {
     // On all three, the answer would depend on whether h3 has its turn first, and is repaired.
     let only = step.replace("[\"h1\", \"h2\", \"h3\"]", "\"h1\"");
     write(&lab, &env, &only);
-    env.run(&["plan", "x.toml"]).code(1).stdout_has(words);
+    for args in [&["plan", "x.toml"][..], &["plan", "x.toml", "--verbose"]] {
+        let plan = env.run(args).code(1);
+        assert_eq!(plan.to_string().matches(words).count(), 1, "{plan}");
+    }
     env.run(&["exec", "x.toml"]).code(1).stderr_has(words);
     assert!(lab.host("h1").path("/srv/up").exists());
     // The one that is away can be mended, and so can what has nothing to do with it.

@@ -32,6 +32,12 @@ fn a_cluster_comes_back_with_the_newest_whole_data() {
         assert!(plan.contains(words), "{words}: {plan}");
     }
 
+    // A file that can't be read is named, without a traceback.
+    house.sh("h2", &format!("ln -s /proc/self/mem {DATA}/open-99"));
+    let unreadable = house.env.run(&RUN).code(1).stderr_has("the datastore can't be read: [Errno 5]");
+    unreadable.stderr_has("switch it off, and leave it out").nowhere("Traceback");
+    house.sh("h2", &format!("rm {DATA}/open-99"));
+
     // The proof fails on a node whose disk spoils the new data, although the cluster runs.
     house.sh("h3", "echo 'printf spoiled | dd of=$(ls 0*) bs=1 seek=5000 conv=notrunc' > /etc/dqlite-mishap");
     house.env.run(&RUN).code(5).stderr_has("aside on h3, so it has started with less data");
@@ -60,8 +66,18 @@ fn a_cluster_comes_back_with_the_newest_whole_data() {
     let processes = || ["h2", "h3"].map(|node| house.sh(node, "cat /run/dqlite/group"));
     let before = processes();
     house.env.run(&["exec", "microk8s-recover.toml", "--abandon", "--approve", "chosen=no"]).code(6);
+    // A database that fails SQLite's check isn't copied. If it's damaged later, the proof fails.
+    let sql = |text: &str| house.sh("h2", &format!("dqlite -s file://{DATA}/cluster.yaml demo '{text}'"));
+    let spoil = "CREATE TABLE bad (n CHECK (n > 0)); PRAGMA ignore_check_constraints = 1; INSERT INTO bad VALUES (0)";
+    sql(spoil);
+    house.env.run(&RUN).code(1).stderr_has("the cluster serves on h2, h3, but its database is damaged");
+    sql("DROP TABLE bad");
     house.sh("h1", "[ ! -e /var/snap/microk8s/current/var/lock/stopped.lock ]");
-    house.env.run(&RUN).ok();
+    house.env.run(&[&RUN[..], &["--drill-fail", "start"]].concat()).code(5);
+    sql(spoil);
+    house.env.run(&["resume"]).code(5).stderr_has("the cluster runs, but its database is damaged");
+    sql("DROP TABLE bad");
+    house.env.run(&["resume"]).ok();
     assert_eq!(processes(), before);
     house.env.run(&RUN[..2]).ok().stdout_has(" 0 changed,");
     // A write now needs the repaired node.

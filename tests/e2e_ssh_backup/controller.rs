@@ -255,4 +255,14 @@ fn a_dead_machines_controller_comes_back_from_its_newest_backup() {
     house.env.run(&["undo"]).ok();
     assert_eq!(house.state("h2"), "active enabled");
     assert!(house.sh("h2", "cat /var/lib/unifi/db.json").contains("spoilt"));
+
+    // A run with nothing to change still names the access point, and a copy on the controller's own machine is named.
+    house.wait_for_controller("h2");
+    house.exec(&[]).ok().stderr_has("don't report to the controller: ");
+    let backup = std::fs::read_to_string(house.env.work().join("network-controller-backup.toml"));
+    house
+        .env
+        .write("network-controller-backup.toml", backup.expect("it was written").replace("= \"backup\"", "= \"h2\""));
+    house.autobackup("h2", 0);
+    house.back_up().ok().stderr_has("h2 runs the controller and keeps its backups");
 }

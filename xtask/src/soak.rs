@@ -9,6 +9,7 @@
 //! | `dqlite` | damage to a real dqlite cluster, from which `microk8s-recover` must get the most rows |
 //! | `etcd` | a damaged etcd cluster and a kind of snapshot, from which it's restored |
 //! | `sites` | a sequence of refreshes, take-overs and failbacks of services on real ZFS pools, with writes on both sites |
+//! | `variants` | nothing: it runs the tests that `tests/nextest.toml` leaves out of an ordinary run |
 //! | `hosts` | a place at which runs on SSH hosts, on nodes with containerd and with pulumi are killed or lose their connection. Rehearsals and repeated drift checks come with it |
 //! | `cluster` | a record after which `runbooks/dr.toml` is killed on a real Kubernetes. Runs that are killed at each change come with it |
 //! | `kubeadm` | one of the scenarios in which machines with the real kubeadm are switched off |
@@ -55,7 +56,7 @@ const KUBEADM: [&str; 3] = [
 /// Runs one soak, and returns true if it has found nothing.
 type Soak = fn(&Request) -> bool;
 
-const SOAKS: [(&str, Soak); 11] = [
+const SOAKS: [(&str, Soak); 12] = [
     ("evenings", evenings),
     ("plans", plans),
     ("random", random),
@@ -63,6 +64,7 @@ const SOAKS: [(&str, Soak); 11] = [
     ("dqlite", dqlite),
     ("etcd", etcd),
     ("sites", sites),
+    ("variants", variants),
     ("hosts", hosts),
     ("cluster", cluster),
     ("kubeadm", kubeadm),
@@ -154,6 +156,10 @@ fn etcd(request: &Request) -> bool {
 fn sites(request: &Request) -> bool {
     let test = ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_zfs", "random::"];
     program() && seeded(&test, request, 1)
+}
+
+fn variants(_: &Request) -> bool {
+    ends_well(Command::new("tests/run").arg("variants"))
 }
 
 fn seeded(test: &[&str], request: &Request, percent: u64) -> bool {

@@ -31,11 +31,15 @@ mod tests {
 
     use super::*;
 
-    /// [`Host::load_own`] trusts the embedded plugins, so this test makes the checks that it skips.
+    /// [`Host::load_own`] trusts the embedded plugins, so this test makes the checks that it skips. It also
+    /// fills the cache of the end-to-end tests.
     #[tokio::test]
     async fn every_standard_plugin_fits_this_program() {
         assert!(find("core").is_some() && find("none").is_none());
-        let (host, own) = [(); 2].map(|()| Host::new(Options::default()).expect("starts")).into();
+        let test = std::env::current_exe().expect("a process knows its executable");
+        let cache = test.ancestors().nth(3).map(|target| target.join("tmp/cache-of-tests/runbook/components"));
+        let start = |cache_dir| Host::new(Options { cache_dir, ..Options::default() }).expect("starts");
+        let (host, own) = (start(cache), start(None));
         for StandardPlugin { name, own: part } in STANDARD {
             let whole = part.inflate().expect("inflates");
             let checked = host.load(name, whole).unwrap_or_else(|error| panic!("{name}: {error}"));

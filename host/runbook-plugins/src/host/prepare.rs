@@ -12,14 +12,15 @@ use crate::bindings::PluginPre;
 use crate::call::{ExportCall, ExportResult, PreparedPlugin};
 use crate::limits::Limits;
 use crate::load::{self, CompiledComponent};
+use crate::own::Source;
 use crate::preflight::{self, DenyAllBroker};
 use crate::state::State;
 
 /// The timeout of `describe`. It only returns a constant; most of the time is for starting an interpreter.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The timeout for compiling. The largest interpreter takes a tenth of it. The compiler can't be stopped, and runs on
-/// until the process ends.
+/// The timeout for compiling a third-party plugin. The largest interpreter takes a tenth of it. The compiler can't be
+/// stopped, and runs on until the process ends.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(3 * 60);
 
 /// The user is told about a compilation that takes longer than this.
@@ -48,9 +49,13 @@ impl Host {
                 if let Some(say) = self.0.compiling {
                     say(&entry.loaded.manifest.name);
                 }
-                timeout(COMPILE_TIMEOUT, work)
-                    .await
-                    .map_err(|_| unfit(format!("compiling it takes longer than {} s", COMPILE_TIMEOUT.as_secs())))?
+                match entry.source {
+                    // A slow or busy machine must still be able to run a recovery.
+                    Source::Own(_) => work.await,
+                    Source::Given(_) => timeout(COMPILE_TIMEOUT, work).await.map_err(|_| {
+                        unfit(format!("compiling it takes longer than {} s", COMPILE_TIMEOUT.as_secs()))
+                    })?,
+                }
             }
         };
 
