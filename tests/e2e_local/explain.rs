@@ -42,7 +42,9 @@ fn manifests(env: &TestEnv) -> Vec<Value> {
 #[test]
 fn each_example_can_be_pasted_into_a_runbook() {
     let env = TestEnv::new();
-    for (name, text) in [("app.conf.j2", "port = {{ port }}\n"), ("app.yaml", "kind: List\n"), ("kubeconfig", "")] {
+    for (name, text) in
+        [("app.conf.j2", "port = {{ port }}\n"), ("app.yaml", "kind: List\n"), ("kubeconfig", ""), ("chime.mp3", "")]
+    {
         env.write(name, text);
     }
     let mut examples = 0;
