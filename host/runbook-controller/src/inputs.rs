@@ -131,13 +131,11 @@ fn output(argv: &[String], folder: &str) -> Result<String, SourceError> {
     Ok(chomp(text))
 }
 
-/// Removes one trailing line break.
+/// Removes the last line break, and the blank lines before it. Spaces at the end of the last line stay.
 fn chomp(mut text: String) -> String {
-    if text.ends_with('\n') {
-        text.pop();
-        if text.ends_with('\r') {
-            text.pop();
-        }
+    let last_character = text.trim_end_matches([' ', '\t', '\r', '\n']).len();
+    if let Some(line_end) = text[last_character..].find(['\r', '\n']) {
+        text.truncate(last_character + line_end);
     }
     text
 }
@@ -166,4 +164,15 @@ enum SourceError {
 /// Returns the text that replaces a secret which isn't read.
 pub(crate) fn placeholder(secret: &str) -> String {
     format!("the secret {secret}")
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn blank_lines_at_the_end_are_no_part_of_a_secret() {
+        for (saved, secret) in [("a", "a"), ("a \r\n", "a "), ("a\n\n \n", "a"), ("a\n\nb\n\n", "a\n\nb"), ("\n\n", "")]
+        {
+            assert_eq!(super::chomp(saved.to_owned()), secret, "{saved:?}");
+        }
+    }
 }

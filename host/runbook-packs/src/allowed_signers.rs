@@ -8,8 +8,8 @@
 //! The decisions match those of `ssh-keygen -Y verify`, with two exceptions:
 //!
 //! - A file with any invalid line is refused as a whole, and every such line is reported. `ssh-keygen` stops at the
-//!   first one, so whom it trusts depends on the order of the lines. Lines with `cert-authority`, or with RSA keys
-//!   below 2048 bits, count as invalid.
+//!   first one, so whom it trusts depends on the order of the lines. Lines with RSA keys below 2048 bits count as
+//!   invalid. Lines with `cert-authority` trust nobody, since signatures with certificates are refused.
 //! - Local times respect daylight saving time. OpenSSH 9.2 reads summer times as winter times, an hour off.
 //!
 //! The `ssh-key` crate doesn't know this format. `sshcerts` parses it, but has its own key types, so it would add a
@@ -130,9 +130,6 @@ pub enum Wrong {
     /// Nothing follows a comma.
     #[error("an option is missing after the comma")]
     Comma,
-    /// The key belongs to a certificate authority.
-    #[error("`cert-authority` is not supported: SSH certificates are not taken, list the plain keys")]
-    Authority,
     /// A time is invalid.
     #[error("`{0}` is not a time: YYYYMMDD[HHMM[SS]], with a Z for UTC")]
     Time(String),
@@ -236,6 +233,9 @@ fn read_line(line: &[u8], number: usize, zone: &TimeZone) -> Result<Option<Line>
     // As in OpenSSH, anything that doesn't look like a key is a list of options.
     let (options, key) = if starts_a_key(rest) { ("", rest) } else { split_options(rest)? };
     let mut read = Options::read(options, zone)?;
+    if read.is_authority {
+        return Ok(None);
+    }
     let key = SignerKey::parse(key)?;
     Ok(Some(Line {
         number,
@@ -270,6 +270,7 @@ fn split_options(text: &str) -> Result<(&str, &str), Wrong> {
 
 #[derive(Default)]
 struct Options {
+    is_authority: bool,
     namespaces: Option<String>,
     after: Option<Timestamp>,
     before: Option<Timestamp>,
@@ -305,7 +306,11 @@ impl Options {
     fn set(&mut self, name: &str, value: Option<String>, zone: &TimeZone) -> Result<(), Wrong> {
         let option = canonical_option(name)?;
         let value = match (option, value) {
-            ("cert-authority", _) => return Err(Wrong::Authority),
+            ("cert-authority", None) => {
+                self.is_authority = true;
+                return Ok(());
+            }
+            ("cert-authority", Some(_)) => return Err(Wrong::Option(sanitize(name))),
             (_, None) => return Err(Wrong::Unquoted(option)),
             (_, Some(value)) => value,
         };
