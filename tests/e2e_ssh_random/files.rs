@@ -80,6 +80,8 @@ pub(crate) fn set(path: &Path, wanted: Option<&Entry>) {
         (Some(Entry::File { text: old, .. }), Some(Entry::File { text, mode })) if old == *text => {
             return chmod(path, *mode);
         }
+        // A file keeps its other names, unless it's a program.
+        (Some(Entry::File { mode, .. }), Some(Entry::File { .. })) if mode & 0o100 == 0 => {}
         (Some(Entry::Directory { .. }), Some(Entry::Directory { mode })) => return chmod(path, *mode),
         (Some(Entry::Directory { .. }), _) => fs::remove_dir_all(path).expect("root can remove a folder"),
         (Some(_), _) => fs::remove_file(path).expect("root can remove a file"),

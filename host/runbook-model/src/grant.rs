@@ -30,6 +30,8 @@ pub use rule::normal_path;
 pub struct Clearance {
     /// The granted path. After links are resolved on the target, the call's path must be at or below it.
     pub jail: Option<String>,
+    /// True if the plugin can write where a link leads, so that a file must not replace the link.
+    pub keeps_link: bool,
     /// The index of the action's ask that allows the call.
     pub ask: Option<usize>,
     /// The receipt that must exist before the call is carried out.
@@ -38,7 +40,8 @@ pub struct Clearance {
 
 impl Clearance {
     fn of_rule(rule: &Rule) -> Self {
-        Self { jail: None, ask: rule.ask, needs_receipt: rule.needs_receipt.clone() }
+        let keeps_link = rule.path.as_ref().is_some_and(|path| path.follows_link && !path.below);
+        Self { jail: None, keeps_link, ask: rule.ask, needs_receipt: rule.needs_receipt.clone() }
     }
 }
 
@@ -291,6 +294,14 @@ impl Grants {
                 }
             }
         }
+        // The target refuses the call unless the granted path, with its links resolved, contains this one.
+        if powers.contains(&Power::FilesWrite) {
+            let may_lead_there = |rule: &Rule| rule.path.as_ref().is_some_and(|it| it.follows_link || it.covers(&path));
+            if let Ok(rule) = self.find_rule(Power::FilesWrite, String::new, may_lead_there) {
+                let jail = rule.path.as_ref().map(|path| path.top.clone());
+                return Ok(Clearance { jail, ..Clearance::of_rule(rule) });
+            }
+        }
         Err(refused.unwrap_or(Denial(path)))
     }
 
@@ -308,10 +319,10 @@ impl Grants {
                 let path = normal_path(&op.path);
                 let describe = || format!("a link at {}", op.path);
                 self.find_rule(power, describe, |rule| {
-                    rule.path
-                        .as_ref()
-                        .zip(path.as_ref())
-                        .is_some_and(|(granted, path)| granted.covers(path) && !(granted.below && granted.top == *path))
+                    rule.path.as_ref().zip(path.as_ref()).is_some_and(|(granted, path)| {
+                        let is_inside = granted.covers(path) || (granted.below && granted.follows_link);
+                        is_inside && !(granted.below && granted.top == *path)
+                    })
                 })?;
             }
             FileWant::AbsentIfEmpty | FileWant::Tree { .. } => {

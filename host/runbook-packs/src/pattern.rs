@@ -75,7 +75,8 @@ pub(crate) fn check(action: &Action, ask: &Ask) -> Vec<PatternError> {
         check_argv(argv, &mut wrong);
     }
     if let Some(path) = &on.path {
-        let stem = path.strip_suffix("/**").unwrap_or(path);
+        let stem = path.strip_suffix(" -> *").unwrap_or(path);
+        let stem = stem.strip_suffix("/**").unwrap_or(stem);
         let climbs = path.split('/').any(|part| part == "..");
         if !(path.starts_with('/') || path.starts_with("${input.")) || climbs || stem.contains('*') {
             wrong.push(PatternError::Path(path.clone()));

@@ -164,6 +164,9 @@ impl Machine {
                 Some(format!("{:o} {} {} {path}\n", node.mode, id(&node.owner), id(&node.group)))
             })),
             ["test", "!", "-e", path] => holds(!self.tree.has(&self.tree.resolve(path).unwrap_or_default())),
+            ["readlink", "-f", path] => {
+                Some(self.tree.resolve(path).map_or_else(|_| output(1, ""), |end| output(0, format!("{end}\n"))))
+            }
             ["rm", "-f", ref paths @ ..] => {
                 paths.iter().for_each(|path| self.tree.remove(path));
                 holds(true)

@@ -221,7 +221,8 @@ fn check_ask(ask: &Ask, inputs: &mut Inputs<'_>, say: &mut dyn FnMut(String)) {
         say("the program itself may not be a wildcard".to_owned());
     }
     if let Some(path) = path {
-        let stem = path.strip_suffix("/**").unwrap_or(path);
+        let named = path.strip_suffix(" -> *").unwrap_or(path);
+        let stem = named.strip_suffix("/**").unwrap_or(named);
         if !path.starts_with(['/', '$']) || stem.contains('*') || path.split('/').any(|part| part == "..") {
             say(format!(
                 "{path:?} must be absolute or begin with an input, without `..`, and with a star only as a final `/**`"

@@ -22,6 +22,8 @@ pub struct Original {
     text: String,
     /// Begins with a byte-order mark, which is no part of the first line.
     is_marked: bool,
+    /// Its lines end in CR alone. In `text`, they end in LF.
+    has_bare_returns: bool,
 }
 
 impl Original {
@@ -46,7 +48,14 @@ impl Original {
             }
             text.extend(chunk.invalid().iter().copied().map(stand_in));
         }
-        Ok(Self { text, is_marked })
+        let (returns, feeds) = (text.matches('\r').count() - text.matches("\r\n").count(), text.matches('\n').count());
+        if feeds > 0 && returns > feeds {
+            return Err(crate::Error::conflict(
+                "most of its lines end in CR alone, and some in LF: give all the same ending",
+            ));
+        }
+        let has_bare_returns = feeds == 0 && returns > 0;
+        Ok(Self { text: if has_bare_returns { text.replace('\r', "\n") } else { text }, is_marked, has_bare_returns })
     }
 
     /// Its text without a byte-order mark. What is no UTF-8 stands in it as characters that nobody types.
@@ -74,6 +83,15 @@ impl Original {
     pub fn edited(&self, edited: Text) -> Result<Edited, crate::Error> {
         let mark = if self.is_marked { "\u{feff}" } else { "" };
         let is_utf8 = !self.text.chars().any(|character| BYTES.contains(&u32::from(character)));
+        let edited = match edited.as_plain() {
+            _ if !self.has_bare_returns => edited,
+            Some(plain) => Text::plain(plain.replace('\n', "\r")),
+            None => {
+                return Err(crate::Error::conflict(
+                    "its lines end in CR alone: for a secret, convert them to LF first",
+                ));
+            }
+        };
         match edited.as_plain() {
             _ if is_utf8 => Ok(Edited::Text(Text::plain(mark).and(edited))),
             Some(plain) => Ok(Edited::Bytes([mark.as_bytes(), &Self::bytes(plain)].concat())),
@@ -112,6 +130,7 @@ impl Marker {
 
     /// The same with other characters before: `//`, `;`, `--`.
     pub fn with_comment(name: &str, comment: &str) -> Self {
+        let name = name.trim_end();
         Self { begin: format!("{comment} BEGIN {name}"), end: format!("{comment} END {name}") }
     }
 }
@@ -171,6 +190,9 @@ pub fn ensure_block(text: &str, marker: &Marker, content: &str) -> Result<String
     let find = |wanted: &str| -> Vec<usize> {
         lines.iter().enumerate().filter(|(_, (line, _))| line.trim_end() == wanted).map(|(index, _)| index).collect()
     };
+    if let Some(line) = content.lines().map(str::trim_end).find(|line| *line == marker.begin || *line == marker.end) {
+        return Err(EditError::BrokenBlock(format!("the content has the block's own marker {line:?}: leave it out")));
+    }
     let newline = newline(text);
     let mut block = String::new();
     if !content.is_empty() {

@@ -81,6 +81,9 @@ impl StepBroker {
             lock(&self.result).was_refused = true;
             return self.fail_unsent(&request, error, started).await;
         }
+        if let Some(error) = self.link_in_the_way(&request, &redacted) {
+            return self.fail_unsent(&request, error, started).await;
+        }
         if let Err(error) = self.check_guards(&request).await {
             return self.deny(*call, request.to_request(), error).await;
         }
@@ -90,6 +93,19 @@ impl StepBroker {
             Some(overlay) => self.plan(overlay, &request, &redacted, diff).await,
             None => Box::pin(self.apply(request, diff, prior, redacted)).await,
         }
+    }
+
+    /// Returns a conflict if a file would replace a link that the plugin follows. So it needn't look for one
+    /// before each write.
+    fn link_in_the_way(&self, request: &ChangeRequest, prior: &Prior) -> Option<CallError> {
+        let (WriteOp::Files(FilesWrite { path, want: FileWant::File { .. } }), Prior::File(prior)) =
+            (&request.change.op, prior)
+        else {
+            return None;
+        };
+        let link_target = prior.stat.as_ref()?.link_target.as_ref()?;
+        let keeps_link = self.check_grant(&request.to_request()).is_ok_and(|clearance| clearance.keeps_link);
+        keeps_link.then(|| CallError::Conflict(format!("{path} on {} is a link to {link_target}", request.target)))
     }
 
     /// Records that a change failed before it was sent, and returns the redacted error.

@@ -1,5 +1,5 @@
 //! Writes to files. Each takes one round trip, leaves either the old state or the new one, and leaves no temporary
-//! files.
+//! files. Only a file that is a mount point or has hard links is overwritten in place.
 
 use std::sync::Arc;
 

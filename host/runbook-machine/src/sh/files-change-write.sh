@@ -4,6 +4,25 @@ if [ "$1" -gt 1048576 ] && dd bs=1 count=0 iflag=fullblock,count_bytes status=no
 then dd bs=131072 count="$1" iflag=fullblock,count_bytes status=none
 else head -c "$1"; fi
 }
+# True if a rename would fail, because $n is a mount point, or would part it from its other names. A program with several
+# names is replaced all the same: busybox is one.
+is_shared() {
+[ -n "$(find "$n" -links +1 ! -perm -100 2>/dev/null)" ] && return
+while read -r a b c d m rest; do
+case $m in *\\*) m=$(printf "$(printf '%s' "$m" | sed 's/%/%%/g')x"); m=${m%x} ;; esac
+[ "$m" != "${R%/}/${n#./}" ] || return 0
+done 2>/dev/null </proc/self/mountinfo
+return 1
+}
+# Copies $t into $n. If that fails halfway, $t stays.
+overwrite() {
+e=$(true 2>&1 >>"$n") || fail failed "it cannot be written in place: is it mounted read-only?"
+trap - EXIT
+e=$(cat "$t" 2>&1 >"$n") || fail failed "$e: the new content is in ${R%/}/${t#./}"
+sync "$n" 2>/dev/null || :
+rm -f "$t"
+attributes "$mode" "$owner" "$group" "$n" || :
+}
 write() {
 # The shell must exit if its input is left unread: see `Stdin::Part`.
 [ "${11}" = text ] || fail() { printf 'X\0%s\0%s\0' "$1" "$2"; exit 3; }
@@ -39,9 +58,9 @@ set +C
 # This fails in a shell that counts characters instead of bytes.
 [ "$way" != text ] || [ ${#text} -eq "$size" ] || fail failed "what arrived is not what was sent: ${#text} bytes of $size"
 if [ "$was" = f ]; then
-# Copy the old file's ACL, which replaces the directory's default ACL.
+# Copy the old file's extended attributes and its ACL, which replaces the directory's default ACL.
 dress "" "$owner" "$group" "$t"
-cp --attributes-only --preserve=mode -- "$n" "$t" 2>/dev/null || :
+cp --attributes-only --preserve=mode,xattr -- "$n" "$t" 2>/dev/null || :
 fi
 dress "$mode" "$owner" "$group" "$t"
 [ "$was" != f ] || [ ! -e /sys/fs/selinux/enforce ] || chcon --reference="$n" "$t" 2>/dev/null || :
@@ -50,7 +69,7 @@ v=$( "$@" 2>&1 </dev/null ) || fail failed "the new content was refused by $1 (e
 fi
 sync "$t" 2>/dev/null || :
 same || differs
-place "$t"
+if [ "$was" = f ] && is_shared; then overwrite; else place "$t"; fi
 trap - EXIT
 printf 'K\0changed\0'
 }

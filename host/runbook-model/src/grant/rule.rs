@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::GrantTerms;
 use crate::call::ResourceKind;
+use crate::consent::Consent;
 use crate::duration;
 use crate::facet::at_or_below;
 use crate::grant::{NeedsReceipt, Permit};
@@ -59,6 +60,8 @@ impl NamePattern {
 pub(super) struct PathPattern {
     pub(super) top: String,
     pub(super) below: bool,
+    /// True if the path may also be addressed by the name that a link at `top` leads to.
+    pub(super) follows_link: bool,
 }
 
 impl Rule {
@@ -101,7 +104,11 @@ impl Rule {
             None => Vec::new(),
         };
         let path = match &on.path {
-            Some(path) => Some(fill.path(path)?),
+            Some(path) => {
+                // Only the target can tell where a link leads, so the plugin could read whatever a plan holds.
+                let is_built_in = terms.consent == Consent::Implied;
+                Some(fill.path(path).filter(|path| is_built_in || !path.follows_link)?)
+            }
             None => None,
         };
         let mut name = |pattern: &Option<String>| match pattern {
@@ -241,6 +248,7 @@ impl<'a> InputFiller<'a> {
     }
 
     fn path(&mut self, pattern: &str) -> Option<PathPattern> {
+        let (pattern, follows_link) = pattern.strip_suffix(" -> *").map_or((pattern, false), |path| (path, true));
         let (pattern, below) = match pattern.strip_suffix("/**") {
             Some(top) => (top, true),
             None => (pattern, false),
@@ -248,7 +256,7 @@ impl<'a> InputFiller<'a> {
         let text = self.text(pattern)?;
         // `/**` alone is the whole tree.
         let top = if text.is_empty() { "/".to_owned() } else { normal_path(&text)? };
-        Some(PathPattern { top, below })
+        Some(PathPattern { top, below, follows_link })
     }
 
     /// Replaces each `${input.NAME}` in a string.

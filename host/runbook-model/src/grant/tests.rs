@@ -196,6 +196,21 @@ fn paths_stay_below_their_prefix() {
 }
 
 #[test]
+fn only_a_built_in_plugin_may_write_where_a_link_leads() {
+    let case = || Case {
+        asks: ask("files.write", json!({"path": "${input.path} -> *"})),
+        inputs: json!({"path": "/etc/app.conf"}),
+        ..Case::default()
+    };
+    for path in ["/etc/app.conf", "/srv/real.conf"] {
+        let passed = case().check(machine(), write(path)).expect("granted");
+        assert_eq!(passed.jail.as_deref(), Some("/etc/app.conf"), "the target checks where the link leads");
+        assert!(!Case { consent: Consent::Granted, ..case() }.writes(path));
+        assert!(!Case { computed: &["path"], ..case() }.writes(path));
+    }
+}
+
+#[test]
 fn a_granted_folder_cannot_become_a_link() {
     let link = |path: &str| {
         let want = FileWant::Link { target: "/etc".into() };

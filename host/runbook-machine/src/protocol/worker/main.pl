@@ -35,11 +35,11 @@ END { unlink $temp if defined $temp }
 
 sub fail { die [@_] }
 sub failed { fail("failed", @_) }
-# Returns the syscall numbers of setsid, fsync, getxattr, dup3 and clone, or an empty list on an unknown architecture.
+# Returns the syscall numbers of setsid, fsync, listxattr, dup3 and clone, or an empty list on an unknown architecture.
 # Perl only offers them through modules, and loading one takes longer than most commands run.
 sub calls {
     if (!$calls) {
-        my ($head, %known) = ("", "2 62" => [112, 74, 191, 292, 56], "2 183" => [157, 82, 8, 24, 220]);
+        my ($head, %known) = ("", "2 62" => [112, 74, 194, 292, 56], "2 183" => [157, 82, 11, 24, 220]);
         if ($^O eq "linux" && open my $f, "<", "/proc/self/exe") { read $f, $head, 20 }
         $calls = $known{length $head == 20 ? join " ", unpack "x4 C x13 v", $head : ""} // [];
     }
@@ -358,12 +358,25 @@ sub dress {
     return $changed;
 }
 sub verdict { return shift() ? "K\0changed\0" : "K\0unchanged\0" }
-
-# True if a path may have an ACL. It only counts as having none if the kernel says exactly that.
+# True unless a file is known to have no extended attributes, of which an ACL is one.
 sub may_be_listed {
-    my ($what, $list) = (shift, "system.posix_acl_access");
-    my (undef, undef, $getxattr) = calls();
-    return !$getxattr || syscall($getxattr, $what, $list, 0, 0) >= 0 || $! != 61;
+    my $what = shift;
+    my (undef, undef, $listxattr) = calls();
+    return !$listxattr || syscall($listxattr, $what, 0, 0) > 0;
+}
+# Copies the temporary file $t into $n, as `overwrite` of the shell does. If that fails halfway, $t stays.
+sub overwrite {
+    my ($t, $n, @attributes) = @_;
+    open my $from, "<:unix", $t or failed("$!");
+    open my $to, "+<:unix", $n or failed("it cannot be written in place: is it mounted read-only?");
+    my ($kept, $size, $piece) = ($temp, 0);
+    undef $temp;
+    my $broken = sub { failed("$!: the new content is in $kept") };
+    while (my $length = sysread($from, $piece, 131072) // $broken->()) { put($to, $piece) or $broken->(); $size += $length }
+    truncate $to, $size or $broken->();
+    words("sync", $n);
+    unlink $t;
+    dress($to, @attributes, stat $to);
 }
 sub change_file {
     my ($fed, $started, @a) = @_;
@@ -401,9 +414,9 @@ sub change_file {
         length $text == $size or failed("what arrived is not what was sent: " . length($text) . " bytes of $size");
     }
     if ($was eq "f") {
-        # Copy the old file's ACL, which replaces the directory's default ACL.
+        # Copy the old file's extended attributes and its ACL, which replaces the directory's default ACL.
         dress($f, "", $user, $group, stat $f);
-        output(qw(cp --attributes-only --preserve=mode --), $n, $t) if may_be_listed($n) || may_be_listed($t);
+        output("cp", "--attributes-only", "--preserve=mode,xattr", "--", $n, $t) if may_be_listed($n) || may_be_listed($t);
     }
     dress($f, $mode, $user, $group, stat $f);
     output("chcon", "--reference=$n", $t) if $was eq "f" && -e "/sys/fs/selinux/enforce";
@@ -418,7 +431,13 @@ sub change_file {
     else { words("sync", $t) }
     close $f or failed("$!");
     same($n, $was, $mark) or differs();
-    if (!rename $t, $n) { -d $n ? fail("conflict", "a directory is there now") : failed("$!") }
+    my @old = $was eq "f" ? stat $n : ();
+    # A rename would part the file from its other names, and fails with EBUSY on a mount point.
+    if (@old && $old[3] > 1 && !($old[2] & 0100)) { overwrite($t, $n, $mode, $user, $group) }
+    elsif (!rename $t, $n) {
+        if ($! == 16 && @old) { overwrite($t, $n, $mode, $user, $group) }
+        else { -d $n ? fail("conflict", "a directory is there now") : failed("$!") }
+    }
     undef $temp;
     return verdict(1);
 }
