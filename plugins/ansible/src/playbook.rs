@@ -131,7 +131,7 @@ impl Wanted {
     }
 }
 
-/// A list or table in which something else stands for each secret.
+/// Returns a list or table in which something else stands for each secret, and each text that Ansible would render.
 fn without_secrets(value: &Value, instead: &mut impl FnMut(Text) -> Value) -> Value {
     match value {
         Value::Array(all) => Value::Array(all.iter().map(|one| without_secrets(one, instead)).collect()),
@@ -142,6 +142,7 @@ fn without_secrets(value: &Value, instead: &mut impl FnMut(Text) -> Value) -> Va
                 Value::Object(all.collect())
             }
         },
+        Value::String(text) if ["{{", "{%", "{#"].iter().any(|start| text.contains(start)) => instead(text.into()),
         other => other.clone(),
     }
 }

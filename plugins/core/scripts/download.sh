@@ -1,10 +1,18 @@
 p=$1 u=$2 c=$3 s=$4 t=$1.runbook-new f=${2##*/} f=${f%%\?*}
 trap 'rm -f "$t"' EXIT
-get() { if command -v curl >/dev/null; then curl -fsSL --retry 3 -o "$t" "$1"; else wget -q -O "$t" "$1"; fi; }
+get() { if command -v curl >/dev/null; then curl -gfsSL --retry 3 -o "$t" "$1"; else wget -q -O "$t" "$1"; fi; }
+# Prints the checksum of the file $f from a list in the format of GNU or BSD, or from one without names.
+listed() {
+  tr -d '\r' | awk -v file="$f" -v program="$c" '
+    { sum = $1; name = $NF }
+    $3 == "=" { sum = $4; name = $2; gsub(/^[(]|[)]$/, "", name) }
+    { sub(/^[*]/, "", name); sub(/.*\//, "", name) }
+    (name == file || NF == 1) && sum ~ /^[0-9a-fA-F]+$/ && length(sum) == (program == "sha256sum" ? 64 : 128) { print tolower(sum); exit }'
+}
 case $s in http*)
 l=$s
 get "$l"
-s=$(tr -d '\r' < "$t" | awk -v f="$f" '{ n = $NF; sub(/^[*]/, "", n); sub(/.*\//, "", n) } n == f || NF == 1 { print tolower($1); exit }')
+s=$(listed < "$t")
 [ -n "$s" ] || { echo "$l has no checksum of $f" >&2; exit 1; }
 ;; esac
 get "$u"

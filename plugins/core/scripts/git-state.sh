@@ -5,7 +5,7 @@ g() { git --no-optional-locks -c "safe.directory=$path" -C "$path" "$@"; }
 [ -n "$(ls -A "$path" 2>/dev/null)" ] || exit 0
 g symbolic-ref --quiet HEAD
 g rev-parse HEAD
-g diff --no-ext-diff --binary HEAD | sha256sum
+g -c diff.autoRefreshIndex=false diff --no-ext-diff --binary HEAD | sha256sum
 [ "$0" = clone ] || exit 0
 g rev-list --branches --not --remotes
 g stash list

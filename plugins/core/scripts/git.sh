@@ -1,6 +1,32 @@
-r=$1 p=$2 v=$3 c=$4 b=$5 f=$6
-g() { git -c "safe.directory=$p" -C "$p" "$@"; }
-if [ ! -e "$p/.git" ]; then git clone --quiet --no-hardlinks --no-checkout "$r" "$p"
-elif [ ${#c} -lt 40 ]; then g fetch --quiet --tags "$r" '+refs/heads/*:refs/remotes/origin/*'
-else g fetch --quiet --tags "$r" "$v"; fi
-if [ -n "$b" ]; then g checkout --quiet ${f:+"$f"} -B "$b" "$c"; else g checkout --quiet ${f:+"$f"} --detach "$c"; fi
+# Clones or fetches a repository, and checks out a commit: on a branch if one is named, and otherwise by itself.
+repo=$1 path=$2 version=$3 commit=$4 branch=$5 force=$6
+g() { git -c "safe.directory=$path" -C "$path" "$@"; }
+if [ ! -e "$path/.git" ]; then
+  git clone --quiet --no-hardlinks --no-checkout "$repo" "$path"
+else
+  old=$(g rev-parse --quiet --verify HEAD) || old=''
+  # The branches of a repository other than `origin` get names of their own. Without them, its commits would look local.
+  remote=runbook
+  [ "$(g config remote.origin.url)" != "$repo" ] || remote=origin
+  if [ -n "$branch" ]; then
+    set -- "+refs/heads/$branch:refs/remotes/$remote/$branch"
+  elif [ "$version" = "$commit" ]; then
+    set -- --tags "+refs/heads/*:refs/remotes/$remote/*"
+  elif [ "$version" = HEAD ]; then
+    set -- "+HEAD:refs/remotes/$remote/detached"
+  else
+    set -- "+refs/tags/$version:refs/tags/$version"
+  fi
+  g fetch --quiet "$repo" "$@"
+  g cat-file -e "$commit^{commit}" 2> /dev/null || g fetch --quiet "$repo" "$commit"
+fi
+if [ -n "$branch" ]; then set -- -B "$branch"; else set -- --detach; fi
+g checkout --quiet "${force:---no-overwrite-ignore}" "$@" "$commit"
+
+# If root updates the clone of a user, it stays theirs.
+owner=$(stat -L -c %u:%g "$path")
+if [ -n "${old-}" ] && [ "$(id -u)" = 0 ] && [ "${owner%:*}" != 0 ]; then
+  cd "$path" || exit
+  find .git -user 0 -exec chown -h "$owner" {} +
+  g diff-tree -r -t -z --name-only --diff-filter=d "$old" HEAD | xargs -0 -r chown -h "$owner" --
+fi

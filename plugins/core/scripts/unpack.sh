@@ -1,19 +1,63 @@
-# Unpacks the archive $3 into the folder $1 and notes $2 there. `-` is standard input; an address is fetched, and has the SHA-256 $4.
+# Unpacks the archive $3 into the folder $1, and notes $2 there. `-` is standard input; an address is fetched, and has the SHA-256 $4.
 # $5 is how many folders its names lose, or `zip`. Names of its files follow.
-d=$1 h=$2 a=$3 s=$4 c=$5 t='' n=''; shift 5
-trap '[ -z "$t" ] || rm -f "$t"; [ -z "$n" ] || rmdir "$d" 2>/dev/null || :' EXIT
-[ -d "$d" ] || { n=1; mkdir -p "$d"; }
+folder=$1 note=$2 archive=$3 sha256=$4 strip=$5 work='' is_new=''
+shift 5
+trap '[ -z "$work" ] || rm -rf "$work"; [ -z "$is_new" ] || rmdir "$folder" 2> /dev/null || :' EXIT
+[ -d "$folder" ] || { is_new=1; mkdir -p "$folder"; }
+
+# Folders that are in use keep their modes and owners, and links to folders stay.
+keep='' literal=''
+if tar --version 2> /dev/null | grep -q GNU; then
+  literal=--quoting-style=literal
+  if [ -k "$folder" ] || [ -n "$(find "$folder/" ! -type d | head -n 1)" ]; then
+    keep='--no-overwrite-dir --keep-directory-symlink'
+  fi
+fi
+
 # Not in /tmp, which may be in memory.
-aside() { t=$(mktemp "$d/.runbook-XXXXXX"); }
-case $a in
--) aside; cat > "$t"; a=$t ;;
-http://* | https://*)
-aside
-if command -v curl >/dev/null; then curl -fsSL --retry 3 -o "$t" "$a"; else wget -q -O "$t" "$a"; fi
-g=$(sha256sum "$t" | cut -c-64)
-[ -z "$s" ] || [ "$g" = "$s" ] || { echo "$a has the SHA-256 $g, and not $s" >&2; exit 1; }
-a=$t
-;;
+work=$(mktemp -d "$folder/.runbook-XXXXXX")
+case $archive in
+  -) archive=$work/archive; cat > "$archive" ;;
+  http://* | https://*)
+    url=$archive archive=$work/archive
+    if command -v curl > /dev/null; then curl -gfsSL --retry 3 -o "$archive" "$url"; else wget -q -O "$archive" "$url"; fi
+    found=$(sha256sum "$archive" | cut -c-64)
+    [ -z "$sha256" ] || [ "$found" = "$sha256" ] || { echo "$url has the SHA-256 $found, and not $sha256" >&2; exit 1; } ;;
 esac
-if [ "$c" = zip ]; then unzip -q -o "$a" -d "$d" "$@"; else tar -x -f "$a" -C "$d" --strip-components="$c" "$@"; fi
-[ -z "$h" ] || printf '%s\n' "$h" >> "$d/.unpacked"
+
+# The whole archive is read first, so that a damaged one changes nothing.
+if [ "$strip" = zip ]; then
+  unzip -tqq "$archive" "$@" >&2
+  unzip -Z1 "$archive" "$@" > "$work/names"
+else
+  tar -t $literal -f "$archive" "$@" > "$work/names"
+fi
+awk -v strip="$strip" '
+  { for (n = strip + 0; n > 0; n--) if (!sub(/^\/*[^\/]+\/+/, "")) next; sub(/^(\.?\/)+/, "") }
+  /[^\/]$/ && $0 != ".unpacked" { print "\t" $0 }' "$work/names" > "$work/files"
+
+# Other archives no longer count as unpacked if this one overwrites files of theirs. A note without files may have any.
+if [ -f "$folder/.unpacked" ]; then
+  cut -c 2- "$work/files" | while IFS= read -r file; do
+    [ ! -e "$folder/$file" ] || printf '\t%s\n' "$file"
+  done > "$work/overwritten"
+  NOTE=$note awk '
+    pass == 1 { overwritten[$0]; unclaimed[$0]; next }
+    !/^\t/ { note = $0 }
+    pass == 2 && /^\t/ { has_files[note]; if ($0 in overwritten) { outdated[note]; delete unclaimed[$0] } }
+    pass == 3 && FNR == 1 { for (file in unclaimed) has_unclaimed = 1 }
+    pass == 3 && note != ENVIRON["NOTE"] && !(note in outdated) && (note in has_files || !has_unclaimed)
+  ' pass=1 "$work/overwritten" pass=2 "$folder/.unpacked" pass=3 "$folder/.unpacked" > "$work/notes"
+  cat "$work/notes" > "$folder/.unpacked"
+fi
+
+if [ "$strip" = zip ]; then
+  unzip -q -o "$archive" -d "$folder" "$@"
+else
+  # shellcheck disable=SC2086 # two options
+  tar -x $keep -f "$archive" -C "$folder" --strip-components="$strip" "$@"
+fi
+[ -n "$note" ] || exit 0
+# The archive may have brought a file of this name, if it is the backup of such a folder.
+{ cat "$work/notes" 2> /dev/null || :; printf '%s\n' "$note"; cat "$work/files"; } > "$work/all"
+mv -f "$work/all" "$folder/.unpacked"

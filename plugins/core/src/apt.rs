@@ -36,6 +36,9 @@ pub(crate) fn converge(machine: &Machine, input: &Input) -> Result<Vec<String>> 
     if input.state != State::Present && is_pinned {
         invalid!("names: a version needs `state = \"present\"`");
     }
+    if let Some(name) = names.iter().find(|name| name.ends_with('-')) {
+        invalid!("names: {name:?} isn't a package. To apt, the `-` at its end means \"remove\"");
+    }
     let Some(there) = find(machine, input, is_pinned).if_known()? else { return unseen(machine, input, is_pinned) };
     let (there, missing): (Vec<&String>, Vec<&String>) = names.iter().partition(|name| there.contains(name));
     let before = there.iter().map(|name| (*name).clone()).collect();
@@ -83,7 +86,7 @@ pub(crate) fn converge(machine: &Machine, input: &Input) -> Result<Vec<String>> 
                 }
                 false => change,
             };
-            change.done_when(gone(machine, names)).run()?;
+            change.done_when(gone(machine, input)).run()?;
         }
     }
     Ok(before)
@@ -106,7 +109,7 @@ fn unseen(machine: &Machine, input: &Input, is_pinned: bool) -> Result<Vec<Strin
                 .change(format!("remove {all}"))
                 .undo(install(machine, input, None))
                 .checked_by(satisfied(machine, names)),
-            gone(machine, names),
+            gone(machine, input),
         ),
     };
     change.done_when(done_when).run()?;
@@ -118,7 +121,7 @@ const READS: [&str; 2] = ["package", "path:/var/lib/dpkg"];
 /// Which of the names are there.
 fn find(machine: &Machine, input: &Input, is_pinned: bool) -> Result<Vec<String>> {
     let names = &input.names;
-    let there = if is_pinned { Vec::new() } else { by_name(machine, names)? };
+    let there = if is_pinned { Vec::new() } else { by_name(machine, input)? };
     if input.state == State::Absent || there.len() == names.len() {
         return Ok(there);
     }
@@ -126,11 +129,18 @@ fn find(machine: &Machine, input: &Input, is_pinned: bool) -> Result<Vec<String>
     Ok(satisfied(machine, names).observe()?.ok_if(&[0, 1])?.lines())
 }
 
-/// Those that are installed under their own names.
-fn by_name(machine: &Machine, names: &[String]) -> Result<Vec<String>> {
+/// Returns the packages that are installed under their own names. For a removal, any remains count.
+fn by_name(machine: &Machine, input: &Input) -> Result<Vec<String>> {
+    let names = &input.names;
     let look = machine.cmd(["dpkg-query", "--status"]).args(names).reads(READS).observe()?;
     // Exit code 1: some of them are not known at all.
-    let installed = installed(&look.ok_if(&[0, 1])?.text());
+    let text = look.ok_if(&[0, 1])?.text();
+    let installed = match input.state {
+        State::Present | State::Latest => installed(&text),
+        State::Absent => with_status(&text, |status| {
+            !status.ends_with(" not-installed") && (input.purge || !status.ends_with(" config-files"))
+        }),
+    };
     Ok(names.iter().filter(|name| installed.iter().any(|other| other == bare(name))).cloned().collect())
 }
 
@@ -138,8 +148,8 @@ fn satisfied<'a>(machine: &'a Machine, names: &[String]) -> Cmd<'a> {
     machine.cmd(["sh", "-c", SATISFIED, "satisfied"]).args(names).reads(READS)
 }
 
-fn gone<'a>(machine: &'a Machine, names: &[String]) -> Cmd<'a> {
-    machine.cmd(["sh", "-c", REMOVED, "removed"]).args(names).reads(READS)
+fn gone<'a>(machine: &'a Machine, input: &Input) -> Cmd<'a> {
+    machine.cmd(["sh", "-c", REMOVED, if input.purge { "purged" } else { "removed" }]).args(&input.names).reads(READS)
 }
 
 /// Lists that cannot be fetched are no reason to stop: what is in the old ones, or on a mirror that answers, can be installed.
@@ -200,12 +210,16 @@ fn ensure_alone(machine: &Machine, names: &[String], there: &[&String]) -> Resul
 
 /// Names of the installed packages among stanzas of `dpkg-query --status`.
 fn installed(text: &str) -> Vec<String> {
+    with_status(text, |status| status.ends_with(" ok installed"))
+}
+
+fn with_status(text: &str, is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
     let mut names = Vec::new();
     let mut current = "";
     for line in text.lines() {
         if let Some(name) = line.strip_prefix("Package: ") {
             current = name.trim();
-        } else if line.strip_prefix("Status: ").is_some_and(|status| status.trim_end().ends_with(" ok installed")) {
+        } else if line.strip_prefix("Status: ").is_some_and(|status| is_wanted(status.trim_end())) {
             names.push(current.to_owned());
         }
     }

@@ -3,6 +3,8 @@
 use runbook_sdk::prelude::*;
 use runbook_sdk::{Entry, FileKind, Stat};
 
+use crate::links;
+
 /// What stands under `with`.
 #[derive(Input)]
 pub(crate) struct Input {
@@ -55,7 +57,7 @@ pub(crate) fn converge(input: Input) -> Result<Outputs> {
     if is_same_host && (is_at_or_below(source, path) || is_at_or_below(path, source)) {
         invalid!("{source} and {path} on {} are inside each other: a folder can't be copied into itself", to.name());
     }
-    let copy = Copy { from: here.files(), to: to.files(), place: here.name(), input: &input };
+    let mut copy = Copy { from: here.files(), to: to.files(), place: here.name(), top: path.to_owned(), input: &input };
     let Some(stat) = copy.from.stat(source)? else {
         return Err(Error::new(Kind::NotFound, format!("there is no {source} on {}", copy.place)));
     };
@@ -72,7 +74,13 @@ pub(crate) fn converge(input: Input) -> Result<Outputs> {
     if input.create_only && copy.to.exists(path).if_known()? == Some(true) {
         return Ok(outputs);
     }
-    copy.entry(source, path, &stat, &mut outputs)?;
+    if stat.kind == FileKind::Directory {
+        copy.top = links::follow(&to, path)?;
+        if is_same_host && (is_at_or_below(source, &copy.top) || is_at_or_below(&copy.top, source)) {
+            invalid!("{path} on {} leads to {}: a folder can't be copied into itself", to.name(), copy.top);
+        }
+    }
+    copy.entry(source, &copy.top, &stat, &mut outputs)?;
     Ok(outputs)
 }
 
@@ -81,6 +89,8 @@ struct Copy<'a> {
     to: Tree,
     /// Where `from` is.
     place: String,
+    /// The path of the copy, or the folder that it links to.
+    top: String,
     input: &'a Input,
 }
 
@@ -113,7 +123,7 @@ impl Copy<'_> {
     }
 
     fn is_top(&self, path: &str) -> bool {
-        path == self.input.path.trim_end_matches('/')
+        path == self.top
     }
 
     /// Those that the step names, else the source's where they are preserved.

@@ -64,8 +64,14 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     };
     let get = machine.cmd(["sh", "-e", "-c", GET, "get", &path, &url, program, &sum]).privileged().follow();
     // Only one earlier file is kept. Where it's gone, an undo must not take this for a file that wasn't there.
-    let was = got(["", "", ""]).observe().if_known()?.is_some_and(|output| output.success());
-    let was = if was { "there" } else { "" };
+    let found = got(["", "", ""]).observe().if_known()?.and_then(|output| output.code());
+    if found == Some(3) {
+        conflict!(
+            "{path} on {} isn't a file: give the path of the file itself, not that of its folder",
+            machine.name()
+        );
+    }
+    let was = if found == Some(0) { "there" } else { "" };
     let known = if sum.starts_with("http") { "" } else { sum.as_str() };
     let unget = machine.cmd(["sh", "-e", "-c", UNGET, "unget", &path, was, program, known]).privileged();
     get.change(format!("fetch {url} to {path}"))
@@ -75,7 +81,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         .or_aside(machine.cmd(["sh", "-e", "-c", UNGET_ASIDE, "unget-aside", tree::ASIDE, &path, was]).privileged())
         .alters(&facets)
         .run()?;
-    set_rights(&machine.files(), &path, mode, owner, group)
+    set_rights(&machine, &path, mode, owner, group)
 }
 
 #[cfg(test)]

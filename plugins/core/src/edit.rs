@@ -7,6 +7,7 @@ use runbook_sdk::placeholder::Placeholders;
 use runbook_sdk::prelude::*;
 
 use crate::files::set_rights;
+use crate::links;
 
 /// What stands under `with` of `line`.
 #[derive(Input)]
@@ -48,19 +49,20 @@ pub(crate) fn line(mut input: LineInput) -> Result<()> {
     let (path, mode) = (input.path.to_string(), input.mode);
     let (owner, group) = (input.owner.take(), input.group.take());
     set_line(input)?;
-    set_rights(&Machine::target("host")?.files(), &path, mode, owner, group)
+    set_rights(&Machine::target("host")?, &path, mode, owner, group)
 }
 
 fn set_line(input: LineInput) -> Result<()> {
-    let LineInput { path, pattern, line, create, state, before, after, validate, .. } = input;
+    let LineInput { path, pattern, line, create, state, before, after, validate, mode, .. } = input;
     if state == State::Absent {
         let pattern = match (&pattern, line.as_ref().map(|line| line.require_plain("line")).transpose()?) {
+            (Some(pattern), _) if pattern.is_empty() => invalid!("an empty `match` would remove all lines"),
             (Some(pattern), _) => regex(pattern)?,
             (None, Some(line)) => regex(&format!("^{}$", regex_lite::escape(line)))?,
             (None, None) => invalid!("give `line` or `match`, to say which line to remove"),
         };
         let summary = format!("remove lines of {path}");
-        return change(&path, None, &validate, &summary, |text| Ok(remove_lines(text, &pattern).into()));
+        return change(&path, IfMissing::Skip, &validate, &summary, |text| Ok(remove_lines(text, &pattern).into()));
     }
     let Some(line) = line else { invalid!("give `line`") };
     let place = place(before, after)?;
@@ -72,7 +74,7 @@ fn set_line(input: LineInput) -> Result<()> {
     let new = placeholders.put(&line)?;
     ensure_is_one_line(&new)?;
     let summary = format!("set the line \"{line}\" in {path}");
-    change(&path, Some(create), &validate, &summary, |text| {
+    change(&path, IfMissing::of(create, mode), &validate, &summary, |text| {
         let is_there = text.lines().any(|line| line == new || pattern.as_ref().is_some_and(|it| it.is_match(line)));
         let inserted =
             place.as_ref().filter(|_| !is_there).and_then(|(regex, place)| insert(text, regex, *place, &new));
@@ -110,7 +112,7 @@ fn insert(text: &str, beside: &Regex, place: Place, new: &str) -> Option<String>
     if !before.is_empty() && !before.ends_with('\n') {
         before.push_str(end);
     }
-    Some(format!("{before}{new}{end}{}", lines[at..].concat()))
+    Some(format!("{before}{}{end}{}", new.replace('\n', end), lines[at..].concat()))
 }
 
 /// What stands under `with` of `replace`.
@@ -121,7 +123,7 @@ pub(crate) struct Replacement {
     /// Regular expression for the text to replace, wherever it matches. `^` and `$` are the beginning and end of a line.
     #[input(name = "match", format = "regex")]
     pattern: String,
-    /// The new text. `$1` is the first group, and `$$` is a dollar sign.
+    /// The new text. `$1` or `${1}` is the first group, and `$$` is a dollar sign.
     with: Text,
     /// If this regular expression matches, it's already done. By default, it's done when replacing wouldn't change anything.
     #[input(format = "regex")]
@@ -133,15 +135,44 @@ pub(crate) struct Replacement {
 
 pub(crate) fn replace(input: Replacement) -> Result<()> {
     let Replacement { path, pattern, with, unless, validate } = input;
-    let unless = unless.map(|pattern| regex(&format!("(?m){pattern}"))).transpose()?;
-    let pattern = regex(&format!("(?m){pattern}"))?;
+    // With the flag R, `$` and `.` stop at a CRLF. A pattern that names the CR itself must see it.
+    let by_lines = |pattern: &str| {
+        let names_return = ["\\r", "\r", "\\x0d"].iter().any(|cr| pattern.to_lowercase().contains(cr));
+        regex(&format!("(?m{}){pattern}", if names_return { "" } else { "R" }))
+    };
+    let (pattern, unless) = (by_lines(&pattern)?, unless.as_deref().map(by_lines).transpose()?);
     let mut placeholders = Placeholders::default();
     let with = placeholders.put(&with)?;
+    require_groups(&pattern, &with)?;
+    let is_done = |text: &str| unless.as_ref().is_some_and(|done| done.is_match(text));
     let summary = format!("replace text in {path}");
-    change(&path, None, &validate, &summary, |text| match &unless {
-        Some(done) if done.is_match(text) => Ok(text.into()),
-        _ => placeholders.back(&replaced(text, &pattern, &with)),
+    change(&path, IfMissing::Warn, &validate, &summary, |text| {
+        if is_done(text) {
+            return Ok(text.into());
+        }
+        let new = replaced(text, &pattern, &with);
+        if !is_done(&new) && replaced(&new, &pattern, &with) != new {
+            invalid!("`match` also matches the result, so each run would replace it again: add `unless`");
+        }
+        placeholders.back(&new)
     })
+}
+
+/// Refuses a replacement that names a group which the pattern lacks. Such a group would become empty text.
+fn require_groups(pattern: &Regex, with: &str) -> Result<()> {
+    for found in regex(r"\$(?:\$|\{([^}]*)\}|([0-9A-Za-z_]+))")?.captures_iter(with) {
+        let Some(name) = found.get(1).or(found.get(2)).map(|name| name.as_str()) else { continue };
+        let exists = match name.parse::<usize>() {
+            Ok(number) => number < pattern.captures_len(),
+            Err(_) => pattern.capture_names().any(|other| other == Some(name)),
+        };
+        if !exists {
+            invalid!(
+                "`match` has no group {name}. In `with`, write `${{1}}` before a digit or letter, and `$$` for a dollar sign"
+            );
+        }
+    }
+    Ok(())
 }
 
 /// The text with all that matches replaced. `^.*$` also matches behind the last line break, where no line is.
@@ -192,7 +223,7 @@ pub(crate) fn block(mut input: BlockInput) -> Result<()> {
     let (path, mode) = (input.path.to_string(), input.mode);
     let (owner, group) = (input.owner.take(), input.group.take());
     set_block(input)?;
-    set_rights(&Machine::target("host")?.files(), &path, mode, owner, group)
+    set_rights(&Machine::target("host")?, &path, mode, owner, group)
 }
 
 fn set_block(input: BlockInput) -> Result<()> {
@@ -207,7 +238,7 @@ fn set_block(input: BlockInput) -> Result<()> {
     let content = placeholders.put(&input.content)?;
     let place = place(input.before, input.after)?;
     let summary = format!("set the block \"{}\" in {}", input.marker, input.path);
-    change(&input.path, Some(input.create), &[], &summary, |text| {
+    change(&input.path, IfMissing::of(input.create, input.mode), &[], &summary, |text| {
         let is_there = ensure_block(text, &marker, "")? != text;
         let inserted = match place.as_ref().filter(|_| !is_there && !content.is_empty()) {
             Some((regex, place)) => insert(text, regex, *place, ensure_block("", &marker, &content)?.trim_end()),
@@ -217,10 +248,26 @@ fn set_block(input: BlockInput) -> Result<()> {
     })
 }
 
-/// Changes the text of a file. Its mode and owner stay as they are. `create`: whether it is made where there is none; none: then there is nothing to do.
+/// The treatment of a file that doesn't exist.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum IfMissing {
+    Skip,
+    Warn,
+    Fail,
+    /// It has its mode from the start, since it may get a secret.
+    Create(Option<Mode>),
+}
+
+impl IfMissing {
+    pub(crate) fn of(create: bool, mode: Option<Mode>) -> Self {
+        if create { Self::Create(mode) } else { Self::Fail }
+    }
+}
+
+/// Changes the text of a file, or of the one that it links to. Its mode and owner stay as they are.
 pub(crate) fn change(
     path: &str,
-    create: Option<bool>,
+    if_missing: IfMissing,
     validate: &[String],
     summary: &str,
     edit: impl Fn(&str) -> Result<Text>,
@@ -233,23 +280,32 @@ pub(crate) fn change(
         return Ok(());
     };
     let old = old.map(Original::new).transpose().context(path)?;
-    if old.is_none() && create.is_none() {
-        return Ok(());
-    }
-    if old.is_none() && create == Some(false) {
-        fail!("{path} doesn't exist on {}: create it with core/file, or set `create = true`", machine.name());
-    }
+    let mode = match if_missing {
+        _ if old.is_some() => None,
+        IfMissing::Create(mode) => mode,
+        IfMissing::Skip => return Ok(()),
+        IfMissing::Warn => {
+            warn!("{path} doesn't exist on {}, so nothing was replaced", machine.name());
+            return Ok(());
+        }
+        IfMissing::Fail => {
+            fail!("{path} doesn't exist on {}: create it with core/file, or set `create = true`", machine.name())
+        }
+    };
     let is_new = old.is_none();
     let old = old.unwrap_or_default();
     let new = edit(old.text()).context(path)?;
     // Where a secret stands in it, the host knows whether it is the same.
     if is_new || new.as_plain() != Some(old.text()) {
-        let file = files.file(path).summary(summary).validate(validate);
-        match old.edited(new).context(path)? {
-            Edited::Text(text) => file.text(text),
-            Edited::Bytes(bytes) => file.bytes(bytes),
-        }
-        .ensure()?;
+        let content = old.edited(new).context(path)?;
+        links::through(&machine, path, |path| {
+            let file = files.file(path).mode(mode).summary(summary).validate(validate);
+            match content.clone() {
+                Edited::Text(text) => file.text(text),
+                Edited::Bytes(bytes) => file.bytes(bytes),
+            }
+            .ensure()
+        })?;
     }
     Ok(())
 }

@@ -4,6 +4,7 @@ use runbook_sdk::prelude::*;
 use runbook_sdk::template::render;
 use serde_json::Map;
 
+use crate::links;
 use crate::rights::{self, Rights};
 
 /// What stands under `with` of `directory`.
@@ -33,7 +34,9 @@ pub(crate) fn directory(input: DirectoryInput) -> Result<()> {
         invalid!("`file_mode` needs `recurse = true`");
     }
     let machine = Machine::target("host")?;
-    machine.files().directory(&path).mode(mode).owner(owner.clone()).group(group.clone()).ensure()?;
+    let ensure =
+        |path: &str| machine.files().directory(path).mode(mode).owner(owner.clone()).group(group.clone()).ensure();
+    links::through(&machine, &path, ensure)?;
     if recurse {
         rights::converge(&machine, &path, &Rights { folders: mode, files: file_mode, owner, group })?;
     }
@@ -83,7 +86,7 @@ pub(crate) struct FileInput {
 
 /// Mode and owner of a file that is there; its content stays.
 pub(crate) fn set_rights(
-    files: &Tree,
+    machine: &Machine,
     path: &str,
     mode: Option<Mode>,
     owner: Option<String>,
@@ -92,22 +95,27 @@ pub(crate) fn set_rights(
     if mode.is_none() && owner.is_none() && group.is_none() {
         return Ok(());
     }
-    let file = files.file(path).mode(mode).owner(owner).group(group).summary(format!("set mode and owner of {path}"));
+    let (files, summary) = (machine.files(), format!("set mode and owner of {path}"));
+    let file = |path: &str| files.file(path).mode(mode).owner(owner.clone()).group(group.clone()).summary(&summary);
     match files.source(path).if_known()? {
-        Some(source) => file.copy_of(&source).ensure()?,
+        Some(source) => links::through(machine, path, |path| file(path).copy_of(&source).ensure())?,
         // In a plan, before it is there: nobody knows what it will contain.
-        None if files.stat(path).if_known()?.is_none() => file.text("").ensure()?,
+        None if files.stat(path).if_known()?.is_none() => file(path).text("").ensure()?,
         None => return Ok(()),
     };
     Ok(())
 }
 
 pub(crate) fn file(input: FileInput) -> Result<()> {
-    let files = Machine::target("host")?.files();
+    let machine = Machine::target("host")?;
+    let files = machine.files();
     let has_content = input.content.is_some() || input.source.is_some() || input.template.is_some();
     // In a plan, before somebody can look, it is shown.
     if !has_content || (input.create_only && files.exists(&input.path).if_known()? == Some(true)) {
-        return set_rights(&files, &input.path, input.mode, input.owner, input.group);
+        // This action may replace a link, so the host wouldn't refuse that.
+        let has_rights = input.mode.is_some() || input.owner.is_some() || input.group.is_some();
+        let path = if has_rights { links::follow(&machine, &input.path)? } else { input.path.to_string() };
+        return set_rights(&machine, &path, input.mode, input.owner, input.group);
     }
     let file = files.file(input.path).mode(input.mode).owner(input.owner).group(input.group).validate(input.validate);
     match (input.content, input.source, input.template) {

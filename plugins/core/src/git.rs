@@ -24,7 +24,7 @@ pub(crate) struct Wanted {
     /// Clones it only once, and leaves an existing folder as it is.
     #[input(default = false)]
     create_only: bool,
-    /// Continues even if somebody has changed files in the folder. Their changes are lost.
+    /// Continues even if somebody has changed files in the folder, or has made commits that are nowhere else. These are lost.
     #[input(default = false)]
     force: bool,
 }
@@ -44,6 +44,9 @@ pub(crate) const TAKE: &str = include_str!("../scripts/git.sh");
 /// Goes back to the earlier branch and commit.
 const BACK: &str = include_str!("../scripts/git-back.sh");
 
+/// Prints facts about a clone.
+const LOOK: &str = include_str!("../scripts/git-look.sh");
+
 /// Prints what an undo could destroy.
 const STATE: &str = include_str!("../scripts/git-state.sh");
 
@@ -59,7 +62,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Found> {
     let git = |words: &[&str]| -> Cmd<'_> {
         let safe = format!("safe.directory={path}");
         let cmd = machine.cmd(["git", "-c", &safe, "-C", &path]).args(words.iter().copied());
-        cmd.privileged().reads(&facet)
+        // Otherwise, git would take a repository that contains the folder, and `status` would write the index.
+        cmd.envs([("GIT_DIR", ".git"), ("GIT_OPTIONAL_LOCKS", "0")]).privileged().reads(&facet)
     };
     let head = git(&["rev-parse", "HEAD"]).observe().if_known()?;
     ensure!(
@@ -68,7 +72,13 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Found> {
         machine.name()
     );
     let before = head.filter(|head| head.success()).map(|head| head.text());
-    if let Some(before) = before.as_ref().filter(|_| create_only) {
+    let look = |branch: &str, commit: &str| -> Result<Checkout> {
+        let look = machine.cmd(["sh", "-c", LOOK, "git-look", &path, branch, commit]).privileged().reads(&facet);
+        Ok(Checkout::parse(&look.observe()?.ok()?.text()))
+    };
+    if let Some(before) = before.as_ref().filter(|_| create_only)
+        && !look("", before)?.is_unfinished
+    {
         return Ok(Found { commit: before.clone(), before: Some(before.clone()) });
     }
     // Whether an undo may remove the folder. Recorded once for a run: a later look sees what this step cloned itself.
@@ -83,19 +93,31 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Found> {
     let found = if is_commit { None } else { remote(&machine, &repo, &version, ssh.clone()).if_known()? };
     // In a plan, before git is there to ask, the name stands for its commit.
     let (commit, branch) = found.unwrap_or_else(|| (version.clone(), String::new()));
-    // A short one stands for a commit that only a clone can tell.
-    if let Some(before) = before.as_ref().filter(|before| before.starts_with(&commit)) {
-        return Ok(Found { commit: before.clone(), before: Some(before.clone()) });
-    }
-    let mut lost = String::new();
-    if before.is_some() {
-        let changed = git(&["status", "--porcelain", "--untracked-files=no"]).observe()?.ok()?.text();
+    let (mut lost, mut checkout) = (String::new(), Checkout::default());
+    if let Some(before) = &before {
+        let host = machine.name();
+        checkout = look(&branch, &commit)?;
+        if !checkout.is_unfinished {
+            lost = git(&["status", "--porcelain", "--untracked-files=no"]).observe()?.ok()?.text();
+        }
+        // A short one stands for a commit that only a clone can tell.
+        if before.starts_with(&commit) && !checkout.is_unfinished && (branch.is_empty() || branch == checkout.branch) {
+            if !lost.is_empty() {
+                warn!("{path} on {host} has the wanted commit, but somebody has changed files: {lost}");
+            }
+            checkout.warn_of_submodules(&path);
+            return Ok(Found { commit: before.clone(), before: Some(before.clone()) });
+        }
         ensure!(
-            changed.is_empty() || force,
-            "somebody changed files in {path} on {}: {changed}; `force = true` discards that",
-            machine.name()
+            lost.is_empty() || force,
+            "somebody changed files in {path} on {host}: {lost}; `force = true` discards that"
         );
-        lost = changed;
+        if !checkout.local_commits.is_empty() {
+            let commits =
+                format!("{path} on {host} has commits that are nowhere else: {}", checkout.local_commits.join(", "));
+            ensure!(force, "{commits}. Push them, or keep them with `git branch NAME`; `force = true` discards them");
+            warn!("{commits}. They are discarded");
+        }
     }
     let take = |commit: &str| {
         let cmd = machine.cmd(["sh", "-e", "-c", TAKE, "take", &repo, &path, &version, commit, &branch]);
@@ -114,9 +136,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Found> {
             change.undo_by_hand(format!("what was changed in {path} on {} is lost: {lost}", machine.name()))
         }
         Some(before) => {
-            // Exit code 1: it's on no branch.
-            let branch = git(&["symbolic-ref", "--quiet", "--short", "HEAD"]).observe()?.ok_if(&[0, 1])?.text();
-            let back = machine.cmd(["sh", "-e", "-c", BACK, "git-back", &path, before, &branch]).privileged();
+            let back = machine.cmd(["sh", "-e", "-c", BACK, "git-back", &path, before, &checkout.branch]).privileged();
             change.undo(back).guarded_by(state("checkout"))
         }
         None if is_new => {
@@ -131,12 +151,43 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Found> {
             change.undo_by_hand(format!("remove the clone from {path} on {}: files were there before", machine.name()))
         }
     };
-    change.alters(&facet).run()?;
+    if let Outcome::Done(_) = change.alters(&facet).run()? {
+        look("", &commit)?.warn_of_submodules(&path);
+    }
     let commit = match git(&["rev-parse", "HEAD"]).observe().if_known()? {
         Some(head) if commit.len() < 40 && head.success() => head.text(),
         _ => commit,
     };
     Ok(Found { commit, before })
+}
+
+/// The state of a clone, as `git-look.sh` prints it.
+#[derive(Debug, Default)]
+struct Checkout {
+    /// Empty if it is on no branch.
+    branch: String,
+    /// True if the clone was cut off before its files were written.
+    is_unfinished: bool,
+    has_stale_submodules: bool,
+    local_commits: Vec<String>,
+}
+
+impl Checkout {
+    fn parse(text: &str) -> Self {
+        let values = |key: &'static str| text.lines().filter_map(move |line| line.strip_prefix(key)).map(str::to_owned);
+        Self {
+            branch: values("branch ").next().unwrap_or_default(),
+            is_unfinished: values("unfinished").next().is_some(),
+            has_stale_submodules: values("submodules").next().is_some(),
+            local_commits: values("local ").collect(),
+        }
+    }
+
+    fn warn_of_submodules(&self, path: &str) {
+        if self.has_stale_submodules {
+            warn!("the submodules of {path} aren't checked out: run `git submodule update --init` there");
+        }
+    }
 }
 
 /// Counts what is in the folder; none if there's no folder. With a `.git` in it, it's a repository without a commit, or a clone that was cut off.
@@ -185,6 +236,8 @@ mod tests {
             .directory("/srv")
             .fails(git, 128, "fatal: not a git repository")
             .answers(["git", "ls-remote", "--symref", "/srv/repo"], format!("{COMMIT}\tHEAD\n"))
+            .answers(["sh", "-c", LOOK, "git-look", "**"], "")
+            .answers(["git", "-c", "*", "-C", "*", "status", "**"], "")
             .changes(["sh", "-e", "-c", "*", "take", "**"], move |nas| nas.answers(git, COMMIT))
     }
 

@@ -7,7 +7,7 @@ use runbook_sdk::State;
 use runbook_sdk::placeholder::Placeholders;
 use runbook_sdk::prelude::*;
 
-use crate::edit::change;
+use crate::edit::{IfMissing, change};
 
 /// What stands under `with`.
 #[derive(Input)]
@@ -44,51 +44,61 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         State::Present => format!("set {option} in {path}"),
         State::Absent => format!("remove {option} from {path}"),
     };
-    let create = (state == State::Present).then_some(create);
-    change(&path, create, &[], &summary, |text| {
+    let if_missing = if state == State::Present { IfMissing::of(create, None) } else { IfMissing::Skip };
+    change(&path, if_missing, &[], &summary, |text| {
         placeholders.back(&set(text, section.as_deref(), option.trim_end(), value.as_deref()))
     })
 }
 
-/// The text with this setting, or without it.
+/// Returns the name of the section that a line begins. A comment may follow it.
+fn header(line: &str) -> Option<&str> {
+    let line = line.trim().strip_prefix('[')?;
+    let mut ends = line.match_indices(']').map(|(at, _)| (&line[..at], line[at + 1..].trim_start()));
+    ends.find(|(_, rest)| rest.is_empty() || rest.starts_with(['#', ';'])).map(|(name, _)| name.trim())
+}
+
+/// Returns the text with this setting, or without it. A section and an option may be repeated: the last value counts.
 fn set(text: &str, section: Option<&str>, option: &str, value: Option<&str>) -> String {
     let end = if text.contains("\r\n") { "\r\n" } else { "\n" };
-    let mut lines: Vec<&str> = text.split_inclusive('\n').collect();
-    let name = |line: &str| Some(line.trim().strip_prefix('[')?.strip_suffix(']')?.trim().to_owned());
-    let begin = match section {
-        None => Some(0),
-        Some(section) => lines.iter().position(|line| name(line).is_some_and(|name| name == section)).map(|at| at + 1),
+    let lines: Vec<&str> = text.split_inclusive('\n').collect();
+    let mut current = None;
+    let is_inside = |at: &usize| {
+        current = header(lines[*at]).or(current);
+        current == section.map(str::trim)
     };
-    let new = value.map(|value| format!("{option} = {value}{end}"));
-    let Some(begin) = begin else {
-        let Some(new) = new else { return text.to_owned() };
-        let gap = match text {
-            "" => "",
-            text if text.ends_with('\n') => end,
-            _ => &format!("{end}{end}"),
-        };
-        return format!("{text}{gap}[{}]{end}{new}", section.unwrap_or_default());
+    let inside: Vec<usize> = (0..lines.len()).filter(is_inside).collect();
+    let has_option = |at: &&usize| lines[**at].split_once('=').is_some_and(|(name, _)| name.trim() == option);
+    let found: Vec<usize> = inside.iter().filter(has_option).copied().collect();
+    let Some(value) = value else {
+        return lines
+            .iter()
+            .enumerate()
+            .filter(|(at, _)| found.binary_search(at).is_err())
+            .map(|(_, line)| *line)
+            .collect();
     };
-    let last = lines[begin..].iter().position(|line| name(line).is_some()).map_or(lines.len(), |at| begin + at);
-    let is_it = |line: &&str| line.split_once('=').is_some_and(|(name, _)| name.trim() == option);
-    let is_same = |line: &str| line.split_once('=').is_some_and(|(_, old)| Some(old.trim()) == value.map(str::trim));
-    match (lines[begin..last].iter().position(is_it).map(|at| begin + at), &new) {
-        (None, None) => {}
-        (Some(at), Some(_)) if is_same(lines[at]) => {}
-        (Some(at), Some(new)) => lines[at] = new,
-        (Some(at), None) => {
-            lines.remove(at);
+
+    if let Some(&at) = found.last() {
+        let (name, old) = lines[at].split_once('=').unwrap_or_default();
+        if old.trim() == value.trim() {
+            return text.to_owned();
         }
-        (None, Some(new)) => {
-            // Behind its last line, before the empty ones.
-            let at =
-                lines[begin..last].iter().rposition(|line| !line.trim().is_empty()).map_or(begin, |at| begin + at + 1);
-            let before = lines[..at].concat();
-            let gap = if before.is_empty() || before.ends_with('\n') { "" } else { end };
-            return format!("{before}{gap}{new}{}", lines[at..].concat());
-        }
+        let space = if name.ends_with(' ') || old.starts_with(' ') { " " } else { "" };
+        return format!("{}{name}={space}{value}{end}{}", lines[..at].concat(), lines[at + 1..].concat());
     }
-    lines.concat()
+    // Some programs take no spaces around the sign, so a file without any gets none.
+    let settings = lines.iter().filter(|line| !line.trim_start().starts_with(['#', ';']));
+    let names: Vec<&str> = settings.filter_map(|line| Some(line.split_once('=')?.0)).collect();
+    let sign = if !names.is_empty() && !names.iter().any(|name| name.ends_with(' ')) { "=" } else { " = " };
+    let last = inside.iter().rfind(|at| !lines[**at].trim().is_empty());
+    let (at, header) = match (last, section) {
+        (Some(last), _) => (last + 1, String::new()),
+        (None, None) => (0, String::new()),
+        (None, Some(name)) => (lines.len(), format!("{}[{name}]{end}", if text.is_empty() { "" } else { end })),
+    };
+    let before = lines[..at].concat();
+    let gap = if before.is_empty() || before.ends_with('\n') { "" } else { end };
+    format!("{before}{gap}{header}{option}{sign}{value}{end}{}", lines[at..].concat())
 }
 
 #[cfg(test)]
@@ -100,9 +110,9 @@ mod tests {
         const TEXT: &str = "a=1\n\n[one]\n# b = 0\nb=2\n\n[two]\nb = 3";
         for (section, option, value, expected) in [
             (None, "a", Some("1"), TEXT.to_owned()),
-            (None, "a", Some("9"), TEXT.replace("a=1", "a = 9")),
+            (None, "a", Some("9"), TEXT.replace("a=1", "a=9")),
             (None, "c", Some("9"), TEXT.replace("a=1\n", "a=1\nc = 9\n")),
-            (Some("one"), "b", Some("x = y"), TEXT.replace("b=2", "b = x = y")),
+            (Some("one"), "b", Some("x = y"), TEXT.replace("b=2", "b=x = y")),
             (Some("one"), "c", Some("9"), TEXT.replace("b=2\n", "b=2\nc = 9\n")),
             (Some("two"), "b", None, TEXT.replace("b = 3", "")),
             (Some("two"), "c", Some("9"), format!("{TEXT}\nc = 9\n")),

@@ -24,6 +24,7 @@ mod kube_absent;
 mod kube_kinds;
 mod kube_look;
 mod latest;
+mod links;
 mod look;
 mod manifest;
 mod manual;

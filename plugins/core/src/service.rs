@@ -71,6 +71,9 @@ pub(crate) fn converge(input: Input) -> Result<()> {
         service.reload()?;
     }
     let is_masked = unit.get("UnitFileState").starts_with("masked") || unit.get("LoadState") == "masked";
+    if input.masked.unwrap_or(is_masked) && input.wants_it() && !(unit.is_active() && input.enabled != Some(true)) {
+        conflict!("{} is masked on {}: {}", input.name, machine.name(), service.unmask());
+    }
     if let Some(masked) = input.masked.filter(|masked| *masked != is_masked) {
         service.mask(masked)?;
     }
@@ -257,14 +260,17 @@ impl<'a> Service<'a> {
             }
             _ => {}
         }
-        let change = self.systemctl("enable").change(format!("enable {}", self.name)).done_when(self.is("enabled"));
+        let change = self.systemctl("enable").change(format!("enable {}", self.name));
+        // `is-enabled` also succeeds for a unit that is only enabled until the next boot.
+        let is_for_now = unit.get("UnitFileState") == "enabled-runtime";
+        let change = if is_for_now { change } else { change.done_when(self.is("enabled")) };
         change.undo(self.systemctl("disable")).checked_by(self.is("enabled")).alters(self.alters_boot()).run()?;
         Ok(())
     }
 
     fn disable(&self, unit: &Unit) -> Result<()> {
         let is_enabled = match unit.get("UnitFileState") {
-            "enabled" | "enabled-runtime" => true,
+            "enabled" => true,
             // Some instance of it is.
             "indirect" => self.is_template(),
             // systemd asks the links in /etc/rc?.d itself.

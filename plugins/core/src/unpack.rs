@@ -1,5 +1,6 @@
 //! `unpack`: what an archive on the machine holds lies in a folder.
 
+use runbook_sdk::FileKind;
 use runbook_sdk::prelude::*;
 
 use crate::rights::{self, Rights};
@@ -32,6 +33,7 @@ pub(crate) struct Wanted {
     /// The same for the group.
     group: Option<String>,
     /// If this path exists, it's already done. By default, a file `.unpacked` in the folder notes which archives were unpacked there.
+    /// An archive is unpacked again if another one has overwritten files of it, or if all of them are gone.
     creates: Option<TargetPath>,
 }
 
@@ -79,13 +81,28 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
             (look.reads([format!("path:{creates}")]), String::new())
         }
         None => {
-            let note = [&[digest], only.as_slice()].concat().join(" ");
+            let stripped = (strip > 0).then(|| format!("strip={strip}"));
+            let note = [&[digest], only.as_slice(), stripped.as_slice()].concat().join(" ");
             let look = machine.cmd(["sh", "-c", UNPACKED, "unpacked", &path, &note]).privileged();
             let source = source.as_ref().map(|source| format!("path:{source}"));
             (look.reads([format!("path:{path}")].into_iter().chain(source)), note)
         }
     };
-    let is_new = files.stat(&path).if_known()?.flatten().is_none();
+    let found = files.stat(&path).if_known()?.flatten();
+    if found.as_ref().is_some_and(|found| matches!(found.kind, FileKind::File | FileKind::Other)) {
+        conflict!("{path} on {} isn't a folder", machine.name());
+    }
+    let is_new = found.is_none();
+    // They aren't brought back: an application may have removed them, as a database does with its log.
+    if let Some(look) = done.clone().observe().if_known()?.filter(Output::success)
+        && let [first, others @ ..] = look.lines().as_slice()
+    {
+        warn!(
+            "{name} was unpacked earlier, but {} of its files are gone, such as {first}. To unpack all of it again, remove \
+             {path}/.unpacked",
+            others.len() + 1
+        );
+    }
     let how = if is_zip { "zip".to_owned() } else { strip.to_string() };
     let sum = sha256.unwrap_or_default();
     let unpack = machine.cmd(["sh", "-e", "-c", UNPACK, "unpack", &path, &note, &archive, &sum, &how]).args(only);
