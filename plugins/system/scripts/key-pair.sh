@@ -1,10 +1,23 @@
-# The SSH key $1, of the type $2 with $3 bits and the comment $4: `there`, `make`. The private half comes last, and whole.
+# The SSH key $1, of the type $2 with $3 bits and the comment $4: `usable`, `there`, `make`. The private half comes last, and whole.
 p=$1
+# Prints the public key that belongs to the private one.
+public() { ssh-keygen -y -P '' -f "$p"; }
+# Succeeds if the private key has a passphrase, so that it can't be compared.
+is_locked() { public 2>&1 | grep -q 'incorrect passphrase'; }
 case $0 in
-there) [ -e "$p" ] && [ -e "$p.pub" ] ;;
+usable)
+[ -e "$p" ] || exit 1
+if is_locked; then [ -s "$p.pub" ] || { echo "it has a passphrase, and $p.pub is missing" >&2; exit 3; }
+else public > /dev/null || exit 3; fi
+;;
+there)
+[ -e "$p" ] && [ -s "$p.pub" ] || exit 1
+[ "$(public 2> /dev/null | cut -d ' ' -f 1,2)" = "$(tr -d '\r' < "$p.pub" | cut -d ' ' -f 1,2)" ] || is_locked
+;;
 make)
+[ ! -s "$p.pub" ] || cp -p "$p.pub" "$p.pub.before" || exit
 if [ -e "$p" ]; then
-ssh-keygen -y -f "$p" > "$p.pub.new" && mv "$p.pub.new" "$p.pub" && exit
+public > "$p.pub.new" && mv "$p.pub.new" "$p.pub" && exit
 rm -f "$p.pub.new"
 exit 1
 fi

@@ -1,1 +1,1 @@
-[ "$(sed -n "s/^$1:\([^:]*\):.*/\1/p" /etc/shadow)" = "$RUNBOOK_HASH" ]
+[ "$(awk -F: -v name="$1" '$1 == name { print $2 }' /etc/shadow)" = "$RUNBOOK_HASH" ]

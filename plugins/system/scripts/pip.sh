@@ -4,21 +4,26 @@ p=${e:+$e/bin/}python3
 case $0 in
 gone)
 [ -z "$e" ] || [ -x "$p" ] || exit 0
+"$p" -m pip --version >/dev/null || exit 2
 for n; do ! "$p" -m pip --disable-pip-version-check show --quiet "$n" >/dev/null 2>&1 || exit 1; done
 ;;
 there)
 [ -z "$e" ] || [ -x "$p" ] || exit 1
 exec "$p" - "$r" "$@" <<'END'
-import sys
+import os, re, sys
 from importlib.metadata import PackageNotFoundError, version
 try:
     from pip._vendor.packaging.requirements import Requirement
 except ImportError:
     from packaging.requirements import Requirement
-lines = list(sys.argv[2:])
-if sys.argv[1]:
-    with open(sys.argv[1], encoding="utf-8-sig") as file:
-        lines += [line.split(" #")[0].strip() for line in file]
+def read(path):
+    with open(path, "rb") as file:
+        data = file.read()
+    for line in data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig").splitlines():
+        line = line.split(" #")[0].strip()
+        other = re.match(r"(?:-r|--requirement)[ =]*(.+)", line)
+        yield from read(os.path.join(os.path.dirname(path), other[1])) if other else [line]
+lines = [*sys.argv[2:], *(read(sys.argv[1]) if sys.argv[1] else [])]
 for line in lines:
     if not line or line.startswith(("#", "-")):
         continue

@@ -38,7 +38,9 @@ pub(crate) struct Accounts {
 impl Accounts {
     pub(crate) fn read(machine: &Machine) -> Result<Self> {
         let files = machine.files();
-        Ok(Self::of(&files.read_text("/etc/passwd")?, &files.read_text("/etc/group")?))
+        // A full name may be in Latin-1.
+        let read = |path: &str| files.read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+        Ok(Self::of(&read("/etc/passwd")?, &read("/etc/group")?))
     }
 
     fn of(passwd: &str, group: &str) -> Self {
@@ -73,6 +75,29 @@ impl Accounts {
         self.groups.iter().find(|group| group.name == name)
     }
 
+    pub(crate) fn users(&self) -> &[User] {
+        &self.users
+    }
+
+    pub(crate) fn group_with(&self, gid: &str) -> Option<&Group> {
+        self.groups.iter().find(|group| group.gid == gid)
+    }
+
+    /// Refuses a group that the machine has neither itself nor from a directory such as LDAP.
+    pub(crate) fn require_group(&self, machine: &Machine, group: &str) -> Result<()> {
+        if self.group(group).or(self.group_with(group)).is_none()
+            && machine
+                .cmd(["getent", "group", group])
+                .reads(READS)
+                .observe()
+                .if_known()?
+                .is_some_and(|it| !it.success())
+        {
+            fail!("{} has no group {group}: add it with system/group first", machine.name());
+        }
+        Ok(())
+    }
+
     /// The name of a group with this number.
     pub(crate) fn group_name(&self, gid: &str) -> String {
         self.groups.iter().find(|group| group.gid == gid).map_or(gid, |group| &group.name).to_owned()
@@ -99,6 +124,16 @@ impl Tools {
         let has_shadow = machine.files().exists("/usr/sbin/useradd").if_known()?;
         Ok(if has_shadow == Some(false) { Self::Busybox } else { Self::Shadow })
     }
+}
+
+/// Refuses a user that the machine doesn't have.
+pub(crate) fn require_user(machine: &Machine, name: &str) -> Result<()> {
+    if name != "root"
+        && machine.cmd(["id", "-u", name]).reads(READS).observe().if_known()?.is_some_and(|it| !it.success())
+    {
+        fail!("{} has no user {name}: add it with system/user first", machine.name());
+    }
+    Ok(())
 }
 
 pub(crate) fn privileged<'a>(machine: &'a Machine, argv: &[&str]) -> Cmd<'a> {

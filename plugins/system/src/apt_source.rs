@@ -1,7 +1,7 @@
 //! `apt-source`: packages from somebody else, with the key that they are signed with.
 
 use runbook_sdk::prelude::*;
-use runbook_sdk::{Response, State};
+use runbook_sdk::{Change, Response, State};
 
 use crate::upgrade::{UPDATE, ensure_apt};
 
@@ -57,7 +57,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         for key in keys {
             files.absent(key).ensure()?;
         }
-        return update(&machine);
+        refresh(&machine).at_step_end_if_changed().run()?;
+        return Ok(());
     }
     let (Some(url), false) = (&wanted.url, wanted.suites.is_empty()) else { invalid!("give `url` and `suites`") };
     if let Some(wrong) = wanted.types.iter().find(|kind| !["deb", "deb-src"].contains(&kind.as_str())) {
@@ -67,6 +68,17 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     if is_flat != wanted.components.is_empty() {
         invalid!("give `components`, such as [\"main\"], unless the suite ends with `/`");
     }
+    let words = [&wanted.suites, &wanted.components, &wanted.architectures].into_iter().flatten();
+    if let Some(wrong) = words.chain([url]).find(|text| text.trim().is_empty() || text.contains(char::is_control)) {
+        invalid!("{wrong:?} is empty, or has a line break");
+    }
+    if let Some(wrong) = url.split_whitespace().find(|url| !url.contains(':')) {
+        invalid!("url: {wrong:?} isn't a URL such as \"https://download.docker.com/linux/debian\"");
+    }
+    if wanted.key.as_ref().is_some_and(|key| !key.trim_start().starts_with("-----BEGIN PGP PUBLIC KEY BLOCK-----")) {
+        invalid!("`key` isn't a public key of OpenPGP: for an address, use `key_url`");
+    }
+    let earlier = Snapshot::of(&files, [&list, &older, &keys[0], &keys[1]])?;
     let signed_by = match (&wanted.key, &wanted.key_url, &wanted.key_file) {
         (Some(key), None, None) => {
             let [path, _] = &keys;
@@ -90,13 +102,71 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let lines = lines.into_iter().filter(|(_, value)| !value.is_empty());
     let text: String = lines.map(|(key, value)| format!("{key}: {value}\n")).collect();
     files.file(&list).text(text).mode(0o644).ensure()?;
-    // At the end of the step, when the older file is gone.
-    update(&machine)?;
-    // apt reads nothing at all any more where one repository has two keys.
-    let has = files.read_text_if_found(&older).if_known()?.flatten().unwrap_or_default();
-    if url.split_whitespace().any(|url| has.contains(url.trim_end_matches('/'))) {
-        files.absent(&older).ensure()?;
+    remove_older_lines(&files, &older, url)?;
+
+    let Snapshot(changed) = earlier.changed(&files)?;
+    if changed.is_empty() {
+        return Ok(());
     }
+    let Outcome::Done(output) = refresh(&machine).run_unjudged()? else { return Ok(()) };
+    let said = output.stderr_text();
+    let of_kind = |kind: &'static str| said.lines().filter_map(move |line| line.strip_prefix(kind));
+    if !output.success() {
+        // With a source that it can't read, apt refuses all work.
+        for (path, content) in changed {
+            match content {
+                Some(content) => files.file(path).bytes(content).summary(format!("put {path} back")).ensure()?,
+                None => files.absent(path).ensure()?,
+            };
+        }
+        let errors: Vec<&str> = of_kind("E: ").collect();
+        let errors = if errors.is_empty() { said.clone() } else { errors.join("\n") };
+        fail!("apt on {} fails with the source {name}, so that was taken back:\n{errors}", machine.name());
+    }
+    for line in of_kind("W: ").filter(|line| url.split_whitespace().any(|url| line.contains(url.trim_end_matches('/'))))
+    {
+        warn!("{line}");
+    }
+    Ok(())
+}
+
+/// The contents of the files of a source. `None` stands for a file that doesn't exist.
+struct Snapshot<'a>(Vec<(&'a str, Option<Vec<u8>>)>);
+
+impl<'a> Snapshot<'a> {
+    fn of(files: &Tree, paths: [&'a String; 4]) -> Result<Self> {
+        let read = |path: &'a String| Ok((path.as_str(), files.read(path).if_found().if_known()?.flatten()));
+        paths.into_iter().map(read).collect::<Result<_>>().map(Self)
+    }
+
+    /// Returns the files that differ by now, with their earlier contents.
+    fn changed(self, files: &Tree) -> Result<Self> {
+        let mut changed = Vec::new();
+        for (path, content) in self.0 {
+            if files.read(path).if_found().if_known()?.is_none_or(|now| now != content) {
+                changed.push((path, content));
+            }
+        }
+        Ok(Self(changed))
+    }
+}
+
+/// Removes the lines of a repository from a file in the older format. apt refuses one repository with two keys.
+fn remove_older_lines(files: &Tree, path: &str, urls: &str) -> Result<()> {
+    let text = files.read_text_if_found(path).if_known()?.flatten().unwrap_or_default();
+    let is_source = |line: &&str| line.trim_start().starts_with("deb");
+    let is_url =
+        |word: &str| urls.split_whitespace().any(|url| url.trim_end_matches('/') == word.trim_end_matches('/'));
+    let (ours, others): (Vec<&str>, Vec<&str>) =
+        text.split_inclusive('\n').partition(|line| is_source(line) && line.split_whitespace().any(is_url));
+    if ours.is_empty() {
+        return Ok(());
+    }
+    if others.iter().any(is_source) {
+        files.file(path).text(others.concat()).ensure()?
+    } else {
+        files.absent(path).ensure()?
+    };
     Ok(())
 }
 
@@ -156,13 +226,11 @@ fn get(machine: &Machine, url: &str) -> Result<Response> {
     fail!("the key at {url} is always somewhere else: give another `key_url`")
 }
 
-/// Where something changed, apt reads its lists anew.
-fn update(machine: &Machine) -> Result<()> {
+/// Makes apt read its lists anew.
+fn refresh(machine: &Machine) -> Change<'_> {
     let cmd = machine.cmd(["sh", "-e", "-c", UPDATE, "refresh", "/var/lib/apt/lists"]);
     let cmd = cmd.args(["apt-get", "--option", "DPkg::Lock::Timeout=300", "update"]).privileged();
-    let change = cmd.change("fetch the lists of packages").harmless().at_step_end_if_changed();
-    change.alters(["path:/var/lib/apt", "path:/var/cache/apt"]).run()?;
-    Ok(())
+    cmd.change("fetch the lists of packages").harmless().alters(["path:/var/lib/apt", "path:/var/cache/apt"])
 }
 
 #[cfg(test)]
@@ -203,7 +271,8 @@ mod tests {
         let inputs =
             json!({ "name": "docker", "url": "https://packages.home/debian/", "suites": ["./"], "trusted": true });
         for (line, stays) in [("deb [signed-by=/x] https://packages.home/debian ./\n", false), ("# mine\n", true)] {
-            let node = node("debian").directory("/etc/apt/sources.list.d").file(OLDER, line);
+            let node =
+                node("debian").directory("/etc/apt/keyrings").directory("/etc/apt/sources.list.d").file(OLDER, line);
             let mut world = World::new().machine(node.changes(["sh", "-e", "-c", UPDATE, "**"], |n1| n1));
             assert!(world.converges(converge, inputs.clone()).outputs.is_ok());
             assert_eq!(world.at("n1").text(OLDER).is_some(), stays, "{line}");

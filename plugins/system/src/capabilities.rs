@@ -1,5 +1,6 @@
 //! `capabilities`: what a program may do without being root, such as listening on port 80.
 
+use runbook_sdk::Stat;
 use runbook_sdk::prelude::*;
 
 /// What stands under `with`.
@@ -18,6 +19,14 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let facet = [format!("path:{path}")];
     let setcap = |words: &[&str]| machine.cmd(["setcap"]).args(words.iter().copied()).arg(path).privileged();
     let getcap = || machine.cmd(["getcap", path]).privileged().reads(&facet);
+    // getcap prints nothing for a link, and ends well for a file that is missing.
+    match machine.files().stat(path).if_known()? {
+        Some(Some(Stat { link_target: Some(target), .. })) => {
+            conflict!("{path} on {} is a link to {target}: name the program itself", machine.name())
+        }
+        Some(None) if wanted.capabilities.is_some() => fail!("{} has no program {path}", machine.name()),
+        _ => {}
+    }
     let look = getcap().observe().if_known()?;
     let old = look.map(|output| output.ok().map(|output| output.text())).transpose()?.unwrap_or_default();
     // "/usr/bin/ping cap_net_raw=ep", and nothing where it has none.

@@ -51,6 +51,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         cmd.privileged().reads(facet.iter().cloned().chain(["package".to_owned(), format!("service:{program}")]))
     };
     let host = machine.name();
+    if let Some(output) = run("answers").observe().if_known()?.filter(|output| !output.success()) {
+        fail!("{program} on {host} doesn't answer: {}", output.stderr_text());
+    }
     if !user.is_empty() {
         let Some(password) = &wanted.password else { invalid!("give the `password` of {user}") };
         let with = |what: &str| run(what).env("RUNBOOK_PASSWORD", password);

@@ -36,6 +36,13 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     if let Some(output) = look(&[]).reads(&facet).observe().if_known()? {
         let found = output.ok()?.text();
         if found == held {
+            if let Some(label) = &label {
+                let look = machine.cmd(["blkid", "-p", "-o", "value", "-s", "LABEL", &device]).privileged();
+                let found = look.reads(&facet).observe()?.ok()?.text();
+                if !found.eq_ignore_ascii_case(label) {
+                    warn!("{device} on {} keeps its label {found:?}, so `LABEL={label}` won't find it", machine.name());
+                }
+            }
             return Ok(());
         }
         if !found.is_empty() {
@@ -95,6 +102,7 @@ mod tests {
         let look = |more: &'static [&'static str]| [&["sh", "-c", HOLDS, "holds", "/dev/sdb1"], more].concat();
         let disk = fake::Machine::new("nas")
             .answers(look(&[]), "")
+            .answers(["blkid", "**"], "boot")
             .fails(look(&["vfat"]), 1, "")
             .changes(["mkfs.fat", "-n", "boot", "/dev/sdb1"], move |nas| {
                 nas.answers(look(&[]), "vfat\n").answers(look(&["vfat"]), "")

@@ -5,8 +5,12 @@ use std::net::{IpAddr, Ipv4Addr};
 use runbook_sdk::prelude::*;
 use runbook_sdk::{Cmd, State};
 
+use crate::firewall_order::{Scope, numbered, place};
 use crate::firewalld::{self, Entry};
 use crate::undo;
+
+/// The file with the rules of ufw for IPv4.
+const RULES: &str = "/etc/ufw/user.rules";
 
 /// What stands under `with`.
 #[derive(Input)]
@@ -17,7 +21,7 @@ pub(crate) struct Wanted {
     allow: Option<Vec<String>>,
     /// ufw: lets these in, but at most six times within 30 seconds from the same address, such as ["22/tcp"].
     limit: Option<Vec<String>>,
-    /// ufw: drops these connections. If two rules match, the first one counts.
+    /// ufw: drops these connections. An exception comes before its rule, such as a `deny` for one address before an `allow` for all.
     deny: Option<Vec<String>>,
     /// Whether these rules should exist.
     #[input(default = "present")]
@@ -166,7 +170,7 @@ impl Rule {
     fn tuple(&self) -> (String, &'static str) {
         let from = self.from.as_deref().unwrap_or("0.0.0.0/0");
         let is_new = from.contains(':');
-        let (any, file) = if is_new { ("::/0", "/etc/ufw/user6.rules") } else { ("0.0.0.0/0", "/etc/ufw/user.rules") };
+        let (any, file) = if is_new { ("::/0", "/etc/ufw/user6.rules") } else { ("0.0.0.0/0", RULES) };
         let way = self.on.as_ref().map_or_else(|| "in".to_owned(), |on| format!("in_{on}"));
         (format!("{} {} {any} any {from} {way}", self.protocol, self.ports), file)
     }
@@ -218,25 +222,53 @@ fn ufw(machine: &Machine, rules: &[Rule], wanted: &Wanted) -> Result<()> {
         let add = |verb: &str| ufw(&[&[verb], words.as_slice()].concat());
         let delete = || ufw(&[&["delete", rule.verb], words.as_slice()].concat());
         let (tuple, file) = rule.tuple();
-        // ufw has one rule about the same connections: another verb takes its place.
-        let old = read(file)?.lines().find_map(|line| noted(line, &tuple));
-        let line = format!("### tuple ### {} {tuple}", rule.verb);
+        let (text, line) = (read(file)?, format!("### tuple ### {} {tuple}", rule.verb));
         let is_noted = || machine.cmd(["grep", "-qxF", "--", &line, file]).privileged().reads(["path:/etc/ufw"]);
-        match (old.as_deref() == Some(rule.verb), wanted.state) {
-            (false, State::Present) => {
-                let change = add(rule.verb).change(rule.said()).checked_by(is_noted());
-                if old.is_some() || rule.verb == "deny" {
-                    risky(change, old.map_or_else(delete, |old| add(&old)), wanted.window)?;
-                    continue;
-                }
-                let change = change.done_when(is_noted()).undo(delete());
-                change.alters(["firewall", "path:/etc/ufw", "path:/run/ufw.lock"]).run()?;
-            }
-            (true, State::Absent) => {
+        // ufw has one rule about the same connections: another verb takes its place.
+        let all = numbered(&text);
+        let mut old = all.iter().find_map(|(number, line)| Some((*number, noted(line, &tuple)?)));
+        // The rules for IPv6 are numbered after those for IPv4.
+        let earlier = if file == RULES { 0 } else { numbered(&read(RULES)?).last().map_or(0, |(number, _)| *number) };
+        let insert = |number: usize, verb: &str| {
+            ufw(&[&["insert", &(earlier + number).to_string(), verb], words.as_slice()].concat())
+        };
+        let put_back = |number: usize, verb: &str| match all.last() {
+            Some((last, _)) if number < *last => insert(number, verb),
+            _ => add(verb),
+        };
+        if wanted.state == State::Absent {
+            if let Some((number, _)) = old.filter(|(_, verb)| verb == rule.verb) {
                 let change = delete().change(format!("{} no more", rule.said())).checked_by(is_noted());
-                risky(change, add(rule.verb), wanted.window)?;
+                risky(change, put_back(number, rule.verb), wanted.window)?;
             }
-            (true, State::Present) | (false, State::Absent) => {}
+            continue;
+        }
+
+        let first = Scope::parse(&line).and_then(|scope| place(&scope, &text));
+        let first = first.filter(|first| old.as_ref().is_none_or(|(number, _)| number > first));
+        if let Some((number, verb)) = old.take_if(|_| first.is_some()) {
+            // ufw can't move a rule.
+            let remove = ufw(&[&["delete", verb.as_str()], words.as_slice()].concat());
+            let change = remove.change(format!("remove rule {}, which an earlier one hides", earlier + number));
+            risky(change.checked_by(is_noted()), put_back(number, &verb), wanted.window)?;
+        }
+        let old = old.map(|(_, verb)| verb);
+        if old.as_deref() == Some(rule.verb) {
+            continue;
+        }
+        let change = match first {
+            Some(number) => insert(number, rule.verb).change(format!("{}, as rule {}", rule.said(), earlier + number)),
+            None => add(rule.verb).change(rule.said()),
+        };
+        let change = change.checked_by(is_noted());
+        if old.is_some() || rule.verb == "deny" {
+            risky(change, old.map_or_else(delete, |old| add(&old)), wanted.window)?;
+        } else {
+            change
+                .done_when(is_noted())
+                .undo(delete())
+                .alters(["firewall", "path:/etc/ufw", "path:/run/ufw.lock"])
+                .run()?;
         }
     }
     let defaults = files.read_text_if_found("/etc/default/ufw").if_known()?.flatten().unwrap_or_default();
@@ -260,6 +292,17 @@ fn ufw(machine: &Machine, rules: &[Rule], wanted: &Wanted) -> Result<()> {
         (false, true) => risky(on.change("turn ufw on").checked_by(state), off, wanted.window),
         (true, false) => {
             off.change("turn ufw off").undo(on).checked_by(state).alters(["firewall", "path:/etc/ufw"]).run()?;
+            Ok(())
+        }
+        (true, true) => {
+            let loaded = || undo::state(machine, "ufw-loaded", "").reads(["firewall"]);
+            if loaded().observe().if_known()?.is_some_and(|output| !output.success()) {
+                risky(
+                    on.change("load the rules of ufw, which the kernel lacks").checked_by(loaded()),
+                    off,
+                    wanted.window,
+                )?;
+            }
             Ok(())
         }
         _ => Ok(()),
@@ -316,6 +359,7 @@ fn with_firewalld(machine: &Machine, rules: &[Rule], wanted: &Wanted) -> Result<
 /// Takes the rules of the environment, and keeps those that were there.
 const COMMIT: &str = include_str!("../scripts/firewall-load.sh");
 
+const SAME: &str = include_str!("../scripts/firewall-same.sh");
 const REVERT: &str = include_str!("../scripts/firewall-undo.sh");
 
 /// Where a service loads the rules from at boot: Fedora and its relatives, Alpine, the others.
@@ -370,7 +414,7 @@ fn nftables(machine: &Machine, ruleset: &str, window: Period) -> Result<()> {
     Ok(())
 }
 
-/// Whether the kernel has all tables of these rules: it forgets them at a boot.
+/// True if the kernel has these rules. It forgets them at a boot, and others can change them.
 fn are_loaded(machine: &Machine, rules: &str) -> Result<bool> {
     for line in rules.lines() {
         let words: Vec<&str> = line.split(|c: char| c.is_whitespace() || c == '{').filter(|w| !w.is_empty()).collect();
@@ -386,7 +430,8 @@ fn are_loaded(machine: &Machine, rules: &str) -> Result<bool> {
             return Ok(false);
         }
     }
-    Ok(true)
+    let same = machine.cmd(["sh", "-c", SAME, "nft-same"]).env("RUNBOOK_RULES", rules).privileged().reads(["firewall"]);
+    Ok(same.observe().if_known()?.is_none_or(|output| output.success()))
 }
 
 #[cfg(test)]
@@ -414,6 +459,7 @@ mod tests {
         let table = ["nft", "list", "table", "inet", "filter"];
         let is_enabled = ["systemctl", "is-enabled", "--quiet", "nftables"];
         let node = fake::Machine::new("n1")
+            .answers(["sh", "-c", SAME, "nft-same"], "")
             .absent(FILES[0])
             .absent(FILES[1])
             .file("/etc/nftables.conf", RULES)
@@ -433,6 +479,7 @@ mod tests {
         const RULES: &str = "flush ruleset\n";
         let runlevels = ["sh", "-c", RUNLEVELS, "runlevels", "nftables"];
         let node = fake::Machine::new("alpine")
+            .answers(["sh", "-c", SAME, "nft-same"], "")
             .absent(FILES[0])
             .file("/etc/nftables.nft", "flush ruleset\ntable inet filter { }\n")
             .fails(["systemctl", "**"], 127, "")

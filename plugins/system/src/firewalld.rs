@@ -27,7 +27,8 @@ pub(crate) fn set(machine: &Machine, entry: &Entry<'_>, state: State, window: Pe
             let cmd = machine.cmd(["firewall-cmd"]).args(saved).args(&zone).arg(format!("--{verb}-{item}"));
             cmd.privileged().reads(["firewall"])
         };
-        let look = run("query").observe().if_known()?;
+        // Other exit codes are errors, such as a firewalld that doesn't run.
+        let look = run("query").observe().if_known()?.map(|output| output.ok_if(&[0, 1])).transpose()?;
         let is_there = look.map_or(state == State::Absent, |output| output.success());
         if is_there == (state == State::Present) {
             continue;

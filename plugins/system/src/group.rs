@@ -44,6 +44,15 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     };
     let removing = || privileged(&machine, &[remove, &name]);
     let entry = || undo::state(&machine, "group", &name);
+    let own = accounts.group(&name).map(|group| &group.gid);
+    if let Some(other) =
+        gid.as_ref().filter(|gid| state == State::Present && own != Some(gid)).and_then(|gid| accounts.group_with(gid))
+    {
+        conflict!("the group {} has the number {} on {}", other.name, other.gid, machine.name());
+    }
+    if let Some(user) = accounts.users().iter().find(|user| state == State::Absent && Some(&user.gid) == own) {
+        conflict!("{name} is the main group of {} on {}: change or remove that user first", user.name, machine.name());
+    }
     match (accounts.group(&name), state) {
         (None, State::Absent) => {}
         (Some(group), State::Absent) => {
@@ -63,6 +72,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         (Some(group), State::Present) => {
             let Some(gid) = gid.filter(|gid| *gid != group.gid) else { return Ok(()) };
             ensure!(tools == Tools::Shadow, "{} has no groupmod: install the package `shadow` first", machine.name());
+            warn!("the files of the group {name} on {} keep the number {}", machine.name(), group.gid);
             let modify = |gid: &str| privileged(&machine, &["groupmod", "--gid", gid, &name]);
             let change = modify(&gid).change(format!("give the group {name} the number {gid}"));
             change.undo(modify(&group.gid)).guarded_by(entry()).alters(ALTERS).run()?;

@@ -23,7 +23,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     }
     let look = machine.cmd(["apt-mark", "showhold"]).args(&wanted.names).reads(["package", "path:/var/lib/dpkg"]);
     let held = look.clone().observe().if_known()?.map(|output| output.ok().map(|output| output.lines())).transpose()?;
-    let differs = |name: &&String| held.as_ref().is_none_or(|held| held.contains(name) != wanted.held);
+    let differs = |name: &&String| held.as_ref().is_none_or(|held| is_among(held, name) != wanted.held);
     let names: Vec<&String> = wanted.names.iter().filter(differs).collect();
     if names.is_empty() {
         return Ok(());
@@ -33,4 +33,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let said = names.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
     mark(now).change(format!("{now} {said}")).undo(mark(back)).checked_by(look).alters(["package"]).run()?;
     Ok(())
+}
+
+/// apt-mark prints a package of the host's own architecture without that.
+fn is_among(held: &[String], name: &str) -> bool {
+    held.iter().any(|other| other == name || name.split_once(':').is_some_and(|(bare, _)| other == bare))
 }

@@ -49,7 +49,12 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Made> {
     let script = |what: &str| machine.cmd(["sh", "-c", PAIR, what, path]).privileged();
     let make = script("make").args([kind[0], kind[1], &wanted.comment]);
     let is_there = script("there").reads(&facets);
-    let private = machine.cmd(["test", "-e", path]).privileged().reads([&facets[0]]).observe().if_known()?;
+    let private = script("usable").reads(&facets).observe().if_known()?;
+    if let Some(output) = private.as_ref().filter(|output| output.code() == Some(3)) {
+        let said = output.stderr_text();
+        let lines: Vec<&str> = said.lines().filter(|line| !line.starts_with('@')).collect();
+        conflict!("{path} on {} is there, but can't be used: {}", machine.name(), lines.join(" "));
+    }
     let has_private = private.is_some_and(|output| output.success());
     let what = if has_private { format!("write {public}") } else { format!("make the SSH key {path}") };
     let change = make.change(what).done_when(is_there);
@@ -75,7 +80,7 @@ mod tests {
     fn a_key_that_is_there_only_gets_its_public_half() {
         let script = |what: &'static str| ["sh", "-c", PAIR, what, "/root/.ssh/backup"];
         let nas = |has_private: bool| {
-            let test = ["test", "-e", "/root/.ssh/backup"];
+            let test = script("usable");
             let nas = fake::Machine::new("nas").directory("/root/.ssh").fails(script("there"), 1, "");
             let nas = if has_private { nas.answers(test, "") } else { nas.fails(test, 1, "") };
             nas.changes(["sh", "-c", PAIR, "make", "/root/.ssh/backup", "ed25519", "256", ""], move |nas| {

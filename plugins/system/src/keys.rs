@@ -4,9 +4,11 @@
 //! including those with unknown key types, stay as they are.
 
 use runbook_sdk::State;
+use runbook_sdk::edit::Original;
 use runbook_sdk::prelude::*;
 
 use crate::accounts::Accounts;
+use crate::links;
 
 /// What stands under `with`.
 #[derive(Input)]
@@ -30,8 +32,16 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     if only && state == State::Absent {
         invalid!("`only` can't be used with `state = \"absent\"`");
     }
-    let keys: Vec<&str> =
-        keys.iter().flat_map(|text| text.lines()).map(str::trim).filter(|line| !line.is_empty()).collect();
+    let lines = keys.iter().flat_map(|text| text.lines()).map(str::trim);
+    let mut keys: Vec<&str> = Vec::new();
+    for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        if !keys.contains(&line) {
+            keys.push(line);
+        }
+    }
+    if keys.is_empty() {
+        invalid!("`keys` has only empty texts");
+    }
     if let Some(wrong) = keys.iter().find(|line| blob(line).is_none()) {
         invalid!("keys: {wrong:?} isn't a public key, such as \"ssh-ed25519 AAAA... name\"");
     }
@@ -44,9 +54,13 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         // In a plan, before the user is there.
         None => format!("/home/{user}"),
     };
-    let (folder, path) = (format!("{home}/.ssh"), format!("{home}/.ssh/authorized_keys"));
-    let old = files.read_text_if_found(&path).if_known()?.flatten();
-    let old: Vec<&str> = old.as_deref().unwrap_or_default().lines().collect();
+    let folder = links::follow(&machine, &format!("{}/.ssh", home.trim_end_matches('/')))?;
+    let named = format!("{folder}/authorized_keys");
+    // On Proxmox, it's a link into /etc/pve, where modes and owners are fixed.
+    let path = links::follow(&machine, &named)?;
+    let old = files.read(&path).if_found().if_known()?.flatten();
+    let original = old.map(Original::new).transpose().context(&path)?.unwrap_or_default();
+    let old: Vec<&str> = original.text().lines().collect();
     let is_asked = |line: &str| blob(line).is_some_and(|it| keys.iter().any(|key| blob(key) == Some(it)));
     let is_there = |key: &str| old.iter().any(|line| blob(line) == blob(key) && blob(key).is_some());
     let new: Vec<&str> = match state {
@@ -61,13 +75,26 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
             kept.chain(keys.iter().copied().filter(|key| !is_there(key))).collect()
         }
     };
+    let mut is_ignored = false;
     if state == State::Present {
         files.directory(folder).mode(0o700).owner(user.as_str()).ensure()?;
+        // sshd ignores a file that others can write to.
+        let stat = files.stat(&path).if_known()?.flatten();
+        is_ignored = stat.is_some_and(|stat| stat.mode & 0o022 != 0 || ![&user, "root"].contains(&stat.owner.as_str()));
+        let is_unrestricted = |line: &str| keys.iter().any(|key| blob(key) == blob(line) && options(key).is_empty());
+        for line in new.iter().filter(|line| is_unrestricted(line) && !options(line).is_empty()) {
+            warn!("a key of {user} on {} keeps its options: {}", machine.name(), options(line));
+        }
     }
-    if new != old {
+    if new != old || is_ignored {
         let text: String = new.iter().flat_map(|line| [*line, "\n"]).collect();
-        let summary = format!("change the keys that let in as {user}");
-        files.file(path).text(text).mode(0o600).owner(user).summary(summary).ensure()?;
+        let file = files.file(&path).summary(format!("change the keys that let in as {user}"));
+        let file = if path == named || is_ignored { file.mode(0o600).owner(user) } else { file };
+        match String::from_utf8(Original::bytes(&text)) {
+            Ok(text) => file.text(text),
+            Err(other) => file.bytes(other.into_bytes()),
+        }
+        .ensure()?;
     }
     Ok(())
 }

@@ -4,6 +4,9 @@ use runbook_sdk::prelude::*;
 
 use crate::settings::edit_lines;
 
+/// The locales that can be generated, each with its character set.
+const SUPPORTED: &str = "/usr/share/i18n/SUPPORTED";
+
 /// What stands under `with`.
 #[derive(Input)]
 pub(crate) struct Wanted {
@@ -31,8 +34,17 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     };
     let has_list = machine.files().exists("/etc/locale.gen").if_known()? != Some(false);
     if !known && has_list {
-        let charset = lang.split_once('.').map_or("ISO-8859-1", |(_, charset)| charset);
-        let line = format!("{lang} {charset}");
+        let line = match machine.files().read_text_if_found(SUPPORTED).if_known()?.flatten() {
+            Some(all) => {
+                let is_it =
+                    |line: &&str| line.split_whitespace().next().is_some_and(|name| plain(name) == plain(&lang));
+                // Some have no character set in their names, as "en_IN UTF-8".
+                let is_short = |line: &&str| plain(&line.replacen(' ', ".", 1)) == plain(&lang);
+                let line = all.lines().find(is_it).or_else(|| all.lines().find(is_short));
+                line.context(format!("{SUPPORTED} on {} has no locale {lang}", machine.name()))?.trim().to_owned()
+            }
+            None => format!("{lang} {}", lang.split_once('.').map_or("ISO-8859-1", |(_, charset)| charset)),
+        };
         edit_lines(&machine, "/etc/locale.gen", format!("list {lang}"), |mut lines| {
             match lines.iter().position(|known| known.trim_start_matches(['#', ' ']).trim_end() == line) {
                 Some(place) => lines[place].clone_from(&line),
@@ -40,7 +52,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
             }
             lines
         })?;
-        let make = machine.cmd(["locale-gen"]).privileged().change(format!("make {lang}")).harmless();
+        let make =
+            machine.cmd(["locale-gen", "--keep-existing"]).privileged().change(format!("make {lang}")).harmless();
         make.alters(["path:/usr/lib/locale"]).run()?;
     }
     ensure!(known || has_list, "{} doesn't have {lang}: install its language pack first", machine.name());
@@ -53,7 +66,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     };
     edit_lines(&machine, file, format!("speak {lang}"), |mut lines| {
         let line = format!("LANG={lang}");
-        match lines.iter().position(|line| line.trim_start().starts_with("LANG=")) {
+        match lines.iter().rposition(|line| line.trim_start().starts_with("LANG=")) {
             // Debian's installer quotes it.
             Some(place) if lines[place].trim().replace('"', "") == line => {}
             Some(place) => lines[place] = line,

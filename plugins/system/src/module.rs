@@ -27,14 +27,6 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         let is_name = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
         ensure!(is_name, "names: {name:?} isn't the name of a module");
     }
-    edit_lines(&machine, file, format!("load {} with the system", names.join(", ")), |mut lines| {
-        for name in &names {
-            if !lines.iter().any(|line| line.trim().replace('-', "_") == *name) {
-                lines.push(name.clone());
-            }
-        }
-        lines
-    })?;
     for name in &names {
         let script = |what: &str| machine.cmd(["sh", "-c", MODULE, what, name]);
         let load = machine.cmd(["modprobe", name]).privileged();
@@ -46,5 +38,13 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
             .alters([format!("module:{name}"), "sysctl".to_owned()])
             .run()?;
     }
-    Ok(())
+    // Last, so that a module which can't be loaded isn't listed for the next boot.
+    edit_lines(&machine, file, format!("load {} with the system", names.join(", ")), |mut lines| {
+        for name in &names {
+            if !lines.iter().any(|line| line.trim().replace('-', "_") == *name) {
+                lines.push(name.clone());
+            }
+        }
+        lines
+    })
 }

@@ -3,9 +3,9 @@
 use runbook_sdk::prelude::*;
 
 use crate::settings::edit_lines;
-use crate::undo;
+use crate::{swap, undo};
 
-const FSTAB: &str = "/etc/fstab";
+pub(crate) const FSTAB: &str = "/etc/fstab";
 
 /// Whether it is mounted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Input)]
@@ -24,10 +24,11 @@ pub(crate) enum State {
 /// What stands under `with`.
 #[derive(Input)]
 pub(crate) struct Wanted {
-    /// Where to mount it. The folder is created if it doesn't exist.
-    path: TargetPath,
+    /// Where to mount it. The folder is created if it doesn't exist. For swap, "none".
+    #[input(pattern = "^(/[^\\r\\n]*|none|swap)$")]
+    path: String,
     /// What to mount, such as "UUID=...", "/dev/sdb1" or "nas:/tank/media".
-    #[input(pattern = "^[^\\s]+$")]
+    #[input(pattern = "^[^\\s#][^\\s]*$")]
     source: Option<String>,
     /// Type of the file system, such as "ext4" or "nfs4".
     #[input(name = "type", pattern = "^[^\\s]+$")]
@@ -51,6 +52,12 @@ pub(crate) const OTHER: &str = include_str!("../scripts/mount-other.sh");
 
 pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let machine = Machine::target("host")?;
+    if wanted.kind.as_deref() == Some("swap") || !wanted.path.starts_with('/') {
+        let (Some(source), None | Some("swap")) = (&wanted.source, wanted.kind.as_deref()) else {
+            invalid!("the path \"none\" is for swap: give its `source`, and `type = \"swap\"`")
+        };
+        return swap::converge(&machine, source, &wanted.options, wanted.state);
+    }
     let path = wanted.path.trim_end_matches('/').to_owned();
     ensure!(!path.is_empty(), "path: give a folder other than `/`");
     let line = match (&wanted.source, &wanted.kind, wanted.state) {
@@ -118,25 +125,23 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     if wanted.state == State::Listed {
         return Ok(());
     }
-    if is_there {
-        if now.is_empty() || now.get(3) == new.get(3) {
+    let change = if is_there {
+        let state = || undo::state(&machine, "mount-options", new[1]);
+        let in_force = state().reads([format!("mount:{path}")]).observe()?.ok()?.lines();
+        if (now.is_empty() || now.get(3) == new.get(3)) && are_in_force(&wanted.options, new[2], &in_force) {
             return Ok(());
         }
         let remount = |options: &str| run(&["mount", "-o", &format!("remount,{options}")]);
-        let earlier = now.get(3).copied().unwrap_or("defaults");
-        let change =
-            remount(&wanted.options).arg(&path).change(format!("mount {path} with the options {}", wanted.options));
+        let earlier = format!("{},{}", now.get(3).copied().unwrap_or("defaults"), all_flags(&in_force));
+        let summary = format!("mount {path} with the options {}", wanted.options);
         // With the source, mount doesn't add the options of /etc/fstab, which are still the new ones then.
-        let back = remount(earlier).args([new[0], &path]);
-        change.undo(back).guarded_by(undo::state(&machine, "mount-options", new[1])).alters(alters).run()?;
-        return Ok(());
-    }
-    let change = mount().change(format!("mount {path}")).done_when(is_mounted());
-    let Outcome::Done(output) =
-        change.undo(run(&["umount", &path])).checked_by(is_mounted()).alters(alters).run_unjudged()?
-    else {
-        return Ok(());
+        let back = remount(&earlier).args([&unescaped(new[0]), &path]);
+        remount(&wanted.options).arg(&path).change(summary).undo(back).guarded_by(state())
+    } else {
+        let change = mount().change(format!("mount {path}")).done_when(is_mounted());
+        change.undo(run(&["umount", &path])).checked_by(is_mounted())
     };
+    let Outcome::Done(output) = change.alters(alters).run_unjudged()? else { return Ok(()) };
     if differs && !output.success() {
         // A machine may not come up with a line that can't be mounted.
         edit_lines(&machine, FSTAB, format!("take the new line out of {FSTAB} again"), |lines| {
@@ -146,7 +151,27 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     output.ok().map(drop)
 }
 
-fn fields(line: &str) -> Vec<&str> {
+/// The flags that the kernel lists for a mount, each with its opposite.
+const FLAGS: [(&str, &str); 5] =
+    [("ro", "rw"), ("nosuid", "suid"), ("nodev", "dev"), ("noexec", "exec"), ("noatime", "atime")];
+
+/// True if a mount has the flags that the options name. It may have inherited others, as a bind mount does.
+fn are_in_force(options: &str, kind: &str, in_force: &[String]) -> bool {
+    let may_be_read_only =
+        ["iso9660", "udf", "squashfs", "erofs"].contains(&kind) || options.split(',').any(|it| it.ends_with("bind"));
+    FLAGS.iter().all(|(flag, opposite)| {
+        let last = options.split(',').rfind(|option| option == flag || option == opposite);
+        let wanted = last.map(|option| option == *flag).or((*flag == "ro" && !may_be_read_only).then_some(false));
+        wanted.is_none_or(|wanted| wanted == in_force.iter().any(|it| it == flag))
+    })
+}
+
+/// Returns options that set each flag as it is in force.
+fn all_flags(in_force: &[String]) -> String {
+    FLAGS.map(|(flag, opposite)| if in_force.iter().any(|it| it == flag) { flag } else { opposite }).join(",")
+}
+
+pub(crate) fn fields(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
 }
 
@@ -154,6 +179,10 @@ fn fields(line: &str) -> Vec<&str> {
 fn mounts_at(line: &str, path: &str) -> bool {
     !line.trim_start().starts_with('#')
         && fields(line).get(1).is_some_and(|at| at.trim_end_matches('/') == escaped(path))
+}
+
+pub(crate) fn unescaped(field: &str) -> String {
+    field.replace("\\040", " ").replace("\\011", "\t").replace("\\134", "\\")
 }
 
 /// As fstab writes paths with spaces.
@@ -174,6 +203,7 @@ mod tests {
         let nas = fake::Machine::new("nas")
             .directory("/srv/media")
             .file(FSTAB, OLD)
+            .answers(["sh", "-c", "*", "mount-options", "/srv/media"], "rw")
             .answers(["mountpoint", "-q", "/srv/media"], "");
         let inputs = json!({ "path": "/srv/media", "source": "UUID=7", "type": "ext4" });
         let mut world = World::new().machine(nas.clone().answers(other, ""));

@@ -41,6 +41,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
                 .run()?;
             continue;
         }
+        let name = &with_version(&machine, name, bare)?;
         let is_new = is_there(bare)? != Some(true);
         let change = npm("install", name).follow().change(format!("install {name} with npm")).done_when(look(name));
         let change = match is_new {
@@ -50,4 +51,17 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         change.alters(facet).run()?;
     }
     Ok(())
+}
+
+/// Replaces a tag such as "latest" with the version that it stands for. `npm ls` takes any version for a tag.
+fn with_version(machine: &Machine, name: &str, bare: &str) -> Result<String> {
+    let tag = name[bare.len()..].trim_start_matches('@');
+    if tag.len() < 2 || !tag.chars().all(|c| c.is_ascii_alphabetic() || c == '-') {
+        return Ok(name.to_owned());
+    }
+    let look = machine.cmd(["npm", "view", name, "version"]).privileged().reads(["package"]);
+    let Some(output) = look.observe().if_known()? else { return Ok(name.to_owned()) };
+    let version = output.ok()?.text();
+    ensure!(!version.is_empty(), "the registry has no {name}");
+    Ok(format!("{bare}@{version}"))
 }

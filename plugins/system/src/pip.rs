@@ -57,6 +57,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let pip = |what: &str, file: &str| machine.cmd(["sh", "-c", PIP, what, venv, file]).privileged();
     if wanted.state == State::Absent {
         ensure!(file.is_empty(), "`state = \"absent\"` needs `names`, not `requirements`");
+        // pip takes no version here.
+        let bare = |name: &String| name.split(|c| "<>=!~[;@ ".contains(c)).next().unwrap_or_default().to_owned();
+        let names: Vec<String> = names.iter().map(bare).collect();
         let remove = pip("remove", "").args(&names).follow().change(format!("uninstall {} with pip", names.join(", ")));
         let remove = remove.done_when(pip("gone", "").args(&names).reads(&facets)).alters([&facets[0]]);
         remove
@@ -65,9 +68,17 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
             .undo_loses(format!("the versions of {} that were uninstalled: pip has chosen anew", names.join(", ")))
             .run()?;
         for name in &wanted.programs {
-            files.absent(link(name)).ensure()?;
+            let target = files.stat(&link(name)).if_known()?.flatten().and_then(|stat| stat.link_target);
+            if target.is_some_and(|target| target == format!("{venv}/bin/{name}")) {
+                files.absent(link(name)).ensure()?;
+            }
         }
         return Ok(());
+    }
+    for path in wanted.programs.iter().map(link) {
+        if files.stat(&path).if_known()?.flatten().is_some_and(|stat| stat.link_target.is_none()) {
+            conflict!("{path} on {} is another program, which a link would replace: remove it first", machine.name());
+        }
     }
     let is_there = |path: &str| files.exists(path).if_known().map(Option::unwrap_or_default);
     let is_new = !venv.is_empty() && !is_there(venv)?;
@@ -86,7 +97,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     };
     change.alters([&facets[0]]).run()?;
     for name in &wanted.programs {
-        files.link(link(name), format!("{venv}/bin/{name}")).ensure()?;
+        let program = format!("{venv}/bin/{name}");
+        ensure!(files.exists(&program).if_known()? != Some(false), "programs: the packages have brought no {program}");
+        files.link(link(name), program).ensure()?;
     }
     Ok(())
 }

@@ -1,12 +1,13 @@
 //! `cron` and `timer`: what a machine does at its times.
-//!
-//! No cron crate is needed: a schedule is never parsed here. It is written to the crontab or the unit as it was given.
 
 use std::collections::BTreeMap;
 
 use runbook_sdk::State;
 use runbook_sdk::edit::{Marker, ensure_block};
 use runbook_sdk::prelude::*;
+
+use crate::accounts::require_user;
+use crate::cron_schedule;
 
 /// What stands under `with`.
 #[derive(Input)]
@@ -36,10 +37,14 @@ pub(crate) fn cron(job: Cron) -> Result<()> {
     let files = machine.files();
     let name = &job.name;
     let has_users = matches!(machine.facts()?.os_id.as_str(), "alpine" | "postmarketos");
+    if job.state == State::Present {
+        require_runnable(&job)?;
+        require_user(&machine, &job.user)?;
+    }
     let text = match (&job.schedule, &job.command, job.state) {
         (Some(schedule), Some(command), State::Present) if has_users => of_busybox(schedule, command, &job.env),
         (Some(schedule), Some(command), State::Present) => {
-            let env: String = job.env.iter().map(|(name, value)| format!("{name}={value}\n")).collect();
+            let env: String = job.env.iter().map(|(name, value)| format!("{name}={}\n", for_cron(value))).collect();
             // In a crontab a `%` ends the line.
             let command = command.replace("\\%", "%").replace('%', "\\%");
             format!("{env}{schedule} {} {command}\n", job.user)
@@ -50,7 +55,19 @@ pub(crate) fn cron(job: Cron) -> Result<()> {
     if !has_users {
         let path = format!("/etc/cron.d/{name}");
         match job.state {
-            State::Present => files.file(path).text(text).mode(0o644).ensure()?,
+            State::Present => {
+                let old = files.read(&path).if_found().if_known()?.flatten().unwrap_or_default();
+                let is_job =
+                    |line: &&str| line.trim_start().starts_with(|c: char| c.is_ascii_digit() || "*@".contains(c));
+                if String::from_utf8_lossy(&old).lines().filter(is_job).count() > 1 {
+                    conflict!(
+                        "{path} on {} has several jobs, which would be lost: choose another `name`",
+                        machine.name()
+                    );
+                }
+                // cron ignores the files of other users.
+                files.file(path).text(text).mode(0o644).owner("root").ensure()?
+            }
             State::Absent => files.absent(path).ensure()?,
         };
         let is_there = |path: &str| files.exists(path).if_known().map(|found| found != Some(false));
@@ -69,6 +86,34 @@ pub(crate) fn cron(job: Cron) -> Result<()> {
         files.file(path).text(new).mode(0o600).summary(format!("set the job {name} of {}", job.user)).ensure()?;
     }
     Ok(())
+}
+
+/// Refuses a job that cron would ignore, or cut off.
+fn require_runnable(job: &Cron) -> Result<()> {
+    if let Some((schedule, Err(why))) = job.schedule.as_ref().map(|schedule| (schedule, cron_schedule::check(schedule)))
+    {
+        invalid!("schedule: {schedule:?} would never run: {why}");
+    }
+    if job
+        .command
+        .as_ref()
+        .is_some_and(|command| command.len() + command.matches('%').count() > 990 || command.contains('\r'))
+    {
+        invalid!("`command` must be one line of at most 990 bytes: put it into a script");
+    }
+    for (name, value) in &job.env {
+        let is_name = name.starts_with(|c: char| !c.is_ascii_digit())
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+        if !is_name || value.contains(['\n', '\r']) {
+            invalid!("env: {name:?} needs a name of letters, digits and `_`, and a value of one line");
+        }
+    }
+    Ok(())
+}
+
+/// Quotes a value that cron would trim, or not take at all.
+fn for_cron(value: &str) -> String {
+    if value.is_empty() || value.trim() != value { format!("\"{value}\"") } else { value.to_owned() }
 }
 
 /// A job as Alpine's crond reads it: a `%` is like any other character there, and only two variables can have lines of their own.
@@ -114,6 +159,9 @@ pub(crate) struct Timer {
     catch_up: bool,
 }
 
+/// Refuses a calendar that never comes due, and the name of another service.
+const CHECK: &str = include_str!("../scripts/timer-check.sh");
+
 /// Whether a timer runs, and starts with the system.
 pub(crate) const IS_ON: &str = include_str!("../scripts/timer-on.sh");
 
@@ -125,6 +173,8 @@ pub(crate) fn timer(timer: Timer) -> Result<()> {
     let systemctl = |words: &[&str]| machine.cmd(["systemctl"]).args(words.iter().copied()).privileged();
     let is_on = || machine.cmd(["sh", "-c", IS_ON, "on", &unit]).reads([format!("service:{unit}")]);
     let (on, off) = (["enable", "--now", unit.as_str()], ["disable", "--now", unit.as_str()]);
+    let reload =
+        || systemctl(&["daemon-reload"]).change("reload the definitions of systemd").harmless().alters(["service"]);
     if timer.state == State::Absent {
         if files.exists(&path("timer")).if_known()? == Some(false) {
             return Ok(());
@@ -139,13 +189,24 @@ pub(crate) fn timer(timer: Timer) -> Result<()> {
         // The timer last: without one, nothing is left to do here.
         files.absent(path("service")).ensure()?;
         files.absent(path("timer")).ensure()?;
+        reload().run()?;
         return Ok(());
     }
     let (Some(calendar), false) = (&timer.calendar, timer.command.is_empty()) else {
         invalid!("give `calendar` and `command`")
     };
     ensure!(timer.command[0].starts_with('/'), "command: name the program by its path, such as \"/usr/bin/rsync\"");
-    let about = timer.description.as_deref().unwrap_or(&timer.name);
+    if calendar.contains(char::is_control) {
+        invalid!("`calendar` must be one line");
+    }
+    require_user(&machine, &timer.user)?;
+    let check = machine.cmd(["sh", "-c", CHECK, "timer-check", &timer.name, calendar]).privileged();
+    if let Some(output) = check.reads(["package"]).observe().if_known()?.filter(|output| !output.success()) {
+        conflict!("{} on {}: {}", timer.name, machine.name(), output.stderr_text());
+    }
+    // A backslash at the end would continue the line.
+    let about = timer.description.as_deref().unwrap_or(&timer.name).replace('%', "%%").replace('\r', " ");
+    let about = about.trim_end_matches(['\\', ' ']);
     let command: Vec<String> = timer.command.iter().map(|word| quoted(word)).collect();
     let service = format!(
         "[Unit]\nDescription={about}\n\n[Service]\nType=oneshot\nUser={}\nExecStart={}\n",
@@ -159,11 +220,7 @@ pub(crate) fn timer(timer: Timer) -> Result<()> {
     let service = files.file(path("service")).text(service).mode(0o644).ensure()?;
     let times = files.file(path("timer")).text(times).mode(0o644).ensure()?;
     if [&service, &times].into_iter().any(|verdict| *verdict != Verdict::Unchanged) {
-        systemctl(&["daemon-reload"])
-            .change("reload the definitions of systemd")
-            .harmless()
-            .alters(["service"])
-            .run()?;
+        reload().run()?;
         if times != Verdict::Unchanged && is_on().observe().if_known()?.is_some_and(|output| output.success()) {
             let again = systemctl(&["restart", &unit]).change(format!("restart {unit}")).harmless();
             again.alters([format!("service:{unit}:active")]).run()?;
@@ -181,7 +238,7 @@ fn quoted(word: &str) -> String {
     if !word.is_empty() && word.chars().all(is_plain) {
         return word;
     }
-    format!("\"{}\"", word.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"))
+    format!("\"{}\"", word.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n").replace('\r', "\\r"))
 }
 
 #[cfg(test)]

@@ -41,6 +41,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
             AtWork::Enforcing => ("enforcing", "1", "0"),
             AtWork::Permissive => ("permissive", "0", "1"),
         };
+        if machine.files().exists(CONFIG).if_known()? == Some(false) {
+            fail!("{} has no {CONFIG}: install a policy first, or it may not boot", machine.name());
+        }
         edit_lines(&machine, CONFIG, format!("SELinux is {word} after a boot"), |mut lines| {
             let line = format!("SELINUX={word}");
             match lines.iter().position(|line| line.trim_start().starts_with("SELINUX=")) {

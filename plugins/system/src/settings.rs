@@ -1,7 +1,9 @@
 //! Files that hold one setting a line.
 
-use runbook_sdk::edit::Original;
+use runbook_sdk::edit::{Edited, Original};
 use runbook_sdk::prelude::*;
+
+use crate::links;
 
 /// Alters the lines of a file that others may have written, too; makes the file where there is none. `edit` is given the lines that are there,
 /// without their ends.
@@ -21,12 +23,15 @@ pub(crate) fn edit_lines(
         return Ok(());
     }
     let text: String = lines.iter().flat_map(|line| [line.as_str(), "\n"]).collect();
-    let file = files.file(path).summary(summary);
-    match old.edited(text.into()).context(path)? {
-        runbook_sdk::edit::Edited::Text(text) => file.text(text),
-        runbook_sdk::edit::Edited::Bytes(bytes) => file.bytes(bytes),
-    }
-    .ensure()?;
+    let content = old.edited(text.into()).context(path)?;
+    links::through(machine, path, |path| {
+        let file = files.file(path).summary(&summary);
+        match content.clone() {
+            Edited::Text(text) => file.text(text),
+            Edited::Bytes(bytes) => file.bytes(bytes),
+        }
+        .ensure()
+    })?;
     Ok(())
 }
 

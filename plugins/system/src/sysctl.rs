@@ -41,6 +41,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
             _ => invalid!("settings: {name} needs a number or a text"),
         };
         ensure!(is_name && !name.is_empty(), "settings: {name:?} isn't a name such as \"net.ipv4.ip_forward\"");
+        let value = as_the_kernel_prints(&name, &value).unwrap_or(value);
         settings.push((name, value));
     }
     // Before the file: what the kernel doesn't have must not be written down for the next boot.
@@ -65,20 +66,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
             warn!("{path} on {} sets {name} to {other} at each boot: change it there, too", machine.name());
         }
     }
-    edit_lines(&machine, FILE, format!("keep the settings in {FILE}"), |mut lines| {
-        for (name, value) in &settings {
-            let line = format!("{name} = {value}");
-            let is_it = |line: &String| line.split_once('=').is_some_and(|(key, _)| key.trim() == name);
-            match lines.iter().position(is_it) {
-                Some(place) => lines[place] = line,
-                None => lines.push(line),
-            }
-        }
-        lines
-    })?;
     for (name, value, old) in differing {
-        let set =
-            |value: &str| machine.cmd(["sysctl".to_owned(), "-w".to_owned(), format!("{name}={value}")]).privileged();
+        let set = |value: &str| machine.cmd(["sh", "-c", SET, "set", name, value]).privileged();
         let change = set(value).change(match &old {
             Some(old) => format!("set {name} from {old} to {value}"),
             None => format!("set {name} to {value}"),
@@ -91,8 +80,43 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         let holds = machine.cmd(["sh", "-c", HOLDS, "holds", name, &words(value)]).privileged().reads(&facet);
         change.done_when(holds).alters(&facet).run()?;
     }
-    Ok(())
+    // Last, so that a value which the kernel refuses isn't kept for the next boot. Of several lines, the last one counts.
+    edit_lines(&machine, FILE, format!("keep the settings in {FILE}"), |mut lines| {
+        for (name, value) in &settings {
+            let line = format!("{name} = {value}");
+            let is_it = |line: &String| line.split_once('=').is_some_and(|(key, _)| key.trim() == name);
+            match lines.iter().rposition(is_it) {
+                Some(place) => lines[place] = line,
+                None => lines.push(line),
+            }
+        }
+        lines
+    })
 }
+
+/// Returns the form in which the kernel prints a hexadecimal number or a list of ports.
+fn as_the_kernel_prints(name: &str, value: &str) -> Option<String> {
+    if !name.ends_with("_reserved_ports") {
+        return u64::from_str_radix(value.strip_prefix("0x")?, 16).ok().map(|number| number.to_string());
+    }
+    let range = |part: &str| {
+        let (first, last) = part.split_once('-').unwrap_or((part, part));
+        Some((first.trim().parse::<u32>().ok()?, last.trim().parse::<u32>().ok()?))
+    };
+    let mut ranges = value.split(',').map(range).collect::<Option<Vec<_>>>()?;
+    ranges.sort_unstable();
+    ranges.dedup_by(|next, earlier| {
+        let touches = next.0 <= earlier.1.saturating_add(1);
+        if touches {
+            earlier.1 = earlier.1.max(next.1);
+        }
+        touches
+    });
+    let text = |(first, last): &(u32, u32)| if first == last { first.to_string() } else { format!("{first}-{last}") };
+    Some(ranges.iter().map(text).collect::<Vec<_>>().join(","))
+}
+
+const SET: &str = include_str!("../scripts/sysctl-set.sh");
 
 /// Whether a setting has a value.
 pub(crate) const HOLDS: &str = include_str!("../scripts/sysctl-same.sh");

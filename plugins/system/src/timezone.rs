@@ -15,8 +15,12 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let files = machine.files();
     let name = wanted.name;
     let zone = format!("/usr/share/zoneinfo/{name}");
+    let is_zone = match files.read(&zone) {
+        Err(error) if [Kind::NotFound, Kind::Invalid].contains(&error.kind()) => false,
+        content => content.if_known()?.is_none_or(|content| content.starts_with(b"TZif")),
+    };
     ensure!(
-        files.exists(&zone).if_known()? != Some(false),
+        is_zone,
         "{} doesn't know the time zone {name}: check its name, and that `tzdata` is installed",
         machine.name()
     );

@@ -26,7 +26,7 @@ pub(crate) struct Wanted {
     only_groups: bool,
     /// Its login shell.
     shell: Option<TargetPath>,
-    /// Its home folder.
+    /// Its home folder. If that of an existing user changes, the files stay in the old one.
     home: Option<TargetPath>,
     /// Its full name, or a description.
     #[input(pattern = "^[^:\n]*$")]
@@ -45,15 +45,21 @@ pub(crate) struct Wanted {
     locked: Option<bool>,
 }
 
-pub(crate) fn converge(wanted: Wanted) -> Result<()> {
+pub(crate) fn converge(mut wanted: Wanted) -> Result<()> {
     if wanted.only_groups && wanted.groups.is_none() {
         invalid!("`only_groups` needs `groups`");
     }
     let machine = Machine::target("host")?;
-    let name = &wanted.name;
     let tools = Tools::of(&machine)?;
     // In a plan, before somebody can look: as if it were to be made or removed.
     let accounts = Accounts::read(&machine).if_known()?.unwrap_or_default();
+    if wanted.state == State::Present {
+        require_possible(&machine, &accounts, &wanted)?;
+    }
+    for group in wanted.groups.iter_mut().flatten() {
+        *group = accounts.group_name(group);
+    }
+    let name = &wanted.name;
     let is_new = accounts.user(name).is_none();
     let has_password = wanted.password_hash.is_some() || wanted.locked.is_some();
     // Recorded once for a run: a later look sees the user that this step added itself.
@@ -64,7 +70,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     match (accounts.user(name), wanted.state) {
         (None, State::Absent) => return Ok(()),
         (Some(user), State::Absent) => return remove(&machine, tools, &accounts, user),
-        (None, State::Present) => add(&machine, tools, &wanted)?,
+        (None, State::Present) => add(&machine, tools, &accounts, &wanted)?,
         (Some(user), State::Present) => alter(&machine, tools, &accounts, user, &wanted)?,
     }
     if is_let_in {
@@ -97,6 +103,24 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         Some(locked) => lock(&machine, name, locked),
         None => Ok(()),
     }
+}
+
+/// Refuses what `useradd` or `usermod` would refuse, and a password in the place of its hash.
+fn require_possible(machine: &Machine, accounts: &Accounts, wanted: &Wanted) -> Result<()> {
+    if let Some(hash) = wanted.password_hash.as_ref().and_then(Text::as_plain) {
+        let is_hash = hash.is_empty() || hash.starts_with(['$', '!', '*']) || hash.len() == 13;
+        if !is_hash || hash.contains([':', '\n', '\r']) {
+            invalid!("`password_hash` isn't a hash: make one with `openssl passwd -6`");
+        }
+    }
+    let uid = wanted.uid.map(|uid| uid.to_string());
+    let own = accounts.user(&wanted.name).map(|user| &user.uid);
+    if let Some(other) = accounts.users().iter().find(|user| Some(&user.uid) == uid.as_ref() && own != uid.as_ref()) {
+        conflict!("the user {} has the number {} on {}", other.name, other.uid, machine.name());
+    }
+    // A new user gets a group of its own name.
+    let others = wanted.groups.iter().flatten().filter(|group| **group != wanted.name);
+    wanted.group.iter().chain(others).try_for_each(|group| accounts.require_group(machine, group))
 }
 
 /// To Alpine's SSH server, a new user is locked, also for who has a key: there's a `!` in the place of the password.
@@ -144,19 +168,25 @@ pub(crate) const HAS_HASH: &str = include_str!("../scripts/password-same.sh");
 /// Adds a removed user again, with the same numbers and groups.
 const AGAIN: &str = include_str!("../scripts/user-again.sh");
 
+/// Removes a user, and keeps the group of the same name.
+const REMOVE_ALONE: &str = include_str!("../scripts/user-remove.sh");
+
 fn exists<'a>(machine: &'a Machine, name: &str) -> runbook_sdk::Cmd<'a> {
     machine.cmd(["id", "-u", name]).reads(READS)
 }
 
-fn add(machine: &Machine, tools: Tools, wanted: &Wanted) -> Result<()> {
+fn add(machine: &Machine, tools: Tools, accounts: &Accounts, wanted: &Wanted) -> Result<()> {
     let name = &wanted.name;
     let uid = wanted.uid.map(|uid| uid.to_string());
-    let groups = wanted.groups.clone().unwrap_or_default();
+    let has_own_group = accounts.group(name).is_some();
+    let group = wanted.group.clone().or_else(|| has_own_group.then(|| name.clone()));
+    let groups: Vec<String> =
+        wanted.groups.iter().flatten().filter(|it| has_own_group || *it != name).cloned().collect();
     let (mut argv, options, remove) = match tools {
         Tools::Shadow => (vec!["useradd"], ["--uid", "--gid", "--shell", "--home-dir", "--comment"], "userdel"),
         Tools::Busybox => (vec!["adduser", "-D"], ["-u", "-G", "-s", "-h", "-g"], "deluser"),
     };
-    let values = [&uid, &wanted.group, &text(&wanted.shell), &text(&wanted.home), &wanted.comment];
+    let values = [&uid, &group, &text(&wanted.shell), &text(&wanted.home), &wanted.comment];
     for (option, value) in options.into_iter().zip(values) {
         argv.extend(value.iter().flat_map(|value| [option, value.as_str()]));
     }
@@ -177,10 +207,12 @@ fn add(machine: &Machine, tools: Tools, wanted: &Wanted) -> Result<()> {
         argv.extend(["--groups", &together]);
     }
     argv.push(name);
+    let remove: &[&str] =
+        if has_own_group { &["sh", "-e", "-c", REMOVE_ALONE, "user-remove", name] } else { &[remove, name] };
     privileged(machine, &argv)
         .change(format!("add the user {name}{}", in_groups(&groups)))
         .done_when(exists(machine, name))
-        .undo(privileged(machine, &[remove, name]))
+        .undo(privileged(machine, remove))
         .guarded_by(undo::state(machine, "user", name))
         .alters(ALTERS)
         .run()?;
@@ -249,6 +281,15 @@ fn alter(machine: &Machine, tools: Tools, accounts: &Accounts, user: &User, want
     }
     if said.is_empty() {
         return Ok(());
+    }
+    if let Some(home) = text(&wanted.home).filter(|home| *home != user.home)
+        && wanted.create_home.unwrap_or(!wanted.system)
+        && machine.files().exists(&home).if_known()? == Some(false)
+    {
+        let uid = wanted.uid.map_or_else(|| user.uid.clone(), |uid| uid.to_string());
+        let group = wanted.group.as_deref().unwrap_or(&user.gid);
+        machine.files().directory(&home).mode(0o700).owner(uid).group(group).ensure()?;
+        warn!("the files of {name} stay in {} on {}", user.home, machine.name());
     }
     let modify = |argv: Vec<String>| machine.cmd(argv).arg(name).privileged();
     let change = modify(now).change(format!("change the user {name}: {}", said.join("; ")));
