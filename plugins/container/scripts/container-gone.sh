@@ -1,2 +1,5 @@
 # Whether there is no such container. An engine that doesn't answer knows nothing.
-! "$1" container inspect "$2" >/dev/null 2>&1 && "$1" ps -q >/dev/null
+e=$1
+# Succeeds if a container has this name. The engines also take a name such as "db" for the beginning of an id.
+has() { case $("$e" container inspect --format '{{.Name}}' "$1" 2>/dev/null) in "$1" | "/$1") ;; *) return 1 ;; esac; }
+! has "$2" && "$e" ps -q >/dev/null

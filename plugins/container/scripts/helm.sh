@@ -4,7 +4,11 @@ for f in "$HOME/.kube/config" /etc/rancher/k3s/k3s.yaml /etc/kubernetes/admin.co
 done
 [ -z "$k" ] || export KUBECONFIG="$k"
 h=helm; command -v helm >/dev/null || h='microk8s helm3'
-d="runbook $(printf %s "$RUNBOOK_SPEC" | sha256sum | cut -c-64)"
+# A chart on this host may change without a new version.
+chart=$(printf '%s\n' "$RUNBOOK_SPEC" | head -n 1)
+files() { case $chart in /*) find -L "$chart" -name .git -prune -o -type f -exec sha256sum {} + | sort ;; esac; }
+d="runbook $({ printf %s "$RUNBOOK_SPEC"; files; } | sha256sum | cut -c-64)"
+manifest() { text=$($h get manifest "$n" -n "$ns" "$@") || exit; }
 last() { $h history "$n" -n "$ns" --max 1 -o json 2>&1; }
 case $0 in
 history) $h history "$n" -n "$ns" -o json 2>&1 ;;
@@ -21,12 +25,13 @@ state)
 newest=$(last)
 case $newest in
 *'release: not found'* | *'"status":"uninstalled"'*) ;;
-*"\"revision\":$1,"*) $h get manifest "$n" -n "$ns" --revision "$2" | sha256sum ;;
-*'"status":"deployed"'*) $h get manifest "$n" -n "$ns" | sha256sum ;;
+*"\"revision\":$1,"*) manifest --revision "$2"; printf '%s\n' "$text" | sha256sum ;;
+*'"status":"deployed"'*) manifest; printf '%s\n' "$text" | sha256sum ;;
 *) printf %s "$newest" | sha256sum ;;
 esac ;;
 unset)
-if $h get manifest "$n" -n "$ns" | grep -qE '^kind: *"?PersistentVolumeClaim'; then
+manifest
+if printf '%s\n' "$text" | grep -qE '^kind: *"?PersistentVolumeClaim'; then
 echo "uninstalling $n may delete its PVCs with their data: save them, then run \`$h uninstall $n -n $ns --keep-history\` and undo again" >&2
 exit 1
 fi

@@ -8,8 +8,9 @@ out) ! known ;;
 in)
 known || exit 1
 # A helper that keeps passwords doesn't show them.
-grep -qE '"cred(sStore|Helpers)"' "$f" && exit 0
-printf '"%s"' "$(printf '%s:%s' "$RUNBOOK_USER" "$RUNBOOK_PASSWORD" | base64 | tr -d '\n')" | grep -qF -f - "$f"
+case $(tr -d ' \t\r\n' < "$f") in *"\"$r\":{}"*) exit 0 ;; esac
+auth=$(printf '%s:%s' "$RUNBOOK_USER" "$RUNBOOK_PASSWORD" | base64 | tr -d '\n')
+case $(tr -d ' \t\r\n' < "$f") in *"\"$r\":{\"auth\":\"$auth\""*) ;; *) exit 1 ;; esac
 ;;
 login) printf '%s' "$RUNBOOK_PASSWORD" | "$e" login "$@" --username "$RUNBOOK_USER" --password-stdin "$r" ;;
 logout) exec "$e" logout "$@" "$r" ;;

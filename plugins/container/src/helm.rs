@@ -83,6 +83,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     words.extend(wanted.repo.iter().map(|repo| format!("--repo={repo}")));
     words.extend(wanted.version.iter().map(|version| format!("--version={version}")));
     words.extend(wanted.options.iter().cloned());
+    let folder = chart.starts_with('/').then(|| format!("path:{chart}"));
     let values = wanted.values.clone().unwrap_or_default();
     let spec = Text::plain(words.join("\n")).and("\n").and(values.clone());
     let summary = match (&before, &wanted.version) {
@@ -91,7 +92,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         (None, None) => format!("install {chart} as {name} in {namespace}"),
     };
     let set = helm("set").args(words).env("RUNBOOK_SPEC", &spec).env("RUNBOOK_VALUES", &values).follow();
-    let change = set.change(summary).done_when(helm("same").env("RUNBOOK_SPEC", &spec));
+    let change = set.change(summary).done_when(helm("same").env("RUNBOOK_SPEC", &spec).reads(folder));
     let change = match &before {
         Some(revision) => change.undo(helm("back").args([revision])),
         None => change.undo(helm("unset")),

@@ -10,6 +10,7 @@ mod network;
 mod prune;
 mod restart;
 mod run;
+mod settings;
 mod volume;
 
 runbook_sdk::plugin! {

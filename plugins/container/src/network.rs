@@ -4,6 +4,7 @@ use runbook_sdk::State;
 use runbook_sdk::prelude::*;
 
 use crate::run::{Engine, engine_of};
+use crate::settings::require_same;
 
 /// What stands under `with`.
 #[derive(Input)]
@@ -14,7 +15,8 @@ pub(crate) struct Wanted {
     /// Whether it should exist.
     #[input(default = "present")]
     state: State,
-    /// Options for `docker network create`, for a new network, such as ["--driver=macvlan", "--subnet=192.168.1.0/24", "--opt=parent=eth0"].
+    /// Options for `docker network create`, such as ["--driver=macvlan", "--subnet=192.168.1.0/24", "--opt=parent=eth0"].
+    /// An existing network with other settings is refused.
     #[input(default)]
     options: Vec<String>,
     /// Docker or Podman. By default, Docker if it's installed.
@@ -33,6 +35,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let network = |verb: &str| machine.cmd([engine, "network", verb]).privileged();
     let create = || network("create").args(&wanted.options).arg(name);
     let remove = || network("rm").arg(name);
+    if wanted.state == State::Present {
+        require_same(&machine, look("settings"), &format!("the network {name}"), &wanted.options)?;
+    }
     let change = match wanted.state {
         State::Present => create().change(format!("make the network {name}")).done_when(look("there")).undo(remove()),
         State::Absent => remove()

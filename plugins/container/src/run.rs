@@ -83,7 +83,7 @@ pub(crate) struct Wanted {
     #[input(default)]
     ports: Vec<String>,
     /// Folders or volumes, and where the container sees them, such as "/srv/media:/media:ro" or "data:/var/lib/app". They stay even if the
-    /// container is removed.
+    /// container is removed. Volumes that only the image names are handed on to a new container.
     #[input(default)]
     volumes: Vec<String>,
     /// Environment variables.
@@ -155,7 +155,7 @@ impl<'a> Container<'a> {
     }
 
     fn look(&self) -> Result<Option<Old>> {
-        let format = "{{.HostConfig.RestartPolicy.Name}} {{.State.Running}}";
+        let format = "{{.Name}} {{.HostConfig.RestartPolicy.Name}} {{.State.Running}}";
         let argv = [self.engine.program(), "container", "inspect", "--format", format, self.name];
         let output = self.machine.cmd(argv).privileged().reads([self.facet()]).observe()?;
         if !output.success() {
@@ -164,7 +164,13 @@ impl<'a> Container<'a> {
             return Ok(None);
         }
         let text = output.text();
-        let (restart, running) = text.trim().rsplit_once(' ').unwrap_or(("", text.trim()));
+        let [name, restart, running] = text.trim().split(' ').collect::<Vec<_>>()[..] else {
+            fail!("{} on {} describes {} as {text:?}", self.engine.program(), self.machine.name(), self.name)
+        };
+        // The engines also take a name such as "db" for the beginning of an id.
+        if name.trim_start_matches('/') != self.name {
+            return Ok(None);
+        }
         Ok(Some(Old { restart: restart.to_owned(), running: running.to_owned() }))
     }
 
@@ -205,6 +211,12 @@ pub(crate) fn engine_of(machine: &Machine, asked: Option<Engine>) -> Result<Engi
 
 pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let machine = Machine::target("host")?;
+    let is_wrong = |name: &&String| {
+        name.is_empty() || name.starts_with('#') || name.contains(|c: char| c == '=' || c.is_whitespace())
+    };
+    if let Some(name) = wanted.env.keys().find(is_wrong) {
+        invalid!("env: {name:?} isn't the name of a variable");
+    }
     let engine = engine_of(&machine, wanted.engine)?;
     let it = Container { machine: &machine, engine, name: &wanted.name };
     let old = it.look().if_known()?;
@@ -249,22 +261,31 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let Some(image) = &wanted.image else {
         invalid!("there is no container {name} on {}: give `image`", machine.name())
     };
+    if engine == Engine::Docker && name.len() < 2 {
+        invalid!("name: Docker needs two characters or more");
+    }
     if wanted.pull {
         let pull = machine.cmd([engine.program(), "pull", image]).privileged().follow();
         pull.change(format!("fetch {image}")).harmless().repeats().alters(["container:image"]).run()?;
     }
     let (argv, spec) = wanted.words(image);
-    let pulled = if wanted.pull { "pulled" } else { "" };
-    let same = || {
-        let same = it.script(SAME, "same").args([pulled, image]).env("RUNBOOK_SPEC", &spec);
-        if wanted.pull { same.reads(["container:image"]) } else { same }
-    };
+    let same = || it.script(SAME, "same").arg(image).env("RUNBOOK_SPEC", &spec).reads(["container:image"]);
     let running = match same().observe().if_known()? {
         Some(output) if output.success() => Some(output.text() == "true"),
         _ => None,
     };
     let old = old.flatten();
     let running = running.filter(|_| !wanted.replaced);
+    if let Some(old) = old.as_ref().filter(|old| running.is_some() && old.restart != wanted.restart.word())
+        && engine == Engine::Docker
+        && !wanted.options.iter().any(|option| option.starts_with("--restart"))
+    {
+        let update =
+            |policy: &str| machine.cmd(["docker", "update", &format!("--restart={policy}"), name]).privileged();
+        let change = update(wanted.restart.word()).change(format!("set the restart policy of {name} again"));
+        let change = change.undo(update(&old.restart)).guarded_by(it.field("{{.HostConfig.RestartPolicy.Name}}"));
+        change.alters(it.alters()).alters(["quorum:none"]).run()?;
+    }
     match (running, wanted.state) {
         (Some(true), State::Started) if wanted.restarted => {
             let change = simple("restart").follow().change(format!("restart the container {name}"));
@@ -290,16 +311,16 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
                 Some(_) => format!("replace the container {name}, now of {image}"),
                 None => format!("run the container {name} of {image}"),
             };
-            let envs = wanted.env.iter().map(|(name, value)| (name.clone(), value.clone()));
+            let entries = wanted.env.iter().map(|(name, value)| Text::plain(format!("{name}=")).and(value));
+            let envs = entries.enumerate().map(|(number, entry)| (format!("RUNBOOK_ENV_{number}"), entry));
             let run = it.script(RUN, "run").args(argv).env("RUNBOOK_SPEC", &spec).envs(envs).follow();
             let change =
                 run.change(summary).undo(it.back(old.as_ref())).guarded_by(it.field("{{.Id}}")).alters(it.alters());
             let change = change.alters(old.is_none().then_some("quorum:up"));
-            if wanted.replaced {
-                change.repeats().run()?
-            } else {
-                change.done_when(same()).run()?
-            };
+            let change = if wanted.replaced { change.repeats() } else { change.done_when(same()) };
+            if let Outcome::Done(output) = change.run()? {
+                output.lines().iter().filter_map(|line| line.strip_prefix("note: ")).for_each(|note| warn!("{note}"));
+            }
             if state == State::Stopped {
                 let change = simple("stop").change(format!("stop the container {name}")).harmless();
                 change.alters(it.alters()).run()?;
@@ -318,12 +339,14 @@ impl Wanted {
         argv.extend(self.network.iter().map(|network| format!("--network={network}")));
         argv.extend(self.user.iter().map(|user| format!("--user={user}")));
         argv.extend(self.labels.iter().map(|(name, value)| format!("--label={name}={value}")));
-        // Values come from the environment: arguments are visible to every user of the machine.
-        argv.extend(self.env.keys().map(|name| format!("--env={name}")));
+        let names: Vec<String> = self.env.keys().map(|name| format!("--env={name}")).collect();
+        let rest = [&[image.to_owned()], self.command.as_slice()].concat();
+        // The digest of this text is in the labels of existing containers, so its form must stay.
+        let mut spec = Text::plain([argv.as_slice(), &names, &self.options, &rest].concat().join("\n"));
         argv.extend(self.options.iter().cloned());
-        argv.push(image.to_owned());
-        argv.extend(self.command.iter().cloned());
-        let mut spec = Text::plain(argv.join("\n"));
+        // Arguments are visible to every user of the machine.
+        argv.extend((!self.env.is_empty()).then(|| "--env-file=/dev/stdin".to_owned()));
+        argv.extend(rest);
         for (name, value) in &self.env {
             spec = spec.and(format!("\n{name}=")).and(value);
         }
@@ -358,7 +381,7 @@ pub(crate) fn verify(wanted: Wanted) -> Result<Vec<String>> {
 /// True if the standard error of `docker container inspect` or `podman container inspect`, in lower case, says `no such
 /// container` or `no such object`. Their exit codes are the same for other failures.
 fn is_missing_container(stderr: &str) -> bool {
-    stderr.contains("no such")
+    stderr.contains("no such container") || stderr.contains("no such object")
 }
 
 #[cfg(test)]
@@ -374,6 +397,7 @@ docker() {
 echo \"$*\" >&3
 case $* in
 *.State.Running*) echo true ;;
+*'{{.Name}} web') echo /web ;;
 *.RestartPolicy.*) echo always ;;
 'start web') k=$((k + 1)); [ $k != 1 ] ;;
 esac
