@@ -5,6 +5,7 @@
 //! | `evenings` | a run in the simulated world, in which calls are lost or take hours, and the process is killed and resumed |
 //! | `plans` | a random runbook in the simulated world: what its plan says must come true |
 //! | `random` | a random runbook on real SSH hosts, compared with an oracle |
+//! | `actions` | a row of the tables that hold each action against the real tool |
 //! | `compose` | a random Docker host that is saved and restored, and a record after which a recovery of five stacks is killed |
 //! | `dqlite` | damage to a real dqlite cluster, from which `microk8s-recover` must get the most rows |
 //! | `etcd` | a damaged etcd cluster and a kind of snapshot, from which it's restored |
@@ -56,10 +57,11 @@ const KUBEADM: [&str; 3] = [
 /// Runs one soak, and returns true if it has found nothing.
 type Soak = fn(&Request) -> bool;
 
-const SOAKS: [(&str, Soak); 12] = [
+const SOAKS: [(&str, Soak); 13] = [
     ("evenings", evenings),
     ("plans", plans),
     ("random", random),
+    ("actions", actions),
     ("compose", compose),
     ("dqlite", dqlite),
     ("etcd", etcd),
@@ -135,6 +137,11 @@ fn plans(request: &Request) -> bool {
 fn random(request: &Request) -> bool {
     let test = ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_random", "random_runbooks"];
     program() && seeded(&test, request, 3)
+}
+
+fn actions(request: &Request) -> bool {
+    let test = ["test", "--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_actions"];
+    program() && ends_well(request.at_its_places(&mut cargo(&test)))
 }
 
 fn compose(request: &Request) -> bool {

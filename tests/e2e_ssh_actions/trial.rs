@@ -1,0 +1,163 @@
+//! Takes one row through plan, run, second run and undo, on a fresh host.
+
+use std::net::Ipv4Addr;
+
+use runbook_model::event::{Event, StepOutcome};
+use runbook_tests::{DockerLab, LOGIN_FREE, MachineSpec, Outcome, Renderer, SshHost, SshLab, TestEnv, free_port};
+
+use crate::table::{Expectation, HostKind, Row, Table};
+
+/// The exit code of an undo that finds somebody else's change.
+const CONFLICT: i32 = 5;
+
+/// Starts the row's host, and tries the row there. Panics if something is wrong.
+pub(crate) fn try_row(table: &Table, row: &Row) {
+    let judge = |host: &SshHost, inventory: String| {
+        Trial { table, row, host, inventory, env: TestEnv::new(), port: free_port(Ipv4Addr::LOCALHOST) }.judge();
+    };
+    let on_lan = |lab: SshLab| {
+        let (host, key) = (lab.host("h1"), lab.identity());
+        let (address, fingerprint) = (host.address(), host.fingerprint());
+        let login = format!("user = \"{LOGIN_FREE}\"\nbecome = \"sudo\"\nidentity_file = {key:?}");
+        judge(host, format!("[hosts.h1]\naddress = \"{address}\"\n{login}\nhost_key = \"{fingerprint}\"\n"));
+    };
+    match row.host.unwrap_or(table.host) {
+        HostKind::Plain => {
+            let lab = SshLab::start(1);
+            judge(lab.host("h1"), lab.inventory(LOGIN_FREE, "become = \"sudo\""));
+        }
+        HostKind::Lan => on_lan(SshLab::start_on_lan(1, Renderer::Netplan)),
+        HostKind::Systemd => on_lan(SshLab::start_on_lan_with_systemd(1, Renderer::Netplan)),
+        HostKind::Docker => {
+            let lab = DockerLab::start(1, &MachineSpec::default());
+            let _docker = lab.start_docker("h1");
+            judge(lab.host("h1"), lab.inventory("h1", "h1"));
+        }
+    }
+}
+
+struct Trial<'a> {
+    table: &'a Table,
+    row: &'a Row,
+    host: &'a SshHost,
+    inventory: String,
+    env: TestEnv,
+    /// A free port of the host's loopback, for a server of the row.
+    port: u16,
+}
+
+impl Trial<'_> {
+    fn judge(&self) {
+        let before = self.arrange();
+        let plan = self.env.run(&["plan", "x.toml", "--json"]);
+        assert_eq!(self.observe(), before, "the plan has changed something");
+        let run = self.env.run(&["exec", "x.toml", "--yes", "--verbose"]);
+        let printed = [&run.stdout, &run.stderr].map(|text| text.split_whitespace().collect::<Vec<_>>().join(" "));
+        assert!(printed.join(" ").contains(&self.row.says), "it doesn't say {:?}: {run}", self.row.says);
+
+        match self.row.expect {
+            Expectation::Refused | Expectation::Failed => self.judge_failure(&before, &plan, &run),
+            Expectation::Unchanged => {
+                assert_eq!(planned(&plan), StepOutcome::Unchanged, "{run}");
+                run.ok().stdout_has(" 0 changed, 1 unchanged,");
+                assert_eq!(self.observe(), before, "\"unchanged\" has changed something");
+                self.sh(&self.row.then);
+            }
+            Expectation::Changed | Expectation::Always => {
+                assert!(planned(&plan).is_ok() && planned(&plan) != StepOutcome::Unchanged, "{plan}\n{run}");
+                run.ok().stdout_has(" 1 changed,");
+                self.judge_change(&before);
+            }
+        }
+    }
+
+    /// Brings the host into the starting state, writes the runbook, and returns what is observed.
+    fn arrange(&self) -> String {
+        self.sh(&self.table.prepare);
+        self.sh(&self.row.given);
+        for inputs in &self.row.earlier {
+            self.write_runbook(inputs);
+            self.env.run(&["exec", "x.toml", "--yes"]).ok();
+        }
+        self.sh(&self.row.later);
+        self.write_runbook(&self.row.with);
+        self.observe()
+    }
+
+    fn judge_failure(&self, before: &str, plan: &Outcome, run: &Outcome) {
+        assert!(matches!(run.code, Some(1..=3)), "{run}");
+        let is_refused = self.row.expect == Expectation::Refused;
+        assert!(!is_refused || matches!(plan.code, Some(1..=3)), "the plan doesn't refuse it: {run}");
+        if is_refused || self.row.then.is_empty() {
+            assert_eq!(self.observe(), before, "the failure has left something: {run}");
+        }
+        self.sh(&self.row.then);
+    }
+
+    fn judge_change(&self, before: &str) {
+        let first = self.env.last_run();
+        self.sh(&self.row.then);
+        let after = self.observe();
+        assert_ne!(after, before, "the real tool sees no change");
+        if self.row.expect == Expectation::Changed {
+            self.env.run(&["exec", "x.toml", "--yes", "--verbose"]).ok().stdout_has(" 0 changed, 1 unchanged,");
+            assert_eq!(self.observe(), after, "the second run has changed something");
+        }
+        if self.row.no_undo.is_some() {
+            return;
+        }
+
+        self.sh(&self.row.meanwhile);
+        let disturbed = self.observe();
+        let undo = self.env.run(&["undo", &first.file_name().unwrap_or_default().to_string_lossy()]);
+        if !self.row.undone.is_empty() {
+            undo.ok();
+            self.sh(&self.row.undone);
+        } else if self.row.meanwhile.is_empty() {
+            assert_eq!(self.observe(), before, "the undo hasn't restored it: {undo}");
+            undo.ok();
+        } else {
+            assert_eq!(self.observe(), disturbed, "the undo has touched somebody else's change: {undo}");
+            undo.code(CONFLICT);
+        }
+    }
+
+    fn write_runbook(&self, inputs: &toml::Table) {
+        let mut with = self.table.with.clone();
+        with.retain(|name, _| !self.row.without.iter().any(|left_out| left_out == name));
+        with.extend(inputs.clone());
+        let mut step = toml::toml! { id = "it" on = "h1" };
+        step.extend([("uses".to_owned(), self.table.action.clone().into()), ("with".to_owned(), with.into())]);
+        step.extend(self.row.step.clone());
+        let steps = toml::Table::from_iter([("step".to_owned(), vec![step].into())]);
+        let text = format!("schema = 1\nname = \"x\"\n{}\n{steps}", self.inventory);
+        self.env.write("x.toml", text.replace("@PORT@", &self.port.to_string()));
+    }
+
+    fn observe(&self) -> String {
+        self.sh(&self.table.observe)
+    }
+
+    /// Runs a script as root on the host, and returns its output. The first command that fails is a failure of the row.
+    fn sh(&self, script: &str) -> String {
+        if script.is_empty() {
+            return String::new();
+        }
+        let whole = format!("PORT={}\n{PRELUDE}\n{}\n{script}", self.port, self.table.shell);
+        let output = self.host.run(&["bash", "-euo", "pipefail", "-c", &whole]);
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success(), "{script}\nfailed: {stdout}{}", String::from_utf8_lossy(&output.stderr));
+        stdout.into_owned()
+    }
+}
+
+const PRELUDE: &str = include_str!("prelude.sh");
+
+/// Returns the outcome of the only step of a plan.
+fn planned(plan: &Outcome) -> StepOutcome {
+    let outcome = plan.events().into_iter().find_map(|event| match event {
+        Event::StepFinished { outcome, .. } => Some(outcome),
+        _ => None,
+    });
+    outcome.unwrap_or_else(|| panic!("the step wasn't planned: {plan}"))
+}
