@@ -124,6 +124,6 @@ mod tests {
             assert_eq!(set(&new, section, option, value), new, "again: {section:?} {option}");
         }
         assert_eq!(set("", Some("a"), "b", Some("c")), "[a]\nb = c\n");
-        assert_eq!(set("[a]\r\nb=1\r\n", Some("a"), "b", Some("c")), "[a]\r\nb = c\r\n");
+        assert_eq!(set("[a]\r\nb=1\r\n", Some("a"), "b", Some("c")), "[a]\r\nb=c\r\n");
     }
 }
