@@ -249,6 +249,18 @@ pub struct Rehearse {
     /// True if the machines may run containers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub containers: bool,
+    /// True if Docker on the machines can pull images from public registries.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub images: bool,
+    /// The input that names a restic repository, which the machines can read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<String>,
+    /// The secrets that keep their real values, so that the backup opens.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub real_secrets: Vec<String>,
+    /// The reason why the runbook can't be rehearsed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub why_not: Option<String>,
 }
 
 /// True if a string matches `[a-z][a-z0-9_]*`, the form of the names of steps, inputs, vars, hosts and clusters.

@@ -58,6 +58,15 @@ pub fn description(action: &Action) -> Findings {
         }
     }
 
+    action.describes.iter().for_each(|input| found.refer("describes", input));
+    action.backup_at.iter().for_each(|place| found.refer("backup_at", &place.input));
+    let roles = [("backup_at", action.backup_at.as_ref().map(|it| &it.role)), ("protects", action.protects.as_ref())];
+    for (place, name) in roles {
+        if let Some(name) = name.filter(|name| action.roles.iter().all(|role| role.name != **name)) {
+            found.mistake(place, &format!("there is no role {name:?}"));
+        }
+    }
+
     for (index, instruction) in action.by_hand.iter().enumerate() {
         let place = format!("by_hand {}", index + 1);
         if instruction.say.trim().is_empty() && instruction.run.trim().is_empty() {
@@ -190,6 +199,8 @@ mod tests {
         name = "save"
         summary = "Saves."
         role = [{ name = "host" }]
+        protects = "host"
+        backup_at = { input = "paths", role = "host" }
         issues_receipts = [{ kind = "backup", subject = "db/${input.name}" }]
         by_hand = [{ when = ["!state"], say = "On ${role.host}:", run = "tar -C ${HOME} -c ${input.paths...}" }]
         [action.inputs.properties]
@@ -220,6 +231,9 @@ mod tests {
             ("${input.name}", "${input.nam}", r#"issues_receipts: there is no input "nam""#),
             ("${input.name}", "${name}", "the only placeholder here"),
             (r#""backup""#, r#""""#, "must be one line"),
+            (r#"protects = "host""#, r#"protects = "to""#, r#"protects: there is no role "to""#),
+            (r#"input = "paths""#, r#"input = "place""#, r#"backup_at: there is no input "place""#),
+            (r#"protects = "host""#, r#"describes = "why""#, r#"describes: there is no input "why""#),
             ("!state", "!mode", r#"by_hand 1: there is no input "mode""#),
             ("${role.host}", "${role.from}", r#"there is no role "from""#),
             ("${role.host}:", "${input.paths...}", "can only stand in `run`"),

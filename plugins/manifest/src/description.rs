@@ -18,6 +18,12 @@ pub const PIPEFAIL: &str = "x-pipefail";
 /// The keyword that marks an input with an undo command, whose exit code doesn't serve as a check.
 pub const UNDO: &str = "x-undo";
 
+/// The output in which a describing action lists its findings: tables with `what`, `state`, `found` and `advice`.
+pub const CHECKS: &str = "checks";
+
+/// The output in which a describing action returns the lines for a root shell that do its work.
+pub const BY_HAND: &str = "by_hand";
+
 /// The way in which an input names container images.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ImageSource {
@@ -73,6 +79,16 @@ pub struct ReceiptPattern {
     pub subject: Option<String>,
 }
 
+/// The place of a backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BackupPlace {
+    /// The input with its path or address.
+    pub input: String,
+    /// The role of the machine on which a path lies.
+    pub role: String,
+}
+
 /// One instruction for doing a step without runbook. It is left out if it refers to an input that the step lacks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -86,6 +102,9 @@ pub struct ByHand {
     /// Lines for a root shell. Values are quoted when they are filled in.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub run: String,
+    /// True if the instruction is only printed where a plan has no commands for the step.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fallback: bool,
 }
 
 /// The action that a former name stands for.

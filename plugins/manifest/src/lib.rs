@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-pub use description::{ByHand, FormerName, ImageInput, ImageSource, ReceiptPattern};
+pub use description::{BackupPlace, ByHand, FormerName, ImageInput, ImageSource, ReceiptPattern};
 pub use quantity::QuantityError;
 pub use schema::Schema;
 
@@ -98,6 +98,19 @@ pub struct Action {
     /// The instructions for doing a step without runbook. On a printed sheet, they replace the commands of its plan.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub by_hand: Vec<ByHand>,
+    /// The boolean input that `ready` and `print` switch on. The action then changes nothing, and returns the outputs
+    /// [`description::CHECKS`] and [`description::BY_HAND`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub describes: Option<String>,
+    /// The place of the backup that the action writes or reads.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_at: Option<BackupPlace>,
+    /// The role of the machine that the action saves or rebuilds. A recovery must work without that machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protects: Option<String>,
+    /// True if the action may refuse as long as nothing is broken. `ready` then doesn't count its failure as a fault.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_disaster: bool,
     /// A description of the action's undo, for people.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub undo: String,

@@ -230,6 +230,7 @@ impl<'a> Loader<'a> {
             shared.iter().for_each(|shared| shared_secrets::warn_unless_inherited(shared, outer.names));
         } else if let Some(shared) = &shared {
             shared_secrets = shared_secrets::declare(shared, &mut inputs);
+            super::answers::apply(shared, &mut inputs);
         }
 
         let (secrets, used) = (RefCell::default(), RefCell::default());

@@ -3,6 +3,7 @@
 //! The private module `syntax` reads each table on its own. This module then checks everything that involves more than
 //! one table, such as names, the order of steps, the inputs of actions and includes, and builds the [`crate::plan`].
 
+mod answers;
 mod convert;
 mod declarations;
 mod defaults;

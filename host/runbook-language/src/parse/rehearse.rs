@@ -3,13 +3,31 @@
 use crate::diagnostic::{Diagnostic, name_help};
 use crate::inputs::check_value;
 use crate::parse::loops;
-use crate::plan::{InputDef, Rehearse};
+use crate::plan::{InputDef, InputType, Rehearse};
 use crate::syntax::{Reporter, RunbookFile};
 
 /// Checks the file's `[rehearse]`, if it has one, and converts it.
 pub(super) fn resolve(r: &Reporter<'_>, file: &RunbookFile, inputs: &[InputDef]) -> Option<Rehearse> {
     let raw = file.rehearse.as_ref()?;
-    let mut rehearse = Rehearse { internet: raw.internet, containers: raw.containers, ..Rehearse::default() };
+    let mut rehearse = Rehearse {
+        internet: raw.internet,
+        containers: raw.containers,
+        images: raw.images,
+        backup: raw.backup.as_ref().map(|name| name.value.clone()),
+        real_secrets: raw.real_secrets.iter().map(|name| name.value.clone()).collect(),
+        why_not: raw.why_not.as_ref().map(|why| why.value.clone()),
+        ..Rehearse::default()
+    };
+
+    let secrets = raw.real_secrets.iter().map(|name| (name, InputType::Secret));
+    for (name, kind) in raw.backup.iter().map(|name| (name, InputType::String)).chain(secrets) {
+        let known = || inputs.iter().filter(move |input| input.kind == kind).map(|input| input.name.as_str());
+        if !known().any(|known| known == name.value) {
+            let message = format!("there is no input `{}` of the type \"{}\"", name.value, kind.word());
+            let help = name_help(&name.value, "inputs", known());
+            r.report(&name.span, Diagnostic::error("undefined-name", message).maybe_help(help));
+        }
+    }
 
     for entry in &raw.inputs {
         let Some(input) = inputs.iter().find(|input| input.name == entry.key) else {

@@ -2,7 +2,7 @@
 
 use super::node::{Entry, Spanned};
 use super::table::table;
-use super::values::{ANY, Bool, IdMap, StrList};
+use super::values::{ANY, Bool, IdMap, Str, StrList};
 
 table! {
     /// The settings for rehearsals. The names of inputs and steps in it aren't resolved yet.
@@ -19,5 +19,13 @@ table! {
         internet: bool = Bool,
         /// Lets the machines run containers.
         containers: bool = Bool,
+        /// Lets Docker on the machines pull images from public registries.
+        images: bool = Bool,
+        /// The input that names a restic repository, which the machines can read with `--real-backup`.
+        backup: Option<Spanned<String>> = Str,
+        /// The secrets that keep their real values with `--real-backup`.
+        real_secrets: Vec<Spanned<String>> = StrList,
+        /// The reason why the runbook can't be rehearsed.
+        why_not: Option<Spanned<String>> = Str,
     }
 }

@@ -67,6 +67,8 @@ table! {
         clusters: Vec<Entry<Cluster>> = clusters(),
         /// The source of each secret, which runbooks use as `inputs.NAME`.
         secrets: Vec<Entry<InputFrom>> = IdMap("a secret", secret_source()),
+        /// Values that replace the defaults of the runbooks' inputs of these names.
+        answers: Vec<Entry> = IdMap("an answer", ANY),
     }
 }
 
