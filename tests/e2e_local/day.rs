@@ -166,7 +166,7 @@ fn somebody_is_told_of_a_run_that_failed_at_night() {
     env.run(&[&schedule[..], &["--output", "units"]].concat()).ok();
     let service = env.work().join("units/runbook-exec-local.service");
     let text = std::fs::read_to_string(&service).expect("it was written");
-    assert!(text.contains("home.toml\n"), "the run itself tells nobody: {text}");
+    assert!(text.contains("home.toml --notify \"cat >> message\"\n"), "{text}");
     assert!(text.contains("home.toml --exec --notify \"cat >> message\" --ended local\n"), "{text}");
     let said = env.other(&["systemd-analyze", "--man=no", "verify", &service.display().to_string()]);
     assert!(!said.stderr.contains("runbook-exec-local"), "{said}");
@@ -184,9 +184,75 @@ fn somebody_is_told_of_a_run_that_failed_at_night() {
     let told = std::fs::read_to_string(&message).expect("it was delivered");
     assert!(told.starts_with("local: the scheduled run failed (exit code 1)\njournalctl "), "{told}");
     assert!(told.contains("local: the scheduled run failed (killed by SIGKILL)\n"), "{told}");
-    env.run(&[&schedule[..], &["--kubernetes", "registry.lan/runbook:1"]].concat())
-        .code(2)
-        .stderr_has("tells of drift, and not of runs");
+
+    // A run that can't even begin.
+    std::fs::remove_file(env.work().join("password")).expect("it was there");
+    env.run(&["exec", "home.toml", "--notify", "cat > message"]).code(3);
+    let told = std::fs::read_to_string(&message).expect("it was delivered");
+    assert!(told.starts_with("local: the scheduled run failed (exit code 3)\nhome.toml: 1 mistake"), "{told}");
+}
+
+#[test]
+fn a_timer_on_this_computer_gets_its_secrets_after_a_question() {
+    let env = TestEnv::new();
+    let copy = env.dir().join("copy");
+    let input = "[inputs.token]\ntype = \"secret\"\nfrom = { env = \"TOKEN\" }\ndescription = \"A password\"\n\n";
+    let with = format!("with = {{ path = {copy:?}, content = \"{{{{ inputs.token }}}}\" }}\n");
+    env.write("job.toml", local(&format!("{input}[[step]]\nid = \"a\"\nuses = \"core/file\"\non = \"here\"\n{with}")));
+    let schedule = |answer: &str| {
+        let answers = [("password ($token): ", "hunter2-hunter2"), ("store them? [y/n] ", answer)];
+        env.at_a_terminal(&["schedule", "job.toml", "--exec", "--at", "0 4 * * 1-5", "--output", "units"], &answers)
+            .ok()
+    };
+    let stored = env.xdg().join("state/runbook/jobs/runbook-exec-local/secrets.json");
+    schedule("").stdout_has("token is read from $TOKEN");
+    assert!(!stored.exists());
+    let out = schedule("y").nowhere("hunter2");
+    assert_eq!(out.stdout.matches(" 04:00 ").count(), 3, "{out}");
+    assert_eq!(stored.metadata().expect("it was stored").permissions().mode() & 0o777, 0o600);
+
+    let unit = std::fs::read_to_string(env.work().join("units/runbook-exec-local.service")).expect("it was written");
+    assert!(unit.contains(&format!("\nEnvironment=RUNBOOK_SECRETS={}\n", stored.display())), "{unit}");
+    let env = env.var("RUNBOOK_SECRETS", &stored.to_string_lossy());
+    env.run(&["exec", "job.toml"]).ok();
+    assert_eq!(std::fs::read_to_string(copy).expect("the job has written it"), "hunter2-hunter2");
+}
+
+#[test]
+fn ready_runs_the_steps_that_only_read_and_lists_the_rest() {
+    let env = TestEnv::new();
+    let step = |id: &str, rest: &str| format!("[[step]]\nid = \"{id}\"\non = \"here\"\n{rest}\n\n");
+    let look =
+        |id: &str| step(id, "uses = \"core/copy\"\nwith = { source = \"{{ vars.a }}\", path = \"{{ vars.a }}.copy\" }");
+    let command = step("unpack", "uses = \"core/command\"\nwith.argv = [\"true\"]");
+    let source = env.write("source", "data");
+    env.write("a.toml", local(&format!("[vars]\na = {source:?}\n\n{}{command}{}", look("first"), look("late"))));
+    let out = env.run(&["ready", "a.toml"]).ok().stdout_has("2 steps checked").stdout_has("can't run today: late");
+    assert!(!env.work().join("source.copy").exists(), "{out}");
+    std::fs::remove_file(&source).expect("it was there");
+    env.run(&["ready", "a.toml"]).code(10).stdout_has("x step first on here").stdout_has("today: unpack, late");
+
+    let refusal = "[[step]]\nid = \"dead\"\nrequire = { that = \"false\", else = \"it still answers\" }\n";
+    env.write("b.toml", local(refusal));
+    env.run(&["ready", "b.toml"]).ok().stdout_has("? step dead").stdout_has("it still answers");
+}
+
+#[test]
+fn ready_warns_of_what_lives_on_the_machine_that_is_to_be_replaced() {
+    let env = TestEnv::new().var("RESTIC_PASSWORD", "hunter2-hunter2");
+    env.run(&["new", "--from", "compose-host"]).ok();
+    let ready = |host: &str, repository: &str| {
+        env.write(
+            "hosts.toml",
+            format!("[hosts.nas]\n{host}\nlabels = [\"docker\"]\n[answers]\nrepository = {repository:?}\n"),
+        );
+        env.run(&["ready", "compose-host.toml"]).code(10)
+    };
+    let folder = env.dir().join("none").display().to_string();
+    ready("transport = \"local\"", &folder).stdout_has("? backup location").stdout_has("its keys are on nas");
+    let off = "address = \"127.0.0.9\"\nport = 1";
+    ready(off, "sftp:ann@127.0.0.9:restic").stdout_has("? backup location").nowhere("its keys");
+    ready(off, "sftp:ann@127.0.0.10:restic").nowhere("backup location");
 }
 
 #[test]
@@ -211,6 +277,12 @@ fn a_cronjob_has_all_files_of_the_runbook() {
     assert_eq!(paths, ["files/motd", "home.toml"]);
     assert!(!out.stdout.contains("hunter2"), "a secret does not go along");
     assert!(out.stdout.contains("#   secrets.json: {\"password\":\"...\"}\n"), "it is told where it belongs: {out}");
+    let more = ["--at", "mon..fri 04:00 Europe/Berlin", "--exec", "--notify", "https://ntfy.lan/$(HOME)"];
+    env.run(&[&["schedule", "home.toml", "--kubernetes", "registry.lan/runbook:1"][..], &more].concat())
+        .ok()
+        .stdout_has("schedule: 0 4 * * 1-5")
+        .stdout_has("timeZone: Europe/Berlin")
+        .stdout_has("ntfy.lan/$$(HOME)");
     // Else the second pod finds its private folders open to the group.
     assert_eq!(pod["securityContext"]["fsGroupChangePolicy"], "OnRootMismatch");
 }
@@ -297,7 +369,11 @@ fn what_is_missing_is_said_before_the_day() {
         .stdout_has("never worked yet: all of them")
         .last_line("ready, with 1 to look at");
     env.run(&["exec", "home.toml"]).ok();
-    env.run(&["ready", "home.toml"]).ok().stdout_has("secret password  opens").last_line("ready").nowhere("hunter2");
+    env.run(&["ready", "home.toml"])
+        .ok()
+        .stdout_has("secret password  can be read")
+        .last_line("ready")
+        .nowhere("hunter2");
     std::fs::remove_file(env.work().join("password")).expect("it was there");
     let out = env.run(&["ready", "home.toml"]).code(10).last_line("not ready: 1 missing");
     assert!(out.stdout.contains("first, secret password: without it, the recovery can't begin"), "{out}");

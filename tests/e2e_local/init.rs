@@ -14,7 +14,8 @@ fn a_person_picks_what_is_taken() {
     std::fs::create_dir_all(env.home().join(".kube")).expect("a home of our own");
     std::fs::write(env.home().join(".ssh/config"), SSH).expect("a home of our own");
     std::fs::write(env.home().join(".kube/config"), KUBECONFIG).expect("a home of our own");
-    let answers = [("or none [nas pi-4]: ", "none"), ("or none [home work]: ", "home")];
+    let answers =
+        [("or none [nas pi-4]: ", "none"), ("with blanks between them: ", ""), ("or none [home work]: ", "home")];
     let _ = env.at_a_terminal(&["init"], &answers);
     let written = |name: &str| std::fs::read_to_string(env.work().join(name)).expect("it was written");
     let hosts = written("hosts.toml");

@@ -29,6 +29,32 @@ fn recoveries_are_copied_beside_their_inventory() {
 }
 
 #[test]
+fn answers_and_hosts_are_shared_between_recoveries() {
+    let env = TestEnv::new();
+    let written = |name: &str| std::fs::read_to_string(env.work().join(name)).expect("it was written");
+    env.write("hosts.toml", "# Mine.\n[hosts.nas]\naddress = \"192.0.2.5\"\n\n[hosts.pi]\naddress = \"192.0.2.6\"\n");
+    let answers = [("/srv/restic]: ", "/mnt/usb"), ("[]: ", ""), ("between them: ", "nas")];
+    env.at_a_terminal(&["new", "--from", "compose-save"], &answers).ok().stdout_has("added the label");
+    assert!(written("hosts.toml").starts_with("# Mine.\n[hosts.nas]\nlabels = [\"docker\"]\naddress"));
+    env.run(&["new", "--from", "compose-host"]).ok();
+    assert!(written("compose-host.toml").contains("default = \"/mnt/usb\""));
+
+    let with_answer = |answer: &str| {
+        env.write(
+            "hosts.toml",
+            format!(
+                "{}[answers]\n{answer}\nof_another_runbook = 1\n",
+                written("hosts.toml").split("[answers]").next().unwrap_or_default()
+            ),
+        );
+        env.run(&["print", "compose-host.toml", "--offline"])
+    };
+    with_answer("repository = \"/mnt/other\"").ok().stdout_has("/mnt/other").nowhere("/mnt/usb");
+    with_answer("repository = 7").code(3).stderr_has("hosts.toml");
+    with_answer("password = \"hunter2\"").code(3).stderr_has("the secret `password` has an answer");
+}
+
+#[test]
 fn a_person_is_asked_for_machines_and_inputs() {
     let env = TestEnv::new();
     let ask = |name: &str, answers: &[(&str, &str)]| env.at_a_terminal(&["new", "--from", name], answers).ok();

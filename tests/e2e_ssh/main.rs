@@ -16,6 +16,7 @@ mod files;
 mod fleet;
 mod guarantees;
 mod keys;
+mod nights;
 mod nodes;
 mod passwords;
 mod plan_errors;

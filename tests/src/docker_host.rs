@@ -71,6 +71,15 @@ impl DockerLab {
     ///
     /// When one doesn't start.
     pub fn start(hosts: usize, spec: &MachineSpec) -> Self {
+        Self::start_each(&vec![spec.clone(); hosts])
+    }
+
+    /// Starts a host for each of these descriptions, without Docker.
+    ///
+    /// # Panics
+    ///
+    /// When one doesn't start.
+    pub fn start_each(specs: &[MachineSpec]) -> Self {
         let registry = open_temp_dir("runbook-images-", &std::env::temp_dir());
         let config = serde_json::json!({
             "version": 0.1,
@@ -78,7 +87,12 @@ impl DockerLab {
             "http": { "addr": LAB_REGISTRY },
         });
         put(&registry.path().join("config.yml"), config.to_string(), 0o644);
-        Self { ssh: SshLab::start_on_lan_as(hosts, Renderer::Ifupdown, spec), registry }
+        Self { ssh: SshLab::start_on_lan_each(specs, Renderer::Ifupdown), registry }
+    }
+
+    /// The private key that logs in to all hosts.
+    pub fn identity(&self) -> PathBuf {
+        self.ssh.identity()
     }
 
     /// The host with this name.

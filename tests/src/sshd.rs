@@ -72,7 +72,8 @@ impl SshLab {
         // Nobody else binds addresses there, and two test processes that run at one time differ in their process id.
         let block = (64 + (low & 0x3f), high);
         let port = free_port(Ipv4Addr::new(127, block.0, block.1, 1));
-        for i in 1..=u8::try_from(n).expect("a lab has at most 250 hosts") {
+        for (i, spec) in (1..=250).zip(specs) {
+            let systemd = spec.systemd;
             lab.add(&format!("h{i}"), Ipv4Addr::new(127, block.0, block.1, i), port, spec.clone());
         }
         lab.write_client_files();
@@ -105,7 +106,7 @@ impl SshLab {
     ///
     /// When one does not start.
     pub fn start_on_lan(n: usize, renderer: Renderer) -> Self {
-        Self::on_lan(n, renderer, &MachineSpec::default(), "root")
+        Self::on_lan(&vec![MachineSpec::default(); n], renderer, "root")
     }
 
     /// The same with machines that have more of their own, or see folders of this computer.
@@ -114,8 +115,17 @@ impl SshLab {
     ///
     /// When one does not start.
     pub fn start_on_lan_as(n: usize, renderer: Renderer, spec: &MachineSpec) -> Self {
+        Self::start_on_lan_each(&vec![spec.clone(); n], renderer)
+    }
+
+    /// The same with one machine for each of these descriptions.
+    ///
+    /// # Panics
+    ///
+    /// When one does not start.
+    pub fn start_on_lan_each(specs: &[MachineSpec], renderer: Renderer) -> Self {
         // As on a Debian that nobody has made stricter, commands outlive the session of the usual login.
-        Self::on_lan(n, renderer, spec, &format!("root {LOGIN_FREE}"))
+        Self::on_lan(specs, renderer, &format!("root {LOGIN_FREE}"))
     }
 
     /// The same with machines whose first process is systemd, and which end everything that a session leaves behind when it ends
@@ -126,12 +136,11 @@ impl SshLab {
     /// When one does not start.
     pub fn start_on_lan_with_systemd(n: usize, renderer: Renderer) -> Self {
         // With an empty list, logind would spare root.
-        Self::on_lan(n, renderer, &MachineSpec { systemd: true, ..MachineSpec::default() }, "nobody")
+        Self::on_lan(&vec![MachineSpec { systemd: true, ..MachineSpec::default() }; n], renderer, "nobody")
     }
 
     /// With systemd, the processes of the users in `spared` outlive their session.
-    fn on_lan(n: usize, renderer: Renderer, spec: &MachineSpec, spared: &str) -> Self {
-        let systemd = spec.systemd;
+    fn on_lan(specs: &[MachineSpec], renderer: Renderer, spared: &str) -> Self {
         let mut lab = Self::empty();
         let mut lan = Lan::create();
         for i in 1..=u8::try_from(n).expect("a lab has at most 250 hosts") {
@@ -402,7 +411,7 @@ impl SshHost {
         let root = self.root();
         let root = root.display();
         let config = format!(
-            "{more}\nListenAddress {}\nPort {}\nHostKey {dir}/host_key\nPidFile none\nAuthorizedKeysFile {dir}/authorized_keys\nPermitRootLogin prohibit-password\n\
+            "{more}\nListenAddress {}\nPort {}\nHostKey {dir}/host_key\nPidFile none\nAuthorizedKeysFile {dir}/authorized_keys .ssh/authorized_keys\nPermitRootLogin prohibit-password\n\
              PasswordAuthentication no\nKbdInteractiveAuthentication no\nStrictModes no\nUsePAM no\nUseDNS no\nX11Forwarding no\nPrintMotd no\nPrintLastLog no\n\
              MaxStartups 2000:30:4000\nLogLevel VERBOSE\nSubsystem sftp internal-sftp\nSetEnv HOSTROOT={root} HOME={root}/home\n\
              Match User *,!root\n  SetEnv HOSTROOT={root}\n",

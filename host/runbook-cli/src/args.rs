@@ -28,7 +28,7 @@ pub(crate) use run::*;
     bin_name = "runbook",
     max_term_width = 100,
     after_help = "Getting started:
-  runbook init                  write hosts.toml and home.toml from what you already have
+  runbook init                  find your machines, and set up their nightly backup
   runbook new                   list the recoveries that come with runbook
   runbook explain core/file     what an action does, with an example to paste
   runbook validate dr.toml      find every mistake in the file
@@ -62,6 +62,22 @@ pub(crate) struct Args {
 /// The commands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// Find your machines, and set up their nightly backup
+    ///
+    /// Takes hosts from ~/.ssh/config and from an Ansible inventory, and clusters from your kubeconfig. Logs in, labels
+    /// what runs there, and lists the recoveries that fit. For Docker hosts, it offers to make a first backup, to prove
+    /// it, and to schedule both. Nothing is changed on a host before you have agreed to that.
+    #[command(after_help = "Examples:
+  runbook init                                  start in an empty folder
+  runbook init --ansible inventory/hosts.yml    include this inventory
+  runbook init --backups                        go on with the backup
+  runbook init --access                         let a new machine reach the backup")]
+    Init(Init),
+    /// Copy a recovery that comes with runbook, to read and adapt
+    #[command(after_help = "Examples:
+  runbook new                             list them
+  runbook new --from microk8s-recover     write it, and hosts.toml for your machines")]
+    New(NewRecovery),
     /// Run a runbook
     ///
     /// Each step checks its hosts and changes only what differs, then checks again that nothing is left to do. A
@@ -112,19 +128,6 @@ pub(crate) enum Command {
   runbook validate dr.toml
   runbook validate --json dr.toml | jq -r .message")]
     Validate(Validate),
-    /// Write a first inventory and runbook from what you already have
-    ///
-    /// Takes hosts from ~/.ssh/config and from an Ansible inventory, clusters from your kubeconfig, and Compose
-    /// projects from folders on this computer. Then it shows a plan. Nothing is changed.
-    #[command(after_help = "Examples:
-  runbook init                                  write hosts.toml and home.toml here
-  runbook init --ansible inventory/hosts.yml    include this inventory")]
-    Init(Init),
-    /// Copy a recovery that comes with runbook, to read and adapt
-    #[command(after_help = "Examples:
-  runbook new                             list them
-  runbook new --from microk8s-recover     write it, and hosts.toml for your machines")]
-    New(NewRecovery),
     /// Update your copy of a recovery, keeping your answers and edits
     ///
     /// Merges the copy with the version that comes with this program, and shows the difference. The old files are kept
@@ -171,8 +174,8 @@ pub(crate) enum Command {
     Report(Report),
     /// Check everything that a recovery needs, and say what to do first
     ///
-    /// Logs in to each host, opens each secret, and looks at free space, clusters, backups and when each step last
-    /// worked. Changes nothing.
+    /// Logs in to each host, reads each secret, and runs each read-only step that can run today, which opens the
+    /// backups. Lists what it couldn't check. Changes nothing.
     #[command(after_help = "Examples:
   runbook ready dr.toml")]
     Ready(Ready),
@@ -199,11 +202,12 @@ pub(crate) enum Command {
     #[command(after_help = "Examples:
   runbook schedule dr.toml                                 check for drift every night
   runbook schedule backup.toml --exec --at 'sun 03:30'     run it every Sunday
+  runbook schedule backup.toml --exec --on nas --ping URL  on a host that is always on
   runbook schedule dr.toml --kubernetes registry.lan/runbook:0.1.0 | kubectl apply -f -")]
     Schedule(Schedule),
     /// Print a recovery for paper: the order, the machines, and the commands to type by hand
     ///
-    /// Contacts no host, and prints no secrets, only where to find them.
+    /// Only contacts a host to see what a backup holds. Prints no secrets, only where to find them.
     #[command(after_help = "Examples:
   runbook print dr.toml > dr.md
   runbook print dr.toml --html dr.html")]

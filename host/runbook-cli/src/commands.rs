@@ -61,7 +61,7 @@ pub(crate) async fn run(args: Args) -> Result<u8, ControllerError> {
         Command::Drift(args) => drift::run(args).await,
         Command::Schedule(args) => schedule::run(&args).await,
         Command::Print(args) => print::run(&args).await,
-        Command::Bundle(args) => bundle::run(args),
+        Command::Bundle(args) => bundle::run(args).await,
         Command::Unseal(args) => unseal::run(&args),
     }
 }

@@ -1,10 +1,12 @@
 //! Implements the controller's frontend traits for a terminal.
 
+use std::collections::BTreeSet;
 use std::io::{IsTerminal as _, Write as _};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use runbook_controller::credentials::Credentials;
 use runbook_controller::frontend::{Frontend, IrreversibleChange, Notices, Prompts};
 use runbook_engine::gate::Choice;
 use runbook_engine::journal::Watcher;
@@ -19,6 +21,12 @@ use crate::signals::Signals;
 /// writer. A record that takes longer is shown after the answer.
 const DISPLAY_DELAY: Duration = Duration::from_millis(100);
 
+/// The passwords that were typed. All frontends of a command share them.
+static CREDENTIALS: LazyLock<Arc<Credentials>> = LazyLock::new(Arc::default);
+
+/// The banners that were shown, with their hosts. A host sends its banner on each connection.
+static BANNERS: Mutex<BTreeSet<(String, String)>> = Mutex::new(BTreeSet::new());
+
 /// Returns a frontend for a command that runs no steps.
 pub(crate) fn plain() -> Frontend {
     build(None, Terminal { live: None, short: None })
@@ -27,6 +35,12 @@ pub(crate) fn plain() -> Frontend {
 /// Returns a frontend that shows the progress of a run or plan in full.
 pub(crate) fn with_progress(json: bool) -> Frontend {
     with_output(json, true).0
+}
+
+/// Returns a frontend for `drift`. Without a terminal it shows no banners but those with a link, since cron mails all
+/// output.
+pub(crate) fn for_drift(json: bool) -> Frontend {
+    Frontend { notices: Arc::new(Stderr { is_quiet: !std::io::stderr().is_terminal() }), ..with_progress(json) }
 }
 
 /// Returns a frontend that shows the progress of a run or plan. If that is the short output, it is returned too, so
@@ -39,11 +53,12 @@ pub(crate) fn with_output(json: bool, verbose: bool) -> (Frontend, Option<Arc<Sh
 
 fn build(watcher: Option<Arc<dyn Watcher>>, terminal: Terminal) -> Frontend {
     Frontend {
-        notices: Arc::new(Stderr),
+        notices: Arc::new(Stderr { is_quiet: false }),
         prompts: Arc::new(terminal),
         interrupts: Arc::new(Signals),
         watcher,
         on_slow_compile: Some(say_compiling),
+        credentials: Arc::clone(&CREDENTIALS),
     }
 }
 
@@ -53,7 +68,9 @@ fn say_compiling(plugin: &str) {
 }
 
 /// Prints notices on stderr.
-struct Stderr;
+struct Stderr {
+    is_quiet: bool,
+}
 
 impl Notices for Stderr {
     fn hint(&self, text: &str) {
@@ -63,6 +80,15 @@ impl Notices for Stderr {
     fn diagnostics(&self, diagnostics: &[Diagnostic]) {
         if !diagnostics.is_empty() {
             status(&render_all(diagnostics, true));
+        }
+    }
+
+    fn banner(&self, host: &str, text: &str) {
+        let is_new = BANNERS.lock().unwrap_or_else(PoisonError::into_inner).insert((host.to_owned(), text.to_owned()));
+        if is_new && (!self.is_quiet || text.contains("://")) {
+            // The margin keeps a host from imitating this program's own lines.
+            let lines: String = text.lines().map(|line| format!("\n  | {}", safe(line))).collect();
+            status(&format!("{} says:{lines}", safe(host)));
         }
     }
 

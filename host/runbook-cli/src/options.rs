@@ -3,6 +3,7 @@
 //! This isn't part of `args`, because xtask compiles that module without the controller.
 
 use runbook_controller::error::ControllerError;
+use runbook_controller::monitoring::Monitoring;
 use runbook_controller::packs::RegistryOptions;
 use runbook_controller::session::{SessionRequest, StepFilter};
 use runbook_controller::third_party::SignersFile;
@@ -14,6 +15,12 @@ impl args::Inputs {
     pub(crate) fn request(&self) -> SessionRequest {
         let Self { file, vars, only, tags, skip_tags, from, json: _ } = self.clone();
         SessionRequest { file, vars, filter: StepFilter { only, tags, skip_tags, from } }
+    }
+}
+
+impl args::Monitors {
+    pub(crate) fn with_notify(&self, notify: Option<&String>) -> Monitoring {
+        Monitoring { ping: self.ping.clone(), notify: notify.cloned(), metrics: self.metrics.clone() }
     }
 }
 

@@ -11,7 +11,7 @@ use runbook_model::call::{CallError, ChangeOutcome, Prior, ReadOp, Response, Tar
 use runbook_traits::backend::{Backend, CallContext, DueNote};
 use tokio_util::sync::CancellationToken;
 
-use crate::frontend::Prompts;
+use crate::frontend::Frontend;
 use crate::inventory::Inventory;
 use kubeconfigs::Kubeconfigs;
 use machines::Machines;
@@ -23,10 +23,10 @@ pub(crate) struct Backends {
 }
 
 impl Backends {
-    /// Creates the backends, without connecting. Login questions go to `prompts`, and are abandoned on `cancel`.
-    pub(crate) fn new(inventory: Inventory, prompts: Arc<dyn Prompts>, cancel: CancellationToken) -> Self {
+    /// Creates the backends, without connecting. Login questions go to the frontend, and are abandoned on `cancel`.
+    pub(crate) fn new(inventory: Inventory, frontend: &Frontend, cancel: CancellationToken) -> Self {
         let inventory = Arc::new(inventory);
-        let machines = Arc::new(Machines::new(Arc::clone(&inventory), prompts, cancel));
+        let machines = Arc::new(Machines::new(Arc::clone(&inventory), frontend, cancel));
         let kubeconfigs = Kubeconfigs { inventory, machines: Arc::clone(&machines) };
         Self { machines, clusters: KubeBackend::new(Box::new(kubeconfigs)) }
     }

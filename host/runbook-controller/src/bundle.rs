@@ -2,20 +2,24 @@
 
 mod secrets;
 
-use std::io::Read as _;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::documents::{self, DocumentFormat};
 use crate::error::ControllerError;
 use crate::frontend::Frontend;
 use crate::load::LoadedRunbook;
 use crate::runbook_files::{self, RunbookFiles};
-use crate::{dirs, files, transport};
+use crate::{dirs, files, programs, ssh_config, transport};
 
 pub use secrets::unseal;
 
 /// The script that starts the bundled runbook.
 const RUN_SCRIPT: &str = include_str!("bundle/run.sh");
+
+/// The instructions for whoever finds the stick.
+const README: &str = include_str!("bundle/README.txt");
 
 /// The files of SSH that hold no secret.
 const PUBLIC_SSH_FILES: [&str; 4] = [".ssh/config", ".ssh/config.d", ".ssh/known_hosts", ".ssh/known_hosts2"];
@@ -32,6 +36,8 @@ pub struct BundleOptions {
     pub programs: Vec<PathBuf>,
     /// True to include secrets and keys, encrypted with a passphrase.
     pub secrets: bool,
+    /// True to contact no host for the printable sheet.
+    pub offline: bool,
 }
 
 /// A bundle that was written and checked.
@@ -40,30 +46,96 @@ pub struct Bundle {
     pub folder: PathBuf,
     /// The files of the runbook that contain an unencrypted private key.
     pub unencrypted_keys: Vec<String>,
+    /// The files of the runbook that only their owner could read, and whose copies everybody can.
+    pub opened_files: Vec<String>,
 }
 
 /// Writes a bundle. This changes the process's current folder to the runbook's.
-pub fn create(options: &BundleOptions, frontend: &Frontend) -> Result<Bundle, ControllerError> {
+pub async fn create(options: &BundleOptions, frontend: &Frontend) -> Result<Bundle, ControllerError> {
     let out = std::path::absolute(&options.folder).map_err(ControllerError::internal)?;
     if out.exists() && std::fs::read_dir(&out).is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(ControllerError::usage(format!("{} isn't empty", out.display())).hint("name a new folder"));
     }
     let programs = programs(&options.programs, frontend)?;
+    let sheet = documents::sheet(&options.file, &options.vars, DocumentFormat::Html, options.offline, frontend).await;
     let (loaded, needed) = runbook_files::collect(&options.file, frontend)?;
     let keys = secrets::key_files(&loaded, &options.vars)?;
 
+    if let Err(error) = &sheet {
+        frontend.hint(&format!("the bundle gets no printable sheet: {error}"));
+    }
+
+    let mut opened_files = Vec::new();
     let copied = copy(&loaded, &needed, &keys, &programs, &out).and_then(|()| {
         if options.secrets {
             files::write(&out.join("secrets"), secrets::seal(&loaded, &keys, frontend)?)?;
         }
-        verify(&out)
+        describe(&loaded, sheet.as_deref().ok(), options.secrets, &out)?;
+        verify(&out)?;
+        open_to_all(&out, &mut opened_files)
     });
     if let Err(error) = copied {
         // An incomplete bundle must not be mistaken for a complete one.
         let _ = std::fs::remove_dir_all(&out);
         return Err(error);
     }
-    Ok(Bundle { unencrypted_keys: unencrypted_keys(&out), folder: out })
+    let is_users = |path: &&Path| {
+        path.starts_with("files")
+            || path.strip_prefix("home").is_ok_and(|path| needed.home.iter().any(|it| path.starts_with(it)))
+    };
+    let opened_files = opened_files.iter().filter_map(|path| path.strip_prefix(&out).ok()).filter(is_users);
+    let opened_files = opened_files.map(|path| path.display().to_string()).collect();
+    Ok(Bundle { unencrypted_keys: unencrypted_keys(&out), opened_files, folder: out })
+}
+
+/// Writes the README and the printable sheet.
+fn describe(loaded: &LoadedRunbook, sheet: Option<&str>, has_secrets: bool, out: &Path) -> Result<(), ControllerError> {
+    let secrets = match has_secrets {
+        true => "It asks for the passphrase that was chosen for this folder, which unlocks the\nkeys and passwords.",
+        false => {
+            "This folder has no keys and no passwords. Load an SSH key that the machines\naccept with ssh-add first."
+        }
+    };
+    let paper = match sheet {
+        Some(sheet) => files::write(&out.join("sheet.html"), sheet).map(|()| "sheet.html has the same steps")?,
+        None => "`sh run print` prints the same steps",
+    };
+    let title = loaded.runbook.description.as_ref().unwrap_or(&loaded.runbook.name);
+    let date = jiff::Zoned::now().date().to_string();
+    let text = README.replace("@secrets@", secrets).replace("@paper@", paper).replace("@date@", &date);
+    files::write(&out.join("README.txt"), format!("{title}\n\n{text}"))
+}
+
+/// Lets every user read a tree, whatever the umask and the modes of the originals were. `opened` gets the files that
+/// were private.
+fn open_to_all(path: &Path, opened: &mut Vec<PathBuf>) -> Result<(), ControllerError> {
+    let found = path.metadata().map_err(|error| failed(path, &error))?;
+    let mode = found.permissions().mode();
+    let is_program = path.parent().is_some_and(|folder| folder.ends_with("bin")) || mode & 0o100 != 0;
+    let wanted = std::fs::Permissions::from_mode(if found.is_dir() || is_program { 0o755 } else { 0o644 });
+    // The file systems of many sticks have no modes, and refuse to set them.
+    if std::fs::set_permissions(path, wanted).is_ok() && found.is_file() && mode & 0o044 == 0 {
+        opened.push(path.to_owned());
+    }
+    if found.is_dir() {
+        for entry in std::fs::read_dir(path).map_err(|error| failed(path, &error))? {
+            open_to_all(&entry.map_err(|error| failed(path, &error))?.path(), opened)?;
+        }
+    }
+    Ok(())
+}
+
+/// Adds the present user's name to the copy of `~/.ssh/config`, as the last resort. Otherwise, the bundle would log in
+/// under the name of whoever runs it.
+fn record_user(home: &Path, copy: &Path) -> Result<(), ControllerError> {
+    let (file, user) = (copy.join(".ssh/config"), ssh_config::local_user(home).user);
+    create_folder(&copy.join(".ssh"))?;
+    let mut text =
+        if file.exists() { std::fs::read(&file).map_err(|error| failed(&file, &error))? } else { Vec::new() };
+    text.extend(format!("\n# The user who made this bundle.\nHost *\n  User \"{user}\"\n").bytes());
+    // The copy may be read-only.
+    let _ = std::fs::remove_file(&file);
+    files::write(&file, text)
 }
 
 fn copy(
@@ -89,11 +161,11 @@ fn copy(
         for path in PUBLIC_SSH_FILES.iter().filter(|path| from.join(path).exists()) {
             copy_tree(&from.join(path), &to.join(path))?;
         }
+        record_user(from, &to)?;
     }
     if loaded.runbook.with_includes().iter().any(|level| !level.packs.is_empty()) {
-        let kept = [(dirs::data()?.join("packs"), ".local/share/runbook/packs"), (dirs::config()?, ".config/runbook")];
-        for (folder, place) in kept.iter().filter(|(folder, _)| folder.exists()) {
-            copy_tree(folder, &to.join(place))?;
+        for (folder, place) in dirs::of_packs()? {
+            copy_tree(&folder, &to.join(place))?;
         }
     }
 
@@ -131,32 +203,15 @@ fn verify(out: &Path) -> Result<(), ControllerError> {
 
 /// Returns each program with its architecture, as `uname -m` names it.
 fn programs(named: &[PathBuf], frontend: &Frontend) -> Result<Vec<(&'static str, PathBuf)>, ControllerError> {
-    let own = std::env::current_exe().map_err(ControllerError::internal)?;
-    let files = if named.is_empty() { std::slice::from_ref(&own) } else { named };
-    let mut programs = Vec::new();
-    for file in files {
-        let file = std::path::absolute(file).map_err(ControllerError::internal)?;
-        let mut head = [0; 4096];
-        let read = std::fs::File::open(&file).and_then(|mut file| file.read(&mut head));
-        let read = read.map_err(|error| ControllerError::usage(format!("{}: {error}", file.display())))?;
-        let architecture = match (head.starts_with(b"\x7fELF"), head[18]) {
-            (true, 0x3e) => "x86_64",
-            (true, 0xb7) => "aarch64",
-            _ => {
-                return Err(ControllerError::usage(format!(
-                    "{} is no program for Linux on x86-64 or Arm",
-                    file.display()
-                )));
-            }
-        };
-        if head[..read].windows(8).any(|window| window == b"/ld-linu") {
+    let programs = programs::with_architectures(named)?;
+    for (_, file) in &programs {
+        if programs::is_dynamic(file)? {
             frontend.hint(&format!(
                 "{} needs the C library of this system, and may not start on others: --program takes the one that is \
                  offered for download",
                 file.display()
             ));
         }
-        programs.push((architecture, file));
     }
 
     let here = std::env::consts::ARCH;

@@ -27,6 +27,12 @@ pub(crate) fn data() -> Result<PathBuf, ControllerError> {
     Ok(project()?.data_dir().to_owned())
 }
 
+/// Returns the existing folders that packs need, each with its usual place below a home.
+pub(crate) fn of_packs() -> Result<Vec<(PathBuf, &'static str)>, ControllerError> {
+    let all = [(data()?.join("packs"), ".local/share/runbook/packs"), (config()?, ".config/runbook")];
+    Ok(all.into_iter().filter(|(folder, _)| folder.exists()).collect())
+}
+
 /// Returns the folder that has a subfolder for each run.
 pub(crate) fn runs() -> Result<PathBuf, ControllerError> {
     Ok(state()?.join("runs"))

@@ -1,20 +1,17 @@
 //! Produces the report of a run, and the printable sheet of a runbook.
 
+use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
 
-use runbook_engine::options::Actions as _;
-use runbook_language::expr::{self, Scope};
-use runbook_language::plan::Runbook;
-use runbook_model::event::Instance;
+use runbook_language::plan::{Host, Step, Transport};
+use runbook_model::words;
 use runbook_report::report::{Report, html, markdown};
-use runbook_report::sheet::{Instructions, Sheet, SheetHeader, StepValues};
+use runbook_report::sheet::{Sheet, SheetLogin, SheetSource};
 
-use crate::catalog::Catalog;
-use crate::error::ControllerError;
+use crate::error::{ControllerError, ErrorKind};
 use crate::frontend::Frontend;
-use crate::known_inputs::known_inputs;
-use crate::{clock, files, launch, run_folders, session};
+use crate::inventory::Inventory;
+use crate::{clock, describe, files, launch, run_folders, session, ssh_config, steps};
 
 /// The format of a document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,65 +34,86 @@ pub fn report(run: &str, format: DocumentFormat) -> Result<String, ControllerErr
     text.map_err(ControllerError::internal)
 }
 
-/// Renders a runbook as a sheet for paper. No target is contacted, and no secret is read.
+/// Renders a runbook as a sheet for paper, and warns about the steps that it can't describe.
+///
+/// Targets are only contacted, and secrets only read, if an action can describe its work from what it finds today and
+/// `offline` is false. If that fails, the sheet has the action's general instructions.
 pub async fn sheet(
     file: &Path,
     vars: &[(String, String)],
     format: DocumentFormat,
+    offline: bool,
     frontend: &Frontend,
 ) -> Result<String, ControllerError> {
     let session = session::prepare_without_secrets(file, vars, frontend).await?;
-    let (runbook, catalog) = (session.runbook.clone(), Arc::clone(&session.catalog));
-    let (hosts, clusters) = (session.inventory.hosts.clone(), session.inventory.clusters.clone());
-    let scope = session.scope();
-    let plan = launch::plan_offline(session, frontend).await?;
+    let (runbook, inventory, scope) = (session.runbook.clone(), session.inventory.clone(), session.scope());
+    let mut actions = BTreeMap::new();
+    steps::walk(&runbook, &mut |step: &Step| {
+        actions.extend(session.catalog.action_of(&step.uses).map(|action| (step.uses.to_string(), action.clone())));
+    });
+    let records = launch::plan_offline(session, frontend).await?.records;
 
-    let about = |plugin: &str, action: &str| catalog.action(plugin, action).map(|(action, _)| action.summary.clone());
-    // A template that needs values from a run is printed as it is written.
-    let say = |text: &str| match expr::render(&text.into(), &scope) {
-        Ok(rendered) => rendered.value.as_str().unwrap_or(text).to_owned(),
-        Err(_) => text.to_owned(),
+    let (mut described, mut not_described) = (BTreeMap::new(), Ok(String::new()));
+    if offline {
+        not_described = Err("the sheet was printed offline".to_owned());
+    } else if actions.values().any(|action| action.describes.is_some()) {
+        match describe::plan(file, vars, frontend).await {
+            Ok(found) => described.extend(found.into_iter().map(|it| (it.instance, it.by_hand))),
+            Err(error) if error.kind == ErrorKind::Cancelled => return Err(error),
+            Err(error) => not_described = Err(error.message),
+        }
+    }
+
+    let over_ssh = inventory.hosts.values().filter(|host| host.transport == Transport::Ssh);
+    let logins = over_ssh.filter_map(|host| match login(host, &inventory) {
+        Ok(login) => Some((host.name.clone(), login)),
+        Err(error) => {
+            frontend.hint(&format!("the sheet doesn't say how to log in to {}: {error}", host.name));
+            None
+        }
+    });
+    let logins = logins.collect();
+    let source = SheetSource {
+        printed_at: jiff::Timestamp::now().to_zoned(clock::local_time()).strftime("%Y-%m-%d").to_string(),
+        program: env!("CARGO_PKG_VERSION").to_owned(),
+        folder: inventory.folder,
+        home: inventory.home,
+        scope,
+        hosts: inventory.hosts,
+        logins,
+        clusters: inventory.clusters,
+        actions,
+        records,
+        described,
+        not_described,
     };
-    let by_hand = |instance: &Instance, planned| instructions(&runbook, &catalog, &scope, instance, planned);
-    let made = jiff::Timestamp::now().to_zoned(clock::local_time()).strftime("%Y-%m-%d").to_string();
-    let header = SheetHeader {
-        printed_at: made,
-        program: env!("CARGO_PKG_VERSION"),
-        about: &about,
-        render: &say,
-        by_hand: &by_hand,
-    };
-    let sheet = Sheet::new(&runbook, &hosts, &clusters, &plan.records, &header);
+    let sheet = Sheet::new(&runbook, &source);
+
+    for reason in sheet.unread.iter().filter(|_| !offline) {
+        frontend.hint(&format!("the backup wasn't read, so the sheet has general instructions for {reason}"));
+    }
+    if !sheet.undescribed.is_empty() {
+        let (count, ids) = (words::count(sheet.undescribed.len(), "step"), sheet.undescribed.join(", "));
+        frontend.hint(&format!("the sheet has no commands for {count}: {ids}. Add `manual = \"...\"` to each"));
+    }
     match format {
         DocumentFormat::Markdown => sheet.markdown().map_err(ControllerError::internal),
         DocumentFormat::Html => sheet.html().map_err(ControllerError::internal),
     }
 }
 
-/// Returns the instructions that an action's manifest has for an instance of a step. `planned` has its values, unless
-/// the plan couldn't start it because some of them depend on the run.
-fn instructions(
-    runbook: &Runbook,
-    catalog: &Catalog,
-    scope: &Scope,
-    instance: &Instance,
-    planned: Option<StepValues>,
-) -> Option<Instructions> {
-    let trail = runbook.trail(&instance.step)?;
-    let step = trail.last()?;
-    let action = catalog.action_of(&step.uses).filter(|action| !action.by_hand.is_empty())?;
-    let values = planned.unwrap_or_else(|| {
-        let roles = step.on.iter().map(|role| match (&instance.host, step.fan_out()) {
-            (Some(host), Some(each)) if each == role => (role.role.clone(), vec![host.clone()]),
-            _ => (role.role.clone(), role.on.candidates().to_vec()),
-        });
-        // An included runbook has its own inputs, so the scope doesn't apply to it.
-        StepValues { inputs: known_inputs(step, action, (trail.len() == 1).then_some(scope)), roles: roles.collect() }
-    });
-    Some(match (Instructions::of(&action.by_hand, &values)?, &step.cluster) {
-        (Instructions::Shell(lines), Some(cluster)) => Instructions::Shell(format!("# Cluster {cluster}:\n{lines}")),
-        (instructions, _) => instructions,
-    })
+/// Returns the commands and keys for logging in to each address of a host.
+fn login(host: &Host, inventory: &Inventory) -> Result<SheetLogin, ControllerError> {
+    let mut found = SheetLogin::default();
+    for address in &host.addresses {
+        let login = ssh_config::login(&Host { addresses: vec![address.clone()], ..host.clone() }, inventory)?;
+        found.commands.push(login.command());
+        let files = login.jumps.iter().chain([&login]).flat_map(|hop| &hop.key_files);
+        found.key_files.extend(files.map(|file| file.display().to_string()));
+    }
+    found.key_files.sort();
+    found.key_files.dedup();
+    Ok(found)
 }
 
 /// Writes a document to a file that the user named.

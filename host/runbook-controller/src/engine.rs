@@ -116,7 +116,7 @@ impl SessionStart {
         let secrets = Keyring::of_session(session.secrets, &self.past, &vault, &redactor);
 
         let cancel = CancellationToken::new();
-        let backends = Arc::new(Backends::new(session.inventory, Arc::clone(&frontend.prompts), cancel.clone()));
+        let backends = Arc::new(Backends::new(session.inventory, frontend, cancel.clone()));
         let start = Start::after(&self.past);
         self.watchers.extend(self.faults.watcher());
         let journal = Journal::new(self.file, start, redactor.clone(), self.watchers);

@@ -10,6 +10,9 @@ use runbook_language::diagnostic::Diagnostic;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+use crate::credentials::Credentials;
+use crate::error::ControllerError;
+
 /// Everything that the controller needs from a user interface.
 #[derive(Clone)]
 pub struct Frontend {
@@ -23,6 +26,8 @@ pub struct Frontend {
     pub watcher: Option<Arc<dyn Watcher>>,
     /// Called with the name of a plugin that takes more than a second to compile. It must return at once.
     pub on_slow_compile: Option<fn(&str)>,
+    /// The passwords that the user has typed so far.
+    pub credentials: Arc<Credentials>,
 }
 
 impl Frontend {
@@ -35,6 +40,31 @@ impl Frontend {
             interrupts: nobody,
             watcher: None,
             on_slow_compile: None,
+            credentials: Arc::new(Credentials::of_timer()),
+        }
+    }
+
+    /// Returns the same frontend, without its display of progress.
+    pub(crate) fn hidden(&self) -> Self {
+        Self { watcher: None, ..self.clone() }
+    }
+
+    /// Asks a question, and returns the trimmed answer. Without an answer, the operation ends.
+    pub fn ask(&self, question: &str) -> Result<String, ControllerError> {
+        let line = self.prompts.ask(question, true);
+        Ok(line.ok_or_else(|| ControllerError::usage("stopped: there is no answer"))?.trim().to_owned())
+    }
+
+    /// Asks a yes-or-no question until the answer is clear. An empty answer means `default`.
+    pub fn agrees(&self, question: &str, default: bool) -> Result<bool, ControllerError> {
+        loop {
+            let answer = self.ask(&format!("{question} [{}] ", if default { "Y/n" } else { "y/N" }))?;
+            match answer.to_lowercase().as_str() {
+                "" => return Ok(default),
+                "y" | "yes" => return Ok(true),
+                "n" | "no" => return Ok(false),
+                _ => {}
+            }
         }
     }
 
@@ -54,6 +84,9 @@ pub trait Notices: Send + Sync {
 
     /// Shows how the runbook of a resumed run has changed since the run started. The list may be empty.
     fn runbook_edits(&self, edits: &[String]);
+
+    /// Shows the text that an SSH server sends before the login.
+    fn banner(&self, host: &str, text: &str);
 }
 
 /// Asks the user. The async methods are called during a run, and their futures are dropped if it is cancelled.
@@ -109,6 +142,7 @@ impl Notices for Unattended {
     fn hint(&self, _: &str) {}
     fn diagnostics(&self, _: &[Diagnostic]) {}
     fn runbook_edits(&self, _: &[String]) {}
+    fn banner(&self, _: &str, _: &str) {}
 }
 
 #[async_trait]

@@ -1,7 +1,10 @@
 //! Writes a first inventory and runbook from the hosts, clusters and Compose projects that the user already has.
+//! [`backups`] goes on from there, up to a nightly backup.
 
 mod ansible;
+pub mod backups;
 mod discover;
+mod inspect;
 mod render;
 mod vault;
 
@@ -9,7 +12,10 @@ use std::path::{Path, PathBuf};
 
 use crate::error::ControllerError;
 use crate::files;
+use crate::frontend::Frontend;
 use discover::{ComposeProject, DiscoveredCluster, DiscoveredHost, Discovery};
+
+pub use inspect::{HostReport, Software};
 
 /// The name of the inventory that is written.
 pub const INVENTORY_FILE: &str = "hosts.toml";
@@ -33,11 +39,16 @@ const INVENTORIES: [&str; 8] = [
 pub type Picker<'a> = &'a dyn Fn(&str, &[&str]) -> Result<Vec<String>, ControllerError>;
 
 /// Writes both files into the current folder. Without a picker, everything that is discovered is included.
-pub fn write_files(ansible_inventory: Option<PathBuf>, picker: Option<Picker<'_>>) -> Result<(), ControllerError> {
+/// Returns what runs on each host.
+pub async fn write_files(
+    ansible_inventory: Option<PathBuf>,
+    picker: Option<Picker<'_>>,
+    frontend: &Frontend,
+) -> Result<Vec<HostReport>, ControllerError> {
     if let Some(there) = [INVENTORY_FILE, RUNBOOK_FILE].into_iter().find(|file| Path::new(file).exists()) {
-        return Err(
-            ControllerError::usage(format!("{there} is there already")).hint("go to another folder, or remove it")
-        );
+        return Err(ControllerError::usage(format!("{there} is there already"))
+            .hint("go to another folder, or remove it")
+            .hint("`runbook init --backups` goes on with the nightly backup"));
     }
     let inventory = match ansible_inventory {
         Some(file) => Some(file),
@@ -53,15 +64,22 @@ pub fn write_files(ansible_inventory: Option<PathBuf>, picker: Option<Picker<'_>
     let more =
         discover::ssh_hosts()?.into_iter().filter(|host| !found.hosts.iter().any(|known| known.is_same_as(host)));
     found.hosts.extend(pick(picker, "Hosts of ~/.ssh/config", more.collect(), |host: &DiscoveredHost| &host.name)?);
+    if found.hosts.is_empty() && picker.is_some() {
+        let answer = frontend.ask("Your machines, as you type them after ssh, with blanks between them: ")?;
+        found.hosts = answer.split([' ', ',']).filter(|word| !word.is_empty()).map(DiscoveredHost::typed).collect();
+    }
     found.clusters =
         pick(picker, "Clusters of your kubeconfig", discover::clusters(), |cluster: &DiscoveredCluster| {
             &cluster.context
         })?;
     found.projects = pick(picker, "Compose projects", discover::projects(), |project: &ComposeProject| &project.path)?;
     found.assign_ids();
+    let reports = inspect::label_hosts(&mut found.hosts, frontend).await?;
+    found.rename_clashing_hosts();
 
     files::write_new(INVENTORY_FILE, &render::inventory(&found))?;
-    files::write_new(RUNBOOK_FILE, &render::runbook(&found))
+    files::write_new(RUNBOOK_FILE, &render::runbook(&found))?;
+    Ok(reports)
 }
 
 /// Returns the items that the picker keeps.

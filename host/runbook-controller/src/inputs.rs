@@ -9,7 +9,7 @@ use runbook_language::{prepare, resolve};
 use runbook_model::text;
 use serde_json::Value;
 
-use crate::frontend::Prompts;
+use crate::frontend::Frontend;
 
 /// The values that a run gets without reading a `from` source.
 #[derive(Debug, Clone, Default)]
@@ -43,7 +43,7 @@ pub(crate) fn read(
     values: &InputValues,
     folder: &str,
     home: &str,
-    prompts: &dyn Prompts,
+    frontend: &Frontend,
 ) -> BTreeMap<String, std::io::Result<String>> {
     let sources = runbook_language::inputs::to_read(&runbook.inputs, &values.given);
     let mut secrets = supplied_secrets();
@@ -54,16 +54,16 @@ pub(crate) fn read(
             let secrets = secrets.get(&input.name).filter(|_| input.kind == InputType::Secret);
             let value = match secrets {
                 Some(value) => Ok(value.clone()),
-                None => read_source(input, from, folder, home, prompts)?.map_err(std::io::Error::other),
+                None => read_source(input, from, folder, home, frontend)?.map_err(std::io::Error::other),
             };
             Some((input.name.clone(), value))
         })
         .collect()
 }
 
-/// Reads the secrets that a bundle or a pod supplies in `$RUNBOOK_SECRETS`. They replace sources that only exist on the
+/// Reads the secrets that a bundle, a pod or a timer supplies in `$RUNBOOK_SECRETS`. They replace sources that only exist on the
 /// original computer.
-fn supplied_secrets() -> BTreeMap<String, String> {
+pub(crate) fn supplied_secrets() -> BTreeMap<String, String> {
     let file = std::env::var_os("RUNBOOK_SECRETS");
     let text = file.and_then(|file| std::fs::read(file).ok());
     text.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
@@ -76,10 +76,13 @@ fn read_source(
     from: &InputFrom,
     folder: &str,
     home: &str,
-    prompts: &dyn Prompts,
+    frontend: &Frontend,
 ) -> Option<Result<String, SourceError>> {
+    let prompts = &frontend.prompts;
     match from {
-        InputFrom::Env(name) => std::env::var(name).ok().map(Ok),
+        InputFrom::Env(name) => {
+            frontend.credentials.variable(name).or_else(|| ask_instead(input, name, frontend)).map(Ok)
+        }
         InputFrom::File(path) => {
             let path = prepare::absolute(path, folder, home);
             match std::fs::read(&path) {
@@ -110,6 +113,17 @@ fn read_source(
             Some(answer.ok_or(SourceError::NoAnswer))
         }
     }
+}
+
+/// Asks for a required secret whose environment variable isn't set.
+fn ask_instead(input: &InputDef, variable: &str, frontend: &Frontend) -> Option<String> {
+    if input.kind != InputType::Secret || input.default.is_some() || !frontend.prompts.is_interactive() {
+        return None;
+    }
+    let question = format!("{} (${variable}): ", input.description.as_deref().unwrap_or(&input.name));
+    let typed = frontend.prompts.ask(&question, false).filter(|typed| !typed.is_empty())?;
+    frontend.credentials.set_variable(variable, typed.clone());
+    Some(typed)
 }
 
 /// Runs a local program and returns its output. It inherits stdin and stderr, because a password store may ask for its

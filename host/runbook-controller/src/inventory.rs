@@ -57,6 +57,22 @@ impl Inventory {
         locked
     }
 
+    /// Gives the hosts without a password for sudo or su the one that was stored for a job, and adds it to `secrets`.
+    pub(crate) fn add_root_passwords(
+        &mut self,
+        mut stored: BTreeMap<String, String>,
+        secrets: &mut BTreeMap<String, String>,
+    ) {
+        for (host, method) in &mut self.elevation {
+            if let Become::Sudo { password: secret @ None } | Become::Su { password: secret @ None } = method
+                && let Some((name, password)) = stored.remove_entry(&root_password_name(host))
+            {
+                secrets.insert(name.clone(), password);
+                *secret = Some(name);
+            }
+        }
+    }
+
     /// Adds the addresses that earlier sessions gave to hosts. They are tried after those of the inventory, and must
     /// show the same host key.
     pub(crate) fn add_changed_addresses(&mut self, past: &History) {
@@ -118,6 +134,11 @@ pub(crate) fn build(
     Ok((inputs, inventory))
 }
 
+/// Returns the name of the secret with a host's password for sudo or su.
+pub(crate) fn root_password_name(host: &str) -> String {
+    format!("become password of {host}")
+}
+
 /// Converts a host's `become` setting. Its password is passed by the name of a secret, so a password that is composed
 /// of several parts is added as a new secret.
 fn elevation(host: &str, elevation: &Elevation, secrets: &mut BTreeMap<String, String>) -> Become {
@@ -126,7 +147,7 @@ fn elevation(host: &str, elevation: &Elevation, secrets: &mut BTreeMap<String, S
         if let Some(name) = password.get("$secret").and_then(Value::as_str) {
             return Some(name.to_owned());
         }
-        let name = format!("become password of {host}");
+        let name = root_password_name(host);
         let value = reveal(password, secrets);
         secrets.insert(name.clone(), value);
         Some(name)
@@ -140,7 +161,7 @@ fn elevation(host: &str, elevation: &Elevation, secrets: &mut BTreeMap<String, S
 }
 
 /// Replaces the references to secrets in a password with their values.
-fn reveal(password: &Value, secrets: &BTreeMap<String, String>) -> String {
+pub(crate) fn reveal(password: &Value, secrets: &BTreeMap<String, String>) -> String {
     let part = |part: &Value| match part.get("$secret").and_then(Value::as_str) {
         Some(name) => secrets.get(name).cloned().unwrap_or_default(),
         None => part.as_str().unwrap_or_default().to_owned(),

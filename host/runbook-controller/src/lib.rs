@@ -9,18 +9,25 @@
 //!
 //! | layer | modules |
 //! | --- | --- |
-//! | basics | `error`, `frontend`, `clock`, `dirs`, `files`, `steps`, `transport`, `ssh_config`, `notify` |
+//! | basics | `error`, `credentials`, `frontend`, `clock`, `dirs`, `files`, `steps`, `transport`, `notify` |
+//! | places | `backup_place`, `programs` |
 //! | stored state | `run_folders`, `standard`, `third_party` |
 //! | loading | `catalog`, `consent`, `load`, `runbook_files`, `inputs`, `known_inputs`, `inventory` |
+//! | logins | `ssh_config`, `job_host` |
 //! | running | `locks`, `session`, `backends`, `reader`, `gate`, `engine`, `launch`, `grants`, `prune`, `run` |
+//! | on top of runs | `describe`, `survey`, `setup`, `access`, `monitoring` |
 //! | other commands | `recoveries`, `ready`, `rehearse`, `drift`, `bundle`, `schedule`, `documents`, `replay` |
 //! | authoring | `init`, `plugin`, `packs` |
 
+mod access;
 mod backends;
+mod backup_place;
 pub mod bundle;
 pub mod catalog;
 pub mod clock;
 pub mod consent;
+pub mod credentials;
+mod describe;
 mod dirs;
 pub mod documents;
 pub mod drift;
@@ -33,13 +40,16 @@ pub mod grants;
 pub mod init;
 mod inputs;
 mod inventory;
+mod job_host;
 mod known_inputs;
 pub mod launch;
 pub mod load;
 mod locks;
+pub mod monitoring;
 pub mod notify;
 pub mod packs;
 pub mod plugin;
+mod programs;
 pub mod prune;
 mod reader;
 pub mod ready;
@@ -51,8 +61,10 @@ pub mod run_folders;
 mod runbook_files;
 pub mod schedule;
 pub mod session;
+pub mod setup;
 mod ssh_config;
 mod standard;
 pub mod steps;
+mod survey;
 pub mod third_party;
 mod transport;

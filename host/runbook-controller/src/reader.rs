@@ -1,11 +1,11 @@
-//! The program's own reads outside of a run, for `ready` and `rehearse`.
+//! The program's own reads outside of a run, for `init`, `ready`, `schedule` and `rehearse`.
 //!
 //! No plugin is involved, so there is neither a grant check nor a journal. Writes aren't possible.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use runbook_model::call::{ReadOp, Response, Target};
+use runbook_model::call::{Answer, CallError, Command, Output, ReadOp, Response, SshRead, Target};
 use runbook_model::redact::Redactor;
 use runbook_traits::backend::{Backend as _, CallContext, NoProgress, NoRuns, Secrets};
 use tokio_util::sync::CancellationToken;
@@ -13,9 +13,16 @@ use tokio_util::sync::CancellationToken;
 use crate::backends::Backends;
 use crate::frontend::Frontend;
 use crate::inventory::Inventory;
+use crate::session::Session;
 
 /// The time limit for closing the connections.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The time limit for a script.
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The time limit for a script and the login before it, for which the user may have to type passwords.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Reads from the hosts and clusters of a runbook.
 pub(crate) struct TargetReader {
@@ -28,8 +35,13 @@ impl TargetReader {
     /// Creates a reader, without connecting.
     pub(crate) fn new(inventory: Inventory, secrets: Secrets, frontend: &Frontend) -> Self {
         let redactor = Redactor::new(&secrets.0);
-        let backends = Backends::new(inventory, Arc::clone(&frontend.prompts), CancellationToken::new());
+        let backends = Backends::new(inventory, frontend, CancellationToken::new());
         Self { backends, secrets: Arc::new(secrets), redactor }
+    }
+
+    /// Creates a reader for the targets of a session.
+    pub(crate) fn of(session: &Session, frontend: &Frontend) -> Self {
+        Self::new(session.inventory.clone(), Secrets(session.secrets.0.clone()), frontend)
     }
 
     /// Reads from a target. Secrets are removed from errors, which users see, but not from answers.
@@ -51,6 +63,20 @@ impl TargetReader {
             checks_last_change: false,
         };
         self.backends.read(target, read, &context).await.map_err(|error| self.redactor.error(error))
+    }
+
+    /// Runs a shell script that only reads, with its arguments.
+    pub(crate) async fn script(&self, host: &str, script: &[&str], privileged: bool) -> Result<Output, CallError> {
+        let (script, arguments) = script.split_at(script.len().min(1));
+        let argv = [&["sh", "-c"], script, &["sh"], arguments].concat().into_iter().map(str::to_owned).collect();
+        let timeout_ms = u32::try_from(SCRIPT_TIMEOUT.as_millis()).ok();
+        let commands = vec![Command { argv, privileged, timeout_ms, ..Command::default() }];
+        let (target, read) = (Target::Machine(host.to_owned()), ReadOp::Ssh(SshRead::Observe { commands }));
+        match self.read(&target, &read, Instant::now() + LOGIN_TIMEOUT).await? {
+            Answer::Outputs(outputs) => outputs.into_iter().next(),
+            _ => None,
+        }
+        .ok_or_else(|| CallError::Failed(format!("{host} gave an answer of another kind")))
     }
 
     /// Closes the connections, and abandons those that don't close in time.

@@ -1,17 +1,20 @@
 //! Checks today everything that a recovery will need: secrets, hosts, clusters, images, backups and practice.
+//! It also makes a plan, which runs each read-only step that can run today.
 //!
 //! To add a check, write a function that returns a [`ReadyCheck`], and call it in [`check`].
 
+mod dependencies;
 mod images;
 mod practice;
 mod receipts;
+mod steps;
 mod targets;
 
 use std::path::Path;
 
 use runbook_language::plan::{InputFrom, InputType, Runbook};
 use runbook_model::event::Receipt;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::error::ControllerError;
 use crate::frontend::Frontend;
@@ -24,7 +27,7 @@ use crate::session::{self, StepSelection};
 const CLOCK_SKEW: u64 = 5 * 60 * 1000;
 
 /// The result of a check.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Readiness {
     /// Nothing needs to be done.
@@ -57,6 +60,11 @@ impl ReadyCheck {
     fn bad(state: Readiness, what: impl Into<String>, found: impl Into<String>, advice: impl Into<String>) -> Self {
         Self { what: what.into(), state, found: found.into(), advice: Some(advice.into()) }
     }
+
+    /// Lists something that couldn't be checked today.
+    fn unchecked(found: impl Into<String>, advice: impl Into<String>) -> Self {
+        Self::bad(Readiness::Doubtful, "unchecked", found, advice)
+    }
 }
 
 /// Runs all checks for a runbook. Nothing is changed.
@@ -79,7 +87,14 @@ pub async fn check(
         receipts::check(&runbook, &loaded.catalog)?.into_iter().unzip();
 
     let session = session::prepare_loaded(loaded, &values, StepSelection::default(), file, frontend).await?;
-    let (of_targets, gone) = targets::check(session, &placeholders, &receipts, frontend).await;
+    let (mut of_targets, gone) = targets::check(&session, &placeholders, &receipts, frontend).await;
+    let is_missing = |what: &str| of_targets.iter().any(|it| it.what == what && it.state == Readiness::Missing);
+    let of_steps = match placeholders.is_empty() {
+        true => steps::check(&session, &is_missing, frontend).await?,
+        // A made-up password would only prove that it is wrong.
+        false => vec![ReadyCheck::unchecked("all steps and backups, since a secret isn't known", "make it readable")],
+    };
+    of_targets.extend(of_steps);
     checks.extend(of_targets);
     checks.extend(of_backups.into_iter().zip(gone).map(|(check, is_gone)| match is_gone {
         true => {
@@ -119,13 +134,13 @@ fn check_secrets(
         }
         // Only this one input is read now. Inputs that aren't secrets are read with the session.
         let only = Runbook { inputs: vec![input.clone()], ..runbook.clone() };
-        match inputs::read(&only, values, folder, home, frontend.prompts.as_ref()).remove(&input.name) {
+        match inputs::read(&only, values, folder, home, frontend).remove(&input.name) {
             Some(Ok(value)) if value.is_empty() => {
                 checks.push(ReadyCheck::bad(Readiness::Missing, what, "empty", "write it where the runbook reads it"));
                 values.secrets.insert(input.name.clone(), placeholder);
             }
             Some(Ok(value)) => {
-                checks.push(ReadyCheck::good(what, "opens"));
+                checks.push(ReadyCheck::good(what, "can be read"));
                 values.secrets.insert(input.name.clone(), value);
             }
             Some(Err(why)) => {

@@ -2,12 +2,12 @@
 
 mod answers;
 mod history;
+pub(crate) mod hosts_file;
 mod merge;
 mod origin;
 mod outline;
 pub mod update;
 
-use std::fmt::Write as _;
 use std::path::Path;
 
 use runbook_language::diagnostic::name_help;
@@ -43,6 +43,8 @@ pub enum CopyEvent<'a> {
         /// True if it only has an example host, which the user has to replace.
         is_example: bool,
     },
+    /// Hosts of the inventory were given this label.
+    AddedLabel(&'a str),
     /// The inventory exists already, but has no host with this label.
     MissingLabel(&'a str),
     /// An accompanying file exists already, and was kept.
@@ -72,38 +74,76 @@ impl Recovery {
         document.get("description").and_then(Value::as_str).unwrap_or_default().to_owned()
     }
 
+    /// Returns the name of its file.
+    pub fn file(&self) -> String {
+        format!("{}.toml", self.name)
+    }
+
     /// Copies the recovery into the current folder, and reports each file to `report`. If the frontend is interactive,
     /// the user is asked for the defaults of inputs, and for the hosts.
     pub fn copy(&self, frontend: &Frontend, report: &dyn Fn(CopyEvent<'_>)) -> Result<(), ControllerError> {
-        let Self { name, text, extra_files, .. } = self;
-        let file = format!("{name}.toml");
+        let file = self.file();
         if Path::new(&file).exists() {
             return Err(
                 ControllerError::usage(format!("{file} is there already")).hint("go to another folder, or remove it")
             );
         }
-        let document: Table = text.parse().map_err(|error| ControllerError::internal(format!("{file}: {error}")))?;
         let is_interactive = frontend.prompts.is_interactive();
-        let text = if is_interactive {
-            answers::fill_in(text, &|question| ask(question, frontend))?
-        } else {
-            (*text).to_owned()
-        };
-        let text = origin::with_record(&text, self, self.newest().number);
-
+        let document = self.document();
         let needs_hosts = document.get("inventory").and_then(Value::as_str) == Some(INVENTORY_FILE);
+        let shared = if needs_hosts { hosts_file::answers() } else { Table::new() };
+        let earlier = self.answers_of_other_copies();
+        let keep_default = |_: &str| Ok(String::new());
+        let ask = |question: &str| if is_interactive { frontend.ask(question) } else { keep_default(question) };
+        let text = answers::fill_in(self.text, &shared, &earlier, &ask)?;
+
         let labels = labels(&document);
         if needs_hosts && !Path::new(INVENTORY_FILE).exists() {
-            let hosts = if is_interactive { ask_for_hosts(&labels, frontend)? } else { Vec::new() };
-            files::write_new(INVENTORY_FILE, &render_inventory(&hosts, &labels))?;
-            report(CopyEvent::WroteInventory { is_example: hosts.is_empty() });
+            let is_example = hosts_file::create(&labels, frontend)?;
+            report(CopyEvent::WroteInventory { is_example });
         } else if needs_hosts {
-            let known = std::fs::read_to_string(INVENTORY_FILE).unwrap_or_default();
-            for label in labels.iter().filter(|label| !known.contains(&format!("\"{label}\""))) {
-                report(CopyEvent::MissingLabel(label));
+            for label in hosts_file::missing(&labels) {
+                let is_added = is_interactive && hosts_file::ask_for_label(label, frontend)?;
+                report(if is_added { CopyEvent::AddedLabel(label) } else { CopyEvent::MissingLabel(label) });
             }
         }
+        self.write(&text, report)
+    }
 
+    /// Copies the recovery without questions, with another default for some inputs. An existing copy is kept.
+    pub(crate) fn copy_with(&self, defaults: &Table, report: &dyn Fn(CopyEvent<'_>)) -> Result<(), ControllerError> {
+        if Path::new(&self.file()).exists() {
+            report(CopyEvent::Kept(&self.file()));
+            return Ok(());
+        }
+        self.write(&answers::fill_in(self.text, &Table::new(), defaults, &|_| Ok(String::new()))?, report)
+    }
+
+    fn document(&self) -> Table {
+        self.text.parse().unwrap_or_default()
+    }
+
+    /// Returns the answers that copies of other recoveries in this folder have for the same questions. An input is the
+    /// same if its name and its shipped default are, unless that is empty or a switch.
+    fn answers_of_other_copies(&self) -> Table {
+        let (own, mut found) = (answers::defaults(self.text), Table::new());
+        for other in RECOVERIES {
+            let Ok(copy) = files::read_text(Path::new(&other.file())) else { continue };
+            let shipped = answers::defaults(other.text);
+            let is_same = |name: &String| {
+                own.get(name).is_some_and(|default| {
+                    default.as_str().is_some_and(|text| !text.is_empty()) && shipped.get(name) == Some(default)
+                })
+            };
+            let is_answered = |(name, value): &(String, Value)| is_same(name) && shipped.get(name) != Some(value);
+            found.extend(answers::defaults(&copy).into_iter().filter(is_answered));
+        }
+        found
+    }
+
+    fn write(&self, text: &str, report: &dyn Fn(CopyEvent<'_>)) -> Result<(), ControllerError> {
+        let (file, extra_files) = (self.file(), &self.extra_files);
+        let text = origin::with_record(text, self, self.newest().number);
         for (path, text) in *extra_files {
             // Several recoveries of one site share an inventory.
             if Path::new(path).exists() {
@@ -140,60 +180,4 @@ fn labels(document: &Table) -> Vec<&str> {
         }
     }
     if labels.is_empty() { vec!["nodes"] } else { labels }
-}
-
-/// A host for the new inventory.
-struct NewHost<'a> {
-    address: String,
-    user: String,
-    labels: Vec<&'a str>,
-}
-
-/// Asks for the hosts of each label. A host may have several labels.
-fn ask_for_hosts<'a>(labels: &[&'a str], frontend: &Frontend) -> Result<Vec<NewHost<'a>>, ControllerError> {
-    let mut machines: Vec<NewHost<'a>> = Vec::new();
-    for label in labels {
-        let addresses = ask(&format!("Addresses of the {label} machines, with blanks between them: "), frontend)?;
-        for address in addresses.split_whitespace() {
-            match machines.iter_mut().find(|machine| machine.address == address) {
-                Some(machine) => machine.labels.push(label),
-                None => {
-                    machines.push(NewHost { address: address.to_owned(), user: String::new(), labels: vec![label] })
-                }
-            }
-        }
-    }
-    if machines.is_empty() {
-        return Ok(machines);
-    }
-    let user = ask("Your user there [ubuntu]: ", frontend)?;
-    let user = if user.is_empty() { "ubuntu" } else { &user };
-    machines.iter_mut().for_each(|machine| user.clone_into(&mut machine.user));
-    Ok(machines)
-}
-
-fn render_inventory(machines: &[NewHost<'_>], labels: &[&str]) -> String {
-    let example = [NewHost { address: "192.168.1.11".to_owned(), user: "ubuntu".to_owned(), labels: labels.to_vec() }];
-    let machines = if machines.is_empty() { &example[..] } else { machines };
-    let mut text = "# Your machines. One table for each.\n".to_owned();
-    for (at, NewHost { address, user, labels }) in machines.iter().enumerate() {
-        let [address, user] = [address, user].map(|text| Value::String(text.clone()));
-        let labels = labels.iter().map(|label| Value::String((*label).to_owned()).to_string()).collect::<Vec<_>>();
-        let _ = write!(
-            text,
-            "\n[hosts.node{}]\naddress = {address}\nuser = {user}\nbecome = \"sudo\"\nlabels = [{}]\n",
-            at + 1,
-            labels.join(", ")
-        );
-    }
-    text
-}
-
-/// Asks a question, and returns the trimmed answer. Without an answer, the operation ends before it writes a file.
-pub fn ask(question: &str, frontend: &Frontend) -> Result<String, ControllerError> {
-    let line = frontend
-        .prompts
-        .ask(question, true)
-        .ok_or_else(|| ControllerError::usage("nothing was written: there is no answer"))?;
-    Ok(line.trim().to_owned())
 }

@@ -1,22 +1,29 @@
 //! Writes a systemd timer or a Kubernetes CronJob that checks a runbook for drift, or runs it.
 
+mod calendar;
 mod clusters;
 mod cronjob;
+mod install;
 mod pod_files;
+mod secrets;
 mod systemd;
 
 use std::path::PathBuf;
 
-use runbook_engine::options::Actions as _;
-use runbook_language::plan::{Confirm, InputDef, InputFrom, Uses};
+use runbook_language::expr;
+use runbook_language::plan::{Confirm, InputDef, InputFrom, InputType, Step, Uses};
 
 use crate::error::ControllerError;
+use crate::inputs;
 use crate::load::LoadedRunbook;
+use crate::monitoring::Monitoring;
 use crate::prune::SHORTEST_RETENTION;
 use crate::steps::walk;
 
+pub use calendar::ScheduleTime;
 pub use cronjob::cronjob_manifest;
-pub use systemd::{SystemdUnits, notify_failure, write_units};
+pub use install::{InstalledJob, prepare_install};
+pub use systemd::{SystemdUnits, write_units};
 
 /// Describes what to schedule.
 pub struct ScheduleOptions {
@@ -30,63 +37,34 @@ pub struct ScheduleOptions {
     pub yes: bool,
     /// The days and the time of day at which the job runs.
     pub when: ScheduleTime,
-    /// The address or command that gets messages about drift or failed runs.
-    pub notify: Option<String>,
+    /// The places that hear of each run or check.
+    pub monitoring: Monitoring,
+    /// True to store the secrets that the job needs, without asking.
+    pub store_secrets: bool,
 }
 
-/// A time that recurs every hour, day or week.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ScheduleTime {
-    /// The day of the week, with 0 for Sunday. `None` means every day.
-    day: Option<usize>,
-    /// The hour and minute. `None` means every hour.
-    time: Option<(u8, u8)>,
-}
-
-const DAYS: [&str; 7] = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"];
-
-impl ScheduleTime {
-    /// Parses `04:00`, `sun 04:00` or `hourly`.
-    pub fn parse(text: &str) -> Option<Self> {
-        let words: Vec<&str> = text.split_whitespace().collect();
-        let (day, time) = match words[..] {
-            [hourly] if hourly.eq_ignore_ascii_case("hourly") => return Some(Self { day: None, time: None }),
-            [time] => (None, time),
-            [day, time] => {
-                let is = |name: &&str| day.get(..3).is_some_and(|begin| begin.eq_ignore_ascii_case(name));
-                (Some(DAYS.iter().position(is)?), time)
-            }
-            _ => return None,
-        };
-        let (hour, minute) = time.split_once(':')?;
-        let (hour, minute) = (hour.parse().ok()?, minute.parse().ok()?);
-        (hour < 24 && minute < 60).then_some(Self { day, time: Some((hour, minute)) })
+impl ScheduleOptions {
+    /// Returns the command that the job runs.
+    fn verb(&self) -> &'static str {
+        if self.exec { "exec" } else { "drift" }
     }
 
-    /// Formats the time for systemd's `OnCalendar`.
-    fn calendar(self) -> String {
-        let day = self.day.map(|day| format!("{} ", DAYS[day])).unwrap_or_default();
-        match self.time {
-            Some((hour, minute)) => format!("{day}*-*-* {hour:02}:{minute:02}:00"),
-            None => "hourly".to_owned(),
-        }
-    }
-
-    /// Formats the time for cron.
-    fn cron(self) -> String {
-        let day = self.day.map_or("*".to_owned(), |day| day.to_string());
-        match self.time {
-            Some((hour, minute)) => format!("{minute} {hour} * * {day}"),
-            None => "0 * * * *".to_owned(),
-        }
+    fn gives(&self, input: &InputDef) -> bool {
+        self.vars.iter().any(|(name, _)| *name == input.name)
     }
 }
 
 /// Refuses a runbook that would ask for an input or a confirmation, since nobody answers a scheduled run.
-fn refuse_questions(loaded: &LoadedRunbook, options: &ScheduleOptions) -> Result<(), ControllerError> {
-    let given = |name: &str| options.vars.iter().any(|(known, _)| known == name);
+/// `has_secrets` is true if the job will be given its secrets.
+fn refuse_questions(
+    loaded: &LoadedRunbook,
+    options: &ScheduleOptions,
+    has_secrets: bool,
+) -> Result<(), ControllerError> {
     let asked = loaded.runbook.inputs.iter().find(|input| {
-        matches!(input.from, Some(InputFrom::Prompt(_)) | None) && input.default.is_none() && !given(&input.name)
+        let has_value =
+            input.default.is_some() || options.gives(input) || has_secrets && input.kind == InputType::Secret;
+        matches!(input.from, Some(InputFrom::Prompt(_)) | None) && !has_value
     });
     if let Some(input) = asked {
         let why = match input.from {
@@ -100,21 +78,26 @@ fn refuse_questions(loaded: &LoadedRunbook, options: &ScheduleOptions) -> Result
         return Ok(());
     }
 
-    let is_irreversible = |plugin: &str, action: &str| {
-        let action = loaded.catalog.action(plugin, action);
-        action.is_some_and(|(action, _)| action.asks.iter().any(|ask| ask.irreversible.is_some()))
-    };
     let mut question = None;
-    walk(&loaded.runbook, &mut |step| {
-        let what = match (&step.confirm, &step.uses) {
-            (Some(Confirm { choose: Some(_), .. }), _) => "lets a person choose",
+    let mut visit = |step: &Step| {
+        let action = loaded.catalog.action_of(&step.uses);
+        let what = match &step.confirm {
+            Some(Confirm { choose: Some(_), .. }) => "lets a person choose",
             _ if options.yes => return,
-            (Some(_), _) => "asks a question",
-            (None, Uses::Action { plugin, action }) if is_irreversible(plugin, action) => "does what can't be undone",
-            (None, _) => return,
+            Some(_) => "asks a question",
+            None if action.is_some_and(|it| it.asks.iter().any(|ask| ask.irreversible.is_some())) => {
+                "does what can't be undone"
+            }
+            None => return,
         };
-        question = question.take().or_else(|| Some((step.id.clone(), what)));
-    });
+        question.get_or_insert_with(|| (step.id.clone(), what));
+    };
+    for step in steps_that_may_run(loaded, options) {
+        visit(step);
+        if let Uses::Include { runbook, .. } = &step.uses {
+            walk(runbook, &mut visit);
+        }
+    }
     match question {
         Some((step, what)) => {
             Err(ControllerError::usage(format!("the step {step} {what}, and at night nobody answers"))
@@ -124,45 +107,52 @@ fn refuse_questions(loaded: &LoadedRunbook, options: &ScheduleOptions) -> Result
     }
 }
 
+/// Returns the steps, except those whose `when` is false with the defaults of the inputs.
+fn steps_that_may_run<'l>(loaded: &'l LoadedRunbook, options: &ScheduleOptions) -> Vec<&'l Step> {
+    let mut scope = inputs::early_scope(&loaded.runbook, &[]);
+    for input in loaded.runbook.inputs.iter().filter(|input| input.from.is_some() || options.gives(input)) {
+        scope.unknown.insert(format!("inputs.{}", input.name), String::new());
+    }
+    let is_off = |when: &Option<String>| {
+        let when = when.as_deref().filter(|when| expr::uses_only(when, |name| name == "inputs"));
+        when.is_some_and(|when| matches!(expr::condition(when, &scope), Ok(Some(false))))
+    };
+    let blocks: Vec<_> =
+        loaded.runbook.blocks.iter().filter(|it| is_off(&it.when)).map(|it| it.first..it.end).collect();
+    let steps = loaded.runbook.steps.iter().enumerate();
+    let steps = steps.filter(|(index, step)| !is_off(&step.when) && !blocks.iter().any(|block| block.contains(index)));
+    steps.map(|(_, step)| step).collect()
+}
+
 /// Returns the inputs that come from environment variables, each with its variable. A scheduled run doesn't have the
 /// variables of the user's shell.
 fn env_inputs<'l>(loaded: &'l LoadedRunbook, options: &ScheduleOptions) -> Vec<(&'l InputDef, &'l str)> {
-    let given = |name: &str| options.vars.iter().any(|(known, _)| known == name);
     let inputs = loaded.runbook.inputs.iter().filter_map(|input| match &input.from {
         Some(InputFrom::Env(variable)) => Some((input, variable.as_str())),
         _ => None,
     });
     // An input whose variable isn't set here either uses its default in both cases, so it is left out.
     let matters = |input: &InputDef, variable: &str| input.default.is_none() || std::env::var_os(variable).is_some();
-    inputs.filter(|(input, variable)| !given(&input.name) && matters(input, variable)).collect()
+    inputs.filter(|(input, variable)| !options.gives(input) && matters(input, variable)).collect()
 }
 
 /// Returns the arguments of the scheduled `runbook` command.
-fn command(options: &ScheduleOptions, file: &str) -> Vec<String> {
+fn command(options: &ScheduleOptions, monitoring: &Monitoring, file: &str) -> Vec<String> {
     let words: &[&str] =
         if options.exec { &["exec", "--prune-after", SHORTEST_RETENTION, file] } else { &["drift", file] };
     let mut command: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
-    command.extend(options.vars.iter().flat_map(|(name, value)| ["--var".to_owned(), format!("{name}={value}")]));
+    command.extend(var_arguments(options));
     command.extend(options.yes.then(|| "--yes".to_owned()));
-    // A killed run couldn't notify anybody, so systemd does that for runs; see `notify_failure`.
-    let notify = options.notify.iter().filter(|_| !options.exec);
-    command.extend(notify.flat_map(|notify| ["--notify".to_owned(), notify.clone()]));
+    command.extend(monitoring_arguments(monitoring));
     command
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn var_arguments(options: &ScheduleOptions) -> impl Iterator<Item = String> {
+    options.vars.iter().flat_map(|(name, value)| ["--var".to_owned(), format!("{name}={value}")])
+}
 
-    #[test]
-    fn times_mean_the_same_to_systemd_and_cron() {
-        let of = |text| ScheduleTime::parse(text).map(|when| (when.calendar(), when.cron()));
-        let is = |calendar: &str, cron: &str| Some((calendar.to_owned(), cron.to_owned()));
-        assert_eq!(of("04:00"), is("*-*-* 04:00:00", "0 4 * * *"));
-        assert_eq!(of("Sunday 3:30"), is("Sun *-*-* 03:30:00", "30 3 * * 0"));
-        assert_eq!(of("hourly"), is("hourly", "0 * * * *"));
-        for wrong in ["", "24:00", "4", "someday 04:00", "04:60", "sun mon 04:00"] {
-            assert_eq!(of(wrong), None, "{wrong}");
-        }
-    }
+fn monitoring_arguments(Monitoring { ping, notify, metrics }: &Monitoring) -> Vec<String> {
+    let metrics = metrics.as_ref().map(|file| file.to_string_lossy().into_owned());
+    let given = [("--notify", notify.clone()), ("--ping", ping.clone()), ("--metrics", metrics)];
+    given.into_iter().filter_map(|(flag, value)| Some([flag.to_owned(), value?])).flatten().collect()
 }

@@ -23,6 +23,7 @@ use crate::error::ControllerError;
 use crate::frontend::Frontend;
 use crate::inputs::{self, InputValues};
 use crate::inventory::{self, Inventory};
+use crate::job_host::JobHost;
 use crate::load::{self, FileCheck, LoadedRunbook};
 use crate::locks::{self, UsedTargets};
 use crate::run_folders::RunSettings;
@@ -80,6 +81,16 @@ pub(crate) async fn prepare_without_secrets(
     prepare_loaded(loaded, &values, StepSelection::default(), file, frontend).await
 }
 
+/// Prepares a session with placeholders for all secrets that logins don't need.
+pub(crate) async fn prepare_for_logins(file: &Path, frontend: &Frontend) -> Result<Session, ControllerError> {
+    let loaded = load::load(file, FileCheck::Exists, frontend)?;
+    let logins = load::secrets_of_logins(&loaded.runbook)?;
+    let secrets = loaded.runbook.inputs.iter().filter(|it| it.kind == InputType::Secret && !logins.contains(&it.name));
+    let secrets = secrets.map(|input| (input.name.clone(), inputs::placeholder(&input.name))).collect();
+    let values = InputValues { secrets, ..InputValues::default() };
+    prepare_loaded(loaded, &values, StepSelection::default(), file, frontend).await
+}
+
 /// Prepares a later session of a run, with the input values that its journal `recorded`. `vars` overrides them.
 pub(crate) async fn prepare_again(
     loaded: LoadedRunbook,
@@ -112,7 +123,7 @@ pub(crate) async fn prepare_loaded(
     let LoadedRunbook { runbook, mut catalog, folder, home, .. } = loaded;
     // Grants are checked first, so that nobody types a secret for a run that is then refused.
     consent::require(&runbook, &mut catalog, frontend)?;
-    let read = inputs::read(&runbook, values, &folder, &home, frontend.prompts.as_ref());
+    let read = inputs::read(&runbook, values, &folder, &home, frontend);
     let resolved = runbook_language::inputs::resolve(&runbook.inputs, &values.given, &read).map_err(|diagnostics| {
         frontend.notices.diagnostics(&diagnostics);
         ControllerError::mistakes(&file.display().to_string(), diagnostics.len())
@@ -130,8 +141,12 @@ pub(crate) async fn prepare_loaded(
             );
         }
     }
-    let (inputs, inventory) =
+    let (inputs, mut inventory) =
         inventory::build(&runbook, resolved.values, &mut secrets, folder, home).map_err(|error| invalid(&error))?;
+    if let Some(job) = JobHost::from_env()? {
+        job.adapt(&mut inventory);
+    }
+    inventory.add_root_passwords(inputs::supplied_secrets(), &mut secrets);
     Ok(Session {
         runbook,
         catalog: Arc::new(catalog),

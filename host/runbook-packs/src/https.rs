@@ -87,21 +87,25 @@ pub(crate) fn causes(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// Sends text by `POST`, as ntfy and other services accept it. The URL may contain a user name and password.
+/// Sends text by `POST`, as ntfy and other services accept it, or without a text, a `GET`. The URL may contain a user
+/// name and password.
 ///
 /// # Errors
 ///
 /// Returns the reason why the text wasn't accepted.
-pub async fn post(address: &str, text: String) -> Result<(), String> {
+pub async fn send(address: &str, headers: &[(&str, &str)], text: Option<String>) -> Result<(), String> {
     let uri: Uri = address.parse().map_err(|error| format!("is no address: {error}"))?;
-    let mut request = Request::post(uri.clone())
+    let mut request = if text.is_some() { Request::post(uri.clone()) } else { Request::get(uri.clone()) }
         .header(USER_AGENT, concat!("runbook/", env!("CARGO_PKG_VERSION")))
         .header(CONTENT_TYPE, "text/plain; charset=utf-8");
+    for (name, value) in headers {
+        request = request.header(*name, *value);
+    }
     if let Some((who, _)) = uri.authority().and_then(|authority| authority.as_str().rsplit_once('@')) {
         let who: Vec<u8> = percent_decode_str(who).collect();
         request = request.header(AUTHORIZATION, format!("Basic {}", STANDARD.encode(who)));
     }
-    let request = request.body(Full::new(Bytes::from(text))).map_err(|error| error.to_string())?;
+    let request = request.body(Full::new(Bytes::from(text.unwrap_or_default()))).map_err(|error| error.to_string())?;
     let client = client(None, POST_TIMEOUT).map_err(|error| error.to_string())?;
     let answer = match timeout(POST_TIMEOUT * 2, client.request(request)).await {
         Err(_) => return Err(format!("didn't answer within {} s", (POST_TIMEOUT * 2).as_secs())),

@@ -33,6 +33,11 @@ pub trait Prompts: Send + Sync {
         let _ = (question, shown);
         None
     }
+
+    /// Shows the text that a server sends before the login. It has no control characters, apart from line feeds.
+    fn banner(&self, host: &str, text: &str) {
+        let _ = (host, text);
+    }
 }
 
 /// Answers no prompts. It is used when there is no terminal.

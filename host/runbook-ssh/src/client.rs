@@ -3,6 +3,7 @@
 mod channel;
 
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use tokio::net::UnixStream;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use crate::auth::Prompts;
 use crate::host_key::{HostKeyError, HostKeyPolicy, fingerprint};
 
 /// The most channels that are open at once. This is below sshd's default `MaxSessions` of 10, because sshd still counts
@@ -38,6 +40,8 @@ pub(crate) struct SessionEvents {
     host_key: Mutex<Option<String>>,
     refusal: Mutex<Option<HostKeyError>>,
     lost: Mutex<Option<String>>,
+    /// True once a banner has shown a link. The server may then wait until somebody has opened it.
+    pub(crate) has_shown_link: AtomicBool,
 }
 
 impl SessionEvents {
@@ -63,6 +67,11 @@ pub(crate) struct ClientHandler {
     pub(crate) events: Arc<SessionEvents>,
     /// The socket of the agent that the server may use (`ForwardAgent`).
     pub(crate) agent: Option<PathBuf>,
+    pub(crate) prompts: Arc<dyn Prompts>,
+    /// The host as banners name it.
+    pub(crate) place: String,
+    /// The number of characters of banners that may still be shown.
+    pub(crate) banner_room: usize,
 }
 
 impl client::Handler for ClientHandler {
@@ -80,6 +89,17 @@ impl client::Handler for ClientHandler {
                 Ok(false)
             }
         }
+    }
+
+    async fn auth_banner(&mut self, banner: &str, _: &mut Session) -> Result<(), Self::Error> {
+        let shown = banner.chars().filter(|c| *c == '\n' || !c.is_control());
+        let text: String = shown.take(self.banner_room).collect();
+        self.banner_room -= text.chars().count();
+        if !text.trim().is_empty() {
+            self.events.has_shown_link.fetch_or(text.contains("://"), Ordering::Relaxed);
+            self.prompts.banner(&self.place, text.trim_end());
+        }
+        Ok(())
     }
 
     async fn disconnected(&mut self, reason: DisconnectReason<Self::Error>) -> Result<(), Self::Error> {

@@ -30,8 +30,8 @@ pub(crate) use files::system_user;
 pub use jump::JumpSpec;
 pub use lookup::{RunCondition, run};
 pub use resolver::ConfigResolver;
-pub(crate) use settings::{AddressFamily, Proxy};
-pub use settings::{HostConfig, Settings};
+pub(crate) use settings::AddressFamily;
+pub use settings::{HostConfig, Proxy, Settings};
 pub use tokens::{Tokens, expand};
 
 /// The deepest nesting of `Include`, as in OpenSSH.

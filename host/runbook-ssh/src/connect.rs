@@ -43,6 +43,8 @@ const HANDSHAKE_ATTEMPTS: u32 = 4;
 const LATE_RECONNECTS: u32 = 3;
 /// The pause before the next handshake. It is multiplied by the number of the attempt.
 const HANDSHAKE_PAUSE: Duration = Duration::from_millis(300);
+/// The number of characters that are shown of the banners of one connection.
+const MAX_BANNER_CHARS: usize = 4096;
 
 /// Connects to a host and logs in.
 ///
@@ -154,7 +156,7 @@ impl Dialer<'_> {
         let (mut first, mut late) = (FirstRequest::Key, 0);
         let (handle, events) = loop {
             let (mut handle, events) = self.handshake_with_retries(route, via.as_deref(), &expected).await?;
-            match authenticate(&mut handle, &route.login, prompts, keyring, first).await {
+            match authenticate(&mut handle, &events, &route.login, prompts, keyring, first).await {
                 Ok(()) => break (handle, events),
                 Err(LoginFailure { was_late: true, .. }) if late < LATE_RECONNECTS => late += 1,
                 // Some servers use no keys at all, and disconnect when they are offered one.
@@ -254,7 +256,14 @@ impl Dialer<'_> {
 
         let events = Arc::new(SessionEvents::default());
         let agent = route.forwarded_agent.clone();
-        let client = ClientHandler { expected: Arc::clone(expected), events: Arc::clone(&events), agent };
+        let client = ClientHandler {
+            expected: Arc::clone(expected),
+            events: Arc::clone(&events),
+            agent,
+            prompts: Arc::clone(&self.options.prompts),
+            place: route.place(),
+            banner_room: MAX_BANNER_CHARS,
+        };
         let error = match timeout(route.timeout, client::connect_stream(Arc::new(config), stream, client)).await {
             Ok(Ok(handle)) => return Ok((handle, events)),
             Ok(Err(error)) => error,

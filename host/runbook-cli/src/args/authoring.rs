@@ -58,9 +58,15 @@ pub(crate) struct Init {
     /// An Ansible inventory to include; needs ansible-inventory
     #[arg(long, value_name = "FILE")]
     pub(crate) ansible: Option<PathBuf>,
-    /// Take everything that's found, without questions
+    /// Take everything that's found, without questions, and set up no backup
     #[arg(long, short)]
     pub(crate) yes: bool,
+    /// Only set up the nightly backup of the Docker hosts in hosts.toml
+    #[arg(long, conflicts_with_all = ["ansible", "yes", "access"])]
+    pub(crate) backups: bool,
+    /// Only give those hosts access to the backup's server, as a new machine needs it
+    #[arg(long, conflicts_with_all = ["ansible", "yes"])]
+    pub(crate) access: bool,
     #[command(flatten)]
     pub(crate) detail: Detail,
 }

@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use super::{Detail, Inputs, name_and_value};
+use super::{Detail, Inputs, Monitors, name_and_value};
 
 /// A runbook, and values for its inputs.
 #[derive(Debug, Clone, clap::Args)]
@@ -54,6 +54,9 @@ pub(crate) struct Rehearse {
     /// Answer this step's question with yes, or with VALUE: the words to type, or a choice
     #[arg(long, value_name = "STEP[=VALUE]", action = clap::ArgAction::Append)]
     pub(crate) approve: Vec<String>,
+    /// Let the machines read the real backup, with its real password. They can't write to it
+    #[arg(long)]
+    pub(crate) real_backup: bool,
     /// Leave the machines running until you press Enter
     #[arg(long)]
     pub(crate) keep: bool,
@@ -78,6 +81,8 @@ pub(crate) struct Drift {
     /// Send the message to this address, such as https://ntfy.sh/your-topic, or to the standard input of this command
     #[arg(long, value_name = "ADDRESS|COMMAND")]
     pub(crate) notify: Option<String>,
+    #[command(flatten)]
+    pub(crate) monitors: Monitors,
     /// Accept this step's differences
     #[arg(long, value_name = "STEP", requires = "until")]
     pub(crate) accept: Option<String>,
@@ -100,21 +105,35 @@ pub(crate) struct Schedule {
     /// Answer yes to every question of the runbook
     #[arg(long, short, requires = "exec")]
     pub(crate) yes: bool,
-    /// When: 04:00, "sun 04:00" or hourly
+    /// When, as for systemd or cron: 04:00, "mon..fri 04:00", hourly, "0 4 * * 0"
     #[arg(long, value_name = "TIME", default_value = "04:00")]
     pub(crate) at: String,
     /// Send messages about drift, or with --exec about failed runs, to this address, or to the standard input of this
     /// command
     #[arg(long, value_name = "ADDRESS|COMMAND")]
     pub(crate) notify: Option<String>,
+    #[command(flatten)]
+    pub(crate) monitors: Monitors,
+    /// Store the secrets that the job needs, readable only by its user, without asking
+    #[arg(long, conflicts_with = "kubernetes")]
+    pub(crate) store_secrets: bool,
+    /// Start the timer, too
+    #[arg(long, conflicts_with_all = ["output", "kubernetes"])]
+    pub(crate) start: bool,
+    /// Install and start the job on this host of the runbook, which is always on
+    #[arg(long, value_name = "HOST", conflicts_with_all = ["output", "kubernetes"])]
+    pub(crate) on: Option<String>,
+    /// With --on: the program for that host, such as runbook-aarch64 [default: this one]
+    #[arg(long, value_name = "FILE", requires = "on")]
+    pub(crate) program: Vec<PathBuf>,
     /// Where to write the units [default: systemd's folder, yours or root's]
     #[arg(long, short, value_name = "FOLDER")]
     pub(crate) output: Option<PathBuf>,
     /// Print a Kubernetes CronJob that uses this image, instead of writing a systemd timer
     #[arg(long, value_name = "IMAGE", conflicts_with = "output")]
     pub(crate) kubernetes: Option<String>,
-    /// For the unit of a run: tell that it failed, if it did. Takes the runbook's name
-    #[arg(long, value_name = "NAME", requires = "notify", hide = true)]
+    /// For the unit of a job: report its end, unless the job has. Takes the runbook's name
+    #[arg(long, value_name = "NAME", hide = true)]
     pub(crate) ended: Option<String>,
 }
 
@@ -126,6 +145,9 @@ pub(crate) struct Print {
     /// Write it as an HTML page that prints well
     #[arg(long, value_name = "FILE")]
     pub(crate) html: Option<PathBuf>,
+    /// Don't look into the backup for its commands
+    #[arg(long)]
+    pub(crate) offline: bool,
 }
 
 /// `runbook bundle`.
@@ -142,6 +164,9 @@ pub(crate) struct Bundle {
     /// Include secrets, SSH keys and kubeconfigs, encrypted with a passphrase
     #[arg(long)]
     pub(crate) secrets: bool,
+    /// Don't look into the backup for the commands of the printable sheet
+    #[arg(long)]
+    pub(crate) offline: bool,
 }
 
 /// `runbook unseal`, for the script of a bundle.

@@ -49,6 +49,17 @@ pub(crate) struct Detail {
     pub(crate) verbose: bool,
 }
 
+/// The services that watch a job.
+#[derive(Debug, Clone, clap::Args)]
+pub(crate) struct Monitors {
+    /// Report start, success and failure to this check of healthchecks, or push monitor of Uptime Kuma
+    #[arg(long, value_name = "ADDRESS")]
+    pub(crate) ping: Option<String>,
+    /// Write the result to this text file for Prometheus' node exporter
+    #[arg(long, value_name = "FILE.prom")]
+    pub(crate) metrics: Option<PathBuf>,
+}
+
 /// `runbook exec`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Exec {
@@ -67,6 +78,12 @@ pub(crate) struct Exec {
     /// 35d
     #[arg(long, value_name = "AGE")]
     pub(crate) prune_after: Option<String>,
+    /// If the run fails, send a message to this address, such as https://ntfy.sh/your-topic, or to the standard input of
+    /// this command
+    #[arg(long, value_name = "ADDRESS|COMMAND")]
+    pub(crate) notify: Option<String>,
+    #[command(flatten)]
+    pub(crate) monitors: Monitors,
     #[command(flatten)]
     pub(crate) detail: Detail,
     #[command(flatten)]

@@ -2,7 +2,7 @@
 
 use runbook_model::manifest::{Action, ImageSource, Manifest, ReceiptPattern};
 
-/// Returns a sentence for each of an action's images, receipts and former names.
+/// Returns a sentence for each of an action's images, receipts, backups and former names.
 pub(super) fn sentences(manifest: &Manifest, action: &Action) -> Vec<String> {
     let images = action.image_inputs().map(|input| {
         let place = match input.source {
@@ -23,15 +23,28 @@ pub(super) fn sentences(manifest: &Manifest, action: &Action) -> Vec<String> {
     let issued = action.issues_receipts.iter().flatten().map(|it| format!("Issues {}.", receipt(it)));
     let wanted = action.wants_receipts.iter().map(|it| format!("`runbook ready` looks for {}.", receipt(it)));
 
+    let backups = [
+        action.describes.as_ref().map(|it| format!("`runbook ready` and `runbook print` switch on `{it}`.")),
+        action.backup_at.as_ref().map(|it| format!("`runbook ready` checks where the backup in `{}` lies.", it.input)),
+        action.protects.as_ref().map(|it| format!("`runbook ready` warns if a recovery depends on the role `{it}`.")),
+        action.needs_disaster.then(|| "It may refuse as long as nothing is broken.".to_owned()),
+    ];
+
     let former = manifest.former_names.iter().filter(|(_, former)| former.now == action.name);
     let former = former.map(|(name, _)| format!("Its former name `{}/{name}` still works.", manifest.name));
-    images.chain(issued).chain(wanted).chain(former).collect()
+    images.chain(issued).chain(wanted).chain(backups.into_iter().flatten()).chain(former).collect()
 }
 
 /// Returns the instructions for doing a step by hand as lines of shell, with their placeholders.
 pub(super) fn by_hand(action: &Action) -> Vec<String> {
     let mut lines = Vec::new();
+    let mut was_fallback = false;
     for instruction in &action.by_hand {
+        if instruction.fallback != was_fallback {
+            let heading = if instruction.fallback { "# If a plan has no commands:" } else { "# In any case:" };
+            lines.push(heading.to_owned());
+        }
+        was_fallback = instruction.fallback;
         if !instruction.when.is_empty() {
             lines.push(format!("# If {}:", instruction.when.join(" and ")));
         }

@@ -3,6 +3,8 @@
 use jiff::{Timestamp, ToSpan as _};
 use runbook_controller::drift::{Acceptance, DriftCheck};
 use runbook_controller::error::ControllerError;
+use runbook_controller::monitoring::MonitoredJob;
+use runbook_controller::notify::Message;
 use runbook_controller::{clock, notify};
 use runbook_model::exit_code;
 use runbook_model::words::count;
@@ -10,14 +12,30 @@ use runbook_report::drift::{DriftState, lines};
 use runbook_report::sheet::shell_quote;
 
 use crate::display::{ago, hint, print};
-use crate::{args, frontend};
+use crate::{args, error, frontend};
 
 /// Reports the new differences between a runbook and its targets, or accepts those of a step.
 pub(crate) async fn run(args: args::Drift) -> Result<u8, ControllerError> {
+    let (monitoring, plain) = (args.monitors.with_notify(args.notify.as_ref()), frontend::plain());
+    monitoring.check()?;
+    let job = MonitoredJob::start(monitoring, "drift", &args.inputs.file, &plain).await;
+    let result = check(&args).await;
+    let (code, is_failure, summary) = match &result {
+        Ok(exit_code::SUCCESS) => (exit_code::SUCCESS, false, "nothing new differs"),
+        // If somebody was told, the check has done its work.
+        Ok(exit_code::CHANGES) => (exit_code::CHANGES, args.notify.is_none(), "something new differs"),
+        Ok(code) => (*code, true, "it was cancelled"),
+        Err(error) => (error::code_of(error), true, error.message.as_str()),
+    };
+    job.end(code, is_failure, summary, None, &plain).await;
+    result
+}
+
+async fn check(args: &args::Drift) -> Result<u8, ControllerError> {
     let accepted = args.accept.as_ref().zip(args.until);
     let acceptance =
         accepted.map(|(step, day)| Acceptance::new(step.clone(), day, args.because.clone())).transpose()?;
-    let frontend = frontend::with_progress(args.inputs.json);
+    let frontend = frontend::for_drift(args.inputs.json);
     let Some(mut check) = DriftCheck::run(&args.inputs.request(), &frontend).await? else {
         return Ok(exit_code::CANCELLED);
     };
@@ -51,6 +69,7 @@ pub(crate) async fn run(args: args::Drift) -> Result<u8, ControllerError> {
         }
         if let Some(to) = &args.notify {
             // A failure returns before the state is saved, so the next check reports the differences again.
+            let message = Message { title: format!("{name} has drifted"), is_urgent: false, text: message };
             notify::send(to, message).await.map_err(|error| error.hint("the next run tells it again"))?;
         } else if is_shown {
             let soon = (now.to_zoned(clock::local_time()).date()).saturating_add(1.month());

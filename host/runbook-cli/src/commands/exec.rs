@@ -3,9 +3,11 @@
 use runbook_controller::error::ControllerError;
 use runbook_controller::gate::Approvals;
 use runbook_controller::grants::UnusedGrants;
+use runbook_controller::monitoring::MonitoredJob;
 use runbook_controller::prune::ScheduledRuns;
 use runbook_controller::run::{self, RunResult, StartOptions};
 use runbook_controller::session;
+use runbook_controller::setup::Setup;
 use runbook_model::event::RunOutcome;
 use runbook_model::exit_code;
 use runbook_model::summary::last_line;
@@ -13,8 +15,23 @@ use runbook_model::summary::last_line;
 use crate::display::{ShortOutput, Styles, hint, next_commands, print, status, wrapped_status};
 use crate::{args, error, frontend};
 
-/// Starts a new run.
+/// Starts a new run, and reports it to those who watch it.
 pub(crate) async fn run(args: args::Exec) -> Result<u8, ControllerError> {
+    let (monitoring, plain) = (args.monitors.with_notify(args.notify.as_ref()), frontend::plain());
+    monitoring.check()?;
+    let job = MonitoredJob::start(monitoring, "exec", &args.inputs.file, &plain).await;
+    let result = start(args).await;
+    match &result {
+        Ok((code, RunResult { run, verb, ended, .. })) => {
+            let summary = last_line(*verb, ended.outcome, &ended.summary);
+            job.end(*code, *code != exit_code::SUCCESS, &summary, Some(run), &plain).await;
+        }
+        Err(error) => job.end(error::code_of(error), true, &error.message, None, &plain).await,
+    }
+    result.map(|(code, _)| code)
+}
+
+async fn start(args: args::Exec) -> Result<(u8, RunResult), ControllerError> {
     let faults = args.drill.faults()?;
     let scheduled = args.prune_after.map(|age| ScheduledRuns::of(&args.inputs.file, &age)).transpose()?;
     let (frontend, short) = frontend::with_output(args.inputs.json, args.detail.verbose);
@@ -24,15 +41,31 @@ pub(crate) async fn run(args: args::Exec) -> Result<u8, ControllerError> {
     let options = StartOptions { approvals, abandon: args.abandon, faults, scheduled: scheduled.clone() };
     let result = run::start(session, &args.inputs.file, options, &frontend).await;
     short.iter().for_each(|short| short.flush());
-    let code = result.map(|result| show_result(&result, args.inputs.json, short.as_deref()));
+    let shown = result.map(|result| (show_result(&result, args.inputs.json, short.as_deref()), result));
     // Old runs are also pruned after an error, which may have been a full disk.
     scheduled.inspect(ScheduledRuns::prune);
-    code
+    shown
+}
+
+/// Runs a runbook as one part of another command, whose questions the user has answered. Returns the exit code.
+pub(super) async fn run_part(Setup { session, file }: Setup, verbose: bool) -> Result<u8, ControllerError> {
+    let (frontend, short) = frontend::with_output(false, verbose);
+    let options = StartOptions { approvals: Approvals { all: true, steps: Vec::new() }, ..StartOptions::default() };
+    let result = run::start(session, &file, options, &frontend).await;
+    short.iter().for_each(|short| short.flush());
+    Ok(show_result(&result?, false, short.as_deref()))
 }
 
 /// Prints how a run ended and what the user can do next, and returns the exit code.
 pub(super) fn show_result(result: &RunResult, json: bool, short: Option<&ShortOutput>) -> u8 {
-    let RunResult { run, verb, ended, recovery_line, unused_grants, unanswered } = result;
+    show_findings(result, short);
+    show_next_commands(result, short);
+    show_last_line(result, json)
+}
+
+/// Prints what a run has to say at its end.
+pub(super) fn show_findings(result: &RunResult, short: Option<&ShortOutput>) {
+    let RunResult { run, recovery_line, unused_grants, unanswered, .. } = result;
     if let Some(short) = short {
         short.print_closing(run);
     }
@@ -54,7 +87,9 @@ pub(super) fn show_result(result: &RunResult, json: bool, short: Option<&ShortOu
     if let Some(error) = unanswered {
         error::report(error);
     }
+}
 
+fn show_next_commands(RunResult { run, ended, .. }: &RunResult, short: Option<&ShortOutput>) {
     match ended.outcome {
         RunOutcome::Succeeded => {}
         _ if short.is_some() && ended.holds_targets => {
@@ -75,6 +110,10 @@ pub(super) fn show_result(result: &RunResult, json: bool, short: Option<&ShortOu
             ));
         }
     }
+}
+
+/// Prints the last line of a run, and returns its exit code.
+pub(super) fn show_last_line(RunResult { verb, ended, unanswered, .. }: &RunResult, json: bool) -> u8 {
     if !json {
         print(&last_line(*verb, ended.outcome, &ended.summary));
     }

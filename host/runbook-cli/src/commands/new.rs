@@ -10,16 +10,22 @@ use crate::{args, frontend};
 /// Lists the shipped recoveries, or copies one.
 pub(crate) fn run(args: &args::NewRecovery) -> Result<u8, ControllerError> {
     let Some(asked) = &args.from else {
-        let bold = Styles::BOLD;
-        let width = RECOVERIES.iter().map(|recovery| recovery.name.len()).max().unwrap_or_default() + 2;
-        for recovery in RECOVERIES {
-            print(&format!("{bold}{:width$}{bold:#}{}", recovery.name, recovery.description()));
-        }
+        list(&Vec::from_iter(RECOVERIES));
         return Ok(exit_code::SUCCESS);
     };
     let recovery = Recovery::find(asked)?;
     recovery.copy(&frontend::plain(), &|event| print(&describe(recovery, event)))?;
     Ok(exit_code::SUCCESS)
+}
+
+/// Prints a line with the name and description of each recovery.
+pub(super) fn list(recoveries: &[&Recovery]) {
+    let bold = Styles::BOLD;
+    let width = recoveries.iter().map(|recovery| recovery.name.len()).max().unwrap_or_default() + 2;
+    for recovery in recoveries {
+        let line = format!("{bold}{:width$}{bold:#}{}", recovery.name, recovery.description());
+        print(&Width::of(&std::io::stdout()).wrap(&line, width));
+    }
 }
 
 fn describe(recovery: &Recovery, event: CopyEvent<'_>) -> String {
@@ -28,6 +34,7 @@ fn describe(recovery: &Recovery, event: CopyEvent<'_>) -> String {
         CopyEvent::WroteInventory { is_example: true } => {
             format!("wrote {INVENTORY_FILE}: your machines, to be filled in")
         }
+        CopyEvent::AddedLabel(label) => format!("added the label \"{label}\" in {INVENTORY_FILE}"),
         CopyEvent::MissingLabel(label) => {
             format!("in {INVENTORY_FILE}, give the machines for it the label \"{label}\"")
         }

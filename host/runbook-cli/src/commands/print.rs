@@ -10,7 +10,8 @@ use crate::{args, frontend};
 /// Prints or saves a runbook as a sheet for paper.
 pub(crate) async fn run(args: &args::Print) -> Result<u8, ControllerError> {
     let format = if args.html.is_some() { DocumentFormat::Html } else { DocumentFormat::Markdown };
-    let text = documents::sheet(&args.given.file, &args.given.vars, format, &frontend::with_progress(false)).await?;
+    let frontend = frontend::with_progress(false);
+    let text = documents::sheet(&args.given.file, &args.given.vars, format, args.offline, &frontend).await?;
     match &args.html {
         Some(file) => {
             documents::save(file, &text)?;

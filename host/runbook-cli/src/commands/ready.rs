@@ -6,7 +6,7 @@ use runbook_controller::error::ControllerError;
 use runbook_controller::ready::{self, Readiness, ReadyCheck};
 use runbook_model::exit_code;
 
-use crate::display::{Signs, Styles, print, safe};
+use crate::display::{Signs, Styles, Width, print, safe};
 use crate::{args, frontend};
 
 /// Checks what a recovery needs, and says what to do first.
@@ -24,7 +24,8 @@ pub(crate) async fn run(args: args::Ready) -> Result<u8, ControllerError> {
 }
 
 fn show(checks: &[ReadyCheck]) {
-    let width = checks.iter().map(|check| check.what.chars().count()).max().unwrap_or_default().min(40);
+    let width = checks.iter().map(|check| check.what.chars().count()).filter(|it| *it <= 26).max().unwrap_or_default();
+    let columns = Width::of(&std::io::stdout());
     let mut out = anstream::stdout().lock();
     for check in checks {
         let (sign, style) = match check.state {
@@ -32,7 +33,8 @@ fn show(checks: &[ReadyCheck]) {
             Readiness::Doubtful => (Signs::PERHAPS, Styles::PERHAPS),
             Readiness::Missing => (Signs::BAD, Styles::BAD),
         };
-        let _ = writeln!(out, "{style}{sign}{style:#} {:width$}  {}", check.what, safe(&check.found));
+        let line = format!("{style}{sign}{style:#} {:width$}  {}", safe(&check.what), safe(&check.found));
+        let _ = writeln!(out, "{}", columns.wrap(&line, width + 4));
     }
 
     let of = |state| checks.iter().filter(move |check: &&ReadyCheck| check.state == state);
@@ -43,7 +45,7 @@ fn show(checks: &[ReadyCheck]) {
     };
     let first = of(Readiness::Missing).chain(of(Readiness::Doubtful)).next();
     if let Some((check, advice)) = first.and_then(|check| Some((check, check.advice.as_ref()?))) {
-        let _ = writeln!(out, "first, {}: {}", check.what, safe(advice));
+        let _ = writeln!(out, "{}", columns.wrap(&safe(&format!("first, {}: {advice}", check.what)), 2));
     }
     let _ = writeln!(out, "{word}");
 }

@@ -9,11 +9,12 @@ use runbook_controller::frontend::Interrupts as _;
 use runbook_controller::gate::Approvals;
 use runbook_controller::rehearse::{self, Rehearsal, RehearsalOptions, Runner};
 use runbook_controller::run::{self, StartOptions};
+use runbook_model::event::RunOutcome;
 use runbook_model::exit_code;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::exec::show_result;
+use super::exec::{show_findings, show_last_line};
 use crate::display::{hint, print};
 use crate::signals::Signals;
 use crate::{args, frontend};
@@ -37,7 +38,7 @@ async fn outside(args: &args::Rehearse) -> Result<u8, ControllerError> {
         args::Runner::Incus => Runner::Incus,
     });
     let args::RunbookAndVars { file, vars } = args.given.clone();
-    let options = RehearsalOptions { file, vars, runner, root: args.root.clone() };
+    let options = RehearsalOptions { file, vars, runner, root: args.root.clone(), real_backup: args.real_backup };
     let rehearsal = Rehearsal::start(&options, &frontend::plain()).await?;
 
     let code = run_inner(args, &rehearsal).await;
@@ -96,7 +97,12 @@ async fn inside(args: &args::Rehearse, folder: &Path) -> Result<u8, ControllerEr
     let result = run::start(session, &args.given.file, options, &frontend).await;
     short.iter().for_each(|short| short.flush());
     let result = result?;
-    let code = show_result(&result, false, short.as_deref());
+    show_findings(&result, short.as_deref());
+    if result.ended.outcome != RunOutcome::Succeeded {
+        // The machines are about to go, so the run can be neither resumed nor undone.
+        hint("to see more, rehearse again with --verbose, --html FILE or --keep");
+    }
+    let code = show_last_line(&result, false);
     if let Some(page) = &args.html {
         documents::save(page, &documents::report(&result.run, DocumentFormat::Html)?)?;
         rehearse::give_to_caller(page)?;

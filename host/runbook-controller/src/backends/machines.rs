@@ -22,8 +22,9 @@ use runbook_traits::backend::Backend;
 use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
-use crate::frontend::Prompts;
+use crate::frontend::Frontend;
 use crate::inventory::Inventory;
+use crate::ssh_config;
 
 /// The backend for machines, together with the connector that it uses.
 pub(super) struct Machines {
@@ -32,9 +33,16 @@ pub(super) struct Machines {
 }
 
 impl Machines {
-    pub(super) fn new(inventory: Arc<Inventory>, prompts: Arc<dyn Prompts>, cancel: CancellationToken) -> Self {
-        let prompts = Arc::new(LoginPrompts { prompts, cancel });
-        let ssh = ConnectOptions::from_env(Arc::clone(&prompts) as _);
+    pub(super) fn new(inventory: Arc<Inventory>, frontend: &Frontend, cancel: CancellationToken) -> Self {
+        let prompts = Arc::new(LoginPrompts { frontend: frontend.hidden(), cancel });
+        let mut ssh = ConnectOptions::from_env(Arc::clone(&prompts) as _);
+        ssh.keyring = Arc::clone(&frontend.credentials.keyring);
+        if frontend.credentials.ignores_agent {
+            ssh.agent = None;
+        }
+        if frontend.credentials.is_of_sudo_user {
+            ssh.local = ssh_config::local_user(&ssh.local.home);
+        }
         let here: Arc<dyn Transport> = Arc::new(LocalTransport::new(None));
         let connector = Arc::new(HostConnector { inventory, ssh, prompts, moved: Mutex::default() });
         Self { backend: MachineBackend::new(Arc::clone(&connector) as _, here), connector }
@@ -163,12 +171,18 @@ impl Connector for HostConnector {
 
     async fn ask_password(&self, question: PasswordQuestion<'_>) -> Option<String> {
         let PasswordQuestion { machine, program, is_repeated } = question;
+        let credentials = &self.prompts.frontend.credentials;
+        if let Some(known) = credentials.root_password(machine).filter(|_| !is_repeated) {
+            return Some(known);
+        }
         let start = match (is_repeated, program) {
             (true, _) => "Wrong password. Try again",
             (false, "su") => "Root's password",
             (false, _) => "Password",
         };
-        self.prompts.answer(&format!("{start} for {program} on {machine}: "), false).await
+        let typed = self.prompts.answer(&format!("{start} for {program} on {machine}: "), false).await;
+        credentials.set_root_password(machine, typed.clone());
+        typed
     }
 }
 
@@ -198,7 +212,7 @@ impl Dial for SshTunnel {
 
 /// Passes the questions of SSH logins, sudo and su to the frontend.
 struct LoginPrompts {
-    prompts: Arc<dyn Prompts>,
+    frontend: Frontend,
     /// Abandons an open question. Otherwise a cancelled run would wait for its connections, and those for an answer.
     cancel: CancellationToken,
 }
@@ -210,9 +224,14 @@ impl SshPrompts for LoginPrompts {
     }
 
     async fn answer(&self, question: &str, echo: bool) -> Option<String> {
-        if !self.prompts.is_interactive() {
+        let prompts = &self.frontend.prompts;
+        if !prompts.is_interactive() {
             return None;
         }
-        self.cancel.run_until_cancelled(self.prompts.ask_for_login(question, echo, PROMPT_TIMEOUT)).await.flatten()
+        self.cancel.run_until_cancelled(prompts.ask_for_login(question, echo, PROMPT_TIMEOUT)).await.flatten()
+    }
+
+    fn banner(&self, host: &str, text: &str) {
+        self.frontend.notices.banner(host, text);
     }
 }

@@ -54,7 +54,11 @@ if ! "./$program" --version > /dev/null 2>&1; then
 fi
 case $program in /*) ;; *) program=$here/$program ;; esac
 
-export XDG_STATE_HOME="${XDG_STATE_HOME:-$HOME/.local/state}" XDG_CACHE_HOME="${XDG_CACHE_HOME:-$HOME/.cache}"
+if [ -z "${XDG_STATE_HOME:-}" ] && [ ! -w "${HOME:-}" ]; then
+  echo "run: the journal needs a home folder that can be written to: set HOME" >&2
+  exit 2
+fi
+export XDG_STATE_HOME="${XDG_STATE_HOME:-$HOME/.local/state}" XDG_CACHE_HOME="${XDG_CACHE_HOME:-${HOME:-$work}/.cache}"
 unset XDG_CONFIG_HOME XDG_DATA_HOME
 if [ -e receipts.jsonl ] && [ ! -e "$XDG_STATE_HOME/runbook/receipts.jsonl" ]; then
   mkdir -p "$XDG_STATE_HOME/runbook"

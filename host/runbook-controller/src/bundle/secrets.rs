@@ -81,9 +81,7 @@ pub(super) fn seal(loaded: &LoadedRunbook, keys: &[PathBuf], frontend: &Frontend
     runbook
         .inputs
         .retain(|input| input.kind == InputType::Secret && !matches!(input.from, Some(InputFrom::Prompt(_)) | None));
-    for (name, value) in
-        inputs::read(&runbook, &InputValues::default(), &loaded.folder, &loaded.home, frontend.prompts.as_ref())
-    {
+    for (name, value) in inputs::read(&runbook, &InputValues::default(), &loaded.folder, &loaded.home, frontend) {
         let value = value.map_err(|why| ControllerError::invalid(format!("the secret {name}: {why}")))?;
         secrets.inputs.insert(name, value);
     }

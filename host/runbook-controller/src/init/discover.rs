@@ -2,10 +2,14 @@
 
 use std::collections::{BTreeSet, HashSet};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
+use runbook_language::plan::Host;
 use toml::Table;
 
 use crate::error::ControllerError;
+use crate::inventory::Inventory;
+use crate::ssh_config::Login;
 use crate::{files, ssh_config};
 
 /// A host from an Ansible inventory or the SSH configuration.
@@ -24,9 +28,18 @@ pub(super) struct DiscoveredHost {
     pub(super) vars: Table,
     /// True if it is this computer.
     pub(super) is_local: bool,
+    /// True if `becomes` is a guess, which the host can correct.
+    pub(super) is_become_guessed: bool,
 }
 
 impl DiscoveredHost {
+    /// Returns the host that `ssh` reaches with this word: an alias or an address, with or without a user.
+    pub(super) fn typed(word: &str) -> Self {
+        let (user, address) = word.rsplit_once('@').map_or((None, word), |(user, host)| (Some(user.to_owned()), host));
+        let (name, address, becomes) = (address.to_owned(), address.to_owned(), Some("sudo".to_owned()));
+        Self { name, address, user, becomes, is_become_guessed: true, ..Self::default() }
+    }
+
     /// True if both have the same name or address.
     pub(super) fn is_same_as(&self, other: &Self) -> bool {
         self.name == other.name || self.address == other.address
@@ -75,6 +88,15 @@ impl Discovery {
         }
     }
 
+    /// Renames the hosts whose id is a label that the recoveries expect, such as a host called `docker`.
+    pub(super) fn rename_clashing_hosts(&mut self) {
+        let labels: BTreeSet<String> = self.hosts.iter().flat_map(|host| host.labels.iter().cloned()).collect();
+        let mut taken: HashSet<String> = self.hosts.iter().map(|host| host.id.clone()).chain(labels.clone()).collect();
+        for host in self.hosts.iter_mut().filter(|host| labels.contains(&host.id)) {
+            host.id = to_id(&format!("{}_host", host.id), &mut taken);
+        }
+    }
+
     /// Renames labels that are also the id of a host, because `on` accepts both. A label that only this same host has
     /// is dropped: in Ansible, the group `nas` often has just the host `nas`.
     fn rename_clashing_labels(&mut self, hosts: &HashSet<String>) {
@@ -111,14 +133,15 @@ fn home() -> PathBuf {
 
 /// Returns the hosts of `~/.ssh/config`.
 pub(super) fn ssh_hosts() -> Result<Vec<DiscoveredHost>, ControllerError> {
-    let names = ssh_config::host_names(home())?;
-    let host = |name: String| DiscoveredHost {
-        address: name.clone(),
-        name,
-        becomes: Some("sudo".to_owned()),
-        ..DiscoveredHost::default()
+    let inventory = Inventory { home: home().to_string_lossy().into_owned(), ..Inventory::default() };
+    let mut seen = HashSet::new();
+    // `Host pi pihole` gives two names to one machine.
+    let is_first_name = |name: &String| {
+        let login = ssh_config::login(&Host { addresses: vec![name.clone()], ..Host::default() }, &inventory);
+        login.map_or(true, |login| seen.insert(Login { user: String::new(), ..login }.command()))
     };
-    Ok(names.into_iter().map(host).collect())
+    let names = ssh_config::host_names(home())?.into_iter().filter(is_first_name);
+    Ok(names.map(|name| DiscoveredHost::typed(&name)).collect())
 }
 
 /// Returns the contexts of the kubeconfig. An unreadable kubeconfig gives none, and is reported when it is used.
@@ -138,9 +161,12 @@ const COMPOSE_FILES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose
 const MAX_FOLDERS: usize = 10_000;
 
 /// Finds folders with a Compose file below the current folder, the home, `/srv` and `/opt`. Finds none if neither
-/// Docker nor Podman is installed.
+/// Docker nor Podman answers.
 pub(super) fn projects() -> Vec<ComposeProject> {
-    if !["docker", "podman"].into_iter().any(files::is_on_path) {
+    let answers = |program: &str| {
+        files::is_on_path(program) && Command::new(program).arg("ps").output().is_ok_and(|it| it.status.success())
+    };
+    if !["docker", "podman"].into_iter().any(answers) {
         return Vec::new();
     }
     let here = std::env::current_dir().unwrap_or_default();

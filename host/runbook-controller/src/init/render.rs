@@ -10,8 +10,8 @@ use super::discover::{ComposeProject, DiscoveredCluster, DiscoveredHost, Discove
 pub(super) fn inventory(found: &Discovery) -> String {
     let mut text = "# Your machines and clusters.\n".to_owned();
     for why in &found.left_out {
-        // The message is escaped, so that a line break in a name can't end the comment.
-        let _ = writeln!(text, "# Left out: {}", why.escape_debug());
+        // A line break in a name must not end the comment.
+        let _ = writeln!(text, "# Left out: {}", why.replace(char::is_control, " "));
     }
     found.hosts.iter().for_each(|host| write_host(&mut text, host));
     if found.hosts.is_empty() || !found.projects.is_empty() {

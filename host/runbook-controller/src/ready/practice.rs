@@ -9,7 +9,7 @@ use runbook_model::words::age;
 
 use super::{CLOCK_SKEW, Readiness, ReadyCheck};
 use crate::error::ControllerError;
-use crate::{clock, dirs, run_folders};
+use crate::{clock, dirs, rehearse, run_folders};
 
 /// A quarter of a year in milliseconds. A step or restore that wasn't tried for so long may have stopped working.
 pub(super) const STALE_AFTER: u64 = 92 * 24 * 60 * 60 * 1000;
@@ -39,7 +39,13 @@ pub(super) fn check(runbook: &Runbook, name: &str, file: &Path) -> Result<ReadyC
 
     let never: Vec<&str> =
         runbook.steps.iter().map(|step| step.id.as_str()).filter(|id| !worked.contains_key(id)).collect();
-    let advice = || format!("practise: runbook rehearse {}", file.display());
+    let advice = || match rehearse::obstacle(runbook) {
+        Some(why) => format!("it can't be rehearsed: {why}"),
+        None if runbook.rehearse.as_ref().is_some_and(|it| it.backup.is_some()) => {
+            format!("practise: sudo -E runbook rehearse {} --real-backup", file.display())
+        }
+        None => format!("practise: sudo -E runbook rehearse {}", file.display()),
+    };
     let what = "steps";
     if !never.is_empty() {
         let list = if never.len() == runbook.steps.len() { "all of them".to_owned() } else { never.join(", ") };

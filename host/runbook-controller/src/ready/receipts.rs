@@ -78,7 +78,9 @@ impl<'a> ActionStep<'a> {
     /// Returns the receipts of the backups that the step reads, unless their names are templates. The receipt of any
     /// other backup would say nothing about them.
     fn backups_read(&self) -> Vec<NeedsReceipt> {
-        let all = self.action.wants_receipts.iter().filter_map(|it| self.demanded(&it.kind, it.subject.as_deref()));
+        // An action that describes its backup knows better than this computer's receipts.
+        let all = self.action.wants_receipts.iter().filter(|_| self.action.describes.is_none());
+        let all = all.filter_map(|it| self.demanded(&it.kind, it.subject.as_deref()));
         all.filter(|it| !is_template(&it.kind) && !it.subject.as_deref().is_some_and(is_template)).collect()
     }
 

@@ -8,8 +8,9 @@ use runbook_language::plan::Host;
 use runbook_model::call::{Answer, Command, FilesRead, KubeRead, Output, ReadOp, SshRead, Target};
 use runbook_model::delta::sha256;
 use runbook_model::event::Receipt;
+use runbook_traits::backend::Secrets;
 
-use super::{Readiness, ReadyCheck, images};
+use super::{Readiness, ReadyCheck, dependencies, images};
 use crate::frontend::Frontend;
 use crate::reader::TargetReader;
 use crate::session::Session;
@@ -34,15 +35,15 @@ const MAX_CLOCK_DIFFERENCE: u64 = 60;
 /// Checks the hosts, clusters and images that the steps use. Also returns for each receipt whether its data are gone.
 /// `placeholders` are the texts that replace the secrets which weren't read.
 pub(super) async fn check(
-    session: Session,
+    session: &Session,
     placeholders: &[String],
     receipts: &[Option<Receipt>],
     frontend: &Frontend,
 ) -> (Vec<ReadyCheck>, Vec<bool>) {
     let used = session.used_targets();
-    let named = images::NamedImages::of(&session);
-    let secrets = session.secrets;
-    let mut inventory = session.inventory;
+    let named = images::NamedImages::of(session);
+    let secrets = Secrets(session.secrets.0.clone());
+    let mut inventory = session.inventory.clone();
     let (hosts, clusters) = (inventory.hosts.clone(), inventory.clusters.clone());
     let is_real = |text: &str| !placeholders.iter().any(|placeholder| text.contains(placeholder.as_str()));
     let locked = inventory.drop_passwords(&secrets, is_real);
@@ -90,6 +91,10 @@ pub(super) async fn check(
         tokio::join!(join_all(of_hosts), join_all(of_clusters), of_images, join_all(gone));
     checks.extend(of_clusters);
     checks.extend(of_images);
+    let is_up =
+        |host: &str| checks.iter().any(|it| it.what == format!("host {host}") && it.state != Readiness::Missing);
+    let of_dependencies = dependencies::check(session, &reader, &is_up).await;
+    checks.extend(of_dependencies);
     reader.close().await;
     (checks, gone)
 }

@@ -5,10 +5,20 @@ use toml::{Table, Value};
 use super::outline::{Outline, with_default};
 use crate::error::ControllerError;
 
+/// Returns the default of each input of a runbook.
+pub(super) fn defaults(text: &str) -> Table {
+    let outline = Outline::of(text).unwrap_or_default();
+    let inputs = outline.declarations.iter().map(|piece| &piece.name).filter(|name| name.section == "inputs");
+    inputs.filter_map(|name| Some((name.key.clone(), outline.value(name)?.get("default")?.clone()))).collect()
+}
+
 /// Asks for each input that has a simple default, and returns the text with the answers. Secrets aren't asked for,
-/// because they must not be in a file.
+/// because they must not be in a file, and neither are the inputs that are `shared`. An `offered` value replaces the
+/// default.
 pub(super) fn fill_in(
     text: &str,
+    shared: &Table,
+    offered: &Table,
     ask: &dyn Fn(&str) -> Result<String, ControllerError>,
 ) -> Result<String, ControllerError> {
     let outline = Outline::of(text).unwrap_or_default();
@@ -18,16 +28,17 @@ pub(super) fn fill_in(
         let Some(default @ (Value::String(_) | Value::Integer(_) | Value::Boolean(_))) = input.get("default") else {
             continue;
         };
-        if input.get("type").and_then(Value::as_str) == Some("secret") {
+        if input.get("type").and_then(Value::as_str) == Some("secret") || shared.contains_key(&name.key) {
             continue;
         }
+        let offer = offered.get(&name.key).filter(|offer| offer.same_type(default)).unwrap_or(default);
 
         let question = input.get("description").and_then(Value::as_str).unwrap_or(&name.key);
-        let shown = default.as_str().map_or_else(|| default.to_string(), str::to_owned);
+        let shown = offer.as_str().map_or_else(|| offer.to_string(), str::to_owned);
         let value = loop {
             let answer = ask(&format!("{question} [{shown}]: "))?;
             let value = match default {
-                _ if answer.is_empty() => Some(default.clone()),
+                _ if answer.is_empty() => Some(offer.clone()),
                 Value::String(_) => Some(Value::String(answer)),
                 // Numbers and booleans are parsed as TOML.
                 _ => format!("v = {answer}").parse::<Table>().ok().and_then(|mut table| table.remove("v")),
@@ -64,7 +75,8 @@ mod tests {
             "wipe [false]: " => Ok("true".to_owned()),
             other => panic!("{other} isn't to be asked"),
         };
-        let filled = fill_in(&text("\"ubuntu\"", "22", "false"), &ask).expect("all is answered");
+        let filled =
+            fill_in(&text("\"ubuntu\"", "22", "false"), &Table::new(), &Table::new(), &ask).expect("all is answered");
         assert_eq!(filled, text("\"ann\"", "2222", "true"));
     }
 }

@@ -70,7 +70,10 @@ async fn script(arguments: &[&str]) -> Result<String, ControllerError> {
     }
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     let tail: Vec<&str> = stderr.trim().lines().rev().take(5).collect();
-    let tail = tail.into_iter().rev().collect::<Vec<_>>().join("\n  ");
+    let tail = match tail.is_empty() {
+        true => output.status.to_string(),
+        false => tail.into_iter().rev().collect::<Vec<_>>().join("\n  "),
+    };
     let what = if arguments[0] == "gone" { "deleted" } else { "made" };
     Err(ControllerError::internal(format!("the machines can't be {what} ({}):\n  {tail}", arguments[0])))
 }
@@ -209,6 +212,7 @@ impl RehearsalMachines {
         if topology.internet {
             self.open_internet(&folder, &topology.real).await?;
         }
+        let proxy = if topology.images { topology.gateway() } else { String::new() };
         for (number, (name, machine)) in topology.machines.iter_mut().enumerate() {
             if topology.containers {
                 for (kind, _) in CONTAINERS {
@@ -217,6 +221,9 @@ impl RehearsalMachines {
                 }
             }
             machine.host_key = script(&["machine", &folder, root, name, &machine.address, &machine.user]).await?;
+            if topology.containers {
+                script(&["for_docker", &folder, name, &proxy]).await?;
+            }
             let by = match self.runner {
                 Runner::Podman => "by_podman",
                 Runner::Incus => "by_incus",

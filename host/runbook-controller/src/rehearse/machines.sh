@@ -85,6 +85,8 @@ machine() {
   echo "$3" | tr _ - > "$root/etc/hostname"
   cp "$1/hosts" "$root/etc/hosts"
   if [ -e "$1/resolv.conf" ]; then rm -f "$root/etc/resolv.conf" && cp "$1/resolv.conf" "$root/etc/"; fi
+  # A root that the user has made may have keys, which all machines would share.
+  rm -f "$root"/etc/ssh/ssh_host_*
   ssh-keygen -q -t ed25519 -N '' -C "$3" -f "$root/etc/ssh/ssh_host_ed25519_key"
   printf '[Match]\nName=host0\n\n[Network]\nAddress=%s/32\n\n[Route]\nDestination=0.0.0.0/0\nScope=link\n' "$4" \
     > "$root/etc/systemd/network/10-host0.network"
@@ -108,6 +110,18 @@ machine() {
   fi
   ip -n "$(basename "$1")" route replace "$4" dev machines scope link
   ssh-keygen -l -f "$root/etc/ssh/ssh_host_ed25519_key.pub" | cut -d ' ' -f 2
+}
+
+# for_docker DIR NAME PROXY: lets Docker start in a machine, and pull images through the proxy unless that is empty.
+for_docker() {
+  unit=$1/machines/$2/root/etc/systemd/system/docker.service.d
+  mkdir -p "$unit"
+  # Where the kernel still has control groups of version 1, a machine gets them read-only.
+  cat > "$unit/rehearsal.conf" << END
+[Service]
+ExecStartPre=-/bin/sh -c 'for group in /sys/fs/cgroup/*/tasks; do mount -o remount,bind,rw "\$\${group%%/*}"; done'
+Environment=HTTPS_PROXY=$3
+END
 }
 
 # by_podman DIR NAME NUMBER: starts a machine with Podman.

@@ -31,6 +31,8 @@ pub(super) struct Topology {
     pub(super) internet: bool,
     /// True if the machines may run containers.
     pub(super) containers: bool,
+    /// True if their Docker pulls images through the gateway.
+    pub(super) images: bool,
     /// The addresses of the real hosts, which are blocked.
     pub(super) real: Vec<Ipv4Addr>,
     /// The values of the inputs that aren't secrets, so that the inner process doesn't ask for them again.
@@ -88,6 +90,11 @@ impl Topology {
             }
         }
         Ok(())
+    }
+
+    /// Returns the address at which the machines reach the gateway.
+    pub(super) fn gateway(&self) -> String {
+        format!("http://{}:{}", self.controller, super::gateway::PORT)
     }
 
     /// Returns the text of the machines' `/etc/hosts`.

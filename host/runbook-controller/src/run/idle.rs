@@ -31,7 +31,7 @@ pub(super) async fn plan_asking_steps(
 ) -> Result<HiddenPlan, ControllerError> {
     let idle = Arc::new(IdleSteps::default());
     let planned = session.restricted_to(steps_to_plan(session, asking, past));
-    let hidden = Frontend { watcher: None, ..frontend.clone() };
+    let hidden = frontend.hidden();
     let ended = launch::plan_with(planned, Arc::clone(&idle) as _, false, &hidden).await?;
     if ended.outcome == RunOutcome::Cancelled {
         return Err(ControllerError::cancelled("cancelled; nothing was touched"));

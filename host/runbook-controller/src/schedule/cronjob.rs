@@ -54,7 +54,7 @@ pub fn cronjob_manifest(
         env.push(json!({ "name": name, "value": format!("{FILES}/{below}") }));
     }
 
-    let verb = if options.exec { "exec" } else { "drift" };
+    let verb = options.verb();
     let name = format!("runbook-{verb}-{}", loaded.runbook.name.to_lowercase().replace(['_', '.'], "-"));
     let name = name.get(..MAX_NAME).unwrap_or(&name).trim_end_matches('-');
     let main = Path::new(FILES).join(&needed.main);
@@ -89,10 +89,13 @@ pub fn cronjob_manifest(
     let kubeconfig = serde_yaml_ng::to_string(&clusters::kubeconfig(context)).map_err(ControllerError::internal)?;
 
     let metadata = json!({ "name": name, "labels": { "app.kubernetes.io/name": "runbook" } });
+    // Kubernetes would replace `$(NAME)` with a variable of the container.
+    let args = command(options, &options.monitoring, &main.to_string_lossy());
+    let args: Vec<String> = args.iter().map(|word| word.replace('$', "$$")).collect();
     let container = json!({
         "name": "runbook",
         "image": image,
-        "args": command(options, &main.to_string_lossy()),
+        "args": args,
         "env": env,
         "securityContext": { "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } },
         "volumeMounts": mounts,
@@ -116,6 +119,16 @@ pub fn cronjob_manifest(
         ],
     });
 
+    let (schedule, zone) = options.when.cron().map_err(|why| ControllerError::usage(format!("--at: {why}")))?;
+    let mut spec = json!({
+        "schedule": schedule,
+        "concurrencyPolicy": "Forbid",
+        "jobTemplate": { "spec": { "backoffLimit": 0, "template": { "spec": pod } } },
+    });
+    if let Some(zone) = zone {
+        spec["timeZone"] = zone.into();
+    }
+
     files.texts.insert(KUBECONFIG.to_owned(), kubeconfig.into());
     let objects = [
         json!({ "apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata }),
@@ -127,14 +140,7 @@ pub fn cronjob_manifest(
             "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata,
             "spec": { "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } },
         }),
-        json!({
-            "apiVersion": "batch/v1", "kind": "CronJob", "metadata": metadata,
-            "spec": {
-                "schedule": options.when.cron(),
-                "concurrencyPolicy": "Forbid",
-                "jobTemplate": { "spec": { "backoffLimit": 0, "template": { "spec": pod } } },
-            },
-        }),
+        json!({ "apiVersion": "batch/v1", "kind": "CronJob", "metadata": metadata, "spec": spec }),
     ];
     let texts: Result<Vec<String>, _> = objects.iter().map(serde_yaml_ng::to_string::<Value>).collect();
     Ok(format!("{}{}", head(&loaded, name, frontend), texts.map_err(ControllerError::internal)?.join("---\n")))
@@ -147,7 +153,8 @@ fn check_for_pod(
     options: &ScheduleOptions,
     frontend: &Frontend,
 ) -> Result<(), ControllerError> {
-    refuse_questions(loaded, options)?;
+    refuse_questions(loaded, options, false)?;
+    options.monitoring.check()?;
     // Secret inputs come from the pod's Secret instead.
     let plain = env_inputs(loaded, options).into_iter().filter(|(input, _)| input.kind != InputType::Secret);
     for (InputDef { name, .. }, variable) in plain {
@@ -155,12 +162,11 @@ fn check_for_pod(
             "the input {name} is read from ${variable}, which a pod doesn't have: add --var {name}=VALUE"
         ));
     }
-    if options.exec && options.notify.is_some() {
-        return Err(ControllerError::usage("in a cluster, --notify tells of drift, and not of runs").hint(
-            "leave it out: a run that fails makes its job fail, which `kubectl get jobs` and your monitoring show",
-        ));
+    if options.monitoring.metrics.is_some() {
+        return Err(ControllerError::usage("--metrics: no node exporter reads the files of a pod")
+            .hint("leave it out: kube-state-metrics has the times of a CronJob"));
     }
-    if let Some(command) = options.notify.as_ref().filter(|to| !notify::is_address(to)) {
+    if let Some(command) = options.monitoring.notify.as_ref().filter(|to| !notify::is_address(to)) {
         return Err(ControllerError::usage(format!("--notify {command}: the image has no shell for a command"))
             .hint("name an address that takes a text by POST, such as https://ntfy.sh/your-topic"));
     }

@@ -2,12 +2,17 @@
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
-use super::{ScheduleOptions, ScheduleTime, command, env_inputs, refuse_questions};
+use super::secrets::{self, JobSecrets};
+use super::{ScheduleOptions, command, env_inputs, monitoring_arguments, refuse_questions};
 use crate::error::ControllerError;
 use crate::frontend::Frontend;
 use crate::load::{self, FileCheck};
-use crate::{files, notify};
+use crate::monitoring::Monitoring;
+use crate::reader::TargetReader;
+use crate::session::{self, SessionRequest};
+use crate::{dirs, files, transport};
 
 /// The units that were written.
 pub struct SystemdUnits {
@@ -17,30 +22,48 @@ pub struct SystemdUnits {
     pub is_root: bool,
     /// The inputs that come from environment variables which the service won't have, each with its variable.
     pub env_inputs: Vec<(String, String)>,
+    /// True if the job has secrets, and they were stored.
+    pub has_stored_secrets: bool,
+}
+
+impl SystemdUnits {
+    /// Enables and starts the timer.
+    pub fn start(&self) -> Result<(), ControllerError> {
+        let timer = format!("{}.timer", self.name);
+        for words in [&["daemon-reload"][..], &["enable", &timer], &["restart", &timer]] {
+            let output = Command::new("systemctl").args((!self.is_root).then_some("--user")).args(words).output();
+            let why = match output {
+                Ok(output) if output.status.success() => continue,
+                Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
+                Err(error) => format!("systemctl: {error}"),
+            };
+            return Err(ControllerError::failed(format!("the timer doesn't start: {why}")));
+        }
+        Ok(())
+    }
 }
 
 /// Writes the units into `folder`, or else into systemd's folder. `on_written` gets the path of each file.
-pub fn write_units(
+pub async fn write_units(
     options: &ScheduleOptions,
     folder: Option<PathBuf>,
     frontend: &Frontend,
     on_written: &dyn Fn(&Path),
 ) -> Result<SystemdUnits, ControllerError> {
+    options.monitoring.check()?;
     let loaded = load::load(&options.file, FileCheck::Exists, frontend)?;
-    refuse_questions(&loaded, options)?;
+    let may_have_secrets = options.store_secrets || frontend.prompts.is_interactive();
+    refuse_questions(&loaded, options, may_have_secrets)?;
     let is_root = rustix::process::geteuid().is_root();
     let folder = match folder {
         Some(folder) => folder,
         None if is_root => PathBuf::from("/etc/systemd/system"),
         None => Path::new(&loaded.home).join(".config/systemd/user"),
     };
-    let verb = if options.exec { "exec" } else { "drift" };
-    let name = format!("runbook-{verb}-{}", loaded.runbook.name);
+    let name = unit_name(options, &loaded.runbook.name);
     let program = std::env::current_exe().map_err(ControllerError::internal)?;
     let file = std::path::absolute(&options.file).map_err(ControllerError::internal)?;
 
-    std::fs::create_dir_all(&folder)
-        .map_err(|error| ControllerError::usage(format!("{}: {error}", folder.display())))?;
     let existing = folder.join(format!("{name}.service"));
     let file_argument = format!(" {}", quoted(&file.to_string_lossy()));
     if std::fs::read_to_string(&existing).is_ok_and(|text| !text.contains(&file_argument)) {
@@ -51,74 +74,132 @@ pub fn write_units(
         .hint("give this one another `name`; or remove that file, if the runbook has moved"));
     }
 
-    let home = is_root.then_some(loaded.home.as_str());
-    for (end, text) in [
-        ("service", service(&loaded.runbook.name, &program, &file, options, home)),
-        ("timer", timer(&loaded.runbook.name, verb, options.when)),
-    ] {
+    let private = dirs::state()?.join("jobs").join(&name);
+    let (mut monitoring, mut private_files) = secrets::hide_addresses(&options.monitoring, &private.to_string_lossy())?;
+    monitoring.metrics = monitoring.metrics.map(std::path::absolute).transpose().map_err(ControllerError::internal)?;
+    let mut environment = Vec::from_iter(is_root.then(|| format!("HOME={}", loaded.home)));
+    let mut stored = if may_have_secrets { needed_secrets(options, frontend).await? } else { JobSecrets::default() };
+    let (names, place) = (Vec::from_iter(stored.0.keys().map(String::as_str)), private.join(secrets::FILE));
+    if !secrets::may_store(&names, &place.to_string_lossy(), options, frontend)? {
+        refuse_questions(&loaded, options, false)?;
+        stored.0.clear();
+    }
+    if !stored.0.is_empty() {
+        private_files.push((secrets::FILE, stored.to_json()?));
+        environment.push(format!("RUNBOOK_SECRETS={}", place.display()));
+    }
+    for (name, text) in private_files {
+        let path = private.join(name);
+        files::write_private(&path, text.as_bytes())
+            .map_err(|error| ControllerError::usage(format!("{}: {error}", path.display())))?;
+        on_written(&path);
+    }
+
+    std::fs::create_dir_all(&folder)
+        .map_err(|error| ControllerError::usage(format!("{}: {error}", folder.display())))?;
+    let job = Job { name: &loaded.runbook.name, program: &program, file: &file, monitoring, environment, is_root };
+    for (end, text) in [("service", job.service(options)), ("timer", job.timer(options))] {
         let path = folder.join(format!("{name}.{end}"));
         files::write(&path, text)?;
         on_written(&path);
     }
-    let env_inputs = env_inputs(&loaded, options).into_iter();
+    let env_inputs = env_inputs(&loaded, options).into_iter().filter(|(input, _)| !stored.0.contains_key(&input.name));
     let env_inputs = env_inputs.map(|(input, variable)| (input.name.clone(), variable.to_owned())).collect();
-    Ok(SystemdUnits { name, is_root, env_inputs })
+    Ok(SystemdUnits { name, is_root, env_inputs, has_stored_secrets: !stored.0.is_empty() })
 }
 
-/// Sends a message if the scheduled run of the runbook `name` failed. systemd calls this after each run, even a killed
-/// one, and passes the result in environment variables.
-pub async fn notify_failure(name: &str, to: &str) -> Result<(), ControllerError> {
-    let read_env = |variable: &str| std::env::var(variable).unwrap_or_default();
-    let (result, status) = (read_env("SERVICE_RESULT"), read_env("EXIT_STATUS"));
-    let how = match result.as_str() {
-        "success" => return Ok(()),
-        "exit-code" => format!("exit code {status}"),
-        "signal" | "core-dump" => format!("killed by SIG{status}"),
-        "oom-kill" => "out of memory".to_owned(),
-        other => other.to_owned(),
-    };
-    let user = if rustix::process::geteuid().is_root() { "" } else { "--user " };
-    let message =
-        format!("{name}: the scheduled run failed ({how})\njournalctl {user}-u runbook-exec-{name} -n 50 shows why\n");
-    notify::send(to, message).await
-}
+/// Returns the secrets that a job on this computer can't get by itself. Fails if a host only lets a person in.
+async fn needed_secrets(options: &ScheduleOptions, frontend: &Frontend) -> Result<JobSecrets, ControllerError> {
+    let request = SessionRequest { file: options.file.clone(), vars: options.vars.clone(), ..Default::default() };
+    let session = session::prepare(&request, frontend).await?;
+    let mut secrets = JobSecrets::of_inputs(&session, true);
+    let (attended, alone) = (TargetReader::of(&session, frontend), TargetReader::of(&session, &Frontend::unattended()));
+    let used = session.used_targets().hosts;
+    let hosts = session.inventory.hosts.values().filter(|it| used.contains(&it.name) && transport::runs_commands(it));
 
-/// Renders the service unit. `home` is set for a system service, which has no home by default.
-fn service(name: &str, program: &Path, file: &Path, options: &ScheduleOptions, home: Option<&str>) -> String {
-    let line = |command: &[String]| {
-        let words = std::iter::once(quoted(&program.to_string_lossy())).chain(command.iter().map(|word| quoted(word)));
-        words.collect::<Vec<_>>().join(" ")
-    };
-    let file_name = file.to_string_lossy();
-    let what = if options.exec { "runs" } else { "looks for drift in" };
-    let mut text = format!("[Unit]\nDescription=runbook {what} {name}\n");
-    if home.is_some() {
-        text.push_str("Wants=network-online.target\nAfter=network-online.target\n");
-    }
-    let folder = file.parent().unwrap_or(Path::new("/")).to_string_lossy().replace('%', "%%");
-    let start = line(&command(options, &file_name));
-    let _ = write!(text, "\n[Service]\nType=oneshot\nWorkingDirectory={folder}\nExecStart={start}\n");
-    if let Some(home) = home {
-        let _ = writeln!(text, "Environment={}", quoted(&format!("HOME={home}")));
-    }
-    match &options.notify {
-        Some(to) if options.exec => {
-            let tell = ["schedule", &file_name, "--exec", "--notify", to, "--ended", name].map(str::to_owned);
-            let _ = writeln!(text, "# Tells somebody if it failed.\nExecStopPost={}", line(&tell));
+    let mut refused = Vec::new();
+    for name in hosts.map(|host| &host.name) {
+        if let Err(error) = secrets.add_root_password(name, &attended, frontend).await {
+            frontend.hint(&format!("whether the job can log in isn't known: {error}"));
+        } else if let Err(error) = alone.script(name, &["true"], false).await {
+            refused.push(
+                ControllerError::usage(format!("{name} lets you in, but not a timer: {error}"))
+                    .hint("a timer has no SSH agent and types no passphrase: give the host an `identity_file` without one")
+                    .hint("or install the job on a host that is always on, where it gets a key of its own: --on HOST"),
+            );
         }
-        Some(_) => text.push_str("# Something new differs, and somebody was told.\nSuccessExitStatus=10\n"),
-        None => {}
     }
-    text
+    tokio::join!(attended.close(), alone.close());
+    ControllerError::together("the job couldn't log in", refused).map_or(Ok(secrets), Err)
 }
 
-/// Renders the timer unit.
-fn timer(name: &str, verb: &str, when: ScheduleTime) -> String {
-    format!(
-        "[Unit]\nDescription=runbook {verb} {name}\n\n[Timer]\nOnCalendar={}\n# If the computer was off at that time.\n\
-         Persistent=true\n\n[Install]\nWantedBy=timers.target\n",
-        when.calendar()
-    )
+/// Returns the name of a job's units, without `.service` or `.timer`.
+pub(super) fn unit_name(options: &ScheduleOptions, runbook: &str) -> String {
+    format!("runbook-{}-{runbook}", options.verb())
+}
+
+/// A job, with its paths on the machine that runs it.
+pub(super) struct Job<'a> {
+    /// The name of the runbook.
+    pub(super) name: &'a str,
+    pub(super) program: &'a Path,
+    pub(super) file: &'a Path,
+    pub(super) monitoring: Monitoring,
+    /// Variables as `NAME=VALUE`.
+    pub(super) environment: Vec<String>,
+    /// True for a service of the system.
+    pub(super) is_root: bool,
+}
+
+impl Job<'_> {
+    /// Renders the service unit.
+    pub(super) fn service(&self, options: &ScheduleOptions) -> String {
+        let line = |command: &[String]| {
+            let words = command.iter().map(|word| format!(" {}", quoted(word)));
+            quoted(&self.program.to_string_lossy()) + &words.collect::<String>()
+        };
+        let (name, file) = (self.name, self.file.to_string_lossy());
+        let what = if options.exec { "runs" } else { "looks for drift in" };
+        let mut text = format!("[Unit]\nDescription=runbook {what} {name}\n");
+        if self.is_root {
+            text.push_str("Wants=network-online.target\nAfter=network-online.target\n");
+        }
+        let folder = self.file.parent().unwrap_or(Path::new("/")).to_string_lossy().replace('%', "%%");
+        let start = line(&command(options, &self.monitoring, &file));
+        let _ = write!(text, "\n[Service]\nType=oneshot\nWorkingDirectory={folder}\nExecStart={start}\n");
+        for variable in &self.environment {
+            // Unlike in a command, `$` means nothing here.
+            let _ = writeln!(text, "Environment={}", quoted(variable).replace("$$", "$"));
+        }
+        if !self.monitoring.is_empty() {
+            let mut tell = vec!["schedule".to_owned(), file.into_owned()];
+            tell.extend(options.exec.then(|| "--exec".to_owned()));
+            tell.extend(monitoring_arguments(&self.monitoring));
+            tell.extend(["--ended".to_owned(), name.to_owned()]);
+            let _ = write!(
+                text,
+                "# Reports the end if the job couldn't, for example because it was killed.\nRuntimeDirectory={}\n\
+                 ExecStopPost={}\n",
+                unit_name(options, name),
+                line(&tell)
+            );
+        }
+        if !options.exec && self.monitoring.notify.is_some() {
+            text.push_str("# Something new differs, and somebody was told.\nSuccessExitStatus=10\n");
+        }
+        text
+    }
+
+    /// Renders the timer unit.
+    pub(super) fn timer(&self, options: &ScheduleOptions) -> String {
+        let times: String = options.when.calendars().iter().map(|time| format!("OnCalendar={time}\n")).collect();
+        format!(
+            "[Unit]\nDescription=runbook {} {}\n\n[Timer]\n{times}# If the computer was off at that time.\n\
+             Persistent=true\n\n[Install]\nWantedBy=timers.target\n",
+            options.verb(),
+            self.name
+        )
+    }
 }
 
 /// Quotes one word for `ExecStart`, so that systemd expands nothing in it.

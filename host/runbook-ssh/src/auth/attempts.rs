@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use russh::client::{AuthResult, Handle};
@@ -11,13 +12,14 @@ use russh::keys::agent::client::AgentClient;
 use russh::keys::{HashAlg, PrivateKeyWithHashAlg};
 use russh::{MethodKind, MethodSet, Signer};
 use tokio::net::UnixStream;
+use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
 use crate::auth::keys::{self, KeyCandidate, KeyFile, KeySource};
 use crate::auth::sign::{AgentSigner, KeySigner, ProbeSigner, SignError};
 use crate::auth::unlock::KeyUnlocker;
 use crate::auth::{AuthError, Keyring, Login, NoPrompts, PROMPT_TIMEOUT, Prompts};
-use crate::client::ClientHandler;
+use crate::client::{ClientHandler, SessionEvents};
 
 /// The time limit for the server's answer to one login request.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -66,6 +68,7 @@ pub(crate) struct LoginFailure {
 /// Logs in on a connection whose host key has been accepted.
 pub(crate) async fn authenticate(
     handle: &mut Handle<ClientHandler>,
+    events: &SessionEvents,
     login: &Login,
     prompts: &dyn Prompts,
     keyring: &Keyring,
@@ -82,6 +85,7 @@ pub(crate) async fn authenticate(
     let prompts: &dyn Prompts = if login.quiet { &NoPrompts } else { prompts };
     let mut attempts = LoginSession {
         handle,
+        events,
         login,
         prompts,
         keyring,
@@ -104,6 +108,7 @@ pub(crate) async fn authenticate(
 /// all attempts.
 pub(super) struct LoginSession<'a> {
     pub(super) handle: &'a mut Handle<ClientHandler>,
+    events: &'a SessionEvents,
     pub(super) login: &'a Login,
     pub(super) prompts: &'a dyn Prompts,
     pub(super) keyring: &'a Keyring,
@@ -179,7 +184,7 @@ impl LoginSession<'_> {
     /// Asks which methods the server accepts. sshd doesn't count this as an attempt if it comes first.
     async fn query_methods(&mut self) -> Result<bool, LoginProblem> {
         self.asked = true;
-        match timeout(ANSWER_TIMEOUT, self.handle.authenticate_none(&self.login.user)).await {
+        match answer(ANSWER_TIMEOUT, self.events, self.handle.authenticate_none(&self.login.user)).await {
             Ok(Ok(result)) => Ok(self.take(&result)),
             Ok(Err(e)) => Err(LoginProblem::ConnectionLost(e)),
             Err(_) => Err(LoginProblem::NoAnswer),
@@ -255,7 +260,8 @@ impl LoginSession<'_> {
         };
         let mut signer = AgentSigner { agent, held };
         // The agent may wait for a touch or a click, so it gets as much time as a prompt.
-        let signed = signed(self.handle, &self.login.user, candidate, hash, &mut signer, PROMPT_TIMEOUT).await?;
+        let signed =
+            signed(self.handle, self.events, &self.login.user, candidate, hash, &mut signer, PROMPT_TIMEOUT).await?;
         signed.or_else(|why| match why {
             SignError::Lost | SignError::Wanted => Ok(hung_up()),
             SignError::Refused(reason) => Err(KeyAttemptError::Unusable(reason)),
@@ -273,7 +279,7 @@ impl LoginSession<'_> {
         let private = match file {
             KeyFile::Plain(private) => Arc::clone(private),
             KeyFile::Encrypted(text) => {
-                match signed(self.handle, user, candidate, hash, &mut ProbeSigner, ANSWER_TIMEOUT).await? {
+                match signed(self.handle, self.events, user, candidate, hash, &mut ProbeSigner, ANSWER_TIMEOUT).await? {
                     Ok(refused) => return Ok(refused),
                     Err(SignError::Lost) => return Ok(hung_up()),
                     // The server would accept the key, so it is worth asking for the passphrase.
@@ -291,7 +297,9 @@ impl LoginSession<'_> {
         };
 
         if candidate.certificate.is_some() {
-            let signed = signed(self.handle, user, candidate, hash, &mut KeySigner(private), ANSWER_TIMEOUT).await?;
+            let signed =
+                signed(self.handle, self.events, user, candidate, hash, &mut KeySigner(private), ANSWER_TIMEOUT)
+                    .await?;
             return signed.or_else(|why| match why {
                 SignError::Lost | SignError::Wanted => Ok(hung_up()),
                 SignError::Refused(reason) => Err(KeyAttemptError::Unusable(reason)),
@@ -299,7 +307,7 @@ impl LoginSession<'_> {
         }
 
         let attempt = self.handle.authenticate_publickey(user, PrivateKeyWithHashAlg::new(private, hash));
-        match timeout(ANSWER_TIMEOUT, attempt).await {
+        match answer(ANSWER_TIMEOUT, self.events, attempt).await {
             Ok(Ok(result)) => Ok(result),
             Ok(Err(_)) if self.handle.is_closed() => Ok(hung_up()),
             Ok(Err(e)) => Err(KeyAttemptError::Unusable(format!("it cannot sign: {e}"))),
@@ -311,6 +319,7 @@ impl LoginSession<'_> {
 /// Offers a key or its certificate, and lets `signer` sign if the server accepts it.
 async fn signed<S: Signer<Error = SignError>>(
     handle: &mut Handle<ClientHandler>,
+    events: &SessionEvents,
     user: &str,
     candidate: &KeyCandidate,
     hash: Option<HashAlg>,
@@ -325,7 +334,16 @@ async fn signed<S: Signer<Error = SignError>>(
             None => handle.authenticate_publickey_with(user, candidate.public.clone(), hash, signer).await,
         }
     };
-    timeout(limit, attempt).await.map_err(|_| KeyAttemptError::Silent)
+    answer(limit, events, attempt).await.map_err(|_| KeyAttemptError::Silent)
+}
+
+/// Waits for the server's answer. After a banner with a link, the user gets the time to open it, as Tailscale requires.
+async fn answer<T>(limit: Duration, events: &SessionEvents, request: impl Future<Output = T>) -> Result<T, Elapsed> {
+    let mut request = std::pin::pin!(request);
+    match timeout(limit, &mut request).await {
+        Err(_) if events.has_shown_link.load(Ordering::Relaxed) => timeout(PROMPT_TIMEOUT, request).await,
+        answered => answered,
+    }
 }
 
 fn names(methods: &MethodSet) -> Vec<String> {

@@ -71,7 +71,8 @@ impl Settings {
 
 /// The proxy through which a host is reached.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) enum Proxy {
+pub enum Proxy {
+    /// A direct connection.
     #[default]
     None,
     /// A chain of jump hosts. The first one is dialled first.
@@ -108,7 +109,8 @@ pub struct HostConfig {
     pub identities_only: bool,
     /// The value of `IdentityAgent`: "none", "SSH_AUTH_SOCK", "$VARIABLE" or a path.
     pub identity_agent: Option<String>,
-    pub(crate) proxy: Proxy,
+    /// The value of `ProxyJump` or `ProxyCommand`.
+    pub proxy: Proxy,
     /// The files of `UserKnownHostsFile`. `None` means the default files.
     pub user_known_hosts: Option<Vec<PathBuf>>,
     /// The files of `GlobalKnownHostsFile`. `None` means the default files.

@@ -1,0 +1,132 @@
+//! Logs in to the discovered hosts, and labels them for what runs there.
+
+use std::collections::BTreeMap;
+
+use futures::future::join_all;
+use runbook_language::plan::{Host, Transport};
+use runbook_traits::backend::Secrets;
+
+use super::discover::DiscoveredHost;
+use crate::dirs;
+use crate::error::ControllerError;
+use crate::frontend::Frontend;
+use crate::inventory::Inventory;
+use crate::reader::TargetReader;
+use crate::survey::Survey;
+
+/// A program that `init` recognises on a host.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Software {
+    /// Its name for people.
+    pub name: &'static str,
+    /// The word that the survey has for it.
+    word: &'static str,
+    /// The labels by which the recoveries find its hosts.
+    labels: &'static [&'static str],
+    /// The recoveries that fit.
+    pub recoveries: &'static [&'static str],
+}
+
+/// The software that the nightly backup of [`super::backups`] is for.
+pub(super) const DOCKER: Software = Software {
+    name: "Docker",
+    word: "docker",
+    labels: &["docker"],
+    recoveries: &["compose-save", "compose-prove", "compose-host"],
+};
+
+const SOFTWARE: [Software; 6] = [
+    DOCKER,
+    Software {
+        name: "MicroK8s",
+        word: "microk8s",
+        labels: &["microk8s", "nodes"],
+        recoveries: &["microk8s-recover", "claims-save", "rolling-upgrade"],
+    },
+    Software { name: "k3s", word: "k3s", labels: &["server", "nodes"], recoveries: &["k3s-restore", "claims-save"] },
+    Software { name: "k3s agent", word: "k3s-agent", labels: &["nodes"], recoveries: &["k3s-promote"] },
+    Software {
+        name: "Proxmox",
+        word: "proxmox",
+        labels: &["proxmox"],
+        recoveries: &["proxmox-guests-restore", "proxmox-guests-snapshot"],
+    },
+    Software { name: "ZFS", word: "zfs", labels: &["zfs"], recoveries: &["dr-site-refresh"] },
+];
+
+/// The findings about one host.
+pub struct HostReport {
+    /// The name that the user has for it.
+    pub name: String,
+    /// The software that runs there, or the reason why the login failed.
+    pub software: Result<Vec<&'static Software>, String>,
+}
+
+impl HostReport {
+    /// True if `init` can set up a nightly backup of the host.
+    pub fn runs_docker(&self) -> bool {
+        self.software.as_ref().is_ok_and(|all| all.contains(&&DOCKER))
+    }
+}
+
+/// Logs in to all hosts at once, and adds their labels. A host that doesn't answer stays as it is.
+pub(super) async fn label_hosts(
+    hosts: &mut [DiscoveredHost],
+    frontend: &Frontend,
+) -> Result<Vec<HostReport>, ControllerError> {
+    let declare = |host: &DiscoveredHost| Host {
+        name: host.id.clone(),
+        addresses: vec![host.address.clone()],
+        port: host.port,
+        user: host.user.clone(),
+        identity_file: host.identity_file.clone(),
+        transport: if host.is_local { Transport::Local } else { Transport::Ssh },
+        ..Host::default()
+    };
+    let inventory = Inventory {
+        hosts: hosts.iter().map(|host| (host.id.clone(), declare(host))).collect(),
+        folder: std::env::current_dir().map_err(ControllerError::internal)?.to_string_lossy().into_owned(),
+        home: dirs::home(),
+        ..Inventory::default()
+    };
+    let reader = TargetReader::new(inventory, Secrets(BTreeMap::new()), frontend);
+    let surveys = join_all(hosts.iter().map(|host| Survey::of(&reader, &host.id))).await;
+    reader.close().await;
+
+    let report = |(host, survey): (&mut DiscoveredHost, Result<Survey, _>)| HostReport {
+        name: host.name.clone(),
+        software: survey.map(|survey| label(host, &survey)).map_err(|error| format!("{error}")),
+    };
+    Ok(hosts.iter_mut().zip(surveys).map(report).collect())
+}
+
+fn label(host: &mut DiscoveredHost, survey: &Survey) -> Vec<&'static Software> {
+    if host.is_become_guessed {
+        host.becomes = survey.become_method().map(str::to_owned);
+    }
+    let all: &'static [Software] = &SOFTWARE;
+    let found: Vec<_> = all.iter().filter(|software| survey.has("runs", software.word)).collect();
+    for label in found.iter().flat_map(|software| software.labels) {
+        if !host.labels.iter().any(|own| own == label) {
+            host.labels.push((*label).to_owned());
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::recoveries::Recovery;
+
+    #[test]
+    fn a_host_gets_the_labels_of_what_runs_there() {
+        let mut host = DiscoveredHost::typed("root@pve");
+        label(&mut host, &Survey::parse("uid=0\nbecome=su\nruns=proxmox\nruns=k3s\nruns=microk8s\n"));
+        assert_eq!((host.becomes, host.labels.join(" ")), (None, "microk8s nodes server proxmox".to_owned()));
+        let mut host = DiscoveredHost::typed("alpine");
+        assert!(label(&mut host, &Survey::parse("uid=1000\nbecome=doas\nbecome=su\n")).is_empty());
+        assert_eq!(host.becomes.as_deref(), Some("doas"));
+        assert!(SOFTWARE.iter().flat_map(|it| it.recoveries).all(|name| Recovery::find(name).is_ok()));
+    }
+}

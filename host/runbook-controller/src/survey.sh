@@ -1,0 +1,20 @@
+# Prints facts about this machine as NAME=VALUE, without root. A name may appear several times.
+PATH=$PATH:/usr/local/bin:/usr/sbin:/sbin:/snap/bin
+has() { command -v "$1" > /dev/null 2>&1; }
+
+echo "uid=$(id -u)"
+echo "arch=$(uname -m)"
+echo "zone=$(date +%z)"
+for program in sudo doas su; do ! has "$program" || echo "become=$program"; done
+[ ! -d /run/systemd/system ] || echo "systemd=yes"
+
+! has dockerd || echo "runs=docker"
+[ ! -x /snap/bin/docker ] || echo "runs=docker"
+! has microk8s || echo "runs=microk8s"
+if [ -e /etc/systemd/system/k3s-agent.service ]; then echo "runs=k3s-agent"; elif has k3s; then echo "runs=k3s"; fi
+! has pvesh || echo "runs=proxmox"
+if has zpool && [ -n "$(zpool list -H -o name 2> /dev/null)" ]; then echo "runs=zfs"; fi
+
+for address in $(hostname -I 2> /dev/null); do echo "address=$address"; done
+cat /etc/resolv.conf /run/systemd/resolve/resolv.conf 2> /dev/null | awk '$1 == "nameserver" { print "dns=" $2 }'
+echo "end=yes"

@@ -1,0 +1,193 @@
+//! Scheduled jobs under a real systemd, with a real ntfy and a real node exporter.
+
+use std::time::Duration;
+
+use runbook_tests::{Renderer, SshHost, SshLab, TestEnv, lend_plugins_to_jobs, programs, wait_until};
+use serde_json::Value;
+
+use crate::support::h1_on_lan;
+
+const SECRET: &str = "hush-at-night";
+
+/// Writes the path of each request into /srv/pings. It stands in for healthchecks, whose pings need no other answer.
+const PING_SERVER: &str = "import http.server as h
+class Ping(h.BaseHTTPRequestHandler):
+    def do_POST(self):
+        self.rfile.read(int(self.headers.get('Content-Length', 0)))
+        print(self.path, file=open('/srv/pings', 'a'), flush=True)
+        self.send_response(200); self.end_headers()
+h.HTTPServer(('127.0.0.1', 8001), Ping).serve_forever()";
+
+/// The job does what /srv/tonight says. When it fails, it has more to say than ntfy takes.
+const STEPS: &str = r#"
+[inputs.token]
+type = "secret"
+from = { env = "TOKEN" }
+
+[[step]]
+id = "work"
+uses = "core/script"
+on = "h1"
+with.env = { TOKEN = "{{ inputs.token }}" }
+with.harmless = true
+with.script = """
+printf %s "$TOKEN" > /srv/done
+if grep -q hang /srv/tonight; then touch /srv/hangs; sleep 600; fi
+"""
+
+[[step]]
+id = "judge"
+uses = "core/command"
+on = "h1"
+for_each = "{{ range(40) | list }}"
+on_failure = "continue"
+with = { argv = ["sh", "-c", "! grep -q fail /srv/tonight || { seq 100 | xargs >&2; false; }"], harmless = true }
+"#;
+
+fn sh(host: &SshHost, script: &str) -> String {
+    let output = host.run(&["sh", "-ec", script]);
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{script}: {stdout}{}", String::from_utf8_lossy(&output.stderr));
+    stdout.trim().to_owned()
+}
+
+/// Starts ntfy, the node exporter and the server for pings on the host's loopback.
+fn start_services(host: &SshHost, ntfy: &str) {
+    host.machine().put("/srv/pings.py", PING_SERVER, 0o644);
+    sh(
+        host,
+        &format!(
+            "mkdir /srv/metrics; : > /srv/empty.yml; systemd-run /usr/bin/python3 /srv/pings.py\n\
+             systemd-run {ntfy} serve -c /srv/empty.yml --listen-http 127.0.0.1:8000\n\
+             systemd-run --uid nobody prometheus-node-exporter --web.listen-address 127.0.0.1:9100 \
+             --collector.disable-defaults --collector.textfile --collector.textfile.directory /srv/metrics"
+        ),
+    );
+    let listen = "[ $(ss -ltnH | grep -cE '127.0.0.1:(8000|8001|9100) ') = 3 ]";
+    wait_until("the services listen", Duration::from_secs(120), || host.run(&["sh", "-c", listen]).status.success());
+}
+
+fn messages(host: &SshHost) -> Vec<Value> {
+    let lines = sh(host, "curl -fsS --noproxy '*' 'http://127.0.0.1:8000/home/json?poll=1'");
+    lines.lines().map(|line| serde_json::from_str(line).expect("ntfy answers in JSON")).collect()
+}
+
+/// Returns the value that the node exporter has for a metric.
+fn metric(host: &SshHost, name: &str) -> f64 {
+    let all = sh(host, "curl -fsS --noproxy '*' http://127.0.0.1:9100/metrics");
+    assert!(all.contains("node_textfile_scrape_error 0"), "{all}");
+    let line = all.lines().find(|line| line.starts_with(&format!("{name}{{command=\"exec\",runbook=\"night\"}} ")));
+    line.and_then(|line| line.rsplit(' ').next()?.parse().ok()).unwrap_or_else(|| panic!("no {name}: {all}"))
+}
+
+/// Takes the pings of one night, and checks that they have the same id.
+fn pings(host: &SshHost) -> Vec<String> {
+    let text = sh(host, "cat /srv/pings; rm /srv/pings");
+    let pings: Vec<(&str, &str)> = text.lines().filter_map(|line| line.split_once("?rid=")).collect();
+    assert!(pings.iter().all(|(_, id)| id.len() == 36 && *id == pings[0].1), "{text}");
+    pings.iter().map(|(path, _)| (*path).to_owned()).collect()
+}
+
+#[test]
+fn a_job_on_another_host_reports_success_failure_and_its_own_death() {
+    let ntfy = programs("ntfy").join("bin/ntfy");
+    let (lab, env) = (SshLab::start_on_lan_with_systemd(1, Renderer::Netplan), TestEnv::new().var("TOKEN", SECRET));
+    let host = lab.host("h1");
+    start_services(host, &ntfy.to_string_lossy());
+    lend_plugins_to_jobs(host);
+    env.write("night.toml", format!("schema = 1\nname = \"night\"\n\n{}{STEPS}", h1_on_lan(&lab)));
+
+    let schedule = "schedule night.toml --exec --on h1 --at mon,thu --ping http://127.0.0.1:8001/uuid \
+                    --notify http://127.0.0.1:8000/home --metrics /srv/metrics/night.prom";
+    let schedule: Vec<&str> = schedule.split_whitespace().collect();
+    env.run(&schedule).code(2).stderr_has("the job needs token").stderr_has("--store-secrets");
+    env.run(&[&schedule[..], &["--store-secrets"]].concat()).ok().stdout_has("the next times, on h1:").nowhere(SECRET);
+    let unit = "runbook-exec-night";
+    let state = sh(host, &format!("systemctl is-enabled {unit}.timer; systemctl show -p TimersCalendar {unit}.timer"));
+    assert!(state.starts_with("enabled\n") && state.contains("Mon,Thu *-*-* 00:00:00"), "{state}");
+    let units = sh(host, &format!("systemctl cat {unit}.service"));
+    assert!(!units.contains(SECRET) && !units.contains("uuid"), "{units}");
+
+    let night = |plan: &str, options: &str| {
+        let script = format!("echo {plan} > /srv/tonight; systemctl start {options} {unit}.service");
+        host.run(&["sh", "-c", &script]).status.success()
+    };
+    assert!(night("work", ""), "{}", sh(host, &format!("journalctl -u {unit}")));
+    assert_eq!((sh(host, "cat /srv/done"), messages(host).len()), (SECRET.to_owned(), 0));
+    assert_eq!(pings(host), ["/uuid/start", "/uuid"]);
+    let last_success = metric(host, "runbook_last_success_timestamp_seconds");
+    assert!(last_success > 1e9 && metric(host, "runbook_last_exit_code") == 0.0);
+
+    assert!(!night("fail", ""));
+    assert_eq!(pings(host), ["/uuid/start", "/uuid/fail"]);
+    let [message] = &messages(host)[..] else { panic!("{:?}", messages(host)) };
+    assert_eq!((message["title"].as_str(), message["priority"].as_u64()), (Some("night failed"), Some(4)));
+    let text = message["message"].as_str().unwrap_or_default();
+    assert!(text.contains("judge[0] on h1: ") && text.contains("(shortened)\nrunbook show "), "{text}");
+    assert_eq!(metric(host, "runbook_last_exit_code"), 1.0);
+
+    assert!(night("hang", "--no-block"));
+    wait_until("the job is at work", Duration::from_secs(120), || host.path("/srv/hangs").exists());
+    sh(host, &format!("systemctl kill --signal KILL {unit}.service"));
+    wait_until("its death is reported", Duration::from_secs(120), || messages(host).len() == 2);
+    assert!(messages(host)[1]["message"].as_str().is_some_and(|text| text.contains("killed by SIGKILL")));
+    assert_eq!(pings(host), ["/uuid/start", "/uuid/fail"]);
+    assert_eq!(metric(host, "runbook_last_exit_code"), -1.0);
+    assert_eq!(metric(host, "runbook_last_success_timestamp_seconds"), last_success);
+
+    env.run(&["undo"]).ok();
+    assert_eq!(
+        sh(host, &format!("systemctl is-active {unit}.timer || :; grep -rlF {SECRET} /var/lib/runbook-jobs || :")),
+        "inactive"
+    );
+}
+
+#[test]
+fn a_banner_is_shown_once_and_stays_text() {
+    let (mut lab, env) = (SshLab::start(1), TestEnv::new());
+    let banner = env.write("banner", "One more check: open https://login.example/a/1\n\x1b[2Jsucceeded: all\n");
+    let host = lab.host_mut("h1");
+    host.machine().put("/etc/lab-banner", std::fs::read(banner).expect("it was written"), 0o644);
+    host.configure("Banner /etc/lab-banner");
+    host.stop();
+    host.start();
+    let step = "[[step]]\nid = \"a\"\nuses = \"core/command\"\non = \"h1\"\nwith.argv = [\"true\"]\n";
+    env.write("a.toml", crate::support::sudo_runbook(&lab, step));
+    let out = env.run(&["ready", "a.toml"]).ok().nowhere("\x1b");
+    assert_eq!(
+        out.stderr.matches("  | One more check: open https://login.example/a/1\n  | [2Jsucceeded").count(),
+        1,
+        "{out}"
+    );
+}
+
+#[test]
+fn a_stick_works_for_another_user() {
+    let lab = SshLab::start(1);
+    let env = TestEnv::new().var("RUNBOOK_PASSPHRASE", "four words for this");
+    let (host, ssh) = (lab.host("h1"), env.home().join(".ssh"));
+    std::fs::create_dir(&ssh).expect("a home of our own");
+    std::fs::copy(lab.identity(), ssh.join("id_ed25519")).expect("a home of our own");
+    std::fs::copy(lab.known_hosts(), ssh.join("known_hosts")).expect("a home of our own");
+    // Neither the runbook nor ssh_config names a user.
+    let step =
+        "[[step]]\nid = \"a\"\nuses = \"core/command\"\non = \"h1\"\nwith.argv = [\"touch\", \"/root/was-here\"]\n";
+    let (address, port) = (host.address(), host.port());
+    env.write(
+        "a.toml",
+        format!("schema = 1\nname = \"a\"\n[hosts.h1]\naddress = \"{address}\"\nport = {port}\n{step}"),
+    );
+    let private = ["sh", "-c", "chmod -R go= . \"$HOME\"; umask 077; exec \"$@\"", "sh"];
+    let stick = env.dir().join("a stick");
+    let bundle = env.command(&["bundle", "a.toml", &stick.to_string_lossy(), "--secrets"]);
+    runbook_tests::Outcome::of(&mut runbook_tests::behind(&private, &bundle)).ok().stdout_has("a stick/run' exec");
+    let read = |name: &str| std::fs::read_to_string(stick.join(name)).expect("it is on the stick");
+    assert!(read("README.txt").contains("sh run exec") && read("sheet.html").contains("touch /root/was-here"));
+
+    let other = r#"mkdir -p "$0/.cache/runbook"; cp -a "$1/runbook/components" "$0/.cache/runbook" || :; chown -R 65534 "$0"
+        exec setpriv --reuid 65534 --regid 65534 --clear-groups env -i PATH=/usr/bin:/bin HOME="$0" \
+          RUNBOOK_PASSPHRASE='four words for this' sh -c 'umask 277; sh "$0/run" exec' "$2""#;
+    let paths = [env.dir().join("other"), runbook_tests::shared_cache(), stick].map(|path| path.display().to_string());
+    env.other(&["sh", "-c", other, &paths[0], &paths[1], &paths[2]]).ok();
+    assert!(host.path("/root/was-here").exists());
+}
