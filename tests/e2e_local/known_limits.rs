@@ -1,5 +1,5 @@
-//! Limits that `docs/guarantees.md` and `docs/security.md` state, together with the promise beside each. `tests/promises.toml` lists
-//! them all.
+//! Limits that `docs/reference/guarantees.md` and `docs/reference/security.md` state, together with the promise beside
+//! each. `tests/promises.toml` lists them all.
 
 use std::process::Command;
 use std::time::Duration;
@@ -95,7 +95,7 @@ fn only_the_documented_checksum_notices_a_bundle_that_was_altered_with_its_list(
         "[[step]]\nid = \"motd\"\nuses = \"core/file\"\non = \"here\"\nwith = { path = \"DIR/copy\", source = \"motd\" }\n",
     );
     env.run(&["bundle", "x.toml", "stick"]).ok();
-    let page = std::fs::read_to_string(tests_dir().join("../docs/security.md")).expect("the manual is there");
+    let page = std::fs::read_to_string(tests_dir().join("../docs/reference/security.md")).expect("the manual is there");
     let command = page.lines().find(|line| line.starts_with("cd /media/stick/dr ")).expect("the page has the command");
     let checksum = || env.other(&["sh", "-c", &command.replace("/media/stick/dr", "stick")]).ok().stdout;
     let exec = || {

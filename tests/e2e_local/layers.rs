@@ -127,7 +127,7 @@ fn a_cycle_is_found_however_it_is_written() {
 
 #[test]
 fn the_paths_in_the_map_and_the_architecture_exist() {
-    for (page, at_least) in [("README.md", 25), ("../docs/architecture.md", 20)] {
+    for (page, at_least) in [("README.md", 25), ("../docs/internals/architecture.md", 20)] {
         let paths = matches(r"`((?:\.\./[a-z]+|runbook-[a-z]+)/[\w./-]*)`", &read(&host().join(page)));
         assert!(paths.len() >= at_least, "{page}: {paths:?}");
         let missing: Vec<_> = paths.iter().filter(|path| !host().join(path).exists()).collect();

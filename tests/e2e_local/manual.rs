@@ -120,11 +120,13 @@ fn complete(text: &str, env: &TestEnv) -> String {
 fn every_runbook_of_the_manual_is_valid() {
     let env = TestEnv::new();
     let mut tried = 0;
-    let mut pages: Vec<String> = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs"))
-        .expect("the manual is there")
-        .filter_map(|entry| entry.ok()?.file_name().into_string().ok())
-        .collect();
-    pages.push("../README.md".to_owned());
+    let mut pages = vec!["../README.md".to_owned()];
+    for part in ["getting-started", "guides", "reference", "internals"] {
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(part);
+        for entry in std::fs::read_dir(folder).expect("the manual is there") {
+            pages.push(format!("{part}/{}", entry.expect("it can be listed").file_name().to_string_lossy()));
+        }
+    }
     pages.sort();
     for name in pages {
         let text = page(&name);
@@ -169,7 +171,7 @@ fn plain(line: &str) -> String {
 fn the_first_evening_goes_as_it_is_told() {
     let env = TestEnv::new().var("RUNBOOK_VERBOSE", "0");
     let there = |text: &str| text.replace("/tmp/", &format!("{}/", env.dir().join("tmp").display()));
-    let text = there(&page("first-evening.md"));
+    let text = there(&page("getting-started/first-evening.md"));
     std::fs::create_dir_all(env.dir().join("tmp")).expect("a folder of our own");
     env.write("evening.toml", blocks(&text, "toml").concat());
     let program = env.command(&[]);

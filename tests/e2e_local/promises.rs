@@ -7,8 +7,11 @@ use runbook_tests::tests_dir;
 use toml::{Table, Value};
 
 /// Each page, and the one section of it that counts, if not all do.
-const PAGES: [(&str, Option<&str>); 3] =
-    [("README.md", Some("## What you can rely on")), ("docs/guarantees.md", None), ("docs/security.md", None)];
+const PAGES: [(&str, Option<&str>); 3] = [
+    ("README.md", Some("## What you can rely on")),
+    ("docs/reference/guarantees.md", None),
+    ("docs/reference/security.md", None),
+];
 
 fn read(path: &str) -> Option<String> {
     std::fs::read_to_string(tests_dir().join("..").join(path)).ok()

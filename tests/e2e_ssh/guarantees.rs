@@ -1,4 +1,5 @@
-//! Promises and limits of `docs/guarantees.md` and the README that no test of a feature covers. `tests/promises.toml` lists them all.
+//! Promises and limits of `docs/reference/guarantees.md` and the README that no test of a feature covers.
+//! `tests/promises.toml` lists them all.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Promises and limits of `docs/security.md` that need a host or a second user. `tests/promises.toml` lists them all.
+//! Promises and limits of `docs/reference/security.md` that need a host or a second user. `tests/promises.toml` lists
+//! them all.
 
 use runbook_tests::{Outcome, SshLab, TestEnv, behind};
 

@@ -239,7 +239,7 @@ impl<'s> Trial<'s> {
     }
 }
 
-/// A plan can't know of outside writes, and takes two paths to one file for two files (`docs/plans.md`, "Limits").
+/// A plan can't know of outside writes, and takes two paths to one file for two files (`docs/guides/plans.md`).
 fn is_predictable(step: &Step) -> bool {
     let has_second_name = step.on.iter().any(|host| host.name.ends_with("_again"));
     !has_second_name

@@ -284,9 +284,10 @@ mod tests {
     #[test]
     fn each_command_of_the_manual_exists() {
         let here = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
-        let root =
-            here.ancestors().find(|folder| folder.join("docs/language.md").exists()).expect("the manual is there");
-        let docs = std::fs::read_dir(root.join("docs")).expect("the manual is there");
+        let root = here.ancestors().find(|folder| folder.join("docs/guides").exists()).expect("the manual is there");
+        let docs = ["getting-started", "guides", "reference", "internals"]
+            .into_iter()
+            .flat_map(|part| std::fs::read_dir(root.join("docs").join(part)).expect("the manual is there"));
         let pages = docs.map(|entry| entry.expect("it can be listed").path());
         let pages = pages.chain(["README.md", "plugins/README.md"].map(|name| root.join(name)));
         let mut tried = 0;

@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// The pages in `docs/` that describe several recoveries, each after the start of their names. Any other recovery has
-/// the page of its own name.
+/// The pages in `docs/guides/` that describe several recoveries, each after the start of their names. Any other
+/// recovery has the page of its own name.
 const SHARED_PAGES: [(&str, &str); 5] = [
     ("claims-", "claims"),
     ("compose-", "compose-host"),
@@ -46,7 +46,8 @@ pub(crate) fn list(files: &[(String, PathBuf)], docs: &Path) -> io::Result<Strin
 /// Returns the first paragraph below "Tested against" on a recovery's page, or nothing if there is none yet.
 fn tested_against(name: &str, docs: &Path) -> String {
     let shared = SHARED_PAGES.iter().find(|(start, _)| name.starts_with(start));
-    let page = docs.join(shared.map_or(name, |(_, page)| page)).with_extension("md");
+    let part = if name == "quickstart" { "getting-started" } else { "guides" };
+    let page = docs.join(part).join(shared.map_or(name, |(_, page)| page)).with_extension("md");
     println!("cargo::rerun-if-changed={}", page.display());
     let text = fs::read_to_string(&page).unwrap_or_default();
     let lines = text.lines().skip_while(|line| *line != "## Tested against").skip(2);
