@@ -1,4 +1,4 @@
-//! The manual: each runbook in it is valid, and the first evening goes as its page tells it.
+//! The manual: each runbook in it is valid, and the quickstart goes as its page tells it.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -168,12 +168,12 @@ fn plain(line: &str) -> String {
 }
 
 #[test]
-fn the_first_evening_goes_as_it_is_told() {
+fn the_quickstart_goes_as_it_is_told() {
     let env = TestEnv::new().var("RUNBOOK_VERBOSE", "0");
     let there = |text: &str| text.replace("/tmp/", &format!("{}/", env.dir().join("tmp").display()));
-    let text = there(&page("getting-started/first-evening.md"));
+    let text = there(&page("getting-started/quickstart.md"));
     std::fs::create_dir_all(env.dir().join("tmp")).expect("a folder of our own");
-    env.write("evening.toml", blocks(&text, "toml").concat());
+    env.write("wiki.toml", blocks(&text, "toml").concat());
     let program = env.command(&[]);
     let folder = Path::new(program.get_program()).parent().expect("it lies in a folder").display().to_string();
     let run = |line: &str| {
@@ -182,7 +182,7 @@ fn the_first_evening_goes_as_it_is_told() {
         let path = format!("{folder}:/usr/bin:/bin");
         Outcome::of(shell.args(["-c", &format!("{{ {line}\n}} 2>&1")]).env("PATH", path).current_dir(env.work()))
     };
-    let setup = blocks(&text, "sh").first().copied().unwrap_or_default();
+    let setup = blocks(&text, "sh").last().copied().unwrap_or_default();
     run(setup).ok();
     let mut told = 0;
     for block in blocks(&text, "console") {
@@ -196,10 +196,10 @@ fn the_first_evening_goes_as_it_is_told() {
             }
             // What the page says between the two.
             if said.contains("Cannot open") {
-                let file = std::fs::read_to_string(env.work().join("evening.toml")).expect("it was written");
-                env.write("evening.toml", file.replace("/wiki.tgz", "/wiki-friday.tgz"));
+                let file = std::fs::read_to_string(env.work().join("wiki.toml")).expect("it was written");
+                env.write("wiki.toml", file.replace("/wiki.tgz", "/wiki-friday.tgz"));
             }
         }
     }
-    assert!(told > 20, "{told}");
+    assert!(told >= 10, "{told}");
 }
