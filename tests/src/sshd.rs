@@ -72,8 +72,7 @@ impl SshLab {
         // Nobody else binds addresses there, and two test processes that run at one time differ in their process id.
         let block = (64 + (low & 0x3f), high);
         let port = free_port(Ipv4Addr::new(127, block.0, block.1, 1));
-        for (i, spec) in (1..=250).zip(specs) {
-            let systemd = spec.systemd;
+        for i in 1..=u8::try_from(n).expect("a lab has at most 250 hosts") {
             lab.add(&format!("h{i}"), Ipv4Addr::new(127, block.0, block.1, i), port, spec.clone());
         }
         lab.write_client_files();
@@ -143,7 +142,8 @@ impl SshLab {
     fn on_lan(specs: &[MachineSpec], renderer: Renderer, spared: &str) -> Self {
         let mut lab = Self::empty();
         let mut lan = Lan::create();
-        for i in 1..=u8::try_from(n).expect("a lab has at most 250 hosts") {
+        for (i, spec) in (1..=250).zip(specs) {
+            let systemd = spec.systemd;
             let spec = MachineSpec { netns: Some(lan.plug()), ..spec.clone() };
             let mut host = lab.prepare(&format!("h{i}"), lan.at(i), 22, spec);
             lan.furnish(&host.machine, renderer, lan.at(i), systemd);

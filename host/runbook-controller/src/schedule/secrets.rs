@@ -15,6 +15,9 @@ use crate::{inventory, notify};
 /// The name of the file with a job's secrets, in the format of `$RUNBOOK_SECRETS`.
 pub(super) const FILE: &str = "secrets.json";
 
+/// The name and the content of a file that only the job's user may read.
+type PrivateFile = (&'static str, String);
+
 /// Secrets by their names.
 #[derive(Default)]
 pub(super) struct JobSecrets(pub(super) BTreeMap<String, String>);
@@ -70,11 +73,11 @@ pub(super) fn may_store(
 }
 
 /// Moves the addresses that are secrets out of a job's arguments. Returns the settings that refer to files in `folder`
-/// instead, and the names and contents of those files.
+/// instead, and those files.
 pub(super) fn hide_addresses(
     monitoring: &Monitoring,
     folder: &str,
-) -> Result<(Monitoring, Vec<(&'static str, String)>), ControllerError> {
+) -> Result<(Monitoring, Vec<PrivateFile>), ControllerError> {
     let (mut hidden, mut files) = (monitoring.clone(), Vec::new());
     for (name, to) in [("ping", &mut hidden.ping), ("notify", &mut hidden.notify)] {
         if let Some(to) = to.as_mut().filter(|to| name == "ping" || to.starts_with('@') || notify::has_credential(to)) {

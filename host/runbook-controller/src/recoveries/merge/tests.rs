@@ -195,7 +195,8 @@ fn the_answers_in_every_earlier_version_reach_the_shipped_one() {
             let once = |question: &str| {
                 if retried.replace(question.to_owned()) == question { Ok(String::new()) } else { ask(question) }
             };
-            let mine = crate::recoveries::answers::fill_in(&version.text, &once).expect("all is answered");
+            let none = toml::Table::new();
+            let mine = crate::recoveries::answers::fill_in(&version.text, &none, &none, &once).expect("all is answered");
 
             let mut merger = Merger::new("x.toml", Side::Shipped);
             let merged = merger.merge(Three { base: &version.text, mine: &mine, shipped: recovery.text });
