@@ -10,7 +10,7 @@ use crate::check::{Mistake, check};
 pub const MAX_COMPONENT: usize = 128 << 20;
 
 /// The maximum bytes of a manifest.
-pub const MAX_MANIFEST: usize = 1 << 20;
+pub const MAX_MANIFEST: usize = 4 << 20;
 
 /// The maximum number of imports, and of exports. The plugin world has 5 interfaces, and WASI about 30.
 const MAX_NAMES: usize = 1000;
