@@ -240,6 +240,11 @@ impl Api {
         loop {
             let live = self.get_at(&object, &place, "").err_into::<CallError>();
             let (live, would) = tokio::try_join!(live, self.apply(manifest, force, WriteMode::DryRun))?;
+            // The server accepts the apply, and removes the object all the same.
+            if live.as_ref().is_some_and(|live| live["metadata"]["deletionTimestamp"].is_string()) {
+                let what = self.at(&format!("apply {object}"));
+                return Err(CallError::Conflict(format!("{what}: it is being deleted. Try again when it's gone")));
+            }
             if self.is_consistent(live.as_ref(), &would, &mut tries).await? {
                 return Ok(Prior::Object { live, would: Some(would) });
             }

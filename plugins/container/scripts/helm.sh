@@ -10,9 +10,24 @@ files() { case $chart in /*) find -L "$chart" -name .git -prune -o -type f -exec
 d="runbook $({ printf %s "$RUNBOOK_SPEC"; files; } | sha256sum | cut -c-64)"
 manifest() { text=$($h get manifest "$n" -n "$ns" "$@") || exit; }
 last() { $h history "$n" -n "$ns" --max 1 -o json 2>&1; }
+# Fails if the cluster lacks one of the release's objects. Jobs and pods may go by themselves, and Helm before 3.11 can't tell.
+is_complete() {
+case $($h status --help) in
+*--show-resources*) set -- --show-resources ;;
+*) $h version --short | grep -qv '^v3' || return 0 ;;
+esac
+manifest
+wanted=$(printf '%s\n' "$text" | grep '^kind:' | grep -cvE '[^A-Za-z](Job|Pod|[A-Za-z]*List)([^A-Za-z]|$)')
+status=$($h status "$n" -n "$ns" "$@") || exit
+printf '%s\n' "$status" | awk -v wanted="$wanted" '
+/^(TEST SUITE|NOTES):/ { exit }
+/^==> / { counts = $2 !~ /\/(Job|Pod)(\(related\))?$/; next }
+counts && NF && $1 != "NAME" { found++ }
+END { exit found + 0 < wanted + 0 }'
+}
 case $0 in
 history) $h history "$n" -n "$ns" -o json 2>&1 ;;
-same) last | grep "\"description\":\"$d\"" | grep -q '"status":"deployed"' ;;
+same) last | grep "\"description\":\"$d\"" | grep -q '"status":"deployed"' && is_complete ;;
 gone) last | grep -qE 'release: not found|"status":"uninstalled"' ;;
 set)
 v='upgrade --install'; if last | grep -q '"status":"uninstalled"'; then v='install --replace'; fi

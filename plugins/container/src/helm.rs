@@ -1,6 +1,7 @@
 //! `helm`: a release of a Helm chart, installed from a machine of the cluster.
 //!
 //! Whether it is the one that is wanted, its description says: it holds the digest of chart, version and values, which the host computes.
+//! A release of which somebody has deleted an object is upgraded, too.
 
 use runbook_sdk::State;
 use runbook_sdk::prelude::*;

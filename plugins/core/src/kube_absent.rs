@@ -1,5 +1,6 @@
 //! `kube-absent`: an object of Kubernetes is not there.
 
+use runbook_sdk::Condition;
 use runbook_sdk::prelude::*;
 
 /// What stands under `with`.
@@ -14,6 +15,9 @@ pub(crate) struct Wanted {
     /// Its namespace. By default, the one of the kubeconfig's context, or else `default`, if its kind has namespaces.
     #[input(min_length = 1)]
     namespace: Option<String>,
+    /// How long to wait until it's gone. A finalizer or a pod's grace period may delay that.
+    #[input(pattern = "^([0-9]+(ms|s|m|h|d))+$", default = "5m")]
+    timeout: Period,
 }
 
 /// What takes data along when it goes.
@@ -29,6 +33,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         Some(namespace) => Some(namespace),
         None => cluster.default_namespace(&kind)?,
     };
-    cluster.delete(&ObjectRef::new(kind, wanted.name).maybe_namespace(namespace.as_deref())).run()?;
+    let object = ObjectRef::new(kind, wanted.name).maybe_namespace(namespace.as_deref());
+    cluster.delete(&object).run()?;
+    // In a plan there is nothing to wait for.
+    cluster.wait(&object, &Condition::Absent, wanted.timeout).if_known()?;
     Ok(())
 }
