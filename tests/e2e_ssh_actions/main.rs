@@ -8,7 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use regex::Regex;
 use runbook_tests::{every_cut, soak_cases};
 
-use crate::table::{Expectation, Row, StartingState, Table, tables};
+use crate::table::{Expectation, HostKind, Row, StartingState, Table, tables};
 
 /// A regular expression that selects rows by `ACTION: NAME (REPORT)`, in place of the slice.
 const SELECTION: &str = "RUNBOOK_TEST_ROWS";
@@ -70,8 +70,10 @@ fn each_table_has_all_starting_states_and_checks_its_results() {
             assert!(table.rows.iter().any(|row| row.state == state), "{action} has no row for {state:?}");
         }
         for row in &table.rows {
+            let needs_cluster = row.host.unwrap_or(table.host) == HostKind::Cluster;
+            assert!(!(row.ci && needs_cluster), "{action}: {} needs a cluster, which only the soak has", row.name);
             let evidence = match row.expect {
-                Expectation::Changed | Expectation::Always => &row.then,
+                Expectation::Changed | Expectation::Always | Expectation::Temporary => &row.then,
                 Expectation::Refused | Expectation::Failed => &row.says,
                 Expectation::Unchanged => continue,
             };

@@ -53,3 +53,32 @@ own_apt() {
 
 # packages: prints each package that is installed, or of which something is left.
 packages() { dpkg-query -W -f '${Package} ${Version} ${db:Status-Abbrev}\n' | grep -v ' .n ' || true; }
+
+# within: prints what the table's script `within` saw in the block.
+within() { cat /run/within; }
+
+# web REPLICAS: starts the Deployment "web" in the row's namespace, and waits for its pods.
+web() {
+  kubectl apply -f - << END
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web}
+spec:
+  replicas: $1
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec:
+      terminationGracePeriodSeconds: 0
+      containers: [{name: web, image: "docker.io/library/busybox:1.35", command: [sleep, "1000000"]}]
+END
+  kubectl rollout status deployment/web --timeout=2m
+}
+
+# spare_node: adds the node $NAMESPACE, which has no machine behind it.
+spare_node() {
+  printf 'apiVersion: v1\nkind: Node\nmetadata: {name: %s, labels: {test: %s}}\n' "$NAMESPACE" "$NAMESPACE" | kubectl create -f -
+}
+
+# cordon: prints "cordoned" or "open" for the spare node, and nothing if it is missing.
+cordon() { kubectl get node "$NAMESPACE" --ignore-not-found -o go-template='{{if .spec.unschedulable}}cordoned{{else}}open{{end}}'; }

@@ -19,6 +19,8 @@ pub(crate) struct Table {
     pub(crate) prepare: String,
     /// Prints the state in force, as the real tool reports it.
     pub(crate) observe: String,
+    /// Puts the step into a block. This script runs as the next step there, and its output is kept in `/run/within`.
+    pub(crate) within: Option<String>,
     /// The inputs of all rows.
     #[serde(default)]
     pub(crate) with: toml::Table,
@@ -26,7 +28,7 @@ pub(crate) struct Table {
     pub(crate) rows: Vec<Row>,
 }
 
-#[derive(Debug, Default, Clone, Copy, Deserialize)]
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum HostKind {
     /// Has files of its own, and shares this computer's network.
@@ -36,6 +38,8 @@ pub(crate) enum HostKind {
     Lan,
     Systemd,
     Docker,
+    /// A plain host with kubectl, Helm and a fresh namespace in the lab's cluster.
+    Cluster,
 }
 
 /// One situation.
@@ -102,6 +106,8 @@ pub(crate) enum Expectation {
     Changed,
     /// Each run changes the host, as a restart does.
     Always,
+    /// Each run changes the host until its block ends.
+    Temporary,
     Unchanged,
     /// Plan and run both fail, and the host stays as it is.
     Refused,

@@ -140,8 +140,7 @@ fn random(request: &Request) -> bool {
 }
 
 fn actions(request: &Request) -> bool {
-    let test = ["test", "--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_actions"];
-    program() && ends_well(request.at_its_places(&mut cargo(&test)))
+    with_cluster(request, "cargo test --package runbook-tests --features lab-ssh --test e2e_ssh_actions")
 }
 
 fn compose(request: &Request) -> bool {
@@ -204,11 +203,17 @@ fn hosts(request: &Request) -> bool {
 }
 
 fn cluster(request: &Request) -> bool {
+    with_cluster(
+        request,
+        "for part in durable mishaps blocks interrupted dr; do cargo test --package runbook-tests \
+         --features lab-kube --test e2e_kube $part -- --test-threads 1 || exit 1; done",
+    )
+}
+
+/// Runs a shell script while the lab's cluster is up.
+fn with_cluster(request: &Request, script: &str) -> bool {
     let lab = |verb: &[&str]| ends_well(Command::new("tests/kube-lab/lab").args(verb).arg(CLUSTER));
-    let tests = format!(
-        "eval \"$(tests/kube-lab/lab env {CLUSTER})\" && for part in durable mishaps blocks interrupted dr; do cargo test --package runbook-tests \
-         --features lab-kube --test e2e_kube $part -- --test-threads 1 || exit 1; done"
-    );
+    let tests = format!("eval \"$(tests/kube-lab/lab env {CLUSTER})\" && {script}");
     let well =
         program() && lab(&["up", "full"]) && ends_well(request.at_its_places(Command::new("sh").args(["-c", &tests])));
     lab(&["down"]) && well
