@@ -227,10 +227,10 @@ fn ready_runs_the_steps_that_only_read_and_lists_the_rest() {
     let command = step("unpack", "uses = \"core/command\"\nwith.argv = [\"true\"]");
     let source = env.write("source", "data");
     env.write("a.toml", local(&format!("[vars]\na = {source:?}\n\n{}{command}{}", look("first"), look("late"))));
-    let out = env.run(&["ready", "a.toml"]).ok().stdout_has("2 steps checked").stdout_has("can't run today: late");
+    let out = env.run(&["ready", "a.toml"]).ok().stdout_has("no fault in 2 steps").stdout_has("can't run today: late");
     assert!(!env.work().join("source.copy").exists(), "{out}");
     std::fs::remove_file(&source).expect("it was there");
-    env.run(&["ready", "a.toml"]).code(10).stdout_has("x step first on here").stdout_has("today: unpack, late");
+    env.run(&["ready", "a.toml"]).code(10).stdout_has("x step first on here").stdout_has("today: late");
 
     let refusal = "[[step]]\nid = \"dead\"\nrequire = { that = \"false\", else = \"it still answers\" }\n";
     env.write("b.toml", local(refusal));

@@ -199,11 +199,12 @@ with = { instructions = "Plug the disk into {{ host.name }}.", until.command = [
 "#;
     let name = "[[step]]\nid = \"name\"\nuses = \"core/command\"\non = \"here\"\nwith.argv = [\"hostname\"]\n";
     with_keeper(&env, "keeper", &format!("{name}{steps}"));
-    let sheet = env.run(&["print", "x.toml"]).ok().nowhere("hunter2").stdout;
+    let sheet = env.run(&["print", "x.toml", "--offline"]).ok().nowhere("hunter2").stdout;
     for part in [
         "# Save wiki on here.\nkeep --label saved --key='<key>' /srv/wiki.sql\n",
         "keep --label saved --key='<key>' '/srv/my shop.sql'\n",
-        "only known on the day.\n# Save mail on here.\nkeep --label saved '/srv/{{ steps.name.outputs.stdout }}'\n",
+        "# Save mail on here.\nkeep --label saved /srv/NAME_STDOUT\n",
+        "- `NAME_STDOUT`: Standard output, without white space at the end (step 1).\n",
         "export RESTIC_REPOSITORY=/mnt/usb\nexport RESTIC_PASSWORD='(hidden)'\nrestic snapshots --host photos --tag runbook\n",
         "\nPlug the disk into here.\n",
     ] {
@@ -267,8 +268,15 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     // Examples in `--help`.
     ("runbook-cli/src/args.rs", &["core/file", "core/copy"]),
     ("runbook-cli/src/args/plugin.rs", &["core/file"]),
+    // A flag of `init`.
+    ("runbook-cli/src/args/authoring.rs", &["ansible"]),
     // The runbook that `init` writes.
     ("runbook-controller/src/init/render.rs", &["core/look", "core/kube-look", "compose/up"]),
+    // The runbooks that `init` and `schedule --on` write to set hosts up, and the labels that `init` gives.
+    ("runbook-controller/src/access.rs", &["system/key-pair", "system/ssh-key"]),
+    ("runbook-controller/src/init/backups.rs", &["core/directory", "core/file", "core/block", "backup"]),
+    ("runbook-controller/src/init/inspect.rs", &["microk8s", "nodes", "k3s", "proxmox", "zfs"]),
+    ("runbook-controller/src/schedule/install.rs", &["core/directory", "core/file", "core/command", "core/service"]),
     // Advice, and the kind of receipt that has the same name as a plugin.
     ("runbook-controller/src/ready/receipts.rs", &["backup/prove", "backup"]),
     ("runbook-engine/src/broker/quorum_check.rs", &["backup"]),

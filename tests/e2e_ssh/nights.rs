@@ -135,6 +135,8 @@ fn a_job_on_another_host_reports_success_failure_and_its_own_death() {
     assert_eq!(metric(host, "runbook_last_exit_code"), -1.0);
     assert_eq!(metric(host, "runbook_last_success_timestamp_seconds"), last_success);
 
+    // The killed run still holds the host.
+    sh(host, "echo work > /srv/tonight; /var/lib/runbook-jobs/exec-night/run exec night.toml --abandon");
     env.run(&["undo"]).ok();
     assert_eq!(
         sh(host, &format!("systemctl is-active {unit}.timer || :; grep -rlF {SECRET} /var/lib/runbook-jobs || :")),

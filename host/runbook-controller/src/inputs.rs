@@ -61,8 +61,8 @@ pub(crate) fn read(
         .collect()
 }
 
-/// Reads the secrets that a bundle, a pod or a timer supplies in `$RUNBOOK_SECRETS`. They replace sources that only exist on the
-/// original computer.
+/// Reads the secrets that a bundle, a pod or a timer supplies in `$RUNBOOK_SECRETS`. They replace sources that only
+/// exist on the original computer.
 pub(crate) fn supplied_secrets() -> BTreeMap<String, String> {
     let file = std::env::var_os("RUNBOOK_SECRETS");
     let text = file.and_then(|file| std::fs::read(file).ok());

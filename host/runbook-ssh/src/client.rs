@@ -18,7 +18,6 @@ use tokio::net::UnixStream;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::auth::Prompts;
 use crate::host_key::{HostKeyError, HostKeyPolicy, fingerprint};
 
 /// The most channels that are open at once. This is below sshd's default `MaxSessions` of 10, because sshd still counts
@@ -67,9 +66,7 @@ pub(crate) struct ClientHandler {
     pub(crate) events: Arc<SessionEvents>,
     /// The socket of the agent that the server may use (`ForwardAgent`).
     pub(crate) agent: Option<PathBuf>,
-    pub(crate) prompts: Arc<dyn Prompts>,
-    /// The host as banners name it.
-    pub(crate) place: String,
+    pub(crate) show_banner: Box<dyn Fn(&str) + Send>,
     /// The number of characters of banners that may still be shown.
     pub(crate) banner_room: usize,
 }
@@ -97,7 +94,7 @@ impl client::Handler for ClientHandler {
         self.banner_room -= text.chars().count();
         if !text.trim().is_empty() {
             self.events.has_shown_link.fetch_or(text.contains("://"), Ordering::Relaxed);
-            self.prompts.banner(&self.place, text.trim_end());
+            (self.show_banner)(text.trim_end());
         }
         Ok(())
     }

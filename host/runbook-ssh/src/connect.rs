@@ -256,12 +256,12 @@ impl Dialer<'_> {
 
         let events = Arc::new(SessionEvents::default());
         let agent = route.forwarded_agent.clone();
+        let (prompts, place) = (Arc::clone(&self.options.prompts), route.place());
         let client = ClientHandler {
             expected: Arc::clone(expected),
             events: Arc::clone(&events),
             agent,
-            prompts: Arc::clone(&self.options.prompts),
-            place: route.place(),
+            show_banner: Box::new(move |text| prompts.banner(&place, text)),
             banner_room: MAX_BANNER_CHARS,
         };
         let error = match timeout(route.timeout, client::connect_stream(Arc::new(config), stream, client)).await {

@@ -78,8 +78,8 @@ pub(crate) struct Exec {
     /// 35d
     #[arg(long, value_name = "AGE")]
     pub(crate) prune_after: Option<String>,
-    /// If the run fails, send a message to this address, such as https://ntfy.sh/your-topic, or to the standard input of
-    /// this command
+    /// If the run fails, send a message to this address, such as https://ntfy.sh/your-topic, or to the standard input
+    /// of this command
     #[arg(long, value_name = "ADDRESS|COMMAND")]
     pub(crate) notify: Option<String>,
     #[command(flatten)]

@@ -37,7 +37,7 @@ pub(super) async fn check(
     let Judge { mut checks, checked, unchecked, .. } = judge;
     let checked = checked.iter().filter(|step| !unchecked.contains(step)).count();
     if checked > 0 {
-        checks.insert(0, ReadyCheck::good("plan", format!("{} checked", count(checked, "step"))));
+        checks.insert(0, ReadyCheck::good("plan", format!("no fault in {}", count(checked, "step"))));
     }
     if !unchecked.is_empty() {
         let advice = format!("`runbook plan {}` shows what they wait for", session.runbook.file);
