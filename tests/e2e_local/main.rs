@@ -43,6 +43,8 @@ mod report;
 mod require;
 mod runs;
 mod secrets;
+mod sheets;
+mod shipped;
 mod signing;
 mod size;
 mod support;

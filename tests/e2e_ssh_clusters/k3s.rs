@@ -125,6 +125,9 @@ fn a_new_machine_gets_the_cluster_back_from_sqlite() {
     assert!(!house.lab.host("h1").path("/usr/local/bin/k3s").exists());
     house.exec(&[]).ok().nowhere("0123456789abcdef0123456789abcdef");
     house.is_back();
+    // The backup is checked while the server works, too.
+    house.env.run(&["ready", "k3s-restore.toml"]).ok();
+    house.env.run(&["ready", "k3s-restore.toml", "--var", "backup=/srv/www"]).code(10).stdout_has("there is no token");
     assert_eq!(sh(&house.lab, "h1", "/usr/local/bin/k3s --version | head -n 1"), "k3s version v1.31.4+k3s1 (a562d090)");
     assert_eq!(sh(&house.lab, "h1", "ls /var/lib/rancher/k3s | grep -c ^restore- || true"), "0", "the copy is gone");
 

@@ -1,11 +1,16 @@
 //! The printable sheet of a runbook: its steps as commands that a person can type when runbook itself isn't available.
 //!
-//! The sheet is built from a plan that contacts no target. So it has all steps, whatever the state of the targets is
-//! today.
+//! The sheet has all steps, whatever the state of the targets is today. A step gets the first of these that it has: the
+//! commands that its action has described from today's backup, the instructions of its action, the commands of a plan
+//! that contacts no target, and the fallback instructions of its action.
 
 mod by_hand;
+mod clauses;
 mod gather;
 mod instructions;
+mod legend;
+mod names;
+mod walk;
 
 use std::collections::BTreeMap;
 
@@ -14,18 +19,21 @@ use minijinja::{Error, Value, context};
 use serde::Serialize;
 
 pub use self::by_hand::shell_quote;
-use self::gather::{StepPlan, gather};
-pub use self::instructions::{Instructions, StepValues};
+use self::legend::Legend;
+use self::names::Names;
+use self::walk::{Level, SheetStep, Walk};
 use crate::report::{html, markdown, template};
-use runbook_language::plan::{
-    Cluster, Host, InputDef, InputFrom, InputType, Kubeconfig, Runbook, Step, Transport, Uses, Waits,
-};
+use runbook_language::expr::Scope;
+use runbook_language::plan::{Cluster, Host, InputDef, InputFrom, InputType, Kubeconfig, Runbook, Transport, Waits};
 use runbook_model::event::{Instance, Record};
-use runbook_model::words;
+use runbook_model::manifest::Action;
 
 const MARKDOWN: &str = include_str!("sheet/sheet.md.j2");
 const HTML: &str = include_str!("sheet/sheet.html.j2");
 const STYLE: &str = include_str!("sheet/sheet.css");
+
+/// A line to write on.
+const BLANK: &str = "........................................";
 
 /// The data of a printable sheet.
 #[derive(Debug, Serialize)]
@@ -38,6 +46,8 @@ pub struct Sheet {
     program: String,
     hosts: Vec<Machine>,
     clusters: Vec<(String, String)>,
+    /// The name, value and description of each input that isn't a secret.
+    inputs: Vec<(String, String, String)>,
     /// The secrets and keys that the reader needs, with their locations. Their values are never printed.
     keys: Vec<Key>,
     /// The steps in rows. The steps of one row can start at the same time.
@@ -45,6 +55,12 @@ pub struct Sheet {
     steps: Vec<SheetStep>,
     /// The steps that are skipped with these inputs.
     left_out: Vec<String>,
+    /// The steps that have neither commands nor instructions.
+    #[serde(skip)]
+    pub undescribed: Vec<String>,
+    /// The steps whose actions couldn't describe their work from the backup, each with the reason.
+    #[serde(skip)]
+    pub unread: Vec<String>,
 }
 
 /// A machine, and the way to reach it.
@@ -65,67 +81,57 @@ struct Key {
 /// A step in the diagram of the order.
 #[derive(Debug, Serialize)]
 struct StepRef {
-    number: usize,
+    number: String,
     id: String,
 }
 
-/// A step with its commands.
-#[derive(Debug, Default, Serialize)]
-struct SheetStep {
-    number: usize,
-    id: String,
-    about: String,
-    why: Option<String>,
-    when: Option<String>,
-    ask: Option<String>,
-    /// The instructions of the step and of its action, as paragraphs.
-    manual: Vec<String>,
-    parts: Vec<CommandGroup>,
-    notes: Vec<String>,
-    /// True if the step may do more, depending on what it finds.
-    open: bool,
+/// The way to log in to a machine without the user's SSH configuration.
+#[derive(Debug, Default)]
+pub struct SheetLogin {
+    /// A command for each of its addresses.
+    pub commands: Vec<String>,
+    /// The private keys that it and its jump hosts take.
+    pub key_files: Vec<String>,
 }
 
-/// Commands that are the same on some machines.
-#[derive(Debug, PartialEq, Eq, Serialize)]
-struct CommandGroup {
-    /// The inner step, if the step includes a runbook.
-    of: String,
-    hosts: Vec<String>,
-    shell: String,
-}
-
-/// The data for a sheet that come from neither the runbook nor its plan.
-pub struct SheetHeader<'a> {
+/// The data for a sheet, besides the runbook.
+pub struct SheetSource {
     /// The formatted time of printing.
     pub printed_at: String,
     /// The version of the program.
-    pub program: &'a str,
-    /// Returns the summary of an action, given the names of its plugin and the action.
-    pub about: &'a dyn Fn(&str, &str) -> Option<String>,
-    /// Fills the values of the inputs into a template string.
-    pub render: &'a dyn Fn(&str) -> String,
-    /// Returns the instructions of a step's action, given the values of the instance if the plan has started it.
-    pub by_hand: &'a dyn Fn(&Instance, Option<StepValues>) -> Option<Instructions>,
+    pub program: String,
+    /// The absolute path of the runbook's folder.
+    pub folder: String,
+    /// The user's home folder.
+    pub home: String,
+    /// The values that are known before any step has run.
+    pub scope: Scope,
+    /// The hosts, with the inputs filled in.
+    pub hosts: BTreeMap<String, Host>,
+    /// The logins, by host.
+    pub logins: BTreeMap<String, SheetLogin>,
+    /// The clusters, with the inputs filled in.
+    pub clusters: BTreeMap<String, Cluster>,
+    /// The actions of all steps, by `plugin/action`.
+    pub actions: BTreeMap<String, Action>,
+    /// The records of a plan that contacted no target.
+    pub records: Vec<Record>,
+    /// The commands that actions have described from what they found today, or the reason why they couldn't.
+    pub described: BTreeMap<Instance, Result<String, String>>,
+    /// The entry of each instance that `described` lacks, although its action can describe.
+    pub not_described: Result<String, String>,
 }
 
 impl Sheet {
-    /// Builds the sheet of a runbook. `hosts` and `clusters` must have the inputs filled in, and `records` must come
-    /// from a plan that contacted no target.
-    pub fn new(
-        runbook: &Runbook,
-        hosts: &BTreeMap<String, Host>,
-        clusters: &BTreeMap<String, Cluster>,
-        records: &[Record],
-        header: &SheetHeader<'_>,
-    ) -> Self {
-        let mut plan = gather(records, header);
-        let (mut steps, mut left_out) = (Vec::new(), Vec::new());
-        for (index, step) in runbook.steps.iter().enumerate() {
-            match plan.remove(&step.id).unwrap_or_default() {
-                plan if plan.is_skipped() => left_out.push(step.id.clone()),
-                plan => steps.push(sheet_step(index + 1, step, plan, header)),
-            }
+    /// Builds the sheet of a runbook.
+    pub fn new(runbook: &Runbook, source: &SheetSource) -> Self {
+        let legend = Legend::default();
+        let names = Names::new(source.scope.clone(), &legend);
+        let plans = gather::gather(&source.records);
+        let mut walk = Walk { source, plans, left_out: Vec::new(), undescribed: Vec::new(), unread: Vec::new() };
+        let mut steps = walk.steps(runbook, Level { names, prefix: String::new(), folder: source.folder.clone() }, "");
+        for step in &mut steps {
+            step.legend = legend.resolve(step.paragraphs.iter_mut().map(|paragraph| &mut paragraph.text));
         }
 
         Self {
@@ -133,14 +139,17 @@ impl Sheet {
             description: runbook.description.as_ref().map(|text| text.trim_end_matches('.').to_owned()),
             file: runbook.file.clone(),
             digest: runbook.sha256.chars().take(12).collect(),
-            made: header.printed_at.clone(),
-            program: header.program.to_owned(),
-            hosts: hosts.values().map(machine).collect(),
-            clusters: clusters.values().map(|cluster| (cluster.name.clone(), kubeconfig(cluster))).collect(),
-            keys: keys(runbook, hosts),
-            order: order(runbook, &left_out),
+            made: source.printed_at.clone(),
+            program: source.program.clone(),
+            hosts: source.hosts.values().map(|host| machine(host, source.logins.get(&host.name))).collect(),
+            clusters: source.clusters.values().map(|cluster| (cluster.name.clone(), kubeconfig(cluster))).collect(),
+            inputs: inputs(runbook, &source.scope),
+            keys: keys(runbook, &source.logins),
+            order: order(runbook, &steps),
             steps,
-            left_out,
+            left_out: walk.left_out,
+            undescribed: walk.undescribed,
+            unread: walk.unread,
         }
     }
 
@@ -170,56 +179,23 @@ impl Sheet {
     }
 }
 
-fn sheet_step(number: usize, step: &Step, plan: StepPlan, header: &SheetHeader<'_>) -> SheetStep {
-    let about = match &step.uses {
-        Uses::Action { plugin, action } => {
-            (header.about)(plugin, action).unwrap_or_else(|| format!("{plugin}/{action}"))
-        }
-        Uses::None if step.require.is_empty() => "Names values for later steps".to_owned(),
-        Uses::None => "Checks that the run can go on".to_owned(),
-        Uses::Include { runbook, inline: true, .. } => {
-            let ids: Vec<&str> = runbook.steps.iter().map(|step| step.id.as_str()).collect();
-            format!("For each item: {}", ids.join(", "))
-        }
-        Uses::Include { runbook, file, .. } => runbook.description.clone().unwrap_or_else(|| format!("all of {file}")),
-    };
-
-    let requirements =
-        step.require.iter().map(|it| format!("Stop if this applies: {}", (header.render)(&it.otherwise)));
-    let manual = step.manual.as_deref().map(header.render);
-    let condition = match (&step.when, &step.unless) {
-        (Some(when), _) => Some(format!("only if {when}")),
-        (None, Some(unless)) => Some(format!("not if {unless}")),
-        (None, None) => None,
-    };
-    SheetStep {
-        number,
-        id: step.id.clone(),
-        about: about.trim_end_matches('.').to_owned(),
-        why: step.why.as_ref().map(|why| why.trim_end_matches('.').to_owned()),
-        when: condition,
-        ask: step.confirm.as_ref().map(|confirm| (header.render)(&confirm.text)),
-        manual: requirements.chain(manual).chain(plan.texts).collect(),
-        parts: plan.parts,
-        notes: plan.notes.iter().map(|note| words::safe(note)).collect(),
-        open: plan.open && step.manual.is_none() && step.uses != Uses::None,
-    }
-}
-
-fn machine(host: &Host) -> Machine {
-    let reached = match host.transport {
-        Transport::Local => "the computer that has the runbook".to_owned(),
-        Transport::None => host.addresses.join(", "),
-        Transport::Ssh => {
-            let user = host.user.as_ref().map(|user| format!("{user}@")).unwrap_or_default();
-            let port = host.port.filter(|port| *port != 22).map(|port| format!(" -p {port}")).unwrap_or_default();
-            let jump = host.jump.as_ref().map(|jump| format!(" through {jump}")).unwrap_or_default();
-            let all: Vec<String> =
-                host.addresses.iter().map(|address| format!("ssh{port} {user}{address}{jump}")).collect();
-            all.join(" or ")
-        }
+fn machine(host: &Host, login: Option<&SheetLogin>) -> Machine {
+    let reached = match (host.transport, login) {
+        (Transport::Local, _) => "the computer that has the runbook".to_owned(),
+        (Transport::Ssh, Some(login)) => login.commands.join(" or "),
+        (Transport::Ssh | Transport::None, _) => host.addresses.join(", "),
     };
     Machine { name: host.name.clone(), reached, labels: host.labels.join(", ") }
+}
+
+/// Returns the name, value and description of each input that is neither a secret nor empty.
+fn inputs(runbook: &Runbook, scope: &Scope) -> Vec<(String, String, String)> {
+    let row = |input: &InputDef| {
+        let value = instructions::shown(scope.inputs.get(&input.name)?);
+        let value = instructions::text(&input.name, &value.into());
+        (!value.is_empty()).then(|| (input.name.clone(), value, input.description.clone().unwrap_or_default()))
+    };
+    runbook.inputs.iter().filter(|input| input.kind != InputType::Secret).filter_map(row).collect()
 }
 
 fn kubeconfig(cluster: &Cluster) -> String {
@@ -231,13 +207,13 @@ fn kubeconfig(cluster: &Cluster) -> String {
     }
 }
 
-fn keys(runbook: &Runbook, hosts: &BTreeMap<String, Host>) -> Vec<Key> {
+fn keys(runbook: &Runbook, logins: &BTreeMap<String, SheetLogin>) -> Vec<Key> {
     let secret = |input: &&InputDef| input.kind == InputType::Secret;
     let of_inputs = runbook.inputs.iter().filter(secret).map(|input| Key {
         name: format!("<{}>", input.name),
         what: input.description.clone().unwrap_or_default(),
         place: match &input.from {
-            Some(InputFrom::Env(name)) => format!("the environment variable {name}"),
+            Some(InputFrom::Env(name)) => format!("the environment variable {name}. It is kept at: {BLANK}"),
             Some(InputFrom::File(path)) => format!("the file {path}"),
             Some(InputFrom::Age { file, .. }) => format!("the file {file}, encrypted with age"),
             Some(InputFrom::Command(argv)) => format!("printed by {}", argv.join(" ")),
@@ -245,14 +221,12 @@ fn keys(runbook: &Runbook, hosts: &BTreeMap<String, Host>) -> Vec<Key> {
         },
     });
 
-    let mut logins: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for host in hosts.values() {
-        if let Some(file) = &host.identity_file {
-            logins.entry(file).or_default().push(&host.name);
-        }
+    let mut hosts_of: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (host, login) in logins {
+        login.key_files.iter().for_each(|file| hosts_of.entry(file).or_default().push(host));
     }
 
-    let of_logins = logins.into_iter().map(|(file, hosts)| Key {
+    let of_logins = hosts_of.into_iter().map(|(file, hosts)| Key {
         name: "SSH key".to_owned(),
         what: format!("to log in to {}", hosts.join(", ")),
         place: format!("the file {file}"),
@@ -261,7 +235,7 @@ fn keys(runbook: &Runbook, hosts: &BTreeMap<String, Host>) -> Vec<Key> {
 }
 
 /// Arranges the steps in rows. A step only waits for steps in the rows above it.
-fn order(runbook: &Runbook, left_out: &[String]) -> Vec<Vec<StepRef>> {
+fn order(runbook: &Runbook, steps: &[SheetStep]) -> Vec<Vec<StepRef>> {
     let mut rows: Vec<Vec<StepRef>> = Vec::new();
     let mut row_of: Vec<usize> = Vec::new();
     for (index, waits) in runbook.waits().iter().enumerate() {
@@ -274,9 +248,8 @@ fn order(runbook: &Runbook, left_out: &[String]) -> Vec<Vec<StepRef>> {
             rows.resize_with(row + 1, Vec::new);
         }
         let id = &runbook.steps[index].id;
-        if !left_out.contains(id) {
-            rows[row].push(StepRef { number: index + 1, id: id.clone() });
-        }
+        let printed = steps.iter().find(|step| step.id == *id);
+        rows[row].extend(printed.map(|step| StepRef { number: step.number.clone(), id: id.clone() }));
     }
     rows.retain(|row| !row.is_empty());
     rows

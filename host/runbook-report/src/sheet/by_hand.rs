@@ -11,6 +11,8 @@ use runbook_model::hide;
 use runbook_model::redact::{self, HIDDEN};
 use serde_json::Value;
 
+use super::legend::MARK;
+
 /// The maximum size in bytes of a file that is printed. Nobody would type more.
 const MAX_PRINTED_BYTES: usize = 32 << 10;
 
@@ -34,7 +36,7 @@ pub(super) fn with_note_on_hidden(text: &str) -> String {
 }
 
 /// Replaces the tokens of secrets with their names, as the sheet's list of keys has them.
-fn without_tokens(text: &str) -> String {
+pub(super) fn without_tokens(text: &str) -> String {
     redact::names(text).iter().fold(text.to_owned(), |text, name| text.replace(&redact::token(name), &secret(name)))
 }
 
@@ -314,7 +316,7 @@ fn split_here(text: &str) -> (String, String) {
 
 /// Quotes a string as one word for a POSIX shell, only if it needs quotes.
 pub fn shell_quote(text: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "@%+=:,./-_".contains(c);
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || c == MARK || "@%+=:,./-_".contains(c);
     if !text.is_empty() && text.chars().all(is_plain) {
         text.to_owned()
     } else {

@@ -7,18 +7,22 @@ use serde_json::Value;
 
 use super::by_hand::{hide_secrets, secret, shell_quote, with_note_on_hidden};
 
+/// The keys beside [`UNKNOWN`] that say in words when the value is true, and when it is false or empty.
+pub(super) const IF_TRUE: &str = "if_true";
+pub(super) const IF_FALSE: &str = "if_false";
+
 /// The values of one instance of a step.
 #[derive(Debug, Clone, PartialEq)]
-pub struct StepValues {
+pub(super) struct StepValues {
     /// The inputs with their defaults. One that depends on the run is a table with the key [`UNKNOWN`].
-    pub inputs: Value,
+    pub(super) inputs: Value,
     /// The hosts of each role.
-    pub roles: Vec<(String, Vec<String>)>,
+    pub(super) roles: Vec<(String, Vec<String>)>,
 }
 
 /// The instructions for doing one instance of a step by hand.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Instructions {
+pub(super) enum Instructions {
     /// Sentences, for a step that needs no commands.
     Text(String),
     /// Lines for a shell, with the sentences as comments.
@@ -27,7 +31,7 @@ pub enum Instructions {
 
 impl Instructions {
     /// Fills in the values. Returns `None` if no instruction applies to them.
-    pub fn of(by_hand: &[ByHand], values: &StepValues) -> Option<Self> {
+    pub(super) fn of(by_hand: &[ByHand], values: &StepValues) -> Option<Self> {
         let filled: Vec<(String, String)> = by_hand.iter().filter_map(|one| fill(one, values)).collect();
         if filled.is_empty() {
             return None;
@@ -41,11 +45,6 @@ impl Instructions {
             lines.extend(say.lines().map(|line| format!("# {line}")));
             lines.extend(run.lines().map(str::to_owned));
         }
-        let is_open = |(_, run): &(String, String)| run.contains("{{") || run.contains("{%");
-        let has_unknown = values.inputs.as_object().is_some_and(|all| all.values().any(condition::is_unknown));
-        if has_unknown && filled.iter().any(is_open) {
-            lines.insert(0, "# Replace each {{ ... }} with its value, which is only known on the day.".to_owned());
-        }
         Some(Self::Shell(with_note_on_hidden(&lines.join("\n"))))
     }
 }
@@ -58,13 +57,25 @@ fn fill(instruction: &ByHand, values: &StepValues) -> Option<(String, String)> {
         match condition.holds(&values.inputs) {
             Some(true) => {}
             Some(false) => return None,
-            None => undecided.push(format!("{condition} (it is {})", value_of(condition.input(), values, ", ")?)),
+            None => undecided.push(in_words(condition, values)?),
         }
     }
 
     let say = sentence(instruction.say.trim(), values)?;
     let say = if undecided.is_empty() { say } else { format!("Only if {}: {say}", undecided.join(" and ")) };
     Some((say.trim_end().to_owned(), commands(instruction.run.trim(), values)?))
+}
+
+/// Words a condition on an input that is only known on the day.
+fn in_words(condition: Condition<'_>, values: &StepValues) -> Option<String> {
+    let value = condition::input(&values.inputs, condition.input())?;
+    let said = |key: &str| value[key].as_str().filter(|_| !condition.input().contains('.')).map(str::to_owned);
+    let name = shown(value);
+    Some(match condition {
+        Condition::Set(_) | Condition::Equals(_, "true") => said(IF_TRUE).unwrap_or(format!("{name} is set")),
+        Condition::Unset(_) | Condition::Equals(_, "false") => said(IF_FALSE).unwrap_or(format!("{name} isn't set")),
+        Condition::Equals(_, wanted) => format!("{name} is {wanted}"),
+    })
 }
 
 fn sentence(text: &str, values: &StepValues) -> Option<String> {
@@ -127,12 +138,34 @@ fn elements(name: &str, value: &Value) -> Vec<String> {
 }
 
 /// Formats a single value. It is hidden if it looks like a secret, by its name or by its content.
-fn text(name: &str, value: &Value) -> String {
-    let value = value.get(UNKNOWN).unwrap_or(value);
-    let plain = with_secret_names(value).or_else(|| value.as_str().map(str::to_owned));
+pub(super) fn text(name: &str, value: &Value) -> String {
+    let plain = match flattened(value) {
+        Value::String(text) => text,
+        other => other.to_string(),
+    };
     let prefix = format!("{name}=");
-    let hidden = hide_secrets(&format!("{prefix}{}", plain.unwrap_or_else(|| value.to_string())));
+    let hidden = hide_secrets(&format!("{prefix}{}", hide_secrets(&plain)));
     hidden.strip_prefix(&prefix).unwrap_or(&hidden).to_owned()
+}
+
+/// Formats a value for a sentence.
+pub(super) fn shown(value: &Value) -> String {
+    match flattened(value) {
+        Value::String(text) => text,
+        Value::Array(items) => items.iter().map(shown).collect::<Vec<_>>().join(", "),
+        other => other.to_string(),
+    }
+}
+
+/// Replaces unknown values with their placeholders, and secrets with their names, at any depth.
+fn flattened(value: &Value) -> Value {
+    let value = value.get(UNKNOWN).unwrap_or(value);
+    match (with_secret_names(value), value) {
+        (Some(text), _) => text.into(),
+        (None, Value::Array(items)) => items.iter().map(flattened).collect(),
+        (None, Value::Object(map)) => Value::Object(map.iter().map(|(key, it)| (key.clone(), flattened(it))).collect()),
+        (None, other) => other.clone(),
+    }
 }
 
 /// Formats a reference to a secret, or a text with such references. Returns `None` for any other value.
@@ -187,9 +220,8 @@ mod tests {
         assert_eq!(instructions(by_hand.clone(), json!({"quiet": true})), None);
         assert_eq!(shell(by_hand.clone(), json!({"state": "absent", "tag": "t"})), "remove\nhold t\n# Tell nas.");
         assert_eq!(
-            shell(by_hand, json!({"state": {UNKNOWN: "{{ a }}"}, "tag": {UNKNOWN: "{{ b }}"}, "quiet": true})),
-            "# Replace each {{ ... }} with its value, which is only known on the day.\n\
-             # Only if `state` is absent (it is {{ a }}):\nremove\nhold '{{ b }}'"
+            shell(by_hand, json!({"state": {UNKNOWN: "A"}, "tag": {UNKNOWN: "B"}, "quiet": {UNKNOWN: "C"}})),
+            "# Only if A is absent:\nremove\nhold B\n# Only if C isn't set: Tell nas."
         );
     }
 
