@@ -5,4 +5,5 @@ mod databases;
 mod files;
 mod guests;
 mod lab;
+mod retention;
 mod volumes;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use runbook_tests::{DockerHost, Outcome};
 
 use crate::forms::{Form, set_up};
-use crate::house::{House, belongings};
+use crate::house::{House, belongings, words};
 
 /// Prints all that a test restore must leave as it is.
 const LIVE: &str = r"
@@ -66,6 +66,11 @@ fn a_backup_is_proven_next_to_the_live_stacks() {
     docker.sh("docker exec photobase psql -U app photos -c 'create table newer (n int)'");
     prove(&house, &docker, &[]).ok();
     oracle.assert_whole(&docker);
+    // The repository knows of the proof, so a computer without the receipt does, too.
+    std::fs::remove_file(house.env.xdg().join("state/runbook/receipts.jsonl")).expect("a receipt was issued");
+    let ready = house.env.run(&words(&house.arguments("ready", "compose-host", &[])));
+    let line = ready.stdout.lines().find(|line| line.contains("stack photos"));
+    assert!(line.is_some_and(|line| line.contains("; test restore ")), "{ready}");
     assert_eq!(docker.sh("docker exec photobase psql -U app photos -Atc 'select count(*) from newer'"), "0");
 
     // The middle of the largest pack belongs to the attachment.
@@ -83,4 +88,5 @@ fn a_backup_is_proven_next_to_the_live_stacks() {
     Form::plain("sick").set_up(&docker);
     house.exec("compose-save", &[]).ok();
     prove(&house, &docker, &["only=[\"sick\"]", "wait=5s"]).code(1).stderr_has("sick").stderr_has("health");
+    assert_eq!(house.restic(&docker, "snapshots --json --tag runbook-proof").matches("nas.proof").count(), 1);
 }

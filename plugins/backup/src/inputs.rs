@@ -1,4 +1,4 @@
-//! What stands under `with`, for all four actions.
+//! What stands under `with`, for all actions.
 
 use std::collections::BTreeMap;
 
@@ -161,6 +161,26 @@ pub(crate) struct Prove {
     pub(crate) scratch: TargetPath,
 }
 
+/// The inputs of `prune`.
+#[derive(Input)]
+pub(crate) struct Prune {
+    /// The restic repository, as in `backup/save`.
+    repository: Text,
+    /// Password of the repository.
+    password: Text,
+    /// Additional environment variables for restic, as in `backup/save`.
+    #[input(default)]
+    env: BTreeMap<String, Text>,
+    /// Name of the backup. restic stores it as the host name of the snapshots.
+    #[input(pattern = "^[A-Za-z0-9][A-Za-z0-9_.-]*$")]
+    pub(crate) name: String,
+    /// Only snapshots with all of these tags. Those that `backup/save` didn't make always stay.
+    #[input(default = ["runbook"])]
+    tags: Vec<String>,
+    /// The backups to keep, such as "7 daily, 4 weekly, 12 monthly". There are also last, hourly and yearly.
+    pub(crate) keep: String,
+}
+
 /// A repository, and whose snapshots in it are meant.
 pub(crate) struct Key<'a> {
     pub(crate) repository: &'a Text,
@@ -181,4 +201,4 @@ macro_rules! keys {
     )* };
 }
 
-keys!(Look, Save, Restore, Prove);
+keys!(Look, Save, Restore, Prove, Prune);

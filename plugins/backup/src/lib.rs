@@ -6,6 +6,7 @@
 mod inputs;
 mod look;
 mod prove;
+mod prune;
 mod repository;
 mod restore;
 mod save;
@@ -17,5 +18,6 @@ runbook_sdk::plugin! {
         "save" => save::converge;
         "restore" => restore::converge;
         "prove" => prove::converge;
+        "prune" => prune::converge;
     }
 }

@@ -1,5 +1,6 @@
 //! `prove`: makes a test restore of a backup.
 
+use runbook_restic::proof::Proof;
 use runbook_restic::time;
 use runbook_sdk::Outcome;
 use runbook_sdk::prelude::*;
@@ -37,11 +38,15 @@ pub(crate) fn converge(input: Prove) -> Result<Proven> {
     let summary = format!("make a test restore of {}, from {}", input.name, snapshot.said());
     // It leaves nothing behind, and finds no work of its own.
     let change = repository.with_key(cmd).follow().change(summary).harmless().repeats().alters([repository.facet()]);
+    let is_whole = input.paths.is_empty() && input.volumes.is_empty() && input.databases.is_empty();
+    let proof = Proof { of: snapshot.id.clone(), is_whole, ..Proof::default() };
     let Outcome::Done(output) = change.run_unjudged()? else {
+        repository.record(&proof)?;
         repository.receipt_to_come()?;
         return Ok(Proven::default());
     };
     repository::check(&output, &format!("test restore of {}", input.name))?;
+    repository.record(&proof)?;
     repository.receipt(&snapshot, runbook_sdk::run::TEST_RESTORE)?;
     Ok(Proven {
         age: time::age(snapshot.age()),

@@ -2,6 +2,7 @@
 
 use std::time::SystemTime;
 
+use runbook_restic::proof::{self, Proof};
 use runbook_restic::{Trouble, time};
 use runbook_sdk::prelude::*;
 use runbook_sdk::{Cmd, Output, run};
@@ -16,6 +17,17 @@ pub(crate) const DATABASES: &str = include_str!("../scripts/databases.sh");
 pub(crate) const RELEASE: &str = include_str!("../scripts/release.sh");
 
 const LOOK: &str = include_str!("../scripts/look.sh");
+const SNAPSHOTS: &str = include_str!("../scripts/snapshots.sh");
+
+/// Returns the folder with a backup's manifest and dumps, on the host and in the snapshot.
+pub(crate) fn data_folder(name: &str) -> String {
+    format!("/var/lib/runbook-backup/{name}/data")
+}
+
+pub(crate) fn seconds_now() -> i64 {
+    let now = run::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(now.as_secs()).unwrap_or(i64::MAX)
+}
 
 pub(crate) struct Repository<'a> {
     pub(crate) machine: &'a Machine,
@@ -28,24 +40,43 @@ pub(crate) struct Snapshot {
     pub(crate) id: String,
     pub(crate) time: String,
     #[serde(default)]
-    paths: Vec<String>,
+    pub(crate) hostname: String,
+    #[serde(default)]
+    pub(crate) tags: Vec<String>,
+    #[serde(default)]
+    pub(crate) paths: Vec<String>,
 }
 
 impl Snapshot {
+    /// Reads restic's list, and puts the oldest first.
+    pub(crate) fn parse_all(output: &Output) -> Result<Vec<Self>> {
+        let mut all: Vec<Self> = output.json::<Option<_>>()?.unwrap_or_default();
+        // Several may be made within one second.
+        all.sort_by(|a, b| (a.seconds(), &a.time).cmp(&(b.seconds(), &b.time)));
+        Ok(all)
+    }
+
+    pub(crate) fn has_tag(&self, tag: &str) -> bool {
+        self.tags.iter().any(|it| it == tag)
+    }
+
     fn seconds(&self) -> i64 {
         time::parse(&self.time).unwrap_or_default()
     }
 
     /// Seconds since it was made.
     pub(crate) fn age(&self) -> i64 {
-        let now = run::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
-        i64::try_from(now).unwrap_or(i64::MAX) - self.seconds()
+        seconds_now().saturating_sub(self.seconds())
+    }
+
+    /// Returns its time as the saved host had it: "2026-12-18 03:44".
+    pub(crate) fn minute(&self) -> String {
+        self.time.get(..16).unwrap_or(&self.time).replace('T', " ")
     }
 
     /// "2026-12-18 03:44, 2 days old".
     pub(crate) fn said(&self) -> String {
-        let minute = self.time.get(..16).unwrap_or(&self.time).replace('T', " ");
-        format!("{minute}, {} old", time::age(self.age()))
+        format!("{}, {} old", self.minute(), time::age(self.age()))
     }
 }
 
@@ -108,6 +139,28 @@ impl<'a> Repository<'a> {
         self.with_key(cmd).timeout(Period::minutes(10))
     }
 
+    /// Returns the command for a verb of `snapshots.sh`.
+    pub(crate) fn snapshots_script(&self, verb: &str) -> Cmd<'a> {
+        self.with_key(self.machine.cmd(["sh", "-c", SNAPSHOTS, verb, COMMON, self.key.name]))
+    }
+
+    /// True in a plan in which an earlier step may make a backup of this name.
+    pub(crate) fn is_about_to_change(&self) -> Result<bool> {
+        Ok(self.machine.cmd(["false"]).reads([self.facet()]).observe().if_known()?.is_none())
+    }
+
+    /// Records a test restore in the repository, or warns that it can't.
+    pub(crate) fn record(&self, proof: &Proof) -> Result<()> {
+        let mark = self.snapshots_script("mark").args(proof.options(self.key.name)).follow();
+        let mark = mark.change("record the test restore in the repository").harmless().repeats();
+        if let Outcome::Done(output) = mark.alters([self.facet()]).run_unjudged()?
+            && let Err(error) = check(&output, "restic")
+        {
+            warn!("{}", proof::not_recorded(error.message()));
+        }
+        Ok(())
+    }
+
     /// Lists the snapshots. In a plan, earlier steps may make that unknown, but they don't excuse a wrong password.
     fn list(&self) -> Result<Output> {
         let tags = self.key.tags.join(",");
@@ -125,8 +178,8 @@ impl<'a> Repository<'a> {
     pub(crate) fn open(&self) -> Result<Opened> {
         let output = self.list()?;
         if output.success() {
-            let mut all: Vec<Snapshot> = output.json::<Option<_>>()?.unwrap_or_default();
-            all.sort_by_key(Snapshot::seconds);
+            let mut all = Snapshot::parse_all(&output)?;
+            all.retain(|snapshot| !snapshot.has_tag(proof::TAG));
             return Ok(Opened::Snapshots(all));
         }
         let said = output.stderr_text();
@@ -158,7 +211,7 @@ impl<'a> Repository<'a> {
 
     /// What is in it. Snapshots of others have paths alone.
     pub(crate) fn items(&self, snapshot: &Snapshot) -> Result<Vec<Item>> {
-        let notes = format!("/var/lib/runbook-backup/{}/data", self.key.name);
+        let notes = data_folder(self.key.name);
         if !snapshot.paths.contains(&notes) {
             return Ok(snapshot.paths.iter().map(|path| Item::path(path)).collect());
         }
@@ -211,7 +264,7 @@ impl<'a> Repository<'a> {
 
     /// In a plan: there will be one, for later steps that need it.
     pub(crate) fn receipt_to_come(&self) -> Result<()> {
-        let now = run::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs().to_string();
+        let now = seconds_now().to_string();
         self.look("planned", &[]).prove("backup", self.key.name, &now, "planned")
     }
 

@@ -33,16 +33,32 @@ create_repository() {
   restic init > /dev/null || read_repository cat config > /dev/null
 }
 
-# Waits up to ten minutes while somebody else has the repository to themselves.
-wait_for_repository() {
+# when_unlocked COMMAND...: tries again for up to ten minutes while somebody else has locked the repository.
+when_unlocked() {
   for _ in $(seq 60); do
-    if restic cat config > /dev/null 2> "$scratch.said"; then return 0; fi
+    if "$@" > /dev/null 2> "$scratch.said"; then return 0; fi
     grep -q 'already locked' "$scratch.said" || break
     progress "waiting: the repository is locked"
     restic unlock > /dev/null 2>&1 || : # This only removes locks of processes that are gone.
     sleep 10
   done
-  fail "$(cat "$scratch.said")"
+  fail "$(grep . "$scratch.said" || echo 'restic got no answer in time')"
+}
+
+wait_for_repository() { when_unlocked restic cat config; }
+
+# restic would go on trying a read-only repository for a quarter of an hour.
+write_marker() { echo 'A test restore has succeeded.' | timeout 120 restic backup --stdin --stdin-filename proof "$@"; }
+
+# record_proof OPTION...
+record_proof() { when_unlocked write_marker "$@"; }
+
+# forget_snapshots ID...: removes them, and then the data that no snapshot has any more.
+forget_snapshots() { when_unlocked restic forget --prune -- "$@"; }
+
+look_snapshots_are_gone() {
+  read_repository list snapshots > "$scratch"
+  ! grep -qF "$(printf '%s\n' "$@")" "$scratch"
 }
 
 # Prints bytes, speed and time left for one of restic's status lines.

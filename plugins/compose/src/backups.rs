@@ -3,7 +3,7 @@
 use runbook_restic::time;
 use runbook_sdk::prelude::*;
 
-use crate::jobs::{Job, Site};
+use crate::jobs::{Job, Kit, Site};
 use crate::repository::{Repository, Snapshot, wanted_with_key};
 
 wanted_with_key! {
@@ -31,8 +31,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Found> {
     let machine = Machine::target("host")?;
     let (host, _) = Site::even_in_a_plan(&machine)?;
     let repository = Repository::new(&host, wanted.key());
-    let [snapshots, compose] =
-        repository.site.look_at([Repository::snapshots_job(), Job::new("look_compose_is_installed")])?;
+    let [snapshots, compose] = repository
+        .site
+        .look_with(Kit::Backups, [Repository::snapshots_job(), Job::new("look_compose_is_installed")])?;
     let snapshots = repository.snapshots(&snapshots)?;
     let backup = snapshots.choose(&wanted.name, &wanted.night)?;
     Ok(Found {

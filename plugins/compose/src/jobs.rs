@@ -7,6 +7,8 @@ use runbook_sdk::{Change, Output as Process};
 
 const RUNNER: &str = include_str!("../scripts/jobs.sh");
 const FILES: &str = include_str!("../scripts/files.sh");
+const COMPOSE: &str = include_str!("../scripts/compose.sh");
+const RESTIC: &str = include_str!("../scripts/restic.sh");
 
 /// Runs a program in the sandbox of a proof.
 pub(crate) const ENTER: &str = include_str!("../scripts/enter.sh");
@@ -17,23 +19,24 @@ pub(crate) const NOTES: &str = "/var/lib/runbook-compose";
 /// The number of jobs that run at a time. Most of them wait for Docker.
 const WIDTH: usize = 6;
 
-/// A set of shell libraries. The manifest has a permission for each.
+/// A set of shell libraries. Each permission in the manifest has a copy of one, and a manifest may only have 1 MiB.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Kit {
     Docker,
     Databases,
     Sandbox,
+    /// Only restic.
+    Restic,
+    /// restic and Compose.
+    Backups,
 }
 
 impl Kit {
     fn libraries(self) -> &'static [&'static str] {
         match self {
-            Self::Docker => &[
-                FILES,
-                include_str!("../scripts/docker.sh"),
-                include_str!("../scripts/compose.sh"),
-                include_str!("../scripts/restic.sh"),
-            ],
+            Self::Docker => &[FILES, include_str!("../scripts/docker.sh"), COMPOSE, RESTIC],
+            Self::Restic => &[RESTIC],
+            Self::Backups => &[COMPOSE, RESTIC],
             Self::Databases => &[
                 FILES,
                 include_str!("../scripts/postgres.sh"),
@@ -217,7 +220,12 @@ impl<'a> Site<'a> {
 
     /// Runs a fixed number of looks of the Docker kit.
     pub(crate) fn look_at<const N: usize>(&self, jobs: [Job; N]) -> Result<[Ended; N]> {
-        self.look(Kit::Docker, &jobs)?.try_into().ok().context("an answer is missing")
+        self.look_with(Kit::Docker, jobs)
+    }
+
+    /// Runs a fixed number of looks.
+    pub(crate) fn look_with<const N: usize>(&self, kit: Kit, jobs: [Job; N]) -> Result<[Ended; N]> {
+        self.look(kit, &jobs)?.try_into().ok().context("an answer is missing")
     }
 
     /// Runs one look of the Docker kit, which has to succeed.

@@ -2,7 +2,7 @@
 //!
 //! A backup is a restic snapshot with a [`catalog::Catalog`] in it. `survey` makes the catalog from what Docker
 //! reports, `save` writes the snapshot, and `restore` brings back what a host lacks of it. `prove` runs that restore in
-//! a sandbox.
+//! a sandbox, `describe` judges a backup and writes its restore down for people, and `prune` removes old ones.
 //!
 //! All commands are functions of the shell libraries in `scripts/`, which `jobs` runs side by side. They keep whatever
 //! may be secret on the host, so that none of it reaches the plugin or the journal.
@@ -10,6 +10,7 @@
 mod backups;
 mod catalog;
 mod databases;
+mod describe;
 mod docker;
 mod down;
 mod files;
@@ -20,6 +21,7 @@ mod names;
 mod paths;
 mod project;
 mod prove;
+mod prune;
 mod repository;
 mod restore;
 mod save;
@@ -38,6 +40,7 @@ runbook_sdk::plugin! {
         "backups" => backups::converge;
         "restore" => restore::converge;
         "prove" => prove::converge;
+        "prune" => prune::converge;
         "look" => look::converge;
         "databases" => servers::converge;
         "names" => names::converge;

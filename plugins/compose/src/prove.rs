@@ -5,13 +5,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use runbook_restic::proof::Proof;
 use runbook_sdk::prelude::*;
 
-use crate::catalog::{Catalog, Server};
+use crate::catalog::{Catalog, Server, Stack};
+use crate::describe::{self, Check};
 use crate::docker::Docker;
 use crate::jobs::{ENTER, Job, Kit, Site};
 use crate::paths::{is_below, is_usable, join, outermost};
-use crate::repository::{Repository, wanted_with_key};
+use crate::repository::{Repository, seconds_now, wanted_with_key};
 use crate::restore::{Choice, Restore, Trial, open};
 use crate::words::{count, list, size};
 
@@ -39,14 +41,23 @@ pub(crate) struct Proven {
     size: u64,
     /// The number of rows or keys in each database.
     rows: BTreeMap<String, u64>,
+    /// With `describe`: the age of each stack's backup and test restore, and services that would be lost with the host.
+    checks: Vec<Check>,
+    /// Always empty: only `compose/restore` writes commands.
+    by_hand: String,
 }
 
 pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
     let machine = Machine::target("host")?;
     let (host, _) = Site::even_in_a_plan(&machine)?;
     let repository = Repository::new(&host, wanted.key());
-    let (backup, catalog) = open(&repository, &wanted.choice)?;
+    let (all, backup, catalog) = open(&repository, &wanted.choice)?;
+    let proven = Proven { snapshot: backup.id.clone(), time: backup.time.clone(), ..Proven::default() };
+    if wanted.choice.describe {
+        return Ok(Proven { checks: describe::checks(&all, &backup, &catalog, seconds_now()), ..proven });
+    }
     let data_only = without_start(&catalog, &wanted.data_only);
+    let proof = proof(&catalog, &backup.id, &data_only, wanted.choice.is_whole());
     let outer = Docker::read(host.look_at(Docker::jobs())?)?;
 
     let folder = join(&wanted.scratch, "runbook-sandbox");
@@ -57,6 +68,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
     let summary = format!("start a sandbox in {folder} for {} of {}", catalog.summary(), backup.said());
     let start = host.change(summary, Kit::Sandbox, &[call("start_sandbox").args(sandbox_options(&catalog))])?;
     if !start.with(|change| change.repeats().alters(&facet)).run_all()? {
+        repository.record(&proof)?;
         host.depends_on(facet)?;
         return repository.receipt_to_come().map(|()| Proven::default());
     }
@@ -67,10 +79,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
     restore.conclude()?;
     // `resume` repeats the looks after the last change, and by then the sandbox may be gone.
     remove()?.with(|change| change.repeats().alters(&facet)).run_all()?;
+    repository.record(&proof)?;
 
-    let runs = catalog.stacks.iter().filter(|stack| stack.containers.iter().any(|container| container.runs));
-    let runs = runs.filter(|stack| !stack.containers.iter().any(|container| container.was_unwell));
-    let stacks: Vec<String> = runs.map(|stack| stack.name.clone()).filter(|name| !data_only.contains(name)).collect();
+    let stacks = proof.stacks;
     let bytes = catalog.places.iter().map(|place| place.stored.bytes).sum();
     let rows = restore.rows.values().fold(0, |sum: u64, rows| sum.saturating_add(*rows));
     let (healthy, databases) = (count(stacks.len(), "stack"), count(restore.rows.len(), "database"));
@@ -89,7 +100,18 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
     } else {
         warn!("no receipt is issued, since `only` leaves out a part of the backup");
     }
-    Ok(Proven { snapshot: backup.id.clone(), time: backup.time.clone(), stacks, size: bytes, rows: restore.rows })
+    Ok(Proven { stacks, size: bytes, rows: restore.rows, ..proven })
+}
+
+/// Returns what a successful test restore proves. A stack that was down or unwell isn't seen to work.
+fn proof(catalog: &Catalog, id: &str, data_only: &BTreeSet<String>, is_whole: bool) -> Proof {
+    let mut proof = Proof { of: id.to_owned(), is_whole, ..Proof::default() };
+    for Stack { name, containers, .. } in &catalog.stacks {
+        let was_well = containers.iter().any(|it| it.runs) && !containers.iter().any(|it| it.was_unwell);
+        let names = if was_well && !data_only.contains(name) { &mut proof.stacks } else { &mut proof.data_only };
+        names.push(name.clone());
+    }
+    proof
 }
 
 /// Returns the named stacks, and those that can't start without them.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
+use runbook_restic::proof::{self, Marker, Proof};
 use runbook_restic::{Trouble, time};
 use runbook_sdk::prelude::*;
 
@@ -69,7 +70,13 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
-    fn seconds(&self) -> i64 {
+    #[cfg(test)]
+    pub(crate) fn of(id: &str, time: &str, host: &str, tags: &[&str]) -> Self {
+        let tags = tags.iter().map(|tag| (*tag).to_owned()).collect();
+        Self { id: id.to_owned(), time: time.to_owned(), host: host.to_owned(), tags, has_list: false }
+    }
+
+    pub(crate) fn seconds(&self) -> i64 {
         time::parse(&self.time).unwrap_or_default()
     }
 
@@ -134,6 +141,12 @@ impl Snapshots {
         self.0.iter().filter(move |snapshot| snapshot.host == name && snapshot.is_backup())
     }
 
+    /// Returns the records of a Docker host's test restores.
+    pub(crate) fn markers(&self, name: &str) -> Vec<Marker> {
+        let host = proof::host(name);
+        self.0.iter().filter(|it| it.host == host).filter_map(|it| Marker::read(&it.id, &it.time, &it.tags)).collect()
+    }
+
     /// Returns the last backup whose time or id begins with `night`.
     pub(crate) fn choose<'s>(&'s self, name: &'s str, night: &str) -> Result<&'s Snapshot> {
         let night = night.trim().to_ascii_lowercase();
@@ -153,7 +166,8 @@ impl Snapshots {
             "the repository has no backup of {name}, but of {}. If the host had another name, give that as `saved_as`",
             list(hosts)
         );
-        let others: BTreeSet<&str> = self.0.iter().map(|snapshot| snapshot.host.as_str()).collect();
+        let others = self.0.iter().filter(|snapshot| !snapshot.has_tag(proof::TAG));
+        let others: BTreeSet<&str> = others.map(|snapshot| snapshot.host.as_str()).collect();
         ensure!(!others.is_empty(), "the repository is empty: compose-save has never saved {name} there");
         fail!(
             "the repository has snapshots of {}, but compose-save didn't make them, so they don't say which stacks there \
@@ -257,6 +271,17 @@ impl<'a> Repository<'a> {
         // Other runs may not have the key, and a folder can be asked without it.
         let site = if self.folder().is_some() { Site::new(self.site.machine) } else { self.site.clone() };
         site.look_command(Kit::Docker, &[job])?.prove("backup", &self.key.name, made, known_by)
+    }
+
+    /// Records a test restore in the repository, or warns that it can't.
+    pub(crate) fn record(&self, proof: &Proof) -> Result<()> {
+        let job = Job::new("record_proof").args(proof.options(&self.key.name));
+        let batch = self.site.long_change("record the test restore in the repository", Kit::Docker, &[job])?;
+        let results = batch.with(|change| change.repeats().alters([self.facet()])).run()?;
+        for ended in results.iter().flatten().filter(|ended| ended.code != 0) {
+            warn!("{}", proof::not_recorded(&restic_error(ended)));
+        }
+        Ok(())
     }
 
     /// In a plan, tells later steps that there will be a receipt.

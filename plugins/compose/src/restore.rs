@@ -3,13 +3,13 @@
 //! It looks at the whole host first, and refuses what would stop it halfway. Then come the files, Docker's objects, the
 //! databases, and the other containers. A stack in trouble is set aside, and the others go on.
 
-mod containers;
+pub(crate) mod containers;
 mod images;
 mod loading;
 mod needs;
 pub(crate) mod notes;
-mod objects;
-mod order;
+pub(crate) mod objects;
+pub(crate) mod order;
 mod placing;
 mod staging;
 
@@ -21,11 +21,12 @@ use self::containers::Method;
 use self::notes::Notes;
 use self::staging::Staging;
 use crate::catalog::{self, Catalog, Stack};
+use crate::describe::{self, Check};
 use crate::docker::{self, Docker};
 use crate::files::Mounts;
 use crate::jobs::{Batch, Ended, Job, Kit, Site};
 use crate::paths::rebase;
-use crate::repository::{INCOMPLETE_TAG, Repository, Snapshot, wanted_with_key};
+use crate::repository::{INCOMPLETE_TAG, Repository, Snapshot, Snapshots, seconds_now, wanted_with_key};
 use crate::survey::left_out_lines;
 use crate::words::list;
 
@@ -47,6 +48,9 @@ pub(crate) struct Choice {
     /// How long each container must run without a restart.
     #[input(default = "3s")]
     steady: Period,
+    /// Only opens the backup, and describes it in the outputs. `runbook ready` and `runbook print` switch this on.
+    #[input(default = false)]
+    pub(crate) describe: bool,
 }
 
 impl Choice {
@@ -61,7 +65,7 @@ wanted_with_key! {
 }
 
 /// What later steps can refer to.
-#[derive(Output)]
+#[derive(Default, Output)]
 pub(crate) struct Restored {
     /// ID of the snapshot.
     snapshot: String,
@@ -71,13 +75,23 @@ pub(crate) struct Restored {
     stacks: Vec<String>,
     /// Folders, files, volumes and databases that had data, and stayed as they were.
     kept: Vec<String>,
+    /// With `describe`: the age of each stack's backup and test restore, and services that would be lost with the host.
+    checks: Vec<Check>,
+    /// With `describe`: commands for a root shell that restore the backup without runbook.
+    by_hand: String,
 }
 
 pub(crate) fn converge(wanted: Wanted) -> Result<Restored> {
     let machine = Machine::target("host")?;
     let (host, is_outdated) = Site::even_in_a_plan(&machine)?;
     let repository = Repository::new(&host, wanted.key());
-    let (backup, catalog) = open(&repository, &wanted.choice)?;
+    let (all, backup, catalog) = open(&repository, &wanted.choice)?;
+    let restored = Restored { snapshot: backup.id.clone(), time: backup.time.clone(), ..Restored::default() };
+    if wanted.choice.describe {
+        let checks = describe::checks(&all, &backup, &catalog, seconds_now());
+        let by_hand = describe::by_hand(&all, &backup, &catalog, wanted.choice.is_whole());
+        return Ok(Restored { checks, by_hand, ..restored });
+    }
     let mut restore = Restore::new(&host, &repository, &backup, &catalog, &wanted.choice, None)?;
     restore.run()?;
     if is_outdated && !restore.is_plan {
@@ -85,11 +99,11 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Restored> {
     }
     restore.conclude()?;
     let stacks = catalog.stacks.iter().map(|stack| stack.name.clone()).collect();
-    Ok(Restored { snapshot: backup.id.clone(), time: backup.time.clone(), stacks, kept: restore.kept })
+    Ok(Restored { stacks, kept: restore.kept, ..restored })
 }
 
-/// Returns the chosen backup, and the chosen part of its catalog.
-pub(crate) fn open(repository: &Repository<'_>, choice: &Choice) -> Result<(Snapshot, Catalog)> {
+/// Returns all snapshots, the chosen backup, and the chosen part of its catalog.
+pub(crate) fn open(repository: &Repository<'_>, choice: &Choice) -> Result<(Snapshots, Snapshot, Catalog)> {
     // Each start of restic takes most of a second, so with a snapshot's whole id, both run at once.
     let early = (choice.night.len() == 64).then(|| repository.catalog_job(&choice.night));
     let jobs: Vec<Job> = [Repository::snapshots_job()].into_iter().chain(early).collect();
@@ -106,7 +120,8 @@ pub(crate) fn open(repository: &Repository<'_>, choice: &Choice) -> Result<(Snap
         "the backup of {} has nothing in it. To take an earlier one, give its `night`",
         backup.minute()
     );
-    Ok((backup.clone(), catalog))
+    let backup = backup.clone();
+    Ok((snapshots, backup, catalog))
 }
 
 /// The settings of a restore into a sandbox.

@@ -1,6 +1,11 @@
-//! Reads restic's output, for the plugins `backup` and `compose`.
+//! Reads restic's output, and judges its snapshots, for the plugins `backup` and `compose`.
 
+pub mod proof;
+pub mod retention;
 pub mod time;
+
+/// The file with which the first compose-save listed a host's stacks. Each of them has snapshots named HOST.STACK.
+pub const STACK_LIST: &str = "/var/lib/runbook-compose/stacks.json";
 
 /// The reason why a repository didn't open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -11,6 +16,8 @@ pub enum Trouble {
     Missing,
     /// The repository has a format that this restic doesn't know.
     Old,
+    /// The SFTP server refuses the login, or its host key isn't known.
+    Login,
     /// Anything else, such as a server that doesn't answer.
     Other,
 }
@@ -22,6 +29,9 @@ impl Trouble {
         let says = |words: &[&str]| words.iter().any(|word| said.contains(word));
         let gone = ["no such file", "does not exist", "not exist", "(404)", "NoSuchKey"];
         match code {
+            _ if says(&["Permission denied (", "Host key verification failed", "Too many authentication"]) => {
+                Self::Login
+            }
             Some(12) => Self::Key,
             Some(10) => Self::Missing,
             _ if says(&["wrong password", "no key found"]) => Self::Key,
@@ -42,6 +52,10 @@ impl Trouble {
                 "restic on {host} is too old for this repository: put version 0.14 or newer into /usr/local/bin there, \
                  from https://github.com/restic/restic/releases"
             ),
+            Self::Login => format!(
+                "restic on {host} can't log in to the repository's server. It runs as root, so root on {host} needs an \
+                 SSH key for that server, and has to know its host key. `runbook init --access` sets that up. {said}"
+            ),
             Self::Other => format!("the repository does not open on {host}: {said}"),
         }
     }
@@ -61,6 +75,11 @@ mod tests {
         // 0.12 and 0.13 with a repository of 0.14.
         let old = "Fatal: config cannot be loaded: unsupported repository version";
         assert!(matches!(Trouble::of(Some(1), old), Trouble::Old));
+        for ssh in ["backup@nas: Permission denied (publickey,password).", "Host key verification failed."] {
+            let said = format!("subprocess ssh: {ssh}\nFatal: unable to start the sftp session, error: unexpected EOF");
+            assert!(Trouble::of(Some(1), &said).explain("pi", &said).contains("root on pi needs an SSH key"));
+        }
+        assert_eq!(Trouble::of(Some(1), "Fatal: open /r/config: permission denied"), Trouble::Other);
         let refused = "Fatal: unable to open config file: dial tcp 192.0.2.1:8000: connection refused\nIs there a repository at the following location?\nrest:http://nas:8000/";
         assert!(
             matches!(Trouble::of(Some(1), refused), Trouble::Other),

@@ -8,16 +8,28 @@ pub fn parse(text: &str) -> Option<i64> {
     let number = |range: std::ops::Range<usize>| text.get(range)?.parse::<i64>().ok();
     let (year, month, day) = (number(0..4)?, number(5..7)?, number(8..10)?);
     let (hour, minute, second) = (number(11..13)?, number(14..16)?, number(17..19)?);
+    Some(days(year, month, day) * 86400 + hour * 3600 + minute * 60 + second - offset(text)?)
+}
+
+/// Returns the seconds by which the zone of such a time is ahead of UTC.
+pub(crate) fn offset(text: &str) -> Option<i64> {
     let zone = text.get(19..)?.trim_start_matches(|c: char| c == '.' || c.is_ascii_digit());
-    let offset = match zone {
-        "Z" | "" => 0,
+    match zone {
+        "Z" | "" => Some(0),
         _ => {
             let (hours, minutes) = zone.get(1..)?.split_once(':')?;
-            let minutes = hours.parse::<i64>().ok()? * 60 + minutes.parse::<i64>().ok()?;
-            if zone.starts_with('-') { -minutes * 60 } else { minutes * 60 }
+            let minutes = i64::from(hours.parse::<u8>().ok()?) * 60 + i64::from(minutes.parse::<u8>().ok()?);
+            Some(if zone.starts_with('-') { -minutes * 60 } else { minutes * 60 })
         }
-    };
-    Some(days(year, month, day) * 86400 + hour * 3600 + minute * 60 + second - offset)
+    }
+}
+
+/// Returns the month of a day since 1970, counted from January of the year 0.
+pub(crate) fn month(day: i64) -> i64 {
+    let first_day = |month: i64| days(month.div_euclid(12), month.rem_euclid(12) + 1, 1);
+    // 400 years have 4800 months and 146,097 days, so this is off by one month at most.
+    let guess = 1970 * 12 + (day * 4800).div_euclid(146_097);
+    (guess - 1..=guess + 1).rfind(|month| first_day(*month) <= day).unwrap_or(guess)
 }
 
 /// Days since 1970. The year begins in March, so that its odd day is the last one.
@@ -47,6 +59,14 @@ mod tests {
         assert_eq!(parse("2026-12-18T04:44:04.344269211+01:00"), Some(1_797_565_444));
         assert_eq!(parse("2024-02-29T12:00:00-05:30"), Some(1_709_227_800));
         assert_eq!(parse("yesterday"), None);
+    }
+
+    #[test]
+    fn each_day_is_in_its_month() {
+        for number in 1969 * 12..2101 * 12 {
+            let first = days(number / 12, number % 12 + 1, 1);
+            assert_eq!([month(first - 1), month(first)], [number - 1, number]);
+        }
     }
 
     #[test]

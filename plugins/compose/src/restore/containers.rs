@@ -297,12 +297,7 @@ impl<'a> Restore<'a> {
     }
 
     fn compose_up(&self, project: &Project, unit: &Unit<'a>, how: &str) -> Job {
-        let mut replicas: BTreeMap<&String, usize> = BTreeMap::new();
-        unit.stack.containers.iter().for_each(|container| *replicas.entry(&container.service).or_default() += 1);
-        let services: BTreeSet<&String> = unit.containers.iter().map(|container| &container.service).collect();
-        let scaled = replicas.iter().filter(|(service, count)| **count > 1 && services.contains(*service));
-        let scaled = scaled.map(|(service, count)| format!("--scale={service}={count}")).collect::<Vec<_>>();
-        project.compose().args(["up", how, "--no-recreate"]).args(scaled).args(services)
+        project.compose().args(["up", how, "--no-recreate"]).args(scaled_services(unit))
     }
 
     fn create_from_settings(&self, stack: &Stack, container: &Container) -> Job {
@@ -311,27 +306,8 @@ impl<'a> Restore<'a> {
         if let Some(project) = stack.project.as_ref().filter(|_| is_built) {
             job = project.compose().arg("build").arg(&container.service);
         }
-        let mut changes = json!({ "Image": self.image_name(stack, container) });
-        if !container.has_hostname {
-            changes["Hostname"] = json!("");
-        }
-        if container.references.contains_key("NetworkMode") {
-            // Docker has added those of the image, and refuses them in somebody else's network.
-            changes["ExposedPorts"] = Value::Null;
-        }
-        let is_custom = |endpoint: &&Endpoint| !matches!(endpoint.network.as_str(), "bridge" | "host" | "none");
-        if let Some(first) = container.networks.first().filter(is_custom) {
-            let addresses = json!({ "IPv4Address": first.ipv4, "IPv6Address": first.ipv6 });
-            let has_addresses = !first.ipv4.is_empty() || !first.ipv6.is_empty();
-            let endpoint = json!({ "Aliases": first.aliases, "IPAMConfig": has_addresses.then_some(addresses) });
-            changes["NetworkingConfig"] = json!({ "EndpointsConfig": { &first.network: endpoint } });
-        }
-        let mut host_changes = json!(container.references);
-        // The file of `--cidfile` is the client's business, and there has to be one member.
-        host_changes["ContainerIDFile"] = json!("");
-        if let Some(first) = container.networks.first().filter(is_custom) {
-            host_changes["NetworkMode"] = json!(first.network);
-        }
+        let [mut changes, host_changes] = changes_to_settings(container);
+        changes["Image"] = json!(self.image_name(stack, container));
 
         let settings = container.settings.as_ref().and_then(|settings| self.staging.get(settings)).unwrap_or_default();
         job = job
@@ -340,14 +316,7 @@ impl<'a> Restore<'a> {
             .arg(settings)
             .arg(members(&changes))
             .arg(members(&host_changes));
-        for endpoint in container.networks.iter().skip(1) {
-            let addresses =
-                [("ip", &endpoint.ipv4), ("ip6", &endpoint.ipv6)].into_iter().filter(|(_, it)| !it.is_empty());
-            job = job.then("connect_network").arg(&endpoint.network).arg(&container.name);
-            job = job.args(addresses.map(|(key, address)| format!("--{key}={address}")));
-            job = job.args(endpoint.aliases.iter().map(|alias| format!("--alias={alias}")));
-        }
-        job
+        further_networks(container).into_iter().fold(job, |job, words| job.then("connect_network").args(words))
     }
 
     /// Starts the due containers that satisfy `is_wanted`, in waves.
@@ -453,6 +422,54 @@ impl<'a> Restore<'a> {
         }
         Ok(())
     }
+}
+
+/// Returns the last arguments of Compose's `up` for a unit: the numbers of replicas, and the services.
+pub(crate) fn scaled_services(unit: &Unit<'_>) -> Vec<String> {
+    let mut replicas: BTreeMap<&String, usize> = BTreeMap::new();
+    unit.stack.containers.iter().for_each(|container| *replicas.entry(&container.service).or_default() += 1);
+    let services: BTreeSet<&String> = unit.containers.iter().map(|container| &container.service).collect();
+    let scaled = replicas.iter().filter(|(service, count)| **count > 1 && services.contains(*service));
+    let scaled = scaled.map(|(service, count)| format!("--scale={service}={count}"));
+    scaled.chain(services.iter().map(|service| (*service).clone())).collect()
+}
+
+/// Returns the members that replace those of a container's saved `Config` and `HostConfig`.
+pub(crate) fn changes_to_settings(container: &Container) -> [Value; 2] {
+    let mut changes = json!({});
+    if !container.has_hostname {
+        changes["Hostname"] = json!("");
+    }
+    if container.references.contains_key("NetworkMode") {
+        // Docker has added those of the image, and refuses them in somebody else's network.
+        changes["ExposedPorts"] = Value::Null;
+    }
+    let is_custom = |endpoint: &&Endpoint| !matches!(endpoint.network.as_str(), "bridge" | "host" | "none");
+    if let Some(first) = container.networks.first().filter(is_custom) {
+        let addresses = json!({ "IPv4Address": first.ipv4, "IPv6Address": first.ipv6 });
+        let has_addresses = !first.ipv4.is_empty() || !first.ipv6.is_empty();
+        let endpoint = json!({ "Aliases": first.aliases, "IPAMConfig": has_addresses.then_some(addresses) });
+        changes["NetworkingConfig"] = json!({ "EndpointsConfig": { &first.network: endpoint } });
+    }
+    let mut host_changes = json!(container.references);
+    // The file of `--cidfile` is the client's business, and there has to be one member.
+    host_changes["ContainerIDFile"] = json!("");
+    if let Some(first) = container.networks.first().filter(is_custom) {
+        host_changes["NetworkMode"] = json!(first.network);
+    }
+    [changes, host_changes]
+}
+
+/// Returns the arguments of `docker network connect` for each network that a container isn't created in.
+pub(crate) fn further_networks(container: &Container) -> Vec<Vec<String>> {
+    let arguments = |endpoint: &Endpoint| {
+        let addresses = [("ip", &endpoint.ipv4), ("ip6", &endpoint.ipv6)].into_iter().filter(|(_, it)| !it.is_empty());
+        let mut words = vec![endpoint.network.clone(), container.name.clone()];
+        words.extend(addresses.map(|(key, address)| format!("--{key}={address}")));
+        words.extend(endpoint.aliases.iter().map(|alias| format!("--alias={alias}")));
+        words
+    };
+    container.networks.iter().skip(1).map(arguments).collect()
 }
 
 /// Names a unit by its stack, unless it's only a part of that.

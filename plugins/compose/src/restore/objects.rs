@@ -71,10 +71,7 @@ impl<'a> Restore<'a> {
             return Job::new("create_volume").args(arguments).arg("--").arg(&volume.name);
         };
         // Options may have a password, so they don't go on a command line.
-        let labels = arguments.clone().filter_map(|it| it.strip_prefix("--label=")?.split_once('='));
-        let driver = arguments.clone().find_map(|argument| argument.strip_prefix("--driver="));
-        let request = json!({ "Name": volume.name, "Driver": driver, "Labels": BTreeMap::from_iter(labels) });
-        Job::new("create_volume_with_options").arg(options).arg(members(&request))
+        Job::new("create_volume_with_options").arg(options).arg(members(&volume_request(volume)))
     }
 
     fn network_job(&self, network: &Network) -> Job {
@@ -88,12 +85,20 @@ impl<'a> Restore<'a> {
     }
 }
 
+/// Returns the request that creates a volume through Docker's API, without its options.
+pub(crate) fn volume_request(volume: &Volume) -> Value {
+    let mut arguments = volume.arguments.iter().flatten();
+    let labels = arguments.clone().filter_map(|it| it.strip_prefix("--label=")?.split_once('='));
+    let driver = arguments.find_map(|argument| argument.strip_prefix("--driver="));
+    json!({ "Name": volume.name, "Driver": driver, "Labels": BTreeMap::from_iter(labels) })
+}
+
 /// Returns a JSON object without its braces.
-pub(super) fn members(object: &Value) -> String {
+pub(crate) fn members(object: &Value) -> String {
     object.to_string().strip_prefix('{').and_then(|it| it.strip_suffix('}')).unwrap_or_default().to_owned()
 }
 
-fn network_arguments(network: &Network, with_subnets: bool) -> Vec<String> {
+pub(crate) fn network_arguments(network: &Network, with_subnets: bool) -> Vec<String> {
     let mut words = vec![format!("--driver={}", network.driver)];
     let switches = [("--ipv6", network.ipv6), ("--internal", network.internal), ("--attachable", network.attachable)];
     words.extend(switches.into_iter().filter(|(_, is_on)| *is_on).map(|(switch, _)| switch.to_owned()));

@@ -4,9 +4,9 @@ use crate::catalog::{Container, Stack};
 
 /// Containers that one job creates or starts: those that Compose handles in a stack, or else a single one.
 #[derive(Debug, Clone)]
-pub(super) struct Unit<'a> {
-    pub(super) stack: &'a Stack,
-    pub(super) containers: Vec<&'a Container>,
+pub(crate) struct Unit<'a> {
+    pub(crate) stack: &'a Stack,
+    pub(crate) containers: Vec<&'a Container>,
 }
 
 impl Unit<'_> {
@@ -27,7 +27,7 @@ impl Unit<'_> {
 }
 
 /// Puts each unit after those that it needs, and if that makes no circle, after those that it may use.
-pub(super) fn waves(mut units: Vec<Unit<'_>>) -> Vec<Vec<Unit<'_>>> {
+pub(crate) fn waves(mut units: Vec<Unit<'_>>) -> Vec<Vec<Unit<'_>>> {
     let mut waves = Vec::new();
     while !units.is_empty() {
         let ready = |waits_for: &dyn Fn(&Unit<'_>, &Unit<'_>) -> bool| -> Vec<bool> {

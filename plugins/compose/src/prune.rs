@@ -1,0 +1,189 @@
+//! `prune`: removes the old backups of a Docker host, with the snapshots that only they need.
+
+use std::collections::BTreeSet;
+
+use runbook_restic::retention::{Backup, CONSEQUENCE, Moment, Policy, spent_markers};
+use runbook_sdk::prelude::*;
+
+use crate::catalog::Catalog;
+use crate::jobs::{Job, Kit, Site};
+use crate::repository::{
+    INCOMPLETE_TAG, PART_TAG, Repository, Snapshot, Snapshots, restic_error, seconds_now, wanted_with_key,
+};
+use crate::words::{count, list};
+
+/// The number of catalogs that are read side by side. Each restic holds the repository's index in memory.
+const AT_A_TIME: usize = 4;
+
+wanted_with_key! {
+    /// The backups to keep, such as "7 daily, 4 weekly, 12 monthly". There are also last, hourly and yearly.
+    keep: String,
+}
+
+/// The outputs of the step.
+#[derive(Output)]
+pub(crate) struct Pruned {
+    /// The times of the backups that were removed.
+    removed: Vec<String>,
+    /// The times of the backups that are left.
+    kept: Vec<String>,
+}
+
+pub(crate) fn converge(wanted: Wanted) -> Result<Pruned> {
+    let policy: Policy = wanted.keep.parse().map_err(|why| Error::invalid(format!("keep: {why}")))?;
+    let machine = Machine::target("host")?;
+    let (host, is_outdated) = Site::even_in_a_plan(&machine)?;
+    let repository = Repository::new(&host, wanted.key());
+    let name = &wanted.name;
+    let expects_backup = machine.cmd(["false"]).reads([repository.facet()]).observe().if_known()?.is_none();
+    let [listed] = repository.site.look_with(Kit::Restic, [Repository::snapshots_job()])?;
+    if expects_backup && repository.snapshots_if_any(&listed)?.is_none() {
+        return Err(Error::unknown("the repository doesn't exist yet"));
+    }
+    let all = repository.snapshots(&listed)?;
+    if !expects_backup {
+        // A misspelt name must not look like a tidy repository.
+        all.choose(name, "")?;
+    }
+
+    let own: Vec<&Snapshot> = all.backups(name).filter(|it| it.has_catalog()).collect();
+    let backups: Vec<Backup<'_>> =
+        own.iter().map(|it| Backup { id: &it.id, time: &it.time, is_complete: !it.has_tag(INCOMPLETE_TAG) }).collect();
+    let markers = all.markers(name);
+    let mut expired = policy.expired(&backups, &markers, Moment { now: seconds_now(), expects_backup });
+    if let Some(newest) = own.last().filter(|it| expired.removable.contains(it.id.as_str())) {
+        // Only in a plan: the backup that is to come needs the same earlier nights as the one that it replaces.
+        let needed = references(&repository, &[*newest])?.pop().and_then(Result::ok).unwrap_or_default();
+        expired.removable.retain(|id| *id == newest.id || !needed.iter().any(|it| id.starts_with(it)));
+    }
+    let Removal { backups: old, parts } =
+        Removal::find(&all, name, &expired.removable, |backups| references(&repository, backups))?;
+    for backup in own.iter().filter(|it| !old.contains(it)) {
+        if expired.proven.contains(backup.id.as_str()) {
+            info!("the backup of {} stays: it has the last test restore of the host or of a stack", backup.minute());
+        } else if expired.removable.contains(backup.id.as_str()) {
+            info!("the backup of {} stays: a later one takes data from it", backup.minute());
+        }
+    }
+
+    let removed: Vec<String> = old.iter().map(|it| it.minute()).collect();
+    let kept = all.backups(name).filter(|it| !old.contains(it)).map(Snapshot::minute).collect();
+    if old.is_empty() {
+        return match is_outdated {
+            true => Err(Error::unknown("no backup has expired today, but earlier steps change the host")),
+            false => Ok(Pruned { removed, kept }),
+        };
+    }
+    let mut ids: Vec<&str> = old.iter().chain(&parts).map(|it| it.id.as_str()).collect();
+    let remaining: Vec<&str> = all.0.iter().map(|it| it.id.as_str()).filter(|id| !ids.contains(id)).collect();
+    ids.extend(spent_markers(&markers, &remaining));
+    forget(&repository, format!("remove {} of {name}: {}", count(old.len(), "backup"), list(&removed)), &ids)?;
+    Ok(Pruned { removed, kept })
+}
+
+fn forget(repository: &Repository<'_>, summary: String, ids: &[&str]) -> Result<()> {
+    let site = &repository.site;
+    let are_gone = site.look_command(Kit::Restic, &[Job::new("look_snapshots_are_gone").args(ids)])?;
+    let batch = site.long_change(summary, Kit::Restic, &[Job::new("forget_snapshots").args(ids)])?;
+    let batch = batch.with(|change| change.done_when(are_gone).irreversible(CONSEQUENCE).alters([repository.facet()]));
+    for ended in batch.run()?.unwrap_or_default() {
+        ensure!(ended.code == 0, "old backups can't be removed: {}", restic_error(&ended));
+    }
+    Ok(())
+}
+
+/// The ids of the snapshots that a catalog refers to. Older versions of restic have given short ones.
+type References = BTreeSet<String>;
+
+/// Reads the catalogs of some backups, and returns a result for each.
+fn references(repository: &Repository<'_>, backups: &[&Snapshot]) -> Result<Vec<Result<References>>> {
+    let mut all = Vec::new();
+    for some in backups.chunks(AT_A_TIME) {
+        let jobs: Vec<Job> = some.iter().map(|backup| repository.catalog_job(&backup.id)).collect();
+        for (backup, ended) in some.iter().zip(repository.site.look(Kit::Restic, &jobs)?) {
+            let catalog = match ended.code {
+                0 => Catalog::parse(&ended.lines.join("\n"), &backup.id),
+                _ => Err(Error::failed(restic_error(&ended))),
+            };
+            all.push(catalog.map(|mut it| it.stored_mut().map(|stored| stored.snapshot.clone()).collect()));
+        }
+    }
+    Ok(all)
+}
+
+/// The snapshots to remove.
+#[derive(Debug, Default)]
+struct Removal<'s> {
+    backups: Vec<&'s Snapshot>,
+    parts: Vec<&'s Snapshot>,
+}
+
+impl<'s> Removal<'s> {
+    /// Finds the expired backups that no remaining one needs, and the parts that only they need.
+    fn find(
+        all: &'s Snapshots,
+        name: &'s str,
+        expired: &BTreeSet<&str>,
+        read: impl Fn(&[&Snapshot]) -> Result<Vec<Result<References>>>,
+    ) -> Result<Self> {
+        let is_in = |snapshot: &Snapshot, ids: &References| ids.iter().any(|id| snapshot.id.starts_with(id));
+        let own = all.backups(name).filter(|it| it.has_catalog());
+        let (mut old, mut unread): (Vec<_>, Vec<_>) = own.partition(|it| expired.contains(it.id.as_str()));
+        let mut needed = References::new();
+        while !old.is_empty() && !unread.is_empty() {
+            for (backup, ids) in unread.iter().zip(read(&unread)?) {
+                let doing = format!("nothing is removed, since the backup of {} can't be read", backup.minute());
+                needed.extend(ids.context(doing)?);
+            }
+            (unread, old) = old.into_iter().partition(|it| is_in(it, &needed));
+        }
+
+        let mut released = References::new();
+        for (backup, ids) in old.iter().zip(read(&old)?) {
+            match ids {
+                Ok(ids) => released.extend(ids),
+                Err(error) => {
+                    warn!("the backup of {} can't be read, so its parts stay: {}", backup.minute(), error.message());
+                }
+            }
+        }
+        let prefix = format!("{name}.");
+        let parts = all.0.iter().filter(|it| it.has_tag(PART_TAG) && it.host.starts_with(&prefix));
+        Ok(Self { backups: old, parts: parts.filter(|it| is_in(it, &released) && !is_in(it, &needed)).collect() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::repository::TAGS;
+
+    /// Returns the ids that are removed. Each catalog refers to the ids after its name, or is damaged if it has none.
+    fn removed(catalogs: &[&str], expired: &[&str]) -> Result<String> {
+        let backups = ["n1", "n2", "n3", "n4", "n5"].map(|id| Snapshot::of(id, "", "nas", &TAGS));
+        let parts = ["p1-long", "p2-long", "p3-long", "p4-long"].map(|id| Snapshot::of(id, "", "nas.db", &[PART_TAG]));
+        let others = [Snapshot::of("x1", "", "attic.db", &[PART_TAG]), Snapshot::of("x2", "", "nas.db", &["runbook"])];
+        let all = Snapshots([&backups[..], &parts[..], &others[..]].concat());
+        let catalog = |backup: &&Snapshot| {
+            let line = catalogs.iter().find(|line| line.starts_with(&backup.id)).context("damaged")?;
+            Ok(line.split(' ').map(str::to_owned).collect())
+        };
+        let expired = expired.iter().copied().collect();
+        let removal = Removal::find(&all, "nas", &expired, |backups| Ok(backups.iter().map(catalog).collect()))?;
+        Ok(list(removal.backups.iter().chain(&removal.parts).map(|it| &it.id)))
+    }
+
+    #[test]
+    fn only_what_no_kept_catalog_needs_is_removed() {
+        // No catalog has p4: the backup that it belongs to may be under way.
+        let catalogs = ["n1 p1 p2 x1 x2", "n2 p2", "n3 n2", "n4 p3", "n5 n3"];
+        assert_eq!(removed(&catalogs, &["n1", "n2", "n3", "n4"]).unwrap(), "n1, n4, p1-long, p3-long");
+    }
+
+    #[test]
+    fn nothing_is_removed_if_a_kept_catalog_is_damaged() {
+        let error = removed(&["n1", "n2", "n4", "n5 n3"], &["n1", "n2", "n3"]).unwrap_err();
+        assert!(error.message().contains("nothing is removed"), "{error}");
+        assert_eq!(removed(&[], &[]).unwrap(), "");
+    }
+}
