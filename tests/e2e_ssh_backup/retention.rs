@@ -69,7 +69,9 @@ fn our_old_snapshots_go_as_restic_would_choose_them_except_the_proven_one() {
     let look = step.replace("backup/prune", "backup/look").replace("\"house\"", "\"house.proof\"\ntags = []");
     home.env.write("x.toml", look.replace("keep =", "# keep ="));
     home.exec(&[]).code(1).stderr_has("there is no snapshot of house.proof");
-    home.sh("rm -r /srv/repo/locks; : > /srv/repo/locks");
+    // The real restic would try again for two minutes.
+    let refusing = "#!/bin/sh\n[ \"$1\" != backup ] || { echo read-only >&2; exit 1; }\nexec /usr/bin/restic \"$@\"\n";
+    home.lab.host("h1").machine().put("/usr/local/bin/restic", refusing, 0o755);
     home.step("prove", "", &format!("snapshot = \"{proven}\""));
     home.exec(&[]).ok().stderr_has("isn't recorded in the repository");
 }
