@@ -143,7 +143,10 @@ fn args<'a>(more: &[&'a str]) -> Vec<&'a str> {
 #[test]
 fn the_controller_moves_with_its_data_and_its_backup_follows() {
     let house = House::new();
+    let ready = || house.env.run(&["ready", "network-controller.toml"]);
+    ready().code(10).stdout_has("there is no backup");
     house.back_up().ok();
+    ready().ok();
     house.back_up().ok().stdout_has(" 0 changed,");
     assert_eq!(house.sh("h3", "cat /srv/backup/unifi/devices"), format!("{AP} 1 living room, left"));
     assert_eq!(house.sh("h3", "stat -c %a /srv/backup/unifi /srv/backup/unifi/*.unf"), "700\n600");

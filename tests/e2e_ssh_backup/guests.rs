@@ -191,6 +191,13 @@ fn a_container_that_is_gone_comes_back_with_each_volume_on_its_storage() {
 }
 
 #[test]
+fn ready_looks_for_the_backup_of_a_guest_that_still_runs() {
+    let ready = |node: Node| node.env.run(&["ready", "proxmox-guests-restore.toml", "--var", "guest=100"]);
+    ready(Node::new()).code(10).stdout_has("there is no backup of");
+    ready(Node::new().with_backups()).ok();
+}
+
+#[test]
 fn a_running_guest_is_replaced_only_after_a_typed_yes() {
     let node = Node::new().with_backups();
     let before = node.state();

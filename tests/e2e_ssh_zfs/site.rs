@@ -9,7 +9,7 @@ fn a_service_moves_to_the_standby_and_back_with_its_data() {
     let ready = || sites.0.env.run(&["ready", "dr-site-activate.toml"]);
     ready().code(10).stdout_has("x step age").stdout_has("tank/copies/blog");
     sites.exec("refresh", &["--yes"]).ok();
-    ready().nowhere("x step").stdout_has("production is alive");
+    ready().ok().nowhere("x step").stdout_has("production is alive");
     assert_eq!(sites.run(2, "cat /srv/blog/page"), "one");
 
     // Written after the copy, so it's not at the standby when production fails.

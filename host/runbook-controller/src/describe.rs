@@ -4,6 +4,7 @@ use std::path::Path;
 
 use runbook_language::plan::{Runbook, Uses};
 use runbook_model::event::{Event, Instance, Record, RunOutcome};
+use runbook_model::manifest::Action;
 use runbook_model::manifest::description::BY_HAND;
 
 use crate::catalog::Catalog;
@@ -20,6 +21,11 @@ pub(crate) struct Description {
     pub(crate) instance: Instance,
     /// The lines for a root shell, or the reason why there are none.
     pub(crate) by_hand: Result<String, String>,
+}
+
+/// True if an action describes itself, and has this output for that.
+pub(crate) fn has_output(action: &Action, output: &str) -> bool {
+    action.describes.is_some() && action.outputs["properties"].get(output).is_some()
 }
 
 /// Switches on the input with which each action describes itself.
@@ -56,7 +62,7 @@ pub(crate) async fn plan(
     let loaded = load::load(file, FileCheck::Exists, &quiet)?;
     let mut has_any = false;
     walk(&loaded.runbook, &mut |step| {
-        has_any |= loaded.catalog.action_of(&step.uses).is_some_and(|action| action.describes.is_some());
+        has_any |= loaded.catalog.action_of(&step.uses).is_some_and(|action| has_output(action, BY_HAND));
     });
     if !has_any {
         return Ok(Vec::new());
@@ -72,7 +78,7 @@ pub(crate) async fn plan(
         let Event::StepFinished { instance, outcome, outputs, reason, .. } = record.event else { continue };
         failures.extend(reason.clone().filter(|_| !outcome.is_ok()).map(|why| (instance.host.clone(), why)));
         let step = runbook.trail(&instance.step).and_then(|trail| trail.last().copied());
-        if step.and_then(|step| catalog.action_of(&step.uses)).is_none_or(|action| action.describes.is_none()) {
+        if !step.and_then(|step| catalog.action_of(&step.uses)).is_some_and(|action| has_output(action, BY_HAND)) {
             continue;
         }
         let by_hand = match outputs[BY_HAND].as_str() {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use runbook_language::plan::{Host, Step, Transport};
+use runbook_model::manifest::description::BY_HAND;
 use runbook_model::words;
 use runbook_report::report::{Report, html, markdown};
 use runbook_report::sheet::{Sheet, SheetLogin, SheetSource};
@@ -56,7 +57,7 @@ pub async fn sheet(
     let (mut described, mut not_described) = (BTreeMap::new(), Ok(String::new()));
     if offline {
         not_described = Err("the sheet was printed offline".to_owned());
-    } else if actions.values().any(|action| action.describes.is_some()) {
+    } else if actions.values().any(|action| describe::has_output(action, BY_HAND)) {
         match describe::plan(file, vars, frontend).await {
             Ok(found) => described.extend(found.into_iter().map(|it| (it.instance, it.by_hand))),
             Err(error) if error.kind == ErrorKind::Cancelled => return Err(error),

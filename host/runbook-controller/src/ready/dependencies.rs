@@ -192,7 +192,7 @@ fn check_dns(machine: &Protected<'_>) -> Option<ReadyCheck> {
     let found = if machine.is_only_dns(&here.collect::<Vec<_>>(), machine.is_this_computer) {
         "the only one of this computer is"
     } else if machine.is_only_dns(&machine.dns, true) {
-        "the machine only asks itself:"
+        "the only one that the machine knows is"
     } else {
         return None;
     };

@@ -120,7 +120,7 @@ impl<'a> Judge<'a> {
     fn add_findings(&mut self, instance: &'a Instance, findings: &serde_json::Value) {
         let step = self.session.runbook.trail(&instance.step).and_then(|trail| trail.last().copied());
         let action = step.and_then(|step| self.session.catalog.action_of(&step.uses));
-        if action.is_none_or(|action| action.describes.is_none()) {
+        if !action.is_some_and(|action| describe::has_output(action, CHECKS)) {
             return;
         }
         let Ok(findings) = Vec::<Finding>::deserialize(findings) else { return self.miss(&instance.step) };

@@ -40,7 +40,7 @@ pub(super) async fn check(
     receipts: &[Option<Receipt>],
     frontend: &Frontend,
 ) -> (Vec<ReadyCheck>, Vec<bool>) {
-    let used = session.used_targets();
+    let (used, needed_clusters) = (session.used_targets(), session.needed_clusters());
     let named = images::NamedImages::of(session);
     let secrets = Secrets(session.secrets.0.clone());
     let mut inventory = session.inventory.clone();
@@ -63,7 +63,7 @@ pub(super) async fn check(
         };
         check_host(&reader, host, root, login_deadline)
     });
-    let of_clusters = clusters.values().filter(|cluster| used.clusters.contains(&cluster.name)).map(|cluster| {
+    let of_clusters = clusters.values().filter(|cluster| needed_clusters.contains(&cluster.name)).map(|cluster| {
         let (name, created_by) = (cluster.name.clone(), cluster.created_by.clone());
         let reader = &reader;
         async move {

@@ -8,6 +8,7 @@ use runbook_language::expr::syntax;
 use runbook_language::plan::{On, RoleOn, Runbook, Step, Uses};
 use runbook_language::prepare;
 use runbook_model::event::Instance;
+use runbook_model::manifest::description::BY_HAND;
 use runbook_model::manifest::{Action, ByHand};
 use runbook_model::words;
 use serde::Serialize;
@@ -246,7 +247,7 @@ impl<'a> Walk<'a> {
         let regular = instructions(&regular);
 
         let mut work = Vec::new();
-        if action.describes.is_some() {
+        if action.describes.is_some() && action.outputs["properties"].get(BY_HAND).is_some() {
             match self.source.described.get(instance).unwrap_or(&self.source.not_described) {
                 Ok(lines) if lines.trim().is_empty() => {}
                 Ok(lines) => {

@@ -196,7 +196,8 @@ fn the_answers_in_every_earlier_version_reach_the_shipped_one() {
                 if retried.replace(question.to_owned()) == question { Ok(String::new()) } else { ask(question) }
             };
             let none = toml::Table::new();
-            let mine = crate::recoveries::answers::fill_in(&version.text, &none, &none, &once).expect("all is answered");
+            let mine =
+                crate::recoveries::answers::fill_in(&version.text, &none, &none, &once).expect("all is answered");
 
             let mut merger = Merger::new("x.toml", Side::Shipped);
             let merged = merger.merge(Three { base: &version.text, mine: &mine, shipped: recovery.text });
