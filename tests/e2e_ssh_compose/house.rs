@@ -55,15 +55,19 @@ impl House {
         let disk = env.dir().join("disk");
         std::fs::create_dir(&disk).expect("a folder of our own");
         let spec = MachineSpec { binds: vec![(disk, "/mnt/backup".into())], ..MachineSpec::default() };
-        let lab = DockerLab::start(machines, &spec);
-        for (image, reference) in IMAGES {
-            lab.publish(image, reference);
-        }
-        let house = Self { lab, env, repository: "/mnt/backup/restic".to_owned() };
+        let house = Self::of(DockerLab::start(machines, &spec), env);
         for recovery in ["compose-save", "compose-host", "compose-prove"] {
             house.copy_recovery(&tests_dir().join("../runbooks"), recovery);
         }
         house
+    }
+
+    /// Makes a house of these machines, without any runbook.
+    pub(crate) fn of(lab: DockerLab, env: TestEnv) -> Self {
+        for (image, reference) in IMAGES {
+            lab.publish(image, reference);
+        }
+        Self { lab, env, repository: "/mnt/backup/restic".to_owned() }
     }
 
     /// Copies a recovery and its includes from a folder. Their default addresses become those of a machine in the lab.

@@ -1,6 +1,7 @@
 //! Compose stacks that come back on another machine: real Docker, Compose, restic and databases.
 
 mod applications;
+mod evening;
 mod forms;
 mod house;
 mod older;
@@ -8,6 +9,9 @@ mod oracle;
 mod prove;
 mod random;
 mod recovery;
+mod rehearse;
+mod retention;
 #[path = "../e2e_ssh_random/rng.rs"]
 #[expect(dead_code, reason = "the random runbooks use the rest")]
 mod rng;
+mod sheet;
