@@ -138,8 +138,13 @@ fn what_an_app_wrote_comes_back() {
     house.run(&[&restore[..], &["--yes"]].concat()).ok();
     house.serves("ding\n");
 
-    house.run(&["exec", "claims-save.toml"]).ok();
-    house.serves("ding\n");
+    // A later backup takes the place of the first.
+    cluster.kubectl(&["exec", "deploy/chime", "--", "sh", "-c", "echo dong > /srv/today"]);
+    let snapshots = || house.restic("list snapshots");
+    let first = snapshots();
+    house.run(&["exec", "claims-save.toml", "--var", "keep=1 last", "--yes"]).ok();
+    house.serves("dong\n");
+    assert!(snapshots().lines().count() == 1 && snapshots() != first, "{first}{}", snapshots());
 }
 
 #[test]
