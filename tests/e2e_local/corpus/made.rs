@@ -104,9 +104,9 @@ pub(super) fn cases() -> Vec<Case> {
         ),
         refused("components in components", nested(2000), "it has no manifest"),
         refused(
-            "manifest of 2 MiB",
-            sections(&[(0, [b"\x10runbook:manifest".to_vec(), vec![b' '; 2 * MIB]].concat())]),
-            "larger than 1024 KiB",
+            "manifest of 5 MiB",
+            sections(&[(0, [b"\x10runbook:manifest".to_vec(), vec![b' '; 5 * MIB]].concat())]),
+            "larger than 4096 KiB",
         ),
         Case::made("a huge custom section", stuffed, Ends::Well),
         refused(
