@@ -71,10 +71,8 @@ fn an_inventory_is_taken_over() {
     env.write("inventory/hosts.yml", INVENTORY);
     env.run(&["init", "--ansible", "inventory/hosts.yml"]).ok().stdout_has(" 0 would change,");
     let hosts = std::fs::read_to_string(env.work().join("hosts.toml")).expect("it was written");
-    assert!(
-        hosts.contains("[hosts.nas]\ntransport = \"local\"") && hosts.contains("labels = [\"servers\"]"),
-        "{hosts}"
-    );
+    // Further labels depend on what this computer runs.
+    assert!(hosts.contains("[hosts.nas]\ntransport = \"local\"") && hosts.contains("labels = [\"servers\""), "{hosts}");
     env.run(&["init"]).code(2).stderr_has("hosts.toml is there already");
 }
 
