@@ -232,6 +232,11 @@ fn ready_runs_the_steps_that_only_read_and_lists_the_rest() {
     std::fs::remove_file(&source).expect("it was there");
     env.run(&["ready", "a.toml"]).code(10).stdout_has("x step first on here").stdout_has("today: late");
 
+    let probe = step("probe", "uses = \"core/probe\"\nwith.argv = [\"no-such-program\"]");
+    let user = step("user", "uses = \"core/command\"\nwith.argv = [\"echo\", \"{{ steps.probe.outputs.code }}\"]");
+    env.write("c.toml", local(&format!("{probe}{user}")));
+    env.run(&["ready", "c.toml"]).code(10).stdout_has("today: user").stdout_has("not ready: 1 missing");
+
     let refusal = "[[step]]\nid = \"dead\"\nrequire = { that = \"false\", else = \"it still answers\" }\n";
     env.write("b.toml", local(refusal));
     env.run(&["ready", "b.toml"]).ok().stdout_has("? step dead").stdout_has("it still answers");

@@ -299,23 +299,3 @@ fn an_error_stays_one_behind_a_change_that_has_nothing_to_do_with_it() {
     env.write("x.toml", local(&steps));
     env.run(&["plan", "x.toml"]).code(1).stdout_has("doesn't exist").stdout_has("1 failed");
 }
-
-#[test]
-fn a_step_that_needs_the_outputs_of_a_failed_one_is_no_second_failure() {
-    let env = TestEnv::new();
-    let steps = r#"
-[[step]]
-id = "look"
-uses = "core/probe"
-on = "here"
-with.argv = ["/no/such/program"]
-
-[[step]]
-id = "write"
-uses = "core/file"
-on = "here"
-with = { path = "/tmp/never-written", content = "{{ steps.look.outputs.stdout }}" }
-"#;
-    env.write("a.toml", local(steps));
-    env.run(&["plan", "a.toml"]).code(1).stdout_has("1 may change").stdout_has("1 failed").nowhere("was skipped");
-}

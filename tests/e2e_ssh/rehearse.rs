@@ -86,7 +86,8 @@ fn images_that_are_gone_are_told_before_the_day() {
     let head = "schema = 1\nname = \"app\"\n\n[hosts.here]\ntransport = \"local\"\n\n";
     let input = format!("[inputs.next]\ntype = \"string\"\ndefault = \"{gone}\"\n\n");
     env.write("app.toml", format!("{head}{input}{}", run("web", &image)));
-    env.run(&["ready", "app.toml"]).ok().stdout_has("= images for here").stdout_has("1 found");
+    // The step itself fails where no Docker runs.
+    env.run(&["ready", "app.toml"]).stdout_has("= images for here").stdout_has("1 found").nowhere("x image");
     let late = run("late", "{{ steps.web.outcome }}");
     env.write("app.toml", format!("{head}{input}{}{}{late}", run("web", &image), run("next", "{{ inputs.next }}")));
     env.run(&["ready", "app.toml"])

@@ -261,7 +261,7 @@ fn an_old_cluster_gets_to_a_new_version_step_by_step() {
     assert_eq!(installers, [Some("ghcr.io/siderolabs/installer"), Some(own)]);
     assert_eq!(state["nodes"]["10.0.0.11"]["etcd"], "new");
     ladder(&house, "exec", &vars, &["--var", "talos=1.3"]).ok().stdout_has(" 0 changed,");
-    ladder(&house, "exec", &vars, &["--var", "talos=1.2", "--yes"]).code(1).stderr_has("Talos isn't downgraded");
+    ladder(&house, "exec", &vars, &["--var", "talos=1.2"]).code(1).stderr_has("Talos isn't downgraded");
 }
 
 #[test]

@@ -68,6 +68,8 @@ impl<'a> Judge<'a> {
                     }
                     StepOutcome::Skipped if !has_failed => {}
                     StepOutcome::Skipped | StepOutcome::MayChange | StepOutcome::Cancelled => self.miss(&instance.step),
+                    // Its expressions lack the outputs of a step that has failed.
+                    StepOutcome::Failed if has_failed && !started.contains(instance) => self.miss(&instance.step),
                     StepOutcome::Unreachable | StepOutcome::Denied | StepOutcome::Failed | StepOutcome::Stuck => {
                         has_failed = true;
                         let reason = reason.as_deref().unwrap_or("it fails");

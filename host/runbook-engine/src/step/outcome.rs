@@ -84,9 +84,7 @@ impl StepRunner<'_> {
                 secrets = action.map(|(it, _)| secret_outputs::names(&it.outputs, &at.step.with)).unwrap_or_default();
             }
         }
-        // A plan goes on after a failure. Steps that need its outputs must not be reported as further failures.
-        let is_missing = self.is_plan() && !outcome.is_ok() && outputs == Outputs::None;
-        at.level.store_result(&instance, visible_outcome, if is_missing { Outputs::Unknown } else { outputs }, secrets);
+        at.level.store_result(&instance, visible_outcome, outputs, secrets);
 
         self.record(event).await?;
         Ok(outcome)
