@@ -56,6 +56,13 @@ impl Trouble {
                 "restic on {host} can't log in to the repository's server. It runs as root, so root on {host} needs an \
                  SSH key for that server, and has to know its host key. `runbook init --access` sets that up. {said}"
             ),
+            // restic sometimes ends before it has passed on the message of ssh.
+            Self::Other if said.contains("unable to start the sftp session") && !said.contains("subprocess") => {
+                format!(
+                    "restic on {host} gets no SFTP session. Either the server is down, or root on {host} can't log in there: \
+                 `runbook init --access` sets that up. {said}"
+                )
+            }
             Self::Other => format!("the repository does not open on {host}: {said}"),
         }
     }
@@ -79,6 +86,8 @@ mod tests {
             let said = format!("subprocess ssh: {ssh}\nFatal: unable to start the sftp session, error: unexpected EOF");
             assert!(Trouble::of(Some(1), &said).explain("pi", &said).contains("root on pi needs an SSH key"));
         }
+        let bare = "Fatal: unable to start the sftp session, error: unexpected EOF";
+        assert!(Trouble::of(Some(1), bare).explain("pi", bare).contains("init --access"));
         assert_eq!(Trouble::of(Some(1), "Fatal: open /r/config: permission denied"), Trouble::Other);
         let refused = "Fatal: unable to open config file: dial tcp 192.0.2.1:8000: connection refused\nIs there a repository at the following location?\nrest:http://nas:8000/";
         assert!(
