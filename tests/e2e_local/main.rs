@@ -47,6 +47,7 @@ mod sheets;
 mod shipped;
 mod signing;
 mod size;
+mod sops;
 mod support;
 mod translated;
 mod trusted;

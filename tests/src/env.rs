@@ -12,7 +12,7 @@ use crate::tree::Tree;
 pub struct TestEnv {
     dir: tempfile::TempDir,
     vars: Vec<(String, String)>,
-    path: Vec<PathBuf>,
+    pub(crate) path: Vec<PathBuf>,
 }
 
 impl Default for TestEnv {

@@ -33,6 +33,7 @@ mod pulumi;
 mod registry;
 mod restic;
 mod soak;
+mod sops;
 mod sshd;
 mod terminal;
 mod tools;

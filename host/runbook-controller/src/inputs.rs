@@ -1,5 +1,8 @@
 //! Reads the values of inputs from their `from` sources: the environment, files, programs and prompts.
 
+mod document;
+pub(crate) mod sops;
+
 use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
 
@@ -10,6 +13,8 @@ use runbook_model::text;
 use serde_json::Value;
 
 use crate::frontend::Frontend;
+use document::{Document, DocumentError};
+use sops::SopsError;
 
 /// The values that a run gets without reading a `from` source.
 #[derive(Debug, Clone, Default)]
@@ -48,13 +53,16 @@ pub(crate) fn read(
     let sources = runbook_language::inputs::to_read(&runbook.inputs, &values.given);
     let mut secrets = supplied_secrets();
     secrets.extend(values.secrets.clone());
+    let mut decrypted = DecryptedFiles::new();
     sources
         .into_iter()
         .filter_map(|(input, from)| {
             let secrets = secrets.get(&input.name).filter(|_| input.kind == InputType::Secret);
             let value = match secrets {
                 Some(value) => Ok(value.clone()),
-                None => read_source(input, from, folder, home, frontend)?.map_err(std::io::Error::other),
+                None => {
+                    read_source(input, from, folder, home, frontend, &mut decrypted)?.map_err(std::io::Error::other)
+                }
             };
             Some((input.name.clone(), value))
         })
@@ -69,7 +77,10 @@ pub(crate) fn supplied_secrets() -> BTreeMap<String, String> {
     text.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
 }
 
-/// Reads one source. Returns `None` for an unset variable, and for a missing file or terminal if the input has a
+/// The results of sops by path. Each file is decrypted once, since that may take a passphrase or a touch of a key.
+type DecryptedFiles = BTreeMap<String, Result<String, SopsError>>;
+
+/// Reads one source. Returns `None` for an unset variable, and for a missing file, key or terminal if the input has a
 /// default.
 fn read_source(
     input: &InputDef,
@@ -77,6 +88,7 @@ fn read_source(
     folder: &str,
     home: &str,
     frontend: &Frontend,
+    decrypted: &mut DecryptedFiles,
 ) -> Option<Result<String, SourceError>> {
     let prompts = &frontend.prompts;
     match from {
@@ -85,16 +97,21 @@ fn read_source(
         }
         InputFrom::File(path) => {
             let path = prepare::absolute(path, folder, home);
-            match std::fs::read(&path) {
-                Ok(bytes) => Some(match text::read(&bytes).map(chomp) {
-                    Ok(text) if text.is_empty() && input.kind == InputType::Secret => {
-                        Err(SourceError::EmptySecret { path })
-                    }
-                    Ok(text) => Ok(text),
-                    Err(why) => Err(SourceError::File { path, why: why.to_string() }),
-                }),
-                Err(error) if error.kind() == std::io::ErrorKind::NotFound && input.default.is_some() => None,
-                Err(error) => Some(Err(SourceError::File { path, why: error.to_string() })),
+            Some(read_file(input, &path)?.and_then(|text| whole(input, path, text)))
+        }
+        InputFrom::FileKey { file, key } => {
+            let path = prepare::absolute(file, folder, home);
+            read_file(input, &path)?.and_then(|text| select(input, path, &text, key, false)).transpose()
+        }
+        InputFrom::Sops { file, key } => {
+            let path = prepare::absolute(file, folder, home);
+            let text = read_file(input, &path)?.and_then(|text| {
+                let result = decrypted.entry(path.clone()).or_insert_with(|| sops::decrypt(&path, &text, folder));
+                result.clone().map_err(|why| SourceError::Sops { path: path.clone(), why })
+            });
+            match key {
+                Some(key) => text.and_then(|text| select(input, path, &text, key, true)).transpose(),
+                None => Some(text.and_then(|text| whole(input, path, text))),
             }
         }
         InputFrom::Age { file, identity } => {
@@ -112,6 +129,54 @@ fn read_source(
             let answer = prompts.ask(&format!("{text}: "), input.kind != InputType::Secret);
             Some(answer.ok_or(SourceError::NoAnswer))
         }
+    }
+}
+
+/// Reads a text file. Returns `None` if it's missing and the input has a default.
+fn read_file(input: &InputDef, path: &str) -> Option<Result<String, SourceError>> {
+    let text = match std::fs::read(path) {
+        Ok(bytes) => text::read(&bytes).map_err(|why| why.to_string()),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound && input.default.is_some() => return None,
+        Err(error) => Err(error.to_string()),
+    };
+    Some(text.map_err(|why| SourceError::File { path: path.to_owned(), why }))
+}
+
+/// Makes the whole text of a file the value of an input.
+fn whole(input: &InputDef, path: String, text: String) -> Result<String, SourceError> {
+    match chomp(text) {
+        text if text.is_empty() && input.kind == InputType::Secret => Err(SourceError::EmptySecret { path }),
+        text => Ok(text),
+    }
+}
+
+/// Selects one value of a file. Returns `None` if the key is missing and the input has a default.
+fn select(
+    input: &InputDef,
+    path: String,
+    text: &str,
+    key: &str,
+    lists_keys: bool,
+) -> Result<Option<String>, SourceError> {
+    const MOST_KEYS: usize = 30;
+    let document = Document::parse(text).map_err(|why| SourceError::Document { path: path.clone(), why })?;
+    match document.get(key) {
+        Ok("") if input.kind == InputType::Secret && input.default.is_none() => {
+            Err(SourceError::EmptySecret { path: format!("`{key}` in {path}") })
+        }
+        Ok(value) if value.starts_with(sops::CIPHERTEXT) => Err(SourceError::StillEncrypted { path }),
+        Ok(value) => Ok(Some(value.to_owned())),
+        Err(DocumentError::NoKey(_)) if input.default.is_some() => Ok(None),
+        Err(why @ (DocumentError::NoKey(_) | DocumentError::Collection(_))) if lists_keys => {
+            let all = document.keys();
+            let keys = match all.split_at_checked(MOST_KEYS) {
+                Some((first, rest)) if !rest.is_empty() => format!("{} and {} more", first.join(", "), rest.len()),
+                _ if all.is_empty() => "none".to_owned(),
+                _ => all.join(", "),
+            };
+            Err(SourceError::OtherKeys { path, why, keys })
+        }
+        Err(why) => Err(SourceError::Document { path, why }),
     }
 }
 
@@ -161,6 +226,14 @@ enum SourceError {
     File { path: String, why: String },
     #[error("{path} is empty: write the secret into it")]
     EmptySecret { path: String },
+    #[error("{path} {why}")]
+    Sops { path: String, why: SopsError },
+    #[error("{path} {why}")]
+    Document { path: String, why: DocumentError },
+    #[error("{path} {why}. Its keys are: {keys}")]
+    OtherKeys { path: String, why: DocumentError, keys: String },
+    #[error("{path} is encrypted with sops: write `sops` in place of `file`")]
+    StillEncrypted { path: String },
     #[error("it is asked for at the terminal, and there is none")]
     NoTerminal,
     #[error("there was no answer at the terminal")]

@@ -48,7 +48,7 @@ pub(crate) fn collect(file: &Path, frontend: &Frontend) -> Result<(LoadedRunbook
     }
     let inputs = loaded.runbook.inputs.iter().filter(|input| input.kind != runbook_language::plan::InputType::Secret);
     for from in inputs.filter_map(|input| input.from.as_ref()) {
-        if let InputFrom::File(path) = from {
+        if let InputFrom::File(path) | InputFrom::FileKey { file: path, .. } = from {
             named.insert(path.clone());
         }
     }

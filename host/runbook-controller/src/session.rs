@@ -141,6 +141,7 @@ pub(crate) async fn prepare_loaded(
             );
         }
     }
+    inputs::sops::add_single_values(&runbook.inputs, &mut secrets);
     let (inputs, mut inventory) =
         inventory::build(&runbook, resolved.values, &mut secrets, folder, home).map_err(|error| invalid(&error))?;
     if let Some(job) = JobHost::from_env()? {

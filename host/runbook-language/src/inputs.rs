@@ -177,7 +177,12 @@ fn from_help(def: &InputDef) -> String {
     let name = &def.name;
     match &def.from {
         Some(InputFrom::Env(variable)) => format!("set the environment variable {variable}"),
-        Some(InputFrom::File(file) | InputFrom::Age { file, .. }) => format!("it is read from the file {file}"),
+        Some(InputFrom::File(file) | InputFrom::Age { file, .. } | InputFrom::Sops { file, key: None }) => {
+            format!("it is read from the file {file}")
+        }
+        Some(InputFrom::FileKey { file, key } | InputFrom::Sops { file, key: Some(key) }) => {
+            format!("it is read from the key `{key}` of the file {file}")
+        }
         Some(InputFrom::Command(argv)) => format!("it is what `{}` prints", argv.join(" ")),
         Some(InputFrom::Prompt(_)) => {
             format!(

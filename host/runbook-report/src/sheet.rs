@@ -215,6 +215,11 @@ fn keys(runbook: &Runbook, logins: &BTreeMap<String, SheetLogin>) -> Vec<Key> {
         place: match &input.from {
             Some(InputFrom::Env(name)) => format!("the environment variable {name}. It is kept at: {BLANK}"),
             Some(InputFrom::File(path)) => format!("the file {path}"),
+            Some(InputFrom::FileKey { file, key }) => format!("the key {key} of the file {file}"),
+            Some(InputFrom::Sops { file, key: None }) => format!("the file {file}, encrypted with sops"),
+            Some(InputFrom::Sops { file, key: Some(key) }) => {
+                format!("the key {key} of the file {file}, encrypted with sops")
+            }
             Some(InputFrom::Age { file, .. }) => format!("the file {file}, encrypted with age"),
             Some(InputFrom::Command(argv)) => format!("printed by {}", argv.join(" ")),
             Some(InputFrom::Prompt(_)) | None => "known to a person".to_owned(),

@@ -152,7 +152,11 @@ async fn check_keys(machine: &Protected<'_>, session: &Session) -> Vec<ReadyChec
     for input in session.runbook.inputs.iter().filter(|input| input.kind == InputType::Secret) {
         let what = format!("source of {}", input.name);
         match &input.from {
-            Some(InputFrom::File(file)) => files.push((what, file.clone())),
+            Some(InputFrom::File(file) | InputFrom::FileKey { file, .. }) => files.push((what, file.clone())),
+            Some(InputFrom::Sops { file, .. }) => {
+                let identity = crate::inputs::sops::identity_file(&inventory.home);
+                files.extend([file.clone()].into_iter().chain(identity).map(|file| (what.clone(), file)));
+            }
             Some(InputFrom::Age { file, identity }) => {
                 files.extend([file].into_iter().chain(identity).map(|file| (what.clone(), file.clone())));
             }

@@ -49,6 +49,8 @@ fn rebased(from: InputFrom, inventory: &str) -> InputFrom {
     let rebase = |path: String| join_path(inventory, &path);
     match from {
         InputFrom::File(file) => InputFrom::File(rebase(file)),
+        InputFrom::FileKey { file, key } => InputFrom::FileKey { file: rebase(file), key },
+        InputFrom::Sops { file, key } => InputFrom::Sops { file: rebase(file), key },
         InputFrom::Age { file, identity } => InputFrom::Age { file: rebase(file), identity: identity.map(rebase) },
         other @ (InputFrom::Env(_) | InputFrom::Command(_) | InputFrom::Prompt(_)) => other,
     }

@@ -64,6 +64,20 @@ pub enum InputFrom {
     Env(String),
     /// A file. One trailing newline is removed.
     File(String),
+    /// One value of a JSON, YAML or dotenv file.
+    FileKey {
+        /// The file.
+        file: String,
+        /// The way to the value, such as `repos.0.password`.
+        key: String,
+    },
+    /// A file that is decrypted with sops.
+    Sops {
+        /// The encrypted file.
+        file: String,
+        /// The way to one value. Without it, the value is the whole decrypted file.
+        key: Option<String>,
+    },
     /// A file that is decrypted with age.
     Age {
         /// The encrypted file.

@@ -27,7 +27,7 @@ table! {
 }
 
 table! {
-    /// The `from` of an input. Exactly one key must be present.
+    /// The `from` of an input. Exactly one key must be present, besides `key`.
     struct InputSource("`from`") {
         /// The name of an environment variable.
         env: Option<Spanned<String>> = Str,
@@ -37,8 +37,12 @@ table! {
         prompt: Option<Spanned<String>> = Str,
         /// A file that is encrypted with age.
         age: Option<InputFrom> = age_file(),
+        /// The path of a file that is encrypted with sops.
+        sops: Option<Spanned<String>> = Str,
         /// A program and its arguments. It runs on this machine and prints the value.
         command: Option<Vec<Spanned<String>>> = StrList,
+        /// Selects one value of a `file` or `sops` file in JSON, YAML or dotenv, such as "repos.0.password".
+        key: Option<Spanned<String>> = Str,
     }
 }
 
@@ -121,7 +125,7 @@ fn check_input(field: Field<'_>, mut input: Input) -> Option<InputDef> {
         // An empty default is allowed: it makes the secret optional.
         if let Some(node) = input.default.take_if(|node| node.to_json() != "") {
             let help =
-                "a secret never stands in a file: use `from = { env = \"NAME\" }`, or file, age, command, prompt";
+                "a secret never stands in a file: use `from = { env = \"NAME\" }`, or file, age, sops, command, prompt";
             let diagnostic = Diagnostic::error("secret-in-file", format!("the secret `{name}` has a default"));
             r.report(&node.span, diagnostic.help(help));
         }
@@ -130,6 +134,10 @@ fn check_input(field: Field<'_>, mut input: Input) -> Option<InputDef> {
         }
         let question = def.description.as_deref().unwrap_or(name);
         def.from.get_or_insert_with(|| InputFrom::Prompt(question.to_owned()));
+    } else if matches!(def.from, Some(InputFrom::Sops { .. })) {
+        let message = format!("input `{name}` is decrypted with sops, so it must be a secret");
+        let diagnostic = Diagnostic::error("wrong-type", message).help("write `type = \"secret\"`");
+        r.report(input.spans.key_or_table("type"), diagnostic);
     }
 
     if let Some(node) = &input.choices {
@@ -157,22 +165,41 @@ fn typed_value(field: Field<'_>, def: &InputDef) -> Option<Value> {
 
 /// The value type of `from`, and of a secret in an inventory.
 pub(super) fn input_source() -> impl ValueType<Output = InputFrom> {
-    InputSource::TABLE.and_then(check_source).with_schema(|| json!({ "minProperties": 1, "maxProperties": 1 }))
+    InputSource::TABLE.and_then(check_source).with_schema(|| {
+        json!({
+            "minProperties": 1,
+            "if": { "required": ["key"] },
+            "then": { "maxProperties": 2, "anyOf": [{ "required": ["file"] }, { "required": ["sops"] }] },
+            "else": { "maxProperties": 1 },
+        })
+    })
 }
 
 fn check_source(field: Field<'_>, mut source: InputSource) -> Option<InputFrom> {
     const HELP: &str = "one of { env = \"NAME\" }, { file = \"PATH\" }, { age = \"PATH\" }, \
-                        { command = [\"PROGRAM\", ..] }, { prompt = \"TEXT\" }";
+                        { sops = \"PATH\" }, { command = [\"PROGRAM\", ..] }, { prompt = \"TEXT\" }";
     if source.command.take_if(|argv| argv.is_empty()).is_some() {
         field.report(Diagnostic::error("empty", "`command` names no program"));
     }
-    if field.node.as_table()?.len() != 1 {
+    let has_key = source.spans.key("key").is_some();
+    if field.node.as_table()?.len() != 1 + usize::from(has_key) {
         return field.reject(Diagnostic::error("bad-value", "`from` must name exactly one place").help(HELP));
+    }
+    if has_key && source.spans.key("file").or(source.spans.key("sops")).is_none() {
+        return field.reject(Diagnostic::error("bad-value", "`key` only goes with `file` or `sops`"));
+    }
+    let key = if has_key { Some(source.key?.value) } else { None };
+    if key.as_deref() == Some("") {
+        return field.reject(Diagnostic::error("empty", "`key` is empty").help("leave it out to read the whole file"));
     }
 
     let sources = [
         source.env.map(|name| InputFrom::Env(name.value)),
-        source.file.map(|path| InputFrom::File(path.value)),
+        source.file.map(|path| match key.clone() {
+            Some(key) => InputFrom::FileKey { file: path.value, key },
+            None => InputFrom::File(path.value),
+        }),
+        source.sops.map(|path| InputFrom::Sops { file: path.value, key }),
         source.prompt.map(|question| InputFrom::Prompt(question.value)),
         source.age,
         source.command.map(|argv| InputFrom::Command(unspanned(&argv))),

@@ -147,7 +147,7 @@ fn secret_source() -> impl ValueType<Output = InputFrom> {
     ANY.and_then(|field, node| match node.data {
         Data::String(_) => field.reject(
             Diagnostic::error("secret-in-file", format!("the secret `{}` stands in the file", field.key))
-                .help("say where it is read: `{ env = \"NAME\" }`, or file, age, command, prompt"),
+                .help("say where it is read: `{ env = \"NAME\" }`, or file, age, sops, command, prompt"),
         ),
         _ => input_source().read(field),
     })
