@@ -5,5 +5,6 @@ mod databases;
 mod files;
 mod guests;
 mod lab;
+mod others;
 mod retention;
 mod volumes;

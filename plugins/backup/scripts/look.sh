@@ -9,5 +9,18 @@ command -v restic >/dev/null || { echo "restic is missing on this host: install 
 case $0 in
 snapshots) if [ -n "$1" ]; then set -- --tag "$1"; else set --; fi; restic snapshots --json --no-lock --no-cache --host "$n" "$@" ;;
 manifest) restic dump --no-lock --no-cache "$1" "$2" ;;
+top) restic ls --no-lock --no-cache "$1" / ;;
+docker-root) docker info -f '{{.DockerRootDir}}' 2>/dev/null || : ;;
+volumes)
+  # Prints the entries of each saved volume in the folder $2.
+  command -v docker >/dev/null && [ -e "$2/metadata.db" ] || exit 0
+  id=$1
+  folders=$(restic ls --no-lock --no-cache "$id" "$2") || exit
+  IFS='
+'
+  set -f
+  # shellcheck disable=SC2046 # Each line is a word.
+  set -- $(printf '%s\n' "$folders" | grep -x "$2/[A-Za-z0-9][A-Za-z0-9_.-]*")
+  [ $# = 0 ] || restic ls --no-lock --no-cache "$id" "$@" ;;
 there) restic cat snapshot "$1" --no-lock --no-cache >/dev/null && echo "$1" ;;
 esac

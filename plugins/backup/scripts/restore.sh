@@ -170,6 +170,8 @@ rm -rf "$s/restore" ;;
 esac
 # While others are still to come, what was stopped stays so.
 if [ "$left" = 0 ]; then rm -f "$s/half/rest"; else : > "$s/half/rest"; fi
-printf '%s %s\n%s\n' "$id" "$again" "$old" > "$s/done/$me"
+case $kind in path) filled=$dst ;; volume) filled=$m ;; *) filled='' ;; esac
+empty=''; if [ -d "$filled" ] && [ -z "$(ls -A "$filled")" ]; then empty=empty; fi
+printf '%s %s\n%s\n%s\n' "$id" "$again" "$old" "$empty" > "$s/done/$me"
 rm -f "$h" "$h.in" "$h.out"
 printf 'old\t%s\n' "$old"

@@ -10,6 +10,7 @@ mod prune;
 mod repository;
 mod restore;
 mod save;
+mod series;
 
 runbook_sdk::plugin! {
     manifest: "plugin.toml",

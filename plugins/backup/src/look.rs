@@ -29,7 +29,7 @@ pub(crate) fn converge(input: Look) -> Result<Seen> {
     let machine = Machine::target("host")?;
     let repository = Repository { machine: &machine, key: input.key() };
     let chosen = Some(input.snapshot.as_str()).filter(|id| !id.is_empty());
-    let found = repository.snapshot(chosen)?;
+    let found = repository.snapshot(chosen, &[])?;
     let items = repository.items(&found)?;
     let (name, age) = (&input.name, found.age());
     if let Some(most) = input.max_age {

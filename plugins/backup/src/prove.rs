@@ -30,7 +30,7 @@ pub(crate) fn converge(input: Prove) -> Result<Proven> {
     check("paths", &input.paths)?;
     check_databases(&input.databases)?;
     let repository = Repository { machine: &machine, key: input.key() };
-    let snapshot = repository.snapshot(input.snapshot.as_deref())?;
+    let snapshot = repository.snapshot(input.snapshot.as_deref(), &input.paths)?;
     let items = repository.some(&snapshot, &input.paths, &input.volumes, &input.databases)?;
     let cmd =
         machine.cmd(["sh", "-e", "-c", PROVE, "prove", COMMON, DATABASES, &input.name, &input.scratch, &snapshot.id]);

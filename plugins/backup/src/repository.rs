@@ -8,6 +8,7 @@ use runbook_sdk::prelude::*;
 use runbook_sdk::{Cmd, Output, run};
 
 use crate::inputs::Key;
+use crate::series::{self, History, is_within};
 
 /// What all scripts share.
 pub(crate) const COMMON: &str = include_str!("../scripts/common.sh");
@@ -15,6 +16,9 @@ pub(crate) const COMMON: &str = include_str!("../scripts/common.sh");
 pub(crate) const DATABASES: &str = include_str!("../scripts/databases.sh");
 /// Starts again what was stopped.
 pub(crate) const RELEASE: &str = include_str!("../scripts/release.sh");
+
+/// The folder in which Docker usually keeps its volumes, beside files of its own.
+const DOCKER_VOLUMES: &str = "/var/lib/docker/volumes";
 
 const LOOK: &str = include_str!("../scripts/look.sh");
 const SNAPSHOTS: &str = include_str!("../scripts/snapshots.sh");
@@ -189,8 +193,34 @@ impl<'a> Repository<'a> {
         }
     }
 
-    /// The one that was asked for, or the newest.
-    pub(crate) fn snapshot(&self, id: Option<&str>) -> Result<Snapshot> {
+    /// Says how to get back what these actions can't. A repository's address may hold a password, so only a path is shown.
+    fn advice(&self) -> String {
+        let place = self.key.repository.as_plain().filter(|place| place.starts_with('/'));
+        format!("`runbook inspect {}` writes a runbook that restores everything", place.unwrap_or("REPOSITORY"))
+    }
+
+    /// Returns the newest snapshot that has these paths, and warns about the series that it leaves out.
+    fn newest(&self, all: &[Snapshot], paths: &[String]) -> Result<Option<Snapshot>> {
+        let (name, history) = (self.key.name, History { name: self.key.name, all });
+        let Some(chosen) = history.newest_with(paths) else {
+            let series: Vec<String> = history.newest_of_each().into_iter().map(|it| history.said(it)).collect();
+            ensure!(
+                series.len() < 2,
+                "no snapshot of {name} has {}. Its series have {}. Use one step for each; {}",
+                paths.join(" and "),
+                series.join("; "),
+                self.advice()
+            );
+            return Ok(all.last().cloned());
+        };
+        for other in history.left_out(chosen, paths) {
+            warn!("left out {}, another series of snapshots of {name}: {}", history.said(other), self.advice());
+        }
+        Ok(Some(chosen.clone()))
+    }
+
+    /// Returns the snapshot that was asked for, or else the newest one that has these paths.
+    pub(crate) fn snapshot(&self, id: Option<&str>, paths: &[String]) -> Result<Snapshot> {
         let name = self.key.name;
         let all = match self.open()? {
             Opened::Snapshots(all) => all,
@@ -198,7 +228,7 @@ impl<'a> Repository<'a> {
         };
         let found = match id {
             Some(id) => all.into_iter().find(|one| one.id.starts_with(id)),
-            None => all.into_iter().next_back(),
+            None => self.newest(&all, paths)?,
         };
         match (found, id) {
             (Some(found), _) => Ok(found),
@@ -219,8 +249,55 @@ impl<'a> Repository<'a> {
         Ok(text.lines().filter_map(item).collect())
     }
 
-    /// Only some of them: none named means all.
+    /// Returns the folders in which a snapshot may have Docker's volumes: the usual one, and for a snapshot of another
+    /// program also that of the host's Docker.
+    pub(crate) fn folders_of_volumes(&self, snapshot: &Snapshot) -> Result<Vec<String>> {
+        let mut folders = vec![DOCKER_VOLUMES.to_owned()];
+        if !snapshot.paths.contains(&data_folder(self.key.name)) {
+            let roots = self.look("docker-root", &[]).observe()?.ok()?.lines();
+            folders.extend(roots.iter().filter(|root| root.starts_with('/')).map(|root| format!("{root}/volumes")));
+        }
+        Ok(folders)
+    }
+
+    /// Returns the Docker volumes that a snapshot has in a folder, if Docker's own files are in that place on the host.
+    pub(crate) fn volumes_in(&self, snapshot: &Snapshot, folder: &str) -> Result<Option<Vec<Item>>> {
+        let lines = self.look("volumes", &[&snapshot.id, folder]).observe()?.ok()?.lines();
+        let named = |end: &'static str| {
+            lines.iter().filter_map(move |line| line.strip_prefix(folder)?.strip_prefix('/')?.strip_suffix(end))
+        };
+        let mut volumes = Vec::new();
+        for name in named("/_data") {
+            if named("/opts.json").any(|other| other == name) {
+                warn!("left out the volume {name}: it has options, as for NFS, so its data are elsewhere");
+                continue;
+            }
+            let place = format!("{folder}/{name}/_data");
+            volumes.push(Item { kind: "volume".to_owned(), name: name.to_owned(), place, options: Vec::new() });
+        }
+        Ok(named("/_data").next().map(|_| volumes))
+    }
+
+    /// Returns the items to restore. Fails if a snapshot of another program doesn't have them where it says.
     pub(crate) fn some(
+        &self,
+        snapshot: &Snapshot,
+        paths: &[String],
+        volumes: &[String],
+        databases: &[String],
+    ) -> Result<Vec<Item>> {
+        let items = self.select(snapshot, paths, volumes, databases)?;
+        if !snapshot.paths.contains(&data_folder(self.key.name)) {
+            let mut top = self.look("top", &[&snapshot.id]).observe()?.ok()?.lines();
+            top.retain(|line| line.starts_with('/'));
+            let wanted: Vec<&str> = items.iter().map(|item| item.place.as_str()).collect();
+            series::check_top(snapshot, &wanted, &top, &self.advice())?;
+        }
+        Ok(items)
+    }
+
+    /// Only some of them: none named means all.
+    fn select(
         &self,
         snapshot: &Snapshot,
         paths: &[String],
@@ -234,10 +311,7 @@ impl<'a> Repository<'a> {
         let mut some = Vec::new();
         for path in paths {
             let path = path.trim_end_matches('/');
-            let holds = |item: &Item| {
-                item.kind == "path"
-                    && path.strip_prefix(&item.name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-            };
+            let holds = |item: &Item| item.kind == "path" && is_within(path, &item.name);
             ensure!(all.iter().any(holds), "{path} is not in the backup, which has {}", list(&all));
             some.push(Item::path(path));
         }

@@ -6,6 +6,7 @@ use runbook_sdk::{Cmd, Outcome};
 use crate::inputs::{Existing, Restore};
 use crate::repository::{self, COMMON, DATABASES, Item, Repository, Snapshot, check_databases, said};
 use crate::save::check;
+use crate::series::is_within;
 
 /// Puts one thing into its place, or undoes that.
 pub(crate) const RESTORE: &str = include_str!("../scripts/restore.sh");
@@ -64,6 +65,46 @@ impl<'a> Place<'a> {
             .reads(items.iter().flat_map(|item| self.facets(item)))
     }
 
+    /// Returns the state of each item's place, as `state.sh` words it, or "unknown" in a plan.
+    fn states(&self, items: &[Item]) -> Result<Vec<String>> {
+        Ok(match self.state("states", &items.iter().collect::<Vec<_>>()).observe().if_known()? {
+            Some(output) => output.ok()?.lines(),
+            None => vec!["unknown".to_owned(); items.len()],
+        })
+    }
+
+    /// Adds the volumes in a saved folder of Docker's as items of their own. Even a fresh Docker has files there, so
+    /// that folder is always kept.
+    fn add_docker_volumes(
+        &self,
+        repository: &Repository<'_>,
+        items: &mut Vec<Item>,
+        states: &mut Vec<String>,
+    ) -> Result<()> {
+        let is_kept = |index: &usize| {
+            let item = &items[*index];
+            item.kind == "path" && matches!(states[*index].as_str(), "old" | "new") && self.target(item) == item.name
+        };
+        let kept: Vec<usize> = (0..items.len().min(states.len())).filter(is_kept).collect();
+        if kept.is_empty() {
+            return Ok(());
+        }
+        let folders = repository.folders_of_volumes(self.snapshot)?;
+        let holder = |folder: &str| kept.iter().copied().find(|index| is_within(folder, &items[*index].name));
+        let Some((index, folder)) = folders.iter().find_map(|folder| Some((holder(folder)?, folder))) else {
+            return Ok(());
+        };
+        let Some(mut volumes) = repository.volumes_in(self.snapshot, folder)? else { return Ok(()) };
+        volumes.retain(|volume| !items.iter().any(|item| item.kind == "volume" && item.name == volume.name));
+        if items[index].name == *folder {
+            items.remove(index);
+            states.remove(index);
+        }
+        states.extend(self.states(&volumes)?);
+        items.extend(volumes);
+        Ok(())
+    }
+
     fn script(&self, verb: &str, left: usize, item: &Item) -> Cmd<'a> {
         let Restore { name, again, .. } = self.input;
         let (id, left, target) = (&self.snapshot.id, left.to_string(), self.target(item));
@@ -79,18 +120,17 @@ pub(crate) fn converge(input: Restore) -> Result<Restored> {
     check_databases(input.into.iter().filter(|(from, _)| from.contains("://")).map(|(_, to)| to))?;
     check("into", &input.into.values().cloned().collect::<Vec<_>>())?;
     let repository = Repository { machine: &machine, key: input.key() };
-    let snapshot = repository.snapshot(input.snapshot.as_deref())?;
-    let items = repository.some(&snapshot, &input.paths, &input.volumes, &input.databases)?;
+    let snapshot = repository.snapshot(input.snapshot.as_deref(), &input.paths)?;
+    let mut items = repository.some(&snapshot, &input.paths, &input.volumes, &input.databases)?;
     if let Some(wrong) = input.into.keys().find(|name| !items.iter().any(|item| item.name == **name)) {
         invalid!("into: {wrong} is not among what is restored");
     }
     check_to(&input, &items)?;
     let place = Place { machine: &machine, input: &input, snapshot: &snapshot };
-    let states = place.state("states", &items.iter().collect::<Vec<_>>()).observe().if_known()?;
-    let states = match states {
-        Some(output) => output.ok()?.lines(),
-        None => vec!["unknown".to_owned(); items.len()],
-    };
+    let mut states = place.states(&items)?;
+    if matches!(input.existing, Some(Existing::Keep)) {
+        place.add_docker_volumes(&repository, &mut items, &mut states)?;
+    }
     let (mut due, mut kept) = (Vec::new(), Vec::new());
     for (item, state) in items.iter().zip(&states) {
         let target = place.target(item);

@@ -88,7 +88,7 @@ pub(crate) fn converge(input: Save) -> Result<Saved> {
         Some((id.to_owned(), added.parse().unwrap_or_default()))
     });
     let Some((id, added)) = made else { fail!("restic said nothing of a snapshot") };
-    let snapshot = repository.snapshot(Some(&id))?;
+    let snapshot = repository.snapshot(Some(&id), &[])?;
     repository.receipt(&snapshot, "by the time of the snapshot")?;
     let size = parts.iter().map(|part| part.size).sum();
     Ok(Saved { snapshot: snapshot.id, time: snapshot.time, size, added, parts })

@@ -171,7 +171,7 @@ impl Snapshots {
         ensure!(!others.is_empty(), "the repository is empty: compose-save has never saved {name} there");
         fail!(
             "the repository has snapshots of {}, but compose-save didn't make them, so they don't say which stacks there \
-             were. Restore their files with `backup/restore` and `tags = []`, and start the stacks with `compose/up`",
+             were. `runbook inspect REPOSITORY` shows what is in them, and writes a runbook that brings it back",
             list(others)
         )
     }
@@ -339,7 +339,10 @@ mod tests {
     #[test]
     fn the_snapshots_of_others_are_named_as_such() {
         let all = snapshots(&[("aa", "2026-12-23T03:00:00Z", "nas", &[])]);
-        assert!(all.choose("nas", "").unwrap_err().message().contains("compose-save didn't make them"));
+        let error = all.choose("new", "").unwrap_err();
+        for part in ["snapshots of nas", "compose-save didn't make them", "`runbook inspect REPOSITORY`"] {
+            assert!(error.message().contains(part), "{error:?}");
+        }
         assert!(snapshots(&[]).choose("nas", "").unwrap_err().message().contains("is empty"));
     }
 }
