@@ -110,11 +110,11 @@ pub(crate) fn add_single_values(inputs: &[InputDef], secrets: &mut BTreeMap<Stri
     }
 }
 
-/// True if a value is to be redacted. Plugins get redacted answers too, so hiding `true`, `1000`, a folder or the tag of
-/// an image would break them.
+/// True if a value is to be redacted. Plugins get redacted answers too, so hiding `true`, `1000`, a folder or the tag
+/// of an image would break them.
 fn is_worth_hiding(key: &str, value: &str) -> bool {
     const SECRET_WORDS: [&str; 9] = ["pass", "pw", "secret", "token", "key", "pin", "salt", "auth", "credential"];
-    const PLACES: [&str; 9] = ["data", "home", "volume", "dir", "path", "location", "folder", "root", "file"];
+    const PLACES: &str = "data home volume dir path location folder root file";
     /// The length from which a mix of letters and other characters is unlikely to appear by chance.
     const MIN_MIXED_CHARS: usize = 8;
 
@@ -132,7 +132,7 @@ fn is_worth_hiding(key: &str, value: &str) -> bool {
     let is_folder = value.starts_with('/') || value.starts_with("./");
     let is_setting = match last_word {
         "version" | "tag" | "image" => true,
-        word => PLACES.contains(&word) && is_folder,
+        word => PLACES.split(' ').any(|place| place == word) && is_folder,
     };
     let names_an_object = key.starts_with("compose_") || key.starts_with("metadata.") || key == "apiversion";
     if is_setting || names_an_object {
