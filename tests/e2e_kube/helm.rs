@@ -12,7 +12,7 @@ sed 's/name: notes/name: seal/' /srv/chart/templates/notes.yaml > /srv/chart/tem
 
 #[test]
 fn a_release_comes_and_goes() {
-    let (lab, env, cluster) = (SshLab::start(1), TestEnv::new().var("TEXT", "hunter2"), Cluster::join());
+    let (lab, env, cluster) = (SshLab::start(1), TestEnv::new().with_sops(), Cluster::join());
     let host = lab.host("h1");
     let helm = programs("kubectl").join("bin/helm").display().to_string();
     assert!(host.run(&["ln", "-s", &helm, "/usr/local/bin/helm"]).status.success());
@@ -23,15 +23,22 @@ fn a_release_comes_and_goes() {
     let inventory = lab.inventory(LOGIN_FREE, "become = { method = \"sudo\" }");
     let namespace = cluster.namespace();
     let write = |name: &str, with: &str| {
-        let inputs = "[inputs.text]\ntype = \"secret\"\nfrom = { env = \"TEXT\" }\n";
+        let inputs = "[inputs.text]\ntype = \"secret\"\nfrom = { sops = \"values.yaml\" }\n";
         let step = format!("[[step]]\nid = \"notes\"\nuses = \"container/helm\"\non = \"h1\"\n[step.with]\n{with}\n");
         let step = format!("{step}name = \"notes\"\nnamespace = \"{namespace}\"\n");
         env.write(name, format!("schema = 1\nname = \"x\"\n{inputs}{inventory}\n{step}"));
     };
     let text = || cluster.get("configmap/notes").map(|notes| notes["data"]["text"].as_str().unwrap_or("?").to_owned());
     write("one.toml", "chart = \"/srv/chart\"\nvalues = \"text: one\"");
-    write("two.toml", "chart = \"/srv/chart\"\nvalues = \"text: {{ inputs.text }}\"");
+    write("two.toml", "chart = \"/srv/chart\"\nvalues = \"{{ inputs.text }}\"");
     write("none.toml", "state = \"absent\"");
+
+    let encrypted = env.encrypt("values.yaml", "yaml", &[], "text: hunter2\n");
+    host.machine().put("/srv/values.yaml", &encrypted, 0o644);
+    for with in [format!("values = '''\n{encrypted}'''"), "options = [\"-f\", \"/srv/values.yaml\"]".to_owned()] {
+        write("sops.toml", &format!("chart = \"/srv/chart\"\n{with}"));
+        env.run(&["plan", "sops.toml"]).code(1).stdout_has("is encrypted with sops");
+    }
 
     env.run(&["plan", "one.toml"]).ok().stdout_has("install /srv/chart as notes");
     assert_eq!(text(), None);

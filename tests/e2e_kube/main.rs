@@ -20,6 +20,7 @@ mod rook;
 mod schedule;
 mod seed;
 mod site;
+mod sops;
 mod trouble;
 
 #[path = "../e2e_ssh_zfs/pools.rs"]

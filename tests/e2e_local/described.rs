@@ -272,6 +272,9 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     ("runbook-cli/src/args/authoring.rs", &["ansible"]),
     // The runbook that `init` writes.
     ("runbook-controller/src/init/render.rs", &["core/look", "core/kube-look", "compose/up"]),
+    // The runbooks with which `inspect` asks its plugin, and installs that plugin's programs.
+    ("runbook-controller/src/inspect.rs", &["core/package"]),
+    ("runbook-controller/src/inspect/render.rs", &["foreign/inspect", "foreign"]),
     // The runbooks that `init` and `schedule --on` write to set hosts up, and the labels that `init` gives.
     ("runbook-controller/src/access.rs", &["system/key-pair", "system/ssh-key"]),
     ("runbook-controller/src/init/backups.rs", &["core/directory", "core/file", "core/block", "backup"]),

@@ -192,6 +192,11 @@ fn core_keeps_the_laws() {
 }
 
 #[test]
+fn foreign_keeps_the_laws() {
+    keeps_the_laws("foreign");
+}
+
+#[test]
 fn system_keeps_the_laws() {
     keeps_the_laws("system");
 }

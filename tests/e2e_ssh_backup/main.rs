@@ -3,6 +3,7 @@
 mod controller;
 mod databases;
 mod files;
+mod foreign;
 mod guests;
 mod lab;
 mod others;

@@ -2,6 +2,7 @@
 
 mod applications;
 mod evening;
+mod foreign;
 mod forms;
 mod house;
 mod older;
@@ -15,3 +16,4 @@ mod retention;
 #[expect(dead_code, reason = "the random runbooks use the rest")]
 mod rng;
 mod sheet;
+mod sops;

@@ -30,6 +30,7 @@ pub(crate) use run::*;
     after_help = "Getting started:
   runbook init                  find your machines, and set up their nightly backup
   runbook new                   list the recoveries that come with runbook
+  runbook inspect /mnt/backup   recover from a backup of another tool
   runbook explain core/file     what an action does, with an example to paste
   runbook validate dr.toml      find every mistake in the file
   runbook plan dr.toml          show what would change; nothing is touched
@@ -73,6 +74,15 @@ pub(crate) enum Command {
   runbook init --backups                        go on with the backup
   runbook init --access                         let a new machine reach the backup")]
     Init(Init),
+    /// Look into a backup of another tool, and write the runbook that restores it
+    ///
+    /// Reads restic, borg, tarballs and the backups of Home Assistant. Lists their series, the stacks, volumes and
+    /// databases in them, and what they lack. The backup is never written to.
+    #[command(after_help = "Examples:
+  runbook inspect /mnt/usb/borg --to root@192.168.1.30
+  runbook inspect config.json --to nas                       as Backrest has it
+  runbook inspect /mnt/usb/tars --to nas --key-file key.txt")]
+    Inspect(InspectBackup),
     /// Copy a recovery that comes with runbook, to read and adapt
     #[command(after_help = "Examples:
   runbook new                             list them

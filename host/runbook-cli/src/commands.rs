@@ -8,6 +8,7 @@ mod exec;
 mod explain;
 mod grant;
 mod init;
+mod inspect;
 mod new;
 mod next;
 mod pack;
@@ -45,6 +46,7 @@ pub(crate) async fn run(args: Args) -> Result<u8, ControllerError> {
         Command::Resolve(args) => resolve::run(args).await,
         Command::Validate(args) => validate::run(&args),
         Command::Init(args) => init::run(args).await,
+        Command::Inspect(args) => inspect::run(args).await,
         Command::New(args) => new::run(&args),
         Command::Update(args) => update::run(&args),
         Command::Explain(args) => explain::run(&args),

@@ -82,6 +82,23 @@ pub async fn write_files(
     Ok(reports)
 }
 
+/// Logs in to the host that `ssh` reaches with a word, and returns its id and its table for an inventory.
+pub(crate) async fn declare_host(
+    word: &str,
+    is_local: bool,
+    frontend: &Frontend,
+) -> Result<(String, String), ControllerError> {
+    let mut host = DiscoveredHost { is_local, ..DiscoveredHost::typed(word) };
+    host.id = discover::to_id(&host.name, &mut Default::default());
+    for report in inspect::label_hosts(std::slice::from_mut(&mut host), frontend).await? {
+        report.software.map_err(|why| ControllerError::failed(format!("{word} wasn't reached: {why}")))?;
+    }
+    host.labels.retain(|label| *label != host.id);
+    let mut text = String::new();
+    render::write_host(&mut text, &host);
+    Ok((host.id, text))
+}
+
 /// Returns the items that the picker keeps.
 fn pick<T>(
     picker: Option<Picker<'_>>,

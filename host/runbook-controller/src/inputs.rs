@@ -1,6 +1,6 @@
 //! Reads the values of inputs from their `from` sources: the environment, files, programs and prompts.
 
-mod document;
+pub(crate) mod document;
 pub(crate) mod sops;
 
 use std::collections::BTreeMap;

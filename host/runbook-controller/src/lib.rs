@@ -17,7 +17,7 @@
 //! | running | `locks`, `session`, `backends`, `reader`, `gate`, `engine`, `launch`, `grants`, `prune`, `run` |
 //! | on top of runs | `describe`, `survey`, `setup`, `access`, `monitoring` |
 //! | other commands | `recoveries`, `ready`, `rehearse`, `drift`, `bundle`, `schedule`, `documents`, `replay` |
-//! | authoring | `init`, `plugin`, `packs` |
+//! | authoring | `init`, `inspect`, `plugin`, `packs` |
 
 mod access;
 mod backends;
@@ -39,6 +39,7 @@ pub mod gate;
 pub mod grants;
 pub mod init;
 mod inputs;
+pub mod inspect;
 mod inventory;
 mod job_host;
 mod known_inputs;

@@ -85,7 +85,20 @@ impl parse::Files for LocalFiles {
 
 /// Reads and checks a runbook. Its warnings and mistakes go to the frontend.
 pub fn load(file: &Path, file_check: FileCheck, frontend: &Frontend) -> Result<LoadedRunbook, ControllerError> {
-    let (loaded, mut diagnostics) = check(file, file_check, frontend)?;
+    accept(file, check(file, file_check, frontend)?, frontend)
+}
+
+/// Checks a runbook that isn't stored, as if it were this file in the current folder.
+pub(crate) fn of_text(file: &Path, text: String, frontend: &Frontend) -> Result<LoadedRunbook, ControllerError> {
+    let folder = std::env::current_dir().map_err(ControllerError::internal)?;
+    accept(file, check_text(file, text, &folder, FileCheck::Exists, frontend)?, frontend)
+}
+
+fn accept(
+    file: &Path,
+    (loaded, mut diagnostics): (Option<LoadedRunbook>, Vec<Diagnostic>),
+    frontend: &Frontend,
+) -> Result<LoadedRunbook, ControllerError> {
     // Only `validate` gives advice on scripts, so that a nightly `drift` that finds nothing prints nothing.
     diagnostics.retain(|diagnostic| diagnostic.code != parse::HIDDEN_EXIT_CODE);
     frontend.notices.diagnostics(&diagnostics);
@@ -111,7 +124,16 @@ pub fn check(
         .ok()
         .and_then(|path| path.parent().map(Path::to_path_buf))
         .ok_or_else(|| ControllerError::usage(format!("{} has no folder", file.display())))?;
+    check_text(file, text, &folder, file_check, frontend)
+}
 
+fn check_text(
+    file: &Path,
+    text: String,
+    folder: &Path,
+    file_check: FileCheck,
+    frontend: &Frontend,
+) -> Result<(Option<LoadedRunbook>, Vec<Diagnostic>), ControllerError> {
     let home = dirs::home();
     let document = Document::parse(&file.to_string_lossy(), text);
     let disk = LocalFiles { file_check, found: RefCell::default() };

@@ -29,12 +29,40 @@ run_compose_live() {
 # Lets the following calls of the job see the services of all profiles.
 look_at_all_profiles() { export COMPOSE_PROFILES='*'; }
 
+# look_for_ciphertext FOLDER FILE...: those of the files that are encrypted with sops.
+look_for_ciphertext() (
+  cd "$1" 2> /dev/null || return 0
+  shift
+  for file; do
+    if [ -f "$file" ] && grep -qs '^[^#]*ENC\[AES256_GCM,' -- "$file"; then realpath -s -- "$file"; fi
+  done
+)
+
+# look_encrypted_variables FOLDER OPTION...: the project's files with variables that are encrypted with sops.
+look_encrypted_variables() (
+  folder=$1 default=''
+  shift
+  for option; do
+    shift
+    case $option in
+      --env-file=*) set -- "$@" "${option#*=}" ;;
+      --project-directory=*) default=${option#*=}/.env ;;
+      --file=*) default=${default:-$(dirname -- "${option#*=}")/.env} ;;
+    esac
+  done
+  [ $# != 0 ] || set -- .env "$default"
+  look_for_ciphertext "$folder" "$@"
+)
+
 # Runs Compose with its output in $scratch. Of its complaints, only lines that quote no values are passed on.
 ask_compose() {
   code=0
   run_compose "$@" > "$scratch" 2> "$scratch.said" || code=$?
   sed -n 's/.*The [\\"]*\([A-Za-z_][A-Za-z0-9_]*\)[\\"]* variable is not set.*/#unset \1/p' "$scratch.said"
   [ "$code" != 0 ] || return 0
+  unreadable=$(sed -n 's/^failed to [a-z]* \(\/[^:]*\): .*/\1/p' "$scratch.said" | head -n 1)
+  { look_encrypted_variables "$@"; look_for_ciphertext "$1" "$unreadable"; } | sort -u |
+    sed 's/$/ is encrypted with sops: decrypt it with an input `from = { sops = "FILE" }` and core\/file/' >&2
   sed 's/ interpolating .* in service / in service /' "$scratch.said" | grep -E -e 'ot found|no such file|is missing' \
     -e 'ouldn.t find|an.t find a suitable|no configuration file|multiple config files|there is no folder' \
     -e 'yaml: line|, line [0-9]*, column|missing a value|Missing mandatory|nsupported config option| not allowed' \
@@ -45,11 +73,13 @@ ask_compose() {
 # Prints the resolved files, without what may be secret: environments, commands and options.
 look_config() {
   ask_compose "$@" config
+  look_encrypted_variables "$@" | sed 's/^/#sops-file /'
   awk '
     /^name: / { print; next }
     /^[^ ]/ { section = $1; is_shown = section ~ /^(services|volumes|secrets|configs):$/ }
     !is_shown { next }
-    /^(  )?[^ ]/ { print; key = ""; next }
+    /^(  )?[^ ]/ { print; key = ""; name = $1; gsub(/[":]/, "", name); next }
+    key == "environment:" && /^      [^ ]*: .?ENC\[AES256_GCM,/ { print "#sops-service " name }
     /^    [^ -]/ {
       key = $1
       if (key == "driver_opts:") print "    driver_opts: true"

@@ -160,7 +160,12 @@ impl Defaults {
 
 /// Returns the variables without a value that a look has reported.
 fn unset_variables(lines: &[String]) -> BTreeSet<String> {
-    lines.iter().filter_map(|line| line.strip_prefix("#unset ")).map(str::to_owned).collect()
+    marked(lines, "#unset ")
+}
+
+/// Returns the rest of each line that begins with a mark.
+fn marked(lines: &[String], mark: &str) -> BTreeSet<String> {
+    lines.iter().filter_map(|line| line.strip_prefix(mark)).map(str::to_owned).collect()
 }
 
 /// The hashes that containers have if they are as the files say.
@@ -216,6 +221,12 @@ pub(crate) struct Config {
     /// The variables without a value.
     #[serde(skip)]
     pub(crate) unset: BTreeSet<String>,
+    /// The files with the project's variables that are encrypted with sops.
+    #[serde(skip)]
+    pub(crate) encrypted_files: BTreeSet<String>,
+    /// The services whose environment has values that are encrypted with sops.
+    #[serde(skip)]
+    pub(crate) encrypted_services: BTreeSet<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -258,7 +269,8 @@ impl Config {
         let lines = ended.ok()?;
         let config: Self = serde_yaml_ng::from_str(&lines.join("\n"))
             .map_err(|error| Error::failed(format!("Compose's answer can't be read: {error}")))?;
-        Ok(Self { unset: unset_variables(&lines), ..config })
+        let (encrypted_files, encrypted_services) = (marked(&lines, "#sops-file "), marked(&lines, "#sops-service "));
+        Ok(Self { unset: unset_variables(&lines), encrypted_files, encrypted_services, ..config })
     }
 
     pub(crate) fn has(&self, service: &str) -> bool {

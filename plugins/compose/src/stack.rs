@@ -124,6 +124,7 @@ impl<'a> Stack<'a> {
             own.peek().is_some() && own.all(|it| hashes.matches(it) && (it.is_running() || is_done(it)))
         };
         if start.pull || start.build || !services.iter().all(is_up) {
+            self.refuse_ciphertext(config, &services)?;
             if let Some(check) = &start.check {
                 self.check_data(config, &services, check)?;
             }
@@ -135,6 +136,21 @@ impl<'a> Stack<'a> {
             return Ok(containers);
         }
         self.wait_for(&services, start)
+    }
+
+    /// Fails if services would get the ciphertext of sops as their passwords. A new database would keep those.
+    fn refuse_ciphertext(&self, config: &Config, services: &BTreeSet<String>) -> Result<()> {
+        let services = config.encrypted_services.intersection(services);
+        let encrypted = match (list(&config.encrypted_files), list(services)) {
+            (files, _) if !files.is_empty() => files,
+            (_, names) if !names.is_empty() => format!("the `env_file` or `environment` of {names}"),
+            _ => return Ok(()),
+        };
+        fail!(
+            "{encrypted} on {} is encrypted with sops, so nothing was started. Declare an input with `type = \"secret\"` and \
+             `from = {{ sops = \"FILE\" }}`, and write it there first with `core/file`",
+            self.site.machine.name()
+        )
     }
 
     /// Fails if Compose would start with something empty that may have had data.

@@ -28,6 +28,7 @@ END { exit found + 0 < wanted + 0 }'
 case $0 in
 history) $h history "$n" -n "$ns" -o json 2>&1 ;;
 same) last | grep "\"description\":\"$d\"" | grep -q '"status":"deployed"' && is_complete ;;
+encrypted) for f; do ! grep -qsF 'ENC[AES256_GCM,' -- "$f" || printf '%s\n' "$f"; done ;;
 gone) last | grep -qE 'release: not found|"status":"uninstalled"' ;;
 set)
 v='upgrade --install'; if last | grep -q '"status":"uninstalled"'; then v='install --replace'; fi

@@ -3,8 +3,8 @@
 //! Whether it is the one that is wanted, its description says: it holds the digest of chart, version and values, which the host computes.
 //! A release of which somebody has deleted an object is upgraded, too.
 
-use runbook_sdk::State;
 use runbook_sdk::prelude::*;
+use runbook_sdk::{Cmd, State};
 
 /// What stands under `with`.
 #[derive(Input)]
@@ -73,6 +73,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         return Ok(());
     }
     let Some(chart) = &wanted.chart else { invalid!("give `chart`") };
+    refuse_ciphertext(&wanted, helm("encrypted"))?;
     if let Some(Revision { revision, status }) = last.filter(|last| last.status.starts_with("pending")) {
         let cure = if *revision == 1 { "uninstall" } else { "rollback" };
         fail!(
@@ -102,6 +103,33 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     Ok(())
 }
 
+/// Fails if `values`, or a values file in `options`, is still encrypted with sops. `look` prints such files.
+fn refuse_ciphertext(wanted: &Wanted, look: Cmd<'_>) -> Result<()> {
+    const ADVICE: &str = "Declare an input with `type = \"secret\"` and `from = { sops = \"FILE\" }`, and write \
+                          `values = \"{{ inputs.NAME }}\"`";
+    if serde_json::to_string(&wanted.values)?.contains("ENC[AES256_GCM,") {
+        invalid!("`values` is encrypted with sops, so nothing was installed. {ADVICE}");
+    }
+    let files = values_files(&wanted.options);
+    if !files.is_empty()
+        && let Some(found) =
+            look.args(&files).reads(files.iter().map(|file| format!("path:{file}"))).observe().if_known()?
+        && let Some(file) = found.ok()?.lines().first()
+    {
+        invalid!("{file} is encrypted with sops, so nothing was installed. {ADVICE}");
+    }
+    Ok(())
+}
+
+/// Returns the files on the host that options such as `--values=FILE` and `-f FILE` name.
+fn values_files(options: &[String]) -> Vec<String> {
+    let named = options.iter().enumerate().filter_map(|(index, option)| match option.as_str() {
+        "-f" | "--values" => options.get(index + 1).map(String::as_str),
+        option => ["--values=", "-f=", "-f"].iter().find_map(|start| option.strip_prefix(start)),
+    });
+    named.flat_map(|files| files.split(',')).filter(|file| !file.contains("://")).map(str::to_owned).collect()
+}
+
 /// Returns the revision for an undo: the newest that was deployed, since a failed one is no state to return to. `None` if the release isn't
 /// installed.
 fn to_go_back_to(history: &[Revision]) -> Option<u64> {
@@ -126,6 +154,12 @@ fn revisions(machine: &Machine, output: &Output) -> Result<Vec<Revision>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn values_files_are_found_in_each_spelling() {
+        let options = ["--force", "-f", "/a", "--values=/b,/c", "-f/d", "--values", "secrets:///e"].map(str::to_owned);
+        assert_eq!(values_files(&options), ["/a", "/b", "/c", "/d"]);
+    }
 
     #[test]
     fn an_undo_goes_back_to_the_revision_that_worked() {

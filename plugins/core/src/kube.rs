@@ -6,8 +6,8 @@ use runbook_sdk::prelude::*;
 use runbook_sdk::run::{Probe, wait_until};
 use runbook_sdk::{Condition, ResourceKind, Selector};
 
-use crate::kube_kinds;
 use crate::manifest::{documents, flatten};
+use crate::{kube_kinds, sops};
 
 /// Kinds without namespaces that need not be asked about.
 const CLUSTER_WIDE: [&str; 8] = [
@@ -54,6 +54,7 @@ pub(crate) struct ApplyOutput {
 
 pub(crate) fn apply(input: ApplyInput) -> Result<ApplyOutput> {
     let cluster = Cluster::target()?;
+    let source = input.file.as_deref().map(str::to_owned);
     let mut objects = match (input.manifest, input.file) {
         (Some(Objects(manifest)), None) if manifest.is_string() || Text::is_reference(&manifest) => {
             documents("manifest", &serde_json::from_value(manifest)?)?
@@ -63,6 +64,7 @@ pub(crate) fn apply(input: ApplyInput) -> Result<ApplyOutput> {
         _ => invalid!("give exactly one of `manifest` and `file`"),
     };
     ensure!(!objects.is_empty(), "there is no object in the manifest");
+    sops::refuse_ciphertext(&objects, source.as_deref())?;
     // All of them are looked through before the first is applied, so that a mistake in one does not leave half of them there.
     let several = objects.len() > 1;
     let (known, kinds_come) = (HashMap::new(), false);

@@ -40,6 +40,7 @@ mod scratch;
 mod secret;
 mod service;
 mod snap;
+mod sops;
 mod tree;
 mod unpack;
 mod wait;

@@ -92,3 +92,47 @@ pub(crate) struct Schema {
     #[arg(value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,
 }
+
+/// `runbook inspect`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct InspectBackup {
+    /// A repository, an archive or a folder of archives, as the host reaches it; or a configuration on this computer
+    #[arg(value_name = "BACKUP")]
+    pub(crate) backup: String,
+    /// The host to restore to: a name in hosts.toml, or what you type after ssh [default: this computer]
+    #[arg(long, value_name = "HOST")]
+    pub(crate) to: Option<String>,
+    /// Look into the backup on another host; `here` is this computer
+    #[arg(long, value_name = "HOST")]
+    pub(crate) on: Option<String>,
+    /// The saved host, if the backup has several
+    #[arg(long, value_name = "NAME")]
+    pub(crate) host: Option<String>,
+    /// A snapshot, an archive or a day, in place of the newest
+    #[arg(long, value_name = "ID")]
+    pub(crate) snapshot: Option<String>,
+    /// A file with the password; without it, $BACKUP_PASSWORD or the tool's own variable is read, or you're asked
+    #[arg(long, value_name = "FILE")]
+    pub(crate) password_file: Option<PathBuf>,
+    /// A file with an identity of age, an armored secret key of GPG, or a key of borg
+    #[arg(long, value_name = "FILE")]
+    pub(crate) key_file: Option<PathBuf>,
+    /// The repository, if a configuration has several
+    #[arg(long, value_name = "ID")]
+    pub(crate) repository: Option<String>,
+    /// Where the repository of a configuration is now
+    #[arg(long, value_name = "PLACE")]
+    pub(crate) at: Option<String>,
+    /// A folder on the host with Compose files that the backup doesn't have
+    #[arg(long, value_name = "FOLDER")]
+    pub(crate) compose: Vec<String>,
+    /// Restore a path of the backup to another path, or into a volume
+    #[arg(long, value_name = "PATH=PLACE", value_parser = super::name_and_value)]
+    pub(crate) into: Vec<(String, String)>,
+    /// Install the programs that the host needs to read the backup, without asking
+    #[arg(long)]
+    pub(crate) install: bool,
+    /// Print the findings as JSON
+    #[arg(long, conflicts_with = "install")]
+    pub(crate) json: bool,
+}

@@ -27,7 +27,7 @@ fn quoted(text: &str) -> Value {
     Value::String(text.to_owned())
 }
 
-fn write_host(text: &mut String, host: &DiscoveredHost) {
+pub(super) fn write_host(text: &mut String, host: &DiscoveredHost) {
     let _ = writeln!(text, "\n[hosts.{}]", host.id);
     let mut put = |key: &str, value: Value| {
         let _ = writeln!(text, "{key} = {value}");

@@ -7,7 +7,7 @@ use serde::de::{self, DeserializeSeed, Deserializer, VariantAccess as _};
 
 /// The values of a file, each with its key, such as `repos.0.password`. Of equal keys, the first one counts.
 #[derive(Default)]
-pub(super) struct Document {
+pub(crate) struct Document {
     entries: Vec<Entry>,
     /// The number of YAML documents. Several are like a list, so each key begins with a number.
     count: usize,
@@ -30,7 +30,7 @@ enum Leaf {
 
 /// The reason why a file doesn't give a value. Each message follows the name of the file.
 #[derive(Debug, PartialEq, thiserror::Error)]
-pub(super) enum DocumentError {
+pub(crate) enum DocumentError {
     #[error("is not valid {format}{}", line.map(|line| format!(" (line {line})")).unwrap_or_default())]
     Syntax { format: &'static str, line: Option<usize> },
     #[error("has no key `{0}`")]
@@ -45,7 +45,7 @@ pub(super) enum DocumentError {
 
 impl Document {
     /// Parses a text, and tells the format by its content.
-    pub(super) fn parse(text: &str) -> Result<Self, DocumentError> {
+    pub(crate) fn parse(text: &str) -> Result<Self, DocumentError> {
         let mut document = Self::default();
         let is_content = |line: &&str| !line.is_empty() && !line.starts_with(['#', ';']);
         let first = text.lines().map(str::trim).find(is_content).unwrap_or_default();
@@ -71,7 +71,7 @@ impl Document {
     }
 
     /// Returns the value of a key.
-    pub(super) fn get(&self, key: &str) -> Result<&str, DocumentError> {
+    pub(crate) fn get(&self, key: &str) -> Result<&str, DocumentError> {
         let find = |key: &str| self.entries.iter().find(|entry| entry.key == key);
         // The number of the document can be left out if only one has the key.
         let mut found = Vec::from_iter(find(key));
@@ -90,7 +90,7 @@ impl Document {
     }
 
     /// Returns all single values with their keys.
-    pub(super) fn values(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub(crate) fn values(&self) -> impl Iterator<Item = (&str, &str)> {
         self.entries.iter().filter_map(|entry| match &entry.value {
             Leaf::Text(text) if !entry.key.is_empty() => Some((entry.key.as_str(), text.as_str())),
             _ => None,

@@ -1,0 +1,226 @@
+# Loads dumps into SQLite files, and into PostgreSQL, MariaDB and MySQL in containers.
+# shellcheck disable=SC2154,SC2016 # run.sh sets $private and $notes. Shells in containers expand their own variables.
+
+# Prints a file without its compression.
+print_dump() {
+  magic=$(first_bytes "$1")
+  case $magic in
+    1f8b*) gzip -dc ;;
+    28b52ffd*) zstd -dc ;;
+    fd377a585a*) xz -dc ;;
+    425a68*) bzip2 -dc ;;
+    *) cat ;;
+  esac < "$1"
+}
+
+# Prints `custom` or `postgres` for PostgreSQL's formats, `mysql`, or `unknown`.
+dump_kind() {
+  print_dump "$1" 2> /dev/null | head -c 16384 | tr -d '\0' > "$private/top"
+  if [ "$(head -c 5 "$private/top")" = PGDMP ]; then echo custom
+  elif grep -aq '^-- PostgreSQL database\( cluster\)\{0,1\} dump' "$private/top"; then echo postgres
+  elif grep -aqE '^-- (MySQL|MariaDB) dump' "$private/top"; then echo mysql
+  else echo unknown; fi
+}
+
+# find_dump FOLDER PATTERN: sets $dump to the newest file whose path from the folder matches.
+find_dump() {
+  dump=$(cd "$1" && find . -type f -path ".$2" -printf '%T@ %P\n' | sort -n | tail -n 1 | cut -d ' ' -f 2-)
+  dump=${dump:+$1/$dump}
+}
+
+# Sets $kind to the kind of $dump, and fails unless that is complete.
+check_dump() {
+  kind=$(dump_kind "$dump")
+  case $kind in
+    unknown) fail "$dump is no dump of PostgreSQL, MariaDB or MySQL" ;;
+    custom) ;;
+    *) print_dump "$dump" | tail -c 4096 | grep -aqiE '^-- .*dump complete' || fail "the dump $dump is cut short" ;;
+  esac
+}
+
+# find_restored_dump PATTERN: finds and checks a dump on this host, or in a volume.
+find_restored_dump() {
+  folder=$(printf '%s' "${1%/*}" | sed 's/\\\(.\)/\1/g')
+  case $folder in /* | '') ;; *) find_path "${folder%%/*}"; folder=$path${folder#"${folder%%/*}"} ;; esac
+  dump=
+  [ ! -d "$folder/" ] || find_dump "$folder/" "/${1##*/}"
+  [ -n "$dump" ] || fail "there is no dump $1"
+  check_dump
+}
+
+# look_load_state PLACE: `awaited` if a restore has made it empty for dumps, `loaded` after that, or else `other`.
+look_load_state() {
+  read_note "load $1"
+  load=$state
+  read_note "${load#* }"
+  case ${load%% *}:$state in awaited:done* | loaded:done*) echo "${load%% *}" ;; *) echo other ;; esac
+}
+
+look_is_loaded() { [ "$(look_load_state "$1")" = loaded ]; }
+
+note_loaded() {
+  read_note "load $1"
+  write_note "load $1" "loaded ${state#* }"
+}
+
+# build_sqlite DUMP_ROOT DUMP ROOT FILE: replaces a database of a stage, which may have been copied while it was open.
+build_sqlite() {
+  need sqlite3 sqlite3
+  check_inside "$1" "$2/x"
+  check_inside "$3" "$4/x"
+  tail -n 1 "$1$2" | grep -qx 'COMMIT;' || fail "the dump $2 is cut short"
+  new=$(mktemp -p "$3${4%/*}/")
+  # A dump is SQL from a backup, so it must not run programs or open other files.
+  sqlite3 -safe -bail "$new" < "$1$2" > /dev/null || fail "the dump $2 can't be loaded"
+  if [ -f "$3$4" ]; then copy_owner_and_mode "$3$4" "$new"; else chown --reference="$3${4%/*}/" "$new"; fi
+  rm -f "$3$4-wal" "$3$4-shm" "$3$4-journal"
+  mv -T "$new" "$3$4"
+}
+
+# check_sqlite ROOT FILE: prints `sqlite FILE` if it's an intact SQLite database, and fails if it's a damaged one.
+check_sqlite() {
+  check_inside "$1" "$2/x"
+  [ "$(first_bytes "$1$2")" = 53514c6974652066 ] || return 0
+  need sqlite3 sqlite3
+  verdict=$(sqlite3 "$1$2" 'pragma quick_check(3)' 2>&1) || :
+  case $verdict in
+    ok) echo "sqlite $2" ;;
+    *'no such collation'* | *'no such module'* | *'unknown function'*) echo "warning: only its application can check $2" ;;
+    *) fail "the database $2 is damaged: $verdict" ;;
+  esac
+}
+
+# as_admin PROGRAM ARG...: runs a client in $container, as the administrator that the container's variables name.
+as_admin() {
+  docker exec --interactive "$container" sh -c '
+    value() { eval "text=\${$1:-} file=\${$1_FILE:-}"; if [ -n "$file" ]; then cat "$file"; else printf %s "$text"; fi; }
+    PGUSER=$(value POSTGRES_USER) PGPASSWORD=$(value POSTGRES_PASSWORD)
+    MYSQL_PWD=$(value MARIADB_ROOT_PASSWORD); [ -n "$MYSQL_PWD" ] || MYSQL_PWD=$(value MYSQL_ROOT_PASSWORD)
+    export PGUSER="${PGUSER:-postgres}" PGPASSWORD MYSQL_PWD
+    program=$1
+    shift
+    case $program in
+      mysql) program=$(command -v mariadb || echo mysql) ;;
+      mysqldump | mysqladmin) program=$(command -v "mariadb-${program#mysql}" || echo "$program") ;;
+    esac
+    exec "$program" "$@"' sh "$@"
+}
+
+ask_postgres() { as_admin psql -XAtq -v ON_ERROR_STOP=1 -d "$1" -c "$2" < /dev/null; }
+
+# While an image sets its database up, the server only listens on a socket.
+answers() {
+  case $kind in
+    mysql) as_admin mysqladmin --protocol=tcp -h 127.0.0.1 ping ;;
+    *) as_admin pg_isready -h 127.0.0.1 ;;
+  esac < /dev/null > /dev/null 2>&1
+}
+
+wait_for_server() {
+  for _ in $(seq 1200); do
+    ! answers || return 0
+    [ "$(docker inspect --format '{{.State.Running}}' "$container")" = true ] || break
+    sleep 0.5
+  done
+  fail "the database server doesn't answer: $(docker logs --tail 3 "$container" 2>&1)"
+}
+
+# use_service PROJECT SERVICE: chooses the container, and waits for the server that $dump is for.
+use_service() {
+  container=$(docker ps --quiet --filter "label=com.docker.compose.project=$1" \
+    --filter "label=com.docker.compose.service=$2" --filter label=com.docker.compose.oneoff=False | head -n 1)
+  [ -n "$container" ] || fail "the service $2 of $1 isn't running"
+  wait_for_server
+}
+
+# Somebody may have used the new server meanwhile, so what it has is dumped first.
+keep_server() {
+  mkdir -p "$notes/before"
+  before=$notes/before/$1-$(date +%Y%m%d-%H%M%S).sql
+  case $kind in
+    mysql) as_admin mysqldump --all-databases ;;
+    *) as_admin pg_dumpall ;;
+  esac < /dev/null > "$before"
+}
+
+new_postgres_database() {
+  as_admin dropdb --if-exists --maintenance-db=template1 -- "$1" < /dev/null
+  as_admin createdb --maintenance-db=template1 -T template0 -- "$1" < /dev/null
+}
+
+# The dump of one database doesn't have the roles that own its tables. Each one that is missed is made.
+load_postgres_database() {
+  for _ in $(seq 50); do
+    new_postgres_database "$1"
+    case $kind in
+      custom) print_dump "$dump" | as_admin pg_restore --exit-on-error -d "$1" ;;
+      *) print_dump "$dump" | as_admin psql -Xq -v ON_ERROR_STOP=1 -d "$1" ;;
+    esac > /dev/null 2> "$private/said" && return
+    role=$(sed -n 's/.*ERROR:  role "\([^"]*\)" does not exist.*/\1/p' "$private/said" | head -n 1)
+    [ -n "$role" ] || break
+    ask_postgres template1 "create role \"$role\" login"
+    echo "warning: the dump lacks the role $role, so it was made without a password"
+  done
+  fail "the dump $dump can't be loaded: $(grep -a -i error "$private/said" | head -n 3)"
+}
+
+# Such a dump also makes the administrator and its database, which are there already.
+load_postgres_cluster() {
+  print_dump "$dump" | sed -n 's/^CREATE DATABASE "\{0,1\}\([^" ]*\)"\{0,1\} WITH.*/\1/p' > "$private/databases"
+  while read -r name <&3; do
+    case $name in template1 | postgres) ;; *) as_admin dropdb --if-exists --maintenance-db=template1 -- "$name" < /dev/null ;; esac
+  done 3< "$private/databases"
+  ! grep -q 'cluster dump' "$private/top" || new_postgres_database postgres
+  print_dump "$dump" | as_admin psql -Xq -d postgres > /dev/null 2> "$private/said" || echo 'ERROR: psql failed' >> "$private/said"
+  grep -aE 'ERROR|FATAL|error:' "$private/said" | grep -avE '(role|database) "[^"]*" (already exists|does not exist)' |
+    grep -av -e 'current user cannot be dropped' -e 'required by the database system' | head -n 3 > "$private/errors"
+  [ ! -s "$private/errors" ] || fail "the dump $dump can't be loaded: $(cat "$private/errors")"
+}
+
+# load_dump DATABASE: loads $dump into $container. A dump that names its own databases goes there.
+load_dump() {
+  echo "loading ${dump##*/}"
+  if [ "$kind" = mysql ]; then
+    grep -aqE '^(USE|CREATE DATABASE) ' "$private/top" || as_admin mysql -e "create database if not exists \`$1\`" < /dev/null
+    if grep -aqE '^(USE|CREATE DATABASE) ' "$private/top"; then set --; else set -- "--database=$1"; fi
+    print_dump "$dump" | as_admin mysql --binary-mode "$@" > /dev/null || fail "the dump $dump can't be loaded"
+  elif [ "$kind" = postgres ] && grep -aqE '^(-- PostgreSQL database cluster dump|CREATE DATABASE )' "$private/top"; then
+    load_postgres_cluster
+  else
+    load_postgres_database "$1"
+  fi
+}
+
+# Prints the number of tables in all databases of $container, and fails if there are none.
+count_tables() {
+  own="'pg_catalog', 'information_schema', 'mysql', 'sys', 'performance_schema'"
+  query="select count(*) from information_schema.tables where table_schema not in ($own)"
+  if [ "$kind" = mysql ]; then
+    as_admin mysql -NBe "$query" < /dev/null
+  else
+    ask_postgres template1 'select datname from pg_database where datallowconn' > "$private/databases"
+    while IFS= read -r name; do ask_postgres "$name" "$query"; done < "$private/databases"
+  fi > "$private/counts"
+  tables=$(awk '{ sum += $1 } END { print sum + 0 }' "$private/counts")
+  [ "$tables" != 0 ] || fail "the dump $dump has no tables"
+  echo "tables $tables"
+}
+
+# try_dump IMAGE FOLDER PATTERN: loads a dump, if there is one, into a container without a network.
+try_dump() {
+  find_dump "$2" "$3"
+  [ -n "$dump" ] || return 0
+  check_dump
+  container=runbook-trial-$(printf '%s' "$2" | cksum | cut -d ' ' -f 1)
+  echo "$container" > "$private/container"
+  docker rm --force --volumes "$container" > /dev/null 2>&1 || :
+  docker run --detach --name "$container" --network none --env POSTGRES_USER=postgres --env POSTGRES_PASSWORD=trial \
+    --env POSTGRES_DB=trial --env MYSQL_ROOT_PASSWORD=trial --env MYSQL_DATABASE=trial --env MYSQL_USER=trial \
+    --env MYSQL_PASSWORD=trial -- "$1" > /dev/null
+  wait_for_server
+  load_dump trial > /dev/null
+  count_tables
+  printf 'tried %s\n' "$3"
+  docker rm --force --volumes "$container" > /dev/null
+  : > "$private/container"
+}

@@ -1,0 +1,272 @@
+# Puts restored data into their places. A place is an absolute path, or the name of a Docker volume.
+#
+# Each place has a note: its state and snapshot, its real path, where its earlier data are, and what else an undo needs.
+# shellcheck disable=SC2154 # run.sh sets $private and $notes.
+
+note_of() { printf '%s/notes/%s' "$notes" "$(printf '%s' "$1" | sha256sum | cut -c 1-32)"; }
+
+# write_note NAME LINE...
+write_note() {
+  note=$(note_of "$1")
+  shift
+  mkdir -p "$notes/notes"
+  chmod 700 "$notes"
+  printf '%s\n' "$@" > "$note.new"
+  sync "$note.new"
+  mv "$note.new" "$note"
+}
+
+read_note() {
+  state='' noted_path='' aside='' found=''
+  note=$(note_of "$1")
+  [ ! -e "$note" ] || { IFS= read -r state; IFS= read -r noted_path; IFS= read -r aside; read -r found; } < "$note" || :
+}
+
+look_note() { read_note "$1"; printf '%s\n' "$state"; }
+
+docker_root() { docker info --format '{{.DockerRootDir}}'; }
+
+# Sets $path to the folder of a place, which is empty if a volume doesn't exist.
+find_path() {
+  case $1 in
+    /*) path=$(realpath -m -- "$1") ;;
+    *)
+      need docker docker
+      path=$(docker volume ls --filter "name=$1" --format '{{.Name}} {{.Mountpoint}}')
+      path=$(printf '%s\n' "$path" | awk -v name="$1" '$1 == name { print substr($0, length(name) + 2) }') ;;
+  esac
+}
+
+entries_of() { find "$1" -mindepth 1 -maxdepth 1 ! -name '.runbook-*' ! -name lost+found "${2:--print}" ${3:+"$3"}; }
+
+has_data() { if [ -d "$1" ] && [ ! -L "$1" ]; then [ -n "$(entries_of "$1" -print -quit)" ]; else exists "$1"; fi; }
+
+# Prints the running containers that have mounted a path, or something in it.
+users_of() {
+  command -v docker > /dev/null && running=$(docker ps --quiet 2> /dev/null) && [ -n "$running" ] || return 0
+  # shellcheck disable=SC2016,SC2086 # A template, and a word for each container.
+  docker inspect --format '{{range .Mounts}}{{$.Name}} {{.Source}}/{{println}}{{end}}' $running |
+    FOLDER=$1/ awk 'index($0, " " ENVIRON["FOLDER"]) == length($1) + 1 && !seen[$1]++ { printf "%s ", substr($1, 2) }'
+}
+
+# Prints why data can't go to the place $1, whose folder is $path.
+obstacle() {
+  case $1 in
+    /*)
+      above=$1
+      until exists "${above:-/}"; do above=${above%/*}; done
+      [ -e "${above:-/}" ] || echo "the link $above leads nowhere. Is a disk missing?"
+      awk '!/^[ \t]*#/ && $2 ~ /^\/./ { print $2 }' /etc/fstab 2> /dev/null | while read -r disk; do
+        case $path/ in "${disk%/}"/*) mountpoint -q "$disk" || echo "$disk is in /etc/fstab, but isn't mounted" ;; esac
+      done ;;
+    *)
+      [ -z "$path" ] || [ "$(docker volume inspect --format '{{.Driver}} {{len .Options}}' "$1")" = 'local 0' ] ||
+        echo "its data are elsewhere, such as on a share: restore them to that folder with \`into\`" ;;
+  esac
+}
+
+is_done() {
+  read_note "$1"
+  [ "$state" = "done $2" ] && exists "$noted_path" && { has_data "$noted_path" || [ "${found#*,}" = empty ]; }
+}
+
+# look_are_done PLACE SNAPSHOT [PLACE SNAPSHOT]...
+look_are_done() {
+  while [ $# -gt 0 ]; do
+    is_done "$1" "$2" || return
+    shift 2
+  done
+}
+
+# look_place PLACE SNAPSHOT: prints a line with the state, the file system, its free bytes, the folder in which data can
+# wait to be renamed, the containers in the way, and any other obstacle.
+look_place() {
+  find_path "$1"
+  if is_done "$1" "$2"; then is='done'
+  elif [ "${state%% *}" = moving ]; then is=half
+  elif [ -n "$path" ] && has_data "$path"; then is=data
+  else is=none; fi
+  case $1 in
+    /*) beside=$path; mountpoint -q "$path" || beside=${path%/*} ;;
+    *) beside=$(docker_root); ! mountpoint -q "$beside/volumes" || beside=$beside/volumes ;;
+  esac
+  until [ -d "$beside/" ]; do beside=${beside%/*}; done
+  printf '%s\t%s\t%s\t%s\t%s\t%s\n' "$is" "$(stat -c '%d %m' "$beside/")" "$(look_room "$beside/")" "$beside" \
+    "$([ -z "$path" ] || users_of "$path")" "$(obstacle "$1" | head -n 1)"
+}
+
+# look_room FOLDER: prints the free bytes, with those that an interrupted run still holds.
+look_room() {
+  above=$1
+  until [ -d "$above/" ]; do above=${above%/*}; done
+  { stat -f -c '%a %S' "$above/"; du -sk "$above"/.runbook-unpacking* 2> /dev/null | awk '{ print $1, 1024 }'; } |
+    awk '{ bytes += $1 * $2 } END { printf "%.0f\n", bytes }'
+}
+
+# look_contents PLACE...: prints what an undo has to bring back.
+look_contents() {
+  for place; do
+    find_path "$place"
+    if [ -d "$path" ]; then entries_of "$path" | sort; elif [ -f "$path" ]; then wc -c < "$path"; fi
+  done
+}
+
+# Makes a private folder that is removed at the end.
+make_stage() {
+  printf '%s\n' "$1" >> "$private/stages"
+  rm -rf "$1"
+  mkdir -p "$1"
+  chmod 700 "$1"
+}
+
+# Reports every five seconds how much of $2 bytes the file system of $1 has taken.
+show_progress() {
+  before=$(stat -f -c %f "$1")
+  while sleep 5 > /dev/null 2>&1; do
+    stat -f -c '%f %S' "$1" | awk -v before="$before" -v total="$2" '{
+      done = (before - $1) * $2; done = done < 0 ? 0 : done > total ? total : done
+      printf "unpacked about %.1f of %.1f GB\n", done / 1e9, total / 1e9 }'
+  done
+}
+
+# fetch_into FOLDER BYTES PATH...: restores paths of the chosen snapshot below a new folder in a stage.
+fetch_into() {
+  mkdir "$1"
+  show_progress "$1" "$2" &
+  echo $! > "$private/meter"
+  # shellcheck disable=SC2034 # unpack uses it.
+  root=$1 restic_cache=$1.cache
+  shift 2
+  unpack "$root" "$@"
+  kill "$(cat "$private/meter")"
+  : > "$private/meter"
+  for source; do
+    check_inside "$root" "$source"
+    exists "$root$source" || fail "the backup has no $source"
+  done
+}
+
+# make_empty ROOT PATH: empties a folder of a stage, or makes it.
+make_empty() {
+  mkdir -p "$1"
+  check_inside "$1" "$2/x"
+  mkdir -p "$1$2"
+  find "$1$2" -mindepth 1 -delete
+}
+
+# check_folder PATH PLACE: a volume can't be a file or a link.
+check_folder() {
+  if [ -L "$1" ] || [ ! -d "$1" ]; then fail "the volume $2 can only be made of a folder"; fi
+}
+
+# With fewer than five digits, chmod leaves a folder its setgid bit.
+copy_owner_and_mode() {
+  chown --reference="$1" "$2"
+  chmod "0000$(stat -c %a "$1")" "$2"
+}
+
+# make_parents ROOT PATH: makes the missing folders above PATH like those in the backup.
+make_parents() {
+  set -- "$1" "${2%/*}"
+  [ ! -d "$2/" ] || return 0
+  make_parents "$1" "$2"
+  mkdir "$2"
+  copy_owner_and_mode "$1$2" "$2"
+}
+
+# move_data FROM TO: renames, unless one of them is a disk of its own.
+move_data() {
+  if mountpoint -q "$1" && [ ! -L "$1" ] || mountpoint -q "$2"; then
+    mkdir -p "$2"
+    find "$1" -mindepth 1 -maxdepth 1 ! -name '.runbook-*' ! -name lost+found -exec mv -t "$2" {} +
+    copy_owner_and_mode "$1" "$2"
+  else
+    mkdir -p "${2%/*}/"
+    [ -L "$2" ] || [ ! -d "$2" ] || ! has_only_leftovers "$2" || rm -rf "$2"
+    mv -T "$1" "$2"
+  fi
+}
+
+has_only_leftovers() { [ -z "$(find "$1" -mindepth 1 ! -path "$1/lost+found" -print -quit)" ]; }
+
+# aside_of PLACE WORD: prints a free name for the data at $path. `docker volume rm` must not take them along.
+aside_of() {
+  case $1 in
+    /*) if mountpoint -q "$path" && [ ! -L "$path" ]; then name=$path/.runbook-$2; else name=$path.$2; fi ;;
+    *) name=$(docker_root)/runbook-aside/$1.$2 ;;
+  esac
+  name=$name-$(date +%Y%m%d-%H%M%S)
+  while exists "$name"; do name=$name+; done
+  printf '%s\n' "$name"
+}
+
+check_unused() {
+  users=$(users_of "$path")
+  [ -z "$users" ] || fail "$1 is in use: stop these containers first: $users"
+}
+
+# put_place ROOT SOURCE PLACE SNAPSHOT keep|move: renames complete data into their place. With `keep`, it fails if data
+# have appeared there meanwhile.
+put_place() {
+  ! is_done "$3" "$4" || return 0
+  [ "${state%% *}" = moving ] || state='' aside='' found=''
+  staged=$1${2%/}
+  find_path "$3"
+  if [ -z "$found" ]; then
+    if [ -n "$path" ] && exists "$path"; then found=there; else found=absent; fi
+    if has_data "$staged"; then found=$found,full; else found=$found,empty; fi
+  fi
+  [ -n "$path" ] || { docker volume create -- "$3" > /dev/null; find_path "$3"; }
+  check_unused "$3"
+
+  away=
+  if has_data "$path"; then
+    [ "$5" = move ] || [ -n "$state" ] || fail "somebody has put data into $3 meanwhile, so it wasn't restored"
+    away=$(aside_of "$3" before)
+  fi
+  [ -n "$state" ] || aside=$away
+  exists "$aside" || [ -z "$aside" ] || away=$aside
+  write_note "$3" "moving $4" "$path" "$aside" "$found"
+  if has_data "$path"; then
+    move_data "$path" "$away"
+    echo "warning: what was in $3 is now in $away"
+  fi
+  [ "$2" != "$path" ] || make_parents "$1" "$2"
+  move_data "$staged" "$path"
+  write_note "$3" "done $4" "$path" "$aside" "$found"
+}
+
+# Writes the data of the stages to their disks, so that no note gets there before them.
+flush_stages() { while IFS= read -r stage; do sync -f "$stage"; done < "$private/stages"; }
+
+# take_back PLACE...: moves aside what was restored, and brings back what was there.
+take_back() {
+  for place; do
+    read_note "$place"
+    path=$noted_path
+    [ -z "$state" ] || check_unused "$place"
+  done
+  for place; do
+    read_note "$place"
+    path=$noted_path
+    [ -n "$state" ] || continue
+    if { [ -z "$aside" ] || exists "$aside"; } && has_data "$path"; then
+      away=$(aside_of "$place" restored)
+      move_data "$path" "$away"
+      echo "note: what was restored to $place, and all that was written there since, is now in $away"
+    fi
+    if [ -n "$aside" ]; then
+      ! exists "$aside" || move_data "$aside" "$path"
+    else
+      case $found:$place in
+        absent*:/*) rmdir "$path" 2> /dev/null || : ;;
+        absent*) mkdir -p "$path"; docker volume rm -- "$place" > /dev/null 2>&1 || : ;;
+        *) mkdir -p "$path" ;;
+      esac
+    fi
+    rm "$(note_of "$place")"
+  done
+}
+
+# look_count FOLDER: prints the number of files in it.
+look_count() { echo "files $(find "$1" -type f -printf x | wc -c)"; }

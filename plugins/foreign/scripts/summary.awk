@@ -1,0 +1,87 @@
+# Reads the long listing of restic, borg or tar, and prints a summary whose size is limited:
+#
+#   KIND BYTES FILES TIME PATH     KIND: d folder, i folder without an entry of its own, f file, l anything else
+#   partial PATH                   a folder of which entries are left out
+#   escapes PATH                   a member with `..`
+#   end whole|cut
+#
+# It has the shallowest entries, and those with telling names at any depth. Folders have the sums of all below them.
+BEGIN {
+  MOST = 20000; MOST_IN_FOLDER = 200; MOST_TELLING = 5000; deepest = 40
+  words = tool == "restic" ? 6 : tool == "borg" ? 3 : 7
+  for (i = 1; i <= words; i++) front = front "[^ ]+ +"
+  front = "^" front
+  kind["/"] = "i"
+}
+
+function is_telling(path, name) {
+  if (path ~ /\/(node_modules|\.git|overlay2|site-packages)\//) return 0
+  return name ~ /^((docker-)?compose(\.override)?\.ya?ml|\.env|_data|opts\.json|\.HA_VERSION)$/ ||
+    name ~ /^(PG_VERSION|postmaster\.pid|ibdata1|ibtmp1|mongod\.lock)$/ && path !~ /\/base\/[0-9]+\/PG_VERSION$/ ||
+    name ~ /\.((sql|dump|pgdump|psql)(\.(gz|zst|xz|bz2))?|(db|db3|sqlite|sqlite3)(-wal|-journal)?)$/ ||
+    path ~ /borgmatic[^\/]*\/([a-z]+_databases(\/|$)|bootstrap\/manifest\.json$|[^\/]*\.ya?ml$)/
+}
+
+function parent_of(path) {
+  sub(/\/[^\/]*$/, "", path)
+  return path == "" ? "/" : path
+}
+
+# Forgets the deepest level.
+function make_room(path) {
+  deepest--
+  for (path in depth) if (depth[path] > deepest && !(path in telling)) {
+    if (parent_of(path) in kind) partial[parent_of(path)] = 1
+    delete kind[path]; delete depth[path]; delete bytes[path]; delete files[path]; delete time[path]
+    delete entries[path]; delete partial[path]
+    count--
+  }
+}
+
+tool == "tar" && /^block [0-9]+: \*\* Block of NULs/ { has_end = 1 }
+
+{
+  mode = tool == "tar" ? $3 : $1
+  if (length(mode) < 10 || mode !~ /^[-a-zA-Z?]+$/ || !match($0, front)) next
+  path = substr($0, RLENGTH + 1)
+  if (tool == "restic") { size = $4; when = $5 "T" $6 }
+  else if (tool == "borg") { size = $2; when = $3 }
+  else { size = $5; when = $6 "T" $7 }
+  # restic writes the setuid, setgid and sticky bits as letters in front of the nine permissions.
+  type = mode ~ /^d/ ? "d" : substr(mode, 1, length(mode) - 9) ~ /^[-hugt]+$/ ? "f" : "l"
+  if (tool != "borg" && mode ~ /^[lL]/) sub(/ -> .*/, "", path)
+  if (tool == "tar" && mode ~ /^h/) sub(/ link to .*/, "", path)
+  if (type != "f") size = 0
+
+  levels = 0
+  parts = split(path, part, "/")
+  for (i = 1; i <= parts; i++) {
+    if (part[i] == "..") { if (escapes++ < 5) print "escapes", path; next }
+    if (part[i] != "" && part[i] != ".") part[++levels] = part[i]
+  }
+  path = ""
+  for (i = 1; i <= levels; i++) path = path "/" part[i]
+  tells = levels > 0 && tellings < MOST_TELLING && is_telling(path, part[levels])
+  tellings += tells
+
+  here = "/"
+  for (i = 1; ; i++) {
+    bytes[here] += size; files[here] += type == "f"
+    if (i > levels) { kind[here] = type; time[here] = when; break }
+    below = (i == 1 ? "" : here) "/" part[i]
+    if (!(below in kind)) {
+      if (!tells && (i > deepest || entries[here] >= MOST_IN_FOLDER)) { partial[here] = 1; break }
+      kind[below] = "i"; depth[below] = i; entries[here]++; count++
+    }
+    if (tells) telling[below] = 1
+    here = below
+  }
+  while (count > MOST + 8 * tellings && deepest > 1) make_room()
+}
+
+END {
+  for (path in kind) printf "%s %.0f %.0f %s %s\n", kind[path], bytes[path], files[path], path in time ? time[path] : "-", path
+  for (path in partial) if (path in kind) print "partial", path
+  if (tellings >= MOST_TELLING) print "crowded"
+  print "end", (tool != "tar" || has_end ? "whole" : "cut")
+}

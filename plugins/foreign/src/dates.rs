@@ -1,0 +1,99 @@
+//! Finds dates in the names of archives and dumps, and writes times.
+
+use std::ops::Range;
+use std::time::SystemTime;
+
+use runbook_restic::time;
+use runbook_sdk::run;
+
+pub(crate) const DAY: i64 = 86400;
+
+/// Returns the seconds since 1970.
+pub(crate) fn now() -> i64 {
+    let now = run::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(now.as_secs()).unwrap_or(i64::MAX)
+}
+
+/// Returns seconds since 1970 as "2026-12-18T03:44:04Z".
+pub(crate) fn write(seconds: i64) -> String {
+    let start = |year: i64, month: i64| time::parse(&format!("{year:04}-{month:02}-01T00:00:00Z")).unwrap_or_default();
+    let seconds = seconds.clamp(0, start(9999, 1));
+    let year = (1970..=1970 + seconds / (365 * DAY)).rfind(|year| start(*year, 1) <= seconds).unwrap_or(1970);
+    let month = (1..=12).rfind(|month| start(year, *month) <= seconds).unwrap_or(1);
+    let (day, rest) = ((seconds - start(year, month)) / DAY + 1, seconds % DAY);
+    format!("{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}Z", rest / 3600, rest / 60 % 60, rest % 60)
+}
+
+/// Finds a date, with its time if one follows, and returns its place in the name and its seconds since 1970.
+pub(crate) fn find(name: &str) -> Option<(Range<usize>, i64)> {
+    let bytes = name.as_bytes();
+    let starts = (0..bytes.len()).filter(|at| *at == 0 || !bytes[at - 1].is_ascii_digit());
+    starts.into_iter().find_map(|start| {
+        let digits = bytes[start..].iter().take_while(|byte| byte.is_ascii_digit()).count();
+        if digits == 10 && matches!(bytes[start], b'1' | b'2') && !bytes[start..].starts_with(b"20") {
+            return Some((start..start + 10, name.get(start..start + 10)?.parse().ok()?));
+        }
+        let (mut end, mut numbers) = (start, Vec::new());
+        for (index, (width, range)) in
+            [(4, 2000..2100), (2, 1..13), (2, 1..32), (2, 0..24), (2, 0..60), (2, 0..61)].into_iter().enumerate()
+        {
+            let from = end + usize::from(index > 0 && bytes.get(end).is_some_and(|byte| b"-_.:T ".contains(byte)));
+            let text = name.get(from..from + width).filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
+            let Some(number) = text.and_then(|text| text.parse::<i32>().ok()).filter(|it| range.contains(it)) else {
+                break;
+            };
+            numbers.push(number);
+            end = from + width;
+        }
+        if numbers.len() == 6 && bytes.get(end) == Some(&b'.') {
+            let fraction = bytes[end + 1..].iter().take_while(|byte| byte.is_ascii_digit()).count();
+            end += if fraction > 0 { fraction + 1 } else { 0 };
+        }
+        numbers.get(2)?;
+        numbers.resize(6, 0);
+        let [year, month, day, hour, minute, second] = numbers[..] else { return None };
+        let text = format!("{year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z");
+        Some((start..end, time::parse(&text)?))
+    })
+}
+
+/// Returns a name with something else in place of its date.
+pub(crate) fn replace(name: &str, with: &str) -> String {
+    match find(name) {
+        Some((range, _)) => format!("{}{with}{}", &name[..range.start], &name[range.end..]),
+        None => name.to_owned(),
+    }
+}
+
+/// Returns a file's name without its date and its extensions.
+pub(crate) fn stem(name: &str) -> String {
+    let extensions = [
+        "tar", "tgz", "tbz", "tbz2", "txz", "tzst", "gz", "zst", "xz", "bz2", "gpg", "pgp", "asc", "age", "sql",
+        "psql", "dump", "pgdump", "db", "db3", "sqlite", "sqlite3",
+    ];
+    let mut name = name;
+    while let Some((front, _)) = name.rsplit_once('.').filter(|(_, end)| extensions.contains(&&*end.to_lowercase())) {
+        name = front;
+    }
+    replace(name, "").trim_matches(['-', '_', '.', ' ', '/']).to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dates_are_found_as_tools_write_them() {
+        for (name, time, rest) in [
+            ("backup-2026-12-24T03-04-05.tar.gz.age", "2026-12-24T03:04:05Z", "backup"),
+            ("nas2-2026-12-24T03:04:05.815165", "2026-12-24T03:04:05Z", "nas2"),
+            ("20261224_0304_app1.TGZ", "2026-12-24T03:04:00Z", "app1"),
+            ("db.2024.02.29.sql.gz", "2024-02-29T00:00:00Z", "db"),
+            ("immich-1798081445.sql", "2026-12-24T03:04:05Z", "immich"),
+            ("größe-2026-12-31.tar", "2026-12-31T00:00:00Z", "größe"),
+        ] {
+            assert_eq!((write(find(name).unwrap().1).as_str(), stem(name).as_str()), (time, rest));
+        }
+        assert!(["app1.tar", "v2026.tar", "2026-13-01.tar", "120261224.tar"].iter().all(|name| find(name).is_none()));
+    }
+}

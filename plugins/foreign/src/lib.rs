@@ -1,0 +1,36 @@
+//! The `foreign` plugin: reads the backups that other tools have made, and never writes to them.
+//!
+//! `backup` opens a repository or a folder of archives, and `catalog` sorts its snapshots into series. `tree` is the
+//! summary of a snapshot's files. From those, `survey` finds the Compose stacks and databases, `layout` the place of
+//! each part, and `outline` writes the runbooks.
+
+mod backup;
+mod catalog;
+mod databases;
+mod dates;
+mod inspect;
+mod layout;
+mod load;
+mod look;
+mod outline;
+mod paths;
+mod prove;
+mod restore;
+mod selection;
+mod shell;
+mod stacks;
+mod survey;
+mod tree;
+mod variables;
+mod words;
+
+runbook_sdk::plugin! {
+    manifest: "plugin.toml",
+    actions: {
+        "inspect" => inspect::converge;
+        "look" => look::converge;
+        "restore" => restore::converge;
+        "load" => load::converge;
+        "prove" => prove::converge;
+    }
+}

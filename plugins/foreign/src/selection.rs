@@ -1,0 +1,169 @@
+//! The inputs that say what is restored where, and the snapshots that they mean.
+
+use std::collections::BTreeMap;
+
+use runbook_sdk::prelude::*;
+
+use crate::catalog::Snapshot;
+use crate::layout::{Layout, Series};
+use crate::paths::{file_name, is_volume_name, is_within, join, overlap, volume_folder};
+use crate::shell::check_word;
+use crate::words::list;
+
+/// The inputs that choose parts of a backup.
+#[derive(Default, Input)]
+pub(crate) struct Selection {
+    /// Folders and files that go where they were. If several series have one, the newest counts, unless it's written as "SERIES:/PATH".
+    /// Without `paths`, `volumes` and `into`, all but the operating system is restored.
+    #[input(default)]
+    pub(crate) paths: Vec<String>,
+    /// Docker volumes that were saved from /var/lib/docker/volumes.
+    #[input(default)]
+    pub(crate) volumes: Vec<String>,
+    /// Paths that go elsewhere, to a path or a volume: { "/backup/db" = "app_db", "photos:/userdata" = "/srv/photos" }.
+    #[input(default)]
+    pub(crate) into: BTreeMap<String, String>,
+}
+
+/// A path of a snapshot, and where it goes.
+#[derive(Debug, Clone)]
+pub(crate) struct Item<'a> {
+    pub(crate) snapshot: &'a Snapshot,
+    pub(crate) source: String,
+    pub(crate) place: String,
+}
+
+/// Splits `SERIES:/PATH`, or a path alone.
+pub(crate) fn split(text: &str) -> Result<(Option<&str>, String)> {
+    check_word("a path", text)?;
+    match text.split_once(":/").filter(|_| !text.starts_with('/')) {
+        Some((series, path)) => Ok((Some(series), join("/", path))),
+        None if text.starts_with('/') => Ok((None, join("/", text))),
+        None => invalid!("{text:?} is neither an absolute path nor SERIES:/PATH"),
+    }
+}
+
+/// Returns a place in its shortest form. Fails unless it's a path below `/`, or a volume.
+pub(crate) fn check_place(input: &str, place: &str) -> Result<String> {
+    check_word(input, place)?;
+    let path = join("/", place);
+    match place.starts_with('/') {
+        true if path != "/" => Ok(path),
+        false if is_volume_name(place) => Ok(place.to_owned()),
+        _ => invalid!("{input}: {place:?} is neither a path below / nor the name of a volume"),
+    }
+}
+
+/// Returns the snapshot that a path is taken from. `chosen` has the newest first.
+pub(crate) fn find<'a>(chosen: &[&'a Snapshot], text: &str) -> Result<(&'a Snapshot, String)> {
+    let (series, source) = split(text)?;
+    let found = match (series, chosen) {
+        (Some(series), _) => chosen.iter().find(|snapshot| snapshot.series == series),
+        (None, [only]) => Some(only),
+        (None, _) => chosen.iter().find(|snapshot| snapshot.paths.iter().any(|path| is_within(&source, path))),
+    };
+    let names = list(chosen.iter().map(|snapshot| &snapshot.series));
+    match (found, series) {
+        (Some(found), _) => Ok((found, source)),
+        (None, Some(series)) => fail!("the backup has no series {series}, only {names}"),
+        (None, None) => {
+            fail!("it isn't clear which series has {source}: write it as SERIES:{source}, with one of {names}")
+        }
+    }
+}
+
+/// Returns the shortest way to write a path of a snapshot.
+pub(crate) fn write(chosen: &[&Snapshot], snapshot: &Snapshot, source: &str) -> String {
+    let is_clear = find(chosen, source).is_ok_and(|(found, _)| found == snapshot);
+    if is_clear { source.to_owned() } else { format!("{}:{source}", snapshot.series) }
+}
+
+impl Selection {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.paths.is_empty() && self.volumes.is_empty() && self.into.is_empty()
+    }
+
+    /// Finds the snapshot of each path.
+    pub(crate) fn items<'a>(&self, chosen: &[&'a Snapshot]) -> Result<Vec<Item<'a>>> {
+        let mut items = Vec::new();
+        let mut add = |input: &str, from: &str, place: Option<&str>| -> Result<()> {
+            let (snapshot, source) = find(chosen, from)?;
+            let place = check_place(input, place.unwrap_or(&source))?;
+            items.push(Item { snapshot, source, place });
+            Ok(())
+        };
+        for path in self.paths.iter().filter(|path| !self.into.contains_key(*path)) {
+            add("paths", path, None)?;
+        }
+        for volume in &self.volumes {
+            if !is_volume_name(volume) {
+                invalid!("volumes: {volume:?} isn't the name of a volume");
+            }
+            add("volumes", &volume_folder(volume), Some(self.into.get(volume).unwrap_or(volume)))?;
+        }
+        for (from, place) in self.into.iter().filter(|(from, _)| !self.volumes.contains(from)) {
+            add("into", from, Some(place))?;
+        }
+        for (at, item) in items.iter().enumerate() {
+            let clashes = |other: &&Item<'_>| {
+                overlap(&item.place, &other.place)
+                    || item.snapshot == other.snapshot && overlap(&item.source, &other.source)
+            };
+            if let Some(other) = items[..at].iter().find(clashes) {
+                invalid!("{} and {} overlap: name only one of them, or parts that don't", other.source, item.source);
+            }
+        }
+        Ok(items)
+    }
+}
+
+/// Returns the items of a layout.
+pub(crate) fn of_layout<'a>(all: &[Series<'a>], layout: &Layout) -> Vec<Item<'a>> {
+    let parts = layout.parts.iter().cloned();
+    parts.map(|part| Item { snapshot: all[part.series].snapshot, source: part.source, place: part.place }).collect()
+}
+
+/// Fails if the snapshots lack an item. borgmatic's dumps are looked for, since their folder has a new name each night.
+pub(crate) fn check_items(all: &[Series<'_>], items: &mut [Item<'_>]) -> Result<()> {
+    for item in items {
+        let Some(series) = all.iter().find(|series| series.snapshot == item.snapshot) else { continue };
+        if let Some(hook) = series.hooks().find(|hook| file_name(hook) == file_name(&item.source)) {
+            hook.clone_into(&mut item.source);
+        }
+        let Item { snapshot, source, .. } = item;
+        ensure!(!series.tree.lacks(source), "{} has no {source}: `runbook inspect` shows what it has", snapshot.handle);
+    }
+    Ok(())
+}
+
+/// Returns the paths that a recovery would restore, but for which `is_covered` doesn't hold.
+pub(crate) fn uncovered<'a>(
+    all: &[Series<'a>],
+    items: &[Item<'_>],
+    is_covered: &dyn Fn(&Item<'_>) -> bool,
+) -> Vec<Item<'a>> {
+    let mut open = of_layout(all, &Layout::of(all));
+    let mut found = Vec::new();
+    while let Some(part) = open.pop() {
+        let own = || items.iter().filter(|item| item.snapshot == part.snapshot);
+        if is_covered(&part)
+            || own().any(|it| is_within(&part.source, &it.source))
+            || items.iter().any(|it| is_within(&part.place, &it.place))
+        {
+            continue;
+        }
+        let Some(series) = all.iter().find(|series| series.snapshot == part.snapshot) else { continue };
+        if own().any(|item| is_within(&item.source, &part.source)) {
+            let child = |source: &str| Item {
+                snapshot: part.snapshot,
+                source: source.to_owned(),
+                place: series.place_of(source),
+            };
+            open.extend(series.tree.children(&part.source).into_iter().map(child));
+        } else {
+            found.push(part);
+        }
+    }
+    found.reverse();
+    found
+}

@@ -1,0 +1,114 @@
+use super::*;
+use crate::catalog::Tool;
+use crate::tree::Tree;
+
+const SHOP: &str = "services:
+  db: {image: 'postgres:16@sha256:1', environment: {POSTGRES_DB: shop}, volumes: ['db:/var/lib/postgresql/data']}
+  web: {image: 'web:${TAG}', volumes: ['files:/files', '/mnt/media:/media', '/etc/caddy:/c', '/etc/localtime:/t']}
+volumes: {db: , files: }";
+
+/// Surveys a tar with these members, of which some have a text.
+fn survey<'a>(snapshot: &'a Snapshot, members: &[&str], texts: &[(&str, &str)]) -> Survey<'a> {
+    let series = Series::new(Tool::Tar, "nas", snapshot, Tree::of(members.iter().chain(texts.iter().map(|it| &it.0))));
+    let texts = texts.iter().map(|(path, text)| ((*path).to_owned(), (*text).to_owned())).collect();
+    let stacks = StackFiles::find(&texts).into_iter().map(|files| (Some(0), files)).collect();
+    let dumps = databases::find_dumps(0, &series)
+        .into_iter()
+        .map(|it| Dump { engine: it.engine.or(Some(Engine::Postgres)), ..it });
+    let contents = Contents { dumps: dumps.collect(), series: vec![series], stacks, configured: Vec::new() };
+    Survey::of(contents, &Hints::default()).unwrap()
+}
+
+fn made(day: u32) -> Snapshot {
+    let time = runbook_restic::time::parse(&format!("2026-12-{day}T21:00:00Z")).unwrap();
+    Snapshot { series: "night".to_owned(), time, ..Snapshot::default() }
+}
+
+fn found(survey: &Survey<'_>) -> Vec<String> {
+    survey.lacks.iter().map(|lack| format!("{}: {}", lack.what, lack.found)).collect()
+}
+
+const DATA: &str = "/var/lib/docker/volumes/shop_db/_data";
+
+#[test]
+fn all_that_a_stack_lacks_is_named() {
+    let members = [
+        "/srv/shop/",
+        "/etc/",
+        "/etc/passwd",
+        "/etc/caddy/",
+        &format!("{DATA}/PG_VERSION"),
+        &format!("{DATA}/postmaster.pid"),
+    ];
+    let snapshot = made(27);
+    let survey = survey(&snapshot, &members, &[("/srv/shop/compose.yaml", SHOP)]);
+    let expected = [
+        "stack shop: the backup lacks volume shop_files",
+        "stack shop: the backup lacks /mnt/media",
+        "stack shop: the backup lacks its .env, with TAG",
+        "stack shop: no digest for web:",
+        "volume shop_db: PostgreSQL was running when it was copied, so it may be damaged",
+    ];
+    assert_eq!(found(&survey), expected);
+    assert!(survey.may_have("/etc/caddy") && !survey.may_have("/etc/passwd"));
+}
+
+#[test]
+fn a_dump_replaces_only_a_hot_copy_that_is_no_newer() {
+    let loads = |day, pid: &str| {
+        let members = [
+            "/srv/shop/",
+            "/srv/shop/dumps/db-2026-12-27.sql.gz",
+            &format!("{DATA}/PG_VERSION"),
+            &format!("{DATA}/{pid}"),
+        ];
+        let snapshot = made(day);
+        let survey = survey(&snapshot, &members, &[("/srv/shop/compose.yaml", SHOP)]);
+        let loads = survey.loads.iter().map(|it| format!("{} {:?}", it.data, Vec::from_iter(it.dumps.keys())));
+        (loads.collect::<Vec<_>>(), found(&survey).iter().any(|it| it.contains("days older")))
+    };
+    assert_eq!(loads(27, "postmaster.pid"), (vec!["shop_db [\"shop\"]".to_owned()], false));
+    assert_eq!(loads(27, "postgresql.conf"), (vec![], false));
+    assert_eq!(loads(31, "postmaster.pid"), (vec![], true));
+}
+
+#[test]
+fn a_dump_that_fits_two_servers_is_loaded_into_neither() {
+    let snapshot = made(27);
+    let texts = [("/srv/a/compose.yaml", SHOP), ("/srv/b/compose.yaml", SHOP)];
+    let loaded = |dump| {
+        let survey = survey(&snapshot, &["/srv/a/", "/srv/b/", dump], &texts);
+        (
+            Vec::from_iter(survey.loads.iter().map(|it| it.project.clone())),
+            found(&survey).iter().any(|it| it.contains("which service")),
+        )
+    };
+    assert_eq!(loaded("/opt/all.sql"), (vec![], true));
+    assert_eq!(loaded("/root/.borgmatic/postgresql_databases/b-db-1/shop"), (vec!["b".to_owned()], false));
+}
+
+#[test]
+fn the_mounts_of_a_backup_container_tell_the_places() {
+    let compose = "services:
+  web: {image: web, volumes: ['files:/files', './uploads:/u', 'other-cache:/o']}
+  save:
+    image: offen/docker-volume-backup
+    volumes: ['files:/backup/mine:ro', '.:/backup/shop:ro', '/mnt/usb:/archive']
+volumes: {files: , other-cache: }";
+    let members = [
+        "/backup/",
+        "/backup/mine/",
+        "/backup/mine/a",
+        "/backup/shop/",
+        "/backup/shop/uploads/a",
+        "/backup/other_cache/a",
+    ];
+    let snapshot = made(27);
+    let survey = survey(&snapshot, &members, &[("/backup/shop/compose.yaml", compose)]);
+    let places: Vec<_> = survey.layout.parts.iter().map(|part| (part.source.as_str(), part.place.as_str())).collect();
+    assert_eq!(
+        places,
+        [("/backup/shop", "/srv/shop"), ("/backup/mine", "shop_files"), ("/backup/other_cache", "shop_other-cache")]
+    );
+    assert!(survey.needs(&survey.stacks[0]).own.is_empty());
+}

@@ -1,0 +1,124 @@
+//! A Docker host comes back from the backups of other tools, with two commands.
+
+use runbook_tests::{DockerHost, LAB_REGISTRY, Outcome, install_programs, programs};
+
+use crate::house::House;
+
+const FUNCTIONS: &str = include_str!("foreign/host.sh");
+
+fn call(docker: &DockerHost<'_>, script: &str) -> String {
+    docker.sudo(&format!("{FUNCTIONS}\n{script}"))
+}
+
+/// Runs the program, and checks that it gives no secret away.
+fn run(house: &House, arguments: &[&str]) -> Outcome {
+    house.env.run(arguments).nowhere("hush-")
+}
+
+/// Sets the stacks up on `h1`, and saves them. Returns what `h1` had. It's gone afterwards.
+fn lose_host(house: &House, before: &str, save: &str) -> String {
+    let old = house.start_nas("h1");
+    install_programs(house.lab.host("h1"), "backup-tools", &["borgmatic"]);
+    let had = call(&old, &format!("{{ set_up; {before}\n}} >&2; belongings; {save} >&2"));
+    assert!(had.starts_with("2000|") && had.contains("\n500|") && had.contains("shop-db-1 up (healthy)"), "{had}");
+    had
+}
+
+/// Recovers onto `h2`, and proves the backup there. Returns the output of the inspection.
+fn recover(house: &House, had: &str, inspect: &[&str], name: &str) -> Outcome {
+    let new = house.start_nas("h2");
+    let (backup, restore) = (call(&new, "backup_digest"), format!("{name}-restore.toml"));
+    let seen = run(house, &[&["inspect", "--to", "nas"], inspect].concat()).ok();
+    let seen = seen.last_line(&format!("next: runbook exec {restore}")).stdout_has("no digest for");
+    let text = std::fs::read_to_string(house.env.work().join(&restore)).expect("it was written");
+    assert!(!text.contains("hush-") && text.lines().count() < 150, "{text}");
+    run(house, &["plan", &restore]).ok();
+    assert_eq!(new.sudo("ls -A /srv; find /var/lib -maxdepth 1 -name runbook-foreign; docker volume ls -q"), "");
+
+    run(house, &["exec", &restore]).ok();
+    house.assert_no_secret_in_journal();
+    assert_eq!(call(&new, "belongings"), had, "{text}");
+
+    // A second run, and the proof, leave newer rows alone.
+    let newer = call(&new, "sql 'delete from orders where n > 1000'; belongings");
+    run(house, &["exec", &restore]).ok();
+    assert!(run(house, &["ready", &restore]).ok().stdout.contains("none on this host yet"));
+    run(house, &["exec", &format!("{name}-prove.toml")]).ok();
+    run(house, &["ready", &restore]).ok().stdout_has("the last backup is").nowhere("none on this host yet");
+    assert_eq!(call(&new, "belongings"), newer);
+    assert_eq!(call(&new, "backup_digest"), backup);
+    seen
+}
+
+#[test]
+fn from_two_plans_of_backrest() {
+    let house = House::new();
+    let had = lose_host(&house, "", "save_with_restic");
+    let repository = r#"{"id": "usb", "uri": "/mnt/backup/restic", "password": "hush-restic"}"#;
+    house.env.write("config.json", format!("\u{feff}{{\"instance\": \"old\",\r\n\"repos\": [{repository}]}}"));
+    let seen = recover(&house, &had, &["config.json"], "old");
+    seen.stdout_has("old: stacks").stdout_has("old: volumes").stdout_has("copied while it ran").stdout_has("dump");
+}
+
+#[test]
+fn from_borgmatic_with_its_dumps() {
+    let house = House::without_repository(2);
+    let had = lose_host(&house, "hostname old", "save_with_borgmatic");
+    house.env.write("config.yaml", "repositories: [{ path: /mnt/backup/borg }]\nencryption_passphrase: hush-borg\n");
+    recover(&house, &had, &["config.yaml"], "old").stdout_has("PostgreSQL dump").stdout_has("SQLite dump");
+}
+
+#[test]
+fn from_tar_with_age() {
+    let house = House::without_repository(2);
+    house.env.other(&["age-keygen", "-o", "key.txt"]).ok();
+    let recipient = house.env.other(&["age-keygen", "-y", "key.txt"]).ok().stdout;
+    let had = lose_host(&house, "", &format!("save_with_tar_and_age {}", recipient.trim()));
+    recover(&house, &had, &["/mnt/backup/tars", "--key-file", "key.txt"], "old").stdout_has("while it was stopped");
+}
+
+#[test]
+fn from_docker_volume_backup_with_gpg() {
+    let house = House::without_repository(2);
+    house.lab.publish("busybox", "docker-volume-backup:2");
+    let had = lose_host(&house, "add_backup_service", "save_with_tar_and_gpg");
+    house.env.write("password", "hush-gpg-passphrase\r\n");
+    let seen = recover(&house, &had, &["/mnt/backup/tars", "--password-file", "password"], "backup");
+    seen.stdout_has("/backup/my-db").stdout_has("not started");
+}
+
+#[test]
+fn from_each_format_of_home_assistant() {
+    const KEY: &str = "hush-ABCD-EFGH-IJKL";
+    const FILES: &str = "find . -printf '%p %M %U:%G\\n' | sort; find . -type f -exec sha256sum {} + | sort";
+    let house = House::without_repository(1);
+    let nas = house.start_nas("h1");
+    house.lab.host("h1").machine().put("/root/save.py", include_str!("foreign/home_assistant.py"), 0o644);
+    let had = nas.sudo(&format!(
+        "docker pull -q {LAB_REGISTRY}/busy:1 >&2; docker tag {LAB_REGISTRY}/busy:1 ghcr.io/home-assistant/home-assistant:2026.12.1\n\
+         mkdir -p /root/config/.storage; cd /root/config; echo 2026.12.1 > .HA_VERSION\n\
+         head -c 2500000 /dev/urandom > .storage/auth; chmod 600 .storage/auth\n\
+         sqlite3 home-assistant_v2.db 'create table states as select * from generate_series(1, 99)'\n{FILES}"
+    ));
+    let python = programs("backup-tools").join("bin/python");
+    for (version, key) in [(3, KEY), (2, KEY), (2, "")] {
+        let backup = nas.sudo(&format!(
+            "{} /root/save.py /root/config /mnt/backup/ha.tar {version} '{key}'; sha256sum /mnt/backup/*",
+            python.display()
+        ));
+        let inspect = ["inspect", "/mnt/backup/ha.tar", "--to", "nas", "--password-file", "key"];
+        if !key.is_empty() {
+            house.env.write("key", "hush-wrong");
+            run(&house, &inspect).code(1).stderr_has("emergency kit");
+        }
+        house.env.write("key", KEY);
+        run(&house, &inspect).ok().stdout_has("2026.12.1").stdout_has("core_mosquitto");
+        run(&house, &["exec", "homeassistant-restore.toml"]).ok();
+        assert_eq!(nas.sudo(&format!("cd /srv/homeassistant/config; {FILES}")), had, "version {version}");
+        assert_eq!(nas.sudo("docker ps --format '{{.Names}}'"), "homeassistant-homeassistant-1");
+
+        run(&house, &["undo"]).ok();
+        assert_eq!(nas.sudo("docker ps -aq; find /srv -name config; sha256sum /mnt/backup/*"), backup);
+        run(&house, &["exec", "homeassistant-prove.toml"]).ok();
+    }
+}
