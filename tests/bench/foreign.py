@@ -18,7 +18,7 @@ from places import SMOKE, STATE, Call, Wrong, ours, program, settle
 FILES = 10 if SMOKE else 500
 FILE_SIZE = 100_000 if SMOKE else 10_000_000
 NOTES = Path("/var/lib/runbook-foreign")
-PASSWORD = {name: "benchmark" for name in ("RESTIC_PASSWORD", "BORG_PASSPHRASE")}
+PASSWORD = dict.fromkeys(("RESTIC_PASSWORD", "BORG_PASSPHRASE"), "benchmark")
 
 # For each tool: how it saves $DATA to $BACKUP, and how it restores that.
 TOOLS = {
@@ -71,7 +71,9 @@ def compare(tool: str, host: hosts.Host, files: int, runs: int) -> dict[str, lis
     saved = digest(data)
     env = PASSWORD | {"DATA": str(data), "BACKUP": str(backup), "KEY": str(key), "BORG_BASE_DIR": str(top / "borg")}
     save, restore = TOOLS[tool]
-    subprocess.run(["sh", "-c", f'age-keygen -o "$KEY" && {save}'], env=os.environ | env, check=True, capture_output=True)
+    subprocess.run(
+        ["sh", "-c", f'age-keygen -o "$KEY" && {save}'], env=os.environ | env, check=True, capture_output=True
+    )
 
     folder = workload.prepare("foreign", [host])
     for old in folder.glob("*-restore.toml"):
@@ -91,7 +93,9 @@ def compare(tool: str, host: hosts.Host, files: int, runs: int) -> dict[str, lis
             seen[name].append(measure.run(f"foreign-{name}", command, [host], settings))
             if digest(data) != saved:
                 raise Wrong(f"{tool}, {name}: what came back is not what was saved")
-            print(f"  run {number + 1} of {runs}, {tool}: {name} {seen[name][-1].wall:.1f} s", file=sys.stderr, flush=True)
+            print(
+                f"  run {number + 1} of {runs}, {tool}: {name} {seen[name][-1].wall:.1f} s", file=sys.stderr, flush=True
+            )
     return seen
 
 

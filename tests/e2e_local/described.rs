@@ -272,8 +272,8 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     ("runbook-cli/src/args/authoring.rs", &["ansible"]),
     // The runbook that `init` writes.
     ("runbook-controller/src/init/render.rs", &["core/look", "core/kube-look", "compose/up"]),
-    // The runbooks with which `inspect` asks its plugin, and installs that plugin's programs.
-    ("runbook-controller/src/inspect.rs", &["core/package"]),
+    // The runbooks with which `inspect` asks its plugin and installs programs, and an input of that plugin.
+    ("runbook-controller/src/inspect.rs", &["core/package", "compose"]),
     ("runbook-controller/src/inspect/render.rs", &["foreign/inspect", "foreign"]),
     // The runbooks that `init` and `schedule --on` write to set hosts up, and the labels that `init` gives.
     ("runbook-controller/src/access.rs", &["system/key-pair", "system/ssh-key"]),

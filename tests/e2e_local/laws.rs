@@ -311,6 +311,7 @@ fn each_shipped_plugin_is_tried() {
             "container",
             "core",
             "etcd",
+            "foreign",
             "gitops",
             "k3s",
             "kubeadm",
