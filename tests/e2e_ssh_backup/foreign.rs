@@ -143,3 +143,25 @@ fn a_restore_that_is_cut_off_goes_on_and_a_keyfile_is_asked_for() {
     home.env.run(&["resume"]).ok();
     assert_eq!(state(&home), had);
 }
+
+#[test]
+fn a_folder_that_cannot_be_listed_is_not_taken_for_empty() {
+    let home = home();
+    home.sh("cd /; tar -cf /mnt/b/night.tar srv/app; echo newer > /srv/app/twin");
+    inspect(&home, "/mnt/b", &[]).ok();
+    let failing = "#!/bin/sh\n[ \"$1\" != /srv/app ] || exit 1\nexec /usr/bin/find \"$@\"\n";
+    home.lab.host("h1").machine().put("/usr/local/bin/find", failing, 0o755);
+    exec(&home, "night-restore.toml").code(1).stderr_has("/srv/app can't be listed");
+    assert_eq!(home.text("/srv/app/twin").as_deref(), Some("newer\n"));
+}
+
+#[test]
+fn a_dump_with_a_wrong_checksum_is_not_loaded() {
+    let home = home();
+    home.sh("cd /srv/app; printf -- '-- PostgreSQL database dump\\n-- PostgreSQL database dump complete\\n' | gzip > db.sql.gz\n\
+             truncate -s -8 db.sql.gz; printf xxxxxxxx >> db.sql.gz; tar -C / -cf /mnt/b/night.tar srv/app");
+    inspect(&home, "/mnt/b", &[]).ok();
+    let proof = std::fs::read_to_string(home.env.work().join("night-prove.toml")).expect("it was written");
+    home.env.write("night-prove.toml", format!("{proof}with.dumps = {{ \"*.sql.gz\" = \"127.0.0.1:1/none\" }}\n"));
+    exec(&home, "night-prove.toml").code(1).stderr_has("is damaged");
+}

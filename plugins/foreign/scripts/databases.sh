@@ -30,6 +30,8 @@ find_dump() {
 
 # Sets $kind to the kind of $dump, and fails unless that is complete.
 check_dump() {
+  # The pipes that load it lose the exit code of the decompressor.
+  print_dump "$dump" > /dev/null || fail "the dump $dump is damaged"
   kind=$(dump_kind "$dump")
   case $kind in
     unknown) fail "$dump is no dump of PostgreSQL, MariaDB or MySQL" ;;

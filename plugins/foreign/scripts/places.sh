@@ -39,7 +39,11 @@ find_path() {
 
 entries_of() { find "$1" -mindepth 1 -maxdepth 1 ! -name '.runbook-*' ! -name lost+found "${2:--print}" ${3:+"$3"}; }
 
-has_data() { if [ -d "$1" ] && [ ! -L "$1" ]; then [ -n "$(entries_of "$1" -print -quit)" ]; else exists "$1"; fi; }
+has_data() {
+  if [ ! -d "$1" ] || [ -L "$1" ]; then exists "$1"; return; fi
+  entry=$(entries_of "$1" -print -quit) || fail "$1 can't be listed"
+  [ -n "$entry" ]
+}
 
 # Prints the running containers that have mounted a path, or something in it.
 users_of() {
@@ -187,7 +191,7 @@ move_data() {
   fi
 }
 
-has_only_leftovers() { [ -z "$(find "$1" -mindepth 1 ! -path "$1/lost+found" -print -quit)" ]; }
+has_only_leftovers() { entry=$(find "$1" -mindepth 1 ! -path "$1/lost+found" -print -quit) && [ -z "$entry" ]; }
 
 # aside_of PLACE WORD: prints a free name for the data at $path. `docker volume rm` must not take them along.
 aside_of() {
