@@ -26,7 +26,7 @@ use crate::{files, launch, load};
 /// The word for this computer.
 const HERE: &str = "here";
 
-/// What the user has said about a backup.
+/// The options of an inspection.
 #[derive(Debug, Default)]
 pub struct InspectRequest {
     /// A repository, an archive or a folder of archives, or the configuration of borgmatic or Backrest.
@@ -107,9 +107,9 @@ pub struct Findings {
     pub packages: Vec<String>,
     /// The series of all hosts.
     pub series: Vec<Series>,
-    /// What was recognised.
+    /// The stacks, volumes and databases that were recognised.
     pub found: Vec<Finding>,
-    /// What is missing or doubtful.
+    /// The parts that are missing or doubtful.
     pub lacks: Vec<Finding>,
     #[serde(skip_serializing)]
     name: String,

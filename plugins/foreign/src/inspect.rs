@@ -29,7 +29,7 @@ pub(crate) struct Wanted {
     hints: Hints,
 }
 
-/// What the inspection has come to.
+/// The outcome of an inspection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Output)]
 pub(crate) enum Verdict {
     /// All outputs are there.
@@ -84,7 +84,7 @@ pub(crate) struct Inspection {
     series: Vec<Listed>,
     /// The stacks, folders, volumes and databases of the chosen host.
     found: Vec<Recognised>,
-    /// What the backup lacks.
+    /// The parts that the backup lacks.
     lacks: Vec<Lack>,
     /// The steps that restore it, as TOML. They follow the table `[defaults.with."foreign/*"]`.
     restore: String,

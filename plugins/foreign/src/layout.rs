@@ -211,7 +211,7 @@ pub(crate) struct Part {
 #[derive(Debug, Default)]
 pub(crate) struct Layout {
     pub(crate) parts: Vec<Part>,
-    /// What isn't restored, with the reason.
+    /// The parts that aren't restored, with the reason.
     pub(crate) left_out: Vec<(Part, &'static str)>,
 }
 

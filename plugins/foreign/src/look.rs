@@ -25,7 +25,7 @@ pub(crate) struct Wanted {
     max_age: Option<Period>,
 }
 
-/// What later steps can refer to. With several series, the one with the oldest last snapshot counts.
+/// The outputs. With several series, the one with the oldest last snapshot counts.
 #[derive(Output)]
 pub(crate) struct Seen {
     /// ID of the snapshot, or name of the archive.

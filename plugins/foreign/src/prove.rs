@@ -36,7 +36,7 @@ pub(crate) struct Wanted {
     scratch: TargetPath,
 }
 
-/// What later steps can refer to. In a plan, nobody sees it.
+/// The outputs. In a plan, nobody sees it.
 #[derive(Default, Output)]
 pub(crate) struct Proven {
     /// When the oldest of the snapshots was made.

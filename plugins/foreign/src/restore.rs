@@ -20,7 +20,7 @@ use crate::shell::{self, Calls};
 use crate::survey::Contents;
 use crate::words::{list, size};
 
-/// What becomes of data that are there already.
+/// The ways to treat existing data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Input)]
 pub(crate) enum Existing {
     /// Existing data stay, and only what's missing or empty is restored.
@@ -59,12 +59,12 @@ pub(crate) struct Wanted {
     describe: bool,
 }
 
-/// What later steps can refer to.
+/// The outputs.
 #[derive(Default, Output)]
 pub(crate) struct Restored {
     /// The folders and volumes that are now as in the backup, including those that were restored earlier.
     restored: Vec<String>,
-    /// Those that had data, and stayed as they were.
+    /// The folders and volumes that had data, and stayed as they were.
     kept: Vec<String>,
     /// With `describe`: the age of each series, and what the backup lacks.
     checks: Vec<Check>,

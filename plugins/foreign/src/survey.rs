@@ -23,7 +23,7 @@ const MOST_SERIES: usize = 200;
 /// The most files of a snapshot that are read to see whether they're dumps.
 const MOST_DUMPS: usize = 30;
 
-/// What the user knows about a backup that it doesn't say itself.
+/// Facts from the user that the backup itself doesn't have.
 #[derive(Default, Input)]
 pub(crate) struct Hints {
     /// Folders on the host with Compose files that the backup doesn't have.
@@ -37,7 +37,7 @@ pub(crate) struct Hints {
     pub(crate) databases: Vec<Configured>,
 }
 
-/// What has been read of a backup.
+/// The listings and files that have been read of a backup.
 #[derive(Default)]
 pub(crate) struct Contents<'a> {
     /// The newest comes first.

@@ -22,7 +22,7 @@ pub(crate) struct Lack {
     pub(crate) advice: String,
 }
 
-/// What a stack needs, and the backup doesn't have.
+/// The volumes and files that a stack needs, and the backup doesn't have.
 #[derive(Debug, Default)]
 pub(crate) struct Needs {
     /// Volumes, and paths in the stack's folder, which it could start without.
