@@ -45,8 +45,6 @@ def run(runs: int, wanted: str | None) -> bool:
             for tool in wanted.split(",") if wanted else TOOLS:
                 small = compare(tool, host, FILES // 10, 1)["runbook"]
                 seen = compare(tool, host, FILES, runs)
-                if not SMOKE and not all("unpacked about" in sample.output for sample in seen["runbook"]):
-                    raise Wrong(f"{tool}: runbook has shown no progress")
                 times = [tables.spread([sample.wall for sample in samples]) for samples in seen.values()]
                 ratio = w20.wall(seen["runbook"]) / w20.wall(seen["alone"])
                 peaks = [f"{max(sample.peak for sample in samples) / 1e6:.0f}" for samples in (small, seen["runbook"])]
@@ -81,7 +79,7 @@ def compare(tool: str, host: hosts.Host, files: int, runs: int) -> dict[str, lis
     opener = ["--key-file", str(key)] if "age" in tool else []
     measure.run("foreign-inspect", [program(), "inspect", backup, "--to", "h1", *opener], [host], ours() | env, folder)
     commands: dict[str, Call] = {
-        "runbook": ([program(), "exec", "--verbose", next(folder.glob("*-restore.toml"))], ours() | env),
+        "runbook": ([program(), "exec", next(folder.glob("*-restore.toml"))], ours() | env),
         # runbook has the data written to the disk before it renames them.
         "alone": (["sh", "-c", f'{restore} && sync -f "$DATA"'], env),
     }

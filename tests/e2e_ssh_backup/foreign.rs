@@ -1,6 +1,6 @@
 //! `runbook inspect` and its runbooks, with backups that are damaged, hostile, too large or not unique.
 
-use runbook_tests::Outcome;
+use runbook_tests::{LOGIN_FREE, Outcome, Renderer, SshLab, TestEnv, install_restic, lend_plugins_to_jobs};
 
 use crate::lab::{Home, PASSWORD};
 
@@ -164,4 +164,105 @@ fn a_dump_with_a_wrong_checksum_is_not_loaded() {
     let proof = std::fs::read_to_string(home.env.work().join("night-prove.toml")).expect("it was written");
     home.env.write("night-prove.toml", format!("{proof}with.dumps = {{ \"*.sql.gz\" = \"127.0.0.1:1/none\" }}\n"));
     exec(&home, "night-prove.toml").code(1).stderr_has("is damaged");
+}
+
+/// Returns the entry of an ssh_config with which `ssh old-nas` reaches the lab's host.
+fn ssh_entry(home: &Home, identity: &str, known_hosts: &str) -> String {
+    let host = home.lab.host("h1");
+    format!(
+        "Host old-nas\nHostName {}\nPort {}\nUser root\nIdentityFile {identity}\nUserKnownHostsFile {known_hosts}\n",
+        host.address(),
+        host.port()
+    )
+}
+
+#[test]
+fn a_newcomer_is_asked_for_what_is_missing_and_sees_progress() {
+    let mut home = Home::new();
+    home.env = home.env.var("TERM", "xterm").var("RUNBOOK_VERBOSE", "0");
+    let entry = ssh_entry(&home, &home.lab.identity().to_string_lossy(), &home.lab.known_hosts().to_string_lossy());
+    home.env.write("../home/.ssh/config", entry);
+    home.sh(&format!(
+        "{DATA}; export RESTIC_PASSWORD='{PASSWORD}' RESTIC_REPOSITORY=/srv/repo\n\
+         restic -q --no-cache backup --host pi /srv/wiki; restic -q --no-cache backup --host house /srv/app"
+    ));
+    let had = state(&home);
+    home.sh("rm -r /srv/app");
+    let answers = [("password: ", PASSWORD), ("want back? ", "house")];
+    let seen = home.env.at_a_terminal(&["inspect", "/srv/repo", "--to", "old-nas"], &answers).ok().nowhere(PASSWORD);
+    seen.stdout_has("wrote hosts.toml").stdout_has("next: runbook exec house-restore.toml");
+
+    let slow = "#!/bin/sh\ncase $* in *--target*) sleep 7 ;; esac\nPATH=${PATH#*sbin:} exec restic \"$@\"\n";
+    home.lab.host("h1").machine().put("/usr/local/sbin/restic", slow, 0o755);
+    let answers = [("password): ", PASSWORD)];
+    let run = home.env.at_a_terminal(&["exec", "house-restore.toml"], &answers).ok().nowhere(PASSWORD);
+    run.stdout_has("unpacked about");
+    assert_eq!(state(&home), had);
+}
+
+#[test]
+fn repositories_on_another_machine_and_a_secret_key_of_gpg() {
+    let home = home();
+    let (had, host) = (state(&home), home.lab.host("h1"));
+    host.machine().put("/root/key", std::fs::read_to_string(home.lab.identity()).expect("the lab has a key"), 0o600);
+    home.put("/root/known", &host.known_hosts_line());
+    home.put("/etc/ssh/ssh_config", &ssh_entry(&home, "/root/key", "/root/known"));
+    let key = home.sh(&format!(
+        "export RESTIC_PASSWORD='{PASSWORD}' BORG_PASSPHRASE='{PASSWORD}' GNUPGHOME=$(mktemp -d); hostname old\n\
+         restic -q --no-cache -r sftp:old-nas:/srv/repo backup /srv/app /srv/wiki\n\
+         borg init -e repokey old-nas:/mnt/borg >&2; borg create old-nas:/mnt/borg::old-1 /srv/app /srv/wiki\n\
+         set -- --batch --pinentry-mode loopback --passphrase '{PASSWORD}'\n\
+         gpg \"$@\" --quick-generate-key ann@home.example future-default default\n\
+         tar -C / -czf - srv/app srv/wiki | gpg --encrypt -r ann@home.example > /mnt/b/old.tar.gz.gpg\n\
+         gpg \"$@\" --armor --export-secret-keys; gpgconf --kill all"
+    ));
+    home.env.write("key", key);
+    let backups = || home.sh("find /srv/repo /mnt -type f -exec cksum {} + | sort");
+    let before = backups();
+    for (backup, more) in
+        [("sftp:old-nas:/srv/repo", &[][..]), ("old-nas:/mnt/borg", &[]), ("/mnt/b", &["--key-file", "key"])]
+    {
+        home.sh("rm -r /srv/app /srv/wiki");
+        inspect(&home, backup, &[&["--password-file", "password"], more].concat()).ok();
+        exec(&home, "old-restore.toml").ok();
+        assert_eq!((state(&home), backups()), (had.clone(), before.clone()), "{backup}");
+    }
+}
+
+#[test]
+fn the_scheduled_proof_passes_until_the_backup_is_damaged() {
+    let (lab, env) = (SshLab::start_on_lan_with_systemd(1, Renderer::Netplan), TestEnv::new());
+    let (host, key) = (lab.host("h1"), lab.host("h1").fingerprint());
+    install_restic(host);
+    lend_plugins_to_jobs(host);
+    let login = format!("user = \"{LOGIN_FREE}\"\nbecome = \"sudo\"\nidentity_file = {:?}", lab.identity());
+    env.write("hosts.toml", format!("[hosts.h1]\naddress = \"{}\"\n{login}\nhost_key = \"{key}\"\n", lab.lan().at(1)));
+    env.write("password", PASSWORD);
+    let home = Home { lab, env };
+    home.sh(&format!(
+        "{DATA}; export RESTIC_PASSWORD='{PASSWORD}' RESTIC_REPOSITORY=/mnt/b\n\
+         restic -q --no-cache init; restic -q --no-cache backup --host house /srv/wiki"
+    ));
+    inspect(&home, "/mnt/b", &["--password-file", "password"]).ok();
+    let schedule = ["schedule", "house-prove.toml", "--exec", "--on", "h1", "--at", "sun 05:00", "--store-secrets"];
+    home.env.run(&schedule).ok().nowhere(PASSWORD);
+
+    let night =
+        "systemctl start runbook-exec-house-prove || echo failed; journalctl -o cat -u runbook-exec-house-prove";
+    let log = home.sh(night);
+    assert!(!log.starts_with("failed") && log.contains("succeeded: "), "{log}");
+    home.sh("printf xxxx | dd of=$(ls -S /mnt/b/data/*/* | head -n 1) bs=1 seek=1000 conv=notrunc");
+    let log = home.sh(night);
+    assert!(log.starts_with("failed") && !log.contains(PASSWORD), "{log}");
+}
+
+#[test]
+fn a_docker_that_does_not_answer_may_be_using_the_place() {
+    let home = home();
+    home.sh("cd /; tar -cf /mnt/b/night.tar srv/app; rm -r /srv/app/*");
+    inspect(&home, "/mnt/b", &[]).ok();
+    let failing = "#!/bin/sh\necho 'request returned 500 Internal Server Error' >&2; exit 1\n";
+    home.lab.host("h1").machine().put("/usr/local/sbin/docker", failing, 0o755);
+    exec(&home, "night-restore.toml").code(1).stderr_has("Docker doesn't say");
+    assert_eq!(home.sh("ls -A /srv/app"), "");
 }

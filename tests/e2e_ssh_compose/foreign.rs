@@ -88,6 +88,28 @@ fn from_docker_volume_backup_with_gpg() {
 }
 
 #[test]
+fn a_dump_of_mysql_with_its_compose_file_in_git_and_a_volume_that_was_never_saved() {
+    const ROWS: &str =
+        "docker exec wiki-db-1 env MYSQL_PWD=hush-ann mysql -h db -u ann -NB wiki -e 'select * from pages'";
+    let house = House::without_repository(1);
+    let nas = house.start_nas("h1");
+    let had = call(&nas, &format!("set_up_and_save_wiki >&2; {ROWS}"));
+    assert_eq!(had, "1\tstart\n2\thelp");
+    nas.sudo("docker compose -p wiki down --volumes; rm -r /srv/wiki/dumps; mv /mnt/backup/before /mnt/backup/now");
+    house
+        .env
+        .write("config.json", r#"{"repos": [{"id": "usb", "uri": "/mnt/backup/before", "password": "hush-restic"}]}"#);
+    let inspect = ["inspect", "config.json", "--to", "nas", "--at", "/mnt/backup/now", "--compose", "/srv/wiki"];
+    run(&house, &inspect).ok().stdout_has("the backup lacks volume wiki_uploads");
+
+    let unasked = run(&house, &["exec", "old-restore.toml"]);
+    assert!(unasked.code != Some(0) && nas.sudo("docker ps -q").is_empty(), "{unasked}");
+    house.env.at_a_terminal(&["exec", "--abandon", "old-restore.toml"], &[("to continue] ", "empty")]).ok();
+    assert_eq!(nas.sudo(ROWS), had);
+    run(&house, &["exec", "old-prove.toml"]).ok();
+}
+
+#[test]
 fn from_each_format_of_home_assistant() {
     const KEY: &str = "hush-ABCD-EFGH-IJKL";
     const FILES: &str = "find . -printf '%p %M %U:%G\\n' | sort; find . -type f -exec sha256sum {} + | sort";

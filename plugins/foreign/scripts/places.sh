@@ -47,7 +47,11 @@ has_data() {
 
 # Prints the running containers that have mounted a path, or something in it.
 users_of() {
-  command -v docker > /dev/null && running=$(docker ps --quiet 2> /dev/null) && [ -n "$running" ] || return 0
+  command -v docker > /dev/null || return 0
+  if ! running=$(docker ps --quiet 2> "$private/said"); then
+    grep -qi 'daemon.* running' "$private/said" || fail "Docker doesn't say which containers run: $(cat "$private/said")"
+  fi
+  [ -n "$running" ] || return 0
   # shellcheck disable=SC2016,SC2086 # A template, and a word for each container.
   docker inspect --format '{{range .Mounts}}{{$.Name}} {{.Source}}/{{println}}{{end}}' $running |
     FOLDER=$1/ awk 'index($0, " " ENVIRON["FOLDER"]) == length($1) + 1 && !seen[$1]++ { printf "%s ", substr($1, 2) }'
@@ -95,8 +99,9 @@ look_place() {
     *) beside=$(docker_root); ! mountpoint -q "$beside/volumes" || beside=$beside/volumes ;;
   esac
   until [ -d "$beside/" ]; do beside=${beside%/*}; done
+  users=$([ -z "$path" ] || users_of "$path") || exit
   printf '%s\t%s\t%s\t%s\t%s\t%s\n' "$is" "$(stat -c '%d %m' "$beside/")" "$(look_room "$beside/")" "$beside" \
-    "$([ -z "$path" ] || users_of "$path")" "$(obstacle "$1" | head -n 1)"
+    "$users" "$(obstacle "$1" | head -n 1)"
 }
 
 # look_room FOLDER: prints the free bytes, with those that an interrupted run still holds.

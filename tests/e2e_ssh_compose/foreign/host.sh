@@ -106,3 +106,27 @@ save_with_tar_and_gpg() {
   tar -czPf - /backup | gpg --batch --symmetric --passphrase hush-gpg-passphrase > "/mnt/backup/tars/backup-$(date +%FT%H-%M-%S).tar.gz.gpg"
   gpgconf --kill all
 }
+
+# A stack with MySQL, of which only a dump is saved.
+set_up_and_save_wiki() {
+  mkdir -p /srv/wiki/dumps
+  cat > /srv/wiki/compose.yaml << 'END'
+services:
+  db:
+    image: 127.0.0.1:5000/mysql:9
+    environment: { MYSQL_ROOT_PASSWORD: hush-root, MYSQL_DATABASE: wiki, MYSQL_USER: ann, MYSQL_PASSWORD: hush-ann }
+    volumes: [db:/var/lib/mysql]
+    healthcheck: { test: [CMD, mysqladmin, -h, 127.0.0.1, ping], interval: 1s, retries: 300 }
+  web:
+    image: 127.0.0.1:5000/busy:1
+    volumes: [uploads:/uploads]
+volumes: { db: , uploads: }
+END
+  docker compose --project-directory /srv/wiki up --detach --wait
+  set -- docker exec --env MYSQL_PWD=hush-root wiki-db-1
+  "$@" mysql wiki -e "create table pages (n int primary key, title text); insert into pages values (1, 'start'), (2, 'help')"
+  "$@" mysqldump --single-transaction wiki > /srv/wiki/dumps/wiki.sql
+  export RESTIC_REPOSITORY=/mnt/backup/before RESTIC_PASSWORD=hush-restic
+  restic init
+  restic backup --host old /srv/wiki/dumps
+}
