@@ -1,13 +1,15 @@
 //! `runbook pack` and its subcommands.
 
-use std::io::{self, Write};
+mod describe;
+
+use std::io::Write as _;
 
 use runbook_controller::error::ControllerError;
 use runbook_controller::packs::{self, SignedPack, UnpackedPack};
-use runbook_model::{consent, exit_code};
-use runbook_packs::pack::Pack;
+use runbook_model::exit_code;
 use runbook_packs::trust::Trusted;
 
+use self::describe::show;
 use crate::display::{Styles, hint, print, safe, status};
 use crate::{args, frontend};
 
@@ -97,30 +99,4 @@ fn keep(trusted: &Trusted) -> Result<(), ControllerError> {
 fn show_trusted(trusted: &Trusted) {
     let _ = show(&mut anstream::stdout().lock(), &trusted.pack);
     print(&format!("signed by {} with the key {}", safe(&trusted.principals), trusted.fingerprint));
-}
-
-/// Describes a pack with its plugins, their permissions, and its files.
-fn show(out: &mut impl Write, pack: &Pack) -> io::Result<()> {
-    let (bold, dim) = (Styles::BOLD, Styles::DIM);
-    let config = &pack.config;
-    writeln!(out, "{bold}{} {}{bold:#}  {}", config.name, config.version, safe(&config.summary))?;
-    let license = config.license.as_ref().map(|license| format!("  {}", safe(license))).unwrap_or_default();
-    writeln!(out, "{dim}{}{license}{dim:#}", pack.digest)?;
-    for plugin in &config.plugins {
-        let made_for: Vec<&str> =
-            plugin.imports.iter().map(String::as_str).filter(|name| name.starts_with("runbook:")).collect();
-        let made_for = safe(&made_for.join(", "));
-        writeln!(out, "plugin {bold}{}{bold:#} {}  {dim}made for {made_for}{dim:#}", plugin.name, plugin.version)?;
-        for action in &plugin.actions {
-            writeln!(out, "  {}/{}", plugin.name, action.name)?;
-            for ask in &action.asks {
-                let words = safe(&consent::describe_power(ask.call, &ask.on, ask.privileged));
-                writeln!(out, "    asks {words}  {dim}{}{dim:#}", safe(&ask.reason))?;
-            }
-        }
-    }
-    for file in &config.files {
-        writeln!(out, "{} {}", format!("{:?}", file.kind).to_lowercase(), file.path)?;
-    }
-    Ok(())
 }
