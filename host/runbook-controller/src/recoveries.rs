@@ -6,6 +6,7 @@ pub(crate) mod hosts_file;
 mod merge;
 mod origin;
 mod outline;
+mod pack_files;
 pub mod update;
 
 use std::path::Path;
@@ -17,7 +18,8 @@ use crate::error::ControllerError;
 use crate::files;
 use crate::frontend::Frontend;
 
-pub use origin::Corrections;
+pub use origin::{Corrections, copied_from_pack};
+pub use pack_files::names_in_pack;
 
 /// A runbook from the repository's `runbooks/` folder.
 pub struct Recovery {

@@ -18,9 +18,12 @@ pub(crate) struct Validate {
 /// `runbook new`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct NewRecovery {
-    /// The recovery; without it, all are listed
+    /// The recovery, or PACK/NAME for one of an installed pack; without it, all are listed
     #[arg(long, value_name = "NAME")]
     pub(crate) from: Option<String>,
+    /// Accept the steps and permissions of a pack's recovery without being asked
+    #[arg(long)]
+    pub(crate) yes: bool,
 }
 
 /// `runbook update`.
@@ -41,6 +44,9 @@ pub(crate) struct UpdateCopy {
     /// Update it even if one of its runs is unfinished
     #[arg(long)]
     pub(crate) force: bool,
+    /// Accept the changes and permissions of a pack's recovery without being asked
+    #[arg(long)]
+    pub(crate) yes: bool,
 }
 
 /// The values of `--prefer`.

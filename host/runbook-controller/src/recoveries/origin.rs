@@ -115,6 +115,20 @@ fn parse_record(line: &str) -> Option<(&str, usize)> {
     Some((name, rest.split_whitespace().next()?.parse().ok().filter(|number| *number > 0)?))
 }
 
+/// Returns the name and version of the pack that a runbook was copied from, if its record names one.
+pub fn copied_from_pack(text: &str) -> Option<(String, semver::Version)> {
+    pack_record(text).map(|(pack, _, version)| (pack.to_owned(), version))
+}
+
+/// Returns the pack, the recovery and the version in the record of a copy from a pack.
+pub(super) fn pack_record(text: &str) -> Option<(&str, &str, semver::Version)> {
+    text.lines().find_map(|line| {
+        let (name, rest) = line.strip_prefix(RECORD)?.split_once(", version ")?;
+        let (pack, recovery) = name.rsplit_once('/')?;
+        Some((pack, recovery, rest.split_whitespace().next()?.parse().ok()?))
+    })
+}
+
 /// Removes the record of its origin from a text.
 pub(super) fn without_record(text: &str) -> String {
     text.split_inclusive('\n').filter(|line| !line.starts_with(RECORD) && line.trim_end() != NO_COPY).collect()
