@@ -9,6 +9,7 @@ mod plugin;
 mod readiness;
 mod registry;
 mod run;
+mod sharing;
 
 use clap::{Parser, Subcommand};
 
@@ -19,6 +20,7 @@ pub(crate) use plugin::*;
 pub(crate) use readiness::*;
 pub(crate) use registry::*;
 pub(crate) use run::*;
+pub(crate) use sharing::*;
 
 /// Disaster recovery for homelabs: runs TOML files whose steps bring hosts and clusters back.
 #[derive(Debug, Parser)]
@@ -235,7 +237,7 @@ pub(crate) enum Command {
     /// Inspect, write and test plugins
     #[command(subcommand)]
     Plugin(Plugin),
-    /// Share plugins and runbooks as signed packs
+    /// Find, install and publish signed packs of plugins and recoveries
     #[command(subcommand)]
     Pack(Pack),
     /// Show what a runbook's plugins from others ask for, and grant it

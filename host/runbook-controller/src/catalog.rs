@@ -314,6 +314,11 @@ impl Catalog {
         self.packs.get(name)
     }
 
+    /// Returns the packs that the runbook names.
+    pub(crate) fn packs(&self) -> impl Iterator<Item = &Pack> {
+        self.packs.values().map(|(_, pack)| pack)
+    }
+
     /// Records that the user has granted what the third-party plugins ask for.
     pub(crate) fn consent(&mut self) {
         self.consented = true;

@@ -15,7 +15,7 @@ use crate::catalog::{Catalog, PluginOrigin};
 use crate::error::ControllerError;
 use crate::frontend::Frontend;
 use crate::steps::walk;
-use crate::third_party::SignersFile;
+use crate::third_party::{SignersFile, origin_for_lock};
 
 /// Returns the lock entries that a runbook's third-party plugins would need. `signer` returns the fingerprint of the
 /// key that signed a pack.
@@ -65,6 +65,7 @@ pub(crate) fn lock_entries(
                 version: pack.config.version.parse().map_err(ControllerError::internal)?,
                 digest: pack.digest.clone(),
                 signer: signer(name, pack)?,
+                origin: origin_for_lock(pack, &lock_file.lock),
             }),
             None => None,
         };

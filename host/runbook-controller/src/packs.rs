@@ -1,24 +1,34 @@
-//! Builds, signs, verifies, unpacks and lists packs, and exchanges them with registries.
+//! Builds, signs, publishes, finds, installs, upgrades and unpacks packs.
 
 mod build;
+mod fetch;
+mod index_folder;
+mod offer;
+mod publish;
 mod registry;
 mod unpack;
+mod upgrade;
 
 use std::path::Path;
 
 use runbook_model::words::safe;
 use runbook_packs::image::Image;
 use runbook_packs::layout;
+use runbook_packs::origin::Origin;
 use runbook_packs::pack::Pack;
 use runbook_packs::sshsig::{self, NAMESPACE};
 use runbook_packs::store::StoredPack;
 use runbook_packs::trust::{self, Trusted};
 
 use crate::error::ControllerError;
-use crate::third_party::{self, SignersFile};
+use crate::third_party::{self, KnownIndex, SignersFile};
 
 pub use build::build;
-pub use registry::{PushedPack, RegistryOptions, pull, push};
+pub use index_folder::{build_index, withdraw};
+pub use offer::{Offer, Overruled, Sources, install, installed, missing_of_lock, remove};
+pub use publish::{Publication, Published};
+pub use upgrade::{Difference, PackUser, Standing};
+pub use registry::{PushedPack, RegistryOptions, push};
 pub use unpack::{UnpackedPack, unpack};
 
 /// Lists the packs in the local store.
@@ -38,6 +48,24 @@ pub fn verify(path: &Path, signers: &SignersFile) -> Result<Trusted, ControllerE
     let signer = trust::signer(&pack, &signers.read()?, jiff::Timestamp::now());
     let (principals, fingerprint) = signer.map_err(|error| refused(&pack.config.name, error))?;
     Ok(Trusted { pack, principals, fingerprint })
+}
+
+/// Fetches and verifies a pack, without storing it, and returns it with its origin. `allow_older` accepts a version
+/// older than one that is known here.
+pub async fn pull(
+    source: &str,
+    options: &RegistryOptions,
+    signers: &SignersFile,
+    allow_older: bool,
+) -> Result<(Trusted, Origin), ControllerError> {
+    if !matches!(Origin::parse(source), Ok(Some(Origin::Git { .. } | Origin::Download(_)))) {
+        return registry::pull(source, options, signers, allow_older).await;
+    }
+    let sources = Sources { indexes: KnownIndex::all()?, options: options.clone(), signers: signers.clone() };
+    let offer = sources.offer(source, false).await?;
+    sources.check(&offer, Overruled { older: allow_older, ..Overruled::default() })?;
+    let trusted = trust::verify(offer.pack.image().clone(), &signers.read()?, jiff::Timestamp::now());
+    Ok((trusted.map_err(|error| signers.refusal(source, &offer.pack.config.name, &error))?, offer.origin))
 }
 
 /// A pack that was just signed.

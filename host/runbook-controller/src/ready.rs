@@ -5,6 +5,7 @@
 
 mod dependencies;
 mod images;
+mod packs;
 mod practice;
 mod receipts;
 mod steps;
@@ -80,6 +81,7 @@ pub async fn check(
     if let Some(corrections) = Corrections::missing_in(file) {
         checks.push(ReadyCheck::bad(Readiness::Doubtful, "recovery", corrections.message(), corrections.advice()));
     }
+    checks.extend(packs::check(file, &loaded.catalog).await?);
     checks.extend(check_secrets(&loaded, &mut values, frontend)?);
     let placeholders = values.secrets.iter().filter(|(name, value)| **value == inputs::placeholder(name));
     let placeholders: Vec<String> = placeholders.map(|(_, value)| value.clone()).collect();

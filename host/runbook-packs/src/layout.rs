@@ -37,7 +37,7 @@ const MAX_MARKER: u64 = 4 << 10;
 const MAX_FILES: usize = MAX_BLOBS + 3 * MAX_SIGNATURES + 8;
 
 /// The maximum bytes of all files in an archive: the image, plus room for its index and signatures.
-const MAX_ARCHIVE: u64 = (MAX_IMAGE + 8 * MAX_IMAGE_MANIFEST) as u64;
+pub const MAX_ARCHIVE: u64 = (MAX_IMAGE + 8 * MAX_IMAGE_MANIFEST) as u64;
 
 /// The reason why a layout can't be read or written.
 #[derive(Debug, thiserror::Error)]

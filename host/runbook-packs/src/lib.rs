@@ -6,7 +6,7 @@
 //! A pack is a set of components, runbooks and documents. [`source`] builds it from an author's folder, [`pack`] reads
 //! it, and [`lock`] pins it together with the permissions that the user granted. [`trust`] decides from its signatures
 //! ([`sshsig`], [`allowed_signers`]) whether it may be used. On disk and in registries it is an OCI image ([`image`],
-//! [`layout`], [`registry`]).
+//! [`layout`], [`registry`]). It may also come from [`git`] or a web server ([`origin`]), and be listed in an [`index`].
 
 pub mod allowed_signers;
 mod attached;
@@ -16,10 +16,14 @@ mod component;
 pub mod config;
 mod embed;
 mod file;
+pub mod git;
 pub mod https;
 pub mod image;
+pub mod index;
+pub mod laws;
 pub mod layout;
 pub mod lock;
+pub mod origin;
 pub mod pack;
 mod pattern;
 pub mod registry;

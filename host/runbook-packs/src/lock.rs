@@ -66,6 +66,16 @@ pub struct LockedPack {
     pub digest: Digest,
     /// The fingerprint of the key that signed the pack.
     pub signer: String,
+    /// The place that the pack was fetched from, as an [`Origin`](crate::origin::Origin).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<String>,
+}
+
+impl LockedPack {
+    /// True if the runbook takes the installed pack of this name. A path doesn't reveal a name.
+    pub fn is_of(&self, name: &str) -> bool {
+        matches!(PackSource::parse(&self.source), Ok(PackSource::Stored(known)) if known.is_of(name))
+    }
 }
 
 /// A plugin that a runbook uses.
@@ -242,7 +252,7 @@ impl Lock {
         }
         let shape = |error: toml::de::Error| LockError::Shape(error.to_string());
         let Head { version } = toml::from_str(text).map_err(shape)?;
-        if version != 1 {
+        if !(1..=2).contains(&version) {
             return Err(LockError::Newer(version));
         }
         let File { packs, plugins, .. } = toml::from_str(text).map_err(shape)?;
@@ -256,12 +266,15 @@ impl Lock {
         self.packs.iter().find(|pack| pack.runbook == runbook && pack.name == name)
     }
 
+    /// Returns the entries of all packs.
+    pub fn packs(&self) -> &[LockedPack] {
+        &self.packs
+    }
+
     /// Returns the versions of a pack that any runbook has locked. `name` is the pack's own name. Packs whose source is
     /// a path are skipped, since a path doesn't reveal the name.
     pub fn versions(&self, name: &str) -> impl Iterator<Item = &Version> {
-        let is_of =
-            move |source: &str| matches!(PackSource::parse(source), Ok(PackSource::Stored(known)) if known.is_of(name));
-        self.packs.iter().filter(move |pack| is_of(&pack.source)).map(|pack| &pack.version)
+        self.packs.iter().filter(move |pack| pack.is_of(name)).map(|pack| &pack.version)
     }
 
     /// Returns the entry of the plugin that has this name in a runbook.
@@ -348,7 +361,9 @@ impl Lock {
         let (mut packs, mut plugins) = (self.packs.clone(), self.plugins.clone());
         packs.sort_by(|a, b| (&a.runbook, &a.name).cmp(&(&b.runbook, &b.name)));
         plugins.sort_by(|a, b| (&a.runbook, &a.name).cmp(&(&b.runbook, &b.name)));
-        let mut text = format!("{HEAD}version = 1\n");
+        // Format 2 adds origins. A lock without any stays readable for earlier releases.
+        let version = if packs.iter().any(|pack| pack.origin.is_some()) { 2 } else { 1 };
+        let mut text = format!("{HEAD}version = {version}\n");
         for pack in &packs {
             text += "\n[[pack]]\n";
             text += &toml::to_string(pack).unwrap_or_default();
@@ -381,15 +396,15 @@ fn check_unique<'a>(names: impl Iterator<Item = (&'a String, &'a String)>) -> Re
 }
 
 /// Serialises versions as strings.
-mod as_text {
+pub(crate) mod as_text {
     use semver::Version;
     use serde::{Deserialize as _, Deserializer, Serializer, de::Error as _};
 
-    pub(super) fn serialize<S: Serializer>(version: &Version, to: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(version: &Version, to: S) -> Result<S::Ok, S::Error> {
         to.collect_str(version)
     }
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Version, D::Error> {
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Version, D::Error> {
         String::deserialize(from)?.parse().map_err(D::Error::custom)
     }
 }

@@ -257,7 +257,7 @@ fn read_whole(path: &Path, limit: usize) -> Result<Vec<u8>, BuildError> {
 }
 
 /// Builds the image of a pack.
-fn assemble(config: &Config, mut blobs: BTreeMap<Digest, Vec<u8>>) -> Image {
+pub(crate) fn assemble(config: &Config, mut blobs: BTreeMap<Digest, Vec<u8>>) -> Image {
     // This can't fail: all map keys are strings, and all numbers are finite.
     let text = serde_json::to_vec(config).unwrap_or_default();
     let layer = |(media_type, digest, title): (&str, &Digest, String)| Descriptor {

@@ -14,7 +14,11 @@ use semver::Version;
 
 use crate::image::Digest;
 use crate::layout::{self, LayoutError};
+use crate::origin::Origin;
 use crate::trust::Trusted;
+
+/// The ending of the file beside a pack that has its origin.
+const ORIGIN: &str = "origin";
 
 /// The folder in which packs are stored.
 #[derive(Debug, Clone)]
@@ -53,6 +57,16 @@ impl Store {
         Ok(path)
     }
 
+    /// Stores a verified pack, and notes where it is from.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the files can't be written.
+    pub fn keep_from(&self, trusted: &Trusted, origin: &Origin) -> Result<(), LayoutError> {
+        let path = self.keep(trusted)?.with_extension(ORIGIN);
+        fs::write(&path, format!("{origin}\n")).map_err(|error| LayoutError::Io { path, error })
+    }
+
     /// Lists all packs by name, with the newest version first.
     ///
     /// # Errors
@@ -71,6 +85,26 @@ impl Store {
         }
         found.sort_by(|a, b| (&a.name, &b.version, &a.digest).cmp(&(&b.name, &a.version, &b.digest)));
         Ok(found)
+    }
+}
+
+impl StoredPack {
+    /// Returns the place that the pack was fetched from, if that was noted.
+    pub fn origin(&self) -> Option<Origin> {
+        Origin::parse(fs::read_to_string(self.path.with_extension(ORIGIN)).ok()?.trim_end()).ok()?
+    }
+
+    /// Deletes the pack.
+    ///
+    /// # Errors
+    ///
+    /// Fails if its file can't be deleted.
+    pub fn remove(&self) -> io::Result<()> {
+        fs::remove_file(&self.path)?;
+        // There may be no origin, and the folder may have another pack.
+        let _ = fs::remove_file(self.path.with_extension(ORIGIN));
+        let _ = self.path.parent().map(fs::remove_dir);
+        Ok(())
     }
 }
 

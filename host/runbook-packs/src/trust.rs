@@ -84,6 +84,12 @@ pub fn signer(pack: &Pack, signers: &AllowedSigners, now: Timestamp) -> Result<(
     Err(refused)
 }
 
+/// Returns the keys that have signed a pack, trusted or not.
+pub fn keys(pack: &Pack) -> Vec<SignerKey> {
+    let Image { signatures, manifest, .. } = pack.image();
+    signatures.iter().filter_map(|signature| sshsig::verify(signature, manifest, NAMESPACE).ok()).collect()
+}
+
 /// Ranks errors by how helpful they are. A higher number is more helpful.
 fn rank(error: &TrustError) -> u8 {
     match error {

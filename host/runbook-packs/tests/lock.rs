@@ -10,6 +10,7 @@ fn of_pack(source: &str, version: &str, content: &str, programs: &[&str]) -> Use
     let plugin =
         LockedPlugin { pack: Some("zfs".to_owned()), source: None, ..of_file(version, content, programs).plugin };
     let pack = LockedPack {
+        origin: None,
         runbook: "dr.toml".to_owned(),
         name: "zfs".to_owned(),
         source: source.to_owned(),
@@ -154,7 +155,7 @@ fn runbooks_of_one_folder_do_not_disturb_each_other() {
 
 #[test]
 fn what_is_no_lock_is_refused() {
-    assert_eq!(Lock::parse("version = 2"), Err(LockError::Newer(2)));
+    assert_eq!(Lock::parse("version = 3"), Err(LockError::Newer(3)));
     let once = locked(&of_file("1.0.0", "a", &["zfs"])).to_text();
     let entry = once.split_once("\n[[plugin]]").unwrap().1;
     let twice = LockError::Twice { runbook: "dr.toml".to_owned(), name: "zfs".to_owned() };

@@ -7,6 +7,43 @@ use clap::Subcommand;
 /// `runbook pack`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Pack {
+    /// Install a pack, and copy a recovery from it
+    ///
+    /// It has to be signed by a key that you trust; for a new key, you're asked. Nothing in it runs before you have
+    /// seen its permissions. Without a source, installs exactly the packs of ./runbook.lock.
+    #[command(after_help = "Examples:
+  runbook pack install https://git.home.example/bob/wiki         the newest version
+  runbook pack install https://git.home.example/bob/wiki#1.2.0
+  runbook pack install bob/wiki                                  from an index
+  runbook pack install                                           on a new computer")]
+    Install(super::PackInstall),
+    /// Search your indexes for packs
+    Search(super::PackSearch),
+    /// Show a pack without installing it: README, permissions, laws, versions and signer
+    Show(super::PackShow),
+    /// List newer and withdrawn versions; the exit code is 10 unless all is known to be current
+    Outdated(super::Fetching),
+    /// Show what is new in a pack, install it, and update the runbooks in this folder
+    Upgrade(super::PackUpgrade),
+    /// Remove a pack from this computer
+    Remove(super::PackRemove),
+    /// Trust a signer's key
+    #[command(after_help = "Examples:
+  runbook pack trust bob.pub
+  runbook pack trust bob/wiki --fingerprint SHA256:...")]
+    Trust(super::PackTrust),
+    /// Add, build and maintain indexes of packs
+    #[command(subcommand)]
+    Index(super::PackIndex),
+    /// Test, verify, build, sign and publish a pack
+    ///
+    /// In a git repository, it gets a tag of its own, and no branch changes. A folder also gets an index. A published
+    /// version is never replaced.
+    #[command(after_help = "Examples:
+  runbook pack publish                                      to the git remote `origin`
+  runbook pack publish --to registry.home.example/bob/zfs
+  runbook pack publish --to /srv/www/packs")]
+    Publish(super::PackPublish),
     /// Build a pack from the plugins, runbooks, documents and cassettes in pack.toml
     ///
     /// The same files always give the same digest. Plugins whose sources have changed are built again.
@@ -42,7 +79,7 @@ Examples:
   runbook pack push bob-zfs-1.2.0.pack registry.home.example/bob/zfs:1.2.0
   runbook pack push bob-zfs-1.2.0.pack localhost:5000/bob/zfs")]
     Push(super::Push),
-    /// Pull a pack from an OCI registry, and check it as `verify` does
+    /// Pull a pack from a registry, a git repository or a web server, and check it as `verify` does
     ///
     /// It's kept only if it matches its digest and is signed by someone you trust.
     #[command(after_help = "Examples:

@@ -26,7 +26,7 @@ pub(crate) struct Push {
     /// The pack: a file or a directory
     #[arg(value_name = "PACK")]
     pub(crate) pack: PathBuf,
-    /// HOST[:PORT]/NAME[:TAG]; without a tag, only the digest names it
+    /// HOST[:PORT]/NAME[:TAG]; the default tag is the pack's version
     #[arg(value_name = "REF")]
     pub(crate) reference: String,
     #[command(flatten)]
@@ -36,7 +36,7 @@ pub(crate) struct Push {
 /// `runbook pack pull`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Pull {
-    /// HOST[:PORT]/NAME:TAG or HOST[:PORT]/NAME@sha256:...
+    /// HOST[:PORT]/NAME:TAG, HOST[:PORT]/NAME@sha256:..., or a git or https address
     #[arg(value_name = "REF")]
     pub(crate) reference: String,
     /// Write it to this file or directory instead of keeping it on this computer

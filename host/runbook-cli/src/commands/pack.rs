@@ -1,12 +1,17 @@
 //! `runbook pack` and its subcommands.
 
 mod describe;
+mod find;
+mod install;
+mod publish;
+mod upgrade;
 
 use std::io::Write as _;
 
 use runbook_controller::error::ControllerError;
 use runbook_controller::packs::{self, SignedPack, UnpackedPack};
 use runbook_model::exit_code;
+use runbook_packs::origin::Origin;
 use runbook_packs::trust::Trusted;
 
 use self::describe::show;
@@ -16,6 +21,15 @@ use crate::{args, frontend};
 /// Runs a subcommand.
 pub(crate) async fn run(command: args::Pack) -> Result<u8, ControllerError> {
     match command {
+        args::Pack::Install(args) => return install::run(&args).await,
+        args::Pack::Outdated(args) => return upgrade::outdated(&args).await,
+        args::Pack::Upgrade(args) => return upgrade::run(&args).await,
+        args::Pack::Search(args) => find::search(&args).await,
+        args::Pack::Show(args) => find::show(&args).await,
+        args::Pack::Index(command) => find::index(command).await,
+        args::Pack::Remove(args) => install::remove(&args),
+        args::Pack::Trust(args) => install::trust(&args).await,
+        args::Pack::Publish(args) => publish::run(args).await,
         args::Pack::Build(args) => build(args),
         args::Pack::Sign(args) => sign(&args),
         args::Pack::Verify(args) => verify(&args),
@@ -45,7 +59,7 @@ fn sign(args: &args::PackSign) -> Result<(), ControllerError> {
 fn verify(args: &args::PackVerify) -> Result<(), ControllerError> {
     let trusted = packs::verify(&args.pack, &args.signers.file())?;
     show_trusted(&trusted);
-    if args.keep { keep(&trusted) } else { Ok(()) }
+    if args.keep { keep(&trusted, None) } else { Ok(()) }
 }
 
 fn list() -> Result<(), ControllerError> {
@@ -56,7 +70,7 @@ fn list() -> Result<(), ControllerError> {
         let _ = writeln!(out, "{bold}{} {}{bold:#}  {dim}{}{dim:#}", pack.name, pack.version, pack.digest);
     }
     if kept.is_empty() {
-        status("no packs are kept on this machine: runbook pack pull, or pack verify --keep");
+        status("no packs are kept on this machine: runbook pack install SOURCE");
     }
     Ok(())
 }
@@ -74,9 +88,9 @@ async fn push(args: &args::Push) -> Result<(), ControllerError> {
 
 async fn pull(args: &args::Pull) -> Result<(), ControllerError> {
     let (registry, signers) = (args.registry.options(), args.signers.file());
-    let trusted = packs::pull(&args.reference, &registry, &signers, args.allow_older).await?;
+    let (trusted, origin) = packs::pull(&args.reference, &registry, &signers, args.allow_older).await?;
     show_trusted(&trusted);
-    let Some(path) = &args.output else { return keep(&trusted) };
+    let Some(path) = &args.output else { return keep(&trusted, Some(&origin)) };
     packs::write(&trusted.pack, path)?;
     print(&format!("written to {}", path.display()));
     Ok(())
@@ -89,8 +103,8 @@ fn unpack(args: args::PackUnpack) -> Result<(), ControllerError> {
     Ok(())
 }
 
-fn keep(trusted: &Trusted) -> Result<(), ControllerError> {
-    packs::keep(trusted)?;
+fn keep(trusted: &Trusted, origin: Option<&Origin>) -> Result<(), ControllerError> {
+    origin.map_or_else(|| packs::keep(trusted), |origin| packs::install(trusted, origin))?;
     let config = &trusted.pack.config;
     print(&format!("kept: \"{}:{}\" stands for it under [packs]", config.name, config.version));
     Ok(())

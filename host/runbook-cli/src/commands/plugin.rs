@@ -6,7 +6,7 @@ mod inspect;
 mod new;
 mod page;
 mod record;
-mod test;
+pub(super) mod test;
 mod verify;
 
 use runbook_controller::error::ControllerError;

@@ -4,18 +4,17 @@ use std::path::{Path, PathBuf};
 
 use runbook_model::words::safe;
 use runbook_packs::lock::{LOCK, not_older};
+use runbook_packs::origin::Origin;
 use runbook_packs::pack::Pack;
 use runbook_packs::registry::{Client, Credentials, Options, Reference, RegistryError, Why};
 use runbook_packs::trust::{self, Trusted};
 
 use super::{list, read_valid};
 use crate::error::ControllerError;
-use crate::third_party::{PluginLock, SignersFile};
-
-/// The most bytes that are read of a CA file. The registry client has a lower limit of its own.
-const MAX_CA_FILE: u64 = 2 << 20;
+use crate::third_party::{PluginLock, SignersFile, read_ca};
 
 /// Says how to reach a registry.
+#[derive(Clone)]
 pub struct RegistryOptions {
     /// True to connect without TLS.
     pub plain_http: bool,
@@ -43,19 +42,22 @@ pub struct PushedPack {
 pub async fn push(path: &Path, target: &str, options: &RegistryOptions) -> Result<PushedPack, ControllerError> {
     let mut place = reference(target)?;
     let (image, pack) = read_valid(path)?;
+    if place.tag.is_none() && place.digest.is_none() {
+        place.tag = Some(pack.config.version.clone());
+    }
     let pushed = client(&place, true, options).await?.push(&image).await.map_err(|error| registry_error(&error))?;
     place.digest = Some(pushed.digest);
     let is_signed = !image.signatures.is_empty();
     Ok(PushedPack { pack, reference: place, sent: pushed.sent, present: pushed.there, is_signed })
 }
 
-/// Pulls and verifies a pack, without storing it. `allow_older` accepts a version older than one that is known here.
-pub async fn pull(
+/// Does the work of [`super::pull`] for a registry.
+pub(super) async fn pull(
     source: &str,
     options: &RegistryOptions,
     signers: &SignersFile,
     allow_older: bool,
-) -> Result<Trusted, ControllerError> {
+) -> Result<(Trusted, Origin), ControllerError> {
     let place = reference(source)?;
     let allowed = signers.read()?;
     let image = client(&place, false, options).await?.pull().await.map_err(|error| registry_error(&error))?;
@@ -64,7 +66,7 @@ pub async fn pull(
     let trusted = trust::verify(image, &allowed, jiff::Timestamp::now())
         .map_err(|error| signers.refusal(source, &name, &error))?;
     refuse_rollback(&place, &trusted.pack, allow_older)?;
-    Ok(trusted)
+    Ok((trusted, Origin::Registry(place)))
 }
 
 /// Refuses an old pack that a registry serves in place of the current one. Signatures don't expire, so an old pack with
@@ -96,7 +98,7 @@ fn refuse_rollback(place: &Reference, pack: &Pack, allow_older: bool) -> Result<
 }
 
 /// Returns the versions of a pack that this computer knows, each with the place where it is known from.
-fn known_versions(name: &str) -> Result<Vec<(semver::Version, &'static str)>, ControllerError> {
+pub(super) fn known_versions(name: &str) -> Result<Vec<(semver::Version, &'static str)>, ControllerError> {
     let kept = list()?;
     let kept = kept.into_iter().filter(|pack| pack.name == name).map(|pack| (pack.version, "kept on this machine"));
     let lock = PluginLock::of(Path::new(LOCK))?.lock;
@@ -104,7 +106,7 @@ fn known_versions(name: &str) -> Result<Vec<(semver::Version, &'static str)>, Co
     Ok(kept.chain(locked).collect())
 }
 
-fn version(text: &str) -> Result<semver::Version, ControllerError> {
+pub(super) fn version(text: &str) -> Result<semver::Version, ControllerError> {
     semver::Version::parse(text).map_err(|_| ControllerError::refused(format!("`{}` is no version", safe(text))))
 }
 
@@ -117,23 +119,15 @@ fn reference(text: &str) -> Result<Reference, ControllerError> {
 }
 
 /// Creates a client for a registry, with the user's credentials.
-async fn client(place: &Reference, push: bool, options: &RegistryOptions) -> Result<Client, ControllerError> {
-    let ca = options.ca.as_deref().map(read_ca).transpose()?;
+pub(super) async fn client(place: &Reference, push: bool, options: &RegistryOptions) -> Result<Client, ControllerError> {
+    let ca = read_ca(options.ca.as_deref())?;
     let credentials = Credentials::kept(place, options.auth_file.as_deref()).await.map_err(ControllerError::usage)?;
     let client_options = Options { plain_http: options.plain_http, ca, credentials, ..Options::default() };
     Client::new(place, push, client_options).map_err(|error| registry_error(&error))
 }
 
-fn read_ca(path: &Path) -> Result<Vec<u8>, ControllerError> {
-    use std::io::Read as _;
-    let mut content = Vec::new();
-    let read = std::fs::File::open(path).and_then(|file| file.take(MAX_CA_FILE).read_to_end(&mut content));
-    read.map_err(|error| ControllerError::usage(format!("{}: {error}", path.display())))?;
-    Ok(content)
-}
-
 /// Converts a registry's error, and adds advice.
-fn registry_error(error: &RegistryError) -> ControllerError {
+pub(super) fn registry_error(error: &RegistryError) -> ControllerError {
     let host = &error.registry;
     match &error.why {
         Why::Connect(_) | Why::Broken(_) => ControllerError::internal(error).hint(
@@ -147,7 +141,8 @@ fn registry_error(error: &RegistryError) -> ControllerError {
             ControllerError::usage(error).hint(format!("log in first: docker login {host}, or podman login {host}"))
         }
         Why::NotFound => ControllerError::usage(error).hint("is the name right, and is the tag there?"),
-        Why::Which | Why::Setup(_) => ControllerError::usage(error),
+        Why::Which => ControllerError::usage(error).hint("`runbook pack show` lists the versions; `install` takes the newest"),
+        Why::Setup(_) => ControllerError::usage(error),
         Why::MediaType(_) => ControllerError::refused(error).hint("a pack is pushed there by `runbook pack push`"),
         Why::TooLong(_)
         | Why::Redirect(_)

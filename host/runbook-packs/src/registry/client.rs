@@ -102,6 +102,38 @@ impl Client {
         }
     }
 
+    /// Lists the tags of the repository. One that doesn't exist has none.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the registry doesn't give the whole list.
+    pub async fn tags(&mut self) -> Result<Vec<String>, RegistryError> {
+        self.list_tags().await.map_err(|why| registry_error(&self.place, "the list of versions", why))
+    }
+
+    async fn list_tags(&mut self) -> Result<Vec<String>, Why> {
+        #[derive(serde::Deserialize)]
+        struct Page {
+            tags: Option<Vec<String>>,
+        }
+        let (mut path, mut tags) = (self.path("tags/list"), Vec::new());
+        for _ in 0..MAX_PAGES {
+            let answer = self.send(Method::GET, &path, &[], Bytes::new()).await?;
+            match answer.status() {
+                StatusCode::OK => {}
+                StatusCode::NOT_FOUND if tags.is_empty() => return Ok(tags),
+                _ => return Err(self.http.failure(answer).await),
+            }
+            let next = next_page(&answer);
+            let text = self.http.body(answer, MAX_IMAGE_MANIFEST as u64).await?;
+            let page: Page = serde_json::from_slice(&text).map_err(|_| Why::MediaType("no list of tags".to_owned()))?;
+            tags.extend(page.tags.unwrap_or_default());
+            let Some(next) = next else { return Ok(tags) };
+            path = next;
+        }
+        Err(Why::Redirect(format!("to more than {MAX_PAGES} pages")))
+    }
+
     /// Downloads the image and its signatures. All content is compared with its digest, but the signatures aren't
     /// verified.
     ///

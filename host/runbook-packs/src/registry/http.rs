@@ -109,6 +109,14 @@ impl RegistryHttp {
         })
     }
 
+    /// Creates a client for a web server that isn't a registry. The address decides about TLS.
+    pub(crate) fn for_site(address: &Uri, options: Options) -> Result<Self, Why> {
+        let registry = address.authority().map(ToString::to_string).unwrap_or_default();
+        let place = Reference { registry, name: String::new(), tag: None, digest: None };
+        let plain = address.scheme_str() == Some("http");
+        Ok(Self { plain, plain_requested: plain, ..Self::new(&place, String::new(), options)? })
+    }
+
     /// Sends a request to a path, or to a full URL that the registry returned. It logs in when challenged, and follows
     /// redirects of `GET` and `HEAD`.
     pub(crate) async fn send(&mut self, to: &str, spec: &RegistryRequest<'_>) -> Result<Response<Incoming>, Why> {

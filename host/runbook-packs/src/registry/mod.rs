@@ -10,6 +10,7 @@
 
 mod auth;
 mod client;
+mod download;
 mod error;
 mod http;
 mod logins;
@@ -17,6 +18,7 @@ mod reference;
 
 pub use auth::{Credentials, CredentialsError, Helper};
 pub use client::{Client, Pushed};
+pub use download::download;
 pub use error::{RegistryError, Why};
 pub use http::{Options, Patience};
 pub use reference::{Reference, ReferenceError};

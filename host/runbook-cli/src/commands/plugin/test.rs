@@ -4,7 +4,7 @@ use std::path::Path;
 
 use runbook_controller::error::ControllerError;
 use runbook_controller::frontend::Frontend;
-use runbook_controller::plugin::{self, CassettePlayer, CassetteResult, PluginProject};
+use runbook_controller::plugin::{self, CassettePlayer, CassetteResult, LawResults, PluginProject};
 use runbook_model::exit_code;
 
 use crate::display::{print, safe, status};
@@ -12,8 +12,13 @@ use crate::{args, frontend};
 
 /// Runs a project's unit tests, build, cassettes and cases, and stops at the first failure.
 pub(crate) async fn run(args: &args::Project) -> Result<u8, ControllerError> {
+    Ok(test_project(&args.dir).await?.1)
+}
+
+/// Tests a project. Returns the plugin's name, the exit code, and the judgements if it has cases.
+pub(crate) async fn test_project(dir: &Path) -> Result<(String, u8, Option<LawResults>), ControllerError> {
     let frontend = frontend::plain();
-    let project = PluginProject::open(&args.dir)?;
+    let project = PluginProject::open(dir)?;
     status("compiling and running the unit tests ...");
     project.unit_tests()?;
     status("unit tests passed");
@@ -26,10 +31,11 @@ pub(crate) async fn run(args: &args::Project) -> Result<u8, ControllerError> {
     let cassettes = replay_cassettes(&project, &path, &frontend).await?;
     status(&format!("{cassettes} cassettes: it acts as it did when they were recorded"));
     if !project.dir.join("cases").is_dir() {
-        return Ok(exit_code::SUCCESS);
+        return Ok((project.name, exit_code::SUCCESS, None));
     }
     status("holding the cases against the laws ...");
-    super::verify::run(&args::Laws::of_project(&args.dir)).await
+    let (code, results) = super::verify::judge(&args::Laws::of_project(dir)).await?;
+    Ok((project.name, code, Some(results)))
 }
 
 /// Replays all cassettes of a project, and returns their number. Fails if the plugin acts differently in any of them.

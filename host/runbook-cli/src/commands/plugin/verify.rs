@@ -14,6 +14,11 @@ use crate::{args, frontend};
 
 /// Checks the laws in a plugin's cases, and prints a table of the results.
 pub(crate) async fn run(args: &args::Laws) -> Result<u8, ControllerError> {
+    Ok(judge(args).await?.0)
+}
+
+/// Does the work of [`run`], and also returns the judgements.
+pub(super) async fn judge(args: &args::Laws) -> Result<(u8, LawResults), ControllerError> {
     let options = LawOptions {
         plugin: args.plugin.clone(),
         cases: args.cases.clone(),
@@ -37,7 +42,8 @@ pub(crate) async fn run(args: &args::Laws) -> Result<u8, ControllerError> {
         _ => "broken",
     };
     print(&format!("{word}: {held} hold, {unjudged} not judged, {broken} broken"));
-    Ok(if broken > 0 { exit_code::STEP_FAILED } else { exit_code::SUCCESS })
+    let results = LawResults { laws: table.laws, rows: table.rows, cases, uncovered };
+    Ok((if broken > 0 { exit_code::STEP_FAILED } else { exit_code::SUCCESS }, results))
 }
 
 /// Returns the command that repeats only the trial which broke a law.
