@@ -164,3 +164,24 @@ fn paths_that_climb_are_denied() {
     let denied = journal(&env).iter().filter(|r| matches!(r.event, Event::Denied { .. })).count();
     assert!(denied >= 2, "{out}");
 }
+
+#[test]
+fn the_time_for_compiling_a_plugin_can_be_set() {
+    let env = TestEnv::new();
+    let plugin = runbook_tests::component("lawless").display().to_string();
+    let step =
+        "[[step]]\nid = \"a\"\nuses = \"lawless/honest\"\non = \"here\"\nwith = { path = \"/x\", token = \"x\" }\n";
+    env.write("x.toml", crate::support::local(&format!("[plugins]\nlawless = {plugin:?}\n{step}")));
+    env.grant("x.toml");
+    let plan = |timeout: &str| {
+        let mut command = env.command(&["plan", "x.toml"]);
+        command.env("XDG_CACHE_HOME", env.dir().join("cache")).env("RUNBOOK_PLUGIN_COMPILE_TIMEOUT", timeout);
+        runbook_tests::Outcome::of(&mut command)
+    };
+    plan("long").code(2).stderr_has("RUNBOOK_PLUGIN_COMPILE_TIMEOUT: \"long\" is not a duration");
+    plan("1ms")
+        .code(4)
+        .stderr_has("compiling it took longer than")
+        .stderr_has("allow more time with RUNBOOK_PLUGIN_COMPILE_TIMEOUT")
+        .nowhere("does not fit");
+}

@@ -62,9 +62,16 @@ fn build(watcher: Option<Arc<dyn Watcher>>, terminal: Terminal) -> Frontend {
     }
 }
 
-/// Explains a wait: a plugin that contains an interpreter takes ten seconds to compile.
-fn say_compiling(plugin: &str) {
-    status(&format!("compiling plugin {plugin} for this machine, once"));
+/// Explains a wait: a plugin that contains an interpreter takes ten seconds to compile, or minutes on a slow machine.
+fn say_compiling(plugin: &str, elapsed: Duration) {
+    if elapsed.is_zero() {
+        status(&format!("compiling plugin {plugin} for this machine, once"));
+    } else {
+        status(&format!(
+            "compiling plugin {plugin}: {} so far",
+            runbook_model::words::elapsed(elapsed.as_secs() * 1000)
+        ));
+    }
 }
 
 /// Prints notices on stderr.

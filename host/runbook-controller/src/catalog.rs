@@ -149,7 +149,8 @@ impl Catalog {
         let cache_dir = dirs::plugin_cache().ok();
         let memory_of_all = memory_of_all()?;
         let compiling = frontend.on_slow_compile;
-        let options = Options { cache_dir, memory_of_all, compiling, ..Options::default() };
+        let compile_timeout = compile_timeout()?;
+        let options = Options { cache_dir, memory_of_all, compiling, compile_timeout, ..Options::default() };
         let host = Host::new(options).map_err(ControllerError::internal)?;
         let (plugins, former, origins, packs) = Default::default();
         Ok(Self { host, plugins, former, origins, packs, lock_file: None, consented: false })
@@ -419,6 +420,16 @@ fn memory_of_all() -> Result<Option<usize>, ControllerError> {
     let bytes = runbook_model::size::parse(&text)
         .map_err(|why| ControllerError::usage(format!("{NAME}: {text:?} {why}")).hint("write a size such as 512MiB"))?;
     Ok(Some(usize::try_from(bytes).unwrap_or(usize::MAX)))
+}
+
+/// Returns the time that the user allows for compiling a third-party plugin, if it isn't the default.
+pub(crate) fn compile_timeout() -> Result<Option<std::time::Duration>, ControllerError> {
+    const NAME: &str = "RUNBOOK_PLUGIN_COMPILE_TIMEOUT";
+    let Some(text) = std::env::var_os(NAME) else { return Ok(None) };
+    let text = text.to_string_lossy();
+    runbook_model::duration::parse(&text).map(|millis| Some(std::time::Duration::from_millis(millis))).map_err(|_| {
+        ControllerError::usage(format!("{NAME}: {text:?} is not a duration")).hint("write a duration such as 2h")
+    })
 }
 
 impl Actions for Catalog {

@@ -24,8 +24,9 @@ pub struct Frontend {
     pub interrupts: Arc<dyn Interrupts>,
     /// Shows the progress of a run or plan. It receives every journal record.
     pub watcher: Option<Arc<dyn Watcher>>,
-    /// Called with the name of a plugin that takes more than a second to compile. It must return at once.
-    pub on_slow_compile: Option<fn(&str)>,
+    /// Called with the name of a plugin that takes more than a second to compile: first with a time of zero, and then
+    /// every half minute with the time so far. It must return at once.
+    pub on_slow_compile: Option<fn(&str, Duration)>,
     /// The passwords that the user has typed so far.
     pub credentials: Arc<Credentials>,
 }

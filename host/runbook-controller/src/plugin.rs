@@ -35,8 +35,8 @@ pub async fn load_component(
     let bytes =
         std::fs::read(path).map_err(|error| ControllerError::refused(format!("{}: {error}", path.display())))?;
     let size = bytes.len();
-    let options =
-        Options { cache_dir: dirs::plugin_cache().ok(), compiling: frontend.on_slow_compile, ..Options::default() };
+    let (compiling, compile_timeout) = (frontend.on_slow_compile, crate::catalog::compile_timeout()?);
+    let options = Options { cache_dir: dirs::plugin_cache().ok(), compiling, compile_timeout, ..Options::default() };
     let host = Host::new(options).map_err(ControllerError::internal)?;
     let loaded = host.load(name, bytes).map_err(ControllerError::refused)?;
     host.prepare(name).await.map_err(|error| ControllerError::refused(format!("plugin `{name}`: {error}")))?;

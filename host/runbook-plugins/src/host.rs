@@ -1,5 +1,6 @@
 //! [`Host`], the set of loaded plugins. This file loads them, [`prepare`] compiles them, and [`invoke`] calls them.
 
+mod compile_wait;
 mod invoke;
 mod prepare;
 
@@ -8,6 +9,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::time::Duration;
 
 use runbook_model::manifest::Manifest;
 use runbook_packs::{Component, ReadError, Schema, SchemaError};
@@ -16,6 +18,7 @@ use tokio::sync::OnceCell;
 use wasmtime::component::Linker;
 use wasmtime::{Engine, InstanceAllocationStrategy};
 
+use self::compile_wait::CompileWait;
 use crate::bindings::PluginPre;
 use crate::engine::PluginThreads;
 use crate::limits::Limits;
@@ -37,9 +40,11 @@ pub struct Options {
     /// The bytes of linear memory that all running plugins may use together. The default is half of the memory that is
     /// available to this process, and at least 256 MiB.
     pub memory_of_all: Option<usize>,
-    /// Called with the name of a plugin that takes more than a second to compile. It should tell the user, and return
-    /// at once.
-    pub compiling: Option<fn(&str)>,
+    /// Called with a plugin's name and the time so far, when it has been compiling for a second, and then every half
+    /// minute. The time is zero in the first call. It should tell the user, and return at once.
+    pub compiling: Option<fn(&str, Duration)>,
+    /// The time that a third-party plugin may take to compile. The default is 30 minutes.
+    pub compile_timeout: Option<Duration>,
 }
 
 /// An error that prevents any plugin from running.
@@ -116,7 +121,7 @@ struct Inner {
     cache: Option<Cache>,
     limits: Limits,
     pool: Arc<MemoryPool>,
-    compiling: Option<fn(&str)>,
+    compile_wait: CompileWait,
     threads: PluginThreads,
     /// Counts the running plugins: each holds a clone, so the strong count is their number plus one.
     running: Arc<()>,
@@ -154,7 +159,7 @@ impl Host {
         });
         let threads = PluginThreads::start()?;
         let plugins = RwLock::default();
-        let Options { limits, compiling, .. } = options;
+        let Options { limits, compiling, compile_timeout, .. } = options;
         let pool = Arc::new(MemoryPool::new(options.memory_of_all.unwrap_or_else(pool::default_budget)));
         Ok(Self(Arc::new(Inner {
             engine,
@@ -163,7 +168,7 @@ impl Host {
             cache,
             limits,
             pool,
-            compiling,
+            compile_wait: CompileWait::new(compiling, compile_timeout),
             threads,
             running: Arc::default(),
             plugins,
@@ -280,7 +285,8 @@ impl Host {
     ///
     /// # Errors
     ///
-    /// Fails with [`PluginError::Unfit`] if the plugin is incompatible, or with the error of `describe`.
+    /// Fails with [`PluginError::Unfit`] if the plugin is incompatible, with [`PluginError::Limit`] if it takes too
+    /// long to compile, or with the error of `describe`.
     pub async fn prepare(&self, name: &str) -> Result<(), PluginError> {
         let entry = self.entry(name)?;
         self.ready(&entry).await.map(drop)

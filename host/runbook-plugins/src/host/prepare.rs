@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use runbook_traits::plugin::PluginError;
 use serde_json::Value;
-use tokio::time::timeout;
 
 use super::{Host, PluginEntry, unfit};
 use crate::bindings::PluginPre;
@@ -19,13 +18,6 @@ use crate::state::State;
 /// The timeout of `describe`. It only returns a constant; most of the time is for starting an interpreter.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The timeout for compiling a third-party plugin. The largest interpreter takes a tenth of it. The compiler can't be
-/// stopped, and runs on until the process ends.
-const COMPILE_TIMEOUT: Duration = Duration::from_secs(3 * 60);
-
-/// The user is told about a compilation that takes longer than this.
-const COMPILE_NOTICE_DELAY: Duration = Duration::from_secs(1);
-
 impl Host {
     /// Returns the compiled and linked plugin. Only the first caller does the work.
     pub(super) async fn ready<'a>(&self, entry: &'a Arc<PluginEntry>) -> Result<&'a PluginPre<State>, PluginError> {
@@ -34,7 +26,7 @@ impl Host {
 
     async fn compile_and_check(&self, entry: &Arc<PluginEntry>) -> Result<PluginPre<State>, PluginError> {
         let (inner, compiled) = (Arc::clone(&self.0), Arc::clone(entry));
-        let mut work = tokio::task::spawn_blocking(move || {
+        let work = tokio::task::spawn_blocking(move || {
             let code = load::load(&inner.engine, inner.cache.as_ref(), &compiled.loaded.sha256, &compiled.source)?;
             let (component, new) = match code {
                 CompiledComponent::Cached(component) => (component, None),
@@ -43,21 +35,9 @@ impl Host {
             preflight::types(&inner.linker, &component, &compiled.loaded.imports).map(|pre| (pre, new))
         });
 
-        let done = match timeout(COMPILE_NOTICE_DELAY, &mut work).await {
-            Ok(done) => done,
-            Err(_) => {
-                if let Some(say) = self.0.compiling {
-                    say(&entry.loaded.manifest.name);
-                }
-                match entry.source {
-                    // A slow or busy machine must still be able to run a recovery.
-                    Source::Own(_) => work.await,
-                    Source::Given(_) => timeout(COMPILE_TIMEOUT, work).await.map_err(|_| {
-                        unfit(format!("compiling it takes longer than {} s", COMPILE_TIMEOUT.as_secs()))
-                    })?,
-                }
-            }
-        };
+        // Standard plugins have no limit: a slow or busy machine must still be able to run a recovery.
+        let is_limited = matches!(entry.source, Source::Given(_));
+        let done = self.0.compile_wait.finish(&entry.loaded.manifest.name, is_limited, work).await?;
 
         let (pre, new) = done
             .map_err(|error| unfit(format!("internal error while compiling it: {error}")))?
