@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use runbook_tests::{TestEnv, tests_dir};
 
 /// A world with cargo. What it compiles goes where the program's own plugins were compiled: so the SDK's dependencies are there.
-fn env() -> TestEnv {
+pub(crate) fn env() -> TestEnv {
     let test = std::env::current_exe().expect("a process knows its own executable");
     let target = test.ancestors().nth(3).expect("cargo puts tests three levels down").join("plugins");
     let cargo = Path::new(env!("CARGO"));
@@ -28,8 +28,11 @@ fn replace(file: &Path, from: &str, to: &str) {
 
 #[test]
 fn a_new_plugin_is_tested_built_and_run() {
-    let env = env();
-    env.run(&["plugin", "new", "envs"]).ok().stderr_has("runbook plugin test envs");
+    let env = env().var("USER", "ann");
+    env.run(&["plugin", "new", "envs"])
+        .ok()
+        .stderr_has("runbook pack publish envs")
+        .stderr_has("runbook plugin test envs");
     let project = env.work().join("envs");
 
     let tested = env.run(&["plugin", "test", "envs"]).ok();
@@ -67,20 +70,18 @@ fn a_new_plugin_is_tested_built_and_run() {
         assert!(page.stdout.contains(line), "{line}: {}", page.stdout);
     }
     // A pack of it: its example takes the plugin from where the project has it, which nobody else has.
-    let pack = "schema = 1\nname = \"ann/envs\"\nversion = \"1.0.0\"\nsummary = \"Settings\"\nplugins = [\".\"]\nrunbooks = [\"examples\"]\n";
-    fs::write(project.join("pack.toml"), pack).expect("writes");
     env.run(&["pack", "build", "envs"])
         .ok()
         .stdout_has("plugin envs 0.1.0")
         .stdout_has("runbook examples/settings.toml")
         .stderr_has("examples/settings.toml takes `envs` from ../build/envs.wasm, which nobody else has")
-        .stderr_has("[packs], as envs = \"ann/envs:1.0.0\"");
+        .stderr_has("[packs], as envs = \"ann/envs:0.1.0\"");
     let own = "[plugins]\n\"envs\" = \"../build/envs.wasm\"";
-    replace(&project.join("examples/settings.toml"), own, "[packs]\nenvs = \"ann/envs:1.0.0\"");
+    replace(&project.join("examples/settings.toml"), own, "[packs]\nenvs = \"ann/envs:0.1.0\"");
     let again =
         env.run(&["pack", "build", "envs", "-o", "again.pack"]).ok().stdout_has("runbook examples/settings.toml");
     assert!(!again.stderr.contains("nobody else has"), "{again}");
-    replace(&project.join("examples/settings.toml"), "[packs]\nenvs = \"ann/envs:1.0.0\"", own);
+    replace(&project.join("examples/settings.toml"), "[packs]\nenvs = \"ann/envs:0.1.0\"", own);
 
     replace(&project.join("examples/settings.toml"), "envs/settings", "envs/setings");
     env.run(&["plugin", "doc", "envs"]).code(3).stderr_has("did you mean");
@@ -114,6 +115,32 @@ fn nothing_is_overwritten_but_what_it_brings() {
     env.run(&["plugin", "new", "--update", "--dir", "deep/folder"]).ok();
     assert_eq!(fs::read_to_string(env.work().join(brought)).expect("reads"), sdk);
     assert_eq!(fs::read_to_string(env.work().join(own)).expect("reads"), "// changed\n");
+}
+
+#[test]
+fn a_project_in_any_language_is_ready_to_be_published() {
+    for (language, login, owner, tools) in [
+        ("rust", "ann", "ann", "run: rustup target add wasm32-wasip2\n"),
+        ("python", "Ann Lee", "me", "pip install -r requirements.txt\n"),
+        ("js", "a\"b", "me", "run: npm ci\n"),
+    ] {
+        let env = TestEnv::new().var("USER", login);
+        env.run(&["plugin", "new", "envs", "--lang", language]).ok();
+        let project = env.work().join("envs");
+        let read = |file: &str| fs::read_to_string(project.join(file)).expect("the file was written");
+        let pack: toml::Table = read("pack.toml").parse().expect("pack.toml is TOML");
+        assert_eq!(pack["name"].as_str(), Some(format!("{owner}/envs").as_str()));
+        for path in ["plugins", "runbooks", "docs"].iter().flat_map(|key| pack[*key].as_array().expect("a list")) {
+            assert!(project.join(path.as_str().expect("a path")).exists(), "{language}: {path}");
+        }
+        let workflow = read(".github/workflows/pack.yml");
+        assert!(workflow.contains(tools) && workflow.contains("runbook pack publish --key"), "{workflow}");
+
+        let files = ["pack.toml", ".github/workflows/pack.yml"];
+        files.iter().for_each(|file| fs::write(project.join(file), "# mine\n").expect("writes"));
+        env.run(&["plugin", "new", "--update", "--dir", "envs"]).ok();
+        assert_eq!(files.map(read), ["# mine\n"; 2]);
+    }
 }
 
 /// BLESS=1 writes the pages anew.

@@ -362,7 +362,6 @@ fn a_cassette_is_replayed_without_the_host() {
     let (env, path) = recorded();
     std::fs::write(&path, "before, and kept under seal").expect("our own file");
     env.run(&["exec", "x.toml"]).ok();
-    std::fs::create_dir(env.work().join("lawless/cassettes")).expect("our own folder");
     env.run(&["plugin", "record", "--step", "it", "--with-private", "-o", "lawless/cassettes/it.json"]).ok();
     env.run(&["plugin", "record", "-o", "lawless/cassettes/it.json"]).code(2).stderr_has("-o FILE says where it goes");
     env.run(&["plugin", "record", "--step", "other"]).code(2).stderr_has("it has it");

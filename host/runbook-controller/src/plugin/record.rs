@@ -101,10 +101,11 @@ fn pinned(records: &[Record], plugin: &str, catalog: &Catalog) -> Option<PluginP
     recorded.or_else(|| catalog.pin(plugin))
 }
 
-/// Creates the file, and never overwrites one: it may be a recording that can't be made again.
+/// Creates the file and its folder, and never overwrites one: it may be a recording that can't be made again.
 fn write_new(file: &std::path::Path, text: &str) -> Result<(), ControllerError> {
     use std::io::Write as _;
-    let made = std::fs::OpenOptions::new().write(true).create_new(true).open(file);
+    let folder = file.parent().map_or(Ok(()), std::fs::create_dir_all);
+    let made = folder.and_then(|()| std::fs::OpenOptions::new().write(true).create_new(true).open(file));
     made.and_then(|mut made| made.write_all(text.as_bytes())).map_err(|error| {
         ControllerError::usage(format!("{}: {error}", file.display())).hint("-o FILE says where it goes")
     })

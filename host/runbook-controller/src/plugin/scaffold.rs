@@ -68,6 +68,15 @@ static JS: Template = Template {
 /// Stands for the plugin's name in the files of a template.
 const NAME: &str = "{{name}}";
 
+/// The description of a project's pack, with `{{owner}}` for its owner.
+const PACK: &str = include_str!("../../templates/pack/pack.toml");
+
+/// A project's CI workflow, with `{{tools}}` for the command that installs its build tools.
+const WORKFLOW: &str = include_str!("../../templates/pack/workflow.yml");
+
+/// The owner of a pack if the login name can't be one.
+const FALLBACK_OWNER: &str = "me";
+
 /// The folder of a project's copy of the SDK.
 const VENDOR: &str = "vendor/runbook";
 
@@ -92,6 +101,7 @@ pub fn create_project(
         let content = String::from_utf8_lossy(content).replace(NAME, name);
         write(&dir.join(path), content.as_bytes())?;
     }
+    write_pack_files(&dir, name, template)?;
     write_vendor(&dir, template)?;
     Ok(Scaffolded { folder: dir, fetch: template.fetch })
 }
@@ -109,6 +119,15 @@ pub fn update_sdk(dir: &Path) -> Result<Scaffolded, ControllerError> {
     Ok(Scaffolded { folder: vendor, fetch: template.fetch })
 }
 
+/// Writes `pack.toml`, and the workflow that publishes the pack.
+fn write_pack_files(dir: &Path, name: &str, template: &Template) -> Result<(), ControllerError> {
+    let login = ["USER", "LOGNAME"].into_iter().find_map(|variable| std::env::var(variable).ok());
+    let owner = login.as_deref().filter(|login| is_name(login)).unwrap_or(FALLBACK_OWNER);
+    write(&dir.join("pack.toml"), PACK.replace("{{owner}}", owner).replace(NAME, name).as_bytes())?;
+    let tools = template.fetch.unwrap_or("rustup target add wasm32-wasip2");
+    write(&dir.join(".github/workflows/pack.yml"), WORKFLOW.replace("{{tools}}", tools).as_bytes())
+}
+
 fn write_vendor(dir: &Path, template: &Template) -> Result<(), ControllerError> {
     let vendor = dir.join(VENDOR);
     for (path, content) in template.vendor {
@@ -122,13 +141,17 @@ fn write_vendor(dir: &Path, template: &Template) -> Result<(), ControllerError> 
     write(&vendor.join("README.md"), note.as_bytes())
 }
 
-/// Checks that a name is valid in a runbook, and isn't that of a standard plugin.
-fn check_name(name: &str) -> Result<(), ControllerError> {
-    let good = name.starts_with(|c: char| c.is_ascii_lowercase())
+/// True if a text can be the name of a plugin, or of a pack's owner.
+fn is_name(name: &str) -> bool {
+    name.starts_with(|c: char| c.is_ascii_lowercase())
         && !name.ends_with('-')
         && name.len() <= LONGEST_NAME
-        && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-');
-    if !good {
+        && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-')
+}
+
+/// Checks that a name is valid in a runbook, and isn't that of a standard plugin.
+fn check_name(name: &str) -> Result<(), ControllerError> {
+    if !is_name(name) {
         return Err(ControllerError::usage(format!("`{}` is not a plugin's name", name.escape_debug())).hint(format!(
             "use lower-case letters, digits and hyphens, at most {LONGEST_NAME}, a letter first and no hyphen last"
         )));

@@ -34,6 +34,8 @@ pub(crate) fn run(args: &args::New) -> Result<u8, ControllerError> {
          runbook plugin build {dir}\n  \
          runbook grant {dir}/examples/settings.toml\n  \
          runbook exec {dir}/examples/settings.toml\n\
+         To share it, check its name and summary in {dir}/pack.toml, and run:\n  \
+         runbook pack publish {dir}\n\
          {dir}/README.md says what is where."
     ));
     Ok(exit_code::SUCCESS)
