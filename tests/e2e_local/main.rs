@@ -10,6 +10,7 @@ mod disks;
 mod dropped;
 mod durable;
 mod ending;
+mod example_packs;
 mod explain;
 mod formats;
 mod hostile;
