@@ -70,6 +70,24 @@ fn adguard_keeps_the_laws_and_moves_a_name() {
     assert!(unused.to_string().contains("are DNS rewrites switched off?"), "{unused}");
 }
 
+#[test]
+fn the_index_of_the_examples_has_their_laws_and_recoveries() {
+    let (env, friend) = (author(), TestEnv::new());
+    env.other(&["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", "key"]).ok();
+    let program = env.command(&[]).get_program().to_string_lossy().into_owned();
+    let script = r#"PATH=${0%/*}:$PATH exec "$1" key site"#;
+    env.other(&["sh", "-c", script, &program, &example("build-index")]).ok();
+
+    friend.run(&["pack", "index", "add", &env.work().join("site").to_string_lossy()]).ok();
+    friend.run(&["pack", "search", "dns"]).ok().stdout_has("examples/adguard").stdout_has("examples/dns-host");
+    friend.run(&["pack", "show", "adguard"]).ok().stdout_has("laws of adguard: 1, 2, 3, 4, 5, 6, 7, 8 kept in 2 cases");
+    friend.run(&["pack", "trust", &env.work().join("key.pub").to_string_lossy()]).ok();
+    for (pack, recovery) in [("adguard", "move-name"), ("dns-host", "dns-host")] {
+        friend.run(&["pack", "install", pack, "--new", recovery, "--yes"]).ok();
+        friend.run(&["validate", &format!("{recovery}.toml")]).ok().nowhere("not-granted");
+    }
+}
+
 /// A dnsmasq that ends with the test.
 struct Dnsmasq(Child);
 
