@@ -30,6 +30,7 @@ mod moved;
 mod new;
 mod old_runs;
 mod output;
+mod pack_recoveries;
 mod packs;
 mod pipefail;
 mod pipes;

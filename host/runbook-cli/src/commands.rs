@@ -21,6 +21,7 @@ mod replay;
 mod report;
 mod resolve;
 mod resume;
+mod review;
 mod runs;
 mod schedule;
 mod schema;

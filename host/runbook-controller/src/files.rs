@@ -30,12 +30,22 @@ pub(crate) fn write(path: &Path, content: impl AsRef<[u8]>) -> Result<(), Contro
 
 /// Creates a file and its folders. Fails if the file exists.
 pub(crate) fn write_new(path: &str, text: &str) -> Result<(), ControllerError> {
-    let failed = |error: io::Error| ControllerError::usage(format!("{path} cannot be written: {error}"));
-    if let Some(folder) = Path::new(path).parent().filter(|folder| !folder.as_os_str().is_empty()) {
+    write_new_bytes(Path::new(path), text.as_bytes())
+}
+
+/// Creates a file and its folders, and makes a script executable. Fails if the file exists.
+pub(crate) fn write_new_bytes(path: &Path, bytes: &[u8]) -> Result<(), ControllerError> {
+    let failed = |error: io::Error| ControllerError::usage(format!("{} cannot be written: {error}", path.display()));
+    if let Some(folder) = path.parent().filter(|folder| !folder.as_os_str().is_empty()) {
         std::fs::create_dir_all(folder).map_err(failed)?;
     }
-    let mut file = OpenOptions::new().write(true).create_new(true).open(path).map_err(failed)?;
-    file.write_all(text.as_bytes()).map_err(failed)
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode_for(bytes)).open(path).map_err(failed)?;
+    file.write_all(bytes).map_err(failed)
+}
+
+/// Returns the mode for a new file, before the umask. A file that begins with `#!` is executable.
+pub(crate) fn mode_for(content: &[u8]) -> u32 {
+    if content.starts_with(b"#!") { 0o777 } else { 0o666 }
 }
 
 /// Creates a folder and its parents with mode 0700, unless they exist.

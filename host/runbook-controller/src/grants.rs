@@ -34,7 +34,16 @@ impl GrantProposal {
         allow_older: bool,
         frontend: &Frontend,
     ) -> Result<Self, ControllerError> {
-        let loaded = load::load(file, FileCheck::Skip, frontend)?;
+        Self::of_loaded(load::load(file, FileCheck::Skip, frontend)?, file, signers, allow_older)
+    }
+
+    /// Works out the update for a runbook that is loaded already, and that is or will be stored as `file`.
+    pub(crate) fn of_loaded(
+        loaded: LoadedRunbook,
+        file: &Path,
+        signers: &SignersFile,
+        allow_older: bool,
+    ) -> Result<Self, ControllerError> {
         let allowed = signers.read()?;
         let entries = consent::lock_entries(&loaded.runbook, &loaded.catalog, |name, pack| {
             signers.signer_of(&allowed, name, pack)

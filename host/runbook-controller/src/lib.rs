@@ -13,6 +13,7 @@
 //! | places | `backup_place`, `programs` |
 //! | stored state | `run_folders`, `standard`, `third_party` |
 //! | loading | `catalog`, `consent`, `load`, `runbook_files`, `inputs`, `known_inputs`, `inventory` |
+//! | installed packs | `kept_packs` |
 //! | logins | `ssh_config`, `job_host` |
 //! | running | `locks`, `session`, `backends`, `reader`, `gate`, `engine`, `launch`, `grants`, `prune`, `run` |
 //! | on top of runs | `describe`, `survey`, `setup`, `access`, `monitoring` |
@@ -42,6 +43,7 @@ mod inputs;
 pub mod inspect;
 mod inventory;
 mod job_host;
+pub mod kept_packs;
 mod known_inputs;
 pub mod launch;
 pub mod load;

@@ -32,6 +32,13 @@ pub struct LoadedRunbook {
     pub(crate) files: BTreeSet<String>,
 }
 
+impl LoadedRunbook {
+    /// Wraps a runbook whose files aren't written yet. It has no folder, so it can be granted but not run.
+    pub(crate) fn unstored(runbook: Runbook, catalog: Catalog) -> Self {
+        Self { runbook, catalog, folder: String::new(), home: dirs::home(), files: BTreeSet::new() }
+    }
+}
+
 /// Reads inventories and included runbooks for the parser.
 struct LocalFiles {
     file_check: FileCheck,

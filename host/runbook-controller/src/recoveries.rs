@@ -1,4 +1,4 @@
-//! The recoveries that are shipped with the program, and copies of them for the user to adapt.
+//! The recoveries that are shipped with the program or come in packs, and copies of them for the user to adapt.
 
 mod answers;
 mod history;
@@ -7,6 +7,8 @@ mod merge;
 mod origin;
 mod outline;
 mod pack_files;
+mod packed;
+mod review;
 pub mod update;
 
 use std::path::Path;
@@ -20,6 +22,9 @@ use crate::frontend::Frontend;
 
 pub use origin::{Corrections, copied_from_pack};
 pub use pack_files::names_in_pack;
+pub use packed::PackRecovery;
+pub(crate) use packed::check_pack;
+pub use review::{ReviewedFile, review_pack};
 
 /// A runbook from the repository's `runbooks/` folder.
 pub struct Recovery {
@@ -99,15 +104,8 @@ impl Recovery {
         let ask = |question: &str| if is_interactive { frontend.ask(question) } else { keep_default(question) };
         let text = answers::fill_in(self.text, &shared, &earlier, &ask)?;
 
-        let labels = labels(&document);
-        if needs_hosts && !Path::new(INVENTORY_FILE).exists() {
-            let is_example = hosts_file::create(&labels, frontend)?;
-            report(CopyEvent::WroteInventory { is_example });
-        } else if needs_hosts {
-            for label in hosts_file::missing(&labels) {
-                let is_added = is_interactive && hosts_file::ask_for_label(label, frontend)?;
-                report(if is_added { CopyEvent::AddedLabel(label) } else { CopyEvent::MissingLabel(label) });
-            }
+        if needs_hosts {
+            provide_hosts(&labels(&document), frontend, report)?;
         }
         self.write(&text, report)
     }
@@ -145,7 +143,7 @@ impl Recovery {
 
     fn write(&self, text: &str, report: &dyn Fn(CopyEvent<'_>)) -> Result<(), ControllerError> {
         let (file, extra_files) = (self.file(), &self.extra_files);
-        let text = origin::with_record(text, self, self.newest().number);
+        let text = origin::with_record(text, self.name, self.newest().number);
         for (path, text) in *extra_files {
             // Several recoveries of one site share an inventory.
             if Path::new(path).exists() {
@@ -161,16 +159,32 @@ impl Recovery {
     }
 }
 
+/// Writes the inventory, or adds the labels that it lacks.
+fn provide_hosts(labels: &[&str], frontend: &Frontend, report: &dyn Fn(CopyEvent<'_>)) -> Result<(), ControllerError> {
+    if !Path::new(INVENTORY_FILE).exists() {
+        let is_example = hosts_file::create(labels, frontend)?;
+        report(CopyEvent::WroteInventory { is_example });
+        return Ok(());
+    }
+    for label in hosts_file::missing(labels) {
+        let is_added = frontend.prompts.is_interactive() && hosts_file::ask_for_label(label, frontend)?;
+        report(if is_added { CopyEvent::AddedLabel(label) } else { CopyEvent::MissingLabel(label) });
+    }
+    Ok(())
+}
+
+/// Returns the names in the value of `on`.
+fn words(on: &Value) -> Vec<&str> {
+    match on {
+        Value::String(on) => vec![on],
+        Value::Array(on) => on.iter().flat_map(words).collect(),
+        Value::Table(on) => on.values().flat_map(words).collect(),
+        _ => Vec::new(),
+    }
+}
+
 /// Returns the labels that the runbook's steps run on.
 fn labels(document: &Table) -> Vec<&str> {
-    fn words(on: &Value) -> Vec<&str> {
-        match on {
-            Value::String(on) => vec![on],
-            Value::Array(on) => on.iter().flat_map(words).collect(),
-            Value::Table(on) => on.values().flat_map(words).collect(),
-            _ => Vec::new(),
-        }
-    }
     let steps = document.get("step").and_then(Value::as_array);
     let steps = steps.into_iter().flatten().flat_map(|step| [Some(step), step.get("defaults")]);
     let places = [document.get("defaults")].into_iter().chain(steps).flatten();

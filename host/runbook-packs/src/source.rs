@@ -29,6 +29,12 @@ const MAX_DEPTH: usize = 8;
 const BUILD_FOLDERS: [&str; 5] =
     ["build", ".", "dist", "target/wasm32-wasip2/release", "../target/wasm32-wasip2/release"];
 
+/// The inventory with the author's own hosts. It is packed only if `pack.toml` names the file itself.
+const INVENTORY: &str = "hosts.toml";
+
+/// The folders that tools write into an author's folder, which `"."` doesn't stand for.
+const GENERATED_FOLDERS: [&str; 6] = ["build", "dist", "target", "vendor", "node_modules", "__pycache__"];
+
 /// The content of `pack.toml`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -128,13 +134,19 @@ pub fn build(folder: &Path) -> Result<Pack, BuildError> {
     let mut files = Vec::new();
     let kinds =
         [(FileKind::Runbook, &source.runbooks), (FileKind::Doc, &source.docs), (FileKind::Cassette, &source.cassettes)];
-    for (kind, named) in kinds {
-        for path in named {
-            let mut found = Vec::new();
-            collect_files(folder, path.trim_start_matches("./").trim_end_matches('/'), 0, &mut found)?;
-            for (path, bytes) in found {
-                files.push(PackedFile { path, kind, digest: keep(bytes) });
-            }
+    let named = kinds.into_iter().flat_map(|(kind, named)| named.iter().map(move |path| (kind, plain_path(path))));
+    // The whole folder comes last, and stands for the files that nothing else names.
+    let (whole, parts): (Vec<_>, Vec<_>) = named.partition(|(_, path)| path.is_empty());
+    for (kind, path) in parts.into_iter().chain(whole) {
+        let mut found = Vec::new();
+        if path.is_empty() {
+            collect_whole_folder(folder, &source, &mut found)?;
+            found.retain(|(path, _)| !files.iter().any(|file: &PackedFile| file.path == *path));
+        } else {
+            collect_files(folder, path, 0, &mut found)?;
+        }
+        for (path, bytes) in found {
+            files.push(PackedFile { path, kind, digest: keep(bytes) });
         }
     }
 
@@ -216,8 +228,44 @@ fn built(project: &Path) -> Vec<PathBuf> {
     Vec::new()
 }
 
-/// Collects the files at or below a path, sorted by name, with their paths in the pack. Lock files and hidden files are
-/// skipped.
+/// Returns a path of `pack.toml` as the pack has it. The path of the folder itself is empty.
+fn plain_path(path: &str) -> &str {
+    match path.trim_start_matches("./").trim_end_matches('/') {
+        "." => "",
+        "" if path.starts_with('/') => path,
+        plain => plain,
+    }
+}
+
+/// Collects the files of the author's folder, without `pack.toml`, packs, plugins and generated folders.
+fn collect_whole_folder(root: &Path, source: &Source, found: &mut Vec<(String, Vec<u8>)>) -> Result<(), BuildError> {
+    for name in entries(root)? {
+        let ending = name.rsplit_once('.').map_or("", |(_, ending)| ending);
+        let is_skipped = name == SOURCE
+            || GENERATED_FOLDERS.contains(&name.as_str())
+            || ["pack", "wasm"].contains(&ending)
+            || root.join(&name).join("oci-layout").exists()
+            || source.plugins.iter().any(|plugin| plain_path(plugin).split('/').next() == Some(&name));
+        if !is_skipped {
+            collect_files(root, &name, 1, found)?;
+        }
+    }
+    Ok(())
+}
+
+/// Lists a folder by name, without hidden files, the author's inventory, and the backups of `runbook update`.
+fn entries(folder: &Path) -> Result<Vec<String>, BuildError> {
+    let io = |error| BuildError::Io { path: folder.to_owned(), error };
+    let mut names = Vec::new();
+    for entry in fs::read_dir(folder).map_err(io)? {
+        names.push(entry.map_err(io)?.file_name().to_string_lossy().into_owned());
+    }
+    names.retain(|name| !name.starts_with('.') && name != INVENTORY && !name.contains(".before-update"));
+    names.sort_unstable();
+    Ok(names)
+}
+
+/// Collects the files at or below a path, sorted by name, with their paths in the pack. Lock files are skipped.
 fn collect_files(root: &Path, path: &str, depth: usize, found: &mut Vec<(String, Vec<u8>)>) -> Result<(), BuildError> {
     check_path(path)?;
     if is_lock_path(path) {
@@ -236,13 +284,7 @@ fn collect_files(root: &Path, path: &str, depth: usize, found: &mut Vec<(String,
     if !kind.is_dir() || depth == MAX_DEPTH {
         return Err(BuildError::Odd(whole));
     }
-    let mut names = Vec::new();
-    for entry in fs::read_dir(&whole).map_err(io)? {
-        names.push(entry.map_err(io)?.file_name().to_string_lossy().into_owned());
-    }
-
-    names.sort_unstable();
-    for name in names.iter().filter(|name| !name.starts_with('.')) {
+    for name in entries(&whole)? {
         collect_files(root, &format!("{path}/{name}"), depth + 1, found)?;
     }
     Ok(())

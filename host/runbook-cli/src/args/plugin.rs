@@ -61,7 +61,7 @@ Examples:
 /// `runbook plugin inspect`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Inspect {
-    /// A standard plugin, one of its actions, or a component's path; without it, all standard plugins
+    /// A plugin, one of its actions, an installed pack, or a component's path; without it, all standard plugins
     #[arg(value_name = "PLUGIN")]
     pub(crate) plugin: Option<String>,
     /// Print the manifest as JSON

@@ -4,6 +4,7 @@ use std::io::{self, Write};
 
 use runbook_controller::catalog::Catalog;
 use runbook_controller::error::ControllerError;
+use runbook_controller::kept_packs;
 use runbook_controller::load::{self, FileCheck};
 use runbook_language::diagnostic::name_help;
 use runbook_model::exit_code;
@@ -11,7 +12,7 @@ use runbook_model::manifest::{Action, Arity, FormerName, Manifest, Need};
 use serde_json::Value;
 
 use super::description;
-use crate::display::{Styles, safe};
+use crate::display::{Styles, hint, safe};
 use crate::{args, frontend};
 
 /// The width of the output in columns.
@@ -23,8 +24,23 @@ pub(crate) fn run(args: &args::Explain) -> Result<u8, ControllerError> {
     let standard = Catalog::standard(&frontend)?;
     let loaded = args.file.as_deref().map(|file| load::load(file, FileCheck::Skip, &frontend)).transpose()?;
     let third_party = loaded.iter().flat_map(|loaded| loaded.catalog.manifests());
-    let manifests: Vec<&Manifest> =
+    let mut manifests: Vec<&Manifest> =
         standard.manifests().chain(third_party.filter(|it| standard.loaded(&it.name).is_none())).collect();
+
+    // Installed packs are only read if the plugin isn't known without them.
+    let asked_plugin = args.action.as_deref().and_then(|asked| asked.split('/').next());
+    let is_known = manifests.iter().any(|it| Some(it.name.as_str()) == asked_plugin);
+    let packs = if is_known { Vec::new() } else { kept_packs::plugins(&frontend) };
+    for (pack, manifest) in packs.iter().flat_map(|(pack, catalog)| catalog.manifests().map(move |it| (pack, it))) {
+        let is_first = !manifests.iter().any(|known| known.name == manifest.name);
+        manifests.extend(is_first.then_some(manifest));
+        if Some(manifest.name.as_str()) == asked_plugin {
+            hint(&match is_first {
+                true => format!("`{}` is a plugin of the pack {pack}", manifest.name),
+                false => format!("another plugin has the same name: `runbook plugin inspect {pack}` shows it"),
+            });
+        }
+    }
 
     let mut out = anstream::stdout().lock();
     let all = || manifests.iter().flat_map(|it| it.actions.iter().map(|action| format!("{}/{}", it.name, action.name)));
@@ -33,7 +49,8 @@ pub(crate) fn run(args: &args::Explain) -> Result<u8, ControllerError> {
         return Ok(exit_code::SUCCESS);
     };
     let (plugin, action) = asked.split_once('/').unwrap_or((asked, ""));
-    let mut catalogs = loaded.iter().map(|loaded| &loaded.catalog).chain([&standard]);
+    let mut catalogs =
+        loaded.iter().map(|loaded| &loaded.catalog).chain([&standard]).chain(packs.iter().map(|(_, it)| it));
     if let Some(former) = catalogs.find_map(|catalog| catalog.former_name(plugin, action)) {
         let _ = writeln!(out, "{}\n", wrapped(&safe(&former_name_note(asked, former)), WIDTH).join("\n"));
         return run(&args::Explain { action: Some(former.now.clone()), file: args.file.clone() });
@@ -57,6 +74,7 @@ pub(crate) fn run(args: &args::Explain) -> Result<u8, ControllerError> {
     let error = ControllerError::usage(format!("there is no action `{asked}`"));
     Err(match name_help(asked, "actions", known.iter().map(String::as_str)) {
         Some(help) if named.is_empty() => error.hint(format!("{help} `runbook explain` lists all")),
+        None if named.is_empty() => error.hint("`runbook explain` lists all"),
         _ => error.hint(format!("it could be {}", named.join(" or "))),
     })
 }

@@ -38,10 +38,7 @@ fn grant(args: &args::Grant, file: &Path) -> Result<u8, ControllerError> {
         return Ok(exit_code::SUCCESS);
     }
 
-    for entry in &proposal.entries {
-        let before = proposal.granted_before(&entry.plugin);
-        let _ = show(&mut anstream::stdout().lock(), &proposal.loaded.runbook, &proposal.loaded.catalog, entry, before);
-    }
+    show_proposal(&proposal);
     let needs_consent = proposal.needs_consent();
     if needs_consent && !args.yes {
         ask_for_consent(file)?;
@@ -53,6 +50,14 @@ fn grant(args: &args::Grant, file: &Path) -> Result<u8, ControllerError> {
         if needs_consent { "" } else { "; nothing new was asked for" }
     ));
     Ok(exit_code::SUCCESS)
+}
+
+/// Shows the origin and permissions of each plugin, and marks the permissions that are new.
+pub(super) fn show_proposal(proposal: &GrantProposal) {
+    for entry in &proposal.entries {
+        let before = proposal.granted_before(&entry.plugin);
+        let _ = show(&mut anstream::stdout().lock(), &proposal.loaded.runbook, &proposal.loaded.catalog, entry, before);
+    }
 }
 
 fn ask_for_consent(file: &Path) -> Result<(), ControllerError> {

@@ -97,8 +97,13 @@ async fn pull(args: &args::Pull) -> Result<(), ControllerError> {
 }
 
 fn unpack(args: args::PackUnpack) -> Result<(), ControllerError> {
+    let review = |pack: &runbook_packs::pack::Pack| {
+        let _ = show(&mut anstream::stdout().lock(), pack);
+        let is_declined = crate::prompts::can_ask() && !crate::prompts::confirm("Unpack this?");
+        if is_declined { Err(ControllerError::cancelled("not accepted; nothing was written")) } else { Ok(()) }
+    };
     let UnpackedPack { pack, folder, files } =
-        packs::unpack(&args.pack, args.output, &args.signers.file(), &frontend::plain())?;
+        packs::unpack(&args.pack, args.output, &args.signers.file(), &frontend::plain(), review)?;
     print(&format!("{}: {files} files of {} {}", folder.display(), pack.config.name, pack.config.version));
     Ok(())
 }

@@ -4,11 +4,12 @@ use runbook_controller::error::ControllerError;
 use runbook_controller::recoveries::update::{Conflict, Side, Update};
 use runbook_model::exit_code;
 
+use super::{grant, review};
 use crate::args::Prefer;
 use crate::display::{Styles, hint, print, safe};
 use crate::{args, frontend};
 
-/// Shows how a copy differs from the shipped recovery, and updates it.
+/// Shows how a copy differs from the shipped recovery or its pack's newest version, and updates it.
 pub(crate) fn run(args: &args::UpdateCopy) -> Result<u8, ControllerError> {
     let (file, frontend) = (args.file.display(), frontend::plain());
     let preferred = match args.prefer {
@@ -25,6 +26,9 @@ pub(crate) fn run(args: &args::UpdateCopy) -> Result<u8, ControllerError> {
     let is_stuck = !update.conflicts.is_empty() && args.prefer.is_none();
     if args.diff || is_stuck {
         show(&update, args.diff);
+        if !is_stuck {
+            update.grants(&frontend)?.iter().for_each(grant::show_proposal);
+        }
         print(&match update.conflicts.len() {
             count if is_stuck => format!("{file}: {count} of your edits can't be merged; nothing was changed"),
             _ => format!("{file}: would be updated from version {from} to {to} of {recovery}"),
@@ -41,8 +45,21 @@ pub(crate) fn run(args: &args::UpdateCopy) -> Result<u8, ControllerError> {
     if !args.force {
         update.check_no_open_run()?;
     }
+    let grants = update.grants(&frontend)?;
+    if let Some(pack) = &update.pack {
+        show(&update, true);
+        print(&format!("version {to} of {recovery} is signed by {}", pack.signer));
+        grants.iter().for_each(grant::show_proposal);
+        if !args.yes {
+            review::ask_for_consent("Update the copy, and allow all of this?", &format!("runbook update {file}"))?;
+        }
+    }
     let backup = update.apply(&frontend)?;
-    show(&update, true);
+    match grants {
+        Some(grants) if !grants.changes_nothing() => grants.save()?,
+        Some(_) => {}
+        None => show(&update, true),
+    }
     match (update.conflicts.is_empty(), preferred) {
         (true, _) => {}
         (false, Side::Mine) => print("your text was kept in each conflict: check that it doesn't have these faults"),

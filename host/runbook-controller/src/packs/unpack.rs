@@ -10,6 +10,7 @@ use runbook_packs::trust::Trusted;
 
 use super::{list, verify};
 use crate::error::ControllerError;
+use crate::files::write_new_bytes;
 use crate::frontend::Frontend;
 use crate::third_party::SignersFile;
 
@@ -24,14 +25,16 @@ pub struct UnpackedPack {
 }
 
 /// Verifies a pack, and writes its files into a new folder, which has the pack's name by default. `named` is a path, or
-/// the name of a pack in the local store.
+/// the name of a pack in the local store. `review` sees the pack before anything is written, and may refuse it.
 pub fn unpack(
     named: &Path,
     output: Option<PathBuf>,
     signers: &SignersFile,
     frontend: &Frontend,
+    review: impl FnOnce(&Pack) -> Result<(), ControllerError>,
 ) -> Result<UnpackedPack, ControllerError> {
     let Trusted { pack, .. } = verify(&locate(named)?, signers)?;
+    review(&pack)?;
     let name = pack.config.name.rsplit('/').next().unwrap_or_default();
     let folder = output.unwrap_or_else(|| PathBuf::from(name));
     let broken = |path: &PathBuf, error: std::io::Error| ControllerError::usage(format!("{}: {error}", path.display()));
@@ -46,11 +49,7 @@ pub fn unpack(
     }
     for file in &files {
         // The pack's paths were checked not to leave the folder, and a new folder has no links.
-        let path = folder.join(&file.path);
-        let parent = path.parent().map(std::fs::create_dir_all).unwrap_or(Ok(()));
-        parent
-            .and_then(|()| std::fs::write(&path, pack.file(&file.path).unwrap_or_default()))
-            .map_err(|error| broken(&path, error))?;
+        write_new_bytes(&folder.join(&file.path), pack.file(&file.path).unwrap_or_default())?;
     }
     let files = files.len();
     Ok(UnpackedPack { pack, folder, files })

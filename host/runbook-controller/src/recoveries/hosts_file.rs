@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
+use runbook_model::words::safe;
 use toml::{Table, Value};
 
 use super::INVENTORY_FILE;
@@ -66,7 +67,7 @@ pub(crate) fn ask_for_label(label: &str, frontend: &Frontend) -> Result<bool, Co
     let hosts: Vec<String> = section(&text, "hosts").into_iter().map(|(name, _)| name).collect();
     let question = format!("Which of {} are the {label} machines? Put blanks between them: ", hosts.join(", "));
     while !hosts.is_empty() {
-        let answer = frontend.ask(&question)?;
+        let answer = frontend.ask(&safe(&question))?;
         let chosen: Vec<&str> = answer.split([' ', ',']).filter(|word| !word.is_empty()).collect();
         if let Some(unknown) = chosen.iter().find(|word| !hosts.iter().any(|host| host == *word)) {
             frontend.hint(&format!("{unknown} isn't among them"));
@@ -113,7 +114,8 @@ struct NewHost<'a> {
 fn ask_for_hosts<'a>(labels: &[&'a str], frontend: &Frontend) -> Result<Vec<NewHost<'a>>, ControllerError> {
     let mut machines: Vec<NewHost<'a>> = Vec::new();
     for label in labels {
-        let addresses = frontend.ask(&format!("Addresses of the {label} machines, with blanks between them: "))?;
+        let addresses =
+            frontend.ask(&format!("Addresses of the {} machines, with blanks between them: ", safe(label)))?;
         for address in addresses.split_whitespace() {
             match machines.iter_mut().find(|machine| machine.address == address) {
                 Some(machine) => machine.labels.push(label),

@@ -44,7 +44,7 @@ impl Origin {
     /// Finds the origin of the runbook with this path and text. With `given`, only that recovery is considered, however
     /// little is left of it.
     pub(super) fn of(file: &Path, text: &str, given: Option<&'static Recovery>) -> Option<Self> {
-        if given.is_none() && text.lines().any(|line| line.trim_end() == NO_COPY) {
+        if given.is_none() && (text.lines().any(|line| line.trim_end() == NO_COPY) || pack_record(text).is_some()) {
             return None;
         }
         let record = text.lines().find_map(parse_record);
@@ -135,10 +135,10 @@ pub(super) fn without_record(text: &str) -> String {
 }
 
 /// Adds the record of its origin to a text. Directives for editors, such as `#:schema`, stay first.
-pub(super) fn with_record(text: &str, recovery: &Recovery, number: usize) -> String {
+pub(super) fn with_record(text: &str, recovery: &str, version: impl std::fmt::Display) -> String {
     let directives = text.split_inclusive('\n').take_while(|line| line.starts_with("#:") || line.starts_with("#!"));
     let (first, rest) = text.split_at(directives.map(str::len).sum());
-    format!("{first}{RECORD}{}, version {number} (`runbook update` reads this line)\n{rest}", recovery.name)
+    format!("{first}{RECORD}{recovery}, version {version} (`runbook update` reads this line)\n{rest}")
 }
 
 /// The corrections that a copy of a recovery lacks.

@@ -9,8 +9,9 @@ use runbook_packs::lock::is_lock_path;
 use runbook_packs::pack::Pack;
 use toml::{Table, Value};
 
-/// The keys whose values are names or prose, and never paths.
-const NOT_PATHS: [&str; 9] = ["id", "name", "uses", "on", "among", "needs", "tags", "labels", "description"];
+/// The keys whose values are names, prose or includes, and never the paths of other files.
+const NOT_PATHS: [&str; 10] =
+    ["include", "id", "name", "uses", "on", "among", "needs", "tags", "labels", "description"];
 
 /// The files of a pack, with the TOML files parsed.
 pub(super) struct PackFiles<'a> {
@@ -113,7 +114,8 @@ impl<'a> PackFiles<'a> {
     }
 }
 
-fn possible_paths<'t>(table: &'t Table, found: &mut Vec<&'t str>) {
+/// Collects the strings of a runbook or inventory that may name a file.
+pub(super) fn possible_paths<'t>(table: &'t Table, found: &mut Vec<&'t str>) {
     fn of_value<'t>(value: &'t Value, found: &mut Vec<&'t str>) {
         match value {
             Value::String(text) => found.push(text),

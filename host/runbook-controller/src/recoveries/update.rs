@@ -1,6 +1,7 @@
-//! Updates a copy of a recovery to the shipped version, and keeps the user's answers and edits.
+//! Updates a copy of a recovery to the shipped version or its pack's newest, and keeps the user's answers and edits.
 
 mod checks;
+mod from_pack;
 mod install;
 
 use std::collections::BTreeSet;
@@ -13,10 +14,12 @@ use super::Recovery;
 use super::history::Version;
 pub use super::merge::{Conflict, Side};
 use super::merge::{Merger, Three};
-use super::origin::{Origin, with_record, without_record};
+use super::origin::{Origin, pack_record, with_record, without_record};
 use crate::error::ControllerError;
 use crate::files::{self, ReadTextError};
 use crate::frontend::Frontend;
+
+pub use from_pack::PackUpdate;
 
 /// A file that an update writes or removes.
 #[derive(Debug)]
@@ -39,14 +42,13 @@ impl FileChange {
 }
 
 /// An update that is prepared, but not written.
-#[derive(Debug)]
 pub struct Update {
     /// The name of the recovery.
-    pub recovery: &'static str,
+    pub recovery: String,
     /// The version that the copy has.
-    pub from: usize,
+    pub from: String,
     /// The version that it gets.
-    pub to: usize,
+    pub to: String,
     /// The faults that the update corrects.
     pub faults: Vec<String>,
     /// The changes, in the order in which they are made. Empty if the copy is up to date.
@@ -55,6 +57,8 @@ pub struct Update {
     pub conflicts: Vec<Conflict>,
     /// Things that the user should know, such as other runbooks that use a changed file.
     pub notes: Vec<String>,
+    /// The new version's pack. `None` for a shipped recovery.
+    pub pack: Option<PackUpdate>,
     file: PathBuf,
 }
 
@@ -67,6 +71,9 @@ impl Update {
         if let Err(error) = text.parse::<toml::Table>() {
             let error = ControllerError::invalid(format!("{shown} isn't TOML: {}", error.message()));
             return Err(error.hint(format!("`runbook validate {shown}` shows where")));
+        }
+        if let Some(record) = pack_record(&text).filter(|_| from.is_none()) {
+            return Self::prepare_from_pack(file, &text, record, preferred);
         }
         let origin = Origin::of(file, &text, from.map(Recovery::find).transpose()?).ok_or_else(|| {
             ControllerError::usage(format!("{shown} isn't a copy of a recovery that comes with runbook"))
@@ -81,44 +88,53 @@ impl Update {
             .hint("install a newer runbook")
         })?;
 
-        let name = file.file_name().unwrap_or_default().to_string_lossy();
-        let mut merger = Merger::new(&name, preferred);
-        let merged = merger.merge(Three { base: &base.text, mine: &without_record(&text), shipped: &newest.text });
-        let mut update = Self {
-            recovery: recovery.name,
-            from: origin.oldest,
-            to: newest.number,
-            faults: origin.faults(),
-            changes: Vec::new(),
-            conflicts: merger.conflicts,
-            notes: Vec::new(),
-            file: file.to_owned(),
-        };
-        if update.from == update.to {
-            return Ok(update);
+        let mut update =
+            Self::new(file, recovery.name.to_owned(), origin.oldest.to_string(), newest.number.to_string());
+        update.faults = origin.faults();
+        if update.from != update.to {
+            update.merge(&text, [base, &newest], &origin.versions, preferred)?;
         }
-
-        for path in base.extra_files.keys().chain(newest.extra_files.keys()).collect::<BTreeSet<_>>() {
-            update.merge_extra_file(path, [base, &newest], &origin, &merged, preferred)?;
-        }
-        let new = Some(with_record(&merged, recovery, newest.number));
-        update.changes.push(FileChange { path: name.into_owned(), old: Some(text), new });
-        // The runbook gets its new record when the files that it needs are there, and before the others go.
-        update.changes.sort_by_key(|change| change.new.is_none());
         Ok(update)
+    }
+
+    fn new(file: &Path, recovery: String, from: String, to: String) -> Self {
+        let (faults, changes, conflicts, notes) = Default::default();
+        Self { recovery, from, to, faults, changes, conflicts, notes, pack: None, file: file.to_owned() }
+    }
+
+    /// Merges the runbook with this text, and its other files. A file that is as in one of `known` counts as unedited.
+    fn merge(
+        &mut self,
+        text: &str,
+        [base, newest]: [&Version; 2],
+        known: &[Version],
+        preferred: Side,
+    ) -> Result<(), ControllerError> {
+        let name = self.file.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let mut merger = Merger::new(&name, preferred);
+        let merged = merger.merge(Three { base: &base.text, mine: &without_record(text), shipped: &newest.text });
+        self.conflicts = merger.conflicts;
+        for path in base.extra_files.keys().chain(newest.extra_files.keys()).collect::<BTreeSet<_>>() {
+            self.merge_extra_file(path, [base, newest], known, &merged, preferred)?;
+        }
+        let new = Some(with_record(&merged, &self.recovery, &self.to));
+        self.changes.push(FileChange { path: name, old: Some(text.to_owned()), new });
+        // The runbook gets its new record when the files that it needs are there, and before the others go.
+        self.changes.sort_by_key(|change| change.new.is_none());
+        Ok(())
     }
 
     fn merge_extra_file(
         &mut self,
         path: &str,
         [base, newest]: [&Version; 2],
-        origin: &Origin,
+        known: &[Version],
         runbook: &str,
         preferred: Side,
     ) -> Result<(), ControllerError> {
         let old = read(&self.file.with_file_name(path))?;
         let (mine, shipped) = (old.as_deref(), newest.extra_files.get(path).map(String::as_str));
-        let is_unedited = |text| origin.versions.iter().any(|it| it.extra_files.get(path).is_some_and(|it| it == text));
+        let is_unedited = |text| known.iter().any(|it| it.extra_files.get(path).is_some_and(|it| it == text));
         let base = mine.filter(|text| is_unedited(*text)).or(base.extra_files.get(path).map(String::as_str));
         let texts = Three { base, mine, shipped }.map(Option::unwrap_or_default);
 
@@ -172,7 +188,7 @@ impl Update {
 
     /// Checks that the updated runbook would be valid. Its mistakes go to the frontend.
     pub fn check(&self, frontend: &Frontend) -> Result<(), ControllerError> {
-        checks::validate(&self.file, &self.changes, frontend)
+        checks::validate(&self.file, &self.changes, frontend).map(drop)
     }
 
     /// Fails if a run of the runbook is unfinished.

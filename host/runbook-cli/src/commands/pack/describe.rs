@@ -2,12 +2,15 @@
 
 use std::io::{self, Write};
 
+use runbook_controller::recoveries::review_pack;
 use runbook_model::consent;
 use runbook_packs::pack::Pack;
 
+use crate::commands::review;
 use crate::display::{Styles, safe};
+use crate::frontend;
 
-/// Describes a pack with its plugins, their permissions, and its files.
+/// Describes a pack with its plugins, their permissions, its files, and the steps of its runbooks.
 pub(super) fn show(out: &mut impl Write, pack: &Pack) -> io::Result<()> {
     let (bold, dim) = (Styles::BOLD, Styles::DIM);
     let config = &pack.config;
@@ -30,5 +33,5 @@ pub(super) fn show(out: &mut impl Write, pack: &Pack) -> io::Result<()> {
     for file in &config.files {
         writeln!(out, "{} {}", format!("{:?}", file.kind).to_lowercase(), file.path)?;
     }
-    Ok(())
+    review::show(out, &review_pack(pack, &frontend::plain()))
 }

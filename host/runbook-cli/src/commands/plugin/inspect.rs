@@ -5,11 +5,11 @@ use std::path::Path;
 
 use runbook_controller::catalog::Catalog;
 use runbook_controller::error::ControllerError;
-use runbook_controller::plugin;
+use runbook_controller::{kept_packs, plugin};
 use runbook_model::exit_code;
 use runbook_model::grant::power_name;
 use runbook_model::manifest::{Action, Arity, Ask, Manifest, Need, WantedLimits};
-use runbook_plugins::Limits;
+use runbook_plugins::{Limits, Loaded};
 use serde_json::Value;
 
 use crate::commands::description;
@@ -31,21 +31,43 @@ pub(crate) fn run(args: &args::Inspect) -> Result<u8, ControllerError> {
     let asked = former.map_or(asked, |former| &former.now);
     let known = catalog.names().collect::<Vec<_>>().join(", ");
     let (name, action) = asked.split_once('/').map_or((asked.as_str(), None), |(name, action)| (name, Some(action)));
-    let (component, action) = match catalog.loaded(name) {
-        Some(loaded) => (loaded.clone(), action),
+    match catalog.loaded(name) {
+        Some(loaded) => show(loaded, action, args.json)?,
         None if asked.ends_with(".wasm") || Path::new(asked).is_file() => {
-            (plugin::read_component(Path::new(asked))?, None)
+            show(&plugin::read_component(Path::new(asked))?, None, args.json)?;
         }
         None => {
-            return Err(ControllerError::usage(format!("there is no plugin `{asked}`"))
-                .hint(format!("plugins of the program: {known}; or the path of a component")));
+            let packs = kept_packs::plugins(&frontend::plain());
+            if let Some((_, pack)) = packs.iter().find(|(pack, _)| pack == asked) {
+                pack.names().filter_map(|name| pack.loaded(name)).try_for_each(|it| show(it, None, args.json))?;
+                return Ok(exit_code::SUCCESS);
+            }
+            let found: Vec<_> = packs.iter().filter_map(|(pack, it)| Some((pack.as_str(), it.loaded(name)?))).collect();
+            match found.as_slice() {
+                [(_, loaded)] => show(loaded, action, args.json)?,
+                [] => {
+                    return Err(ControllerError::usage(format!("there is no plugin `{asked}`")).hint(format!(
+                        "plugins of the program: {known}; or an installed pack or its plugin, or the path of a component"
+                    )));
+                }
+                several => {
+                    let packs: Vec<&str> = several.iter().map(|(pack, _)| *pack).collect();
+                    return Err(ControllerError::usage(format!("several packs have a plugin `{name}`"))
+                        .hint(format!("name the pack: {}", packs.join(" or "))));
+                }
+            }
         }
-    };
-    let manifest = &component.manifest;
-    if args.json {
+    }
+    Ok(exit_code::SUCCESS)
+}
+
+/// Shows a plugin with one of its actions, or with all.
+fn show(component: &Loaded, action: Option<&str>, as_json: bool) -> Result<(), ControllerError> {
+    let (manifest, name) = (&component.manifest, &component.manifest.name);
+    if as_json {
         let text = serde_json::to_string_pretty(manifest).map_err(ControllerError::internal)?;
         let _ = writeln!(io::stdout().lock(), "{text}");
-        return Ok(exit_code::SUCCESS);
+        return Ok(());
     }
 
     let mut out = anstream::stdout().lock();
@@ -60,14 +82,14 @@ pub(crate) fn run(args: &args::Inspect) -> Result<u8, ControllerError> {
         }
     };
     let (bold, dim) = (Styles::BOLD, Styles::DIM);
-    let _ = writeln!(out, "{bold}{} {}{bold:#}  {}", manifest.name, manifest.version, manifest.summary);
+    let _ = writeln!(out, "{bold}{} {}{bold:#}  {}", manifest.name, manifest.version, safe(&manifest.summary));
     let _ = writeln!(out, "{dim}sha256:{}{dim:#}", component.sha256);
     let reach: Vec<&str> = component.imports.iter().map(String::as_str).filter(|i| i.starts_with("runbook:")).collect();
     let _ = writeln!(out, "{dim}can reach: {}{dim:#}", reach.join(", "));
     for action in actions {
         let _ = write_action(&mut out, manifest, action);
     }
-    Ok(exit_code::SUCCESS)
+    Ok(())
 }
 
 fn overview(out: &mut impl Write, manifest: &Manifest) -> io::Result<()> {
@@ -81,7 +103,7 @@ fn overview(out: &mut impl Write, manifest: &Manifest) -> io::Result<()> {
 
 fn write_action(out: &mut impl Write, manifest: &Manifest, action: &Action) -> io::Result<()> {
     let (bold, dim) = (Styles::BOLD, Styles::DIM);
-    writeln!(out, "\n{bold}{}/{}{bold:#}  {}", manifest.name, action.name, action.summary)?;
+    writeln!(out, "\n{bold}{}/{}{bold:#}  {}", manifest.name, action.name, safe(&action.summary))?;
     for role in &action.roles {
         let arity = match role.arity {
             Arity::Each => "one instance for each host",
@@ -89,7 +111,12 @@ fn write_action(out: &mut impl Write, manifest: &Manifest, action: &Action) -> i
             Arity::All => "all of these hosts at once",
         };
         let optional = if role.optional { ", optional" } else { "" };
-        writeln!(out, "  on {bold}{}{bold:#}: {arity}{optional} {dim}{}{dim:#}", role.name, role.summary)?;
+        writeln!(
+            out,
+            "  on {bold}{}{bold:#}: {arity}{optional} {dim}{}{dim:#}",
+            safe(&role.name),
+            safe(&role.summary)
+        )?;
     }
     match action.cluster {
         Need::None => {}
@@ -141,6 +168,7 @@ fn write_properties(out: &mut impl Write, title: &str, schema: &Value) -> io::Re
         let needed = if required.contains(&name.as_str()) { ", required" } else { "" };
         let default = property.get("default").map(|value| format!(", default {value}")).unwrap_or_default();
         let text = property.get("description").and_then(Value::as_str).unwrap_or_default();
+        let [name, kind, default, text] = [name.as_str(), &kind, &default, text].map(safe);
         writeln!(out, "    {bold}{name}{bold:#} {dim}{kind}{needed}{default}{dim:#}  {text}")?;
     }
     Ok(())

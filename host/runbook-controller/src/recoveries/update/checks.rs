@@ -12,6 +12,7 @@ use crate::catalog::Catalog;
 use crate::error::ControllerError;
 use crate::files;
 use crate::frontend::Frontend;
+use crate::load::LoadedRunbook;
 use crate::run_folders::{self, RunSettings};
 
 /// The files as they will be after an update. `None` stands for one that is removed.
@@ -27,15 +28,19 @@ impl parse::Files for UpdatedFiles<'_> {
 }
 
 /// Checks the runbook as it will be after these changes.
-pub(super) fn validate(file: &Path, changes: &[FileChange], frontend: &Frontend) -> Result<(), ControllerError> {
+pub(super) fn validate(
+    file: &Path,
+    changes: &[FileChange],
+    frontend: &Frontend,
+) -> Result<LoadedRunbook, ControllerError> {
     let name = file.to_string_lossy();
     let updated = UpdatedFiles(changes.iter().map(|it| (join_path(&name, &it.path), it.new.as_deref())).collect());
     let text = parse::Files::read(&updated, &name).map_err(ControllerError::usage)?;
     let document = Document::parse(&name, text);
     let catalog = Catalog::of(&document.mentions(&updated), file, frontend)?;
-    let (_, diagnostics) = document.load(&updated, &catalog);
-    if !has_errors(&diagnostics) {
-        return Ok(());
+    let (runbook, diagnostics) = document.load(&updated, &catalog);
+    if let Some(runbook) = runbook.filter(|_| !has_errors(&diagnostics)) {
+        return Ok(LoadedRunbook::unstored(runbook, catalog));
     }
     frontend.notices.diagnostics(&diagnostics);
     Err(ControllerError::invalid(format!("{name} would have these mistakes after the update; nothing was changed"))

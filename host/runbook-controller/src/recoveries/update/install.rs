@@ -2,11 +2,12 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use super::FileChange;
 use crate::error::ControllerError;
+use crate::files;
 
 const BYTE_ORDER_MARK: &str = "\u{feff}";
 
@@ -78,7 +79,8 @@ fn keep(path: &Path, copy: &Path) -> io::Result<()> {
 /// Writes the new text of `path` to `temporary`, with the owner, the mode and the line endings that `path` has.
 fn stage(temporary: &Path, path: &Path, text: &str) -> io::Result<()> {
     fs::create_dir_all(path.with_file_name(""))?;
-    let mut file = File::options().write(true).create_new(true).open(temporary)?;
+    let mut file =
+        File::options().write(true).create_new(true).mode(files::mode_for(text.as_bytes())).open(temporary)?;
     if let Ok(old) = path.metadata() {
         // Only root may give a file away.
         let _ = std::os::unix::fs::fchown(&file, Some(old.uid()), Some(old.gid()));
