@@ -39,7 +39,7 @@ title = ""
 [[step]]
 id = "page"
 uses = "core/file"
-with = { path = "OUT/page", template = "page.j2" }
+with = { path = "OUT/page", template = "page.j2", vars = { title = "{{ inputs.title }}" } }
 "#;
 
 const HOSTS: &str = "[hosts.me]\ntransport = \"local\"\nlabels = [\"wiki\"]\n";
@@ -66,7 +66,7 @@ impl Pair {
         let pair = Self::new();
         pair.write("wiki-back.toml", WIKI);
         pair.write("parts/page.toml", PAGE);
-        pair.write("parts/page.j2", "# {{ inputs.title }}\n");
+        pair.write("parts/page.j2", "# {{ title }}\n");
         pair.write("start.sh", "#!/bin/sh\necho one > started\n");
         pair.write("hosts.toml", "[hosts.private]\naddress = \"bobs-nas.invalid\"\nlabels = [\"wiki\"]\n");
         pair

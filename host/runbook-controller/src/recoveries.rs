@@ -43,6 +43,9 @@ pub const RECOVERIES: &[Recovery] = include!(concat!(env!("OUT_DIR"), "/recoveri
 /// The name of the inventory that most recoveries use.
 pub const INVENTORY_FILE: &str = "hosts.toml";
 
+/// The label that is asked for if the steps name none.
+const DEFAULT_LABEL: &str = "nodes";
+
 /// A file that [`Recovery::copy`] has handled.
 pub enum CopyEvent<'a> {
     /// The inventory was written.
@@ -195,5 +198,5 @@ fn labels(document: &Table) -> Vec<&str> {
             labels.push(label);
         }
     }
-    if labels.is_empty() { vec!["nodes"] } else { labels }
+    if labels.is_empty() { vec![DEFAULT_LABEL] } else { labels }
 }

@@ -15,7 +15,7 @@ use toml::{Table, Value};
 use super::origin::without_record;
 use super::pack_files::{PackFiles, all_steps, file_name, names_in_pack};
 use super::review::{self, ReviewedFile};
-use super::{INVENTORY_FILE, RECOVERIES};
+use super::{DEFAULT_LABEL, INVENTORY_FILE, RECOVERIES};
 use crate::error::ControllerError;
 use crate::frontend::Frontend;
 use crate::kept_packs::{self, KeptPack};
@@ -160,7 +160,7 @@ impl PackRecovery {
                 labels.push(label);
             }
         }
-        if labels.is_empty() { vec!["nodes"] } else { labels }
+        if labels.is_empty() { vec![DEFAULT_LABEL] } else { labels }
     }
 }
 

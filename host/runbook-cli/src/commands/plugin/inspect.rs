@@ -185,8 +185,14 @@ fn write_ask(out: &mut impl Write, ask: &Ask) -> io::Result<()> {
     parts.extend(pattern.name.clone());
     parts.extend(pattern.url.clone());
     let root = if ask.privileged { " as root" } else { "" };
-    writeln!(out, "  asks {}{root} {}  {dim}{}{dim:#}", power_name(ask.call), parts.join(" "), ask.reason)?;
-    if let Some(consequence) = &ask.irreversible {
+    writeln!(
+        out,
+        "  asks {}{root} {}  {dim}{}{dim:#}",
+        power_name(ask.call),
+        safe(&parts.join(" ")),
+        safe(&ask.reason)
+    )?;
+    if let Some(consequence) = ask.irreversible.as_deref().map(safe) {
         writeln!(out, "    {change}cannot be undone: {consequence}{change:#}")?;
     }
     Ok(())
