@@ -134,7 +134,7 @@ fn every_runbook_of_the_manual_is_valid() {
         let mut whole: Vec<String> = Vec::new();
         for block in blocks(&text, "toml") {
             // Manifests of plugins, and packs that only their owners have.
-            if ["[[action", "[action", "[packs]", "[plugins]"].iter().any(|part| block.contains(part)) {
+            if ["[[action", "[action", "[packs]", "[plugins]", "# pack.toml"].iter().any(|part| block.contains(part)) {
                 continue;
             }
             match whole

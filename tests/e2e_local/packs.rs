@@ -496,7 +496,7 @@ fn what_is_not_what_was_granted_is_refused() {
         (
             "a pack that is nowhere",
             |w| drop(w.env.write("x.toml", w.runbook("eve/hostile:1.0.0", "literal"))),
-            &["is not kept on this machine", "runbook pack pull eve/hostile:1.0.0"],
+            &["is not kept on this machine", "runbook pack install eve/hostile:1.0.0"],
         ),
         (
             "a lock that is none",

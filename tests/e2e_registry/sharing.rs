@@ -85,7 +85,10 @@ impl Author {
         let (web, web_server) = serve("python3", &|port| vec!["-c".into(), WEB_SERVER.into(), port.to_string()]);
         let (git, web) = (format!("git://127.0.0.1:{git}"), format!("https://127.0.0.1:{web}"));
         env.write("pack/README.md", "Brings the wiki back.\n\u{1b}[2J");
-        sh(&env, &format!("cd pack; git init -qb main; git add .; git commit -qm one; git remote add origin {git}/wiki.git"));
+        sh(
+            &env,
+            &format!("cd pack; git init -qb main; git add .; git commit -qm one; git remote add origin {git}/wiki.git"),
+        );
         let fingerprint = sh(&env, "ssh-keygen -lf ../home/.ssh/id_ed25519.pub | cut -d ' ' -f 2");
         Self { env, git, web, fingerprint, servers: [git_server, web_server] }
     }
@@ -98,8 +101,8 @@ impl Author {
     fn write(&self, version: &str) {
         let mut plugin = std::fs::read(component("hostile")).expect("it was built");
         let (old, new) = (br#"["echo","*"]"#, br#"["ls","-l*"]"#);
-        let at = plugin.windows(old.len()).position(|bytes| bytes == old).expect("it is in the manifest");
-        if version >= "2" {
+        let places = Vec::from_iter((0..plugin.len()).filter(|at| version >= "2" && plugin[*at..].starts_with(old)));
+        for at in places {
             plugin[at..at + new.len()].copy_from_slice(new);
         }
         self.env.write("pack/hostile.wasm", plugin);
@@ -197,7 +200,10 @@ fn each_kind_of_source_gives_the_same_pack_and_upgrades_a_runbook_of_ones_own() 
         bob.publish("1.0.0", target).ok();
         bob.publish("1.0.0", target).ok().stdout_has("was there already");
     }
-    let push = format!("cd site; git init -qb main; git add .; git commit -qm one; git tag v1.0.0; git push -q --tags {}/index.git main", bob.git);
+    let push = format!(
+        "cd site; git init -qb main; git add .; git commit -qm one; git tag v1.0.0; git push -q --tags {}/index.git main",
+        bob.git
+    );
     sh(&bob.env, &push);
     let (file, index) = ("bob-wiki-1.0.0.pack", format!("{}/index.git", bob.git));
     let (site, own) = (bob.env.work().join("site").display().to_string(), bob.env.work().join("site").join(file));
@@ -263,7 +269,11 @@ fn tampering_and_hostile_archives_are_refused() {
     ] {
         sh(&bob.env, &format!("cp good/* site; {tamper}"));
         bob.install(&ann, source).code(4).stderr_has(says);
-        assert_eq!((installed(&ann), sh(&ann, "find .. -name allowed_signers -o -name x")), Default::default(), "{tamper}");
+        assert_eq!(
+            (installed(&ann), sh(&ann, "find .. -name allowed_signers -o -name x")),
+            Default::default(),
+            "{tamper}"
+        );
     }
     for (tamper, says) in [
         ("sed -i 's,\"bob-wiki-1.0,\"../bob-wiki-1.0,' site/index.json", "leads out of the index"),

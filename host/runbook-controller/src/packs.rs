@@ -25,11 +25,11 @@ use crate::third_party::{self, KnownIndex, SignersFile};
 
 pub use build::build;
 pub use index_folder::{build_index, withdraw};
-pub use offer::{Offer, Overruled, Sources, install, installed, missing_of_lock, remove};
+pub use offer::{Offer, Overruled, Sources, install, installed, missing_of_lock};
 pub use publish::{Publication, Published};
-pub use upgrade::{Difference, PackUser, Standing};
 pub use registry::{PushedPack, RegistryOptions, push};
 pub use unpack::{UnpackedPack, unpack};
+pub use upgrade::{Difference, PackUser, Standing, remove};
 
 /// Lists the packs in the local store.
 pub fn list() -> Result<Vec<StoredPack>, ControllerError> {

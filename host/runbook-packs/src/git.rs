@@ -62,7 +62,8 @@ impl Git {
     /// Fails if the file is missing or too large.
     pub async fn read(&self, address: &str, tag: &str, path: Option<&str>, most: u64) -> Result<Vec<u8>, GitError> {
         let scratch = self.scratch().await?;
-        let (at, name) = (Some(scratch.path()), if tag == "HEAD" { tag.to_owned() } else { format!("refs/tags/{tag}") });
+        let (at, name) =
+            (Some(scratch.path()), if tag == "HEAD" { tag.to_owned() } else { format!("refs/tags/{tag}") });
         // All objects stay in one file, so that the limit on the size of files covers them.
         let fetch = ["-c", "fetch.unpackLimit=1", "fetch", "--quiet", "--depth=1", "--no-tags", "--", address, &name];
         self.text(at, &fetch, b"").await?;
@@ -143,7 +144,8 @@ impl Git {
                 return Ok(output);
             }
             let said = String::from_utf8_lossy(&said);
-            let lines: Vec<String> = said.lines().filter(|line| !line.trim().is_empty()).take(3).map(sanitize).collect();
+            let lines: Vec<String> =
+                said.lines().filter(|line| !line.trim().is_empty()).take(3).map(sanitize).collect();
             Err(GitError::Failed(lines.join(" ")))
         };
         tokio::time::timeout(self.patience, work).await.map_err(|_| GitError::Slow(self.patience.as_secs()))?

@@ -6,7 +6,8 @@
 //! A pack is a set of components, runbooks and documents. [`source`] builds it from an author's folder, [`pack`] reads
 //! it, and [`lock`] pins it together with the permissions that the user granted. [`trust`] decides from its signatures
 //! ([`sshsig`], [`allowed_signers`]) whether it may be used. On disk and in registries it is an OCI image ([`image`],
-//! [`layout`], [`registry`]). It may also come from [`git`] or a web server ([`origin`]), and be listed in an [`index`].
+//! [`layout`], [`registry`]). It may also come from [`git`] or a web server ([`origin`]), and be listed in an
+//! [`index`].
 
 pub mod allowed_signers;
 mod attached;

@@ -163,7 +163,8 @@ mod tests {
 
     #[test]
     fn options_passwords_and_ways_out_are_refused() {
-        for text in ["git+--upload-pack=x", "https://h/x#--all", "git+h:x#v1:../y", "https://a:b@h/x.pack", "git+", ""] {
+        for text in ["git+--upload-pack=x", "https://h/x#--all", "git+h:x#v1:../y", "https://a:b@h/x.pack", "git+", ""]
+        {
             assert!(Origin::parse(text).is_err(), "{text}");
         }
     }

@@ -96,7 +96,7 @@ pub(crate) struct PackRemove {
     /// An installed pack, with all its versions or with one
     #[arg(value_name = "NAME[:VERSION]")]
     pub(crate) name: String,
-    /// Remove it even if ./runbook.lock has it
+    /// Remove it even if a runbook in this folder needs it
     #[arg(long)]
     pub(crate) force: bool,
 }

@@ -141,7 +141,8 @@ pub(super) async fn fetch(origin: &Origin, options: &RegistryOptions) -> Result<
             (of_archive(bytes)?, None)
         }
         Origin::Git { address, tag, path } => {
-            let bytes = git(options).read(address, tag.as_deref().unwrap_or("HEAD"), path.as_deref(), MAX_ARCHIVE).await;
+            let bytes =
+                git(options).read(address, tag.as_deref().unwrap_or("HEAD"), path.as_deref(), MAX_ARCHIVE).await;
             (of_archive(bytes.map_err(|error| git_error(&origin.to_string(), &error))?)?, tag.as_deref())
         }
         Origin::Registry(place) => {
@@ -156,8 +157,10 @@ pub(super) async fn fetch(origin: &Origin, options: &RegistryOptions) -> Result<
         None => version_of_tag(tag).is_some_and(|said| said.to_string() != *version),
     };
     match tag.filter(is_other) {
-        Some(tag) => Err(ControllerError::refused(format!("{origin}: the tag is {tag}, but the pack is {name} {version}"))
-            .hint("the tag was moved to another pack; nothing was stored")),
+        Some(tag) => {
+            Err(ControllerError::refused(format!("{origin}: the tag is {tag}, but the pack is {name} {version}"))
+                .hint("the tag was moved to another pack; nothing was stored"))
+        }
         None => Ok(pack),
     }
 }

@@ -17,7 +17,11 @@ const MAX_DEPTH: usize = 4;
 
 /// Lists the packs in a folder, and all versions at the `sources`, in the folder's index. Earlier sources and
 /// withdrawals stay. Entries of files that are gone are dropped.
-pub async fn build_index(folder: &Path, sources: &[String], options: &RegistryOptions) -> Result<Index, ControllerError> {
+pub async fn build_index(
+    folder: &Path,
+    sources: &[String],
+    options: &RegistryOptions,
+) -> Result<Index, ControllerError> {
     std::fs::create_dir_all(folder).map_err(|why| ControllerError::usage(format!("{}: {why}", folder.display())))?;
     let mut index = read(folder)?;
     index.packs.retain(|it| it.remote().is_some() || it.withdrawn.is_some() || folder.join(&it.source).exists());

@@ -116,8 +116,10 @@ impl Sources {
         };
         if let Some((other, _)) = entries.iter().find(|(_, other)| other.digest != entry.digest) {
             let (one, other, Entry { name, version, .. }) = (&index.name, &other.name, entry);
-            return Err(ControllerError::refused(format!("the indexes {one} and {other} disagree on {name} {version}"))
-                .hint("remove the one that you don't trust, or give the pack's address"));
+            return Err(ControllerError::refused(format!(
+                "the indexes {one} and {other} disagree on {name} {version}"
+            ))
+            .hint("remove the one that you don't trust, or give the pack's address"));
         }
         let mut offer = self.offer_of(index, entry).await?;
         offer.is_floating = wanted.is_none();
@@ -160,8 +162,11 @@ impl Sources {
             (_, Some((index, entry))) => self.offer_of(index, entry).await?,
             (Some(Err(error)), None) => return Err(error),
             (None, None) => {
-                return Err(ControllerError::usage(format!("{LOCK} doesn't say where {} is from", safe(&locked.source)))
-                    .hint("install it by its address or file: runbook pack install SOURCE"));
+                return Err(ControllerError::usage(format!(
+                    "{LOCK} doesn't say where {} is from",
+                    safe(&locked.source)
+                ))
+                .hint("install it by its address or file: runbook pack install SOURCE"));
             }
         };
         if offer.pack.digest != locked.digest {
@@ -251,20 +256,4 @@ pub fn missing_of_lock(file: &Path) -> Result<Vec<LockedPack>, ControllerError> 
     let mut known: BTreeSet<_> = list()?.into_iter().map(|kept| kept.digest).collect();
     let stored = lock_file.lock.packs().iter().filter(|pack| !pack.source.starts_with(['.', '/', '~']));
     Ok(stored.filter(|pack| known.insert(pack.digest.clone())).cloned().collect())
-}
-
-/// Deletes installed packs. Without `force`, refuses those that the lock in the current folder needs.
-pub fn remove(typed: &str, force: bool) -> Result<Vec<StoredPack>, ControllerError> {
-    let found = installed(typed)?;
-    if found.is_empty() {
-        return Err(ControllerError::usage(format!("{} isn't installed", safe(typed))).hint("see `runbook pack list`"));
-    }
-    let lock = PluginLock::of(Path::new(LOCK))?.lock;
-    let user = lock.packs().iter().find(|locked| found.iter().any(|kept| kept.digest == locked.digest));
-    if let Some(LockedPack { runbook, source, .. }) = user.filter(|_| !force) {
-        return Err(ControllerError::refused(safe(&format!("{runbook} needs {source}; nothing was removed")))
-            .hint("--force removes it anyway"));
-    }
-    found.iter().try_for_each(StoredPack::remove).map_err(ControllerError::internal)?;
-    Ok(found)
 }

@@ -119,7 +119,11 @@ fn reference(text: &str) -> Result<Reference, ControllerError> {
 }
 
 /// Creates a client for a registry, with the user's credentials.
-pub(super) async fn client(place: &Reference, push: bool, options: &RegistryOptions) -> Result<Client, ControllerError> {
+pub(super) async fn client(
+    place: &Reference,
+    push: bool,
+    options: &RegistryOptions,
+) -> Result<Client, ControllerError> {
     let ca = read_ca(options.ca.as_deref())?;
     let credentials = Credentials::kept(place, options.auth_file.as_deref()).await.map_err(ControllerError::usage)?;
     let client_options = Options { plain_http: options.plain_http, ca, credentials, ..Options::default() };
@@ -141,7 +145,9 @@ pub(super) fn registry_error(error: &RegistryError) -> ControllerError {
             ControllerError::usage(error).hint(format!("log in first: docker login {host}, or podman login {host}"))
         }
         Why::NotFound => ControllerError::usage(error).hint("is the name right, and is the tag there?"),
-        Why::Which => ControllerError::usage(error).hint("`runbook pack show` lists the versions; `install` takes the newest"),
+        Why::Which => {
+            ControllerError::usage(error).hint("`runbook pack show` lists the versions; `install` takes the newest")
+        }
         Why::Setup(_) => ControllerError::usage(error),
         Why::MediaType(_) => ControllerError::refused(error).hint("a pack is pushed there by `runbook pack push`"),
         Why::TooLong(_)

@@ -1,9 +1,10 @@
-//! Finds newer versions of installed packs, and compares them with those.
+//! Finds newer versions of installed packs, and compares them with those. Finds the runbooks that use a pack.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use runbook_model::consent::{GrantedPower, missing};
+use runbook_model::words::safe;
 use runbook_packs::config::FileKind;
 use runbook_packs::lock::LOCK;
 use runbook_packs::origin::Origin;
@@ -12,7 +13,7 @@ use runbook_packs::store::StoredPack;
 use semver::Version;
 use similar::TextDiff;
 
-use super::offer::{Offer, Sources};
+use super::offer::{Offer, Sources, installed};
 use super::registry::RegistryOptions;
 use super::{fetch, read_valid};
 use crate::error::ControllerError;
@@ -59,7 +60,10 @@ impl Sources {
         Standing { withdrawn: withdrawal(&self.indexes, name, &installed.version), installed, newer, unknown, place }
     }
 
-    async fn versions_at_origin(&self, kept: &StoredPack) -> Result<Option<BTreeMap<Version, Origin>>, ControllerError> {
+    async fn versions_at_origin(
+        &self,
+        kept: &StoredPack,
+    ) -> Result<Option<BTreeMap<Version, Origin>>, ControllerError> {
         let Some(origin) = kept.origin() else { return Ok(None) };
         fetch::versions(&origin, Some(&kept.name), &self.options).await
     }
@@ -118,13 +122,12 @@ impl Difference {
         };
         let rebuilt = new.config.plugins.iter().filter(|it| old.config.plugins.iter().all(|o| o.digest != it.digest));
 
-        // A runbook may use any file, whatever the author has listed it as.
-        let is_read_only_by_people = |path: &str| path.ends_with(".md") || path == runbook_packs::laws::RESULTS;
-        let all = old.config.files.iter().chain(&new.config.files);
-        let shown = all.filter(|file| match file.kind {
-            FileKind::Runbook => true,
-            FileKind::Doc => !is_read_only_by_people(&file.path),
-            FileKind::Cassette => !file.path.ends_with(".json"),
+        // A runbook may use any file, whatever the author has listed it as. Recordings are long, and only matter then.
+        let mentions_json = |path: &str| String::from_utf8_lossy(new.file(path).unwrap_or_default()).contains(".json");
+        let uses_json = new.config.files.iter().any(|file| file.path.ends_with(".toml") && mentions_json(&file.path));
+        let shown = old.config.files.iter().chain(&new.config.files).filter(|file| {
+            let is_recording = file.kind == FileKind::Cassette || file.path == runbook_packs::laws::RESULTS;
+            uses_json || !is_recording || !file.path.ends_with(".json")
         });
         let diff = |path: &str| match [old, new].map(|pack| std::str::from_utf8(pack.file(path).unwrap_or_default())) {
             _ if old.file(path) == new.file(path) => String::new(),
@@ -141,6 +144,22 @@ impl Difference {
             files: shown.map(|file| file.path.as_str()).collect::<BTreeSet<_>>().into_iter().map(diff).collect(),
         }
     }
+}
+
+/// Deletes installed packs. Without `force`, refuses those that a runbook in the current folder needs, to run or to be
+/// updated.
+pub fn remove(typed: &str, force: bool) -> Result<Vec<StoredPack>, ControllerError> {
+    let found = installed(typed)?;
+    let Some(StoredPack { name, .. }) = found.first() else {
+        return Err(ControllerError::usage(format!("{} isn't installed", safe(typed))).hint("see `runbook pack list`"));
+    };
+    let user = PackUser::all(name)?.into_iter().find(|user| found.iter().any(|kept| kept.version == user.version));
+    if let Some(PackUser { file, version, .. }) = user.filter(|_| !force) {
+        let message = format!("{} needs {name} {version}; nothing was removed", file.display());
+        return Err(ControllerError::refused(safe(&message)).hint("--force removes it anyway"));
+    }
+    found.iter().try_for_each(StoredPack::remove).map_err(ControllerError::internal)?;
+    Ok(found)
 }
 
 /// A runbook in the current folder that uses a pack.
@@ -182,10 +201,12 @@ impl PackUser {
         version: &Version,
         grant: &dyn Fn() -> Result<(), ControllerError>,
     ) -> Result<bool, ControllerError> {
-        let unreadable = |why: &dyn std::fmt::Display| ControllerError::usage(format!("{}: {why}", self.file.display()));
+        let unreadable =
+            |why: &dyn std::fmt::Display| ControllerError::usage(format!("{}: {why}", self.file.display()));
         let before = std::fs::read(&self.file).map_err(|why| unreadable(&why))?;
         let source = self.source.as_deref().unwrap_or_default();
-        let (Some(name), Ok(text)) = (source.strip_suffix(&format!(":{}", self.version)), str::from_utf8(&before)) else {
+        let (Some(name), Ok(text)) = (source.strip_suffix(&format!(":{}", self.version)), str::from_utf8(&before))
+        else {
             return Ok(false);
         };
         let replace = |text: String, quote: &str| {

@@ -145,7 +145,7 @@ impl PackRecovery {
         self.documents.first().and_then(|it| it.get("inventory")?.as_str()).is_some_and(is_shared_inventory)
     }
 
-    /// Returns the labels that the steps run on, also in blocks and includes, and that no host of the runbook has.
+    /// Returns the labels that the steps run on or refer to, also in includes, and that no host of the runbook has.
     fn labels(&self) -> Vec<&str> {
         let hosts = || self.documents.iter().filter_map(|it| it.get("hosts")?.as_table()).flatten();
         let has_label = |host: &Value, label: &str| {
@@ -154,7 +154,8 @@ impl PackRecovery {
         let steps = self.documents.iter().flat_map(|document| [document].into_iter().chain(all_steps(document)));
         let places = steps.flat_map(|step| [Some(step), step.get("defaults").and_then(Value::as_table)]).flatten();
         let mut labels = Vec::new();
-        for label in places.flat_map(|place| [place.get("on"), place.get("among")]).flatten().flat_map(super::words) {
+        let on = places.flat_map(|place| [place.get("on"), place.get("among")]).flatten().flat_map(super::words);
+        for label in on.chain(self.documents.iter().flat_map(Table::values).flat_map(labels_in_expressions)) {
             let is_own = hosts().any(|(name, host)| name == label || has_label(host, label));
             if !is_own && !label.contains("{{") && !labels.contains(&label) {
                 labels.push(label);
@@ -162,6 +163,14 @@ impl PackRecovery {
         }
         if labels.is_empty() { vec![DEFAULT_LABEL] } else { labels }
     }
+}
+
+/// Returns the labels that calls such as `hosts('dns')` name anywhere in a value.
+fn labels_in_expressions(value: &Value) -> Vec<&str> {
+    fn quoted(rest: &str) -> Option<&str> {
+        Some(rest.trim_start().strip_prefix(['\'', '"'])?.split_once(['\'', '"'])?.0)
+    }
+    super::words(value).into_iter().flat_map(|text| text.split("hosts(").skip(1).filter_map(quoted)).collect()
 }
 
 fn is_shared_inventory(path: &str) -> bool {

@@ -28,7 +28,12 @@ pub(super) fn say(line: &str) {
 pub(super) async fn index(command: args::PackIndex) -> Result<(), ControllerError> {
     let describe = |known: &KnownIndex| {
         let read = ago(clock::now_ms().saturating_sub(known.read_at));
-        say(&format!("{}  {}: {}, read {read}", known.name, known.address(), count(known.index.packs.len(), "version")));
+        say(&format!(
+            "{}  {}: {}, read {read}",
+            known.name,
+            known.address(),
+            count(known.index.packs.len(), "version")
+        ));
     };
     match command {
         args::PackIndex::Add { address, name, ca } => {
@@ -114,7 +119,9 @@ pub(super) async fn show(args: &args::PackShow) -> Result<(), ControllerError> {
     offer.withdrawn.iter().for_each(|why| say(&format!("{} is {why}", pack.config.version)));
     print(&format!("from {}", safe(&offer.origin.to_string())));
     match signer {
-        Ok(trusted) => say(&format!("signed by {}, whom you trust: {}", safe(&trusted.principals), trusted.fingerprint)),
+        Ok(trusted) => {
+            say(&format!("signed by {}, whom you trust: {}", safe(&trusted.principals), trusted.fingerprint))
+        }
         Err(keys) => keys.iter().for_each(|key| say(&format!("signed by an unknown key: {}", key.fingerprint()))),
     }
     Ok(())

@@ -88,7 +88,11 @@ fn move_runbook(user: &PackUser, version: &semver::Version, grant: &args::Grant)
     Ok(exit_code::CHANGES)
 }
 
-async fn install_newer(args: &args::PackUpgrade, sources: &Sources, standing: &Standing) -> Result<(), ControllerError> {
+async fn install_newer(
+    args: &args::PackUpgrade,
+    sources: &Sources,
+    standing: &Standing,
+) -> Result<(), ControllerError> {
     let Some((offer, difference)) = sources.upgrade_of(standing).await? else { return Ok(()) };
     let (name, version) = (&offer.pack.config.name, &offer.pack.config.version);
     sources.check(&offer, Overruled::default())?;
