@@ -168,7 +168,7 @@ fn from_publishing_to_withdrawing() {
 
     // A new computer has only the files.
     let new = bob.friend();
-    sh(&new, &format!("cp {}/* .", ann.work().display()));
+    sh(&new, &format!("cp -r {}/* .", ann.work().display()));
     new.run(&["exec", "wiki-back.toml"]).code(4).stderr_has("runbook pack install runbook.lock");
     bob.install(&new, "").ok().stdout_has(&place);
     new.run(&["exec", "wiki-back.toml"]).ok();
