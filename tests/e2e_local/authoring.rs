@@ -69,19 +69,15 @@ fn a_new_plugin_is_tested_built_and_run() {
     ] {
         assert!(page.stdout.contains(line), "{line}: {}", page.stdout);
     }
-    // A pack of it: its example takes the plugin from where the project has it, which nobody else has.
-    env.run(&["pack", "build", "envs"])
+    // It's published as it is, and its example serves a friend, too.
+    env.other(&["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", "key"]).ok();
+    env.run(&["pack", "publish", "envs", "--to", "site", "--key", "key"])
         .ok()
-        .stdout_has("plugin envs 0.1.0")
-        .stdout_has("runbook examples/settings.toml")
-        .stderr_has("examples/settings.toml takes `envs` from ../build/envs.wasm, which nobody else has")
-        .stderr_has("[packs], as envs = \"ann/envs:0.1.0\"");
-    let own = "[plugins]\n\"envs\" = \"../build/envs.wasm\"";
-    replace(&project.join("examples/settings.toml"), own, "[packs]\nenvs = \"ann/envs:0.1.0\"");
-    let again =
-        env.run(&["pack", "build", "envs", "-o", "again.pack"]).ok().stdout_has("runbook examples/settings.toml");
-    assert!(!again.stderr.contains("nobody else has"), "{again}");
-    replace(&project.join("examples/settings.toml"), "[packs]\nenvs = \"ann/envs:0.1.0\"", own);
+        .stdout_has("ann/envs 0.1.0 is published");
+    let (friend, there) = (TestEnv::new(), |file: &str| env.work().join(file).display().to_string());
+    friend.run(&["pack", "trust", &there("key.pub")]).ok();
+    friend.run(&["pack", "install", &there("site/ann-envs-0.1.0.pack"), "--new", "settings", "--yes"]).ok();
+    friend.run(&["plan", "settings.toml"]).ok();
 
     replace(&project.join("examples/settings.toml"), "envs/settings", "envs/setings");
     env.run(&["plugin", "doc", "envs"]).code(3).stderr_has("did you mean");

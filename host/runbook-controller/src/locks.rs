@@ -7,7 +7,7 @@
 mod process;
 mod run_lock;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
@@ -143,9 +143,18 @@ impl RunRegistry for LocalRuns {
 
 /// True if a live process holds a target's lock for this run.
 fn has_process(run: &str) -> bool {
-    let Ok(folder) = dirs::state().map(|state| state.join("locks")) else { return true };
-    let Ok(entries) = std::fs::read_dir(folder) else { return false };
-    entries.flatten().filter_map(|entry| read(&entry.path())).any(|lock| lock.run == run && lock.owner.is_alive())
+    live_runs().map_or(true, |runs| runs.contains_key(run))
+}
+
+/// Returns the runs that a live process is working on, each with the id of that process.
+pub(crate) fn live_runs() -> Result<BTreeMap<String, u32>, ControllerError> {
+    let folder = dirs::state()?.join("locks");
+    let entries = match std::fs::read_dir(&folder) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
+        entries => entries.map_err(|error| ControllerError::internal(format!("{}: {error}", folder.display())))?,
+    };
+    let locks = entries.flatten().filter_map(|entry| read(&entry.path()));
+    Ok(locks.filter(|lock| lock.owner.is_alive()).map(|lock| (lock.run, lock.owner.pid)).collect())
 }
 
 /// The names of the targets that a run uses.

@@ -7,6 +7,7 @@ mod reopen;
 mod resume;
 mod undo;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -16,6 +17,7 @@ use runbook_engine::run::SessionResult;
 use runbook_model::event::{RunOutcome, Verb};
 use runbook_model::history::History;
 use runbook_report::report::Report;
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::dirs;
 use crate::engine::SessionStart;
@@ -24,7 +26,7 @@ use crate::frontend::Frontend;
 use crate::gate::Approvals;
 use crate::grants::{self, UnusedGrants};
 use crate::launch::ActiveSession;
-use crate::locks::{RunLock, TargetLocks};
+use crate::locks::{self, RunLock, TargetLocks};
 use crate::prune::ScheduledRuns;
 use crate::run_folders::{self, SummaryWriter};
 use crate::session::Session;
@@ -89,6 +91,19 @@ pub async fn start(
     setup.run_lock = Some(run_lock);
     setup.faults = options.faults;
     run_to_end(setup, session, locks, frontend).await
+}
+
+/// Returns the names of the runs that a process on this computer is working on.
+pub fn running() -> Result<BTreeSet<String>, ControllerError> {
+    Ok(locks::live_runs()?.into_keys().collect())
+}
+
+/// Cancels a run that another process on this computer is working on. It can be resumed or undone afterwards.
+pub fn cancel(run: &str) -> Result<(), ControllerError> {
+    let pid = locks::live_runs()?.remove(run).and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
+    let pid = pid.ok_or_else(|| ControllerError::usage(format!("the run {run} isn't running")))?;
+    // Unlike an interrupt, a second hangup doesn't make the process exit at once.
+    kill_process(pid, Signal::HUP).map_err(ControllerError::internal)
 }
 
 /// Runs the steps, releases the locks, and collects the result.

@@ -4,7 +4,7 @@ mod order;
 mod settings;
 mod summary;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use runbook_engine::vault::Vault;
 use runbook_model::call::Prior;
@@ -93,6 +93,16 @@ pub fn find(prefix: Option<&str>) -> Result<String, ControllerError> {
             Err(ControllerError::usage(format!("no run begins with {prefix:?}")).hint("runbook runs lists them"))
         }
     }
+}
+
+/// Returns the absolute path of the runbook that a run was last started or resumed with.
+pub fn runbook_path(run: &str) -> Result<PathBuf, ControllerError> {
+    Ok(RunSettings::load(run)?.path)
+}
+
+/// Returns the path of a run's journal.
+pub fn journal_path(run: &str) -> Result<PathBuf, ControllerError> {
+    Ok(dirs::runs()?.join(run).join(journal::FILE))
 }
 
 /// Reads the journal records of a run.

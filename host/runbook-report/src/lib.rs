@@ -3,5 +3,6 @@
 //! Nothing here does I/O or reads a clock.
 
 pub mod drift;
+pub mod page;
 pub mod report;
 pub mod sheet;
