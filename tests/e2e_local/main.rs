@@ -45,6 +45,7 @@ mod report;
 mod require;
 mod runs;
 mod secrets;
+mod serve;
 mod sheets;
 mod shipped;
 mod signing;

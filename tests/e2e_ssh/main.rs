@@ -25,6 +25,7 @@ mod recover;
 mod rehearse;
 mod reuse;
 mod security;
+mod serve;
 mod software;
 mod static_ip;
 mod stored;

@@ -9,6 +9,7 @@ mod plugin;
 mod readiness;
 mod registry;
 mod run;
+mod serve;
 mod sharing;
 
 use clap::{Parser, Subcommand};
@@ -20,6 +21,7 @@ pub(crate) use plugin::*;
 pub(crate) use readiness::*;
 pub(crate) use registry::*;
 pub(crate) use run::*;
+pub(crate) use serve::*;
 pub(crate) use sharing::*;
 
 /// Disaster recovery for homelabs: runs TOML files whose steps bring hosts and clusters back.
@@ -249,6 +251,19 @@ pub(crate) enum Command {
   runbook grant dr.toml --yes              for scripts
   runbook grant --unused 20261121          what a run was granted but didn't use")]
     Grant(Grant),
+    /// Show the status in a browser, and plan, run, resume and undo from there
+    ///
+    /// Prints a link with a random token, and listens only on this computer unless you say otherwise. Closing the
+    /// browser or the server doesn't stop a run.
+    #[command(after_help = "Examples:
+  runbook serve
+  runbook serve ~/runbooks --read-only
+  runbook serve --behind-proxy --url https://runbook.home.example
+  runbook serve --listen 192.168.1.5:8787 --tls-cert cert.pem --tls-key key.pem")]
+    Serve(Serve),
+    /// Carry out a task of `serve`
+    #[command(hide = true)]
+    ServeTask(ServeTask),
 }
 
 fn name_and_value(text: &str) -> Result<(String, String), String> {

@@ -25,6 +25,7 @@ mod review;
 mod runs;
 mod schedule;
 mod schema;
+mod serve;
 mod show;
 mod undo;
 mod unseal;
@@ -56,6 +57,8 @@ pub(crate) async fn run(args: Args) -> Result<u8, ControllerError> {
         Command::Show(args) => show::run(&args),
         Command::Replay(args) => replay::run(args).await,
         Command::Report(args) => report::run(&args),
+        Command::Serve(args) => serve::run(args).await,
+        Command::ServeTask(args) => serve::task(&args).await,
         Command::Plugin(command) => plugin::run(command).await,
         Command::Pack(command) => pack::run(command).await,
         Command::Grant(args) => grant::run(&args),

@@ -12,7 +12,7 @@ fn project() -> Result<ProjectDirs, ControllerError> {
 }
 
 /// Returns the folder of runs, locks, receipts and the key.
-pub(crate) fn state() -> Result<PathBuf, ControllerError> {
+pub fn state() -> Result<PathBuf, ControllerError> {
     let project = project()?;
     Ok(project.state_dir().unwrap_or_else(|| project.data_dir()).to_owned())
 }

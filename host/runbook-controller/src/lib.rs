@@ -29,7 +29,7 @@ pub mod clock;
 pub mod consent;
 pub mod credentials;
 mod describe;
-mod dirs;
+pub mod dirs;
 pub mod documents;
 pub mod drift;
 mod engine;

@@ -1,5 +1,7 @@
 //! Reads a runbook file, checks it, and loads its plugins.
 
+mod stamps;
+
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -17,6 +19,8 @@ use crate::frontend::Frontend;
 use crate::run_folders::RunSettings;
 use crate::steps::used_plugins;
 use crate::{dirs, files};
+
+pub use stamps::FileStamps;
 
 /// A checked runbook with its plugins.
 pub struct LoadedRunbook {

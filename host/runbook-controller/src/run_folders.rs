@@ -48,7 +48,7 @@ fn no_runs() -> ControllerError {
 }
 
 /// True if this computer has a run of this name. The name may be untrusted text, such as a path.
-pub(crate) fn exists(run: &str) -> bool {
+pub fn exists(run: &str) -> bool {
     let is_name = !run.is_empty() && !run.starts_with('.') && !run.contains('/');
     is_name && dirs::runs().is_ok_and(|root| root.join(run).join(journal::FILE).is_file())
 }
@@ -98,11 +98,6 @@ pub fn find(prefix: Option<&str>) -> Result<String, ControllerError> {
 /// Returns the absolute path of the runbook that a run was last started or resumed with.
 pub fn runbook_path(run: &str) -> Result<PathBuf, ControllerError> {
     Ok(RunSettings::load(run)?.path)
-}
-
-/// Returns the path of a run's journal.
-pub fn journal_path(run: &str) -> Result<PathBuf, ControllerError> {
-    Ok(dirs::runs()?.join(run).join(journal::FILE))
 }
 
 /// Reads the journal records of a run.

@@ -201,6 +201,11 @@ impl Session {
         used
     }
 
+    /// Copies the session, so that it can be planned first and run afterwards.
+    pub fn copy(&self) -> Self {
+        Self { from: self.from.clone(), ..self.restricted_to(self.only.clone()) }
+    }
+
     /// Copies the session, with only these steps selected.
     pub(crate) fn restricted_to(&self, only: BTreeSet<String>) -> Self {
         Self {

@@ -14,6 +14,7 @@ pub(crate) async fn run(args: args::Resume) -> Result<u8, ControllerError> {
         run: args.run,
         moved_runbook: args.moved.file,
         vars: args.vars,
+        asks_about_edits: false,
         approvals: Approvals { all: args.yes, steps: args.approve },
     };
     let (frontend, short) = frontend::with_output(args.json, args.detail.verbose);

@@ -1,5 +1,5 @@
 #!/bin/sh
-# sh run plan | exec | next | resume | undo   Carries out the recovery in this folder, on any Linux computer, without a network beyond yours.
+# sh run plan | exec | next | resume | undo | serve   Carries out the recovery in this folder, on any Linux computer, without a network beyond yours.
 set -eu
 umask 077
 main='@main@'
@@ -67,7 +67,7 @@ fi
 verb=${1:-plan}
 [ $# = 0 ] || shift
 case $verb in
-  plan | exec | ready | drift | resume | undo | done | resolve)
+  plan | exec | ready | drift | resume | undo | done | resolve | serve)
     if [ -e secrets ]; then
       [ -e "$work/secrets.json" ] || "$program" unseal secrets "$work"
       export RUNBOOK_SECRETS="$work/secrets.json"
@@ -79,10 +79,13 @@ unset RUNBOOK_PASSPHRASE
 export HOME="$work/home"
 case $verb in
   plan | exec | validate | ready | drift | print) set -- "$verb" "$here/files/$main" "$@" ;;
+  serve | status) set -- "$verb" "$(dirname -- "$here/files/$main")" "$@" ;;
   *) set -- "$verb" "$@" ;;
 esac
 code=0
 "$program" "$@" || code=$?
+# A run outlives the server, and needs its keys until it ends.
+[ "$verb" != serve ] || "$program" serve-task --wait "$2" || :
 # Its hints call it by the name that it has where it's installed.
 case $verb:$code in
   next:0 | done:0 | resolve:0 | exec:[14567] | resume:[14567] | undo:[14567])

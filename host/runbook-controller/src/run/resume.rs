@@ -30,6 +30,8 @@ pub struct ResumeOptions {
     pub approvals: Approvals,
     /// Faults to inject in a drill.
     pub faults: Faults,
+    /// True if the user has to agree to a runbook that has changed since the run began.
+    pub asks_about_edits: bool,
 }
 
 /// Continues a run, with the runbook as its file is now.
@@ -50,6 +52,10 @@ pub async fn resume(options: ResumeOptions, frontend: &Frontend) -> Result<RunRe
 
     let (loaded, edits) = current_runbook(&opened.settings, frontend)?;
     frontend.notices.runbook_edits(&edits);
+    let question = "The runbook has changed since the run began. Continue with it as it is now?";
+    if options.asks_about_edits && !edits.is_empty() && !frontend.prompts.confirm(question, None).await {
+        return Err(ControllerError::cancelled("not resumed; nothing was touched"));
+    }
     let session = opened.session(loaded, &options.vars, frontend).await?;
     // The approvals from the start of the run still count.
     let approvals = Approvals {
