@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use minijinja::Value;
 use minijinja::value::Serde;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use runbook_controller::error::ControllerError;
 use runbook_controller::frontend::Frontend;
 use runbook_controller::load::{self, FileCheck};
@@ -50,7 +50,8 @@ pub(crate) fn style() -> String {
 
 /// Encodes a name as one part of a path.
 pub(crate) fn encode(name: &str) -> String {
-    utf8_percent_encode(name, &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_')).to_string()
+    const SPECIAL: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+    utf8_percent_encode(name, SPECIAL).to_string()
 }
 
 /// Renders a template. `html` has regions that were rendered before.

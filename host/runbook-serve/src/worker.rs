@@ -125,6 +125,6 @@ async fn undo(desk: &Desk, run: String, frontend: &Frontend) -> Result<End, Cont
         (false, true) => "cancelled",
         (false, false) => "stuck",
     };
-    let text = format!("{word}: {} undone, {} left", count(summary.undone as usize, "change"), summary.left);
+    let text = format!("{word}: {} undone, {} left", count(summary.undone, "change"), summary.left);
     Ok(End { is_good, text, hints: summary.stuck.into_iter().chain(summary.notes).collect() })
 }

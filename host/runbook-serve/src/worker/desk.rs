@@ -30,13 +30,16 @@ const SAVE_EVERY: Duration = Duration::from_millis(100);
 /// The most notices that are kept. Hosts can cause any number of them.
 const MAX_NOTICES: usize = 50;
 
+/// The number of a question, and its answer. `None` declines it.
+type Answer = (u64, Option<String>);
+
 /// The task's side of its folder.
 pub(super) struct Desk {
     folder: PathBuf,
     state: Mutex<TaskState>,
     is_changed: AtomicBool,
     /// The number of the last question, and the answers. Holding it is the right to ask.
-    answers: tokio::sync::Mutex<(u64, mpsc::Receiver<(u64, Option<String>)>)>,
+    answers: tokio::sync::Mutex<(u64, mpsc::Receiver<Answer>)>,
     cancel: CancellationToken,
 }
 
