@@ -36,8 +36,11 @@ fn folder(cluster: &Cluster, name: &str, mode: u32) -> String {
 fn job(cluster: &Cluster, name: &str, pod: &Value, args: &[&str]) -> (String, bool) {
     let mut pod = pod.clone();
     pod["containers"][0]["args"] = json!(args);
+    // The Job belongs to the CronJob, but isn't controlled by it, so that it is never deleted as history.
+    let cronjob = &cluster.get("cronjob/runbook-drift-home").expect("it was applied")["metadata"];
+    let owner = json!({ "apiVersion": "batch/v1", "kind": "CronJob", "name": cronjob["name"], "uid": cronjob["uid"] });
     let job = json!({
-        "apiVersion": "batch/v1", "kind": "Job", "metadata": { "name": name },
+        "apiVersion": "batch/v1", "kind": "Job", "metadata": { "name": name, "ownerReferences": [owner] },
         "spec": { "backoffLimit": 0, "template": { "spec": pod } },
     });
     cluster.apply_text(&job.to_string());
@@ -98,11 +101,24 @@ fn a_cronjob_looks_after_its_own_cluster() {
     assert!(said.contains("home: 1 new difference") && !succeeded, "{said}");
     let (said, succeeded) = job(&cluster, "second", &pod, &drift);
     assert!(succeeded, "it is known, though its files have another folder: {said}");
+    let kubeconfig = std::fs::read_to_string(cluster.kubeconfig()).expect("the lab has one");
+    let mut kubeconfig: Value = serde_yaml_ng::from_str(&kubeconfig).expect("it is YAML");
+    (kubeconfig["contexts"][0]["name"], kubeconfig["current-context"]) = ("lab".into(), "lab".into());
+    std::fs::create_dir_all(env.home().join(".kube")).expect("a home of our own");
+    std::fs::write(env.home().join(".kube/lab"), kubeconfig.to_string()).expect("a home of our own");
+    let status = |options: &[&str]| -> Value {
+        serde_json::from_str(&env.run(&[&["status", "--json"], options].concat()).code(10).stdout).expect("it is JSON")
+    };
+    assert_eq!(status(&[])["attention"][0]["command"], "runbook status --refresh");
+    let found = status(&["--refresh"]);
+    assert_eq!(found["items"][0]["drift"]["state"], "bad", "the Job succeeded, but the difference remains: {found}");
     let (said, succeeded) = job(&cluster, "exec", &pod, &["exec", "/runbook/home.toml"]);
     assert!(said.contains("succeeded: 1 steps, 1 changed") && succeeded, "{said}");
     assert_eq!(cluster.get("configmap/house").expect("it was made")["data"]["a"], "b");
     let (said, succeeded) = job(&cluster, "last", &pod, &drift);
     assert!(succeeded && !said.contains("difference"), "{said}");
+    let found = status(&["--refresh"]);
+    assert!(found["items"][0]["drift"]["state"] == "good" && found["jobs"][0]["last"]["state"] == "good", "{found}");
 
     // As the manual has it, for a run that was cut off.
     let once = cluster.kubectl(&[

@@ -51,6 +51,7 @@ mod shipped;
 mod signing;
 mod size;
 mod sops;
+mod status;
 mod support;
 mod translated;
 mod trusted;

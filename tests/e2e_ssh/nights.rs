@@ -88,10 +88,16 @@ fn pings(host: &SshHost) -> Vec<String> {
     pings.iter().map(|(path, _)| (*path).to_owned()).collect()
 }
 
+/// Returns the output of `status --json`. The host has no backup, so something always needs attention.
+fn status(env: &TestEnv, options: &[&str]) -> Value {
+    serde_json::from_str(&env.run(&[&["status", "--json"], options].concat()).code(10).stdout).expect("it is JSON")
+}
+
 #[test]
 fn a_job_on_another_host_reports_success_failure_and_its_own_death() {
     let ntfy = programs("ntfy").join("bin/ntfy");
-    let (lab, env) = (SshLab::start_on_lan_with_systemd(1, Renderer::Netplan), TestEnv::new().var("TOKEN", SECRET));
+    let mut lab = SshLab::start_on_lan_with_systemd(1, Renderer::Netplan);
+    let env = TestEnv::new().var("TOKEN", SECRET);
     let host = lab.host("h1");
     start_services(host, &ntfy.to_string_lossy());
     lend_plugins_to_jobs(host);
@@ -118,7 +124,14 @@ fn a_job_on_another_host_reports_success_failure_and_its_own_death() {
     let last_success = metric(host, "runbook_last_success_timestamp_seconds");
     assert!(last_success > 1e9 && metric(host, "runbook_last_exit_code") == 0.0);
 
+    assert_eq!(status(&env, &[])["attention"][0]["command"], "runbook status --refresh");
+    let job = &status(&env, &["--refresh"])["jobs"][0];
+    assert!(job["last"]["state"] == "good" && job["nights"][29] == "good", "{job}");
+
     assert!(!night("fail", ""));
+    assert_eq!(status(&env, &[])["jobs"][0]["last"]["state"], "good", "without --refresh, nothing is fetched");
+    let found = status(&env, &["--refresh"]);
+    assert!(found["jobs"][0]["nights"][29] == "failed" && found["runs"][0]["on"] == "on h1", "{found}");
     assert_eq!(pings(host), ["/uuid/start", "/uuid/fail"]);
     let [message] = &messages(host)[..] else { panic!("{:?}", messages(host)) };
     assert_eq!((message["title"].as_str(), message["priority"].as_u64()), (Some("night failed"), Some(4)));
@@ -136,12 +149,19 @@ fn a_job_on_another_host_reports_success_failure_and_its_own_death() {
     assert_eq!(metric(host, "runbook_last_success_timestamp_seconds"), last_success);
 
     // The killed run still holds the host.
+    let found = status(&env, &["--refresh"]);
+    assert!(found["sentence"].to_string().contains("A run of night on h1 stopped halfway"), "{found}");
     sh(host, "echo work > /srv/tonight; /var/lib/runbook-jobs/exec-night/run exec night.toml --abandon");
     env.run(&["undo"]).ok();
     assert_eq!(
         sh(host, &format!("systemctl is-active {unit}.timer || :; grep -rlF {SECRET} /var/lib/runbook-jobs || :")),
         "inactive"
     );
+    let found = status(&env, &["--refresh"]);
+    assert!(found["jobs"][0]["fetched"]["text"].to_string().contains("isn't installed any more"), "{found}");
+    lab.host_mut("h1").stop();
+    let found = status(&env, &["--refresh"]);
+    assert!(found["items"][0]["reach"]["text"].to_string().contains("down, as found"), "{found}");
 }
 
 #[test]

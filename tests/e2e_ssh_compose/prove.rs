@@ -66,6 +66,11 @@ fn a_backup_is_proven_next_to_the_live_stacks() {
     docker.sh("docker exec photobase psql -U app photos -c 'create table newer (n int)'");
     prove(&house, &docker, &[]).ok();
     oracle.assert_whole(&docker);
+    let status = house.env.run(&["status", "--json"]);
+    let found: serde_json::Value = serde_json::from_str(&status.stdout).expect("it is JSON");
+    let stacks = found["items"].as_array().into_iter().flatten().filter(|item| item["kind"] == "stack");
+    let proven = stacks.filter(|item| item["backup"]["state"] == "good" && item["restore"]["state"] == "good");
+    assert_eq!(Vec::from_iter(proven.map(|item| &item["name"])), ["photos", "vaultwarden"], "{status}");
     // The repository knows of the proof, so a computer without the receipt does, too.
     std::fs::remove_file(house.env.xdg().join("state/runbook/receipts.jsonl")).expect("a receipt was issued");
     let ready = house.env.run(&words(&house.arguments("ready", "compose-host", &[])));

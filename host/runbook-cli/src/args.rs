@@ -41,6 +41,7 @@ pub(crate) use sharing::*;
   runbook exec dr.toml          run it; a second run finds nothing to do
 
 Before you need it:
+  runbook status                show whether you could recover today
   runbook ready dr.toml         check everything the recovery needs: logins, keys, backups
   runbook rehearse dr.toml      practise on throw-away machines
   runbook drift dr.toml         show what no longer matches the runbook
@@ -55,7 +56,7 @@ Exit codes:
   1 a step failed                    6 cancelled
   2 usage                            7 internal error
   3 runbook or input invalid        10 differences (drift, plan --detailed-exitcode, replay),
-                                       or something is missing (ready)
+                                       or something is missing (ready, status)
   4 plugin or grant refused; nothing ran"
 )]
 pub(crate) struct Args {
@@ -193,6 +194,14 @@ pub(crate) enum Command {
     #[command(after_help = "Examples:
   runbook ready dr.toml")]
     Ready(Ready),
+    /// Show whether you could recover today, for all runbooks in a folder
+    ///
+    /// Lists backups, test restores, recovery times, the last 30 nights, drift and unfinished runs, and says what to do
+    /// next. Reads only stored results, unless --refresh is given. Exits with 10 if something needs attention.
+    #[command(after_help = "Examples:
+  runbook status
+  runbook status ~/homelab --refresh --html status.html")]
+    Status(Status),
     /// Practise a runbook on throw-away machines
     ///
     /// Each host gets a machine with its name and address, in a network of its own from which nothing else can be

@@ -27,6 +27,7 @@ mod schedule;
 mod schema;
 mod serve;
 mod show;
+mod status;
 mod undo;
 mod unseal;
 mod update;
@@ -63,6 +64,7 @@ pub(crate) async fn run(args: Args) -> Result<u8, ControllerError> {
         Command::Pack(command) => pack::run(command).await,
         Command::Grant(args) => grant::run(&args),
         Command::Ready(args) => ready::run(args).await,
+        Command::Status(args) => status::run(&args).await,
         Command::Rehearse(args) => rehearse::run(args).await,
         Command::Drift(args) => drift::run(args).await,
         Command::Schedule(args) => schedule::run(&args).await,

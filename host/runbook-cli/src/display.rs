@@ -6,6 +6,7 @@ mod line;
 mod live;
 mod names;
 mod outline;
+mod overview;
 mod page;
 mod recap;
 mod rows;
@@ -24,6 +25,7 @@ use json::JsonLines;
 use line::PlainLines;
 
 pub(crate) use live::LiveDisplay;
+pub(crate) use overview::print_status;
 pub(crate) use page::{PageWatcher, RunPage};
 pub(crate) use runbook_model::words::{elapsed, safe};
 pub(crate) use short::{ShortOutput, next_commands, wrapped_status};

@@ -12,6 +12,7 @@ use crate::error::ControllerError;
 use crate::frontend::Frontend;
 use crate::launch::{self, PlanResult};
 use crate::session::{self, SessionRequest, StepFilter};
+use crate::status_store::{self, StoredDrift};
 use crate::{clock, dirs, files};
 
 /// The user's decision not to be told about a step's differences for some time.
@@ -42,6 +43,8 @@ pub struct DriftCheck {
     pub state: DriftState,
     records: Vec<Record>,
     state_file: PathBuf,
+    /// The runbook, unless only some of its steps were checked.
+    whole_file: Option<PathBuf>,
 }
 
 impl DriftCheck {
@@ -52,8 +55,19 @@ impl DriftCheck {
         let session = session::prepare(request, frontend).await?;
         let name = session.runbook.name.clone();
         let PlanResult { ended, records } = launch::plan(session, frontend).await?;
-        let check = Self { name, now: Timestamp::now(), state, records, state_file };
-        Ok((ended.outcome != RunOutcome::Cancelled).then_some(check))
+        let whole_file = request.filter.is_empty().then(|| request.file.clone());
+        let check = Self { name, now: Timestamp::now(), state, records, state_file, whole_file };
+        Ok((ended.outcome != RunOutcome::Cancelled).then_some(check).inspect(Self::remember))
+    }
+
+    /// Stores the time of the check and all its differences for `status`, even if they can't be reported.
+    fn remember(&self) {
+        let Some(file) = &self.whole_file else { return };
+        let (mut state, at) = (DriftState { differences: self.state.differences.clone() }, milliseconds(self.now));
+        state.learn(DriftFindings::of(&self.records), at);
+        let differences = state.differences.into_iter();
+        let differences = differences.map(|it| (it.instance.host, it.accepted.map_or(0, |it| it.until))).collect();
+        status_store::remember("drift", file, &StoredDrift { at, differences });
     }
 
     /// Adds the findings to the known differences, and returns those that have to be reported.
@@ -66,7 +80,10 @@ impl DriftCheck {
     pub fn accept(&mut self, acceptance: &Acceptance) -> usize {
         let Acceptance { step, until, because } = acceptance;
         self.state.learn(DriftFindings::of(&self.records).only(step), milliseconds(self.now));
-        self.state.accept(step, &AcceptedDifference { until: milliseconds(*until), because: because.clone() })
+        let accepted = AcceptedDifference { until: milliseconds(*until), because: because.clone() };
+        let number = self.state.accept(step, &accepted);
+        self.remember();
+        number
     }
 
     /// Saves the known differences. Call this after they were reported: otherwise the next check reports them again.

@@ -11,13 +11,14 @@
 //! | --- | --- |
 //! | basics | `error`, `credentials`, `frontend`, `clock`, `dirs`, `files`, `steps`, `transport`, `notify` |
 //! | places | `backup_place`, `programs` |
-//! | stored state | `run_folders`, `standard`, `third_party` |
+//! | stored state | `run_folders`, `standard`, `status_store`, `third_party` |
 //! | loading | `catalog`, `consent`, `load`, `runbook_files`, `inputs`, `known_inputs`, `inventory` |
 //! | installed packs | `kept_packs` |
 //! | logins | `ssh_config`, `job_host` |
 //! | running | `locks`, `session`, `backends`, `reader`, `gate`, `engine`, `launch`, `grants`, `prune`, `run` |
 //! | on top of runs | `describe`, `survey`, `setup`, `access`, `monitoring` |
 //! | other commands | `recoveries`, `ready`, `rehearse`, `drift`, `bundle`, `schedule`, `documents`, `replay` |
+//! | overview | `status` |
 //! | authoring | `init`, `inspect`, `plugin`, `packs` |
 
 mod access;
@@ -67,6 +68,8 @@ pub mod session;
 pub mod setup;
 mod ssh_config;
 mod standard;
+pub mod status;
+mod status_store;
 pub mod steps;
 mod survey;
 pub mod third_party;

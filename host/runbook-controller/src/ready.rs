@@ -1,13 +1,14 @@
 //! Checks today everything that a recovery will need: secrets, hosts, clusters, images, backups and practice.
 //! It also makes a plan, which runs each read-only step that can run today.
 //!
-//! To add a check, write a function that returns a [`ReadyCheck`], and call it in [`check`].
+//! To add a check, write a function that returns a [`ReadyCheck`], and call it in `run_checks`.
 
 mod dependencies;
 mod images;
 mod packs;
 mod practice;
 mod receipts;
+mod remember;
 mod steps;
 mod targets;
 
@@ -23,6 +24,8 @@ use crate::inputs::{self, InputValues};
 use crate::load::{self, FileCheck, LoadedRunbook};
 use crate::recoveries::Corrections;
 use crate::session::{self, StepSelection};
+
+pub(crate) use receipts::KNOWN_BY_TEST_RESTORE;
 
 /// The difference between two computers' clocks that is tolerated, in milliseconds.
 const CLOCK_SKEW: u64 = 5 * 60 * 1000;
@@ -68,8 +71,18 @@ impl ReadyCheck {
     }
 }
 
-/// Runs all checks for a runbook. Nothing is changed.
+/// Runs all checks for a runbook, and stores the result for `status`. Nothing else is changed.
 pub async fn check(
+    file: &Path,
+    vars: &[(String, String)],
+    frontend: &Frontend,
+) -> Result<Vec<ReadyCheck>, ControllerError> {
+    let result = run_checks(file, vars, frontend).await;
+    remember::store(file, &result);
+    result
+}
+
+async fn run_checks(
     file: &Path,
     vars: &[(String, String)],
     frontend: &Frontend,

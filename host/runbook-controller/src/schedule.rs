@@ -8,21 +8,23 @@ mod pod_files;
 mod secrets;
 mod systemd;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use runbook_language::expr;
-use runbook_language::plan::{Confirm, InputDef, InputFrom, InputType, Step, Uses};
+use runbook_language::plan::{Confirm, InputDef, InputFrom, InputType, Runbook, Step, Uses};
 
 use crate::error::ControllerError;
-use crate::inputs;
 use crate::load::LoadedRunbook;
 use crate::monitoring::Monitoring;
 use crate::prune::SHORTEST_RETENTION;
+use crate::status_store::{self, JobPlace, StoredJob};
 use crate::steps::walk;
+use crate::{clock, inputs};
 
 pub use calendar::ScheduleTime;
 pub use cronjob::cronjob_manifest;
 pub use install::{InstalledJob, prepare_install};
+pub(crate) use systemd::runbook_of_service;
 pub use systemd::{SystemdUnits, write_units};
 
 /// Describes what to schedule.
@@ -47,6 +49,20 @@ impl ScheduleOptions {
     /// Returns the command that the job runs.
     fn verb(&self) -> &'static str {
         if self.exec { "exec" } else { "drift" }
+    }
+
+    /// Describes the job for `status`. `file` is the runbook's path from the present current folder.
+    fn record(&self, name: &str, runbook: &Runbook, file: &Path, place: JobPlace) -> StoredJob {
+        let is_plain = |name: &str| runbook.inputs.iter().any(|it| it.name == name && it.kind != InputType::Secret);
+        StoredJob {
+            name: name.to_owned(),
+            file: status_store::identity(file),
+            vars: self.vars.iter().filter(|(name, _)| is_plain(name)).cloned().collect(),
+            exec: self.exec,
+            place,
+            times: self.when.calendars(),
+            since: clock::now_ms(),
+        }
     }
 
     fn gives(&self, input: &InputDef) -> bool {

@@ -1,4 +1,4 @@
-//! Documents for people: the report of a run, the printable sheet of a runbook, and drift summaries.
+//! Documents for people: the report of a run, the printable sheet of a runbook, drift summaries, and the status.
 //!
 //! Nothing here does I/O or reads a clock.
 
@@ -6,3 +6,4 @@ pub mod drift;
 pub mod page;
 pub mod report;
 pub mod sheet;
+pub mod status;

@@ -1,5 +1,5 @@
-//! The arguments of the commands that prepare for a disaster: `ready`, `rehearse`, `drift`, `schedule`, `print` and
-//! `bundle`.
+//! The arguments of the commands that prepare for a disaster: `ready`, `status`, `rehearse`, `drift`, `schedule`,
+//! `print` and `bundle`.
 
 use std::path::PathBuf;
 
@@ -24,6 +24,26 @@ pub(crate) struct Ready {
     /// Print each check as a JSON line
     #[arg(long)]
     pub(crate) json: bool,
+}
+
+/// `runbook status`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Status {
+    /// The folder with the runbooks
+    #[arg(value_name = "FOLDER", default_value = ".")]
+    pub(crate) folder: PathBuf,
+    /// First fetch the results of jobs that run on other hosts or in clusters
+    #[arg(long)]
+    pub(crate) refresh: bool,
+    /// Print the status as one JSON object
+    #[arg(long)]
+    pub(crate) json: bool,
+    /// Also write the status as a web page
+    #[arg(long, value_name = "FILE")]
+    pub(crate) html: Option<PathBuf>,
+    /// Print the results of this runbook, for `--refresh` on another computer
+    #[arg(long, value_name = "FILE", hide = true)]
+    pub(crate) export: Option<PathBuf>,
 }
 
 /// The programs that can run throw-away machines.

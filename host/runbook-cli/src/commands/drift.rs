@@ -5,7 +5,7 @@ use runbook_controller::drift::{Acceptance, DriftCheck};
 use runbook_controller::error::ControllerError;
 use runbook_controller::monitoring::MonitoredJob;
 use runbook_controller::notify::Message;
-use runbook_controller::{clock, notify};
+use runbook_controller::{clock, notify, status};
 use runbook_model::exit_code;
 use runbook_model::words::count;
 use runbook_report::drift::{DriftState, lines};
@@ -20,6 +20,7 @@ pub(crate) async fn run(args: args::Drift) -> Result<u8, ControllerError> {
     monitoring.check()?;
     let job = MonitoredJob::start(monitoring, "drift", &args.inputs.file, &plain).await;
     let result = check(&args).await;
+    status::leave_result(&args.inputs.file, clock::now_ms());
     let (code, is_failure, summary) = match &result {
         Ok(exit_code::SUCCESS) => (exit_code::SUCCESS, false, "nothing new differs"),
         // If somebody was told, the check has done its work.

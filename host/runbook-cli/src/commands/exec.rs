@@ -20,7 +20,9 @@ pub(crate) async fn run(args: args::Exec) -> Result<u8, ControllerError> {
     let (monitoring, plain) = (args.monitors.with_notify(args.notify.as_ref()), frontend::plain());
     monitoring.check()?;
     let job = MonitoredJob::start(monitoring, "exec", &args.inputs.file, &plain).await;
+    let (file, began) = (args.inputs.file.clone(), runbook_controller::clock::now_ms());
     let result = start(args).await;
+    runbook_controller::status::leave_result(&file, began);
     match &result {
         Ok((code, RunResult { run, verb, ended, .. })) => {
             let summary = last_line(*verb, ended.outcome, &ended.summary);

@@ -77,10 +77,11 @@ pub(super) async fn install(
     host: &str,
     programs: &[PathBuf],
 ) -> Result<(u8, bool), ControllerError> {
-    let InstalledJob { setup, name, wrapper, zone, has_stored_secrets } =
+    let InstalledJob { setup, name, wrapper, zone, has_stored_secrets, record } =
         schedule::prepare_install(options, host, programs, &frontend::plain()).await?;
     let code = run_part(setup, false).await?;
     if code == exit_code::SUCCESS {
+        record.remember();
         print(&format!("started {name}.timer on {host}"));
         print(&next_times(&options.when, &zone, &format!("on {host}")));
         print(&format!("its runs, there: sudo {wrapper} runs"));

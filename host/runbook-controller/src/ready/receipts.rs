@@ -23,7 +23,7 @@ use crate::{clock, dirs};
 ///
 /// This is a format, although it reads like a message. The SDKs have it as `TEST_RESTORE`, and the receipts of released
 /// versions contain it. A receipt has no other field that marks a test restore, so neither side may reword it.
-const KNOWN_BY_TEST_RESTORE: &str = "restored on trial";
+pub(crate) const KNOWN_BY_TEST_RESTORE: &str = "restored on trial";
 
 /// A step with its action, and with its inputs as they are written, including defaults.
 struct ActionStep<'a> {

@@ -16,6 +16,12 @@ use crate::reader::TargetReader;
 use crate::session::Session;
 use crate::transport;
 
+/// The beginning of each finding about a host that was reached.
+pub(super) const LETS_IN: &str = "lets you in";
+
+/// The finding about a cluster that was reached.
+pub(super) const ANSWERS: &str = "answers";
+
 /// The time limit for a host or cluster to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -72,7 +78,7 @@ pub(super) async fn check(
                 return ReadyCheck::good(what, format!("the step {step} makes it"));
             }
             match reader.read(&Target::Cluster(name), &ReadOp::Kube(KubeRead::Uid), now + ANSWER_TIMEOUT).await {
-                Ok(_) => ReadyCheck::good(what, "answers"),
+                Ok(_) => ReadyCheck::good(what, ANSWERS),
                 Err(error) => {
                     ReadyCheck::bad(Readiness::Missing, what, error.to_string(), "check its kubeconfig with kubectl")
                 }
@@ -172,7 +178,7 @@ async fn check_host(reader: &TargetReader, host: &Host, root: RootAccess, deadli
         RootAccess::Wanted => match reader.read(&target, &observe(&[&["true"]], true), deadline).await {
             Ok(_) => check,
             Err(error) => {
-                let found = format!("lets you in, but not as root: {error}");
+                let found = format!("{LETS_IN}, but not as root: {error}");
                 ReadyCheck::bad(Readiness::Missing, check.what, found, "correct its `become`")
             }
         },
@@ -191,7 +197,7 @@ fn judge_host(what: String, outputs: &[Output], here: i64) -> ReadyCheck {
     let there: Option<i64> = text(1).trim().parse().ok();
     let apart = there.map_or(0, |there| there.abs_diff(here));
     if apart > MAX_CLOCK_DIFFERENCE {
-        let found = format!("lets you in; its clock is {apart} s away from yours");
+        let found = format!("{LETS_IN}; its clock is {apart} s away from yours");
         return ReadyCheck::bad(
             Readiness::Doubtful,
             what,
@@ -201,10 +207,10 @@ fn judge_host(what: String, outputs: &[Output], here: i64) -> ReadyCheck {
     }
     match free {
         Some(free) if free < MIN_FREE_KIB => {
-            let found = format!("lets you in; {} MB free on /", free >> 10);
+            let found = format!("{LETS_IN}; {} MB free on /", free >> 10);
             ReadyCheck::bad(Readiness::Doubtful, what, found, "make room: packages and images need some GB")
         }
-        _ => ReadyCheck::good(what, format!("lets you in{room}")),
+        _ => ReadyCheck::good(what, format!("{LETS_IN}{room}")),
     }
 }
 

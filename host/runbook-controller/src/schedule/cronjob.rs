@@ -14,6 +14,7 @@ use crate::frontend::Frontend;
 use crate::load::LoadedRunbook;
 use crate::notify;
 use crate::runbook_files::{self, RunbookFiles};
+use crate::status_store::{JobPlace, RESULT_VARIABLE};
 
 /// The longest name of a CronJob in bytes. Kubernetes needs the rest for the names of its jobs.
 const MAX_NAME: usize = 52;
@@ -49,6 +50,7 @@ pub fn cronjob_manifest(
         json!({ "name": "XDG_STATE_HOME", "value": "/state" }),
         json!({ "name": "XDG_CACHE_HOME", "value": "/state/cache" }),
         json!({ "name": "RUNBOOK_SECRETS", "value": format!("{HOME}/.ssh/secrets.json") }),
+        json!({ "name": RESULT_VARIABLE, "value": "/dev/termination-log" }),
     ];
     for (name, below) in files.add_packs(&loaded)? {
         env.push(json!({ "name": name, "value": format!("{FILES}/{below}") }));
@@ -143,6 +145,7 @@ pub fn cronjob_manifest(
         json!({ "apiVersion": "batch/v1", "kind": "CronJob", "metadata": metadata, "spec": spec }),
     ];
     let texts: Result<Vec<String>, _> = objects.iter().map(serde_yaml_ng::to_string::<Value>).collect();
+    options.record(name, &loaded.runbook, &needed.base.join(&needed.main), JobPlace::Cluster).remember();
     Ok(format!("{}{}", head(&loaded, name, frontend), texts.map_err(ControllerError::internal)?.join("---\n")))
 }
 

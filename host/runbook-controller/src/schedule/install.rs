@@ -24,6 +24,7 @@ use crate::reader::TargetReader;
 use crate::runbook_files::{self, RunbookFiles};
 use crate::session::{self, Session, StepSelection};
 use crate::setup::{Setup, SetupBuilder, table};
+use crate::status_store::{JobPlace, StoredJob};
 use crate::survey::Survey;
 use crate::{dirs, files, programs, transport};
 
@@ -48,6 +49,8 @@ pub struct InstalledJob {
     pub zone: TimeZone,
     /// True if the job has secrets.
     pub has_stored_secrets: bool,
+    /// The record for `status`, to be stored once the job is installed.
+    pub record: StoredJob,
 }
 
 /// The findings about the hosts of a job.
@@ -118,7 +121,10 @@ pub async fn prepare_install(
     installer.start_timer(&name, &job.service(options), &job.timer(options));
 
     let setup = installer.builder.finish(&format!("install-{}", name.trim_start_matches("runbook-")), frontend).await?;
-    Ok(InstalledJob { setup, name, wrapper, zone: survey.time_zone().unwrap_or(TimeZone::UTC), has_stored_secrets })
+    let place = JobPlace::Host { host: host.to_owned(), wrapper: wrapper.clone() };
+    let record = options.record(&name, &session.runbook, &needed.base.join(&needed.main), place);
+    let zone = survey.time_zone().unwrap_or(TimeZone::UTC);
+    Ok(InstalledJob { setup, name, wrapper, zone, has_stored_secrets, record })
 }
 
 /// Logs in to the job's host and to the others.

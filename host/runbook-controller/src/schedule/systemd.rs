@@ -12,6 +12,7 @@ use crate::load::{self, FileCheck};
 use crate::monitoring::Monitoring;
 use crate::reader::TargetReader;
 use crate::session::{self, SessionRequest};
+use crate::status_store::JobPlace;
 use crate::{dirs, files, transport};
 
 /// The units that were written.
@@ -103,6 +104,8 @@ pub async fn write_units(
         files::write(&path, text)?;
         on_written(&path);
     }
+    let timer = std::path::absolute(folder.join(format!("{name}.timer"))).map_err(ControllerError::internal)?;
+    options.record(&name, &loaded.runbook, &file, JobPlace::Local { timer }).remember();
     let env_inputs = env_inputs(&loaded, options).into_iter().filter(|(input, _)| !stored.0.contains_key(&input.name));
     let env_inputs = env_inputs.map(|(input, variable)| (input.name.clone(), variable.to_owned())).collect();
     Ok(SystemdUnits { name, is_root, env_inputs, has_stored_secrets: !stored.0.is_empty() })
@@ -200,6 +203,14 @@ impl Job<'_> {
             self.name
         )
     }
+}
+
+/// Returns the runbook that a service unit of this program runs or checks.
+pub(crate) fn runbook_of_service(unit: &str) -> Option<PathBuf> {
+    let value = |key: &str| unit.lines().find_map(|line| line.strip_prefix(key));
+    let (folder, command) = (value("WorkingDirectory=")?.replace("%%", "%"), format!("{} ", value("ExecStart=")?));
+    let mut files = std::fs::read_dir(folder).ok()?.flatten().map(|entry| entry.path());
+    files.find(|file| command.contains(&format!(" {} ", quoted(&file.to_string_lossy()))))
 }
 
 /// Quotes one word for `ExecStart`, so that systemd expands nothing in it.

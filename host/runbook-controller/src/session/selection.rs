@@ -28,7 +28,7 @@ pub(crate) struct StepSelection {
 
 impl StepFilter {
     /// True if nothing is filtered out.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         [&self.only, &self.tags, &self.skip_tags].into_iter().all(Vec::is_empty) && self.from.is_none()
     }
 

@@ -1,0 +1,65 @@
+//! The results that a job on another host or in a pod hands to `status --refresh`.
+
+use std::path::Path;
+
+use jiff::tz::TimeZone;
+use serde::{Deserialize, Serialize};
+
+use super::digest::{self, RunDigest};
+use crate::error::ControllerError;
+use crate::frontend::Frontend;
+use crate::load::{self, FileCheck};
+use crate::status_store::{self, RESULT_VARIABLE, StoredDrift};
+use crate::{dirs, run};
+
+/// The most runs of a job that are sent and kept.
+pub(super) const MAX_RUNS: usize = 1000;
+
+/// The most bytes that Kubernetes keeps of a container's termination message.
+const MAX_MESSAGE: usize = 4096;
+
+/// The results of a job. Other versions of the program read them, so fields may only be added.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct JobResults {
+    /// The runs, the oldest first.
+    pub(super) runs: Vec<RunDigest>,
+    pub(super) drift: Option<StoredDrift>,
+    /// The name of the time zone in which the job's times are meant.
+    pub(super) zone: Option<String>,
+    /// The number of journals that can't be read.
+    #[serde(default)]
+    pub(super) damaged: usize,
+}
+
+fn results(file: &Path, most: usize) -> Result<JobResults, ControllerError> {
+    let name = load::load(file, FileCheck::Skip, &Frontend::unattended())?.runbook.name;
+    let (digests, live) = (digest::all(&dirs::runs()?, false, false)?, run::running()?);
+    let mut runs: Vec<RunDigest> = digests.runs.into_iter().filter(|run| run.runbook == name).collect();
+    runs.drain(..runs.len().saturating_sub(most));
+    runs.iter_mut().for_each(|run| run.is_live = live.contains(&run.run));
+    let drift = status_store::read(&status_store::path("drift", &status_store::identity(file))?);
+    let (drift, zone) = (drift.map_err(ControllerError::invalid)?, TimeZone::system().iana_name().map(str::to_owned));
+    Ok(JobResults { runs, drift, zone, damaged: digests.damaged.len() })
+}
+
+/// Returns the results of a runbook on this computer as JSON. Nothing is written.
+pub fn export(file: &Path) -> Result<String, ControllerError> {
+    serde_json::to_string(&results(file, MAX_RUNS)?).map_err(ControllerError::internal)
+}
+
+/// In the pod of a CronJob, writes the result of the run or check that began at `began` as the termination message.
+/// The API server has that after the pod has ended, while the journals on its volume can't be reached.
+pub fn leave_result(file: &Path, began: u64) {
+    let Some(place) = std::env::var_os(RESULT_VARIABLE) else { return };
+    let Ok(mut results) = results(file, 1) else { return };
+    results.runs.retain(|run| run.started >= began);
+    let mut text = serde_json::to_vec(&results).unwrap_or_default();
+    // The backups that don't fit stay unknown.
+    while text.len() > MAX_MESSAGE && results.runs.first_mut().and_then(|run| run.backups.pop()).is_some() {
+        results.runs.iter_mut().for_each(|run| run.is_bare = true);
+        text = serde_json::to_vec(&results).unwrap_or_default();
+    }
+    if let Err(error) = std::fs::write(place, text) {
+        tracing::debug!("{RESULT_VARIABLE}: {error}");
+    }
+}

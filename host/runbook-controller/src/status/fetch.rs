@@ -1,0 +1,117 @@
+//! Fetches the results of jobs that run on another host or in a cluster. It only reads there.
+
+use std::path::Path;
+
+use futures::future::join_all;
+use runbook_language::plan::InputType;
+use runbook_model::call::CallError;
+use runbook_report::status::one_line;
+
+use super::export::{JobResults, MAX_RUNS};
+use super::schedules::{self, FetchedJob};
+use super::verdict::Verdict;
+use super::{cronjobs, outline};
+use crate::clock;
+use crate::error::{ControllerError, ErrorKind};
+use crate::frontend::Frontend;
+use crate::inputs::{self, InputValues};
+use crate::load::{self, FileCheck};
+use crate::reader::TargetReader;
+use crate::session::{self, Session, StepSelection};
+use crate::status_store::{self, Contact, JobPlace, StoredJob};
+
+/// The most bytes of results that are taken from a host.
+const MAX_BYTES: usize = 2 << 20;
+
+/// Prints the state of the timer `$2`, and then the results of the runbook `$3`, through the job's wrapper `$1`.
+const SCRIPT: &str = r#"
+wrapper=$1 timer=$2 file=$3 limit=$4 as_root=
+[ "$(id -u)" = 0 ] || as_root="sudo -n"
+$as_root true || exit
+$as_root test -x "$wrapper" || { echo removed; exit; }
+if systemctl is-active --quiet "$timer"; then echo active; else echo stopped; fi
+$as_root "$wrapper" status --export "$file" | head -c "$limit"
+"#;
+
+/// Fetches and stores the results of the folder's remote jobs. A fetch that fails is stored too, and is no error.
+pub async fn refresh(folder: &Path, frontend: &Frontend) -> Result<(), ControllerError> {
+    // Files that can't be read are reported by the status itself.
+    let jobs = schedules::all(&outline::canonical(folder)?, &mut Verdict::new(folder, clock::now_ms()))?;
+    let mut prepared = Vec::new();
+    for job in jobs {
+        let Some(fetched) = job.fetched else { continue };
+        match prepare(&job.stored, frontend).await {
+            Err(error) if error.kind == ErrorKind::Cancelled => return Err(error),
+            session => prepared.push((job.stored, fetched, session)),
+        }
+    }
+    let fetches = prepared.into_iter().map(|(job, mut fetched, session)| async move {
+        (fetched.tried_at, fetched.contact) = (clock::now_ms(), None);
+        let result = match session {
+            Ok(session) => fetch(&job, &session, &mut fetched, frontend).await,
+            Err(error) => Err(error.message),
+        };
+        fetched.error = result.err().as_deref().map(one_line);
+        let (path, runs) = (job.path("fetched")?, &mut fetched.results.runs);
+        runs.sort_by_key(|run| run.started);
+        runs.drain(..runs.len().saturating_sub(MAX_RUNS));
+        status_store::try_write(&path, &fetched)
+            .map_err(|error| ControllerError::internal(format!("{}: {error}", path.display())))
+    });
+    join_all(fetches).await.into_iter().collect()
+}
+
+/// Prepares a session that only has the secrets of logins.
+async fn prepare(job: &StoredJob, frontend: &Frontend) -> Result<Session, ControllerError> {
+    let loaded = load::load(&job.file, FileCheck::Skip, frontend)?;
+    let logins = load::secrets_of_logins(&loaded.runbook)?;
+    let secrets = loaded.runbook.inputs.iter().filter(|it| it.kind == InputType::Secret && !logins.contains(&it.name));
+    let secrets = secrets.map(|input| (input.name.clone(), inputs::placeholder(&input.name))).collect();
+    let values = InputValues { given: job.vars.iter().cloned().collect(), secrets };
+    session::prepare_loaded(loaded, &values, StepSelection::default(), &job.file, frontend).await
+}
+
+async fn fetch(job: &StoredJob, session: &Session, into: &mut FetchedJob, frontend: &Frontend) -> Result<(), String> {
+    let reader = TargetReader::of(session, frontend);
+    let result = match &job.place {
+        JobPlace::Host { host, wrapper } => from_host(job, host, wrapper, &reader, into).await,
+        JobPlace::Cluster => cronjobs::fetch(&job.name, session, &reader, into).await,
+        JobPlace::Local { .. } => Ok(()),
+    };
+    reader.close().await;
+    result
+}
+
+async fn from_host(
+    job: &StoredJob,
+    host: &str,
+    wrapper: &str,
+    reader: &TargetReader,
+    into: &mut FetchedJob,
+) -> Result<(), String> {
+    let (timer, limit) = (format!("{}.timer", job.name), MAX_BYTES.to_string());
+    let file = format!("./{}", job.file.file_name().unwrap_or_default().to_string_lossy());
+    let output = reader.script(host, &[SCRIPT, wrapper, &timer, &file, &limit], true).await;
+    let down = output.as_ref().err().filter(|it| matches!(it, CallError::Unreachable(_) | CallError::TimedOut(_)));
+    if output.is_ok() || down.is_some() {
+        into.contact = Some(Contact { target: format!("host {host}"), error: down.map(ToString::to_string) });
+    }
+    let output = output.map_err(|error| error.to_string())?;
+    if output.stdout.0.len() >= MAX_BYTES {
+        return Err(format!("its answer has more than {MAX_BYTES} bytes"));
+    }
+    let text = output.stdout.lossy();
+    let (state, results) = text.split_once('\n').unwrap_or_default();
+    if state == "removed" {
+        into.stopped = Some("it isn't installed any more".to_owned());
+    } else {
+        into.results = serde_json::from_str::<JobResults>(results)
+            .map_err(|error| format!("its answer isn't understood ({error}): {}", output.stderr.lossy().trim()))?;
+        into.stopped = (state != "active").then(|| "its timer is stopped".to_owned());
+        let runs = &into.results.runs;
+        let first = runs.iter().map(|run| run.started).min().filter(|_| runs.len() >= MAX_RUNS);
+        into.covered = vec![(first.unwrap_or(0), into.tried_at)];
+    }
+    into.at = Some(into.tried_at);
+    Ok(())
+}

@@ -1,0 +1,241 @@
+//! Judges the backups of each host, cluster, dataset and stack, and lists what has none.
+
+mod target;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use runbook_report::status::{Fact, FactState, ItemKind, Night, StatusItem, one_line};
+
+use super::digest::{BackupDigest, RunDigest};
+use super::evidence::{Evidence, RunbookEvidence};
+use super::jobs::with_origin;
+use super::nights::{NIGHTS, NightSeries};
+use super::outline::NO_BACKUP;
+use super::schedules::ScheduledJob;
+use super::verdict::{DAY, Urgency, Verdict};
+
+/// The age above which a test restore or a measured recovery time is too old.
+const QUARTER: u64 = 92 * DAY;
+
+/// The age above which a backup or a check for drift is too old, unless a schedule says otherwise.
+const UNSCHEDULED_LIMIT: u64 = 8 * DAY;
+
+/// The most subjects that are shown, and the most stacks of each. Their names may come from other hosts.
+const MAX_ITEMS: usize = 1000;
+
+/// A receipt, with the runbook that issued it, if that is known, and the remote job, if it was fetched.
+#[derive(Clone, Copy)]
+struct Sighting<'e> {
+    backup: &'e BackupDigest,
+    runbook: Option<&'e RunbookEvidence>,
+    job: Option<&'e ScheduledJob>,
+}
+
+/// The receipts of one subject.
+#[derive(Default)]
+struct SubjectHistory<'e> {
+    backup: Option<Sighting<'e>>,
+    test: Option<Sighting<'e>>,
+    /// The indexes of the runbooks that back it up.
+    savers: BTreeSet<usize>,
+}
+
+impl<'e> SubjectHistory<'e> {
+    fn add(&mut self, new: Sighting<'e>, verdict: &Verdict) {
+        let known = if new.backup.is_test { &mut self.test } else { &mut self.backup };
+        let rank = |it: &Sighting<'_>| (!verdict.is_future(it.backup.at), it.backup.at, it.runbook.is_some());
+        if known.as_ref().is_none_or(|known| rank(known) <= rank(&new)) {
+            *known = Some(new);
+        }
+    }
+
+    /// Returns the target that the subject belongs to, and true if the subject is that target as a whole.
+    fn owner(&self, subject: &str, evidence: &Evidence) -> (String, bool) {
+        let named = |name: &str| {
+            ["host", "cluster"]
+                .iter()
+                .map(|kind| format!("{kind} {name}"))
+                .find(|it| evidence.inventory.contains_key(it))
+        };
+        let issuer = || self.backup.or(self.test).map(|it| it.backup.on.clone()).unwrap_or_default();
+        let of_part = || subject.split_once(':').and_then(|(host, _)| named(host)).unwrap_or_else(issuer);
+        named(subject).map_or_else(|| (of_part(), false), |target| (target, true))
+    }
+}
+
+fn subjects<'e>(evidence: &'e Evidence, verdict: &Verdict) -> BTreeMap<&'e str, SubjectHistory<'e>> {
+    let mut subjects: BTreeMap<&str, SubjectHistory<'_>> = BTreeMap::new();
+    for (index, runbook) in evidence.runbooks.iter().enumerate() {
+        for (run, job) in runbook.all_runs() {
+            for backup in &run.backups {
+                let history = subjects.entry(&backup.subject).or_default();
+                history.add(Sighting { backup, runbook: Some(runbook), job }, verdict);
+                history.savers.extend((!backup.is_test).then_some(index));
+            }
+        }
+    }
+    for backup in &evidence.receipts {
+        if subjects.contains_key(backup.subject.as_str()) || evidence.inventory.contains_key(&backup.on) {
+            subjects.entry(&backup.subject).or_default().add(Sighting { backup, runbook: None, job: None }, verdict);
+        }
+    }
+    subjects
+}
+
+/// Returns the items, and the things that no backup has.
+pub(super) fn judge(
+    evidence: &Evidence,
+    nights: &[Vec<NightSeries<'_>>],
+    verdict: &mut Verdict,
+) -> (Vec<StatusItem>, Vec<Fact>) {
+    let subjects = subjects(evidence, verdict);
+    if subjects.len() > MAX_ITEMS {
+        let text = format!("Only {MAX_ITEMS} of the {} subjects of backups are shown.", subjects.len());
+        verdict.add(Urgency::Unreadable, text, None);
+    }
+    let mut by_target: BTreeMap<String, Vec<_>> = evidence.inventory.keys().map(|it| (it.clone(), vec![])).collect();
+    for (subject, history) in subjects.iter().take(MAX_ITEMS) {
+        let (target, is_whole) = history.owner(subject, evidence);
+        let of_target = by_target.entry(target).or_default();
+        of_target.insert(if is_whole { 0 } else { of_target.len() }, (*subject, history, is_whole));
+    }
+
+    let mut judge = BackupJudge { evidence, nights, verdict, items: Vec::new(), unprotected: Vec::new() };
+    for (target, subjects) in &by_target {
+        let (base, needs_backup) = (target::item(target, evidence, judge.verdict), evidence.inventory.get(target));
+        match subjects.first() {
+            None => judge.add_unprotected(target, base.clone(), needs_backup == Some(&true)),
+            Some((_, _, false)) if needs_backup.is_some() => {
+                let backup = Fact::new(FactState::Neutral, "only of its datasets", None);
+                judge.items.push(StatusItem { restore: backup.clone(), backup, ..base.clone() });
+            }
+            Some(_) => {}
+        }
+        for (subject, history, is_whole) in subjects {
+            let mut item = base.clone();
+            if !is_whole {
+                item.on = Some(std::mem::replace(&mut item.name, one_line(subject))).filter(|name| !name.is_empty());
+                (item.kind, item.reach) = (ItemKind::Dataset, None);
+            }
+            judge.add_subject(subject, history, item);
+        }
+    }
+    if by_target.is_empty() && !evidence.runbooks.is_empty() {
+        judge.verdict.add(Urgency::Unprotected, "The runbooks name no host or cluster.", None);
+    }
+    (judge.items, judge.unprotected)
+}
+
+struct BackupJudge<'a, 'e> {
+    evidence: &'e Evidence,
+    nights: &'a [Vec<NightSeries<'e>>],
+    verdict: &'a mut Verdict,
+    items: Vec<StatusItem>,
+    unprotected: Vec<Fact>,
+}
+
+impl<'e> BackupJudge<'_, 'e> {
+    fn add_unprotected(&mut self, target: &str, mut item: StatusItem, needs_backup: bool) {
+        if !needs_backup {
+            item.backup = Fact::new(FactState::Neutral, "needs none", None);
+            item.restore = item.backup.clone();
+            return self.items.push(item);
+        }
+        let saver = self.evidence.runbooks.iter().position(|it| it.outline.saved.contains(target));
+        let (text, command) = match saver {
+            Some(index) => {
+                item.nights = self.nights_of("", &[index].into()).into_iter().map(|(night, _)| night).collect();
+                let command = self.verdict.command("exec", &self.evidence.runbooks[index].file);
+                (format!("The {target} has no backup yet."), command)
+            }
+            None => {
+                let label = format!(", or give it the label {NO_BACKUP}");
+                let label = if item.kind == ItemKind::Host { label.as_str() } else { "" };
+                (format!("Nothing protects the {target}: set up a backup{label}."), "runbook new".to_owned())
+            }
+        };
+        self.verdict.add(Urgency::Unprotected, text, Some(command));
+        self.unprotected.push(Fact::new(FactState::Bad, format!("{target}: no backup is known"), None));
+        self.items.push(item);
+    }
+
+    /// Returns the worst state of each night among the runbooks that save a subject.
+    fn nights_of(&self, subject: &str, savers: &BTreeSet<usize>) -> Vec<(Night, Option<&'e RunDigest>)> {
+        let judge = |run: &RunDigest| match run.backups.iter().any(|it| !it.is_test && it.subject == subject) {
+            true => Some(Night::Good),
+            false if !run.succeeded => Some(Night::Failed),
+            false => run.is_bare.then_some(Night::Unknown),
+        };
+        let mut worst = vec![(Night::NotDue, None); if savers.is_empty() { 0 } else { NIGHTS }];
+        for series in savers.iter().flat_map(|index| &self.nights[*index]) {
+            for (known, night) in worst.iter_mut().zip(series.states(judge)).filter(|(known, it)| it.0 > known.0) {
+                *known = night;
+            }
+        }
+        worst
+    }
+
+    fn add_subject(&mut self, subject: &str, history: &SubjectHistory<'e>, mut item: StatusItem) {
+        let (verdict, name) = (&mut *self.verdict, &item.name);
+        let savers = || history.savers.iter().map(|index| &self.evidence.runbooks[*index]);
+        let limit = savers().filter_map(|runbook| runbook.age_limit(true)).min().unwrap_or(UNSCHEDULED_LIMIT);
+        let again = |it: Option<&RunbookEvidence>, verdict: &Verdict| {
+            Some(it.map_or_else(|| "runbook new".to_owned(), |runbook| verdict.command("exec", &runbook.file)))
+        };
+        let fact = |seen: Sighting<'_>, limit: u64, otherwise: FactState, verdict: &Verdict| {
+            let at = seen.backup.at;
+            let (state, note) =
+                if verdict.is_recent(at, limit) { (FactState::Good, "") } else { (otherwise, ", stale") };
+            with_origin(Fact::new(state, format!("{}{note}", verdict.ago(at)), Some(at)), seen.job, verdict)
+        };
+
+        if let Some(seen) = history.backup {
+            item.backup = fact(seen, limit, FactState::Bad, verdict);
+        }
+        if item.backup.state == FactState::Bad {
+            let found =
+                item.backup.at.map_or_else(|| "isn't known".to_owned(), |at| format!("was {}", verdict.ago(at)));
+            let command = again(savers().next(), verdict);
+            verdict.add(Urgency::OldBackup, format!("The last backup of {name} {found}."), command);
+        }
+        if let Some(seen) = history.test {
+            item.restore = fact(seen, QUARTER, FactState::Unknown, verdict);
+        }
+        if !item.restore.at.is_some_and(|at| verdict.is_recent(at, QUARTER)) {
+            let since = item.restore.at.map_or_else(|| "yet".to_owned(), |at| format!("since {}", verdict.ago(at)));
+            let command = again(history.test.and_then(|seen| seen.runbook), verdict);
+            verdict.add(Urgency::Unproven, format!("The backup of {name} has had no test restore {since}."), command);
+        }
+
+        let nights = self.nights_of(subject, &history.savers);
+        item.nights = nights.iter().map(|(night, _)| *night).collect();
+        self.items.push(item.clone());
+        let Some(Sighting { backup, .. }) = history.backup else { return };
+        for line in backup.not_saved.lines().take(MAX_ITEMS) {
+            let text = format!("left out of the backup of {} {}: {line}", item.name, self.verdict.ago(backup.at));
+            self.unprotected.push(Fact::new(FactState::Unknown, text, Some(backup.at)));
+        }
+        let saved = |run: Option<&'e RunDigest>| run?.backups.iter().find(|it| !it.is_test && it.subject == subject);
+        for stack in backup.stacks.lines().take(MAX_ITEMS) {
+            let lacks = |it: &BackupDigest| it.stacks != backup.stacks && !it.has_stack(stack);
+            let nights =
+                nights.iter().map(|(night, run)| if saved(*run).is_some_and(lacks) { Night::NotDue } else { *night });
+            let restore = match history.test {
+                Some(seen) if !seen.backup.has_stack(stack) => {
+                    Fact::new(FactState::Unknown, "not seen to work in the last one", item.restore.at)
+                }
+                _ => item.restore.clone(),
+            };
+            let (name, on, nights) = (one_line(stack), Some(item.name.clone()), nights.collect());
+            self.items.push(StatusItem {
+                kind: ItemKind::Stack,
+                name,
+                on,
+                reach: None,
+                restore,
+                nights,
+                ..item.clone()
+            });
+        }
+    }
+}
