@@ -204,7 +204,7 @@ fn a_live_run_differs_from_one_that_was_broken_off() {
     wait_until("it is at work", Duration::from_secs(120), || mark.metadata().is_ok_and(|it| it.len() > 0));
     assert_fact(&status(&env, 10)["runs"][0]["outcome"], "unknown", "running");
     run.signal(rustix::process::Signal::KILL);
-    run.wait();
+    assert_eq!(run.wait().signal, Some(9));
     fs::remove_file(mark).expect("our own file");
 
     let found = status(&env, 10);
