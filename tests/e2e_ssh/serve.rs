@@ -30,7 +30,7 @@ with = { source = "WORK/pages", path = "/srv/pages" }
 id = "wait_for_disk"
 uses = "core/script"
 on = "nas"
-with.script = "until [ -e /srv/disk ]; do sleep 0.1; done; touch /srv/mounted"
+with.script = "seq -s + 3; until [ -e /srv/disk ]; do sleep 0.1; done; touch /srv/mounted"
 with.unless = "test -e /srv/mounted"
 with.undo = "rm /srv/mounted"
 
@@ -50,7 +50,10 @@ fn a_recovery_from_a_host_that_is_down_to_its_undo() {
     let hosts = lab.inventory(LOGIN_FREE, "become = \"sudo\"").replace("hosts.h1", "hosts.nas");
     let steps = STEPS.replace("WORK", &env.work().to_string_lossy());
     let head = "schema = 1\nname = \"wiki\"\ndescription = \"Brings the wiki back\"\ntargets = { rto = \"30m\" }";
-    env.write("wiki.toml", format!("{head}\n[hosts.here]\ntransport = \"local\"\n{hosts}{steps}"));
+    env.write(
+        "wiki.toml",
+        format!("{head}\n[hosts.here]\ntransport = \"local\"\nlabels = [\"no-backup\"]\n{hosts}{steps}"),
+    );
     let pages = "a page\n".repeat(100_000);
     env.write("pages", &pages);
     lab.host_mut("h1").stop();
@@ -59,7 +62,7 @@ fn a_recovery_from_a_host_that_is_down_to_its_undo() {
     browser.open(&server.link);
     assert!(!browser.sees("wiki.toml").contains("down"));
     assert_eq!(browser.value("location.href.includes('token') || document.cookie"), "");
-    browser.press("wiki.toml");
+    browser.press("wiki");
     browser.press("Check readiness");
     browser.sees("not ready");
     browser.looks_right("ready");
@@ -69,7 +72,7 @@ fn a_recovery_from_a_host_that_is_down_to_its_undo() {
 
     lab.host_mut("h1").start();
     let nas = lab.host("h1");
-    browser.press("wiki.toml");
+    browser.press("wiki");
     browser.press("Read the plan");
     browser.sees("Password of the wiki");
     browser.types(SECRET);
@@ -86,6 +89,7 @@ fn a_recovery_from_a_host_that_is_down_to_its_undo() {
     assert!(!nas.path("/srv/pages").exists());
     browser.types("replace");
     browser.sees("wait_for_disk on nas running");
+    browser.sees("1+2+3");
     browser.looks_right("running");
 
     // The server is killed, and the run goes on until a step fails.
@@ -113,6 +117,8 @@ fn a_recovery_from_a_host_that_is_down_to_its_undo() {
 
     browser.press("Undo");
     browser.press("Undo them");
+    browser.sees("Password of the wiki");
+    browser.types(SECRET);
     browser.sees("undone: 3 changes");
     assert_eq!([read("/etc/wiki.conf"), read("/srv/pages"), read("/srv/mounted")], [None, None, None]);
     browser.press("Report");

@@ -165,3 +165,25 @@ fn describe_run(site: &Site, run: &str, has_live_task: bool) -> Result<serde_jso
         "may_undo": may_go_on && (summary.is_open || history.in_effect(false).next().is_some()),
     }))
 }
+
+#[cfg(test)]
+mod tests {
+    use runbook_model::event::Instance;
+
+    use super::*;
+
+    #[test]
+    fn a_copy_has_a_bar_while_it_runs() {
+        let site = Site { folder: "/".into(), base: String::new(), csrf: String::new(), is_read_only: false };
+        let (instance, mut steps) = (Instance { step: "photos".into(), host: None, item: None }, Steps::default());
+        let (message, unit) = ("copying <a>".to_owned(), "bytes".to_owned());
+        steps.read(&Event::Progress { instance, message, done: 1_500_000, total: Some(6_000_000), unit });
+        let page = |is_running: bool| {
+            let values = json!({ "task": null, "run": { "steps": steps, "is_running": is_running } });
+            render(&site, "steps", &values, &[]).expect("the template is right")
+        };
+        assert!(page(true).contains("copying &lt;a&gt; 1.5 MB of 6.0 MB"), "{}", page(true));
+        assert!(page(true).contains("<progress value=\"1500000\" max=\"6000000\""));
+        assert!(page(false).contains("broken off") && !page(false).contains("<progress"));
+    }
+}
