@@ -111,6 +111,18 @@ fn all_is_well_only_after_a_backup_and_a_test_restore() {
 }
 
 #[test]
+fn the_runbooks_of_the_folder_are_suggested_before_their_first_run() {
+    let env = house();
+    env.write("hosts.toml", "[hosts.nas]\ntransport = \"local\"\nlabels = [\"docker\"]\n");
+    for name in ["compose-save.toml", "compose-prove.toml"] {
+        env.write(name, fs::read(runbook_tests::tests_dir().join("../runbooks").join(name)).expect("it is shipped"));
+    }
+    assert_eq!(status(&env, 10)["attention"][0]["command"], "runbook exec compose-save.toml");
+    save(&env, 0, 0);
+    assert_eq!(status(&env, 10)["attention"][0]["command"], "runbook exec compose-prove.toml");
+}
+
+#[test]
 fn a_scheduled_night_that_never_ran_is_missed() {
     let env = house();
     let units = env.home().join(".config/systemd/user");

@@ -93,6 +93,21 @@ fn status(env: &TestEnv, options: &[&str]) -> Value {
     serde_json::from_str(&env.run(&[&["status", "--json"], options].concat()).code(10).stdout).expect("it is JSON")
 }
 
+/// Moves the job's beginning 20 days into the past, and its last fetch 10 days.
+fn age_stored_job(env: &TestEnv) {
+    let days_before = |time: &Value, days: u64| Value::from(time.as_u64().expect("a time") - days * 86_400_000);
+    for file in env.xdg().join("state/runbook/status").read_dir().expect("the job was stored").flatten() {
+        let mut stored: Value = serde_json::from_slice(&std::fs::read(file.path()).expect("our file")).expect("JSON");
+        if stored.get("since").is_some() {
+            stored["since"] = days_before(&stored["since"], 20);
+        } else if stored.get("covered").is_some() {
+            stored["at"] = days_before(&stored["at"], 10);
+            stored["covered"][0][1] = stored["at"].clone();
+        }
+        std::fs::write(file.path(), stored.to_string()).expect("our file");
+    }
+}
+
 #[test]
 fn a_job_on_another_host_reports_success_failure_and_its_own_death() {
     let ntfy = programs("ntfy").join("bin/ntfy");
@@ -127,6 +142,13 @@ fn a_job_on_another_host_reports_success_failure_and_its_own_death() {
     assert_eq!(status(&env, &[])["attention"][0]["command"], "runbook status --refresh");
     let job = &status(&env, &["--refresh"])["jobs"][0];
     assert!(job["last"]["state"] == "good" && job["nights"][29] == "good", "{job}");
+    age_stored_job(&env);
+    let found = status(&env, &[]);
+    let nights = found["jobs"][0]["nights"].as_array().expect("a list");
+    assert!(nights[..19].contains(&"missed".into()) && !nights[21..].contains(&"missed".into()), "{found}");
+    assert!(nights[21..].contains(&"unknown".into()) && found["jobs"][0]["last"]["state"] != "good", "{found}");
+    assert_eq!(found["attention"][0]["command"], "runbook status --refresh");
+    assert_eq!(status(&env, &["--refresh"])["jobs"][0]["fetched"]["state"], "good");
 
     assert!(!night("fail", ""));
     assert_eq!(status(&env, &[])["jobs"][0]["last"]["state"], "good", "without --refresh, nothing is fetched");

@@ -25,7 +25,7 @@ use crate::load::{self, FileCheck, LoadedRunbook};
 use crate::recoveries::Corrections;
 use crate::session::{self, StepSelection};
 
-pub(crate) use receipts::KNOWN_BY_TEST_RESTORE;
+pub(crate) use receipts::{BACKUP_KIND, KNOWN_BY_TEST_RESTORE};
 
 /// The difference between two computers' clocks that is tolerated, in milliseconds.
 const CLOCK_SKEW: u64 = 5 * 60 * 1000;

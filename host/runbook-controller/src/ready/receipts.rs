@@ -19,6 +19,9 @@ use crate::error::ControllerError;
 use crate::steps::walk;
 use crate::{clock, dirs};
 
+/// The kind of the receipts of backups and of their test restores.
+pub(crate) const BACKUP_KIND: &str = "backup";
+
 /// The `known_by` of a receipt for a backup that passed a test restore.
 ///
 /// This is a format, although it reads like a message. The SDKs have it as `TEST_RESTORE`, and the receipts of released
@@ -173,7 +176,7 @@ pub(super) fn check(
                 let advice = format!("make a new one: the recovery accepts {}", age(limit));
                 ReadyCheck::bad(state, what, found, advice)
             }
-            _ if needs.kind == "backup" && trial.is_none_or(|tried| tried > STALE_AFTER) => {
+            _ if needs.kind == BACKUP_KIND && trial.is_none_or(|tried| tried > STALE_AFTER) => {
                 ReadyCheck::bad(Readiness::Doubtful, what, found, "make a test restore: `runbook explain backup/prove`")
             }
             _ => ReadyCheck::good(what, found),

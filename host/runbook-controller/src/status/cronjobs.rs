@@ -13,6 +13,7 @@ use super::export::{JobResults, MAX_RUNS};
 use super::schedules::FetchedJob;
 use super::verdict::DAY;
 use crate::reader::TargetReader;
+use crate::schedule::ScheduleTime;
 use crate::session::Session;
 use crate::status_store::Contact;
 
@@ -59,6 +60,8 @@ pub(super) async fn fetch(
             Ok([]) => {}
             Ok([cronjob]) => {
                 into.contact = Some(Contact { target, error: None });
+                ScheduleTime::parse(cronjob["spec"]["schedule"].as_str().unwrap_or_default())
+                    .map_err(|why| format!("its schedule isn't understood: {why}"))?;
                 let namespace = cronjob["metadata"]["namespace"].as_str();
                 let jobs = list(reader, cluster, selector("batch", "Job", namespace)).await;
                 let pods = Selector { labels: Some("job-name".to_owned()), ..selector("", "Pod", namespace) };

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::outline::{FileStamp, stamp};
 use crate::error::ControllerError;
-use crate::ready::KNOWN_BY_TEST_RESTORE;
+use crate::ready::{BACKUP_KIND, KNOWN_BY_TEST_RESTORE};
 use crate::run_folders::{self, RunSummary};
 use crate::status_store;
 
@@ -75,7 +75,7 @@ pub(super) struct BackupDigest {
 impl BackupDigest {
     /// Returns `None` for a receipt of another kind.
     pub(super) fn of(receipt: &Receipt) -> Option<Self> {
-        (receipt.kind == "backup").then(|| Self {
+        (receipt.kind == BACKUP_KIND).then(|| Self {
             subject: receipt.subject.clone(),
             on: target_name(&receipt.place.target).unwrap_or_default(),
             at: receipt.made_at,

@@ -101,8 +101,11 @@ pub(super) fn judge(
     }
 
     let mut judge = BackupJudge { evidence, nights, verdict, items: Vec::new(), unprotected: Vec::new() };
-    for (target, subjects) in &by_target {
-        let (base, needs_backup) = (target::item(target, evidence, judge.verdict), evidence.inventory.get(target));
+    let mut targets = Vec::from_iter(by_target.iter().map(|it| (target::item(it.0, evidence, judge.verdict), it)));
+    // Targets that are down come first.
+    targets.sort_by_key(|(item, _)| item.reach.as_ref().is_none_or(|reach| reach.state != FactState::Bad));
+    for (base, (target, subjects)) in targets {
+        let needs_backup = evidence.inventory.get(target);
         match subjects.first() {
             None => judge.add_unprotected(target, base.clone(), needs_backup == Some(&true)),
             Some((_, _, false)) if needs_backup.is_some() => {
@@ -203,7 +206,9 @@ impl<'e> BackupJudge<'_, 'e> {
         }
         if !item.restore.at.is_some_and(|at| verdict.is_recent(at, QUARTER)) {
             let since = item.restore.at.map_or_else(|| "yet".to_owned(), |at| format!("since {}", verdict.ago(at)));
-            let command = again(history.test.and_then(|seen| seen.runbook), verdict);
+            let host = format!("host {}", item.on.as_ref().unwrap_or(name));
+            let planned = || self.evidence.runbooks.iter().find(|it| it.outline.tested.contains(&host));
+            let command = again(history.test.and_then(|seen| seen.runbook).or_else(planned), verdict);
             verdict.add(Urgency::Unproven, format!("The backup of {name} has had no test restore {since}."), command);
         }
 

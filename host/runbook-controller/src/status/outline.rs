@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::ControllerError;
 use crate::frontend::Frontend;
 use crate::load::{self, FileCheck, LoadedRunbook};
+use crate::ready::BACKUP_KIND;
 use crate::steps::walk;
 use crate::{files, rehearse, status_store};
 
@@ -42,6 +43,8 @@ pub(super) struct RunbookOutline {
     protected: BTreeSet<String>,
     /// The hosts that an action both protects and issues a backup's receipt for.
     pub(super) saved: BTreeSet<String>,
+    /// The hosts on which an action examines an existing backup and issues its receipt, as a test restore does.
+    pub(super) tested: BTreeSet<String>,
     /// The files that these facts come from.
     sources: Vec<(PathBuf, Option<FileStamp>)>,
 }
@@ -91,9 +94,13 @@ impl RunbookOutline {
             outline.used.extend(step.hosts().iter().map(host));
             outline.used.extend(step.cluster.iter().map(|name| format!("cluster {name}")));
             let Some(action) = catalog.action_of(&step.uses) else { return };
+            let issues_backup = action.issues_receipts.iter().flatten().any(|receipt| receipt.kind == BACKUP_KIND);
+            if issues_backup && action.describes.is_some() && action.protects.is_none() {
+                outline.tested.extend(step.hosts().iter().map(host));
+            }
             let Some(on) = action.protects.as_deref().and_then(|role| step.role(role)) else { return };
             outline.protected.extend(on.candidates().iter().map(host));
-            if action.issues_receipts.iter().flatten().any(|receipt| receipt.kind == "backup") {
+            if issues_backup {
                 outline.saved.extend(on.candidates().iter().map(host));
             }
         });
