@@ -1,9 +1,13 @@
-"""How long `status` takes from stored results, with many stacks and runs."""
+"""How long `status` and the first page of `serve` take from stored results, with many stacks and runs."""
 
 import hashlib
 import json
+import os
+import re
 import shutil
+import subprocess
 import time
+import urllib.request
 from collections.abc import Callable
 from typing import Any
 
@@ -32,6 +36,7 @@ def run(runs: int) -> bool:
         ("status, the first time", status, 1),
         ("status", status, runs),
         ("status --html", lambda: status("--html", str(FOLDER / "status.html")), runs),
+        ("the first page of serve", first_page, runs),
     ]
     measured = [[title, tables.spread([once() for _ in range(times)], 3)] for title, once, times in rows]
     tables.title(f"With {STACKS} stacks on {HOSTS} hosts and {RUNS} runs, median (range) of {runs} runs")
@@ -47,6 +52,24 @@ def status(*options: str) -> float:
     if sample.output.count("stack app") != STACKS or "can't be read" in sample.output:
         raise Wrong(f"`status` didn't list {STACKS} stacks from whole journals")
     return sample.wall
+
+
+def first_page() -> float:
+    """The time from opening the link of a new server to the end of the page."""
+    command = [str(program()), "serve", str(RUNBOOKS), "--listen", "127.0.0.1:0"]
+    browser = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPCookieProcessor())
+    env = os.environ | environment()
+    with subprocess.Popen(command, env=env, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as server:
+        try:
+            link = server.stdout.readline() if server.stdout else ""
+            began = time.monotonic()
+            page = browser.open(link.strip(), timeout=60).read().decode()
+            seconds = time.monotonic() - began
+        finally:
+            server.kill()
+    if len(re.findall(r">app\d+<", page)) != STACKS:
+        raise Wrong(f"the first page doesn't list {STACKS} stacks")
+    return seconds
 
 
 def make_history() -> None:
