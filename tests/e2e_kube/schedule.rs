@@ -37,7 +37,8 @@ fn job(cluster: &Cluster, name: &str, pod: &Value, args: &[&str]) -> (String, bo
     let mut pod = pod.clone();
     pod["containers"][0]["args"] = json!(args);
     // The Job belongs to the CronJob, but isn't controlled by it, so that it is never deleted as history.
-    let cronjob = &cluster.get("cronjob/runbook-drift-home").expect("it was applied")["metadata"];
+    let kind = if name == "nightly" { "exec" } else { "drift" };
+    let cronjob = &cluster.get(&format!("cronjob/runbook-{kind}-home")).expect("it was applied")["metadata"];
     let owner = json!({ "apiVersion": "batch/v1", "kind": "CronJob", "name": cronjob["name"], "uid": cronjob["uid"] });
     let job = json!({
         "apiVersion": "batch/v1", "kind": "Job", "metadata": { "name": name, "ownerReferences": [owner] },
@@ -119,6 +120,15 @@ fn a_cronjob_looks_after_its_own_cluster() {
     assert!(succeeded && !said.contains("difference"), "{said}");
     let found = status(&["--refresh"]);
     assert!(found["items"][0]["drift"]["state"] == "good" && found["jobs"][0]["last"]["state"] == "good", "{found}");
+
+    // A CronJob that runs the runbook has nights, and its run is listed.
+    cluster.apply_text(&env.run(&["schedule", "home.toml", "--exec", "--kubernetes", &image]).ok().stdout);
+    assert!(job(&cluster, "nightly", &pod, &["exec", "/runbook/home.toml"]).1);
+    let found = status(&["--refresh"]);
+    let mut jobs = found["jobs"].as_array().into_iter().flatten();
+    let nightly = jobs.find(|job| job["name"] == "runbook-exec-home").unwrap_or_else(|| panic!("{found}"));
+    assert!(nightly["last"]["state"] == "good" && nightly["nights"].to_string().contains("good"), "{found}");
+    assert_eq!(found["runs"][0]["run"], "nightly", "{found}");
 
     // As the manual has it, for a run that was cut off.
     let once = cluster.kubectl(&[

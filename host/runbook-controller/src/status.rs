@@ -19,7 +19,7 @@ mod verdict;
 use std::path::Path;
 
 use jiff::Timestamp;
-use runbook_report::status::Status;
+use runbook_report::status::{Fact, FactState, ItemKind, Status, StatusItem};
 
 use crate::clock;
 use crate::error::ControllerError;
@@ -48,7 +48,20 @@ pub fn gather(folder: &Path) -> Result<Status, ControllerError> {
     let runs = lists::runs(&evidence, &mut verdict);
 
     let attention = verdict.finish();
-    let sentence = attention.first().map_or_else(|| "All is well.".to_owned(), |first| first.text.clone());
+    let sentence = attention.first().map_or_else(|| all_is_well(&items, &unprotected), |first| first.text.clone());
     let as_of = Timestamp::now().to_zoned(zone).strftime("%Y-%m-%d %H:%M %Z").to_string();
     Ok(Status { sentence, at: now, as_of, attention, dates: calendar.dates, items, unprotected, jobs, runbooks, runs })
+}
+
+/// Returns the first sentence if nothing needs attention. It doesn't pass over the facts that are unknown.
+fn all_is_well(items: &[StatusItem], unprotected: &[Fact]) -> String {
+    // Stacks and datasets repeat the other facts of their host.
+    let targets = items.iter().filter(|item| matches!(item.kind, ItemKind::Host | ItemKind::Cluster));
+    let of_targets = targets.flat_map(|item| [&item.recovery, &item.drift].into_iter().chain(&item.reach));
+    let facts = items.iter().flat_map(|item| [&item.backup, &item.restore]).chain(of_targets).chain(unprotected);
+    match facts.filter(|fact| fact.state == FactState::Unknown).count() {
+        0 => "All is well.".to_owned(),
+        1 => "All is well, except that 1 fact below isn't known.".to_owned(),
+        unknown => format!("All is well, except that {unknown} facts below aren't known."),
+    }
 }
