@@ -139,6 +139,10 @@ fn all_shipped_recoveries_can_be_shared() {
         assert_eq!(copy("packed", &format!("bob/wiki/{name}")), copy("shipped", name), "{name}");
         friend.run(&["validate", &format!("packed/{name}/{name}.toml")]).ok();
     }
+    // The others need a lab, where their own tests run these same files.
+    let scratch = format!("scratch={}/scratch", friend.home().display());
+    friend.run(&["exec", "packed/quickstart/quickstart.toml", "--var", &scratch]).ok();
+    assert!(read(friend, friend.home().join("scratch/etc/greeter.conf")).contains("good evening"));
 }
 
 #[test]

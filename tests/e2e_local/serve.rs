@@ -230,6 +230,37 @@ fn only_the_plan_that_was_shown_is_run() {
 }
 
 #[test]
+fn inputs_and_choices_come_from_the_page_and_a_waiting_run_is_cancelled() {
+    let env = env();
+    let inputs =
+        "[inputs]\nname = { description = \"Its <name>\" }\nsize = { default = \"s\", choices = [\"s\", \"m\"] }";
+    let step = "[[step]]\nid = \"pick\"\nuses = \"core/directory\"\non = \"here\"\n\
+                confirm = { text = \"Which copy?\", choose = { nas = \"new\", usb = \"from June\" } }";
+    let path = format!("{}/{{{{ inputs.name }}}}-{{{{ inputs.size }}}}-{{{{ chosen }}}}", env.work().display());
+    let head = "schema = 1\nname = \"pick\"\n[hosts.here]\ntransport = \"local\"";
+    env.write("pick one.toml", format!("{head}\n{inputs}\n{step}\nwith.path = {path:?}\n"));
+    let server = Served::start(&env, &[]);
+    let (ann, runbook) = (Visitor::of(&server), "/runbook/pick%20one.toml");
+    let page = ann.wait_for(runbook, "Its &lt;name&gt;");
+    assert!(page.contains("name=\"input.name\"") && page.contains("<option value=\"s\" selected>"), "{page}");
+    ann.wait_for(&ann.submit(runbook, "do=plan&input.name=a&input.size=xl"), "nothing was touched");
+
+    for (form, end) in [("do=cancel", "cancelled: "), ("do=yes&question=3&answer=usb", "succeeded: ")] {
+        assert!(!env.work().join("a b-m-usb").exists());
+        let task = ann.submit(runbook, "do=plan&input.name=a+b&input.size=m");
+        ann.wait_for(&task, "Start this plan?");
+        ann.submit(&task, "do=yes&question=1");
+        ann.wait_for(&task, "from June");
+        ann.wait_for("/", "waits for your answer");
+        ann.submit(&task, "do=yes&question=2&answer=other");
+        ann.wait_for(&task, "Choose one.");
+        ann.submit(&task, form);
+        ann.wait_for(&task, end);
+    }
+    assert!(env.work().join("a b-m-usb").is_dir());
+}
+
+#[test]
 fn a_run_of_a_terminal_is_watched_cancelled_and_resumed_after_an_edit() {
     let env = env();
     let server = Served::start(&env, &[]);

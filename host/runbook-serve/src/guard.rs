@@ -112,7 +112,7 @@ impl Guard {
         let path = head.uri.path().strip_prefix(&self.base).filter(|path| has_token && path.starts_with('/'));
         head.uri = path
             .and_then(|path| path.parse().ok())
-            .ok_or((StatusCode::UNAUTHORIZED, "Open the link that `runbook serve` has printed."))?;
+            .ok_or((StatusCode::UNAUTHORIZED, "Paste the link from `runbook serve` into the address bar."))?;
         if text(&head.headers, "sec-fetch-site").is_some_and(|site| !matches!(site, "same-origin" | "none")) {
             return Err(foreign);
         }

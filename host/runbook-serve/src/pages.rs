@@ -91,16 +91,15 @@ pub(crate) fn runbook(site: &Site, file: &str) -> Result<String, ControllerError
     };
     let text = |value: &serde_json::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let field = |input: &InputDef| {
-        let is_secret = input.kind == InputType::Secret;
         // An address may have a password in it.
-        let default = input.default.as_ref().map(text).filter(|default| !is_secret && !default.contains('@'));
-        let choices = if is_secret { Vec::new() } else { input.choices.iter().map(text).collect() };
+        let default = input.default.as_ref().map(text).filter(|default| !default.contains('@'));
         json!({
-            "name": input.name, "description": input.description, "is_secret": is_secret,
-            "is_required": input.default.is_none(), "default": default.unwrap_or_default(), "choices": choices,
+            "name": input.name, "description": input.description, "is_required": input.default.is_none(),
+            "default": default.unwrap_or_default(), "choices": Vec::from_iter(input.choices.iter().map(text)),
         })
     };
-    let inputs = Vec::from_iter(runbook.inputs.iter().filter(|input| input.from.is_none()).map(field));
+    let inputs = runbook.inputs.iter().filter(|input| input.from.is_none() && input.kind != InputType::Secret);
+    let inputs = Vec::from_iter(inputs.map(field));
     let values = json!({ "file": file, "path": encode(file), "description": runbook.description, "inputs": inputs });
     whole(site, file, None, &[render(site, "runbook", &values, &[])?])
 }

@@ -34,7 +34,7 @@ const MAX_MESSAGE: usize = 4096;
 /// The time for which a task that has ended can be looked at.
 const KEPT_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// The work of a task. It's given to the process on its standard input, since inputs may be secrets.
+/// The work of a task. It's given to the process on its standard input, where other users can't see it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Job {
     /// Fetches the results of jobs on other hosts.
