@@ -232,8 +232,7 @@ fn only_the_plan_that_was_shown_is_run() {
 #[test]
 fn inputs_and_choices_come_from_the_page_and_a_waiting_run_is_cancelled() {
     let env = env();
-    let inputs =
-        "[inputs]\nname = { description = \"Its <name>\" }\nsize = { default = \"s\", choices = [\"s\", \"m\"] }";
+    let inputs = "[inputs]\nname = { type = \"string\", description = \"Its <name>\" }\nsize = { type = \"string\", default = \"s\", choices = [\"s\", \"m\"] }";
     let step = "[[step]]\nid = \"pick\"\nuses = \"core/directory\"\non = \"here\"\n\
                 confirm = { text = \"Which copy?\", choose = { nas = \"new\", usb = \"from June\" } }";
     let path = format!("{}/{{{{ inputs.name }}}}-{{{{ inputs.size }}}}-{{{{ chosen }}}}", env.work().display());
