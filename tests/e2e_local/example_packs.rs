@@ -23,7 +23,7 @@ fn author() -> TestEnv {
 }
 
 #[test]
-fn adguard_keeps_the_laws_and_moves_a_name() {
+fn adguard_keeps_the_laws_moves_a_name_and_is_in_the_index() {
     let env = author().var("ADGUARD_PASSWORD", PASSWORD);
     let tested = env.run(&["plugin", "test", &example("adguard")]).ok().stderr_has("unit tests passed");
     tested.last_line("kept: 16 hold, 0 not judged, 0 broken");
@@ -68,10 +68,11 @@ fn adguard_keeps_the_laws_and_moves_a_name() {
     server.settings().enabled = false;
     let unused = run("exec", "examples/move.toml").code(1);
     assert!(unused.to_string().contains("are DNS rewrites switched off?"), "{unused}");
+    check_the_index_of_the_examples();
 }
 
-#[test]
-fn the_index_of_the_examples_has_their_laws_and_recoveries() {
+/// This is no test of its own, since both would build in the example's folder at once.
+fn check_the_index_of_the_examples() {
     let (env, friend) = (author(), TestEnv::new());
     env.other(&["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", "key"]).ok();
     let program = env.command(&[]).get_program().to_string_lossy().into_owned();
