@@ -160,6 +160,7 @@ fn a_request_without_the_token_from_another_origin_or_for_another_host_does_noth
     );
     ann.wait_for(&ann.submit(path, "do=ready"), "can be read");
     assert!(has_begun_anything(&env));
+    assert!(ann.wait_for(&ann.submit("/refresh", ""), "Nothing protects").contains("result bad"));
 
     let idle = Vec::from_iter((0..64).map(|_| TcpStream::connect(&ann.address).expect("it listens")));
     assert_eq!(ann.get("/").0, 0);

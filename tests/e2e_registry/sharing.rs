@@ -171,7 +171,11 @@ fn from_publishing_to_withdrawing() {
     sh(&new, &format!("cp -r {}/* .", ann.work().display()));
     new.run(&["exec", "wiki-back.toml"]).code(4).stderr_has("runbook pack install runbook.lock");
     bob.install(&new, "").ok().stdout_has(&place);
+    sh(&new, "truncate -s 100 ../xdg/data/runbook/packs/bob/wiki/*/*.pack");
+    bob.install(&new, "").ok().stdout_has(&place);
     new.run(&["exec", "wiki-back.toml"]).ok();
+    sh(&new, "sed -i 's,^source = .*,source = \"./gone.pack\",' runbook.lock");
+    bob.install(&new, "").code(4).stderr_has("gone.pack, which is missing");
 
     sh(&bob.env, "cp site/index.json before.json");
     bob.env.run(&["pack", "index", "withdraw", "site", "bob/wiki:2.0.0", "--because", "it loses pages"]).ok();

@@ -57,8 +57,11 @@ pub async fn work(folder: &Path) -> Result<(), ControllerError> {
 }
 
 async fn refresh(frontend: &Frontend) -> Result<End, ControllerError> {
-    status::refresh(&std::env::current_dir().map_err(ControllerError::internal)?, frontend).await?;
-    Ok(End { is_good: true, text: "The first page has what the hosts have answered.".to_owned(), hints: Vec::new() })
+    let folder = std::env::current_dir().map_err(ControllerError::internal)?;
+    status::refresh(&folder, frontend).await?;
+    // A host that doesn't answer is a stored result, and no error.
+    let status = status::gather(&folder)?;
+    Ok(End { is_good: status.attention.is_empty(), text: status.sentence, hints: Vec::new() })
 }
 
 async fn check(desk: &Desk, file: &Path, vars: &[(String, String)], to: &Frontend) -> Result<End, ControllerError> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use runbook_model::pack_source::PackSource;
 use runbook_model::words::safe;
 use runbook_packs::index::Entry;
 use runbook_packs::lock::{LOCK, LockedPack};
@@ -246,14 +247,27 @@ pub fn install(trusted: &Trusted, origin: &Origin) -> Result<(), ControllerError
     third_party::pack_store()?.keep_from(trusted, origin).map_err(ControllerError::internal)
 }
 
-/// Returns the packs of the lock beside a file that this computer lacks, each once.
+/// Returns the packs of the lock beside a file that this computer lacks, each once. Fails if one is a lost file.
 pub fn missing_of_lock(file: &Path) -> Result<Vec<LockedPack>, ControllerError> {
     let lock_file = PluginLock::of(file)?;
     if !lock_file.path.exists() {
         return Err(ControllerError::usage(format!("there is no {}", lock_file.path.display()))
             .hint("name a pack: its git or https address, its file, or its name in an index"));
     }
-    let mut known: BTreeSet<_> = list()?.into_iter().map(|kept| kept.digest).collect();
-    let stored = lock_file.lock.packs().iter().filter(|pack| !pack.source.starts_with(['.', '/', '~']));
-    Ok(stored.filter(|pack| known.insert(pack.digest.clone())).cloned().collect())
+    let (mut missing, kept) = (Vec::<LockedPack>::new(), list()?);
+    // A file's name proves nothing, so each pack is read.
+    let is_at = |path: &Path, locked: &LockedPack| read_valid(path).is_ok_and(|(_, pack)| pack.digest == locked.digest);
+    for locked in lock_file.lock.packs() {
+        if let Ok(PackSource::Path(path)) = PackSource::parse(&locked.source) {
+            if !is_at(&lock_file.path.with_file_name(third_party::expand_home(&path)), locked) {
+                let message = format!("{} needs the file {path}, which is missing or another pack", locked.runbook);
+                return Err(ControllerError::refused(safe(&message)).hint("copy it from where the runbook is from"));
+            }
+        } else if !kept.iter().any(|kept| kept.digest == locked.digest && is_at(&kept.path, locked))
+            && missing.iter().all(|other| other.digest != locked.digest)
+        {
+            missing.push(locked.clone());
+        }
+    }
+    Ok(missing)
 }
