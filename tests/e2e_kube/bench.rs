@@ -58,7 +58,10 @@ impl Bench {
     /// Waits until the Deployment `chime` is as it wants to be.
     pub(crate) fn settle(&self) {
         self.cluster.wait_for("deployment/chime", "is available", |d| {
-            d["spec"]["replicas"] == d["status"]["availableReplicas"]
+            // Just after a change, the pod that counts as available is still the old one.
+            ["replicas", "updatedReplicas", "availableReplicas"]
+                .iter()
+                .all(|it| d["status"][it] == d["spec"]["replicas"])
                 && d["metadata"]["generation"] == d["status"]["observedGeneration"]
                 && d["status"]["unavailableReplicas"].is_null()
         });

@@ -1,7 +1,8 @@
 //! `runbooks/claims-save.toml` and `claims-restore.toml`: what an app wrote into its claim is saved from the node's disk, and comes back.
 
 use runbook_tests::{
-    LOGIN_FREE, MachineSpec, Outcome, SshLab, TestEnv, Tree, create_restic_repository, install_restic, tests_dir,
+    LOGIN_FREE, MachineSpec, Outcome, SshLab, System, TestEnv, Tree, create_restic_repository, install_restic,
+    tests_dir,
 };
 
 use crate::bench::Bench;
@@ -36,16 +37,22 @@ struct House {
 
 impl House {
     fn new() -> Self {
-        let mut bench = Bench::with_chime();
+        Self::around(Bench::with_chime())
+    }
+
+    fn around(mut bench: Bench) -> Self {
         bench.env = TestEnv::new().var("RESTIC_PASSWORD", "correct-horse");
         let root = bench.cluster.root().to_owned();
-        let lab = SshLab::start_with(1, MachineSpec { binds: vec![(root.clone(), root)], ..MachineSpec::default() });
+        let lab = SshLab::start_with(
+            1,
+            MachineSpec { binds: vec![(root.clone(), root)], ..System::Debian13("restic").into() },
+        );
         let node = bench.cluster.get(&format!("node/{}", bench.cluster.node())).expect("the cluster has a node");
         let id = node["status"]["nodeInfo"]["machineID"].as_str().unwrap_or_default().to_owned();
         lab.host("h1").machine().put("/etc/machine-id", id + "\n", 0o444);
         install_restic(lab.host("h1"));
         create_restic_repository(&lab.host("h1").path("/srv/restic"), "correct-horse");
-        for file in ["claims-save.toml", "claims-restore.toml"] {
+        for file in ["claims-save.toml", "claims-restore.toml", "dr/fill.toml"] {
             bench.env.write(file, std::fs::read(tests_dir().join("../runbooks").join(file)).expect("it is shipped"));
         }
         let house = Self { bench, lab };
@@ -70,6 +77,15 @@ impl House {
         let args = args.iter().map(|arg| arg.replace("${NAMESPACE}", self.bench.cluster.namespace()));
         let args: Vec<String> = args.collect();
         self.bench.env.run(&args.iter().map(String::as_str).collect::<Vec<_>>()).nowhere("correct-horse")
+    }
+
+    /// Writes the recoveries of 0.3.0 as `old-NAME.toml`.
+    fn copy_released_recoveries(&self) {
+        let history = tests_dir().join("../host/runbook-controller/history");
+        for (name, version) in [("claims-save", 4), ("claims-restore", 5)] {
+            let text = std::fs::read(history.join(format!("{name}/{version}/{name}.toml"))).expect("it was released");
+            self.bench.env.write(&format!("old-{name}.toml"), text);
+        }
     }
 
     /// Runs restic on the node, and returns what it prints.
@@ -160,11 +176,10 @@ fn a_claim_that_is_not_in_a_folder_of_a_known_node_is_refused() {
     let saved = house.restic("snapshots");
     assert!(saved.contains(&format!("{}.chime", cluster.namespace())) && !saved.contains("films"), "{saved}");
     house.run(&["exec", "claims-save.toml", "--abandon", "--var", "except=[\"${NAMESPACE}/films\"]"]).ok();
-    house.run(&["plan", "claims-restore.toml", "--var", "claim=${NAMESPACE}/films"]).code(1).stdout_has(&films);
-    house
-        .run(&["plan", "claims-restore.toml", "--var", "claim=${NAMESPACE}/none"])
-        .code(1)
-        .stdout_has("has no volume for");
+    house.run(&["plan", "claims-restore.toml", "--var", "claim=${NAMESPACE}/none"]).code(1).stdout_has("no backup of");
+    let of_chime = format!("snapshot={}", house.restic("list snapshots").lines().next().expect("it was saved"));
+    let into_share = ["plan", "claims-restore.toml", "--var", "claim=${NAMESPACE}/films", "--var", &of_chime];
+    house.run(&into_share).code(1).stdout_has(&films);
 
     let only = ["plan", "claims-save.toml", "--var", "except=[\"${NAMESPACE}/films\"]"];
     house.hosts("other");
@@ -209,8 +224,20 @@ fn a_claim_that_was_made_anew_gets_its_data() {
     begins("new2");
     cluster.kubectl(&["exec", "db-0", "--", "sh", "-c", "echo none > /srv/table"]);
     // The night comes first: now the newest backup is of the new claim, which has another folder.
-    house.run(&["exec", "claims-save.toml"]).ok();
-    house.run(&["exec", "claims-restore.toml", "--var", "claim=${NAMESPACE}/data-db-0", "--var", &good, "--yes"]).ok();
+    house.run(&["exec", "claims-save.toml", "--var", "keep=1 last", "--yes"]).ok();
+    house.run(&["exec", "claims-restore.toml", "--yes"]).code(1).stderr_has(&good);
+    house
+        .run(&[
+            "exec",
+            "claims-restore.toml",
+            "--abandon",
+            "--var",
+            "claim=${NAMESPACE}/data-db-0",
+            "--var",
+            &good,
+            "--yes",
+        ])
+        .ok();
     assert_eq!(cluster.kubectl(&["exec", "db-0", "--", "cat", "/srv/table"]), "rows\n");
     assert_eq!(std::fs::read_to_string(house.bench.volume("new2").join("table")).ok().as_deref(), Some("rows\n"));
 }
@@ -320,4 +347,172 @@ fn no_app_is_stopped_if_none_of_its_nodes_is_left() {
         .stderr_has("blank has no machine ID");
     let saved = house.restic("snapshots");
     assert!(!saved.contains(cluster.namespace()), "{saved}");
+}
+
+#[test]
+fn helm_and_flux_take_over_what_was_restored_and_nothing_is_replaced_unasked() {
+    let house = House::around(Bench::with_release(&[]));
+    let (bench, cluster) = (&house.bench, &house.bench.cluster);
+    // Flux applies on the server, under this name.
+    let flux = |password: &str| {
+        let secret = format!("apiVersion: v1\nkind: Secret\nmetadata: {{name: login}}\ndata: {{PW: {password}}}");
+        let file = bench.env.write("secret.yaml", secret).display().to_string();
+        cluster.kubectl(&["apply", "--server-side", "--field-manager=kustomize-controller", "-f", &file]);
+    };
+    let password = |secret: &str| cluster.kubectl(&["get", secret, "-o", "jsonpath={.data.PW}"]);
+    let restore = |more: &[&str]| house.run(&[&["exec", "claims-restore.toml", "--abandon"], more].concat());
+    flux("c2F2ZWQ=");
+    cluster.kubectl(&["set", "env", "deployment/chime", "--from=secret/login"]);
+    house.run(&["exec", "claims-save.toml"]).ok();
+
+    cluster.helm(&["uninstall", "chime", "--wait"]);
+    cluster.kubectl(&["delete", "secret/login"]);
+    cluster.wait_absent("pvc/chime");
+    house.run(&["plan", "claims-restore.toml"]).ok().stdout_has("create the PVC");
+    restore(&["--approve", "agreed", "--var", "class=openebs-hostpath"]).ok().nowhere("c2F2ZWQ");
+    assert_eq!(password("secret/login"), "c2F2ZWQ=");
+    bench.release(&["class=openebs-hostpath", "release=2"]);
+    house.serves("ding\n");
+    restore(&[]).ok().stdout_has(" 0 changed,");
+
+    flux("b3RoZXI=");
+    restore(&["--yes"]).code(1).stderr_has("has other values");
+    assert_eq!(password("secret/login"), "b3RoZXI=");
+    restore(&["--yes", "--var", r#"replace=["secret:${NAMESPACE}/login"]"#]).ok();
+    let secrets = cluster.kubectl(&["get", "secrets", "-o", "name"]);
+    let copy = secrets.lines().find(|name| name.contains("login-before-")).expect("a copy is kept");
+    assert_eq!([password("secret/login"), password(copy)], ["c2F2ZWQ=", "b3RoZXI="]);
+
+    let beside = r#"rename={"${NAMESPACE}/chime": "${NAMESPACE}/beside"}"#;
+    restore(&["--approve", "agreed", "--var", beside]).ok();
+    // An undo deletes no PVC: something may have been written to it since.
+    bench.env.run(&["undo"]).ok();
+    assert_eq!(std::fs::read_to_string(cluster.folder_of("beside").join("today")).ok().as_deref(), Some("ding\n"));
+}
+
+#[test]
+fn released_copies_and_todays_restore_each_others_backups() {
+    let house = House::new();
+    let cluster = &house.bench.cluster;
+    let volume = cluster.kubectl(&["get", "pvc/chime", "-o", "jsonpath=pv/{.spec.volumeName}"]);
+    cluster.kubectl(&["annotate", &volume, "pv.kubernetes.io/provisioned-by-"]);
+    cluster.kubectl(&["patch", &volume, r#"--patch={"spec": {"persistentVolumeReclaimPolicy": "Retain"}}"#]);
+    house.copy_released_recoveries();
+    let write = |text: &str| std::fs::write(house.bench.volume("old").join("today"), text).expect("our own folder");
+    for (save, restore) in
+        [("old-claims-save.toml", "claims-restore.toml"), ("claims-save.toml", "old-claims-restore.toml")]
+    {
+        write(save);
+        house.run(&["exec", save]).ok();
+        write("broken");
+        house.run(&["exec", restore, "--var", "claim=${NAMESPACE}/chime", "--yes"]).ok();
+        house.serves(save);
+    }
+
+    // A volume that no provisioner has made comes back, too. Its folder is still there, and isn't replaced unasked.
+    cluster.kubectl(&["delete", "deployment/chime", "pvc/chime", &volume]);
+    house.run(&["exec", "claims-restore.toml", "--yes"]).code(1).stderr_has("has other data");
+    std::fs::remove_dir_all(house.bench.volume("old")).expect("our own folder");
+    house.run(&["exec", "claims-restore.toml", "--yes", "--abandon"]).ok();
+    cluster.apply("chime.yaml");
+    house.serves("claims-save.toml");
+}
+
+const FIXTURE: &str = "stored/0.3.0/pvc-backup.tar.gz";
+
+/// Runs tar on the fixture and the node's repository.
+fn tar(house: &House, option: &str) {
+    let [archive, folder] =
+        [tests_dir().join(FIXTURE), house.lab.host("h1").path("/srv")].map(|it| it.display().to_string());
+    house.bench.env.other(&["tar", "-C", &folder, option, &archive, "restic"]).ok();
+}
+
+#[test]
+fn a_night_without_the_app_keeps_its_secret_and_a_lost_folder_is_noticed() {
+    let house = House::around(Bench::with_release(&[]));
+    let (bench, cluster) = (&house.bench, &house.bench.cluster);
+    let restore = |more: &[&str]| house.run(&[&["exec", "claims-restore.toml", "--abandon", "--yes"], more].concat());
+    let in_app = |script: &str| cluster.kubectl(&["exec", "deploy/chime", "--", "sh", "-ec", script]);
+    cluster.kubectl(&["create", "secret", "generic", "login", "--from-literal=PW=saved"]);
+    cluster.kubectl(&["set", "env", "deployment/chime", "--from=secret/login"]);
+    bench.settle();
+    in_app("echo mine > /srv/more");
+    cluster.kubectl(&["create", "secret", "generic", "pull"]);
+    cluster.kubectl(&["patch", "serviceaccount/default", r#"--patch={"imagePullSecrets": [{"name": "pull"}]}"#]);
+    house.run(&["exec", "claims-save.toml"]).ok().stderr_has("add these Secrets: login, pull");
+
+    // An app that rewrites all its files has lost nothing. One that starts again with other files has.
+    in_app(
+        "cd /srv; for f in *; do mv $f .old; if [ -f .old ]; then cat .old > $f; else mkdir $f; fi; rm -r .old; done",
+    );
+    restore(&[]).ok().stdout_has(" 0 changed,").stderr_has("are newer than its backup");
+    in_app("rm -r /srv/*; echo factory > /srv/today; touch /srv/a /srv/b /srv/c");
+    restore(&[]).code(1).stderr_has("seems to have lost its data");
+    restore(&["--var", r#"replace=["${NAMESPACE}/chime"]"#]).ok();
+    house.serves("ding\n");
+    restore(&[]).ok().stdout_has(" 0 changed,");
+    in_app("rm -r /srv/*; echo factory > /srv/today");
+    restore(&[]).code(1).stderr_has("seems to have lost its data");
+    restore(&["--var", r#"replace=["${NAMESPACE}/chime"]"#]).ok();
+    house.serves("ding\n");
+
+    // After a change of the password, `replace` takes the data back with it.
+    in_app("echo dong > /srv/today");
+    cluster.kubectl(&["patch", "secret/login", r#"--patch={"stringData": {"PW": "rotated"}}"#]);
+    restore(&["--var", r#"replace=["${NAMESPACE}/chime"]"#]).ok();
+    house.serves("ding\n");
+
+    // The proof notices an app that has come back with another password, or on another folder.
+    let shipped = std::fs::read_to_string(bench.env.work().join("claims-restore.toml")).expect("it was written");
+    bench.env.write("prove.toml", shipped.replace("with.claim = ", "with.prove = true\nwith.claim = "));
+    let prove = |change: &str| {
+        cluster.kubectl(&[
+            "patch",
+            "deployment/chime",
+            "--type=json",
+            "--patch",
+            &format!("[{{\"op\": \"add\", {change}}}]"),
+        ]);
+        bench.settle();
+        cluster.kubectl(&["delete", "pods", "--all", "--now"]);
+        house.run(&["plan", "prove.toml"])
+    };
+    let app = r#""path": "/spec/template/spec/containers/0"#;
+    for (name, password, code) in [("other", "new", 1), ("renamed", "saved", 0)] {
+        cluster.kubectl(&["create", "secret", "generic", name, &format!("--from-literal=PW={password}")]);
+        let out = prove(&format!(r#"{app}/env/0/valueFrom/secretKeyRef/name", "value": "{name}""#)).code(code);
+        assert_eq!(out.stdout.contains("with other values"), code == 1, "{out}");
+    }
+    prove(&format!(r#"{app}/volumeMounts/0/subPath", "value": "app""#)).code(1).stdout_has("its subPath was");
+
+    cluster.kubectl(&["delete", "deployment/chime", "secret/login", "--cascade=foreground"]);
+    for _ in 0..2 {
+        house.run(&["exec", "claims-save.toml", "--var", "keep=1 last", "--yes"]).ok().nowhere("c2F2ZWQ");
+    }
+    assert_eq!(house.restic("list snapshots").lines().count(), 1);
+    cluster.kubectl(&["delete", "pvc/chime"]);
+    restore(&["--var", "class=openebs-hostpath"]).ok();
+    assert_eq!(cluster.kubectl(&["get", "secret/login", "-o", "jsonpath={.data.PW}"]), "c2F2ZWQ=");
+}
+
+#[test]
+fn a_backup_without_objects_is_restored_into_an_existing_pvc() {
+    let house = House::new();
+    std::fs::remove_dir_all(house.lab.host("h1").path("/srv/restic")).expect("our own folder");
+    tar(&house, "-xzf");
+    house.run(&["plan", "claims-restore.toml"]).code(1).stdout_has("its backup has only the data");
+    let snapshot = format!("snapshot={}", house.restic("list snapshots").trim());
+    let restore = ["exec", "claims-restore.toml", "--var", "claim=${NAMESPACE}/chime", "--var", &snapshot, "--yes"];
+    house.run(&restore).ok().stderr_has("have no Secrets");
+    house.serves("ding\n");
+}
+
+#[test]
+#[ignore = "writes the fixture, with the released program in RUNBOOK_TEST_BIN"]
+fn store() {
+    assert!(!tests_dir().join(FIXTURE).exists(), "a fixture never changes");
+    let house = House::around(Bench::with_release(&[]));
+    house.copy_released_recoveries();
+    house.run(&["exec", "old-claims-save.toml"]).ok();
+    tar(&house, "-czf");
 }

@@ -1,159 +1,163 @@
-//! The recovery that the project is for: `runbooks/dr.toml`, from the first look to a second run that finds nothing.
+//! The recovery that the project is for: a night of `claims-save.toml`, a dead disk, and `dr.toml` on an empty cluster.
 
-use std::collections::BTreeMap;
+use runbook_tests::{LOGIN_PLAIN, cuts, every_cut};
 
-use runbook_tests::{
-    Generation, LOGIN_FREE, Microk8s, Outcome, PulumiProject, Registry, TestEnv, cuts, every_cut, tests_dir,
-};
-use serde_json::Value;
+use crate::bench::{BUSYBOX, noise};
+use crate::home::{Home, RESTIC_PASSWORD, on};
 
-use crate::bench::{BUSYBOX, Bench, assert_same, noise};
+const EXEC: [&str; 4] = ["exec", "dr.toml", "--yes", "--abandon"];
 
-/// A house whose cluster has just come up again: a node that does not know its registry, a Helm release on the old storage, and none of
-/// Pulumi's applications.
-struct House {
-    bench: Bench,
-    registry: Registry,
-    nodes: Microk8s,
-    project: PulumiProject,
-    sound: Vec<u8>,
+/// Runs a script in each application that has files.
+fn in_apps(home: &Home, script: &str) -> String {
+    home.sh(&format!(
+        "for app in deploy/chime bridge-0 bridge-1; do kubectl -n homeslice exec $app -- sh -ec '{script}'; done"
+    ))
 }
 
-impl House {
-    fn new() -> Self {
-        let mut bench = Bench::with_release(&[]);
-        let (registry, nodes) = (Registry::start(), Microk8s::start(1, Generation::CertsD));
-        let node = nodes.lab().host("h1");
-        nodes.set_kubeconfig(node, &bench.cluster.kubeconfig());
-        bench.env = TestEnv::new().with_standins().var("PULUMI_CONFIG_PASSPHRASE", "correct-horse");
-        let project = PulumiProject::create(&bench.env.work().join("homeslice"));
-        let sound = noise(3 << 20, 5);
-        bench.env.write("chime.mp3", &sound);
-        // The file as it is, but for what an SSH login of the lab needs: no home has this port and this key.
-        let text = std::fs::read_to_string(tests_dir().join("../runbooks/dr.toml")).expect("it is part of the project");
-        let user = "user = \"{{ inputs.node_user }}\"";
-        assert!(text.contains(user), "{text}");
-        let login = format!(
-            "{user}\nport = {}\nidentity_file = \"{}\"\nknown_hosts = \"{}\"",
-            node.port(),
-            nodes.lab().identity().display(),
-            nodes.lab().known_hosts().display()
-        );
-        bench.env.write("dr.toml", text.replace(user, &login));
-        Self { bench, registry, nodes, project, sound }
-    }
+/// Logs in over the network, where PostgreSQL demands the password of the Secret.
+fn sql(home: &Home, query: &str) -> String {
+    let psql = format!("PGPASSWORD=$POSTGRES_PASSWORD psql -h $(hostname -i) -U ann home -Atc \"{query}\"");
+    home.sh(&format!("kubectl -n homeslice exec db-0 -- sh -c '{psql}'"))
+}
 
-    fn args(&self, verb: &str) -> Vec<String> {
-        let mut args = vec![verb.to_owned(), "dr.toml".to_owned()];
-        let vars = [
-            ("primary_ip", self.nodes.lab().host("h1").address().to_string()),
-            ("node_user", LOGIN_FREE.to_owned()),
-            ("registry", self.registry.endpoint()),
-            ("namespace", self.bench.cluster.namespace().to_owned()),
-            ("copy_image", BUSYBOX.to_owned()),
-            ("seed_image", BUSYBOX.to_owned()),
-            ("pulumi_backend", self.project.backend()),
-        ];
-        args.extend(vars.iter().flat_map(|(name, value)| ["--var".to_owned(), format!("{name}={value}")]));
-        if verb == "exec" {
-            args.push("--yes".to_owned());
-        }
-        args
-    }
+/// Returns all that the owner would miss.
+fn contents(home: &Home) -> [String; 4] {
+    [
+        in_apps(
+            home,
+            "cd /data; ls -Al >&2; test ! -e factory; sha256sum mine; stat -c %a:%u mine; echo $TOKEN $SAME $URL",
+        ),
+        sql(home, "select count(*), sum(n) from lights"),
+        on(home.host(), "getent hosts nas.home"),
+        home.sh("kubectl -n homeslice get secret db -o jsonpath={.data.POSTGRES_PASSWORD}"),
+    ]
+}
 
-    fn run(&self, verb: &str) -> Outcome {
-        let args = self.args(verb);
-        let args: Vec<&str> = args.iter().map(String::as_str).collect();
-        self.bench.env.run(&args).nowhere("correct-horse").nowhere("hunter2")
-    }
+/// Returns a home after its disaster, and what it had.
+fn lost_home() -> (Home, [String; 4]) {
+    let mut home = Home::new();
+    home.env.write("chime.mp3", noise(3 << 20, 5));
+    in_apps(&home, "cd /data; rm factory; head -c 99999 /dev/urandom > mine; chown 33 mine; chmod 640 mine");
+    sql(&home, "create table lights as select generate_series(1, 5000) n");
+    // Only the backup has this Secret. People reuse passwords, and runbook hides its own from plugins.
+    let values =
+        ["TOKEN=hush-by-hand".to_owned(), format!("SAME={RESTIC_PASSWORD}"), "URL=a:correct-horse@b".to_owned()];
+    home.sh(&format!(
+        "kubectl -n homeslice create secret generic by-hand --from-literal={}",
+        values.join(" --from-literal=")
+    ));
 
-    /// All that the runbook is to bring back is there.
-    fn assert_is_back(&self, said: &str) {
-        assert_eq!(self.bench.served(), "ding\n", "{said}");
-        let claim = self.bench.cluster.get("pvc/chime").expect("it is there");
-        assert_eq!(claim["spec"]["storageClassName"], "openebs-hostpath", "{said}");
-        assert_eq!(
-            std::fs::read(self.bench.cluster.folder_of("chime").join("chime.mp3")).ok().as_ref(),
-            Some(&self.sound),
-            "{said}"
-        );
-        assert_eq!(self.project.model()["world"], self.project.model()["program"], "{said}");
-        self.project.assert_got_kubeconfig(&self.bench.cluster.kubeconfig());
-        let node = self.nodes.lab().host("h1");
-        let hosts =
-            node.path(format!("/var/snap/microk8s/current/args/certs.d/{}/hosts.toml", self.registry.endpoint()));
-        assert!(std::fs::read_to_string(hosts).is_ok_and(|text| text.contains("http://")), "{said}");
-    }
+    home.run(&["ready", "dr.toml"]).code(10).stdout_has("no backup of a PVC");
+    home.run(&["exec", "claims-save.toml"]).ok().stderr_has("copy dns/data-dns-0 on the node").nowhere("hush-");
+    assert_eq!(
+        on(home.host(), "find /run/runbook-claims /run/runbook-pulumi /var/lib/runbook-claims -type f || true"),
+        ""
+    );
+    let had = contents(&home);
+    assert!(had[0].contains(RESTIC_PASSWORD) && had[1] == "5000|12502500\n", "{had:?}");
+    home.run(&["ready", "dr.toml"]).ok().stdout_has("PVC homeslice/data-db-0");
+    home.lose_everything();
+    // A backup that the node can't open doesn't count, although the recovery would let it in.
+    home.run(&["ready", "dr.toml"]).code(10).stdout_has("x step stack/access");
+    (home, had)
+}
 
-    fn nothing_is_left_to_do(&self) {
-        let (before, asked) = (self.bench.objects(), self.bench.asked());
-        let again = self.run("exec").ok();
-        assert!(again.stdout.contains(" 0 changed, "), "{again}");
-        assert_eq!(self.bench.changes_since(asked), Vec::<String>::new(), "{again}");
-        assert_same(&before, &self.bench.objects());
-    }
+fn objects(home: &Home) -> String {
+    let columns = "custom-columns=A:.metadata.name,B:.metadata.uid,C:.metadata.generation,D:.metadata.annotations";
+    home.sh(&format!("kubectl get namespace,pvc,secret,deployment,statefulset,pod,storageclass -A -o {columns}"))
+}
 
-    /// The next version of the chart changes fields that the recovery has written, too.
-    fn chart_can_be_upgraded(&self) {
-        self.bench.release(&["class=openebs-hostpath", "release=2", "replicas=2"]);
-        assert_eq!(self.bench.served(), "ding\n");
-    }
+fn assert_is_back(home: &Home, had: &[String; 4]) {
+    assert_eq!(&contents(home), had);
+    home.sh("kubectl -n homeslice exec deploy/chime -- cat /data/chime.mp3 | cmp - chime.mp3");
+    let classes = home.sh("kubectl -n homeslice get pvc -o jsonpath={..storageClassName}");
+    assert_eq!(classes, ["openebs-hostpath"; 4].join(" "));
+    let keys = on(home.nas.host("h1"), &format!("cut -d ' ' -f 1,2 ~{LOGIN_PLAIN}/.ssh/authorized_keys"));
+    assert_eq!(keys, "# mine\nrestrict,command=\"internal-sftp\" ssh-ed25519\n");
+
+    let secrets = format!("-e hush-by -e aHVzaC1ieS1o -e {0} -e $(echo {0} | base64 -d)", had[3]);
+    assert_eq!(home.sh(&format!("grep -rl {secrets} $XDG_STATE_HOME || [ $? = 1 ]")), "");
+    let before = objects(home);
+    home.run(&EXEC).ok().stdout_has(" 0 changed,");
+    assert_eq!(objects(home), before);
 }
 
 #[test]
 fn the_house_comes_back() {
-    let house = House::new();
-    let _ = house.bench.env.run(&["validate", "dr.toml"]).ok();
-    let before: BTreeMap<String, Value> = house.bench.objects();
-    let plan = house.run("plan").ok();
-    assert!(plan.stdout.contains(" 0 failed"), "{plan}");
-    assert_same(&before, &house.bench.objects());
-    assert_eq!(house.project.model()["world"], serde_json::json!({}));
+    let (home, had) = lost_home();
+    let exec = |more: &[&str]| home.run(&[&EXEC, more].concat());
+    let empty = objects(&home);
+    home.run(&["plan", "dr.toml"]).ok();
+    home.run(&["exec", "dr.toml"]).code(2).stderr_has("volumes/agreed");
+    exec(&["--var", "chime=typo.mp3"]).code(1).stderr_has("there is nothing at").stdout_has(" 0 changed,");
+    exec(&["--var", "repository=/srv/typo"]).code(1).stderr_has("there is no repository");
+    assert_eq!(objects(&home), empty);
 
-    // Nothing changes without an answer, or without the mp3.
-    let args = house.args("exec");
-    let args: Vec<&str> = args.iter().map(String::as_str).collect();
-    house.bench.env.run(&args[..args.len() - 1]).code(2).stderr_has("storage");
-    let missing = house.bench.env.run(&[&args[..], &["--var", "chime=typo.mp3"]].concat());
-    missing.code(1).stderr_has("there is nothing at").stdout_has(" 0 changed,");
+    let killed = exec(&["--drill-kill", "volumes/fill/create"]);
+    assert_eq!(killed.signal, Some(9), "{killed}");
+    for step in ["volumes/fill/data", "volumes/fill/secrets", "applications/pulumi"] {
+        let killed = home.run(&["resume", "--yes", "--drill-kill", step]).nowhere("aHVzaC1ieS1o");
+        assert_eq!(killed.signal, Some(9), "{killed}");
+    }
+    home.run(&["resume", "--yes"]).ok();
+    assert_is_back(&home, &had);
+    for verb in ["plan", "ready"] {
+        home.run(&[verb, "dr.toml", "--var", "repository="]).ok().stdout_has("will be empty");
+    }
 
-    let anew = [&args[..], &["--abandon"]].concat();
-    let done = house.bench.env.run(&anew).ok().nowhere("correct-horse").nowhere("hunter2");
-    assert!(done.stdout.contains("succeeded: "), "{done}");
-    house.assert_is_back(&done.to_string());
-    house.nothing_is_left_to_do();
-    house.chart_can_be_upgraded();
-
-    // The proof fails if an application doesn't run.
-    let text = std::fs::read_to_string(house.bench.env.work().join("dr.toml")).expect("it was written");
-    house.bench.env.write("dr.toml", text.replace("with.timeout = \"15m\"", "with.timeout = \"5s\""));
-    house.bench.add_stuck_deployment();
-    house.run("exec").code(1).stderr_has("proof").stderr_has("stuck");
+    // A PVC on hostpath storage is still moved, and the proof fails for a StatefulSet that can't start.
+    let claim =
+        "{storageClassName: microk8s-hostpath, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}";
+    let app = format!(
+        "{{name: a, image: '{BUSYBOX}', command: [sleep, '9999'], volumeMounts: [{{name: d, mountPath: /d}}]}}"
+    );
+    let pod =
+        format!("{{metadata: {{labels: {{a: b}}}}, spec: {{terminationGracePeriodSeconds: 0, containers: [{app}]}}}}");
+    let spec = format!(
+        "{{selector: {{matchLabels: {{a: b}}}}, template: {pod}, volumeClaimTemplates: [{{metadata: {{name: d}}, spec: {claim}}}]}}"
+    );
+    home.env
+        .write("old.yaml", format!("apiVersion: apps/v1\nkind: StatefulSet\nmetadata: {{name: old}}\nspec: {spec}"));
+    home.sh(
+        "k='kubectl -n homeslice'; $k apply -f old.yaml; $k rollout status sts/old; $k exec old-0 -- touch /d/mine",
+    );
+    exec(&["--only", "storage", "--var", "claims=[\"d-odl-0\"]"]).code(1).stderr_has("there is no PVC");
+    home.sh("kubectl -n dns set image sts/dns dns=127.0.0.1:32000/lost:1; sed -i 's/\"3m\"/\"5s\"/' dr.toml");
+    exec(&["--var", "claims=[\"d-old-0\"]"]).code(1).stderr_has("StatefulSet dns/dns has 0 of 1");
+    home.sh("kubectl -n homeslice exec old-0 -- ls /d/mine; kubectl -n homeslice get pvc d-old-0 | grep openebs");
 
     // The empty file of a failed export doesn't count as the kubeconfig.
-    let failed_export = "/snap/bin/microk8s stop; : > /root/microk8s.kubeconfig";
-    assert!(house.nodes.lab().host("h1").run(&["sh", "-ec", failed_export]).status.success());
-    house.bench.env.run(&[&anew[..], &["--only", "export"]].concat()).code(1).stderr_has("try microk8s start");
+    on(home.host(), ": > /root/microk8s.kubeconfig; /snap/bin/microk8s stop");
+    exec(&["--only", "applications"]).stderr_has("try microk8s start").stdout_has("failed: ");
 }
 
 #[test]
 fn it_comes_back_although_the_laptop_dies_on_the_way() {
-    // A cluster has room for one house.
-    let all = {
-        let whole = House::new();
-        let _ = whole.run("exec").ok();
-        cuts(&whole.bench.env.journal())
-    };
-    // Each of them is a house of its own, so one of them that nobody chose, unless there is time for all.
-    let chosen =
-        if every_cut() { &all[..] } else { std::slice::from_ref(&all[std::process::id() as usize % all.len()]) };
-    for cut in chosen {
-        let house = House::new();
-        let args = house.args("exec");
-        let args: Vec<&str> = args.iter().map(String::as_str).collect();
-        house.bench.env.cut_and_resume(&args, cut);
-        house.assert_is_back(cut);
-        house.nothing_is_left_to_do();
-        house.chart_can_be_upgraded();
+    let (mut home, had) = lost_home();
+    home.run(&EXEC).ok();
+    let all = cuts(&home.env.journal());
+    // The next nights continue the backup, and are good for the next disaster. Each state of Pulumi keeps one copy.
+    home.sh("echo >> ~/.pulumi/stacks/homeslice/prod.json");
+    for _ in 0..2 {
+        home.run(&["exec", "claims-save.toml", "--var", "keep=1 last", "--yes"]).ok();
     }
+    let states = format!("RESTIC_PASSWORD={RESTIC_PASSWORD} restic -r {} snapshots --json", home.repository());
+    assert_eq!(on(home.host(), &states).matches(r#""hostname":"pulumi_"#).count(), 2);
+    let chosen = if every_cut() { &all[..] } else { std::slice::from_ref(&all[runbook_tests::seed() % all.len()]) };
+    for cut in chosen {
+        on(home.nas.host("h1"), &format!("sed -i 2d ~{LOGIN_PLAIN}/.ssh/authorized_keys"));
+        home.lose_everything();
+        // Fewer records may be written this time, so that the run ends before the cut.
+        let first = home.run(&[&EXEC[..], &["--drill-kill", cut]].concat());
+        let last = if first.signal == Some(9) { home.run(&["resume", "--yes"]) } else { first };
+        assert!(last.code == Some(0) || last.stderr.contains("is finished"), "{cut}: {last}");
+        assert_is_back(&home, &had);
+    }
+
+    // To replace what an app has written after a loss takes a typed word.
+    home.sh("kubectl -n homeslice exec deploy/chime -- sh -c 'cd /data; rm -r * .runbook*; touch factory'");
+    let replace = ["exec", "dr.toml", "--approve", "volumes/agreed", "--var", r#"replace=["homeslice/chime"]"#];
+    home.run(&replace).code(2).stderr_has("volumes/restored");
+    home.run(&[&replace[..], &["--approve", "volumes/restored=replace", "--approve", "storage"]].concat()).ok();
+    assert_eq!(contents(&home), had);
 }

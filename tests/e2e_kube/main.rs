@@ -9,6 +9,7 @@ mod cordons;
 mod dr;
 mod durable;
 mod helm;
+mod home;
 mod interrupted;
 mod managers;
 mod migrate;

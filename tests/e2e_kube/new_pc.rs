@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use runbook_tests::{LOGIN_FREE, MachineSpec, Outcome, PulumiProject, Renderer, SshLab, TestEnv, tests_dir};
+use runbook_tests::{LOGIN_FREE, MachineSpec, Outcome, PulumiProject, Renderer, SshLab, System, TestEnv, tests_dir};
 
 use crate::bench::{Bench, noise};
 
@@ -22,7 +22,7 @@ impl House {
         let shared = bench.env.dir().join("house");
         std::fs::create_dir(&shared).expect("a fresh directory can be written to");
         let binds = vec![(shared.clone(), "/srv/house".into())];
-        let spec = MachineSpec { binds, systemd: true, ..MachineSpec::default() };
+        let spec = MachineSpec { binds, systemd: true, ..System::Debian12.into() };
         let lab = SshLab::start_on_lan_as(2, Renderer::Netplan, &spec);
         std::fs::copy(bench.cluster.kubeconfig(), shared.join("kubeconfig")).expect("the cluster is up");
         let machine = lab.host("h1").machine();
@@ -62,12 +62,12 @@ impl House {
             ("become = \"sudo\"", format!("become = \"sudo\"\n{login}")),
             ("\"unifi/download\"", "\"unifi/download\"\nwith.url = \"http://127.0.0.1:8000/unifi_VERSION.deb\"".into()),
             ("patience = \"2h\"", "patience = \"1s\"".into()),
-            // Other tests leave their Deployments in the cluster for a while.
-            ("timeout = \"15m\" }", format!("timeout = \"5s\", namespace = {:?} }}", bench.cluster.namespace())),
+            ("with.timeout = \"15m\"", "with.timeout = \"5s\"".into()),
         ] {
             assert_eq!(text.matches(shipped).count(), 1, "{shipped}");
             text = text.replace(shipped, &edited);
         }
+        bench.env.run(&["new", "--from", "new-pc"]).ok();
         bench.env.write("new-pc.toml", text);
         Self { backup, bench, lab, project, sound }
     }
@@ -121,7 +121,7 @@ fn a_new_pc_takes_the_place_of_the_dead_one() {
     let house = House::new();
     let env = &house.bench.env;
     let plan = house.run("plan", &[]).ok();
-    plan.stdout_has("install MicroK8s 1.32/stable").stdout_has("install UniFi 9.0.114").stdout_has(":8443 and restore");
+    plan.stdout_has("install MicroK8s 1.35/stable").stdout_has("install UniFi 9.0.114").stdout_has(":8443 and restore");
 
     // These refusals come before the PC takes the address or gets MicroK8s.
     let old = env.write("autobackup_9.0.114_20240131_0300_1706670000000.unf", "{}");
@@ -138,7 +138,7 @@ fn a_new_pc_takes_the_place_of_the_dead_one() {
     }
 
     // Once more from where it stopped: the PC may be anywhere between its two addresses. Then the controller dies on its setup page.
-    let pick = |steps: [&'static str; 3]| steps[std::process::id() as usize % steps.len()];
+    let pick = |steps: [&'static str; 3]| steps[runbook_tests::seed() % steps.len()];
     house.sh("touch /srv/crash");
     let killed = house.run("exec", &["--abandon", "--drill-kill", pick(["address", "microk8s", "unifi"])]);
     assert_eq!(killed.signal, Some(9), "{killed}");
@@ -151,7 +151,11 @@ fn a_new_pc_takes_the_place_of_the_dead_one() {
     env.other(&["curl", "-skf", "--retry", "9", "--retry-connrefused", "--data-binary", &file, &url]).ok();
 
     house.bench.add_stuck_deployment();
-    let killed = env.run(&["resume", "--drill-kill", pick(["kubeconfig", "applications", "sound"])]);
+    let killed = env.run(&[
+        "resume",
+        "--drill-kill",
+        pick(["applications/connect", "applications/pulumi", "applications/chime"]),
+    ]);
     assert_eq!(killed.signal, Some(9), "{killed}");
     env.run(&["resume"]).code(1).stderr_has("proof").stderr_has("stuck");
     house.bench.cluster.kubectl(&["delete", "deployment/stuck"]);

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use runbook_tests::{Cluster, LOGIN_FREE, MachineSpec, SshLab, TestEnv, apiserver_binds, tests_dir, wait_until};
+use runbook_tests::{
+    Cluster, LOGIN_FREE, MachineSpec, SshLab, System, TestEnv, apiserver_binds, tests_dir, wait_until,
+};
 
 /// One package has an update, which needs a reboot.
 const APT: &str = r#"#!/bin/sh
@@ -19,7 +21,7 @@ const ROLE: &str = "node-role.kubernetes.io/control-plane";
 
 #[test]
 fn a_node_gets_its_updates() {
-    let spec = MachineSpec { binds: apiserver_binds(), ..MachineSpec::default() };
+    let spec = MachineSpec { binds: apiserver_binds(), ..System::Debian12.into() };
     let (mut lab, cluster) = (SshLab::start_with(1, spec), Cluster::join());
     let env = TestEnv::new().var("KUBECONFIG", &cluster.kubeconfig().display().to_string());
     let host = lab.host("h1").machine();

@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use runbook_tests::{MachineSpec, Outcome, SshLab, TestEnv, Tree, every_cut, free_port, tests_dir, wait_until};
+use runbook_tests::{MachineSpec, Outcome, SshLab, System, TestEnv, Tree, every_cut, free_port, tests_dir, wait_until};
 use serde_json::{Value, json};
 
 use crate::bench::{BUSYBOX, Bench};
@@ -128,7 +128,7 @@ spec:
         std::fs::create_dir(&ids).and_then(|()| std::fs::create_dir(&images)).expect("it can be written to");
         let name = |id: &str| id.rsplit('/').next().unwrap_or_default().to_owned();
         let disks = DISKS.map(|id| Disk::new(&images.join(name(id))));
-        let spec = MachineSpec { binds: vec![(ids.clone(), "/dev/disk/by-id".into())], ..MachineSpec::default() };
+        let spec = MachineSpec { binds: vec![(ids.clone(), "/dev/disk/by-id".into())], ..System::Debian12.into() };
         for (disk, id) in disks.iter().zip(DISKS) {
             symlink(&disk.0, ids.join(name(id))).expect("a link can be made");
         }
@@ -345,7 +345,7 @@ fn healthy() -> Value {
 #[test]
 fn spare_disks_become_storage_and_the_old_share_moves_there() {
     let cuts = ["rook", "ceph", "pool", "proof", "share", "moved"];
-    let chosen = [cuts[std::process::id() as usize % cuts.len()]];
+    let chosen = [cuts[runbook_tests::seed() % cuts.len()]];
     for cut in if every_cut() { &cuts[..] } else { &chosen } {
         storage_comes_although_the_laptop_dies(cut);
     }

@@ -42,9 +42,13 @@ fn manifests(env: &TestEnv) -> Vec<Value> {
 #[test]
 fn each_example_can_be_pasted_into_a_runbook() {
     let env = TestEnv::new();
-    for (name, text) in
-        [("app.conf.j2", "port = {{ port }}\n"), ("app.yaml", "kind: List\n"), ("kubeconfig", ""), ("chime.mp3", "")]
-    {
+    for (name, text) in [
+        ("app.conf.j2", "port = {{ port }}\n"),
+        ("app.yaml", "kind: List\n"),
+        ("kubeconfig", ""),
+        ("chime.mp3", ""),
+        ("homeslice/Pulumi.yaml", ""),
+    ] {
         env.write(name, text);
     }
     let mut examples = 0;

@@ -103,6 +103,7 @@ fn heavy_crates_stay_apart_from_those_that_change_often() {
     forbid("runbook-machine", &["russh"]);
     forbid("runbook-engine", &["wasmtime", "russh", "kube", "runbook-machine", "runbook-report"]);
     forbid("runbook-controller", &["clap", "anstream", "anstyle", "indicatif"]);
+    forbid("runbook-serve", &["runbook-embedded"]);
 }
 
 #[test]

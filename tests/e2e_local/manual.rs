@@ -203,3 +203,10 @@ fn the_quickstart_goes_as_it_is_told() {
     }
     assert!(told >= 10, "{told}");
 }
+
+#[test]
+fn the_program_has_the_version_at_the_top_of_the_changelog() {
+    let changelog = page("../CHANGELOG.md");
+    let newest = changelog.lines().find_map(|line| line.strip_prefix("## ")).expect("it has a version");
+    TestEnv::new().run(&["--version"]).ok().last_line(&format!("runbook {newest}"));
+}

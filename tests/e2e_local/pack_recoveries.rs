@@ -236,3 +236,50 @@ fn the_plugins_of_a_copy_come_from_the_pack_and_are_granted() {
     assert!(read(friend, "file.toml").contains("wiki = \"bob/wiki:1.1.0\""));
     friend.run(&["grant", "file.toml"]).ok().stdout_has("grants what is asked for already");
 }
+
+#[test]
+fn nothing_private_is_published() {
+    let pair = Pair::with_wiki();
+    let Pair { author, friend } = &pair;
+    let secrets = r#"[inputs]
+a = { type = "secret", from.file = "./parts/../a.txt" }
+b = { type = "secret", from.age = { file = "b.age", identity = "parts/b.key" } }
+c = { type = "secret", from.command = ["cat", "c.txt"] }
+g = { type = "secret", from.command = ["sh", "-c", "cat 'g g.txt' | tr -d x"] }
+h = { type = "secret", from.command = ["sh", "-c", "tr -d x <h.txt"] }
+site = { default = "kube" }"#;
+    let cluster = "\n[vars]\nfile = '{{ inputs.site }}.yaml'\n[clusters.home]\nkubeconfig = './{{ vars.file }}'\n";
+    pair.write("wiki-back.toml", &(WIKI.replace("[inputs]", secrets) + cluster));
+    pair.write("hosts.toml", &format!("\u{feff}[secrets]\r\nd = {{ file = \"d.txt\" }}\r\n{HOSTS}"));
+    pair.write(".gitignore", "\u{feff}*.log\r\n!kept.log\r\nprivate/\r\n");
+    for file in ["a.txt", "b.age", "parts/b.key", "c.txt", "d.txt", "hosts.toml.bak", "parts/e.log", "private/f"] {
+        pair.write(file, &format!("hush-{file}"));
+    }
+    for file in ["g g.txt", "h.txt", "kube.yaml"] {
+        pair.write(file, &format!("hush-{file}"));
+    }
+    pair.write("id_ed25519", "-----BEGIN OPENSSH PRIVATE KEY-----\nhush-\n");
+    pair.write("copy-of-a", "hush-a.txt");
+    pair.write("kept.log", "public");
+    pair.build("1.0.0", "docs = [\"a.txt\"]").ok().stderr_has("a.txt is left out");
+
+    let site = friend.work().display().to_string();
+    author.run(&["pack", "publish", "--key", ".key", "--to", &site]).ok().stderr_has("kept.log").stderr_has("start.sh");
+    friend.run(&["pack", "unpack", "bob-wiki-1.0.0.pack", "-o", "all"]).ok();
+    friend.other(&["grep", "-r", "hush-", "."]).code(1);
+    assert_eq!(read(friend, "all/kept.log"), "public");
+}
+
+#[test]
+fn the_secret_in_an_older_pack_is_neither_shown_nor_copied() {
+    let stored = runbook_tests::tests_dir().join("stored/0.3.0/pack-with-secret").display().to_string();
+    let friend = TestEnv::new().var("RUNBOOK_ALLOWED_SIGNERS", &format!("{stored}/allowed_signers"));
+    friend.run(&["pack", "index", "add", &stored]).ok();
+    friend.run(&["pack", "install", "bob/wiki:1.0.0", "--yes"]).ok().nowhere("hush-");
+    friend.run(&["new", "--from", "bob/wiki", "--yes"]).ok().nowhere("hush-");
+    assert!(!friend.work().join("restic.txt").exists());
+    friend.write("restic.txt", "hush-mine");
+    friend.run(&["pack", "upgrade", "--yes"]).ok().stdout_has("restic.txt has changed").nowhere("hush-");
+    assert!(read(&friend, "wiki-back.toml").contains("version 1.1.0"));
+    assert_eq!(read(&friend, "restic.txt"), "hush-mine");
+}

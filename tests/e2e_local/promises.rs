@@ -42,14 +42,11 @@ fn statements(markdown: &str) -> Vec<String> {
     found
 }
 
-/// True if `FILE::NAME` is a test that each run has: it is neither ignored nor left to the soak.
+/// True if `FILE::NAME` is a test, and isn't ignored.
 fn is_test(reference: &str) -> bool {
     let Some((source, name)) = reference.split_once("::").and_then(|(file, name)| Some((read(file)?, name))) else {
         return false;
     };
-    if read("tests/nextest.toml").is_none_or(|settings| is_left_to_the_soak(&settings, name)) {
-        return false;
-    }
     source.split_once(&format!("fn {name}(")).is_some_and(|(above, _)| {
         let attributes: Vec<&str> =
             above.lines().rev().map(str::trim).skip_while(|line| !line.starts_with("#[")).take(3).collect();
@@ -59,11 +56,6 @@ fn is_test(reference: &str) -> bool {
         };
         is_adjacent && (has("#[test]") || has("#[tokio::test")) && !has("#[ignore")
     })
-}
-
-fn is_left_to_the_soak(settings: &str, name: &str) -> bool {
-    let list = settings.split("\"\"\"").nth(1).expect("the default filter is the only long string");
-    list.contains(&format!("::{name})")) || list.contains(&format!("(={name})"))
 }
 
 /// Compares the statements of a page with its entries, and says how to correct each mismatch.

@@ -11,6 +11,9 @@ use runbook_tests::{TestEnv, tests_dir};
 use toml::{Table, Value};
 
 const MAX_LINES: usize = 200;
+/// The folder with the parts that several recoveries include. Each part is measured by itself.
+const SHARED_PARTS: &str = "dr";
+const MAX_PART_LINES: usize = 120;
 const MAX_COLUMNS: usize = 120;
 const MAX_SCRIPT_LINES: usize = 5;
 const MAX_EXPRESSION: usize = 100;
@@ -71,6 +74,7 @@ static RAW: LazyLock<Regex> = LazyLock::new(|| regex(r"(?s)\{%-?\s*raw\s*-?%\}.*
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Limit {
     Lines,
+    PartLines,
     Columns,
     Script,
     Expression,
@@ -98,6 +102,7 @@ impl Review {
     fn measure(&mut self, limit: Limit, size: usize, place: &str) {
         let most = match limit {
             Limit::Lines => MAX_LINES,
+            Limit::PartLines => MAX_PART_LINES,
             Limit::Columns => MAX_COLUMNS,
             Limit::Script => MAX_SCRIPT_LINES,
             Limit::Expression => MAX_EXPRESSION,
@@ -113,8 +118,13 @@ impl Review {
         if !self.files.insert(file.canonicalize().expect("it was just read")) {
             return;
         }
-        for line in lines_without_comments(&text) {
-            self.lines += 1;
+        let lines = lines_without_comments(&text);
+        if file.parent().is_some_and(|folder| folder.ends_with(SHARED_PARTS)) {
+            self.measure(Limit::PartLines, lines.len(), &text);
+        } else {
+            self.lines += lines.len();
+        }
+        for line in lines {
             self.measure(Limit::Columns, line.chars().count(), &line);
         }
 

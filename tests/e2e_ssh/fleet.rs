@@ -1,7 +1,7 @@
 //! One runbook on several hosts.
 
 use runbook_model::event::{Event, StepOutcome};
-use runbook_tests::{SshLab, TestEnv, Tree};
+use runbook_tests::{SshLab, System, TestEnv, Tree};
 
 use crate::support::{assert_as_before, changes, ended, stat, sudo_runbook, text};
 
@@ -162,7 +162,7 @@ fn the_outcome_is_the_same_one_by_one_and_all_at_once_and_for_one_host() {
 
 #[test]
 fn the_hosts_of_a_step_run_side_by_side() {
-    let (lab, env) = (SshLab::start(2), TestEnv::new());
+    let (lab, env) = (SshLab::start_with(2, System::Debian13("python3")), TestEnv::new());
     // The two have no disk in common, so they meet by TCP: neither ends without the other one.
     let port = runbook_tests::free_port(std::net::Ipv4Addr::LOCALHOST);
     let meet = r#"

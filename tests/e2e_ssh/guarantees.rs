@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use runbook_tests::{LOGIN_FREE, LOGIN_PLAIN, Outcome, Renderer, SshLab, TestEnv, behind, component, wait_until};
+use runbook_tests::{
+    LOGIN_FREE, LOGIN_PLAIN, Outcome, Renderer, SshLab, System, TestEnv, behind, component, wait_until,
+};
 use rustix::process::Signal;
 
 use crate::support::{SUDO, runbook, sudo_runbook, text};
@@ -100,7 +102,7 @@ fn after_a_crash_of_the_host_the_guard_decides_or_a_person_is_asked() {
 
 #[test]
 fn after_logind_has_ended_a_command_the_guard_decides_or_a_person_is_asked() {
-    resume_after(&mut SshLab::start_on_lan_with_systemd(1, Renderer::Netplan), |lab| {
+    resume_after(&mut SshLab::start_on_lan_with_systemd(1, Renderer::Netplan, System::default()), |lab| {
         let is_ended =
             || !shell(lab, "h1", "cat /proc/[0-9]*/comm 2> /dev/null || :").lines().any(|name| name == "sleep");
         wait_until("logind has ended the command", SOON, is_ended);

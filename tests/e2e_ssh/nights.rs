@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use runbook_tests::{Renderer, SshHost, SshLab, TestEnv, lend_plugins_to_jobs, programs, wait_until};
+use runbook_tests::{Renderer, SshHost, SshLab, System, TestEnv, lend_plugins_to_jobs, programs, wait_until};
 use serde_json::Value;
 
 use crate::support::h1_on_lan;
@@ -111,7 +111,11 @@ fn age_stored_job(env: &TestEnv) {
 #[test]
 fn a_job_on_another_host_reports_success_failure_and_its_own_death() {
     let ntfy = programs("ntfy").join("bin/ntfy");
-    let mut lab = SshLab::start_on_lan_with_systemd(1, Renderer::Netplan);
+    let mut lab = SshLab::start_on_lan_with_systemd(
+        1,
+        Renderer::Netplan,
+        System::Debian13("python3 curl prometheus-node-exporter"),
+    );
     let env = TestEnv::new().var("TOKEN", SECRET);
     let host = lab.host("h1");
     start_services(host, &ntfy.to_string_lossy());

@@ -3,7 +3,9 @@
 
 use std::path::PathBuf;
 
-use runbook_tests::{LOGIN_FREE, MachineSpec, Outcome, Renderer, SshHost, SshLab, TestEnv, apiserver_binds, tests_dir};
+use runbook_tests::{
+    LOGIN_FREE, MachineSpec, Outcome, Renderer, SshHost, SshLab, System, TestEnv, apiserver_binds, tests_dir,
+};
 use serde_json::json;
 
 /// One package has an update. Installing it runs /srv/mishap, if that exists.
@@ -28,7 +30,7 @@ impl House {
         let shared = env.dir().join("house");
         std::fs::create_dir(&shared).expect("a fresh directory can be written to");
         let binds = [apiserver_binds(), vec![(shared.clone(), "/srv/house".into())]].concat();
-        let spec = MachineSpec { binds, ..MachineSpec::default() };
+        let spec = MachineSpec { binds, ..System::Debian12.into() };
         let lab = SshLab::start_on_lan_as(machines, Renderer::Ifupdown, &spec);
         let standin = |name: &str| std::fs::read(tests_dir().join("standins").join(name)).expect("it is ours");
         for host in lab.hosts() {
@@ -258,7 +260,7 @@ fn an_upgrade_asks_first_and_skips_no_version() {
 fn it_goes_on_although_the_laptop_dies_on_the_way() {
     let house = House::new(2);
     house.has(&["h1", "h2"]);
-    house.env.cut_and_resume(&RUN, ["installed", "joined"][std::process::id() as usize % 2]);
+    house.env.cut_and_resume(&RUN, ["installed", "joined"][runbook_tests::seed() % 2]);
     assert_eq!(house.nodes("h1"), ["h1", "h2"]);
     house.env.run(&RUN).ok().stdout_has(" 0 changed,");
     // Both are alone again, as they were before they joined.

@@ -1,6 +1,6 @@
 //! Software from elsewhere, on a machine with its real programs: newest versions of apt, package files, pip, downloads.
 
-use runbook_tests::{LOGIN_FREE, Renderer, SshLab, TestEnv};
+use runbook_tests::{LOGIN_FREE, Renderer, SshLab, System, TestEnv};
 
 use crate::support::{h1_on_lan, serve};
 
@@ -100,7 +100,7 @@ with = { packages = false }
 
 #[test]
 fn software_is_brought_and_kept_new() {
-    let (lab, env) = (SshLab::start(1), TestEnv::new());
+    let (lab, env) = (SshLab::start_with(1, System::Debian12), TestEnv::new());
     let host = lab.host("h1");
     let make = |which: &str| {
         let made = host.run(&["sh", "-ec", MADE, "made", which]);
@@ -161,7 +161,7 @@ exit 1
 
 #[test]
 fn databases_get_their_users() {
-    let (lab, env) = (SshLab::start_on_lan(1, Renderer::Netplan), TestEnv::new());
+    let (lab, env) = (SshLab::start_on_lan_as(1, Renderer::Netplan, &System::Debian12.into()), TestEnv::new());
     let host = lab.host("h1");
     let started = host.run(&["sh", "-ec", SERVERS]);
     assert!(started.status.success(), "{}", String::from_utf8_lossy(&started.stderr));

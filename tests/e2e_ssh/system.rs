@@ -1,6 +1,6 @@
 //! The plugin `system`, and what `core` fetches and sets, on a machine with its real programs: useradd, apt, ufw, git, tar, systemd.
 
-use runbook_tests::{LOGIN_FREE, Renderer, SshLab, TestEnv};
+use runbook_tests::{LOGIN_FREE, Renderer, SshLab, System, TestEnv};
 
 use crate::support::{h1_on_lan, serve};
 
@@ -100,7 +100,7 @@ with = { path = "/srv/told", content = "{{ steps.seen.outputs.paths['/srv/app/pa
 
 #[test]
 fn a_machine_is_set_up_and_taken_back() {
-    let (lab, env) = (SshLab::start(1), TestEnv::new());
+    let (lab, env) = (SshLab::start_with(1, System::Debian12), TestEnv::new());
     let folder = env.dir().join("made");
     let make = "mkdir -p $0/app-1 $0/repo && cd $0 && echo hello > app-1/page && tar -cf app.tar app-1 && cd repo && git init -q -b main \
                 && echo 1 > a && git add a && git -c user.name=x -c user.email=x@x commit -q -m 1 && chmod -R a+rX $0";
@@ -171,7 +171,7 @@ with = { source = "/srv/scratch", path = "/srv/kept" }
 
 #[test]
 fn a_folder_is_there_for_the_time_of_a_block() {
-    let (lab, env) = (SshLab::start(1), TestEnv::new());
+    let (lab, env) = (SshLab::start_with(1, System::Debian12), TestEnv::new());
     let inventory = lab.inventory(LOGIN_FREE, "become = { method = \"sudo\" }");
     env.write("x.toml", format!("schema = 1\nname = \"x\"\n{inventory}\n{SCRATCH}"));
     env.run(&["exec", "x.toml"]).ok();
@@ -187,7 +187,7 @@ fn a_folder_is_there_for_the_time_of_a_block() {
 
 #[test]
 fn a_timer_of_systemd_comes_and_goes() {
-    let (lab, env) = (SshLab::start_on_lan_with_systemd(1, Renderer::Netplan), TestEnv::new());
+    let (lab, env) = (SshLab::start_on_lan_with_systemd(1, Renderer::Netplan, System::Debian12), TestEnv::new());
     let step = |state: &str| {
         let with = "name = \"scrub\", calendar = \"daily\", command = [\"/bin/true\"]";
         let inventory = h1_on_lan(&lab);
@@ -227,7 +227,7 @@ printf '[own]\nname=own\nbaseurl=file:///srv/repo\ngpgcheck=0\n' > /etc/yum.repo
 
 #[test]
 fn packages_of_dnf_come_and_go() {
-    let (lab, env) = (SshLab::start(1), TestEnv::new());
+    let (lab, env) = (SshLab::start_with(1, System::Debian12), TestEnv::new());
     let host = lab.host("h1");
     let made = host.run(&["sh", "-ec", RPMS]);
     assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use runbook_tests::{Renderer, SshLab, TestEnv, wait_until};
+use runbook_tests::{Renderer, SshLab, System, TestEnv, wait_until};
 use rustix::process::Signal;
 
 use crate::static_ip::{AFTER, files, has, until_it_has, write};
@@ -12,7 +12,8 @@ use crate::static_ip::{AFTER, files, has, until_it_has, write};
 const SOON: Duration = Duration::from_secs(240);
 
 fn house(renderer: Renderer, with: &str) -> (SshLab, TestEnv) {
-    let (lab, env) = (SshLab::start_on_lan_with_systemd(1, renderer), TestEnv::new());
+    let (lab, env) =
+        (SshLab::start_on_lan_with_systemd(1, renderer, System::Debian13("iputils-arping netplan.io")), TestEnv::new());
     write(&lab, &env, &[1], with, AFTER);
     (lab, env)
 }

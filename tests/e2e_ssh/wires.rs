@@ -121,7 +121,7 @@ fn breaks(fault: Fault, points: usize) {
     for (way, bytes) in [(Way::ToServer, all.sent), (Way::ToClient, all.received)] {
         for point in soak_cases(0..points) {
             // Where all are tried, not always the same ones; and never the very last bytes: by then nobody listens any more.
-            let seed = soak_seeds().map_or(std::process::id() as usize, |seeds| seeds.start as usize);
+            let seed = soak_seeds().map_or(runbook_tests::seed(), |seeds| seeds.start as usize);
             let shift = if every_cut() { seed % (bytes / points) } else { 0 };
             let after = (bytes * 9 / 10 * point / (points - 1) + shift).clamp(1, bytes * 9 / 10);
             let what = format!("{fault:?} {way:?} after {after} of {bytes} bytes");

@@ -4,8 +4,7 @@ use std::net::Ipv4Addr;
 
 use runbook_model::event::{Event, StepOutcome};
 use runbook_tests::{
-    Cluster, DockerLab, LOGIN_FREE, MachineSpec, Outcome, Renderer, SshHost, SshLab, TestEnv, free_port,
-    install_programs,
+    Cluster, DockerLab, LOGIN_FREE, Outcome, Renderer, SshHost, SshLab, System, TestEnv, free_port, install_programs,
 };
 
 use crate::table::{Expectation, HostKind, Row, Table};
@@ -30,18 +29,18 @@ pub(crate) fn try_row(table: &Table, row: &Row) {
     };
     match row.host.unwrap_or(table.host) {
         HostKind::Plain => {
-            let lab = SshLab::start(1);
+            let lab = SshLab::start_with(1, System::Debian12);
             judge(lab.host("h1"), lab.inventory(LOGIN_FREE, "become = \"sudo\""), "");
         }
-        HostKind::Lan => on_lan(SshLab::start_on_lan(1, Renderer::Netplan)),
-        HostKind::Systemd => on_lan(SshLab::start_on_lan_with_systemd(1, Renderer::Netplan)),
+        HostKind::Lan => on_lan(SshLab::start_on_lan_as(1, Renderer::Netplan, &System::Debian12.into())),
+        HostKind::Systemd => on_lan(SshLab::start_on_lan_with_systemd(1, Renderer::Netplan, System::Debian12)),
         HostKind::Docker => {
-            let lab = DockerLab::start(1, &MachineSpec::default());
+            let lab = DockerLab::start(1, &System::Debian12.into());
             let _docker = lab.start_docker("h1");
             judge(lab.host("h1"), lab.inventory("h1", "h1"), "");
         }
         HostKind::Cluster => {
-            let (lab, cluster) = (SshLab::start(1), Cluster::join());
+            let (lab, cluster) = (SshLab::start_with(1, System::Debian12), Cluster::join());
             let (host, kubeconfig) = (lab.host("h1"), cluster.kubeconfig());
             // The namespace of the context is the default of kubectl, Helm and the actions.
             let file = format!("--kubeconfig={}", kubeconfig.display());

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use runbook_tests::{LOGIN_FREE, Outcome, Renderer, Running, SshLab, TestEnv, tests_dir, wait_until};
+use runbook_tests::{LOGIN_FREE, Outcome, Renderer, Running, SshLab, System, TestEnv, tests_dir, wait_until};
 use serde_json::{Value, json};
 
 const PASSWORD: &str = "a \"quoted\" one";
@@ -21,7 +21,7 @@ struct House {
 
 impl House {
     fn new() -> Self {
-        let lab = SshLab::start_on_lan_with_systemd(3, Renderer::Netplan);
+        let lab = SshLab::start_on_lan_with_systemd(3, Renderer::Netplan, System::Debian12);
         let it = Self { lab, env: TestEnv::new().var("UNIFI_PASSWORD", PASSWORD) };
         let runbooks = tests_dir().join("../runbooks");
         for name in ["network-controller.toml", "network-controller-backup.toml"] {
@@ -160,7 +160,7 @@ fn the_controller_moves_with_its_data_and_its_backup_follows() {
     house.exec(&["--var", "on=h2", "--var", "version=9.5.21"]).code(1).stderr_has("missing-library");
     assert_eq!(process(), before);
 
-    let step = ["stop", "installed", "data", "started"][std::process::id() as usize % 4];
+    let step = ["stop", "installed", "data", "started"][runbook_tests::seed() % 4];
     let killed = house.exec(&["--var", "on=h2", "--drill-kill", step]);
     assert_eq!(killed.signal, Some(9), "{killed}");
     house.env.run(&["resume"]).ok();

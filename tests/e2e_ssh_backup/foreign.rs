@@ -1,6 +1,6 @@
 //! `runbook inspect` and its runbooks, with backups that are damaged, hostile, too large or not unique.
 
-use runbook_tests::{LOGIN_FREE, Outcome, Renderer, SshLab, TestEnv, install_restic, lend_plugins_to_jobs};
+use runbook_tests::{LOGIN_FREE, Outcome, Renderer, SshLab, System, TestEnv, install_restic, lend_plugins_to_jobs};
 
 use crate::lab::{Home, PASSWORD};
 
@@ -231,7 +231,7 @@ fn repositories_on_another_machine_and_a_secret_key_of_gpg() {
 
 #[test]
 fn the_scheduled_proof_passes_until_the_backup_is_damaged() {
-    let (lab, env) = (SshLab::start_on_lan_with_systemd(1, Renderer::Netplan), TestEnv::new());
+    let (lab, env) = (SshLab::start_on_lan_with_systemd(1, Renderer::Netplan, System::Debian12), TestEnv::new());
     let (host, key) = (lab.host("h1"), lab.host("h1").fingerprint());
     install_restic(host);
     lend_plugins_to_jobs(host);

@@ -1,6 +1,6 @@
 //! `proxmox-guests-snapshot.toml` and `proxmox-guests-restore.toml`, on a stand-in for Proxmox VE.
 
-use runbook_tests::{LOGIN_FREE, Outcome, SshLab, TestEnv, tests_dir};
+use runbook_tests::{LOGIN_FREE, Outcome, SshLab, System, TestEnv, tests_dir};
 use serde_json::{Value, json};
 
 const STATE: &str = "/srv/proxmox.json";
@@ -17,7 +17,7 @@ struct Node {
 impl Node {
     /// A virtual machine, a container, one whose disk can't have snapshots, and a template.
     fn new() -> Self {
-        let it = Self { lab: SshLab::start(1), env: TestEnv::new() };
+        let it = Self { lab: SshLab::start_with(1, System::Debian13("python3")), env: TestEnv::new() };
         // The first recovery decides which label hosts.toml gets.
         for name in ["proxmox-guests-restore", "proxmox-guests-snapshot"] {
             it.env.run(&["new", "--from", name]).ok();
@@ -225,7 +225,7 @@ fn a_running_guest_is_replaced_only_after_a_typed_yes() {
     node.write(&before);
 
     // The laptop dies on the way.
-    let cut = ["guest/agreed", "guest/started"][std::process::id() as usize % 2];
+    let cut = ["guest/agreed", "guest/started"][runbook_tests::seed() % 2];
     node.env.cut_and_resume(&[&RESTORE[..], &agreed].concat(), cut);
     assert_eq!((node.guest("100"), node.guest("102")), ("stopped with today".into(), "running with last night".into()));
     assert_eq!((node.setting("100", "onboot"), node.setting("102", "onboot")), ("0".into(), "1".into()));

@@ -1,6 +1,6 @@
 //! A host with a restic repository, and runbooks of a few lines for it.
 
-use runbook_tests::{LOGIN_FREE, Outcome, SshLab, TestEnv, create_restic_repository, install_restic};
+use runbook_tests::{LOGIN_FREE, Outcome, SshLab, System, TestEnv, create_restic_repository, install_restic};
 
 pub(crate) const PASSWORD: &str = "correct horse battery staple";
 
@@ -18,7 +18,7 @@ impl Home {
     }
 
     pub(crate) fn without_repository() -> Self {
-        let lab = SshLab::start(1);
+        let lab = SshLab::start_with(1, System::Debian12);
         install_restic(lab.host("h1"));
         Self { lab, env: TestEnv::new().var("KEY", PASSWORD) }
     }

@@ -1,6 +1,6 @@
 //! Snapshots that other programs have made with restic.
 
-use runbook_tests::{DockerLab, MachineSpec, Outcome, TestEnv, create_restic_repository, install_restic};
+use runbook_tests::{DockerLab, Outcome, System, TestEnv, create_restic_repository, install_restic};
 
 use crate::lab::{Home, PASSWORD, runbook};
 
@@ -54,7 +54,7 @@ fn a_snapshot_of_a_relative_path_is_refused() {
 
 #[test]
 fn volumes_in_dockers_own_folder_come_back_as_volumes() {
-    let (lab, env) = (DockerLab::start(1, &MachineSpec::default()), TestEnv::new().var("KEY", PASSWORD));
+    let (lab, env) = (DockerLab::start(1, &System::DOCKER.into()), TestEnv::new().var("KEY", PASSWORD));
     install_restic(lab.host("h1"));
     create_restic_repository(&lab.host("h1").path("/srv/repo"), PASSWORD);
     let docker = lab.start_docker("h1");

@@ -1,8 +1,6 @@
 //! Docker volumes, and containers that are stopped while they're copied, with a real Docker.
 
-use runbook_tests::{
-    DockerHost, DockerLab, LAB_REGISTRY, MachineSpec, TestEnv, create_restic_repository, install_restic,
-};
+use runbook_tests::{DockerHost, DockerLab, LAB_REGISTRY, System, TestEnv, create_restic_repository, install_restic};
 
 use crate::lab::{PASSWORD, runbook};
 
@@ -25,7 +23,7 @@ impl Shop<'_> {
 
 #[test]
 fn volumes_come_back_by_their_names() {
-    let (lab, env) = (DockerLab::start(1, &MachineSpec::default()), TestEnv::new().var("KEY", PASSWORD));
+    let (lab, env) = (DockerLab::start(1, &System::DOCKER.into()), TestEnv::new().var("KEY", PASSWORD));
     let host = lab.host("h1");
     install_restic(host);
     create_restic_repository(&host.path("/srv/repo"), PASSWORD);

@@ -1,6 +1,6 @@
 //! `quiet-disks.toml` on a machine with a real systemd, and disks as smartctl described them.
 
-use runbook_tests::{Renderer, SshLab, TestEnv, tests_dir, wait_until};
+use runbook_tests::{Renderer, SshLab, System, TestEnv, tests_dir, wait_until};
 
 use crate::support::{on_lan, sh, ship, standin};
 
@@ -17,7 +17,7 @@ http.server.HTTPServer(('127.0.0.1', 8080), Box).serve_forever()
 
 #[test]
 fn a_dying_disk_is_named_before_it_dies() {
-    let (lab, env) = (SshLab::start_on_lan_with_systemd(1, Renderer::Netplan), TestEnv::new());
+    let (lab, env) = (SshLab::start_on_lan_with_systemd(1, Renderer::Netplan, System::Debian12), TestEnv::new());
     let host = lab.host("h1");
     let disk = |name: &str, recorded: &str| {
         let about = std::fs::read(tests_dir().join("standins/recorded").join(recorded)).expect("it was recorded");

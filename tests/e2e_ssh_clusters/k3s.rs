@@ -1,6 +1,6 @@
 //! `k3s-restore.toml` and `k3s-promote.toml`: from a machine that is gone to a cluster with all its objects, for each datastore.
 
-use runbook_tests::{LOGIN_FREE, MachineSpec, Renderer, SshLab, TestEnv, apiserver_binds, tests_dir};
+use runbook_tests::{LOGIN_FREE, MachineSpec, Renderer, SshLab, System, TestEnv, apiserver_binds, tests_dir};
 
 use crate::support::{on_lan, sh, ship, standin};
 
@@ -74,7 +74,7 @@ impl House {
 }
 
 fn spec() -> MachineSpec {
-    MachineSpec { binds: apiserver_binds(), ..MachineSpec::default() }
+    MachineSpec { binds: apiserver_binds(), ..System::Debian12.into() }
 }
 
 /// The machine has what its system brings along.
@@ -230,7 +230,7 @@ fn it_comes_back_although_the_laptop_dies_on_the_way() {
     house.use_real_apiserver();
     house.etcd("on-demand-h1-1789800000");
     house.nas("echo 'cluster-cidr: 10.52.0.0/16' > backup/k3s/config.yaml");
-    let step = ["stopped", "installed", "restored", "started"][std::process::id() as usize % 4];
+    let step = ["stopped", "installed", "restored", "started"][runbook_tests::seed() % 4];
     let exec = ["exec", "k3s-restore.toml", "--var", INSTALLER, "--approve", "stopped=restore"];
     house.env.cut_and_resume(&exec, step);
     assert_eq!(sh(&house.lab, "h1", "cat /etc/rancher/k3s/config.yaml"), "cluster-cidr: 10.52.0.0/16");
@@ -279,7 +279,7 @@ fn an_agent_becomes_the_server_once_the_old_one_is_off() {
     exec("perhaps").code(6);
     assert!(is_agent());
     // The laptop dies on the way, too.
-    let step = ["carried", "agent_off", "restored", "removed"][std::process::id() as usize % 4];
+    let step = ["carried", "agent_off", "restored", "removed"][runbook_tests::seed() % 4];
     let vars = ["--var", "old=h2", "--var", &old, "--var", "taint=dedicated", "--var", INSTALLER];
     env.cut_and_resume(
         &[&["exec", "--abandon", "k3s-promote.toml", "--approve", "fenced=it is off"], &vars[..]].concat(),

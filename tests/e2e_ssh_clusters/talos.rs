@@ -1,6 +1,6 @@
 //! `talos-recover.toml` and `talos-ladder.toml` with the real talosctl, on mock nodes that lose their etcd as real ones do.
 
-use runbook_tests::{LOGIN_FREE, MachineSpec, Outcome, Renderer, SshLab, TestEnv, programs, tests_dir};
+use runbook_tests::{LOGIN_FREE, MachineSpec, Outcome, Renderer, SshLab, System, TestEnv, programs, tests_dir};
 use serde_json::{Value, json};
 
 use crate::support::{on_lan, sh, ship};
@@ -21,7 +21,7 @@ impl House {
     fn new(runbook: &str, nodes: &[(&str, Value)]) -> Self {
         let binds =
             vec![(programs("talos"), "/opt/talos".into()), (tests_dir().join("standins/talos"), "/opt/nodes".into())];
-        let lab = SshLab::start_on_lan_as(1, Renderer::Ifupdown, &MachineSpec { binds, ..MachineSpec::default() });
+        let lab = SshLab::start_on_lan_as(1, Renderer::Ifupdown, &MachineSpec { binds, ..System::Debian12.into() });
         let it = Self { lab, env: TestEnv::new() };
         sh(&it.lab, "h1", &format!("/opt/nodes/start {LOGIN_FREE}"));
         let voters = nodes.iter().filter(|(_, node)| node["role"] == "controlplane").enumerate();
@@ -188,7 +188,7 @@ fn the_recovery_fails_if_the_cluster_is_not_healthy_or_has_other_data() {
 fn it_comes_back_although_the_laptop_dies_on_the_way() {
     let house = two_nodes("v1.9.5");
     house.edit(|state| state["nodes"]["10.0.0.11"]["etcd"] = Value::Null);
-    let step = ["saved", "wiped", "bootstrapped"][std::process::id() as usize % 3];
+    let step = ["saved", "wiped", "bootstrapped"][runbook_tests::seed() % 3];
     house.env.cut_and_resume(&["exec", "talos-recover.toml", "--approve", "wiped=recover"], step);
     assert_eq!(house.data(), json!(["new", "new"]));
 }
@@ -242,7 +242,7 @@ fn an_old_cluster_gets_to_a_new_version_step_by_step() {
     ladder(&house, "exec", &vars, &["--var", "talos=1.3"]).code(2).stderr_has("agreed");
     assert_eq!(house.state()["done"], Value::Null);
     // The laptop dies on the way.
-    let cut = format!("@{}", 100 + std::process::id() % 200);
+    let cut = format!("@{}", 100 + runbook_tests::seed() % 200);
     let vars_of: Vec<&str> = vars.iter().map(String::as_str).collect();
     house
         .env

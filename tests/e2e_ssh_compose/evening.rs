@@ -4,7 +4,9 @@
 
 use std::path::Path;
 
-use runbook_tests::{DockerLab, LOGIN_PASSWORD, MachineSpec, SshHost, TestEnv, lend_plugins_to_jobs};
+use runbook_tests::{
+    DockerLab, LOGIN_PASSWORD, MachineSpec, SshHost, System, TestEnv, install_programs, lend_plugins_to_jobs,
+};
 
 use crate::forms::set_up;
 use crate::house::{House, PASSWORD};
@@ -43,15 +45,14 @@ fn files_with_passwords(env: &TestEnv, folder: &Path) -> String {
 
 #[test]
 fn one_command_leads_to_a_nightly_backup_that_comes_back_on_another_host() {
-    let (plain, with_systemd) = (MachineSpec::default(), MachineSpec { systemd: true, ..MachineSpec::default() });
-    let house = House::of(DockerLab::start_each(&[plain.clone(), with_systemd, plain.clone(), plain]), TestEnv::new());
+    let with_systemd = MachineSpec { systemd: true, ..MachineSpec::default() };
+    let machines = [System::DOCKER.into(), with_systemd, MachineSpec::default(), System::DOCKER.into()];
+    let house = House::of(DockerLab::start_each(&machines), TestEnv::new());
     let (env, pi, vault) = (&house.env, house.lab.host("h2"), house.lab.host("h3"));
+    // Docker's own packages have a newer runc than Debian's, which starts itself in another way.
+    install_programs(house.lab.host("h1"), "runc", &["runc"]);
     let docker = house.start_nas("h1");
     let oracle = set_up(&docker, &["web"]);
-    // All machines have this computer's programs.
-    [pi, vault]
-        .into_iter()
-        .for_each(|host| drop(sh(host, "rm -f /usr/sbin/dockerd /usr/bin/dockerd /usr/local/bin/dockerd")));
     std::fs::remove_file(env.work().join("hosts.toml")).expect("the house has written it");
     write_ssh_files(&house, "h1");
     lend_plugins_to_jobs(pi);

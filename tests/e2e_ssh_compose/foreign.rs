@@ -1,6 +1,6 @@
 //! A Docker host comes back from the backups of other tools, with two commands.
 
-use runbook_tests::{DockerHost, LAB_REGISTRY, Outcome, install_programs, programs};
+use runbook_tests::{DockerHost, LAB_REGISTRY, Outcome, System, install_programs, programs};
 
 use crate::house::House;
 
@@ -62,7 +62,7 @@ fn from_two_plans_of_backrest() {
 
 #[test]
 fn from_borgmatic_with_its_dumps() {
-    let house = House::without_repository(2);
+    let house = House::with_system(2, System::Debian12);
     let had = lose_host(&house, "hostname old", "save_with_borgmatic");
     house.env.write("config.yaml", "repositories: [{ path: /mnt/backup/borg }]\nencryption_passphrase: hush-borg\n");
     recover(&house, &had, &["config.yaml"], "old").stdout_has("PostgreSQL dump").stdout_has("SQLite dump");
@@ -70,7 +70,7 @@ fn from_borgmatic_with_its_dumps() {
 
 #[test]
 fn from_tar_with_age() {
-    let house = House::without_repository(2);
+    let house = House::with_system(2, System::Debian12);
     house.env.other(&["age-keygen", "-o", "key.txt"]).ok();
     let recipient = house.env.other(&["age-keygen", "-y", "key.txt"]).ok().stdout;
     let had = lose_host(&house, "", &format!("save_with_tar_and_age {}", recipient.trim()));
@@ -79,7 +79,7 @@ fn from_tar_with_age() {
 
 #[test]
 fn from_docker_volume_backup_with_gpg() {
-    let house = House::without_repository(2);
+    let house = House::with_system(2, System::Debian12);
     house.lab.publish("busybox", "docker-volume-backup:2");
     let had = lose_host(&house, "add_backup_service", "save_with_tar_and_gpg");
     house.env.write("password", "hush-gpg-passphrase\r\n");
@@ -91,7 +91,7 @@ fn from_docker_volume_backup_with_gpg() {
 fn a_dump_of_mysql_with_its_compose_file_in_git_and_a_volume_that_was_never_saved() {
     const ROWS: &str =
         "docker exec wiki-db-1 env MYSQL_PWD=hush-ann mysql -h db -u ann -NB wiki -e 'select * from pages'";
-    let house = House::without_repository(1);
+    let house = House::with_system(1, System::Debian12);
     let nas = house.start_nas("h1");
     let had = call(&nas, &format!("set_up_and_save_wiki >&2; {ROWS}"));
     assert_eq!(had, "1\tstart\n2\thelp");
@@ -113,7 +113,7 @@ fn a_dump_of_mysql_with_its_compose_file_in_git_and_a_volume_that_was_never_save
 fn from_each_format_of_home_assistant() {
     const KEY: &str = "hush-ABCD-EFGH-IJKL";
     const FILES: &str = "find . -printf '%p %M %U:%G\\n' | sort; find . -type f -exec sha256sum {} + | sort";
-    let house = House::without_repository(1);
+    let house = House::with_system(1, System::Debian12);
     let nas = house.start_nas("h1");
     house.lab.host("h1").machine().put("/root/save.py", include_str!("foreign/home_assistant.py"), 0o644);
     let had = nas.sudo(&format!(

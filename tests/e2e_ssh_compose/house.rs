@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use runbook_tests::{
-    DockerHost, DockerLab, MachineSpec, Outcome, TestEnv, create_restic_repository, install_restic, tests_dir,
+    DockerHost, DockerLab, MachineSpec, Outcome, System, TestEnv, create_restic_repository, install_restic, tests_dir,
 };
 
 use crate::forms::install_functions;
@@ -51,10 +51,15 @@ impl House {
     }
 
     pub(crate) fn without_repository(machines: usize) -> Self {
+        Self::with_system(machines, System::DOCKER)
+    }
+
+    /// Starts machines that share a disk without a repository.
+    pub(crate) fn with_system(machines: usize, system: System) -> Self {
         let env = TestEnv::new().var("RESTIC_PASSWORD", PASSWORD);
         let disk = env.dir().join("disk");
         std::fs::create_dir(&disk).expect("a folder of our own");
-        let spec = MachineSpec { binds: vec![(disk, "/mnt/backup".into())], ..MachineSpec::default() };
+        let spec = MachineSpec { binds: vec![(disk, "/mnt/backup".into())], ..system.into() };
         let house = Self::of(DockerLab::start(machines, &spec), env);
         for recovery in ["compose-save", "compose-host", "compose-prove"] {
             house.copy_recovery(&tests_dir().join("../runbooks"), recovery);

@@ -5,6 +5,7 @@ mod evening;
 mod foreign;
 mod forms;
 mod house;
+mod newest;
 mod older;
 mod oracle;
 mod prove;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use runbook_tests::{cheapen_restic_key, tests_dir};
+use runbook_tests::{System, cheapen_restic_key, tests_dir};
 
 use crate::forms::{Form, set_up};
 use crate::house::{House, PASSWORD, wipe};
@@ -15,10 +15,10 @@ fn use_first_recoveries(house: &House) {
     }
 }
 
-/// This is the one test with Debian's Compose 1.29 and restic 0.14. Its backup creates the repository.
+/// This is the one test with Debian 12's Docker 20.10, Compose 1.29 and restic 0.14. Its backup creates the repository.
 #[test]
 fn stacks_saved_with_debians_programs_come_back_with_them_and_with_current_ones() {
-    let house = House::without_repository(2);
+    let house = House::with_system(2, System::Debian12);
     let old = house.start_nas_with_debians_programs("h1");
     let versions =
         old.sh("! docker compose version > /dev/null 2>&1 && docker-compose version --short && restic version");

@@ -1,6 +1,6 @@
 //! Stacks whose variables are encrypted with sops.
 
-use runbook_tests::{DockerLab, LAB_REGISTRY, MachineSpec, TestEnv};
+use runbook_tests::{DockerLab, LAB_REGISTRY, System, TestEnv};
 
 const UP: &str =
     "[[step]]\nid = \"up\"\nuses = \"compose/up\"\non = \"h1\"\nwith.path = \"/srv/app\"\nwith.steady = \"0s\"\n";
@@ -19,7 +19,7 @@ with = { path = "/srv/app/.env", content = "{{ inputs.variables }}\n", mode = "0
 
 #[test]
 fn a_stack_only_starts_once_its_variables_are_decrypted() {
-    let (lab, env) = (DockerLab::start(1, &MachineSpec::default()), TestEnv::new().with_sops());
+    let (lab, env) = (DockerLab::start(1, &System::DOCKER.into()), TestEnv::new().with_sops());
     lab.publish("busybox", "busy:1");
     let docker = lab.start_docker("h1");
     let put = |name: &str, text: &str| lab.host("h1").machine().put(format!("/srv/app/{name}"), text, 0o644);

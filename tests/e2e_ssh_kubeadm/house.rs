@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use runbook_tests::{LOGIN_FREE, MachineSpec, Renderer, SshLab, TestEnv, tests_dir, wait_until};
+use runbook_tests::{LOGIN_FREE, MachineSpec, Renderer, SshLab, System, TestEnv, tests_dir, wait_until};
 
 /// Generous: what it bounds is something that never comes.
 pub(crate) const SOON: Duration = Duration::from_secs(240);
@@ -28,7 +28,7 @@ impl House {
         let made = made.expect("it is part of the project");
         assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
         let binds = vec![(repository, "/srv/packages".into())];
-        let spec = MachineSpec { systemd: true, containers, binds, ..MachineSpec::default() };
+        let spec = MachineSpec { systemd: true, containers, binds, ..System::Debian12.into() };
         let it = Self { lab: SshLab::start_on_lan_as(machines, Renderer::Netplan, &spec), env };
         let names: Vec<&str> = it.lab.hosts().iter().map(runbook_tests::SshHost::name).collect();
         it.on_all(&names, |name| {

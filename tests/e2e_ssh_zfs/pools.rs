@@ -1,6 +1,6 @@
 //! Hosts with a pool each.
 
-use runbook_tests::{LOGIN_FREE, Outcome, SshLab, TestEnv, tests_dir};
+use runbook_tests::{LOGIN_FREE, Outcome, SshLab, System, TestEnv, tests_dir};
 
 /// Hosts `h1` to `hN` with a pool named `tank`, and a place to run runbook in.
 pub(crate) struct Pools {
@@ -16,7 +16,7 @@ zpool create -m none tank /srv/pool > /dev/null 2>&1";
 
 impl Pools {
     pub(crate) fn start(hosts: usize) -> Self {
-        Self::on(SshLab::start(hosts))
+        Self::on(SshLab::start_with(hosts, System::Debian12))
     }
 
     pub(crate) fn on(lab: SshLab) -> Self {

@@ -7,7 +7,7 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::time::Duration;
 
-use runbook_tests::{Outcome, Renderer, SshLab, tests_dir};
+use runbook_tests::{Outcome, Renderer, SshLab, System, tests_dir};
 
 use crate::pools::Pools;
 
@@ -114,7 +114,7 @@ fn patiently(command: &str) -> String {
 impl Services {
     /// Starts both sites, and writes a folder with the shipped recoveries for each service. There are no datasets yet.
     pub(crate) fn empty(services: &[(&'static str, Shape)]) -> Self {
-        let pools = Pools::on(SshLab::start_on_lan(2, Renderer::Netplan));
+        let pools = Pools::on(SshLab::start_on_lan_as(2, Renderer::Netplan, &System::Debian12.into()));
         let mut it = Self { pools, all: Vec::new(), writes: 0, kill_after: None };
         let url = web_server();
         for &(name, shape) in services {

@@ -1,6 +1,6 @@
 //! Two sites for `runbooks/dr-site-*.toml`: a web server whose data are on ZFS, and a standby. The name server is bind9.
 
-use runbook_tests::{LOGIN_FREE, Outcome, Renderer, SshLab, tests_dir};
+use runbook_tests::{LOGIN_FREE, Outcome, Renderer, SshLab, System, tests_dir};
 
 use crate::pools::Pools;
 
@@ -35,7 +35,7 @@ pub(crate) struct Sites(pub(crate) Pools, pub(crate) Claims);
 impl Sites {
     /// Production serves a page; at the standby there is an empty dataset for the service.
     pub(crate) fn new(claims: Claims) -> Self {
-        let it = Self(Pools::on(SshLab::start_on_lan(2, Renderer::Netplan)), claims);
+        let it = Self(Pools::on(SshLab::start_on_lan_as(2, Renderer::Netplan, &System::Debian12.into())), claims);
         let pools = &it.0;
         pools.sh("h1", "zfs create -o mountpoint=/srv/blog tank/blog; echo one > /srv/blog/page");
         pools.sh(

@@ -12,6 +12,7 @@ kind: StorageClass
 metadata:
   name: openebs-hostpath
   annotations:
+    storageclass.kubernetes.io/is-default-class: "false"
     openebs.io/cas-type: local
     cas.openebs.io/config: |
       - name: StorageType

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use runbook_tests::{LOGIN_FREE, LOGIN_PASSWORD, LOGIN_PLAIN, Outcome, PASSWORD, SshLab, Tree};
+use runbook_tests::{LOGIN_FREE, LOGIN_PASSWORD, LOGIN_PLAIN, MachineSpec, Outcome, PASSWORD, SshLab, Tree};
 
 fn ssh(lab: &SshLab, host: &str, command: &str) -> Outcome {
     Outcome::of(Command::new("ssh").arg("-F").arg(lab.ssh_config()).args(["-o", "ConnectTimeout=5", host, command]))
@@ -131,4 +131,19 @@ fn the_locked_key_needs_its_passphrase() {
     };
     with(PASSWORD).ok().stdout_has("in");
     with("wrong").code(255).stderr_has("Permission denied");
+}
+
+#[test]
+fn the_default_host_is_a_minimal_debian_13() {
+    let programs = "for name in python3 curl wget git docker restic; do command -v $name; done";
+    let lab = SshLab::start(1);
+    assert_eq!(ssh(&lab, "h1", &format!("{programs}; . /etc/os-release; echo $VERSION_ID")).ok().stdout, "13\n");
+}
+
+#[test]
+fn a_power_cut_loses_what_was_not_flushed() {
+    let mut lab = SshLab::start_with(1, MachineSpec { disk: true, ..MachineSpec::default() });
+    ssh(&lab, "h1", "cd /srv; echo lost > cached; echo kept > flushed; sync flushed .").ok();
+    lab.host_mut("h1").cut_power();
+    assert_eq!(ssh(&lab, "h1", "cat /srv/*").ok().stdout, "kept\n");
 }

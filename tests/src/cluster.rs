@@ -265,9 +265,10 @@ impl Drop for Cluster {
         // Grace period 0: nobody waits for the pods of a test, and the kubelet is told at once.
         let ours = format!("test={}", self.namespace);
         // The namespace first: then nobody makes new pods for those that go.
-        let deletions: [&[&str]; 4] = [
+        let deletions: [&[&str]; 5] = [
             &["namespace", &self.namespace],
             &["pods", "--all", "--grace-period=0", "--force"],
+            &["persistentvolumeclaims", "--all"],
             &["persistentvolumes", "-l", &ours],
             &["nodes", "-l", &ours],
         ];

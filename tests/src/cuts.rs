@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use runbook_model::event::{Event, Record};
 
 use crate::env::TestEnv;
-use crate::soak::soak_cases;
+use crate::soak::{seed, soak_cases};
 
 /// Set to have runs killed at all of their records, not at some.
 const EVERY_CUT: &str = "RUNBOOK_SOAK_EVERY_CUT";
@@ -23,7 +23,7 @@ pub fn cuts(records: &[Record]) -> Vec<String> {
         return soak_cases(1..last).into_iter().map(|record| format!("@{record}")).collect();
     }
     let mut chosen: Vec<u64> = by_kind(records).into_values().collect();
-    let seed = u64::from(std::process::id());
+    let seed = seed() as u64;
     chosen.extend([seed * 31, seed * 17].iter().map(|n| 2 + n % (last - 2)));
     chosen.sort_unstable();
     chosen.dedup();

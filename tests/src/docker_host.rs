@@ -11,6 +11,7 @@ use crate::lan::Renderer;
 use crate::machine::MachineSpec;
 use crate::programs::programs;
 use crate::sshd::{LOGIN_FREE, SshHost, SshLab};
+use crate::system::System;
 use crate::tools::{must, open_temp_dir, put, read, text, wait_until};
 
 /// Each host of a [`DockerLab`] reaches the lab's registry at this address of its own loopback.
@@ -40,9 +41,19 @@ umount -l /.below
 rmdir /.below
 "#;
 
-/// Starts Docker in the folder `$1`.
+/// Puts sudo-rs and the Rust coreutils in place of the usual programs. Like Ubuntu, it keeps GNU's cp, mv and rm.
+const USE_RUST_TOOLS: &str = r#"
+cd /usr/lib/cargo/bin
+for program in sudo coreutils/*; do
+  name=${program##*/}
+  case $name in cp | mv | rm | hostname | kill | more | uptime) continue ;; esac
+  [ ! -e "/usr/bin/$name" ] || cp --remove-destination -s "$PWD/$program" "/usr/bin/$name"
+done
+"#;
+
+/// Starts Docker in the folder `$1`, with the option `$2`.
 const DOCKERD: &str = r#"
-exec dockerd --data-root "$1/data" --exec-root "$1/run" --pidfile "$1/pid" --iptables=false --ip6tables=false
+exec dockerd --data-root "$1/data" --exec-root "$1/run" --pidfile "$1/pid" --iptables=false --ip6tables=false ${2:-}
 "#;
 
 /// Ends the sandboxes of compose-prove that a test has left in the machine's layer, `$1`. They have namespaces of their own, and
@@ -139,11 +150,16 @@ impl DockerLab {
     /// When it doesn't answer within two minutes.
     pub fn start_docker_with_old_compose(&self, host: &str) -> DockerHost<'_> {
         let host = self.host(host);
-        let (folder, root) = (host.root().join("docker"), host.machine().layer().with_file_name("merged"));
+        let (folder, root) = (host.root().join("docker"), host.machine().mount_point());
         let pid = host.machine().pid().to_string();
         must(&["nsenter", "-t", &pid, "--mount", "sh", "-euc", OWN_ROOT, "sh", text(&root)]);
         let prepared = host.run(&["sh", "-euc", PREPARE, "sh", text(&folder), LOGIN_FREE]);
         assert!(prepared.status.success(), "{}", String::from_utf8_lossy(&prepared.stderr));
+        let is_newest = host.machine().system() == System::NEWEST_DOCKER;
+        if is_newest {
+            let replaced = host.run(&["sh", "-euc", USE_RUST_TOOLS]);
+            assert!(replaced.status.success(), "{}", String::from_utf8_lossy(&replaced.stderr));
+        }
         host.machine().put("/etc/resolv.conf", "nameserver 127.0.0.1\n", 0o644);
 
         let log = host.root().join("docker.log");
@@ -162,7 +178,8 @@ impl DockerLab {
         };
         let registry = spawn(&["docker-registry", "serve", text(&self.registry.path().join("config.yml"))]);
         let own_mounts = ["--mount", "--uts", "unshare", "--mount", "--propagation", "unchanged"];
-        let daemon = spawn(&[&own_mounts[..], &["sh", "-euc", DOCKERD, "sh", text(&folder)]].concat());
+        let store = if is_newest { "--feature=containerd-snapshotter" } else { "" };
+        let daemon = spawn(&[&own_mounts[..], &["sh", "-euc", DOCKERD, "sh", text(&folder), store]].concat());
         let mut docker = DockerHost { host, daemon, registry, log };
         wait_until("Docker and the registry have started", Duration::from_secs(120), || {
             let ended = [&mut docker.daemon, &mut docker.registry].map(|child| child.try_wait().ok().flatten());

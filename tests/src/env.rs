@@ -165,8 +165,12 @@ pub fn behind(before: &[&str], inner: &Command) -> Command {
 ///
 /// When this is no test that cargo built.
 pub fn shared_cache() -> PathBuf {
+    target_dir().join("tmp/cache-of-tests")
+}
+
+pub(crate) fn target_dir() -> PathBuf {
     let test = std::env::current_exe().expect("a process knows its own executable");
-    test.ancestors().nth(3).expect("cargo puts tests three levels down").join("tmp/cache-of-tests")
+    test.ancestors().nth(3).expect("cargo puts tests three levels down").to_owned()
 }
 
 /// The built `runbook`: what `RUNBOOK_TEST_BIN` names, else the one beside this test in the target directory. Cargo tells the path

@@ -24,7 +24,11 @@ fn build(image: &str) -> PathBuf {
 }
 
 /// Adds an image to the registry whose files are in `storage`, as `NAME:TAG`. A tag that exists gets the new meaning.
-pub(crate) fn publish(storage: &Path, image: &str, reference: &str) {
+///
+/// # Panics
+///
+/// When it can't be built.
+pub fn publish(storage: &Path, image: &str, reference: &str) {
     let (name, tag) = reference.split_once(':').expect("the name of an image has a tag");
     let top = storage.join("docker/registry/v2");
     let blob = |digest: &str| top.join(format!("blobs/sha256/{}/{digest}/data", &digest[..2]));

@@ -31,6 +31,17 @@ pub enum Renderer {
     Ifupdown,
 }
 
+impl Renderer {
+    /// Returns the packages that a minimal system lacks for it.
+    pub(crate) fn packages(self) -> &'static str {
+        match self {
+            Self::Netplan | Self::Dhcp => "netplan.io",
+            Self::NetworkManager => "network-manager",
+            Self::Ifupdown => "",
+        }
+    }
+}
+
 /// A switch with this computer on it, as the last address of its network, which is the gateway too.
 #[derive(Debug)]
 pub struct Lan {

@@ -1,9 +1,9 @@
-//! A machine: processes with a file system of their own, which is this computer's, copied on write.
+//! A machine: processes with a file system of their own, which is that of its [`System`], copied on write.
 //!
-//! The file system is an overlay over `/`, in a mount namespace: what the machine's processes write anywhere (`/etc`, `/var/snap`)
+//! The file system is an overlay, in a mount namespace: what the machine's processes write anywhere (`/etc`, `/var/snap`)
 //! lands in the machine's own layer, [`Machine::layer`], and is gone with it. So any number of machines lives side by side, absolute
 //! paths are the real ones, and the layer shows all that was changed. Devices, `/proc`, processes and the network are shared with
-//! this computer; the boot id is the machine's own.
+//! this computer; the boot id is the machine's own. It can read the project, and the programs of `tests/programs`.
 //!
 //! A machine whose first process is systemd has processes, devices, a hostname and control groups of its own, too, as a container has:
 //! `/sys` and all of `/proc/sys` but the network's are read-only, and nothing asks udev.
@@ -14,12 +14,20 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::tools::{open_temp_dir, put, quoted, text, wait_until};
+use crate::disk::Disk;
+use crate::env::target_dir;
+use crate::programs::all_programs;
+use crate::system::System;
+use crate::tools::{must, open_temp_dir, put, quoted, read, tests_dir, text, wait_until};
 use crate::tree::Tree;
 
 /// What a machine is made of.
 #[derive(Debug, Clone, Default)]
 pub struct MachineSpec {
+    /// Its operating system.
+    pub system: System,
+    /// True if its files are on a disk, and not in memory, so that a power cut loses those that weren't flushed.
+    pub disk: bool,
     /// Directories of this computer, and where the machine sees them. Written through.
     pub binds: Vec<(PathBuf, PathBuf)>,
     /// The network namespace that it lives in (a name of `ip netns`); none: that of this computer.
@@ -28,6 +36,12 @@ pub struct MachineSpec {
     pub systemd: bool,
     /// With systemd: containers run on it. It gets all control groups of this computer, as a machine that mounts them one by one (cgroup v1).
     pub containers: bool,
+}
+
+impl From<System> for MachineSpec {
+    fn from(system: System) -> Self {
+        Self { system, ..Self::default() }
+    }
 }
 
 /// Calls a function with type, options and place of each hierarchy of control groups that a machine sees.
@@ -80,6 +94,10 @@ const OWN_ROOT: &str = "pivot_root . mnt; cd /; umount -l mnt";
 pub struct Machine {
     spec: MachineSpec,
     dir: PathBuf,
+    /// The layers of its system, the topmost first.
+    lower: Vec<PathBuf>,
+    // Before the layers: it is mounted among them.
+    disk: Option<Disk>,
     /// In memory: an overlay's own layers may not lie in the file system that it covers.
     layers: tempfile::TempDir,
     running: Option<Powered>,
@@ -106,24 +124,46 @@ impl Machine {
     ///
     /// When the directories cannot be made.
     pub fn new(dir: &Path, spec: MachineSpec) -> Self {
+        Self::with_packages(dir, spec, "")
+    }
+
+    /// Makes a machine whose system has these packages, too.
+    pub(crate) fn with_packages(dir: &Path, spec: MachineSpec, packages: &str) -> Self {
+        let lower = spec.system.layers(packages);
         let layers = open_temp_dir("runbook-machine-", Path::new("/dev/shm"));
-        for part in ["upper", "work", "merged"] {
-            std::fs::create_dir(layers.path().join(part)).expect("a fresh directory can be written to");
+        let disk = spec.disk.then(|| Disk::create(&layers.path().join("own")));
+        for part in ["own/upper", "own/work", "merged"] {
+            std::fs::create_dir_all(layers.path().join(part)).expect("a fresh directory can be written to");
         }
-        let machine = Self { spec, dir: dir.to_owned(), layers, running: None };
+        let machine = Self { spec, dir: dir.to_owned(), lower, disk, layers, running: None };
         std::fs::create_dir_all(dir).unwrap_or_else(|e| panic!("creating {}: {e}", dir.display()));
         // sshd wants it, and nothing else makes it on a computer without systemd.
         std::fs::create_dir_all(machine.layer().join("run/sshd")).expect("our own layer can be written to");
         // Each may be a file system of its own on this computer, and then the overlay sees what lies below it.
         std::fs::create_dir_all(machine.layer().join("tmp")).expect("our own layer can be written to");
-        crate::tools::must(&["chmod", "1777", text(&machine.layer().join("tmp"))]);
+        must(&["chmod", "1777", text(&machine.layer().join("tmp"))]);
+        // The ID that a cluster of `tests/kube-lab` has for its node.
+        if machine.spec.system != System::Debian12 {
+            machine.put("/etc/machine-id", read(Path::new("/etc/machine-id")), 0o444);
+        }
         machine.new_boot_id();
         machine
     }
 
     /// Where the machine's own changes are: only what it wrote, by absolute path.
     pub fn layer(&self) -> PathBuf {
-        self.layers.path().join("upper")
+        self.layers.path().join("own/upper")
+    }
+
+    /// Returns the folder on which its overlay is mounted.
+    pub(crate) fn mount_point(&self) -> PathBuf {
+        self.layers.path().join("merged")
+    }
+
+    /// Reads a text file as the machine's system has it.
+    pub(crate) fn original(&self, path: &str) -> String {
+        let mut files = self.lower.iter().map(|layer| layer.join(path.trim_start_matches('/')));
+        read(&files.find(|file| file.exists()).unwrap_or_else(|| panic!("the system has no {path}")))
     }
 
     /// What the machine has changed so far; marks and leases of runs that left nothing of them are no change.
@@ -167,7 +207,7 @@ impl Machine {
     /// When it does not start within 30 seconds, or is on already.
     pub fn power_on(&mut self, argv: &[&str]) {
         assert!(self.running.is_none(), "the machine is on already");
-        let merged = self.layers.path().join("merged");
+        let merged = self.mount_point();
         let at = |path: &Path| quoted(&format!("{}{}", text(&merged), text(path)));
         let own = (self.dir.clone(), self.dir.clone());
         let binds = std::iter::once(&own).chain(&self.spec.binds);
@@ -175,18 +215,28 @@ impl Machine {
         if systemd {
             self.install(argv);
         }
+        if self.disk.is_some() && !self.dir.join("stands").exists() {
+            // What was put there before its first start belongs to the installation.
+            must(&["sync", "--file-system", text(&self.layer())]);
+        }
+        let mut shared = vec![tests_dir().with_file_name(""), target_dir()];
+        shared.extend((self.spec.system != System::Debian12).then(all_programs));
+        let shared = Vec::from_iter(shared.iter().map(|folder| quoted(text(folder)))).join(" ");
+        let lower = Vec::from_iter(self.lower.iter().map(|layer| quoted(text(layer)))).join(":");
         let script = format!(
-            "mkdir -p {hidden}/var/lib\n\
+            "mkdir -p {hidden}/var/lib {hidden}{own}\n\
              [ -e {hidden}/var/lib/runbook ] || mknod {hidden}/var/lib/runbook c 0 0\n\
-             mount -t overlay overlay -o lowerdir={hidden}:/,upperdir={},workdir={} {m}\n\
+             for d in {shared}; do mkdir -p \"$d\" {hidden}\"$d\"; done\n\
+             mount -t overlay overlay -o lowerdir={hidden}:{lower},upperdir={},workdir={} {m}\n\
              cd {m}\n\
+             for d in {shared}; do mount --bind -o ro \"$d\" \".$d\"; done\n\
              {devices}\n\
              mount --bind {boot} proc/sys/kernel/random/boot_id\n\
              {binds}\n\
              echo up > {stands}\n\
              {exec}",
             quoted(text(&self.layer())),
-            quoted(text(&self.layers.path().join("work"))),
+            quoted(text(&self.layer().with_file_name("work"))),
             // What `runbook` keeps of the machine below belongs to that one. To overlayfs, such a device means: nothing is here.
             hidden = quoted(text(&self.layers.path().join("hidden"))),
             devices = if systemd {
@@ -199,6 +249,7 @@ impl Machine {
                 (true, false) => SYSTEMD.to_owned(),
                 (false, _) => "exec chroot . \"$@\"".to_owned(),
             },
+            own = quoted(text(&self.dir)),
             boot = quoted(text(&self.dir.join("boot_id"))),
             m = quoted(text(&merged)),
             binds = binds
@@ -293,8 +344,8 @@ impl Machine {
         let multi_user = "[Unit]\nRequires=basic.target\nAfter=basic.target\nAllowIsolate=yes\nWants=dbus.service \
                           systemd-logind.service lab.service\n";
         self.put("/etc/systemd/system/multi-user.target", multi_user, 0o644);
-        // They would alter the kernel, which is this computer's.
-        for unit in ["systemd-sysctl.service", "systemd-modules-load.service", "systemd-udevd.service"] {
+        // They would alter the kernel, which is this computer's, or hide the folders that are bound into `/tmp`.
+        for unit in ["systemd-sysctl.service", "systemd-modules-load.service", "systemd-udevd.service", "tmp.mount"] {
             let link = units.join(unit);
             if link.symlink_metadata().is_err() {
                 std::os::unix::fs::symlink("/dev/null", link).expect("our own layer can be written to");
@@ -304,6 +355,11 @@ impl Machine {
         self.put("/etc/tmpfiles.d/tmp.conf", "", 0o644);
         self.put("/etc/fstab", "", 0o644);
         self.put("/etc/machine-id", "", 0o444);
+    }
+
+    /// Returns its operating system.
+    pub fn system(&self) -> System {
+        self.spec.system
     }
 
     /// Whether its first process is systemd.
@@ -344,7 +400,20 @@ impl Machine {
         }
     }
 
-    /// Pulls the plug: all processes are gone at once, what they wrote stays.
+    /// Cuts the power of a machine with a [disk](MachineSpec::disk): what wasn't flushed is lost. Anybody's `sync` flushes this
+    /// disk, too, so a test that expects a loss has to run alone.
+    ///
+    /// # Panics
+    ///
+    /// When it has no disk.
+    pub fn cut_power(&mut self) {
+        let disk = self.disk.take().expect("its `MachineSpec` has a disk");
+        self.signal_all(Signal::STOP);
+        disk.lose_unflushed_data(|| self.power_off());
+        self.disk = Some(disk);
+    }
+
+    /// Switches it off: all processes are gone at once, and what they wrote stays.
     ///
     /// # Panics
     ///

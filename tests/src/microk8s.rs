@@ -7,6 +7,7 @@ use serde_json::Value;
 use crate::machine::MachineSpec;
 use crate::registry::cri_pull;
 use crate::sshd::{SshHost, SshLab};
+use crate::system::System;
 use crate::tools::{must, open_temp_dir, put, tests_dir, text};
 
 const DATA: &str = "/var/snap/microk8s/current";
@@ -48,11 +49,21 @@ impl Microk8s {
     ///
     /// When a node does not start.
     pub fn start_with(n: usize, generation: Generation, binds: &[(&Path, &str)]) -> Self {
+        Self::start_in(None, n, generation, binds)
+    }
+
+    /// Starts such nodes on the loopback of a network namespace.
+    ///
+    /// # Panics
+    ///
+    /// When a node does not start.
+    pub fn start_in(netns: Option<String>, n: usize, generation: Generation, binds: &[(&Path, &str)]) -> Self {
         let commons = open_temp_dir("runbook-microk8s-", &std::env::temp_dir());
         // One directory for all of them, in which each machine has its own (see below): containerd's own layers may not lie on an
         // overlay.
         let common = (commons.path().to_owned(), commons.path().to_owned());
-        let mut spec = MachineSpec { binds: vec![common], ..MachineSpec::default() };
+        let mut spec =
+            MachineSpec { binds: vec![common], netns, ..System::Debian13("containerd runc python3 restic").into() };
         spec.binds.extend(binds.iter().map(|(from, to)| ((*from).to_owned(), PathBuf::from(to))));
         let lab = SshLab::start_with(n, spec);
         let nodes = Self { lab, commons };

@@ -14,6 +14,11 @@ pub fn programs(set: &str) -> PathBuf {
     PathBuf::from(must(&[text(&tests_dir().join("programs")), set]).trim_end())
 }
 
+/// Returns the folder in which `tests/programs` keeps the sets of root.
+pub(crate) fn all_programs() -> PathBuf {
+    std::env::var_os("RUNBOOK_TEST_PROGRAMS").map_or("/var/cache/runbook-tests".into(), PathBuf::from)
+}
+
 /// Links programs of a set into `/usr/bin` of a host, in place of any others with these names. The host must be on.
 ///
 /// # Panics

@@ -1,6 +1,16 @@
-//! What `cargo xtask soak` tells the tests: which seeds to try.
+//! The seeds that `tests/run` and `cargo xtask soak` give to the tests.
 
 use std::ops::Range;
+
+/// Returns the seed of this test run, from which kill points and other choices come. `tests/run` sets and prints it.
+///
+/// # Panics
+///
+/// When `RUNBOOK_TEST_SEED` is no number below 2^32.
+pub fn seed() -> usize {
+    let text = std::env::var("RUNBOOK_TEST_SEED").unwrap_or_else(|_| "0".to_owned());
+    text.parse::<u32>().unwrap_or_else(|error| panic!("RUNBOOK_TEST_SEED={text}: {error}")) as usize
+}
 
 /// The seeds that `cargo xtask soak` has chosen, or none in an ordinary test run.
 ///

@@ -10,6 +10,7 @@ use rustix::process::Signal;
 
 use crate::lan::{Lan, Renderer};
 use crate::machine::{Machine, MachineSpec};
+use crate::system::System;
 use crate::tools::{claim, free_port, must, must_feed, open_temp_dir, put, read, serial, text, wait_until};
 use crate::tree::Tree;
 use crate::wire::Wire;
@@ -52,7 +53,7 @@ pub struct SshHost {
 }
 
 impl SshLab {
-    /// Starts `n` servers, `h1` to `hN`.
+    /// Starts `n` servers, `h1` to `hN`, each a minimal Debian 13.
     ///
     /// # Panics
     ///
@@ -66,7 +67,8 @@ impl SshLab {
     /// # Panics
     ///
     /// When one does not start.
-    pub fn start_with(n: usize, spec: MachineSpec) -> Self {
+    pub fn start_with(n: usize, spec: impl Into<MachineSpec>) -> Self {
+        let spec = spec.into();
         let mut lab = Self::empty();
         let [_, _, low, high] = std::process::id().to_be_bytes();
         // Nobody else binds addresses there, and two test processes that run at one time differ in their process id.
@@ -105,7 +107,8 @@ impl SshLab {
     ///
     /// When one does not start.
     pub fn start_on_lan(n: usize, renderer: Renderer) -> Self {
-        Self::on_lan(&vec![MachineSpec::default(); n], renderer, "root")
+        // Debian 13's systemd-networkd doesn't configure a machine that has no systemd.
+        Self::on_lan(&vec![System::Debian12.into(); n], renderer, "root")
     }
 
     /// The same with machines that have more of their own, or see folders of this computer.
@@ -133,9 +136,9 @@ impl SshLab {
     /// # Panics
     ///
     /// When one does not start.
-    pub fn start_on_lan_with_systemd(n: usize, renderer: Renderer) -> Self {
+    pub fn start_on_lan_with_systemd(n: usize, renderer: Renderer, system: System) -> Self {
         // With an empty list, logind would spare root.
-        Self::on_lan(&vec![MachineSpec { systemd: true, ..MachineSpec::default() }; n], renderer, "nobody")
+        Self::on_lan(&vec![MachineSpec { systemd: true, ..system.into() }; n], renderer, "nobody")
     }
 
     /// With systemd, the processes of the users in `spared` outlive their session.
@@ -145,7 +148,7 @@ impl SshLab {
         for (i, spec) in (1..=250).zip(specs) {
             let systemd = spec.systemd;
             let spec = MachineSpec { netns: Some(lan.plug()), ..spec.clone() };
-            let mut host = lab.prepare(&format!("h{i}"), lan.at(i), 22, spec);
+            let mut host = lab.prepare(&format!("h{i}"), lan.at(i), 22, spec, renderer.packages());
             lan.furnish(&host.machine, renderer, lan.at(i), systemd);
             host.on_lan = true;
             if systemd {
@@ -195,18 +198,18 @@ impl SshLab {
     }
 
     fn add(&mut self, name: &str, address: Ipv4Addr, port: u16, spec: MachineSpec) {
-        let mut host = self.prepare(name, address, port, spec);
+        let mut host = self.prepare(name, address, port, spec, "");
         host.configure("");
         host.start();
         self.hosts.push(host);
     }
 
-    fn prepare(&self, name: &str, address: Ipv4Addr, port: u16, spec: MachineSpec) -> SshHost {
+    fn prepare(&self, name: &str, address: Ipv4Addr, port: u16, spec: MachineSpec, packages: &str) -> SshHost {
         let dir = self.dir.path().join(name);
         std::fs::create_dir_all(dir.join("root/home")).expect("a fresh directory can be written to");
         std::fs::copy(self.dir.path().join("authorized_keys"), dir.join("authorized_keys"))
             .expect("a fresh directory can be written to");
-        let machine = Machine::new(&dir, spec);
+        let machine = Machine::with_packages(&dir, spec, packages);
         add_users(&machine);
         let host = SshHost { name: name.to_owned(), address, port, on_lan: false, dir, machine };
         host.new_host_key();
@@ -454,11 +457,17 @@ impl SshHost {
             .is_ok_and(|table| table.contains(&wanted))
     }
 
-    /// Pulls the plug: the server, all sessions and whatever they started are gone; its disk stays.
+    /// Switches it off: the server, all sessions and whatever they started are gone; its disk stays.
     pub fn stop(&mut self) {
         self.machine.power_off();
         // A killed process keeps its socket until the kernel is done with it.
         wait_until("the host is off", Duration::from_secs(60), || !self.answers());
+    }
+
+    /// [Cuts its power](Machine::cut_power), and starts it again with another boot id.
+    pub fn cut_power(&mut self) {
+        self.machine.cut_power();
+        self.reboot();
     }
 
     /// Off and on again, with another boot id.
@@ -495,7 +504,7 @@ fn add_users(machine: &Machine) {
     let users: Vec<(u32, &str)> = (60_001..).zip([LOGIN_PASSWORD, LOGIN_FREE, LOGIN_PLAIN]).collect();
     let add = |file: &str, mode, line: &dyn Fn(u32, &str) -> String| {
         let lines = users.iter().map(|(id, name)| line(*id, name)).collect::<String>();
-        machine.put(file, read(Path::new(file)) + &lines, mode);
+        machine.put(file, machine.original(file) + &lines, mode);
     };
     add("/etc/passwd", 0o644, &|id, name| format!("{name}:x:{id}:{id}::/home/{name}:/bin/bash\n"));
     add("/etc/shadow", 0o600, &|_, name| format!("{name}:{}:19000:0:99999:7:::\n", hash.trim()));
@@ -505,8 +514,7 @@ fn add_users(machine: &Machine) {
         must(&["chown", "-R", &format!("{id}:{id}"), text(&machine.layer().join("home").join(name))]);
     }
     // A name that cannot be resolved makes sudo wait for a name server.
-    let hosts = std::fs::read_to_string("/etc/hosts").unwrap_or_default();
-    machine.put("/etc/hosts", format!("{hosts}\n127.0.0.1 localhost {}\n", must(&["uname", "-n"]).trim()), 0o644);
+    machine.put("/etc/hosts", format!("127.0.0.1 localhost {}\n", must(&["uname", "-n"]).trim()), 0o644);
     machine.put(
         "/etc/sudoers.d/runbook-lab",
         format!("Defaults:{LOGIN_PASSWORD},{LOGIN_FREE} env_keep += \"HOSTROOT\"\n{LOGIN_PASSWORD} ALL=(ALL:ALL) ALL\n{LOGIN_FREE} ALL=(ALL:ALL) NOPASSWD: ALL\n"),

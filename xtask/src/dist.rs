@@ -111,7 +111,7 @@ pub(crate) fn run(args: &[&str]) -> ExitCode {
         };
         built.is_some_and(|built| taken(&built, &out.join(program(machine))))
     };
-    let well = ends_well(Command::new("tests/install").args(PACKAGES))
+    let well = ends_well(Command::new("tests/install").arg("--here").args(PACKAGES))
         && (programs.is_some() || MACHINES.iter().all(has_std))
         && written(out)
         && MACHINES.iter().all(|machine| made(machine) && works(machine, out) && package(machine, out))

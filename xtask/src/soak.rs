@@ -10,7 +10,6 @@
 //! | `dqlite` | damage to a real dqlite cluster, from which `microk8s-recover` must get the most rows |
 //! | `etcd` | a damaged etcd cluster and a kind of snapshot, from which it's restored |
 //! | `sites` | a sequence of refreshes, take-overs and failbacks of services on real ZFS pools, with writes on both sites |
-//! | `variants` | nothing: it runs the tests that `tests/nextest.toml` leaves out of an ordinary run |
 //! | `hosts` | a place at which runs on SSH hosts, on nodes with containerd and with pulumi are killed or lose their connection. Rehearsals and repeated drift checks come with it |
 //! | `cluster` | a record after which `runbooks/dr.toml` is killed on a real Kubernetes. Runs that are killed at each change come with it |
 //! | `kubeadm` | one of the scenarios in which machines with the real kubeadm are switched off |
@@ -23,7 +22,7 @@
 //! target is fuzzed for ten minutes. For `fuzz` alone, N is that time in seconds. For all soaks together, N counts the evenings; there
 //! are ten times as many plans, and 3 random runbooks and 1 Docker host for every 100.
 //!
-//! `random` to `kubeadm` need root, and what `tests/run ssh kube` installs. `fuzz` needs a nightly compiler and cargo-fuzz.
+//! `random` to `kubeadm` need root, and run behind `tests/chroot`, after a `tests/run`. `fuzz` needs a nightly compiler and cargo-fuzz.
 
 use std::ops::Range;
 use std::path::Path;
@@ -57,7 +56,7 @@ const KUBEADM: [&str; 3] = [
 /// Runs one soak, and returns true if it has found nothing.
 type Soak = fn(&Request) -> bool;
 
-const SOAKS: [(&str, Soak); 13] = [
+const SOAKS: [(&str, Soak); 12] = [
     ("evenings", evenings),
     ("plans", plans),
     ("random", random),
@@ -66,7 +65,6 @@ const SOAKS: [(&str, Soak); 13] = [
     ("dqlite", dqlite),
     ("etcd", etcd),
     ("sites", sites),
-    ("variants", variants),
     ("hosts", hosts),
     ("cluster", cluster),
     ("kubeadm", kubeadm),
@@ -162,10 +160,6 @@ fn etcd(request: &Request) -> bool {
 fn sites(request: &Request) -> bool {
     let test = ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_zfs", "random::"];
     program() && seeded(&test, request, 1)
-}
-
-fn variants(_: &Request) -> bool {
-    ends_well(Command::new("tests/run").arg("variants"))
 }
 
 fn seeded(test: &[&str], request: &Request, percent: u64) -> bool {

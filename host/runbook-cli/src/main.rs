@@ -27,6 +27,7 @@ const LOG_FILTER: &str = "error,runbook=warn";
 const FEW_THREADS: usize = 2;
 
 fn main() -> ExitCode {
+    runbook_controller::embedded::provide(&runbook_embedded::EMBEDDED);
     let args = args::Args::parse();
     let filter = EnvFilter::try_from_env("RUNBOOK_LOG").unwrap_or_else(|_| EnvFilter::new(LOG_FILTER));
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).without_time().init();

@@ -19,14 +19,15 @@ use runbook_model::pack_source::PackSource;
 use runbook_packs::MAX_COMPONENT;
 use runbook_packs::lock::LOCK;
 use runbook_packs::pack::Pack;
+use runbook_plugins::embedded::StandardPlugin;
 use runbook_plugins::{Host, Loaded, Options};
 use runbook_traits::plugin::Plugins;
 
-use self::former_names::{FormerNames, Redirect, STANDARD_TABLE, TableRow};
+use self::former_names::{FormerNames, Redirect, TableRow, standard_table};
 use crate::dirs;
 use crate::error::ControllerError;
 use crate::frontend::Frontend;
-use crate::standard::{self, STANDARD, StandardPlugin};
+use crate::standard;
 use crate::steps::walk;
 use crate::third_party::{self, PluginLock};
 
@@ -63,8 +64,8 @@ pub(crate) enum PluginOrigin {
 impl Catalog {
     /// Loads all standard plugins.
     pub fn standard(frontend: &Frontend) -> Result<Self, ControllerError> {
-        let of_former_names = former_names::parse_table(STANDARD_TABLE)?.into_iter().map(|row| row.old.0);
-        let plugins = STANDARD.iter().map(|plugin| plugin.name.to_owned()).chain(of_former_names).collect();
+        let of_former_names = former_names::parse_table(standard_table())?.into_iter().map(|row| row.old.0);
+        let plugins = standard::all().iter().map(|plugin| plugin.name.to_owned()).chain(of_former_names).collect();
         let mut catalog = Self::empty(frontend)?;
         catalog.add_standard(&Mentions { plugins, ..Mentions::default() })?;
         Ok(catalog)
@@ -73,7 +74,7 @@ impl Catalog {
     /// Adds the standard plugins that are mentioned, unless the catalog already has a plugin of that name. Then adds
     /// the former names of all plugins, so this comes last.
     fn add_standard(&mut self, mentions: &Mentions) -> Result<(), ControllerError> {
-        self.add_standard_with(mentions, STANDARD_TABLE)
+        self.add_standard_with(mentions, standard_table())
     }
 
     fn add_standard_with(&mut self, mentions: &Mentions, table: &str) -> Result<(), ControllerError> {
@@ -450,7 +451,7 @@ impl runbook_language::parse::Catalog for Catalog {
     }
 
     fn names(&self) -> Vec<String> {
-        let standard = STANDARD.iter().map(|plugin| plugin.name);
+        let standard = standard::all().iter().map(|plugin| plugin.name);
         let names: BTreeSet<&str> = standard.chain(self.plugins.keys().map(String::as_str)).collect();
         names.into_iter().map(str::to_owned).collect()
     }

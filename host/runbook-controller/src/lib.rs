@@ -3,13 +3,14 @@
 //! Functions take option structs, and return data or a [`error::ControllerError`]. They reach the user only through a
 //! [`frontend::Frontend`].
 //!
-//! To run a runbook, call [`session::prepare`] and then [`run::start`].
+//! A program begins with [`embedded::provide`]. To run a runbook, call [`session::prepare`] and then [`run::start`].
 //!
 //! The modules form layers. Each uses only its own layer and those that are listed before it, without cycles.
 //!
 //! | layer | modules |
 //! | --- | --- |
-//! | basics | `error`, `credentials`, `frontend`, `clock`, `dirs`, `files`, `steps`, `transport`, `notify` |
+//! | basics | `error`, `credentials`, `frontend`, `clock`, `dirs`, `embedded`, `files` |
+//! | | `steps`, `transport`, `notify` |
 //! | places | `backup_place`, `programs` |
 //! | stored state | `run_folders`, `standard`, `status_store`, `third_party` |
 //! | loading | `catalog`, `consent`, `load`, `runbook_files`, `inputs`, `known_inputs`, `inventory` |
@@ -33,6 +34,7 @@ mod describe;
 pub mod dirs;
 pub mod documents;
 pub mod drift;
+pub mod embedded;
 mod engine;
 pub mod error;
 mod files;

@@ -12,8 +12,10 @@ mod review;
 pub mod update;
 
 use std::path::Path;
+use std::sync::LazyLock;
 
 use runbook_language::diagnostic::name_help;
+use runbook_plugins::embedded::RecoveryFiles;
 use toml::{Table, Value};
 
 use crate::error::ControllerError;
@@ -37,8 +39,16 @@ pub struct Recovery {
     extra_files: &'static [(&'static str, &'static str)],
 }
 
-/// All recoveries, sorted by name. `build.rs` generates the list.
-pub const RECOVERIES: &[Recovery] = include!(concat!(env!("OUT_DIR"), "/recoveries.rs"));
+/// All recoveries, sorted by name.
+pub static RECOVERIES: LazyLock<Vec<Recovery>> = LazyLock::new(|| {
+    let recovery = |&RecoveryFiles { name, tested_against, text, extra_files }| Recovery {
+        name,
+        tested_against,
+        text,
+        extra_files,
+    };
+    crate::embedded::files().recoveries.iter().map(recovery).collect()
+});
 
 /// The name of the inventory that most recoveries use.
 pub const INVENTORY_FILE: &str = "hosts.toml";
@@ -130,7 +140,7 @@ impl Recovery {
     /// same if its name and its shipped default are, unless that is empty or a switch.
     fn answers_of_other_copies(&self) -> Table {
         let (own, mut found) = (answers::defaults(self.text), Table::new());
-        for other in RECOVERIES {
+        for other in RECOVERIES.iter() {
             let Ok(copy) = files::read_text(Path::new(&other.file())) else { continue };
             let shipped = answers::defaults(other.text);
             let is_same = |name: &String| {

@@ -1,19 +1,15 @@
 //! The standard plugins, which are embedded in the program.
 
-use runbook_plugins::Own;
+use runbook_plugins::embedded::StandardPlugin;
 
-/// An embedded plugin.
-pub(crate) struct StandardPlugin {
-    pub(crate) name: &'static str,
-    pub(crate) own: Own,
+/// Returns the standard plugins, which are compiled from `plugins/`.
+pub(crate) fn all() -> &'static [StandardPlugin] {
+    crate::embedded::files().plugins
 }
-
-/// The standard plugins. `build.rs` compiles them from `plugins/`.
-pub(crate) static STANDARD: &[StandardPlugin] = include!(concat!(env!("OUT_DIR"), "/standard.rs"));
 
 /// Finds a standard plugin by name.
 pub(crate) fn find(name: &str) -> Option<&'static StandardPlugin> {
-    STANDARD.iter().find(|plugin| plugin.name == name)
+    all().iter().find(|plugin| plugin.name == name)
 }
 
 /// The plugins of the first release. A standard plugin that was added later yields to a third-party plugin of the same
@@ -40,7 +36,7 @@ mod tests {
         let cache = test.ancestors().nth(3).map(|target| target.join("tmp/cache-of-tests/runbook/components"));
         let start = |cache_dir| Host::new(Options { cache_dir, ..Options::default() }).expect("starts");
         let (host, own) = (start(cache), start(None));
-        for StandardPlugin { name, own: part } in STANDARD {
+        for StandardPlugin { name, own: part } in all() {
             let whole = part.inflate().expect("inflates");
             let checked = host.load(name, whole).unwrap_or_else(|error| panic!("{name}: {error}"));
             assert_eq!(checked, own.load_own(name, *part).unwrap_or_else(|error| panic!("{name}: {error}")));

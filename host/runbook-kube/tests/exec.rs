@@ -2,8 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-mod support;
-
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
@@ -18,8 +16,8 @@ use runbook_traits::backend::{Backend as _, CallContext};
 use serde_json::{Value, json};
 use sha2::Digest as _;
 
-use support::server::{Reply, Server, absent, status};
-use support::{Told, backend, context, home, plan_context, pod, read, write};
+use crate::support::server::{Reply, Server, absent, status};
+use crate::support::{Told, backend, context, home, plan_context, pod, read, write};
 
 const V4: &str = "v4.channel.k8s.io";
 const V5: &str = "v5.channel.k8s.io";

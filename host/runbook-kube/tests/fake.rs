@@ -2,8 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-mod support;
-
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,8 +14,8 @@ use runbook_model::call::{
 use runbook_traits::backend::{Backend as _, CallContext, Secrets};
 use serde_json::{Value, json};
 
-use support::server::{Reply, Seen, Server, absent, status};
-use support::{Renewed, backend, context, home, kind, object, plan_context, pod, read, write};
+use crate::support::server::{Reply, Seen, Server, absent, status};
+use crate::support::{Renewed, backend, context, home, kind, object, plan_context, pod, read, write};
 
 const POD: &str = "/api/v1/namespaces/d/pods/web";
 const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/d/deployments/web";

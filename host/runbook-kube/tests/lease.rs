@@ -2,8 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-mod support;
-
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -12,8 +10,8 @@ use runbook_model::call::{Answer, CallError, ChangeOutcome, KubeRead, KubeWrite,
 use runbook_traits::backend::{Backend as _, CallContext, RunLiveness, RunRegistry};
 use serde_json::{Value, json};
 
-use support::server::{Reply, Seen, Server, absent, status};
-use support::{Renewed, Told, backend, change_context, context, home, object, plan_context, read, write};
+use crate::support::server::{Reply, Seen, Server, absent, status};
+use crate::support::{Renewed, Told, backend, change_context, context, home, object, plan_context, read, write};
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
 const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/runbook";

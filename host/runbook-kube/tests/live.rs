@@ -4,8 +4,6 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-mod support;
-
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,12 +18,12 @@ use runbook_traits::backend::{Backend as _, CallContext};
 use serde_json::{Value, json};
 use sha2::Digest as _;
 
-use support::room::{Room, access, pods_run};
-use support::{backend, context, home, kind, object, plan_context, read, write};
+use crate::support::room::{Room, access, pods_run};
+use crate::support::{backend, context, home, kind, object, plan_context, read, write};
 
 #[tokio::test]
 async fn objects_are_planned_applied_and_unchanged_after() {
-    let Some(room) = Room::new().await else { return };
+    let room = Room::new().await;
     let apply = |data: Value| KubeWrite::Apply { manifest: room.config_map(&data), force: false };
     let reference = || room.object("", "ConfigMap", "c");
     assert_eq!(room.get(reference()).await, None);
@@ -63,7 +61,7 @@ async fn objects_are_planned_applied_and_unchanged_after() {
 
 #[tokio::test]
 async fn a_conflict_names_the_other_manager() {
-    let Some(room) = Room::new().await else { return };
+    let room = Room::new().await;
     let manifest = room.config_map(&json!({"a": "theirs"}));
     let theirs = CallContext { field_manager: "argocd".to_owned(), ..context(30.0) };
     let apply = write(KubeWrite::Apply { manifest, force: false });
@@ -78,7 +76,7 @@ async fn a_conflict_names_the_other_manager() {
 
 #[tokio::test]
 async fn mistakes_are_explained() {
-    let Some(room) = Room::new().await else { return };
+    let room = Room::new().await;
     let apply = |manifest: Value| KubeWrite::Apply { manifest, force: false };
     let mut nowhere = room.config_map(&json!({}));
     nowhere["metadata"]["namespace"] = json!("rb-no-such-namespace");
@@ -100,7 +98,7 @@ async fn mistakes_are_explained() {
 
 #[tokio::test]
 async fn lists_come_in_pages_and_by_selector() {
-    let Some(room) = Room::new().await else { return };
+    let room = Room::new().await;
     let make = async |n: u32| {
         let group = if n.is_multiple_of(2) { "even" } else { "odd" };
         let manifest = json!({"apiVersion": "v1", "kind": "ConfigMap",
@@ -131,9 +129,9 @@ async fn lists_come_in_pages_and_by_selector() {
 
 #[tokio::test]
 async fn identity_and_kinds() {
-    let Some(room) = Room::new().await else { return };
+    let room = Room::new().await;
     let Ok(Answer::Text(uid)) = room.read(KubeRead::Uid).await else { panic!("no uid") };
-    let mut pinned = access().unwrap();
+    let mut pinned = access();
     pinned.uid = Some("00000000-0000-0000-0000-000000000000".to_owned());
     let error = backend(pinned.clone()).read(&home(), &read(KubeRead::Uid), &plan_context(20.0)).await;
     assert!(matches!(&error, Err(CallError::Conflict(t)) if t.contains(&uid)), "{error:?}");
@@ -159,7 +157,7 @@ impl Dial for Relay {
 
 #[tokio::test]
 async fn the_api_is_reached_through_another_connection() {
-    let Some(mut access) = access() else { return };
+    let mut access = access();
     let port = server_of(&access).rsplit(':').next().unwrap().parse().unwrap();
     access.via = Some(Arc::new(Relay(port)));
     // A name of the certificate that nobody resolves here.
@@ -174,7 +172,7 @@ fn server_of(access: &ClusterAccess) -> String {
 
 #[tokio::test]
 async fn a_server_that_cannot_be_trusted_or_found_is_named() {
-    let Some(mut access) = access() else { return };
+    let mut access = access();
     access.server = Some("https://127.0.0.1:1".to_owned());
     let error = backend(access.clone()).read(&home(), &read(KubeRead::Uid), &plan_context(20.0)).await;
     assert!(matches!(&error, Err(CallError::Unreachable(t)) if t.contains("https://127.0.0.1:1")), "{error:?}");
@@ -187,7 +185,7 @@ async fn a_server_that_cannot_be_trusted_or_found_is_named() {
 
 #[tokio::test]
 async fn scaling_and_a_rollout_that_does_not_come() {
-    let Some(room) = Room::new().await else { return };
+    let room = Room::new().await;
     let deployment = || room.object("apps", "Deployment", "web");
     room.change(KubeWrite::Apply { manifest: room.deployment(0), force: false }).await.unwrap();
     room.wait(deployment(), Condition::RolledOut, 60.0).await.expect("nothing is rolled out at once");
@@ -216,7 +214,7 @@ async fn scaling_and_a_rollout_that_does_not_come() {
 
 #[tokio::test]
 async fn waiting_for_what_comes_and_goes() {
-    let Some(room) = Room::new().await else { return };
+    let room = Room::new().await;
     let reference = || room.object("", "ConfigMap", "c");
     let manifest = room.config_map(&json!({"phase": "done"}));
     let later = async {
@@ -240,7 +238,7 @@ async fn waiting_for_what_comes_and_goes() {
 
 #[tokio::test]
 async fn an_eviction_waits_for_the_disruption_budget() {
-    let Some(room) = Room::new().await else { return };
+    let room = Room::new().await;
     let manifest = room.pod_manifest("p", "docker.io/library/busybox:1.35");
     room.change(KubeWrite::Apply { manifest, force: false }).await.unwrap();
     let evict = |timeout_ms| KubeWrite::Evict { pod: room.pod("p"), timeout_ms };
@@ -273,7 +271,7 @@ async fn an_eviction_waits_for_the_disruption_budget() {
 
 #[tokio::test]
 async fn processes_in_a_real_pod() {
-    let Some(room) = Room::with_pod("p").await else { return };
+    let room = Room::with_pod("p").await;
     let observe = KubeRead::Exec {
         pod: room.pod("p"),
         container: None,
@@ -311,7 +309,7 @@ async fn processes_in_a_real_pod() {
 
 #[tokio::test]
 async fn a_large_file_into_a_real_pod_and_out_again() {
-    let Some(room) = Room::with_pod("p").await else { return };
+    let room = Room::with_pod("p").await;
     let dir = tempfile::tempdir().unwrap();
     let here = dir.path().join("chime.mp3");
     let content: Vec<u8> = (0..15_000_000_u32).flat_map(|n| n.wrapping_mul(2_654_435_761).to_le_bytes()).collect();
@@ -343,7 +341,7 @@ async fn a_large_file_into_a_real_pod_and_out_again() {
 
 #[tokio::test]
 async fn a_silent_process_is_not_taken_for_dead() {
-    let Some(room) = Room::with_pod("p").await else { return };
+    let room = Room::with_pod("p").await;
     let argv = ["sleep", "75"].map(str::to_owned).into();
     let sleep = KubeRead::Exec { pod: room.pod("p"), container: None, argv };
     let answer = room.backend.read(&home(), &read(sleep), &plan_context(100.0)).await;

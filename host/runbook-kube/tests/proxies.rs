@@ -2,8 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-mod support;
-
 use std::io::{BufRead as _, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::path::Path;
@@ -16,7 +14,7 @@ use runbook_traits::backend::Backend as _;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use support::{backend, home, plan_context, read};
+use crate::support::{backend, home, plan_context, read};
 
 /// A proxy on a port of its own that lets `me` with `p@ss` through to the API server, which it plays itself.
 fn proxy(tls: Option<Arc<rustls::ServerConfig>>) -> u16 {

@@ -2,8 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-mod support;
-
 use runbook_model::call::{
     Answer, CallError, ChangeOutcome, Condition, DeleteOptions, KubeWrite, ObjectRef, PatchType, PodUndo, Prior,
     SourceRef, Target, Verdict,
@@ -13,8 +11,8 @@ use runbook_traits::backend::{Backend as _, CallContext};
 use serde_json::{Value, json};
 use sha2::Digest as _;
 
-use support::room::{Room, access};
-use support::{backend, change_context, context, home, object, write};
+use crate::support::room::{Room, access};
+use crate::support::{backend, change_context, context, home, object, write};
 
 impl Room {
     /// What became of a change, had its answer been lost.
@@ -47,7 +45,7 @@ impl Room {
 
 #[tokio::test]
 async fn an_object_is_altered_and_put_back_around_what_others_did() {
-    let Some(room) = Room::new().await else { return };
+    let room = Room::new().await;
     let reference = room.object("", "ConfigMap", "c");
     let apply = |data: Value| KubeWrite::Apply { manifest: room.config_map(&data), force: true };
     let merge = |patch: Value| KubeWrite::Patch {
@@ -86,7 +84,7 @@ async fn an_object_is_altered_and_put_back_around_what_others_did() {
 
 #[tokio::test]
 async fn a_json_patch_in_doubt_is_told_apart_or_left_to_a_person() {
-    let Some(room) = Room::new().await else { return };
+    let room = Room::new().await;
     let reference = room.object("", "ConfigMap", "c");
     room.change(KubeWrite::Apply { manifest: room.config_map(&json!({"a": "1"})), force: false }).await.unwrap();
     let patch = KubeWrite::Patch {
@@ -112,7 +110,7 @@ async fn a_json_patch_in_doubt_is_told_apart_or_left_to_a_person() {
 
 #[tokio::test]
 async fn replicas_are_set_back_and_what_was_deleted_is_made_again() {
-    let Some(room) = Room::new().await else { return };
+    let room = Room::new().await;
     let reference = room.object("apps", "Deployment", "web");
     room.change(KubeWrite::Apply { manifest: room.deployment(2), force: false }).await.unwrap();
     let scale = KubeWrite::Scale { object: reference.clone(), replicas: 0 };
@@ -132,7 +130,7 @@ async fn replicas_are_set_back_and_what_was_deleted_is_made_again() {
 
 #[tokio::test]
 async fn pods_and_their_files_are_put_back() {
-    let Some(room) = Room::with_pod("p").await else { return };
+    let room = Room::with_pod("p").await;
     let reference = room.pod("p");
     let dir = tempfile::tempdir().unwrap();
     let here = dir.path().join("f");
@@ -180,11 +178,11 @@ async fn pods_and_their_files_are_put_back() {
 
 #[tokio::test]
 async fn a_real_lease_is_taken_kept_from_others_and_given_back() {
-    let Some(room) = Room::new().await else { return };
+    let room = Room::new().await;
     let lease = || object("coordination.k8s.io", "Lease", Some("kube-system"), "runbook");
     let change = |value: &str| write(KubeWrite::Apply { manifest: room.config_map(&json!({"a": value})), force: true });
     let make = async |ctx: CallContext, value: &str| {
-        let backend = backend(access().unwrap());
+        let backend = backend(access());
         let answer = backend.write(&home(), &change(value), &Prior::None, &ctx).await;
         (backend, answer)
     };

@@ -14,6 +14,7 @@ use crate::file::read_file;
 use crate::image::{Descriptor, Digest, Image, MANIFEST_TYPE, Manifest};
 use crate::lock::is_lock_path;
 use crate::pack::{Pack, PackError, parts};
+use crate::private::{SecretSources, not_ignored};
 
 /// The name of the file that describes a pack.
 pub const SOURCE: &str = "pack.toml";
@@ -111,6 +112,8 @@ pub enum BuildError {
 
 /// Builds the pack of a folder. The build is reproducible: the same files always give the same bytes.
 ///
+/// The sources of secrets are left out. So is what git ignores, unless `pack.toml` names it.
+///
 /// # Errors
 ///
 /// Returns the first problem with the folder.
@@ -131,7 +134,7 @@ pub fn build(folder: &Path) -> Result<Pack, BuildError> {
     }
 
     plugins.sort_by(|a, b| a.name.cmp(&b.name));
-    let mut files = Vec::new();
+    let mut contents: Vec<(FileKind, String, Vec<u8>)> = Vec::new();
     let kinds =
         [(FileKind::Runbook, &source.runbooks), (FileKind::Doc, &source.docs), (FileKind::Cassette, &source.cassettes)];
     let named = kinds.into_iter().flat_map(|(kind, named)| named.iter().map(move |path| (kind, plain_path(path))));
@@ -141,15 +144,17 @@ pub fn build(folder: &Path) -> Result<Pack, BuildError> {
         let mut found = Vec::new();
         if path.is_empty() {
             collect_whole_folder(folder, &source, &mut found)?;
-            found.retain(|(path, _)| !files.iter().any(|file: &PackedFile| file.path == *path));
+            found.retain(|(path, _)| !contents.iter().any(|(_, known, _)| known == path));
         } else {
             collect_files(folder, path, 0, &mut found)?;
         }
-        for (path, bytes) in found {
-            files.push(PackedFile { path, kind, digest: keep(bytes) });
-        }
+        contents.extend(found.into_iter().map(|(path, bytes)| (kind, path, bytes)));
     }
 
+    let secrets = SecretSources::around(folder, contents.iter().map(|(_, path, _)| path.as_str()));
+    contents.retain(|(_, path, bytes)| !secrets.contains(&folder.join(path), bytes));
+    let mut files =
+        Vec::from_iter(contents.into_iter().map(|(kind, path, bytes)| PackedFile { path, kind, digest: keep(bytes) }));
     files.sort_by(|a, b| (a.kind, &a.path).cmp(&(b.kind, &b.path)));
     let Source { name, version, summary, license, .. } = source;
     let config = Config { schema: 1, name, version, summary, license, plugins, files };
@@ -253,14 +258,18 @@ fn collect_whole_folder(root: &Path, source: &Source, found: &mut Vec<(String, V
     Ok(())
 }
 
-/// Lists a folder by name, without hidden files, the author's inventory, and the backups of `runbook update`.
+/// Lists a folder by name, without hidden and ignored files, the author's inventory, and backup copies.
 fn entries(folder: &Path) -> Result<Vec<String>, BuildError> {
     let io = |error| BuildError::Io { path: folder.to_owned(), error };
     let mut names = Vec::new();
     for entry in fs::read_dir(folder).map_err(io)? {
         names.push(entry.map_err(io)?.file_name().to_string_lossy().into_owned());
     }
-    names.retain(|name| !name.starts_with('.') && name != INVENTORY && !name.contains(".before-update"));
+    let is_backup = |name: &str| {
+        name.contains(".before-update") || ["~", ".bak", ".orig", ".old"].iter().any(|end| name.ends_with(end))
+    };
+    let visible = not_ignored(folder);
+    names.retain(|name| visible.contains(name) && !name.starts_with('.') && name != INVENTORY && !is_backup(name));
     names.sort_unstable();
     Ok(names)
 }

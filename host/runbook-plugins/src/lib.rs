@@ -14,6 +14,7 @@
 mod bindings;
 mod call;
 mod convert;
+pub mod embedded;
 mod engine;
 mod files;
 mod host;

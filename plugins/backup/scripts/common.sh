@@ -17,11 +17,11 @@ restic_restore() {
 # Lists behind words such as -paths go to files, a line for each element.
 wanted() {
 rm -rf "$s/want"; mkdir -p "$s/want"; chmod 700 "$s"
-for a in paths exclude volumes databases containers services tags; do : > "$s/want/$a"; done
+for a in paths exclude volumes databases containers services tags attach; do : > "$s/want/$a"; done
 w=
 for a; do
 case $a in
--paths | -exclude | -volumes | -databases | -containers | -services | -tags) w=${a#-} ;;
+-paths | -exclude | -volumes | -databases | -containers | -services | -tags | -attach) w=${a#-} ;;
 *) printf '%s\n' "$a" >> "$s/want/$w" ;;
 esac
 done

@@ -36,6 +36,10 @@ filled "$a" "$a"
 printf '%s\n' "$a" >> "$s/sources"; also "$a" "$a"
 printf 'path\t%s\n' "$a" >> "$d/manifest"
 done 3< "$s/want/paths"
+while read -r attachment; do
+  [ -e "$attachment" ] || die "$attachment is missing here: nothing was saved"
+  printf '%s\n' "$attachment" >> "$s/sources"
+done < "$s/want/attach"
 while read -r a <&3; do
 mounted "$a" || die "there is no volume $a here: nothing was saved. \`$e volume ls\` shows their names"
 filled "$a" "$m"

@@ -52,6 +52,9 @@ pub(crate) struct Save {
     /// Absolute paths of folders and files.
     #[input(default = [])]
     pub(crate) paths: Vec<String>,
+    /// Absolute paths of files that describe the data. They are in the snapshot, but `backup/restore` leaves them there.
+    #[input(default = [])]
+    pub(crate) attach: Vec<String>,
     /// What to leave out, as for restic's `--exclude`, such as "*.tmp" or "/srv/photos/cache".
     #[input(default = [])]
     pub(crate) exclude: Vec<String>,
@@ -78,6 +81,8 @@ pub(crate) enum Existing {
     Keep,
     /// The step fails before it changes anything.
     Refuse,
+    /// They are moved aside without a question, since an earlier step has asked.
+    Replace,
 }
 
 /// What stands under `with` of `restore`.

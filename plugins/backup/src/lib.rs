@@ -3,6 +3,8 @@
 //! What each action takes is in `inputs.rs`, what it may touch in `plugin.toml`. The work is done by the scripts on the host: they go on
 //! where the connection breaks, and start again what they stopped.
 
+mod access;
+mod claims;
 mod inputs;
 mod look;
 mod prove;
@@ -11,6 +13,8 @@ mod repository;
 mod restore;
 mod save;
 mod series;
+mod store;
+mod wait;
 
 runbook_sdk::plugin! {
     manifest: "plugin.toml",
@@ -20,5 +24,11 @@ runbook_sdk::plugin! {
         "restore" => restore::converge;
         "prove" => prove::converge;
         "prune" => prune::converge;
+        "access" => access::converge;
+        "wait" => wait::converge;
+        "stage-claims" => claims::stage::converge;
+        "survey-claims" => claims::survey::converge;
+        "prepare-claims" => claims::prepare::converge;
+        "finish-claims" => claims::finish::converge;
     }
 }

@@ -64,7 +64,7 @@ impl Snapshot {
         self.tags.iter().any(|it| it == tag)
     }
 
-    fn seconds(&self) -> i64 {
+    pub(crate) fn seconds(&self) -> i64 {
         time::parse(&self.time).unwrap_or_default()
     }
 

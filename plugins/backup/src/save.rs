@@ -48,9 +48,10 @@ pub(crate) fn converge(input: Save) -> Result<Saved> {
     for (what, words) in [("paths", paths), ("exclude", exclude), ("volumes", volumes), ("tags", tags)] {
         check(what, words)?;
     }
+    check("attach", &input.attach)?;
     check("stop_containers", stop_containers)?;
     check("stop_services", stop_services)?;
-    if let Some(wrong) = paths.iter().find(|path| !path.starts_with('/')) {
+    if let Some(wrong) = paths.iter().chain(&input.attach).find(|path| !path.starts_with('/')) {
         invalid!("paths: {wrong:?} is not absolute");
     }
     let repository = Repository { machine: &machine, key: input.key() };
@@ -71,6 +72,7 @@ pub(crate) fn converge(input: Save) -> Result<Saved> {
         ("-containers", stop_containers),
         ("-services", stop_services),
         ("-tags", tags),
+        ("-attach", &input.attach),
     ];
     for (word, list) in lists {
         save = save.arg(word).args(list);

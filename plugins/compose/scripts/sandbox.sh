@@ -107,7 +107,9 @@ sandbox_check_host() {
   [ "$(id -u)" = 0 ] || fail 'only root can start a sandbox: set `become` for this host'
   command -v dockerd > /dev/null ||
     fail "this host has no dockerd, which the sandbox needs (Docker's snap and Podman have none): use another host"
-  for program in docker ip unshare nsenter setsid pivot_root mountpoint timeout; do
+  command -v pivot_root > /dev/null ||
+    fail "this host has no pivot_root, which the sandbox needs: install util-linux-extra, or util-linux on older systems"
+  for program in docker ip unshare nsenter setsid mountpoint timeout; do
     command -v "$program" > /dev/null ||
       fail "this host has no $program, which the sandbox needs: install Docker, iproute2, util-linux and coreutils"
   done
@@ -262,10 +264,11 @@ sandbox_mount_file() {
 
 # Mounts the programs of Docker one by one, since they may be links or mounts that the overlays don't show.
 sandbox_mount_programs() {
-  for program in docker dockerd docker-init docker-proxy docker-compose containerd containerd-shim-runc-v2 runc \
-    sqlite3; do
+  for program in docker dockerd docker-init docker-proxy docker-compose containerd containerd-shim-runc-v2 sqlite3; do
     if path=$(command -v "$program") && [ -f "$path" ]; then sandbox_mount_file "$path" "bin/$program"; fi
   done
+  # Since version 1.2, runc starts itself again through an overlay of its folder, in which a mount isn't visible.
+  if path=$(command -v runc) && [ -f "$path" ]; then install -m 755 "$path" "$folder/root/.runbook-sandbox/bin/runc"; fi
   for path in "${DOCKER_CONFIG:-${HOME:-/root}/.docker}" /usr/local/lib/docker /usr/local/libexec/docker \
     /usr/lib/docker /usr/libexec/docker; do
     if [ -x "$path/cli-plugins/docker-compose" ]; then

@@ -41,6 +41,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let mut outcome = Outcome::Already;
     match &row {
         None => {
+            require_working_sudo(&machine, &channel)?;
             let summary = format!("install MicroK8s {channel}");
             let install = || {
                 let change = snap(&["install", "microk8s", "--classic", &from]).change(&summary).done_when(list());
@@ -97,6 +98,20 @@ const FROM: Script = ("from", include_str!("../scripts/from.sh"));
 const HELD: Script = ("held", include_str!("../scripts/held.sh"));
 /// Succeeds unless somebody has stopped MicroK8s.
 pub(crate) const STARTED: Script = ("started", include_str!("../scripts/started.sh"));
+
+/// Refuses a version that couldn't start or join again: before 1.35, MicroK8s calls `sudo -E`, which sudo-rs ignores.
+fn require_working_sudo(machine: &Machine, channel: &str) -> Result<()> {
+    if minor(channel).is_some_and(|version| version < (1, 35)) {
+        let sudo = machine.cmd(["sudo", "--version"]).reads(["elsewhere"]).observe()?;
+        let is_rust = (sudo.text() + &sudo.stderr_text()).starts_with("sudo-rs");
+        ensure!(
+            !is_rust,
+            "MicroK8s {channel} doesn't work with the sudo-rs of {}: take 1.35/stable or newer",
+            machine.name()
+        );
+    }
+    Ok(())
+}
 
 /// Refuses an upgrade that MicroK8s doesn't support, or at a time when the cluster can't do without the node.
 fn judge(machine: &Machine, from: &str, to: &str) -> Result<()> {
@@ -191,6 +206,17 @@ impl Row {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_old_version_is_not_installed_beside_sudo_rs() {
+        let node = runbook_sdk::fake::Machine::new("n1").answers(["sudo", "--version"], "sudo-rs 0.2.15");
+        let check = |wanted: Wanted| require_working_sudo(&Machine::target("host")?, &wanted.channel);
+        let mut world = runbook_sdk::fake::World::new().machine(node);
+        assert!(
+            world.apply(check, json!({ "channel": "1.34/stable" })).outputs.unwrap_err().message().contains("sudo-rs")
+        );
+        assert!(world.apply(check, json!({ "channel": "1.35/stable" })).outputs.is_ok());
+    }
 
     #[test]
     fn the_table_of_snapd_is_read() {

@@ -13,6 +13,10 @@ pub(crate) struct Input {
     /// Name of the PersistentVolumeClaim. It stays the same.
     #[input(min_length = 1)]
     pub(crate) claim: String,
+    /// Does nothing if the PVC has no volume yet, as on a new cluster. Its name still counts as misspelt if the namespace
+    /// has other PVCs that could be moved.
+    #[input(default = false)]
+    pub(crate) may_be_missing: bool,
     /// The new storage class. It can also be one without a provisioner (static volumes).
     #[input(default = "openebs-hostpath", min_length = 1)]
     pub(crate) to_class: String,

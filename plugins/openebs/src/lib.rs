@@ -15,6 +15,7 @@
 mod claim;
 mod consumers;
 mod copy;
+mod default_class;
 mod finish;
 mod gitops;
 mod input;
@@ -37,5 +38,6 @@ runbook_sdk::plugin! {
     manifest: "plugin.toml",
     actions: {
         "migrate" => migrate::converge, verify verify::verify;
+        "default-class" => default_class::converge;
     }
 }

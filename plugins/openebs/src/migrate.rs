@@ -1,5 +1,6 @@
 //! The whole of a migration.
 
+use runbook_restic::claim::RESTORED;
 use runbook_sdk::prelude::*;
 
 use crate::claim::Claim;
@@ -24,7 +25,13 @@ pub(crate) fn converge(input: Input) -> Result<Output> {
     let claim = live.map(Claim);
     let volumes: Vec<Volume> =
         cluster.list::<Value>(&Selector::new("PersistentVolume"))?.into_iter().map(Volume).collect();
-    match (stage::of(&input.key(), claim.as_ref(), &volumes, &input.to_class)?, claim) {
+    let stage = stage::of(&input.key(), claim.as_ref(), &volumes, &input.to_class);
+    let is_absent = stage.as_ref().is_err_and(|error| error.kind() == Kind::NotFound);
+    let is_pending = stage.is_err() && claim.as_ref().is_some_and(|claim| claim.phase() == "Pending");
+    if input.may_be_missing && (is_pending || is_absent && !has_others_to_move(&cluster, &input)?) {
+        return Ok(Output::default());
+    }
+    match (stage?, claim) {
         (Stage::Copy { again }, Some(claim)) => {
             let claim = claim.with_mode(input.access_mode.map(AccessMode::word));
             move_data(&cluster, &input, &claim, &volumes, again.as_deref())
@@ -33,6 +40,13 @@ pub(crate) fn converge(input: Input) -> Result<Output> {
         (Stage::Switch { volume }, claim) => go_on(&cluster, &input, claim.as_ref(), &volumes, &volume),
         (Stage::Copy { .. } | Stage::Done, None) => Err(Error::failed("there is no PVC")),
     }
+}
+
+/// True if the namespace has a PVC on another class, unless a restore has just chosen that class for it.
+fn has_others_to_move(cluster: &Cluster, input: &Input) -> Result<bool> {
+    let all: Vec<Value> = cluster.list(&Selector::new("PersistentVolumeClaim").namespace(&input.namespace))?;
+    let mut others = all.into_iter().filter(|it| it["metadata"]["annotations"][RESTORED].is_null()).map(Claim);
+    Ok(others.any(|claim| claim.is_bound() && claim.class() != input.to_class))
 }
 
 fn named<'a>(volumes: &'a [Volume], name: &str) -> Result<&'a Volume> {

@@ -1,5 +1,6 @@
 //! Builds the PVC that takes the place of the old one: the same for whoever uses or applies it, on another class and volume.
 
+use runbook_restic::claim::ORIGIN;
 use serde_json::{Map, Value, json};
 
 use crate::claim::Claim;
@@ -34,6 +35,10 @@ impl Claim {
             if let Some(applied) = annotations.remove(LAST_APPLIED).and_then(|applied| last_applied(&applied, class)) {
                 annotations.insert(LAST_APPLIED.to_owned(), applied);
             }
+        }
+        if let Some(origin) = old["annotations"].get(ORIGIN).or(old.get("uid")) {
+            // Its backups continue those of the old PVC.
+            metadata.entry("annotations").or_insert(json!({}))[ORIGIN] = origin.clone();
         }
         if let Some(Value::Array(managers)) = metadata.get_mut("managedFields") {
             managers.retain(|manager| manager["subresource"] != "status");
@@ -98,6 +103,7 @@ mod tests {
     #[test]
     fn the_new_claim_keeps_all_but_what_belongs_to_the_old_volume() {
         let mut old = bound("chime", "microk8s-hostpath", "pvc-1");
+        old.0["metadata"]["uid"] = json!("uid-1");
         old.0["spec"][ATTRIBUTES_CLASS] = json!("fast");
         old.0["spec"]["selector"] = json!({ "matchLabels": { "disk": "ssd" } });
         old.0["spec"]["resources"]["limits"] = json!({ "storage": "2Gi" });
@@ -111,7 +117,9 @@ mod tests {
             "apiVersion": "v1", "kind": "PersistentVolumeClaim",
             "metadata": {
                 "name": "chime", "namespace": "homeslice", "labels": { "app": "nginx" },
-                "annotations": { "backup": "yes", LAST_APPLIED: r#"{"spec":{"storageClassName":"openebs-hostpath"}}"# },
+                "annotations": {
+                    "backup": "yes", ORIGIN: "uid-1", LAST_APPLIED: r#"{"spec":{"storageClassName":"openebs-hostpath"}}"#,
+                },
                 "managedFields": [{ "manager": "helm", "fieldsV1": { "f:spec": { "f:accessModes": {} } } }],
             },
             "spec": {

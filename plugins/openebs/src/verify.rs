@@ -22,6 +22,9 @@ pub(crate) fn verify(input: Input) -> Result<Vec<String>> {
     let cluster = Cluster::target()?;
     let key = input.key();
     let live: Option<Value> = cluster.get(&marks::claim(&input.namespace, &input.claim))?;
+    if input.may_be_missing && live.as_ref().is_none_or(|claim| text(claim, "/spec/volumeName").is_empty()) {
+        return Ok(Vec::new());
+    }
     let Some(claim) = live.map(Claim) else { return Ok(vec![format!("there is no PVC {key}")]) };
     let volume: Option<Value> = match claim.volume() {
         "" => None,

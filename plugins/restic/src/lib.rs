@@ -1,5 +1,6 @@
 //! Reads restic's output, and judges its snapshots, for the plugins `backup` and `compose`.
 
+pub mod claim;
 pub mod proof;
 pub mod retention;
 pub mod time;

@@ -7,6 +7,7 @@
 //! - `verify`: whether it worked;
 //! - `locate`, `writers`: where the data of PVCs are, and who writes to them;
 //! - `located`: the outputs of `locate`, arranged for the loops of a runbook;
+//! - `prove`: checks that the workloads of a cluster run;
 //! - `check_source`: whether the files of a seed are there;
 //! - `check_node`: whether a host is the node of its name.
 
@@ -17,6 +18,7 @@ mod locate;
 mod located;
 mod look;
 mod pod;
+mod prove;
 mod seed;
 mod users;
 mod verify;
@@ -30,5 +32,6 @@ runbook_sdk::plugin! {
         "check-source" => check_source::converge;
         "locate" => locate::converge;
         "check-node" => check_node::converge;
+        "prove" => prove::converge;
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use runbook_restic::claim::{ORIGIN, RESTORED, RESTORING};
 use runbook_sdk::placement::{self, NoNode};
 use runbook_sdk::prelude::*;
 use serde_json::Map;
@@ -134,6 +135,9 @@ fn reason_to_leave_out(claim: &Value) -> Option<&'static str> {
 impl Surroundings<'_> {
     /// The error completes a sentence that begins with the PVC.
     fn locate(&self, claim: &Value) -> Result<Found, String> {
+        if claim["metadata"]["annotations"][RESTORING].is_string() {
+            return Err(format!("isn't restored yet: finish its restore, or remove its annotation {RESTORING}"));
+        }
         let volume = self.volumes.iter().find(|volume| volume["metadata"]["name"] == claim["spec"]["volumeName"]);
         let Some(volume) = volume.filter(|_| claim["status"]["phase"] == "Bound") else {
             return Err(format!("has lost its volume {}", text(claim, "/spec/volumeName")));
@@ -163,6 +167,11 @@ impl Surroundings<'_> {
         Ok(Found {
             name: text(claim, "/metadata/name").to_owned(),
             created: text(claim, "/metadata/creationTimestamp").to_owned(),
+            origin: claim["metadata"]["annotations"][ORIGIN]
+                .as_str()
+                .unwrap_or(text(claim, "/metadata/uid"))
+                .to_owned(),
+            is_restored: claim["metadata"]["annotations"][RESTORED].is_string(),
             node: name.to_owned(),
             machine_id: text(node, "/status/nodeInfo/machineID").to_owned(),
             path: path.to_owned(),
@@ -220,7 +229,10 @@ mod tests {
     }
 
     fn claim(name: &str, volume: &str) -> Value {
-        json!({ "metadata": { "name": name, "namespace": "x" }, "spec": { "volumeName": volume }, "status": { "phase": "Bound" } })
+        json!({
+            "metadata": { "name": name, "namespace": "x", "uid": format!("uid-of-{name}") },
+            "spec": { "volumeName": volume }, "status": { "phase": "Bound" },
+        })
     }
 
     fn volume(name: &str, spec: Value) -> Value {
@@ -307,6 +319,7 @@ mod tests {
         let web = json!({
             "namespace": "x", "name": "web", "created": "", "node": "node1", "machine_id": "id-of-node1", "path": "/srv/loose",
             "workloads": ["Deployment/x/web"], "key": "web",
+            "series": ["runbook", "origin:uid-of-web"], "tags": ["runbook", "origin:uid-of-web"],
         });
         assert_eq!(outputs["claims"], json!([web]));
     }

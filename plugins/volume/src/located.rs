@@ -2,17 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use runbook_restic::claim::{ORIGIN_TAG, RESTORED_TAG, item_key};
 use runbook_sdk::prelude::*;
 
 use crate::writers::Workload;
-
-/// The most characters that the `key` of an item of `for_each` may have.
-const LONGEST_KEY: usize = 64;
 
 /// A PVC whose folder was found.
 pub(crate) struct Found {
     pub(crate) name: String,
     pub(crate) created: String,
+    pub(crate) origin: String,
+    pub(crate) is_restored: bool,
     pub(crate) node: String,
     pub(crate) machine_id: String,
     pub(crate) path: String,
@@ -24,7 +24,7 @@ pub(crate) struct Found {
 pub(crate) struct Located {
     /// The PVCs that can be copied from a node's disk. Each has `namespace`, `name`, `created`, `node`, the node's
     /// `machine_id`, `path`, a `key` for `for_each`, and `workloads`: what to scale to 0 for it, each as
-    /// KIND/NAMESPACE/NAME.
+    /// KIND/NAMESPACE/NAME. Its `tags` are for `backup/save`, and those of its `series` for `backup/prune`.
     claims: Vec<Claim>,
     /// A sentence for each PVC that has data but can't be copied, with the reason.
     pub(crate) refused: Vec<String>,
@@ -50,6 +50,10 @@ struct Claim {
     key: String,
     /// When it was created.
     created: String,
+    /// The tags that all snapshots of this PVC have, and those of the PVC that it continues after a restore or migration.
+    series: Vec<String>,
+    /// The tags of its next snapshot.
+    tags: Vec<String>,
     /// The node that has its folder.
     node: String,
     /// The machine ID that the node reports to the cluster.
@@ -116,11 +120,14 @@ impl Located {
 
 impl Claim {
     fn new(namespace: &str, found: &Found) -> Self {
+        let series = vec!["runbook".to_owned(), format!("{ORIGIN_TAG}{}", found.origin)];
         Self {
             namespace: namespace.to_owned(),
             name: found.name.clone(),
             key: item_key(&found.name),
             created: found.created.clone(),
+            tags: series.iter().cloned().chain(found.is_restored.then(|| RESTORED_TAG.to_owned())).collect(),
+            series,
             node: found.node.clone(),
             machine_id: found.machine_id.clone(),
             path: found.path.clone(),
@@ -139,16 +146,6 @@ impl App {
 /// Formats workloads as `gitops/pause` takes them.
 fn references(workloads: &BTreeSet<Workload>) -> Vec<String> {
     workloads.iter().map(|Workload { kind, namespace, name }| format!("{kind}/{namespace}/{name}")).collect()
-}
-
-/// Shortens a name that is too long for a key. A hash of the whole name (FNV-1a) keeps similar names apart.
-fn item_key(name: &str) -> String {
-    if name.chars().count() <= LONGEST_KEY {
-        return name.to_owned();
-    }
-    let hash = name.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
-    let suffix = format!("-{hash:08x}");
-    name.chars().take(LONGEST_KEY - suffix.len()).chain(suffix.chars()).collect()
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use runbook_tests::{LOGIN_FREE, Renderer, SshLab, TestEnv, tests_dir, wait_until};
+use runbook_tests::{LOGIN_FREE, Renderer, SshLab, System, TestEnv, tests_dir, wait_until};
 
 pub(crate) const DATA: &str = "/var/snap/microk8s/current/var/kubernetes/backend";
 pub(crate) const NODES: [&str; 3] = ["h1", "h2", "h3"];
@@ -23,7 +23,8 @@ pub(crate) struct House {
 impl House {
     /// Grows a cluster up to a number of rows, and switches it off.
     pub(crate) fn grown_to(most: u32) -> Self {
-        let it = Self { lab: SshLab::start_on_lan(3, Renderer::Netplan), env: TestEnv::new() };
+        let it =
+            Self { lab: SshLab::start_on_lan_as(3, Renderer::Netplan, &System::Debian12.into()), env: TestEnv::new() };
         let standin = |name: &str| std::fs::read(tests_dir().join("standins/dqlite").join(name)).expect("it is ours");
         for host in it.lab.hosts() {
             host.machine().put("/etc/dqlite-member", format!("address={}\n", host.address()), 0o644);

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use runbook_tests::{LOGIN_FREE, SshLab, TestEnv, wait_until};
+use runbook_tests::{LOGIN_FREE, SshLab, System, TestEnv, wait_until};
 
 pub(super) const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 
@@ -24,7 +24,13 @@ impl Cluster {
         // The labs of one process have the same addresses, so their clusters take turns.
         static TURN: Mutex<()> = Mutex::new(());
         let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-        let it = Self { lab: SshLab::start(3), env: TestEnv::new(), data, quota: Cell::new(3_000_000), _turn };
+        let it = Self {
+            lab: SshLab::start_with(3, System::Debian12),
+            env: TestEnv::new(),
+            data,
+            quota: Cell::new(3_000_000),
+            _turn,
+        };
         for host in HOSTS {
             if let Ok(folder) = std::env::var("RUNBOOK_TEST_ETCD") {
                 it.sh(host, &format!("ln -s '{folder}'/etcd* /usr/local/bin/"));

@@ -3,7 +3,7 @@
 mod cluster;
 mod random;
 
-use runbook_tests::{LOGIN_FREE, Renderer, SshLab, TestEnv};
+use runbook_tests::{LOGIN_FREE, Renderer, SshLab, System, TestEnv};
 
 use cluster::{Cluster, HOSTS, step};
 
@@ -58,7 +58,7 @@ fn members_are_replaced_and_all_data_come_back() {
 
 #[test]
 fn the_data_folder_of_debians_unit_is_found_after_it_was_lost() {
-    let (lab, env) = (SshLab::start_on_lan_with_systemd(1, Renderer::Netplan), TestEnv::new());
+    let (lab, env) = (SshLab::start_on_lan_with_systemd(1, Renderer::Netplan, System::Debian12), TestEnv::new());
     let sh = |line: &str| {
         let output = lab.host("h1").run(&["sh", "-e", "-c", line]);
         assert!(output.status.success(), "{line}: {output:?}");

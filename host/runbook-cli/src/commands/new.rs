@@ -12,7 +12,7 @@ use crate::{args, frontend};
 pub(crate) fn run(args: &args::NewRecovery) -> Result<u8, ControllerError> {
     let frontend = frontend::plain();
     let Some(asked) = &args.from else {
-        list(&Vec::from_iter(RECOVERIES));
+        list(&Vec::from_iter(RECOVERIES.iter()));
         print_list(&PackRecovery::list(&frontend));
         return Ok(exit_code::SUCCESS);
     };

@@ -14,8 +14,10 @@ use serde_json::Value;
 
 use crate::error::ControllerError;
 
-/// The former names of standard actions.
-pub(super) const STANDARD_TABLE: &str = include_str!("../../../../plugins/former-names.toml");
+/// Returns the former names of standard actions.
+pub(super) fn standard_table() -> &'static str {
+    crate::embedded::files().former_names
+}
 
 /// An action's name, split into plugin and action.
 pub(super) type ActionName = (String, String);
@@ -27,7 +29,7 @@ pub(super) struct TableRow {
     pub(super) former: FormerName,
 }
 
-/// Parses a table in the format of [`STANDARD_TABLE`].
+/// Parses a table in the format of [`standard_table`].
 pub(super) fn parse_table(text: &str) -> Result<Vec<TableRow>, ControllerError> {
     let wrong = |why: String| ControllerError::internal(format!("the table of former names: {why}"));
     let split = |name: &str| match name.split_once('/') {

@@ -97,7 +97,7 @@ fn a_wrong_table_is_refused() {
 #[test]
 fn the_defaults_in_the_standard_table_fit_their_actions() {
     let catalog = Catalog::standard(&Frontend::unattended()).expect("each row leads to an action");
-    for row in former_names::parse_table(STANDARD_TABLE).expect("it is a table") {
+    for row in former_names::parse_table(standard_table()).expect("it is a table") {
         let (action, _) = catalog.action(&row.old.0, &row.old.1).expect("an action");
         let problems = input_schema::check(&action.inputs, &Value::Object(row.former.with)).expect("a schema");
         assert!(problems.iter().all(|problem| problem.code == "missing-input"), "{:?}: {problems:?}", row.old);

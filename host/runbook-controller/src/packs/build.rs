@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use runbook_packs::config::FileKind;
 use runbook_packs::pack::Pack;
+use runbook_packs::secret_files;
 use runbook_packs::source::{self, BuildError};
 
 use super::write_or_hint;
@@ -33,6 +34,10 @@ pub fn build(folder: &Path, output: Option<PathBuf>, frontend: &Frontend) -> Res
 
     let pack = source::build(folder).map_err(convert)?;
     note_inventories(folder, &pack, frontend);
+    for source in secret_files::declared_in_pack(&pack).iter().filter(|it| it.is_relative() && folder.join(it).exists())
+    {
+        frontend.hint(&format!("{} is left out: a secret is read from it", source.display()));
+    }
     recoveries::check_pack(&pack, frontend)?;
     let config = &pack.config;
     let name = format!("{}-{}.pack", config.name.replace('/', "-"), config.version);

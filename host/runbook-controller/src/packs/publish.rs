@@ -86,6 +86,9 @@ impl Publication {
         if !results.is_empty() {
             write(&laws::add(&pack, results).map_err(ControllerError::invalid)?, &file)?;
         }
+        let plugins = pack.config.plugins.iter().map(|plugin| format!("the plugin {}", plugin.name));
+        let parts: Vec<String> = plugins.chain(pack.config.files.iter().map(|file| file.path.clone())).collect();
+        frontend.hint(&format!("everybody who gets the pack can read:\n  {}", parts.join("\n  ")));
         let signed = sign(&file, &self.key)?;
         let (name, version) = (&signed.pack.config.name, &signed.pack.config.version);
         let file_name = format!("{}-{version}.pack", name.replace('/', "-"));

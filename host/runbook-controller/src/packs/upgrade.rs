@@ -9,6 +9,7 @@ use runbook_packs::config::FileKind;
 use runbook_packs::lock::LOCK;
 use runbook_packs::origin::Origin;
 use runbook_packs::pack::Pack;
+use runbook_packs::secret_files;
 use runbook_packs::store::StoredPack;
 use semver::Version;
 use similar::TextDiff;
@@ -129,8 +130,12 @@ impl Difference {
             let is_recording = file.kind == FileKind::Cassette || file.path == runbook_packs::laws::RESULTS;
             uses_json || !is_recording || !file.path.ends_with(".json")
         });
+        let secrets = [old, new].map(secret_files::declared_in_pack);
         let diff = |path: &str| match [old, new].map(|pack| std::str::from_utf8(pack.file(path).unwrap_or_default())) {
             _ if old.file(path) == new.file(path) => String::new(),
+            _ if secrets.iter().any(|sources| sources.contains(Path::new(path))) => {
+                format!("{path} has changed, and isn't shown: a secret is read from it\n")
+            }
             [Ok(before), Ok(after)] => {
                 let diff = TextDiff::configure().timeout(std::time::Duration::from_secs(2)).diff_lines(before, after);
                 diff.unified_diff().header(path, path).to_string()

@@ -15,7 +15,7 @@ use super::read_component;
 use crate::catalog::Catalog;
 use crate::error::ControllerError;
 use crate::frontend::Frontend;
-use crate::standard::STANDARD;
+use crate::standard;
 
 /// The largest file of a case in bytes.
 const MAX_CASE: u64 = runbook_laws::LARGEST_CASE as u64;
@@ -95,13 +95,13 @@ pub async fn verify(
 
 impl PluginUnderTest {
     fn find(options: &LawOptions, frontend: &Frontend) -> Result<Self, ControllerError> {
-        let plugins = STANDARD.iter().map(|plugin| plugin.name.to_owned()).collect();
+        let plugins = standard::all().iter().map(|plugin| plugin.name.to_owned()).collect();
         let mut mentions = Mentions { plugins, ..Mentions::default() };
         let path = Path::new(&options.plugin);
         let (name, folder) = if path.join("plugin.toml").is_file() {
             let project = PluginProject::open(path)?;
             let component = project.component();
-            if component.exists() || crate::standard::find(&project.name).is_none() {
+            if component.exists() || standard::find(&project.name).is_none() {
                 mentions.components.insert(component_of(&project.name, &component));
             }
             (project.name.clone(), Some(project.dir))

@@ -1,14 +1,16 @@
 //! Creates a plugin project from a template.
 //!
 //! The SDKs aren't published, so each project gets a copy in `vendor/runbook`. The copy has the layout of this
-//! repository, so that its relative paths work. `build.rs` embeds the sources in the program.
+//! repository, so that its relative paths work. The sources are embedded in the program.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+use runbook_plugins::embedded::ProjectFiles;
+
 use crate::error::ControllerError;
-use crate::standard::{self, STANDARD};
+use crate::{embedded, standard};
 
 /// The languages for which there is a template.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,41 +31,24 @@ pub struct Scaffolded {
     pub fetch: Option<&'static str>,
 }
 
-/// A file's path within the project, and its content.
-type TemplateFile = (&'static str, &'static [u8]);
-
 /// The files of a new project in one language.
 struct Template {
-    /// The project's own files, in which [`NAME`] stands for the plugin's name.
-    files: &'static [TemplateFile],
-    /// The SDK and interfaces, which are copied unchanged.
-    vendor: &'static [TemplateFile],
+    files: fn() -> &'static ProjectFiles,
     /// The file by which a project in this language is recognised.
     marker: &'static str,
     /// See [`Scaffolded::fetch`]. Rust has none, since cargo fetches what it needs.
     fetch: Option<&'static str>,
 }
 
-static RUST: Template = Template {
-    files: include!(concat!(env!("OUT_DIR"), "/template-rust.rs")),
-    vendor: include!(concat!(env!("OUT_DIR"), "/vendor-rust.rs")),
-    marker: "Cargo.toml",
-    fetch: None,
-};
+static RUST: Template = Template { files: || &embedded::files().rust, marker: "Cargo.toml", fetch: None };
 
 static PYTHON: Template = Template {
-    files: include!(concat!(env!("OUT_DIR"), "/template-python.rs")),
-    vendor: include!(concat!(env!("OUT_DIR"), "/vendor-python.rs")),
+    files: || &embedded::files().python,
     marker: "plugin.py",
     fetch: Some("python3 -m venv .venv && .venv/bin/pip install -r requirements.txt"),
 };
 
-static JS: Template = Template {
-    files: include!(concat!(env!("OUT_DIR"), "/template-js.rs")),
-    vendor: include!(concat!(env!("OUT_DIR"), "/vendor-js.rs")),
-    marker: "plugin.js",
-    fetch: Some("npm ci"),
-};
+static JS: Template = Template { files: || &embedded::files().js, marker: "plugin.js", fetch: Some("npm ci") };
 
 /// Stands for the plugin's name in the files of a template.
 const NAME: &str = "{{name}}";
@@ -97,7 +82,7 @@ pub fn create_project(
     check_name(name)?;
     let dir = dir.unwrap_or_else(|| PathBuf::from(name));
     make_folder(&dir)?;
-    for (path, content) in template.files {
+    for (path, content) in (template.files)().template {
         let content = String::from_utf8_lossy(content).replace(NAME, name);
         write(&dir.join(path), content.as_bytes())?;
     }
@@ -130,7 +115,7 @@ fn write_pack_files(dir: &Path, name: &str, template: &Template) -> Result<(), C
 
 fn write_vendor(dir: &Path, template: &Template) -> Result<(), ControllerError> {
     let vendor = dir.join(VENDOR);
-    for (path, content) in template.vendor {
+    for (path, content) in (template.files)().vendor {
         write(&vendor.join(path), content)?;
     }
     let note = format!(
@@ -157,7 +142,7 @@ fn check_name(name: &str) -> Result<(), ControllerError> {
         )));
     }
     if standard::find(name).is_some() {
-        let taken = STANDARD.iter().map(|plugin| plugin.name).collect::<Vec<_>>().join(", ");
+        let taken = standard::all().iter().map(|plugin| plugin.name).collect::<Vec<_>>().join(", ");
         return Err(ControllerError::usage(format!("a plugin of the program is called `{name}`, too"))
             .hint(format!("these names are taken: {taken}")));
     }
@@ -208,7 +193,7 @@ mod tests {
 
     #[test]
     fn a_project_brings_all_that_its_sdk_reads() {
-        let has = |path: &str| RUST.vendor.iter().any(|(known, _)| *known == path);
+        let has = |path: &str| (RUST.files)().vendor.iter().any(|(known, _)| *known == path);
         for path in [
             "plugins/Cargo.toml",
             "plugins/sdk/src/lib.rs",
@@ -223,12 +208,18 @@ mod tests {
             let cases = ["cases/settings.toml", "cases/settings.world.toml"];
             for file in ["plugin.toml", "README.md", "examples/settings.toml", template.marker].into_iter().chain(cases)
             {
-                assert!(template.files.iter().any(|(path, _)| *path == file), "{file} beside {}", template.marker);
+                assert!(
+                    (template.files)().template.iter().any(|(path, _)| *path == file),
+                    "{file} beside {}",
+                    template.marker
+                );
             }
-            assert!(template.vendor.iter().any(|(path, _)| *path == "wit/world.wit"), "{}", template.marker);
+            assert!((template.files)().vendor.iter().any(|(path, _)| *path == "wit/world.wit"), "{}", template.marker);
             // Build output in the SDK's folder must not be embedded.
-            let left =
-                template.vendor.iter().find(|(path, _)| path.contains("__pycache__") || path.contains("/build/"));
+            let left = (template.files)()
+                .vendor
+                .iter()
+                .find(|(path, _)| path.contains("__pycache__") || path.contains("/build/"));
             assert_eq!(left.map(|(path, _)| path), None);
         }
     }

@@ -17,10 +17,9 @@ use super::Recovery;
 /// The contents of files, by their paths relative to the runbook's folder.
 pub(super) type FileTexts = BTreeMap<String, String>;
 
-/// The files below `history/`. `build.rs` compresses them.
+/// The files below `history/`.
 static FILES: LazyLock<FileTexts> = LazyLock::new(|| {
-    let deflated = include_bytes!(concat!(env!("OUT_DIR"), "/history.deflated"));
-    let json = miniz_oxide::inflate::decompress_to_vec(deflated).unwrap_or_default();
+    let json = miniz_oxide::inflate::decompress_to_vec(crate::embedded::files().history).unwrap_or_default();
     serde_json::from_slice(&json).unwrap_or_default()
 });
 

@@ -189,7 +189,7 @@ mod tests {
 
     #[test]
     fn every_version_is_recognised_under_another_name_and_without_comments() {
-        for recovery in RECOVERIES {
+        for recovery in RECOVERIES.iter() {
             for version in recovery.versions() {
                 let lines = version.text.split_inclusive('\n').filter(|line| !line.starts_with('#'));
                 let renamed = lines.collect::<String>().replacen("\nname = \"", "\nname = \"my-", 1);

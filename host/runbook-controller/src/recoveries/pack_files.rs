@@ -1,12 +1,14 @@
 //! Finds the recoveries among the files of a pack, and the files that each of them needs.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
 use runbook_language::parse::join_path;
 use runbook_model::text;
 use runbook_packs::config::FileKind;
 use runbook_packs::lock::is_lock_path;
 use runbook_packs::pack::Pack;
+use runbook_packs::secret_files;
 use toml::{Table, Value};
 
 /// The keys whose values are names, prose or includes, and never the paths of other files.
@@ -17,6 +19,8 @@ const NOT_PATHS: [&str; 10] =
 pub(super) struct PackFiles<'a> {
     pub(super) pack: &'a Pack,
     documents: BTreeMap<&'a str, Table>,
+    /// The sources of secrets. They belong to no recovery, so they are neither shown nor copied.
+    secrets: BTreeSet<PathBuf>,
 }
 
 /// Returns the names of a pack's recoveries: its runbooks that no other one includes.
@@ -29,7 +33,7 @@ impl<'a> PackFiles<'a> {
         let parse = |path: &'a str| Some((path, text::read(pack.file(path)?).ok()?.parse().ok()?));
         let paths = pack.config.files.iter().map(|file| file.path.as_str());
         // A file of any name can be included.
-        Self { pack, documents: paths.filter_map(parse).collect() }
+        Self { pack, documents: paths.filter_map(parse).collect(), secrets: secret_files::declared_in_pack(pack) }
     }
 
     fn paths(&self) -> impl Iterator<Item = &'a str> {
@@ -103,7 +107,8 @@ impl<'a> PackFiles<'a> {
         let is_named = |path: &&str| named.iter().any(|name| is_at_or_below(path, name));
         // A runbook that is only mentioned is a recovery of its own.
         let is_part = |path: &&str| !(self.has_steps(path) && named.contains(*path));
-        self.paths().filter(is_named).filter(is_part).chain(runbooks).collect()
+        let is_public = |path: &&str| !self.secrets.contains(Path::new(path));
+        self.paths().filter(is_named).filter(is_part).filter(is_public).chain(runbooks).collect()
     }
 
     /// Returns every file that can make something run: runbooks, the files that they need, and scripts.

@@ -8,13 +8,14 @@ use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use runbook_packs::secret_files;
 use similar::TextDiff;
 
-use super::Recovery;
 use super::history::Version;
 pub use super::merge::{Conflict, Side};
 use super::merge::{Merger, Three};
 use super::origin::{Origin, pack_record, with_record, without_record};
+use super::{INVENTORY_FILE, Recovery};
 use crate::error::ControllerError;
 use crate::files::{self, ReadTextError};
 use crate::frontend::Frontend;
@@ -114,7 +115,14 @@ impl Update {
         let mut merger = Merger::new(&name, preferred);
         let merged = merger.merge(Three { base: &base.text, mine: &without_record(text), shipped: &newest.text });
         self.conflicts = merger.conflicts;
+        let mut secrets = secret_files::declared_in(Path::new(&name), text.as_bytes());
+        let inventory = read(&self.file.with_file_name(INVENTORY_FILE)).ok().flatten().unwrap_or_default();
+        secrets.extend(secret_files::declared_in(Path::new(INVENTORY_FILE), inventory.as_bytes()));
         for path in base.extra_files.keys().chain(newest.extra_files.keys()).collect::<BTreeSet<_>>() {
+            if secrets.contains(Path::new(path)) {
+                self.notes.push(format!("{path} stays as it is, because a secret is read from it"));
+                continue;
+            }
             self.merge_extra_file(path, [base, newest], known, &merged, preferred)?;
         }
         let new = Some(with_record(&merged, &self.recovery, &self.to));

@@ -16,7 +16,7 @@ jobs:
     permissions:
       contents: write # publishing pushes the tag pack/OWNER-NAME/VERSION
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
 
       - name: Install runbook
         env:

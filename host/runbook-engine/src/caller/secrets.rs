@@ -53,7 +53,11 @@ impl Caller {
 
     /// Removes all secrets from the answer to a read, after storing those that the read declares as its output.
     pub(crate) async fn redact_read(&self, read: &ReadOp, response: Response) -> Response {
-        self.redact(self.capture_from_read(read, response).await)
+        let mut response = self.capture_from_read(read, response).await;
+        if let Ok(answer) = &mut response {
+            self.capture_from_kubernetes_secrets(answer).await?;
+        }
+        self.redact(response)
     }
 
     /// Removes all secrets from the answer to a write, after storing one that the write declares as its output.
@@ -131,6 +135,45 @@ impl Caller {
         }
     }
 
+    /// Makes a secret of each value of a Kubernetes Secret that has one of the run's secrets in it, in an object or in
+    /// a JSON file. Redaction would only replace a part of its base64, and a plugin couldn't copy the value any more.
+    async fn capture_from_kubernetes_secrets(&self, answer: &mut Answer) -> Result<(), CallError> {
+        match answer {
+            Answer::Object(Some(object)) => drop(self.capture_values(object).await?),
+            Answer::Bytes(bytes) => {
+                let text = std::str::from_utf8(&bytes.0).ok().filter(|text| text.contains("\"Secret\""));
+                let Some(mut text) = text.map(str::to_owned) else { return Ok(()) };
+                let mut list: Value = serde_json::from_str(&text).unwrap_or_default();
+                for object in list.get_mut("items").and_then(Value::as_array_mut).into_iter().flatten() {
+                    for (value, token) in self.capture_values(object).await? {
+                        text = text.replace(&format!("\"{value}\""), &format!("\"{token}\""));
+                    }
+                }
+                bytes.0 = text.into_bytes();
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Replaces such values in one object, and returns each with its token. Equal values get the same token.
+    async fn capture_values(&self, object: &mut Value) -> Result<Vec<(String, String)>, CallError> {
+        let is_secret = object["kind"] == "Secret";
+        let data = object.get_mut("data").and_then(Value::as_object_mut).filter(|_| is_secret);
+        let mut captured = Vec::new();
+        for value in data.into_iter().flat_map(serde_json::Map::values_mut) {
+            if let Value::String(text) = value
+                && self.session.redactor().text(text) != *text
+            {
+                // The name has no step in it, because a step's name may contain a secret itself.
+                let name = format!("#{}", self.session.vault().fingerprint(text.as_bytes()));
+                let token = redact::token(&self.store(name, text).await?);
+                captured.push((std::mem::replace(text, token.clone()), token));
+            }
+        }
+        Ok(captured)
+    }
+
     async fn capture_from_write(&self, op: &WriteOp, response: Response) -> Response {
         let name = match op {
             WriteOp::Ssh(SshWrite::Run { pipeline, .. }) => pipeline.last().and_then(|it| it.secret_output.as_ref()),
@@ -173,12 +216,12 @@ impl Caller {
                  and shown"
             )));
         }
-        Ok(redact::token(&self.store(name, text).await?))
+        Ok(redact::token(&self.store(full_name(&self.instance, name), text).await?))
     }
 
-    /// Stores a secret of this step, and returns its full name.
-    async fn store(&self, name: &str, value: &str) -> Result<String, CallError> {
-        let (session, name) = (&self.session, full_name(&self.instance, name));
+    /// Stores a secret of this step under its full name, and returns that.
+    async fn store(&self, name: String, value: &str) -> Result<String, CallError> {
+        let session = &self.session;
         session.redactor().learn(&name, value);
 
         if self.mode.is_apply() {

@@ -1,6 +1,6 @@
 //! A namespace of a real cluster.
 //!
-//! `RUNBOOK_TEST_KUBECONFIG` names the kubeconfig of a cluster for tests; without it these tests say so and do nothing.
+//! `RUNBOOK_TEST_KUBECONFIG` names the kubeconfig of a cluster for tests; without it, they fail.
 //! `RUNBOOK_TEST_NODE` names its node, where pods of the image `docker.io/library/busybox:1.35` run; `tests/kube-lab/lab`
 //! prints both.
 
@@ -23,16 +23,13 @@ pub(crate) struct Room {
     pub(crate) namespace: String,
 }
 
-pub(crate) fn access() -> Option<ClusterAccess> {
-    let Some(path) = std::env::var_os("RUNBOOK_TEST_KUBECONFIG").map(PathBuf::from) else {
-        eprintln!("skipped: RUNBOOK_TEST_KUBECONFIG names no kubeconfig");
-        return None;
-    };
+pub(crate) fn access() -> ClusterAccess {
+    let path = PathBuf::from(std::env::var_os("RUNBOOK_TEST_KUBECONFIG").expect("`tests/run kube` starts a cluster"));
     // Other test programs wait for their turn at the same file: a cluster is leased to one run at a time.
     static TURN: std::sync::OnceLock<Option<std::fs::File>> = std::sync::OnceLock::new();
     TURN.get_or_init(|| std::fs::File::create(path.with_file_name("turn")).ok().filter(|turn| turn.lock().is_ok()));
     let kubeconfig = std::fs::read_to_string(&path).expect("RUNBOOK_TEST_KUBECONFIG can be read");
-    Some(ClusterAccess { kubeconfig, origin: Origin::File(path), context: None, server: None, uid: None, via: None })
+    ClusterAccess { kubeconfig, origin: Origin::File(path), context: None, server: None, uid: None, via: None }
 }
 
 pub(crate) fn pods_run() -> bool {
@@ -40,9 +37,9 @@ pub(crate) fn pods_run() -> bool {
 }
 
 impl Room {
-    pub(crate) async fn new() -> Option<Self> {
+    pub(crate) async fn new() -> Self {
         static SERIAL: AtomicU32 = AtomicU32::new(0);
-        let backend = backend(access()?);
+        let backend = backend(access());
         let serial = SERIAL.fetch_add(1, Ordering::Relaxed);
         let namespace = format!("rb-{}-{serial}", std::process::id());
         let room = Self { backend, namespace: namespace.clone() };
@@ -51,20 +48,17 @@ impl Room {
         // Pods are refused before the account is there.
         let account = room.object("", "ServiceAccount", "default");
         room.wait(account, Condition::Exists, 60.0).await.expect("a service account");
-        Some(room)
+        room
     }
 
-    pub(crate) async fn with_pod(name: &str) -> Option<Self> {
-        if !pods_run() {
-            eprintln!("skipped: RUNBOOK_TEST_NODE names no node");
-            return None;
-        }
-        let room = Self::new().await?;
+    pub(crate) async fn with_pod(name: &str) -> Self {
+        assert!(pods_run(), "RUNBOOK_TEST_NODE names no node");
+        let room = Self::new().await;
         let manifest = room.pod_manifest(name, "docker.io/library/busybox:1.35");
         assert_eq!(room.change(KubeWrite::Apply { manifest, force: false }).await, Ok(Verdict::Changed));
         let ready = Condition::Status("Ready".into(), "True".into());
         room.wait(room.pod(name), ready, 120.0).await.expect("the pod is ready");
-        Some(room)
+        room
     }
 
     pub(crate) fn pod_manifest(&self, name: &str, image: &str) -> Value {

@@ -58,6 +58,10 @@ fn packages_of_a_version_are_what_its_plugins_were_built_against() {
             let (hash, path) = line.split_once("  wit/").unwrap();
             let found = fs::read(wit.join(path)).map(|bytes| runbook_packs::digest(&bytes));
             assert_eq!(found.ok().as_deref(), Some(hash), "wit/{path}: {advice}");
+            if root().join(format!("wit/deps/base@{version}")).exists() {
+                let current = fs::read(root().join("wit").join(path)).unwrap();
+                assert_eq!(runbook_packs::digest(&current), hash, "wit/{path}: {advice}");
+            }
             listed.insert(PathBuf::from(path));
         }
         assert_eq!(files(&wit, Path::new("")), listed, "{advice}");

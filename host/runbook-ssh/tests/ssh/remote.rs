@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-use std::process::{Command as Process, Stdio};
+use std::process::Command as Process;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -20,7 +20,7 @@ use runbook_model::call::{
 use runbook_ssh::connect::{ConnectOptions, Endpoint, connect};
 use runbook_traits::backend::{Backend as _, Secrets};
 
-use crate::sshd::Lab;
+use crate::sshd::{Lab, Server};
 use crate::world::{World, argv, node, running, sh, unique_seconds};
 
 pub(crate) struct Ssh {
@@ -52,38 +52,18 @@ pub(crate) fn world(lab: &Lab, endpoint: Endpoint, by: Become) -> (World, Arc<Ss
     (World::of(tempfile::tempdir().unwrap(), backend), ssh)
 }
 
-/// A local user with the password `pa'ss wörd` and a sudoers entry. Both are removed on drop.
+/// A user with the password `pa'ss wörd` and a sudoers entry, who only exists for one server.
 struct User(String);
 
 impl User {
-    fn new(name: &str, sudoers: &str) -> Self {
-        let name = format!("{name}{}", std::process::id());
-        // The user's sshd process must be able to reach the folder of the test servers.
-        run("useradd", &["-M", "-s", "/bin/bash", &name]);
-        let user = Self(name);
-        let mut chpasswd = Process::new("chpasswd").stdin(Stdio::piped()).spawn().unwrap();
-        std::io::Write::write_all(chpasswd.stdin.as_mut().unwrap(), format!("{}:pa'ss wörd\n", user.0).as_bytes())
-            .unwrap();
-        assert!(chpasswd.wait().unwrap().success());
-        fs::write(user.sudoers(), format!("{} {sudoers}\n", user.0)).unwrap();
-        fs::set_permissions(user.sudoers(), fs::Permissions::from_mode(0o440)).unwrap();
-        user
+    fn new(server: &Server, name: &str, sudoers: &str) -> Self {
+        server.change_etc(&format!(
+            "useradd --no-log-init -M -s /bin/bash {name}; echo \"{name}:pa'ss wörd\" | chpasswd
+             echo '{name} {sudoers}' > /etc/sudoers.d/{name}; chmod 440 /etc/sudoers.d/{name}"
+        ));
+        assert!(!fs::read_to_string("/etc/passwd").unwrap().contains(&format!("{name}:")));
+        Self(name.to_owned())
     }
-
-    fn sudoers(&self) -> String {
-        format!("/etc/sudoers.d/{}", self.0)
-    }
-}
-
-impl Drop for User {
-    fn drop(&mut self) {
-        let _ = fs::remove_file(self.sudoers());
-        let _ = Process::new("userdel").arg("-f").arg(&self.0).stderr(Stdio::null()).status();
-    }
-}
-
-fn run(program: &str, args: &[&str]) {
-    assert!(Process::new(program).args(args).status().unwrap().success(), "{program} {args:?}");
 }
 
 /// Returns a lab that other users can reach too.
@@ -151,9 +131,9 @@ async fn one_connection_serves_all_calls_in_spite_of_noise() {
 
 #[tokio::test]
 async fn sudo_with_a_password() {
-    let user = User::new("rbpass", "ALL=(ALL:ALL) ALL");
     let lab = open_lab();
-    let server = lab.server();
+    let server = lab.server_with_own_etc();
+    let user = User::new(&server, "rbpass", "ALL=(ALL:ALL) ALL");
     let endpoint = Endpoint { user: Some(user.0.clone()), ..lab.endpoint(&server) };
     let (mut world, _) = world(&lab, endpoint.clone(), password("sudo"));
     let secret = |value: &str| Arc::new(Secrets([("sudo".to_owned(), value.to_owned())].into()));
@@ -193,14 +173,14 @@ async fn sudo_with_a_password() {
 
 #[tokio::test]
 async fn sudo_without_a_password_and_no_right_to_it() {
-    let user = User::new("rbfree", "ALL=(ALL:ALL) NOPASSWD: ALL");
     let lab = open_lab();
-    let server = lab.server();
+    let server = lab.server_with_own_etc();
+    let user = User::new(&server, "rbfree", "ALL=(ALL:ALL) NOPASSWD: ALL");
     let endpoint = Endpoint { user: Some(user.0.clone()), ..lab.endpoint(&server) };
     let (free, _) = world(&lab, endpoint.clone(), Become::Sudo { password: None });
     assert_eq!(free.text(privileged(argv(&["id", "-u"]))).await, "0\n");
 
-    fs::remove_file(user.sudoers()).unwrap();
+    server.change_etc("rm /etc/sudoers.d/rbfree");
     let (mut barred, _) = world(&lab, endpoint.clone(), password("sudo"));
     barred.ctx.passwords = Arc::new(Secrets([("sudo".to_owned(), "pa'ss wörd".to_owned())].into()));
     let error = barred.observe(privileged(argv(&["id"]))).await.unwrap_err();

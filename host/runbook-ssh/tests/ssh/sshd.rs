@@ -19,6 +19,8 @@ use std::time::{Duration, Instant};
 use runbook_ssh::config::LocalUser;
 use runbook_ssh::connect::{ConnectOptions, Endpoint};
 
+const SSHD: &str = "/usr/sbin/sshd";
+
 /// A folder with keys, and the servers that use them. The client's key is `id_ed25519`, without passphrase.
 pub struct Lab {
     dir: tempfile::TempDir,
@@ -69,6 +71,16 @@ impl Lab {
     /// Starts a server with an ed25519 host key. It accepts the keys of [`Lab::authorize`], at first `id_ed25519`.
     pub fn server(&self) -> Server {
         self.server_with("")
+    }
+
+    /// Starts a server whose changes to `/etc` are in memory, and end with it.
+    pub fn server_with_own_etc(&self) -> Server {
+        const MOUNT: &str = r#"mkdir "$0"; mount -t tmpfs tmpfs "$0"; mkdir -m 755 "$0/upper" "$0/work"
+            mount -t overlay -o "lowerdir=/etc,upperdir=$0/upper,workdir=$0/work" overlay /etc; exec "$@""#;
+        let mut server = self.server();
+        server.kill();
+        server.launch(Command::new("unshare").args(["--mount", "sh", "-ec", MOUNT]).arg(self.path("etc")).arg(SSHD));
+        server
     }
 
     /// Starts a server with further lines of sshd_config, which override the defaults, including `HostKey`.
@@ -184,7 +196,17 @@ impl Server {
 
     /// Starts or restarts the server, and waits until it listens.
     pub fn start(&mut self) {
-        let mut command = Command::new("/usr/sbin/sshd");
+        self.launch(&mut Command::new(SSHD));
+    }
+
+    /// Runs a script in the mount namespace of a [`Lab::server_with_own_etc`].
+    pub fn change_etc(&self, script: &str) {
+        let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/mnt")).unwrap();
+        assert_ne!(namespace(&self.pid()), namespace("self"), "that would change this computer");
+        run(Command::new("nsenter").args(["--mount", "--target", &self.pid(), "sh", "-ec", script]));
+    }
+
+    fn launch(&mut self, command: &mut Command) {
         command.arg("-D").arg("-f").arg(&self.config).arg("-E").arg(&self.log);
         let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
         self.child = Some(child.expect("needs Debian's openssh-server"));

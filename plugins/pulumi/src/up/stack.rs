@@ -9,6 +9,7 @@ use super::input::Input;
 use super::lock::Lock;
 use super::preview::Preview;
 use super::trouble::{Trouble, Version};
+use crate::project::{configuration, last};
 
 /// One stack of a project on a machine.
 pub(super) struct Stack<'a> {
@@ -64,12 +65,6 @@ struct SecretsProvider {
     kind: String,
 }
 
-/// Where a stack's configuration is, and whether it is there.
-struct Configuration {
-    path: String,
-    found: bool,
-}
-
 impl<'a> Stack<'a> {
     pub(super) fn new(machine: &'a Machine, input: &'a Input) -> Self {
         let mut env = BTreeMap::from([
@@ -109,7 +104,8 @@ impl<'a> Stack<'a> {
 
     /// That project, configuration, program and stack are there. Gives the version of pulumi.
     pub(super) fn check(&self) -> Result<Version> {
-        let configuration = self.configuration()?;
+        let configuration =
+            configuration(self.machine, &self.input.project, &self.input.stack, self.input.config_file.as_ref())?;
         let version = self.cmd(["version", "--cwd", &self.input.project]).timeout(Period::minutes(1)).observe()?;
         if !version.success() {
             let why = match version.code() {
@@ -149,36 +145,6 @@ impl<'a> Stack<'a> {
              more. Get it from the project's repository, or name it with `config_file`",
             self.machine.name()
         )
-    }
-
-    /// The stack's configuration: beside the project file, or where that says.
-    fn configuration(&self) -> Result<Configuration> {
-        let files = self.machine.files();
-        let Input { project, stack, config_file, .. } = self.input;
-        let Some(entries) = files.list(project).if_found()? else {
-            fail!("there is no directory {project} on {}: check the project out there first", self.machine.name());
-        };
-        let is_there = |name: &&str| entries.iter().any(|entry| entry.name == *name);
-        let Some(file) = ["Pulumi.yaml", "Pulumi.yml", "Pulumi.json"].into_iter().find(is_there) else {
-            fail!("{project} on {} has no Pulumi.yaml: `project` is the directory that has it", self.machine.name());
-        };
-        if let Some(path) = config_file {
-            return Ok(Configuration { path: path.clone(), found: files.exists(path)? });
-        }
-        let directory = match config_dir(&files.read_text(&format!("{project}/{file}"))?) {
-            Ok(None) => project.clone(),
-            Ok(Some(directory)) if directory.split('/').any(|part| part == "..") => invalid!(
-                "{project}/{file} on {} has the configuration of its stacks in {directory}, outside of the project: name the file \
-                 of this stack with `config_file`",
-                self.machine.name()
-            ),
-            Ok(Some(directory)) => format!("{project}/{}", directory.trim_matches('/')),
-            Err(why) => fail!("{project}/{file} on {} cannot be read: {why}", self.machine.name()),
-        };
-        let names = config_names(stack);
-        let entries = files.list(&directory).if_found()?.unwrap_or_default();
-        let found = names.iter().find(|name| entries.iter().any(|entry| entry.name == **name));
-        Ok(Configuration { path: format!("{directory}/{}", found.unwrap_or(&names[0])), found: found.is_some() })
     }
 
     /// The operations that an earlier update was killed in. A preview does not tell of them.
@@ -303,23 +269,6 @@ impl<'a> Stack<'a> {
     }
 }
 
-/// "prod" of "organization/homeslice/prod".
-fn last(stack: &str) -> &str {
-    stack.rsplit('/').next().unwrap_or(stack)
-}
-
-/// Where a project has the configuration of its stacks, if not beside its own file. `config: DIR` is the old way to say it.
-fn config_dir(project: &str) -> Result<Option<String>, String> {
-    let project: Value = serde_yaml_ng::from_str(project).map_err(|error| error.to_string())?;
-    let directory = project["stackConfigDir"].as_str().or(project["config"].as_str());
-    Ok(directory.map(str::to_owned).filter(|directory| !matches!(directory.as_str(), "" | "." | "./")))
-}
-
-/// Names of the file with a stack's configuration.
-fn config_names(stack: &str) -> [String; 3] {
-    ["yaml", "yml", "json"].map(|extension| format!("Pulumi.{}.{extension}", last(stack)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -340,12 +289,6 @@ mod tests {
         assert_eq!((rows[0].name.as_str(), rows[0].resource_count), ("prod", Some(9)));
         assert_eq!(rows[0].update_in_progress, Some(false));
         assert_eq!(last("organization/homeslice/prod"), "prod");
-        assert_eq!(config_names("prod")[0], "Pulumi.prod.yaml");
-        assert_eq!(config_dir("name: home\nstackConfigDir: stacks # all\n"), Ok(Some("stacks".to_owned())));
-        assert_eq!(config_dir("name: home\nconfig: stacks/\n"), Ok(Some("stacks/".to_owned())));
-        assert_eq!(config_dir("name: home\nconfig: { a: 1 }\n"), Ok(None));
-        assert_eq!(config_dir("{ \"name\": \"home\" }"), Ok(None));
-        assert!(config_dir("name: [").is_err());
         let outputs = include_str!("../../testdata/pulumi_stack_output.json");
         let outputs: serde_json::Map<String, Value> = serde_json::from_str(outputs).unwrap();
         assert_eq!(outputs["adminPassword"], "[secret]");

@@ -133,7 +133,8 @@ impl Trouble {
             ),
             Self::NoStack => format!(
                 "there is no {stack}: is `backend_url` right, and has the state been restored there? Stacks are named by \
-                 `pulumi stack ls`. This action never makes one, because an empty state would create everything a second time"
+                 `pulumi stack ls`. This action never makes one, because an empty state would create everything a second time. \
+                 If the state is lost, and so is all that the stack had made, run `pulumi stack init` for that backend"
             ),
             Self::NoLogin => format!(
                 "{stack}: pulumi is logged in nowhere. Set `backend_url` (a folder of state: \"file:///srv/pulumi-state\"), or \

@@ -79,7 +79,7 @@ fn bless(recovery: &Recovery) {
 #[test]
 fn every_version_of_a_recovery_is_kept_and_explained() {
     let mut tasks = Vec::new();
-    for recovery in RECOVERIES {
+    for recovery in RECOVERIES.iter() {
         let name = recovery.name;
         if std::env::var_os("BLESS").is_some() && !is_recorded(recovery) {
             bless(recovery);

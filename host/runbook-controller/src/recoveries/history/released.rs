@@ -143,7 +143,7 @@ fn the_recoveries_of_0_2_0_are_valid_and_have_the_plan_that_they_had() {
     let host =
         |label| format!("[hosts.{label}1]\naddress = \"{label}.invalid\"\nbecome = \"sudo\"\nlabels = [\"{label}\"]\n");
     let (mut recoveries, mut steps) = (0, 0);
-    for recovery in RECOVERIES {
+    for recovery in RECOVERIES.iter() {
         let entries = entries(recovery);
         let released = entries.iter().find(|entry| entry.get("release").and_then(toml::Value::as_str) == Some("0.2.0"));
         let Some(released) = released else { continue };

@@ -183,7 +183,7 @@ fn string_defaults(text: &str) -> Vec<(String, String)> {
 
 #[test]
 fn the_answers_in_every_earlier_version_reach_the_shipped_one() {
-    for recovery in RECOVERIES {
+    for recovery in RECOVERIES.iter() {
         for version in recovery.versions() {
             let ask = |question: &str| {
                 let default = question.rsplit_once('[').map_or("", |(_, rest)| rest.trim_end_matches("]: "));

@@ -15,8 +15,8 @@ const SHARED_PAGES: [(&str, &str); 5] = [
     ("proxmox-guests-", "proxmox-guests"),
 ];
 
-/// Returns the list that `src/recoveries.rs` includes. A recovery is a file directly in `runbooks/` that has steps. Its
-/// extra files are those in the folder of its name, and others that it names.
+/// Returns the list of recoveries. A recovery is a file directly in `runbooks/` that has steps. Its
+/// extra files are those in the folder of its name, others that it names, and those that these include.
 pub(crate) fn list(files: &[(String, PathBuf)], docs: &Path) -> io::Result<String> {
     let texts = files.iter().map(|(name, path)| Ok((name, path, fs::read_to_string(path)?)));
     let texts: Vec<_> = texts.collect::<io::Result<_>>()?;
@@ -27,7 +27,12 @@ pub(crate) fn list(files: &[(String, PathBuf)], docs: &Path) -> io::Result<Strin
         let mut extra_files = String::new();
         for (other, path, other_text) in &texts {
             let own = other.split_once('/').is_some_and(|(folder, _)| folder == name);
-            if own || text.contains(&format!("\"{other}\"")) && !is_recovery(other, other_text) {
+            let is_named = |file: &str| text.contains(&format!("\"{file}\""));
+            let is_included = other.rsplit_once('/').is_some_and(|(folder, file)| {
+                let mut beside = texts.iter().filter(|(it, ..)| is_named(it) && it.starts_with(&format!("{folder}/")));
+                beside.any(|(.., text)| text.contains(&format!("include = \"{file}\"")))
+            });
+            if own || is_included || is_named(other) && !is_recovery(other, other_text) {
                 let _ = write!(extra_files, "({other:?}, include_str!({path:?})), ");
             }
         }
@@ -35,7 +40,7 @@ pub(crate) fn list(files: &[(String, PathBuf)], docs: &Path) -> io::Result<Strin
         // Writing to a string cannot fail.
         let _ = writeln!(
             list,
-            "    Recovery {{ name: {name:?}, tested_against: {tested_against:?}, text: include_str!({path:?}), \
+            "    RecoveryFiles {{ name: {name:?}, tested_against: {tested_against:?}, text: include_str!({path:?}), \
              extra_files: &[{extra_files}] }},"
         );
     }
@@ -54,7 +59,7 @@ fn tested_against(name: &str, docs: &Path) -> String {
     lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join(" ")
 }
 
-/// Returns a deflated JSON object with the text of each file, for `src/recoveries/history.rs`.
+/// Returns a deflated JSON object with the text of each file.
 pub(crate) fn compress(files: &[(String, PathBuf)]) -> io::Result<Vec<u8>> {
     let texts = files.iter().map(|(name, path)| Ok((name, fs::read_to_string(path)?)));
     let texts: BTreeMap<_, _> = texts.collect::<io::Result<_>>()?;

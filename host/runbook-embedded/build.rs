@@ -61,7 +61,7 @@ fn run() -> Result<(), String> {
     let list =
         recoveries::list(&files, &root.join("docs")).map_err(|error| format!("{}: {error}", runbooks.display()))?;
     write_output(&out, "recoveries.rs", list.as_bytes())?;
-    let history = path("CARGO_MANIFEST_DIR")?.join("history");
+    let history = root.join("host/runbook-controller/history");
     println!("cargo::rerun-if-changed={}", history.display());
     let deflated = recoveries::compress(&files_below(&history, &history)?);
     write_output(&out, "history.deflated", &deflated.map_err(|error| format!("{}: {error}", history.display()))?)?;
@@ -100,7 +100,7 @@ fn write_output(out: &Path, name: &str, bytes: &[u8]) -> Result<PathBuf, String>
     Ok(path)
 }
 
-/// Writes the lists that `src/plugin/scaffold.rs` includes: the template and the SDK for each language.
+/// Writes the lists of the template and the SDK for each language.
 fn embed_projects(root: &Path, out: &Path) -> Result<(), String> {
     let templates = root.join("host/runbook-controller/templates");
     println!("cargo::rerun-if-changed={}", templates.display());

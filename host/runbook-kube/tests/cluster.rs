@@ -1,0 +1,5 @@
+//! The tests that need a cluster.
+
+mod live;
+mod support;
+mod undone;

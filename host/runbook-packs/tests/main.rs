@@ -1,0 +1,9 @@
+//! The tests of packs, in one program.
+
+mod dishonest;
+mod foreign;
+mod layout;
+mod lock;
+mod packs;
+mod read;
+mod sshsig;

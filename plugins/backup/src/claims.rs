@@ -1,0 +1,17 @@
+//! The objects that belong to the data of Kubernetes PVCs. `save` and `restore` move the data themselves.
+//!
+//! A backup runs `stage`, which writes each PVC's `record` and `secrets` for its snapshot. A restore runs `survey`,
+//! which decides everything and changes nothing, then `prepare`, and after the data, `finish`.
+
+pub(crate) mod finish;
+mod history;
+mod nodes;
+pub(crate) mod prepare;
+mod record;
+mod secrets;
+mod selection;
+pub(crate) mod stage;
+mod storage;
+pub(crate) mod survey;
+mod work;
+mod workloads;

@@ -1,0 +1,141 @@
+//! Finds the backups of PVCs among the snapshots of a repository, and notices if the newest one hides the real data.
+
+use std::collections::BTreeMap;
+
+use runbook_restic::claim::{ORIGIN_TAG, RESTORED_TAG};
+use runbook_restic::{STACK_LIST, time};
+use runbook_sdk::prelude::*;
+
+use super::record::{self, FORMAT, OBJECTS, Record, objects_folder, text};
+use crate::repository::{Snapshot, data_folder};
+use crate::store::Store;
+
+/// The seconds of backups after which a PVC that was made anew counts as the real one.
+const SETTLED_AFTER: i64 = 30 * 86_400;
+
+/// The snapshots of each PVC, the oldest first, by NAMESPACE/NAME.
+pub(super) type Histories<'a> = BTreeMap<String, Vec<&'a Snapshot>>;
+
+pub(super) fn of(all: &[Snapshot]) -> Histories<'_> {
+    let lists_stacks = |it: &&Snapshot| it.paths.iter().any(|path| path == STACK_LIST);
+    let docker_hosts: Vec<&str> = all.iter().filter(lists_stacks).map(|it| it.hostname.as_str()).collect();
+    let is_name = |name: &str| name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || ".-".contains(c));
+    let mut histories = Histories::new();
+    for snapshot in all.iter().filter(|it| is_name(&it.hostname) && folder(it).is_some() && !it.has_tag("compose")) {
+        let Some((namespace, name)) = snapshot.hostname.split_once('.') else { continue };
+        if origin(snapshot).is_some() || !docker_hosts.contains(&namespace) {
+            histories.entry(format!("{namespace}/{name}")).or_default().push(snapshot);
+        }
+    }
+    histories
+}
+
+/// Returns the saved folder, if there is exactly one.
+pub(super) fn folder(snapshot: &Snapshot) -> Option<&str> {
+    let notes = data_folder(&snapshot.hostname);
+    let mut folders = snapshot.paths.iter().filter(|path| **path != notes && !path.starts_with(OBJECTS));
+    folders.next().filter(|_| folders.next().is_none()).map(String::as_str)
+}
+
+/// Returns the origin of the saved PVC. Snapshots without objects have none.
+pub(super) fn origin(snapshot: &Snapshot) -> Option<&str> {
+    snapshot.tags.iter().find_map(|tag| tag.strip_prefix(ORIGIN_TAG))
+}
+
+pub(super) fn short_id(snapshot: &Snapshot) -> &str {
+    snapshot.id.get(..8).unwrap_or(&snapshot.id)
+}
+
+/// The snapshot that a PVC is restored from.
+pub(super) struct Backup<'a> {
+    /// The saved PVC, as NAMESPACE/NAME.
+    pub(super) key: &'a str,
+    pub(super) snapshot: &'a Snapshot,
+    pub(super) history: &'a [&'a Snapshot],
+    pub(super) record: Option<Record>,
+    /// True if the user has named the snapshot.
+    pub(super) is_named: bool,
+}
+
+impl<'a> Backup<'a> {
+    /// Opens the snapshot that is among `ids`, or else the newest one.
+    pub(super) fn open(store: Store<'_>, key: &'a str, history: &'a [&'a Snapshot], ids: &[&str]) -> Result<Self> {
+        let mut named = history.iter().filter(|it| ids.iter().any(|id| it.id.starts_with(id)));
+        let (named, another) = (named.next(), named.next());
+        ensure!(another.is_none(), "`snapshot` names several snapshots of {key}");
+        let snapshot = *named.or(history.last()).context("there is no snapshot")?;
+        let read = |_| -> Result<Record> {
+            let record: Value =
+                store.read(&["dump", &snapshot.id, &format!("{}/claim.json", objects_folder(key))])?.json()?;
+            ensure!(record["format"] == FORMAT, "a newer runbook has made the backup of {key}: install that");
+            Ok(serde_json::from_value(record)?)
+        };
+        let record = origin(snapshot).map(read).transpose()?;
+        Ok(Self { key, snapshot, history, record, is_named: named.is_some() })
+    }
+
+    pub(super) fn is_newest(&self) -> bool {
+        self.history.last().is_some_and(|newest| newest.id == self.snapshot.id)
+    }
+
+    /// True if the snapshot was made of this very PVC, whose data are in `path`.
+    pub(super) fn is_of(&self, live: &Value, path: &str) -> bool {
+        match origin(self.snapshot) {
+            Some(origin) => origin == record::origin(live),
+            None => {
+                folder(self.snapshot) == Some(path)
+                    && is_after(self.snapshot, text(live, "/metadata/creationTimestamp"))
+            }
+        }
+    }
+
+    /// Returns the last snapshot of an earlier PVC of this name, if the saved one has lately begun without its data.
+    pub(super) fn hidden(&self) -> Option<&'a Snapshot> {
+        if self.is_named || self.snapshot.has_tag(RESTORED_TAG) {
+            return None;
+        }
+        let is_same = |other: &Snapshot| match (origin(other), origin(self.snapshot), &self.record) {
+            (Some(its), Some(own), _) => its == own,
+            (None, _, Some(record)) => is_after(other, &record.created),
+            _ => folder(other) == folder(self.snapshot),
+        };
+        let earlier = self.history.iter().rposition(|it| !is_same(it))?;
+        let first = self.history.get(earlier + 1)?;
+        // Retention removes a PVC's first snapshots, so its age also comes from the object.
+        let created = self.record.as_ref().and_then(|it| time::parse(&it.created)).unwrap_or(i64::MAX);
+        (self.snapshot.seconds() - created.min(first.seconds()) < SETTLED_AFTER).then(|| self.history[earlier])
+    }
+}
+
+fn is_after(snapshot: &Snapshot, created: &str) -> bool {
+    time::parse(created).is_some_and(|created| created <= snapshot.seconds())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each night is "MONTH-DAY FOLDER TAG...".
+    fn hidden(nights: &[&str]) -> Option<String> {
+        let snapshot = |night: &&str| {
+            let words: Vec<String> = night.split(' ').map(str::to_owned).collect();
+            let (time, paths) = (format!("2026-{}T03:00:00Z", words[0]), vec![words[1].clone(), data_folder("a.b")]);
+            Snapshot { id: words[0].clone(), time, hostname: "a.b".to_owned(), tags: words[2..].to_vec(), paths }
+        };
+        let all: Vec<Snapshot> = nights.iter().map(snapshot).collect();
+        let history = &of(&all)["a/b"];
+        let backup = Backup { key: "a/b", snapshot: &all[all.len() - 1], history, record: None, is_named: false };
+        backup.hidden().map(|it| it.id.clone())
+    }
+
+    #[test]
+    fn a_pvc_that_began_anew_hides_the_earlier_one_until_it_is_restored_or_settled() {
+        let old = "01-01 /a origin:1";
+        assert_eq!(hidden(&[old, "01-02 /a origin:2", "01-03 /a origin:2"]).as_deref(), Some("01-01"));
+        assert_eq!(hidden(&[old, "06-01 /a origin:2"]).as_deref(), Some("01-01"));
+        assert_eq!(hidden(&["01-01 /a", "01-02 /b"]).as_deref(), Some("01-01"));
+        assert_eq!(hidden(&[old, "01-02 /moved origin:1"]), None);
+        assert_eq!(hidden(&[old, "01-02 /b origin:2", "01-03 /b origin:1 restored"]), None);
+        assert_eq!(hidden(&[old, "01-02 /b origin:2", "03-01 /b origin:2"]), None);
+    }
+}

@@ -1,0 +1,208 @@
+//! `stage-claims`: gets the PVCs of a namespace ready for `save`, while their apps are stopped.
+//!
+//! The repository may depend on those apps: a DNS server, an ingress, a VPN. Then the data are copied on the node, and
+//! saved from there when the apps run again.
+
+use std::collections::BTreeSet;
+
+use runbook_restic::Trouble;
+use runbook_sdk::Change;
+use runbook_sdk::prelude::*;
+
+use super::history::{self, Backup};
+use super::record::{self, CLAIM, FORMAT, Record, annotation, items, text};
+use super::secrets;
+use super::workloads::{self, Workload};
+use crate::repository::{self, Snapshot};
+use crate::store::{self, Login, Store};
+
+const STAGE: &str = include_str!("../../scripts/claims-stage.sh");
+
+/// The inputs of `stage-claims`.
+#[derive(Input)]
+pub(crate) struct StageInput {
+    #[input(flatten)]
+    login: Login,
+    /// The namespace.
+    #[input(pattern = "^[a-z0-9-]+$")]
+    namespace: String,
+    /// Its PVCs, from `volume/locate`. Those of other nodes are passed over.
+    claims: Vec<Value>,
+    /// Also saves the Secrets that the namespace's workloads use.
+    #[input(default = true)]
+    secrets: bool,
+    /// Only finds out whether the repository depends on the stopped apps.
+    #[input(default = false)]
+    check_only: bool,
+    /// Copies the data. They and the objects then stay after the block.
+    #[input(default = false)]
+    copy: bool,
+}
+
+/// The outputs of `stage-claims`.
+#[derive(Output)]
+pub(crate) struct Staged {
+    /// True if the data have to be copied, and saved when the apps run again.
+    copy: bool,
+}
+
+/// Returns the command for a verb of `claims-stage.sh`.
+pub(super) fn script<'a>(machine: &'a Machine, words: &[&str]) -> Cmd<'a> {
+    machine.cmd(["sh", "-c", STAGE]).args(words.iter().copied()).privileged()
+}
+
+/// Makes a command a change of temporary files.
+pub(super) fn temporary(cmd: Cmd<'_>, summary: impl Into<String>) -> Change<'_> {
+    cmd.change(summary).harmless().repeats().alters([format!("path:{}", record::OBJECTS)])
+}
+
+pub(super) fn clear<'a>(machine: &'a Machine, folder: &str) -> Change<'a> {
+    temporary(script(machine, &["clear", folder]), "remove temporary files")
+}
+
+pub(crate) fn converge(input: StageInput) -> Result<Staged> {
+    let (machine, cluster, namespace) = (Machine::target("host")?, Cluster::target()?, input.namespace.as_str());
+    let workloads = workloads::list(&cluster, namespace)?;
+    let store = Store { machine: &machine, login: &input.login };
+    if input.check_only {
+        // A name may still be cached when the repository is tried, and expire during the copy.
+        let is_stopped = |it: &&Workload| input.claims.iter().any(|claim| it.mounts(text(claim, "/name")));
+        let is_remote = !input.login.repository.as_plain().is_some_and(|place| place.starts_with('/'));
+        let must_copy = is_remote
+            && (workloads.iter().filter(is_stopped).any(Workload::serves_dns)
+                || store.trouble().if_known()?.flatten().is_some_and(|(trouble, _)| trouble != Trouble::Missing));
+        return Ok(Staged { copy: must_copy });
+    }
+    let secrets = if input.secrets { read_secrets(&cluster, namespace, &workloads)? } else { Vec::new() };
+    let all: Vec<Value> = cluster.list(&Selector::new(CLAIM))?;
+
+    if store::look(&machine, &["leftovers", namespace]).observe()?.success() {
+        clear(&machine, namespace).run()?;
+    }
+    if !input.copy {
+        clear(&machine, namespace).at_block_end().run()?;
+    }
+    let write = |path: &str, content: String, summary: String| {
+        temporary(script(&machine, &["write", namespace, path]).stdin(content), summary).run()
+    };
+    for located in input.claims.iter().filter(|claim| claim["node"] == machine.name().as_str()) {
+        let (name, path) = (text(located, "/name"), text(located, "/path"));
+        let key = format!("{namespace}/{name}");
+        let live = all.iter().find(|it| record::key(it) == key).context(format!("the PVC {key} is gone"))?;
+        let mut record = describe(&cluster, live, &all, machine.name())?;
+        let users: Vec<&Workload> = workloads.iter().filter(|it| it.mounts(name)).collect();
+        let mut own: BTreeSet<String> = users.iter().flat_map(|it| it.secrets()).map(str::to_owned).collect();
+        let mut secrets = secrets.clone();
+        record.lacks_secrets = !input.secrets && !own.is_empty();
+        record.is_used = !users.is_empty();
+        record.sub_paths = users.iter().flat_map(|it| it.sub_paths(name)).collect();
+        if input.secrets && users.is_empty() {
+            let earlier = earlier_secrets(store, live)?;
+            record.lacks_secrets = earlier.is_none();
+            for secret in earlier.unwrap_or_default() {
+                own.insert(record::name(&secret).to_owned());
+                if secrets.iter().all(|it| record::name(it) != record::name(&secret)) {
+                    secrets.push(secret);
+                }
+            }
+        }
+        record.secrets = secrets.iter().map(|it| secrets::describe(it, own.contains(record::name(it)))).collect();
+
+        write(
+            &format!("pvc/{name}/claim.json"),
+            serde_json::to_string(&record)?,
+            format!("add the PVC {key} to its backup"),
+        )?;
+        if !secrets.is_empty() {
+            let names = Vec::from_iter(secrets.iter().map(record::name)).join(", ");
+            write(
+                &format!("pvc/{name}/secrets.json"),
+                secrets::serialise(&secrets)?,
+                format!("add these Secrets: {names}"),
+            )?;
+        }
+        if input.copy {
+            let copy = script(&machine, &["copy", namespace, name, path]);
+            let summary = format!("copy {key} on the node, since the repository may depend on its app");
+            // `save` then fails for the missing copy, and saves the others.
+            if let Outcome::Done(output) = temporary(copy, summary).run_unjudged()?
+                && let Err(error) = repository::check(&output, &format!("copying {key}"))
+            {
+                let is_noticed = store::look(&machine, &["has-copies", namespace]).observe()?.success();
+                ensure!(is_noticed, "{}", error.message());
+                warn!("{}", error.message());
+            }
+        }
+    }
+    Ok(Staged { copy: input.copy })
+}
+
+fn read_secrets(cluster: &Cluster, namespace: &str, workloads: &[Workload]) -> Result<Vec<Value>> {
+    let mut accounts: Vec<Value> = Vec::new();
+    for name in BTreeSet::from_iter(workloads.iter().map(Workload::service_account)) {
+        accounts.extend(cluster.get::<Value>(&ObjectRef::new("ServiceAccount", name).namespace(namespace))?);
+    }
+    let logins = accounts.iter().flat_map(|account| items(account, "/imagePullSecrets")).map(|it| text(it, "/name"));
+    let names: BTreeSet<&str> =
+        workloads.iter().flat_map(Workload::secrets).chain(logins.filter(|name| !name.is_empty())).collect();
+    let mut found = Vec::new();
+    for name in names {
+        let secret = cluster.get::<Value>(&ObjectRef::new("Secret", name).namespace(namespace));
+        found.extend(secret.context("`secrets = false` saves without Secrets")?.filter(secrets::is_portable));
+    }
+    Ok(found)
+}
+
+/// Returns the Secrets that were last saved with a PVC which has no workload today, since its data still need them.
+/// Returns nothing if they can't be had.
+fn earlier_secrets(store: Store<'_>, live: &Value) -> Result<Option<Vec<Value>>> {
+    match store.trouble()? {
+        None => {}
+        Some((Trouble::Missing, _)) => return Ok(Some(Vec::new())),
+        Some(_) => {
+            warn!("{} is saved without its earlier Secrets: the repository doesn't open meanwhile", record::key(live));
+            return Ok(None);
+        }
+    }
+    let all = Snapshot::parse_all(&store.read(&["snapshots"])?)?;
+    let histories = history::of(&all);
+    // After a restore under another name, its first backup continues that of the old name.
+    let is_own = |it: &&&Snapshot| history::origin(it) == Some(record::origin(live));
+    let newest = histories.iter().filter_map(|(key, history)| Some((key, history, *history.iter().rfind(is_own)?)));
+    let key = record::key(live);
+    let Some((key, history, snapshot)) = newest.max_by_key(|it| (*it.0 == key, it.2.seconds())) else {
+        return Ok(Some(Vec::new()));
+    };
+    let backup = Backup::open(store, key, history, &[&snapshot.id])?;
+    let Some(earlier) = backup.record.filter(|it| !it.lacks_secrets) else { return Ok(None) };
+    let names = Vec::from_iter(earlier.secrets.iter().filter(|it| it.is_own).map(|it| it.name.as_str()));
+    if names.is_empty() {
+        return Ok(Some(Vec::new()));
+    }
+    secrets::clear_fetched(store).at_step_end().run()?;
+    secrets::fetch(store, &snapshot.id, key, &names).map(Some)
+}
+
+fn describe(cluster: &Cluster, live: &Value, all: &[Value], node: String) -> Result<Record> {
+    let get = |kind: &str, name: &str| -> Result<Value> {
+        cluster.get(&ObjectRef::new(kind, name))?.context(format!("the {kind} {name} is gone"))
+    };
+    let volume = get("PersistentVolume", text(live, "/spec/volumeName"))?;
+    let is_static = annotation(&volume, "pv.kubernetes.io/provisioned-by").is_none();
+    let lasts = |claim: &&Value| {
+        claim["status"]["phase"] == "Bound" && claim["metadata"]["ownerReferences"][0]["kind"] != "Pod"
+    };
+    Ok(Record {
+        format: FORMAT,
+        claim: record::manifest(CLAIM, live, &["spec"]),
+        namespace: record::manifest("Namespace", &get("Namespace", text(live, "/metadata/namespace"))?, &[]),
+        volume: is_static.then(|| record::manifest("PersistentVolume", &volume, &["spec"])),
+        created: text(live, "/metadata/creationTimestamp").to_owned(),
+        node,
+        is_used: false,
+        sub_paths: BTreeSet::new(),
+        lacks_secrets: false,
+        secrets: Vec::new(),
+        all_claims: all.iter().filter(lasts).map(record::key).collect(),
+    })
+}

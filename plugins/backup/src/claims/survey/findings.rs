@@ -1,0 +1,199 @@
+//! Names what a restore leaves out, judges the backups for `runbook ready`, and proves that a recovery is complete.
+
+use std::collections::BTreeSet;
+
+use runbook_restic::time;
+use runbook_sdk::prelude::*;
+
+use super::Survey;
+use crate::claims::history::{self, Backup};
+use crate::claims::record::{self, split};
+use crate::claims::secrets;
+use crate::claims::selection::SECRET;
+use crate::claims::work::Work;
+
+/// The seconds after which a nightly backup is overdue.
+const OVERDUE: i64 = 2 * 86_400;
+
+/// A line of `runbook ready`.
+#[derive(Output)]
+pub(crate) struct Check {
+    /// The subject, such as "PVC media/photos".
+    what: String,
+    /// "good" or "doubtful".
+    state: String,
+    /// The evidence.
+    found: String,
+    /// The remedy, unless all is good.
+    advice: String,
+}
+
+fn check(what: String, found: &str, advice: &str) -> Check {
+    let state = if advice.is_empty() { "good" } else { "doubtful" };
+    Check { what, state: state.to_owned(), found: found.to_owned(), advice: advice.to_owned() }
+}
+
+pub(super) fn no_repository() -> Check {
+    let found = "`repository` isn't set, so no data are restored: on a new cluster, the applications will be empty";
+    warn!("{found}");
+    check("backup".to_owned(), found, "save them every night with claims-save, and set `repository`")
+}
+
+/// Names the new PVCs that may have taken the place of a restored one. Replicas of a StatefulSet keep their numbers.
+fn describe_successors(saved: &str, restored: &str, new: &[&str]) -> String {
+    let ordinal = |key: &str| key.rsplit('-').next().and_then(|last| last.parse::<u32>().ok());
+    match Vec::from_iter(new.iter().filter(|key| ordinal(key) == ordinal(restored))).as_slice() {
+        [only] => {
+            format!("nothing uses the restored PVC {restored}, but there is a new one: {}", json!({ saved: only }))
+        }
+        _ => format!("nothing uses the restored PVC {restored}, but these are new: {}", new.join(", ")),
+    }
+}
+
+fn warn_of<'a>(what: &str, keys: impl IntoIterator<Item = &'a String>) {
+    let keys = BTreeSet::from_iter(keys.into_iter().map(String::as_str));
+    if !keys.is_empty() {
+        warn!("{what}: {}", Vec::from_iter(keys).join(", "));
+    }
+}
+
+impl Survey<'_> {
+    /// Warns of everything that doesn't come from the backup, and returns the checks.
+    pub(super) fn report(&self, work: &Work) -> Vec<Check> {
+        let selection = &self.input.selection;
+        let is_selected = |key: &&String| self.backups.iter().any(|(backup, _)| backup.key == *key);
+        let is_in_place = |key: &&String| {
+            let origin = self.saved[*key].last().and_then(|newest| history::origin(newest));
+            self.restored_from(key).is_some()
+                || self.live.get(*key).is_some_and(|live| origin == Some(record::origin(live)))
+        };
+        warn_of(
+            "saved, but left out of this restore",
+            self.saved.keys().filter(|key| !is_selected(key) && !is_in_place(key)),
+        );
+
+        let (due, kept): (Vec<_>, Vec<_>) =
+            self.backups.iter().partition(|(_, target)| work.claims.contains_key(target));
+        let kept = kept.iter().filter(|(backup, target)| {
+            self.restored_from(target) != Some(&backup.snapshot.id) || selection.replaces(backup.key)
+        });
+        warn_of(
+            "these keep their present data (claims-restore's `claim` takes one back to its backup)",
+            kept.map(|(_, target)| target),
+        );
+        warn_of(
+            "these backups have no Secrets, so check the apps' passwords",
+            due.iter().filter(|it| it.0.record.as_ref().is_none_or(|record| record.lacks_secrets)).map(|it| &it.1),
+        );
+        let latest =
+            self.saved.values().filter_map(|history| history.last()).map(|it| it.seconds()).max().unwrap_or_default();
+        let stale = due.iter().filter(|(backup, _)| !backup.is_named && latest - backup.snapshot.seconds() > OVERDUE);
+        warn_of("the last nights didn't save these, so their data are older", stale.map(|it| &it.1));
+
+        let newest =
+            self.backups.iter().find_map(|(backup, _)| backup.record.as_ref()).filter(|_| !selection.is_partial());
+        let is_unsaved = |key: &&String| !self.saved.contains_key(*key);
+        let mut unsaved: BTreeSet<&String> =
+            newest.iter().flat_map(|record| &record.all_claims).filter(is_unsaved).collect();
+        warn_of("these have no backup, so their data don't come back", unsaved.iter().copied());
+        unsaved.extend(self.live.keys().filter(is_unsaved).filter(|_| !selection.is_partial()));
+
+        let saved = self.backups.iter().map(|(backup, _)| {
+            let advice = match &backup.record {
+                None => "it lacks the PVC's object and Secrets: run `runbook update` on claims-save",
+                Some(_) if backup.snapshot.age() > OVERDUE => "see why claims-save doesn't save it",
+                Some(_) => "",
+            };
+            check(
+                format!("PVC {}", backup.key),
+                &format!("the backup is {} old", time::age(backup.snapshot.age())),
+                advice,
+            )
+        });
+        let unsaved = unsaved
+            .iter()
+            .map(|key| check(format!("PVC {key}"), "no backup, so it will be empty", "save it with claims-save"));
+        saved.chain(unsaved).collect()
+    }
+
+    /// Fails if the workloads of a restored PVC use another folder of it than they did, or another password.
+    fn prove_same_use(&self, backup: &Backup<'_>, target: &str) -> Result<()> {
+        let (Some(record), users, (namespace, name)) = (&backup.record, self.users(target), split(target)) else {
+            return Ok(());
+        };
+        let paths = BTreeSet::from_iter(users.iter().flat_map(|it| it.sub_paths(name)));
+        ensure!(
+            paths.is_empty() || record.sub_paths.is_empty() || !paths.is_disjoint(&record.sub_paths),
+            "the app doesn't see the data of {target}: its subPath was {}, and is {}. Correct that, or move the data \
+             and put {} into `except`",
+            json!(record.sub_paths),
+            json!(paths),
+            backup.key
+        );
+
+        let used = BTreeSet::from_iter(users.iter().flat_map(|it| it.secrets()));
+        let mut new: Vec<Value> = Vec::new();
+        for name in used.iter().filter(|name| record.secrets.iter().all(|saved| saved.name != **name)) {
+            let live = self.cluster.get::<Value>(&ObjectRef::new("Secret", *name).namespace(namespace))?;
+            new.extend(live.filter(|live| !secrets::describe(live, true).is_renewable));
+        }
+        for (key, saved) in self.passwords(backup, target).iter().filter(|it| !used.contains(it.1.name.as_str())) {
+            let mut is_found = new.is_empty();
+            for live in &new {
+                is_found = is_found || secrets::is_as_saved(self.store, &backup.snapshot.id, backup.key, live, saved)?;
+            }
+            ensure!(
+                is_found,
+                "the data of {target} were saved with the Secret {key}, but its app now uses {}, with other values. Give \
+                 it the saved ones. If it doesn't need them, put {SECRET}{key} into `except`",
+                Vec::from_iter(new.iter().map(record::name)).join(", ")
+            );
+        }
+        Ok(())
+    }
+
+    /// Fails unless each PVC has its data, and no application has got an empty one in its place.
+    pub(super) fn prove(&self, work: &Work) -> Result<()> {
+        let unrestored = Vec::from_iter(work.claims.keys().map(String::as_str)).join(", ");
+        ensure!(unrestored.is_empty(), "these PVCs have a backup, but not its data: {unrestored}");
+        let (mut unused, mut replaced) = (Vec::new(), Vec::new());
+        for (backup, target) in &self.backups {
+            if self.restored_from(target) == Some(&backup.snapshot.id) {
+                self.prove_same_use(backup, target)?;
+            }
+            let Some(record) = backup.record.as_ref().filter(|it| it.is_used && self.users(target).is_empty()) else {
+                continue;
+            };
+            let is_new = |other: &&String| {
+                let is_known = self.saved.contains_key(*other)
+                    || record.all_claims.contains(other)
+                    || self.restored_from(other).is_some();
+                split(other).0 == split(target).0 && !is_known && !self.users(other).is_empty()
+            };
+            match Vec::from_iter(self.live.keys().filter(is_new).map(String::as_str)) {
+                new if new.is_empty() => unused.push(target),
+                new => replaced.push(describe_successors(backup.key, target, &new)),
+            }
+        }
+        ensure!(
+            replaced.is_empty(),
+            "{}\nIf a new PVC has taken the place of a saved one, put that pair into `rename`, and the saved one into \
+             `replace`. Otherwise, put the saved one into `except`",
+            replaced.join("\n")
+        );
+        warn_of("these have their data, but their applications aren't installed", unused);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_is_only_paired_with_a_pvc_of_its_own_number() {
+        let said = |new: &[&str]| describe_successors("a/data-db-1", "a/data-db-1", new);
+        assert!(said(&["a/pg-db-0", "a/pg-db-1"]).ends_with(r#"{"a/data-db-1":"a/pg-db-1"}"#));
+        assert!(said(&["a/pg-db-0"]).ends_with("these are new: a/pg-db-0"));
+    }
+}
