@@ -436,25 +436,19 @@ fn a_night_without_the_app_keeps_its_secret_and_a_lost_folder_is_noticed() {
     cluster.kubectl(&["create", "secret", "generic", "login", "--from-literal=PW=saved"]);
     cluster.kubectl(&["set", "env", "deployment/chime", "--from=secret/login"]);
     bench.settle();
-    in_app("echo mine > /srv/more");
+    in_app("seq 999 > /srv/more; echo 1 > /srv/.id");
     cluster.kubectl(&["create", "secret", "generic", "pull"]);
     cluster.kubectl(&["patch", "serviceaccount/default", r#"--patch={"imagePullSecrets": [{"name": "pull"}]}"#]);
     house.run(&["exec", "claims-save.toml"]).ok().stderr_has("add these Secrets: login, pull");
 
-    // An app that rewrites all its files has lost nothing. One that starts again with other files has.
-    in_app(
-        "cd /srv; for f in *; do mv $f .old; if [ -f .old ]; then cat .old > $f; else mkdir $f; fi; rm -r .old; done",
-    );
-    restore(&[]).ok().stdout_has(" 0 changed,").stderr_has("are newer than its backup");
-    in_app("rm -r /srv/*; echo factory > /srv/today; touch /srv/a /srv/b /srv/c");
-    restore(&[]).code(1).stderr_has("seems to have lost its data");
-    restore(&["--var", r#"replace=["${NAMESPACE}/chime"]"#]).ok();
-    house.serves("ding\n");
-    restore(&[]).ok().stdout_has(" 0 changed,");
-    in_app("rm -r /srv/*; echo factory > /srv/today");
-    restore(&[]).code(1).stderr_has("seems to have lost its data");
-    restore(&["--var", r#"replace=["${NAMESPACE}/chime"]"#]).ok();
-    house.serves("ding\n");
+    // A volume that starts again is noticed, also if one old file is left, and also after a restore.
+    for _ in 0..2 {
+        in_app("cd /srv; rm today more; echo > today");
+        restore(&[]).code(1).stderr_has("seems to have lost its data");
+        restore(&["--var", r#"replace=["${NAMESPACE}/chime"]"#]).ok();
+        house.serves("ding\n");
+        restore(&[]).ok().stdout_has(" 0 changed,");
+    }
 
     // After a change of the password, `replace` takes the data back with it.
     in_app("echo dong > /srv/today");
@@ -484,15 +478,66 @@ fn a_night_without_the_app_keeps_its_secret_and_a_lost_folder_is_noticed() {
         assert_eq!(out.stdout.contains("with other values"), code == 1, "{out}");
     }
     prove(&format!(r#"{app}/volumeMounts/0/subPath", "value": "app""#)).code(1).stdout_has("its subPath was");
+    // A night doesn't make that right.
+    house.run(&["exec", "claims-save.toml", "--var", "keep=1 last", "--yes"]).ok().stderr_has("its subPath was");
+    house.run(&["plan", "prove.toml"]).code(1).stdout_has("its subPath was");
+    prove(&format!(r#"{app}/volumeMounts/0/subPath", "value": """#)).ok();
 
-    cluster.kubectl(&["delete", "deployment/chime", "secret/login", "--cascade=foreground"]);
+    cluster.kubectl(&["delete", "deployment/chime", "secret/renamed", "--cascade=foreground"]);
     for _ in 0..2 {
         house.run(&["exec", "claims-save.toml", "--var", "keep=1 last", "--yes"]).ok().nowhere("c2F2ZWQ");
     }
     assert_eq!(house.restic("list snapshots").lines().count(), 1);
     cluster.kubectl(&["delete", "pvc/chime"]);
     restore(&["--var", "class=openebs-hostpath"]).ok();
-    assert_eq!(cluster.kubectl(&["get", "secret/login", "-o", "jsonpath={.data.PW}"]), "c2F2ZWQ=");
+    assert_eq!(cluster.kubectl(&["get", "secret/renamed", "-o", "jsonpath={.data.PW}"]), "c2F2ZWQ=");
+}
+
+#[test]
+fn nights_after_a_loss_neither_hide_nor_remove_the_last_good_backup() {
+    let house = House::around(Bench::with_release(&[]));
+    let cluster = &house.bench.cluster;
+    let restore = |more: &[&str]| house.run(&[&["exec", "claims-restore.toml", "--abandon", "--yes"], more].concat());
+    let night = |more: &[&str]| {
+        house.run(&[&["exec", "claims-save.toml", "--var", "keep=1 last", "--yes"], more].concat()).ok();
+        Vec::from_iter(house.restic("list snapshots").lines().map(|id| id[..8].to_owned()))
+    };
+    let make_anew = |lines: u32| {
+        let script = format!("sleep 1; cd /srv; rm -rf *; seq {lines} > today");
+        cluster.kubectl(&["exec", "deploy/chime", "--", "sh", "-ec", &script]);
+    };
+    make_anew(8);
+    night(&[]);
+
+    // New files under the old names may be factory settings, until that proves to be the app's habit.
+    make_anew(9);
+    restore(&[]).code(1).stderr_has("was reset or rewritten");
+    restore(&["--var", r#"except=["${NAMESPACE}/chime"]"#]).ok().stdout_has(" 0 changed,");
+    assert_eq!([night(&[]).len(), night(&[]).len()], [2, 2]);
+    make_anew(8);
+    assert_eq!(night(&[]).len(), 1);
+    make_anew(9);
+    restore(&[]).ok().stdout_has(" 0 changed,");
+
+    // The owner has tidied up.
+    make_anew(3);
+    assert_eq!(night(&[]).len(), 2);
+    let [good] = &night(&["--var", r#"accept=["${NAMESPACE}/chime"]"#])[..] else { panic!("only one is kept") };
+
+    // Nobody notices this loss before the disaster.
+    for _ in 0..2 {
+        make_anew(1);
+        assert!(night(&[]).contains(good));
+    }
+    let good = format!("snapshot={good}");
+    restore(&[]).code(1).stderr_has(&format!("For the earlier data: --var {good}"));
+    cluster.kubectl(&["delete", "deployment/chime", "pvc/chime", "--cascade=foreground"]);
+    restore(&[]).code(1).stderr_has(&format!("For the earlier data: --var {good}"));
+    restore(&["--var", &good]).ok();
+    house.bench.release(&[]);
+    house.serves("1\n2\n3\n");
+    restore(&[]).ok().stdout_has(" 0 changed,");
+    assert_eq!(night(&[]).len(), 1);
 }
 
 #[test]

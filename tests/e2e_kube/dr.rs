@@ -101,6 +101,8 @@ fn the_house_comes_back() {
     }
     home.run(&["resume", "--yes"]).ok();
     assert_is_back(&home, &had);
+    // The first night of the new node continues the backup.
+    home.run(&["exec", "claims-save.toml"]).ok().nowhere("accept=");
     for verb in ["plan", "ready"] {
         home.run(&[verb, "dr.toml", "--var", "repository="]).ok().stdout_has("will be empty");
     }

@@ -8,13 +8,23 @@ use std::process::Command;
 
 use runbook_tests::{
     Generation, LOGIN_FREE, LOGIN_PLAIN, MachineSpec, Microk8s, Outcome, PulumiProject, SshHost, SshLab, TestEnv,
-    behind, create_restic_repository, install_programs, install_restic, programs, publish_image, tests_dir,
+    behind, create_restic_repository, install_programs, programs, publish_image, tests_dir,
 };
 use serde_json::{Map, Value};
 
 use crate::bench::BUSYBOX;
 
 pub(crate) const RESTIC_PASSWORD: &str = "battery-staple";
+
+/// Moves Debian's restic from a node into a folder that is apt's only source, since the home has no internet.
+const UNINSTALL_RESTIC: &str = r#"
+mkdir -p /srv/apt/restic/DEBIAN; cd /srv/apt
+cp --parents /usr/bin/restic restic
+dpkg-query -s restic | grep -v ^Status | tee Packages > restic/DEBIAN/control
+dpkg-deb -Znone -b restic; dpkg -P restic
+printf 'Filename: ./restic.deb\nSize: %s\nSHA256: %.64s\n' $(stat -c %s restic.deb) "$(sha256sum restic.deb)" >> Packages
+echo 'deb [trusted=yes] file:/srv/apt ./' > /etc/apt/sources.list
+"#;
 
 /// A fresh cluster, with the machine that stands for its node. Everything of it goes when this is dropped.
 struct Node {
@@ -30,14 +40,17 @@ fn netns() -> String {
     format!("rbkube-{}", cluster_name())
 }
 
-fn lab(words: &[&str]) -> Outcome {
-    Outcome::of(Command::new(tests_dir().join("kube-lab/lab")).args(words).arg(cluster_name()))
+fn lab(words: &[&str]) -> Command {
+    let mut command = Command::new(tests_dir().join("kube-lab/lab"));
+    command.args(words).arg(cluster_name());
+    command
 }
 
 impl Node {
     fn install() -> Self {
         let mut node = Self { state: PathBuf::new(), machine: None };
-        let printed = lab(&["up", "full"]).ok().stdout;
+        let machine_id = fs::read_to_string("/proc/sys/kernel/random/uuid").expect("Linux").replace(['-', '\n'], "");
+        let printed = Outcome::of(lab(&["up", "full"]).env("RUNBOOK_LAB_MACHINE_ID", &machine_id)).ok().stdout;
         let kubeconfig =
             printed.lines().find_map(|line| line.strip_prefix("export KUBECONFIG=")).expect("it is printed");
         let kubeconfig = Path::new(kubeconfig.trim_matches('\''));
@@ -48,7 +61,7 @@ impl Node {
         let machine = Microk8s::start_in(Some(netns()), 1, Generation::CertsD, &binds);
         let host = machine.lab().host("h1");
         machine.set_kubeconfig(host, kubeconfig);
-        install_restic(host);
+        host.machine().put("/etc/machine-id", machine_id + "\n", 0o444);
         install_programs(host, "kubectl", &["kubectl"]);
         let registry = fs::read(tests_dir().join("kube/home/registry.yaml")).expect("it is there");
         host.machine().put("/var/lib/runbook-standins/registry.yaml", registry, 0o644);
@@ -61,7 +74,7 @@ impl Node {
 impl Drop for Node {
     fn drop(&mut self) {
         self.machine = None;
-        drop(lab(&["down"]));
+        drop(lab(&["down"]).output());
     }
 }
 
@@ -181,6 +194,7 @@ impl Home {
         self.nas.host_mut("h1").stop();
         self.node = None;
         self.node = Some(Node::install());
+        on(self.host(), UNINSTALL_RESTIC);
         self.nas.host_mut("h1").start();
         self.sh(&format!("rm -r ~/.pulumi; kubectl apply -f {:?}", tests_dir().join("kube/classes.yaml")));
         self.write_runbooks();

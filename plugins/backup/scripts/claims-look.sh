@@ -20,20 +20,6 @@ case $0 in
     if [ -e "$1" ]; then entries=$(ls -A "$1/") || exit; fi
     printf '%s' "$entries" | grep -c '' || true
     ;;
-  ages)
-    # The birth of the folder, and the earliest birth or change of its entries. An unknown birth is 0.
-    stat -c %W "$1/" || exit
-    times=$(find "$1/" -mindepth 1 -maxdepth 1 ! -name lost+found -exec stat -c '%W %Y' {} +) || exit
-    printf '%s' "$times" | tr ' ' '\n' | sort -n | head -n 1
-    ;;
-  lacks)
-    # SNAPSHOT SAVED_FOLDER FOLDER: names an entry that only the snapshot has.
-    entries=$(read_repository ls "$1" "$2") || exit
-    printf '%s\n' "$entries" | while IFS= read -r path; do
-      name=${path#"${2%/}/"}
-      [ "$name" = "$path" ] || [ -e "$3/$name" ] || [ -L "$3/$name" ] || printf '%s\n' "$name"
-    done | head -n 1
-    ;;
   compare)
     # Says for each line of the input whether a saved file contains it. Neither is printed, since both are secret.
     saved=$(read_repository dump "$1" "$2") || exit
@@ -42,6 +28,7 @@ case $0 in
     done
     ;;
   machine-id) cat /etc/machine-id 2> /dev/null || cat /var/lib/dbus/machine-id ;;
+  now) date +%s ;;
   leftovers) [ -e "/var/lib/runbook-claims/$1" ] || [ -e "/run/runbook-claims/$1" ] ;;
   has-copies) [ -d "/var/lib/runbook-claims/$1" ] ;;
   nothing) ;;

@@ -9,6 +9,7 @@ copies=/var/lib/runbook-claims/$1
 
 case $0 in
   clear) rm -rf "$objects" "$copies" ;;
+  tidy) [ -d "$copies" ] || rm -rf "$objects" ;;
   write)
     mkdir -p "$(dirname "$objects/$2")"
     cat > "$objects/$2"

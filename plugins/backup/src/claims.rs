@@ -1,10 +1,14 @@
 //! The objects that belong to the data of Kubernetes PVCs. `save` and `restore` move the data themselves.
 //!
-//! A backup runs `stage`, which writes each PVC's `record` and `secrets` for its snapshot. A restore runs `survey`,
-//! which decides everything and changes nothing, then `prepare`, and after the data, `finish`.
+//! A backup runs `check`, which notices a `loss`, then `stage`, which writes each PVC's `record` and `secrets` for its
+//! snapshot, and `copy`. A restore runs `survey`, which decides everything and changes nothing, then `prepare`, and
+//! after the data, `finish`.
 
+pub(crate) mod check;
+pub(crate) mod copy;
 pub(crate) mod finish;
 mod history;
+mod loss;
 mod nodes;
 pub(crate) mod prepare;
 mod record;
@@ -13,5 +17,6 @@ mod selection;
 pub(crate) mod stage;
 mod storage;
 pub(crate) mod survey;
+mod usage;
 mod work;
 mod workloads;

@@ -14,7 +14,6 @@ mod restore;
 mod save;
 mod series;
 mod store;
-mod wait;
 
 runbook_sdk::plugin! {
     manifest: "plugin.toml",
@@ -25,8 +24,9 @@ runbook_sdk::plugin! {
         "prove" => prove::converge;
         "prune" => prune::converge;
         "access" => access::converge;
-        "wait" => wait::converge;
+        "check-claims" => claims::check::converge;
         "stage-claims" => claims::stage::converge;
+        "copy-claims" => claims::copy::converge;
         "survey-claims" => claims::survey::converge;
         "prepare-claims" => claims::prepare::converge;
         "finish-claims" => claims::finish::converge;

@@ -1,5 +1,6 @@
 //! `prune`: removes the old snapshots that `save` has made.
 
+use runbook_restic::claim::SUSPECT_TAG;
 use runbook_restic::proof::{self, Marker};
 use runbook_restic::retention::{Backup, CONSEQUENCE, Moment, Policy, spent_markers};
 use runbook_restic::{STACK_LIST, Trouble};
@@ -32,8 +33,11 @@ pub(crate) fn converge(input: Prune) -> Result<Pruned> {
     let own: Vec<&Snapshot> = all.iter().filter(|it| is_own(it, name, repository.key.tags)).collect();
     ensure!(expects_backup || !own.is_empty(), "backup/save has made no snapshot of {name}: look at `name` and `tags`");
 
-    // `save` keeps no snapshot that isn't whole.
-    let backups = Vec::from_iter(own.iter().map(|it| Backup { id: &it.id, time: &it.time, is_complete: true }));
+    let backups = Vec::from_iter(own.iter().map(|it| Backup {
+        id: &it.id,
+        time: &it.time,
+        is_complete: !it.has_tag(SUSPECT_TAG),
+    }));
     let markers = all.iter().filter(|it| it.hostname == proof::host(name));
     let markers: Vec<Marker> = markers.filter_map(|it| Marker::read(&it.id, &it.time, &it.tags)).collect();
     let expired = policy.expired(&backups, &markers, Moment { now: seconds_now(), expects_backup });

@@ -7,11 +7,17 @@ pub const ORIGIN: &str = "runbook/origin";
 pub const RESTORING: &str = "runbook/restoring";
 /// The annotation with the snapshot that a PVC was filled from.
 pub const RESTORED: &str = "runbook/restored";
+/// The annotation with the time of that restore, in seconds since 1970.
+pub const RESTORED_AT: &str = "runbook/restored-at";
 
 /// The start of the snapshot tag that holds the origin.
 pub const ORIGIN_TAG: &str = "origin:";
 /// The tag of the snapshots of a PVC that was restored, and so hides no earlier data.
 pub const RESTORED_TAG: &str = "restored";
+/// The tag of a snapshot that may lack data. It doesn't take the place of the last good one.
+pub const SUSPECT_TAG: &str = "runbook-suspect";
+/// The tag of the snapshots of a PVC whose app has made its files anew on two nights in a row.
+pub const REWRITES_TAG: &str = "rewrites";
 
 /// The most characters that the `key` of an item of `for_each` may have.
 const LONGEST_KEY: usize = 64;

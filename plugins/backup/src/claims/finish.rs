@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use runbook_restic::claim::{ORIGIN, RESTORED, RESTORING};
+use runbook_restic::claim::{ORIGIN, RESTORED, RESTORED_AT, RESTORING};
 use runbook_sdk::prelude::*;
 
 use super::nodes::Nodes;
@@ -10,7 +10,7 @@ use super::record::{self, CLAIM, annotation, reference, split, text};
 use super::secrets;
 use super::work::{ClaimWork, Work};
 use super::workloads::{self, Workload};
-use crate::store::{Login, Store};
+use crate::store::{self, Login, Store};
 
 /// The inputs of `finish-claims`.
 #[derive(Input)]
@@ -28,11 +28,13 @@ pub(crate) fn converge(input: FinishInput) -> Result<()> {
     let (cluster, mut work): (_, Work) = (Cluster::target()?, serde_json::from_value(input.work)?);
     work.claims.retain(|_, claim| claim.replaces == input.replaced);
     work.secrets.retain(|_, secret| secret.copy.is_some() == input.replaced);
+    let nodes = Nodes::read(&cluster)?;
     if !work.secrets.is_empty() {
-        let nodes = Nodes::read(&cluster)?;
         restore_secrets(&cluster, Store { machine: nodes.reader(), login: &input.login }, &work)?;
     }
-    work.claims.iter().try_for_each(|(key, claim)| mark(&cluster, key, claim))
+    // The times of files and snapshots come from the nodes' clocks, too.
+    let now: i64 = store::look(nodes.reader(), &["now"]).observe()?.json()?;
+    work.claims.iter().try_for_each(|(key, claim)| mark(&cluster, key, claim, now))
 }
 
 fn restore_secrets(cluster: &Cluster, store: Store<'_>, work: &Work) -> Result<()> {
@@ -51,11 +53,11 @@ fn restore_secrets(cluster: &Cluster, store: Store<'_>, work: &Work) -> Result<(
     Ok(())
 }
 
-fn mark(cluster: &Cluster, key: &str, claim: &ClaimWork) -> Result<()> {
+fn mark(cluster: &Cluster, key: &str, claim: &ClaimWork, now: i64) -> Result<()> {
     let (object, (namespace, name)) = (reference(CLAIM, key), split(key));
     let live: Value = cluster.get(&object)?.context(format!("the PVC {key} is gone"))?;
     let is_marked = annotation(&live, RESTORED) == Some(&claim.snapshot) && annotation(&live, RESTORING).is_none();
-    if is_marked {
+    if is_marked && record::restored_at(&live) != claim.last_restore {
         return Ok(());
     }
     // A pod that GitOps or a CronJob has started meanwhile still sees the folder from before the restore.
@@ -67,7 +69,8 @@ fn mark(cluster: &Cluster, key: &str, claim: &ClaimWork) -> Result<()> {
         let object = ObjectRef::new("Pod", pod.name()).namespace(namespace);
         cluster.delete(&object).uid(text(&pod.object, "/metadata/uid")).summary(summary).run()?;
     }
-    let marks = json!({ RESTORING: null, RESTORED: claim.snapshot, ORIGIN: claim.origin });
+    let marks =
+        json!({ RESTORING: null, RESTORED: claim.snapshot, RESTORED_AT: now.to_string(), ORIGIN: claim.origin });
     let patch = json!({ "metadata": { "annotations": marks } });
     cluster.patch_merge(&object, &patch).summary(format!("mark the PVC {key} as restored")).run().map(drop)
 }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use runbook_restic::claim::{ORIGIN_TAG, RESTORED_TAG};
+use runbook_restic::claim::{ORIGIN_TAG, RESTORED, RESTORED_TAG, SUSPECT_TAG};
 use runbook_restic::{STACK_LIST, time};
 use runbook_sdk::prelude::*;
 
-use super::record::{self, FORMAT, OBJECTS, Record, objects_folder, text};
+use super::record::{self, FORMAT, OBJECTS, Record, SecretRecord, annotation, objects_folder, split, text};
 use crate::repository::{Snapshot, data_folder};
 use crate::store::Store;
 
@@ -46,6 +46,28 @@ pub(super) fn short_id(snapshot: &Snapshot) -> &str {
     snapshot.id.get(..8).unwrap_or(&snapshot.id)
 }
 
+/// True if a snapshot was made of this very PVC, whose data are in `path`.
+pub(super) fn is_of(snapshot: &Snapshot, live: &Value, path: &str) -> bool {
+    match origin(snapshot) {
+        Some(origin) => origin == record::origin(live),
+        None => folder(snapshot) == Some(path) && is_after(snapshot, text(live, "/metadata/creationTimestamp")),
+    }
+}
+
+pub(super) fn last_good<'a>(history: &[&'a Snapshot]) -> Option<&'a Snapshot> {
+    history.iter().rfind(|it| !it.has_tag(SUSPECT_TAG)).copied()
+}
+
+/// Returns the saved PVC and the snapshot that a PVC was restored from, unless it has had a good night since.
+pub(super) fn unconfirmed_restore<'a>(saved: &'a Histories<'_>, live: &Value) -> Option<(&'a str, &'a Snapshot)> {
+    let (id, restored_at) = (annotation(live, RESTORED)?, record::restored_at(live)?);
+    let good = saved.get(&record::key(live)).and_then(|history| last_good(history));
+    if good.is_some_and(|good| good.id != id && good.seconds() >= restored_at) {
+        return None;
+    }
+    saved.iter().find_map(|(key, history)| Some((key.as_str(), *history.iter().find(|it| it.id == id)?)))
+}
+
 /// The snapshot that a PVC is restored from.
 pub(super) struct Backup<'a> {
     /// The saved PVC, as NAMESPACE/NAME.
@@ -74,19 +96,19 @@ impl<'a> Backup<'a> {
         Ok(Self { key, snapshot, history, record, is_named: named.is_some() })
     }
 
-    pub(super) fn is_newest(&self) -> bool {
-        self.history.last().is_some_and(|newest| newest.id == self.snapshot.id)
+    pub(super) fn newest(&self) -> &'a Snapshot {
+        self.history.last().unwrap_or(&self.snapshot)
     }
 
-    /// True if the snapshot was made of this very PVC, whose data are in `path`.
-    pub(super) fn is_of(&self, live: &Value, path: &str) -> bool {
-        match origin(self.snapshot) {
-            Some(origin) => origin == record::origin(live),
-            None => {
-                folder(self.snapshot) == Some(path)
-                    && is_after(self.snapshot, text(live, "/metadata/creationTimestamp"))
-            }
-        }
+    /// Returns the saved Secrets that have to fit the data, each with its NAMESPACE/NAME beside the PVC `target`.
+    pub(super) fn passwords(&self, target: &str) -> Vec<(String, &SecretRecord)> {
+        let own = self.record.iter().flat_map(|it| &it.secrets).filter(|it| it.is_own && !it.is_renewable);
+        own.map(|saved| (format!("{}/{}", split(target).0, saved.name), saved)).collect()
+    }
+
+    /// Returns the last good snapshot if the newest one is suspect, and the user hasn't chosen.
+    pub(super) fn before_loss(&self) -> Option<&'a Snapshot> {
+        last_good(self.history).filter(|good| !self.is_named && good.id != self.newest().id)
     }
 
     /// Returns the last snapshot of an earlier PVC of this name, if the saved one has lately begun without its data.
@@ -103,7 +125,8 @@ impl<'a> Backup<'a> {
         let first = self.history.get(earlier + 1)?;
         // Retention removes a PVC's first snapshots, so its age also comes from the object.
         let created = self.record.as_ref().and_then(|it| time::parse(&it.created)).unwrap_or(i64::MAX);
-        (self.snapshot.seconds() - created.min(first.seconds()) < SETTLED_AFTER).then(|| self.history[earlier])
+        (self.snapshot.seconds() - created.min(first.seconds()) < SETTLED_AFTER)
+            .then(|| last_good(&self.history[..=earlier]).unwrap_or(self.history[earlier]))
     }
 }
 

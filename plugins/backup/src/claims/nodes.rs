@@ -86,20 +86,4 @@ impl Folder<'_> {
         repository::check(&entries, "can't be read")?;
         Ok(entries.json::<u64>()? > 0)
     }
-
-    pub(super) fn ages(&self) -> Result<Ages> {
-        let output = store::look(self.machine, &["ages", &self.path]).observe()?;
-        repository::check(&output, "can't be read")?;
-        let times: Vec<i64> = output.lines().iter().map(|time| time.parse().unwrap_or(0)).collect();
-        let [born, oldest @ ..] = times.as_slice() else { fail!("can't be read: `stat` has said nothing") };
-        let oldest_entry = oldest.first().copied().unwrap_or(i64::MAX);
-        Ok(Ages { born: *born, oldest_entry })
-    }
-}
-
-/// Since when a folder and its entries exist, in seconds since 1970 by the node's clock.
-pub(super) struct Ages {
-    pub(super) born: i64,
-    /// A copy that has kept its times counts as old.
-    pub(super) oldest_entry: i64,
 }

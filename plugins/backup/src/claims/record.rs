@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use runbook_restic::claim::{ORIGIN, RESTORED, RESTORING};
+use runbook_restic::claim::{ORIGIN, RESTORED, RESTORED_AT, RESTORING};
 use runbook_sdk::prelude::*;
 use serde_json::Map;
 
@@ -93,6 +93,10 @@ pub(super) fn reference(kind: &str, key: &str) -> ObjectRef {
 
 pub(super) fn origin(claim: &Value) -> &str {
     annotation(claim, ORIGIN).unwrap_or_else(|| text(claim, "/metadata/uid"))
+}
+
+pub(super) fn restored_at(claim: &Value) -> Option<i64> {
+    annotation(claim, RESTORED_AT)?.parse().ok()
 }
 
 /// Returns the folder that has the objects of a PVC, in its snapshots.

@@ -92,7 +92,6 @@ impl Selection {
         if let Some(other) = owners.iter().find(|key| !selected.contains_key(*key)) {
             fail!("`snapshot` names a backup of {other}, which isn't selected");
         }
-        ensure!(!selected.is_empty(), "`except` leaves nothing to restore");
         Ok(selected)
     }
 

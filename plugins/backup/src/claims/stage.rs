@@ -1,7 +1,4 @@
-//! `stage-claims`: gets the PVCs of a namespace ready for `save`, while their apps are stopped.
-//!
-//! The repository may depend on those apps: a DNS server, an ingress, a VPN. Then the data are copied on the node, and
-//! saved from there when the apps run again.
+//! `stage-claims`: writes the objects and Secrets of a namespace's PVCs to files, which `save` adds to their snapshots.
 
 use std::collections::BTreeSet;
 
@@ -13,10 +10,15 @@ use super::history::{self, Backup};
 use super::record::{self, CLAIM, FORMAT, Record, annotation, items, text};
 use super::secrets;
 use super::workloads::{self, Workload};
-use crate::repository::{self, Snapshot};
+use crate::repository::Snapshot;
 use crate::store::{self, Login, Store};
 
 const STAGE: &str = include_str!("../../scripts/claims-stage.sh");
+
+/// Returns those of the located PVCs that are on a host.
+pub(super) fn claims_on<'a>(machine: &Machine, claims: &'a [Value]) -> impl Iterator<Item = &'a Value> {
+    claims.iter().filter(|claim| claim["node"] == machine.name().as_str())
+}
 
 /// The inputs of `stage-claims`.
 #[derive(Input)]
@@ -31,19 +33,6 @@ pub(crate) struct StageInput {
     /// Also saves the Secrets that the namespace's workloads use.
     #[input(default = true)]
     secrets: bool,
-    /// Only finds out whether the repository depends on the stopped apps.
-    #[input(default = false)]
-    check_only: bool,
-    /// Copies the data. They and the objects then stay after the block.
-    #[input(default = false)]
-    copy: bool,
-}
-
-/// The outputs of `stage-claims`.
-#[derive(Output)]
-pub(crate) struct Staged {
-    /// True if the data have to be copied, and saved when the apps run again.
-    copy: bool,
 }
 
 /// Returns the command for a verb of `claims-stage.sh`.
@@ -60,33 +49,22 @@ pub(super) fn clear<'a>(machine: &'a Machine, folder: &str) -> Change<'a> {
     temporary(script(machine, &["clear", folder]), "remove temporary files")
 }
 
-pub(crate) fn converge(input: StageInput) -> Result<Staged> {
-    let (machine, cluster, namespace) = (Machine::target("host")?, Cluster::target()?, input.namespace.as_str());
+pub(crate) fn converge(input: StageInput) -> Result<()> {
+    let (machine, cluster, namespace) = (Machine::target("host")?, Cluster::target()?, &*input.namespace);
     let workloads = workloads::list(&cluster, namespace)?;
     let store = Store { machine: &machine, login: &input.login };
-    if input.check_only {
-        // A name may still be cached when the repository is tried, and expire during the copy.
-        let is_stopped = |it: &&Workload| input.claims.iter().any(|claim| it.mounts(text(claim, "/name")));
-        let is_remote = !input.login.repository.as_plain().is_some_and(|place| place.starts_with('/'));
-        let must_copy = is_remote
-            && (workloads.iter().filter(is_stopped).any(Workload::serves_dns)
-                || store.trouble().if_known()?.flatten().is_some_and(|(trouble, _)| trouble != Trouble::Missing));
-        return Ok(Staged { copy: must_copy });
-    }
     let secrets = if input.secrets { read_secrets(&cluster, namespace, &workloads)? } else { Vec::new() };
     let all: Vec<Value> = cluster.list(&Selector::new(CLAIM))?;
 
     if store::look(&machine, &["leftovers", namespace]).observe()?.success() {
         clear(&machine, namespace).run()?;
     }
-    if !input.copy {
-        clear(&machine, namespace).at_block_end().run()?;
-    }
+    temporary(script(&machine, &["tidy", namespace]), "remove temporary files").at_block_end().run()?;
     let write = |path: &str, content: String, summary: String| {
         temporary(script(&machine, &["write", namespace, path]).stdin(content), summary).run()
     };
-    for located in input.claims.iter().filter(|claim| claim["node"] == machine.name().as_str()) {
-        let (name, path) = (text(located, "/name"), text(located, "/path"));
+    for located in claims_on(&machine, &input.claims) {
+        let name = text(located, "/name");
         let key = format!("{namespace}/{name}");
         let live = all.iter().find(|it| record::key(it) == key).context(format!("the PVC {key} is gone"))?;
         let mut record = describe(&cluster, live, &all, machine.name())?;
@@ -121,20 +99,8 @@ pub(crate) fn converge(input: StageInput) -> Result<Staged> {
                 format!("add these Secrets: {names}"),
             )?;
         }
-        if input.copy {
-            let copy = script(&machine, &["copy", namespace, name, path]);
-            let summary = format!("copy {key} on the node, since the repository may depend on its app");
-            // `save` then fails for the missing copy, and saves the others.
-            if let Outcome::Done(output) = temporary(copy, summary).run_unjudged()?
-                && let Err(error) = repository::check(&output, &format!("copying {key}"))
-            {
-                let is_noticed = store::look(&machine, &["has-copies", namespace]).observe()?.success();
-                ensure!(is_noticed, "{}", error.message());
-                warn!("{}", error.message());
-            }
-        }
     }
-    Ok(Staged { copy: input.copy })
+    Ok(())
 }
 
 fn read_secrets(cluster: &Cluster, namespace: &str, workloads: &[Workload]) -> Result<Vec<Value>> {
@@ -154,15 +120,12 @@ fn read_secrets(cluster: &Cluster, namespace: &str, workloads: &[Workload]) -> R
 }
 
 /// Returns the Secrets that were last saved with a PVC which has no workload today, since its data still need them.
-/// Returns nothing if they can't be had.
+/// Returns nothing if that backup has none either.
 fn earlier_secrets(store: Store<'_>, live: &Value) -> Result<Option<Vec<Value>>> {
     match store.trouble()? {
         None => {}
         Some((Trouble::Missing, _)) => return Ok(Some(Vec::new())),
-        Some(_) => {
-            warn!("{} is saved without its earlier Secrets: the repository doesn't open meanwhile", record::key(live));
-            return Ok(None);
-        }
+        Some(trouble) => return Err(store.error(&trouble)),
     }
     let all = Snapshot::parse_all(&store.read(&["snapshots"])?)?;
     let histories = history::of(&all);

@@ -10,9 +10,10 @@ use runbook_sdk::prelude::*;
 
 use super::history::{self, Backup, Histories};
 use super::nodes::Nodes;
-use super::record::{self, CLAIM, SecretRecord, split};
+use super::record::{self, CLAIM, split};
 use super::selection::Selection;
 use super::storage::Classes;
+use super::usage::Usage;
 use super::work::Work;
 use super::workloads::{self, Workload};
 use crate::store::{Login, Store};
@@ -117,7 +118,7 @@ impl<'a> Survey<'a> {
         saved: &'a Histories<'a>,
     ) -> Result<Self> {
         let live: Vec<Value> = cluster.list(&Selector::new(CLAIM))?;
-        let live = live.into_iter().map(|claim| (record::key(&claim), claim)).collect();
+        let live: BTreeMap<_, _> = live.into_iter().map(|claim| (record::key(&claim), claim)).collect();
         let (volumes, classes) =
             (cluster.list(&Selector::new("PersistentVolume"))?, cluster.list(&Selector::new("StorageClass"))?);
         let (mut backups, mut workloads) = (Vec::new(), BTreeMap::new());
@@ -127,8 +128,16 @@ impl<'a> Survey<'a> {
             if !workloads.contains_key(namespace) {
                 workloads.insert(namespace.to_owned(), workloads::list(cluster, namespace)?);
             }
-            backups.push((Backup::open(store, key, &saved[key], &input.selection.snapshots())?, target));
+            let mut backup = Backup::open(store, key, &saved[key], &input.selection.snapshots())?;
+            // Suspect nights don't finish a recovery, so it's still judged by the snapshot that it has restored.
+            let restored = live.get(&target).and_then(|live| history::unconfirmed_restore(saved, live));
+            if let Some((_, snapshot)) = restored.filter(|it| it.0 == key && backup.before_loss().is_some()) {
+                backup = Backup { is_named: false, ..Backup::open(store, key, &saved[key], &[&snapshot.id])? };
+            }
+            backups.push((backup, target));
         }
+        let has_saved_claim = saved.keys().any(|key| live.contains_key(key));
+        ensure!(has_saved_claim || !backups.is_empty(), "`except` leaves nothing to restore");
         backups.sort_by_key(|(backup, _)| -backup.snapshot.seconds());
         Ok(Self { input, cluster, nodes, store, saved, backups, live, volumes, classes, workloads })
     }
@@ -142,11 +151,17 @@ impl<'a> Survey<'a> {
         self.neighbours(claim).iter().filter(|workload| workload.mounts(split(claim).1)).collect()
     }
 
-    /// Returns the saved Secrets that have to fit a PVC's data, each with its NAMESPACE/NAME in this cluster.
-    fn passwords<'b>(&self, backup: &'b Backup<'_>, target: &str) -> Vec<(String, &'b SecretRecord)> {
-        let own = backup.record.iter().flat_map(|it| &it.secrets).filter(|it| it.is_own && !it.is_renewable);
-        let own = own.map(|saved| (format!("{}/{}", split(target).0, saved.name), saved));
-        own.filter(|(key, _)| !self.input.selection.leaves_secret(key)).collect()
+    fn usage<'b>(&'b self, backup: &'b Backup<'_>, target: &'b str) -> Usage<'b> {
+        let mut passwords = backup.passwords(target);
+        passwords.retain(|(key, _)| !self.input.selection.leaves_secret(key));
+        Usage {
+            cluster: self.cluster,
+            store: self.store,
+            backup,
+            target,
+            workloads: self.neighbours(target),
+            passwords,
+        }
     }
 
     /// Returns the kind, namespace and name of each workload that mounts a PVC to fill, or uses a Secret to replace.

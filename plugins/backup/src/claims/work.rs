@@ -20,6 +20,8 @@ pub(super) struct ClaimWork {
     /// The snapshot's time and age, for people.
     pub(super) made: String,
     pub(super) origin: Option<String>,
+    /// The time of the PVC's last restore before this one.
+    pub(super) last_restore: Option<i64>,
     /// The objects to create if they're missing: namespace, volume and PVC.
     pub(super) objects: Vec<Value>,
     /// The nodes that its volume may be made on.

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use runbook_restic::claim::{RESTORED, RESTORING};
-use runbook_restic::time;
+use runbook_restic::claim::{RESTORED, RESTORING, REWRITES_TAG};
 use runbook_sdk::placement;
 use runbook_sdk::prelude::*;
 
 use super::Survey;
 use crate::claims::history::{self, Backup, short_id};
+use crate::claims::loss::{Comparison, Verdict};
 use crate::claims::nodes::Folder;
 use crate::claims::record::{self, LAST_APPLIED, annotation, name, reference, split, text};
 use crate::claims::secrets;
@@ -74,6 +74,7 @@ impl Survey<'_> {
             snapshot: snapshot.id.clone(),
             made: snapshot.said(),
             origin: history::origin(snapshot).map(str::to_owned),
+            last_restore: self.live.get(target).and_then(record::restored_at),
             objects: Vec::new(),
             nodes: Vec::new(),
             former_node: backup.record.as_ref().map(|record| record.node.clone()).unwrap_or_default(),
@@ -88,73 +89,60 @@ impl Survey<'_> {
         let live = self.live.get(target).filter(|live| annotation(live, RESTORING).is_none());
         let restored_from =
             live.and(self.restored_from(target)).filter(|id| backup.history.iter().any(|it| it.id == *id));
-        let is_source = live.zip(work.folder.as_ref()).is_some_and(|(live, (_, path))| backup.is_of(live, path));
+        let is_source =
+            live.zip(work.folder.as_ref()).is_some_and(|(live, (_, path))| history::is_of(snapshot, live, path));
         // The user's choice of an earlier snapshot stands, although the newest one is another.
-        let is_continued =
-            restored_from.is_some() && !backup.is_named || is_source && backup.is_newest() && backup.hidden().is_none();
+        let is_continued = restored_from.is_some() && !backup.is_named
+            || is_source && backup.newest().id == snapshot.id && backup.hidden().is_none();
         let is_forced = !selection.claim.is_empty() && !self.input.prove;
         let is_in_place =
             !is_forced && (restored_from == Some(&snapshot.id) || is_continued && !selection.replaces(backup.key));
         // Data and their password only go back together.
-        let is_in_place =
-            is_in_place && !(selection.replaces(backup.key) && self.has_other_password(backup, target)?);
-        let mut is_lost = false;
+        let is_in_place = is_in_place
+            && !(selection.replaces(backup.key) && self.usage(backup, target).changed_password()?.is_some());
+        let mut loss = None;
         if let Some((live, folder)) = live.zip(folder.as_ref()).filter(|_| is_in_place) {
-            is_lost = work.replaces && self.has_begun_anew(backup, live, folder)?;
-            if work.replaces && !is_lost || self.is_empty(backup)? {
+            loss = if work.replaces { self.loss(backup, live, folder)? } else { None };
+            if loss.is_none() && (work.replaces || backup.before_loss().is_none() && self.is_empty(backup)?) {
                 return Ok(None);
             }
         }
-        if let Some(earlier) = backup.hidden() {
-            refusals.hidden.push((short_id(earlier).to_owned(), short_id(snapshot).to_owned()));
+        let is_in_the_way = work.replaces && !selection.replaces(backup.key);
+        refusals.in_the_way.extend(is_in_the_way.then(|| backup.key.to_owned()));
+        if let Some(earlier) = backup.hidden().or(backup.before_loss()) {
+            refusals.hidden.push((short_id(earlier).to_owned(), short_id(backup.newest()).to_owned()));
+            let event = if backup.hidden().is_some() { "was made anew" } else { "was found suspect" };
             fail!(
-                "was made anew after its backup of {}, and not restored. Its newest backup may lack your data",
-                earlier.minute()
+                "{event} after its backup of {}, and not restored. Its newest backup, of {}, may lack your data",
+                earlier.minute(),
+                backup.newest().minute()
             );
         }
-        if work.replaces && !selection.replaces(backup.key) {
-            refusals.in_the_way.push(backup.key.to_owned());
-            ensure!(!is_lost, "seems to have lost its data: all in it is newer than its backup of {}", snapshot.said());
-            fail!("has other data than its backup of {}", snapshot.said());
-        }
+        ensure!(!is_in_the_way, "{}", loss.unwrap_or(format!("has other data than its backup of {}", snapshot.said())));
         Ok(Some(work))
     }
 
-    fn has_other_password(&self, backup: &Backup<'_>, target: &str) -> Result<bool> {
-        for (key, saved) in self.passwords(backup, target) {
-            if let Some(live) = self.cluster.get::<Value>(&reference("Secret", &key))?
-                && !secrets::is_as_saved(self.store, &backup.snapshot.id, backup.key, &live, saved)?
-            {
-                return Ok(true);
+    /// Says what a PVC has lost since it was last saved or restored, unless it clearly has its data.
+    fn loss(&self, backup: &Backup<'_>, live: &Value, folder: &Folder<'_>) -> Result<Option<String>> {
+        let restored = history::unconfirmed_restore(self.saved, live).map(|it| it.1);
+        let last_known = restored.or_else(|| history::last_good(backup.history));
+        let good = last_known.filter(|_| !backup.is_named).unwrap_or(backup.snapshot);
+        let comparison = Comparison::make(Store { machine: folder.machine, ..self.store }, good, live, &folder.path)?;
+        if comparison.is_whole() {
+            return Ok(None);
+        }
+        // The proof follows the start of the apps, at which some write their restored files anew.
+        let is_just_filled = self.input.prove && restored.is_some();
+        let finding = match comparison.verdict() {
+            _ if self.input.selection.replaces(backup.key) => "has changed",
+            Verdict::Lost => "seems to have lost its data",
+            Verdict::Rewritten if !is_just_filled && !good.has_tag(REWRITES_TAG) => "was reset or rewritten",
+            Verdict::Rewritten | Verdict::Kept => {
+                warn!("{}: {}. If you miss them, name it in `replace`", backup.key, comparison.describe());
+                return Ok(None);
             }
-        }
-        Ok(false)
-    }
-
-    /// True if nothing is left of the time at which the PVC was last saved or created.
-    fn has_begun_anew(&self, backup: &Backup<'_>, live: &Value, folder: &Folder<'_>) -> Result<bool> {
-        let ages = folder.ages()?;
-        let saved_at = backup.history.last().unwrap_or(&backup.snapshot).seconds();
-        let whole = saved_at.max(time::parse(text(live, "/metadata/creationTimestamp")).unwrap_or_default());
-        if ages.oldest_entry <= whole {
-            return Ok(false);
-        }
-        // A restore makes a new folder, too.
-        let is_remade = ages.born > whole && annotation(live, RESTORED).is_none();
-        if is_remade || self.input.selection.replaces(backup.key) {
-            return Ok(true);
-        }
-        // Some apps write all their files anew, such as Redis. They keep the folder and the names.
-        let saved = history::folder(backup.snapshot).unwrap_or_default();
-        let store = Store { machine: folder.machine, ..self.store };
-        let lacks_entry = !store.read(&["lacks", &backup.snapshot.id, saved, &folder.path])?.text().is_empty();
-        if !lacks_entry {
-            warn!(
-                "all files of {} are newer than its backup. If it has lost its data, name it in `replace`",
-                backup.key
-            );
-        }
-        Ok(lacks_entry)
+        };
+        Ok(Some(format!("{finding} since its backup of {}: {}", good.minute(), comparison.describe())))
     }
 
     fn is_empty(&self, backup: &Backup<'_>) -> Result<bool> {

@@ -7,8 +7,7 @@ use runbook_sdk::prelude::*;
 
 use super::Survey;
 use crate::claims::history::{self, Backup};
-use crate::claims::record::{self, split};
-use crate::claims::secrets;
+use crate::claims::record;
 use crate::claims::selection::SECRET;
 use crate::claims::work::Work;
 
@@ -118,35 +117,18 @@ impl Survey<'_> {
 
     /// Fails if the workloads of a restored PVC use another folder of it than they did, or another password.
     fn prove_same_use(&self, backup: &Backup<'_>, target: &str) -> Result<()> {
-        let (Some(record), users, (namespace, name)) = (&backup.record, self.users(target), split(target)) else {
-            return Ok(());
-        };
-        let paths = BTreeSet::from_iter(users.iter().flat_map(|it| it.sub_paths(name)));
-        ensure!(
-            paths.is_empty() || record.sub_paths.is_empty() || !paths.is_disjoint(&record.sub_paths),
-            "the app doesn't see the data of {target}: its subPath was {}, and is {}. Correct that, or move the data \
-             and put {} into `except`",
-            json!(record.sub_paths),
-            json!(paths),
-            backup.key
-        );
-
-        let used = BTreeSet::from_iter(users.iter().flat_map(|it| it.secrets()));
-        let mut new: Vec<Value> = Vec::new();
-        for name in used.iter().filter(|name| record.secrets.iter().all(|saved| saved.name != **name)) {
-            let live = self.cluster.get::<Value>(&ObjectRef::new("Secret", *name).namespace(namespace))?;
-            new.extend(live.filter(|live| !secrets::describe(live, true).is_renewable));
+        let usage = self.usage(backup, target);
+        if let Some(difference) = usage.other_folder() {
+            fail!(
+                "the app doesn't see the data of {target}: {difference}. Correct that, or move the data and put {} \
+                 into `except`",
+                backup.key
+            );
         }
-        for (key, saved) in self.passwords(backup, target).iter().filter(|it| !used.contains(it.1.name.as_str())) {
-            let mut is_found = new.is_empty();
-            for live in &new {
-                is_found = is_found || secrets::is_as_saved(self.store, &backup.snapshot.id, backup.key, live, saved)?;
-            }
-            ensure!(
-                is_found,
-                "the data of {target} were saved with the Secret {key}, but its app now uses {}, with other values. Give \
-                 it the saved ones. If it doesn't need them, put {SECRET}{key} into `except`",
-                Vec::from_iter(new.iter().map(record::name)).join(", ")
+        if let Some((key, new)) = usage.displaced_password()? {
+            fail!(
+                "the data of {target} were saved with the Secret {key}, but its app now uses {new}, with other values. \
+                 Give it the saved ones. If it doesn't need them, put {SECRET}{key} into `except`"
             );
         }
         Ok(())
@@ -161,16 +143,9 @@ impl Survey<'_> {
             if self.restored_from(target) == Some(&backup.snapshot.id) {
                 self.prove_same_use(backup, target)?;
             }
-            let Some(record) = backup.record.as_ref().filter(|it| it.is_used && self.users(target).is_empty()) else {
-                continue;
-            };
-            let is_new = |other: &&String| {
-                let is_known = self.saved.contains_key(*other)
-                    || record.all_claims.contains(other)
-                    || self.restored_from(other).is_some();
-                split(other).0 == split(target).0 && !is_known && !self.users(other).is_empty()
-            };
-            match Vec::from_iter(self.live.keys().filter(is_new).map(String::as_str)) {
+            let all = Vec::from_iter(self.live.values());
+            let Some(new) = self.usage(backup, target).successors(&all, self.saved) else { continue };
+            match Vec::from_iter(new.iter().map(String::as_str)) {
                 new if new.is_empty() => unused.push(target),
                 new => replaced.push(describe_successors(backup.key, target, &new)),
             }

@@ -1,0 +1,139 @@
+//! `check-claims`: waits for the repository, and compares each PVC with its last good backup before it's saved again.
+
+use std::collections::BTreeMap;
+
+use runbook_restic::Trouble;
+use runbook_restic::claim::{REWRITES_TAG, SUSPECT_TAG};
+use runbook_sdk::prelude::*;
+use runbook_sdk::run::{Probe, wait_until};
+
+use super::history::{self, Backup, Histories};
+use super::loss::{Comparison, Verdict};
+use super::record::{self, CLAIM, items, split, text};
+use super::stage::claims_on;
+use super::usage::Usage;
+use super::workloads;
+use crate::repository::Snapshot;
+use crate::store::{self, Login, Store};
+
+/// The inputs of `check-claims`.
+#[derive(Input)]
+pub(crate) struct CheckInput {
+    #[input(flatten)]
+    login: Login,
+    /// The namespace.
+    #[input(pattern = "^[a-z0-9-]+$")]
+    namespace: String,
+    /// Its PVCs, from `volume/locate`. Those of other nodes are passed over.
+    claims: Vec<Value>,
+    /// PVCs that are right as they are, each as NAMESPACE/NAME. They aren't compared.
+    #[input(default = [])]
+    accept: Vec<String>,
+    /// Does nothing unless `backup/copy-claims` has left copies of the namespace on the host.
+    #[input(default = false)]
+    copies: bool,
+}
+
+/// The outputs of `check-claims`.
+#[derive(Default, Output)]
+pub(crate) struct Checked {
+    /// True if the host has copies to save.
+    has_copies: bool,
+    /// The tags for `backup/save`, by the name of the PVC.
+    tags: BTreeMap<String, Vec<String>>,
+}
+
+pub(crate) fn converge(input: CheckInput) -> Result<Checked> {
+    let (machine, cluster, namespace) = (Machine::target("host")?, Cluster::target()?, &input.namespace);
+    if input.copies && !store::look(&machine, &["has-copies", namespace]).observe()?.ok_if(&[0, 1])?.success() {
+        return Ok(Checked::default());
+    }
+    let store = Store { machine: &machine, login: &input.login };
+    let snapshots = wait_for_snapshots(store).if_known()?.unwrap_or_default();
+    let all = cluster.list(&Selector::new(CLAIM).namespace(namespace))?;
+    let night = Night { cluster: &cluster, store, saved: history::of(&snapshots), all };
+
+    let mut checked = Checked { has_copies: input.copies, tags: BTreeMap::new() };
+    for located in claims_on(&machine, &input.claims) {
+        let name = text(located, "/name");
+        let key = format!("{namespace}/{name}");
+        let judged = if input.accept.contains(&key) { Ok(None) } else { night.judge(&key, text(located, "/path")) };
+        let tag = match judged {
+            Err(doubt) if matches!(doubt.kind(), Kind::Failed | Kind::TimedOut) => {
+                warn!(
+                    "{key} {}. Its earlier backups stay. Restore it, or, if it's right, save with --var 'accept={}'",
+                    doubt.message(),
+                    json!([key])
+                );
+                Some(SUSPECT_TAG)
+            }
+            other => other?,
+        };
+        let tags = items(located, "/tags").iter().filter_map(Value::as_str).chain(tag);
+        checked.tags.insert(name.to_owned(), tags.map(str::to_owned).collect());
+    }
+    Ok(checked)
+}
+
+/// Waits until the host reaches the place of the repository, which needn't exist yet.
+fn wait_for_snapshots(store: Store<'_>) -> Result<Vec<Snapshot>> {
+    wait_until("the repository", Period::minutes(3), Period::seconds(3), || match store.trouble()? {
+        None => Ok(Probe::Ready(Snapshot::parse_all(&store.read(&["snapshots"])?)?)),
+        Some((Trouble::Missing, _)) => Ok(Probe::Ready(Vec::new())),
+        Some((Trouble::Other, said)) => Ok(Probe::NotYet(said)),
+        Some(trouble) => Err(store.error(&trouble)),
+    })
+}
+
+/// The facts that tonight's judgements rest on.
+struct Night<'a> {
+    cluster: &'a Cluster,
+    store: Store<'a>,
+    saved: Histories<'a>,
+    /// The PVCs of the namespace.
+    all: Vec<Value>,
+}
+
+impl Night<'_> {
+    /// Returns a further tag for a PVC that has its data. An error continues the name of a PVC that is suspect.
+    fn judge(&self, key: &str, folder: &str) -> Result<Option<&'static str>> {
+        let live = self.all.iter().find(|it| record::key(it) == key).context("is gone")?;
+        let own = self.saved.get(key).into_iter().flatten().filter(|it| history::is_of(it, live, folder));
+        let own = Vec::from_iter(own.copied());
+        let restored = history::unconfirmed_restore(&self.saved, live);
+        if let Some((source, snapshot)) = restored {
+            self.ensure_is_recovered(&Backup::open(self.store, source, &self.saved[source], &[&snapshot.id])?, key)?;
+        }
+        let Some(good) = restored.map(|it| it.1).or_else(|| history::last_good(&own)) else { return Ok(None) };
+
+        let comparison = Comparison::make(self.store, good, live, folder)?;
+        let is_rewritten_again = || match own.last().filter(|it| it.id != good.id) {
+            // A restore since that night explains the new files, too.
+            Some(last) if Some(last.seconds()) > record::restored_at(live) => {
+                Comparison::make(self.store, last, live, folder).map(|it| it.verdict() == Verdict::Rewritten)
+            }
+            _ => Ok(false),
+        };
+        match comparison.verdict() {
+            Verdict::Kept => Ok(good.has_tag(REWRITES_TAG).then_some(REWRITES_TAG)),
+            Verdict::Rewritten if good.has_tag(REWRITES_TAG) || is_rewritten_again()? => Ok(Some(REWRITES_TAG)),
+            _ => fail!("may have lost data since {}: {}", good.minute(), comparison.describe()),
+        }
+    }
+
+    /// Fails if an app doesn't get at the data that were restored for it.
+    fn ensure_is_recovered(&self, backup: &Backup<'_>, target: &str) -> Result<()> {
+        let workloads = &workloads::list(self.cluster, split(target).0)?;
+        let passwords = backup.passwords(target);
+        let usage = Usage { cluster: self.cluster, store: self.store, backup, target, workloads, passwords };
+        if let Some(difference) = usage.other_folder() {
+            fail!("was restored, but {difference}");
+        }
+        if let Some(secret) = usage.changed_password()?.or(usage.displaced_password()?.map(|it| it.0)) {
+            fail!("was restored, but its app has other values than the saved Secret {secret}");
+        }
+        let new = usage.successors(&Vec::from_iter(&self.all), &self.saved).unwrap_or_default();
+        ensure!(new.is_empty(), "was restored, but nothing uses it, and these are new: {}", new.join(", "));
+        Ok(())
+    }
+}
