@@ -1,6 +1,7 @@
 """install.py SET FOLDER: installs a set of sets.toml from conda-forge into FOLDER/SET. tests/programs calls this."""
 
 import asyncio
+import os
 import sys
 import tomllib
 from pathlib import Path
@@ -18,3 +19,5 @@ async def install(name: str, top: Path) -> None:
 
 if __name__ == "__main__":
     asyncio.run(install(sys.argv[1], Path(sys.argv[2])))
+    # rattler's threads sometimes crash an interpreter that is shutting down.
+    os._exit(0)
