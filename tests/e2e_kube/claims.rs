@@ -482,6 +482,11 @@ fn a_night_without_the_app_keeps_its_secret_and_a_lost_folder_is_noticed() {
     house.run(&["exec", "claims-save.toml", "--var", "keep=1 last", "--yes"]).ok().stderr_has("its subPath was");
     house.run(&["plan", "prove.toml"]).code(1).stdout_has("its subPath was");
     prove(&format!(r#"{app}/volumeMounts/0/subPath", "value": """#)).ok();
+    let elsewhere = format!(r#"[{{"op": "add", {app}/volumeMounts/0/mountPath", "value": "/elsewhere"}}]"#);
+    cluster.kubectl(&["scale", "deployment/chime", "--replicas=0"]);
+    cluster.kubectl(&["patch", "deployment/chime", "--type=json", "--patch", &elsewhere]);
+    cluster.wait_for("deployment/chime", "has stopped", |app| app["status"]["replicas"].is_null());
+    house.run(&["plan", "prove.toml"]).code(1).stdout_has("its mountPath was");
 
     cluster.kubectl(&["delete", "deployment/chime", "secret/renamed", "--cascade=foreground"]);
     for _ in 0..2 {
@@ -506,8 +511,16 @@ fn nights_after_a_loss_neither_hide_nor_remove_the_last_good_backup() {
         let script = format!("sleep 1; cd /srv; rm -rf *; seq {lines} > today");
         cluster.kubectl(&["exec", "deploy/chime", "--", "sh", "-ec", &script]);
     };
+    cluster.kubectl(&["create", "secret", "generic", "web", "--from-literal=key=saved"]);
+    cluster.kubectl(&["create", "ingress", "web", "--rule=home.invalid/=chime:80,tls=web"]);
     make_anew(8);
     night(&[]);
+
+    // A Secret that is still needed outlasts its deletion.
+    cluster.kubectl(&["delete", "secret/web"]);
+    assert_eq!(night(&[]).len(), 1);
+    restore(&[]).ok();
+    assert_eq!(cluster.kubectl(&["get", "secret/web", "-o", "jsonpath={.data.key}"]), "c2F2ZWQ=");
 
     // New files under the old names may be factory settings, until that proves to be the app's habit.
     make_anew(9);

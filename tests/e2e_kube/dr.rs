@@ -33,6 +33,14 @@ fn contents(home: &Home) -> [String; 4] {
     ]
 }
 
+/// Returns the command that adds a CronJob which needs the Secret `token`, and is never due.
+fn cronjob_with_token() -> String {
+    format!(
+        "kubectl create cronjob sync --image {BUSYBOX} --schedule '0 0 31 2 *' --dry-run=client -o json | \
+         sed 's/\"image\"/\"envFrom\": [{{\"secretRef\": {{\"name\": \"token\"}}}}], &/' | kubectl create -f -"
+    )
+}
+
 /// Returns a home after its disaster, and what it had.
 fn lost_home() -> (Home, [String; 4]) {
     let mut home = Home::new();
@@ -55,10 +63,11 @@ fn lost_home() -> (Home, [String; 4]) {
     );
     let had = contents(&home);
     assert!(had[0].contains(RESTIC_PASSWORD) && had[1] == "5000|12502500\n", "{had:?}");
-    home.run(&["ready", "dr.toml"]).ok().stdout_has("PVC homeslice/data-db-0");
+    home.sh(&format!("kubectl create secret generic token --from-literal=T=1; {}", cronjob_with_token()));
+    home.run(&["ready", "dr.toml"]).ok().stdout_has("PVC homeslice/data-db-0").stdout_has("? Secret default/token");
     home.lose_everything();
     // A backup that the node can't open doesn't count, although the recovery would let it in.
-    home.run(&["ready", "dr.toml"]).code(10).stdout_has("x step stack/access");
+    home.run(&["ready", "dr.toml"]).code(10).stdout_has("x backup on node1");
     (home, had)
 }
 
@@ -125,7 +134,9 @@ fn the_house_comes_back() {
     );
     exec(&["--only", "storage", "--var", "claims=[\"d-odl-0\"]"]).code(1).stderr_has("there is no PVC");
     home.sh("kubectl -n dns set image sts/dns dns=127.0.0.1:32000/lost:1; sed -i 's/\"3m\"/\"5s\"/' dr.toml");
-    exec(&["--var", "claims=[\"d-old-0\"]"]).code(1).stderr_has("StatefulSet dns/dns has 0 of 1");
+    home.sh(&cronjob_with_token());
+    let proof = exec(&["--var", "claims=[\"d-old-0\"]"]).code(1).stderr_has("StatefulSet dns/dns has 0 of 1");
+    proof.stderr_has("CronJob default/sync lacks the Secret token");
     home.sh("kubectl -n homeslice exec old-0 -- ls /d/mine; kubectl -n homeslice get pvc d-old-0 | grep openebs");
 
     // The empty file of a failed export doesn't count as the kubeconfig.
@@ -143,6 +154,8 @@ fn it_comes_back_although_the_laptop_dies_on_the_way() {
     for _ in 0..2 {
         home.run(&["exec", "claims-save.toml", "--var", "keep=1 last", "--yes"]).ok();
     }
+    home.sh("truncate -s 330 ~/.pulumi/stacks/homeslice/prod.json");
+    home.run(&["exec", "claims-save.toml", "--only", "locate", "--only", "pulumi"]).code(1).stderr_has("is damaged");
     let states = format!("RESTIC_PASSWORD={RESTIC_PASSWORD} restic -r {} snapshots --json", home.repository());
     assert_eq!(on(home.host(), &states).matches(r#""hostname":"pulumi_"#).count(), 2);
     let chosen = if every_cut() { &all[..] } else { std::slice::from_ref(&all[runbook_tests::seed() % all.len()]) };

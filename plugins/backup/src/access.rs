@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use runbook_restic::Trouble;
 use runbook_sdk::prelude::*;
 
+use crate::readiness::{Check, no_backup};
 use crate::repository::Snapshot;
 use crate::store::{ACCESS, Login, Store};
 
@@ -19,7 +20,7 @@ const KNOWN_HOSTS: &str = "/root/.ssh/runbook-restore.known_hosts";
 pub(crate) struct AccessInput {
     #[input(flatten)]
     login: Login,
-    /// Set by `runbook ready`: it's a failure if the repository doesn't open today.
+    /// Set by `runbook ready`, which gets the output `checks`.
     #[input(default = false)]
     describe: bool,
 }
@@ -29,6 +30,8 @@ pub(crate) struct AccessInput {
 pub(crate) struct Opened {
     /// The names of the backups that runbook has made in the repository.
     names: Vec<String>,
+    /// Says so if the repository doesn't open today, or has no backup.
+    checks: Vec<Check>,
 }
 
 /// The server of an SFTP repository, as its address names it.
@@ -42,8 +45,10 @@ struct Server<'a> {
 pub(crate) fn converge(AccessInput { login, describe }: AccessInput) -> Result<Opened> {
     let machine = Machine::target("host")?;
     let store = Store { machine: &machine, login: &login };
-    if describe {
-        store.ensure_opens_today()?;
+    if describe && let Some(trouble) = store.trouble_today()? {
+        let advice =
+            "nothing can be saved or checked there. If the host is new, the recovery sets up restic and its login";
+        return Ok(Opened { names: Vec::new(), checks: vec![no_backup(&trouble, advice)] });
     }
     let snapshots = match (store.trouble()?, login.repository.as_plain().and_then(Server::parse)) {
         (None, _) => Snapshot::parse_all(&store.read(&["snapshots"])?)?,
@@ -54,7 +59,8 @@ pub(crate) fn converge(AccessInput { login, describe }: AccessInput) -> Result<O
         (Some(trouble), _) => return Err(store.error(&trouble)),
     };
     let names: BTreeSet<String> = snapshots.into_iter().map(|snapshot| snapshot.hostname).collect();
-    Ok(Opened { names: names.into_iter().collect() })
+    let is_empty = (describe && names.is_empty()).then(|| no_backup("the repository has none", "make the first one"));
+    Ok(Opened { names: names.into_iter().collect(), checks: Vec::from_iter(is_empty) })
 }
 
 /// True if the user's settings may help. The server's name may be an alias, and restic may end without ssh's message.

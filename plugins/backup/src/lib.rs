@@ -9,6 +9,7 @@ mod inputs;
 mod look;
 mod prove;
 mod prune;
+mod readiness;
 mod repository;
 mod restore;
 mod save;

@@ -79,15 +79,14 @@ impl<'a> Store<'a> {
         Ok(trouble)
     }
 
-    /// Fails unless the repository opens as the host is today, whatever earlier steps of a plan would change.
-    pub(crate) fn ensure_opens_today(self) -> Result<()> {
-        let output = self.try_to_open()?;
-        let Some(trouble) = trouble_of(&output) else { return Ok(()) };
-        let unchecked = "So no backup can be made or checked there. If the host is new, the recovery sets that up";
-        ensure!(output.code() != Some(NOT_INSTALLED), "restic is missing on {}. {unchecked}", self.machine.name());
-        let error = self.error(&trouble);
-        ensure!(trouble.0 != Trouble::Login, "{error}\n{unchecked}");
-        Err(error)
+    /// Says why the repository doesn't open as the host is today, whatever earlier steps of a plan would change.
+    pub(crate) fn trouble_today(self) -> Result<Option<String>> {
+        Ok(match self.try_to_open() {
+            Ok(output) if output.code() == Some(NOT_INSTALLED) => Some("restic is missing".to_owned()),
+            Ok(output) => trouble_of(&output).map(|trouble| self.error(&trouble).message().to_owned()),
+            Err(error) if error.kind() == Kind::Failed => Some(error.message().to_owned()),
+            Err(error) => return Err(error),
+        })
     }
 
     fn try_to_open(self) -> Result<Output> {

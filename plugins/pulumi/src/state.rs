@@ -100,6 +100,14 @@ fn state_files(tree: &Tree, top: &str, project: &str) -> Result<Vec<StateFile>> 
 }
 
 impl StateFile {
+    /// True if the file is no JSON, as after a full disk. Compressed and very large states aren't checked.
+    fn is_damaged(&self, tree: &Tree, top: &str) -> Result<bool> {
+        if !self.path.ends_with(".json") || self.size > Tree::READ_LIMIT {
+            return Ok(self.size == 0);
+        }
+        Ok(serde_json::from_slice::<serde::de::IgnoredAny>(&tree.read(&format!("{top}/{}", self.path))?).is_err())
+    }
+
     /// True if the state has no resources, as after `pulumi stack init`.
     fn is_empty(&self, tree: &Tree, top: &str) -> Result<bool> {
         if self.size == 0 || self.size > SMALL {
@@ -124,6 +132,12 @@ pub(crate) fn stage(input: StageInput) -> Result<Staged> {
     ensure!(!input.required || !files.is_empty(), "there is no state of Pulumi in {top}/stacks");
     let mut stacks = Vec::new();
     for file in files {
+        ensure!(
+            !file.is_damaged(&here, &top)?,
+            "{top}/{} is damaged, so no state is saved. Take the .bak file beside it, or the last backup with dr.toml's \
+             `replace_state`",
+            file.path
+        );
         if file.is_empty(&here, &top)? {
             warn!("{top}/{} isn't saved, since it has no resources", file.path);
             continue;
@@ -199,9 +213,9 @@ fn needed(
     ensure!(saved.is_some() || !input.replace, "the repository has no state of the stack {stack}");
     if let (Some(present), Some(_), false) = (present, saved, input.replace) {
         ensure!(
-            !present.is_empty(here, top)?,
-            "the state of the stack {stack} is empty, so Pulumi would make new names and passwords. To take its backup: \
-             --var replace_state=true"
+            !present.is_empty(here, top)? && !present.is_damaged(here, top)?,
+            "the state of the stack {stack} is empty or damaged, so Pulumi would make new names and passwords. To take its \
+             backup: --var replace_state=true"
         );
     }
     let (state, found, advice) = match saved {

@@ -9,7 +9,7 @@ use runbook_sdk::run::{Probe, wait_until};
 
 use crate::users::{items, text};
 
-const KINDS: [&str; 7] = ["Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Job", "CronJob", "Pod"];
+const KINDS: [&str; 8] = ["Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Job", "CronJob", "Pod", "Ingress"];
 
 /// The seconds that a container has to run. Without a readiness probe, one that crashes is ready in between.
 const STEADY: u64 = 10;
@@ -43,8 +43,15 @@ pub(crate) fn converge(expected: Expected) -> Result<()> {
             let fault = fault(kind, object)
                 .or_else(|| is_new(object, &mut first_seen).then(|| "has only just started".to_owned()));
             faults.extend(fault.map(|fault| format!("{kind} {} {fault}", key(object))));
+            // Other workloads show that by not starting.
+            if *kind == "CronJob" && object["spec"]["suspend"] != true {
+                faults.extend(missing_secrets(&cluster, kind, object)?);
+            }
         }
-        if !all.iter().any(|(_, it)| namespace.is_empty() || it["metadata"]["namespace"] == namespace)
+        if !all
+            .iter()
+            .filter(|it| it.0 != "Ingress")
+            .any(|(_, it)| namespace.is_empty() || it["metadata"]["namespace"] == namespace)
             && expected.workloads.is_none()
         {
             faults.push(format!(
@@ -62,11 +69,40 @@ pub(crate) fn converge(expected: Expected) -> Result<()> {
     for (kind, object) in &all {
         if *kind == "CronJob" && object["status"]["lastSuccessfulTime"].is_null() {
             warn!("the CronJob {} hasn't succeeded yet, so nothing shows that it works", key(object));
+        } else if *kind == "Ingress" {
+            // Its controller may have a default certificate, or be about to get one.
+            missing_secrets(&cluster, kind, object)?.iter().for_each(|missing| warn!("the {missing}"));
         } else if object["spec"]["replicas"] == 0 && owner(object).is_none() {
             warn!("the {kind} {} is scaled to 0, so nothing shows that it works", key(object));
         }
     }
     Ok(())
+}
+
+/// Returns a sentence for each Secret that an object needs, and the cluster lacks.
+fn missing_secrets(cluster: &Cluster, kind: &str, object: &Value) -> Result<Vec<String>> {
+    let mut missing = Vec::new();
+    for name in required_secrets(&object["spec"]) {
+        let secret = ObjectRef::new("Secret", name).namespace(text(object, "/metadata/namespace"));
+        if cluster.get::<Value>(&secret)?.is_none() {
+            missing.push(format!("{kind} {} lacks the Secret {name}", key(object)));
+        }
+    }
+    Ok(missing)
+}
+
+/// Returns the Secrets that a specification names, except optional ones.
+fn required_secrets(spec: &Value) -> BTreeSet<&str> {
+    match spec {
+        Value::Array(items) => items.iter().flat_map(required_secrets).collect(),
+        Value::Object(fields) => {
+            let references = ["secretKeyRef", "secretRef", "secret"].map(|key| (&spec[key], "name"));
+            let required = references.into_iter().chain([(spec, "secretName")]).filter(|it| it.0["optional"] != true);
+            let names = required.filter_map(|(reference, key)| reference[key].as_str());
+            names.chain(fields.values().flat_map(required_secrets)).collect()
+        }
+        _ => BTreeSet::new(),
+    }
 }
 
 fn key(object: &Value) -> String {
@@ -122,7 +158,7 @@ fn fault(kind: &str, object: &Value) -> Option<String> {
             return None;
         }
         "Job" => return Some("hasn't finished".to_owned()),
-        "CronJob" => return None,
+        "CronJob" | "Ingress" => return None,
         "ReplicaSet" if owner == "Deployment" => return None,
         "DaemonSet" => (number("/status/numberReady"), number("/status/desiredNumberScheduled")),
         "Deployment" => {

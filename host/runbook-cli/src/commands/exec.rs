@@ -35,6 +35,7 @@ pub(crate) async fn run(args: args::Exec) -> Result<u8, ControllerError> {
 
 async fn start(args: args::Exec) -> Result<(u8, RunResult), ControllerError> {
     let faults = args.drill.faults()?;
+    let should_die = !faults.kill.is_empty();
     let scheduled = args.prune_after.map(|age| ScheduledRuns::of(&args.inputs.file, &age)).transpose()?;
     let (frontend, short) = frontend::with_output(args.inputs.json, args.detail.verbose);
     let session = session::prepare(&args.inputs.request(), &frontend).await?;
@@ -43,6 +44,9 @@ async fn start(args: args::Exec) -> Result<(u8, RunResult), ControllerError> {
     let options = StartOptions { approvals, abandon: args.abandon, faults, scheduled: scheduled.clone() };
     let result = run::start(session, &args.inputs.file, options, &frontend).await;
     short.iter().for_each(|short| short.flush());
+    if should_die && result.is_ok() {
+        crate::display::status("warning: the run never reached the place of --drill-kill; name a step without [items]");
+    }
     let shown = result.map(|result| (show_result(&result, args.inputs.json, short.as_deref()), result));
     // Old runs are also pruned after an error, which may have been a full disk.
     scheduled.inspect(ScheduledRuns::prune);

@@ -41,6 +41,9 @@ pub(super) struct Record {
     /// The folders of the PVC that were mounted. The whole volume is the empty path.
     #[serde(default)]
     pub(super) sub_paths: BTreeSet<String>,
+    /// The places at which the containers had it.
+    #[serde(default)]
+    pub(super) mount_paths: BTreeSet<String>,
     pub(super) secrets: Vec<SecretRecord>,
     /// True if its workloads use Secrets, or did so, and the backup doesn't have those.
     #[serde(default)]

@@ -7,7 +7,7 @@ use runbook_sdk::Change;
 use runbook_sdk::prelude::*;
 
 use super::history::{self, Backup};
-use super::record::{self, CLAIM, FORMAT, Record, annotation, items, text};
+use super::record::{self, CLAIM, FORMAT, Record, SecretRecord, annotation, items, text};
 use super::secrets;
 use super::workloads::{self, Workload};
 use crate::repository::Snapshot;
@@ -53,7 +53,8 @@ pub(crate) fn converge(input: StageInput) -> Result<()> {
     let (machine, cluster, namespace) = (Machine::target("host")?, Cluster::target()?, &*input.namespace);
     let workloads = workloads::list(&cluster, namespace)?;
     let store = Store { machine: &machine, login: &input.login };
-    let secrets = if input.secrets { read_secrets(&cluster, namespace, &workloads)? } else { Vec::new() };
+    let (secrets, missing) =
+        if input.secrets { read_secrets(&cluster, namespace, &workloads)? } else { Default::default() };
     let all: Vec<Value> = cluster.list(&Selector::new(CLAIM))?;
 
     if store::look(&machine, &["leftovers", namespace]).observe()?.success() {
@@ -74,14 +75,20 @@ pub(crate) fn converge(input: StageInput) -> Result<()> {
         record.lacks_secrets = !input.secrets && !own.is_empty();
         record.is_used = !users.is_empty();
         record.sub_paths = users.iter().flat_map(|it| it.sub_paths(name)).collect();
-        if input.secrets && users.is_empty() {
-            let earlier = earlier_secrets(store, live)?;
-            record.lacks_secrets = earlier.is_none();
-            for secret in earlier.unwrap_or_default() {
-                own.insert(record::name(&secret).to_owned());
-                if secrets.iter().all(|it| record::name(it) != record::name(&secret)) {
+        record.mount_paths = users.iter().flat_map(|it| it.mount_paths(name)).collect();
+        // The data still need their password when the app is uninstalled, or its Secret deleted.
+        if input.secrets && (users.is_empty() || !missing.is_empty()) {
+            let is_orphaned = |it: &SecretRecord| users.is_empty() && it.is_own;
+            let earlier = earlier_secrets(store, live, |it| is_orphaned(it) || missing.contains(&it.name))?;
+            record.lacks_secrets = users.is_empty() && earlier.is_none();
+            for (described, secret) in earlier.unwrap_or_default() {
+                if missing.contains(&described.name) {
+                    warn!("the Secret {namespace}/{} is gone, so its last backup is kept", described.name);
+                }
+                if secrets.iter().all(|it| record::name(it) != described.name) {
                     secrets.push(secret);
                 }
+                own.extend(is_orphaned(&described).then_some(described.name));
             }
         }
         record.secrets = secrets.iter().map(|it| secrets::describe(it, own.contains(record::name(it)))).collect();
@@ -103,7 +110,8 @@ pub(crate) fn converge(input: StageInput) -> Result<()> {
     Ok(())
 }
 
-fn read_secrets(cluster: &Cluster, namespace: &str, workloads: &[Workload]) -> Result<Vec<Value>> {
+/// Returns the Secrets that workloads name, and the names of those that are missing.
+fn read_secrets(cluster: &Cluster, namespace: &str, workloads: &[Workload]) -> Result<(Vec<Value>, Vec<String>)> {
     let mut accounts: Vec<Value> = Vec::new();
     for name in BTreeSet::from_iter(workloads.iter().map(Workload::service_account)) {
         accounts.extend(cluster.get::<Value>(&ObjectRef::new("ServiceAccount", name).namespace(namespace))?);
@@ -111,17 +119,23 @@ fn read_secrets(cluster: &Cluster, namespace: &str, workloads: &[Workload]) -> R
     let logins = accounts.iter().flat_map(|account| items(account, "/imagePullSecrets")).map(|it| text(it, "/name"));
     let names: BTreeSet<&str> =
         workloads.iter().flat_map(Workload::secrets).chain(logins.filter(|name| !name.is_empty())).collect();
-    let mut found = Vec::new();
+    let (mut found, mut missing) = (Vec::new(), Vec::new());
     for name in names {
         let secret = cluster.get::<Value>(&ObjectRef::new("Secret", name).namespace(namespace));
-        found.extend(secret.context("`secrets = false` saves without Secrets")?.filter(secrets::is_portable));
+        match secret.context("`secrets = false` saves without Secrets")? {
+            None => missing.push(name.to_owned()),
+            secret => found.extend(secret.filter(secrets::is_portable)),
+        }
     }
-    Ok(found)
+    Ok((found, missing))
 }
 
-/// Returns the Secrets that were last saved with a PVC which has no workload today, since its data still need them.
-/// Returns nothing if that backup has none either.
-fn earlier_secrets(store: Store<'_>, live: &Value) -> Result<Option<Vec<Value>>> {
+/// Returns some of the Secrets that were last saved with a PVC, or nothing if that backup was made without Secrets.
+fn earlier_secrets(
+    store: Store<'_>,
+    live: &Value,
+    is_wanted: impl Fn(&SecretRecord) -> bool,
+) -> Result<Option<Vec<(SecretRecord, Value)>>> {
     match store.trouble()? {
         None => {}
         Some((Trouble::Missing, _)) => return Ok(Some(Vec::new())),
@@ -138,12 +152,14 @@ fn earlier_secrets(store: Store<'_>, live: &Value) -> Result<Option<Vec<Value>>>
     };
     let backup = Backup::open(store, key, history, &[&snapshot.id])?;
     let Some(earlier) = backup.record.filter(|it| !it.lacks_secrets) else { return Ok(None) };
-    let names = Vec::from_iter(earlier.secrets.iter().filter(|it| it.is_own).map(|it| it.name.as_str()));
+    let wanted = Vec::from_iter(earlier.secrets.into_iter().filter(is_wanted));
+    let names = Vec::from_iter(wanted.iter().map(|it| it.name.as_str()));
     if names.is_empty() {
         return Ok(Some(Vec::new()));
     }
     secrets::clear_fetched(store).at_step_end().run()?;
-    secrets::fetch(store, &snapshot.id, key, &names).map(Some)
+    let fetched = secrets::fetch(store, &snapshot.id, key, &names)?;
+    Ok(Some(wanted.into_iter().zip(fetched).collect()))
 }
 
 fn describe(cluster: &Cluster, live: &Value, all: &[Value], node: String) -> Result<Record> {
@@ -164,6 +180,7 @@ fn describe(cluster: &Cluster, live: &Value, all: &[Value], node: String) -> Res
         node,
         is_used: false,
         sub_paths: BTreeSet::new(),
+        mount_paths: BTreeSet::new(),
         lacks_secrets: false,
         secrets: Vec::new(),
         all_claims: all.iter().filter(lasts).map(record::key).collect(),

@@ -16,8 +16,8 @@ use super::storage::Classes;
 use super::usage::Usage;
 use super::work::Work;
 use super::workloads::{self, Workload};
+use crate::readiness::{Check, no_backup};
 use crate::store::{Login, Store};
-use findings::Check;
 
 /// The inputs of `survey-claims`.
 #[derive(Input)]
@@ -82,12 +82,19 @@ pub(crate) fn converge(input: SurveyInput) -> Result<Surveyed> {
     let store = Store { machine: nodes.reader(), login: &input.login };
     let snapshots = store.snapshots()?;
     let saved = history::of(&snapshots);
-    ensure!(!saved.is_empty(), "the repository has no backup of a PVC. Is it the one that claims-save uses?");
+    if saved.is_empty() {
+        let (found, advice) = ("the repository has no backup of a PVC", "Is it the one that claims-save uses?");
+        ensure!(input.describe && !input.prove, "{found}. {advice}");
+        return Ok(Surveyed { checks: vec![no_backup(found, advice)], ..Surveyed::default() });
+    }
 
     let survey = Survey::read(&input, &cluster, &nodes, store, &saved)?;
     let work = survey.decide()?;
     let apps = survey.apps_to_stop(&work)?;
-    let checks = if input.prove { survey.prove(&work).map(|()| Vec::new())? } else { survey.report(&work) };
+    let mut checks = if input.prove { survey.prove(&work).map(|()| Vec::new())? } else { survey.report(&work) };
+    if input.describe && !input.prove {
+        checks.extend(survey.unsaved_secrets()?);
+    }
 
     let (adds, replaces) = (work.lines(false), work.lines(true));
     let stops = Vec::from_iter(apps.iter().map(|(kind, namespace, name)| format!("{kind} {namespace}/{name}")));

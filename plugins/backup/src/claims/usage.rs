@@ -33,13 +33,16 @@ impl Usage<'_> {
         secrets::is_as_saved(self.store, &self.backup.snapshot.id, self.backup.key, live, saved)
     }
 
-    /// Says so if the workloads mount another folder of the PVC than they did.
+    /// Says so if the workloads mount another folder of the PVC than they did, or mount it elsewhere.
     pub(super) fn other_folder(&self) -> Option<String> {
-        let saved = &self.backup.record.as_ref()?.sub_paths;
-        let paths =
-            BTreeSet::from_iter(self.users(self.target).iter().flat_map(|it| it.sub_paths(split(self.target).1)));
-        (!paths.is_empty() && !saved.is_empty() && paths.is_disjoint(saved))
-            .then(|| format!("its subPath was {}, and is {}", json!(saved), json!(paths)))
+        let (record, users) = (self.backup.record.as_ref()?, self.users(self.target));
+        let compare = |field: &str, saved: &BTreeSet<String>, read: fn(&Workload, &str) -> Vec<String>| {
+            let paths = BTreeSet::from_iter(users.iter().flat_map(|it| read(it, split(self.target).1)));
+            (!users.is_empty() && !saved.is_empty() && paths.is_disjoint(saved))
+                .then(|| format!("its {field} was {}, and is {}", json!(saved), json!(paths)))
+        };
+        compare("mountPath", &record.mount_paths, Workload::mount_paths)
+            .or_else(|| compare("subPath", &record.sub_paths, Workload::sub_paths))
     }
 
     /// Returns a Secret that has other values than were saved.

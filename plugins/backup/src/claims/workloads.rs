@@ -9,14 +9,15 @@ use super::record::{items, name, text};
 /// The start of the names of the pods that make PVCs bind.
 pub(super) const BINDER: &str = "runbook-bind-";
 
-/// The kinds of workloads, with the place of their pods' specification.
-const KINDS: [(&str, &str); 6] = [
+/// The kinds of workloads, with the place of their pods' specification. An Ingress only has its certificates.
+const KINDS: [(&str, &str); 7] = [
     ("Deployment", "/spec/template/spec"),
     ("StatefulSet", "/spec/template/spec"),
     ("ReplicaSet", "/spec/template/spec"),
     ("DaemonSet", "/spec/template/spec"),
     ("CronJob", "/spec/jobTemplate/spec/template/spec"),
     ("Pod", "/spec"),
+    ("Ingress", "/spec"),
 ];
 
 pub(super) struct Workload {
@@ -66,12 +67,20 @@ impl Workload {
         named.map(|volume| text(volume, "/name")).or_else(member)
     }
 
-    /// Returns the folders of a PVC that its containers mount. The whole volume is the empty path.
-    pub(super) fn sub_paths(&self, claim: &str) -> Vec<String> {
+    fn mounts_of(&self, claim: &str) -> Vec<&Value> {
         let volume = self.volume_of(claim);
         let mounts = items(&self.pod, "/containers").iter().flat_map(|container| items(container, "/volumeMounts"));
-        let own = mounts.filter(|mount| mount["name"].as_str() == volume);
-        own.map(|mount| [text(mount, "/subPath"), text(mount, "/subPathExpr")].concat()).collect()
+        mounts.filter(|mount| mount["name"].as_str() == volume).collect()
+    }
+
+    /// Returns the folders of a PVC that its containers mount. The whole volume is the empty path.
+    pub(super) fn sub_paths(&self, claim: &str) -> Vec<String> {
+        self.mounts_of(claim).iter().map(|it| [text(it, "/subPath"), text(it, "/subPathExpr")].concat()).collect()
+    }
+
+    /// Returns the places at which its containers see a PVC.
+    pub(super) fn mount_paths(&self, claim: &str) -> Vec<String> {
+        self.mounts_of(claim).iter().map(|it| text(it, "/mountPath").trim_end_matches('/').to_owned()).collect()
     }
 
     pub(super) fn service_account(&self) -> &str {
@@ -108,7 +117,7 @@ impl Workload {
 }
 
 fn collect_secrets<'a>(value: &'a Value, names: &mut BTreeSet<&'a str>) {
-    const REFERENCES: [&str; 4] = ["/secretKeyRef/name", "/secretRef/name", "/secret/secretName", "/secret/name"];
+    const REFERENCES: [&str; 4] = ["/secretKeyRef/name", "/secretRef/name", "/secretName", "/secret/name"];
     match value {
         Value::Object(fields) => {
             names.extend(REFERENCES.map(|pointer| text(value, pointer)));

@@ -100,7 +100,8 @@ impl Survey<'_> {
         // Data and their password only go back together.
         let is_in_place = is_in_place
             && !(selection.replaces(backup.key) && self.usage(backup, target).changed_password()?.is_some());
-        let mut loss = None;
+        let is_unfinished = live.is_none() && self.live.contains_key(target);
+        let mut loss = is_unfinished.then(|| "has files from a restore that didn't finish".to_owned());
         if let Some((live, folder)) = live.zip(folder.as_ref()).filter(|_| is_in_place) {
             loss = if work.replaces { self.loss(backup, live, folder)? } else { None };
             if loss.is_none() && (work.replaces || backup.before_loss().is_none() && self.is_empty(backup)?) {

@@ -7,30 +7,14 @@ use runbook_sdk::prelude::*;
 
 use super::Survey;
 use crate::claims::history::{self, Backup};
-use crate::claims::record;
+use crate::claims::record::{self, items, split, text};
 use crate::claims::selection::SECRET;
 use crate::claims::work::Work;
+use crate::claims::workloads::{self, Workload};
+use crate::readiness::{Check, check};
 
 /// The seconds after which a nightly backup is overdue.
 const OVERDUE: i64 = 2 * 86_400;
-
-/// A line of `runbook ready`.
-#[derive(Output)]
-pub(crate) struct Check {
-    /// The subject, such as "PVC media/photos".
-    what: String,
-    /// "good" or "doubtful".
-    state: String,
-    /// The evidence.
-    found: String,
-    /// The remedy, unless all is good.
-    advice: String,
-}
-
-fn check(what: String, found: &str, advice: &str) -> Check {
-    let state = if advice.is_empty() { "good" } else { "doubtful" };
-    Check { what, state: state.to_owned(), found: found.to_owned(), advice: advice.to_owned() }
-}
 
 pub(super) fn no_repository() -> Check {
     let found = "`repository` isn't set, so no data are restored: on a new cluster, the applications will be empty";
@@ -113,6 +97,28 @@ impl Survey<'_> {
             .iter()
             .map(|key| check(format!("PVC {key}"), "no backup, so it will be empty", "save it with claims-save"));
         saved.chain(unsaved).collect()
+    }
+
+    /// Names the Secrets that somebody has made with kubectl for a namespace without a saved PVC.
+    pub(super) fn unsaved_secrets(&self) -> Result<Vec<Check>> {
+        let is_by_hand = |secret: &Value| {
+            items(secret, "/metadata/managedFields").iter().any(|it| text(it, "/manager").starts_with("kubectl"))
+        };
+        let (all, mut checks) = (self.cluster.list::<Value>(&Selector::new("Namespace"))?, Vec::new());
+        for namespace in all.iter().map(record::name).filter(|it| self.saved.keys().all(|key| split(key).0 != *it)) {
+            let workloads = workloads::list(self.cluster, namespace)?;
+            for name in BTreeSet::from_iter(workloads.iter().flat_map(Workload::secrets)) {
+                if self
+                    .cluster
+                    .get::<Value>(&ObjectRef::new("Secret", name).namespace(namespace))?
+                    .is_some_and(|it| is_by_hand(&it))
+                {
+                    let found = "no backup, since its namespace has no saved PVC";
+                    checks.push(check(format!("Secret {namespace}/{name}"), found, "keep a copy with your manifests"));
+                }
+            }
+        }
+        Ok(checks)
     }
 
     /// Fails if the workloads of a restored PVC use another folder of it than they did, or another password.
