@@ -118,6 +118,16 @@ fn a_breach_is_repeated_by_the_command_that_it_names() {
 }
 
 #[test]
+fn the_shards_together_try_each_crash_point() {
+    let lawless = Lawless::new(&["honest"]);
+    let trials = |shard: &str| -> u32 {
+        let out = lawless.verify(&["--law", "4", "--at", shard]).ok();
+        out.stdout.split(['(', ')']).nth(1).and_then(|count| count.parse().ok()).unwrap_or_else(|| panic!("{out}"))
+    };
+    assert_eq!(trials("1/2") + trials("2/2"), trials("1/1"));
+}
+
+#[test]
 fn what_cannot_be_judged_is_no_pass() {
     let lawless = Lawless::new(&["honest"]);
     lawless.env.write("cases/honest.world.toml", "[machine.n1.files]\n\"/srv\" = \"no directory\"\n");
@@ -181,7 +191,9 @@ fn every_action_has_a_case() {
 /// Tries the laws in the cases of a plugin of the program. Each has a test of its own: they take a while.
 fn keeps_the_laws(plugin: &str) {
     let cases = tests_dir().join("../plugins").join(plugin).join("cases").display().to_string();
-    let out = TestEnv::new().run(&["plugin", "verify", plugin, "--cases", &cases]).ok();
+    let shards = std::env::var("RUNBOOK_TEST_SHARDS").map_or(1, |shards| shards.parse().expect("a number"));
+    let shard = format!("{}/{shards}", runbook_tests::seed() % shards + 1);
+    let out = TestEnv::new().run(&["plugin", "verify", plugin, "--cases", &cases, "--at", &shard]).ok();
     let last = out.stdout.lines().last().unwrap_or_default();
     assert!(last.ends_with(" hold, 0 not judged, 0 broken"), "{plugin}: {out}");
 }

@@ -15,7 +15,7 @@ impl Harness {
         let last = reference.records.last().map_or(0, |record| record.seq);
         let changes: BTreeMap<u64, bool> =
             sent_writes(&reference.records).map(|made| (made.seq, made.is_process())).collect();
-        for after in 1..=last {
+        for after in self.in_shard(1..=last) {
             // If no write is in flight at this record, there is only one way to crash.
             let hows: &[How] = match changes.get(&after) {
                 None => &[How::Before],

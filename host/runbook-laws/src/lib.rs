@@ -191,14 +191,21 @@ pub struct Harness {
     actions: Arc<dyn Actions>,
     /// If set, only the trial with this name is run.
     only: Option<String>,
+    /// The shard of the crash points that is tried, from 1, and the number of shards.
+    shard: (usize, usize),
     /// The plugin under test. `None` judges all plugins alike.
     subject: Option<Subject>,
 }
 
 impl Harness {
-    /// Creates a harness. `only` selects a single trial by the name in [`Breach::at`].
+    /// Creates a harness. `only` selects a single trial by the name in [`Breach::at`]. As `K/N`, it selects the
+    /// K-th of N shards of the crash points, and all other trials.
     pub fn new(plugins: Arc<dyn Plugins>, actions: Arc<dyn Actions>, only: Option<String>) -> Self {
-        Self { plugins, actions, only, subject: None }
+        let shard = only.as_deref().and_then(|text| {
+            let (shard, shards) = text.split_once('/')?;
+            shard.parse().ok().zip(shards.parse().ok()).filter(|(shard, shards)| (1..=*shards).contains(shard))
+        });
+        Self { plugins, actions, only: only.filter(|_| shard.is_none()), shard: shard.unwrap_or((1, 1)), subject: None }
     }
 
     /// Restricts the check of undo commands to this plugin.
@@ -209,6 +216,10 @@ impl Harness {
 
     fn only(&self) -> Option<&str> {
         self.only.as_deref()
+    }
+
+    fn in_shard<T>(&self, crash_points: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
+        crash_points.skip(self.shard.0 - 1).step_by(self.shard.1)
     }
 
     fn is_selected(&self, trial: &str) -> bool {

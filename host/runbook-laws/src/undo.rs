@@ -32,7 +32,7 @@ impl Harness {
         }
 
         // Crash at each write and then undo, as a user would who doesn't want to resume.
-        for made in sent_writes(&reference.records) {
+        for made in self.in_shard(sent_writes(&reference.records)) {
             for how in [How::Before, How::After] {
                 let name = trial_name(made.seq, how);
                 if self.is_selected(&name) {

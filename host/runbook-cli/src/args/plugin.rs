@@ -134,7 +134,7 @@ pub(crate) struct Laws {
     /// Only these laws
     #[arg(long = "law", value_name = "NUMBER", value_delimiter = ',')]
     pub(crate) laws: Vec<usize>,
-    /// Only this attempt, as the report of a broken law names it
+    /// Only this attempt, as the report of a broken law names it; or K/N for one of N shards of the crash points
     #[arg(long, value_name = "TRIAL")]
     pub(crate) at: Option<String>,
 }
