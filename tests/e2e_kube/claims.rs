@@ -554,6 +554,31 @@ fn nights_after_a_loss_neither_hide_nor_remove_the_last_good_backup() {
 }
 
 #[test]
+fn a_linked_volume_is_saved_with_its_files_and_comes_back_onto_a_new_disk() {
+    let house = House::new();
+    let (bench, disk) = (&house.bench, house.bench.volume("disk"));
+    let sh = |script: &str| bench.env.other(&["sh", "-ec", &format!("cd {:?}; {script}", bench.cluster.root())]).ok();
+    sh("mv old disk; ln -s disk old; echo ding > old/today");
+    let was = Tree::of(&disk);
+    house.run(&["exec", "claims-save.toml"]).ok();
+    sh("rm -r disk; mkdir -p disk/lost+found");
+    house.run(&["exec", "claims-restore.toml", "--yes"]).ok();
+    house.serves("ding\n");
+    assert_eq!(was.differences(&Tree::of(&disk)), Vec::<String>::new());
+
+    let app = "containers: [{name: a, image: none, volumeMounts: [{name: d, mountPath: /d}]}]";
+    let spec = format!("{{nodeSelector: {{a: b}}, {app}, volumes: [{{name: d, hostPath: {{path: /srv/loose}}}}]}}");
+    bench.cluster.apply_text(&format!("apiVersion: v1\nkind: Pod\nmetadata: {{name: loose}}\nspec: {spec}"));
+    house.run(&["ready", "claims-restore.toml"]).stdout_has("? hostPath /srv/loose");
+
+    sh("find disk -mindepth 1 -delete");
+    bench.cluster.kubectl(&["scale", "deployment/chime", "--replicas=0"]);
+    house.run(&["exec", "claims-save.toml"]).code(1).stderr_has("is its disk mounted?");
+    let accept = ["exec", "claims-save.toml", "--abandon", "--var", r#"accept=["${NAMESPACE}/chime"]"#];
+    house.run(&accept).ok().stderr_has("is scaled to 0, and stays so");
+}
+
+#[test]
 fn a_backup_without_objects_is_restored_into_an_existing_pvc() {
     let house = House::new();
     std::fs::remove_dir_all(house.lab.host("h1").path("/srv/restic")).expect("our own folder");

@@ -153,6 +153,20 @@ fn kills(home: &Home, program: &str, words: &str) {
 }
 
 #[test]
+fn a_disk_with_another_inside_is_refused_and_half_a_restore_is_not_called_undone() {
+    let home = with_photos(Home::new());
+    home.exec(&[]).ok();
+    home.sh("cd /srv; mount -t tmpfs a photos; echo newer > photos/a; mkdir photos/b; mount -t tmpfs b photos/b");
+    home.step("restore", REPLACE, "");
+    home.exec(YES).code(1).stderr_has("unmount it first");
+    assert_eq!(home.sh("ls -A /srv/photos; umount -R /srv/photos"), "a\nb");
+
+    kills(&home, "mv", ".new/");
+    home.exec(YES).code(1);
+    home.env.run(&["undo"]).code(5);
+}
+
+#[test]
 fn a_restore_that_broke_off_is_finished() {
     let home = with_photos(Home::new());
     home.exec(&[]).ok();

@@ -18,7 +18,7 @@ case $0 in
   entries)
     entries=
     if [ -e "$1" ]; then entries=$(ls -A "$1/") || exit; fi
-    printf '%s' "$entries" | grep -c '' || true
+    printf '%s' "$entries" | grep -cvxF lost+found || true
     ;;
   compare)
     # Says for each line of the input whether a saved file contains it. Neither is printed, since both are secret.
@@ -28,6 +28,7 @@ case $0 in
     done
     ;;
   machine-id) cat /etc/machine-id 2> /dev/null || cat /var/lib/dbus/machine-id ;;
+  resolve) if [ -L "$1" ]; then readlink -f "$1"; else printf '%s\n' "$1"; fi ;;
   now) date +%s ;;
   leftovers) [ -e "/var/lib/runbook-claims/$1" ] || [ -e "/run/runbook-claims/$1" ] ;;
   has-copies) [ -d "/var/lib/runbook-claims/$1" ] ;;

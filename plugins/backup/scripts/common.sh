@@ -5,6 +5,11 @@ tab='	'
 e=docker; command -v docker >/dev/null || e=podman
 export RESTIC_CACHE_DIR="${RESTIC_CACHE_DIR:-/var/cache/restic}" RESTIC_PROGRESS_FPS=0.2
 die() { printf '%s\n' "$*" >&2; exit 1; }
+# True for a folder without data. A new file system has an empty lost+found.
+is_empty() {
+  [ -d "$1" ] && entries=$(ls -A "$1/") || return 1
+  [ -z "$entries" ] || { [ "$entries" = lost+found ] && is_empty "$1/lost+found"; }
+}
 # A file name for a path or a URL.
 word() { printf %s "$1" | tr -c 'A-Za-z0-9.-' _; }
 # The same for what is restored: no two have the same.

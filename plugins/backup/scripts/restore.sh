@@ -46,6 +46,10 @@ own_parents() {
 }
 put() {
 p=$2; ! mountpoint -q "$2" || p=$2/.runbook
+if [ "$p" != "$2" ]; then
+  inner=$(find "$2/" -mindepth 1 -maxdepth 1 -type d -exec mountpoint -q {} \; -print)
+  [ -z "$inner" ] || die "another file system is mounted at $inner, and can't be moved aside: unmount it first"
+fi
 new=$p.new old=$p.before-$t
 [ "$1" != "$2" ] || note_parents "$2"
 if [ ! -e "$h.in" ]; then fetched "$1" "$new"; begun; : > "$h.in"; fi
@@ -171,7 +175,7 @@ esac
 # While others are still to come, what was stopped stays so.
 if [ "$left" = 0 ]; then rm -f "$s/half/rest"; else : > "$s/half/rest"; fi
 case $kind in path) filled=$dst ;; volume) filled=$m ;; *) filled='' ;; esac
-empty=''; if [ -d "$filled" ] && [ -z "$(ls -A "$filled")" ]; then empty=empty; fi
+empty=''; if is_empty "$filled"; then empty=empty; fi
 printf '%s %s\n%s\n%s\n' "$id" "$again" "$old" "$empty" > "$s/done/$me"
 rm -f "$h" "$h.in" "$h.out"
 printf 'old\t%s\n' "$old"

@@ -23,6 +23,7 @@ rm -rf "$d"; mkdir "$d"
 : > "$s/sources"; : > "$s/items"
 # What had files the last time and is empty now was not emptied: its disk is missing.
 filled() {
+! grep -qx runbook-accepted "$s/want/tags" || return 0
 [ -d "$2" ] && [ -z "$(ls -A "$2")" ] && [ -e "$s/last" ] || return 0
 ! NAME=$1 awk -F "$tab" '$4 == ENVIRON["NAME"] && $3 > 0 { f = 1 } END { exit !f }' "$s/last" ||
 die "$1 is empty, and was not in the last backup: is its disk mounted? If that is right, remove $s/last"
@@ -33,6 +34,7 @@ while read -r a <&3; do
 # restic before 0.19 leaves out what is missing, and says that all is well.
 [ -e "$a" ] || [ -L "$a" ] || die "$a is missing here: nothing was saved"
 filled "$a" "$a"
+if [ -L "$a" ] && [ -d "$a" ]; then echo "warning: $a is a link, and is saved without the folder $(readlink -f "$a")"; fi
 printf '%s\n' "$a" >> "$s/sources"; also "$a" "$a"
 printf 'path\t%s\n' "$a" >> "$d/manifest"
 done 3< "$s/want/paths"

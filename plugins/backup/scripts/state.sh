@@ -16,7 +16,7 @@ r=old ;;
 esac
 if [ -n "$f" ]; then
 [ -e "$f" ] || [ -L "$f" ] || { echo none; return; }
-if [ -d "$f" ] && [ -z "$(ls -A "$f")" ]; then
+if is_empty "$f"; then
   # An empty folder is only done if it was empty in the snapshot, too.
   if [ "$(sed -n '1p;3p' "$s/done/$w" 2>/dev/null)" = "$(printf '%s %s\nempty' "$id" "$again")" ]; then echo "done"; else echo none; fi
   return

@@ -84,6 +84,9 @@ pub(crate) fn converge(input: Save) -> Result<Saved> {
         return Ok(Saved::default());
     };
     repository::check(&output, &format!("saving {name}"))?;
+    for warning in output.text().lines().filter_map(|line| line.strip_prefix("warning: ")) {
+        warn!("{warning}");
+    }
     let parts = parts(&output.text());
     let made = output.lines().into_iter().find_map(|line| {
         let (id, added) = line.strip_prefix("snapshot\t")?.split_once('\t')?;

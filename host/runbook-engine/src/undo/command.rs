@@ -37,6 +37,11 @@ impl ChangeUndo<'_> {
             && !self.holds(command).await.map_err(failed)?
         {
             let left = now.is_some() && !is_back;
+            if left && self.states().before.is_some() && !self.is_redo() && !self.pass.scope.force {
+                let why = format!("`{}` failed halfway, and the earlier state isn't back", self.summary());
+                let advice = format!("finish it with a new run, or repair it by hand; {FORCE} accepts it as it is");
+                return Err(Obstacle::new(why, vec![advice]));
+            }
             let note = left.then(|| format!("it had failed, and may have left something behind: {}", self.summary()));
             return Ok(UndoOutcome::Undone {
                 how: "it had failed, and there is nothing to undo".to_owned(),

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use runbook_restic::Trouble;
-use runbook_restic::claim::{REWRITES_TAG, SUSPECT_TAG};
+use runbook_restic::claim::{ACCEPTED_TAG, REWRITES_TAG, SUSPECT_TAG};
 use runbook_sdk::prelude::*;
 use runbook_sdk::run::{Probe, wait_until};
 
 use super::history::{self, Backup, Histories};
 use super::loss::{Comparison, Verdict};
+use super::nodes::Folder;
 use super::record::{self, CLAIM, items, split, text};
 use super::stage::claims_on;
 use super::usage::Usage;
@@ -41,6 +42,8 @@ pub(crate) struct Checked {
     has_copies: bool,
     /// The tags for `backup/save`, by the name of the PVC.
     tags: BTreeMap<String, Vec<String>>,
+    /// The folders to save, by the name of the PVC. Symbolic links are followed.
+    paths: BTreeMap<String, String>,
 }
 
 pub(crate) fn converge(input: CheckInput) -> Result<Checked> {
@@ -53,11 +56,14 @@ pub(crate) fn converge(input: CheckInput) -> Result<Checked> {
     let all = cluster.list(&Selector::new(CLAIM).namespace(namespace))?;
     let night = Night { cluster: &cluster, store, saved: history::of(&snapshots), all };
 
-    let mut checked = Checked { has_copies: input.copies, tags: BTreeMap::new() };
+    let mut checked = Checked { has_copies: input.copies, ..Checked::default() };
     for located in claims_on(&machine, &input.claims) {
         let name = text(located, "/name");
         let key = format!("{namespace}/{name}");
-        let judged = if input.accept.contains(&key) { Ok(None) } else { night.judge(&key, text(located, "/path")) };
+        let folder = Folder { machine: &machine, path: text(located, "/path").to_owned() }.resolved();
+        let path = folder.context(format!("the PVC {key}"))?.path;
+        let judged = if input.accept.contains(&key) { Ok(Some(ACCEPTED_TAG)) } else { night.judge(&key, &path) };
+        checked.paths.insert(name.to_owned(), path);
         let tag = match judged {
             Err(doubt) if matches!(doubt.kind(), Kind::Failed | Kind::TimedOut) => {
                 warn!(

@@ -81,6 +81,14 @@ impl Nodes {
 }
 
 impl Folder<'_> {
+    /// Follows a symbolic link, as the kubelet does. restic would save only the link.
+    pub(super) fn resolved(self) -> Result<Self> {
+        let output = store::look(self.machine, &["resolve", self.path.trim_end_matches('/')]).observe()?;
+        let path = output.text();
+        ensure!(output.success() && path.starts_with('/'), "is in {}, a link that leads nowhere", self.path);
+        Ok(Self { path, ..self })
+    }
+
     pub(super) fn has_data(&self) -> Result<bool> {
         let entries = store::look(self.machine, &["entries", &self.path]).observe()?;
         repository::check(&entries, "can't be read")?;

@@ -73,6 +73,9 @@ pub(crate) fn converge(input: StageInput) -> Result<()> {
         let mut own: BTreeSet<String> = users.iter().flat_map(|it| it.secrets()).map(str::to_owned).collect();
         let mut secrets = secrets.clone();
         record.lacks_secrets = !input.secrets && !own.is_empty();
+        for user in users.iter().filter(|it| it.object["spec"]["replicas"] == 0) {
+            warn!("the {} {namespace}/{} is scaled to 0, and stays so", user.kind, user.name());
+        }
         record.is_used = !users.is_empty();
         record.sub_paths = users.iter().flat_map(|it| it.sub_paths(name)).collect();
         record.mount_paths = users.iter().flat_map(|it| it.mount_paths(name)).collect();

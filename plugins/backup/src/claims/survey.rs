@@ -92,8 +92,9 @@ pub(crate) fn converge(input: SurveyInput) -> Result<Surveyed> {
     let work = survey.decide()?;
     let apps = survey.apps_to_stop(&work)?;
     let mut checks = if input.prove { survey.prove(&work).map(|()| Vec::new())? } else { survey.report(&work) };
-    if input.describe && !input.prove {
-        checks.extend(survey.unsaved_secrets()?);
+    // `ready` lists them once, and the end of a recovery warns of the folders.
+    if input.describe != input.prove {
+        checks.extend(survey.never_saved()?);
     }
 
     let (adds, replaces) = (work.lines(false), work.lines(true));

@@ -1,6 +1,7 @@
 //! Finds the workloads of a namespace that use a PVC or a Secret. It reads their templates, since they may be stopped.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use runbook_sdk::prelude::*;
 
@@ -81,6 +82,19 @@ impl Workload {
     /// Returns the places at which its containers see a PVC.
     pub(super) fn mount_paths(&self, claim: &str) -> Vec<String> {
         self.mounts_of(claim).iter().map(|it| text(it, "/mountPath").trim_end_matches('/').to_owned()).collect()
+    }
+
+    /// Returns the folders of its node to which it may write data without a PVC. DaemonSets serve the node itself.
+    pub(super) fn host_folders(&self) -> Vec<&str> {
+        const SYSTEM: [&str; 8] = ["/dev", "/etc", "/lib", "/proc", "/run", "/sys", "/var/log", "/var/run"];
+        let is_written = |volume: &&Value| {
+            let mut mounts = items(&self.pod, "/containers").iter().flat_map(|it| items(it, "/volumeMounts"));
+            mounts.any(|mount| mount["name"] == volume["name"] && mount["readOnly"] != true)
+        };
+        let is_app = self.kind != "DaemonSet" && (self.kind != "Pod" || self.owner().is_empty());
+        let paths =
+            items(&self.pod, "/volumes").iter().filter(is_written).filter_map(|it| it["hostPath"]["path"].as_str());
+        paths.filter(|path| is_app && !SYSTEM.iter().any(|top| Path::new(path).starts_with(top))).collect()
     }
 
     pub(super) fn service_account(&self) -> &str {

@@ -82,7 +82,7 @@ impl Survey<'_> {
             pods: self.users(target).iter().map(|it| text(&it.object, "/metadata/uid").to_owned()).collect(),
             replaces: false,
         };
-        let folder = self.place(backup, target, &mut work)?;
+        let folder = self.place(backup, target, &mut work)?.map(Folder::resolved).transpose()?;
         work.replaces = folder.as_ref().map(Folder::has_data).transpose()? == Some(true);
         work.folder = folder.as_ref().map(|folder| (folder.machine.name(), folder.path.clone()));
 
@@ -120,6 +120,10 @@ impl Survey<'_> {
             );
         }
         ensure!(!is_in_the_way, "{}", loss.unwrap_or(format!("has other data than its backup of {}", snapshot.said())));
+        // 0.3.0 saved a volume whose path is a link as that link alone.
+        if backup.record.is_none() && self.is_empty(backup)? {
+            warn!("the backup of {} has no files", backup.key);
+        }
         Ok(Some(work))
     }
 

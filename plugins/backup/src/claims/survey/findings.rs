@@ -99,14 +99,30 @@ impl Survey<'_> {
         saved.chain(unsaved).collect()
     }
 
-    /// Names the Secrets that somebody has made with kubectl for a namespace without a saved PVC.
-    pub(super) fn unsaved_secrets(&self) -> Result<Vec<Check>> {
+    /// Names the Secrets that somebody has made with kubectl for a namespace without a saved PVC, and the data that
+    /// apps keep outside of PVCs.
+    pub(super) fn never_saved(&self) -> Result<Vec<Check>> {
         let is_by_hand = |secret: &Value| {
             items(secret, "/metadata/managedFields").iter().any(|it| text(it, "/manager").starts_with("kubectl"))
         };
         let (all, mut checks) = (self.cluster.list::<Value>(&Selector::new("Namespace"))?, Vec::new());
-        for namespace in all.iter().map(record::name).filter(|it| self.saved.keys().all(|key| split(key).0 != *it)) {
+        for namespace in all.iter().map(record::name) {
             let workloads = workloads::list(self.cluster, namespace)?;
+            for app in workloads.iter().filter(|_| namespace != "kube-system") {
+                for path in app.host_folders() {
+                    let found =
+                        format!("{namespace}/{} uses it without a PVC, so claims-save doesn't save it", app.name());
+                    warn!("the hostPath {path} isn't restored: {found}");
+                    checks.push(check(
+                        format!("hostPath {path}"),
+                        &found,
+                        "give it a PVC, or save it with backup/save",
+                    ));
+                }
+            }
+            if self.saved.keys().any(|key| split(key).0 == namespace) {
+                continue;
+            }
             for name in BTreeSet::from_iter(workloads.iter().flat_map(Workload::secrets)) {
                 if self
                     .cluster
