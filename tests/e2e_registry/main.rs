@@ -92,7 +92,7 @@ fn nodes_pull_over_plain_http_after_it_and_not_before() {
         let mut pulled = Err(String::new());
         wait_until(&format!("{} pulls {other}", host.name()), Duration::from_secs(60), || {
             pulled = nodes.pull(host, &other);
-            !pulled.as_ref().is_err_and(|said| said.contains("no such host"))
+            !pulled.as_ref().is_err_and(|said| said.contains("dial tcp: lookup"))
         });
         assert!(pulled.as_ref().is_ok_and(|id| id.starts_with("sha256:")), "{}: {pulled:?}", host.name());
         let listed = host.run(&["/snap/bin/microk8s", "ctr", "images", "ls", "-q"]);

@@ -30,6 +30,9 @@ pub(crate) fn try_row(table: &Table, row: &Row) {
     match row.host.unwrap_or(table.host) {
         HostKind::Plain => {
             let lab = SshLab::start_with(1, System::Debian12);
+            if table.action == "system/npm" {
+                install_programs(lab.host("h1"), "node", &["node", "npm"]);
+            }
             judge(lab.host("h1"), lab.inventory(LOGIN_FREE, "become = \"sudo\""), "");
         }
         HostKind::Lan => on_lan(SshLab::start_on_lan_as(1, Renderer::Netplan, &System::Debian12.into())),

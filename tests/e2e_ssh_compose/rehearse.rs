@@ -44,7 +44,7 @@ done
 
 #[test]
 fn a_docker_host_is_rehearsed_from_its_real_backup() {
-    let house = House::without_repository(1);
+    let house = House::with_system(1, runbook_tests::System::Debian12);
     create_restic_repository(&house.repository_folder(), PASSWORD);
     let docker = house.start_nas_with_debians_programs("h1");
     docker.sudo(STACK);
