@@ -4,22 +4,21 @@
 
 mod chains;
 mod drift;
+mod job;
+mod lock;
 mod receipts;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use runbook_tests::{Outcome, SshHost, SshLab, TestEnv, behind, tests_dir};
+use runbook_tests::{Outcome, SshHost, SshLab, TestEnv, tests_dir};
 
-/// The release that wrote the fixtures.
+/// The release that wrote the fixtures of [`Home::open`].
 const RELEASE: &str = "0.2.0";
 
 /// The start of every runbook. The address and the keys of `nas` are in `~/.ssh/config`, so no fixture contains them.
 /// The login is root's, as it was when the fixtures were written: their notes on the host are in root's state folder.
 const HEAD: &str = "schema = 1\nname = \"home\"\n\n[hosts.nas]\naddress = \"nas\"\n";
-
-/// Runs its arguments on a computer named `laptop`, with the folder `$1` at `/mnt`.
-const ON_LAPTOP: &str = r#"mount --bind "$1" /mnt && hostname laptop && cd /mnt/work && shift && exec "$@""#;
 
 /// A controller and one host. Stored data contains absolute paths, so the controller always sees its files below `/mnt`.
 struct Home {
@@ -30,9 +29,8 @@ struct Home {
 impl Home {
     fn new() -> Self {
         let lab = SshLab::start(1);
-        let env = TestEnv::new().var("HOME", "/mnt/home").var("XDG_STATE_HOME", "/mnt/xdg/state").var("TZ", "UTC");
-        let config = std::fs::read_to_string(lab.ssh_config()).expect("the lab has an ssh_config");
-        env.write("../home/.ssh/config", config.replace("Host h1", "Host nas"));
+        let env = TestEnv::new();
+        env.know_nas(&lab);
         let home = Self { lab, env };
         home.shell("rm -rf /srv && mkdir -m 0755 /srv");
         home
@@ -74,8 +72,7 @@ impl Home {
     }
 
     fn command(&self, args: &[&str]) -> Command {
-        let laptop = ["unshare", "--mount", "--uts", "sh", "-c", ON_LAPTOP, "sh", text(self.env.dir())];
-        behind(&laptop, &self.env.command(args))
+        self.env.on_laptop(args)
     }
 
     fn run(&self, args: &[&str]) -> Outcome {

@@ -19,11 +19,7 @@ fn house_with_sftp() -> House {
     for name in ["h1", "h2"] {
         let machine = house.lab.host(name).machine();
         machine.put("/etc/ssh/ssh_config", &config, 0o644);
-        machine.put(
-            "/etc/ssh/ssh_known_hosts",
-            storage.known_hosts_line().replace(&format!("[{address}]:22"), &address),
-            0o644,
-        );
+        machine.put("/etc/ssh/ssh_known_hosts", storage.known_hosts_line(), 0o644);
         machine.put("/etc/ssh/storage-key", std::fs::read(key).expect("the lab's key can be read"), 0o600);
     }
     house.repository = "sftp:root@storage:/srv/restic".to_owned();

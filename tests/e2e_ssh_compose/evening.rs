@@ -31,8 +31,7 @@ fn write_ssh_files(house: &House, nas: &str) {
         address("h3"),
         house.lab.identity().display()
     );
-    let known = ["h1", "h2", "h3", "h4"]
-        .map(|name| house.lab.host(name).known_hosts_line().replace("]:22", "").replace('[', ""));
+    let known = ["h1", "h2", "h3", "h4"].map(|name| house.lab.host(name).known_hosts_line());
     std::fs::create_dir_all(&folder).expect("a home of our own");
     std::fs::write(folder.join("config"), config).expect("a home of our own");
     std::fs::write(folder.join("known_hosts"), known.concat()).expect("a home of our own");

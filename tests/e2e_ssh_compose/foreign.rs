@@ -6,7 +6,7 @@ use crate::house::House;
 
 const FUNCTIONS: &str = include_str!("foreign/host.sh");
 
-fn call(docker: &DockerHost<'_>, script: &str) -> String {
+pub(crate) fn call(docker: &DockerHost<'_>, script: &str) -> String {
     docker.sudo(&format!("{FUNCTIONS}\n{script}"))
 }
 

@@ -18,3 +18,4 @@ mod retention;
 mod rng;
 mod sheet;
 mod sops;
+mod stored;

@@ -101,6 +101,11 @@ impl DockerLab {
         Self { ssh: SshLab::start_on_lan_each(specs, Renderer::Ifupdown), registry }
     }
 
+    /// Returns the hosts without their Docker.
+    pub fn ssh(&self) -> &SshLab {
+        &self.ssh
+    }
+
     /// The private key that logs in to all hosts.
     pub fn identity(&self) -> PathBuf {
         self.ssh.identity()

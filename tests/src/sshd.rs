@@ -381,13 +381,8 @@ impl SshHost {
     pub fn known_hosts_line(&self) -> String {
         let key = read(&self.dir.join("host_key.pub"));
         let mut words = key.split_whitespace();
-        format!(
-            "[{}]:{} {} {}\n",
-            self.address,
-            self.port,
-            words.next().unwrap_or_default(),
-            words.next().unwrap_or_default()
-        )
+        let name = if self.port == 22 { self.address.to_string() } else { format!("[{}]:{}", self.address, self.port) };
+        format!("{name} {} {}\n", words.next().unwrap_or_default(), words.next().unwrap_or_default())
     }
 
     /// Fingerprint of its key: `SHA256:...`.

@@ -65,7 +65,7 @@ fn the_data_folder_of_debians_unit_is_found_after_it_was_lost() {
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
     };
     // For port 22, known_hosts has the bare address.
-    let known = lab.host("h1").known_hosts_line().replace('[', "").replace("]:22", "");
+    let known = lab.host("h1").known_hosts_line();
     std::fs::write(lab.known_hosts(), known).expect("the file is the lab's own");
     // The host has a network of its own, so etcd keeps Debian's addresses.
     sh("systemctl start etcd; etcdctl put house home; etcdctl snapshot save /srv/etcd.db; etcdctl put house burnt");
