@@ -579,6 +579,45 @@ fn a_linked_volume_is_saved_with_its_files_and_comes_back_onto_a_new_disk() {
 }
 
 #[test]
+fn a_volume_inside_another_comes_back() {
+    let house = House::new();
+    let (cluster, outer) = (&house.bench.cluster, house.bench.volume("old"));
+    let inner = SHARE.replace("nfs: {server: 192.0.2.10, path: /tank/films}", "hostPath: {path: '${ROOT}/old/www'}");
+    cluster.apply_text(&inner.replace("films", "books"));
+    cluster.wait_for("pvc/books", "is bound", |claim| claim["status"]["phase"] == "Bound");
+    std::fs::write(outer.join("today"), "ding").expect("our own folder");
+    let was = Tree::of(outer.join("www"));
+    house.run(&["exec", "claims-save.toml"]).ok();
+    std::fs::remove_dir_all(&outer).expect("our own folder");
+    house.run(&["exec", "claims-restore.toml", "--yes"]).ok().stderr_has("is inside another volume");
+    house.serves("ding");
+    assert_eq!(was.differences(&Tree::of(outer.join("www"))), Vec::<String>::new());
+}
+
+#[test]
+fn neither_a_lost_key_nor_a_night_from_the_future_passes() {
+    let house = House::around(Bench::with_release(&[]));
+    let cluster = &house.bench.cluster;
+    let restore = |more: &[&str]| house.run(&[&["exec", "claims-restore.toml", "--abandon", "--yes"], more].concat());
+    let night = || house.run(&["exec", "claims-save.toml", "--var", "keep=1 last", "--yes"]).ok();
+    cluster.kubectl(&["create", "secret", "generic", "login", "--from-literal=ME=ann"]);
+    cluster.kubectl(&["set", "env", "deployment/chime", "--from=secret/login"]);
+    cluster.kubectl(&["patch", "secret/login", r#"--patch={"stringData": {"PW": "saved"}}"#]);
+    house.bench.settle();
+    night();
+    cluster.kubectl(&["patch", "secret/login", r#"--patch={"data": {"PW": null}}"#]);
+    night().stderr_has("may need the key PW");
+    restore(&[]).code(1).stderr_has("login has other values");
+    restore(&["--var", r#"replace=["secret:${NAMESPACE}/login"]"#]).ok();
+    assert_eq!(cluster.kubectl(&["get", "secret/login", "-o", "jsonpath={.data.PW}"]), "c2F2ZWQ=");
+
+    night();
+    house.restic("rewrite --new-time '2099-06-01 03:00:00' --forget latest");
+    night().stderr_has("is dated 2099-06-01");
+    restore(&["--var", "claim=${NAMESPACE}/chime"]).code(1).stderr_has("of 2099-06-01 03:00, may lack your data");
+}
+
+#[test]
 fn a_backup_without_objects_is_restored_into_an_existing_pvc() {
     let house = House::new();
     std::fs::remove_dir_all(house.lab.host("h1").path("/srv/restic")).expect("our own folder");

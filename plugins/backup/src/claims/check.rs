@@ -52,7 +52,8 @@ pub(crate) fn converge(input: CheckInput) -> Result<Checked> {
         return Ok(Checked::default());
     }
     let store = Store { machine: &machine, login: &input.login };
-    let snapshots = wait_for_snapshots(store).if_known()?.unwrap_or_default();
+    let mut snapshots = wait_for_snapshots(store).if_known()?.unwrap_or_default();
+    history::distrust_future(&mut snapshots);
     let all = cluster.list(&Selector::new(CLAIM).namespace(namespace))?;
     let night = Night { cluster: &cluster, store, saved: history::of(&snapshots), all };
 
@@ -111,9 +112,12 @@ impl Night<'_> {
             self.ensure_is_recovered(&Backup::open(self.store, source, &self.saved[source], &[&snapshot.id])?, key)?;
         }
         let Some(good) = restored.map(|it| it.1).or_else(|| history::last_good(&own)) else { return Ok(None) };
+        if restored.is_none() {
+            self.ensure_has_keys(&Backup::open(self.store, key, &own, &[&good.id])?)?;
+        }
 
         let comparison = Comparison::make(self.store, good, live, folder)?;
-        let is_rewritten_again = || match own.last().filter(|it| it.id != good.id) {
+        let is_rewritten_again = || match own.iter().rfind(|it| it.age() >= 0).filter(|it| it.id != good.id) {
             // A restore since that night explains the new files, too.
             Some(last) if Some(last.seconds()) > record::restored_at(live) => {
                 Comparison::make(self.store, last, live, folder).map(|it| it.verdict() == Verdict::Rewritten)
@@ -125,6 +129,16 @@ impl Night<'_> {
             Verdict::Rewritten if good.has_tag(REWRITES_TAG) || is_rewritten_again()? => Ok(Some(REWRITES_TAG)),
             _ => fail!("may have lost data since {}: {}", good.minute(), comparison.describe()),
         }
+    }
+
+    fn ensure_has_keys(&self, backup: &Backup<'_>) -> Result<()> {
+        for (secret, saved) in backup.passwords(backup.key) {
+            let live = self.cluster.get::<Value>(&record::reference("Secret", &secret))?;
+            if let Some(key) = live.and_then(|live| saved.lost_key(&live)) {
+                fail!("may need the key {key}, which the Secret {secret} has lost");
+            }
+        }
+        Ok(())
     }
 
     /// Fails if an app doesn't get at the data that were restored for it.

@@ -16,6 +16,16 @@ const SETTLED_AFTER: i64 = 30 * 86_400;
 /// The snapshots of each PVC, the oldest first, by NAMESPACE/NAME.
 pub(super) type Histories<'a> = BTreeMap<String, Vec<&'a Snapshot>>;
 
+/// Makes the snapshots of PVCs that are dated in the future suspect. They would hide all nights until then.
+pub(super) fn distrust_future(all: &mut [Snapshot]) {
+    const CLOCK_SKEW: i64 = 3600;
+    for snapshot in all.iter_mut().filter(|it| origin(it).is_some() && it.age() < -CLOCK_SKEW) {
+        let (name, id) = (&snapshot.hostname, short_id(snapshot));
+        warn!("a backup of {name} is dated {}. If your clock is right: restic forget {id}", snapshot.minute());
+        snapshot.tags.push(SUSPECT_TAG.to_owned());
+    }
+}
+
 pub(super) fn of(all: &[Snapshot]) -> Histories<'_> {
     let lists_stacks = |it: &&Snapshot| it.paths.iter().any(|path| path == STACK_LIST);
     let docker_hosts: Vec<&str> = all.iter().filter(lists_stacks).map(|it| it.hostname.as_str()).collect();

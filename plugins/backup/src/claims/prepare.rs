@@ -54,11 +54,18 @@ pub(crate) fn converge(input: PrepareInput) -> Result<Prepared> {
         let is_bound = Condition::Equals("/status/phase".to_owned(), json!("Bound"));
         cluster.wait(&reference(CLAIM, key), &is_bound, BINDS)?;
         let (host, path) = claim.folder.clone().map_or_else(|| locate(&cluster, &nodes, key), Ok)?;
-        let folders = if claim.replaces { &mut prepared.full } else { &mut prepared.empty };
+        // The backup of an outer volume has this folder, too, but maybe from a moment at which its app ran.
+        let mut others = work.claims.values().filter_map(|other| other.folder.as_ref());
+        let is_nested = others.any(|(its_host, outer)| *its_host == host && path.starts_with(&format!("{outer}/")));
+        if is_nested {
+            warn!("{key} is inside another volume, whose copy of it is kept as {path}.before-...");
+        }
+        let folders = if claim.replaces || is_nested { &mut prepared.full } else { &mut prepared.empty };
         let key = item_key(&key.replace('/', "."));
         folders
             .push(json!({ "key": key, "host": host, "path": path, "name": claim.backup, "snapshot": claim.snapshot }));
     }
+    prepared.full.sort_by_key(|folder| text(folder, "/path").len());
     Ok(prepared)
 }
 

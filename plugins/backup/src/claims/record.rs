@@ -63,6 +63,13 @@ pub(super) struct SecretRecord {
     pub(super) is_renewable: bool,
 }
 
+impl SecretRecord {
+    /// Returns a saved key that the Secret no longer has.
+    pub(super) fn lost_key(&self, live: &Value) -> Option<&String> {
+        self.keys.iter().find(|key| live["data"][key].is_null())
+    }
+}
+
 pub(super) fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
     object.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
 }

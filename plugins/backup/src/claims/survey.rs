@@ -80,7 +80,8 @@ pub(crate) fn converge(input: SurveyInput) -> Result<Surveyed> {
     let cluster = Cluster::target()?;
     let nodes = Nodes::read(&cluster)?;
     let store = Store { machine: nodes.reader(), login: &input.login };
-    let snapshots = store.snapshots()?;
+    let mut snapshots = store.snapshots()?;
+    history::distrust_future(&mut snapshots);
     let saved = history::of(&snapshots);
     if saved.is_empty() {
         let (found, advice) = ("the repository has no backup of a PVC", "Is it the one that claims-save uses?");
@@ -137,9 +138,10 @@ impl<'a> Survey<'a> {
                 workloads.insert(namespace.to_owned(), workloads::list(cluster, namespace)?);
             }
             let mut backup = Backup::open(store, key, &saved[key], &input.selection.snapshots())?;
-            // Suspect nights don't finish a recovery, so it's still judged by the snapshot that it has restored.
+            // After suspect nights, a PVC is judged by the snapshot that it was restored from, or by its last good one.
             let restored = live.get(&target).and_then(|live| history::unconfirmed_restore(saved, live));
-            if let Some((_, snapshot)) = restored.filter(|it| it.0 == key && backup.before_loss().is_some()) {
+            if let Some(good) = backup.before_loss() {
+                let snapshot = restored.filter(|it| it.0 == key).map_or(good, |it| it.1);
                 backup = Backup { is_named: false, ..Backup::open(store, key, &saved[key], &[&snapshot.id])? };
             }
             backups.push((backup, target));

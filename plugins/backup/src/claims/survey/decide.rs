@@ -93,7 +93,7 @@ impl Survey<'_> {
             live.zip(work.folder.as_ref()).is_some_and(|(live, (_, path))| history::is_of(snapshot, live, path));
         // The user's choice of an earlier snapshot stands, although the newest one is another.
         let is_continued = restored_from.is_some() && !backup.is_named
-            || is_source && backup.newest().id == snapshot.id && backup.hidden().is_none();
+            || is_source && (!backup.is_named || backup.newest().id == snapshot.id) && backup.hidden().is_none();
         let is_forced = !selection.claim.is_empty() && !self.input.prove;
         let is_in_place =
             !is_forced && (restored_from == Some(&snapshot.id) || is_continued && !selection.replaces(backup.key));
@@ -242,7 +242,8 @@ impl Survey<'_> {
                 work.secrets.insert(key, due);
                 continue;
             };
-            let is_compared = is_fresh && !saved.is_renewable || selection.named_secrets().any(|named| named == key);
+            let is_compared = (is_fresh || saved.is_own) && !saved.is_renewable
+                || selection.named_secrets().any(|named| named == key);
             if !is_compared || secrets::is_as_saved(self.store, &due.snapshot, backup.key, &live, saved)? {
                 continue;
             }
@@ -250,7 +251,7 @@ impl Survey<'_> {
             if may_replace && !self.input.prove {
                 due.copy = Some(format!("{:.230}-before-{}", saved.name, seconds_now()));
                 work.secrets.insert(key, due);
-            } else if saved.is_own {
+            } else if saved.is_own && (is_fresh || saved.lost_key(&live).is_some()) {
                 refusals.sentences.push(format!(
                     "The Secret {key} has other values than were saved with {}, so its app may not get at the data.",
                     backup.key
