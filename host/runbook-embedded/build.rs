@@ -37,7 +37,7 @@ const HOST_VARIABLES: [&str; 12] = [
 ];
 
 /// Profile settings that make plugins compile fast in a debug build. Release builds make them small instead.
-const DEBUG_PROFILE: [&str; 4] = ["lto = false", "codegen-units = 16", "opt-level = 1", "incremental = true"];
+const DEBUG_PROFILE: [&str; 2] = ["lto = false", "opt-level = 1"];
 
 fn main() -> ExitCode {
     match run() {
