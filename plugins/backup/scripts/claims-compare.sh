@@ -6,6 +6,7 @@ cache=--no-cache
 [ ! -d /var/cache/restic ] || cache=--cache-dir=/var/cache/restic
 
 {
+  find . -type f -newermt "@$4" -exec grep -Lz . {} + 2> /dev/null | sed 's/^/zeroed /'
   # A running app removes files meanwhile. Those that can't be read count as gone.
   find . -type f -exec stat -c 'live %W %s %y %n' {} + 2> /dev/null
   restic --no-lock "$cache" ls --long --recursive "$1" "$2" && echo complete
@@ -19,16 +20,17 @@ cache=--no-cache
     if (size + 0 >= largest[key] + 0) { largest[key] = size; example[key] = substr(path, 2) }
   }
   { path = substr($0, index($0, "/")) }
+  $1 == "zeroed" { zeroed[path] }
   $1 == "live" {
     live[path] = $2 " " $3 " " $4 substr($5, 1, 8)
-    count("live", path, $3)
+    count("live", path, path in zeroed ? 0 : $3)
   }
   /^-/ {
     path = substr(path, length(ENVIRON["SAVED_FOLDER"]) + 1)
     if (!(path in live)) { count("gone", path, $4); next }
     split(live[path], now, " ")
     is_unchanged = now[2] == $4 && now[3] == $5 $6
-    is_edited = now[1] + 0 > 0 && now[1] + 0 <= since + 0 && now[2] * 2 >= $4 + 0
+    is_edited = !(path in zeroed && $4 > 0) && now[1] + 0 > 0 && now[1] + 0 <= since + 0 && now[2] * 2 >= $4 + 0
     count(is_unchanged || is_edited ? "kept" : "replaced", path, $4)
   }
   { is_complete = $0 == "complete" }

@@ -15,9 +15,14 @@ case $0 in
     entries=$(read_repository ls "$1" "$2") || exit
     printf '%s\n' "$entries" | grep -c -F "${2%/}/" || true
     ;;
+  saved-link)
+    entries=$(read_repository ls --long "$1" "$2") || exit
+    printf '%s\n' "$entries" | sed -n 's/^[Ll].* -> //p'
+    ;;
   entries)
     entries=
     if [ -e "$1" ]; then entries=$(ls -A "$1/") || exit; fi
+    if [ "$entries" = lost+found ]; then entries=$(ls -A "$1/lost+found") || exit; fi
     printf '%s' "$entries" | grep -cvxF lost+found || true
     ;;
   compare)

@@ -5,6 +5,7 @@
 
 mod access;
 mod claims;
+mod holds;
 mod inputs;
 mod look;
 mod prove;

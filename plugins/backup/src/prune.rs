@@ -6,6 +6,7 @@ use runbook_restic::retention::{Backup, CONSEQUENCE, Moment, Policy, spent_marke
 use runbook_restic::{STACK_LIST, Trouble};
 use runbook_sdk::prelude::*;
 
+use crate::holds;
 use crate::inputs::Prune;
 use crate::repository::{self, Repository, Snapshot, data_folder, seconds_now};
 
@@ -40,9 +41,14 @@ pub(crate) fn converge(input: Prune) -> Result<Pruned> {
     }));
     let markers = all.iter().filter(|it| it.hostname == proof::host(name));
     let markers: Vec<Marker> = markers.filter_map(|it| Marker::read(&it.id, &it.time, &it.tags)).collect();
-    let expired = policy.expired(&backups, &markers, Moment { now: seconds_now(), expects_backup });
+    let mut expired = policy.expired(&backups, &markers, Moment { now: seconds_now(), expects_backup });
     for backup in own.iter().filter(|it| expired.proven.contains(it.id.as_str())) {
         info!("the backup of {} stays: it has the last test restore", backup.minute());
+    }
+    for (backup, reason) in holds::of(&own) {
+        if expired.removable.remove(backup.id.as_str()) {
+            info!("the backup of {} stays: it {reason}", backup.minute());
+        }
     }
     let times = |is_removed: bool| -> Vec<String> {
         own.iter().filter(|it| expired.removable.contains(it.id.as_str()) == is_removed).map(|it| it.minute()).collect()

@@ -64,6 +64,11 @@ impl Snapshot {
         self.tags.iter().any(|it| it == tag)
     }
 
+    /// Returns the number in the tag that starts with `prefix`, or 0.
+    pub(crate) fn number(&self, prefix: &str) -> u64 {
+        self.tags.iter().find_map(|tag| tag.strip_prefix(prefix)?.parse().ok()).unwrap_or_default()
+    }
+
     pub(crate) fn seconds(&self) -> i64 {
         time::parse(&self.time).unwrap_or_default()
     }

@@ -2,9 +2,12 @@
 //!
 //! Each stack is a backup of its own, so a night on which a stack is missing or empty can't hide its last state.
 
+use std::io::{BufReader, Read};
+
 use runbook_restic::claim::item_key;
 use runbook_sdk::prelude::*;
 use runbook_sdk::{Change, FileKind};
+use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::project::last;
 
@@ -17,6 +20,8 @@ const ENDINGS: [&str; 3] = [".json", ".json.gz", ".json.zst"];
 const LAYOUT: &str = "meta.yaml";
 /// A state without resources is smaller than this.
 const SMALL: u64 = 4096;
+/// The largest file with a state that is read.
+const LARGEST: u64 = 64 << 20;
 
 /// The inputs of `stage-state`.
 #[derive(Input)]
@@ -99,13 +104,26 @@ fn state_files(tree: &Tree, top: &str, project: &str) -> Result<Vec<StateFile>> 
     Ok(found)
 }
 
+/// Parses a state, which is compressed if its name says so.
+fn parse<T: DeserializeOwned>(name: &str, bytes: &[u8]) -> Option<T> {
+    let plain: Box<dyn Read> = match name.rsplit('.').next() {
+        Some("gz") => Box::new(flate2::read::MultiGzDecoder::new(bytes)),
+        Some("zst") => Box::new(ruzstd::decoding::StreamingDecoder::new(bytes).ok()?),
+        _ => Box::new(bytes),
+    };
+    serde_json::from_reader(BufReader::new(plain)).ok()
+}
+
 impl StateFile {
-    /// True if the file is no JSON, as after a full disk. Compressed and very large states aren't checked.
+    fn read<T: DeserializeOwned>(&self, tree: &Tree, top: &str) -> Result<Option<T>> {
+        let path = format!("{top}/{}", self.path);
+        ensure!(self.size <= LARGEST, "{path} is over 64 MiB: set PULUMI_DIY_BACKEND_GZIP=true to compress it");
+        Ok(parse(&path, &tree.read_up_to(&path, LARGEST)?))
+    }
+
+    /// True if the file is no JSON, as after a full disk.
     fn is_damaged(&self, tree: &Tree, top: &str) -> Result<bool> {
-        if !self.path.ends_with(".json") || self.size > Tree::READ_LIMIT {
-            return Ok(self.size == 0);
-        }
-        Ok(serde_json::from_slice::<serde::de::IgnoredAny>(&tree.read(&format!("{top}/{}", self.path))?).is_err())
+        Ok(self.read::<IgnoredAny>(tree, top)?.is_none())
     }
 
     /// True if the state has no resources, as after `pulumi stack init`.
@@ -113,7 +131,7 @@ impl StateFile {
         if self.size == 0 || self.size > SMALL {
             return Ok(self.size == 0);
         }
-        let state: Value = serde_json::from_slice(&tree.read(&format!("{top}/{}", self.path))?).unwrap_or_default();
+        let state: Value = self.read(tree, top)?.unwrap_or_default();
         Ok(state["checkpoint"].is_object() && state["checkpoint"]["latest"]["resources"][0].is_null())
     }
 }
@@ -239,4 +257,25 @@ fn project_name(tree: &Tree, project: &str) -> Result<String> {
         }
     }
     fail!("there is no {project}/Pulumi.yaml: check the project out there first")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_state_that_is_cut_off_anywhere_is_damaged() {
+        // `{"version":3}`, as the programs gzip and zstd write it.
+        let states: [(&str, &[u8]); 3] = [
+            ("a.json", br#"{"version":3}"#),
+            ("a.json.gz", b"\x1f\x8b\x08\0\0\0\0\0\0\x03\xabV\x2aK\x2d\x2a\xce\xcc\xcfS\xb22\xae\x05\0\xb1\xf8\x06C\x0d\0\0\0"),
+            ("a.json.zst", b"\x28\xb5\x2f\xfd\x04Xi\0\0\x7b\x22version\x22\x3a3\x7dR\xef\x5d8"),
+        ];
+        for (name, bytes) in states {
+            assert_eq!(parse(name, bytes), Some(json!({ "version": 3 })), "{name}");
+            for end in 0..bytes.len() {
+                assert!(parse::<IgnoredAny>(name, &bytes[..end]).is_none(), "{name}, {end} bytes");
+            }
+        }
+    }
 }

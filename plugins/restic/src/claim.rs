@@ -20,6 +20,10 @@ pub const SUSPECT_TAG: &str = "runbook-suspect";
 pub const ACCEPTED_TAG: &str = "runbook-accepted";
 /// The tag of the snapshots of a PVC whose app has made its files anew on two nights in a row.
 pub const REWRITES_TAG: &str = "rewrites";
+/// The start of the tag with the size of such a PVC.
+pub const BYTES_TAG: &str = "bytes:";
+/// The start of the tag that counts how often the Secrets of a PVC's app have changed.
+pub const PASSWORDS_TAG: &str = "passwords:";
 
 /// The most characters that the `key` of an item of `for_each` may have.
 const LONGEST_KEY: usize = 64;

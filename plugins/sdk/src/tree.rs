@@ -54,7 +54,16 @@ impl Tree {
     /// [`Kind::NotFound`](crate::Kind::NotFound) where nothing is there; [`Kind::Invalid`](crate::Kind::Invalid) where it is
     /// larger.
     pub fn read(&self, path: &str) -> Result<Vec<u8>> {
-        Ok(self.raw.read(path, Self::READ_LIMIT)?)
+        self.read_up_to(path, Self::READ_LIMIT)
+    }
+
+    /// Reads a file of at most `limit` bytes.
+    ///
+    /// # Errors
+    ///
+    /// Like [`Tree::read`].
+    pub fn read_up_to(&self, path: &str, limit: u64) -> Result<Vec<u8>> {
+        Ok(self.raw.read(path, limit)?)
     }
 
     /// A file's content as text. On the controller it is read as people save it: without a byte-order mark, from UTF-8 or UTF-16, its lines

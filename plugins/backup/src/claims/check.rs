@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use runbook_restic::Trouble;
-use runbook_restic::claim::{ACCEPTED_TAG, REWRITES_TAG, SUSPECT_TAG};
+use runbook_restic::claim::{ACCEPTED_TAG, BYTES_TAG, PASSWORDS_TAG, REWRITES_TAG, SUSPECT_TAG};
 use runbook_sdk::prelude::*;
 use runbook_sdk::run::{Probe, wait_until};
 
@@ -13,7 +13,7 @@ use super::nodes::Folder;
 use super::record::{self, CLAIM, items, split, text};
 use super::stage::claims_on;
 use super::usage::Usage;
-use super::workloads;
+use super::{secrets, workloads};
 use crate::repository::Snapshot;
 use crate::store::{self, Login, Store};
 
@@ -63,21 +63,21 @@ pub(crate) fn converge(input: CheckInput) -> Result<Checked> {
         let key = format!("{namespace}/{name}");
         let folder = Folder { machine: &machine, path: text(located, "/path").to_owned() }.resolved();
         let path = folder.context(format!("the PVC {key}"))?.path;
-        let judged = if input.accept.contains(&key) { Ok(Some(ACCEPTED_TAG)) } else { night.judge(&key, &path) };
+        let judged = if input.accept.contains(&key) { Ok(vec![ACCEPTED_TAG.to_owned()]) } else { night.judge(&key, &path) };
         checked.paths.insert(name.to_owned(), path);
-        let tag = match judged {
+        let more = match judged {
             Err(doubt) if matches!(doubt.kind(), Kind::Failed | Kind::TimedOut) => {
                 warn!(
                     "{key} {}. Its earlier backups stay. Restore it, or, if it's right, save with --var 'accept={}'",
                     doubt.message(),
                     json!([key])
                 );
-                Some(SUSPECT_TAG)
+                vec![SUSPECT_TAG.to_owned()]
             }
             other => other?,
         };
-        let tags = items(located, "/tags").iter().filter_map(Value::as_str).chain(tag);
-        checked.tags.insert(name.to_owned(), tags.map(str::to_owned).collect());
+        let tags = items(located, "/tags").iter().filter_map(Value::as_str);
+        checked.tags.insert(name.to_owned(), tags.map(str::to_owned).chain(more).collect());
     }
     Ok(checked)
 }
@@ -102,8 +102,8 @@ struct Night<'a> {
 }
 
 impl Night<'_> {
-    /// Returns a further tag for a PVC that has its data. An error continues the name of a PVC that is suspect.
-    fn judge(&self, key: &str, folder: &str) -> Result<Option<&'static str>> {
+    /// Returns further tags for a PVC that has its data. An error continues the name of a PVC that is suspect.
+    fn judge(&self, key: &str, folder: &str) -> Result<Vec<String>> {
         let live = self.all.iter().find(|it| record::key(it) == key).context("is gone")?;
         let own = self.saved.get(key).into_iter().flatten().filter(|it| history::is_of(it, live, folder));
         let own = Vec::from_iter(own.copied());
@@ -111,10 +111,10 @@ impl Night<'_> {
         if let Some((source, snapshot)) = restored {
             self.ensure_is_recovered(&Backup::open(self.store, source, &self.saved[source], &[&snapshot.id])?, key)?;
         }
-        let Some(good) = restored.map(|it| it.1).or_else(|| history::last_good(&own)) else { return Ok(None) };
-        if restored.is_none() {
-            self.ensure_has_keys(&Backup::open(self.store, key, &own, &[&good.id])?)?;
-        }
+        let Some(good) = restored.map(|it| it.1).or_else(|| history::last_good(&own)) else { return Ok(Vec::new()) };
+        let has_new_password =
+            restored.is_none() && self.has_new_password(&Backup::open(self.store, key, &own, &[&good.id])?)?;
+        let passwords = good.number(PASSWORDS_TAG).saturating_add(has_new_password.into());
 
         let comparison = Comparison::make(self.store, good, live, folder)?;
         let is_rewritten_again = || match own.iter().rfind(|it| it.age() >= 0).filter(|it| it.id != good.id) {
@@ -124,21 +124,33 @@ impl Night<'_> {
             }
             _ => Ok(false),
         };
-        match comparison.verdict() {
-            Verdict::Kept => Ok(good.has_tag(REWRITES_TAG).then_some(REWRITES_TAG)),
-            Verdict::Rewritten if good.has_tag(REWRITES_TAG) || is_rewritten_again()? => Ok(Some(REWRITES_TAG)),
+        let rewrites = match comparison.verdict() {
+            Verdict::Kept => good.has_tag(REWRITES_TAG),
+            Verdict::Rewritten if good.has_tag(REWRITES_TAG) || !comparison.has_shrunk() && is_rewritten_again()? => true,
             _ => fail!("may have lost data since {}: {}", good.minute(), comparison.describe()),
+        };
+        let mut tags = Vec::from_iter((passwords > 0).then(|| format!("{PASSWORDS_TAG}{passwords}")));
+        if rewrites {
+            tags.extend([REWRITES_TAG.to_owned(), format!("{BYTES_TAG}{}", comparison.live_bytes())]);
         }
+        Ok(tags)
     }
 
-    fn ensure_has_keys(&self, backup: &Backup<'_>) -> Result<()> {
-        for (secret, saved) in backup.passwords(backup.key) {
-            let live = self.cluster.get::<Value>(&record::reference("Secret", &secret))?;
-            if let Some(key) = live.and_then(|live| saved.lost_key(&live)) {
-                fail!("may need the key {key}, which the Secret {secret} has lost");
+    /// True if a Secret of the PVC's app has other values than were saved. Fails if it has lost a key.
+    fn has_new_password(&self, backup: &Backup<'_>) -> Result<bool> {
+        let (key, snapshot) = (backup.key, backup.snapshot);
+        let mut has_changed = false;
+        for (secret, saved) in backup.passwords(key) {
+            let Some(live) = self.cluster.get::<Value>(&record::reference("Secret", &secret))? else { continue };
+            if let Some(lost) = saved.lost_key(&live) {
+                fail!("may need the key {lost}, which the Secret {secret} has lost");
+            }
+            if !secrets::is_as_saved(self.store, &snapshot.id, key, &live, saved)? {
+                warn!("the Secret {secret} has changed. The backup of {key} of {} stays", snapshot.minute());
+                has_changed = true;
             }
         }
-        Ok(())
+        Ok(has_changed)
     }
 
     /// Fails if an app doesn't get at the data that were restored for it.

@@ -40,7 +40,7 @@ impl Add for Amount {
 #[derive(Default)]
 pub(super) struct Comparison {
     kept: Amount,
-    /// Made anew, or cut to under half. Without birth times, that is each changed file.
+    /// Made anew, zeroed, or cut to under half. Without birth times, that is each changed file.
     replaced: Amount,
     gone: Amount,
     /// All files of the volume today.
@@ -95,6 +95,15 @@ impl Comparison {
         }
     }
 
+    pub(super) fn live_bytes(&self) -> u64 {
+        self.live.bytes
+    }
+
+    /// True if the volume has lost more than a twentieth of its size.
+    pub(super) fn has_shrunk(&self) -> bool {
+        self.live.bytes < self.saved().bytes - self.saved().bytes / 20
+    }
+
     /// True if each saved file is still there.
     pub(super) fn is_whole(&self) -> bool {
         (self.replaced + self.gone).files == 0
@@ -139,6 +148,7 @@ mod tests {
             ("rm *; echo factory | tee 'my db' > settings", Some(Verdict::Lost)),
             ("rm 'my db'", Some(Verdict::Lost)),
             (": > 'my db'", Some(Verdict::Lost)),
+            ("shred --exact -n 0 -z 'my db'", Some(Verdict::Lost)),
             // The file system has no birth times.
             ("seq 9 >> 'my db'; find() { command find \"$@\" | sed 's/ [0-9]*/ 0/'; }", Some(Verdict::Rewritten)),
             ("restic() { echo \"$list\"; false; }", None),

@@ -14,6 +14,7 @@ use crate::claims::record::{self, LAST_APPLIED, annotation, name, reference, spl
 use crate::claims::secrets;
 use crate::claims::selection::SECRET;
 use crate::claims::work::{ClaimWork, SecretWork, Work};
+use crate::holds;
 use crate::repository::seconds_now;
 use crate::store::Store;
 
@@ -122,7 +123,14 @@ impl Survey<'_> {
         ensure!(!is_in_the_way, "{}", loss.unwrap_or(format!("has other data than its backup of {}", snapshot.said())));
         // 0.3.0 saved a volume whose path is a link as that link alone.
         if backup.record.is_none() && self.is_empty(backup)? {
+            let folder = history::folder(snapshot).unwrap_or_default();
+            let target = self.store.read(&["saved-link", &snapshot.id, folder])?.text();
+            ensure!(target.is_empty(), "was saved without its data, as a link to {target}: put it into `except`");
             warn!("the backup of {} has no files", backup.key);
+        }
+        for (held, reason) in holds::of(backup.history).into_iter().rev().take(2).filter(|_| !backup.is_named) {
+            let (key, id) = (backup.key, short_id(held));
+            warn!("the backup of {key} of {} {reason}. If its app misses them: --var snapshot={id}", held.minute());
         }
         Ok(Some(work))
     }
@@ -137,7 +145,7 @@ impl Survey<'_> {
             return Ok(None);
         }
         // The proof follows the start of the apps, at which some write their restored files anew.
-        let is_just_filled = self.input.prove && restored.is_some();
+        let is_just_filled = self.input.prove && restored.is_some() && !comparison.has_shrunk();
         let finding = match comparison.verdict() {
             _ if self.input.selection.replaces(backup.key) => "has changed",
             Verdict::Lost => "seems to have lost its data",
