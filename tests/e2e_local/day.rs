@@ -325,6 +325,7 @@ fn a_pod_finds_its_cluster_and_its_keys_where_the_runbook_looks() {
     let keys =
         "--from-file=\"$HOME/.ssh/config\" --from-file=\"$HOME/.ssh/known_hosts\" --from-file=\"$HOME/.ssh/lab\"\n";
     assert!(out.stdout.contains(keys), "{out}");
+    schedule("~/.kube/lab", "[hosts.plain]\naddress = \"plain.invalid\"\n").stdout_has(".ssh/id_rsa");
     let pod = pod_of(&schedule("/etc/rancher/k3s/k3s.yaml", "").stdout);
     let mount =
         serde_json::json!({ "name": "kubeconfig", "mountPath": "/etc/rancher/k3s/k3s.yaml", "subPath": "config" });

@@ -144,3 +144,20 @@ fn comments_wrap_at_the_line_limit() {
         assert_eq!(long, None, "{}", file.display());
     }
 }
+
+#[test]
+fn no_crate_reads_a_whole_file_without_a_limit() {
+    let sources = rust_files(&host()).into_iter().filter(|file| {
+        let path = file.strip_prefix(host()).expect("it is below").to_string_lossy();
+        path.contains("/src/") && !["tests", "/history/", "/templates/"].iter().any(|part| path.contains(part))
+    });
+    for file in sources {
+        let source = read(&file);
+        let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        assert!(
+            matches(r"\b(fs::read(?:_to_string)?)\(", code).is_empty(),
+            "{} must use runbook-files",
+            file.display()
+        );
+    }
+}

@@ -2,6 +2,7 @@
 
 mod ask;
 mod authoring;
+mod bad_input;
 mod corpus;
 mod day;
 mod defaults;

@@ -283,3 +283,10 @@ fn the_secret_in_an_older_pack_is_neither_shown_nor_copied() {
     assert!(read(&friend, "wiki-back.toml").contains("version 1.1.0"));
     assert_eq!(read(&friend, "restic.txt"), "hush-mine");
 }
+
+#[test]
+fn a_recovery_may_use_the_vars_of_its_users_hosts() {
+    let pair = Pair::with_wiki();
+    pair.write("parts/page.toml", &PAGE.replace("{{ inputs.title }}", "{{ inputs.title }} {{ host.vars.site }}"));
+    pair.share("1.0.0", "");
+}

@@ -313,3 +313,31 @@ fn a_stick_serves_and_keeps_its_keys_until_the_run_has_ended() {
     });
     env.run(&["runs"]).ok().stdout_has("succeeded");
 }
+
+#[test]
+fn a_plan_that_would_do_something_else_by_now_is_shown_again() {
+    let env = env();
+    let steps = [
+        ("conf", "file", r#"path = "WORK/conf", source = "{{ host.name }}.conf", mode = "0600""#),
+        ("stamp", "file", r#"path = "WORK/stamp", content = "made by {{ run.id }}""#),
+        ("old", "absent", r#"path = "WORK/old""#),
+    ];
+    let steps = steps.map(|(id, action, with)| {
+        format!("[[step]]\nid = \"{id}\"\non = \"here\"\nuses = \"core/{action}\"\nwith = {{ {with} }}\n")
+    });
+    env.write("x.toml", crate::support::local(&steps.concat()).replace("WORK", &env.work().to_string_lossy()));
+    env.write("here.conf", "port 1");
+    let server = Served::start(&env, &[]);
+    let mut ann = Visitor::of(&server);
+    ann.cookie.insert_str(0, "city=Köln; ");
+    let task = ann.submit("/runbook/x.toml", "do=plan");
+    ann.wait_for(&task, "Start this plan?");
+    for (question, file, step) in [(1, "here.conf", "conf"), (2, "old", "old")] {
+        env.write(file, "port 2");
+        ann.submit(&task, &format!("do=yes&question={question}"));
+        ann.wait_for(&task, &format!("Look again at: {step} on here<"));
+        assert!(!env.xdg().join("state/runbook/runs").exists());
+    }
+    ann.submit(&task, "do=yes&question=3");
+    ann.wait_for(&task, "succeeded: 3 steps");
+}

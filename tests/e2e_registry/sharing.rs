@@ -184,6 +184,16 @@ fn from_publishing_to_withdrawing() {
     sh(&bob.env, "cp before.json site/index.json");
     warns();
     pack(&ann, "install bob/wiki:2.0.0").code(4).stderr_has("withdrawn");
+    let copy = |env: &TestEnv| {
+        sh(env, "mkdir later");
+        Outcome::of(env.command(&["new", "--from", "bob/wiki", "--yes"]).current_dir(env.work().join("later")))
+    };
+    copy(&ann).ok();
+    sh(&ann, "grep edition-1.0.0 later/wiki-back.toml; rm -r later");
+    pack(&new, &format!("index add {} --name club", bob.web)).ok();
+    bob.env.run(&["pack", "index", "withdraw", "site", "bob/wiki:2.0.0", "--because", "it loses pages"]).ok();
+    pack(&new, "outdated").code(10);
+    copy(&new).stderr_has("it loses pages");
     pack(&ann, "remove wiki").code(4).stderr_has("wiki-back.toml needs");
 
     drop((bob.servers, registry));
@@ -304,4 +314,25 @@ fn tampering_and_hostile_archives_are_refused() {
     pack(&ann, "remove wiki --force").ok();
     bob.install(&ann, "").code(4).stderr_has("but runbook.lock has");
     assert_eq!(installed(&ann), "");
+}
+
+#[test]
+fn a_server_may_show_the_certificate_that_is_named_as_the_authority() {
+    for (address, authority, is_trusted) in
+        [("127.0.0.1", "site", true), ("127.0.0.2", "site", false), ("127.0.0.1", "ca", false)]
+    {
+        let (env, port) = (TestEnv::new(), free_port(Ipv4Addr::LOCALHOST));
+        sh(
+            &env,
+            &format!(
+                "{SET_UP}\n$new -subj /CN=home -keyout site.key -out site.pem -addext subjectAltName=IP:{address}"
+            ),
+        );
+        env.write("site/index.json", r#"{"schema": 1, "packs": []}"#);
+        let _server =
+            Running::start(Command::new("python3").args(["-c", WEB_SERVER, &port.to_string()]).current_dir(env.work()));
+        wait_until("it listens", Duration::from_secs(60), || TcpStream::connect(("127.0.0.1", port)).is_ok());
+        let out = pack(&env, &format!("index add https://127.0.0.1:{port} --name club --ca {authority}.pem"));
+        assert_eq!(out.code == Some(0), is_trusted, "{out}");
+    }
 }

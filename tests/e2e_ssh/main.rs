@@ -1,6 +1,7 @@
 //! `runbook` on real SSH hosts, from the file on the controller to the bytes on the host's disk.
 
 mod ansible;
+mod bare;
 mod broken;
 mod compose;
 mod containers;
@@ -20,6 +21,7 @@ mod nights;
 mod nodes;
 mod passwords;
 mod plan_errors;
+mod power_cuts;
 mod quorum;
 mod recover;
 mod rehearse;

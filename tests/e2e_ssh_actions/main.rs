@@ -6,14 +6,14 @@ mod trial;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use regex::Regex;
-use runbook_tests::{every_cut, soak_cases};
+use runbook_tests::{every_cut, seed, soak_cases};
 
 use crate::table::{Expectation, HostKind, Row, StartingState, Table, tables};
 
 /// A regular expression that selects rows by `ACTION: NAME (REPORT)`, in place of the slice.
 const SELECTION: &str = "RUNBOOK_TEST_ROWS";
 
-/// Tries a quarter of the selected rows, so that four tests share the work.
+/// Tries a quarter of the selected rows, so that four tests share the work. The seed says which one is the first.
 #[allow(clippy::print_stderr, reason = "a test's own output")]
 fn try_rows(quarter: usize) {
     let tables = tables();
@@ -33,7 +33,7 @@ fn try_rows(quarter: usize) {
     assert!(!rows.is_empty(), "no row is selected");
 
     let mut wrong = Vec::new();
-    for row in rows.iter().skip(quarter).step_by(4) {
+    for row in rows.iter().skip((quarter + seed()) % 4).step_by(4) {
         if catch_unwind(AssertUnwindSafe(|| trial::try_row(row.0, row.1))).is_err() {
             eprintln!("^ row {}", title(row));
             wrong.push(title(row));

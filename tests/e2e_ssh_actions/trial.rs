@@ -4,7 +4,8 @@ use std::net::Ipv4Addr;
 
 use runbook_model::event::{Event, StepOutcome};
 use runbook_tests::{
-    Cluster, DockerLab, LOGIN_FREE, Outcome, Renderer, SshHost, SshLab, System, TestEnv, free_port, install_programs,
+    Cluster, DockerLab, LOGIN_FREE, MachineSpec, Outcome, Renderer, SshHost, SshLab, System, TestEnv, free_port,
+    install_programs,
 };
 
 use crate::table::{Expectation, HostKind, Row, Table};
@@ -27,23 +28,24 @@ pub(crate) fn try_row(table: &Table, row: &Row) {
         let login = format!("user = \"{LOGIN_FREE}\"\nbecome = \"sudo\"\nidentity_file = {key:?}");
         judge(host, format!("[hosts.h1]\naddress = \"{address}\"\n{login}\nhost_key = \"{fingerprint}\"\n"), "");
     };
+    let spec = MachineSpec { disk: true, ..System::Debian12.into() };
     match row.host.unwrap_or(table.host) {
         HostKind::Plain => {
-            let lab = SshLab::start_with(1, System::Debian12);
+            let lab = SshLab::start_with(1, spec);
             if table.action == "system/npm" {
                 install_programs(lab.host("h1"), "node", &["node", "npm"]);
             }
             judge(lab.host("h1"), lab.inventory(LOGIN_FREE, "become = \"sudo\""), "");
         }
-        HostKind::Lan => on_lan(SshLab::start_on_lan_as(1, Renderer::Netplan, &System::Debian12.into())),
-        HostKind::Systemd => on_lan(SshLab::start_on_lan_with_systemd(1, Renderer::Netplan, System::Debian12)),
+        HostKind::Lan => on_lan(SshLab::start_on_lan_as(1, Renderer::Netplan, &spec)),
+        HostKind::Systemd => on_lan(SshLab::start_on_lan_with_systemd(1, Renderer::Netplan, spec)),
         HostKind::Docker => {
-            let lab = DockerLab::start(1, &System::Debian12.into());
+            let lab = DockerLab::start(1, &spec);
             let _docker = lab.start_docker("h1");
             judge(lab.host("h1"), lab.inventory("h1", "h1"), "");
         }
         HostKind::Cluster => {
-            let (lab, cluster) = (SshLab::start_with(1, System::Debian12), Cluster::join());
+            let (lab, cluster) = (SshLab::start_with(1, spec), Cluster::join());
             let (host, kubeconfig) = (lab.host("h1"), cluster.kubeconfig());
             // The namespace of the context is the default of kubectl, Helm and the actions.
             let file = format!("--kubeconfig={}", kubeconfig.display());
@@ -73,7 +75,11 @@ impl Trial<'_> {
         let before = self.arrange();
         let plan = self.env.run(&["plan", "x.toml", "--json"]);
         assert_eq!(self.observe(), before, "the plan has changed something");
+        self.sh("sync -f /");
         let run = self.env.run(&["exec", "x.toml", "--yes", "--verbose"]);
+        if run.code == Some(0) {
+            self.assert_is_on_disk();
+        }
         let printed = [&run.stdout, &run.stderr].map(|text| text.split_whitespace().collect::<Vec<_>>().join(" "));
         assert!(printed.join(" ").contains(&self.row.says), "it doesn't say {:?}: {run}", self.row.says);
 
@@ -96,6 +102,26 @@ impl Trial<'_> {
                 }
             }
         }
+    }
+
+    /// Checks that a power cut now would lose nothing, apart from the end of the run's lock.
+    fn assert_is_on_disk(&self) {
+        let mut lost = self.host.machine().unflushed(&[
+            "boot",
+            "etc",
+            "home",
+            "mnt",
+            "opt",
+            "root",
+            "srv",
+            "usr",
+            "var/lib",
+            "var/spool",
+        ]);
+        lost.retain(|line| {
+            !["/var/lib/runbook", "/var/lib/: ", "/.local", "/var/lib/systemd/"].iter().any(|it| line.contains(it))
+        });
+        assert_eq!(lost, Vec::<String>::new(), "a power cut would lose this");
     }
 
     /// Brings the host into the starting state, writes the runbook, and returns what is observed.

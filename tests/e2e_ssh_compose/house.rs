@@ -32,7 +32,7 @@ const USUAL_FOLDER: &str = r#"
 mkdir -p "$1/docker" "$1/var-lib-docker" /var/lib/docker
 mount --bind "$1/var-lib-docker" /var/lib/docker
 mount --make-shared /var/lib/docker
-ln -s /var/lib/docker "$1/docker/data"
+ln -sfn /var/lib/docker "$1/docker/data"
 "#;
 
 pub(crate) struct House {
@@ -55,7 +55,7 @@ impl House {
     }
 
     /// Starts machines that share a disk without a repository.
-    pub(crate) fn with_system(machines: usize, system: System) -> Self {
+    pub(crate) fn with_system(machines: usize, system: impl Into<MachineSpec>) -> Self {
         let env = TestEnv::new().var("RESTIC_PASSWORD", PASSWORD);
         let disk = env.dir().join("disk");
         std::fs::create_dir(&disk).expect("a folder of our own");

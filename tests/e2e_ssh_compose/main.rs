@@ -8,6 +8,7 @@ mod house;
 mod newest;
 mod older;
 mod oracle;
+mod power_cuts;
 mod prove;
 mod random;
 mod recovery;

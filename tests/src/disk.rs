@@ -26,10 +26,29 @@ impl Disk {
         must(&["mount", "-o", "loop,noinit_itable,commit=600", text(&self.image), text(&self.folder)]);
     }
 
+    /// Notes what has been written out by now, unless that is noted already. ext4's journal is committed first, as it is
+    /// every five seconds: so new files have their names, and no content.
+    pub(crate) fn note_cut(&self) -> PathBuf {
+        let copy = self.image.with_extension("cut");
+        if !copy.exists() {
+            must(&["sh", "-ec", "echo >> \"$0\"; sync \"$0\"", text(&self.folder.join("commit"))]);
+            must(&["cp", "--sparse=always", text(&self.image), text(&copy)]);
+        }
+        copy
+    }
+
+    /// Mounts a copy of what has been written out by now, and passes its folder to `look`.
+    pub(crate) fn with_flushed_data<T>(&self, look: impl FnOnce(&Path) -> T) -> T {
+        let copy = Self { image: self.image.with_extension("copy"), folder: self.folder.with_extension("flushed") };
+        must(&["cp", "--sparse=always", "--remove-destination", text(&self.image), text(&copy.image)]);
+        must(&["mkdir", "-p", text(&copy.folder)]);
+        copy.mount();
+        look(&copy.folder)
+    }
+
     /// Goes back to what was written out before `switch_off` is called. Unmounting alone would flush everything.
     pub(crate) fn lose_unflushed_data(&self, switch_off: impl FnOnce()) {
-        let copy = self.image.with_extension("cut");
-        must(&["cp", "--sparse=always", text(&self.image), text(&copy)]);
+        let copy = self.note_cut();
         switch_off();
         must(&["umount", "--lazy", text(&self.folder)]);
         must(&["mv", text(&copy), text(&self.image)]);

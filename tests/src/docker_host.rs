@@ -106,6 +106,11 @@ impl DockerLab {
         &self.ssh
     }
 
+    /// Returns the hosts, to switch them off and on.
+    pub fn ssh_mut(&mut self) -> &mut SshLab {
+        &mut self.ssh
+    }
+
     /// The private key that logs in to all hosts.
     pub fn identity(&self) -> PathBuf {
         self.ssh.identity()
@@ -231,6 +236,13 @@ impl DockerHost<'_> {
     /// When it still fails after 600 attempts.
     pub fn wait_for(&self, script: &str) {
         self.sh(&format!("ready() {{ {script}; }}; for _ in $(seq 600); do ! ready || exit 0; sleep 0.5; done > /dev/null 2>&1; ready"));
+    }
+
+    /// Ends Docker, which keeps its containers. The host's next power cut goes back to the moment before.
+    pub fn lose_power(mut self) {
+        self.host.machine().note_cut();
+        let _ = kill_process(Pid::from_child(&self.daemon), Signal::TERM);
+        drop(self.daemon.wait());
     }
 
     fn run_as(&self, user: &str, script: &str) -> String {

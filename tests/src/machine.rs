@@ -413,6 +413,27 @@ impl Machine {
         self.disk = Some(disk);
     }
 
+    /// Stops all processes. The next [`Self::cut_power`] goes back to this moment.
+    pub(crate) fn note_cut(&self) {
+        self.signal_all(Signal::STOP);
+        self.disk.as_ref().expect("its `MachineSpec` has a disk").note_cut();
+    }
+
+    /// Lists what a power cut would lose now in these folders, such as `etc`.
+    ///
+    /// # Panics
+    ///
+    /// When it has no disk.
+    pub fn unflushed(&self, folders: &[&str]) -> Vec<String> {
+        self.disk.as_ref().expect("its `MachineSpec` has a disk").with_flushed_data(|copy| {
+            let lost = |folder: &&str| {
+                let lines = Tree::of(copy.join("upper").join(folder)).differences(&Tree::of(self.layer().join(folder)));
+                Vec::from_iter(lines.iter().map(|line| format!("/{folder}/{}", &line[2..])))
+            };
+            folders.iter().flat_map(lost).collect()
+        })
+    }
+
     /// Switches it off: all processes are gone at once, and what they wrote stays.
     ///
     /// # Panics

@@ -136,7 +136,7 @@ impl SshLab {
     /// # Panics
     ///
     /// When one does not start.
-    pub fn start_on_lan_with_systemd(n: usize, renderer: Renderer, system: System) -> Self {
+    pub fn start_on_lan_with_systemd(n: usize, renderer: Renderer, system: impl Into<MachineSpec>) -> Self {
         // With an empty list, logind would spare root.
         Self::on_lan(&vec![MachineSpec { systemd: true, ..system.into() }; n], renderer, "nobody")
     }

@@ -56,12 +56,13 @@ const KUBEADM: [&str; 3] = [
 /// Runs one soak, and returns true if it has found nothing.
 type Soak = fn(&Request) -> bool;
 
-const SOAKS: [(&str, Soak); 12] = [
+const SOAKS: [(&str, Soak); 13] = [
     ("evenings", evenings),
     ("plans", plans),
     ("random", random),
     ("actions", actions),
     ("compose", compose),
+    ("power", power),
     ("dqlite", dqlite),
     ("etcd", etcd),
     ("sites", sites),
@@ -145,6 +146,12 @@ fn compose(request: &Request) -> bool {
     let test = |name| ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_compose", name];
     let killed = || ends_well(request.at_its_places(cargo(&["test"]).args(test("applications::"))));
     program() && seeded(&test("random::"), request, 1) && killed()
+}
+
+fn power(request: &Request) -> bool {
+    let test = |suite, name| ["--package", "runbook-tests", "--features", "lab-ssh", "--test", suite, name];
+    let tests = [test("e2e_ssh", "power_cuts::an_archive"), test("e2e_ssh_compose", "power_cuts::")];
+    program() && tests.iter().all(|test| seeded(test, request, 1))
 }
 
 fn dqlite(request: &Request) -> bool {

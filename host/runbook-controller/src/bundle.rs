@@ -131,7 +131,7 @@ fn record_user(home: &Path, copy: &Path) -> Result<(), ControllerError> {
     let (file, user) = (copy.join(".ssh/config"), ssh_config::local_user(home).user);
     create_folder(&copy.join(".ssh"))?;
     let mut text =
-        if file.exists() { std::fs::read(&file).map_err(|error| failed(&file, &error))? } else { Vec::new() };
+        if file.exists() { ::runbook_files::read(&file).map_err(|error| failed(&file, &error))? } else { Vec::new() };
     text.extend(format!("\n# The user who made this bundle.\nHost *\n  User \"{user}\"\n").bytes());
     // The copy may be read-only.
     let _ = std::fs::remove_file(&file);

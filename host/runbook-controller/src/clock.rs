@@ -11,6 +11,6 @@ pub fn now_ms() -> u64 {
 /// zone's name would list the whole time zone database, which takes milliseconds.
 pub fn local_time() -> TimeZone {
     let is_unset = std::env::var_os("TZ").is_none();
-    let rules = if is_unset { std::fs::read("/etc/localtime").ok() } else { None };
+    let rules = if is_unset { runbook_files::read("/etc/localtime").ok() } else { None };
     rules.and_then(|rules| TimeZone::tzif("Local", &rules).ok()).unwrap_or_else(TimeZone::system)
 }

@@ -114,7 +114,7 @@ fn state_file(request: &SessionRequest) -> Result<PathBuf, ControllerError> {
 }
 
 fn load_state(file: &Path) -> Result<DriftState, ControllerError> {
-    match std::fs::read(file) {
+    match runbook_files::read_data(file) {
         Ok(text) => serde_json::from_slice(&text).map_err(|error| {
             ControllerError::invalid(format!("{}: {error}", file.display()))
                 .hint("remove it: then all differences are told again")

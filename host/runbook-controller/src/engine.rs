@@ -157,7 +157,7 @@ impl SessionStart {
 /// Describes this user and process for the locks on targets: "ann@laptop, process 4711".
 fn owner() -> String {
     let user = std::env::var("USER").unwrap_or_else(|_| "somebody".to_owned());
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let host = runbook_files::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     format!("{user}@{}, process {}", host.trim(), std::process::id())
 }
 

@@ -20,7 +20,7 @@ pub(crate) enum ReadTextError {
 
 /// Reads a file that the user wrote, in whatever encoding their editor chose.
 pub(crate) fn read_text(file: &Path) -> Result<String, ReadTextError> {
-    text::read(&std::fs::read(file)?).map_err(|why| ReadTextError::NotText(why.to_string()))
+    text::read(&runbook_files::read(file)?).map_err(|why| ReadTextError::NotText(why.to_string()))
 }
 
 /// Writes a file at a path that the user chose, so a failure is a usage error.

@@ -73,7 +73,7 @@ pub(crate) fn read(
 /// exist on the original computer.
 pub(crate) fn supplied_secrets() -> BTreeMap<String, String> {
     let file = std::env::var_os("RUNBOOK_SECRETS");
-    let text = file.and_then(|file| std::fs::read(file).ok());
+    let text = file.and_then(|file| runbook_files::read(file).ok());
     text.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
 }
 
@@ -134,7 +134,7 @@ fn read_source(
 
 /// Reads a text file. Returns `None` if it's missing and the input has a default.
 fn read_file(input: &InputDef, path: &str) -> Option<Result<String, SourceError>> {
-    let text = match std::fs::read(path) {
+    let text = match runbook_files::read(path) {
         Ok(bytes) => text::read(&bytes).map_err(|why| why.to_string()),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound && input.default.is_some() => return None,
         Err(error) => Err(error.to_string()),

@@ -272,7 +272,7 @@ fn said(id: &str) -> &str {
 /// Writes a file. If another text was there, returns the name that it has now.
 fn replace(file: &str, text: &str) -> Result<Option<String>, ControllerError> {
     let is_there = |file: &str| Path::new(file).symlink_metadata().is_ok();
-    if std::fs::read(file).is_ok_and(|old| old == text.as_bytes()) {
+    if runbook_files::read(file).is_ok_and(|old| old == text.as_bytes()) {
         return Ok(None);
     }
     let aside = is_there(file).then(|| (1..).map(|number| format!("{file}.{number}")).find(|name| !is_there(name)));

@@ -40,7 +40,7 @@ impl JobHost {
         let damaged = |why: &dyn std::fmt::Display| {
             ControllerError::invalid(format!("{file}: {why}")).hint("install the job again with `runbook schedule`")
         };
-        let text = std::fs::read(&file).map_err(|error| damaged(&error))?;
+        let text = runbook_files::read(&file).map_err(|error| damaged(&error))?;
         serde_json::from_slice(&text).map_err(|error| damaged(&error))
     }
 

@@ -10,7 +10,7 @@ use semver::Version;
 use crate::catalog::Catalog;
 use crate::error::ControllerError;
 use crate::frontend::Frontend;
-use crate::third_party::{self, SignersFile};
+use crate::third_party::{self, KnownIndex, SignersFile, withdrawal};
 
 /// An installed pack whose signer is still trusted.
 #[derive(Clone)]
@@ -19,6 +19,8 @@ pub struct KeptPack {
     pub pack: Pack,
     /// The fingerprint of the key that signed it.
     pub signer: String,
+    /// The index that has withdrawn this version, and its reason.
+    pub withdrawn: Option<String>,
 }
 
 fn list() -> Result<Vec<StoredPack>, ControllerError> {
@@ -36,13 +38,17 @@ pub fn all(frontend: &Frontend) -> Vec<KeptPack> {
     names.iter().filter_map(|name| newest(name).inspect_err(|error| left_out(name, error)).ok()?).collect()
 }
 
-/// Returns the newest installed version of a pack, or `None` if there is none. Fails if its signer isn't trusted.
+/// Returns the newest installed version of a pack, or `None` if there is none. A withdrawn one is only taken if all
+/// are. Fails if its signer isn't trusted.
 pub(crate) fn newest(name: &str) -> Result<Option<KeptPack>, ControllerError> {
-    let Some(stored) = list()?.into_iter().find(|pack| pack.name == name) else { return Ok(None) };
+    let indexes = KnownIndex::all()?;
+    let versions = list()?.into_iter().filter(|pack| pack.name == name);
+    let versions = versions.map(|stored| (withdrawal(&indexes, name, &stored.version), stored));
+    let Some((withdrawn, stored)) = versions.min_by_key(|(withdrawn, _)| withdrawn.is_some()) else { return Ok(None) };
     let Some(pack) = version(name, &stored.version)? else { return Ok(None) };
     let signers = SignersFile::from_env();
     let signer = signers.signer_of(&signers.read()?, name, &pack)?;
-    Ok(Some(KeptPack { pack, signer }))
+    Ok(Some(KeptPack { pack, signer, withdrawn }))
 }
 
 /// Reads one version of a pack, without checking its signature. `None` if it isn't installed.

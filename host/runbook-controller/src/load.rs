@@ -68,6 +68,11 @@ impl parse::Files for LocalFiles {
         Ok(text)
     }
 
+    fn read_template(&self, path: &str) -> Option<String> {
+        let path = Some(Path::new(path)).filter(|path| self.file_check != FileCheck::Skip && path.is_file())?;
+        files::read_text(path).ok()
+    }
+
     fn check_exists(&self, path: &str) -> std::io::Result<()> {
         if self.file_check == FileCheck::Skip {
             return Ok(());
@@ -125,7 +130,7 @@ pub fn check(
     file_check: FileCheck,
     frontend: &Frontend,
 ) -> Result<(Option<LoadedRunbook>, Vec<Diagnostic>), ControllerError> {
-    let bytes = std::fs::read(file).map_err(|error| {
+    let bytes = runbook_files::read(file).map_err(|error| {
         let error = ControllerError::usage(format!("{}: {error}", file.display()));
         if file.exists() { error } else { error.hint("give the path of a runbook, such as runbooks/quickstart.toml") }
     })?;

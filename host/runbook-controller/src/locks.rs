@@ -234,7 +234,7 @@ fn guard(folder: &Path) -> std::io::Result<File> {
 }
 
 fn read(path: &Path) -> Option<TargetLock> {
-    serde_json::from_slice(&std::fs::read(path).ok()?).ok()
+    serde_json::from_slice(&runbook_files::read(path).ok()?).ok()
 }
 
 fn write(path: &Path, lock: &TargetLock) -> std::io::Result<()> {

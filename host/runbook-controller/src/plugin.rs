@@ -32,8 +32,8 @@ pub async fn load_component(
     path: &Path,
     frontend: &Frontend,
 ) -> Result<(Arc<Loaded>, usize), ControllerError> {
-    let bytes =
-        std::fs::read(path).map_err(|error| ControllerError::refused(format!("{}: {error}", path.display())))?;
+    let bytes = runbook_files::read_data(path)
+        .map_err(|error| ControllerError::refused(format!("{}: {error}", path.display())))?;
     let size = bytes.len();
     let (compiling, compile_timeout) = (frontend.on_slow_compile, crate::catalog::compile_timeout()?);
     let options = Options { cache_dir: dirs::plugin_cache().ok(), compiling, compile_timeout, ..Options::default() };

@@ -61,6 +61,8 @@ impl TargetReader {
             runs: Arc::new(NoRuns),
             after_changes: false,
             checks_last_change: false,
+            alters: Vec::new(),
+            login_round: 0,
         };
         self.backends.read(target, read, &context).await.map_err(|error| self.redactor.error(error))
     }

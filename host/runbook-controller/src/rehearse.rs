@@ -211,7 +211,7 @@ async fn make(
 /// Copies the real receipts into the rehearsal's state. They are valid there if `copy` includes their data.
 fn lend_receipts(state: &Path, rehearsals: &Path) -> std::io::Result<()> {
     let (real, lent) = (state.join("receipts.jsonl"), rehearsals.join("runbook/receipts.jsonl"));
-    match std::fs::read(real) {
+    match runbook_files::read(real) {
         Ok(text) => files::write_private(&lent, &text),
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
         // Receipts from an earlier rehearsal prove nothing.
@@ -222,7 +222,7 @@ fn lend_receipts(state: &Path, rehearsals: &Path) -> std::io::Result<()> {
 
 /// In the inner process, waits until the machines have booted, and prepares a session in which they replace the hosts.
 pub async fn prepare_inside(file: &Path, folder: &Path, frontend: &Frontend) -> Result<Session, ControllerError> {
-    let text = std::fs::read(folder.join(TOPOLOGY_FILE)).map_err(ControllerError::internal)?;
+    let text = runbook_files::read(folder.join(TOPOLOGY_FILE)).map_err(ControllerError::internal)?;
     let topology: Topology = serde_json::from_slice(&text).map_err(ControllerError::internal)?;
     gateway::relay(folder, &topology.controller).await?;
     machines::wait_for_boot(&topology, folder).await?;

@@ -122,7 +122,7 @@ pub(crate) fn read_with_contents(name: &str) -> Result<Vec<Record>, ControllerEr
 
 fn read_journal_text(path: &Path) -> Result<String, ControllerError> {
     // After a crash, the journal may end in the middle of a character.
-    match std::fs::read(path) {
+    match runbook_files::read_data(path) {
         Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
         Err(error) => Err(ControllerError::invalid(format!("{}: {error}", path.display()))),
     }

@@ -124,7 +124,7 @@ pub(crate) fn remember(kind: &str, file: &Path, result: &impl Serialize) {
 
 /// Reads a stored file. Returns `None` if there is none, and the reason if it can't be read.
 pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, String> {
-    match std::fs::read(path) {
+    match runbook_files::read_data(path) {
         Ok(text) => serde_json::from_slice(&text).map(Some).map_err(|error| error.to_string()),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error.to_string()),

@@ -2,6 +2,8 @@
 
 mod outcome;
 mod plan;
+mod programs;
+mod reboot;
 mod retry;
 mod task;
 mod verify;
@@ -80,6 +82,7 @@ impl Task<'_> {
     /// Runs or continues one attempt. `may_retry` says that another one can follow if it fails.
     async fn attempt(&self, state: &mut AttemptState, may_retry: bool) -> Result<InstanceResult, AttemptError> {
         let deadline = clock::now() + self.timeout();
+        Box::pin(self.restart_after_reboot(state)).await.map_err(|error| AttemptError::LostAnswer(error.into()))?;
         if state.needs_start {
             // A plugin that finds nothing left to change wouldn't ask for the deferred changes again.
             if state.has_unfinished {

@@ -184,6 +184,8 @@ impl Caller {
             runs: Arc::clone(session.runs()),
             after_changes: false,
             checks_last_change: false,
+            alters: Vec::new(),
+            login_round: session.login_round(),
         }
     }
 
@@ -209,6 +211,7 @@ impl Caller {
 
     /// Tells the prefetch cache that the step is waiting, until the guard is dropped.
     pub(crate) fn begin_wait(&self) -> Activity {
+        self.session.allow_new_logins();
         self.backend.begin_wait()
     }
 

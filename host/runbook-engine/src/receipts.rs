@@ -69,7 +69,7 @@ impl Receipts {
     pub fn all(&self) -> std::io::Result<Vec<Receipt>> {
         Ok(match &self.file {
             None => lock(&self.in_memory).clone(),
-            Some(file) => match std::fs::read_to_string(file) {
+            Some(file) => match runbook_files::read_data_to_string(file) {
                 // A line that a crash has cut off is skipped.
                 Ok(text) => text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect(),
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),

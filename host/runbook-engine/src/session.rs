@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use runbook_model::event::Instance;
 use runbook_model::history::History;
@@ -76,6 +77,7 @@ pub struct SessionContext {
     prefetch: Arc<PrefetchCache>,
     follow_ups: FollowUpRules,
     quorums: Quorums,
+    login_round: AtomicU64,
 }
 
 impl SessionContext {
@@ -87,7 +89,24 @@ impl SessionContext {
             prefetch: Arc::default(),
             follow_ups: FollowUpRules::default(),
             quorums: Quorums::default(),
+            login_round: AtomicU64::new(0),
         })
+    }
+
+    /// Returns the round in which each host may refuse one login.
+    pub(crate) fn login_round(&self) -> u64 {
+        self.login_round.load(Ordering::Relaxed)
+    }
+
+    /// Begins a new round, because a step waits or retries.
+    pub(crate) fn allow_new_logins(&self) {
+        self.login_round.fetch_add(2, Ordering::Relaxed);
+    }
+
+    /// Makes the rounds odd, while prefetches keep even ones. So a refused prefetch doesn't count at the step's turn,
+    /// by when an earlier step may have installed the key.
+    pub(crate) fn expect_changes(&self) {
+        self.login_round.fetch_or(1, Ordering::Relaxed);
     }
 
     /// The number of this session within its run, from 1.

@@ -70,7 +70,7 @@ impl Vault {
     ///
     /// The key cannot be read or made.
     pub fn open(key: &Path, blobs: PathBuf) -> Result<Self, VaultError> {
-        let bytes = match std::fs::read(key) {
+        let bytes = match runbook_files::read(key) {
             Ok(bytes) => bytes.try_into().map_err(|_| VaultError::NotAKey(key.to_owned()))?,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => make_key(key)?,
             Err(error) => return Err(VaultError::Io { path: key.to_owned(), error }),
@@ -168,7 +168,7 @@ impl Vault {
         let mut bytes = match (kept.strip_prefix(BLOB), &self.blobs) {
             (Some(name), Some(folder)) if name.bytes().all(|b| b.is_ascii_hexdigit()) => {
                 let path = folder.join(name);
-                std::fs::read(&path).map_err(|error| VaultError::Io { path, error })?
+                runbook_files::read_data(&path).map_err(|error| VaultError::Io { path, error })?
             }
             (Some(_), _) => return Err(VaultError::Sealed),
             (None, _) => STANDARD_NO_PAD.decode(kept).map_err(|_| VaultError::Sealed)?,

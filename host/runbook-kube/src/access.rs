@@ -118,6 +118,13 @@ pub(crate) async fn config(access: &ClusterAccess) -> Result<(Config, Option<Pro
         }
     }
 
+    let users = kubeconfig.auth_infos.iter().filter_map(|user| user.auth_info.as_ref());
+    let keys = users.flat_map(|user| [&user.token_file, &user.client_certificate, &user.client_key]);
+    let authorities = kubeconfig.clusters.iter().filter_map(|it| Some(&it.cluster.as_ref()?.certificate_authority));
+    for file in keys.chain(authorities).flatten() {
+        runbook_files::check_size(file).map_err(|error| broken(&format_args!("{file}: {error}")))?;
+    }
+
     let context = access.context.clone().or_else(|| kubeconfig.current_context.clone());
     let proxy = context.as_deref().and_then(|context| proxy_of(&kubeconfig, context));
     let proxy = proxy.map(|url| Proxy::parse(&url)).transpose().map_err(|e| broken(&e))?;

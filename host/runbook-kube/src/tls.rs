@@ -89,7 +89,7 @@ fn version_1_identity(config: &Config) -> Option<SingleCertAndKey> {
 fn load(data: Option<&str>, file: Option<&str>) -> Option<Vec<u8>> {
     match (data, file) {
         (Some(data), _) => STANDARD.decode(data.trim()).ok(),
-        (None, Some(file)) => std::fs::read(file).ok(),
+        (None, Some(file)) => runbook_files::read(file).ok(),
         (None, None) => None,
     }
 }

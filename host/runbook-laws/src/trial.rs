@@ -186,7 +186,8 @@ impl<'a> TrialRun<'a> {
 
     /// Returns the text of the journal file.
     pub(crate) fn journal(&self) -> String {
-        std::fs::read_to_string(self.folder.path().join("run").join(runbook_model::journal::FILE)).unwrap_or_default()
+        runbook_files::read_data_to_string(self.folder.path().join("run").join(runbook_model::journal::FILE))
+            .unwrap_or_default()
     }
 
     /// Fails if the run made a call that the world doesn't describe.

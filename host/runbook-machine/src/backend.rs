@@ -19,7 +19,8 @@ use crate::files::{self, source};
 use crate::machine::commands::SourceOpener;
 use crate::machine::{Machine, MachineOptions, RunAs, pipelining};
 use crate::net::{http, resolve, tcp};
-use crate::protocol::item::OUTPUT_LIMIT;
+use crate::protocol::flush::{self, Flush};
+use crate::protocol::item::{JobItem, OUTPUT_LIMIT};
 use crate::protocol::mark_spec::MarkSpec;
 use crate::shell::job::Feed;
 use crate::shell::pool::Lane;
@@ -181,7 +182,8 @@ impl MachineBackend {
 
         let response = match op {
             WriteOp::Ssh(op) => {
-                let marked = folder.map(|(folder, mark)| folder.mark_spec(mark, outcome::bytes_to_save(op)));
+                let flush = if matches!(op, SshWrite::Run { .. }) { Flush::of(&ctx.alters) } else { Flush::Nothing };
+                let marked = folder.map(|(folder, mark)| folder.mark_spec(mark, outcome::bytes_to_save(op), flush));
                 let output = self.ssh_write(machine, op, prior, marked.as_ref(), ctx).await;
                 output.map(|output| Answer::Outcome(Outcome::Done(output)))
             }
@@ -231,7 +233,9 @@ impl MachineBackend {
             }
             SshWrite::Confirm { commit, revert, window_ms, addresses } => {
                 let window = Duration::from_millis((*window_ms).into());
-                confirm::write(machine, commit, revert, window, addresses, ctx).await
+                let output = confirm::write(machine, commit, revert, window, addresses, ctx).await?;
+                let flush = || JobItem::script("flushing", "rb_flush", Vec::new()).with_libraries(&[flush::FUNCTIONS]);
+                machine.script(machine.privileged(), Lane::Write, flush, ctx, &[]).await.map(|_| output)
             }
             SshWrite::Http { request, .. } => {
                 let response = http::request(machine, request, Lane::Write, marked, self, ctx).await;

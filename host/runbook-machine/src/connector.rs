@@ -52,6 +52,12 @@ pub trait Connector: Send + Sync {
         let _ = (machine, address, host_key);
     }
 
+    /// True if the last connection to a machine failed for a reason that another try doesn't remove, such as its key.
+    fn was_refused(&self, machine: &str) -> bool {
+        let _ = machine;
+        false
+    }
+
     /// Returns the way in which commands become root on a machine.
     fn become_of(&self, machine: &str) -> Become;
 

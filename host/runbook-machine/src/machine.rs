@@ -45,6 +45,8 @@ pub(crate) struct Machine {
     typed_password: Arc<tokio::sync::Mutex<TypedPassword>>,
     pub(crate) options: MachineOptions,
     connection: tokio::sync::Mutex<Option<Arc<Connection>>>,
+    /// The last refused login, with its [`CallContext::login_round`].
+    refusal: tokio::sync::Mutex<Option<(u64, CallError)>>,
     login_reads: ReadQueue,
     root_reads: ReadQueue,
     pub(crate) pipelining: Pipelining,
@@ -110,6 +112,7 @@ impl Machine {
             typed_password: Arc::new(TypedPassword::new(connector).into()),
             options,
             connection: tokio::sync::Mutex::default(),
+            refusal: tokio::sync::Mutex::default(),
             login_reads: ReadQueue::default(),
             root_reads: ReadQueue::default(),
             pipelining: Pipelining::default(),

@@ -38,12 +38,12 @@ done
 
 async fn tools(machine: &Arc<Machine>, ctx: &CallContext) -> Result<NetworkTools, CallError> {
     let connection = machine.connection(ctx).await?;
-    let ask = async {
-        let item = || JobItem::script("looking for tools", TOOLS, Vec::new());
-        let names = machine.script(RunAs::Login, Lane::Read, item, ctx, &[]).await?;
-        Ok::<_, CallError>(String::from_utf8_lossy(&names).into_owned())
-    };
-    connection.tools.get_or_try_init(|| ask).await.cloned().map(NetworkTools)
+    connection.tools.get_or_try_init(|| find_tools(machine, ctx)).await.cloned().map(NetworkTools)
+}
+
+async fn find_tools(machine: &Arc<Machine>, ctx: &CallContext) -> Result<String, CallError> {
+    let item = || JobItem::script("looking for tools", TOOLS, Vec::new());
+    Ok(String::from_utf8_lossy(&machine.script(RunAs::Login, Lane::Read, item, ctx, &[]).await?).into_owned())
 }
 
 /// Parses "host", "host:port", "[v6]:port", or a bare IPv6 address.

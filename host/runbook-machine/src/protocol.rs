@@ -3,6 +3,7 @@
 
 pub(crate) mod file_answer;
 pub(crate) mod file_query;
+pub(crate) mod flush;
 pub(crate) mod frame;
 pub(crate) mod item;
 pub(crate) mod lines;

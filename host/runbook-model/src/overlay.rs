@@ -68,6 +68,8 @@ pub struct Overlay {
     changed: BTreeSet<Target>,
     /// The hosts that the plan has logged in to, with true for a login as root.
     logins: BTreeSet<(Target, bool)>,
+    /// The packages that planned steps install on each host.
+    packages: BTreeMap<Target, BTreeSet<String>>,
 }
 
 /// A value with the sequence number at which it was planned.
@@ -122,6 +124,25 @@ impl Overlay {
     /// Notes that a login has worked.
     pub fn logged_in(&mut self, target: &Target, as_root: bool) {
         self.logins.extend([(target.clone(), false), (target.clone(), as_root)]);
+    }
+
+    /// Notes that a planned step installs a package on these hosts.
+    pub fn install(&mut self, targets: Vec<Target>, package: &str) {
+        for target in targets {
+            self.packages.entry(target).or_default().insert(package.to_owned());
+        }
+    }
+
+    /// Returns the packages that planned steps install on a host.
+    pub fn packages(&self, target: &Target) -> impl Iterator<Item = &str> {
+        self.packages.get(target).into_iter().flatten().map(String::as_str)
+    }
+
+    /// Returns a planned step that may install a program, given by its name or path.
+    pub fn may_install(&self, target: &Target, program: &str) -> Option<&str> {
+        let folders = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin", ""];
+        let paths = folders.map(|folder| Facet::path(target, &format!("{folder}/{program}")));
+        self.blocking_step(&[&paths[..], &["package", "snap"].map(|part| Facet::part(target, part))].concat(), 0)
     }
 
     /// Marks all of a target as unknown until the step has run.

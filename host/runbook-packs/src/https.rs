@@ -17,12 +17,14 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use percent_encoding::percent_decode_str;
 use runbook_names::Resolver;
+use rustls::client::WebPkiServerVerifier;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::time::timeout;
 
 use crate::image::sanitize;
+use crate::own_certificate::Verifier;
 
 /// The timeout for connecting. The response may take as long again.
 const POST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -54,7 +56,7 @@ pub(crate) fn client(ca: Option<&[u8]>, connect: Duration) -> Result<Client, Tls
 
 fn tls(ca: Option<&[u8]>) -> Result<ClientConfig, TlsSetupError> {
     let ring = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(ring).with_safe_default_protocol_versions()?;
+    let builder = ClientConfig::builder_with_provider(Arc::clone(&ring)).with_safe_default_protocol_versions()?;
     let Some(pem) = ca else {
         return Ok(match builder.clone().with_native_roots() {
             Ok(builder) => builder.with_no_client_auth(),
@@ -63,15 +65,13 @@ fn tls(ca: Option<&[u8]>) -> Result<ClientConfig, TlsSetupError> {
             Err(_) => builder.with_webpki_roots().with_no_client_auth(),
         });
     };
+    let authorities: Vec<_> =
+        CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().map_err(|_| TlsSetupError::CaNotPem)?;
     let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(pem) {
-        let certificate = certificate.map_err(|_| TlsSetupError::CaNotPem)?;
-        roots.add(certificate)?;
-    }
-    if roots.is_empty() {
-        return Err(TlsSetupError::CaEmpty);
-    }
-    Ok(builder.with_root_certificates(roots).with_no_client_auth())
+    authorities.iter().try_for_each(|certificate| roots.add(certificate.clone()))?;
+    let usual = WebPkiServerVerifier::builder_with_provider(roots.into(), ring).build();
+    let verifier = Verifier { usual: usual.map_err(|_| TlsSetupError::CaEmpty)?, authorities };
+    Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
 }
 
 pub(crate) fn causes(error: &dyn std::error::Error) -> String {

@@ -25,6 +25,7 @@ pub mod laws;
 pub mod layout;
 pub mod lock;
 pub mod origin;
+mod own_certificate;
 pub mod pack;
 mod pattern;
 mod private;

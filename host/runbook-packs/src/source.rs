@@ -173,7 +173,7 @@ pub fn plugins(folder: &Path) -> Result<Vec<PathBuf>, BuildError> {
 }
 
 fn read_source(path: &Path) -> Result<Source, BuildError> {
-    let text = fs::read_to_string(path).map_err(|error| BuildError::Io { path: path.to_owned(), error })?;
+    let text = runbook_files::read_to_string(path).map_err(|error| BuildError::Io { path: path.to_owned(), error })?;
     Source::parse(path, &text)
 }
 

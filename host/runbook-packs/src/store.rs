@@ -91,7 +91,7 @@ impl Store {
 impl StoredPack {
     /// Returns the place that the pack was fetched from, if that was noted.
     pub fn origin(&self) -> Option<Origin> {
-        Origin::parse(fs::read_to_string(self.path.with_extension(ORIGIN)).ok()?.trim_end()).ok()?
+        Origin::parse(runbook_files::read_to_string(self.path.with_extension(ORIGIN)).ok()?.trim_end()).ok()?
     }
 
     /// Deletes the pack.

@@ -1,6 +1,5 @@
 //! The memory budget that all running plugins share.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -44,8 +43,8 @@ impl MemoryPool {
 
 /// Returns the default budget in bytes: half of the memory that this process can have.
 pub(crate) fn default_budget() -> usize {
-    let memory = total(&fs::read_to_string("/proc/meminfo").unwrap_or_default());
-    let group = group(&fs::read_to_string("/proc/self/cgroup").unwrap_or_default());
+    let memory = total(&runbook_files::read_to_string("/proc/meminfo").unwrap_or_default());
+    let group = group(&runbook_files::read_to_string("/proc/self/cgroup").unwrap_or_default());
     let mut limits = limits_of(Path::new("/sys/fs/cgroup"), &group);
     // A growing memory is copied, and exists twice during the copy.
     limits.extend(crate::engine::address_space_limit().map(|bytes| bytes / 2));
@@ -72,7 +71,8 @@ fn group(cgroup: &str) -> PathBuf {
 
 /// Returns the memory limits of a cgroup and its ancestors. In a container, the ancestors end at the container's root.
 fn limits_of(root: &Path, group: &Path) -> Vec<u64> {
-    let read = |group: &Path| fs::read_to_string(root.join(group).join("memory.max")).ok()?.trim().parse().ok();
+    let read =
+        |group: &Path| runbook_files::read_to_string(root.join(group).join("memory.max")).ok()?.trim().parse().ok();
     // An unlimited cgroup has "max", which doesn't parse and is skipped.
     group.ancestors().filter_map(read).collect()
 }
@@ -124,9 +124,9 @@ mod tests {
     fn the_narrowest_group_counts() {
         let root = tempfile::tempdir().expect("makes a folder");
         let inner = root.path().join("a/b");
-        fs::create_dir_all(&inner).expect("makes it");
-        fs::write(root.path().join("a/memory.max"), "1073741824\n").expect("writes");
-        fs::write(inner.join("memory.max"), "max\n").expect("writes");
+        std::fs::create_dir_all(&inner).expect("makes it");
+        std::fs::write(root.path().join("a/memory.max"), "1073741824\n").expect("writes");
+        std::fs::write(inner.join("memory.max"), "max\n").expect("writes");
         assert_eq!(limits_of(root.path(), Path::new("a/b")), [1 << 30]);
         assert!(limits_of(root.path(), Path::new("")).is_empty());
     }

@@ -106,9 +106,10 @@ impl Guard {
             return Ok(self.log_in(origin));
         }
 
-        let cookies = text(&head.headers, header::COOKIE).unwrap_or_default().split(';');
-        let mut cookies = cookies.filter_map(|cookie| cookie.trim().split_once('='));
-        let has_token = cookies.any(|(name, value)| name == COOKIE && is_same(value, &self.token));
+        // Other applications on this host name may have set cookies with any bytes.
+        let cookies = head.headers.get_all(header::COOKIE).iter().flat_map(|it| it.as_bytes().split(|it| *it == b';'));
+        let cookies = Vec::from_iter(cookies.filter_map(|cookie| str::from_utf8(cookie).ok()?.trim().split_once('=')));
+        let has_token = cookies.into_iter().any(|(name, value)| name == COOKIE && is_same(value, &self.token));
         let path = head.uri.path().strip_prefix(&self.base).filter(|path| has_token && path.starts_with('/'));
         head.uri = path
             .and_then(|path| path.parse().ok())

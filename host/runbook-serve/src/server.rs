@@ -142,6 +142,9 @@ fn origin_of(url: &str, is_secure: bool) -> Result<String, ControllerError> {
 fn acceptor(certificate: &Path, key: &Path) -> Result<TlsAcceptor, ControllerError> {
     let unusable =
         |path: &Path, why: &dyn std::fmt::Display| ControllerError::usage(format!("{}: {why}", path.display()));
+    for path in [certificate, key] {
+        runbook_files::check_size(path).map_err(|why| unusable(path, &why))?;
+    }
     let chain = CertificateDer::pem_file_iter(certificate).and_then(Iterator::collect);
     let chain = chain.map_err(|why| unusable(certificate, &why))?;
     let secret = PrivateKeyDer::from_pem_file(key).map_err(|why| unusable(key, &why))?;

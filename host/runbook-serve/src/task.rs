@@ -185,7 +185,7 @@ impl Task {
         let folder = root().ok().filter(|_| id.chars().all(|c| c.is_ascii_hexdigit()))?.join(id);
         // The pipe is tried first: the state of a process that has ended is then its last one.
         let has_reader = open_pipe(&folder).is_some();
-        let state: TaskState = serde_json::from_slice(&std::fs::read(folder.join(STATE)).ok()?).ok()?;
+        let state: TaskState = serde_json::from_slice(&runbook_files::read_data(folder.join(STATE)).ok()?).ok()?;
         Some(Self { id: id.to_owned(), is_live: has_reader && state.end.is_none(), state, folder })
     }
 

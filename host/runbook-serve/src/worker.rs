@@ -1,5 +1,6 @@
 //! The process that carries a task out, with the same library, grants, locks and journal as the commands.
 
+mod comparison;
 mod desk;
 
 use std::path::Path;
@@ -11,12 +12,13 @@ use runbook_controller::frontend::Frontend;
 use runbook_controller::load::FileStamps;
 use runbook_controller::ready::{self, Readiness};
 use runbook_controller::run::{self, ResumeOptions, RunResult, StartOptions, UndoOptions};
-use runbook_controller::session::{self, SessionRequest};
+use runbook_controller::session::{self, Session, SessionRequest};
 use runbook_controller::{launch, run_folders, status};
 use runbook_model::event::RunOutcome;
 use runbook_model::summary::last_line;
 use runbook_model::words::count;
 
+use self::comparison::{PlanOutline, Recorder};
 use self::desk::Desk;
 use crate::steps::Steps;
 use crate::task::{End, Field, Job};
@@ -77,34 +79,57 @@ async fn check(desk: &Desk, file: &Path, vars: &[(String, String)], to: &Fronten
     Ok(End { is_good: missing == 0, text, hints: Vec::new() })
 }
 
-/// Shows a plan, and runs the very session that was planned, unless its files have changed meanwhile.
+/// Shows a plan, and runs the very session that was planned, unless it would do something else by now.
 async fn plan_and_run(desk: &Arc<Desk>, request: &SessionRequest, to: &Frontend) -> Result<End, ControllerError> {
     let mut details = Vec::new();
     loop {
         let stamps = FileStamps::of(&request.file, to)?;
         let session = desk.until_cancelled(session::prepare(request, to)).await?;
-        desk.update(|state| state.plan = Some(Steps::default()));
-        let plan = launch::plan_with(session.copy(), Arc::clone(desk) as _, false, to).await?;
-
-        let text = match plan.outcome {
-            RunOutcome::Succeeded => "Start this plan?",
-            RunOutcome::Cancelled => return Err(ControllerError::cancelled("Cancelled; nothing was touched.")),
-            RunOutcome::Failed | RunOutcome::Stuck => "A step has failed in this plan. Start it anyway?",
-        };
-        let asked = desk.ask_for(text, details, Field::Button, "Start the run");
-        match tokio::time::timeout(PLAN_LIFE, asked).await {
-            Ok(Some(_)) => {}
-            Ok(None) => return Err(ControllerError::cancelled("Not started; nothing was touched.")),
-            Err(_) => return Err(ControllerError::cancelled("This plan is half an hour old; make a new one.")),
-        }
-        if FileStamps::of(&request.file, to)? == stamps {
-            desk.update(|state| state.title = format!("Run of {}", request.file.display()));
+        let (mut question, mut shown) = plan(desk, &session, to).await?;
+        loop {
+            match tokio::time::timeout(PLAN_LIFE, desk.ask_for(question, details, Field::Button, "Start the run")).await
+            {
+                Ok(Some(_)) => {}
+                Ok(None) => return Err(ControllerError::cancelled("Not started; nothing was touched.")),
+                Err(_) => return Err(ControllerError::cancelled("This plan is half an hour old; make a new one.")),
+            }
+            if FileStamps::of(&request.file, to)? != stamps {
+                break;
+            }
+            let (_, now) = plan(desk, &session, to).await?;
+            if now != shown {
+                // A time in the plan must have moved on.
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                let again = plan(desk, &session, to).await?;
+                let steps = shown.differences(&now, &again.1).join(", ");
+                if !steps.is_empty() {
+                    details = vec![format!("The plan has changed, so nothing was started. Look again at: {steps}")];
+                    (question, shown) = again;
+                    continue;
+                }
+            }
+            desk.update(|state| (state.title, state.plan) = (format!("Run of {}", request.file.display()), None));
             let watched = Frontend { watcher: Some(Arc::clone(desk) as _), ..to.clone() };
-            desk.update(|state| state.plan = None);
             return run::start(session, &request.file, StartOptions::default(), &watched).await.map(end_of);
         }
         details = vec!["The runbook or one of its files has changed, so nothing was started. This plan is new.".into()];
     }
+}
+
+/// Makes a plan on the page. Returns the question to ask about it, and what it would do.
+async fn plan(
+    desk: &Arc<Desk>,
+    session: &Session,
+    to: &Frontend,
+) -> Result<(&'static str, PlanOutline), ControllerError> {
+    desk.update(|state| state.plan = Some(Steps::default()));
+    let recorder = Recorder::new(Arc::clone(desk) as _);
+    let question = match launch::plan_with(session.copy(), Arc::clone(&recorder) as _, false, to).await?.outcome {
+        RunOutcome::Succeeded => "Start this plan?",
+        RunOutcome::Cancelled => return Err(ControllerError::cancelled("Cancelled; nothing was touched.")),
+        RunOutcome::Failed | RunOutcome::Stuck => "A step has failed in this plan. Start it anyway?",
+    };
+    Ok((question, recorder.finish()))
 }
 
 fn end_of(RunResult { verb, ended, recovery_line, .. }: RunResult) -> End {

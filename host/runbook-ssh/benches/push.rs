@@ -112,6 +112,8 @@ async fn push(lab: &Lab, server: &Server, from: &Path, to: &Path) -> String {
         runs: Arc::new(NoRuns),
         after_changes: false,
         checks_last_change: false,
+        alters: Vec::new(),
+        login_round: 0,
     };
     let node = Target::Machine("node".to_owned());
     let mut parts = Vec::new();

@@ -142,7 +142,7 @@ impl SshConfig {
     pub fn read(paths: &[PathBuf], local: &LocalUser) -> Result<Self, FileError> {
         let mut config = Self::default();
         for path in paths {
-            match std::fs::read(path) {
+            match runbook_files::read(path) {
                 Ok(text) => {
                     let own = path.starts_with(&local.home);
                     if own && let Some(problem) = files::permission_problem(path) {

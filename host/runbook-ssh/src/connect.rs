@@ -209,7 +209,10 @@ impl Dialer<'_> {
                     attempt += 1;
                 }
                 Err(HandshakeError::HungUp(error)) => {
-                    let text = format!("the server hung up before the login, {attempt} times: {error}; see its log");
+                    let text = format!(
+                        "the server hung up before the login, {attempt} times: {error}; see its log. After refused \
+                         logins, OpenSSH does that for up to ten minutes (PerSourcePenalties)"
+                    );
                     return Err(FailureReason::Handshake(text));
                 }
                 Err(HandshakeError::OtherKey(key)) => {

@@ -324,7 +324,7 @@ pub(crate) fn read_known_hosts(
 ) -> Result<KnownHosts, FileError> {
     let mut known = KnownHosts::default();
     if let Some(file) = revoked {
-        let text = std::fs::read(file).map_err(|error| FileError { path: file.to_owned(), error })?;
+        let text = runbook_files::read(file).map_err(|error| FileError { path: file.to_owned(), error })?;
         if text.starts_with(b"SSHKRL") {
             let why =
                 "a binary list of revoked keys is not supported: write one public key on each line of RevokedHostKeys";
@@ -339,7 +339,7 @@ pub(crate) fn read_known_hosts(
             continue;
         }
         seen.push(file);
-        match std::fs::read(file) {
+        match runbook_files::read(file) {
             Ok(text) => known.add_for(names, file, &String::from_utf8_lossy(&text)),
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
             Err(error) => return Err(FileError { path: file.clone(), error }),

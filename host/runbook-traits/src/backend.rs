@@ -89,6 +89,10 @@ pub struct CallContext {
     /// True if the read checks the step's last write, and the step has neither run a command nor waited since. The
     /// backend may then use an answer that it fetched together with that write.
     pub checks_last_change: bool,
+    /// The facets that a write alters, which a machine flushes to its disks. If there are none, it may alter anything.
+    pub alters: Vec<String>,
+    /// A refused login is only tried again for a call with a higher number, such as one after a retry or a wait.
+    pub login_round: u64,
 }
 
 impl CallContext {

@@ -34,6 +34,9 @@ impl State {
     }
 
     fn observe(&mut self, target: &Target, command: &Command, secrets: &Secrets) -> Result<Output, CallError> {
+        if command.argv.get(3).is_some_and(|name| name == runbook_model::manifest::programs::LOOKUP) {
+            return Err(CallError::Unknown("simulated programs aren't installed".to_owned()));
+        }
         let call = self.invocation(command, secrets)?;
         self.execute(target, &call, false)
     }

@@ -31,6 +31,7 @@ case $0 in
     # No PVC has a name that begins with a dot, so half a copy is never saved.
     rm -rf "$copies/.part"
     cp -a "$3/." "$copies/.part" || { rm -rf "$copies/.part"; exit 1; }
+    sync -f "$copies"
     mv "$copies/.part" "$copies/$2"
     ;;
   *) exit 2 ;;

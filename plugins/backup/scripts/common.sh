@@ -42,6 +42,7 @@ systemctl cat "$a" >/dev/null || die "there is no service $a here"
 ! systemctl is-active --quiet "$a" || printf 'service %s\n' "$a" >> "$s/stopped"
 done 3< "$s/want/services"
 [ -e "$s/stopped" ] || return 0
+sync "$s/stopped" "$s"
 while read -r w a <&3; do
 echo "stop $a"
 if [ "$w" = container ]; then "$e" stop "$a" >/dev/null; else systemctl stop "$a"; fi

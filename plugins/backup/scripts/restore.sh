@@ -4,12 +4,14 @@ n=$3; eval "$1"; eval "$2"; shift 3
 id=$1 again=$2 left=$3 kind=$4 src=$5 dst=$6; shift 6
 me=$(mark "$dst"); h=$s/half/$me
 mkdir -p "$s/half" "$s/done" "$s/before"; chmod 700 "$s"
-t=$(cat "$h" 2>/dev/null) || t=$(date +%Y%m%d-%H%M%S)
+t=$(grep . "$h" 2>/dev/null) || t=$(date +%Y%m%d-%H%M%S)
 old=''
 trap unheld EXIT
 trap 'exit 143' HUP INT TERM
 # From here on the place is neither the old nor the new one. Whoever comes next finishes it.
-begun() { printf '%s\n' "$t" > "$h"; }
+begun() { printf '%s\n' "$t" > "$h"; sync "$h" "$s/half"; }
+# Flushes the disk of $1, and then makes the marker $2.
+reached() { sync -f "$1"; : > "$2"; sync "$2" "$s/half"; }
 is() { [ -e "$1" ] || [ -L "$1" ]; }
 fetched() {
 rm -rf "$2"; mkdir -p "$2"; chmod 700 "$2"
@@ -52,10 +54,10 @@ if [ "$p" != "$2" ]; then
 fi
 new=$p.new old=$p.before-$t
 [ "$1" != "$2" ] || note_parents "$2"
-if [ ! -e "$h.in" ]; then fetched "$1" "$new"; begun; : > "$h.in"; fi
+if [ ! -e "$h.in" ]; then fetched "$1" "$new"; begun; reached "$new" "$h.in"; fi
 own_parents "$new"
 if [ "$p" != "$2" ]; then
-if [ ! -e "$h.out" ]; then mkdir -p "$old"; moved "$2" "$old"; : > "$h.out"; fi
+if [ ! -e "$h.out" ]; then mkdir -p "$old"; moved "$2" "$old"; reached "$old" "$h.out"; fi
 if is "$new$1"; then moved "$new$1" "$2"; like "$new$1" "$2"; fi
 rmdir "$old" 2>/dev/null || :
 elif is "$new$1"; then
@@ -66,13 +68,14 @@ mkdir -p "${2%/*}/"
 mv "$new$1" "$2"
 fi
 rm -rf "$new"
+sync -f "${new%/*}/"
 is "$old" || old=''
 }
 # What is in a database now, as a dump.
 kept() {
 old=$s/before/$me-$t
 case $("${k}_there") in none | 0) [ -e "$old" ] || old='' ;; *)
-if [ ! -e "$old" ]; then rm -rf "$old.part"; mkdir "$old.part"; "${k}_dump" "$old.part"; mv "$old.part" "$old"; fi ;; esac
+if [ ! -e "$old" ]; then rm -rf "$old.part"; mkdir "$old.part"; "${k}_dump" "$old.part"; sync -f "$old.part"; mv "$old.part" "$old"; fi ;; esac
 }
 postgres_swap() { # The database gets the name $1, and $2 takes its place.
 ask template1 "alter database \"$x\" allow_connections false"
@@ -108,11 +111,11 @@ old=$f.before-$t
 read -r a b < "$1/about"
 # Its owner has to write the log beside it.
 [ -d "${f%/*}/" ] || { mkdir -p "${f%/*}"; chown "$a" "${f%/*}"; }
-cp "$1/dump" "$f.new"; chown "$a" "$f.new"; chmod "$b" "$f.new"
+cp "$1/dump" "$f.new"; chown "$a" "$f.new"; chmod "$b" "$f.new"; sync "$f.new"
 begun
 # An old log beside it would be played over it.
 if ! is "$old"; then for a in -wal -shm -journal ''; do ! is "$f$a" || mv "$f$a" "$old$a"; done; fi
-mv "$f.new" "$f"
+mv "$f.new" "$f"; sync -f "$f"
 is "$old" || old=''
 }
 
@@ -177,5 +180,6 @@ if [ "$left" = 0 ]; then rm -f "$s/half/rest"; else : > "$s/half/rest"; fi
 case $kind in path) filled=$dst ;; volume) filled=$m ;; *) filled='' ;; esac
 empty=''; if is_empty "$filled"; then empty=empty; fi
 printf '%s %s\n%s\n%s\n' "$id" "$again" "$old" "$empty" > "$s/done/$me"
+sync "$s/done/$me" "$s/done"
 rm -f "$h" "$h.in" "$h.out"
 printf 'old\t%s\n' "$old"

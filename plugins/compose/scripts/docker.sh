@@ -166,6 +166,7 @@ remove_containers() {
 # hold_container stop|pause CONTAINER: until the job ends. A note lets release_containers end it after a crash, too.
 hold_container() {
   printf '%s %s\n' "$1" "$2" >> "$notes/held"
+  sync "$notes/held"
   trap release_containers EXIT
   trap 'exit 143' HUP INT TERM
   docker "$1" "$2" > /dev/null

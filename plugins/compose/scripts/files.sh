@@ -10,8 +10,19 @@ look_real_paths() { realpath -m -- "$@"; }
 
 # look_files PATH...: describes those that exist. Links aren't followed.
 look_files() {
-  stat --printf '%F\t%s\t%Y\t%i\t%u\t%U\t%n\n' -- "$@" 2> "$scratch" ||
-    ! grep -v -e 'No such file or directory' -e 'Not a directory' "$scratch" >&2
+  for path; do
+    shift
+    if exists "$path"; then set -- "$@" "$path"; else check_missing "$path"; fi
+  done
+  [ $# = 0 ] || stat --printf '%F\t%s\t%Y\t%i\t%u\t%U\t%n\n' -- "$@"
+}
+
+# check_missing PATH: tests also fail for a path that is on a broken disk or share. The folder above then has its name.
+check_missing() {
+  while [ -n "${1%/*}" ] && [ "${1%/*}" != "$1" ] && ! exists "${1%/*}"; do set -- "${1%/*}"; done
+  [ -d "${1%/*}/" ] || return 0
+  [ -x "${1%/*}/" ] || fail "${1%/*} can't be read"
+  for entry in "$1"*; do [ "$entry" != "$1" ] || exists "$1" || fail "$1 can't be read"; done
 }
 
 # look_links PATH: the symbolic links on the way to it.
@@ -118,9 +129,11 @@ note_state() {
 note_restored() {
   snapshot=$1
   shift
+  if [ -d "$1" ]; then sync -f "$1"; else sync -f "${1%/*}/"; fi
   for place; do
     printf 'done %s:%s %s\n' "$snapshot" "$(stat -c %i:%Y -- "$place" 2> /dev/null)" "$place"
   done >> "$notes/restores"
+  sync "$notes/restores"
 }
 
 remove_paths() { rm -rf -- "$@"; }
@@ -150,7 +163,17 @@ make_parents() {
   chmod --reference="$1" "$2"
 }
 
-# merge_into FETCHED PLACE: moves what PLACE lacks, and overwrites nothing.
+# expect_damage FOLDER all|torn: has the files that differ from their backup moved to FOLDER. With `torn`, only those
+# that are empty or have the saved time, as a power cut leaves them.
+expect_damage() { damaged_folder=$1 damage=$2; }
+
+# is_damaged FETCHED FILE
+is_damaged() {
+  [ -n "${damage:-}" ] && [ -f "$1" ] && [ ! -L "$1" ] && ! cmp -s "$1" "$2" || return
+  [ "$damage" = all ] || [ ! -s "$2" ] || [ "$(stat -c %Y "$1")" = "$(stat -c %Y "$2")" ]
+}
+
+# merge_into FETCHED PLACE: moves what PLACE lacks, and overwrites nothing. A damaged file goes to $damaged_folder.
 merge_into() {
   [ -L "$2" ] || rmdir "$2" 2> /dev/null || :
   if ! exists "$2"; then
@@ -164,6 +187,11 @@ merge_into() {
     done
     cp -a -T "$1" "$2/"
     rmdir "$1"
+  elif is_damaged "$1" "$2"; then
+    move_aside "$2" "$damaged_folder"
+    ! exists "$2" || fail "$2 differs from its backup, and can't be moved aside"
+    echo "$damaged_folder"
+    merge_into "$1" "$2"
   else
     rm -rf "$1"
   fi

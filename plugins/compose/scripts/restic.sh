@@ -99,11 +99,30 @@ back_up() {
   snapshot=$(sed -n 's/.*"snapshot_id":"\([0-9a-f]*\)".*/\1/p' "$scratch")
   echo "snapshot $snapshot $code $(sed -n 's/.*"data_added":\([0-9]*\).*/\1/p' "$scratch")"
   head -n 1000 "$scratch.said"
+  # Since 0.15, restic gives the whole id.
+  [ ${#snapshot} != 8 ] || ! ignores_exceptions || list_dropped "$@"
+}
+
+# Before 0.13, restic accepts patterns with `!`, and ignores them.
+ignores_exceptions() { restic version | grep -qE '^restic 0\.([0-9]|1[0-2])\.'; }
+
+# list_dropped ARG...: prints the paths that such a pattern should have let into the snapshot, and that it lacks.
+list_dropped() {
+  read_repository ls "$snapshot" > "$scratch"
+  for arg; do
+    case $arg in --exclude=!*) path=$(printf '%s\n' "${arg#*!}" | sed 's/\\\(.\)/\1/g') ;; *) continue ;; esac
+    case $path in
+      /var/lib/runbook-*) ! grep -qxF "${path%/*}" "$scratch" || find "$path" ;;
+      *) printf '%s\n' "$path" ;;
+    esac
+  done | awk 'pass == 1 { lacking[$0]; next } { delete lacking[$0] } END { for (path in lacking) print "dropped " path }' \
+    pass=1 - pass=2 "$scratch"
 }
 
 # remember_backup CATALOG: after back_up, keeps the catalog here, so that the next night needn't fetch it.
 remember_backup() {
   { echo "$snapshot"; cat "$1"; } > "$notes/last-backup.new"
+  sync "$notes/last-backup.new"
   mv "$notes/last-backup.new" "$notes/last-backup"
   digest=$(repository_digest)
   grep -qsxF "$digest" "$known_repositories" || (umask 077; printf '%s\n' "$digest" >> "$known_repositories")
@@ -115,6 +134,7 @@ tag_snapshot() { restic tag --add "$2" "$1" > /dev/null; }
 # So one restic writes to several disks. Only that process sees the mounts.
 fetch_files() {
   case $(restic restore --help) in *--sparse*) set -- "$@" --sparse ;; esac
+  case $* in *--sparse) ;; *--include=!*) ! ignores_exceptions || fail "this needs restic 0.14: see system/backup-tools" ;; esac
   # shellcheck disable=SC2016 # The inner shell expands them.
   with_progress unshare --mount sh -ec '
     snapshot=$1 target=$2

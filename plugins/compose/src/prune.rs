@@ -74,6 +74,13 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Pruned> {
             false => Ok(Pruned { removed, kept }),
         };
     }
+    // Its backups may lack volumes that the earlier ones have.
+    if !runbook_restic::is_current(
+        &machine.cmd(["restic", "version"]).privileged().reads(["elsewhere"]).observe()?.ok()?.text(),
+    ) {
+        warn!("nothing is removed, since {}", runbook_restic::TOO_OLD);
+        return Ok(Pruned { removed: Vec::new(), kept: all.backups(name).map(Snapshot::minute).collect() });
+    }
     let mut ids: Vec<&str> = old.iter().chain(&parts).map(|it| it.id.as_str()).collect();
     let remaining: Vec<&str> = all.0.iter().map(|it| it.id.as_str()).filter(|id| !ids.contains(id)).collect();
     ids.extend(spent_markers(&markers, &remaining));

@@ -173,6 +173,8 @@ pub(crate) struct Restore<'a> {
     /// True once a change has only been planned. From then on, the host can't be asked what has become of it.
     is_plan: bool,
     has_changed: bool,
+    /// True if the host has rebooted since the first attempt of this step.
+    has_rebooted: bool,
     /// The stacks that can't go on.
     blocked: BTreeSet<String>,
     problems: Vec<String>,
@@ -225,6 +227,7 @@ impl<'a> Restore<'a> {
             stopped: BTreeSet::new(),
             is_plan: false,
             has_changed: false,
+            has_rebooted: false,
             blocked: BTreeSet::new(),
             problems: Vec::new(),
             kept: Vec::new(),
@@ -234,6 +237,7 @@ impl<'a> Restore<'a> {
 
     pub(crate) fn run(&mut self) -> Result<()> {
         self.find_missing_places()?;
+        self.distrust_new_data()?;
         let volumes = self.used_volumes();
         let mut loads = self.find_missing_databases()?;
         self.name_what_is_kept(&loads)?;

@@ -18,6 +18,7 @@ s=$(listed < "$t")
 get "$u"
 h=$("$c" "$t" | cut -d' ' -f1)
 [ -z "$s" ] || [ "$h" = "$s" ] || { echo "$u has the checksum $h, and not $s" >&2; exit 1; }
+sync "$t"
 if [ -e "$p" ]; then
 # Its mode and owner stay. At no time is there no file: a second attempt would take that for how it was before.
 chown "$(stat -L -c %u:%g "$p")" "$t"

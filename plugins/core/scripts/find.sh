@@ -1,6 +1,8 @@
 # What lies in a folder: when it was changed, its bytes, its path. Last come $7 patterns for names that are left out, and those for names.
 p=$1 depth=$2 kind=$3 older=$4 newer=$5 larger=$6 n=$7 any=; shift 7
-[ -e "$p" ] || ! LC_ALL=C ls -d "$p" 2>&1 | grep 'Permission denied' >&2 || exit 1
+near=$p
+until [ -e "${near:-/}" ]; do near=${near%/*}; done
+[ ! -d "$near/" ] || [ -x "$near/" ] || { echo "$near: Permission denied" >&2; exit 1; }
 [ -e "$p" ] || exit 0
 [ -d "$p" ] || { echo "$p is not a folder" >&2; exit 1; }
 for x; do

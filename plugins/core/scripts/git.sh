@@ -21,6 +21,7 @@ else
   g cat-file -e "$commit^{commit}" 2> /dev/null || g fetch --quiet "$repo" "$commit"
 fi
 if [ -n "$branch" ]; then set -- -B "$branch"; else set -- --detach; fi
+[ -z "${old-}" ] || edited=$(g -c core.quotePath=false diff --name-only --diff-filter=a HEAD)
 g checkout --quiet "${force:---no-overwrite-ignore}" "$@" "$commit"
 
 # If root updates the clone of a user, it stays theirs.
@@ -29,4 +30,5 @@ if [ -n "${old-}" ] && [ "$(id -u)" = 0 ] && [ "${owner%:*}" != 0 ]; then
   cd "$path" || exit
   find .git -user 0 -exec chown -h "$owner" {} +
   g diff-tree -r -t -z --name-only --diff-filter=d "$old" HEAD | xargs -0 -r chown -h "$owner" --
+  printf '%s\n' "$edited" | while IFS= read -r file; do [ ! -e "$file" ] || chown -h "$owner" -- "$file"; done
 fi

@@ -1,21 +1,27 @@
 # Unpacks the archive $3 into the folder $1, and notes $2 there. `-` is standard input; an address is fetched, and has the SHA-256 $4.
 # $5 is how many folders its names lose, or `zip`. Names of its files follow.
-folder=$1 note=$2 archive=$3 sha256=$4 strip=$5 work='' is_new=''
+folder=$1 note=$2 archive=$3 sha256=$4 strip=$5 is_new=''
 shift 5
-trap '[ -z "$work" ] || rm -rf "$work"; [ -z "$is_new" ] || rmdir "$folder" 2> /dev/null || :' EXIT
+put() { sync "$1"; mv -f "$1" "$2"; sync "${2%/*}/" 2> /dev/null || :; }
+# Not in /tmp, which may be in memory. From the first unpacked file until all are on disk, it has the file `begun`.
+work=$folder/.runbook-unpacking
+trap 'rm -f "$work/archive"; [ -e "$work/begun" ] || rm -rf "$work"; [ -z "$is_new" ] || rmdir "$folder" 2> /dev/null || :' EXIT
 [ -d "$folder" ] || { is_new=1; mkdir -p "$folder"; }
+# shellcheck disable=SC3067 # dash and BusyBox have it.
+if [ -L "$work" ] || [ ! -O "$work" ] || [ ! -e "$work/begun" ]; then rm -rf "$work"; mkdir -m 700 "$work"; fi
+rm -f "$work/notes"
 
 # Folders that are in use keep their modes and owners, and links to folders stay.
 keep='' literal=''
 if tar --version 2> /dev/null | grep -q GNU; then
   literal=--quoting-style=literal
-  if [ -k "$folder" ] || [ -n "$(find "$folder/" ! -type d | head -n 1)" ]; then
+  if [ -e "$work/begun" ]; then
+    keep=$(cat "$work/begun")
+  elif [ -k "$folder" ] || [ -n "$(find "$folder/" ! -type d | head -n 1)" ]; then
     keep='--no-overwrite-dir --keep-directory-symlink'
   fi
 fi
 
-# Not in /tmp, which may be in memory.
-work=$(mktemp -d "$folder/.runbook-XXXXXX")
 case $archive in
   -) archive=$work/archive; cat > "$archive" ;;
   http://* | https://*)
@@ -48,8 +54,11 @@ if [ -f "$folder/.unpacked" ]; then
     pass == 3 && FNR == 1 { for (file in unclaimed) has_unclaimed = 1 }
     pass == 3 && note != ENVIRON["NOTE"] && !(note in outdated) && (note in has_files || !has_unclaimed)
   ' pass=1 "$work/overwritten" pass=2 "$folder/.unpacked" pass=3 "$folder/.unpacked" > "$work/notes"
-  cat "$work/notes" > "$folder/.unpacked"
+  cp "$work/notes" "$work/all"
+  put "$work/all" "$folder/.unpacked"
 fi
+printf '%s\n' "$keep" > "$work/options"
+put "$work/options" "$work/begun"
 
 if [ "$strip" = zip ]; then
   unzip -q -o "$archive" -d "$folder" "$@"
@@ -57,7 +66,9 @@ else
   # shellcheck disable=SC2086 # two options
   tar -x $keep -f "$archive" -C "$folder" --strip-components="$strip" "$@"
 fi
+sync -f "$work"
+rm "$work/begun"
 [ -n "$note" ] || exit 0
 # The archive may have brought a file of this name, if it is the backup of such a folder.
 { cat "$work/notes" 2> /dev/null || :; printf '%s\n' "$note"; cat "$work/files"; } > "$work/all"
-mv -f "$work/all" "$folder/.unpacked"
+put "$work/all" "$folder/.unpacked"

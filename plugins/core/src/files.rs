@@ -64,6 +64,7 @@ pub(crate) struct FileInput {
     /// File on this computer to copy, of any size.
     source: Option<ControllerPath>,
     /// Template on this computer, in Jinja's language. It's rendered with `vars`, and a name that isn't defined is an error.
+    #[input(template = "vars")]
     template: Option<ControllerPath>,
     /// Variables for `template`. Secrets can only be inserted unchanged.
     #[input(default, secret)]
@@ -152,8 +153,8 @@ pub(crate) fn link(input: LinkInput) -> Result<()> {
 /// What stands under `with` of `absent`.
 #[derive(Input)]
 pub(crate) struct AbsentInput {
-    /// Absolute path on the host. A directory is removed with everything in it. System directories such as /etc are refused.
-    #[input(pattern = "^/")]
+    /// Absolute path on the host. A directory is removed with everything in it. System directories such as /etc are refused, and so is a path whose last part comes out empty.
+    #[input(pattern = "^/", removed)]
     path: TargetPath,
 }
 

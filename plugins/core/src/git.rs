@@ -101,7 +101,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Found> {
             lost = git(&["status", "--porcelain", "--untracked-files=no"]).observe()?.ok()?.text();
         }
         // A short one stands for a commit that only a clone can tell.
-        if before.starts_with(&commit) && !checkout.is_unfinished && (branch.is_empty() || branch == checkout.branch) {
+        let has_commit = before.starts_with(&commit) && (branch.is_empty() || branch == checkout.branch);
+        if has_commit && !checkout.is_unfinished && (lost.is_empty() || !force) {
             if !lost.is_empty() {
                 warn!("{path} on {host} has the wanted commit, but somebody has changed files: {lost}");
             }
@@ -126,6 +127,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Found> {
     };
     let short = |commit: &str| commit.chars().take(10).collect::<String>();
     let change = take(&commit).change(match &before {
+        Some(before) if before.starts_with(&commit) && !lost.is_empty() => format!("discard the changes in {path}"),
         Some(before) => format!("bring {path} from {} to {} ({version})", short(before), short(&commit)),
         None if commit == version => format!("clone {repo} to {path}, at {}", short(&version)),
         None => format!("clone {repo} to {path}, at {} ({version})", short(&commit)),

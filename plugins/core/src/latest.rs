@@ -78,7 +78,7 @@ pub(crate) fn converge(machine: &Machine, manager: Manager, names: &[String]) ->
     let update = machine.cmd(["sh", "-e", "-c", UPDATE, "update", newest.lists]).args(newest.update.iter().copied());
     let is_fresh = machine.cmd(["sh", "-c", FRESH, "fresh", newest.lists]).reads(&lists);
     let update = update.privileged().change("fetch the lists of packages");
-    update.harmless().done_when(is_fresh).alters(&lists).run()?;
+    update.harmless().repeats().done_when(is_fresh).alters(&lists).run()?;
     let look = machine.cmd(["sh", "-c", NEWEST, "newest"]).args(newest.look.iter().copied()).args(names).privileged();
     let upgrade = machine.cmd(newest.upgrade.iter().copied()).args(names).privileged().follow();
     let upgrade = upgrade.env("DEBIAN_FRONTEND", "noninteractive").env("NEEDRESTART_MODE", "l");

@@ -9,6 +9,7 @@ mod command_probe;
 mod confirmed;
 mod copy;
 mod download;
+mod dpkg;
 mod drain;
 mod during;
 mod edit;

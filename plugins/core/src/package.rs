@@ -2,7 +2,7 @@
 
 use runbook_sdk::prelude::*;
 
-use crate::{apt, latest, others, snap};
+use crate::{apt, dpkg, latest, others, snap};
 
 /// What stands under `with`.
 #[derive(Input)]
@@ -81,7 +81,7 @@ pub(crate) fn converge(input: Input) -> Result<()> {
         invalid!("`purge` belongs to apt and `state = \"absent\"`");
     }
     let there = match manager {
-        Manager::Apt => apt::converge(&machine, &input),
+        Manager::Apt => dpkg::finish_interrupted(&machine).and_then(|()| apt::converge(&machine, &input)),
         Manager::Dnf => others::DNF.converge(&machine, &input),
         Manager::Apk => others::APK.converge(&machine, &input),
         Manager::Pacman => others::PACMAN.converge(&machine, &input),

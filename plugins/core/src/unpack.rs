@@ -110,7 +110,11 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         Some(sent) => unpack.stdin_from(sent),
         None => unpack,
     };
-    let change = unpack.privileged().change(format!("unpack {name} to {path}")).done_when(done);
+    let change = unpack.privileged().change(format!("unpack {name} to {path}"));
+    // The path of `creates` may be the first of many.
+    let leftover = machine.cmd(["test", "-e", &format!("{path}/.runbook-unpacking")]).privileged().reads(["elsewhere"]);
+    let was_cut_off = creates.is_some() && !is_new && leftover.observe().if_known()?.is_some_and(|it| it.success());
+    let change = if was_cut_off { change } else { change.done_when(done) };
     let change = match is_new {
         true => change
             .undo(machine.cmd(["rm", "-rf", &path]).privileged())

@@ -242,6 +242,7 @@ put_place() {
   fi
   [ "$2" != "$path" ] || make_parents "$1" "$2"
   move_data "$staged" "$path"
+  sync -f "${path%/*}/"; [ ! -d "$path" ] || sync -f "$path"
   write_note "$3" "done $4" "$path" "$aside" "$found"
 }
 

@@ -3,6 +3,8 @@ PATH=$PATH:/usr/local/bin
 case $0 in
   installed) command -v k3s > /dev/null && { systemctl cat k3s > /dev/null 2>&1 || [ -e /etc/init.d/k3s ]; } ;;
   install)
+    apt="apt-get --option DPkg::Lock::Timeout=300 --yes"
+    command -v curl > /dev/null || { $apt update || :; DEBIAN_FRONTEND=noninteractive $apt install curl ca-certificates; }
     installer=$(mktemp)
     trap 'rm -f "$installer"' EXIT
     curl --silent --show-error --fail --location --output "$installer" "$1"

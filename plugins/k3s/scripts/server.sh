@@ -60,7 +60,7 @@ service=$(cat /etc/systemd/system/k3s.service.env /etc/systemd/system/k3s.servic
 fact data-dir-in-service "$(printf '%s\n' "$service" | tr -s "\\\\'\"= \t" '\n' |
   awk 'is_value { folder = $0 } { is_value = /^(--data-dir|-d|K3S_DATA_DIR)$/ } END { print folder }')"
 
-for tool in curl psql mysql mariadb; do
+for tool in curl apt-get psql mysql mariadb; do
   ! command -v $tool > /dev/null || fact tool $tool
 done
 ip -o addr 2> /dev/null | while read -r _ _ _ address _; do fact address "${address%/*}"; done

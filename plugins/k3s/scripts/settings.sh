@@ -6,6 +6,7 @@ write_without() {
   awk -v keys="^[\"']?($1)[+]?[\"']?\$" '
     /^[^ #-]/ { key = $0; sub(/:.*/, "", key); is_dropped = key ~ keys }
     !is_dropped || /^#/' "$2" > "$3.new"
+  sync "$3.new"
   if cmp -s "$3.new" "$3"; then rm "$3.new"; else mv "$3.new" "$3"; fi
 }
 
@@ -24,6 +25,7 @@ apply() {
   if [ ! -e "$kept" ]; then
     mkdir -p "$kept.partial"
     cp -a $etc/. "$kept.partial/k3s"
+    sync -f "$kept.partial"
     mv "$kept.partial" "$kept"
   fi
   for file in "$etc/config.yaml" "$etc"/config.yaml.d/*.yaml; do
@@ -44,6 +46,7 @@ apply() {
   fi
   if [ -e "$staged/registries.yaml" ] && [ ! -e $etc/registries.yaml ]; then
     cp "$staged/registries.yaml" $etc/registries.new
+    sync $etc/registries.new
     mv $etc/registries.new $etc/registries.yaml
   fi
   : > "$kept/applied"

@@ -30,6 +30,7 @@ receive() {
     rm "$partial"
     exit 1
   fi
+  sync -f "$partial"
   mv "$partial" "$staged/$name"
 }
 

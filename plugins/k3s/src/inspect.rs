@@ -153,7 +153,10 @@ pub(crate) fn require_means(plan: &Plan, backup: &Backup, server: &Server, data:
          `datastore-endpoint` of the backup's config.yaml"
     );
 
-    ensure!(server.is_installed || server.has_tool("curl"), "install curl on {name}, which downloads k3s' installer");
+    ensure!(
+        server.is_installed || server.has_tool("curl") || server.has_tool("apt-get"),
+        "install curl on {name}, which downloads k3s' installer"
+    );
     if is_external && plan.files.iter().any(|file| file.name == "data") {
         let clients: &[&str] = if backup.endpoint == "mysql" { &["mysql", "mariadb"] } else { &["psql"] };
         ensure!(

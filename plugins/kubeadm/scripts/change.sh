@@ -123,6 +123,7 @@ case $0 in
     mkdir -p $etc/manifests $etc/pki/etcd
     umask 077
     openssl ecparam -name prime256v1 -genkey -noout -out $etc/pki/etcd/server.new
+    sync $etc/pki/etcd/server.new
     mv $etc/pki/etcd/server.new $etc/pki/etcd/server.key ;;
   room) umask 077; mkdir -p /var/lib/etcd/member ;;
   aside) move_member_aside ;;

@@ -4,8 +4,9 @@ use serde_json::Value;
 
 use crate::condition::Condition;
 use crate::description::{IMAGE, IMAGE_UNLESS, ImageSource, PIPEFAIL, UNDO};
+use crate::programs::version_in;
 use crate::template::{Piece, pieces};
-use crate::{Action, Manifest};
+use crate::{Action, Manifest, Power};
 
 /// The result of checking a description. Each message begins with the key that it is about.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -61,12 +62,13 @@ pub fn description(action: &Action) -> Findings {
     action.describes.iter().for_each(|input| found.refer("describes", input));
     action.backup_at.iter().for_each(|place| found.refer("backup_at", &place.input));
     let roles = [("backup_at", action.backup_at.as_ref().map(|it| &it.role)), ("protects", action.protects.as_ref())];
-    for (place, name) in roles {
+    for (place, name) in roles.into_iter().chain(action.needs.iter().map(|it| ("needs", it.role.as_ref()))) {
         if let Some(name) = name.filter(|name| action.roles.iter().all(|role| role.name != **name)) {
             found.mistake(place, &format!("there is no role {name:?}"));
         }
     }
 
+    check_programs(action, &mut found);
     for (index, instruction) in action.by_hand.iter().enumerate() {
         let place = format!("by_hand {}", index + 1);
         if instruction.say.trim().is_empty() && instruction.run.trim().is_empty() {
@@ -79,6 +81,26 @@ pub fn description(action: &Action) -> Findings {
         check_instruction(action, &place, &instruction.run, true, &mut found);
     }
     found
+}
+
+fn check_programs(action: &Action, found: &mut Findings) {
+    for program in &action.needs {
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._+-".contains(c);
+        if program.names().any(|name| name.is_empty() || name.starts_with('-') || !name.chars().all(is_plain)) {
+            found.mistake("needs", &format!("{:?} is no name of a program", program.to_string()));
+        }
+        program.when.iter().for_each(|text| found.refer("needs", Condition::parse(text).input()));
+        let Some(version) = &program.version else { continue };
+        if version_in(&version.oldest) != Some(&version.oldest) {
+            found.mistake("needs", "write `oldest` as numbers with dots, such as \"1.0\"");
+        }
+        if !action.asks.iter().any(|ask| ask.call == Power::SshObserve && ask.on.argv.as_ref() == Some(&version.argv)) {
+            found.mistake("needs", &format!("the action must ask for `ssh.observe` of {:?}", version.argv));
+        }
+    }
+    for text in action.installs.iter().flat_map(|it| &it.when) {
+        found.refer("installs", Condition::parse(text).input());
+    }
 }
 
 fn check_marks(place: &str, schema: &Value, found: &mut Findings) {

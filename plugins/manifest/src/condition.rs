@@ -14,7 +14,7 @@ pub enum Condition<'a> {
     Set(&'a str),
     /// `!NAME`: the opposite of [`Condition::Set`].
     Unset(&'a str),
-    /// `NAME=VALUE`: the input has this value.
+    /// `NAME=VALUE`: the input has this value, which may begin or end with `*`.
     Equals(&'a str, &'a str),
 }
 
@@ -45,7 +45,13 @@ impl<'a> Condition<'a> {
         Some(match (self, value) {
             (Self::Set(_), _) => is_set,
             (Self::Unset(_), _) => !is_set,
-            (Self::Equals(_, wanted), Some(Value::String(text))) => text == wanted,
+            (Self::Equals(_, wanted), Some(Value::String(text))) => {
+                match (wanted.strip_prefix('*'), wanted.strip_suffix('*')) {
+                    (Some(end), None) => text.to_ascii_lowercase().ends_with(end),
+                    (None, Some(start)) => text.starts_with(start),
+                    _ => text == wanted,
+                }
+            }
             (Self::Equals(_, wanted), value) => {
                 value.is_some_and(|value| wanted.parse::<Value>().is_ok_and(|it| it == *value))
             }

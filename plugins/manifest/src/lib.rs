@@ -8,6 +8,7 @@ pub mod condition;
 pub mod description;
 pub mod duration;
 pub mod files;
+pub mod programs;
 mod quantity;
 mod schema;
 pub mod size;
@@ -111,6 +112,16 @@ pub struct Action {
     /// True if the action may refuse as long as nothing is broken. `ready` then doesn't count its failure as a fault.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_disaster: bool,
+    /// The programs that the action needs on its hosts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub needs: Vec<programs::Program>,
+    /// The packages that the action installs on its hosts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub installs: Vec<programs::Installs>,
+    /// True if the action can finish whatever a power cut has left of its commands. After a reboot, an interrupted step
+    /// then starts again, and nobody is asked.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restarts_after_reboot: bool,
     /// A description of the action's undo, for people.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub undo: String,

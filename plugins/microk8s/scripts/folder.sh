@@ -54,6 +54,7 @@ replace() {
   grep -qsxF "$copy" "$new-begun" || require_copied
   echo "$copy" > "$new-begun"
   each_file -delete
+  sync -f "$new"
   mv "$new"/* "$folder/"
   rmdir "$new"
   sync -f "$folder"

@@ -268,7 +268,10 @@ mod tests {
         // `{"version":3}`, as the programs gzip and zstd write it.
         let states: [(&str, &[u8]); 3] = [
             ("a.json", br#"{"version":3}"#),
-            ("a.json.gz", b"\x1f\x8b\x08\0\0\0\0\0\0\x03\xabV\x2aK\x2d\x2a\xce\xcc\xcfS\xb22\xae\x05\0\xb1\xf8\x06C\x0d\0\0\0"),
+            (
+                "a.json.gz",
+                b"\x1f\x8b\x08\0\0\0\0\0\0\x03\xabV\x2aK\x2d\x2a\xce\xcc\xcfS\xb22\xae\x05\0\xb1\xf8\x06C\x0d\0\0\0",
+            ),
             ("a.json.zst", b"\x28\xb5\x2f\xfd\x04Xi\0\0\x7b\x22version\x22\x3a3\x7dR\xef\x5d8"),
         ];
         for (name, bytes) in states {

@@ -8,6 +8,15 @@ pub mod time;
 /// The file with which the first compose-save listed a host's stacks. Each of them has snapshots named HOST.STACK.
 pub const STACK_LIST: &str = "/var/lib/runbook-compose/stacks.json";
 
+/// The complaint about a restic that isn't [current](is_current).
+pub const TOO_OLD: &str = "restic is older than 0.14: add a step with system/backup-tools, as `runbook update` does";
+
+/// True if `restic version` says 0.14 or newer. Older ones can't open today's repositories, and ignore `!` in patterns.
+pub fn is_current(line: &str) -> bool {
+    let numbers = line.strip_prefix("restic ").unwrap_or_default().split('.').map_while(|it| it.parse::<u32>().ok());
+    numbers.ge([0, 14])
+}
+
 /// The reason why a repository didn't open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Trouble {

@@ -52,7 +52,7 @@ pub(crate) enum WhenLeftOut {
 }
 
 /// Keywords of JSON Schema, as attribute and as keyword.
-const KEYWORDS: [(&str, &str); 14] = [
+const KEYWORDS: [(&str, &str); 16] = [
     ("pattern", "pattern"),
     ("format", "format"),
     ("min_length", "minLength"),
@@ -63,6 +63,8 @@ const KEYWORDS: [(&str, &str); 14] = [
     ("minimum", "minimum"),
     ("maximum", "maximum"),
     ("secret", "x-secret"),
+    ("template", "x-template"),
+    ("removed", "x-removed"),
     ("image", IMAGE),
     ("image_unless", IMAGE_UNLESS),
     ("pipefail", PIPEFAIL),
@@ -70,7 +72,7 @@ const KEYWORDS: [(&str, &str); 14] = [
 ];
 
 /// The attributes that have no value.
-const FLAGS: [&str; 3] = ["secret", "pipefail", "undo"];
+const FLAGS: [&str; 4] = ["secret", "removed", "pipefail", "undo"];
 
 impl Attributes {
     /// Those of a type.

@@ -22,6 +22,6 @@ rm -f "$p.pub.new"
 exit 1
 fi
 rm -f "$p.new" "$p.new.pub"
-ssh-keygen -q -t "$2" -b "$3" -N '' -C "$4" -f "$p.new" && mv "$p.new.pub" "$p.pub" && mv "$p.new" "$p"
+ssh-keygen -q -t "$2" -b "$3" -N '' -C "$4" -f "$p.new" && sync "$p.new" "$p.new.pub" && mv "$p.new.pub" "$p.pub" && mv "$p.new" "$p"
 ;;
 esac

@@ -1,1 +1,5 @@
-find "$1" -maxdepth 0 -mmin -60 | grep -q .
+# Succeeds if the package lists in $1 were fetched within the hour. Neither they nor apt's sources have changed since.
+stamp=$1/runbook-fetched
+[ -n "$(find "$stamp" -mmin -60 2> /dev/null)" ] || exit 1
+[ "$1" = /var/lib/apt/lists ] || exit 0
+[ -z "$(find -L "$1" /etc/apt/sources.list /etc/apt/sources.list.d /etc/apt/sources.list.d/* -prune -newer "$stamp" 2> /dev/null)" ]

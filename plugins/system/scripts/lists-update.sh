@@ -1,7 +1,7 @@
 # Runs what follows $1, and notes there that the lists are new. apt itself doesn't wait for another program that is fetching them.
 l=$1 n=0; shift
 exec 3>&1
-stale() { [ ! -e "$l" ] || touch -t 200001010000 "$l"; }
+stale() { rm -f "$l/runbook-fetched"; }
 until e=$("$@" 2>&1 >&3); do
 case $e in *lists/lock*) n=$((n + 1)) ;; *) n=60 ;; esac
 [ $n -lt 60 ] || { stale; printf '%s\n' "$e" >&2; exit 1; }
@@ -11,4 +11,5 @@ done
 # apt only warns of a server that it can't reach. With the old lists, there would seem to be no updates.
 case $e in *'Failed to fetch'*) stale; [ "$0" = refresh ]; exit ;; esac
 [ -e "$l" ] || mkdir -p "$l"
-touch "$l"
+sync -f "$l" 2>/dev/null || :
+touch "$l/runbook-fetched"

@@ -5,6 +5,8 @@ use runbook_sdk::{Change, Response, State};
 
 use crate::upgrade::{UPDATE, ensure_apt};
 
+const CERTIFICATES: &str = "/etc/ssl/certs/ca-certificates.crt";
+
 /// What stands under `with`.
 #[derive(Input)]
 pub(crate) struct Wanted {
@@ -77,6 +79,12 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     }
     if wanted.key.as_ref().is_some_and(|key| !key.trim_start().starts_with("-----BEGIN PGP PUBLIC KEY BLOCK-----")) {
         invalid!("`key` isn't a public key of OpenPGP: for an address, use `key_url`");
+    }
+    if wanted.key_url.iter().chain([url]).any(|it| it.contains("https:"))
+        && files.exists(CERTIFICATES).if_known()? == Some(false)
+    {
+        // That brings openssl along, which can fetch the key.
+        crate::upgrade::install(&machine, &["ca-certificates"])?;
     }
     let earlier = Snapshot::of(&files, [&list, &older, &keys[0], &keys[1]])?;
     let signed_by = match (&wanted.key, &wanted.key_url, &wanted.key_file) {
@@ -242,7 +250,7 @@ mod tests {
 
     fn node(os: &str) -> fake::Machine {
         let [hostname, os_id, os_version, arch, boot_id] = ["n1", os, "12", "x86_64", "1"].map(str::to_owned);
-        fake::Machine::new("n1").facts(Facts { hostname, os_id, os_version, arch, boot_id })
+        fake::Machine::new("n1").facts(Facts { hostname, os_id, os_version, arch, boot_id }).file(CERTIFICATES, "")
     }
 
     #[test]

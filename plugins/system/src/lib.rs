@@ -5,11 +5,14 @@
 mod accounts;
 mod alternative;
 mod apt_source;
+mod backup_tools;
 mod capabilities;
 mod clean;
 mod cron_schedule;
 mod database;
 mod disks;
+#[path = "../../core/src/dpkg.rs"]
+mod dpkg;
 mod filesystem;
 mod firewall;
 mod firewall_order;
@@ -69,5 +72,6 @@ runbook_sdk::plugin! {
         "selinux" => selinux::converge;
         "database" => database::converge;
         "npm" => npm::converge;
+        "backup-tools" => backup_tools::converge;
     }
 }

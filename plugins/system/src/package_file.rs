@@ -21,6 +21,7 @@ const NEEDED_BY: &str = include_str!("../../core/scripts/packages-needed.sh");
 pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let machine = Machine::target("host")?;
     let path = &*wanted.path;
+    crate::dpkg::finish_interrupted(&machine)?;
     let look = |what: &str| {
         let cmd = machine.cmd(["sh", "-c", FILE, what, path]).privileged();
         cmd.reads([format!("path:{path}"), "package".to_owned(), "path:/var/lib/dpkg".to_owned()])

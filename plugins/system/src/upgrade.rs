@@ -3,7 +3,7 @@
 use runbook_sdk::Cmd;
 use runbook_sdk::prelude::*;
 
-use crate::clean;
+use crate::{clean, dpkg};
 
 /// What stands under `with`.
 #[derive(Input)]
@@ -104,11 +104,14 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Upgraded> {
         _ if wanted.full => (APT, &["dist-upgrade"]),
         _ => (APT, &["upgrade"]),
     };
+    if !how.is_empty() && !wanted.list_only {
+        dpkg::finish_interrupted(&machine)?;
+    }
     let run = |argv: &[&str]| machine.cmd(argv.iter().copied()).privileged().follow();
     let lists = format!("path:{}", manager.lists);
     let update = run(&["sh", "-e", "-c", UPDATE, "update", manager.lists]).args(manager.update.iter().copied());
     let is_fresh = machine.cmd(["sh", "-c", FRESH, "fresh", manager.lists]).reads([&lists]);
-    update.change("fetch the lists of packages").harmless().done_when(is_fresh).alters([&lists]).run()?;
+    update.change("fetch the lists of packages").harmless().repeats().done_when(is_fresh).alters([&lists]).run()?;
     // In a plan: by the lists that are there.
     let look = machine.cmd(manager.look.iter().chain(how).copied()).privileged().reads(["package"]).observe()?;
     let packages = newer(&look.ok_if(manager.codes)?.text());
@@ -134,6 +137,17 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Upgraded> {
         clean::cache(&machine)?;
     }
     Ok(Upgraded { packages })
+}
+
+/// Installs packages that an action needs for its own work. An undo leaves them.
+pub(crate) fn install(machine: &Machine, packages: &[&str]) -> Result<()> {
+    if packages.is_empty() {
+        return Ok(());
+    }
+    dpkg::finish_interrupted(machine)?;
+    let cmd = machine.cmd(["sh", "-e", "-c", include_str!("../scripts/install.sh"), "install"]);
+    let cmd = cmd.args(packages.iter().copied()).privileged().follow();
+    cmd.change(format!("install {}", packages.join(", "))).harmless().run().map(drop)
 }
 
 /// Refuses a system whose packages don't come from apt. `instead` is what to do there.

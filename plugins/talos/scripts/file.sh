@@ -20,6 +20,7 @@ case $0 in
   copy)
     umask 077
     cat < "$path" > "$2.part"
+    sync "$2.part"
     mv "$2.part" "$2"
     ;;
   *) exit 2 ;;

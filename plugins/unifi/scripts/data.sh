@@ -14,6 +14,7 @@ case $verb in
     rm -rf "$kept.part"
     cp -a $data "$kept.part"
     diff -rq --no-dereference $data "$kept.part" >&2
+    sync -f "$kept.part"
     mv -T "$kept.part" "$kept"
     ;;
   put-back)

@@ -8,4 +8,5 @@ if command -v curl > /dev/null; then
 else
   wget --no-verbose --output-document "$file.part" -- "$url" || exit
 fi
+sync "$file.part"
 mv "$file.part" "$file"

@@ -1,5 +1,6 @@
 //! Words for the description of an action, which `explain`, `plugin inspect` and `plugin doc` share.
 
+use runbook_model::manifest::condition::Condition;
 use runbook_model::manifest::{Action, ImageSource, Manifest, ReceiptPattern};
 
 /// Returns a sentence for each of an action's images, receipts, backups and former names.
@@ -30,9 +31,15 @@ pub(super) fn sentences(manifest: &Manifest, action: &Action) -> Vec<String> {
         action.needs_disaster.then(|| "It may refuse as long as nothing is broken.".to_owned()),
     ];
 
+    let programs = action.needs.iter().map(|program| {
+        let version = program.version.as_ref().map(|it| format!(" {} or newer", it.oldest)).unwrap_or_default();
+        let role = program.role.as_ref().map(|it| format!(" on `{it}`")).unwrap_or_default();
+        let when = Vec::from_iter(program.when.iter().map(|it| Condition::parse(it).to_string())).join(" and ");
+        format!("Needs {program}{version}{role}{}{when}.", if when.is_empty() { "" } else { " if " })
+    });
     let former = manifest.former_names.iter().filter(|(_, former)| former.now == action.name);
     let former = former.map(|(name, _)| format!("Its former name `{}/{name}` still works.", manifest.name));
-    images.chain(issued).chain(wanted).chain(backups.into_iter().flatten()).chain(former).collect()
+    programs.chain(images).chain(issued).chain(wanted).chain(backups.into_iter().flatten()).chain(former).collect()
 }
 
 /// Returns the instructions for doing a step by hand as lines of shell, with their placeholders.

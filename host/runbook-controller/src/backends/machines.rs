@@ -1,6 +1,6 @@
 //! Connects to the hosts of the inventory. A new transport is added in [`HostConnector::open`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -44,7 +44,8 @@ impl Machines {
             ssh.local = ssh_config::local_user(&ssh.local.home);
         }
         let here: Arc<dyn Transport> = Arc::new(LocalTransport::new(None));
-        let connector = Arc::new(HostConnector { inventory, ssh, prompts, moved: Mutex::default() });
+        let connector =
+            Arc::new(HostConnector { inventory, ssh, prompts, moved: Mutex::default(), refused: Mutex::default() });
         Self { backend: MachineBackend::new(Arc::clone(&connector) as _, here), connector }
     }
 
@@ -74,6 +75,8 @@ struct HostConnector {
     prompts: Arc<LoginPrompts>,
     /// The new address and the host key of each host that changed its address during this session.
     moved: Mutex<BTreeMap<String, (String, Option<String>)>>,
+    /// The hosts whose last login was refused.
+    refused: Mutex<BTreeSet<String>>,
 }
 
 impl HostConnector {
@@ -130,7 +133,11 @@ impl HostConnector {
                 if let Some(host_key) = host_key {
                     endpoint.same_key = Some(host_key.to_owned());
                 }
-                match tokio::time::timeout_at(deadline.into(), connect(&endpoint, options)).await {
+                let result = tokio::time::timeout_at(deadline.into(), connect(&endpoint, options)).await;
+                let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
+                refused.remove(machine);
+                refused.extend(matches!(&result, Ok(Err(error)) if error.is_final()).then(|| machine.to_owned()));
+                match result {
                     Ok(Ok(transport)) => Ok(Arc::new(transport)),
                     Ok(Err(error)) => Err(error.into()),
                     Err(_) => Err(CallError::TimedOut(format!("{machine}: the step's time was over while connecting"))),
@@ -163,6 +170,10 @@ impl Connector for HostConnector {
     fn moved(&self, machine: &str, address: &str, host_key: Option<&str>) {
         let mut moved = self.moved.lock().unwrap_or_else(PoisonError::into_inner);
         moved.insert(machine.to_owned(), (address.to_owned(), host_key.map(str::to_owned)));
+    }
+
+    fn was_refused(&self, machine: &str) -> bool {
+        self.refused.lock().unwrap_or_else(PoisonError::into_inner).contains(machine)
     }
 
     fn become_of(&self, machine: &str) -> Become {

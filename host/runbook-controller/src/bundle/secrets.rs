@@ -86,7 +86,7 @@ pub(super) fn seal(loaded: &LoadedRunbook, keys: &[PathBuf], frontend: &Frontend
         secrets.inputs.insert(name, value);
     }
     for path in keys {
-        match std::fs::read(Path::new(&loaded.home).join(path)) {
+        match runbook_files::read_data(Path::new(&loaded.home).join(path)) {
             Ok(bytes) => drop(secrets.files.insert(path.clone(), STANDARD.encode(bytes))),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
             Err(error) => return Err(ControllerError::usage(format!("~/{}: {error}", path.display()))),
@@ -103,7 +103,7 @@ pub(super) fn seal(loaded: &LoadedRunbook, keys: &[PathBuf], frontend: &Frontend
 /// Decrypts the secrets of a bundle into a folder: key files below `home`, and the inputs in `secrets.json`.
 pub fn unseal(file: &Path, folder: &Path, frontend: &Frontend) -> Result<(), ControllerError> {
     let damaged = |why: &dyn std::fmt::Display| ControllerError::invalid(format!("{}: {why}", file.display()));
-    let text = std::fs::read(file).map_err(|error| damaged(&error))?;
+    let text = runbook_files::read_data(file).map_err(|error| damaged(&error))?;
     let SecretsFile { version, salt, sealed } = serde_json::from_slice(&text).map_err(|error| damaged(&error))?;
     if version != 1 {
         return Err(damaged(&"a newer runbook made it: use the program of the bundle"));

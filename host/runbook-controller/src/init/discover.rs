@@ -149,7 +149,7 @@ pub(super) fn clusters() -> Vec<DiscoveredCluster> {
     let named = std::env::var("KUBECONFIG").ok().and_then(|all| all.split(':').next().map(str::to_owned));
     let file = named.filter(|name| !name.is_empty()).unwrap_or_else(|| "~/.kube/config".to_owned());
     let path = file.strip_prefix("~/").map_or_else(|| PathBuf::from(&file), |below| home().join(below));
-    let text = std::fs::read_to_string(path).unwrap_or_default();
+    let text = runbook_files::read_to_string(path).unwrap_or_default();
     let contexts = runbook_kube::contexts(&text).unwrap_or_default();
     let cluster = |context| DiscoveredCluster { context, id: String::new(), kubeconfig: file.clone() };
     contexts.into_iter().map(cluster).collect()

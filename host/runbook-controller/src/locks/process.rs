@@ -26,12 +26,12 @@ impl ProcessIdentity {
 
 /// Returns the kernel's boot id, which changes with each boot.
 pub(crate) fn boot_id() -> String {
-    let text = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+    let text = runbook_files::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     text.trim().to_owned()
 }
 
 fn start_time(pid: u32) -> Option<u64> {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let stat = runbook_files::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     // The start time is field 22 of proc_pid_stat(5). Fields are counted from the end of the program's name, which may
     // contain any character.
     let (_, rest) = stat.rsplit_once(')')?;

@@ -22,7 +22,7 @@ pub(super) struct JobEnd<'a> {
 /// Replaces the file in one step. After a failure, it keeps the time of the last success, or has 0 for it.
 pub(super) fn write(file: &Path, end: &JobEnd<'_>) -> Result<(), ControllerError> {
     let labels = format!("{{runbook=\"{}\",command=\"{}\"}}", end.name, end.verb);
-    let (now, earlier) = ((end.at_ms / 1000).to_string(), std::fs::read_to_string(file).unwrap_or_default());
+    let (now, earlier) = ((end.at_ms / 1000).to_string(), runbook_files::read_to_string(file).unwrap_or_default());
     let start = format!("{LAST_SUCCESS}{labels} ");
     let is_foreign = |line: &str| line.starts_with(|c: char| c.is_alphabetic()) && !line.contains(&labels);
     if earlier.lines().any(is_foreign) {

@@ -208,7 +208,7 @@ impl PackUser {
     ) -> Result<bool, ControllerError> {
         let unreadable =
             |why: &dyn std::fmt::Display| ControllerError::usage(format!("{}: {why}", self.file.display()));
-        let before = std::fs::read(&self.file).map_err(|why| unreadable(&why))?;
+        let before = runbook_files::read(&self.file).map_err(|why| unreadable(&why))?;
         let source = self.source.as_deref().unwrap_or_default();
         let (Some(name), Ok(text)) = (source.strip_suffix(&format!(":{}", self.version)), str::from_utf8(&before))
         else {

@@ -51,7 +51,7 @@ impl CassettePlayer {
         if size > MAX_CASSETTE_BYTES as u64 {
             return Err(wrong(format!("it is larger than {} MiB", MAX_CASSETTE_BYTES >> 20)));
         }
-        let text = std::fs::read_to_string(file).map_err(|error| wrong(error.to_string()))?;
+        let text = runbook_files::read_data_to_string(file).map_err(|error| wrong(error.to_string()))?;
         let cassette = Cassette::read(&text).map_err(|error| wrong(error.to_string()))?;
         if cassette.plugin.name != name {
             return Err(wrong(format!("it is one of the plugin `{}`", cassette.plugin.name)));

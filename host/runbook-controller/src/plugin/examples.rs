@@ -74,7 +74,7 @@ pub fn read_example(file: &Path, frontend: &Frontend) -> Result<PluginExample, C
     if fs::metadata(file).map_err(wrong)?.len() > MAX_EXAMPLE {
         return Err(ControllerError::invalid(format!("{} is too large for an example", file.display())));
     }
-    let text = fs::read_to_string(file).map_err(wrong)?;
+    let text = runbook_files::read_to_string(file).map_err(wrong)?;
     let (loaded, diagnostics) = load::check(file, FileCheck::Skip, frontend)?;
     frontend.notices.diagnostics(&diagnostics);
     let Some(loaded) = loaded.filter(|_| !has_errors(&diagnostics)) else {

@@ -187,7 +187,7 @@ fn text(path: &Path) -> Result<String, ControllerError> {
     let size = std::fs::metadata(path).map(|file| file.len());
     let text = size.and_then(|size| match size > MAX_CASE {
         true => Err(std::io::Error::other(format!("it is larger than {} KiB", MAX_CASE >> 10))),
-        false => std::fs::read_to_string(path),
+        false => runbook_files::read_to_string(path),
     });
     text.map_err(|error| ControllerError::usage(format!("{shown}: {error}")))
 }

@@ -62,7 +62,7 @@ impl PluginProject {
             if size > MAX_MANIFEST {
                 Err(std::io::Error::other("it is too large"))
             } else {
-                fs::read_to_string(&manifest)
+                runbook_files::read_to_string(&manifest)
             }
         });
         let text = text.map_err(|error| {
@@ -130,7 +130,7 @@ impl PluginProject {
     }
 
     fn recorded_digest(&self) -> Option<String> {
-        fs::read_to_string(self.dir.join(SOURCES_DIGEST)).ok()
+        runbook_files::read_to_string(self.dir.join(SOURCES_DIGEST)).ok()
     }
 
     fn sources(&self) -> String {
@@ -172,7 +172,8 @@ impl PluginProject {
     fn script(&self, name: &str) -> Result<(), ControllerError> {
         let wrong =
             |error: String| ControllerError::invalid(format!("{}: {error}", self.dir.join("plugin.toml").display()));
-        let read = |file: &str| fs::read_to_string(self.dir.join(file)).map_err(|error| format!("{file}: {error}"));
+        let read =
+            |file: &str| runbook_files::read_to_string(self.dir.join(file)).map_err(|error| format!("{file}: {error}"));
         let (text, _) = with_files(&self.manifest, read).map_err(|error| wrong(error.to_string()))?;
         let manifest = runbook_packs::from_toml(&text).map_err(|error| wrong(error.to_string()))?;
         let json = serde_json::to_string(&manifest).map_err(ControllerError::internal)?;
@@ -186,8 +187,8 @@ impl PluginProject {
     /// it.
     fn embed(&self, component: &Path) -> Result<(), ControllerError> {
         let cannot = |error| ControllerError::failed(format!("build.sh left no {}: {error}", component.display()));
-        let bytes = fs::read(component).map_err(cannot)?;
-        let json = fs::read_to_string(self.dir.join(MANIFEST_JSON)).map_err(cannot)?;
+        let bytes = runbook_files::read_data(component).map_err(cannot)?;
+        let json = runbook_files::read_to_string(self.dir.join(MANIFEST_JSON)).map_err(cannot)?;
         match runbook_packs::embed(&bytes, &json) {
             Ok(whole) => fs::write(component, whole).map_err(cannot),
             Err(ReadError::SeveralManifests) => Ok(()),

@@ -145,7 +145,7 @@ async fn check_keys(machine: &Protected<'_>, session: &Session) -> Vec<ReadyChec
         return vec![machine.warning("keys", "the runbook and its keys are on", advice)];
     }
     let (inventory, mut checks) = (&session.inventory, Vec::new());
-    let mounts = std::fs::read_to_string("/proc/mounts").unwrap_or_default();
+    let mounts = runbook_files::read_to_string("/proc/mounts").unwrap_or_default();
     let server_of = |file: &str| server_of_file(&prepare::absolute(file, &inventory.folder, &inventory.home), &mounts);
 
     let mut files: Vec<(String, String)> = Vec::new();
@@ -190,7 +190,7 @@ fn host_in(word: &str) -> &str {
 }
 
 fn check_dns(machine: &Protected<'_>) -> Option<ReadyCheck> {
-    let read = |file: &str| std::fs::read_to_string(file).unwrap_or_default();
+    let read = |file: &str| runbook_files::read_to_string(file).unwrap_or_default();
     let text = read("/etc/resolv.conf") + "\n" + &read("/run/systemd/resolve/resolv.conf");
     let here = text.lines().filter_map(|line| line.strip_prefix("nameserver")).map(|server| server.trim().to_owned());
     let found = if machine.is_only_dns(&here.collect::<Vec<_>>(), machine.is_this_computer) {

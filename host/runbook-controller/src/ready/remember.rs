@@ -12,7 +12,7 @@ use crate::status_store::{self, Contact, StoredReadiness};
 
 pub(super) fn store(file: &Path, result: &Result<Vec<ReadyCheck>, ControllerError>) {
     // A pipe can't be read again.
-    let Some(text) = file.is_file().then(|| std::fs::read(file).ok()).flatten() else { return };
+    let Some(text) = file.is_file().then(|| runbook_files::read(file).ok()).flatten() else { return };
     let mut stored = StoredReadiness { at: clock::now_ms(), sha256: sha256(&text), ..StoredReadiness::default() };
     match result {
         Ok(checks) => {

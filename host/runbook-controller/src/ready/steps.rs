@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use runbook_language::plan::Uses;
 use runbook_model::event::{Event, Instance, Record, StepOutcome};
 use runbook_model::manifest::description::CHECKS;
+use runbook_model::manifest::programs::DOUBT;
 use runbook_model::words::count;
 use serde::Deserialize;
 
@@ -61,6 +62,10 @@ impl<'a> Judge<'a> {
         for record in records {
             match &record.event {
                 Event::StepStarted { instance, .. } => drop(started.insert(instance)),
+                Event::Log { instance, message, .. } if message.starts_with(DOUBT) => {
+                    let (what, advice) = (format!("step {instance}"), "name its package in an earlier step");
+                    self.checks.push(ReadyCheck::bad(Readiness::Doubtful, what, &message[DOUBT.len()..], advice));
+                }
                 Event::StepFinished { instance, outcome, outputs, reason, .. } => match outcome {
                     StepOutcome::Unchanged | StepOutcome::Changed => {
                         self.checked.insert(&instance.step);

@@ -95,6 +95,11 @@ impl PackRecovery {
         if let [(_, kept, name)] = found.as_slice()
             && let Some(recovery) = Self::of(&kept.pack, name)?
         {
+            if let Some(why) = &kept.withdrawn {
+                let (name, version) = (&kept.pack.config.name, &kept.pack.config.version);
+                frontend
+                    .hint(&format!("warning: {name} {version} is {why}; `runbook pack install {name}` gets another"));
+            }
             return Ok((recovery, kept.signer.clone()));
         }
         if !found.is_empty() {

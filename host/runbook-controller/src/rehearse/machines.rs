@@ -282,8 +282,8 @@ pub(super) async fn wait_for_boot(topology: &Topology, folder: &Path) -> Result<
             }
         };
         if tokio::time::timeout(BOOT_TIMEOUT, answers).await.is_err() {
-            let console =
-                std::fs::read_to_string(folder.join("machines").join(name).join("console")).unwrap_or_default();
+            let console = runbook_files::read_data_to_string(folder.join("machines").join(name).join("console"))
+                .unwrap_or_default();
             let tail: Vec<&str> = console.lines().rev().take(10).collect();
             let tail = tail.into_iter().rev().collect::<Vec<_>>().join("\n  ");
             return Err(ControllerError::internal(format!("the machine for {name} doesn't boot:\n  {tail}")));

@@ -82,7 +82,7 @@ fn current_runbook(
     settings: &RunSettings,
     frontend: &Frontend,
 ) -> Result<(LoadedRunbook, Vec<String>), ControllerError> {
-    let text = match std::fs::read(&settings.path) {
+    let text = match runbook_files::read(&settings.path) {
         Ok(text) => text,
         Err(error) => {
             frontend.hint(&format!(

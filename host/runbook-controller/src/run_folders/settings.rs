@@ -75,7 +75,7 @@ impl RunSettings {
     pub(crate) fn load(run: &str) -> Result<Self, ControllerError> {
         let folder = dirs::runs()?.join(run);
         let path = folder.join(SETTINGS_FILE);
-        let text = std::fs::read(&path).map_err(|error| {
+        let text = runbook_files::read(&path).map_err(|error| {
             if folder.join(journal::FILE).metadata().is_ok_and(|journal| journal.len() == 0) {
                 return never_started(run);
             }

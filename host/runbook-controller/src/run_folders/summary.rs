@@ -127,7 +127,7 @@ fn stamp(folder: &Path) -> Option<JournalStamp> {
 
 fn read_cached(folder: &Path) -> Option<RunSummary> {
     let (made_from, summary): (JournalStamp, RunSummary) =
-        serde_json::from_slice(&fs::read(folder.join(FILE)).ok()?).ok()?;
+        serde_json::from_slice(&runbook_files::read(folder.join(FILE)).ok()?).ok()?;
     (stamp(folder) == Some(made_from)).then_some(summary)
 }
 

@@ -46,8 +46,8 @@ impl<'a> ConfigMapFiles<'a> {
     }
 
     fn add_file(&mut self, from: &Path, to: &Path) -> Result<(), ControllerError> {
-        let bytes =
-            std::fs::read(from).map_err(|error| ControllerError::usage(format!("{}: {error}", from.display())))?;
+        let bytes = runbook_files::read(from)
+            .map_err(|error| ControllerError::usage(format!("{}: {error}", from.display())))?;
         self.size += bytes.len();
         if self.size > MAX_CONFIG_MAP {
             return Err(ControllerError::usage("the runbook's files have more than 1 MB, which no ConfigMap can hold")
@@ -125,9 +125,15 @@ pub(super) fn ssh_files(loaded: &LoadedRunbook, frontend: &Frontend) -> BTreeSet
             )),
         }
     }
+    let has_own_key = |host: &runbook_language::plan::Host| {
+        let configured = ssh_config::key_files(Path::new(&loaded.home), std::slice::from_ref(host), false);
+        host.identity_file.is_some() || !configured.is_empty()
+    };
+    if names.is_empty() || !hosts().all(has_own_key) {
+        names.extend(["id_ed25519", "id_ecdsa", "id_rsa"].into_iter().filter(|it| is_there(it)).map(str::to_owned));
+    }
     if names.is_empty() {
-        let usual = ["id_ed25519", "id_ecdsa", "id_rsa"].into_iter().find(|name| is_there(name));
-        names.insert(usual.unwrap_or("id_ed25519").to_owned());
+        names.insert("id_ed25519".to_owned());
     }
     if is_there("config") {
         names.insert("config".to_owned());

@@ -67,7 +67,7 @@ pub async fn write_units(
 
     let existing = folder.join(format!("{name}.service"));
     let file_argument = format!(" {}", quoted(&file.to_string_lossy()));
-    if std::fs::read_to_string(&existing).is_ok_and(|text| !text.contains(&file_argument)) {
+    if runbook_files::read_to_string(&existing).is_ok_and(|text| !text.contains(&file_argument)) {
         return Err(ControllerError::usage(format!(
             "{} is there for another runbook of this name",
             existing.display()

@@ -74,7 +74,7 @@ impl RunbookOutline {
         let mut outline = Self {
             name: runbook.name.clone(),
             description: runbook.description.clone().unwrap_or_default(),
-            sha256: sha256(&std::fs::read(path).map_err(|error| error.to_string())?),
+            sha256: sha256(&runbook_files::read(path).map_err(|error| error.to_string())?),
             rto_ms: runbook.targets.rto_ms,
             rehearsal: rehearse::obstacle(&runbook).is_none().then(|| arguments.to_owned()),
             sources: others.chain([(path.to_owned(), before)]).collect(),

@@ -95,8 +95,8 @@ fn files_in(folder: &Path, start: &str, end: &str) -> Vec<PathBuf> {
 /// Reads a job from its units, which also finds those that earlier versions wrote.
 fn of_units(timer: &Path) -> Option<StoredJob> {
     let name = timer.file_stem()?.to_str()?.to_owned();
-    let file = runbook_of_service(&std::fs::read_to_string(timer.with_extension("service")).ok()?)?;
-    let text = std::fs::read_to_string(timer).ok()?;
+    let file = runbook_of_service(&runbook_files::read_to_string(timer.with_extension("service")).ok()?)?;
+    let text = runbook_files::read_to_string(timer).ok()?;
     Some(StoredJob {
         exec: name.starts_with("runbook-exec-"),
         name,

@@ -79,13 +79,17 @@ impl Task<'_> {
     /// Plans the step's changes into the overlay.
     pub(crate) async fn plan(&self, overlay: &SharedOverlay, turn: Arc<Turn>) -> InstanceResult {
         let pending = PendingStep::of(&lock(overlay), &self.targets());
+        let needs = self.needs(&lock(overlay));
         let prediction = self.predict(CallTiming::AtTurn(turn), Mode::Plan(Arc::clone(overlay)), pending).await;
         if !prediction.is_complete {
             // The step may change anything on its targets, so later steps can't rely on what they read there.
             let targets = if may_change(self.action, &self.inputs) { self.targets() } else { Vec::new() };
             lock(overlay).mark_incomplete(targets, &self.instance.step);
         }
-        prediction.result
+        for package in self.action.installed_packages(&self.inputs) {
+            lock(overlay).install(self.targets(), package);
+        }
+        Box::pin(self.with_programs_checked(needs, prediction.result)).await
     }
 
     /// Finds out whether the step would change something now. Nothing is recorded.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use runbook_language::plan::OnUnreachable;
 use runbook_model::call::CallError;
 use runbook_model::event::{Event, StepOutcome};
+use runbook_model::overlay::Overlay;
 use runbook_traits::plugin::PluginError;
 
 use super::{AttemptError, AttemptState, InstanceResult, Task};
@@ -21,10 +22,14 @@ const MAX_BACKOFF: Duration = Duration::from_secs(60 * 60);
 impl Task<'_> {
     /// Runs the step, with as many attempts as it needs and allows.
     pub(crate) async fn apply(&self, turn: Arc<Turn>) -> InstanceResult {
+        self.session.expect_changes();
         let wait_until = clock::now() + self.timeout();
         match self.start_or_resume(turn).await {
             Ok(mut state) => {
-                let result = self.attempt_until_done(&mut state, wait_until).await;
+                let mut result = self.attempt_until_done(&mut state, wait_until).await;
+                if result.outcome == StepOutcome::Failed {
+                    result = Box::pin(self.with_programs_checked(self.needs(&Overlay::default()), result)).await;
+                }
                 InstanceResult { waiting: state.waiting, ..result }
             }
             Err(result) => result,
@@ -86,6 +91,7 @@ impl Task<'_> {
                 () = self.session.cancel().cancelled() => {}
             }
             self.session.prefetch().drop_all();
+            self.session.allow_new_logins();
 
             if !waits_for_host && !was_outdated {
                 backoff = backoff.saturating_mul(2).min(max_backoff);

@@ -121,7 +121,7 @@ impl Task<'_> {
         StepBroker::with_replay(caller, policy, timing, replay)
     }
 
-    fn compute_grants(&self) -> Grants {
+    pub(super) fn compute_grants(&self) -> Grants {
         Grants::new(GrantTerms {
             targets: &broker::targets(&self.roles, self.step.cluster.as_deref()),
             action: self.action,

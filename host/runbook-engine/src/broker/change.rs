@@ -70,6 +70,13 @@ impl StepBroker {
             (Err(error), _) => return self.fail_unsent(&request, error, started).await,
         };
 
+        let prior = match prior {
+            Prior::Process { done: Some(true), boot_id } if lock(&self.result).repeated_call == Some(*call) => {
+                Prior::Process { done: Some(false), boot_id }
+            }
+            prior => prior,
+        };
+
         let redacted = session.redactor().prior(prior.clone());
         let Some(diff) = delta(change, &redacted) else {
             lock(&self.result).has_needless_change = true;
@@ -172,7 +179,9 @@ impl StepBroker {
         let record = self.caller.record_durably(intent).await?;
 
         let ChangeRequest { call, target, change, jail, undoes } = request;
-        let context = self.caller.write_context(call, jail, record).of_undo(undoes.is_some());
+        let mut context = self.caller.write_context(call, jail, record).of_undo(undoes.is_some());
+        // An undo command may move data to another place.
+        context.alters = if undoes.is_none() { change.effect.alters.clone() } else { Vec::new() };
         let this = self.this.upgrade().ok_or_else(|| CallError::Failed("the step has ended".to_owned()))?;
         let in_flight = Arc::clone(&self.in_flight).read_owned().await;
         // A task of its own records the result even if the plugin that asked for the change is gone by then.

@@ -77,6 +77,7 @@ impl StepBroker {
             }
             Ok(ChangeOutcome::Unclear(why)) if is_safe_to_repeat(change) => {
                 self.record_settled(*call, Settlement::Again, format!("{why}; doing it again does no harm")).await?;
+                lock(&self.result).repeated_call = Some(*call);
                 Ok(None)
             }
             Ok(ChangeOutcome::Unclear(why)) => {
@@ -90,6 +91,13 @@ impl StepBroker {
                 Err(redactor.error(error))
             }
         }
+    }
+
+    /// Records a command in doubt as killed, since its host has rebooted. What it has done can still be undone.
+    pub(crate) async fn record_cut_off(&self, call: u32, change: &Change) -> Result<(), CallError> {
+        let (exit, stderr) = (Exit::Signal("PWR".to_owned()), "the host went down\n".into());
+        let answer = Answer::Outcome(Outcome::Done(Output { exit, stdout: Default::default(), stderr }));
+        self.record_result(call, change, &Ok(answer), clock::now()).await
     }
 
     async fn record_settled(&self, call: u32, finding: Settlement, why: String) -> Result<(), CallError> {

@@ -34,6 +34,8 @@ pub(crate) struct AttemptResult {
     pub(crate) denied_change: Option<String>,
     /// True if the answer to a change was lost.
     pub(crate) has_lost_answer: bool,
+    /// The call whose outcome was unclear, and which is made again whatever its guard says.
+    pub(crate) repeated_call: Option<u32>,
     /// The reason why the user has to step in.
     pub(crate) stuck: Option<String>,
     /// The changes that wait for the end of the step or block.

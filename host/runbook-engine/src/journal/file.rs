@@ -50,7 +50,7 @@ pub fn reopen(folder: &Path, cipher: Option<&dyn Cipher>) -> Result<((PathBuf, F
 /// Returns the bytes of a journal, and the history in them.
 pub(super) fn read(path: &Path, cipher: Option<&dyn Cipher>) -> Result<(Vec<u8>, History), JournalError> {
     let failed = |why: String| JournalError { path: path.to_owned(), why };
-    let bytes = std::fs::read(path).map_err(|error| failed(error.to_string()))?;
+    let bytes = runbook_files::read_data(path).map_err(|error| failed(error.to_string()))?;
     let history = History::of_journal_with(&String::from_utf8_lossy(&bytes), cipher);
     let history = history.map_err(|error| failed(error.to_string()))?;
     Ok((bytes, history))

@@ -195,7 +195,9 @@ impl StepBackend {
         if !is_read || !early.answers.are_valid() || (state.running > 0 && !after_changes) {
             return Err(too_early());
         }
-        Ok(CallContext { progress: Arc::new(NoProgress), after_changes, ..ctx.clone() })
+        // See `SessionContext::expect_changes`.
+        let login_round = ctx.login_round & !1;
+        Ok(CallContext { progress: Arc::new(NoProgress), after_changes, login_round, ..ctx.clone() })
     }
 
     /// See [`Backend::write`].

@@ -93,6 +93,7 @@ impl StepRunner<'_> {
                         () = session.cancel().cancelled() => {}
                     }
                     session.prefetch().drop_all();
+                    session.allow_new_logins();
                     continue;
                 }
                 (CallError::Unreachable(_), OnUnreachable::Skip) => StepOutcome::Skipped,

@@ -72,6 +72,8 @@ pub(crate) fn context(seconds: f64) -> CallContext {
         runs: Arc::new(NoRuns),
         after_changes: false,
         checks_last_change: false,
+        alters: Vec::new(),
+        login_round: 0,
     }
 }
 

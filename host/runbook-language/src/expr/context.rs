@@ -350,6 +350,9 @@ fn explain_one(scope: &Scope, reference: &Reference) -> Option<LookupError> {
                 _ => return None,
             };
             match &one.outputs {
+                Outputs::None if one.outcome.is_some_and(|outcome| !outcome.is_ok()) => {
+                    Some(LookupError::new(format!("step `{id}` did not succeed, so it has no outputs")))
+                }
                 Outputs::None => Some(skipped()),
                 Outputs::Known(value) if path.len() > skip => missing(value, skip, &format!("steps.{id}.outputs")),
                 Outputs::Known(_) | Outputs::Unknown => None,

@@ -1,6 +1,7 @@
 //! Splits templates into plain text and expressions, and finds the names that they use without evaluating them.
 
 mod analysis;
+mod undefined;
 
 use std::ops::Range;
 use std::sync::LazyLock;
@@ -8,6 +9,7 @@ use std::sync::LazyLock;
 use minijinja::syntax::SyntaxConfig;
 
 pub use analysis::{Analysis, Reference, Segment, Use, analyse, analyse_template, uses};
+pub(crate) use undefined::undefined_names;
 
 /// A piece of a template.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,10 +1,11 @@
 //! Checks before the run that the controller files which steps name, such as sources and templates, exist.
 
+use runbook_model::manifest::description::TEMPLATE;
 use runbook_model::manifest::{Action, Power};
 use serde_json::{Map, Value};
 
-use crate::diagnostic::Diagnostic;
-use crate::expr::syntax::{is_template, uses};
+use crate::diagnostic::{Diagnostic, name_help};
+use crate::expr::syntax::{is_template, undefined_names, uses};
 use crate::expr::{self, Items, Scope};
 use crate::parse::paths::join_path;
 use crate::parse::steps::StepChecker;
@@ -58,7 +59,16 @@ impl StepChecker<'_> {
                 let why = self.loader.files.check_exists(&join_path(&self.r.source.name, &path)).err()?;
                 Some((path, why))
             });
-            let Some((path, why)) = missing else { continue };
+            let Some((path, why)) = missing else {
+                let variables = action.inputs["properties"][&pointer[1..]][TEMPLATE].as_str();
+                let Some(variables) = variables.filter(|it| !value[it].is_string()) else { continue };
+                for path in self::paths(step, &text, constants) {
+                    let may_differ = || above.iter().any(|step| self.creates(step, &path) != FileCreation::No);
+                    let problem = self.check_template(&path, variables, &value, || may_be_skipped || may_differ());
+                    problem.into_iter().for_each(|it| self.r.report(&with.at(&pointer).span, it));
+                }
+                continue;
+            };
 
             let message = format!("`{path}` cannot be read on this machine: {why}");
             let created = above.iter().map(|step| self.creates(step, &path)).max().unwrap_or(FileCreation::No);
@@ -77,6 +87,28 @@ impl StepChecker<'_> {
             };
             self.r.report(&with.at(&pointer).span, diagnostic);
         }
+    }
+
+    /// Reports the names that a template uses, and that the input `variables` lacks.
+    fn check_template(
+        &self,
+        path: &str,
+        variables: &str,
+        with: &Value,
+        is_unsure: impl Fn() -> bool,
+    ) -> Vec<Diagnostic> {
+        let given = Vec::from_iter(with[variables].as_object().into_iter().flat_map(Map::keys).map(String::as_str));
+        let text = self.loader.files.read_template(&join_path(&self.r.source.name, path)).unwrap_or_default();
+        let mut problems = Vec::new();
+        for undefined in undefined_names(&text, &given) {
+            let message = format!("`{path}` uses `{}`, which `with.{variables}` doesn't have", undefined.name);
+            let diagnostic = match undefined.is_certain && !is_unsure() {
+                true => Diagnostic::error("undefined-name", message),
+                false => Diagnostic::warning("undefined-name", message),
+            };
+            problems.push(diagnostic.maybe_help(name_help(&undefined.name, "variables", given.iter().copied())));
+        }
+        problems
     }
 
     /// Estimates whether a step creates a file on the controller.

@@ -72,6 +72,11 @@ pub trait Files {
     /// Fails if the file can't be read. The error's text is shown to the user.
     fn read(&self, path: &str) -> io::Result<String>;
 
+    /// Reads a template file to check it. `None` leaves it unchecked.
+    fn read_template(&self, path: &str) -> Option<String> {
+        self.read(path).ok()
+    }
+
     /// Checks that a file or folder which a step names exists. The default implementation checks nothing.
     ///
     /// # Errors

@@ -156,7 +156,7 @@ fn stat(resolved: &OsPath, metadata: &Metadata) -> io::Result<Stat> {
 /// Looks up the name for an id in a passwd or group file. Returns the id itself if it has no name.
 fn name_of(file: &str, number: u32) -> String {
     let number = number.to_string();
-    let known = fs::read_to_string(file).unwrap_or_default();
+    let known = runbook_files::read_to_string(file).unwrap_or_default();
     let mut names = known.lines().filter_map(|line| {
         let mut fields = line.split(':');
         let (name, id) = (fields.next()?, fields.nth(1)?);

@@ -6,6 +6,7 @@ use runbook_model::call::{CallError, Facts};
 use runbook_traits::backend::CallContext;
 use tokio::sync::{OnceCell, Semaphore};
 
+use crate::connector::Connector;
 use crate::machine::{ConnectionSource, Machine, RunAs};
 use crate::protocol::item::JobItem;
 use crate::shell::Shell;
@@ -72,7 +73,7 @@ impl Machine {
             }
             ctx.progress.progress(&format!("connecting to {}", self.name), 0, None, "");
             let transport = match &self.source {
-                ConnectionSource::Connector(connector) => connector.connect(&self.name, ctx.deadline).await?,
+                ConnectionSource::Connector(connector) => self.log_in(connector.as_ref(), ctx).await?,
                 ConnectionSource::Local(transport) => transport.clone(),
             };
             let connection = Arc::new(Connection::new(transport));
@@ -80,6 +81,18 @@ impl Machine {
             Ok(connection)
         };
         self.wait(connecting, ctx, "a connection").await?
+    }
+
+    /// Logs in, unless that was refused before. OpenSSH locks an address out after a few refusals.
+    async fn log_in(&self, connector: &dyn Connector, ctx: &CallContext) -> Result<Arc<dyn Transport>, CallError> {
+        let mut refusal = self.refusal.lock().await;
+        if let Some((_, error)) = refusal.as_ref().filter(|(round, _)| ctx.login_round <= *round) {
+            return Err(error.clone());
+        }
+        let result = connector.connect(&self.name, ctx.deadline).await;
+        let error = result.as_ref().err().filter(|_| connector.was_refused(&self.name));
+        *refusal = error.map(|error| (ctx.login_round, error.clone()));
+        result
     }
 
     /// Returns the fingerprint of the host key that the machine showed on its connection.
@@ -136,6 +149,7 @@ impl Machine {
     /// Closes and forgets the connection.
     pub(crate) async fn disconnect(&self) {
         let connection = self.connection.lock().await.take();
+        *self.refusal.lock().await = None;
         if let Some(connection) = connection {
             connection.close().await;
         }

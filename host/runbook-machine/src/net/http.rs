@@ -64,11 +64,13 @@ pub(crate) async fn request(
     let request = PreparedRequest::new(request, ctx)?;
     let tools = tools(machine, ctx).await?;
     let what = format!("{} {} from {}", request.method, request.url, machine.name);
-    let command = request.command(&tools, lane).ok_or_else(|| {
-        CallError::Failed(format!(
-            "{what}: none of curl, python3, openssl (https), bash, nc (http) and wget is there to do it"
-        ))
-    })?;
+    let command = match request.command(&tools, lane) {
+        // An earlier step may have installed one.
+        None => request.command(&super::find_tools(machine, ctx).await.map(NetworkTools)?, lane),
+        found => found,
+    };
+    let command =
+        command.ok_or_else(|| CallError::Failed(format!("{what}: no program there can do it; install curl")))?;
 
     let wget = command.argv.first().is_some_and(|program| program == "wget");
     let command = Command { secret_output, ..command };

@@ -145,7 +145,8 @@ impl JobItem {
         let natural = if uses_system_locale(&command.env) { "1" } else { "" };
         let (count, cwd) = (env.len().to_string(), command.cwd.as_deref().unwrap_or_default());
         let first = [nonce].into_iter().chain(marks.iter().map(String::as_str)).chain([cwd]).map(str::as_bytes);
-        let then = [input, natural.as_bytes(), count.as_bytes()];
+        let flush = self.marked.as_ref().map(|marked| marked.flush.for_worker()).unwrap_or_default();
+        let then = [&flush, input, natural.as_bytes(), count.as_bytes()];
         let words = env.iter().chain(&argv).map(Vec::as_slice);
         Some(block('C', &fields(first.chain(then).chain(words))))
     }

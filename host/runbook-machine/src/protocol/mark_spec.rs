@@ -1,5 +1,6 @@
 //! Describes the marks that a command writes on the machine. `state/marks.rs` has their format, and reads them back.
 
+use crate::protocol::flush::{self, Flush};
 use crate::protocol::item::Library;
 
 /// The shell's file descriptors for standard output and standard error while the output is being saved.
@@ -20,7 +21,7 @@ pub(crate) const NO_BOOT_ID: &str = "-";
 /// which would kill a command that wrote to it directly.
 const MARKS: Library = include_str!("../sh/marks.sh");
 
-pub(crate) const LIBRARIES: &[Library] = &[MARKS];
+pub(crate) const LIBRARIES: &[Library] = &[MARKS, flush::FUNCTIONS];
 
 /// The most bytes that frame markers add to a stream.
 pub(crate) const MARKER_BYTES: u64 = 64 << 10;
@@ -36,6 +37,8 @@ pub(crate) struct MarkSpec {
     pub(crate) boot_id: String,
     /// The number of bytes to save of each output stream, if the exit code alone couldn't replace a lost answer.
     pub(crate) keep: Option<u64>,
+    /// The data that must be on disk before the end mark is written.
+    pub(crate) flush: Flush,
 }
 
 impl MarkSpec {

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use crate::protocol::flush;
 use crate::protocol::frame::FrameSpec;
 use crate::protocol::item::{ItemBody, JobItem};
 use crate::protocol::mark_spec::{self, MarkSpec};
@@ -182,7 +183,9 @@ impl ScriptBuilder {
             self.add("RB_S=125\nfi\n[ -z \"$RB_D\" ] || rm -rf -- \"$RB_D\"\n");
         }
 
-        if marked.is_some() {
+        if let Some(marked) = marked {
+            self.0.extend(marked.flush.command());
+            self.add(&format!(" </dev/null 2>&{stderr} || RB_S={}\n", flush::FAILED));
             // The end mark is written before any output, because writing to a lost connection kills the shell.
             self.add("rb_note end \"$RB_S\"\n");
         }

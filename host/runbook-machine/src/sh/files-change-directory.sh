@@ -13,6 +13,6 @@ e=$(mkdir "$n" 2>&1) || fail failed "$e"
 # A new directory inherits the setgid bit, unless a mode was given.
 if [ -z "$6" ] && [ -n "$mode" ] && [ -g "$n" ]; then mode=2755; fi
 dress "$mode" "$7" "$8" "$n"
-printf 'K\0changed\0'
-elif attributes "$6" "$7" "$8" "$n"; then printf 'K\0changed\0'; else printf 'K\0unchanged\0'; fi
+changed "$n" "$d" .
+elif attributes "$6" "$7" "$8" "$n"; then changed "$n" "$d" .; else printf 'K\0unchanged\0'; fi
 }

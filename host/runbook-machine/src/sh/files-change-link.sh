@@ -8,4 +8,4 @@ e=$(ln -s -- "$6" "$t" 2>&1) || fail failed "$e"
 same || differs
 place "$t"
 trap - EXIT
-printf 'K\0changed\0'
+changed .

@@ -1,4 +1,4 @@
 begin "$@"
 enter_parent
 same || differs
-if attributes "$6" "$7" "$8" "$n"; then printf 'K\0changed\0'; else printf 'K\0unchanged\0'; fi
+if attributes "$6" "$7" "$8" "$n"; then changed "$n" .; else printf 'K\0unchanged\0'; fi

@@ -24,16 +24,14 @@ enter_parent() {
 enter
 }
 differs() { fail conflict "it is not any more what it was when it was looked at"; }
+# Flushes these files and folders, and answers.
+changed() { sync "$@" 2>/dev/null || :; printf 'K\0changed\0'; }
 # Renames $1 to $n.
 place() {
 e=$(mv -f -T "$1" "$n" 2>&1) && return
 # Some versions of mv lack -T, and some treat a link to a directory as that directory.
-case $e in
-*nvalid\ option* | *nrecognized\ option* | *is\ a\ directory*)
 if [ -d "$n" ]; then [ -L "$n" ] && rm -f "$n" || fail conflict "a directory is there now"; fi
-e=$(mv -f "$1" "$n" 2>&1) && return ;;
-esac
-fail failed "$e"
+e=$(mv -f "$1" "$n" 2>&1) || fail failed "$e"
 }
 # True if new files here get the owner $2 and the group $3. Either may be empty.
 ours() {

@@ -10,7 +10,8 @@ e=$(mkdir "$t" 2>&1) || fail failed "$e"
 e=$(take "$7" 2>&1 >"$t.tar") || fail failed "${e:-it could not be written}"
 e=$(tar -xpf "$t.tar" -C "$t" 2>&1) || fail failed "$e"
 rm -f "$t.tar"
+sync -f "$t" 2>/dev/null || :
 same || differs
 place "$t"
 trap - EXIT
-printf 'K\0changed\0'
+changed .

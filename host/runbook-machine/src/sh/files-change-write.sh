@@ -71,5 +71,5 @@ sync "$t" 2>/dev/null || :
 same || differs
 if [ "$was" = f ] && is_shared; then overwrite; else place "$t"; fi
 trap - EXIT
-printf 'K\0changed\0'
+changed "$n" .
 }

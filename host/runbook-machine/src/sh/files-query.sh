@@ -27,11 +27,9 @@ absent() { if [ "$w" = sha256 ]; then x=notfound y="nothing is there"; fi; }
 # Stats one path, because a failed batch only names the path in its message.
 alone() {
 if s=$(st "$p"); then return; fi
-case $s in
-*"Not a directory") if [ "$w" = prior ]; then x=conflict y="${p%/*} is no directory"; else absent; fi ;;
-*"No such file or directory") absent ;;
-*) x=failed y=$s ;;
-esac
+if ! is_missing "$p"; then x=failed y=$s
+elif [ "$w" = prior ] && [ ! -d "$RB_N/" ]; then x=conflict y="${p%/*} is no directory"
+else absent; fi
 s=
 }
 # Archives the directory $1. The size is a multiple of 512 unless tar failed.

@@ -29,10 +29,8 @@ if [ "$1" = read ] && [ -f "$P" ] && [ -r "$P" ]; then
 printf 'K\0'
 exec head -c "$6" <"$P"
 fi
-s=$(st "$P") || case $s in
-*"No such file or directory" | *"Not a directory") fail notfound "nothing is there" ;;
-*) fail failed "$s" ;;
-esac
+! is_missing "$P" || fail notfound "nothing is there"
+s=$(st "$P") || fail failed "$s"
 [ "$1" != list ] || fail invalid "it is not a directory"
 [ -f "$P" ] || fail invalid "it is not a regular file"
 fail failed "Permission denied"

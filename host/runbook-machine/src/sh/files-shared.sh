@@ -90,3 +90,14 @@ RB_J=${R%/}$REST
 case $1 in "$RB_J" | "$RB_J"/*) return 0 ;; esac
 return 1
 }
+# True if the absolute path $1 is known not to exist. Sets RB_N to the nearest path above it that does.
+is_missing() {
+RB_N=$1
+until [ -z "$RB_N" ] || [ -e "$RB_N" ] || [ -L "$RB_N" ]; do RB_N=${RB_N%/*}; done
+[ "$RB_N" != "$1" ] || return
+[ -d "$RB_N/" ] || return 0
+# On a failing disk or a stale mount, tests fail for a name that its folder has.
+RB_X=${1#"$RB_N"/}
+for RB_Z in "$RB_N/${RB_X%%/*}"*; do [ "$RB_Z" != "$RB_N/${RB_X%%/*}" ] || return; done
+[ -x "$RB_N/" ]
+}

@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use runbook_model::call::CallError;
+use runbook_model::call::{CallError, Exit};
 use tokio::sync::{Mutex, MutexGuard};
 
 use crate::connector::Become;
@@ -174,7 +174,10 @@ impl ShellOpener {
             }
 
             let Some(ended) = self.until(limit, output.receive(&mut process)).await? else { continue };
-            let failure = self.no_root(program, &ended, answered);
+            let failure = match output.lacks_program && program != "su" {
+                true => self.no_program(program),
+                false => self.no_root(program, &ended, answered),
+            };
             match typed.as_mut().filter(|_| !self.transport.is_closed()) {
                 // sudo asks again after a wrong password, but su ends.
                 Some(typed) if program == "su" && typed.has_tries_left() => typed.reject(),
@@ -222,6 +225,13 @@ impl ShellOpener {
         })
     }
 
+    fn no_program(&self, program: &str) -> CallError {
+        let machine = &self.machine;
+        CallError::Failed(format!(
+            "{machine} has no {program}: in hosts.{machine}, set `become = \"su\"`, which asks for root's password"
+        ))
+    }
+
     /// Builds the error for a program that ended without starting the root shell.
     fn no_root(&self, program: &str, ended: &str, answered: bool) -> CallError {
         let machine = &self.machine;
@@ -248,6 +258,8 @@ impl ShellOpener {
 #[derive(Default)]
 struct StartupOutput {
     streams: [Vec<u8>; 2],
+    /// True if the shell has ended because it didn't find a program.
+    lacks_program: bool,
 }
 
 impl StartupOutput {
@@ -278,6 +290,7 @@ impl StartupOutput {
             Some(Output::Stdout(bytes)) => (0, bytes),
             Some(Output::Stderr(bytes)) => (1, bytes),
             Some(Output::Exit(exit)) => {
+                self.lacks_program = exit == Exit::Code(127);
                 let message = tail(&self.streams[1]);
                 let message = if message.is_empty() { tail(&self.streams[0]) } else { message };
                 return Some(if message.is_empty() { exit.to_string() } else { message });

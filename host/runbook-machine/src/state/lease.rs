@@ -20,6 +20,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::machine::connection::Connection;
 use crate::machine::{Machine, RunAs};
+use crate::protocol::flush::Flush;
 use crate::protocol::item::{JobItem, Library};
 use crate::protocol::mark_spec::MarkSpec;
 use crate::protocol::quote::tail;
@@ -140,8 +141,8 @@ impl Leases {
 
 impl RunFolder {
     /// Returns the marks that a write leaves in this run's folder. `keep` is the number of output bytes to save.
-    pub(crate) fn mark_spec(self, mark: &ChangeMark, keep: Option<u64>) -> MarkSpec {
-        MarkSpec { folder: self.folder, session: mark.session, record: mark.record, boot_id: self.boot_id, keep }
+    pub(crate) fn mark_spec(self, mark: &ChangeMark, keep: Option<u64>, flush: Flush) -> MarkSpec {
+        MarkSpec { folder: self.folder, session: mark.session, record: mark.record, boot_id: self.boot_id, keep, flush }
     }
 
     /// Identifies the state folder by boot id and path, because an inventory may list one machine under several names.

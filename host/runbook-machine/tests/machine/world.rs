@@ -149,6 +149,8 @@ pub(crate) fn context(told: &Arc<Told>) -> CallContext {
         runs: Arc::new(NoRuns),
         after_changes: false,
         checks_last_change: false,
+        alters: Vec::new(),
+        login_round: 0,
     }
 }
 

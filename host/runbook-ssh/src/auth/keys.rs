@@ -164,7 +164,7 @@ fn certified(
     named: bool,
     unusable: &mut Vec<String>,
 ) -> Option<KeyCandidate> {
-    let text = match std::fs::read_to_string(path) {
+    let text = match runbook_files::read_to_string(path) {
         Ok(text) => text,
         Err(_) if !named => return None,
         Err(error) => {
@@ -256,11 +256,11 @@ impl fmt::Display for NeedsAgent {
 fn read_key(path: &Path) -> Result<(PublicKey, Result<KeyFile, NeedsAgent>), KeyFileError> {
     let beside = PathBuf::from(format!("{}.pub", path.display()));
     let public_beside = || {
-        let text = std::fs::read_to_string(&beside).ok()?;
+        let text = runbook_files::read_to_string(&beside).ok()?;
         PublicKey::from_openssh(text.trim()).ok()
     };
 
-    let text = match std::fs::read_to_string(path) {
+    let text = match runbook_files::read_to_string(path) {
         Ok(text) => text,
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => {
             return public_beside().map(|public| (public, Err(NeedsAgent::Public))).ok_or(KeyFileError::Missing);

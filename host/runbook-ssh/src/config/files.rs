@@ -16,7 +16,7 @@ pub(super) fn parent(file: &Path) -> PathBuf {
 /// environment.
 pub(crate) fn system_user() -> Option<(String, PathBuf)> {
     let uid = rustix::process::getuid().as_raw().to_string();
-    let users = std::fs::read_to_string("/etc/passwd").ok()?;
+    let users = runbook_files::read_to_string("/etc/passwd").ok()?;
     users.lines().find_map(|line| {
         let fields: Vec<&str> = line.split(':').collect();
         let (name, home) = (fields.first()?, fields.get(5)?);
@@ -43,7 +43,7 @@ pub(super) fn included(pattern: &str, base: &Path, home: &Path) -> Result<Vec<(P
     };
     let mut texts = Vec::new();
     for file in glob(&path)?.into_iter().filter(|file| !file.is_dir()) {
-        match std::fs::read(&file) {
+        match runbook_files::read(&file) {
             Ok(text) => texts.push((file, String::from_utf8_lossy(&text).into_owned())),
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
             Err(error) => return Err(FileError { path: file, error }),

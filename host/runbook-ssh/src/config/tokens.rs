@@ -61,7 +61,7 @@ impl Tokens<'_> {
 
     fn known(&self, token: char) -> Option<String> {
         let here = || {
-            let name = std::fs::read_to_string("/proc/sys/kernel/hostname");
+            let name = runbook_files::read_to_string("/proc/sys/kernel/hostname");
             name.ok().or_else(|| std::env::var("HOSTNAME").ok()).unwrap_or_default().trim().to_owned()
         };
         Some(match token {

@@ -63,7 +63,8 @@ pub(crate) fn converge(input: CheckInput) -> Result<Checked> {
         let key = format!("{namespace}/{name}");
         let folder = Folder { machine: &machine, path: text(located, "/path").to_owned() }.resolved();
         let path = folder.context(format!("the PVC {key}"))?.path;
-        let judged = if input.accept.contains(&key) { Ok(vec![ACCEPTED_TAG.to_owned()]) } else { night.judge(&key, &path) };
+        let judged =
+            if input.accept.contains(&key) { Ok(vec![ACCEPTED_TAG.to_owned()]) } else { night.judge(&key, &path) };
         checked.paths.insert(name.to_owned(), path);
         let more = match judged {
             Err(doubt) if matches!(doubt.kind(), Kind::Failed | Kind::TimedOut) => {
@@ -126,7 +127,9 @@ impl Night<'_> {
         };
         let rewrites = match comparison.verdict() {
             Verdict::Kept => good.has_tag(REWRITES_TAG),
-            Verdict::Rewritten if good.has_tag(REWRITES_TAG) || !comparison.has_shrunk() && is_rewritten_again()? => true,
+            Verdict::Rewritten if good.has_tag(REWRITES_TAG) || !comparison.has_shrunk() && is_rewritten_again()? => {
+                true
+            }
             _ => fail!("may have lost data since {}: {}", good.minute(), comparison.describe()),
         };
         let mut tags = Vec::from_iter((passwords > 0).then(|| format!("{PASSWORDS_TAG}{passwords}")));

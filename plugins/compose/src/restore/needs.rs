@@ -92,6 +92,25 @@ impl<'a> Restore<'a> {
         Ok(())
     }
 
+    /// After a reboot, places that the first attempt didn't get to are still missing, whatever is in them: Docker has
+    /// started the stopped containers, and those have made files.
+    pub(super) fn distrust_new_data(&mut self) -> Result<()> {
+        let Some(facts) = self.site.machine.facts().if_known()?.filter(|_| self.trial.is_none()) else { return Ok(()) };
+        let now =
+            (facts.boot_id, self.notes.keys.len(), BTreeSet::from_iter(self.missing.iter().map(|it| it.path.clone())));
+        let (boot_id, lines, missing) = run::baseline(&format!("missing of {}", self.backup.id), &now)?;
+        self.has_rebooted = boot_id != now.0;
+        for place in self.catalog.places.iter().filter(|it| boot_id != now.0 && missing.contains(&it.path)) {
+            let path = self.destination(&place.path);
+            let was_begun = self.notes.keys.iter().skip(lines).any(|key| Some(key) == path.as_ref());
+            if !was_begun && self.present.remove(place.path.as_str()) {
+                self.missing.push(place);
+            }
+        }
+        self.missing.sort_by_key(|place| self.catalog.places.iter().position(|it| std::ptr::eq(it, *place)));
+        Ok(())
+    }
+
     fn is_untouched(&self, place: &Place, path: &str, file: &File) -> bool {
         self.notes.is_untouched(path, &place.stored.snapshot, file)
     }

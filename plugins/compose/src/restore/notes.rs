@@ -20,7 +20,12 @@ pub(super) const NEW: &str = "new";
 pub(super) const DONE: &str = "done";
 
 #[derive(Debug, Default)]
-pub(crate) struct Notes(BTreeMap<String, (String, String)>);
+pub(crate) struct Notes {
+    /// The state and the stamp of each key.
+    last: BTreeMap<String, (String, String)>,
+    /// The key of each line.
+    pub(super) keys: Vec<String>,
+}
 
 impl Notes {
     pub(crate) fn job() -> Job {
@@ -32,7 +37,9 @@ impl Notes {
             let [state, stamp, key] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else { return None };
             Some((key.to_owned(), (state.to_owned(), stamp.to_owned())))
         };
-        Ok(Self(ended.ok().context("reading the notes of earlier restores")?.iter().filter_map(entry).collect()))
+        let entries =
+            Vec::from_iter(ended.ok().context("reading the notes of earlier restores")?.iter().filter_map(entry));
+        Ok(Self { keys: entries.iter().map(|(key, _)| key.clone()).collect(), last: entries.into_iter().collect() })
     }
 
     /// Returns a job that adds a line for each key.
@@ -42,17 +49,17 @@ impl Notes {
     }
 
     pub(super) fn is(&self, key: &str, state: &str) -> bool {
-        self.0.get(key).is_some_and(|(noted, _)| noted == state)
+        self.last.get(key).is_some_and(|(noted, _)| noted == state)
     }
 
     /// True if a key has been new for more than a day. By then, somebody may have filled it by hand.
     pub(super) fn is_stale(&self, key: &str) -> bool {
-        let noted = self.0.get(key).filter(|(state, _)| state == NEW).and_then(|(_, time)| time.parse().ok());
+        let noted = self.last.get(key).filter(|(state, _)| state == NEW).and_then(|(_, time)| time.parse().ok());
         noted.is_some_and(|noted| seconds_now().saturating_sub(noted) > 86400)
     }
 
     pub(super) fn is_done_with(&self, key: &str, stamp: &str) -> bool {
-        self.0.get(key).is_some_and(|(state, noted)| state == DONE && noted == stamp)
+        self.last.get(key).is_some_and(|(state, noted)| state == DONE && noted == stamp)
     }
 
     /// True if a folder is exactly as a restore from this snapshot has left it.
@@ -62,13 +69,13 @@ impl Notes {
 
     /// Returns a place that a restore has begun to fill, and hasn't finished.
     pub(crate) fn unfinished_move(&self) -> Option<&str> {
-        self.0.iter().find(|(_, (state, _))| state == MOVING).map(|(path, _)| path.as_str())
+        self.last.iter().find(|(_, (state, _))| state == MOVING).map(|(path, _)| path.as_str())
     }
 
     /// True if a restore hasn't finished loading this server, or one of its databases.
     pub(crate) fn is_loading(&self, container: &str) -> bool {
         let (server, databases) = (server_key(container), database_key(container, ""));
-        self.0.iter().any(|(key, (state, _))| state == NEW && (*key == server || key.starts_with(&databases)))
+        self.last.iter().any(|(key, (state, _))| state == NEW && (*key == server || key.starts_with(&databases)))
     }
 }
 

@@ -143,6 +143,12 @@ impl<'a> Restore<'a> {
                 _ => ("put_in_place", from.clone()),
             };
             let job = Job::new("check_fetched").arg(&from).arg(to).and(Self::note(MOVING, filled.clone()));
+            let job = match (self.has_rebooted, self.notes.is(to, MOVING)) {
+                (false, false) => job,
+                (all, _) => {
+                    job.then("expect_damage").arg(self.aside(to, "differing")).arg(if all { "all" } else { "torn" })
+                }
+            };
             let job =
                 job.then(function).arg(from).arg(to).then("note_restored").arg(&place.stored.snapshot).args(filled);
             job.and(Self::note(DONE, volume.map(|volume| volume_key(&volume.name))))
@@ -161,6 +167,9 @@ impl<'a> Restore<'a> {
         }
         let facets = outermost(destinations.iter().copied()).into_iter().map(|path| format!("path:{path}"));
         let results = self.make(batch.with(|change| change.alters(facets)))?;
+        for folder in BTreeSet::from_iter(results.iter().flat_map(|ended| &ended.lines)) {
+            warn!("files that differed from the backup after the interruption are now in {folder}");
+        }
         for ((place, ..), ended) in moves.iter().zip(&results) {
             if let Some(why) = ended.failure() {
                 self.block(&place.stacks, format!("{} can't be restored: {why}", self.catalog.describe(&place.path)));
@@ -190,6 +199,15 @@ impl<'a> Restore<'a> {
         Ok(())
     }
 
+    /// Returns the folder, on the same disk as `path`, for data that are moved aside.
+    fn aside(&self, path: &str, reason: &str) -> String {
+        let (disk, id) = (self.mounts.point_of(path), self.backup.id.get(..8).unwrap_or(&self.backup.id));
+        match disk == self.mounts.point_of(NOTES) {
+            true => format!("{NOTES}/{reason}-{id}"),
+            false => join(disk, &format!(".runbook-{reason}-{id}")),
+        }
+    }
+
     /// Returns the job that empties places again, and the look that tells whether they have files. Nothing is deleted.
     pub(super) fn moving_aside(&self, paths: &[&str], also: Job) -> (Job, Job) {
         let present = self.present.iter().copied();
@@ -200,14 +218,9 @@ impl<'a> Restore<'a> {
         let foreign = self.not_own_data();
 
         let (mut undo, mut state, mut asides) = (Job::default(), Job::default(), BTreeSet::new());
-        let id = self.backup.id.get(..8).unwrap_or(&self.backup.id);
         // Inner places come first, since they may be on other disks.
         for path in BTreeSet::from_iter(paths.iter().copied()).into_iter().rev() {
-            let disk = self.mounts.point_of(path);
-            let aside = match disk == self.mounts.point_of(NOTES) {
-                true => format!("{NOTES}/undone-{id}"),
-                false => join(disk, &format!(".runbook-undone-{id}")),
-            };
+            let aside = self.aside(path, "undone");
             let stays = path.ends_with("/_data") || self.found.contains(path);
             let kept = staying.iter().filter(|kept| is_below(kept, path));
             undo = undo

@@ -1,5 +1,7 @@
 //! Makes the snapshots of a backup: one for each stack that has to be stopped, and then the one with the catalog.
 
+use std::collections::BTreeSet;
+
 use runbook_sdk::prelude::*;
 
 use crate::catalog::{Catalog, PlaceKind, data_folder};
@@ -166,6 +168,9 @@ impl Maker<'_> {
         unread.extend(
             complaints.iter().filter_map(|line| line.strip_suffix(" does not exist, skipping")).map(str::to_owned),
         );
+        let dropped = complaints.iter().filter_map(|line| line.strip_prefix("dropped "));
+        let dropped = list(BTreeSet::from_iter(dropped));
+        unread.extend((!dropped.is_empty()).then(|| format!("{dropped}, since {}", runbook_restic::TOO_OLD)));
         if code != "0" && unread.is_empty() && (items.is_empty() || complaints.len() >= 1000) {
             unread.push(format!("those that restic complains about: {}", complaints.last().map_or("", String::as_str)));
         }

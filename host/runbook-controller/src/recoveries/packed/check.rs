@@ -143,16 +143,28 @@ impl PackRecovery {
         })
     }
 
+    /// Returns the names that expressions such as `host.vars.NAME` take from the user's inventory.
+    fn host_vars(&self) -> BTreeSet<&str> {
+        let texts = self.documents.iter().flat_map(|it| it.values()).flat_map(crate::recoveries::words);
+        let rests = texts.flat_map(|text| text.split(".vars").skip(1));
+        let names = rests.filter_map(|rest| {
+            let rest = rest.strip_prefix(['.', '['])?.trim_start_matches(['"', '\'']);
+            rest.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next()
+        });
+        names.filter(|name| !name.is_empty()).collect()
+    }
+
     /// Returns the inventories to try. A step may need exactly one host, different hosts, or enough for a quorum.
     fn example_inventories(&self) -> Vec<String> {
         if !self.needs_hosts() {
             return vec![String::new()];
         }
         let labels = self.labels();
+        let vars = String::from_iter(self.host_vars().into_iter().map(|name| format!("vars.{name:?} = \"1\"\n")));
         let inventory = |hosts: Vec<Vec<&str>>| {
             let host = |(at, labels): (usize, Vec<&str>)| {
                 let (name, labels) = (format!("your_host_{}", at + 1), Value::from(labels));
-                format!("[hosts.{name}]\naddress = \"host{at}.invalid\"\nbecome = \"sudo\"\nlabels = {labels}\n")
+                format!("[hosts.{name}]\naddress = \"host{at}.invalid\"\nbecome = \"sudo\"\nlabels = {labels}\n{vars}")
             };
             hosts.into_iter().enumerate().map(host).collect::<String>()
         };

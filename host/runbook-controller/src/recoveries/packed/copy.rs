@@ -76,5 +76,5 @@ fn exists(path: &str) -> bool {
 }
 
 fn has_content(path: &str, bytes: &[u8]) -> bool {
-    Path::new(path).is_file() && std::fs::read(path).is_ok_and(|found| found == bytes)
+    Path::new(path).is_file() && runbook_files::read(path).is_ok_and(|found| found == bytes)
 }

@@ -87,7 +87,7 @@ fn stage(temporary: &Path, path: &Path, text: &str) -> io::Result<()> {
         file.set_permissions(old.permissions())?;
     }
 
-    let old = fs::read_to_string(path).unwrap_or_default();
+    let old = runbook_files::read_to_string(path).unwrap_or_default();
     let mark = if old.starts_with(BYTE_ORDER_MARK) { BYTE_ORDER_MARK } else { "" };
     let text = if old.contains("\r\n") { text.replace('\n', "\r\n") } else { text.to_owned() };
     file.write_all(format!("{mark}{text}").as_bytes())?;

@@ -154,17 +154,7 @@ pub fn uses(text: &str) -> Result<Vec<(Analysis, usize)>, SyntaxError> {
 pub fn analyse_template(text: &str) -> Result<Analysis, SyntaxError> {
     let error =
         |message: String, range: Range<usize>, help: &str| SyntaxError { message, range, help: Some(help.to_owned()) };
-    // The limits of `analyse` apply here too, since the parser is recursive.
-    for (at, open) in text.match_indices("{{").chain(text.match_indices("{%")) {
-        let close: &[u8] = if open == "{{" { b"}}" } else { b"%}" };
-        let near = &text.as_bytes()[at..text.len().min(at + MAX_LENGTH)];
-        let end = near.windows(2).position(|two| two == close);
-        let is_cut = end.is_none() && at + near.len() < text.len();
-        if is_cut || minus_signs_in_a_row(&String::from_utf8_lossy(&near[..end.unwrap_or(near.len())])) > 8 {
-            return Err(error("this expression is too long".to_owned(), at..at + 2, "put a part of it into `[vars]`"));
-        }
-    }
-
+    check_lengths(text)?;
     let tree = parse(text, "<text>", syntax_config()).map_err(|cause| {
         let range = cause.range().filter(|r| r.end <= text.len()).unwrap_or(0..text.len());
         error(cause.detail().unwrap_or("this is no template").to_owned(), range, STATEMENT_HELP)
@@ -172,6 +162,21 @@ pub fn analyse_template(text: &str) -> Result<Analysis, SyntaxError> {
     let mut found = Analysis::default();
     walk_statements(std::slice::from_ref(&tree), &mut vec!["loop".to_owned()], &mut found);
     Ok(found)
+}
+
+/// Applies the limits of [`analyse`] to a whole template, since the parser is recursive.
+pub(super) fn check_lengths(text: &str) -> Result<(), SyntaxError> {
+    for (at, open) in text.match_indices("{{").chain(text.match_indices("{%")) {
+        let close: &[u8] = if open == "{{" { b"}}" } else { b"%}" };
+        let near = &text.as_bytes()[at..text.len().min(at + MAX_LENGTH)];
+        let end = near.windows(2).position(|two| two == close);
+        let is_cut = end.is_none() && at + near.len() < text.len();
+        if is_cut || minus_signs_in_a_row(&String::from_utf8_lossy(&near[..end.unwrap_or(near.len())])) > 8 {
+            let help = Some("put a part of it into `[vars]`".to_owned());
+            return Err(SyntaxError { message: "this expression is too long".to_owned(), range: at..at + 2, help });
+        }
+    }
+    Ok(())
 }
 
 /// Analyses statements. `names` holds the variables defined so far. Those of a loop go out of scope at its end.

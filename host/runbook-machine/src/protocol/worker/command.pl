@@ -1,8 +1,8 @@
 # Runs a command, as the shell does with the text from protocol/script.rs. All output passes through the worker. So
 # processes that the command leaves running don't hold the worker's streams, and short output that must not be lost is
-# saved together with the end mark. For a read, $marks, $boot, $session and $keep are empty.
+# saved together with the end mark. For a read, $marks, $boot, $session, $keep and $flush are empty.
 sub command {
-    my ($nonce, $marks, $boot, $session, $keep, $cwd, $input, $natural, $n, @argv) = @_;
+    my ($nonce, $marks, $boot, $session, $keep, $cwd, $flush, $input, $natural, $n, @argv) = @_;
     my @env = splice @argv, 0, $n;
     if ($marks eq "" && @argv == 3 && $argv[0] eq "test" && $argv[1] =~ /\A-[efdh]\z/ && ($cwd eq "" || chdir $cwd)) {
         my $p = $argv[2];
@@ -95,6 +95,12 @@ sub command {
     swallow(@from) if defined $from[0] || defined $from[1];
     $status = $status & 127 ? 128 + ($status & 127) : $status >> 8;
     if ($marks ne "") {
+        $new[1] .= flush_disks() if $flush eq "disks";
+        if ($flush ne "disks" && $flush ne "") {
+            my $said = eval { output("sh", "-c", $flush) };
+            $status ||= 74 if !defined $said || $?;
+            $new[1] .= $said;
+        }
         my $said = $keep eq "" || @files ? "" : join " ", "said", map { unpack("H*", $_ // "") || "-" } @said[0, 1];
         jot($marks, $said eq "" ? () : $said, "end $status");
         for (0, 1) { put($files[$_], "$nonce E $status\n") if @files && $left[$_] > 0 }
@@ -103,6 +109,22 @@ sub command {
     my $silent = !$passed[1] && $new[1] eq "$nonce S $pid\n";
     $silent or put(*STDERR, "$new[1]$nonce E $status\n") or exit 1;
     put(*STDOUT, "$new[0]$nonce " . ($silent ? "A" : "E") . " $status\n") or exit 1;
+}
+# Does what `rb_flush_disks` of sh/flush.sh does. Returns a line for each disk that can't be flushed.
+sub flush_disks {
+    my ($syncfs, $said, %seen) = ((calls())[5] // 0, "");
+    my $mounts;
+    if (!$syncfs || !open $mounts, "<", "/proc/self/mounts") { eval { output("sync") }; return "" }
+    for my $line (<$mounts>, "/dev/ / root rw") {
+        my ($device, $path, $type, $options) = split / /, $line;
+        next if "$type:$device" !~ m{\A(?:zfs|bcachefs|ubifs|virtiofs):|\A[^:]*:/dev/};
+        next if $options !~ /\Arw/ || $path =~ m{\A/dev/} || $seen{$device} || $seen{$path};
+        $path =~ s/\\([0-7]{3})/chr oct $1/ge;
+        -d $path && open(my $f, "<:unix", $path) or next;
+        @seen{ $device, $path } = (1, 1);
+        $said .= "runbook: $path can't be flushed: $!\n" if syscall($syncfs, fileno $f);
+    }
+    return $said;
 }
 # Exits a forked child without perl's cleanup, which would flush and close the handles that it shares with the worker.
 sub leave {

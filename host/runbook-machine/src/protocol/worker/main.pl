@@ -35,11 +35,11 @@ END { unlink $temp if defined $temp }
 
 sub fail { die [@_] }
 sub failed { fail("failed", @_) }
-# Returns the syscall numbers of setsid, fsync, listxattr, dup3 and clone, or an empty list on an unknown architecture.
+# Returns the syscall numbers of setsid, fsync, listxattr, dup3, clone and syncfs, or none on an unknown architecture.
 # Perl only offers them through modules, and loading one takes longer than most commands run.
 sub calls {
     if (!$calls) {
-        my ($head, %known) = ("", "2 62" => [112, 74, 194, 292, 56], "2 183" => [157, 82, 11, 24, 220]);
+        my ($head, %known) = ("", "2 62" => [112, 74, 194, 292, 56, 306], "2 183" => [157, 82, 11, 24, 220, 267]);
         if ($^O eq "linux" && open my $f, "<", "/proc/self/exe") { read $f, $head, 20 }
         $calls = $known{length $head == 20 ? join " ", unpack "x4 C x13 v", $head : ""} // [];
     }
@@ -357,7 +357,18 @@ sub dress {
     }
     return $changed;
 }
-sub verdict { return shift() ? "K\0changed\0" : "K\0unchanged\0" }
+# Returns the answer to a write. If that has changed something, the files and folders are flushed first.
+sub verdict {
+    shift or return "K\0unchanged\0";
+    my (undef, $fsync) = calls();
+    output("sync", @_) if !$fsync;
+    for my $path ($fsync ? @_ : ()) {
+        open my $f, "<:unix", $path or next;
+        # EIO, ENOSPC and EDQUOT. Some file systems can't flush a folder at all.
+        failed("it can't be flushed: $!") if syscall($fsync, fileno $f) && grep { $! == $_ } 5, 28, 122;
+    }
+    return "K\0changed\0";
+}
 # True unless a file is known to have no extended attributes, of which an ACL is one.
 sub may_be_listed {
     my $what = shift;
@@ -374,9 +385,9 @@ sub overwrite {
     my $broken = sub { failed("$!: the new content is in $kept") };
     while (my $length = sysread($from, $piece, 131072) // $broken->()) { put($to, $piece) or $broken->(); $size += $length }
     truncate $to, $size or $broken->();
-    words("sync", $n);
-    unlink $t;
     dress($to, @attributes, stat $to);
+    verdict(1, $n);
+    unlink $t;
 }
 sub change_file {
     my ($fed, $started, @a) = @_;
@@ -439,13 +450,13 @@ sub change_file {
         else { -d $n ? fail("conflict", "a directory is there now") : failed("$!") }
     }
     undef $temp;
-    return verdict(1);
+    return verdict(1, ".");
 }
 sub change_attributes {
     my ($parent, $name, $jail, $was, $mark, $mode, $user, $group) = @_;
     enter_parent(begin(@_));
     same("./$name", $was, $mark) or differs();
-    return verdict(dress("./$name", $mode, $user, $group, stat "./$name"));
+    return verdict(dress("./$name", $mode, $user, $group, stat "./$name"), "./$name");
 }
 sub change_directory {
     my ($parent, $name, $jail, $was, $mark, $mode, $user, $group) = @_;
@@ -453,12 +464,12 @@ sub change_directory {
     enter($r);
     my $n = ".$rest/$name";
     same($n, $was, $mark) or differs();
-    return verdict(dress($n, $mode, $user, $group, stat $n)) if $was ne "-";
+    return verdict(dress($n, $mode, $user, $group, stat $n), $n) if $was ne "-";
     umask 022;
-    my $d = ".";
+    my @above = (my $d = ".");
     for my $part (split m{/}, $rest) {
         next if $part eq "";
-        $d .= "/$part";
+        push @above, $d .= "/$part";
         mkdir $d, 0777 or -d $d or failed("$!");
     }
     my $plain = $mode eq "" && "$user$group" eq "";
@@ -467,7 +478,7 @@ sub change_directory {
     # A new directory inherits the setgid bit, unless a mode was given.
     $mode = sprintf "%o", 0755 | $s[2] & 02000 if $mode eq "" && !$plain;
     dress($n, $mode, $user, $group, @s);
-    return verdict(1);
+    return verdict(1, $n, @above);
 }
 
 # The functions from here to `release` implement leases. See state/lease.rs, whose shell scripts do the same.

@@ -1,0 +1,53 @@
+//! A minimal Debian 13, which lacks programs, and locks out whoever fails to log in.
+
+use runbook_tests::{SshLab, TestEnv};
+
+use crate::support::{runbook, sudo_runbook};
+
+fn step(id: &str, action: &str, with: &str) -> String {
+    format!("[[step]]\nid = \"{id}\"\non = \"h1\"\nuses = \"{action}\"\nwith = {{ {with} }}\n")
+}
+
+#[test]
+fn missing_and_old_programs_are_named_before_the_run() {
+    let (lab, env) = (SshLab::start(1), TestEnv::new());
+    let run = |verb: &str, steps: &[&str]| {
+        env.write("x.toml", sudo_runbook(&lab, &steps.concat()));
+        env.run(&[verb, "x.toml"])
+    };
+    let get = step("get", "core/download", "url = \"http://127.0.0.1:1/a\", path = \"/srv/a\"");
+    let install = |name: &str| step("tools", "core/package", &format!("names = [\"{name}\"]"));
+    let lack = "h1 has no curl or wget: install the package curl";
+    run("plan", &[&get]).code(1).stdout_has(lack);
+    assert_ne!(run("ready", &[&get]).stdout_has(lack).code, Some(0));
+    run("plan", &[&step("folder", "core/directory", "path = \"/srv/b\""), &get]).code(1).stdout_has(lack);
+    run("plan", &[&install("wget"), &get]).ok().nowhere("has no");
+    // It may be a dependency of that package.
+    run("plan", &[&install("jq"), &get]).ok().stdout_has(lack);
+    run("ready", &[&install("jq"), &get]).stdout_has(lack);
+    run("exec", &[&get]).code(1).stderr_has(lack);
+    lab.host("h1").machine().put("/srv/a", "", 0o644);
+    run("plan", &[&get]).ok();
+
+    lab.host("h1").machine().put("/usr/bin/restic", "#!/bin/sh\necho restic 0.12.1 compiled with go1.18\n", 0o755);
+    let save = step("save", "compose/save", "repository = \"/srv/r\", password = \"a\", name = \"h1\"");
+    run("plan", &[&save]).code(1).stdout_has("restic 0.12.1, and needs 0.14").stdout_has("the package docker.io");
+    run("plan", &[&step("tools", "system/backup-tools", ""), &save]).nowhere("needs 0.14");
+
+    std::fs::remove_file(lab.host("h1").path("/usr/bin/sudo")).expect("it has sudo");
+    run("plan", &[&get]).code(1).stdout_has("become = \"su\"");
+}
+
+#[test]
+fn a_refused_login_is_only_repeated_by_a_retry() {
+    let (lab, env) = (SshLab::start(1), TestEnv::new());
+    let steps =
+        ["a", "b", "c", "d"].map(|id| step(id, "core/directory", "path = \"/srv\"") + "on_failure = \"continue\"\n");
+    let retry = "retry = { attempts = 2, backoff = \"10ms\" }\n";
+    env.write("x.toml", runbook(&lab, "stranger", "", &(steps.concat() + retry)));
+    for (verb, logins) in [("plan", 1), ("exec", 2)] {
+        let before = lab.host("h1").connections();
+        env.run(&[verb, "x.toml"]).code(1);
+        assert_eq!(lab.host("h1").connections() - before, logins, "{verb}");
+    }
+}

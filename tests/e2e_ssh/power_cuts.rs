@@ -1,0 +1,130 @@
+//! The host and this computer lose power in the middle of a step, and `resume` makes the result whole.
+
+use std::time::Duration;
+
+use runbook_tests::{MachineSpec, SshLab, TestEnv, Tree, seed, soak_seeds, wait_until};
+use rustix::process::Signal;
+
+use crate::support::{sudo_runbook, text};
+
+struct Home {
+    lab: SshLab,
+    env: TestEnv,
+}
+
+impl Home {
+    fn new(given: &str) -> Self {
+        let home = Self {
+            lab: SshLab::start_with(1, MachineSpec { disk: true, ..MachineSpec::default() }),
+            env: TestEnv::new(),
+        };
+        home.sh(&format!("{given}\nsync -f /"));
+        home
+    }
+
+    fn sh(&self, script: &str) -> String {
+        let output = self.lab.host("h1").run(&["sh", "-ec", script]);
+        assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    fn write_step(&self, action: &str, with: &str) {
+        let step = format!("[[step]]\nid = \"it\"\non = \"h1\"\nuses = \"{action}\"\nwith = {{ {with} }}\n");
+        self.env.write("x.toml", sudo_runbook(&self.lab, &step));
+    }
+
+    /// Runs the step, and cuts the power once the host has this path.
+    fn cut_at(&mut self, path: &str) {
+        let (mut run, path) = (self.env.start(&["exec", "x.toml"]), self.lab.host("h1").path(path));
+        wait_until("the moment has come", Duration::from_secs(120), || path.exists() || !run.is_running());
+        self.lab.host("h1").freeze();
+        assert!(run.is_running(), "{}", run.wait());
+        run.signal(Signal::KILL);
+        drop(run.wait());
+        self.lab.host_mut("h1").cut_power();
+    }
+}
+
+#[test]
+fn an_archive_is_whole_after_a_cut_at_any_file() {
+    for seed in soak_seeds().unwrap_or(seed() as u64..seed() as u64 + 4) {
+        // tar stands still after some blocks, or after all of them.
+        let (blocks, has_folder) = (1 + seed * 37 % 90, seed / 2 % 2 == 0);
+        let mut home = Home::new(&format!(
+            "mkdir -p /opt/wiki/pages; cd /opt/wiki; for i in $(seq 40); do seq $i 4000 > pages/$i; done\n\
+             tar -cf /opt/wiki.tar .; ! {has_folder} || mkdir /srv/wiki\n\
+             cat > /usr/local/bin/tar << 'END'\n#!/bin/sh\n\
+             [ $1 = -x ] && [ ! -e /opt/cut ] || exec /bin/tar \"$@\"\n\
+             stop='touch /opt/cut; sleep 600'\n\
+             /bin/tar --checkpoint={blocks} --checkpoint-action=exec=\"$stop\" \"$@\"; eval \"$stop\"\n\
+             END\nchmod +x /usr/local/bin/tar"
+        ));
+        let creates = if seed % 2 == 0 { ", creates = \"/srv/wiki/pages\"" } else { "" };
+        home.write_step("core/unpack", &format!("source = \"/opt/wiki.tar\", path = \"/srv/wiki\"{creates}"));
+        home.cut_at("/opt/cut");
+        home.env.run(&["resume"]).ok();
+        home.lab.host_mut("h1").cut_power();
+        home.env.run(&["exec", "x.toml"]).ok().stdout_has(" 0 changed,");
+        home.sh("rm -f /srv/wiki/.unpacked");
+        let [saved, restored] = ["/opt/wiki", "/srv/wiki"].map(|path| Tree::of(home.lab.host("h1").path(path)));
+        assert_eq!(saved.differences(&restored), Vec::<String>::new(), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_package_that_was_being_unpacked_or_set_up_is_finished() {
+    for script in ["preinst", "postinst"] {
+        let mut home = Home::new(&format!(
+            "mkdir -p /opt/p/DEBIAN /opt/debs; cd /opt; seq 999 > p/data\n\
+             printf '%s\\n' 'Package: slow' 'Version: 1' 'Architecture: all' 'Maintainer: a' 'Description: a' > p/DEBIAN/control\n\
+             printf '#!/bin/sh\\n[ -e /opt/cut ] || {{ touch /opt/cut; sleep 600; }}\\n' > p/DEBIAN/{script}\n\
+             chmod +x p/DEBIAN/{script}; dpkg-deb -b p debs/slow.deb; cd debs; cp ../p/DEBIAN/control Packages\n\
+             printf 'Filename: ./slow.deb\\nSize: %s\\nSHA256: %.64s\\n' $(wc -c < slow.deb) \"$(sha256sum slow.deb)\" >> Packages\n\
+             echo 'deb [trusted=yes] file:/opt/debs ./' > /etc/apt/sources.list"
+        ));
+        home.write_step("core/package", "names = [\"slow\"]");
+        home.cut_at("/opt/cut");
+        home.env.run(&["resume"]).ok();
+        assert_eq!(home.sh("cmp /data /opt/p/data; dpkg-query -Wf '${Status}' slow"), "install ok installed");
+    }
+}
+
+#[test]
+fn a_file_that_only_has_its_name_does_not_count_as_made() {
+    for (is_harmless, code) in [(true, 0), (false, 5)] {
+        let mut home = Home::new("");
+        let script = "echo rows > /srv/db; [ -e /opt/cut ] || { touch /opt/cut; sleep 600; }";
+        home.write_step(
+            "core/script",
+            &format!("script = {script:?}, creates = \"/srv/db\", harmless = {is_harmless}"),
+        );
+        home.cut_at("/opt/cut");
+        home.sh("test -e /srv/db; : > /srv/db");
+        home.env.run(&["resume"]).code(code);
+        assert_eq!(text(&home.lab, "h1", "/srv/db") == "rows\n", is_harmless);
+    }
+}
+
+#[test]
+fn a_host_without_perl_flushes_too_and_a_small_change_flushes_nothing_else() {
+    for given in [":", "rm /usr/bin/perl"] {
+        let home = Home::new(given);
+        let unflushed = || home.lab.host("h1").machine().unflushed(&["srv"]);
+        home.sh("echo unrelated > /srv/other");
+        for (action, with) in [
+            ("core/directory", "path = \"/srv/a/b\""),
+            ("core/file", "path = \"/srv/a/file\", content = \"text\""),
+            ("core/link", "path = \"/srv/a/link\", target = \"file\""),
+            ("core/script", "script = \"seq 9 > /srv/a/b/c\", alters = [\"path:/srv/a/b\"]"),
+            ("core/absent", "path = \"/srv/a/file\""),
+        ] {
+            home.write_step(action, with);
+            home.env.run(&["exec", "x.toml"]).ok();
+            assert!(matches!(&unflushed()[..], [only] if only.contains("other")), "{action}: {:?}", unflushed());
+            home.sh("rm /srv/other; echo unrelated > /srv/other");
+        }
+        home.write_step("core/script", "script = \"seq 9 > /srv/anywhere\"");
+        home.env.run(&["exec", "x.toml"]).ok();
+        assert_eq!(unflushed(), Vec::<String>::new());
+    }
+}
