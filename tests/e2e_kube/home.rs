@@ -73,6 +73,11 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            let mut kubectl = Command::new("kubectl");
+            kubectl.args(["get", "pods,events", "-A"]).env("KUBECONFIG", self.state.join("admin.kubeconfig"));
+            drop(kubectl.status());
+        }
         self.machine = None;
         drop(lab(&["down"]).output());
     }

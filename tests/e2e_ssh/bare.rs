@@ -1,6 +1,8 @@
 //! A minimal Debian 13, which lacks programs, and locks out whoever fails to log in.
 
-use runbook_tests::{SshLab, TestEnv};
+use std::net::Ipv4Addr;
+
+use runbook_tests::{SshLab, System, TestEnv, free_port};
 
 use crate::support::{runbook, sudo_runbook};
 
@@ -49,5 +51,25 @@ fn a_refused_login_is_only_repeated_by_a_retry() {
         let before = lab.host("h1").connections();
         env.run(&[verb, "x.toml"]).code(1);
         assert_eq!(lab.host("h1").connections() - before, logins, "{verb}");
+    }
+}
+
+#[test]
+fn openssl_alone_checks_the_certificate_of_an_address() {
+    let (lab, env, port) =
+        (SshLab::start_with(1, System::Debian13("openssl")), TestEnv::new(), free_port(Ipv4Addr::LOCALHOST));
+    let serve = format!(
+        "cd /srv; openssl req -x509 -newkey ed25519 -nodes -subj /CN=a -addext subjectAltName=IP:127.0.0.1 -keyout key -out pem\n\
+         cp pem /etc/ssl/certs/$(openssl x509 -hash -noout -in pem).0\n\
+         openssl s_server -www -accept 127.0.0.1:{port} -key key -cert pem > log 2>&1 &\n\
+         timeout 60 sh -c 'until grep ACCEPT log; do sleep 0.1; done'"
+    );
+    assert!(lab.host("h1").run(&["sh", "-ec", &serve]).status.success());
+    for (name, code) in [("127.0.0.1", 0), ("localhost", 1)] {
+        env.write(
+            "x.toml",
+            sudo_runbook(&lab, &step("get", "core/http", &format!("url = \"https://{name}:{port}/\""))),
+        );
+        env.run(&["plan", "x.toml"]).code(code);
     }
 }

@@ -1,6 +1,6 @@
 //! Trusts a server that shows the very certificate which the user has named as the authority.
 //!
-//! `openssl req -x509` makes such certificates. curl and browsers accept them, but rustls lets no authority be a server.
+//! `openssl req -x509` makes such certificates. curl accepts them, but rustls lets no authority be a server.
 
 use std::sync::Arc;
 

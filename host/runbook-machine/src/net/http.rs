@@ -246,7 +246,8 @@ impl PreparedRequest {
             let address = format!("{host}:{port}");
             limited.extend(["openssl", "s_client", "-quiet", "-connect", &address, "-servername", host]);
             if !self.insecure() {
-                limited.extend(["-verify_return_error", "-verify_hostname", host]);
+                let verify = if host.parse::<std::net::IpAddr>().is_ok() { "-verify_ip" } else { "-verify_hostname" };
+                limited.extend(["-verify_return_error", verify, host]);
             }
             if self.ca.is_some() && !self.insecure() {
                 limited.extend(["-CAfile", "{ca}"]);

@@ -1,14 +1,14 @@
-# Flushes a small tree, and the folders above it. Fails for a large one.
+# Flushes a small tree, copies beside it such as NAME.before, and the folders above it. Fails for a large one.
 rb_flush_tree() {
   path=$1
-  set --
-  if [ -e "$path" ]; then
-    [ -f "$path" ] || [ -d "$path" ] || return
-    # A name with a line break makes `sync` fail.
-    # shellcheck disable=SC2046
-    set -- $(find -H "$path" -type f -o -type d | head -n 65)
-    [ $# -gt 0 ] && [ $# -le 64 ] || return
-  fi
+  [ ! -e "$path" ] || [ -f "$path" ] || [ -d "$path" ] || return
+  set +f
+  set -- "$path" "${path%/}".*
+  set -f
+  # A name with a line break makes `sync` fail.
+  # shellcheck disable=SC2046
+  set -- $(find -H "$@" -type f -o -type d | head -n 65)
+  [ $# -le 64 ] && { [ $# -gt 0 ] || [ ! -e "$path" ]; } || return
   while [ -n "$path" ]; do
     path=${path%/*}
     [ ! -d "$path/" ] || set -- "$@" "$path/"
@@ -31,7 +31,6 @@ rb_flush_disks() {
 # Flushes the absolute paths that a command has altered, or without any, the local disks.
 rb_flush() (
   command -v sync > /dev/null || exit 0
-  set -f
   IFS='
 '
   left=$#

@@ -120,7 +120,7 @@ async fn http_with_whatever_is_there() {
         assert!(matches!(get(&world, split).await, Err(CallError::Invalid(_))));
     }
     let error = get(&World::with_tools(&[]), request("GET", address)).await.unwrap_err();
-    assert!(error.to_string().contains("none of curl"), "{error}");
+    assert!(error.to_string().contains("install curl"), "{error}");
 }
 
 #[tokio::test]
