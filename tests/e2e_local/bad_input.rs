@@ -29,35 +29,54 @@ fn an_oversized_file_is_refused_by_name_within_little_memory() {
 }
 
 #[test]
-fn a_path_whose_last_part_came_out_empty_is_not_removed() {
+fn a_path_of_which_a_part_came_out_empty_is_not_removed() {
     let env = TestEnv::new();
     for (path, is_removed) in [
         ("TOP/{{ inputs.app }}", false),
         ("TOP/{{ inputs.app }}/", false),
         ("{{ inputs.top ~ inputs.app }}", false),
         ("{{ vars.joined }}", false),
+        ("{{ item.joined }}", false),
+        ("ABOVE/{{ inputs.app }}/apps", false),
+        ("{{ inputs.app }}TOP", true),
+        ("{{ inputs.top | trim }}", true),
         ("TOP/", true),
         ("TOP{{ inputs.app }}", true),
         ("{{ inputs.top }}", true),
         ("{{ vars.whole }}", true),
     ] {
-        let top = folder(&env, "apps");
         let values =
             "[inputs]\napp = \"\"\ntop = \"TOP/\"\n[vars]\njoined = \"TOP/{{ inputs.app }}\"\nwhole = \"TOP/\"\n";
-        let text = local(&format!("{values}{STEP}uses = \"core/absent\"\nwith.path = {path:?}\n"));
-        env.write("x.toml", text.replace("TOP", &top.to_string_lossy()));
-        let out = env.run(&["exec", "x.toml", "--abandon"]).code(i32::from(!is_removed));
-        assert_eq!(top.exists(), !is_removed, "{path}: {out}");
+        let each = "for_each = [{ joined = \"TOP/{{ inputs.app }}\" }]\n";
+        let remove = format!("uses = \"core/absent\"\nwith.path = {path:?}\n");
+        let direct = format!("{STEP}{each}{remove}");
+        let block = format!("[[step]]\nid = \"all\"\n{each}{}{remove}", STEP.replace("step", "step.do"));
+        for steps in [direct].into_iter().chain((!is_removed).then_some(block)) {
+            let top = folder(&env, "apps");
+            let text = local(&format!("{values}{steps}")).replace("TOP", "ABOVE/apps");
+            env.write("x.toml", text.replace("ABOVE", &top.parent().expect("it has one").to_string_lossy()));
+            let out = env.run(&["exec", "x.toml", "--abandon"]).code(i32::from(!is_removed));
+            assert_eq!(
+                (top.exists(), out.stderr.contains("came out empty")),
+                (!is_removed, !is_removed),
+                "{path}: {out}"
+            );
+        }
     }
 }
 
 #[test]
 fn validate_looks_into_templates() {
     let env = TestEnv::new();
-    let step = "uses = \"core/file\"\nwith = { path = \"/nowhere/a\", template = \"a.j2\", vars = { port = 1 } }\n";
+    let step = "uses = \"core/file\"\nwith = { path = \"/nowhere/a\", template = \"a.j2\", vars = { port = 1, db.host = \"a\" } }\n";
     env.write("x.toml", local(&format!("{STEP}{step}")));
     for (template, is_named, is_valid) in [
         ("{{ prot }}", true, false),
+        ("{{ db.hots }}", true, true),
+        ("{{ other | default(prot) }}", true, true),
+        ("{{ port | nofilter }}", true, true),
+        ("{% if port %}x", true, true),
+        ("{{ db.host.upper() }}{{ db.items() | list }}{{ db.user | default(1) }}", false, true),
         ("{% if port > 1 %}{{ prot }}{% endif %}", true, true),
         ("{{ prot | default(1) }}{# {{ other }} #}", false, true),
         ("{% if prot is defined %}\n{{ prot }}{% endif %}", false, true),
@@ -65,7 +84,7 @@ fn validate_looks_into_templates() {
     ] {
         env.write("a.j2", template);
         let out = env.run(&["validate", "x.toml"]);
-        assert_eq!((out.stderr.contains("`a.j2` uses"), out.code == Some(0)), (is_named, is_valid), "{out}");
+        assert_eq!((out.stderr.contains("`a.j2`"), out.code == Some(0)), (is_named, is_valid), "{out}");
     }
 }
 

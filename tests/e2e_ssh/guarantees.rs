@@ -78,9 +78,11 @@ fn a_command_starts_only_after_its_intent_is_synced() {
 /// Resumes a command that `interrupt` has ended in the middle: with a guard that says "done", as harmless, and with neither.
 fn resume_after(lab: &mut SshLab, interrupt: impl Fn(&mut SshLab)) {
     let script = r#"script = "echo run >> /srv/count; [ -e /srv/begun ] || { touch /srv/begun; exec sleep 1000; }""#;
-    for (more, code, count) in
-        [(", creates = \"/srv/begun\"", 0, "run\n"), (", harmless = true", 0, "run\nrun\n"), ("", 5, "run\n")]
-    {
+    for (more, code, count) in [
+        (", unless = \"grep -qs run /srv/count\"", 0, "run\n"),
+        (", harmless = true", 0, "run\nrun\n"),
+        ("", 5, "run\n"),
+    ] {
         let env = TestEnv::new();
         shell(lab, "h1", "rm -f /srv/begun /srv/count");
         let keys = format!("{SUDO}\nhost_key = \"{}\"", lab.host("h1").fingerprint());

@@ -71,7 +71,7 @@ fn shipped_recoveries_are_rehearsed() {
         .last_line("succeeded: 8 steps, 6 changed, 2 unchanged, 0 skipped, 0 failed");
     assert_eq!(leftovers(&env), Vec::<String>::new());
     env.run(&["runs"]).ok().stderr_has("nothing was run from this machine yet");
-    env.run(&["ready", "quickstart.toml"]).ok().last_line("ready");
+    env.run(&["ready", "quickstart.toml"]).ok().stdout_has("all worked in the last");
 }
 
 #[test]

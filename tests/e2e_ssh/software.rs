@@ -129,7 +129,7 @@ fn software_is_brought_and_kept_new() {
     // A new version of everything that moves.
     make("second");
     publish("two");
-    host.run(&["touch", "-d", "2 hours ago", "/var/lib/apt/lists"]);
+    host.run(&["touch", "-d", "2 hours ago", "/var/lib/apt/lists.runbook-fetched"]);
     env.run(&["exec", "x.toml"]).ok();
     assert_eq!(version("runbook-tool"), "1.1");
     assert_eq!(said(&["cat", "/srv/tool", "/srv/followed"]), "two\ntwo");

@@ -104,7 +104,7 @@ impl Trial<'_> {
         }
     }
 
-    /// Checks that a power cut now would lose nothing, apart from the end of the run's lock.
+    /// Checks that a power cut now would lose nothing, apart from the end of the run's lock, and the logs of looks.
     fn assert_is_on_disk(&self) {
         let mut lost = self.host.machine().unflushed(&[
             "boot",
@@ -119,7 +119,9 @@ impl Trial<'_> {
             "var/spool",
         ]);
         lost.retain(|line| {
-            !["/var/lib/runbook", "/var/lib/: ", "/.local", "/var/lib/systemd/"].iter().any(|it| line.contains(it))
+            !["/var/lib/runbook", "/var/lib/: ", "/.local", "/.npm/", "/var/lib/systemd/"]
+                .iter()
+                .any(|it| line.contains(it))
         });
         assert_eq!(lost, Vec::<String>::new(), "a power cut would lose this");
     }

@@ -62,3 +62,44 @@ fn a_recovery_is_whole_after_a_power_cut() {
         assert_eq!(house.lab.host("h1").machine().unflushed(&["srv"]), Vec::<String>::new());
     }
 }
+
+/// Docker's disk loses nothing in the lab, so the test empties the files that a real cut leaves empty.
+#[test]
+fn a_half_pulled_image_and_a_half_made_database_are_made_anew() {
+    let mut house = House::with_system(1, MachineSpec { disk: true, ..System::DOCKER.into() });
+    create_restic_repository(&house.repository_folder(), PASSWORD);
+    let mut docker = house.start_nas("h1");
+    let sql = "docker exec shop-db-1 psql -h 127.0.0.1 -U a -Atc";
+    docker.sudo(&format!(
+        "mkdir /srv/shop; cd /srv/shop\n\
+         echo 'services: {{db: {{image: {LAB_REGISTRY}/postgres:18, restart: always, volumes: [./db:/var/lib/postgresql],\n\
+           environment: [POSTGRES_USER=a, POSTGRES_DB=a, POSTGRES_PASSWORD=hush]}}}}' > compose.yaml; docker compose up -d"
+    ));
+    docker.wait_for(&format!("{sql} 'create table orders as select 42'"));
+    house.exec("compose-save", &[]).ok();
+    wipe(&docker);
+    docker.sudo("docker image prune -af");
+
+    let mut arguments = house.arguments("exec", "compose-host", &[]);
+    for (moment, files) in [
+        ("[ $1 = pull ]", "/var/lib/docker -name initdb"),
+        ("find /srv -name pg_control | grep -q .", "/srv -name pg_control"),
+    ] {
+        let stop = format!("[ -e /opt/cut ] || ! {moment} || {{ touch /opt/cut; sleep 600; }}");
+        let program = format!("#!/bin/sh\n/usr/bin/docker \"$@\" || exit\n{stop}\n");
+        house.lab.host("h1").machine().put("/usr/local/bin/docker", &program, 0o755);
+        docker.sudo("rm -f /opt/cut; sync -f /");
+        let (mut run, cut) = (house.env.start(&words(&arguments)), house.lab.host("h1").path("/opt/cut"));
+        wait_until("the moment has come", Duration::from_secs(300), || cut.exists() || !run.is_running());
+        assert!(run.is_running(), "{}", run.wait());
+        run.signal(Signal::KILL);
+        drop(run.wait());
+        docker.sudo(&format!("docker kill shop-db-1 || :; truncate -s 0 $(find {files} -type f); sync -f /"));
+        docker.lose_power();
+        house.lab.ssh_mut().host_mut("h1").cut_power();
+        docker = house.start_nas("h1");
+        arguments = vec!["resume".to_owned()];
+    }
+    house.env.run(&["resume"]).ok().stderr_has("half-made files");
+    assert_eq!(docker.sudo(&format!("{sql} 'table orders'")), "42");
+}

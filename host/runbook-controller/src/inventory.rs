@@ -25,6 +25,8 @@ pub(crate) struct Inventory {
     pub(crate) passwords: BTreeMap<String, Password>,
     /// Addresses that earlier sessions of the run gave to hosts, and that the inventory file doesn't have.
     pub(crate) later: BTreeMap<String, Vec<String>>,
+    /// The hosts that aren't tried, since a login has just failed.
+    pub(crate) given_up: BTreeSet<String>,
     /// The absolute path of the runbook's folder.
     pub(crate) folder: String,
     /// The user's home folder.

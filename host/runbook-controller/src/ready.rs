@@ -101,8 +101,10 @@ async fn run_checks(
     let (of_backups, receipts): (Vec<ReadyCheck>, Vec<Option<Receipt>>) =
         receipts::check(&runbook, &loaded.catalog)?.into_iter().unzip();
 
-    let session = session::prepare_loaded(loaded, &values, StepSelection::default(), file, frontend).await?;
+    let mut session = session::prepare_loaded(loaded, &values, StepSelection::default(), file, frontend).await?;
     let (mut of_targets, gone) = targets::check(&session, &placeholders, &receipts, frontend).await;
+    let without_login = of_targets.iter().filter(|it| it.advice.as_deref() == Some(targets::NO_LOGIN));
+    session.inventory.given_up.extend(without_login.filter_map(|it| Some(it.what.strip_prefix("host ")?.to_owned())));
     let is_missing = |what: &str| of_targets.iter().any(|it| it.what == what && it.state == Readiness::Missing);
     let of_steps = match placeholders.is_empty() {
         true => steps::check(&session, &is_missing, frontend).await?,

@@ -4,6 +4,7 @@
 
 mod confirm;
 mod drops;
+mod gaps;
 mod include;
 mod inputs;
 mod lets;
@@ -83,6 +84,8 @@ pub(crate) struct Level<'a> {
     vars: Mutex<Vars>,
     /// The item of the block with `for_each` that this level runs.
     item: Option<Item>,
+    /// The paths from the levels above of which a part came out empty.
+    gaps: Vec<String>,
     hosts: Arc<Vec<HostView>>,
     /// The directories that earlier sessions of the run used, if they differ from this one's.
     earlier: Vec<Location>,
@@ -114,6 +117,7 @@ impl<'a> Level<'a> {
             inputs: inputs.values,
             vars: Mutex::new(Vars { values: inputs.vars, ..Vars::default() }.expect_lets(runbook)),
             item: None,
+            gaps: Vec::new(),
             hosts: inputs.hosts,
             earlier: inputs.earlier,
             trusted: Arc::new(trusted_steps(runbook).collect()),

@@ -47,6 +47,12 @@ pub fn host(host: &Host, scope: &Scope) -> Result<Host, ExprError> {
     out.addresses =
         host.addresses.iter().map(|a| plain(a, scope).map_err(|e| at("address", e))).collect::<Result<_, _>>()?;
     out.user = optional("user", &host.user)?;
+    for address in &mut out.addresses {
+        if let Some((user, rest)) = address.rsplit_once('@') {
+            out.user.get_or_insert_with(|| user.to_owned());
+            *address = rest.to_owned();
+        }
+    }
     out.identity_file = optional("identity_file", &host.identity_file)?;
     out.known_hosts = optional("known_hosts", &host.known_hosts)?;
     out.host_key = optional("host_key", &host.host_key)?;

@@ -93,10 +93,30 @@ save_settings() {
 # pull_image SOURCE FALLBACK TAG: FALLBACK is pulled if SOURCE can't be. It and TAG may be empty.
 pull_image() {
   progress "pulling $1"
+  note_state new "image:$1"
+  code=0
   if docker pull --quiet "$1"; then
-    [ -z "$3" ] || docker tag "$1" "$3"
+    [ -z "$3" ] || docker tag "$1" "$3" || code=$?
   else
-    [ -n "$2" ] && docker pull --quiet "$2"
+    [ -n "$2" ] && docker pull --quiet "$2" || code=$?
+  fi
+  # Docker lists an image before its layers are on disk.
+  for folder in "$(docker info --format '{{.DockerRootDir}}')" /var/lib/containerd; do
+    [ ! -d "$folder" ] || sync -f "$folder"
+  done
+  note_state 'done' "image:$1"
+  return $code
+}
+
+# discard_image SOURCE: removes an image whose pull was cut off, unless a container has it. Docker would reuse its
+# layers, and only lets go of them as part of a whole image.
+discard_image() {
+  if docker pull --quiet "$1"; then
+    id=$(docker image inspect --format '{{.ID}}' "$1")
+    users=$(docker ps --all --quiet --filter "ancestor=$id")
+    [ -n "$users" ] || docker image rm --force "$id"
+  elif docker image inspect "$1" > /dev/null 2>&1; then
+    fail "$1 may be incomplete, and can't be pulled again"
   fi
 }
 

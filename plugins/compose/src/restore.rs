@@ -246,8 +246,10 @@ impl<'a> Restore<'a> {
         self.drop_removed_services()?;
         let fetches = self.plan_fetch(self.items_to_fetch(&loads))?;
 
+        self.discard_torn_images()?;
         self.fetch_with_images(fetches)?;
         self.stop_users(&loads)?;
+        self.empty_torn_servers(&loads)?;
         self.create_volumes_and_networks()?;
         self.put_places()?;
         self.check_compose_files()?;

@@ -153,7 +153,7 @@ pub(crate) fn link(input: LinkInput) -> Result<()> {
 /// What stands under `with` of `absent`.
 #[derive(Input)]
 pub(crate) struct AbsentInput {
-    /// Absolute path on the host. A directory is removed with everything in it. System directories such as /etc are refused, and so is a path whose last part comes out empty.
+    /// Absolute path on the host. A directory is removed with everything in it. System directories such as /etc are refused, and so is a path of which a part comes out empty.
     #[input(pattern = "^/", removed)]
     path: TargetPath,
 }

@@ -79,6 +79,9 @@ pub(crate) fn converge(machine: &Machine, manager: Manager, names: &[String]) ->
     let is_fresh = machine.cmd(["sh", "-c", FRESH, "fresh", newest.lists]).reads(&lists);
     let update = update.privileged().change("fetch the lists of packages");
     update.harmless().repeats().done_when(is_fresh).alters(&lists).run()?;
+    if names.is_empty() {
+        return Ok(());
+    }
     let look = machine.cmd(["sh", "-c", NEWEST, "newest"]).args(newest.look.iter().copied()).args(names).privileged();
     let upgrade = machine.cmd(newest.upgrade.iter().copied()).args(names).privileged().follow();
     let upgrade = upgrade.env("DEBIAN_FRONTEND", "noninteractive").env("NEEDRESTART_MODE", "l");

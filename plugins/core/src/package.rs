@@ -87,9 +87,9 @@ pub(crate) fn converge(input: Input) -> Result<()> {
         Manager::Pacman => others::PACMAN.converge(&machine, &input),
         Manager::Snap => snap::converge(&machine, &input).map(|()| Vec::new()),
     }?;
-    // What was installed just now has its newest version.
-    if input.state == State::Latest && !there.is_empty() {
-        latest::converge(&machine, manager, &input.names)?;
+    if input.state == State::Latest && (!there.is_empty() || manager != Manager::Snap && input.update) {
+        // What was installed just now has its newest version. The next run must still find the lists noted as fresh.
+        latest::converge(&machine, manager, if there.is_empty() { &[] } else { &input.names })?;
     }
     Ok(())
 }

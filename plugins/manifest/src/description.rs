@@ -21,7 +21,7 @@ pub const UNDO: &str = "x-undo";
 /// The keyword that marks the path of a template in Jinja's language. Its value names the input with the variables.
 pub const TEMPLATE: &str = "x-template";
 
-/// The keyword that marks a path which is removed. It's refused if its last part comes out empty.
+/// The keyword that marks a path which is removed. It's refused if a part of it comes out empty.
 pub const REMOVED: &str = "x-removed";
 
 /// The output in which a describing action lists its findings: tables with `what`, `state`, `found` and `advice`.

@@ -127,7 +127,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
                 None => files.absent(path).ensure()?,
             };
         }
-        let errors: Vec<&str> = of_kind("E: ").collect();
+        let progress = output.text();
+        let causes = progress.lines().filter_map(|line| line.strip_prefix("  "));
+        let errors: Vec<&str> = of_kind("E: ").chain(causes).collect();
         let errors = if errors.is_empty() { said.clone() } else { errors.join("\n") };
         fail!("apt on {} fails with the source {name}, so that was taken back:\n{errors}", machine.name());
     }

@@ -49,7 +49,12 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         ("bzip2", "bzip2", is_old),
     ];
     let missing = needs.into_iter().filter(|(name, _, is_needed)| *is_needed && !found.iter().any(|it| it == name));
-    install(&machine, &Vec::from_iter(missing.map(|(_, package, _)| package)))?;
+    let purpose = if is_old {
+        "there is no restic 0.14 or newer, and getting one needs packages"
+    } else {
+        "backups need packages"
+    };
+    install(&machine, &Vec::from_iter(missing.map(|(_, package, _)| package))).context(purpose)?;
     if !is_old {
         return Ok(());
     }

@@ -122,6 +122,9 @@ impl HostConnector {
             HostTransport::None => {
                 Err(CallError::Invalid(format!("{machine} has `transport = \"none\"`: nothing runs on it")))
             }
+            HostTransport::Ssh if self.inventory.given_up.contains(machine) => {
+                Err(CallError::Unreachable(format!("the login to {machine} has failed")))
+            }
             HostTransport::Ssh => {
                 let mut endpoint = self.endpoint(host);
                 if let Some(address) = address {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use runbook_language::plan::Runbook;
+use runbook_language::plan::{Runbook, Uses};
 use runbook_model::event::{Event, Record, StepOutcome};
 use runbook_model::words::age;
 
@@ -77,6 +77,7 @@ fn is_of(records: &[Record], name: &str) -> bool {
 
 /// Updates the time at which each step last succeeded from the records of one run.
 fn learn<'a>(runbook: &'a Runbook, records: &[Record], now: u64, worked: &mut BTreeMap<&'a str, u64>) {
+    let Some(Event::RunStarted { steps: then, .. }) = records.first().map(|record| &record.event) else { return };
     // A time in the future comes from a wrong clock, and would count as "just now" until then.
     for record in records.iter().filter(|record| record.at <= now + CLOCK_SKEW) {
         let Event::StepFinished { instance, outcome: StepOutcome::Unchanged | StepOutcome::Changed, .. } =
@@ -85,6 +86,12 @@ fn learn<'a>(runbook: &'a Runbook, records: &[Record], now: u64, worked: &mut BT
             continue;
         };
         let Some(step) = runbook.steps.iter().find(|step| instance.is_of(&step.id)) else { continue };
+        if then
+            .iter()
+            .any(|it| it.id == step.id && it.uses != step.uses.to_string() && matches!(step.uses, Uses::Action { .. }))
+        {
+            continue;
+        }
         let at = worked.entry(&step.id).or_default();
         *at = (*at).max(record.at);
     }

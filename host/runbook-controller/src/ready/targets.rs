@@ -29,6 +29,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// command is still limited by `ANSWER_TIMEOUT`.
 const INTERACTIVE_TIMEOUT: Duration = Duration::from_secs(600);
 
+/// The advice for a host that is off, or refuses the login.
+pub(super) const NO_LOGIN: &str = "make `ssh` to it work, since runbook logs in the same way";
+
 /// The time limit for checking images.
 const IMAGES_TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -168,8 +171,7 @@ async fn check_host(reader: &TargetReader, host: &Host, root: RootAccess, deadli
             return ReadyCheck::bad(Readiness::Missing, what, "an answer of another kind", "log in by ssh and look");
         }
         Err(error) => {
-            let advice = "switch it on; then make `ssh` to it work, since runbook logs in the same way";
-            return ReadyCheck::bad(Readiness::Missing, what, error.to_string(), advice);
+            return ReadyCheck::bad(Readiness::Missing, what, error.to_string(), NO_LOGIN);
         }
     };
 

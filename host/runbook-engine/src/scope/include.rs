@@ -64,6 +64,7 @@ impl<'a> Level<'a> {
             trusted: Arc::new(scope.trusted_steps.iter().cloned().chain(trusted_steps(runbook)).collect()),
             vars: Mutex::new(Vars::of(scope).expect_lets(runbook)),
             item: None,
+            gaps: self.gaps_below(step, &self.scope(None, item)),
             hosts: Arc::clone(&self.hosts),
             earlier: self.earlier.clone(),
             dropped: loop_item.map_or_else(|| Arc::clone(&self.dropped), |item| Arc::new(self.dropped.within(&item))),

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use runbook_language::expr::syntax::{Piece, split};
 use runbook_language::expr::{self, Trust};
 use runbook_language::plan::Step;
 use runbook_language::{input_schema, prepare};
@@ -99,35 +98,12 @@ impl Level<'_> {
         }
         let values = if rendered.value.is_null() { Value::Object(Map::new()) } else { rendered.value };
         for (name, _) in action.input_schemas().filter(|(_, schema)| schema[REMOVED] == true) {
-            if let (Some(written), Some(path)) = (step.with[name].as_str(), values[name].as_str())
-                && self.ends_empty(written, &scope, 0)
+            if let Some(path) = values[name].as_str()
+                && self.has_gap(path, &step.with[name], step, &scope)
             {
-                return Err(NotRun::Invalid(format!("with.{name}: the last part of {written:?} is empty: {path:?}")));
+                return Err(NotRun::Invalid(format!("with.{name}: a part of the path came out empty: {path:?}")));
             }
         }
         Ok((values, computed))
-    }
-
-    /// True if the last part of a path comes out empty, so that it names the folder above. A `/` that was written at
-    /// its end, or that a value has there, is no such part.
-    fn ends_empty(&self, written: &str, scope: &expr::Scope, depth: u8) -> bool {
-        let render = |text: &str| expr::text(text, scope).ok().flatten().unwrap_or_default();
-        let written = written.trim_end_matches('/');
-        let is_empty = |part: &str| matches!(part.trim(), "" | ".");
-        let last = match split(written).unwrap_or_default().pop() {
-            Some(Piece::Expr(last, _) | Piece::Template(last)) => last.trim(),
-            Some(Piece::Plain(_)) | None => return false,
-        };
-        if !render(written).rsplit('/').next().is_some_and(is_empty) {
-            return false;
-        }
-        let is_name = last.chars().all(|c| c.is_alphanumeric() || "._".contains(c));
-        if !is_name || render(&format!("{{{{ {last} }}}}")).split('/').all(is_empty) {
-            return true;
-        }
-        let Some(var) = last.strip_prefix("vars.") else { return false };
-        let mut definitions = self.runbook.steps.iter().map(|step| &step.lets).chain([&self.runbook.vars]);
-        let definition = definitions.find_map(|vars| vars.get(var)?.as_str());
-        definition.is_some_and(|text| depth < 8 && self.ends_empty(text, scope, depth + 1))
     }
 }

@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use minijinja::syntax::SyntaxConfig;
 
 pub use analysis::{Analysis, Reference, Segment, Use, analyse, analyse_template, uses};
-pub(crate) use undefined::undefined_names;
+pub(crate) use undefined::{template_faults, undefined_names};
 
 /// A piece of a template.
 #[derive(Debug, Clone, PartialEq, Eq)]

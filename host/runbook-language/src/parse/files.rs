@@ -99,8 +99,9 @@ impl StepChecker<'_> {
     ) -> Vec<Diagnostic> {
         let given = Vec::from_iter(with[variables].as_object().into_iter().flat_map(Map::keys).map(String::as_str));
         let text = self.loader.files.read_template(&join_path(&self.r.source.name, path)).unwrap_or_default();
-        let mut problems = Vec::new();
-        for undefined in undefined_names(&text, &given) {
+        let faults = crate::expr::syntax::template_faults(&text).into_iter();
+        let mut problems = Vec::from_iter(faults.map(|it| Diagnostic::warning("expression", format!("`{path}` {it}"))));
+        for undefined in undefined_names(&text, &with[variables]) {
             let message = format!("`{path}` uses `{}`, which `with.{variables}` doesn't have", undefined.name);
             let diagnostic = match undefined.is_certain && !is_unsure() {
                 true => Diagnostic::error("undefined-name", message),

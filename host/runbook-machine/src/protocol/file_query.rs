@@ -43,14 +43,15 @@ impl FileQuery {
         &self.path.whole
     }
 
-    /// Creates the query for the metadata of a file whose content is read at the same time.
+    /// Creates the query for the metadata of a file whose content is read at the same time. A file of more than 8 MiB
+    /// isn't hashed for it.
     pub(crate) fn for_metadata(path: &CheckedPath, jail: &str) -> Self {
         let (jail, text) = (jail.to_owned(), String::new);
         Self {
             what: "prior",
             path: path.clone(),
             jail,
-            wanted: text(),
+            wanted: "small".to_owned(),
             keep: 0,
             owner: text(),
             group: text(),

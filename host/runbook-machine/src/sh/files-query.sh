@@ -66,6 +66,7 @@ case $s in
 8*) if [ -z "$x" ] && [ "$f" != - ]; then
 b=${s#*/}; b=${b%%/*}
 if ! [ -r "$p" ]; then x=failed y="Permission denied"
+elif [ "$f" = small ] && [ "$b" -gt 8388608 ]; then :
 elif vast "$b"; then big=1; eval "k$i=\$b"
 else hashes="$hashes \"\$p$i\""; eval "k$i=1"; fi
 fi ;;

@@ -5,8 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use runbook_sdk::prelude::*;
-
 use super::script::{Helper, Script, quote, split_braces};
 use crate::catalog::{Catalog, Container, PlaceKind, SYSTEM, Stack, Stored, Volume, data_folder};
 use crate::paths::{literal, outermost};
@@ -373,6 +371,8 @@ fn short(id: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
+    use runbook_sdk::prelude::*;
+
     use super::*;
 
     /// Returns the sheet for a backup with a part of its own night, and a stack that is from an earlier one.

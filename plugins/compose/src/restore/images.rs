@@ -6,6 +6,7 @@ use runbook_sdk::prelude::*;
 
 use super::Restore;
 use super::containers::Method;
+use super::notes::NEW;
 use crate::catalog::{Container, Image, Stack};
 use crate::docker::Docker;
 use crate::jobs::{ENTER, Ended, Job, Kit, Site};
@@ -48,6 +49,26 @@ impl<'a> Restore<'a> {
             image.digest.is_none() && exact(docker, image).is_none() && docker.image(&image.name).is_none()
         };
         !container.image.is_empty() && stack.images.iter().any(|image| uses(container, image) && is_nowhere(image))
+    }
+
+    /// Removes the images whose pull was cut off. After a power cut, Docker may list them with empty files.
+    pub(super) fn discard_torn_images(&mut self) -> Result<()> {
+        let source = |image: &'a Image| image.digest.as_ref().unwrap_or(&image.name);
+        let images = self.needed_images().into_iter().map(|(_, image)| (source(image), image));
+        let torn = BTreeMap::from_iter(images.filter(|(source, _)| self.notes.is(&format!("image:{source}"), NEW)));
+        if torn.is_empty() {
+            return Ok(());
+        }
+        let jobs = Vec::from_iter(torn.keys().map(|source| Job::new("discard_image").arg(*source)));
+        let batch =
+            self.site.in_order().long_change("discard the images whose pull was cut off", Kit::Docker, &jobs)?;
+        for (image, ended) in torn.into_values().zip(self.make(batch.with(|it| it.alters(["container:image"])))?) {
+            ended.failure().into_iter().for_each(|why| self.give_up(image, why.to_string()));
+        }
+        if !self.is_plan {
+            self.docker = Docker::read(self.site.look_at(Docker::jobs())?)?;
+        }
+        Ok(())
     }
 
     pub(super) fn plan_images(&self) -> Vec<Pull<'a>> {

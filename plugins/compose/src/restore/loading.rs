@@ -23,6 +23,8 @@ pub(super) struct Load<'a> {
     /// The databases to load. For an existing server, that is only known once it has answered.
     pub(super) databases: Vec<&'a Database>,
     has_answered: bool,
+    /// True if its files are from a restore that was cut off, and may not let it start.
+    is_torn: bool,
 }
 
 impl Load<'_> {
@@ -87,11 +89,12 @@ impl<'a> Restore<'a> {
             }
             let is_in_use = doubt.is_some();
             let is_new = !has_data || is_unfinished && !is_in_use;
+            let is_torn = is_new && has_data && (self.has_rebooted || now.is_some_and(|it| it.status == "restarting"));
             if !is_new {
                 self.kept_server_files.extend(paths);
             }
             let databases = if is_new { server.databases.iter().collect() } else { Vec::new() };
-            loads.push(Load { stack, server, is_new, databases, has_answered: false });
+            loads.push(Load { stack, server, is_new, databases, has_answered: false, is_torn });
         }
         self.ask(&mut loads, |load| !load.is_new)?;
         Ok(loads)
@@ -153,6 +156,24 @@ impl<'a> Restore<'a> {
                 || count == Some(0) && database.count > 0 && !is_as_loaded
         };
         server.databases.iter().filter(is_lacking).collect()
+    }
+
+    /// Moves aside the files of the servers that were cut off while they were set up, so that they begin anew.
+    pub(super) fn empty_torn_servers(&mut self, loads: &[Load<'a>]) -> Result<()> {
+        for Load { stack, server, .. } in loads.iter().filter(|load| load.is_torn) {
+            let paths = Vec::from_iter(server.files().filter_map(|it| self.destination(it)));
+            let Some(first) = paths.first().filter(|_| self.goes_on(stack)) else { continue };
+            let summary =
+                format!("move the half-made files of {} to {}", server.container, self.aside(first, "undone"));
+            self.found.extend(Vec::from_iter(server.folders.iter().filter_map(|it| self.destination(it))));
+            let stop = self.server_now(stack, server).map(|now| Job::new("stop_containers").arg(&now.name));
+            let (moves, _) = self.moving_aside(&Vec::from_iter(paths.iter().map(String::as_str)), Job::default());
+            let batch = self.site.change(summary, Kit::Docker, &[stop.unwrap_or_default().and(moves)])?;
+            let facets = self.facets([*stack]).into_iter().chain(paths.iter().map(|path| format!("path:{path}")));
+            self.make(batch.with(|change| change.alters(facets)))?.into_iter().try_for_each(|it| it.ok().map(drop))?;
+            self.refresh()?;
+        }
+        Ok(())
     }
 
     /// Notes which servers are new, before their images fill them.

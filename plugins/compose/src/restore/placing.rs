@@ -200,7 +200,7 @@ impl<'a> Restore<'a> {
     }
 
     /// Returns the folder, on the same disk as `path`, for data that are moved aside.
-    fn aside(&self, path: &str, reason: &str) -> String {
+    pub(super) fn aside(&self, path: &str, reason: &str) -> String {
         let (disk, id) = (self.mounts.point_of(path), self.backup.id.get(..8).unwrap_or(&self.backup.id));
         match disk == self.mounts.point_of(NOTES) {
             true => format!("{NOTES}/{reason}-{id}"),

@@ -5,7 +5,10 @@ use minijinja::machinery::ast::{Expr, Stmt};
 use minijinja::machinery::parse;
 use minijinja::syntax::SyntaxConfig;
 
-use super::analysis::check_lengths;
+use serde_json::Value;
+
+use super::analysis::{Reference, analyse_template, check_lengths};
+use crate::expr::{filter_names, test_names};
 
 /// A name without a value.
 pub(crate) struct UndefinedName {
@@ -14,10 +17,37 @@ pub(crate) struct UndefinedName {
     pub(crate) is_certain: bool,
 }
 
+/// Describes what will probably keep a template from being rendered, apart from names without a value.
+pub(crate) fn template_faults(text: &str) -> Vec<String> {
+    match analyse_template(text) {
+        Err(_) if check_lengths(text).is_err() => Vec::new(),
+        Err(error) => {
+            let line = text.bytes().take(error.range.start).filter(|byte| *byte == b'\n').count() + 1;
+            vec![format!("has a mistake in line {line}: {}", error.message)]
+        }
+        Ok(found) => {
+            let filters = found.filters.iter().filter(|it| !filter_names().contains(&it.name.as_str()));
+            let tests = found.tests.iter().filter(|it| !test_names().contains(&it.name.as_str()));
+            filters.chain(tests).take(10).map(|it| format!("uses the unknown filter or test `{}`", it.name)).collect()
+        }
+    }
+}
+
+/// Returns the beginning of a name such as `db.host`, up to the key that a given table lacks.
+fn missing_key(name: &Reference, given: &Value) -> Option<String> {
+    let (mut value, mut path) = (given.get(&name.root)?, name.root.clone());
+    for key in (0..).map_while(|index| name.key(index)) {
+        path = format!("{path}.{key}");
+        let Some(inner) = value.as_object()?.get(key) else { return Some(path) };
+        value = inner;
+    }
+    None
+}
+
 /// Returns the names that aren't `given`, except those that the template seems to do without.
 ///
 /// A template that can't be parsed here is left to its plugin.
-pub(crate) fn undefined_names(text: &str, given: &[&str]) -> Vec<UndefinedName> {
+pub(crate) fn undefined_names(text: &str, given: &Value) -> Vec<UndefinedName> {
     let environment = Environment::new();
     let Some(template) = check_lengths(text).ok().and_then(|()| environment.template_from_str(text).ok()) else {
         return Vec::new();
@@ -29,17 +59,20 @@ pub(crate) fn undefined_names(text: &str, given: &[&str]) -> Vec<UndefinedName> 
         Stmt::IfCond(condition) => first_name(&condition.expr),
         _ => None,
     }));
-    let is_mentioned_with = |name: &str, words: &[&str]| {
-        text.lines().any(|line| line.contains(name) && words.iter().any(|word| line.contains(word)))
+    let is_followed_by = |name: &str, words: &[&str]| {
+        let mut rests = text.split(name).skip(1).filter_map(|rest| rest.split('}').next());
+        rests.any(|rest| words.iter().any(|word| rest.contains(word)))
     };
 
     let mut names = Vec::from_iter(template.undeclared_variables(false));
-    names.retain(|name| !given.contains(&name.as_str()) && environment.globals().all(|(global, _)| global != name));
+    names.retain(|name| given.get(name).is_none() && environment.globals().all(|(global, _)| global != name));
+    names.extend(analyse_template(text).unwrap_or_default().references.iter().filter_map(|it| missing_key(it, given)));
     names.sort();
+    names.dedup();
     // minijinja takes a name for undeclared if it's set in each branch of a condition.
     let judged = names.into_iter().take(100).filter(|name| !text.contains(&format!("set {name}")));
     let judged = judged.map(|name| UndefinedName { is_certain: certain.contains(&name.as_str()), name });
-    judged.filter(|it| it.is_certain || !is_mentioned_with(&it.name, &["defined", "default", "d(", "set "])).collect()
+    judged.filter(|it| it.is_certain || !is_followed_by(&it.name, &["defined", "default", "d(", " = "])).collect()
 }
 
 /// Returns the name that an expression begins with, if it can't do without a value for it.

@@ -210,7 +210,7 @@ sub look_at {
     my $fixed = $what =~ /prior|tree/ && fixed($p, $s[0]) ? "~" : "";
     if (-l _) { $t = readlink $p; failed("the link cannot be read") if !defined $t }
     elsif (-f _) {
-        if ($wanted ne "-") {
+        if ($wanted ne "-" && ($wanted ne "small" || $s[7] <= 8388608)) {
             failed("Permission denied") if !-r $p;
             $h = sha($p, $s[7]);
             $k = $s[7] if $what =~ /prior|tree/ && $h ne $wanted && $s[7] <= $keep;
