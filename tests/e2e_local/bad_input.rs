@@ -73,6 +73,9 @@ fn validate_looks_into_templates() {
     for (template, is_named, is_valid) in [
         ("{{ prot }}", true, false),
         ("{{ db.hots }}", true, true),
+        ("{% set count = count + 1 %}", true, true),
+        ("{% set count = port + 1 %}{% set count = count + 1 %}", false, true),
+        (&"a".repeat(17 << 20), true, true),
         ("{{ other | default(prot) }}", true, true),
         ("{{ port | nofilter }}", true, true),
         ("{% if port %}x", true, true),

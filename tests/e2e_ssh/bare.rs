@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use runbook_tests::{SshLab, System, TestEnv, free_port};
+use runbook_tests::{LOGIN_FREE, SshLab, System, TestEnv, free_port};
 
 use crate::support::{runbook, sudo_runbook};
 
@@ -35,6 +35,8 @@ fn missing_and_old_programs_are_named_before_the_run() {
     let save = step("save", "compose/save", "repository = \"/srv/r\", password = \"a\", name = \"h1\"");
     run("plan", &[&save]).code(1).stdout_has("restic 0.12.1, and needs 0.14").stdout_has("the package docker.io");
     run("plan", &[&step("tools", "system/backup-tools", ""), &save]).nowhere("needs 0.14");
+    let with = "repository = \"/srv/r\", password = \"a\", name = \"h1\", databases = [\"sqlite:///srv/a\"]";
+    run("plan", &[&step("save", "backup/save", with)]).code(1).stdout_has("the package sqlite3");
 
     std::fs::remove_file(lab.host("h1").path("/usr/bin/sudo")).expect("it has sudo");
     run("plan", &[&get]).code(1).stdout_has("become = \"su\"");
@@ -47,9 +49,9 @@ fn a_refused_login_is_only_repeated_by_a_retry() {
         ["a", "b", "c", "d"].map(|id| step(id, "core/directory", "path = \"/srv\"") + "on_failure = \"continue\"\n");
     let retry = "retry = { attempts = 2, backoff = \"10ms\" }\n";
     env.write("x.toml", runbook(&lab, "stranger", "", &(steps.concat() + retry)));
-    for (verb, logins) in [("plan", 1), ("exec", 2)] {
+    for (verb, logins, code) in [("plan", 1, 1), ("ready", 1, 10), ("exec", 2, 1)] {
         let before = lab.host("h1").connections();
-        env.run(&[verb, "x.toml"]).code(1);
+        env.run(&[verb, "x.toml"]).code(code);
         assert_eq!(lab.host("h1").connections() - before, logins, "{verb}");
     }
 }
@@ -72,4 +74,26 @@ fn openssl_alone_checks_the_certificate_of_an_address() {
         );
         env.run(&["plan", "x.toml"]).code(code);
     }
+}
+
+#[test]
+fn an_address_may_name_the_user() {
+    let (lab, env) = (SshLab::start(1), TestEnv::new());
+    let text = runbook(&lab, "nobody", "", &step("who", "core/script", "script = \"id -un > /var/tmp/who\""));
+    env.write(
+        "x.toml",
+        text.replace("user = \"nobody\"", "").replace("address = \"", &format!("address = \"{LOGIN_FREE}@")),
+    );
+    env.run(&["exec", "x.toml"]).ok();
+    assert_eq!(crate::support::text(&lab, "h1", "/var/tmp/who").trim(), LOGIN_FREE);
+}
+
+#[test]
+fn busybox_unpacks_a_compressed_archive() {
+    let (lab, env) = (SshLab::start(1), TestEnv::new());
+    assert!(lab.host("h1").run(&["tar", "-czf", "/srv/a.tgz", "/etc/passwd"]).status.success());
+    std::fs::copy("/bin/busybox", lab.host("h1").path("/usr/local/bin/tar")).expect("the lab has BusyBox");
+    env.write("x.toml", sudo_runbook(&lab, &step("a", "core/unpack", "source = \"/srv/a.tgz\", path = \"/srv/a\"")));
+    env.run(&["exec", "x.toml"]).ok();
+    assert!(lab.host("h1").run(&["cmp", "/etc/passwd", "/srv/a/etc/passwd"]).status.success());
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use runbook_tests::{MachineSpec, SshLab, TestEnv, Tree, seed, soak_seeds, wait_until};
+use runbook_tests::{MachineSpec, SshLab, System, TestEnv, Tree, seed, soak_seeds, wait_until};
 use rustix::process::Signal;
 
 use crate::support::{sudo_runbook, text};
@@ -14,10 +14,12 @@ struct Home {
 
 impl Home {
     fn new(given: &str) -> Self {
-        let home = Self {
-            lab: SshLab::start_with(1, MachineSpec { disk: true, ..MachineSpec::default() }),
-            env: TestEnv::new(),
-        };
+        Self::with_system(System::default(), given)
+    }
+
+    fn with_system(system: System, given: &str) -> Self {
+        let home =
+            Self { lab: SshLab::start_with(1, MachineSpec { disk: true, ..system.into() }), env: TestEnv::new() };
         home.sh(&format!("{given}\nsync -f /"));
         home
     }
@@ -126,5 +128,24 @@ fn a_host_without_perl_flushes_too_and_a_small_change_flushes_nothing_else() {
         home.write_step("core/script", "script = \"seq 9 > /srv/anywhere\"");
         home.env.run(&["exec", "x.toml"]).ok();
         assert_eq!(unflushed(), Vec::<String>::new());
+    }
+}
+
+#[test]
+fn a_clone_is_whole_after_a_cut() {
+    for (command, torn) in [("clone", ".git/HEAD"), ("clone", ".git/index.lock"), ("checkout", "file")] {
+        let given = format!(
+            "git init -q /opt/up; cd /opt/up; seq 99 > file; git add .; git -c user.name=a -c user.email=a@b commit -qm a\n\
+             cat > /usr/local/bin/git << 'END'\n#!/bin/sh\n/usr/bin/git \"$@\" || exit\n\
+             case $* in *'{command} --quiet'*) [ -e /opt/cut ] || {{ touch /opt/cut; sleep 600; }} ;; esac\n\
+             END\nchmod +x /usr/local/bin/git"
+        );
+        let mut home = Home::with_system(System::Debian13("git"), &given);
+        home.write_step("core/git", "repo = \"/opt/up\", path = \"/srv/clone\"");
+        home.cut_at("/opt/cut");
+        home.sh(&format!(": > /srv/clone/{torn}"));
+        home.env.run(&["resume"]).ok();
+        home.lab.host_mut("h1").cut_power();
+        assert_eq!(home.sh("cd /srv/clone; cmp file /opt/up/file; git fsck; git status --porcelain"), "");
     }
 }

@@ -68,9 +68,9 @@ impl parse::Files for LocalFiles {
         Ok(text)
     }
 
-    fn read_template(&self, path: &str) -> Option<String> {
+    fn read_template(&self, path: &str) -> Option<std::io::Result<String>> {
         let path = Some(Path::new(path)).filter(|path| self.file_check != FileCheck::Skip && path.is_file())?;
-        files::read_text(path).ok()
+        Some(files::read_text(path).map_err(|error| std::io::Error::other(error.to_string())))
     }
 
     fn check_exists(&self, path: &str) -> std::io::Result<()> {

@@ -258,6 +258,7 @@ c=''
 }
 sqlite() {
 if command -v sqlite3 >/dev/null; then sqlite3 -readonly -cmd '.timeout 60000' "$@"; else
+command -v python3 >/dev/null || die "this host has no sqlite3: install the package sqlite3"
 python3 -c 'import sqlite3, sys
 d = sqlite3.connect("file:" + sys.argv[1].replace("%", "%25").replace("?", "%3f").replace("#", "%23") + "?mode=ro", uri=True, timeout=60)
 if sys.argv[-1].startswith(".backup"):

@@ -6,7 +6,13 @@ exists() { [ -e "$1" ] || [ -L "$1" ]; }
 # Prints the type and the place of each mounted file system.
 look_mounts() { awk '{ for (i = 7; $i != "-"; i++); print $(i + 1), $5 }' /proc/self/mountinfo; }
 
-look_real_paths() { realpath -m -- "$@"; }
+# Fails, with advice if the host has only BusyBox's versions of the basic programs.
+fail_without_coreutils() {
+  stat --printf '' / 2> /dev/null || fail "BusyBox isn't enough for this: install the packages coreutils and findutils"
+  exit 1
+}
+
+look_real_paths() { realpath -m -- "$@" || fail_without_coreutils; }
 
 # look_files PATH...: describes those that exist. Links aren't followed.
 look_files() {
@@ -14,7 +20,7 @@ look_files() {
     shift
     if exists "$path"; then set -- "$@" "$path"; else check_missing "$path"; fi
   done
-  [ $# = 0 ] || stat --printf '%F\t%s\t%Y\t%i\t%u\t%U\t%n\n' -- "$@"
+  [ $# = 0 ] || stat --printf '%F\t%s\t%Y\t%i\t%u\t%U\t%n\n' -- "$@" || fail_without_coreutils
 }
 
 # check_missing PATH: tests also fail for a path that is on a broken disk or share. The folder above then has its name.
@@ -175,10 +181,10 @@ is_damaged() {
 
 # merge_into FETCHED PLACE: moves what PLACE lacks, and overwrites nothing. A damaged file goes to $damaged_folder.
 merge_into() {
+  ! exists "${2%/*}/.runbook-moving" || rm -rf "${2%/*}/.runbook-moving"
   [ -L "$2" ] || rmdir "$2" 2> /dev/null || :
   if ! exists "$2"; then
     # If mv has to copy, the place gets its name only when it's complete.
-    rm -rf "${2%/*}/.runbook-moving"
     mv -T "$1" "${2%/*}/.runbook-moving"
     mv -T "${2%/*}/.runbook-moving" "$2"
   elif [ -d "$1" ] && [ ! -L "$1" ] && [ -d "$2" ]; then

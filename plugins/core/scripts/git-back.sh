@@ -1,6 +1,6 @@
 # Brings the clone $1 back to the commit $2, on the branch $3 if it was on one.
 path=$1 commit=$2 branch=$3
-g() { git -c "safe.directory=$path" -C "$path" "$@"; }
+g() { git -c "safe.directory=$path" -C "$path" --git-dir=.git "$@"; }
 old=$(g rev-parse HEAD)
 if [ -n "$branch" ]; then set -- -B "$branch"; else set -- --detach; fi
 g checkout --quiet "$@" "$commit"

@@ -1,7 +1,7 @@
 # Prints what an undo could destroy in the clone $1. Called `checkout`, that is its branch, its commit and the changes of tracked files.
 # Called `clone`, it is also every other file, the settings, and the commits that no remote has.
 path=$1
-g() { git --no-optional-locks -c "safe.directory=$path" -C "$path" "$@"; }
+g() { git --no-optional-locks -c "safe.directory=$path" -C "$path" --git-dir=.git "$@"; }
 [ -n "$(ls -A "$path" 2>/dev/null)" ] || exit 0
 g symbolic-ref --quiet HEAD
 g rev-parse HEAD

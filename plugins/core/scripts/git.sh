@@ -1,8 +1,21 @@
 # Clones or fetches a repository, and checks out a commit: on a branch if one is named, and otherwise by itself.
 repo=$1 path=$2 version=$3 commit=$4 branch=$5 force=$6
-g() { git -c "safe.directory=$path" -C "$path" "$@"; }
+# Without --git-dir, git would pass over a damaged clone, and take a repository above it.
+g() { git -c "safe.directory=$path" -C "$path" --git-dir=.git "$@"; }
 if [ ! -e "$path/.git" ]; then
   git clone --quiet --no-hardlinks --no-checkout "$repo" "$path"
+elif [ "$force" = --repair ]; then
+  aside=$(mktemp -d "${path%/}.damaged-XXXXXX") force=--force
+  git clone --quiet --no-hardlinks --no-checkout "$repo" "$aside/new" || { rm -rf "$aside"; exit 1; }
+  mv "$path/.git" "$aside"
+  mv "$aside/new/.git" "$path"
+  rmdir "$aside/new"
+  g read-tree "$commit"
+  g diff -z --name-only --diff-filter=MT > "$aside/.git/differing"
+  (cd "$path" && xargs -0 -r sh -c 'cp -a --parents -- "$@" "$0"' "$aside") < "$aside/.git/differing"
+  sync -f "$aside"
+  echo "its old .git and the files that differed are in $aside"
+  old=$(g hash-object -t tree /dev/null)
 else
   old=$(g rev-parse --quiet --verify HEAD) || old=''
   # The branches of a repository other than `origin` get names of their own. Without them, its commits would look local.

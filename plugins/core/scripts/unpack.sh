@@ -31,12 +31,20 @@ case $archive in
     [ -z "$sha256" ] || [ "$found" = "$sha256" ] || { echo "$url has the SHA-256 $found, and not $sha256" >&2; exit 1; } ;;
 esac
 
+# Not every BusyBox recognizes the compression by itself.
+packed=''
+[ -n "$literal" ] || case $(head -c 3 "$archive" | od -An -tx1 | tr -d ' ') in
+  1f8b08) packed=-z ;;
+  425a68) packed=-j ;;
+  fd377a) packed=-J ;;
+esac
+
 # The whole archive is read first, so that a damaged one changes nothing.
 if [ "$strip" = zip ]; then
   unzip -tqq "$archive" "$@" >&2
   unzip -Z1 "$archive" "$@" > "$work/names"
 else
-  tar -t $literal -f "$archive" "$@" > "$work/names"
+  tar -t $literal $packed -f "$archive" "$@" > "$work/names"
 fi
 awk -v strip="$strip" '
   { for (n = strip + 0; n > 0; n--) if (!sub(/^\/*[^\/]+\/+/, "")) next; sub(/^(\.?\/)+/, "") }
@@ -64,7 +72,7 @@ if [ "$strip" = zip ]; then
   unzip -q -o "$archive" -d "$folder" "$@"
 else
   # shellcheck disable=SC2086 # two options
-  tar -x $keep -f "$archive" -C "$folder" --strip-components="$strip" "$@"
+  tar -x $keep $packed -f "$archive" -C "$folder" --strip-components="$strip" "$@"
 fi
 sync -f "$work"
 rm "$work/begun"

@@ -47,6 +47,9 @@ const BACK: &str = include_str!("../scripts/git-back.sh");
 /// Prints facts about a clone.
 const LOOK: &str = include_str!("../scripts/git-look.sh");
 
+/// Prints whether a clone is damaged.
+const DAMAGE: &str = include_str!("../scripts/git-damage.sh");
+
 /// Prints what an undo could destroy.
 const STATE: &str = include_str!("../scripts/git-state.sh");
 
@@ -71,7 +74,20 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Found> {
         "{} has no git: install it first",
         machine.name()
     );
+    let is_known = head.is_some();
     let before = head.filter(|head| head.success()).map(|head| head.text());
+    let is_repair = is_known
+        && match damage(&machine, &path)? {
+            Damage::None => false,
+            Damage::Own => true,
+            Damage::Earlier if create_only && before.is_some() => false,
+            Damage::Earlier if force && !create_only => true,
+            Damage::Earlier => conflict!(
+                "git can't read the clone {path} on {}. Move it away, or use `force = true` without `create_only`",
+                machine.name()
+            ),
+        };
+    let before = before.filter(|_| !is_repair);
     let look = |branch: &str, commit: &str| -> Result<Checkout> {
         let look = machine.cmd(["sh", "-c", LOOK, "git-look", &path, branch, commit]).privileged().reads(&facet);
         Ok(Checkout::parse(&look.observe()?.ok()?.text()))
@@ -97,6 +113,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Found> {
     if let Some(before) = &before {
         let host = machine.name();
         checkout = look(&branch, &commit)?;
+        if force && !checkout.hidden.is_empty() {
+            warn!("not checked, since they are marked assume-unchanged in {path}: {}", checkout.hidden.join(", "));
+        }
         if !checkout.is_unfinished {
             lost = git(&["status", "--porcelain", "--untracked-files=no"]).observe()?.ok()?.text();
         }
@@ -122,13 +141,14 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Found> {
     }
     let take = |commit: &str| {
         let cmd = machine.cmd(["sh", "-e", "-c", TAKE, "take", &repo, &path, &version, commit, &branch]);
-        let cmd = cmd.args(force.then_some("--force")).envs(ssh.clone());
+        let cmd = cmd.args(is_repair.then_some("--repair").or(force.then_some("--force"))).envs(ssh.clone());
         cmd.env("GIT_TERMINAL_PROMPT", "0").privileged().follow()
     };
     let short = |commit: &str| commit.chars().take(10).collect::<String>();
     let change = take(&commit).change(match &before {
         Some(before) if before.starts_with(&commit) && !lost.is_empty() => format!("discard the changes in {path}"),
         Some(before) => format!("bring {path} from {} to {} ({version})", short(before), short(&commit)),
+        None if is_repair => format!("clone {repo} to {path} anew, and keep what is damaged beside it"),
         None if commit == version => format!("clone {repo} to {path}, at {}", short(&version)),
         None => format!("clone {repo} to {path}, at {} ({version})", short(&commit)),
     });
@@ -149,6 +169,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Found> {
             };
             change.undo(remove.privileged()).guarded_by(state("clone")).or_aside(tree::aside(&machine, &path))
         }
+        None if is_repair => {
+            change.undo_by_hand(format!("the damaged files are in {path}.damaged-* on {}", machine.name()))
+        }
         None => {
             change.undo_by_hand(format!("remove the clone from {path} on {}: files were there before", machine.name()))
         }
@@ -163,6 +186,25 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Found> {
     Ok(Found { commit, before })
 }
 
+enum Damage {
+    None,
+    /// The host has rebooted while this step worked on the clone.
+    Own,
+    /// Git couldn't read the clone before this step.
+    Earlier,
+}
+
+fn damage(machine: &Machine, path: &str) -> Result<Damage> {
+    let look = machine.cmd(["sh", "-c", DAMAGE, "git-damage", path]).privileged().reads([format!("path:{path}")]);
+    let now = (look.observe()?.ok()?.text(), machine.facts().if_known()?.map(|facts| facts.boot_id));
+    let (at_first, boot_id) = run::baseline("damage", &now)?;
+    Ok(match now.0.as_str() {
+        "damaged" | "untidy" if at_first.is_empty() && boot_id != now.1 => Damage::Own,
+        "damaged" => Damage::Earlier,
+        _ => Damage::None,
+    })
+}
+
 /// The state of a clone, as `git-look.sh` prints it.
 #[derive(Debug, Default)]
 struct Checkout {
@@ -172,6 +214,8 @@ struct Checkout {
     is_unfinished: bool,
     has_stale_submodules: bool,
     local_commits: Vec<String>,
+    /// Files whose changes git has been told to overlook.
+    hidden: Vec<String>,
 }
 
 impl Checkout {
@@ -182,6 +226,7 @@ impl Checkout {
             is_unfinished: values("unfinished").next().is_some(),
             has_stale_submodules: values("submodules").next().is_some(),
             local_commits: values("local ").collect(),
+            hidden: values("hidden ").collect(),
         }
     }
 
@@ -238,6 +283,7 @@ mod tests {
             .directory("/srv")
             .fails(git, 128, "fatal: not a git repository")
             .answers(["git", "ls-remote", "--symref", "/srv/repo"], format!("{COMMIT}\tHEAD\n"))
+            .answers(["sh", "-c", DAMAGE, "git-damage", "*"], "")
             .answers(["sh", "-c", LOOK, "git-look", "**"], "")
             .answers(["git", "-c", "*", "-C", "*", "status", "**"], "")
             .changes(["sh", "-e", "-c", "*", "take", "**"], move |nas| nas.answers(git, COMMIT))

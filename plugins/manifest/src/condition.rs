@@ -14,7 +14,7 @@ pub enum Condition<'a> {
     Set(&'a str),
     /// `!NAME`: the opposite of [`Condition::Set`].
     Unset(&'a str),
-    /// `NAME=VALUE`: the input has this value, which may begin or end with `*`.
+    /// `NAME=VALUE`: the input has this value, which may begin or end with `*`. In a list, one element has it.
     Equals(&'a str, &'a str),
 }
 
@@ -45,17 +45,20 @@ impl<'a> Condition<'a> {
         Some(match (self, value) {
             (Self::Set(_), _) => is_set,
             (Self::Unset(_), _) => !is_set,
-            (Self::Equals(_, wanted), Some(Value::String(text))) => {
-                match (wanted.strip_prefix('*'), wanted.strip_suffix('*')) {
-                    (Some(end), None) => text.to_ascii_lowercase().ends_with(end),
-                    (None, Some(start)) => text.starts_with(start),
-                    _ => text == wanted,
-                }
-            }
-            (Self::Equals(_, wanted), value) => {
-                value.is_some_and(|value| wanted.parse::<Value>().is_ok_and(|it| it == *value))
-            }
+            (Self::Equals(_, wanted), value) => value.is_some_and(|value| is_match(value, wanted)),
         })
+    }
+}
+
+fn is_match(value: &Value, wanted: &str) -> bool {
+    match value {
+        Value::String(text) => match (wanted.strip_prefix('*'), wanted.strip_suffix('*')) {
+            (Some(end), None) => text.to_ascii_lowercase().ends_with(end),
+            (None, Some(start)) => text.starts_with(start),
+            _ => text == wanted,
+        },
+        Value::Array(elements) if elements.iter().any(|it| is_match(it, wanted)) => true,
+        _ => wanted.parse::<Value>().is_ok_and(|it| it == *value),
     }
 }
 

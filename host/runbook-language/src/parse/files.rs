@@ -98,7 +98,10 @@ impl StepChecker<'_> {
         is_unsure: impl Fn() -> bool,
     ) -> Vec<Diagnostic> {
         let given = Vec::from_iter(with[variables].as_object().into_iter().flat_map(Map::keys).map(String::as_str));
-        let text = self.loader.files.read_template(&join_path(&self.r.source.name, path)).unwrap_or_default();
+        let text = match self.loader.files.read_template(&join_path(&self.r.source.name, path)).transpose() {
+            Ok(text) => text.unwrap_or_default(),
+            Err(error) => return vec![Diagnostic::warning("missing-file", format!("`{path}` can't be read: {error}"))],
+        };
         let faults = crate::expr::syntax::template_faults(&text).into_iter();
         let mut problems = Vec::from_iter(faults.map(|it| Diagnostic::warning("expression", format!("`{path}` {it}"))));
         for undefined in undefined_names(&text, &with[variables]) {

@@ -73,8 +73,8 @@ pub trait Files {
     fn read(&self, path: &str) -> io::Result<String>;
 
     /// Reads a template file to check it. `None` leaves it unchecked.
-    fn read_template(&self, path: &str) -> Option<String> {
-        self.read(path).ok()
+    fn read_template(&self, path: &str) -> Option<io::Result<String>> {
+        self.read(path).ok().map(Ok)
     }
 
     /// Checks that a file or folder which a step names exists. The default implementation checks nothing.

@@ -65,14 +65,26 @@ pub(crate) fn undefined_names(text: &str, given: &Value) -> Vec<UndefinedName> {
     };
 
     let mut names = Vec::from_iter(template.undeclared_variables(false));
+    let read_before_set = Vec::from_iter(tree.children.iter().take(1000).filter_map(|it| read_before_set(it, text)));
+    names.extend(read_before_set.iter().map(|name| (*name).to_owned()));
     names.retain(|name| given.get(name).is_none() && environment.globals().all(|(global, _)| global != name));
     names.extend(analyse_template(text).unwrap_or_default().references.iter().filter_map(|it| missing_key(it, given)));
     names.sort();
     names.dedup();
     // minijinja takes a name for undeclared if it's set in each branch of a condition.
-    let judged = names.into_iter().take(100).filter(|name| !text.contains(&format!("set {name}")));
+    let is_early = |name: &str| read_before_set.contains(&name);
+    let judged = names.into_iter().take(100).filter(|name| is_early(name) || !text.contains(&format!("set {name}")));
     let judged = judged.map(|name| UndefinedName { is_certain: certain.contains(&name.as_str()), name });
-    judged.filter(|it| it.is_certain || !is_followed_by(&it.name, &["defined", "default", "d(", " = "])).collect()
+    let is_optional = |name: &str| !is_early(name) && is_followed_by(name, &["defined", "default", "d(", " = "]);
+    judged.filter(|it| it.is_certain || !is_optional(&it.name)).collect()
+}
+
+/// Returns the `n` of `set n = n + 1`, if nothing above mentions it.
+fn read_before_set<'t>(statement: &Stmt<'t>, text: &str) -> Option<&'t str> {
+    let Stmt::Set(set) = statement else { return None };
+    let Expr::BinOp(operation) = &set.expr else { return None };
+    let above = text.get(..set.span().start_offset as usize)?;
+    first_name(&operation.left).filter(|name| !above.contains(name))
 }
 
 /// Returns the name that an expression begins with, if it can't do without a value for it.
