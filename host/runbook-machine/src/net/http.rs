@@ -77,7 +77,9 @@ pub(crate) async fn request(
     let output = machine.run_pipeline(&[command], lane, marked, sources, ctx).await?;
     let stderr = tail(&output.stderr.0);
 
-    if !output.exit.success() && !wget {
+    // openssl fails if the server hangs up without ending TLS, as many small ones do.
+    let is_whole = output.exit == Exit::Code(1) && has_announced_length(&output.stdout.0);
+    if !output.exit.success() && !wget && !is_whole {
         return Err(match output.exit {
             Exit::Code(28 | 124) => CallError::TimedOut(format!("{what}: no answer in time")),
             Exit::Code(63) => too_large(&what),
@@ -97,6 +99,11 @@ pub(crate) async fn request(
         Lane::Write => Ok(shortened(response)),
         Lane::Read => Err(too_large(&what)),
     }
+}
+
+/// True if a response has as many bytes as its `Content-Length` says.
+fn has_announced_length(bytes: &[u8]) -> bool {
+    response(bytes).is_some_and(|it| it.headers.contains(&("content-length".to_owned(), it.body.0.len().to_string())))
 }
 
 /// Converts the saved output of an HTTP tool into the outcome of the write. `None` if it holds no response.
@@ -393,6 +400,13 @@ mod tests {
         assert_eq!(response.status, 404);
         assert_eq!(response.headers[1], ("x".to_owned(), "a: b".to_owned()));
         assert_eq!(response.body.0, b"body\r\n\r\nmore");
+    }
+
+    #[test]
+    fn only_its_length_shows_that_an_answer_is_whole() {
+        let ends = ["Content-Length: 2\r\n\r\nok", "Content-Length: 3\r\n\r\nok", "\r\nok"];
+        let judged = ends.map(|end| has_announced_length(format!("HTTP/1.0 200 OK\r\n{end}").as_bytes()));
+        assert_eq!(judged, [true, false, false]);
     }
 
     #[test]
