@@ -102,3 +102,12 @@ fn a_step_that_has_failed_in_a_plan_is_not_called_skipped() {
     env.write("x.toml", local(&steps.map(|(id, word)| probe(id, word)).concat()));
     env.run(&["plan", "x.toml"]).code(1).stdout_has("step `a` did not succeed").nowhere("was skipped");
 }
+
+#[test]
+fn a_secret_from_a_command_has_a_limit() {
+    let env = TestEnv::new();
+    let input = "[inputs.key]\ntype = \"secret\"\nfrom.command = [\"head\", \"-c\", \"99M\", \"/dev/zero\"]\n";
+    let step = "uses = \"core/command\"\nwith = { argv = [\"true\"], stdin = \"{{ inputs.key }}\" }\n";
+    env.write("x.toml", local(&format!("{input}{STEP}{step}")));
+    env.run(&["plan", "x.toml"]).code(3).stderr_has("larger than 16 MiB");
+}

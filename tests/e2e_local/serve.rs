@@ -318,26 +318,34 @@ fn a_stick_serves_and_keeps_its_keys_until_the_run_has_ended() {
 fn a_plan_that_would_do_something_else_by_now_is_shown_again() {
     let env = env();
     let steps = [
+        ("name", "command", r#"argv = ["cat", "WORK/name"], changed_when = "never""#),
         ("conf", "file", r#"path = "WORK/conf", source = "{{ host.name }}.conf", mode = "0600""#),
         ("stamp", "file", r#"path = "WORK/stamp", content = "made by {{ run.id }}""#),
         ("old", "absent", r#"path = "WORK/old""#),
+        ("say", "script", r#"script = "cat", stdin = "{{ steps.name.outputs.stdout }}""#),
     ];
     let steps = steps.map(|(id, action, with)| {
-        format!("[[step]]\nid = \"{id}\"\non = \"here\"\nuses = \"core/{action}\"\nwith = {{ {with} }}\n")
+        format!(
+            "[[step]]\nid = \"{id}\"\non = \"here\"\nuses = \"core/{action}\"\nwith = {{ {with} }}\ntrusted = {}\n",
+            id == "name"
+        )
     });
     env.write("x.toml", crate::support::local(&steps.concat()).replace("WORK", &env.work().to_string_lossy()));
     env.write("here.conf", "port 1");
+    env.write("name", "port 1");
     let server = Served::start(&env, &[]);
     let mut ann = Visitor::of(&server);
     ann.cookie.insert_str(0, "city=Köln; ");
     let task = ann.submit("/runbook/x.toml", "do=plan");
     ann.wait_for(&task, "Start this plan?");
-    for (question, file, step) in [(1, "here.conf", "conf"), (2, "old", "old")] {
-        env.write(file, "port 2");
+    // The last one is too large for an undo.
+    let edits = [("here.conf", 1, "conf"), ("old/a", 1, "old"), ("name", 1, "say"), ("old/a", 2 << 20, "old")];
+    for (question, (file, times, step)) in (1..).zip(edits) {
+        env.write(file, "port 2".repeat(times));
         ann.submit(&task, &format!("do=yes&question={question}"));
         ann.wait_for(&task, &format!("Look again at: {step} on here<"));
         assert!(!env.xdg().join("state/runbook/runs").exists());
     }
-    ann.submit(&task, "do=yes&question=3");
-    ann.wait_for(&task, "succeeded: 3 steps");
+    ann.submit(&task, "do=yes&question=5");
+    ann.wait_for(&task, "succeeded: 5 steps");
 }

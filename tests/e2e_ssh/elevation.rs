@@ -118,3 +118,22 @@ fn without_rights_a_directory_of_root_cannot_be_written() {
     assert_as_before(&lab, &before);
     assert_eq!(ended(&env.journal(), "file", "h1").0, StepOutcome::Failed);
 }
+
+#[test]
+fn a_wrong_sudo_password_is_not_tried_for_each_step() {
+    let (lab, env) = (SshLab::start(1), TestEnv::new().var("SUDO_PASSWORD", "not the password"));
+    lab.host("h1").machine().put(
+        "/usr/local/bin/sudo",
+        "#!/bin/sh\necho >> ~/tries\nexec /usr/bin/sudo \"$@\"\n",
+        0o755,
+    );
+    let (steps, _) = STEPS.rsplit_once("[[step]]").expect("the last one needs no rights");
+    env.write(
+        "x.toml",
+        runbook(&lab, LOGIN_PASSWORD, BECOME, &format!("[defaults]\non_failure = \"continue\"\n{steps}")),
+    );
+    for (verb, tries) in [("plan", 1), ("exec", 2)] {
+        env.run(&[verb, "x.toml"]).code(1);
+        assert_eq!(text(&lab, "h1", &format!("/home/{LOGIN_PASSWORD}/tries")).len(), tries);
+    }
+}

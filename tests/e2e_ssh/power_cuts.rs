@@ -104,6 +104,16 @@ fn a_file_that_only_has_its_name_does_not_count_as_made() {
         home.sh("test -e /srv/db; : > /srv/db");
         home.env.run(&["resume"]).code(code);
         assert_eq!(text(&home.lab, "h1", "/srv/db") == "rows\n", is_harmless);
+        if !is_harmless {
+            let next = home.env.run(&["next"]).stdout;
+            home.env.run(&["resolve", next.split(' ').next().expect("it names the run"), "it", "--not-done"]).ok();
+            for _ in 0..2 {
+                home.env.run(&["resume"]).code(1).stderr_has("move that away");
+            }
+            home.sh("rm /srv/db");
+            home.env.run(&["resume"]).ok();
+            assert_eq!(text(&home.lab, "h1", "/srv/db"), "rows\n");
+        }
     }
 }
 
@@ -148,4 +158,23 @@ fn a_clone_is_whole_after_a_cut() {
         home.lab.host_mut("h1").cut_power();
         assert_eq!(home.sh("cd /srv/clone; cmp file /opt/up/file; git fsck; git status --porcelain"), "");
     }
+}
+
+#[test]
+fn a_disk_that_is_not_mounted_after_the_reboot_is_waited_for() {
+    // Any file system will do that has a device as its source.
+    let mount = "mount -t tmpfs /dev/data /srv/data";
+    let mut home = Home::new(&format!(
+        "mkdir /srv/data; {mount}; tar -cf /opt/a.tar -C /etc passwd\n\
+         printf '%s\\n' '#!/bin/sh' '[ -e /opt/cut ] || {{ touch /opt/cut; sleep 600; }}' 'exec /bin/tar \"$@\"' > /usr/local/bin/tar\n\
+         chmod +x /usr/local/bin/tar"
+    ));
+    home.write_step("core/unpack", "source = \"/opt/a.tar\", path = \"/srv/data/a\"");
+    home.cut_at("/opt/cut");
+    for _ in 0..2 {
+        home.env.run(&["resume"]).code(1).stderr_has("/srv/data isn't mounted on h1");
+    }
+    assert_eq!(home.sh(&format!("ls -A /srv/data; {mount}")), "");
+    home.env.run(&["resume"]).ok();
+    home.sh("cmp /etc/passwd /srv/data/a/passwd");
 }

@@ -195,18 +195,20 @@ fn ask_instead(input: &InputDef, variable: &str, frontend: &Frontend) -> Option<
 /// own password.
 fn output(argv: &[String], folder: &str) -> Result<String, SourceError> {
     let (program, arguments) = argv.split_first().ok_or(SourceError::EmptyCommand)?;
-    let output = Command::new(program)
-        .args(arguments)
-        .current_dir(folder)
-        .stdin(Stdio::inherit())
-        .stderr(Stdio::inherit())
-        .output()
-        .map_err(|error| SourceError::Spawn { program: program.clone(), error })?;
-    if !output.status.success() {
-        return Err(SourceError::Exit { command: argv.join(" "), status: output.status });
+    let not_run = |error| SourceError::Spawn { program: program.clone(), error };
+    let mut child =
+        Command::new(program).args(arguments).current_dir(folder).stdout(Stdio::piped()).spawn().map_err(not_run)?;
+    let stdout = child.stdout.take().map_or(Ok(Vec::new()), runbook_files::read_stream);
+    if stdout.is_err() {
+        child.kill().map_err(not_run)?;
     }
-    let text = text::read(&output.stdout)
-        .map_err(|why| SourceError::NotText { program: program.clone(), why: why.to_string() })?;
+    let status = child.wait().map_err(not_run)?;
+    let stdout = stdout.map_err(|error| SourceError::Output { program: program.clone(), error })?;
+    if !status.success() {
+        return Err(SourceError::Exit { command: argv.join(" "), status });
+    }
+    let text =
+        text::read(&stdout).map_err(|why| SourceError::NotText { program: program.clone(), why: why.to_string() })?;
     Ok(chomp(text))
 }
 
@@ -222,6 +224,8 @@ fn chomp(mut text: String) -> String {
 /// The reason why the source of an input couldn't be read.
 #[derive(Debug, thiserror::Error)]
 enum SourceError {
+    #[error("the output of {program}: {error}")]
+    Output { program: String, error: std::io::Error },
     #[error("{path}: {why}")]
     File { path: String, why: String },
     #[error("{path} is empty: write the secret into it")]

@@ -7,6 +7,7 @@
 mod change;
 mod deferred;
 mod doubt;
+mod mounts;
 mod notes;
 mod planning;
 mod quorum_check;
@@ -65,13 +66,24 @@ pub struct StepPolicy {
     pub quorum_lost: Option<String>,
     /// True if its `confirm` wasn't asked, so that it must not change anything.
     pub is_unconfirmed: bool,
+    /// True if it goes on after a reboot without asking anybody.
+    pub restarts_after_reboot: bool,
 }
 
 impl StepPolicy {
     /// Returns a policy that restricts nothing beyond the grants.
     pub fn new(grants: Grants, roles: Roles, cluster: Option<String>) -> Self {
         let grants = Arc::new(grants);
-        Self { grants, roles, cluster, needs_receipt: None, as_user: None, quorum_lost: None, is_unconfirmed: false }
+        Self {
+            grants,
+            roles,
+            cluster,
+            needs_receipt: None,
+            as_user: None,
+            quorum_lost: None,
+            is_unconfirmed: false,
+            restarts_after_reboot: false,
+        }
     }
 }
 

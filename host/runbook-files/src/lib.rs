@@ -1,7 +1,7 @@
 //! Reads whole files of this computer, up to a limit. A wrong path, such as that of a disk image, gets a quick refusal.
 
 use std::fs::File;
-use std::io::{self, ErrorKind, Read as _};
+use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 
 /// The most bytes of a file that people write: a runbook, a configuration, a key or a password.
@@ -18,6 +18,13 @@ pub fn read(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
 /// Reads such a file, which must be UTF-8.
 pub fn read_to_string(path: impl AsRef<Path>) -> io::Result<String> {
     read(path).and_then(utf8)
+}
+
+/// Reads what a program prints in place of such a file.
+pub fn read_stream(stream: impl Read) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    stream.take(MAX_DOCUMENT + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_DOCUMENT { Err(too_large(MAX_DOCUMENT)) } else { Ok(bytes) }
 }
 
 /// Reads a file that programs write.

@@ -126,7 +126,7 @@ pub(crate) async fn from_marks(
     tracing::debug!(?doubt, ?marks, "the marks do not tell");
     let done = check_done_when(machine, change.done_when, sources, ctx).await?;
     let has_rebooted = ![boot_id.as_str(), ""].contains(&context.boot_id_before);
-    if done == Some(true) && has_rebooted && change.done_when.is_some_and(only_tests_a_path) {
+    if done == Some(true) && has_rebooted && change.done_when.is_some_and(runbook_model::evidence::only_tests_a_path) {
         return Ok(ChangeOutcome::Unclear(format!(
             "{} went down during {}. The path that it makes exists, but may be incomplete: check it, and remove it if \
              it is",
@@ -138,13 +138,6 @@ pub(crate) async fn from_marks(
         Resolution::NotDone => ChangeOutcome::NotDone,
         Resolution::Unclear => ChangeOutcome::Unclear(verdict::explain(doubt, &change.what, &machine.name, done)),
     })
-}
-
-/// True if a guard asks whether a path exists. After a power cut, a file may have its name and lack its content.
-fn only_tests_a_path(guard: &Command) -> bool {
-    let is_shell = |word: &&String| matches!(word.as_str(), "sh" | "bash" | "-e" | "-c");
-    let words = Vec::from_iter(guard.argv.iter().skip_while(is_shell).flat_map(|it| it.split_whitespace()).take(2));
-    matches!(words[..], ["test" | "[", "-e" | "-f" | "-d" | "-s" | "-x"])
 }
 
 /// Reports that a command is still running, and waits a little.

@@ -82,6 +82,23 @@ fn managed_by(object: &Value, manager: &str) -> bool {
     !manager.is_empty() && managers.into_iter().flatten().any(|entry| entry["manager"] == manager)
 }
 
+/// True if a guard asks whether a path exists. After a power cut, a file may have its name and lack its content.
+pub fn only_tests_a_path(guard: &crate::call::Command) -> bool {
+    let text = guard.argv.join(" ");
+    let commands = text.split(['\n', ';', '&']).map(|command| {
+        let words = command.split([' ', '"', '$', '(']).filter_map(|word| word.rsplit('/').next());
+        let words = words.filter(|word| !word.is_empty());
+        Vec::from_iter(words.skip_while(|word| matches!(*word, "sh" | "bash" | "-e" | "-c" | "-ec")).take(3))
+    });
+    let mut commands = commands.filter(|words| !matches!(words[..], [] | ["cd" | "set", ..]));
+    matches!(
+        commands.next().unwrap_or_default()[..],
+        ["ls" | "stat" | "find" | "realpath", ..]
+            | ["test" | "[" | "[[", "-e" | "-f" | "-d" | "-s" | "-r" | "-w" | "-x" | "ls", ..]
+            | ["test" | "[" | "[[", "-n", "ls" | "find"]
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -153,5 +170,15 @@ mod tests {
         let left_before = Prior::Object { live: Some(is_terminating.clone()), would: None };
         assert_eq!(judge_deletion(&object, &left_before, Some(&is_terminating)), ChangeOutcome::NotDone);
         assert!(matches!(judge_deletion(&object, &Prior::None, Some(&live)), ChangeOutcome::Unclear(_)));
+    }
+
+    #[test]
+    fn guards_that_only_see_names_are_recognized() {
+        let judge = |script: &str| {
+            let argv = ["sh", "-e", "-c", script].map(str::to_owned).into();
+            only_tests_a_path(&crate::call::Command { argv, ..Default::default() })
+        };
+        assert_eq!(["/bin/ls /a", "cd /a && test -f b", "\n[ -n \"$(ls -A /a)\" ]", "stat a"].map(judge), [true; 4]);
+        assert_eq!(["cmp a b", "docker volume ls", "[ \"$(cat a)\" = b ]", ""].map(judge), [false; 4]);
     }
 }

@@ -63,6 +63,8 @@ pub struct History {
     /// The names and encrypted values of the secrets that the run has created. If a name repeats, its last value
     /// counts.
     pub secrets: Vec<(String, String)>,
+    /// The change of an instance that a person has declared not done, until the instance sends another.
+    pub not_done: BTreeMap<Instance, StackEntry>,
     /// The instances that need a person, with the reasons.
     pub stuck: BTreeMap<Instance, StuckReason>,
     /// The outcome of the last `exec` or `resume` session. `None` if that session didn't finish, or a change was undone

@@ -35,7 +35,7 @@ give) sql "ALTER DATABASE \"$d\" OWNER TO \"$u\"" ;;
 esac
 ;;
 mariadb)
-m=$(command -v mariadb || command -v mysql) || { echo "there is no program mariadb or mysql" >&2; exit 1; }
+m=$(command -v mariadb || command -v mysql) || { echo "there is no program mariadb or mysql: install the package mariadb-client" >&2; exit 1; }
 sql() { printf '%s\n' "$1" | "$m" --batch --skip-column-names; }
 p=$(printf %s "$RUNBOOK_PASSWORD" | sed "s/\\\\/\\\\\\\\/g; s/'/''/g")
 case $0 in

@@ -56,7 +56,11 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
             machine.cmd(["locale-gen", "--keep-existing"]).privileged().change(format!("make {lang}")).harmless();
         make.alters(["path:/usr/lib/locale"]).run()?;
     }
-    ensure!(known || has_list, "{} doesn't have {lang}: install its language pack first", machine.name());
+    ensure!(
+        known || has_list,
+        "{} doesn't have {lang}: install the package locales, or its language pack",
+        machine.name()
+    );
     if !wanted.default {
         return Ok(());
     }

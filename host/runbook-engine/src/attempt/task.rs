@@ -117,6 +117,7 @@ impl Task<'_> {
             as_user: self.step.as_user.clone(),
             quorum_lost: self.step.quorum_lost.clone(),
             is_unconfirmed: self.is_unconfirmed,
+            restarts_after_reboot: self.action.restarts_after_reboot,
         };
         StepBroker::with_replay(caller, policy, timing, replay)
     }

@@ -74,6 +74,14 @@ impl StepBroker {
             Prior::Process { done: Some(true), boot_id } if lock(&self.result).repeated_call == Some(*call) => {
                 Prior::Process { done: Some(false), boot_id }
             }
+            Prior::Process { done: Some(true), boot_id }
+                if session.past().not_done.contains_key(self.instance())
+                    && Box::pin(self.has_left_a_torn_path(change, &boot_id)).await? =>
+            {
+                let why =
+                    "you said that this wasn't done, but the path that it makes exists: move that away, and resume";
+                return self.fail_unsent(&request, CallError::Conflict(why.to_owned()), started).await;
+            }
             prior => prior,
         };
 
@@ -165,6 +173,11 @@ impl StepBroker {
     /// Records the intent, sends the change, and records the result. `redacted` is `prior` without secrets.
     async fn apply(&self, request: ChangeRequest, diff: Diff, prior: Prior, redacted: Prior) -> Response {
         let started = clock::now();
+        if self.policy.restarts_after_reboot
+            && let Err(error) = Box::pin(self.check_mounts(&request, &prior)).await
+        {
+            return self.fail_unsent(&request, error, started).await;
+        }
         self.record_state_before(&request).await?;
         let intent = Event::Intended {
             instance: self.instance().clone(),

@@ -1,10 +1,12 @@
 //! Resolves changes in doubt: those whose intent is recorded, but whose answer was lost.
 
 use runbook_model::call::{
-    Answer, CallError, Change, ChangeOutcome, Exit, KubeWrite, Outcome, Output, PodOutput, PodUndo, Response, SshWrite,
-    Target, Undo, Verdict, WriteOp,
+    Answer, CallError, Change, ChangeOutcome, Exit, KubeWrite, Outcome, Output, PodOutput, PodUndo, Prior, Response,
+    SshWrite, Target, Undo, Verdict, WriteOp,
 };
 use runbook_model::event::{Event, Settlement};
+use runbook_model::evidence::only_tests_a_path;
+use runbook_model::history::StackEntryKind;
 
 use super::{ChangeRequest, StepBroker};
 use crate::clock;
@@ -91,6 +93,17 @@ impl StepBroker {
                 Err(redactor.error(error))
             }
         }
+    }
+
+    /// True if a reboot has cut this command off, a person has declared it not done, and its guard can't see that.
+    pub(super) async fn has_left_a_torn_path(&self, change: &Change, boot_id_now: &str) -> Result<bool, CallError> {
+        let WriteOp::Ssh(SshWrite::Run { done_when: Some(guard), .. }) = &change.op else { return Ok(false) };
+        let history = self.caller.session().history().await?;
+        let Some(entry) = history.not_done.get(self.instance()) else { return Ok(false) };
+        let StackEntryKind::Change(sent) = &entry.kind else { return Ok(false) };
+        Ok(only_tests_a_path(guard)
+            && entry.change().is_some_and(|it| it.effect.summary == change.effect.summary)
+            && matches!(&sent.prior, Prior::Process { boot_id, .. } if boot_id != boot_id_now))
     }
 
     /// Records a command in doubt as killed, since its host has rebooted. What it has done can still be undone.

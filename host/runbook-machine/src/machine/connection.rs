@@ -25,6 +25,7 @@ pub(crate) struct Connection {
     pub(super) feeds: Arc<Semaphore>,
     pub(super) streams: Arc<Semaphore>,
     pub(super) boot_id: Arc<OnceLock<String>>,
+    last_password_try: Arc<tokio::sync::Mutex<Option<crate::shell::open::PasswordTry>>>,
     pub(crate) facts: OnceCell<Facts>,
     /// The names of the machine's network tools, separated by spaces.
     pub(crate) tools: OnceCell<String>,
@@ -39,6 +40,7 @@ impl Connection {
             feeds: Arc::new(Semaphore::new(MAX_TRANSFERS)),
             streams: Arc::new(Semaphore::new(MAX_TRANSFERS)),
             boot_id: Arc::default(),
+            last_password_try: Arc::default(),
             facts: OnceCell::new(),
             tools: OnceCell::new(),
         }
@@ -176,6 +178,8 @@ impl Machine {
             root: run_as == RunAs::Root,
             become_method: self.become_method.clone(),
             password,
+            last_try: connection.last_password_try.clone(),
+            login_round: ctx.login_round,
             typed_password: self.typed_password.clone(),
             perl: self.options.perl,
             boot_id_file: self.options.boot_id_file.clone(),

@@ -47,6 +47,10 @@ pub(crate) struct ShellOpener {
     pub(crate) become_method: Become,
     /// The inventory's password for sudo or su.
     pub(crate) password: Option<String>,
+    /// How the last try of that password has ended.
+    pub(crate) last_try: Arc<Mutex<Option<PasswordTry>>>,
+    /// A refused password is only tried again in a later round.
+    pub(crate) login_round: u64,
     /// The password that is used if the inventory has none.
     pub(crate) typed_password: Arc<Mutex<TypedPassword>>,
     /// True if the perl worker may be used on a machine that has perl.
@@ -55,6 +59,12 @@ pub(crate) struct ShellOpener {
     pub(crate) boot_id_file: String,
     /// The boot id, set by the first shell that reports it. It is empty if the machine has none.
     pub(crate) boot_id: Arc<OnceLock<String>>,
+}
+
+/// The result of trying the inventory's password.
+pub(crate) enum PasswordTry {
+    Accepted,
+    Refused { login_round: u64, error: CallError },
 }
 
 /// The program that serves as a helper shell.
@@ -95,8 +105,11 @@ impl ShellOpener {
     /// Opens a shell. The shell is set up later, together with its first job.
     pub(crate) async fn open(&self, deadline: Instant) -> Result<Shell, CallError> {
         let opening = async {
-            let (process, kind) =
-                if self.root { self.start_root().await? } else { self.limited(self.start_login()).await?? };
+            let (process, kind) = if self.root {
+                self.start_root_unless_refused().await?
+            } else {
+                self.limited(self.start_login()).await??
+            };
             if kind == HelperKind::Perl {
                 for piece in chunks(WORKER.first.as_bytes()) {
                     self.limited(process.stdin.send(piece)).await?.map_err(|_| self.lost())?;
@@ -130,6 +143,26 @@ impl ShellOpener {
                 return Err(CallError::Unreachable(format!("no shell on {}: {ended}", self.machine)));
             }
         }
+    }
+
+    /// Tries a wrong password only once, since PAM may lock the account.
+    async fn start_root_unless_refused(&self) -> Result<(Process, HelperKind), CallError> {
+        let last_try = Some(self.last_try.lock().await).filter(|_| self.password.is_some());
+        let last_try = last_try.filter(|it| !matches!(**it, Some(PasswordTry::Accepted)));
+        if let Some(Some(PasswordTry::Refused { login_round, error })) = last_try.as_deref()
+            && self.login_round <= *login_round
+        {
+            return Err(error.clone());
+        }
+        let result = self.start_root().await;
+        match (last_try, &result) {
+            (Some(mut last), Ok(_)) => *last = Some(PasswordTry::Accepted),
+            (Some(mut last), Err(error @ CallError::Failed(_))) => {
+                *last = Some(PasswordTry::Refused { login_round: self.login_round, error: error.clone() });
+            }
+            _ => {}
+        }
+        result
     }
 
     /// Starts a root shell. The password is only sent on request: after a random prompt that only sudo can have

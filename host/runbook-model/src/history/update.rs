@@ -84,6 +84,7 @@ impl History {
                 });
             }
             Event::Intended { instance, call, request, prior, diff, jail, undoes, kept } => {
+                self.not_done.remove(&instance);
                 if undoes.is_none() {
                     self.log_call(&instance, call, request.clone(), at, CallResult::InDoubt);
                 }
@@ -104,8 +105,13 @@ impl History {
                     sent.resolved = Some(true);
                 }
             }
-            Event::Resolved { instance, call, done: false, .. }
-            | Event::Settled { instance, call, finding: Settlement::NotDone | Settlement::Again, .. } => {
+            Event::Resolved { instance, call, done: false, .. } => {
+                let entry = self.stack.iter().rfind(|it| it.instance == instance && it.call == call);
+                self.not_done.extend(entry.map(|it| (instance.clone(), it.clone())));
+                self.stuck.remove(&instance);
+                self.forget_change(&instance, call);
+            }
+            Event::Settled { instance, call, finding: Settlement::NotDone | Settlement::Again, .. } => {
                 self.stuck.remove(&instance);
                 self.forget_change(&instance, call);
             }

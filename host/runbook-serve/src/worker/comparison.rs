@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use runbook_engine::journal::Watcher;
-use runbook_model::call::{Call, Input, SshWrite, WriteOp};
+use runbook_model::call::Level;
 use runbook_model::event::{Event, Record};
 
 /// Passes the records of a plan on, and notes what it would do.
@@ -13,7 +13,7 @@ pub(super) struct Recorder {
     outline: Mutex<PlanOutline>,
 }
 
-/// The changes and the outcome of each step instance, as lines of text.
+/// The changes, warnings and the outcome of each step instance, as lines of text.
 #[derive(Default, PartialEq, Eq)]
 pub(super) struct PlanOutline(BTreeMap<String, Vec<String>>);
 
@@ -32,27 +32,17 @@ impl Watcher for Recorder {
         self.page.record(record);
         let (instance, text) = match &record.event {
             Event::Planned { instance, request, diff, perhaps, .. } => {
-                let Call::Change(change) = &request.call else { return };
+                // The page shows only the beginning of a script, and nothing of a private file.
+                let whole = serde_json::json!(request);
                 let shown = diff.text.as_deref().unwrap_or_default();
-                (instance, format!("{perhaps} {} {}\n{shown}\n{}", request.target, diff.summary, content(&change.op)))
+                (instance, format!("{perhaps} {}\n{shown}\n{whole}", diff.summary))
             }
+            Event::Log { instance, level: Level::Warn, message } => (instance, message.clone()),
             Event::StepFinished { instance, outcome, .. } => (instance, format!("{outcome:?}")),
             _ => return,
         };
         let mut outline = self.outline.lock().unwrap_or_else(PoisonError::into_inner);
         outline.0.entry(instance.to_string()).or_default().extend(text.lines().map(str::to_owned));
-    }
-}
-
-/// Describes the file that a change sends. The diff of a private or binary one doesn't show it.
-fn content(op: &WriteOp) -> String {
-    match op {
-        WriteOp::Files(write) => serde_json::to_string(write).unwrap_or_default(),
-        WriteOp::Ssh(SshWrite::Run { pipeline, .. }) => match pipeline.first().map(|it| &it.stdin) {
-            Some(Input::CopyOf(source)) => source.sha256.clone(),
-            _ => String::new(),
-        },
-        WriteOp::Ssh(_) | WriteOp::Kube(_) => String::new(),
     }
 }
 
@@ -72,6 +62,6 @@ impl PlanOutline {
     }
 
     fn words(&self, instance: &str) -> Vec<&str> {
-        self.0.get(instance).into_iter().flatten().flat_map(|line| line.split([' ', '\\'])).collect()
+        self.0.get(instance).into_iter().flatten().flat_map(|line| line.split([' ', '\\', '"'])).collect()
     }
 }
