@@ -279,7 +279,9 @@ mod tests {
 
     fn nas() -> fake::Machine {
         let git = ["git", "-c", "safe.directory=/srv/compose", "-C", "/srv/compose", "rev-parse", "HEAD"];
+        let [hostname, os_id, os_version, arch, boot_id] = ["nas", "debian", "13", "x86_64", "1"].map(str::to_owned);
         fake::Machine::new("nas")
+            .facts(runbook_sdk::Facts { hostname, os_id, os_version, arch, boot_id })
             .directory("/srv")
             .fails(git, 128, "fatal: not a git repository")
             .answers(["git", "ls-remote", "--symref", "/srv/repo"], format!("{COMMIT}\tHEAD\n"))

@@ -64,7 +64,7 @@ pub(crate) struct ShellOpener {
 /// The result of trying the inventory's password.
 pub(crate) enum PasswordTry {
     Accepted,
-    Refused { login_round: u64, error: CallError },
+    Refused { password: Option<String>, login_round: u64, error: CallError },
 }
 
 /// The program that serves as a helper shell.
@@ -149,7 +149,8 @@ impl ShellOpener {
     async fn start_root_unless_refused(&self) -> Result<(Process, HelperKind), CallError> {
         let last_try = Some(self.last_try.lock().await).filter(|_| self.password.is_some());
         let last_try = last_try.filter(|it| !matches!(**it, Some(PasswordTry::Accepted)));
-        if let Some(Some(PasswordTry::Refused { login_round, error })) = last_try.as_deref()
+        if let Some(Some(PasswordTry::Refused { password, login_round, error })) = last_try.as_deref()
+            && *password == self.password
             && self.login_round <= *login_round
         {
             return Err(error.clone());
@@ -158,7 +159,11 @@ impl ShellOpener {
         match (last_try, &result) {
             (Some(mut last), Ok(_)) => *last = Some(PasswordTry::Accepted),
             (Some(mut last), Err(error @ CallError::Failed(_))) => {
-                *last = Some(PasswordTry::Refused { login_round: self.login_round, error: error.clone() });
+                *last = Some(PasswordTry::Refused {
+                    password: self.password.clone(),
+                    login_round: self.login_round,
+                    error: error.clone(),
+                });
             }
             _ => {}
         }
