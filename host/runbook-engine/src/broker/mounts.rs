@@ -49,6 +49,9 @@ impl StepBroker {
             Err(CallError::Unknown(_)) => return Ok(()),
             output => output?,
         };
+        if !output.exit.success() {
+            return Err(CallError::Failed(format!("the mounts of {target} can't be listed: {}", output.exit)));
+        }
         let points = BTreeSet::from_iter(output.stdout.lossy().lines().map(|it| it.replace("\\040", " ")));
         if let Some(point) = needed.difference(&points).next() {
             return Err(CallError::Conflict(format!(
