@@ -289,6 +289,11 @@ fn a_run_of_a_terminal_is_watched_cancelled_and_resumed_after_an_edit() {
 #[test]
 fn a_stick_serves_and_keeps_its_keys_until_the_run_has_ended() {
     let env = env();
+    // The server ends while the plan is checked again, before the run has a name.
+    env.write(
+        "note.toml",
+        RUNBOOK.replace("test -e", "sleep 2; test -e").replace("WORK", &env.work().to_string_lossy()),
+    );
     env.run(&["bundle", "note.toml", "../stick"]).ok();
     let address = format!("127.0.0.1:{}", free_port(Ipv4Addr::LOCALHOST));
     let server = Served::of_command(runbook_tests::behind(
@@ -307,6 +312,7 @@ fn a_stick_serves_and_keeps_its_keys_until_the_run_has_ended() {
         std::fs::read_to_string(format!("/proc/{}/cmdline", children().trim())).is_ok_and(|it| it.contains("--wait"))
     };
     wait_until("the script waits", Duration::from_secs(60), is_waiting);
+    wait_until("the run begins", Duration::from_secs(60), || env.work().join("note").exists());
     env.write("go", "");
     wait_until("the script ends", Duration::from_secs(120), || {
         std::fs::read_link(format!("/proc/{}/exe", server.pid())).is_err()

@@ -57,6 +57,24 @@ fn a_refused_login_is_only_repeated_by_a_retry() {
 }
 
 #[test]
+fn a_repository_that_refuses_the_login_is_not_asked_for_each_step() {
+    let (lab, env) = (SshLab::start_with(1, System::Debian13("restic")), TestEnv::new());
+    // The real ssh meets the host's own server, whose key it doesn't know.
+    let ssh = "#!/bin/sh\necho >> /srv/logins\nexec /usr/bin/ssh -o BatchMode=yes -o 'ProxyCommand=/usr/sbin/sshd -i -h /srv/key' \"$@\"\n";
+    lab.host("h1").machine().put("/usr/local/bin/ssh", ssh, 0o755);
+    assert!(lab.host("h1").run(&["ssh-keygen", "-t", "ed25519", "-N", "", "-f", "/srv/key"]).status.success());
+    let steps = ["a", "b", "c", "d"].map(|id| {
+        let with = format!("repository = \"sftp:ann@127.0.0.1:/r\", password = \"hush\", name = \"{id}\"");
+        step(id, "backup/restore", &with) + "on_failure = \"continue\"\n"
+    });
+    env.write("x.toml", sudo_runbook(&lab, &steps.concat()));
+    for (verb, logins) in [("plan", 1), ("exec", 2)] {
+        let out = env.run(&[verb, "x.toml"]).code(1).stdout_has("4 failed");
+        assert_eq!(crate::support::text(&lab, "h1", "/srv/logins").len(), logins, "{out}");
+    }
+}
+
+#[test]
 fn openssl_alone_checks_the_certificate_of_an_address() {
     let (lab, env, port) =
         (SshLab::start_with(1, System::Debian13("openssl")), TestEnv::new(), free_port(Ipv4Addr::LOCALHOST));

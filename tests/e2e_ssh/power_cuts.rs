@@ -145,7 +145,7 @@ fn a_host_without_perl_flushes_too_and_a_small_change_flushes_nothing_else() {
 fn a_clone_is_whole_after_a_cut() {
     for (command, torn) in [("clone", ".git/HEAD"), ("clone", ".git/index.lock"), ("checkout", "file")] {
         let given = format!(
-            "git init -q /opt/up; cd /opt/up; seq 99 > file; git add .; git -c user.name=a -c user.email=a@b commit -qm a\n\
+            "git init -q /opt/up; cd /opt/up; seq 99 > file; echo 1 > notes; git add .; git -c user.name=a -c user.email=a@b commit -qm a\n\
              cat > /usr/local/bin/git << 'END'\n#!/bin/sh\n/usr/bin/git \"$@\" || exit\n\
              case $* in *'{command} --quiet'*) [ -e /opt/cut ] || {{ touch /opt/cut; sleep 600; }} ;; esac\n\
              END\nchmod +x /usr/local/bin/git"
@@ -153,9 +153,10 @@ fn a_clone_is_whole_after_a_cut() {
         let mut home = Home::with_system(System::Debian13("git"), &given);
         home.write_step("core/git", "repo = \"/opt/up\", path = \"/srv/clone\"");
         home.cut_at("/opt/cut");
-        home.sh(&format!(": > /srv/clone/{torn}"));
+        home.sh(&format!("cd /srv/clone; : > {torn}; rm -f notes; mkdir notes; echo mine > notes/a"));
         home.env.run(&["resume"]).ok();
         home.lab.host_mut("h1").cut_power();
+        home.sh("grep mine /srv/clone.damaged-*/notes/a");
         assert_eq!(home.sh("cd /srv/clone; cmp file /opt/up/file; git fsck; git status --porcelain"), "");
     }
 }
@@ -177,4 +178,27 @@ fn a_disk_that_is_not_mounted_after_the_reboot_is_waited_for() {
     assert_eq!(home.sh(&format!("ls -A /srv/data; {mount}")), "");
     home.env.run(&["resume"]).ok();
     home.sh("cmp /etc/passwd /srv/data/a/passwd");
+}
+
+#[test]
+fn no_kind_of_change_goes_on_without_a_disk_that_the_run_has_mounted() {
+    let mount = "mount -t tmpfs /dev/data /srv/data";
+    let script = |text: &str| ("script", format!("script = \"{text}\", harmless = true"));
+    let file = ("file", "path = \"/srv/link/a\", content = \"a\", mode = \"0644\"".to_owned());
+    let mut home = Home::new("mkdir /srv/data; ln -s data /srv/link");
+    for (last, before) in [(file, ":"), (script("echo a > /srv/data/a"), "rm /usr/bin/perl")] {
+        home.sh(&format!("{before}; rm -f /opt/go; umount /srv/data || :"));
+        let stop = ("script", "script = \"test -e /opt/go\", changed_when = \"never\"".to_owned());
+        let steps = [script(mount), stop, last].into_iter().zip('a'..).map(|((action, with), id)| {
+            format!("[[step]]\nid = \"{id}\"\non = \"h1\"\nuses = \"core/{action}\"\nwith = {{ {with} }}\n")
+        });
+        home.env.write("x.toml", sudo_runbook(&home.lab, &String::from_iter(steps)));
+        home.env.run(&["exec", "x.toml"]).code(1);
+        home.lab.host_mut("h1").cut_power();
+        home.sh("touch /opt/go");
+        home.env.run(&["resume"]).code(1).stderr_has("/srv/data isn't mounted on h1");
+        assert_eq!(home.sh(&format!("ls -A /srv/data; {mount}")), "");
+        home.env.run(&["resume"]).ok();
+        home.sh("grep a /srv/data/a");
+    }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use runbook_kube::KubeBackend;
-use runbook_model::call::{CallError, ChangeOutcome, Prior, ReadOp, Response, Target, WriteOp};
+use runbook_model::call::{CallError, ChangeOutcome, Mounts, Prior, ReadOp, Response, Target, WriteOp};
 use runbook_traits::backend::{Backend, CallContext, DueNote};
 use tokio_util::sync::CancellationToken;
 
@@ -57,6 +57,16 @@ impl Backend for Backends {
 
     async fn write(&self, target: &Target, op: &WriteOp, prior: &Prior, ctx: &CallContext) -> Response {
         self.backend(target)?.write(target, op, prior, ctx).await
+    }
+
+    async fn mounts(
+        &self,
+        target: &Target,
+        op: &WriteOp,
+        anew: bool,
+        ctx: &CallContext,
+    ) -> Result<Option<Mounts>, CallError> {
+        self.backend(target)?.mounts(target, op, anew, ctx).await
     }
 
     fn keeps_order(&self, target: &Target) -> bool {

@@ -97,7 +97,7 @@ impl Task<'_> {
         }
 
         let broker = self.applying_broker(state, deadline);
-        let converged = self.plugins.converge(self.plugin_call(&broker, deadline)).await;
+        let converged = self.converge(&broker, deadline).await;
         broker.wait_for_changes().await;
         if let Some(divergence) = state.replay.as_deref().and_then(Replay::divergence) {
             return Err(AttemptError::Diverged(divergence));

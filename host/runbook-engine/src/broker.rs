@@ -171,6 +171,11 @@ impl StepBroker {
         self.caller.instance()
     }
 
+    /// True if it answers calls from the journal.
+    pub(crate) fn replays(&self) -> bool {
+        self.replay.is_some()
+    }
+
     /// Returns a summary of the calls so far.
     pub(crate) fn result(&self) -> AttemptResult {
         lock(&self.result).clone()

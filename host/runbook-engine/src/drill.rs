@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
-use runbook_model::call::{CallError, ChangeOutcome, Prior, ReadOp, Response, Target, WriteOp};
+use runbook_model::call::{CallError, ChangeOutcome, Mounts, Prior, ReadOp, Response, Target, WriteOp};
 use runbook_model::event::{Event, Record};
 use runbook_traits::backend::{Backend, CallContext, CallOrigin, DueNote};
 
@@ -164,6 +164,16 @@ impl Backend for Drill {
             kill();
         }
         response
+    }
+
+    async fn mounts(
+        &self,
+        target: &Target,
+        op: &WriteOp,
+        anew: bool,
+        ctx: &CallContext,
+    ) -> Result<Option<Mounts>, CallError> {
+        self.backend.mounts(target, op, anew, ctx).await
     }
 
     fn keeps_order(&self, target: &Target) -> bool {

@@ -27,10 +27,12 @@ pub mod dropped;
 mod facts;
 pub mod follow_ups;
 pub mod keyring;
+mod mounts;
 mod prefetch;
 mod progress;
 mod quorum;
 pub mod receipts;
+mod refusals;
 mod replay;
 pub mod session;
 

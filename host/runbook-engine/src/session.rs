@@ -14,9 +14,11 @@ use crate::baselines::Baselines;
 use crate::follow_ups::FollowUpRules;
 use crate::journal::{Journal, JournalError};
 use crate::keyring::Keyring;
+use crate::mounts::MountNotes;
 use crate::prefetch::{CallTiming, PrefetchCache, StepBackend};
 use crate::quorum::Quorums;
 use crate::receipts::Receipts;
+use crate::refusals::Refusals;
 use crate::vault::Vault;
 
 /// The parts of a session that the engine's user provides.
@@ -74,6 +76,8 @@ impl SessionSetup {
 pub struct SessionContext {
     setup: SessionSetup,
     baselines: Baselines,
+    mounts: MountNotes,
+    refusals: Refusals,
     prefetch: Arc<PrefetchCache>,
     follow_ups: FollowUpRules,
     quorums: Quorums,
@@ -85,6 +89,8 @@ impl SessionContext {
     pub fn new(setup: SessionSetup) -> Arc<Self> {
         Arc::new(Self {
             baselines: Baselines::of(&setup.past),
+            mounts: MountNotes::of(&setup.past),
+            refusals: Refusals::default(),
             setup,
             prefetch: Arc::default(),
             follow_ups: FollowUpRules::default(),
@@ -101,6 +107,7 @@ impl SessionContext {
     /// Begins a new round, because a step waits or retries.
     pub(crate) fn allow_new_logins(&self) {
         self.login_round.fetch_add(2, Ordering::Relaxed);
+        self.refusals.clear();
     }
 
     /// Makes the rounds odd, while prefetches keep even ones. So a refused prefetch doesn't count at the step's turn,
@@ -193,6 +200,14 @@ impl SessionContext {
 
     pub(crate) fn shows_private(&self) -> bool {
         self.setup.shows_private
+    }
+
+    pub(crate) fn mounts(&self) -> &MountNotes {
+        &self.mounts
+    }
+
+    pub(crate) fn refusals(&self) -> &Refusals {
+        &self.refusals
     }
 
     pub(crate) fn baselines(&self) -> &Baselines {

@@ -9,8 +9,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::StreamExt as _;
 use runbook_model::call::{
-    Answer, CallError, ChangeOutcome, Outcome, Output, Prior, ReadOp, Response, SourceRef, SshRead, SshWrite, Target,
-    WriteOp,
+    Answer, CallError, ChangeOutcome, Mounts, Outcome, Output, Prior, ReadOp, Response, SourceRef, SshRead, SshWrite,
+    Target, WriteOp,
 };
 use runbook_traits::backend::{Backend, CallContext, ChangeMark, DueNote};
 
@@ -222,6 +222,7 @@ impl MachineBackend {
         match op {
             SshWrite::Run { pipeline, .. } => {
                 let output = machine.run_pipeline(pipeline, Lane::Write, marked, self, ctx).await;
+                machine.forget_mounts_after(pipeline).await;
                 output.map_err(|error| in_doubt(error, machine))
             }
             SshWrite::Reboot { .. } if machine.target == Target::Controller => {
@@ -359,6 +360,17 @@ impl Backend for MachineBackend {
             return self.write_under_lease(&host, op, prior, ctx).await;
         }
         response
+    }
+
+    async fn mounts(
+        &self,
+        target: &Target,
+        op: &WriteOp,
+        anew: bool,
+        ctx: &CallContext,
+    ) -> Result<Option<Mounts>, CallError> {
+        let machine = self.machine(target)?;
+        machine.mounts(run_as(&machine, target, op)?, anew, ctx).await.map(Some)
     }
 
     fn keeps_order(&self, target: &Target) -> bool {

@@ -6,6 +6,7 @@
 mod exchange;
 mod followers;
 pub(crate) mod job;
+pub(crate) mod mounts;
 pub(crate) mod open;
 pub(crate) mod pool;
 pub(crate) mod reads;
@@ -213,13 +214,16 @@ impl Shell {
 
     /// Parses the frame in which a new shell identifies itself. Stores the boot id, and returns the pid.
     fn read_identity(&self, frame: &Frame) -> Option<u32> {
-        let said = String::from_utf8_lossy(frame.stdout.tail());
-        let mut words = said.trim_end().splitn(3, ' ').map(str::trim);
+        let said = String::from_utf8_lossy(frame.stdout.head());
+        let mut words = said.lines().next()?.splitn(3, ' ').map(str::trim);
         let mut next = || words.next().unwrap_or_default();
         let (pid, boot_id, tool) = (next(), next(), next());
         // All shells of a connection see the same boot id, so only the first one counts.
         let plain = boot_id.chars().filter(char::is_ascii_graphic).take(LONGEST_BOOT_ID);
-        let _ = self.opener.boot_id.set(if boot_id == "-" { String::new() } else { plain.collect() });
+        self.opener.boot_id.get_or_init(|| {
+            self.opener.mounts.set(Some(mounts::parse(&said)));
+            if boot_id == "-" { String::new() } else { plain.collect() }
+        });
         if tool.is_empty() {
             tracing::warn!(
                 machine = self.opener.machine,

@@ -67,6 +67,9 @@ pub(crate) struct TaskState {
     pub(crate) at: u64,
     /// The run that it works on.
     pub(crate) run: Option<String>,
+    /// True from the click that starts a run, although the plan is still checked once more.
+    #[serde(default)]
+    pub(crate) is_agreed: bool,
     pub(crate) notices: Vec<String>,
     pub(crate) question: Option<Question>,
     pub(crate) plan: Option<Steps>,
@@ -219,6 +222,7 @@ pub async fn wait_for_runs(folder: &std::path::Path, say: fn(&str)) -> Result<()
         }
         for task in live {
             match &task.state.run {
+                None if task.state.is_agreed && task.state.question.is_none() => {}
                 None => drop(task.send(&Message::Cancel)),
                 Some(run) if told.contains(run) => {}
                 Some(run) => {

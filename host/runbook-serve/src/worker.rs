@@ -89,7 +89,7 @@ async fn plan_and_run(desk: &Arc<Desk>, request: &SessionRequest, to: &Frontend)
         loop {
             match tokio::time::timeout(PLAN_LIFE, desk.ask_for(question, details, Field::Button, "Start the run")).await
             {
-                Ok(Some(_)) => {}
+                Ok(Some(_)) => desk.update(|state| state.is_agreed = true),
                 Ok(None) => return Err(ControllerError::cancelled("Not started; nothing was touched.")),
                 Err(_) => return Err(ControllerError::cancelled("This plan is half an hour old; make a new one.")),
             }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use async_trait::async_trait;
-use runbook_model::call::{CallError, ChangeOutcome, Prior, ReadOp, Response, Target, WriteOp};
+use runbook_model::call::{CallError, ChangeOutcome, Mounts, Prior, ReadOp, Response, Target, WriteOp};
 use runbook_model::event::Instance;
 use tokio_util::sync::CancellationToken;
 
@@ -26,6 +26,18 @@ pub trait Backend: Send + Sync {
 
     /// Carries out a write. Refuses if `ctx.read_only` is set.
     async fn write(&self, target: &Target, op: &WriteOp, prior: &Prior, ctx: &CallContext) -> Response;
+
+    /// Returns the mounts of the machine on which `op` is about to be carried out, or `None` if the target has no
+    /// disks. Unless `anew` is set, the answer may be as old as the last write that could have changed them.
+    async fn mounts(
+        &self,
+        _target: &Target,
+        _op: &WriteOp,
+        _anew: bool,
+        _ctx: &CallContext,
+    ) -> Result<Option<Mounts>, CallError> {
+        Ok(None)
+    }
 
     /// True if the target answers a read with [`CallContext::after_changes`] only after the write that is under way.
     /// [`Backend::write`] must then register its write when it is first polled.

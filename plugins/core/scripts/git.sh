@@ -11,7 +11,8 @@ elif [ "$force" = --repair ]; then
   mv "$aside/new/.git" "$path"
   rmdir "$aside/new"
   g read-tree "$commit"
-  g diff -z --name-only --diff-filter=MT > "$aside/.git/differing"
+  # The checkout also removes a folder in the place of a file, and a file in the place of a folder.
+  { g diff -z --name-only --diff-filter=MT; g ls-files -z --killed --directory; } > "$aside/.git/differing"
   (cd "$path" && xargs -0 -r sh -c 'cp -a --parents -- "$@" "$0"' "$aside") < "$aside/.git/differing"
   sync -f "$aside"
   echo "its old .git and the files that differed are in $aside"

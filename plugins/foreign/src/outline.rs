@@ -193,6 +193,11 @@ fn add_docker(steps: &mut Steps) {
         ("components", json!(["stable"])),
         ("key_url", json!("https://download.docker.com/linux/{{ host.os }}/gpg")),
     ];
+    // Debian 13 has a recent Docker itself.
+    let when = [unless[0].clone(), ("when", json!("host.os_codename == 'trixie'")), ("timeout", json!("30m"))];
+    let names = json!(["docker.io", "docker-cli", "docker-compose", "apparmor"]);
+    steps.add("debian_docker", "core/package", &when, &[("names", names)]);
+    let unless = [("unless", json!("steps.key.outputs.has_docker or host.os_codename == 'trixie'"))];
     steps.add("docker_source", "system/apt-source", &unless, &source);
     let names = json!(["docker-ce", "docker-ce-cli", "containerd.io", "docker-compose-plugin"]);
     steps.add("docker", "core/package", &[unless[0].clone(), ("timeout", json!("30m"))], &[("names", names)]);

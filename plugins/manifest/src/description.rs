@@ -95,6 +95,11 @@ pub struct BackupPlace {
     pub role: String,
 }
 
+impl BackupPlace {
+    /// The words with which an action's error reports that the backup's server has refused its login.
+    pub const REFUSED: &str = "can't log in to the repository's server";
+}
+
 /// One instruction for doing a step without runbook. It is left out if it refers to an input that the step lacks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -69,8 +69,8 @@ impl Trouble {
             // restic sometimes ends before it has passed on the message of ssh.
             Self::Other if said.contains("unable to start the sftp session") && !said.contains("subprocess") => {
                 format!(
-                    "restic on {host} gets no SFTP session. Either the server is down, or root on {host} can't log in there: \
-                 `runbook init --access` sets that up. {said}"
+                    "restic on {host} gets no SFTP session. Either the server is down, or root on {host} can't log in to \
+                     the repository's server: `runbook init --access` sets that up. {said}"
                 )
             }
             Self::Other => format!("the repository does not open on {host}: {said}"),

@@ -55,7 +55,7 @@ fn a_night_without_the_app_keeps_its_secret_and_a_lost_folder_is_noticed() {
     }
     prove(&format!(r#"{app}/volumeMounts/0/subPath", "value": "app""#)).code(1).stdout_has("its subPath was");
     // A night doesn't make that right.
-    house.run(&["exec", "claims-save.toml", "--var", "keep=1 last", "--yes"]).ok().stderr_has("its subPath was");
+    house.run(&["exec", "claims-save.toml", "--var", "keep=1 last", "--yes"]).code(1).stderr_has("its subPath was");
     house.run(&["plan", "prove.toml"]).code(1).stdout_has("its subPath was");
     prove(&format!(r#"{app}/volumeMounts/0/subPath", "value": """#)).ok();
     let elsewhere = format!(r#"[{{"op": "add", {app}/volumeMounts/0/mountPath", "value": "/elsewhere"}}]"#);
@@ -79,8 +79,8 @@ fn nights_after_a_loss_neither_hide_nor_remove_the_last_good_backup() {
     let house = House::around(Bench::with_release(&[]));
     let cluster = &house.bench.cluster;
     let restore = |more: &[&str]| house.run(&[&["exec", "claims-restore.toml", "--abandon", "--yes"], more].concat());
-    let night = |more: &[&str]| {
-        house.run(&[&["exec", "claims-save.toml", "--var", "keep=1 last", "--yes"], more].concat()).ok();
+    let night = |more: &[&str], code| {
+        house.run(&[&["exec", "claims-save.toml", "--var", "keep=1 last", "--yes"], more].concat()).code(code);
         Vec::from_iter(house.restic("list snapshots").lines().map(|id| id[..8].to_owned()))
     };
     let make_anew = |lines: u32| {
@@ -90,11 +90,11 @@ fn nights_after_a_loss_neither_hide_nor_remove_the_last_good_backup() {
     cluster.kubectl(&["create", "secret", "generic", "web", "--from-literal=key=saved"]);
     cluster.kubectl(&["create", "ingress", "web", "--rule=home.invalid/=chime:80,tls=web"]);
     make_anew(8);
-    night(&[]);
+    night(&[], 0);
 
     // A Secret that is still needed outlasts its deletion.
     cluster.kubectl(&["delete", "secret/web"]);
-    assert_eq!(night(&[]).len(), 1);
+    assert_eq!(night(&[], 0).len(), 1);
     restore(&[]).ok();
     assert_eq!(cluster.kubectl(&["get", "secret/web", "-o", "jsonpath={.data.key}"]), "c2F2ZWQ=");
 
@@ -102,23 +102,23 @@ fn nights_after_a_loss_neither_hide_nor_remove_the_last_good_backup() {
     make_anew(9);
     restore(&[]).code(1).stderr_has("was reset or rewritten");
     restore(&["--var", r#"except=["${NAMESPACE}/chime"]"#]).ok().stdout_has(" 0 changed,");
-    assert_eq!([night(&[]).len(), night(&[]).len()], [2, 2]);
+    assert_eq!([night(&[], 0).len(), night(&[], 1).len()], [2, 2]);
     make_anew(8);
-    assert_eq!(night(&[]).len(), 1);
+    assert_eq!(night(&[], 0).len(), 1);
     make_anew(7);
     restore(&[]).ok().stdout_has(" 0 changed,");
     // A reset would look the same, so the larger backup stays.
-    assert_eq!([night(&[]).len(), night(&[]).len()], [2, 2]);
+    assert_eq!([night(&[], 0).len(), night(&[], 0).len()], [2, 2]);
 
     // The owner has tidied up.
     make_anew(3);
-    assert_eq!(night(&[]).len(), 3);
-    let [good] = &night(&["--var", r#"accept=["${NAMESPACE}/chime"]"#])[..] else { panic!("only one is kept") };
+    assert_eq!(night(&[], 1).len(), 3);
+    let [good] = &night(&["--var", r#"accept=["${NAMESPACE}/chime"]"#], 0)[..] else { panic!("only one is kept") };
 
     // Nobody notices this loss before the disaster.
     for _ in 0..2 {
         make_anew(1);
-        assert!(night(&[]).contains(good));
+        assert!(night(&[], 1).contains(good));
     }
     let good = format!("snapshot={good}");
     restore(&[]).code(1).stderr_has(&format!("For the earlier data: --var {good}"));
@@ -128,7 +128,7 @@ fn nights_after_a_loss_neither_hide_nor_remove_the_last_good_backup() {
     house.bench.release(&[]);
     house.serves("1\n2\n3\n");
     restore(&[]).ok().stdout_has(" 0 changed,");
-    assert_eq!(night(&[]).len(), 1);
+    assert_eq!(night(&[], 0).len(), 1);
 }
 
 #[test]
@@ -143,7 +143,7 @@ fn neither_a_lost_key_nor_a_night_from_the_future_passes() {
     house.bench.settle();
     night();
     cluster.kubectl(&["patch", "secret/login", r#"--patch={"data": {"PW": null}}"#]);
-    night().stderr_has("may need the key PW");
+    house.run(&["exec", "claims-save.toml", "--var", "keep=1 last", "--yes"]).code(1).stderr_has("may need the key PW");
     restore(&[]).code(1).stderr_has("login has other values");
     restore(&["--var", r#"replace=["secret:${NAMESPACE}/login"]"#]).ok();
     assert_eq!(cluster.kubectl(&["get", "secret/login", "-o", "jsonpath={.data.PW}"]), "c2F2ZWQ=");

@@ -100,7 +100,7 @@ impl Task<'_> {
     async fn predict(&self, timing: CallTiming, mode: Mode, pending: Option<PendingStep>) -> Prediction {
         let deadline = clock::now() + self.timeout();
         let broker = self.broker(timing, mode, deadline);
-        let converged = match self.plugins.converge(self.plugin_call(&broker, deadline)).await {
+        let converged = match self.converge(&broker, deadline).await {
             Ok(outputs) => broker.finish_step().await.1.map(|()| outputs).map_err(PluginError::Call),
             Err(error) => Err(error),
         };

@@ -13,7 +13,7 @@ use runbook_model::event::{Event, Instance, StepOutcome};
 use runbook_model::grant::{GrantTerms, Grants, NeedsReceipt};
 use runbook_model::history::{AttemptStart, InstanceHistory};
 use runbook_model::manifest::Action;
-use runbook_traits::plugin::{Broker, PluginCall, Plugins};
+use runbook_traits::plugin::{Broker, PluginCall, PluginError, Plugins};
 use serde_json::Value;
 
 use super::{InstanceResult, Outputs};
@@ -131,6 +131,14 @@ impl Task<'_> {
             allow: &self.step.allow,
             consent: self.consent,
         })
+    }
+
+    /// Calls the plugin, unless the server of its backup has just refused a step with the same hosts.
+    pub(super) async fn converge(&self, broker: &Arc<StepBroker>, deadline: Instant) -> Result<Value, PluginError> {
+        let place = self.action.backup_at.as_ref().map(|at| format!("{:?} {}", self.roles, self.inputs[&at.input]));
+        // A replay must reach the changes that it has to settle.
+        let place = place.filter(|_| !broker.replays());
+        self.session.refusals().guard(place, self.plugins.converge(self.plugin_call(broker, deadline))).await
     }
 
     pub(super) fn plugin_call(&self, broker: &Arc<StepBroker>, deadline: Instant) -> PluginCall {

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use runbook_model::call::{
-    Answer, Call, CallError, Change, Content, FileWant, FilesWrite, Outcome, Prior, Request, Response, Target, WriteOp,
+    Answer, Call, CallError, Change, Content, FileWant, FilesWrite, Outcome, Prior, Request, Response, SshWrite,
+    Target, WriteOp,
 };
 use runbook_model::delta::{delta, refusal};
 use runbook_model::event::{Diff, Event};
@@ -55,6 +56,14 @@ impl StepBroker {
         // Only a change from an earlier session's journal can lack its content.
         if session.number() > 1 && contents::are_missing_in(&change.op) {
             return Err(content_is_missing());
+        }
+
+        // Without its disk, a change may also look needless.
+        if overlay.is_none()
+            && session.mounts().is_unchecked(target)
+            && let Err(error) = Box::pin(self.check_mounts(&request)).await
+        {
+            return self.fail_unsent(&request, error, started).await;
         }
 
         let context = self.caller.context(*call, request.jail.clone()).of_undo(request.undoes.is_some());
@@ -173,11 +182,14 @@ impl StepBroker {
     /// Records the intent, sends the change, and records the result. `redacted` is `prior` without secrets.
     async fn apply(&self, request: ChangeRequest, diff: Diff, prior: Prior, redacted: Prior) -> Response {
         let started = clock::now();
-        if self.policy.restarts_after_reboot
-            && let Err(error) = Box::pin(self.check_mounts(&request, &prior)).await
+        // Somebody may have mounted the disk for a restore by hand, while the run waited.
+        let anew = self.policy.restarts_after_reboot && !self.caller.counter().has_changed();
+        if request.undoes.is_none()
+            && let Err(error) = Box::pin(self.note_mounts(&request.target, &request.change, anew)).await
         {
             return self.fail_unsent(&request, error, started).await;
         }
+        self.caller.session().refusals().clear();
         self.record_state_before(&request).await?;
         let intent = Event::Intended {
             instance: self.instance().clone(),
@@ -205,6 +217,10 @@ impl StepBroker {
             this.record_result(call, &change, &response, started).await?;
             if undoes.is_none() {
                 this.record_state_after(call, &target, &change, &response).await?;
+                if response.is_ok() && matches!(change.op, WriteOp::Ssh(SshWrite::Run { .. })) {
+                    // The command's result stands, even if it has taken the host down. The next change asks again.
+                    let _ = Box::pin(this.note_mounts(&target, &change, false)).await;
+                }
             }
             response
         });

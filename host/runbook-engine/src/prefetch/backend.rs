@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 
-use runbook_model::call::{CallError, ChangeOutcome, Prior, ReadOp, Response, SshWrite, Target, WriteOp};
+use runbook_model::call::{CallError, ChangeOutcome, Mounts, Prior, ReadOp, Response, SshWrite, Target, WriteOp};
 use runbook_model::event::Instance;
 use runbook_traits::backend::{Backend, CallContext, DueNote, NoProgress};
 use tokio::sync::Notify;
@@ -179,6 +179,17 @@ impl StepBackend {
                 prior
             }
         }
+    }
+
+    /// See [`Backend::mounts`].
+    pub(crate) async fn mounts(
+        &self,
+        target: &Target,
+        op: &WriteOp,
+        anew: bool,
+        ctx: &CallContext,
+    ) -> Result<Option<Mounts>, CallError> {
+        self.backend.mounts(target, op, anew, ctx).await
     }
 
     /// Returns the context of an early read, or the error that ends the early call.

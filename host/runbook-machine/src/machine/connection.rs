@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use runbook_model::call::{CallError, Facts};
+use runbook_model::call::{CallError, Command, Facts, Mounts};
 use runbook_traits::backend::CallContext;
 use tokio::sync::{OnceCell, Semaphore};
 
@@ -10,7 +10,8 @@ use crate::connector::Connector;
 use crate::machine::{ConnectionSource, Machine, RunAs};
 use crate::protocol::item::JobItem;
 use crate::shell::Shell;
-use crate::shell::open::ShellOpener;
+use crate::shell::mounts::{self, MountCache};
+use crate::shell::open::{IDENTIFY, ShellOpener};
 use crate::shell::pool::{Lane, ShellPool};
 use crate::transport::Transport;
 
@@ -25,6 +26,7 @@ pub(crate) struct Connection {
     pub(super) feeds: Arc<Semaphore>,
     pub(super) streams: Arc<Semaphore>,
     pub(super) boot_id: Arc<OnceLock<String>>,
+    mounts: Arc<MountCache>,
     last_password_try: Arc<tokio::sync::Mutex<Option<crate::shell::open::PasswordTry>>>,
     pub(crate) facts: OnceCell<Facts>,
     /// The names of the machine's network tools, separated by spaces.
@@ -40,6 +42,7 @@ impl Connection {
             feeds: Arc::new(Semaphore::new(MAX_TRANSFERS)),
             streams: Arc::new(Semaphore::new(MAX_TRANSFERS)),
             boot_id: Arc::default(),
+            mounts: Arc::default(),
             last_password_try: Arc::default(),
             facts: OnceCell::new(),
             tools: OnceCell::new(),
@@ -148,6 +151,34 @@ impl Machine {
         Ok(self.connection(ctx).await?.boot_id.get().cloned().unwrap_or_default())
     }
 
+    /// Returns the machine's mounts. They are only listed again if `anew` is set, or if they may have changed.
+    pub(crate) async fn mounts(
+        self: &Arc<Self>,
+        run_as: RunAs,
+        anew: bool,
+        ctx: &CallContext,
+    ) -> Result<Mounts, CallError> {
+        let boot_id = self.boot_id(run_as, ctx).await?;
+        let connection = self.connection(ctx).await?;
+        if let Some(points) = connection.mounts.get().filter(|_| !anew) {
+            return Ok(Mounts { boot_id, points });
+        }
+        let file = self.options.boot_id_file.as_bytes();
+        let item = || JobItem::script("listing the mounts", IDENTIFY, vec![file.to_vec()]).or_worker_operation("who");
+        let points = mounts::parse(&String::from_utf8_lossy(&self.script(run_as, Lane::Read, item, ctx, &[]).await?));
+        connection.mounts.set(Some(points.clone()));
+        Ok(Mounts { boot_id, points })
+    }
+
+    /// Forgets the mounts if these commands look as if they change them.
+    pub(crate) async fn forget_mounts_after(&self, commands: &[Command]) {
+        let text = format!("{:?}", Vec::from_iter(commands.iter().map(|it| (&it.argv, &it.files))));
+        let may_mount = ["mount", "zfs", "zpool"].iter().any(|word| text.contains(word));
+        if may_mount && let Some(connection) = self.live_connection().await {
+            connection.mounts.set(None);
+        }
+    }
+
     /// Closes and forgets the connection.
     pub(crate) async fn disconnect(&self) {
         let connection = self.connection.lock().await.take();
@@ -184,6 +215,7 @@ impl Machine {
             perl: self.options.perl,
             boot_id_file: self.options.boot_id_file.clone(),
             boot_id: connection.boot_id.clone(),
+            mounts: connection.mounts.clone(),
         })
     }
 

@@ -90,6 +90,11 @@ impl Spool {
         self.size
     }
 
+    /// Returns the bytes that are in memory: all of them, unless there are very many.
+    pub(crate) fn head(&self) -> &[u8] {
+        &self.memory
+    }
+
     /// Returns the last bytes.
     pub(crate) fn tail(&self) -> &[u8] {
         let end = if self.file.is_some() || self.is_cut { &self.last } else { &self.memory };

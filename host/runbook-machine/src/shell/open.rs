@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use runbook_model::call::{CallError, Exit};
 use tokio::sync::{Mutex, MutexGuard};
 
+use super::mounts::MountCache;
 use crate::connector::Become;
 use crate::protocol::quote::{nonce, tail};
 use crate::protocol::worker::WORKER;
@@ -29,10 +30,11 @@ const MAX_NOISE: usize = 64 << 10;
 pub(crate) const SET_UP: &str = include_str!("../sh/shell-set-up.sh");
 
 /// Makes a new shell print its pid, the boot id from the file `$1`, and the tool with which it can start commands in a
-/// new process session.
+/// new process session. A line for each mount follows, with its source, place and type.
 pub(crate) const IDENTIFY: &str = r#"RB_X=
 { read -r RB_X RB_S <"$1"; } 2>/dev/null
-printf '%s %s %s\n' "$$" "${RB_X:--}" "$RB_SETSID$RB_PERL""#;
+printf '%s %s %s\n' "$$" "${RB_X:--}" "$RB_SETSID$RB_PERL"
+cut -d ' ' -f 1-3 /proc/mounts 2>/dev/null || :"#;
 
 /// Everything that is needed to open a helper shell on one connection.
 #[derive(Clone)]
@@ -59,6 +61,8 @@ pub(crate) struct ShellOpener {
     pub(crate) boot_id_file: String,
     /// The boot id, set by the first shell that reports it. It is empty if the machine has none.
     pub(crate) boot_id: Arc<OnceLock<String>>,
+    /// The mount points, which that shell reports too.
+    pub(crate) mounts: Arc<MountCache>,
 }
 
 /// The result of trying the inventory's password.

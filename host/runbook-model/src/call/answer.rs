@@ -141,6 +141,15 @@ impl Output {
     }
 }
 
+/// The disks, datasets and shares that a machine has mounted, apart from its root.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mounts {
+    /// Differs after each reboot.
+    pub boot_id: String,
+    /// The mount points.
+    pub points: std::collections::BTreeSet<String>,
+}
+
 /// Basic facts that a machine reports about itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Facts {

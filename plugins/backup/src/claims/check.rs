@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use runbook_restic::Trouble;
-use runbook_restic::claim::{ACCEPTED_TAG, BYTES_TAG, PASSWORDS_TAG, REWRITES_TAG, SUSPECT_TAG};
+use runbook_restic::claim::{ACCEPTED_TAG, BYTES_TAG, PASSWORDS_TAG, REWRITES_TAG, SUSPECT_TAG, UNDECIDED_TAG};
 use runbook_sdk::prelude::*;
 use runbook_sdk::run::{Probe, wait_until};
 
@@ -14,7 +14,7 @@ use super::record::{self, CLAIM, items, split, text};
 use super::stage::claims_on;
 use super::usage::Usage;
 use super::{secrets, workloads};
-use crate::repository::Snapshot;
+use crate::repository::{self, Snapshot};
 use crate::store::{self, Login, Store};
 
 /// The inputs of `check-claims`.
@@ -33,6 +33,9 @@ pub(crate) struct CheckInput {
     /// Does nothing unless `backup/copy-claims` has left copies of the namespace on the host.
     #[input(default = false)]
     copies: bool,
+    /// Compares nothing, and fails if the last backup of a PVC was saved as suspect.
+    #[input(default = false)]
+    after_save: bool,
 }
 
 /// The outputs of `check-claims`.
@@ -52,6 +55,11 @@ pub(crate) fn converge(input: CheckInput) -> Result<Checked> {
         return Ok(Checked::default());
     }
     let store = Store { machine: &machine, login: &input.login };
+    if input.after_save {
+        // A plan doesn't have tonight's backups.
+        ensure_none_is_suspect(store, &input).if_known()?;
+        return Ok(Checked::default());
+    }
     let mut snapshots = wait_for_snapshots(store).if_known()?.unwrap_or_default();
     history::distrust_future(&mut snapshots);
     let all = cluster.list(&Selector::new(CLAIM).namespace(namespace))?;
@@ -81,6 +89,27 @@ pub(crate) fn converge(input: CheckInput) -> Result<Checked> {
         checked.tags.insert(name.to_owned(), tags.map(str::to_owned).chain(more).collect());
     }
     Ok(checked)
+}
+
+fn ensure_none_is_suspect(store: Store<'_>, input: &CheckInput) -> Result<()> {
+    let listed = store.look(&["snapshots"]).reads(["backup"]).observe()?;
+    repository::check(&listed, "reading the repository")?;
+    let snapshots = Snapshot::parse_all(&listed)?;
+    let saved = history::of(&snapshots);
+    let is_suspect = |key: &String| {
+        let last = saved.get(key).and_then(|all| all.iter().rfind(|it| !history::is_of_the_future(it)));
+        last.is_some_and(|it| it.has_tag(SUSPECT_TAG) && !it.has_tag(UNDECIDED_TAG))
+    };
+    let keys = claims_on(store.machine, &input.claims).map(|it| format!("{}/{}", input.namespace, text(it, "/name")));
+    let suspects = Vec::from_iter(keys.filter(is_suspect));
+    ensure!(
+        suspects.is_empty(),
+        "{} may have lost data. Tonight's backup was made, and the last good one stays. Restore that, or, if all is \
+         right, save with --var 'accept={}'",
+        suspects.join(", "),
+        json!(suspects)
+    );
+    Ok(())
 }
 
 /// Waits until the host reaches the place of the repository, which needn't exist yet.
@@ -129,6 +158,10 @@ impl Night<'_> {
             Verdict::Kept => good.has_tag(REWRITES_TAG),
             Verdict::Rewritten if good.has_tag(REWRITES_TAG) || !comparison.has_shrunk() && is_rewritten_again()? => {
                 true
+            }
+            Verdict::Rewritten if !comparison.has_shrunk() && own.last().is_some_and(|it| it.id == good.id) => {
+                warn!("{key}: {}. Its backup of {} stays", comparison.describe(), good.minute());
+                return Ok([SUSPECT_TAG, UNDECIDED_TAG].map(str::to_owned).into());
             }
             _ => fail!("may have lost data since {}: {}", good.minute(), comparison.describe()),
         };

@@ -18,12 +18,16 @@ pub(super) type Histories<'a> = BTreeMap<String, Vec<&'a Snapshot>>;
 
 /// Makes the snapshots of PVCs that are dated in the future suspect. They would hide all nights until then.
 pub(super) fn distrust_future(all: &mut [Snapshot]) {
-    const CLOCK_SKEW: i64 = 3600;
-    for snapshot in all.iter_mut().filter(|it| origin(it).is_some() && it.age() < -CLOCK_SKEW) {
+    for snapshot in all.iter_mut().filter(|it| origin(it).is_some() && is_of_the_future(it)) {
         let (name, id) = (&snapshot.hostname, short_id(snapshot));
         warn!("a backup of {name} is dated {}. If your clock is right: restic forget {id}", snapshot.minute());
         snapshot.tags.push(SUSPECT_TAG.to_owned());
     }
+}
+
+pub(super) fn is_of_the_future(snapshot: &Snapshot) -> bool {
+    const CLOCK_SKEW: i64 = 3600;
+    snapshot.age() < -CLOCK_SKEW
 }
 
 pub(super) fn of(all: &[Snapshot]) -> Histories<'_> {

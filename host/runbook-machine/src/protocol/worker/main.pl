@@ -293,6 +293,10 @@ sub boot {
     my $b = <$f>;
     return defined $b && $b =~ /(\S+)/ ? $1 : "-";
 }
+sub mounts {
+    open my $f, "<", "/proc/mounts" or return "";
+    return join "", map { /^(\S+ \S+ \S+)/ ? "$1\n" : "" } <$f>;
+}
 sub words_of {
     my ($path, $n) = @_;
     open my $f, "<", $path or return ("") x $n;
@@ -598,7 +602,7 @@ sub operate {
     my $start = "$nonce S 0\n";
     my $started = sub { put(*STDOUT, $start); $start = "" };
     my $said = eval {
-          $name eq "who" ? "$$ " . boot(@a) . " perl\n"
+          $name eq "who" ? "$$ " . boot(@a) . " perl\n" . mounts()
         : $name eq "ask" ? ask(@a)
         : $name eq "look" ? look(@a)
         : $name eq "write" ? change_file($a[10] ne "text", $started, @a)
