@@ -64,7 +64,9 @@ fn a_repository_that_refuses_the_login_is_not_asked_for_each_step() {
     lab.host("h1").machine().put("/usr/local/bin/ssh", ssh, 0o755);
     assert!(lab.host("h1").run(&["ssh-keygen", "-t", "ed25519", "-N", "", "-f", "/srv/key"]).status.success());
     let steps = ["a", "b", "c", "d"].map(|id| {
-        let with = format!("repository = \"sftp:ann@127.0.0.1:/r\", password = \"hush\", name = \"{id}\"");
+        let with = format!(
+            "repository = \"sftp:ann@127.0.0.1:/r\", password = \"hush\", name = \"{id}\", existing = \"keep\""
+        );
         step(id, "backup/restore", &with) + "on_failure = \"continue\"\n"
     });
     env.write("x.toml", sudo_runbook(&lab, &steps.concat()));

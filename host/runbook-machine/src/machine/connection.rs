@@ -172,8 +172,8 @@ impl Machine {
 
     /// Forgets the mounts if these commands look as if they change them.
     pub(crate) async fn forget_mounts_after(&self, commands: &[Command]) {
-        let text = format!("{:?}", Vec::from_iter(commands.iter().map(|it| (&it.argv, &it.files))));
-        let may_mount = ["mount", "zfs", "zpool"].iter().any(|word| text.contains(word));
+        let mut arguments = commands.iter().flat_map(|it| &it.argv);
+        let may_mount = arguments.any(|text| ["mount", "zfs", "zpool"].iter().any(|word| text.contains(word)));
         if may_mount && let Some(connection) = self.live_connection().await {
             connection.mounts.set(None);
         }
