@@ -275,8 +275,9 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     // The runbooks with which `inspect` asks its plugin and installs programs, and an input of that plugin.
     ("runbook-controller/src/inspect.rs", &["core/package", "compose"]),
     ("runbook-controller/src/inspect/render.rs", &["foreign/inspect", "foreign"]),
-    // A program that mounts file systems, and has the same name as a plugin.
+    // A file system and its program, which have the same name as a plugin.
     ("runbook-machine/src/machine/connection.rs", &["zfs"]),
+    ("runbook-machine/src/shell/mounts.rs", &["zfs"]),
     // A key of borgmatic that has the same name as a plugin.
     ("runbook-controller/src/inspect/configuration.rs", &["container"]),
     // The runbooks that `init` and `schedule --on` write to set hosts up, and the labels that `init` gives.

@@ -22,8 +22,8 @@ use crate::store::{self, Login, Store};
 pub(crate) struct CheckInput {
     #[input(flatten)]
     login: Login,
-    /// The namespace.
-    #[input(pattern = "^[a-z0-9-]+$")]
+    /// The namespace. With `after_save`, it may be empty.
+    #[input(pattern = "^[a-z0-9-]*$")]
     namespace: String,
     /// Its PVCs, from `volume/locate`. Those of other nodes are passed over.
     claims: Vec<Value>,
@@ -33,7 +33,7 @@ pub(crate) struct CheckInput {
     /// Does nothing unless `backup/copy-claims` has left copies of the namespace on the host.
     #[input(default = false)]
     copies: bool,
-    /// Compares nothing, and fails if the last backup of a PVC was saved as suspect.
+    /// Compares nothing, and fails if the last backup of one of `claims`, on any node, was saved as suspect.
     #[input(default = false)]
     after_save: bool,
 }
@@ -60,6 +60,7 @@ pub(crate) fn converge(input: CheckInput) -> Result<Checked> {
         ensure_none_is_suspect(store, &input).if_known()?;
         return Ok(Checked::default());
     }
+    ensure!(!namespace.is_empty(), "`namespace` is empty");
     let mut snapshots = wait_for_snapshots(store).if_known()?.unwrap_or_default();
     history::distrust_future(&mut snapshots);
     let all = cluster.list(&Selector::new(CLAIM).namespace(namespace))?;
@@ -100,7 +101,7 @@ fn ensure_none_is_suspect(store: Store<'_>, input: &CheckInput) -> Result<()> {
         let last = saved.get(key).and_then(|all| all.iter().rfind(|it| !history::is_of_the_future(it)));
         last.is_some_and(|it| it.has_tag(SUSPECT_TAG) && !it.has_tag(UNDECIDED_TAG))
     };
-    let keys = claims_on(store.machine, &input.claims).map(|it| format!("{}/{}", input.namespace, text(it, "/name")));
+    let keys = input.claims.iter().map(|it| format!("{}/{}", text(it, "/namespace"), text(it, "/name")));
     let suspects = Vec::from_iter(keys.filter(is_suspect));
     ensure!(
         suspects.is_empty(),
