@@ -269,7 +269,8 @@ start_proxy_and_provisioner() {
 
 # ---------- down
 
-is_ours() { { tr '\0' '\n' < "/proc/$1/environ"; } 2>/dev/null | grep -qxF "RUNBOOK_KUBE_LAB_STATE=$STATE"; }
+# Without a pipe: under pipefail, one fails at random when grep ends early.
+is_ours() { grep -qszxF "RUNBOOK_KUBE_LAB_STATE=$STATE" "/proc/$1/environ"; }
 
 stop() {
   local pid
