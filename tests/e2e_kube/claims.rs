@@ -226,7 +226,12 @@ fn a_claim_that_was_made_anew_gets_its_data() {
     begins("new2");
     cluster.kubectl(&["exec", "db-0", "--", "sh", "-c", "echo none > /srv/table"]);
     // The night comes first: now the newest backup is of the new claim, which has another folder.
-    house.run(&["exec", "claims-save.toml", "--var", "keep=1 last", "--yes"]).ok();
+    let night = ["exec", "claims-save.toml", "--var", "keep=1 last", "--yes"];
+    for _ in 0..2 {
+        house.run(&night).code(1).stderr_has("data-db-0 was made anew");
+    }
+    house.run(&[&night[..], &["--var", r#"accept=["${NAMESPACE}/data-db-0"]"#]].concat()).ok();
+    house.run(&night).ok();
     house.run(&["exec", "claims-restore.toml", "--yes"]).code(1).stderr_has(&good);
     house
         .run(&[
@@ -242,6 +247,7 @@ fn a_claim_that_was_made_anew_gets_its_data() {
         .ok();
     assert_eq!(cluster.kubectl(&["exec", "db-0", "--", "cat", "/srv/table"]), "rows\n");
     assert_eq!(std::fs::read_to_string(house.bench.volume("new2").join("table")).ok().as_deref(), Some("rows\n"));
+    house.run(&night).ok();
 }
 
 /// A claim whose volume has the node affinity TERM.
@@ -283,7 +289,7 @@ fn claims_that_fail_do_not_keep_the_others_from_being_saved() {
         std::fs::create_dir(cluster.root().join(claim)).expect("a fresh directory can be written to");
         std::fs::write(cluster.root().join(claim).join("file"), claim).expect("it was just made");
     }
-    house.run(&["exec", "claims-save.toml"]).code(1).stderr_has("a-missing");
+    house.run(&["exec", "claims-save.toml"]).code(1).stderr_has("a-missing has no backup");
     for claim in ["fields", "labels"] {
         let file = cluster.root().join(claim).join("file");
         assert_eq!(

@@ -1,10 +1,11 @@
 //! The objects that belong to the data of Kubernetes PVCs. `save` and `restore` move the data themselves.
 //!
 //! A backup runs `check`, which notices a `loss`, then `stage`, which writes each PVC's `record` and `secrets` for its
-//! snapshot, and `copy`. A restore runs `survey`, which decides everything and changes nothing, then `prepare`, and
-//! after the data, `finish`.
+//! snapshot, `copy`, and at last `confirm`. A restore runs `survey`, which decides everything and changes nothing, then
+//! `prepare`, and after the data, `finish`.
 
 pub(crate) mod check;
+pub(crate) mod confirm;
 pub(crate) mod copy;
 pub(crate) mod finish;
 mod history;

@@ -29,6 +29,7 @@ runbook_sdk::plugin! {
         "check-claims" => claims::check::converge;
         "stage-claims" => claims::stage::converge;
         "copy-claims" => claims::copy::converge;
+        "confirm-claims" => claims::confirm::converge;
         "survey-claims" => claims::survey::converge;
         "prepare-claims" => claims::prepare::converge;
         "finish-claims" => claims::finish::converge;

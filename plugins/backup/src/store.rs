@@ -102,7 +102,6 @@ impl<'a> Store<'a> {
                 "root on {host} can't log in to the repository's server. It needs an SSH key that is accepted there, and \
                  has to know the server's host key. {said}"
             ),
-            Trouble::Other => format!("the repository does not open on {host}: {said}"),
             _ => trouble.explain(&host, said),
         })
     }

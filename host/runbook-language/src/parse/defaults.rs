@@ -72,7 +72,7 @@ impl<'d> NearestFirst<'d> {
         let mut inputs = Vec::new();
         for defaults in self.all() {
             let mut tables: Vec<_> = defaults.with.iter().filter(|table| matches(&table.key, uses)).collect();
-            tables.sort_by_key(|table| (table.key.ends_with('*'), Reverse(table.key.len())));
+            tables.sort_by_key(|table| (table.key.contains('*'), Reverse(table.key.len())));
             inputs.extend(
                 tables.into_iter().flat_map(|table| &table.value).filter(|input| has_input(action, &input.key)),
             );
@@ -117,9 +117,10 @@ pub(super) fn is_about_one_host(step: &Step) -> bool {
     })
 }
 
-/// True if a name equals a pattern, or begins with what comes before its final `*`.
+/// True if a name fits a pattern, in which one `*` stands for any text.
 fn matches(pattern: &str, name: &str) -> bool {
-    pattern.strip_suffix('*').map_or(pattern == name, |start| name.starts_with(start))
+    let Some((start, end)) = pattern.split_once('*') else { return pattern == name };
+    name.strip_prefix(start).is_some_and(|rest| rest.ends_with(end))
 }
 
 fn has_input(action: &Action, name: &str) -> bool {

@@ -14,7 +14,7 @@ use super::record::{self, CLAIM, items, split, text};
 use super::stage::claims_on;
 use super::usage::Usage;
 use super::{secrets, workloads};
-use crate::repository::{self, Snapshot};
+use crate::repository::Snapshot;
 use crate::store::{self, Login, Store};
 
 /// The inputs of `check-claims`.
@@ -22,8 +22,8 @@ use crate::store::{self, Login, Store};
 pub(crate) struct CheckInput {
     #[input(flatten)]
     login: Login,
-    /// The namespace. With `after_save`, it may be empty.
-    #[input(pattern = "^[a-z0-9-]*$")]
+    /// The namespace.
+    #[input(pattern = "^[a-z0-9-]+$")]
     namespace: String,
     /// Its PVCs, from `volume/locate`. Those of other nodes are passed over.
     claims: Vec<Value>,
@@ -33,9 +33,6 @@ pub(crate) struct CheckInput {
     /// Does nothing unless `backup/copy-claims` has left copies of the namespace on the host.
     #[input(default = false)]
     copies: bool,
-    /// Compares nothing, and fails if the last backup of one of `claims`, on any node, was saved as suspect.
-    #[input(default = false)]
-    after_save: bool,
 }
 
 /// The outputs of `check-claims`.
@@ -55,12 +52,6 @@ pub(crate) fn converge(input: CheckInput) -> Result<Checked> {
         return Ok(Checked::default());
     }
     let store = Store { machine: &machine, login: &input.login };
-    if input.after_save {
-        // A plan doesn't have tonight's backups.
-        ensure_none_is_suspect(store, &input).if_known()?;
-        return Ok(Checked::default());
-    }
-    ensure!(!namespace.is_empty(), "`namespace` is empty");
     let mut snapshots = wait_for_snapshots(store).if_known()?.unwrap_or_default();
     history::distrust_future(&mut snapshots);
     let all = cluster.list(&Selector::new(CLAIM).namespace(namespace))?;
@@ -92,27 +83,6 @@ pub(crate) fn converge(input: CheckInput) -> Result<Checked> {
     Ok(checked)
 }
 
-fn ensure_none_is_suspect(store: Store<'_>, input: &CheckInput) -> Result<()> {
-    let listed = store.look(&["snapshots"]).reads(["backup"]).observe()?;
-    repository::check(&listed, "reading the repository")?;
-    let snapshots = Snapshot::parse_all(&listed)?;
-    let saved = history::of(&snapshots);
-    let is_suspect = |key: &String| {
-        let last = saved.get(key).and_then(|all| all.iter().rfind(|it| !history::is_of_the_future(it)));
-        last.is_some_and(|it| it.has_tag(SUSPECT_TAG) && !it.has_tag(UNDECIDED_TAG))
-    };
-    let keys = input.claims.iter().map(|it| format!("{}/{}", text(it, "/namespace"), text(it, "/name")));
-    let suspects = Vec::from_iter(keys.filter(is_suspect));
-    ensure!(
-        suspects.is_empty(),
-        "{} may have lost data. Tonight's backup was made, and the last good one stays. Restore that, or, if all is \
-         right, save with --var 'accept={}'",
-        suspects.join(", "),
-        json!(suspects)
-    );
-    Ok(())
-}
-
 /// Waits until the host reaches the place of the repository, which needn't exist yet.
 fn wait_for_snapshots(store: Store<'_>) -> Result<Vec<Snapshot>> {
     wait_until("the repository", Period::minutes(3), Period::seconds(3), || match store.trouble()? {
@@ -142,7 +112,12 @@ impl Night<'_> {
         if let Some((source, snapshot)) = restored {
             self.ensure_is_recovered(&Backup::open(self.store, source, &self.saved[source], &[&snapshot.id])?, key)?;
         }
-        let Some(good) = restored.map(|it| it.1).or_else(|| history::last_good(&own)) else { return Ok(Vec::new()) };
+        let Some(good) = restored.map(|it| it.1).or_else(|| history::last_good(&own)) else {
+            if let Some(earlier) = self.saved.get(key).and_then(|all| history::predecessor(all, live)) {
+                fail!("was made anew after its backup of {}, and not restored", earlier.minute());
+            }
+            return Ok(Vec::new());
+        };
         let has_new_password =
             restored.is_none() && self.has_new_password(&Backup::open(self.store, key, &own, &[&good.id])?)?;
         let passwords = good.number(PASSWORDS_TAG).saturating_add(has_new_password.into());

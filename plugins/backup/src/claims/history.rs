@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use runbook_restic::claim::{ORIGIN_TAG, RESTORED, RESTORED_TAG, SUSPECT_TAG};
+use runbook_restic::claim::{ORIGIN, ORIGIN_TAG, RESTORED, RESTORED_TAG, SUSPECT_TAG};
 use runbook_restic::{STACK_LIST, time};
 use runbook_sdk::prelude::*;
 
@@ -70,6 +70,14 @@ pub(super) fn is_of(snapshot: &Snapshot, live: &Value, path: &str) -> bool {
 
 pub(super) fn last_good<'a>(history: &[&'a Snapshot]) -> Option<&'a Snapshot> {
     history.iter().rfind(|it| !it.has_tag(SUSPECT_TAG)).copied()
+}
+
+/// Returns the last good snapshot if it's of an earlier PVC of this name, whose data `live` wasn't given.
+pub(super) fn predecessor<'a>(history: &[&'a Snapshot], live: &Value) -> Option<&'a Snapshot> {
+    last_good(history).filter(|good| match origin(good) {
+        Some(origin) => origin != record::origin(live),
+        None => annotation(live, ORIGIN).is_none() && !is_after(good, text(live, "/metadata/creationTimestamp")),
+    })
 }
 
 /// Returns the saved PVC and the snapshot that a PVC was restored from, unless it has had a good night since.

@@ -1,0 +1,49 @@
+//! `confirm-claims`: ends a night by asking the repository whether each PVC has a backup that can be trusted.
+
+use runbook_restic::claim::{SUSPECT_TAG, UNDECIDED_TAG};
+use runbook_sdk::prelude::*;
+
+use super::history;
+use super::record::text;
+use crate::repository::{self, Snapshot};
+use crate::store::{Login, Store};
+
+/// The inputs of `confirm-claims`.
+#[derive(Input)]
+pub(crate) struct ConfirmInput {
+    #[input(flatten)]
+    login: Login,
+    /// The PVCs of all nodes, from `volume/locate`.
+    claims: Vec<Value>,
+}
+
+pub(crate) fn converge(input: ConfirmInput) -> Result<()> {
+    let store = Store { machine: &Machine::target("host")?, login: &input.login };
+    // A plan doesn't have tonight's backups.
+    let Some(listed) = store.look(&["snapshots"]).reads(["backup"]).observe().if_known()? else { return Ok(()) };
+    repository::check(&listed, "reading the repository")?;
+    let keys = input.claims.iter().map(|it| format!("{}/{}", text(it, "/namespace"), text(it, "/name")));
+    judge(&Snapshot::parse_all(&listed)?, keys)
+}
+
+fn judge(snapshots: &[Snapshot], keys: impl Iterator<Item = String>) -> Result<()> {
+    let saved = history::of(snapshots);
+    let (mut faults, mut suspects) = (Vec::new(), Vec::new());
+    for key in keys {
+        match saved.get(&key).and_then(|all| all.iter().rfind(|it| !history::is_of_the_future(it))) {
+            None => faults.push(format!("{key} has no backup")),
+            Some(last) if last.has_tag(SUSPECT_TAG) && !last.has_tag(UNDECIDED_TAG) => suspects.push(key),
+            Some(_) => {}
+        }
+    }
+    if !suspects.is_empty() {
+        faults.push(format!(
+            "{} may have lost data. The last good backup stays. Restore that, or, if all is right, save with \
+             --var 'accept={}'",
+            suspects.join(", "),
+            json!(suspects)
+        ));
+    }
+    ensure!(faults.is_empty(), "{}", faults.join("\n"));
+    Ok(())
+}
