@@ -276,7 +276,6 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     ("runbook-controller/src/inspect.rs", &["core/package", "compose"]),
     ("runbook-controller/src/inspect/render.rs", &["foreign/inspect", "foreign"]),
     // A file system and its program, which have the same name as a plugin.
-    ("runbook-machine/src/machine/connection.rs", &["zfs"]),
     ("runbook-machine/src/shell/mounts.rs", &["zfs"]),
     // A key of borgmatic that has the same name as a plugin.
     ("runbook-controller/src/inspect/configuration.rs", &["container"]),

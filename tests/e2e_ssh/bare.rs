@@ -59,8 +59,8 @@ fn a_refused_login_is_only_repeated_by_a_retry() {
 #[test]
 fn a_repository_that_refuses_the_login_is_not_asked_for_each_step() {
     let (lab, env) = (SshLab::start_with(1, System::Debian13("restic")), TestEnv::new());
-    // The real ssh meets the host's own server, whose key it doesn't know.
-    let ssh = "#!/bin/sh\necho >> /srv/logins\nexec /usr/bin/ssh -o BatchMode=yes -o 'ProxyCommand=/usr/sbin/sshd -i -h /srv/key' \"$@\"\n";
+    // The real ssh meets the host's own server, which doesn't let it in.
+    let ssh = "#!/bin/sh\necho >> /srv/logins\nexec /usr/bin/ssh -o BatchMode=yes -o StrictHostKeyChecking=accept-new -o 'ProxyCommand=/usr/sbin/sshd -i -h /srv/key' \"$@\"\n";
     lab.host("h1").machine().put("/usr/local/bin/ssh", ssh, 0o755);
     assert!(lab.host("h1").run(&["ssh-keygen", "-t", "ed25519", "-N", "", "-f", "/srv/key"]).status.success());
     let steps = ["a", "b", "c", "d"].map(|id| {

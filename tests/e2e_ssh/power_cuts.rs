@@ -158,6 +158,7 @@ fn a_clone_is_whole_after_a_cut() {
         home.lab.host_mut("h1").cut_power();
         home.sh("grep mine /srv/clone.damaged-*/notes/a");
         assert_eq!(home.sh("cd /srv/clone; cmp file /opt/up/file; git fsck; git status --porcelain"), "");
+        home.env.run(&["exec", "x.toml"]).ok().stdout_has(" 0 changed,");
     }
 }
 
@@ -185,11 +186,11 @@ fn no_kind_of_change_goes_on_without_a_disk_that_the_run_has_mounted() {
     let mount = "mount -t tmpfs /dev/data /srv/data";
     let script = |text: &str| ("script", format!("script = \"{text}\", harmless = true"));
     let file = ("file", "path = \"/srv/link/a\", content = \"a\", mode = \"0644\"".to_owned());
-    let mut home = Home::new("mkdir /srv/data; ln -s data /srv/link");
+    let mut home = Home::new(&format!("mkdir /srv/data; ln -s data /srv/link; echo {mount} > /opt/unlock"));
     for (last, before) in [(file, ":"), (script("echo a > /srv/data/a"), "rm /usr/bin/perl")] {
         home.sh(&format!("{before}; rm -f /opt/go; umount /srv/data || :"));
         let stop = ("script", "script = \"test -e /opt/go\", changed_when = \"never\"".to_owned());
-        let steps = [script(mount), stop, last].into_iter().zip('a'..).map(|((action, with), id)| {
+        let steps = [script("sh /opt/unlock"), stop, last].into_iter().zip('a'..).map(|((action, with), id)| {
             format!("[[step]]\nid = \"{id}\"\non = \"h1\"\nuses = \"core/{action}\"\nwith = {{ {with} }}\n")
         });
         home.env.write("x.toml", sudo_runbook(&home.lab, &String::from_iter(steps)));
@@ -201,4 +202,12 @@ fn no_kind_of_change_goes_on_without_a_disk_that_the_run_has_mounted() {
         home.env.run(&["resume"]).ok();
         home.sh("grep a /srv/data/a");
     }
+}
+
+#[test]
+fn a_host_that_lists_no_mounts_is_not_changed() {
+    let home = Home::new("rm /usr/bin/perl; ln -sf true /usr/bin/cut");
+    home.write_step("core/directory", "path = \"/srv/a\"");
+    home.env.run(&["exec", "x.toml"]).code(1).stderr_has("/proc/mounts can't be read on h1");
+    home.sh("test ! -e /srv/a");
 }

@@ -222,7 +222,6 @@ impl MachineBackend {
         match op {
             SshWrite::Run { pipeline, .. } => {
                 let output = machine.run_pipeline(pipeline, Lane::Write, marked, self, ctx).await;
-                machine.forget_mounts_after(pipeline).await;
                 output.map_err(|error| in_doubt(error, machine))
             }
             SshWrite::Reboot { .. } if machine.target == Target::Controller => {

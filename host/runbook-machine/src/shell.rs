@@ -85,6 +85,11 @@ impl Shell {
         self.previous.is_empty()
     }
 
+    /// True if the worker would run this item by itself.
+    pub(crate) fn is_worker_for(&self, item: &JobItem) -> bool {
+        self.kind == HelperKind::Perl && item.operation("").is_some()
+    }
+
     /// Runs a job. Returns the shell if it can be used again, and the frames of the items that ended.
     ///
     /// The caller cancels `abandoned` when nobody waits for the result any more. The running command is then stopped.
@@ -221,7 +226,7 @@ impl Shell {
         // All shells of a connection see the same boot id, so only the first one counts.
         let plain = boot_id.chars().filter(char::is_ascii_graphic).take(LONGEST_BOOT_ID);
         self.opener.boot_id.get_or_init(|| {
-            self.opener.mounts.set(Some(mounts::parse(&said)));
+            self.opener.mounts.set(mounts::parse(frame.stdout.head()));
             if boot_id == "-" { String::new() } else { plain.collect() }
         });
         if tool.is_empty() {

@@ -13,6 +13,7 @@ use crate::protocol::prepare::inline;
 use crate::protocol::quote::describe;
 use crate::protocol::secrets::{materialise_bytes, materialise_text};
 use crate::shell::job::{Feed, feed_from_bytes};
+use crate::shell::mounts;
 use crate::shell::pool::Lane;
 
 /// Opens the source files of copies, on whichever machine they are.
@@ -95,19 +96,24 @@ impl Machine {
         };
 
         let what = make()?.what;
-        let frame = if fed {
+        let frames = if fed {
             let feed = match &first.stdin {
                 Input::CopyOf(source) => sources.feed(source, ctx).await?,
                 Input::Text(text) => feed_from_bytes(materialise_text(text, &ctx.secrets)?),
                 Input::Bytes(bytes) => feed_from_bytes(materialise_bytes(&bytes.0, &ctx.secrets)),
                 Input::None => feed_from_bytes(Vec::new()),
             };
-            self.run_with_input(self.run_as(first), make()?, feed, ctx, &[], lane).await?
+            self.run_with_input(self.run_as(first), make()?, feed, ctx, &[], lane).await.map(|frame| vec![frame])
         } else {
-            let frames = self.run(self.run_as(first), lane, || Ok(vec![make()?]), ctx, &[]).await?;
-            frames.into_iter().next().ok_or_else(|| self.lost())?
+            // Any change may mount something.
+            let listing = || (lane == Lane::Write).then(|| mounts::listing(&self.options.boot_id_file));
+            let items = || Ok([make()?].into_iter().chain(listing()).collect());
+            self.run(self.run_as(first), lane, items, ctx, &[]).await
         };
-        self.label.output(&what, frame)
+        if lane == Lane::Write {
+            self.update_mounts(frames.as_ref().ok().and_then(|all| all.get(1))).await;
+        }
+        self.label.output(&what, frames?.into_iter().next().ok_or_else(|| self.lost())?)
     }
 }
 

@@ -2,16 +2,17 @@
 
 use std::sync::{Arc, OnceLock};
 
-use runbook_model::call::{CallError, Command, Facts, Mounts};
+use runbook_model::call::{CallError, Facts, Mounts};
 use runbook_traits::backend::CallContext;
 use tokio::sync::{OnceCell, Semaphore};
 
 use crate::connector::Connector;
 use crate::machine::{ConnectionSource, Machine, RunAs};
+use crate::protocol::frame::Frame;
 use crate::protocol::item::JobItem;
 use crate::shell::Shell;
 use crate::shell::mounts::{self, MountCache};
-use crate::shell::open::{IDENTIFY, ShellOpener};
+use crate::shell::open::ShellOpener;
 use crate::shell::pool::{Lane, ShellPool};
 use crate::transport::Transport;
 
@@ -163,19 +164,19 @@ impl Machine {
         if let Some(points) = connection.mounts.get().filter(|_| !anew) {
             return Ok(Mounts { boot_id, points });
         }
-        let file = self.options.boot_id_file.as_bytes();
-        let item = || JobItem::script("listing the mounts", IDENTIFY, vec![file.to_vec()]).or_worker_operation("who");
-        let points = mounts::parse(&String::from_utf8_lossy(&self.script(run_as, Lane::Read, item, ctx, &[]).await?));
+        let item = || mounts::listing(&self.options.boot_id_file);
+        // A system without /proc has no boot id either, so none of its reboots is noticed.
+        let points = mounts::parse(&self.script(run_as, Lane::Read, item, ctx, &[]).await?)
+            .or_else(|| boot_id.is_empty().then(Default::default))
+            .ok_or_else(|| CallError::Failed(format!("/proc/mounts can't be read on {}", self.name)))?;
         connection.mounts.set(Some(points.clone()));
         Ok(Mounts { boot_id, points })
     }
 
-    /// Forgets the mounts if these commands look as if they change them.
-    pub(crate) async fn forget_mounts_after(&self, commands: &[Command]) {
-        let mut arguments = commands.iter().flat_map(|it| &it.argv);
-        let may_mount = arguments.any(|text| ["mount", "zfs", "zpool"].iter().any(|word| text.contains(word)));
-        if may_mount && let Some(connection) = self.live_connection().await {
-            connection.mounts.set(None);
+    /// Takes the mounts from the answer to a listing. Without one, they are listed when they are next needed.
+    pub(super) async fn update_mounts(&self, listing: Option<&Frame>) {
+        if let Some(connection) = self.live_connection().await {
+            connection.mounts.set(listing.and_then(|frame| mounts::parse(frame.stdout.head())));
         }
     }
 

@@ -23,7 +23,8 @@ use crate::shell::reads::PipelinedReads;
 const BULK_SIZE: u64 = 16 << 20;
 
 impl Machine {
-    /// Runs items in order on one helper shell, in one round trip.
+    /// Runs items in order on one helper shell, in one round trip. Of a write, only the first item is sure to run and
+    /// to have a frame.
     pub(crate) async fn run(
         self: &Arc<Self>,
         run_as: RunAs,
@@ -40,11 +41,16 @@ impl Machine {
         }
         for _ in 0..SHELL_ATTEMPTS {
             let (shell, slot, permit) = self.acquire_shell(run_as, lane, ctx).await?;
-            let items = make()?.into_iter().map(Arc::new).collect();
+            let mut items = Vec::from_iter(make()?.into_iter().map(Arc::new));
+            // In a shell, later items could overtake the output that is being saved.
+            if items.len() > 1 && !shell.is_worker_for(&items[0]) {
+                items.truncate(1);
+            }
             let pipelining = Some(self.pipelined_reads(run_as));
             let job = Job { leftovers: leftovers.to_vec(), pipelining, ..Job::new(items, ctx) };
             match spawn_job(shell, job, Some(slot), vec![permit]).await {
                 (frames, Ok(())) => return Ok(frames),
+                (frames, Err(_)) if !frames.is_empty() => return Ok(frames),
                 (_, Err(JobError::Stale)) => {}
                 (_, Err(JobError::Error(error))) => return Err(error),
             }

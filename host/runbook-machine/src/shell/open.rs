@@ -34,7 +34,7 @@ pub(crate) const SET_UP: &str = include_str!("../sh/shell-set-up.sh");
 pub(crate) const IDENTIFY: &str = r#"RB_X=
 { read -r RB_X RB_S <"$1"; } 2>/dev/null
 printf '%s %s %s\n' "$$" "${RB_X:--}" "$RB_SETSID$RB_PERL"
-cut -d ' ' -f 1-3 /proc/mounts 2>/dev/null || :"#;
+cut -d ' ' -f 1-3 /proc/mounts 2>/dev/null || cat /proc/mounts 2>/dev/null || :"#;
 
 /// Everything that is needed to open a helper shell on one connection.
 #[derive(Clone)]
