@@ -215,7 +215,7 @@ async fn a_shell_whose_streams_somebody_holds_is_not_used_again() {
         let before = shell().await;
         assert_eq!(before, shell().await, "{flavour:?}");
         // The loop also ends with the test, whose folder may be gone before the next check.
-        let talk = format!("f={stop}; (while [ -d ${{f%/*}} ] && ! [ -e $f ]; do printf xxxx; sleep 0.01; done) &");
+        let talk = format!("f={stop}; (while [ -d ${{f%/*}} ] && ! [ -e $f ]; do printf xxxx; sleep 0.001; done) &");
         world.change(vec![sh(&talk)]).await.unwrap();
         let want = FileWant::Directory { attributes: Attributes::default() };
         let op = FilesWrite { path: world.path("made"), want };

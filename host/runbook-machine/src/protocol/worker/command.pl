@@ -24,7 +24,7 @@ sub command {
     }
     back() if $cwd ne "";
     close $_ for $in, $to_out, $to_err;
-    my ($status, $reads, $rounds) = (undef, 0, 0);
+    my ($status, $reads, $rounds, $checked) = (undef, 0, 0, time);
     # @new is the output that hasn't been forwarded yet, and @passed says whether any has been. Saved output is in
     # @said, or in @files once it is too long for a mark.
     my @from = ($out, $err);
@@ -75,6 +75,10 @@ sub command {
             $pass->() if ++$reads >= 8 || length($new[0]) + length($new[1]) > 65536;
             # A process that the command left running may hold the streams open for ever.
             last if defined $status && ++$rounds > 2;
+            # It may also write without a pause. Filters of the command's own output get a moment to finish.
+            next if defined $status || abs(time - $checked) < 2;
+            $checked = time;
+            if (waitpid($pid, 1) == $pid) { $status = $?; select undef, undef, undef, 0.2 }
         }
         elsif (defined $status) { last }
         elsif (waitpid($pid, 1) == $pid) { $status = $? }
