@@ -289,7 +289,9 @@ fn claims_that_fail_do_not_keep_the_others_from_being_saved() {
         std::fs::create_dir(cluster.root().join(claim)).expect("a fresh directory can be written to");
         std::fs::write(cluster.root().join(claim).join("file"), claim).expect("it was just made");
     }
-    house.run(&["exec", "claims-save.toml"]).code(1).stderr_has("a-missing has no backup");
+    house.run(&["exec", "claims-save.toml"]).code(1).stderr_has("a-missing");
+    let confirm = ["exec", "claims-save.toml", "--abandon", "--only", "locate", "--only", "check_loss"];
+    house.run(&confirm).code(1).stderr_has("a-missing has no backup");
     for claim in ["fields", "labels"] {
         let file = cluster.root().join(claim).join("file");
         assert_eq!(

@@ -33,7 +33,10 @@ fn missing_and_old_programs_are_named_before_the_run() {
 
     lab.host("h1").machine().put("/usr/bin/restic", "#!/bin/sh\necho restic 0.12.1 compiled with go1.18\n", 0o755);
     let save = step("save", "compose/save", "repository = \"/srv/r\", password = \"a\", name = \"h1\"");
-    run("plan", &[&save]).code(1).stdout_has("restic 0.12.1, and needs 0.14").stdout_has("the package docker.io");
+    run("plan", &[&save])
+        .code(1)
+        .stdout_has("restic 0.12.1, and needs 0.14")
+        .stdout_has("docker.io (on some systems, docker-cli)");
     run("plan", &[&step("tools", "system/backup-tools", ""), &save]).nowhere("needs 0.14");
     let with = "repository = \"/srv/r\", password = \"a\", name = \"h1\", databases = [\"sqlite:///srv/a\"]";
     run("plan", &[&step("save", "backup/save", with)]).code(1).stdout_has("the package sqlite3");
@@ -54,6 +57,14 @@ fn a_refused_login_is_only_repeated_by_a_retry() {
         env.run(&[verb, "x.toml"]).code(code);
         assert_eq!(lab.host("h1").connections() - before, logins, "{verb}");
     }
+
+    // Each connection would try the password for sudo.
+    let wrong = "become = { method = \"sudo\", password = \"{{ inputs.pw }}\" }";
+    let secret = "[inputs.pw]\ntype = \"secret\"\nfrom.command = [\"echo\", \"wrong horse\"]\n";
+    env.write("x.toml", runbook(&lab, runbook_tests::LOGIN_PASSWORD, wrong, &(steps.concat() + secret)));
+    let before = lab.host("h1").connections();
+    env.run(&["ready", "x.toml"]).code(10).stdout_has("refused the password");
+    assert_eq!(lab.host("h1").connections() - before, 1);
 }
 
 #[test]

@@ -103,7 +103,8 @@ async fn run_checks(
 
     let mut session = session::prepare_loaded(loaded, &values, StepSelection::default(), file, frontend).await?;
     let (mut of_targets, gone) = targets::check(&session, &placeholders, &receipts, frontend).await;
-    let without_login = of_targets.iter().filter(|it| it.advice.as_deref() == Some(targets::NO_LOGIN));
+    let without_login =
+        of_targets.iter().filter(|it| matches!(it.advice.as_deref(), Some(targets::NO_LOGIN | targets::NO_ROOT)));
     session.inventory.given_up.extend(without_login.filter_map(|it| Some(it.what.strip_prefix("host ")?.to_owned())));
     let is_missing = |what: &str| of_targets.iter().any(|it| it.what == what && it.state == Readiness::Missing);
     let of_steps = match placeholders.is_empty() {

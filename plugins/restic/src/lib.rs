@@ -39,7 +39,13 @@ impl Trouble {
         let says = |words: &[&str]| words.iter().any(|word| said.contains(word));
         let gone = ["no such file", "does not exist", "not exist", "(404)", "NoSuchKey"];
         match code {
-            _ if says(&["Permission denied (", "Host key verification failed", "Too many authentication"]) => {
+            _ if says(&[
+                "Permission denied (",
+                "denied, please try",
+                "Host key verification failed",
+                "Too many authentication",
+            ]) =>
+            {
                 Self::Login
             }
             Some(12) => Self::Key,
@@ -92,7 +98,11 @@ mod tests {
         // 0.12 and 0.13 with a repository of 0.14.
         let old = "Fatal: config cannot be loaded: unsupported repository version";
         assert!(matches!(Trouble::of(Some(1), old), Trouble::Old));
-        for ssh in ["backup@nas: Permission denied (publickey,password).", "Host key verification failed."] {
+        for ssh in [
+            "backup@nas: Permission denied (publickey,password).",
+            "Permission denied, please try again.",
+            "Host key verification failed.",
+        ] {
             let said = format!("subprocess ssh: {ssh}\nFatal: unable to start the sftp session, error: unexpected EOF");
             assert!(Trouble::of(Some(1), &said).explain("pi", &said).contains("root on pi needs an SSH key"));
         }

@@ -32,6 +32,9 @@ const INTERACTIVE_TIMEOUT: Duration = Duration::from_secs(600);
 /// The advice for a host that is off, or refuses the login.
 pub(super) const NO_LOGIN: &str = "make `ssh` to it work, since runbook logs in the same way";
 
+/// The advice for a host on which the login user doesn't become root.
+pub(super) const NO_ROOT: &str = "correct its `become`";
+
 /// The time limit for checking images.
 const IMAGES_TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -181,7 +184,7 @@ async fn check_host(reader: &TargetReader, host: &Host, root: RootAccess, deadli
             Ok(_) => check,
             Err(error) => {
                 let found = format!("{LETS_IN}, but not as root: {error}");
-                ReadyCheck::bad(Readiness::Missing, check.what, found, "correct its `become`")
+                ReadyCheck::bad(Readiness::Missing, check.what, found, NO_ROOT)
             }
         },
         RootAccess::Locked => {

@@ -75,7 +75,9 @@ impl Task<'_> {
         if problems.is_empty() {
             return result;
         }
-        problems.extend(result.reason.filter(|_| result.outcome == StepOutcome::Failed));
+        let is_news = |reason: &String| !problems.iter().any(|it| it.split(':').next() == reason.split(':').next());
+        let reason = result.reason.filter(|it| result.outcome == StepOutcome::Failed && is_news(it));
+        problems.extend(reason);
         InstanceResult::without_outputs(StepOutcome::Failed, problems.join("\n"))
     }
 
@@ -86,7 +88,10 @@ impl Task<'_> {
         let found = self.output_of(host, Command { argv: find.collect(), privileged, ..Command::default() }).await?;
         match (found.lines().next(), &program.version) {
             (None, _) if need.is_planned => Ok(None),
-            (None, _) => Ok(Some(format!("{host} has no {program}: install the package {}", program.package()))),
+            (None, _) => {
+                let other = program.packages.get(1).map(|it| format!(" (on some systems, {it})")).unwrap_or_default();
+                Ok(Some(format!("{host} has no {program}: install the package {}{other}", program.package())))
+            }
             (Some(name), Some(oldest)) if name == program.program => self.check_version(host, name, oldest).await,
             (Some(_), _) => Ok(None),
         }
