@@ -92,6 +92,22 @@ fn a_package_that_was_being_unpacked_or_set_up_is_finished() {
 }
 
 #[test]
+fn what_the_script_of_an_installed_package_has_written_is_made_again() {
+    let mut home = Home::new(
+        "mkdir -p /opt/p/DEBIAN; cd /opt\n\
+         printf '%s\\n' 'Package: keys' 'Version: 1' 'Architecture: all' 'Maintainer: a' 'Description: a' > p/DEBIAN/control\n\
+         printf '%s\\n' '#!/bin/sh' '[ -e /etc/key ] || echo key > /etc/key' '[ \"$2\" ] || : > /etc/flag' > p/DEBIAN/postinst\n\
+         chmod +x p/DEBIAN/postinst; dpkg-deb -b p keys.deb\n\
+         echo 'DPkg::Post-Invoke { \"[ -e /opt/cut ] || { touch /opt/cut; sleep 600; }\"; };' > /etc/apt/apt.conf.d/cut",
+    );
+    home.write_step("system/package-file", "path = \"/opt/keys.deb\"");
+    home.cut_at("/opt/cut");
+    home.sh("test -e /etc/key; : > /etc/key; test ! -e /var/lib/dpkg/updates/0000");
+    home.env.run(&["resume"]).ok().stderr_has("/etc/flag is empty");
+    assert_eq!(home.sh("cat /etc/key /etc/flag; find /etc -name '*runbook*'"), "key\n");
+}
+
+#[test]
 fn a_file_that_only_has_its_name_does_not_count_as_made() {
     for (is_harmless, code) in [(true, 0), (false, 5)] {
         let mut home = Home::new("");
