@@ -249,12 +249,18 @@ mod tests {
     use super::*;
     use crate::package::{self, SOME};
 
+    /// Returns a host whose dpkg wasn't cut off.
+    fn debian() -> fake::Machine {
+        let [hostname, os_id, os_version, arch, boot_id] = ["n1", "debian", "13", "x86_64", "1"].map(str::to_owned);
+        let facts = runbook_sdk::Facts { hostname, os_id, os_version, arch, boot_id };
+        fake::Machine::new("n1").facts(facts).fails(["test", "**"], 1, "")
+    }
+
     #[test]
     fn another_update_is_waited_for() {
         let look = ["sh", "-c", SATISFIED, "satisfied", "jq"];
         let held = "E: Could not get lock /var/lib/apt/lists/lock. It is held by process 7 (apt-get)";
-        let node = fake::Machine::new("n1")
-            .fails(["test", "**"], 1, "")
+        let node = debian()
             .fails(["dpkg-query", "--status", "jq"], 1, "")
             .fails(look, 1, "")
             .changes(["apt-get", "**"], move |n1| n1.answers(look, "jq\n"))
@@ -275,7 +281,7 @@ mod tests {
         let gone = ["sh", "-c", REMOVED, "removed", "telnetd", "rsh-server"];
         let some = |what: &'static str| ["sh", "-e", "-c", SOME, what, "apt", "10", "", "telnetd", "rsh-server"];
         let inputs = json!({ "names": ["telnetd", "rsh-server"], "state": "absent", "manager": "apt" });
-        let node = fake::Machine::new("n1").fails(["test", "**"], 1, "").fails(look, 1, "");
+        let node = debian().fails(look, 1, "");
         assert!(World::new().machine(node.clone()).plan(package::converge, inputs.clone()).is_converged());
         let node = node
             .answers(look, "Package: telnetd\nStatus: install ok installed\n")
