@@ -464,7 +464,7 @@ fn a_linked_volume_is_saved_with_its_files_and_comes_back_onto_a_new_disk() {
 
     sh("find disk -mindepth 1 -delete");
     bench.cluster.kubectl(&["scale", "deployment/chime", "--replicas=0"]);
-    house.run(&["exec", "claims-save.toml"]).code(1).stderr_has("is its disk mounted?");
+    house.run(&["exec", "claims-save.toml"]).code(1).stderr_has("may have lost data");
     let accept = ["exec", "claims-save.toml", "--abandon", "--var", r#"accept=["${NAMESPACE}/chime"]"#];
     house.run(&accept).ok().stderr_has("is scaled to 0, and stays so");
 }

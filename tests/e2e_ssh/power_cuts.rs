@@ -103,6 +103,7 @@ fn what_the_script_of_an_installed_package_has_written_is_made_again() {
     home.write_step("system/package-file", "path = \"/opt/keys.deb\"");
     home.cut_at("/opt/cut");
     home.sh("test -e /etc/key; : > /etc/key; test ! -e /var/lib/dpkg/updates/0000");
+    assert_ne!(home.env.run(&["exec", "x.toml"]).stderr_has("unfinished run").code, Some(0));
     home.env.run(&["resume"]).ok().stderr_has("/etc/flag is empty");
     assert_eq!(home.sh("cat /etc/key /etc/flag; find /etc -name '*-empty'"), "key\n");
 }

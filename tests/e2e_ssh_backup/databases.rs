@@ -82,6 +82,14 @@ fn postgres_is_dumped_while_it_is_written_to() {
     home.env.run(&["undo"]).ok();
     assert_eq!(sql(&home, "shop", "select count(*) from a where n = -1"), "1");
     home.sh(STOP_POSTGRES);
+
+    // A test restore needs no live server. Without any, it doesn't pass until that is waived.
+    home.step("prove", "", "");
+    home.exec(&[]).ok();
+    home.sh("rm $(command -v initdb) /usr/lib/postgresql/*/bin/initdb");
+    home.exec(&[]).code(1).stderr_has("postgres:///shop was skipped");
+    home.step("prove", "", "data_only = [\"postgres:///shop\"]");
+    home.exec(&[]).ok().stderr_has("only the data of postgres:///shop");
 }
 
 /// As in Immich's database: a function finds another one only by the search path. And the database has settings of its own.
@@ -311,7 +319,7 @@ fn wiki_comes_back(home: &Home, client: &str, random_password: &str) {
     home.exec(&[]).ok();
     home.step("prove", "", env);
     home.exec(&[]).ok();
-    home.env.run(&["show", "--json"]).ok().stdout_has("not loaded: it takes the password of root");
+    home.env.run(&["show", "--json"]).ok().stdout_has("2 tables with 3 rows, loaded");
     ann("delete from page");
     home.step("restore", "confirm = { text = \"Replace it?\", type = \"replace\" }", env);
     home.exec(YES).ok();

@@ -50,6 +50,29 @@ fn a_lost_folder_comes_back_and_stays() {
 }
 
 #[test]
+fn only_a_whole_test_restore_counts_and_a_missing_disk_gets_no_data() {
+    let home = with_photos(Home::new());
+    home.sh(
+        "head -c 3000000 /dev/urandom > /srv/photos/film; mkdir /mnt/small; mount -t tmpfs -o size=1M a /mnt/small",
+    );
+    home.exec(&[]).ok();
+    home.step("prove", "", "paths = [\"/srv/photos/2026\"]");
+    home.exec(&[]).ok().stderr_has("no receipt");
+    home.env.run(&["status"]).code(10).stdout_has("no test restore yet");
+    home.step("prove", "", "scratch = \"/mnt/small\"");
+    home.exec(&[]).ok().stderr_has("they were only read");
+    home.env.run(&["status"]).nowhere("no test restore yet");
+
+    home.sh("rm -r /srv/photos; echo 'LABEL=data /srv/photos ext4 nofail' >> /etc/fstab");
+    home.step("restore", "", "existing = \"keep\"");
+    home.exec(&[]).code(1).stderr_has("/srv/photos is in /etc/fstab, but isn't mounted");
+    home.sh("test ! -e /srv/photos; cd /srv/repo; shred --exact -n 0 -z $(ls -S data/*/* | head -n 1)");
+    home.step("prove", "", "scratch = \"/mnt/small\"");
+    home.exec(&[]).code(1);
+    home.env.run(&["status"]).code(10).stdout_has("The test restore of house didn't pass");
+}
+
+#[test]
 fn parent_folders_and_holes_come_back() {
     let home = Home::new();
     home.sh(
@@ -126,7 +149,13 @@ fn a_backup_that_is_none_is_told() {
     home.sh("mv /srv/photos /srv/disk; mkdir /srv/photos");
     home.step("save", "", SAVE);
     home.exec(&[]).code(1).stderr_has("is its disk mounted?");
-    assert_eq!(home.snapshots(), 1);
+    assert_eq!(home.snapshots(), 2);
+    home.step("look", "", "max_age = \"1h\"");
+    home.exec(&[]).code(1).stderr_has("may lack data");
+    home.step("save", "", SAVE);
+    home.sh("mv /srv/repo /srv/away");
+    home.exec(&[]).code(1).stderr_has("the repository of earlier backups is gone");
+    home.sh("mv /srv/away /srv/repo; sleep 1");
 
     home.sh("rmdir /srv/photos; mv /srv/disk /srv/photos; touch -d '+9 minutes' /srv/photos/now");
     home.step("look", "", "max_age = \"1s\"");
@@ -174,7 +203,7 @@ fn a_restore_that_broke_off_is_finished() {
     home.step("restore", REPLACE, "");
 
     // While it copies: nothing has changed yet.
-    kills(&home, "restic", "restore");
+    kills(&home, "restic", "--target");
     home.exec(YES).code(1);
     assert!(!home.lab.host("h1").path("/srv/armed").exists());
     assert_eq!(home.text("/srv/photos/2026/a b.jpg").as_deref(), Some("newer"));

@@ -39,7 +39,7 @@ fn a_series_that_is_left_out_is_named_and_comes_back_by_its_path() {
 }
 
 #[test]
-fn a_snapshot_of_a_relative_path_is_refused() {
+fn a_snapshot_of_a_relative_path_comes_back() {
     let home = Home::new();
     // The inner folder has the path that the snapshot gives for the outer one.
     home.put("/data/data/inner", "inner");
@@ -47,9 +47,9 @@ fn a_snapshot_of_a_relative_path_is_refused() {
     home.sh(&format!("cd /data; {}; cd /; rm -r /data", backup(".")));
     for (action, with) in [("restore", OTHERS), ("prove", "tags = []")] {
         home.step(action, "", with);
-        home.exec(&[]).code(1).stderr_has("relative path").stderr_has("runbook inspect /srv/repo");
+        home.exec(&[]).ok();
     }
-    home.sh("test ! -e /data");
+    assert_eq!(home.sh("cat /data/data/inner /data/outer"), "innerouter");
 }
 
 #[test]

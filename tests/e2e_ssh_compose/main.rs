@@ -5,6 +5,7 @@ mod evening;
 mod foreign;
 mod forms;
 mod house;
+mod lives;
 mod newest;
 mod older;
 mod oracle;
@@ -18,5 +19,6 @@ mod retention;
 #[expect(dead_code, reason = "the random runbooks use the rest")]
 mod rng;
 mod sheet;
+mod situations;
 mod sops;
 mod stored;

@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use runbook_tests::{DockerHost, Outcome};
+use runbook_tests::{DockerHost, LAB_REGISTRY, Outcome};
 
 use crate::forms::{Form, set_up};
-use crate::house::{House, belongings, words};
+use crate::house::{House, PASSWORD, belongings, words};
 
 /// Prints all that a test restore must leave as it is.
 const LIVE: &str = r"
@@ -93,5 +93,30 @@ fn a_backup_is_proven_next_to_the_live_stacks() {
     Form::plain("sick").set_up(&docker);
     house.exec("compose-save", &[]).ok();
     prove(&house, &docker, &["only=[\"sick\"]", "wait=5s"]).code(1).stderr_has("sick").stderr_has("health");
-    assert_eq!(house.restic(&docker, "snapshots --json --tag runbook-proof").matches("nas.proof").count(), 1);
+    assert_eq!(house.restic(&docker, "snapshots --json --tag runbook-proof").matches("\"failed=").count(), 2);
+}
+
+#[test]
+fn a_full_disk_is_proven_in_turns_and_nothing_that_is_missing_or_skipped_passes() {
+    let house = House::new();
+    let docker = house.start_nas("h1");
+    let run = format!("docker run -d --network none --name $name -v /srv/$name:/data \"$@\" {LAB_REGISTRY}/busy:1");
+    docker.sudo(&format!(
+        "app() {{ name=$1; mkdir /srv/$1; yes | head -c $2 > /srv/$1/file; shift 2; {run}; }}\n\
+         app first 60M; app second 60M; app large 200M; app ill 9 --health-cmd false --health-interval 100ms\n\
+         mkdir /mnt/small; mount -t tmpfs -o size=420M small /mnt/small"
+    ));
+    docker.wait_for("docker ps -q -f health=unhealthy | grep .");
+    house.exec("compose-save", &[]).ok();
+    house.exec("compose-prove", &["only=[\"ill\"]"]).code(1).stderr_has("ill was skipped");
+    let waived = "data_only=[\"ill\"]";
+    let out = house.exec("compose-prove", &[waived, "scratch=/mnt/small"]).ok();
+    out.stderr_has("only the data of large are checked").nowhere("data of first").nowhere("data of second");
+    assert_eq!(receipts(&house), 2);
+
+    docker.sudo(&format!(
+        "RESTIC_PASSWORD={PASSWORD} restic -r {} rewrite --forget -e /srv/first/file",
+        house.repository
+    ));
+    house.exec("compose-prove", &["only=[\"first\"]"]).code(1).stderr_has("of /srv/first, the backup has only 0 files");
 }

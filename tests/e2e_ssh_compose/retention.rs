@@ -57,6 +57,8 @@ fn old_backups_go_and_all_that_the_others_need_stays() {
     house.restic(&docker, "check --read-data");
 
     wipe(&docker);
-    house.exec("compose-host", &[]).ok();
+    house.exec("compose-host", &[]).ok().stderr_has("It stays down");
+    assert_eq!(docker.sh("docker ps -aq -f name=anonymous_volumes"), "");
+    house.exec("compose-host", &["only=[\"anonymous_volumes\"]"]).ok();
     oracle.assert_whole(&docker);
 }

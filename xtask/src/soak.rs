@@ -56,12 +56,13 @@ const KUBEADM: [&str; 3] = [
 /// Runs one soak, and returns true if it has found nothing.
 type Soak = fn(&Request) -> bool;
 
-const SOAKS: [(&str, Soak); 13] = [
+const SOAKS: [(&str, Soak); 14] = [
     ("evenings", evenings),
     ("plans", plans),
     ("random", random),
     ("actions", actions),
     ("compose", compose),
+    ("lives", lives),
     ("power", power),
     ("dqlite", dqlite),
     ("etcd", etcd),
@@ -146,6 +147,11 @@ fn compose(request: &Request) -> bool {
     let test = |name| ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_compose", name];
     let killed = || ends_well(request.at_its_places(cargo(&["test"]).args(test("applications::"))));
     program() && seeded(&test("random::"), request, 1) && killed()
+}
+
+fn lives(request: &Request) -> bool {
+    let test = ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_compose", "lives::"];
+    program() && seeded(&test, request, 1)
 }
 
 fn power(request: &Request) -> bool {

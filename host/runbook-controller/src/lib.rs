@@ -10,7 +10,7 @@
 //! | layer | modules |
 //! | --- | --- |
 //! | basics | `error`, `credentials`, `frontend`, `clock`, `dirs`, `embedded`, `files` |
-//! | | `steps`, `transport`, `notify` |
+//! | | `steps`, `transport`, `notify`, `freshness` |
 //! | places | `backup_place`, `programs` |
 //! | stored state | `run_folders`, `standard`, `status_store`, `third_party` |
 //! | loading | `catalog`, `consent`, `load`, `runbook_files`, `inputs`, `known_inputs`, `inventory` |
@@ -38,6 +38,7 @@ pub mod embedded;
 mod engine;
 pub mod error;
 mod files;
+pub mod freshness;
 pub mod frontend;
 pub mod gate;
 pub mod grants;

@@ -19,6 +19,7 @@ use runbook_model::event::Receipt;
 use serde::{Deserialize, Serialize};
 
 use crate::error::ControllerError;
+use crate::freshness::AgeLimits;
 use crate::frontend::Frontend;
 use crate::inputs::{self, InputValues};
 use crate::load::{self, FileCheck, LoadedRunbook};
@@ -26,9 +27,6 @@ use crate::recoveries::Corrections;
 use crate::session::{self, StepSelection};
 
 pub(crate) use receipts::{BACKUP_KIND, KNOWN_BY_TEST_RESTORE};
-
-/// The difference between two computers' clocks that is tolerated, in milliseconds.
-const CLOCK_SKEW: u64 = 5 * 60 * 1000;
 
 /// The result of a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,9 +73,10 @@ impl ReadyCheck {
 pub async fn check(
     file: &Path,
     vars: &[(String, String)],
+    limits: &AgeLimits,
     frontend: &Frontend,
 ) -> Result<Vec<ReadyCheck>, ControllerError> {
-    let result = run_checks(file, vars, frontend).await;
+    let result = run_checks(file, vars, limits, frontend).await;
     remember::store(file, &result);
     result
 }
@@ -85,6 +84,7 @@ pub async fn check(
 async fn run_checks(
     file: &Path,
     vars: &[(String, String)],
+    limits: &AgeLimits,
     frontend: &Frontend,
 ) -> Result<Vec<ReadyCheck>, ControllerError> {
     let loaded = load::load(file, FileCheck::Strict, frontend)?;
@@ -99,7 +99,7 @@ async fn run_checks(
     let placeholders = values.secrets.iter().filter(|(name, value)| **value == inputs::placeholder(name));
     let placeholders: Vec<String> = placeholders.map(|(_, value)| value.clone()).collect();
     let (of_backups, receipts): (Vec<ReadyCheck>, Vec<Option<Receipt>>) =
-        receipts::check(&runbook, &loaded.catalog)?.into_iter().unzip();
+        receipts::check(&runbook, &loaded.catalog, limits)?.into_iter().unzip();
 
     let mut session = session::prepare_loaded(loaded, &values, StepSelection::default(), file, frontend).await?;
     let (mut of_targets, gone) = targets::check(&session, &placeholders, &receipts, frontend).await;
@@ -108,7 +108,7 @@ async fn run_checks(
     session.inventory.given_up.extend(without_login.filter_map(|it| Some(it.what.strip_prefix("host ")?.to_owned())));
     let is_missing = |what: &str| of_targets.iter().any(|it| it.what == what && it.state == Readiness::Missing);
     let of_steps = match placeholders.is_empty() {
-        true => steps::check(&session, &is_missing, frontend).await?,
+        true => steps::check(&session, &is_missing, limits, frontend).await?,
         // A made-up password would only prove that it is wrong.
         false => vec![ReadyCheck::unchecked("all steps and backups, since a secret isn't known", "make it readable")],
     };

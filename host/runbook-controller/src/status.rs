@@ -23,6 +23,7 @@ use runbook_report::status::{Fact, FactState, ItemKind, Status, StatusItem};
 
 use crate::clock;
 use crate::error::ControllerError;
+use crate::freshness::AgeLimits;
 use evidence::Evidence;
 use nights::Calendar;
 use verdict::{Urgency, Verdict};
@@ -51,6 +52,16 @@ pub fn gather(folder: &Path) -> Result<Status, ControllerError> {
     let sentence = attention.first().map_or_else(|| all_is_well(&items, &unprotected), |first| first.text.clone());
     let as_of = Timestamp::now().to_zoned(zone).strftime("%Y-%m-%d %H:%M %Z").to_string();
     Ok(Status { sentence, at: now, as_of, attention, dates: calendar.dates, items, unprotected, jobs, runbooks, runs })
+}
+
+/// Returns the limits that the jobs beside a runbook set. Jobs that can't be read set none, and [`gather`] reports them.
+pub fn age_limits(runbook: &Path) -> AgeLimits {
+    let folder = runbook.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let mut verdict = Verdict::new(folder, clock::now_ms());
+    let jobs = outline::canonical(folder).and_then(|root| schedules::all(&root, &mut verdict));
+    // Reading the journals takes time.
+    let evidence = jobs.is_ok_and(|jobs| !jobs.is_empty()).then(|| Evidence::collect(folder, &mut verdict));
+    evidence.and_then(Result::ok).map(|evidence| evidence.age_limits()).unwrap_or_default()
 }
 
 /// Returns the first sentence if nothing needs attention. It doesn't pass over the facts that are unknown.

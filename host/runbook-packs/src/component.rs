@@ -114,7 +114,8 @@ pub fn read_own(bytes: &[u8], sha256: String) -> Result<Component, ReadError> {
         return Err(ReadError::ManifestTooLarge);
     }
     let text = std::str::from_utf8(section).map_err(|e| ReadError::ManifestShape(e.to_string()))?;
-    let manifest: Manifest = serde_json::from_str(text).map_err(|e| ReadError::ManifestShape(e.to_string()))?;
+    let mut manifest: Manifest = serde_json::from_str(text).map_err(|e| ReadError::ManifestShape(e.to_string()))?;
+    manifest.fill_in_scripts().map_err(|e| ReadError::ManifestShape(e.to_string()))?;
     Ok(Component {
         manifest,
         manifest_json: text.to_owned(),

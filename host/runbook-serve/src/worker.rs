@@ -67,7 +67,7 @@ async fn refresh(frontend: &Frontend) -> Result<End, ControllerError> {
 }
 
 async fn check(desk: &Desk, file: &Path, vars: &[(String, String)], to: &Frontend) -> Result<End, ControllerError> {
-    let checks = ready::check(file, vars, to).await?;
+    let checks = ready::check(file, vars, &runbook_controller::status::age_limits(file), to).await?;
     let number = |state| checks.iter().filter(|check| check.state == state).count();
     let (missing, doubtful) = (number(Readiness::Missing), number(Readiness::Doubtful));
     desk.update(|state| state.checks = checks.iter().map(|check| serde_json::json!(check)).collect());

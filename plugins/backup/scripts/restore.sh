@@ -1,185 +1,219 @@
-# Puts $5 of the snapshot $1 into the place of $6, or takes that back. What was there stays beside it, or in $s/before.
-# shellcheck disable=SC2034,SC2154 # Variables are shared with the scripts beside it.
-n=$3; eval "$1"; eval "$2"; shift 3
-id=$1 again=$2 left=$3 kind=$4 src=$5 dst=$6; shift 6
-me=$(mark "$dst"); h=$s/half/$me
-mkdir -p "$s/half" "$s/done" "$s/before"; chmod 700 "$s"
-t=$(grep . "$h" 2>/dev/null) || t=$(date +%Y%m%d-%H%M%S)
-old=''
-trap unheld EXIT
-trap 'exit 143' HUP INT TERM
-# From here on the place is neither the old nor the new one. Whoever comes next finishes it.
-begun() { printf '%s\n' "$t" > "$h"; sync "$h" "$s/half"; }
-# Flushes the disk of $1, and then makes the marker $2.
-reached() { sync -f "$1"; : > "$2"; sync "$2" "$s/half"; }
-is() { [ -e "$1" ] || [ -L "$1" ]; }
-fetched() {
-rm -rf "$2"; mkdir -p "$2"; chmod 700 "$2"
-restic_restore "$id" --no-lock --target "$2" --include "$(printf %s "$1" | sed 's/[][*?\\]/\\&/g')" || { rm -rf "$2"; exit 1; }
-is "$2$1" || { rm -rf "$2"; die "the snapshot $id has no $1"; }
+# Puts an item of a snapshot in the place of what is there, or undoes that. Nothing is deleted.
+#
+# Each place has notes in the backup's own folder:
+#   half/PLACE       the time of a restore that has begun to change it. `.in`: the data are fetched. `.out`: the old ones are aside
+#   done/PLACE       the snapshot and the word `again`; where the old data are; `empty` if the snapshot had nothing
+#   parents-PLACE    the folders above it that were missing
+# shellcheck disable=SC2154 # items.sh and the core's libraries set the variables.
+
+# Chooses the item for the following calls: SNAPSHOT AGAIN path|volume|database SOURCE PLACE
+look_at_item() {
+  snapshot=$1 again=$2 kind=$3 saved=$4 place=$5 key=$(unique_name "$5") old=''
+  half=$own/half/$key finished=$own/done/$key
+  time=$(grep . "$half" 2> /dev/null) || time=$(date +%Y%m%d-%H%M%S)
+  [ "$kind" != database ] || use_database "$place"
 }
-# Nobody may write there meanwhile.
-unused() {
-command -v "$e" >/dev/null && a=$("$e" ps -q 2>/dev/null) && [ -n "$a" ] || return 0
-# shellcheck disable=SC2086 # A word for each container.
-a=$("$e" inspect -f '{{range .Mounts}}{{.Source}}{{"\t"}}{{$.Name}}{{"\n"}}{{end}}' $a | P=$1 awk -F "$tab" '
-{ p = ENVIRON["P"]; if ($1 != "" && $2 !~ /runbook-hold/ && ($1 == p || index(p, $1 "/") == 1 || index($1, p "/") == 1)) print $2 }' | sort -u | tr '\n' ' ')
-[ -z "$a" ] || die "$1 is in use by the container ${a#/}: add it to stop_containers"
+
+# True for a folder without data. A new file system has an empty lost+found.
+is_empty() {
+  [ -d "$1" ] && entries=$(ls -A "$1/") || return 1
+  [ -z "$entries" ] || { [ "$entries" = lost+found ] && is_empty "$1/lost+found"; }
 }
-# The entries of a folder that is a disk of its own, which cannot be renamed.
-moved() { find "$1" -mindepth 1 -maxdepth 1 ! -name '.runbook*' ! -name lost+found -exec sh -c 'd=$1; shift; mv "$@" "$d"' sh "$2" {} +; }
+
+# Prints done, half, none, old, new (changed within these minutes) or silent: MINUTES
+look_state() {
+  [ ! -e "$half" ] || { echo half; return; }
+  folder=''
+  case $kind in
+    path) folder=$place ;;
+    volume) folder=$(plain_volume_folder "$place") || { echo none; return; } ;;
+    database)
+      count=$("count_$engine" 2> /dev/null) || { echo silent; return; }
+      case $count in none | 0) echo none; return ;; esac
+      ;;
+  esac
+  if [ -n "$folder" ] && ! exists "$folder"; then echo none
+  elif is_empty "$folder" && [ "$(sed -n 3p "$finished" 2> /dev/null)" != empty ]; then echo none
+  elif [ "$(head -n 1 "$finished" 2> /dev/null)" = "$snapshot $again" ]; then echo 'done'
+  elif is_empty "$folder"; then echo none
+  elif [ -n "$(find "$folder" ! -type d -mmin "-$1" 2> /dev/null | head -n 1)" ]; then echo new
+  else echo old; fi
+}
+
+look_is_done() { [ "$(look_state 1)" = 'done' ]; }
+
+# Prints the disks that the place belongs on, and that aren't mounted.
+look_missing_disks() {
+  case $kind:$place in path:*) path=$place ;; database:sqlite:///*) path=/$database ;; *) return 0 ;; esac
+  look_unmounted "$path" "$(realpath -m -- "$path" 2> /dev/null)"
+}
+
+# Prints what an undo has to bring back: the names in a folder, the size of a file, or whether a database has data.
+look_entries() {
+  [ ! -e "$half" ] || echo half
+  case $kind in
+    database) count=$("count_$engine"); case $count in none | 0) ;; *) echo data ;; esac; return ;;
+    volume) place=$(plain_volume_folder "$place") || return 0 ;;
+  esac
+  if [ -d "$place" ]; then find "$place/" -mindepth 1 -maxdepth 1 ! -name '.runbook*' ! -name lost+found | sort
+  elif [ -f "$place" ]; then wc -c < "$place"; fi
+}
+
+look_docker_root() { docker info -f '{{.DockerRootDir}}' 2> /dev/null || :; }
+
+look_is_dockers() { command -v docker > /dev/null && [ -e "$1/metadata.db" ]; }
+
+# restore_item LEFT VOLUME_OPTION...: what was stopped stays so while LEFT items are still to come.
+restore_item() {
+  left=$1 filled=''
+  shift
+  begin_change
+  # A plan can't know whether an earlier step mounts them.
+  missing=$(look_missing_disks)
+  [ -z "$missing" ] || fail "$missing: mount it first"
+  case $kind in
+    path) filled=$place; replace_files "$place" ;;
+    volume) restore_volume "$@"; filled=$volume_folder ;;
+    database) fetch_item "$own/restore"; "replace_$engine" "$own/restore$saved"; rm -rf "$own/restore" ;;
+  esac
+  if [ "$left" = 0 ]; then rm -f "$own/half/rest"; else : > "$own/half/rest"; fi
+  printf '%s\n' "$snapshot $again" "$old" "$(! is_empty "$filled" || echo empty)" > "$finished"
+  sync "$finished" "$own/done"
+  rm -f "$half" "$half.in" "$half.out"
+}
+
+undo_item() {
+  [ ! -e "$half" ] || fail "the restore of $place broke off in the middle: run it again first, then undo it"
+  [ -e "$finished" ] || return 0
+  begin_change
+  old=$(sed -n 2p "$finished") time=restored-$time
+  case $kind in
+    path) undo_files "$place" ;;
+    volume) mount_volume "$place"; undo_files "$volume_folder" ;;
+    database) "undo_$engine" ;;
+  esac
+  rm -f "$finished" "$own/half/rest"
+  [ -z "$aside" ] || echo "note: what was restored to $place, and all that was written there since, was moved aside to $aside"
+}
+
+begin_change() {
+  make_private_folder "$own"
+  mkdir -p "$own/half" "$own/done" "$own/before"
+  trap release_volumes EXIT
+  trap 'exit 143' HUP INT TERM
+}
+
+# From here on, the place is neither the old nor the new one. Whoever comes next finishes it.
+note_half() { echo "$time" > "$half"; sync "$half" "$own/half"; }
+
+# Flushes the disk of a folder, and then makes a marker: FOLDER MARKER
+note_reached() { sync -f "$1"; : > "$2"; sync "$2" "$own/half"; }
+
+# Fetches the item below a new folder: FOLDER
+fetch_item() {
+  rm -rf "$1"
+  make_private_folder "$1"
+  if [ "$saved" != / ]; then
+    (fetch_path "$snapshot" "$saved" "$1") && exists "$1$saved" && return
+  elif (fetch_path "$snapshot" / "$1/top"); then
+    # Such a snapshot lacks the folder itself.
+    chown "$(find "$1/top" -maxdepth 1 -exec stat -c %u:%g {} + | tail -n 1)" "$1/top"
+    chmod 755 "$1/top"
+    return
+  fi
+  rm -rf "$1"
+  fail "$saved can't be fetched from the snapshot $snapshot"
+}
+
+# Fails if a running container has a path, since nobody may write there meanwhile: PATH
+check_unused() {
+  running=$(containers ps -q 2> /dev/null) && [ -n "$running" ] || return 0
+  # shellcheck disable=SC2086 # A word for each container.
+  users=$(containers inspect -f '{{range .Mounts}}{{.Source}}{{"\t"}}{{$.Name}}{{"\n"}}{{end}}' $running |
+    PLACE=$1/ awk -F '\t' '$1 == "" || $2 ~ /runbook-hold/ { next }
+      index(ENVIRON["PLACE"], $1 "/") == 1 || index($1 "/", ENVIRON["PLACE"]) == 1 { print $2 }' | sort -u | xargs)
+  [ -z "$users" ] || fail "$1 is in use by the container ${users#/}: add it to stop_containers"
+}
+
+# Moves the entries of a folder, since one that is a disk of its own can't be renamed: FROM TO
+move_entries() {
+  find "$1" -mindepth 1 -maxdepth 1 ! -name '.runbook*' ! -name lost+found -exec sh -c 'mv "$@" "$0"' "$2" {} +
+}
+
 # With fewer than five digits, chmod leaves a folder its setgid bit.
-like() { chown "$(stat -c %u:%g "$1")" "$2"; chmod "0000$(stat -c %a "$1")" "$2"; }
-# Notes the folders above $1 that are missing. The note outlasts a restore that breaks off after it has made them.
-note_parents() {
+copy_owner_and_mode() { chown "$(stat -c %u:%g "$1")" "$2"; chmod "0000$(stat -c %a "$1")" "$2"; }
+
+restore_volume() {
+  is_new=false
+  containers volume inspect "$place" > /dev/null 2>&1 || { containers volume create "$@" "$place" > /dev/null; is_new=true; }
+  mount_volume "$place"
+  # Its data may be on another machine, such as a share of the NAS.
+  if $is_new && [ -n "$(ls -A "$volume_folder")" ]; then
+    echo "warning: kept the volume $place: it has data already, so it was not restored"
+  else
+    replace_files "$volume_folder"
+  fi
+}
+
+# replace_files PATH
+replace_files() {
+  check_unused "$1"
+  beside=$1
+  if mountpoint -q "$1"; then
+    beside=$1/.runbook
+    inner=$(find "$1/" -mindepth 1 -maxdepth 1 -type d -exec mountpoint -q {} \; -print)
+    [ -z "$inner" ] || fail "another file system is mounted at $inner, and can't be moved aside: unmount it first"
+  fi
+  stage=$beside.new old=$beside.before-$time fetched=$beside.new$saved
+  [ "$saved" != / ] || fetched=$stage/top
+  [ "$saved" != "$1" ] || note_missing_parents "$1"
+  [ -e "$half.in" ] || { fetch_item "$stage"; note_half; note_reached "$stage" "$half.in"; }
+  restore_parents
+
+  if [ "$beside" != "$1" ]; then
+    [ -e "$half.out" ] || { mkdir -p "$old"; move_entries "$1" "$old"; note_reached "$old" "$half.out"; }
+    if exists "$fetched"; then move_entries "$fetched" "$1"; copy_owner_and_mode "$fetched" "$1"; fi
+    rmdir "$old" 2> /dev/null || :
+  elif exists "$fetched"; then
+    rmdir "$1" 2> /dev/null || :
+    if exists "$1" && ! exists "$old"; then mv "$1" "$old"; fi
+    ! exists "$1" || fail "somebody made $1 again while it was restored: move it away, then go on"
+    mv "$fetched" "$1"
+  fi
+  rm -rf "$stage"
+  sync -f "${stage%/*}/"
+  exists "$old" || old=''
+}
+
+# The note outlasts a restore that breaks off after it has made these folders: PATH
+note_missing_parents() {
   parent=${1%/*}
-  while [ -n "$parent" ] && ! is "$parent"; do
-    printf '%s\n' "$parent" >> "$s/parents-$me"
+  while [ -n "$parent" ] && ! exists "$parent"; do
+    printf '%s\n' "$parent" >> "$own/parents-$key"
     parent=${parent%/*}
   done
 }
-# Gives the noted folders the owners and modes that they have in the restored tree $1.
-own_parents() {
-  [ -e "$s/parents-$me" ] || return 0
+
+restore_parents() {
+  [ -e "$own/parents-$key" ] || return 0
   while IFS= read -r parent; do
-    [ ! -d "$1$parent" ] || like "$1$parent" "$parent"
-  done < "$s/parents-$me"
-  rm "$s/parents-$me"
+    [ ! -d "$stage$parent" ] || copy_owner_and_mode "$stage$parent" "$parent"
+  done < "$own/parents-$key"
+  rm "$own/parents-$key"
 }
-put() {
-p=$2; ! mountpoint -q "$2" || p=$2/.runbook
-if [ "$p" != "$2" ]; then
-  inner=$(find "$2/" -mindepth 1 -maxdepth 1 -type d -exec mountpoint -q {} \; -print)
-  [ -z "$inner" ] || die "another file system is mounted at $inner, and can't be moved aside: unmount it first"
-fi
-new=$p.new old=$p.before-$t
-[ "$1" != "$2" ] || note_parents "$2"
-if [ ! -e "$h.in" ]; then fetched "$1" "$new"; begun; reached "$new" "$h.in"; fi
-own_parents "$new"
-if [ "$p" != "$2" ]; then
-if [ ! -e "$h.out" ]; then mkdir -p "$old"; moved "$2" "$old"; reached "$old" "$h.out"; fi
-if is "$new$1"; then moved "$new$1" "$2"; like "$new$1" "$2"; fi
-rmdir "$old" 2>/dev/null || :
-elif is "$new$1"; then
-rmdir "$2" 2>/dev/null || :
-if is "$2" && ! is "$old"; then mv "$2" "$old"; fi
-! is "$2" || die "somebody made $2 again while it was restored: move it away, then go on"
-mkdir -p "${2%/*}/"
-mv "$new$1" "$2"
-fi
-rm -rf "$new"
-sync -f "${new%/*}/"
-is "$old" || old=''
-}
-# What is in a database now, as a dump.
-kept() {
-old=$s/before/$me-$t
-case $("${k}_there") in none | 0) [ -e "$old" ] || old='' ;; *)
-if [ ! -e "$old" ]; then rm -rf "$old.part"; mkdir "$old.part"; "${k}_dump" "$old.part"; sync -f "$old.part"; mv "$old.part" "$old"; fi ;; esac
-}
-postgres_swap() { # The database gets the name $1, and $2 takes its place.
-ask template1 "alter database \"$x\" allow_connections false"
-ask template1 "select pg_terminate_backend(pid) from pg_stat_activity where datname in ('$x', '$2')" >/dev/null
-sleep 1
-ask template1 "begin; alter database \"$x\" rename to \"$1\"; alter database \"$2\" rename to \"$x\"; commit" || { ask template1 "alter database \"$x\" allow_connections true"; exit 1; }
-ask template1 "alter database \"$1\" allow_connections true"
-}
-# Under another name, TimescaleDB's own jobs would stand still: the same call that ends a restore starts them.
-postgres_jobs() {
-[ -z "$(ask "$x" "select 1 from pg_extension where extname = 'timescaledb'")" ] || ask "$x" 'select public.timescaledb_post_restore()' >/dev/null || :
-}
-# A database without tables, as a new server has one, is only kept as a dump.
-postgres_put() {
-  postgres_fill "$1" "$x.new" ''
-  there=$(postgres_there)
-  dump=$s/before/$me-$t
-  if [ "$there" = 0 ]; then mkdir -p "$dump"; postgres_dump "$dump"; fi
-  if [ "$there" = none ]; then
-    ask template1 "alter database \"$x.new\" rename to \"$x\""
-  else
-    old=$x.before-$t
-    postgres_swap "$old" "$x.new"
-    if [ "$there" = 0 ] && at dropdb "$old" </dev/null; then old=$dump; fi
+
+# undo_files PATH
+undo_files() {
+  check_unused "$1"
+  if mountpoint -q "$1"; then
+    aside=$1/.runbook.$time
+    mkdir -p "$aside"
+    move_entries "$1" "$aside"
+    [ -z "$old" ] || { move_entries "$old" "$1"; rmdir "$old"; }
+    return
   fi
-  postgres_jobs
+  aside=$1.$time
+  ! exists "$aside" || fail "$aside is in the way: move it away first"
+  mv "$1" "$aside"
+  if [ -n "$old" ]; then mv "$old" "$1"; elif [ "$kind" = volume ]; then mkdir "$1"; copy_owner_and_mode "$aside" "$1"; fi
 }
-mariadb_put() { kept; begun; mariadb_fill "$1" "$x" ''; }
-redis_put() { kept; begun; redis_fill "$1"; }
-sqlite_put() {
-sqlite_file; unused "$f"
-old=$f.before-$t
-read -r a b < "$1/about"
-# Its owner has to write the log beside it.
-[ -d "${f%/*}/" ] || { mkdir -p "${f%/*}"; chown "$a" "${f%/*}"; }
-cp "$1/dump" "$f.new"; chown "$a" "$f.new"; chmod "$b" "$f.new"; sync "$f.new"
-begun
-# An old log beside it would be played over it.
-if ! is "$old"; then for a in -wal -shm -journal ''; do ! is "$f$a" || mv "$f$a" "$old$a"; done; fi
-mv "$f.new" "$f"; sync -f "$f"
-is "$old" || old=''
-}
-
-if [ "$0" = back ]; then
-[ ! -e "$h" ] || die "the restore of $dst broke off in the middle: run it again first, then undo it"
-[ -e "$s/done/$me" ] || exit 0
-{ read -r a; read -r old || :; } < "$s/done/$me"
-t=restored-$t aside=''
-case $kind in
-database)
-url "$dst"
-case $k in
-postgres)
-case $old in "$s"/before/*) postgres_fill "$old" "$x.new" ''; old=$x.new ;; esac
-if [ -n "$old" ]; then postgres_swap "$x.$t" "$old"; postgres_jobs; else ask template1 "alter database \"$x\" rename to \"$x.$t\""; fi
-aside="the database $x.$t" ;;
-sqlite)
-sqlite_file; unused "$f"
-for a in -wal -shm -journal ''; do ! is "$f$a" || mv "$f$a" "$f.$t$a"; [ -z "$old" ] || ! is "$old$a" || mv "$old$a" "$f$a"; done
-aside=$f.$t ;;
-*)
-was=$old; kept; aside=$old
-if [ -n "$was" ]; then "${k}_fill" "$was" "$x" ''
-elif [ "$k" = redis ]; then at sh -c '"$REDIS-cli" -p "$REDIS_PORT" flushall' </dev/null >/dev/null
-else at mariadb -e "drop database \`$x\`" </dev/null; fi ;;
-esac ;;
-*)
-p=$dst; [ "$kind" = path ] || { mounted "$dst"; p=$m; }
-unused "$p"
-if mountpoint -q "$p"; then
-aside=$p/.runbook.$t
-mkdir -p "$p/.runbook.$t"; moved "$p" "$p/.runbook.$t"; [ -z "$old" ] || { moved "$old" "$p"; rmdir "$old"; }
-else
-aside=$p.$t
-! is "$aside" || die "$aside is in the way: move it away first"
-mv "$p" "$aside"
-if [ -n "$old" ]; then mv "$old" "$p"; elif [ "$kind" = volume ]; then mkdir "$p"; like "$p.$t" "$p"; fi
-fi ;;
-esac
-rm -f "$s/done/$me" "$s/half/rest"
-[ -z "$aside" ] || echo "note: what was restored to $dst, and all that was written there since, was moved aside to $aside"
-exit 0
-fi
-
-case $kind in
-path) unused "$dst"; put "$src" "$dst" ;;
-volume)
-new=
-"$e" volume inspect "$dst" >/dev/null 2>&1 || { "$e" volume create "$@" "$dst" >/dev/null; new=yes; }
-mounted "$dst"
-# On another machine, such as a share of the NAS.
-if [ -n "$new" ] && [ -n "$(ls -A "$m")" ]; then echo "warning: kept the volume $dst: it has data already, so it was not restored"
-else unused "$m"; put "$src" "$m"; fi ;;
-database)
-url "$dst"
-fetched "$src" "$s/restore"
-"${k}_put" "$s/restore$src"
-rm -rf "$s/restore" ;;
-esac
-# While others are still to come, what was stopped stays so.
-if [ "$left" = 0 ]; then rm -f "$s/half/rest"; else : > "$s/half/rest"; fi
-case $kind in path) filled=$dst ;; volume) filled=$m ;; *) filled='' ;; esac
-empty=''; if is_empty "$filled"; then empty=empty; fi
-printf '%s %s\n%s\n%s\n' "$id" "$again" "$old" "$empty" > "$s/done/$me"
-sync "$s/done/$me" "$s/done"
-rm -f "$h" "$h.in" "$h.out"
-printf 'old\t%s\n' "$old"

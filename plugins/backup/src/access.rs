@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use runbook_restic::Trouble;
+use runbook_backup_core::Trouble;
+use runbook_backup_core::check::Check;
 use runbook_sdk::prelude::*;
 
-use crate::readiness::{Check, no_backup};
 use crate::repository::Snapshot;
 use crate::store::{ACCESS, Login, Store};
 
@@ -48,7 +48,7 @@ pub(crate) fn converge(AccessInput { login, describe }: AccessInput) -> Result<O
     if describe && let Some(trouble) = store.trouble_today()? {
         let advice =
             "nothing can be saved or checked there. If the host is new, the recovery sets up restic and its login";
-        return Ok(Opened { names: Vec::new(), checks: vec![no_backup(&trouble, advice)] });
+        return Ok(Opened { names: Vec::new(), checks: vec![Check::missing("backup", &trouble, advice)] });
     }
     let snapshots = match (store.trouble()?, login.repository.as_plain().and_then(Server::parse)) {
         (None, _) => Snapshot::parse_all(&store.read(&["snapshots"])?)?,
@@ -58,8 +58,9 @@ pub(crate) fn converge(AccessInput { login, describe }: AccessInput) -> Result<O
         }
         (Some(trouble), _) => return Err(store.error(&trouble)),
     };
-    let names: BTreeSet<String> = snapshots.into_iter().map(|snapshot| snapshot.hostname).collect();
-    let is_empty = (describe && names.is_empty()).then(|| no_backup("the repository has none", "make the first one"));
+    let names: BTreeSet<String> = snapshots.into_iter().map(|snapshot| snapshot.host).collect();
+    let is_empty = (describe && names.is_empty())
+        .then(|| Check::missing("backup", "the repository has none", "make the first one"));
     Ok(Opened { names: names.into_iter().collect(), checks: Vec::from_iter(is_empty) })
 }
 

@@ -1,7 +1,7 @@
 //! Backups that retention keeps, since a later change may have been an accident that no comparison can tell from
 //! ordinary use. A night that the user has accepted releases all before it.
 
-use runbook_restic::claim::{ACCEPTED_TAG, BYTES_TAG, PASSWORDS_TAG, SUSPECT_TAG};
+use runbook_backup_core::claim::{ACCEPTED_TAG, BYTES_TAG, PASSWORDS_TAG, SUSPECT_TAG};
 
 use crate::repository::Snapshot;
 

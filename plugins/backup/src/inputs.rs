@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use runbook_backup_core::ledger::Answers;
+use runbook_backup_core::repository::Key;
 use runbook_sdk::prelude::*;
 
 /// What stands under `with` of `look`.
@@ -20,7 +22,7 @@ pub(crate) struct Look {
     pub(crate) name: String,
     /// Only snapshots with all of these tags. `[]` allows any, such as snapshots made by another program.
     #[input(default = ["runbook"])]
-    tags: Vec<String>,
+    pub(crate) tags: Vec<String>,
     /// ID of a snapshot. If empty, the newest one.
     #[input(default = "", pattern = "^([0-9a-f]{8,64})?$")]
     pub(crate) snapshot: String,
@@ -72,6 +74,8 @@ pub(crate) struct Save {
     /// systemd services to stop while the data are copied.
     #[input(default = [])]
     pub(crate) stop_services: Vec<String>,
+    #[input(flatten)]
+    pub(crate) answers: Answers,
 }
 
 /// What becomes of data that are there already.
@@ -100,7 +104,7 @@ pub(crate) struct Restore {
     pub(crate) name: String,
     /// Only snapshots with all of these tags. `[]` allows any, such as snapshots made by another program.
     #[input(default = ["runbook"])]
-    tags: Vec<String>,
+    pub(crate) tags: Vec<String>,
     /// ID of a snapshot. By default, the newest one.
     #[input(pattern = "^[0-9a-f]{8,64}$")]
     pub(crate) snapshot: Option<String>,
@@ -122,6 +126,9 @@ pub(crate) struct Restore {
     pub(crate) to: Option<String>,
     /// What to do with existing data. By default, they're moved aside, and the step needs a `confirm` with `type`.
     pub(crate) existing: Option<Existing>,
+    /// Paths, volumes or databases that are taken as that snapshot has them, although they are suspect or lack files.
+    #[input(default = [])]
+    pub(crate) accept: Vec<String>,
     /// To restore the same snapshot once more, give any word that you haven't used here before.
     #[input(default = "", pattern = "^[A-Za-z0-9_.-]*$")]
     pub(crate) again: String,
@@ -148,7 +155,7 @@ pub(crate) struct Prove {
     pub(crate) name: String,
     /// Only snapshots with all of these tags. `[]` allows any, such as snapshots made by another program.
     #[input(default = ["runbook"])]
-    tags: Vec<String>,
+    pub(crate) tags: Vec<String>,
     /// ID of a snapshot. By default, the newest one.
     #[input(pattern = "^[0-9a-f]{8,64}$")]
     pub(crate) snapshot: Option<String>,
@@ -161,7 +168,10 @@ pub(crate) struct Prove {
     /// Only these databases.
     #[input(default = [])]
     pub(crate) databases: Vec<String>,
-    /// A folder with enough room. The data are restored into a new folder in it, which is removed afterwards.
+    /// Databases for which this host can't start a server. Their dumps are restored, but not loaded.
+    #[input(default = [])]
+    pub(crate) data_only: Vec<String>,
+    /// Each item is restored into a new folder in this one, and removed again. One that is too large for it is only read.
     #[input(default = "/var/lib/runbook-backup")]
     pub(crate) scratch: TargetPath,
 }
@@ -181,26 +191,17 @@ pub(crate) struct Prune {
     pub(crate) name: String,
     /// Only snapshots with all of these tags. Those that `backup/save` didn't make always stay.
     #[input(default = ["runbook"])]
-    tags: Vec<String>,
+    pub(crate) tags: Vec<String>,
     /// The backups to keep, such as "7 daily, 4 weekly, 12 monthly". There are also last, hourly and yearly.
     pub(crate) keep: String,
-}
-
-/// A repository, and whose snapshots in it are meant.
-pub(crate) struct Key<'a> {
-    pub(crate) repository: &'a Text,
-    pub(crate) password: &'a Text,
-    pub(crate) env: &'a BTreeMap<String, Text>,
-    pub(crate) name: &'a str,
-    pub(crate) tags: &'a [String],
 }
 
 macro_rules! keys {
     ($($type:ident),*) => { $(
         impl $type {
-            pub(crate) fn key(&self) -> Key<'_> {
-                let Self { repository, password, env, name, tags, .. } = self;
-                Key { repository, password, env, name, tags }
+            pub(crate) fn key(&self) -> Key {
+                let Self { repository, password, env, name, .. } = self;
+                Key { repository: repository.clone(), password: password.clone(), env: env.clone(), name: name.clone() }
             }
         }
     )* };

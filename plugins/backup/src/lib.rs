@@ -7,14 +7,15 @@ mod access;
 mod claims;
 mod holds;
 mod inputs;
+mod items;
 mod look;
 mod prove;
 mod prune;
-mod readiness;
 mod repository;
 mod restore;
 mod save;
 mod series;
+mod shell;
 mod store;
 
 runbook_sdk::plugin! {

@@ -1,10 +1,13 @@
 //! `look`: whether a backup is there, opens, and is new enough.
 
-use runbook_restic::time;
+use runbook_backup_core::claim::SUSPECT_TAG;
+use runbook_backup_core::retention::CLOCK_SKEW;
+use runbook_backup_core::snapshots::INCOMPLETE_TAG;
+use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 
 use crate::inputs::Look;
-use crate::repository::Repository;
+use crate::repository::Backups;
 
 /// What later steps can refer to.
 #[derive(Output)]
@@ -27,13 +30,15 @@ pub(crate) struct Seen {
 
 pub(crate) fn converge(input: Look) -> Result<Seen> {
     let machine = Machine::target("host")?;
-    let repository = Repository { machine: &machine, key: input.key() };
+    let repository = Backups::new(&machine, input.key(), &input.tags);
     let chosen = Some(input.snapshot.as_str()).filter(|id| !id.is_empty());
-    let found = repository.snapshot(chosen, &[])?;
+    let all = repository.all()?;
+    let found = repository.snapshot(&all, chosen, &[])?;
     let items = repository.items(&found)?;
     let (name, age) = (&input.name, found.age());
     if let Some(most) = input.max_age {
         let most = i64::try_from(most.duration().as_secs()).unwrap_or(i64::MAX);
+        ensure!(age >= -CLOCK_SKEW, "the newest backup of {name} is from the future, so its age is unknown");
         ensure!(
             age <= most,
             "the newest backup of {name} is {} old, and may be {} old",
@@ -41,7 +46,15 @@ pub(crate) fn converge(input: Look) -> Result<Seen> {
             time::age(most)
         );
     }
-    repository.receipt(&found, "by the time of the snapshot")?;
+    if found.has_tag(SUSPECT_TAG) || found.has_tag(INCOMPLETE_TAG) {
+        let mut alarms = repository.ledger(&found)?.alarms(&all);
+        alarms.insert(0, format!("the snapshot of {} may lack data", found.minute()));
+        repository.report_suspect(&alarms)?;
+        ensure!(input.max_age.is_none(), "{}", alarms.join("\n"));
+        warn!("{}", alarms.join("; "));
+    } else {
+        repository.receipt(&found.id, &found.time)?;
+    }
     let of = |kind: &str| items.iter().filter(|item| item.kind == kind).map(|item| item.name.clone()).collect();
     Ok(Seen {
         age: time::age(age),

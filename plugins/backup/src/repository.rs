@@ -1,96 +1,51 @@
-//! The repository, its snapshots, and what is in them.
+//! The backups of one name, and the items in them.
 
-use std::time::SystemTime;
+use std::collections::BTreeSet;
+use std::ops::Deref;
 
-use runbook_restic::proof::{self, Proof};
-use runbook_restic::{Trouble, time};
+use runbook_backup_core::claim::SUSPECT_TAG;
+use runbook_backup_core::jobs::{Job, RESTIC, Site};
+use runbook_backup_core::ledger::Ledger;
+use runbook_backup_core::measure::{Amount, Measure};
+use runbook_backup_core::paths::join;
+pub(crate) use runbook_backup_core::repository::data_folder;
+use runbook_backup_core::repository::{Key, Repository};
+pub(crate) use runbook_backup_core::snapshots::Snapshot;
+use runbook_backup_core::snapshots::{NUMBER_TAG, Snapshots};
+pub(crate) use runbook_backup_core::time::now as seconds_now;
+use runbook_backup_core::{STACK_LIST, Trouble, proof};
 use runbook_sdk::prelude::*;
-use runbook_sdk::{Cmd, Output, run};
 
-use crate::inputs::Key;
+use crate::items::name_of;
 use crate::series::{self, History, is_within};
-
-/// What all scripts share.
-pub(crate) const COMMON: &str = include_str!("../scripts/common.sh");
-/// How databases are asked, dumped and loaded.
-pub(crate) const DATABASES: &str = include_str!("../scripts/databases.sh");
-/// Starts again what was stopped.
-pub(crate) const RELEASE: &str = include_str!("../scripts/release.sh");
+use crate::shell::{RESTORE, USERS, call};
 
 /// The folder in which Docker usually keeps its volumes, beside files of its own.
 const DOCKER_VOLUMES: &str = "/var/lib/docker/volumes";
 
-const LOOK: &str = include_str!("../scripts/look.sh");
-const SNAPSHOTS: &str = include_str!("../scripts/snapshots.sh");
-
-/// Returns the folder with a backup's manifest and dumps, on the host and in the snapshot.
-pub(crate) fn data_folder(name: &str) -> String {
-    format!("/var/lib/runbook-backup/{name}/data")
+/// The snapshots of a repository that have a name and some tags.
+#[derive(Clone)]
+pub(crate) struct Backups<'a> {
+    pub(crate) repository: Repository<'a>,
+    tags: &'a [String],
 }
 
-pub(crate) fn seconds_now() -> i64 {
-    let now = run::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(now.as_secs()).unwrap_or(i64::MAX)
+impl<'a> Deref for Backups<'a> {
+    type Target = Repository<'a>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.repository
+    }
 }
 
-pub(crate) struct Repository<'a> {
-    pub(crate) machine: &'a Machine,
-    pub(crate) key: Key<'a>,
-}
-
-/// A snapshot, as `restic snapshots --json` lists it.
-#[derive(Debug, Clone, Deserialize)]
-pub(crate) struct Snapshot {
-    pub(crate) id: String,
-    pub(crate) time: String,
-    #[serde(default)]
-    pub(crate) hostname: String,
-    #[serde(default)]
-    pub(crate) tags: Vec<String>,
-    #[serde(default)]
-    pub(crate) paths: Vec<String>,
-}
-
-impl Snapshot {
-    /// Reads restic's list, and puts the oldest first.
-    pub(crate) fn parse_all(output: &Output) -> Result<Vec<Self>> {
-        let mut all: Vec<Self> = output.json::<Option<_>>()?.unwrap_or_default();
-        // Several may be made within one second.
-        all.sort_by(|a, b| (a.seconds(), &a.time).cmp(&(b.seconds(), &b.time)));
-        Ok(all)
-    }
-
-    pub(crate) fn has_tag(&self, tag: &str) -> bool {
-        self.tags.iter().any(|it| it == tag)
-    }
-
-    /// Returns the number in the tag that starts with `prefix`, or 0.
-    pub(crate) fn number(&self, prefix: &str) -> u64 {
-        self.tags.iter().find_map(|tag| tag.strip_prefix(prefix)?.parse().ok()).unwrap_or_default()
-    }
-
-    pub(crate) fn seconds(&self) -> i64 {
-        time::parse(&self.time).unwrap_or_default()
-    }
-
-    /// Seconds since it was made.
-    pub(crate) fn age(&self) -> i64 {
-        seconds_now().saturating_sub(self.seconds())
-    }
-
-    /// Returns its time as the saved host had it: "2026-12-18 03:44".
-    pub(crate) fn minute(&self) -> String {
-        self.time.get(..16).unwrap_or(&self.time).replace('T', " ")
-    }
-
-    /// "2026-12-18 03:44, 2 days old".
-    pub(crate) fn said(&self) -> String {
-        format!("{}, {} old", self.minute(), time::age(self.age()))
-    }
+/// True if `save` has made it under this name. `compose/save` uses the same folder, and so did its first version.
+pub(crate) fn is_own(snapshot: &Snapshot, name: &str) -> bool {
+    let is_of_compose = snapshot.has_tag("compose") || snapshot.paths.iter().any(|path| path == STACK_LIST);
+    snapshot.host == name && snapshot.paths.contains(&data_folder(name)) && !is_of_compose
 }
 
 /// Something that a snapshot holds.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Item {
     /// "path", "volume" or "database".
     pub(crate) kind: String,
@@ -100,11 +55,15 @@ pub(crate) struct Item {
     pub(crate) place: String,
     /// How a volume is made.
     pub(crate) options: Vec<String>,
+    /// The snapshot that it's taken from.
+    pub(crate) snapshot: Snapshot,
+    /// The measure that its copy has to meet, if there is one.
+    pub(crate) expected: Option<Measure>,
 }
 
 impl Item {
     fn path(path: &str) -> Self {
-        Self { kind: "path".to_owned(), name: path.to_owned(), place: path.to_owned(), options: Vec::new() }
+        Self { kind: "path".to_owned(), name: path.to_owned(), place: path.to_owned(), ..Self::default() }
     }
 
     /// For people.
@@ -117,85 +76,53 @@ pub(crate) fn said(kind: &str, name: &str) -> String {
     if kind == "volume" { format!("the volume {name}") } else { name.to_owned() }
 }
 
-/// What became of the try to open a repository.
-pub(crate) enum Opened {
-    Snapshots(Vec<Snapshot>),
-    /// There is none at that place.
-    Missing(String),
-}
-
-impl<'a> Repository<'a> {
-    /// With what opens the repository. Never as an argument: those are visible to every user of the host.
-    pub(crate) fn with_key(&self, cmd: Cmd<'a>) -> Cmd<'a> {
-        let Key { repository, password, env, .. } = &self.key;
-        let cmd = cmd.env("RESTIC_REPOSITORY", (*repository).clone()).env("RESTIC_PASSWORD", (*password).clone());
-        cmd.envs((*env).clone()).privileged()
+impl<'a> Backups<'a> {
+    pub(crate) fn new(machine: &'a Machine, key: Key, tags: &'a [String]) -> Self {
+        let mut repository = Repository::new(&Site::new(machine, RESTIC), key);
+        let folder = repository.folder().map(|folder| format!("path:{folder}"));
+        repository.site.reads = ["package".to_owned(), repository.facet()].into_iter().chain(folder).collect();
+        Self { repository, tags }
     }
 
-    /// What changes with the repository.
-    pub(crate) fn facet(&self) -> String {
-        format!("backup:{}", self.key.name)
+    /// Returns the host with the user's variables, but without the key.
+    pub(crate) fn host(&self) -> Site<'a> {
+        Site { env: self.key.env.clone(), ..Site::new(self.site.machine, RESTORE) }
     }
 
-    fn look(&self, verb: &str, words: &[&str]) -> Cmd<'a> {
-        let place = self.key.repository.as_plain().filter(|place| place.starts_with('/'));
-        let place = place.map(|place| format!("path:{place}"));
-        self.script(verb, words).reads(["package".to_owned(), self.facet()].into_iter().chain(place))
+    pub(crate) fn has_tags(&self, snapshot: &Snapshot) -> bool {
+        self.tags.iter().flat_map(|tags| tags.split(',')).all(|tag| snapshot.has_tag(tag))
     }
 
-    fn script(&self, verb: &str, words: &[&str]) -> Cmd<'a> {
-        let cmd = self.machine.cmd(["sh", "-c", LOOK, verb, COMMON, self.key.name]).args(words.iter().copied());
-        self.with_key(cmd).timeout(Period::minutes(10))
-    }
-
-    /// Returns the command for a verb of `snapshots.sh`.
-    pub(crate) fn snapshots_script(&self, verb: &str) -> Cmd<'a> {
-        self.with_key(self.machine.cmd(["sh", "-c", SNAPSHOTS, verb, COMMON, self.key.name]))
-    }
-
-    /// True in a plan in which an earlier step may make a backup of this name.
-    pub(crate) fn is_about_to_change(&self) -> Result<bool> {
-        Ok(self.machine.cmd(["false"]).reads([self.facet()]).observe().if_known()?.is_none())
-    }
-
-    /// Records a test restore in the repository, or warns that it can't.
-    pub(crate) fn record(&self, proof: &Proof) -> Result<()> {
-        let mark = self.snapshots_script("mark").args(proof.options(self.key.name)).follow();
-        let mark = mark.change("record the test restore in the repository").harmless().repeats();
-        if let Outcome::Done(output) = mark.alters([self.facet()]).run_unjudged()?
-            && let Err(error) = check(&output, "restic")
-        {
-            warn!("{}", proof::not_recorded(error.message()));
-        }
-        Ok(())
+    /// Returns the look that lists the snapshots of the name, and its markers.
+    pub(crate) fn list_job(&self) -> Job {
+        Job::new("look_snapshots_of").arg(&self.key.name).arg(proof::host(&self.key.name))
     }
 
     /// Lists the snapshots. In a plan, earlier steps may make that unknown, but they don't excuse a wrong password.
-    fn list(&self) -> Result<Output> {
-        let tags = self.key.tags.join(",");
-        let listed = self.look("snapshots", &[&tags]).observe();
+    pub(crate) fn list(&self) -> Result<runbook_backup_core::jobs::Ended> {
+        let listed = self.site.look_at([self.list_job()]);
         if listed.as_ref().is_err_and(|error| error.kind() == Kind::Unknown)
-            && let Ok(today) = self.script("snapshots", &[&tags]).reads(["elsewhere"]).observe()
-            && !today.success()
-            && Trouble::of(today.code(), &today.stderr_text()) == Trouble::Key
+            && let Ok([today]) =
+                (Site { reads: vec!["elsewhere".to_owned()], ..self.site.clone() }).look_at([self.list_job()])
+            && today.code != 0
+            && Trouble::of(Some(today.code), &today.errors()) == Trouble::Key
         {
             return Err(Error::new(Kind::Denied, Trouble::Key.explain("", "")));
         }
-        listed
+        listed.map(|[ended]| ended)
     }
 
-    pub(crate) fn open(&self) -> Result<Opened> {
-        let output = self.list()?;
-        if output.success() {
-            let mut all = Snapshot::parse_all(&output)?;
-            all.retain(|snapshot| !snapshot.has_tag(proof::TAG));
-            return Ok(Opened::Snapshots(all));
+    pub(crate) fn all(&self) -> Result<Snapshots> {
+        self.snapshots(&self.list()?)
+    }
+
+    /// Reads the ledger of a snapshot. It's empty for those of older versions and of other programs.
+    pub(crate) fn ledger(&self, snapshot: &Snapshot) -> Result<Ledger> {
+        if snapshot.number(NUMBER_TAG) == 0 || !is_own(snapshot, &self.key.name) {
+            return Ok(Ledger::default());
         }
-        let said = output.stderr_text();
-        match Trouble::of(output.code(), &said) {
-            Trouble::Missing => Ok(Opened::Missing(said)),
-            trouble => fail!("{}", trouble.explain(&self.machine.name(), &said)),
-        }
+        let text = self.site.lines(self.file_job(&snapshot.id, "ledger.json"))?.concat();
+        serde_json::from_str(&text).ok().context("its ledger is damaged")
     }
 
     /// Says how to get back what these actions can't. A repository's address may hold a password, so only a path is shown.
@@ -206,7 +133,7 @@ impl<'a> Repository<'a> {
 
     /// Returns the newest snapshot that has these paths, and warns about the series that it leaves out.
     fn newest(&self, all: &[Snapshot], paths: &[String]) -> Result<Option<Snapshot>> {
-        let (name, history) = (self.key.name, History { name: self.key.name, all });
+        let (name, history) = (&self.key.name, History { name: &self.key.name, all });
         let Some(chosen) = history.newest_with(paths) else {
             let series: Vec<String> = history.newest_of_each().into_iter().map(|it| history.said(it)).collect();
             ensure!(
@@ -225,15 +152,13 @@ impl<'a> Repository<'a> {
     }
 
     /// Returns the snapshot that was asked for, or else the newest one that has these paths.
-    pub(crate) fn snapshot(&self, id: Option<&str>, paths: &[String]) -> Result<Snapshot> {
-        let name = self.key.name;
-        let all = match self.open()? {
-            Opened::Snapshots(all) => all,
-            Opened::Missing(said) => fail!("there is no repository: {said}"),
-        };
+    pub(crate) fn snapshot(&self, all: &Snapshots, id: Option<&str>, paths: &[String]) -> Result<Snapshot> {
+        let name = &self.key.name;
+        let is_meant = |it: &&Snapshot| it.host == *name && !it.has_tag(proof::TAG) && self.has_tags(it);
+        let all = Snapshots(all.0.iter().filter(is_meant).cloned().collect());
         let found = match id {
-            Some(id) => all.into_iter().find(|one| one.id.starts_with(id)),
-            None => self.newest(&all, paths)?,
+            Some(id) => all.find(id).cloned(),
+            None => self.newest(&all.0, paths)?,
         };
         match (found, id) {
             (Some(found), _) => Ok(found),
@@ -246,20 +171,19 @@ impl<'a> Repository<'a> {
 
     /// What is in it. Snapshots of others have paths alone.
     pub(crate) fn items(&self, snapshot: &Snapshot) -> Result<Vec<Item>> {
-        let notes = data_folder(self.key.name);
+        let notes = data_folder(&self.key.name);
         if !snapshot.paths.contains(&notes) {
             return Ok(snapshot.paths.iter().map(|path| Item::path(path)).collect());
         }
-        let text = self.look("manifest", &[&snapshot.id, &format!("{notes}/manifest")]).observe()?.ok()?.text();
-        Ok(text.lines().filter_map(item).collect())
+        Ok(self.site.lines(self.file_job(&snapshot.id, "manifest"))?.iter().filter_map(|line| item(line)).collect())
     }
 
     /// Returns the folders in which a snapshot may have Docker's volumes: the usual one, and for a snapshot of another
     /// program also that of the host's Docker.
     pub(crate) fn folders_of_volumes(&self, snapshot: &Snapshot) -> Result<Vec<String>> {
         let mut folders = vec![DOCKER_VOLUMES.to_owned()];
-        if !snapshot.paths.contains(&data_folder(self.key.name)) {
-            let roots = self.look("docker-root", &[]).observe()?.ok()?.lines();
+        if !snapshot.paths.contains(&data_folder(&self.key.name)) {
+            let roots = self.host().lines(call(&self.key.name, "look_docker_root"))?;
             folders.extend(roots.iter().filter(|root| root.starts_with('/')).map(|root| format!("{root}/volumes")));
         }
         Ok(folders)
@@ -267,7 +191,12 @@ impl<'a> Repository<'a> {
 
     /// Returns the Docker volumes that a snapshot has in a folder, if Docker's own files are in that place on the host.
     pub(crate) fn volumes_in(&self, snapshot: &Snapshot, folder: &str) -> Result<Option<Vec<Item>>> {
-        let lines = self.look("volumes", &[&snapshot.id, folder]).observe()?.ok()?.lines();
+        let [is_dockers] = self.host().look_at([call(&self.key.name, "look_is_dockers").arg(folder)])?;
+        if is_dockers.code != 0 {
+            return Ok(None);
+        }
+        let entries = self.entries(snapshot, &[folder.to_owned()])?;
+        let lines = if entries.is_empty() { entries } else { self.entries(snapshot, &entries)? };
         let named = |end: &'static str| {
             lines.iter().filter_map(move |line| line.strip_prefix(folder)?.strip_prefix('/')?.strip_suffix(end))
         };
@@ -278,83 +207,127 @@ impl<'a> Repository<'a> {
                 continue;
             }
             let place = format!("{folder}/{name}/_data");
-            volumes.push(Item { kind: "volume".to_owned(), name: name.to_owned(), place, options: Vec::new() });
+            volumes.push(Item {
+                kind: "volume".to_owned(),
+                name: name.to_owned(),
+                place,
+                snapshot: snapshot.clone(),
+                ..Item::default()
+            });
         }
         Ok(named("/_data").next().map(|_| volumes))
     }
 
-    /// Returns the items to restore. Fails if a snapshot of another program doesn't have them where it says.
-    pub(crate) fn some(
-        &self,
-        snapshot: &Snapshot,
-        paths: &[String],
-        volumes: &[String],
-        databases: &[String],
-    ) -> Result<Vec<Item>> {
-        let items = self.select(snapshot, paths, volumes, databases)?;
-        if !snapshot.paths.contains(&data_folder(self.key.name)) {
-            let mut top = self.look("top", &[&snapshot.id]).observe()?.ok()?.lines();
-            top.retain(|line| line.starts_with('/'));
-            let wanted: Vec<&str> = items.iter().map(|item| item.place.as_str()).collect();
-            series::check_top(snapshot, &wanted, &top, &self.advice())?;
-        }
-        Ok(items)
+    fn entries(&self, snapshot: &Snapshot, folders: &[String]) -> Result<Vec<String>> {
+        let lines = self.site.lines(Job::new("look_listing").arg(&snapshot.id).args(folders))?;
+        Ok(lines.into_iter().filter(|line| line.starts_with('/')).collect())
     }
 
-    /// Only some of them: none named means all.
-    fn select(
+    /// Says where the selected items of a snapshot are. A suspect one is in its last good night, unless it's accepted.
+    pub(crate) fn locate(
         &self,
+        all: &Snapshots,
         snapshot: &Snapshot,
-        paths: &[String],
-        volumes: &[String],
-        databases: &[String],
-    ) -> Result<Vec<Item>> {
-        let all = self.items(snapshot)?;
-        if paths.is_empty() && volumes.is_empty() && databases.is_empty() {
-            return Ok(all);
-        }
-        let mut some = Vec::new();
-        for path in paths {
-            let path = path.trim_end_matches('/');
-            let holds = |item: &Item| item.kind == "path" && is_within(path, &item.name);
-            ensure!(all.iter().any(holds), "{path} is not in the backup, which has {}", list(&all));
-            some.push(Item::path(path));
-        }
-        for (kind, names) in [("volume", volumes), ("database", databases)] {
-            for name in names {
-                let found = all.iter().find(|item| item.kind == kind && item.name == *name);
-                let Some(found) = found else { fail!("{name} is not in the backup, which has {}", list(&all)) };
-                some.push(found.clone());
+        items: &mut [Item],
+        accept: &[String],
+    ) -> Result<()> {
+        items.iter_mut().for_each(|item| item.snapshot = snapshot.clone());
+        if !snapshot.paths.contains(&data_folder(&self.key.name)) {
+            let top = self.entries(snapshot, &["/".to_owned()])?;
+            for item in &mut *items {
+                let lacks = format!(
+                    "the snapshot {:.8} doesn't have {} where it says. {}",
+                    snapshot.id,
+                    item.name,
+                    self.advice()
+                );
+                item.place = series::locate(snapshot, &item.place, &top).context(lacks)?;
             }
         }
-        Ok(some)
+        let ledger = self.ledger(snapshot)?;
+        for item in items {
+            let name = name_of(&item.kind, &item.name);
+            // A record with a good copy elsewhere, and no suspicion, is of an item that this night didn't measure.
+            let mut records = ledger.items.iter().filter(|(_, it)| it.good.is_none() || it.suspect.is_some());
+            let record = records.rfind(|(its, _)| **its == name || item.kind == "path" && is_within(&name, its));
+            let Some((its, record)) = record.filter(|(its, it)| !it.is_named(its, accept)) else { continue };
+            item.expected = record.expected().filter(|_| *its == name).cloned();
+            let Some((why, good)) = record.suspect.as_ref().zip(record.good.as_ref()) else { continue };
+            let gone = format!("{its} {why}, and its last good copy is gone. `accept` takes the suspect one");
+            item.snapshot = all.find(good).context(gone)?.clone();
+            warn!(
+                "on that night, {its} {why}. The copy of {} is taken, unless `accept` names it",
+                item.snapshot.minute()
+            );
+            if let Some(old) = self.items(&item.snapshot)?.into_iter().find(|it| it.name == item.name) {
+                (item.place, item.options) = (old.place, old.options);
+            }
+        }
+        Ok(())
     }
 
-    /// Issues a receipt for it, which holds as long as the snapshot is there. On a disk its file tells; elsewhere it takes the key, which
-    /// other runs may not have.
-    pub(crate) fn receipt(&self, snapshot: &Snapshot, known_by: &str) -> Result<()> {
-        let id = &snapshot.id;
-        let look = match self.key.repository.as_plain().filter(|place| place.starts_with('/')) {
-            Some(place) => self.machine.cmd(["sh", "-c", LOOK, "file", COMMON, self.key.name, place, id]).privileged(),
-            None => self.look("there", &[id]),
+    /// Fails if another action has found a snapshot suspect, so that no ledger names the good copies.
+    pub(crate) fn refuse_if_suspect(&self, snapshot: &Snapshot) -> Result<()> {
+        ensure!(
+            !snapshot.has_tag(SUSPECT_TAG) || self.ledger(snapshot)?.suspects().next().is_some(),
+            "the newest snapshot of {}, {:.8}, may lack data. Name that or an earlier one as `snapshot`",
+            self.key.name,
+            snapshot.id
+        );
+        Ok(())
+    }
+
+    /// Counts what the snapshots have of each item. Fails if that is much less than was measured before the copy.
+    pub(crate) fn saved_amounts(&self, items: &[Item]) -> Result<Vec<Amount>> {
+        let mut found = Vec::new();
+        for id in BTreeSet::from_iter(items.iter().map(|item| &item.snapshot.id)) {
+            let paths =
+                BTreeSet::from_iter(items.iter().filter(|it| it.snapshot.id == *id).map(|it| join("/", &it.place)));
+            let amounts = self.amounts(id, &Vec::from_iter(paths.iter().map(String::as_str)))?;
+            found.extend(paths.into_iter().zip(amounts).map(|(path, amount)| (id, path, amount)));
+        }
+        let of = |item: &Item| {
+            let own = found
+                .iter()
+                .filter(|(id, path, _)| **id == item.snapshot.id && is_within(path, &join("/", &item.place)));
+            let amount = own.map(|(.., amount)| *amount).sum();
+            match item.expected.as_ref().and_then(|it| it.shortfall(amount)) {
+                Some(shortfall) => fail!("of {}, the backup has only {shortfall}", item.said()),
+                None => Ok(amount),
+            }
         };
-        look.prove("backup", self.key.name, &snapshot.time, known_by)
-    }
-
-    /// In a plan: there will be one, for later steps that need it.
-    pub(crate) fn receipt_to_come(&self) -> Result<()> {
-        let now = seconds_now().to_string();
-        self.look("planned", &[]).prove("backup", self.key.name, &now, "planned")
+        items.iter().map(of).collect()
     }
 
     /// Starts again what the scripts stopped, if one of them was killed. Also after a crash.
     pub(crate) fn release_at_end(&self, what: &[String]) -> Result<()> {
-        let release = self.machine.cmd(["sh", "-e", "-c", RELEASE, "release", COMMON, self.key.name]).privileged();
-        let release = release.envs(self.key.env.clone());
-        let release = release.change(format!("start {} again", what.join(", "))).harmless().repeats();
-        release.alters([self.facet()]).at_step_end().run()?;
-        Ok(())
+        let summary =
+            if what.is_empty() { "unmount the volumes".to_owned() } else { format!("start {} again", what.join(", ")) };
+        let release = self.host().change(summary, USERS, &[call(&self.key.name, "release_all")])?;
+        release.with(|change| change.repeats().alters([self.facet()]).at_step_end()).run().map(drop)
     }
+}
+
+/// Only some of them: none named means all.
+pub(crate) fn select(all: Vec<Item>, paths: &[String], volumes: &[String], databases: &[String]) -> Result<Vec<Item>> {
+    if paths.is_empty() && volumes.is_empty() && databases.is_empty() {
+        return Ok(all);
+    }
+    let mut some = Vec::new();
+    for path in paths {
+        let path = path.trim_end_matches('/');
+        let holds = |item: &Item| item.kind == "path" && is_within(path, &item.name);
+        ensure!(all.iter().any(holds), "{path} is not in the backup, which has {}", list(&all));
+        some.push(Item::path(path));
+    }
+    for (kind, names) in [("volume", volumes), ("database", databases)] {
+        for name in names {
+            let found = all.iter().find(|item| item.kind == kind && item.name == *name);
+            let Some(found) = found else { fail!("{name} is not in the backup, which has {}", list(&all)) };
+            some.push(found.clone());
+        }
+    }
+    Ok(some)
 }
 
 /// A script's own words are enough: nobody wants to read how it was called.
@@ -374,7 +347,7 @@ fn item(line: &str) -> Option<Item> {
     let mut fields = line.split('\t').map(str::to_owned);
     let (kind, name) = (fields.next()?, fields.next()?);
     let place = fields.next().unwrap_or_else(|| name.clone());
-    Some(Item { kind, name, place, options: fields.collect() })
+    Some(Item { kind, name, place, options: fields.collect(), ..Item::default() })
 }
 
 /// For people: what a snapshot has.
@@ -404,85 +377,29 @@ pub(crate) fn check_databases<'n>(names: impl IntoIterator<Item = &'n String>) -
 
 #[cfg(test)]
 mod tests {
-    use std::process::Command;
+    use runbook_backup_core::jobs::run_here;
 
     use super::*;
 
     #[test]
     fn a_volume_that_cannot_be_mounted_is_not_empty() {
-        let docker = "docker() { case $1 in volume) echo 'local|options|/x' ;; run) return 125 ;; esac; }";
-        let folder = "s=$(mktemp -d); trap 'rm -r \"$s\"' EXIT";
-        let script = format!("{docker}\n{COMMON}\n{folder}\nmounted media || die 'there is none'\necho mounted");
-        let output = Command::new("sh").args(["-ec", &script]).output().unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert!(output.stdout.is_empty() && said.contains("the volume media can't be mounted"), "{said}");
-    }
-
-    #[test]
-    fn a_database_that_sorts_in_its_own_way_is_not_damaged() {
-        let whole = |answer: &str| {
-            let script =
-                format!("{COMMON}\n{DATABASES}\nsqlite() {{ {answer}; }}\nsqlite_whole library.db\necho whole");
-            let output = Command::new("sh").args(["-ec", &script]).output().unwrap();
-            String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
-        };
-        assert_eq!(whole("echo ok"), "whole\n");
-        assert_eq!(whole("echo 'Error: no such collation sequence: icu_root' >&2; return 1"), "whole\n");
-        assert_eq!(whole("echo 'row 7 missing from book'"), "this database is damaged: row 7 missing from book\n");
-        assert_eq!(whole("echo 'disk I/O error' >&2; return 1"), "this database can't be read: disk I/O error\n");
-    }
-
-    /// What the scripts print in the end, where the programs of a database are these.
-    fn scripts(programs: &str, then: &str) -> String {
-        let script = format!("{COMMON}\n{DATABASES}\n{programs}\n{then}");
-        let output = Command::new("sh").args(["-ec", &script]).output().unwrap();
-        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
-    }
-
-    #[test]
-    fn users_of_mysql_are_saved_too() {
-        let programs = r#"at() { case "$*" in
-*'show create user'*) echo "show create user 'ann'@'%';" ;;
-'mariadb --force -NBr') [ "$(tail -n 1)" != "show create user 'ann'@'%';" ] || echo "CREATE USER ann" ;;
-*) return 7 ;;
-esac; }"#;
-        assert_eq!(scripts(programs, "mysql_users"), "CREATE USER ann;\n");
+        let docker = r#"docker() { [ "$1" != run ]; }; make_private_folder() { own=${scratch%/*}; }"#;
+        let said = run_here("change", USERS, docker, &[call("house", "mount_volume").arg("media")])[0].errors();
+        assert!(said.contains("the volume media can't be mounted"), "{said}");
     }
 
     #[test]
     fn timescaledb_knows_when_its_tables_are_loaded() {
-        // Each program with its last word.
-        let loaded = |extension: &str| {
-            let programs = format!(
-                r#"exec 3>&1; f=$(mktemp -d); trap 'rm -r "$f"' EXIT
-printf 'app\tUTF8\tC\tC\n' > "$f/about"; echo 2.14.2 > "$f/timescaledb"
-printf 'PGDMP\0CREATE EXTENSION IF NOT EXISTS {extension} WITH SCHEMA public;\n' > "$f/dump"
-at() {{ case "$*" in
-'pg_restore -l') echo '2; 3079 16386 EXTENSION - {extension} ' ;;
-*) w_=$1; while [ $# -gt 1 ]; do shift; done; echo "$w_ $1" >&3 ;;
-esac; }}"#
-            );
-            scripts(&programs, "postgres_fill \"$f\" app trial")
-        };
-        let plain = "dropdb app\ncreatedb app\npg_restore app\npsql analyze\n";
-        assert_eq!(loaded("timescaledb_toolkit"), plain);
-        let before = "psql create extension timescaledb schema public version '2.14.2'\npsql select public.timescaledb_pre_restore()";
-        let after = "psql select public.timescaledb_post_restore()";
-        let told = plain.replace("pg_restore app", &format!("{before}\npg_restore app\n{after}"));
-        assert_eq!(loaded("timescaledb"), told);
-    }
-
-    #[test]
-    fn valkey_has_names_of_its_own() {
-        let place = std::env::temp_dir().join(format!("runbook-links-{}", std::process::id()));
-        std::fs::create_dir_all(&place).unwrap();
-        let folder = place.to_str().unwrap();
-        let programs = format!(
-            "printf '#!/bin/sh\\necho PONG' > {folder}/valkey-cli; chmod 755 {folder}/valkey-cli\n\
-             ln -s valkey-cli {folder}/redis-cli; PATH={folder}:$PATH k=redis c= u= p="
-        );
-        assert_eq!(scripts(&programs, "at sh -c 'echo $REDIS'"), "valkey\n");
-        std::fs::remove_dir_all(&place).unwrap();
+        let programs = r#"
+            postgres_run() { case $* in *psql*) grep -o 'timescaledb_.*_restore' ;; *' -d '*) echo load ;; esac >> "$folder/log" || :; }
+            try_it() {
+              mkdir "$scratch"; cd "$scratch"; echo 2.14.2 | tee dump about > "$1"
+              load_postgres db "$scratch" app; cat log
+            }"#;
+        let loaded =
+            |file| run_here("change", RESTORE, programs, &[Job::new("try_it").arg(file)]).remove(0).ok().unwrap();
+        assert_eq!(loaded("options"), ["load"]);
+        assert_eq!(loaded("timescaledb"), ["timescaledb_pre_restore", "load", "timescaledb_post_restore"]);
     }
 
     #[test]

@@ -1,22 +1,14 @@
 //! `restore`: folders, volumes and databases come back. What was there stays beside them.
 
+use runbook_backup_core::jobs::{Job, Site};
+use runbook_backup_core::repository::restic_error;
 use runbook_sdk::prelude::*;
-use runbook_sdk::{Cmd, Outcome};
 
 use crate::inputs::{Existing, Restore};
-use crate::repository::{self, COMMON, DATABASES, Item, Repository, Snapshot, check_databases, said};
+use crate::repository::{Backups, Item, Snapshot, check_databases, said, select};
 use crate::save::check;
 use crate::series::is_within;
-
-/// Puts one thing into its place, or undoes that.
-pub(crate) const RESTORE: &str = include_str!("../scripts/restore.sh");
-/// How a place is now.
-pub(crate) const STATE: &str = include_str!("../scripts/state.sh");
-/// Stops what must not see it half-way.
-pub(crate) const STOP: &str = include_str!("../scripts/stop.sh");
-
-/// Prints what is in a place, which an undo has to bring back.
-const CONTENTS: &str = include_str!("../scripts/contents.sh");
+use crate::shell::{RESTORE, USERS, call, pass_on_warnings};
 
 /// What later steps can refer to.
 #[derive(Output)]
@@ -32,7 +24,7 @@ pub(crate) struct Restored {
 }
 
 struct Place<'a> {
-    machine: &'a Machine,
+    host: Site<'a>,
     input: &'a Restore,
     snapshot: &'a Snapshot,
 }
@@ -53,31 +45,38 @@ impl<'a> Place<'a> {
         vec![own, "container".to_owned(), format!("restored:{}", self.input.name)]
     }
 
-    fn state(&self, verb: &str, items: &[&Item]) -> Cmd<'a> {
-        let Restore { name, again, .. } = self.input;
-        let minutes = (self.snapshot.age() / 60).max(1).to_string();
-        let cmd =
-            self.machine.cmd(["sh", "-c", STATE, verb, COMMON, DATABASES, name, &self.snapshot.id, again, &minutes]);
-        let words = items.iter().flat_map(|item| [item.kind.clone(), item.place.clone(), self.target(item)]);
-        cmd.args(words)
-            .envs(self.input.key().env.clone())
-            .privileged()
-            .reads(items.iter().flat_map(|item| self.facets(item)))
+    fn job(&self, item: &Item, function: &str) -> Job {
+        let words = [&item.snapshot.id, &self.input.again, &item.kind, &item.place, &self.target(item)];
+        call(&self.input.name, "look_at_item").args(words).then(function)
     }
 
-    /// Returns the state of each item's place, as `state.sh` words it, or "unknown" in a plan.
+    /// Returns the host, with looks that only depend on the places of these items.
+    fn reading(&self, items: &[Item]) -> Site<'a> {
+        Site { reads: items.iter().flat_map(|item| self.facets(item)).collect(), ..self.host.clone() }
+    }
+
+    /// Returns the state of each item's place, as `look_state` words it, or "unknown" in a plan.
     fn states(&self, items: &[Item]) -> Result<Vec<String>> {
-        Ok(match self.state("states", &items.iter().collect::<Vec<_>>()).observe().if_known()? {
-            Some(output) => output.ok()?.lines(),
-            None => vec!["unknown".to_owned(); items.len()],
-        })
+        let job = |item: &Item| {
+            self.job(item, "look_state").arg((item.snapshot.age() / 60).max(1).to_string()).then("look_missing_disks")
+        };
+        let Some(results) = self.reading(items).look(RESTORE, &Vec::from_iter(items.iter().map(job))).if_known()?
+        else {
+            return Ok(vec!["unknown".to_owned(); items.len()]);
+        };
+        let state = |lines: Vec<String>| match &lines[..] {
+            [state] => Ok(state.clone()),
+            [_, disk, ..] => fail!("{disk}: mount it first. Nothing was changed"),
+            [] => fail!("the host doesn't say what it has"),
+        };
+        results.into_iter().map(|ended| state(ended.ok()?)).collect()
     }
 
     /// Adds the volumes in a saved folder of Docker's as items of their own. Even a fresh Docker has files there, so
     /// that folder is always kept.
     fn add_docker_volumes(
         &self,
-        repository: &Repository<'_>,
+        repository: &Backups<'_>,
         items: &mut Vec<Item>,
         states: &mut Vec<String>,
     ) -> Result<()> {
@@ -104,13 +103,6 @@ impl<'a> Place<'a> {
         items.extend(volumes);
         Ok(())
     }
-
-    fn script(&self, verb: &str, left: usize, item: &Item) -> Cmd<'a> {
-        let Restore { name, again, .. } = self.input;
-        let (id, left, target) = (&self.snapshot.id, left.to_string(), self.target(item));
-        let cmd = self.machine.cmd(["sh", "-e", "-c", RESTORE, verb, COMMON, DATABASES, name, id, again, &left]);
-        cmd.args([&item.kind, &item.place, &target]).args(&item.options)
-    }
 }
 
 pub(crate) fn converge(input: Restore) -> Result<Restored> {
@@ -119,14 +111,19 @@ pub(crate) fn converge(input: Restore) -> Result<Restored> {
     check_databases(&input.databases)?;
     check_databases(input.into.iter().filter(|(from, _)| from.contains("://")).map(|(_, to)| to))?;
     check("into", &input.into.values().cloned().collect::<Vec<_>>())?;
-    let repository = Repository { machine: &machine, key: input.key() };
-    let snapshot = repository.snapshot(input.snapshot.as_deref(), &input.paths)?;
-    let mut items = repository.some(&snapshot, &input.paths, &input.volumes, &input.databases)?;
+    let repository = Backups::new(&machine, input.key(), &input.tags);
+    let all = repository.all()?;
+    let snapshot = repository.snapshot(&all, input.snapshot.as_deref(), &input.paths)?;
+    if input.snapshot.is_none() {
+        repository.refuse_if_suspect(&snapshot)?;
+    }
+    let mut items = select(repository.items(&snapshot)?, &input.paths, &input.volumes, &input.databases)?;
+    repository.locate(&all, &snapshot, &mut items, &input.accept)?;
     if let Some(wrong) = input.into.keys().find(|name| !items.iter().any(|item| item.name == **name)) {
         invalid!("into: {wrong} is not among what is restored");
     }
     check_to(&input, &items)?;
-    let place = Place { machine: &machine, input: &input, snapshot: &snapshot };
+    let place = Place { host: repository.host(), input: &input, snapshot: &snapshot };
     let mut states = place.states(&items)?;
     if matches!(input.existing, Some(Existing::Keep)) {
         place.add_docker_volumes(&repository, &mut items, &mut states)?;
@@ -148,21 +145,18 @@ pub(crate) fn converge(input: Restore) -> Result<Restored> {
             _ => due.push((item, state.as_str())),
         }
     }
+    let measured = Vec::from_iter(due.iter().filter(|(it, _)| it.expected.is_some()).map(|(it, _)| (*it).clone()));
+    repository.saved_amounts(&measured).context("choose another `snapshot`, or name it in `accept`")?;
     if due.iter().any(|(_, state)| *state == "half") {
         warn!("an earlier restore of {} broke off in the middle: this finishes it", input.name);
     }
     let quiet = [input.stop_containers.as_slice(), input.stop_services.as_slice()].concat();
     if !due.is_empty() && !quiet.is_empty() {
         repository.release_at_end(&quiet)?;
-        let stop = machine.cmd(["sh", "-e", "-c", STOP, "stop", COMMON, &input.name]);
-        let stop = stop.arg("-containers").args(&input.stop_containers).arg("-services").args(&input.stop_services);
-        let stop = stop
-            .envs(input.key().env.clone())
-            .privileged()
-            .change(format!("stop {} meanwhile", quiet.join(", ")))
-            .harmless()
-            .repeats();
-        stop.alters([repository.facet()]).run()?;
+        let stop = call(&input.name, "stop_users").arg("-containers").args(&input.stop_containers);
+        let stop = stop.arg("-services").args(&input.stop_services);
+        let stop = place.host.change(format!("stop {} meanwhile", quiet.join(", ")), USERS, &[stop])?;
+        stop.with(|change| change.repeats().alters([repository.facet()])).run_all()?;
     }
     let count = due.len();
     for (index, (item, state)) in due.into_iter().enumerate() {
@@ -172,24 +166,22 @@ pub(crate) fn converge(input: Restore) -> Result<Restored> {
             "old" => "; what is there is moved aside",
             _ => "",
         };
-        let summary = format!("restore {} from {}{there}", said(&item.kind, &target), snapshot.said());
-        let restore = repository.with_key(place.script("restore", count - index - 1, item));
-        let change = restore.follow().change(summary).done_when(place.state("is-done", &[item]));
-        let back = place.script("back", 0, item).envs(input.key().env.clone()).privileged();
+        let summary = format!("restore {} from {}{there}", said(&item.kind, &target), item.snapshot.said());
+        let is_done =
+            || place.reading(std::slice::from_ref(item)).look_command(RESTORE, &[place.job(item, "look_is_done")]);
         let earlier = match state {
             // An undo brings back what was there before the restore that broke off, and nobody can read that any more.
-            "half" => place.state("is-done", &[item]),
-            _ => {
-                let contents = ["sh", "-c", CONTENTS, "contents", COMMON, DATABASES, &input.name, &item.kind, &target];
-                machine.cmd(contents).envs(input.key().env.clone()).privileged()
-            }
+            "half" => is_done()?,
+            _ => place.host.look_command(RESTORE, &[place.job(item, "look_entries")])?,
         };
-        let outcome = change.undo(back).checked_by(earlier).alters(place.facets(item)).run_unjudged()?;
-        if let Outcome::Done(output) = outcome {
-            repository::check(&output, &format!("restoring {}", said(&item.kind, &target)))?;
-            for warning in output.text().lines().filter_map(|line| line.strip_prefix("warning: ")) {
-                warn!("{warning}");
-            }
+        let (is_done, undo) = (is_done()?, place.host.change_command(RESTORE, &[place.job(item, "undo_item")])?);
+        let job = place.job(item, "restore_item").arg((count - index - 1).to_string()).args(&item.options);
+        let batch = repository.site.long_change(summary, RESTORE, &[job])?;
+        let batch =
+            batch.with(|change| change.done_when(is_done).undo(undo).checked_by(earlier).alters(place.facets(item)));
+        for ended in batch.run()?.unwrap_or_default() {
+            ensure!(ended.code == 0, "restoring {}: {}", said(&item.kind, &target), restic_error(&ended));
+            pass_on_warnings(&ended.lines);
         }
     }
     let restored = items.iter().map(|item| place.target(item)).filter(|target| !kept.contains(target)).collect();
@@ -213,7 +205,6 @@ fn check_to(input: &Restore, items: &[Item]) -> Result<()> {
 mod tests {
     use std::fs::{self, Permissions};
     use std::os::unix::fs::PermissionsExt as _;
-    use std::process::Command;
 
     use super::*;
 
@@ -225,7 +216,7 @@ mod tests {
                 kind: kind.to_owned(),
                 name: name.to_owned(),
                 place: name.to_owned(),
-                options: Vec::new(),
+                ..Item::default()
             };
             check_to(&serde_json::from_value(input).unwrap(), &items.iter().map(item).collect::<Vec<_>>())
         };
@@ -243,11 +234,8 @@ mod tests {
             fs::create_dir_all(folder).unwrap();
             fs::set_permissions(folder, Permissions::from_mode(mode)).unwrap();
         }
-        let like = RESTORE.lines().find(|line| line.starts_with("like()")).unwrap();
-        let output =
-            Command::new("sh").args(["-e", "-c", &format!("{like}\nlike \"$@\""), "x"]).args([&saved, &disk]).output();
-        let output = output.unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let job = Job::new("copy_owner_and_mode").args([&saved, &disk].map(|it| it.to_str().unwrap()));
+        assert_eq!(runbook_backup_core::jobs::run_here("change", RESTORE, "", &[job])[0].failure(), None);
         assert_eq!(fs::metadata(&disk).unwrap().permissions().mode() & 0o7777, 0o750);
         fs::remove_dir_all(top).unwrap();
     }

@@ -1,13 +1,20 @@
 //! `save`: folders, volumes and databases as one snapshot.
 
-use runbook_sdk::Outcome;
+use runbook_backup_core::jobs::Job;
+use runbook_backup_core::ledger::Ledger;
+use runbook_backup_core::measure::Amount;
+use runbook_backup_core::paths::{is_in, join};
+use runbook_backup_core::repository::restic_error;
+use runbook_backup_core::snapshots::{INCOMPLETE_TAG, Snapshots};
 use runbook_sdk::prelude::*;
 
 use crate::inputs::Save;
-use crate::repository::{self, COMMON, DATABASES, Opened, Repository, check_databases, said};
+use crate::items::{self, Volumes};
+use crate::repository::{Backups, check_databases, is_own, said, seconds_now};
+use crate::shell::{SAVE, USERS, call, pass_on_warnings};
 
-/// Stops, dumps, copies, starts again.
-pub(crate) const SAVE: &str = include_str!("../scripts/save.sh");
+/// The start of the folders in which other actions stage data that they have judged themselves.
+const STAGED: &str = "/run/runbook-";
 
 /// What is in a snapshot.
 #[derive(Debug, PartialEq, Eq, Output)]
@@ -54,60 +61,116 @@ pub(crate) fn converge(input: Save) -> Result<Saved> {
     if let Some(wrong) = paths.iter().chain(&input.attach).find(|path| !path.starts_with('/')) {
         invalid!("paths: {wrong:?} is not absolute");
     }
-    let repository = Repository { machine: &machine, key: input.key() };
-    if let (Some(Opened::Missing(said)), false) = (repository.open().if_known()?, input.create) {
-        fail!("there is no repository yet: {said}\n`create = true` creates it");
+    let (backups, began) = (Backups::new(&machine, input.key(), tags), seconds_now());
+    let listed = backups.list().if_known()?;
+    let all = listed.as_ref().map(|listed| backups.snapshots_if_any(listed)).transpose()?.flatten();
+    if let (Some(listed), None, false) = (&listed, &all, input.create) {
+        fail!("there is no repository yet: {}\n`create = true` creates it", restic_error(listed));
     }
-    let quiet = [stop_containers.as_slice(), stop_services.as_slice()].concat();
-    let summary = summary(name, paths, volumes, databases, &quiet);
+    let (all, quiet) = (all.unwrap_or_default(), [stop_containers.as_slice(), stop_services.as_slice()].concat());
     if !quiet.is_empty() {
-        repository.release_at_end(&quiet)?;
+        backups.release_at_end(&quiet)?;
     }
-    let mut save = machine.cmd(["sh", "-e", "-c", SAVE, "save", COMMON, DATABASES, name]).arg(input.create.to_string());
-    let lists = [
-        ("-paths", paths),
-        ("-exclude", exclude),
-        ("-volumes", volumes),
-        ("-databases", databases),
-        ("-containers", stop_containers),
-        ("-services", stop_services),
-        ("-tags", tags),
-        ("-attach", &input.attach),
-    ];
-    for (word, list) in lists {
-        save = save.arg(word).args(list);
-    }
-    let save = repository.with_key(save).follow().change(summary).harmless().repeats();
-    let outcome = save.alters([repository.facet()]).run_unjudged()?;
-    let Outcome::Done(output) = outcome else {
-        repository.receipt_to_come()?;
-        return Ok(Saved::default());
+    let ledger = compare(&backups, &all, &input).if_known()?.unwrap_or_default();
+    let alarms = ledger.alarms(&all);
+    let Some(lines) = save(&backups, &all, &input, &ledger, summary(name, paths, volumes, databases, &quiet))? else {
+        alarms.iter().for_each(|alarm| warn!("{alarm}"));
+        return backups.receipt_to_come().map(|()| Saved::default());
     };
-    repository::check(&output, &format!("saving {name}"))?;
-    for warning in output.text().lines().filter_map(|line| line.strip_prefix("warning: ")) {
-        warn!("{warning}");
+    pass_on_warnings(&lines);
+    let made = lines.iter().find_map(|line| line.strip_prefix("snapshot ")).unwrap_or_default();
+    let [id, _, added, _] = Vec::from_iter(made.split(' '))[..] else { fail!("restic said nothing of a snapshot") };
+    ensure!(!id.is_empty(), "restic said nothing of a snapshot");
+    let parts = parts(&backups, id, &lines, &ledger)?;
+    if !alarms.is_empty() {
+        backups.report_suspect(&alarms)?;
+        fail!("{}", ledger.explain(&alarms));
     }
-    let parts = parts(&output.text());
-    let made = output.lines().into_iter().find_map(|line| {
-        let (id, added) = line.strip_prefix("snapshot\t")?.split_once('\t')?;
-        Some((id.to_owned(), added.parse().unwrap_or_default()))
-    });
-    let Some((id, added)) = made else { fail!("restic said nothing of a snapshot") };
-    let snapshot = repository.snapshot(Some(&id), &[])?;
-    repository.receipt(&snapshot, "by the time of the snapshot")?;
-    let size = parts.iter().map(|part| part.size).sum();
+    let snapshot = backups.snapshot(&backups.all()?, Some(id), &[])?;
+    backups.receipt(&snapshot.id, &began.to_string())?;
+    let (size, added) = (parts.iter().map(|part| part.size).sum(), added.parse().unwrap_or_default());
     Ok(Saved { snapshot: snapshot.id, time: snapshot.time, size, added, parts })
 }
 
-/// The lines `item`, `SIZE`, `FILES`, `NAME`, `INSIDE` of a script.
-pub(crate) fn parts(text: &str) -> Vec<Part> {
-    let part = |line: &str| {
-        let mut fields = line.strip_prefix("item\t")?.split('\t');
-        let (size, files) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
-        let (name, inside) = (fields.next()?.to_owned(), fields.next());
-        Some(Part { name, size, files, inside: inside.filter(|inside| !inside.is_empty()).map(str::to_owned) })
-    };
-    text.lines().filter_map(part).collect()
+/// Compares each item with its last good copy, and returns tonight's ledger.
+fn compare(backups: &Backups<'_>, all: &Snapshots, input: &Save) -> Result<Ledger> {
+    if input.paths.iter().chain(&input.attach).any(|path| path.starts_with(STAGED)) {
+        return Ok(Ledger::default());
+    }
+    let (host, name) = (backups.host(), &input.name);
+    let nights = Vec::from_iter(all.0.iter().filter(|it| is_own(it, name)));
+    let mut ledger = Ledger::continued(&nights, all, |night| backups.ledger(night))?;
+    let volumes = Volumes::look(&host, input)?;
+    if !volumes.hidden.is_empty() {
+        backups.release_at_end(&[])?;
+    }
+    for volume in &volumes.hidden {
+        let mount =
+            host.change(format!("mount the volume {volume}"), USERS, &[call(name, "hold_volume").arg(volume)])?;
+        mount.with(|change| change.repeats().alters([backups.facet()])).run_all()?;
+    }
+    let items = items::list(&host, input, &volumes)?;
+    if let Some(last) = nights.last().filter(|_| ledger.items.is_empty()) {
+        ledger.items = items::derived(backups, last, &items)?.inherited(last, all).items;
+    }
+    ledger.add_night(&host, &items, &input.answers)?;
+    Ok(ledger)
+}
+
+/// Makes the snapshot, and returns the script's lines, or `None` in a plan.
+fn save(
+    backups: &Backups<'_>,
+    all: &Snapshots,
+    input: &Save,
+    ledger: &Ledger,
+    summary: String,
+) -> Result<Option<Vec<String>>> {
+    let mut job = call(&input.name, "save_backup").args([&input.create.to_string(), "{ledger}", "{options}"]);
+    let lists = [
+        ("-paths", &input.paths),
+        ("-exclude", &input.exclude),
+        ("-volumes", &input.volumes),
+        ("-databases", &input.databases),
+        ("-containers", &input.stop_containers),
+        ("-services", &input.stop_services),
+        ("-tags", &input.tags),
+        ("-attach", &input.attach),
+    ];
+    for (word, list) in lists {
+        job = job.arg(word).args(list);
+    }
+    let tags = ledger.tags().into_iter().chain([all.next_tag(&input.name)]);
+    let command =
+        backups.site.change_command(SAVE, &[job])?.follow().temporary_file("ledger", serde_json::to_string(ledger)?);
+    let command = command.temporary_file("options", String::from_iter(tags.map(|tag| format!("--tag={tag}\n"))));
+    let results =
+        backups.site.batch(summary, command, 1).with(|change| change.repeats().alters([backups.facet()])).run()?;
+    let Some(ended) = results.and_then(|mut all| all.pop()) else { return Ok(None) };
+    ensure!(ended.code == 0, "saving {}: {}", input.name, restic_error(&ended));
+    Ok(Some(ended.lines))
+}
+
+/// Counts what the snapshot has of each item. Fails if that is much less than was there.
+fn parts(backups: &Backups<'_>, id: &str, lines: &[String], ledger: &Ledger) -> Result<Vec<Part>> {
+    let items = lines.iter().filter_map(|line| line.strip_prefix("item\t")?.split_once('\t'));
+    let (names, paths): (Vec<&str>, Vec<String>) = items.map(|(name, path)| (name, join("/", path))).unzip();
+    let amounts = backups.amounts(id, &Vec::from_iter(paths.iter().map(String::as_str)))?;
+    let mut parts = Vec::new();
+    for (name, path) in names.into_iter().zip(&paths) {
+        let amount: Amount = paths.iter().zip(&amounts).filter(|(it, _)| is_in(it, path)).map(|(_, it)| *it).sum();
+        let record = ledger.items.get(&items::name_of(if name.starts_with('/') { "path" } else { "volume" }, name));
+        if let Some(shortfall) = record.filter(|it| it.good.is_none()).and_then(|it| it.expected()?.shortfall(amount)) {
+            let tag = Job::new("tag_snapshot").arg(id).arg(INCOMPLETE_TAG);
+            backups
+                .site
+                .change("mark the snapshot as incomplete", backups.site.kit, &[tag])?
+                .with(|it| it.repeats())
+                .run()?;
+            fail!("the backup is incomplete: of {name}, the snapshot has only {shortfall}");
+        }
+        parts.push(Part { name: name.to_owned(), size: amount.bytes, files: amount.files, inside: None });
+    }
+    Ok(parts)
 }
 
 /// Scripts read them line by line, between words that begin with a hyphen.
@@ -124,47 +187,4 @@ fn summary(name: &str, paths: &[String], volumes: &[String], databases: &[String
     let all: Vec<String> = paths.iter().cloned().chain(volumes).chain(databases.iter().cloned()).collect();
     let meanwhile = if quiet.is_empty() { String::new() } else { format!("; {} stopped meanwhile", quiet.join(", ")) };
     format!("save {} as {name}{meanwhile}", all.join(", "))
-}
-
-#[cfg(test)]
-mod tests {
-    use std::process::Command;
-
-    use super::*;
-
-    #[test]
-    fn a_repository_whose_disk_is_missing_is_not_made_anew() {
-        let place = std::env::temp_dir().join(format!("runbook-backup-{}", std::process::id()));
-        std::fs::create_dir_all(&place).unwrap();
-        let folder = place.to_str().unwrap();
-        let common = COMMON.replace("/var/lib/runbook-backup", &format!("{folder}/lib"));
-        let restic = format!(
-            "restic() {{ case $* in 'cat config'*) [ -e {folder}/repository ] ;; init) : > {folder}/repository ;; \
-             backup*) echo '{{\"message_type\":\"summary\",\"snapshot_id\":\"ab12\"}}' ;; esac; }}"
-        );
-        let save = || {
-            let script = format!("{restic}\n{SAVE}");
-            let words = ["-e", "-c", &script, "save", &common, DATABASES, "house", "true", "-paths", folder];
-            let output = Command::new("sh").args(words).env("RESTIC_REPOSITORY", "/mnt/usb").output().unwrap();
-            (output.status.success(), String::from_utf8(output.stderr).unwrap())
-        };
-        let (is_saved, said) = save();
-        assert!(is_saved, "{said}");
-        std::fs::remove_file(place.join("repository")).unwrap();
-        let (is_saved, said) = save();
-        assert!(!is_saved && said.contains("is its disk mounted?"), "{said}");
-        std::fs::remove_dir_all(&place).unwrap();
-    }
-
-    #[test]
-    fn what_a_script_found_is_read() {
-        let text = "0 % copied\nitem\t100\t2\t/srv/a b\nitem\t7\t1\tredis://\t2 keys read\nsnapshot\tab12\t5";
-        let part = |name: &str, size, files, inside: Option<&str>| Part {
-            name: name.to_owned(),
-            size,
-            files,
-            inside: inside.map(str::to_owned),
-        };
-        assert_eq!(parts(text), [part("/srv/a b", 100, 2, None), part("redis://", 7, 1, Some("2 keys read"))]);
-    }
 }

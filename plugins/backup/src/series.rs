@@ -3,8 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use runbook_sdk::prelude::*;
-
 use crate::repository::{Snapshot, data_folder};
 
 /// The folder under which autorestic saves each volume, so that only the tag tells them apart.
@@ -78,7 +76,7 @@ impl<'a> History<'a> {
             Series::Tag(tag) => format!("{tag}, "),
             Series::Paths(_) => String::new(),
         };
-        format!("{paths} ({tag}{} old)", runbook_restic::time::age(snapshot.age()))
+        format!("{paths} ({tag}{} old)", runbook_backup_core::time::age(snapshot.age()))
     }
 }
 
@@ -86,23 +84,24 @@ fn has(snapshot: &Snapshot, path: &str) -> bool {
     snapshot.paths.iter().any(|saved| is_within(path, saved))
 }
 
-/// Fails if a snapshot doesn't have its files under its `paths`. After `cd /data; restic backup .`, `paths` is `/data`,
-/// but the files are at the top. `top` holds the entries there, such as `/srv`.
-pub(crate) fn check_top(snapshot: &Snapshot, wanted: &[&str], top: &[String], advice: &str) -> Result<()> {
-    let is_expected = |entry: &String| snapshot.paths.iter().any(|path| is_within(path, entry) || path == "/");
-    let is_there = |path: &&str| *path == "/" || top.iter().any(|entry| is_within(path, entry));
+/// Returns the place of a path in a snapshot. After `cd /data; restic backup .`, its `paths` say `/data`, but the files
+/// are at the top. `top` holds the entries there, such as `/srv`.
+pub(crate) fn locate(snapshot: &Snapshot, path: &str, top: &[String]) -> Option<String> {
+    let saved = snapshot.paths.iter().filter(|saved| is_within(path, saved)).min_by_key(|saved| saved.len())?;
+    let mut ends = saved.match_indices('/').map(|(at, _)| at);
+    let start = ends.find(|at| top.iter().any(|entry| is_within(&saved[*at..], entry)));
     // A folder may hold one with its own name, and then only its other entries give it away.
-    let has_strays = snapshot.paths.len() == 1 && !top.iter().all(is_expected);
-    let missing = wanted.iter().find(|path| has_strays || !is_there(path));
-    let Some(missing) = missing else { return Ok(()) };
-    fail!(
-        "the snapshot {} doesn't have its files under {missing}: it was made with a relative path, as VolSync does. {advice}",
-        snapshot.id.get(..8).unwrap_or(&snapshot.id)
-    )
+    match start.filter(|_| snapshot.paths.len() > 1 || top.len() == 1) {
+        _ if saved == "/" => Some(path.to_owned()),
+        Some(at) => Some(path[at..].to_owned()),
+        None => (snapshot.paths.len() == 1).then(|| runbook_backup_core::paths::rebase(path, saved, "/")),
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use runbook_sdk::prelude::*;
+
     use super::*;
 
     fn snapshots(all: &[(&str, &[&str], &[&str])]) -> Vec<Snapshot> {

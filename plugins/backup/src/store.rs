@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use runbook_restic::Trouble;
+use runbook_backup_core::Trouble;
 use runbook_sdk::Output;
 use runbook_sdk::prelude::*;
 

@@ -1,10 +1,10 @@
 //! `backups`: checks that a Docker host's backup opens, and says what is in it.
 
-use runbook_restic::time;
+use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 
-use crate::jobs::{Job, Kit, Site};
-use crate::repository::{Repository, Snapshot, wanted_with_key};
+use crate::jobs::{Job, Site, kit};
+use crate::repository::{Repository, Snapshot, backups, choose, wanted_with_key};
 
 wanted_with_key! {
     /// The backup to look at: a date such as "2026-12-24", a time such as "2026-12-24 03:00", or a snapshot's ID. If empty, the newest one.
@@ -29,18 +29,18 @@ pub(crate) struct Found {
 
 pub(crate) fn converge(wanted: Wanted) -> Result<Found> {
     let machine = Machine::target("host")?;
-    let (host, _) = Site::even_in_a_plan(&machine)?;
+    let (host, _) = Site::even_in_a_plan(&machine, kit::DOCKER)?;
     let repository = Repository::new(&host, wanted.key());
     let [snapshots, compose] = repository
         .site
-        .look_with(Kit::Backups, [Repository::snapshots_job(), Job::new("look_compose_is_installed")])?;
+        .look_with(kit::BACKUPS, [Repository::snapshots_job(), Job::new("look_compose_is_installed")])?;
     let snapshots = repository.snapshots(&snapshots)?;
-    let backup = snapshots.choose(&wanted.name, &wanted.night)?;
+    let backup = choose(&snapshots, &wanted.name, &wanted.night)?;
     Ok(Found {
         snapshot: backup.id.clone(),
         time: backup.time.clone(),
         age: time::age(backup.age()),
-        nights: snapshots.backups(&wanted.name).rev().take(100).map(Snapshot::minute).collect(),
+        nights: backups(&snapshots, &wanted.name).rev().take(100).map(Snapshot::minute).collect(),
         has_docker: compose.failure().is_none(),
     })
 }

@@ -3,18 +3,24 @@
 //! It's stored as JSON in each snapshot, so a field may be added, but never renamed or removed. Everything is named by
 //! its path on the saved host, also what is in volumes.
 
+pub(crate) mod copies;
 pub(crate) mod earlier;
 pub(crate) mod legacy;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use runbook_backup_core::ledger::Ledger;
+use runbook_backup_core::measure::Measure;
+pub(crate) use runbook_backup_core::repository::data_folder;
 use runbook_sdk::prelude::*;
 
+use self::copies::Copies;
 use crate::databases::Engine;
-use crate::docker::Network;
+use crate::docker::{Network, PROJECT_LABEL};
 use crate::files::Contents;
 use crate::paths::{Skip, is_in};
 use crate::project::Project;
+use crate::repository::{Snapshot, Snapshots};
 use crate::words::count;
 
 /// The version of the format. A program refuses later ones.
@@ -23,10 +29,11 @@ pub(crate) const FORMAT: u32 = 1;
 /// The reason for leaving out a mount that every host has by itself.
 pub(crate) const SYSTEM: &str = "part of the host's system";
 
-/// Returns the folder in which a backup's catalog, dumps and settings are, on the host and in the snapshot.
-pub(crate) fn data_folder(name: &str) -> String {
-    format!("/var/lib/runbook-backup/{name}/data")
-}
+/// The reason for leaving out a mount whose source is gone.
+pub(crate) const MISSING: &str = "it doesn't exist";
+
+/// The room that a restore into a sandbox leaves to the live stacks.
+const RESERVE: u64 = 256 << 20;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -42,6 +49,15 @@ pub(crate) struct Catalog {
     pub(crate) left_out: Vec<LeftOut>,
     /// The ids of the people who own places, by their login names.
     pub(crate) owners: BTreeMap<String, u32>,
+    /// The measures of the last good copies. Older backups have none.
+    pub(crate) ledger: Ledger,
+    /// The number of lines that the host's notes of restores had.
+    pub(crate) notes: usize,
+    /// This night's own copies of suspect items.
+    pub(crate) suspect: Copies,
+    /// The stored paths that a test restore has no room for.
+    #[serde(skip)]
+    pub(crate) unfetched: Vec<String>,
     /// The servers of the stacks that [`Catalog::only`] has taken out.
     #[serde(skip)]
     pub(crate) other_servers: Vec<Server>,
@@ -84,6 +100,17 @@ pub(crate) struct Stack {
     pub(crate) servers: Vec<Server>,
     /// The time of the backup that it comes from, if that is an earlier one.
     pub(crate) as_of: Option<String>,
+    /// The reason for that. `None` if only its data have vanished, or if the backup doesn't say.
+    pub(crate) absence: Option<Absence>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Absence {
+    /// It was removed or renamed, while the host went on.
+    Removed,
+    /// It was lost with its host, and hasn't come back.
+    Lost,
 }
 
 impl Stack {
@@ -178,6 +205,14 @@ impl Server {
 
     pub(crate) fn skips(&self) -> impl Iterator<Item = Skip> {
         self.folders.iter().cloned().map(Skip::Contents).chain(self.entries.iter().cloned().map(Skip::Entry))
+    }
+
+    pub(crate) fn url(&self, database: &Database) -> String {
+        self.engine.url(&self.container, &database.name)
+    }
+
+    fn stored_mut(&mut self) -> impl Iterator<Item = &mut Stored> {
+        self.databases.iter_mut().map(|database| &mut database.dump).chain([&mut self.settings])
     }
 
     pub(crate) fn stored(&self) -> impl Iterator<Item = &Stored> {
@@ -285,8 +320,9 @@ impl Catalog {
     /// Refuses paths that would make the scripts work on something else than they name.
     pub(crate) fn check(&mut self) -> Result<()> {
         let stored: Vec<String> = self.stored_mut().map(|stored| stored.path.clone()).collect();
-        let places = self.places.iter().map(|place| &place.path);
-        for path in stored.iter().chain(places).chain(self.servers().flat_map(Server::files)) {
+        let places = self.places.iter().chain(&self.suspect.places).map(|place| &place.path);
+        let servers = self.servers().chain(self.suspect.servers.iter().map(|(_, server)| server));
+        for path in stored.iter().chain(places).chain(servers.flat_map(Server::files)) {
             let is_plain = crate::paths::is_usable(path) && path != "/" && *path == crate::paths::join("/", path);
             ensure!(is_plain, "the backup's catalog has a path that can't be used: {path:?}");
         }
@@ -296,19 +332,30 @@ impl Catalog {
     /// Returns all references to snapshots.
     pub(crate) fn stored_mut(&mut self) -> impl Iterator<Item = &mut Stored> {
         let of_stacks = self.stacks.iter_mut().flat_map(|Stack { containers, servers, .. }| {
-            let dumps = servers.iter_mut().flat_map(|Server { settings, databases, .. }| {
-                databases.iter_mut().map(|database| &mut database.dump).chain([settings])
-            });
+            let dumps = servers.iter_mut().flat_map(Server::stored_mut);
             containers.iter_mut().filter_map(|container| container.settings.as_mut()).chain(dumps)
         });
         let of_volumes = self.volumes.iter_mut().filter_map(|volume| volume.options.as_mut());
-        self.places.iter_mut().map(|place| &mut place.stored).chain(of_stacks).chain(of_volumes)
+        self.places
+            .iter_mut()
+            .map(|place| &mut place.stored)
+            .chain(of_stacks)
+            .chain(of_volumes)
+            .chain(self.suspect.stored_mut())
+    }
+
+    /// Makes it refer to each snapshot by another of its ids.
+    pub(crate) fn rename_snapshots(&mut self, all: &Snapshots, id: fn(&Snapshot) -> &str) {
+        for stored in self.stored_mut() {
+            if let Some(snapshot) = all.find(&stored.snapshot).filter(|it| !id(it).starts_with(&stored.snapshot)) {
+                stored.snapshot = id(snapshot).to_owned();
+            }
+        }
     }
 
     /// Reduces it to some stacks, and those whose containers they can't do without. No names mean all.
     pub(crate) fn only(mut self, names: &[String]) -> Result<Self> {
-        let lost = self.left_out.iter().filter(|it| it.is_lost).flat_map(|it| &it.stacks);
-        let known: BTreeSet<&String> = self.stacks.iter().map(|stack| &stack.name).chain(lost).collect();
+        let known = self.stack_names();
         if let Some(wrong) = names.iter().find(|name| !known.contains(name)) {
             fail!("`only` names {wrong}, which isn't in the backup. There are: {}", crate::words::list(known));
         }
@@ -325,7 +372,9 @@ impl Catalog {
         }
         let (stacks, others): (Vec<Stack>, Vec<Stack>) =
             self.stacks.into_iter().partition(|it| chosen.contains(&it.name));
-        (self.stacks, self.other_servers) = (stacks, others.into_iter().flat_map(|stack| stack.servers).collect());
+        self.stacks = stacks;
+        self.other_servers.extend(others.into_iter().flat_map(|stack| stack.servers));
+        self.ledger.items.values_mut().filter(|it| it.groups.is_disjoint(&chosen)).for_each(|it| it.suspect = None);
         // A place inside a chosen one is a part of it.
         let roots: Vec<String> =
             self.places.iter().filter(|it| !it.stacks.is_disjoint(&chosen)).map(|it| it.path.clone()).collect();
@@ -339,6 +388,68 @@ impl Catalog {
             self.containers().flat_map(|(_, it)| &it.networks).map(|it| it.network.clone()).collect();
         self.networks.retain(|network| networks.contains(&network.name));
         Ok(self)
+    }
+
+    /// Takes the containers out of the stacks that were removed, except for the `wanted` ones. So they come back down.
+    pub(crate) fn keep_removed_stacks_down(&mut self, wanted: &[String]) {
+        let mut containers = Vec::new();
+        for stack in
+            self.stacks.iter_mut().filter(|it| it.absence == Some(Absence::Removed) && !wanted.contains(&it.name))
+        {
+            containers.extend(stack.containers.drain(..).map(|container| (stack.name.clone(), container.name)));
+            stack.servers.clear();
+            stack.images.clear();
+        }
+        // A successor may have the subnet of such a stack's network.
+        let used = BTreeSet::from_iter(self.containers().flat_map(|(_, it)| &it.networks).map(|it| it.network.clone()));
+        let is_removed = |project: &String| containers.iter().any(|(stack, _)| stack == project);
+        self.networks.retain(|it| used.contains(&it.name) || !it.labels.get(PROJECT_LABEL).is_some_and(is_removed));
+        let is_theirs = |volume: &mut Volume| {
+            let owner = volume.anonymous.as_ref().map(|(container, _)| container);
+            containers.iter().any(|(stack, container)| volume.stacks.contains(stack) && Some(container) == owner)
+        };
+        for volume in self.volumes.extract_if(.., is_theirs).filter(|it| !it.path.is_empty()) {
+            self.places.retain(|place| !is_in(&place.path, &volume.path));
+        }
+    }
+
+    /// Returns the names of its stacks, also of those that couldn't be saved.
+    pub(crate) fn stack_names(&self) -> BTreeSet<&String> {
+        let lost = self.left_out.iter().filter(|it| it.is_lost).flat_map(|it| &it.stacks);
+        self.stacks.iter().map(|stack| &stack.name).chain(lost).collect()
+    }
+
+    pub(crate) fn databases(&self) -> impl Iterator<Item = (&Stack, &Server, &Database)> {
+        let servers = self.stacks.iter().flat_map(|stack| stack.servers.iter().map(move |server| (stack, server)));
+        servers.flat_map(|(stack, server)| server.databases.iter().map(move |database| (stack, server, database)))
+    }
+
+    /// Returns the measure that the copy of a place has to meet.
+    pub(crate) fn expected(&self, place: &Place) -> Option<&Measure> {
+        self.ledger.items.get(&self.describe(&place.path)).filter(|_| !place.is_excluded)?.expected()
+    }
+
+    /// Returns its path for one of an earlier catalog. A volume is found by its name, since Docker's folder may have moved.
+    pub(crate) fn path_for(&self, path: &str, earlier: &Self) -> Option<String> {
+        let Some(old) = earlier.volume_of(path) else { return Some(path.to_owned()) };
+        let is_same = |it: &&Volume| it.name == old.name || it.anonymous.is_some() && it.anonymous == old.anonymous;
+        Some(crate::paths::rebase(
+            path,
+            &old.path,
+            &self.volumes.iter().find(is_same).filter(|it| !it.path.is_empty())?.path,
+        ))
+    }
+
+    /// Returns the room for its files and dumps. A loaded database takes about as much as its dump.
+    pub(crate) fn room_for_data(&self) -> u64 {
+        let dumps = self.servers().flat_map(Server::stored).flat_map(|dump| [dump; 2]);
+        self.places.iter().map(|it| &it.stored).chain(dumps).fold(0, |sum, it| sum.saturating_add(it.bytes))
+    }
+
+    /// Returns the room that a sandbox needs besides the data.
+    pub(crate) fn room_for_sandbox(&self) -> u64 {
+        let images = BTreeMap::from_iter(self.stacks.iter().flat_map(|it| &it.images).map(|it| (&it.id, it.bytes)));
+        images.into_values().fold(RESERVE, u64::saturating_add)
     }
 
     pub(crate) fn is_empty(&self) -> bool {

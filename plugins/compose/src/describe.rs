@@ -4,22 +4,17 @@ mod databases;
 mod script;
 mod sheet;
 
-use std::collections::BTreeSet;
-
-use runbook_restic::proof::Marker;
-use runbook_restic::retention::CLOCK_SKEW;
-use runbook_restic::time;
+pub(crate) use runbook_backup_core::check::Check;
+use runbook_backup_core::proof::{Marker, open_failure};
+use runbook_backup_core::retention::CLOCK_SKEW;
+use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 
 pub(crate) use self::sheet::by_hand;
-use crate::catalog::Catalog;
+use crate::catalog::{Absence, Catalog};
 use crate::docker::repository_of;
-use crate::repository::{INCOMPLETE_TAG, Snapshot, Snapshots};
+use crate::repository::{INCOMPLETE_TAG, Snapshot, Snapshots, backups};
 use crate::words::list;
-
-const DAY: i64 = 86400;
-const OLDEST_BACKUP: i64 = 2 * DAY;
-const OLDEST_PROOF: i64 = 92 * DAY;
 
 const SAVE: &str = "runbook exec compose-save.toml";
 const PROVE: &str = "runbook exec compose-prove.toml";
@@ -62,46 +57,26 @@ impl Essential {
     }
 }
 
-/// The verdict of a check.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Output)]
-pub(crate) enum State {
-    Good,
-    Doubtful,
-    Missing,
-}
-
-/// A finding about the backup.
-#[derive(Debug, Output)]
-pub(crate) struct Check {
-    /// The subject, such as "stack photos".
-    what: String,
-    /// The verdict.
-    state: State,
-    /// The evidence, such as "last backup 5 hours ago; no test restore yet".
-    found: String,
-    /// The remedy, unless all is good.
-    advice: String,
-}
-
 /// Judges each stack of a backup, and warns about the services that would be lost with the host.
 pub(crate) fn checks(all: &Snapshots, backup: &Snapshot, catalog: &Catalog, now: i64) -> Vec<Check> {
-    let is_newest = all.backups(&backup.host).next_back() == Some(backup);
+    let is_newest = backups(all, &backup.host).next_back() == Some(backup);
     let judge = Judge { backup, is_newest, catalog, markers: all.markers(&backup.host), now };
-    let lost = catalog.left_out.iter().filter(|it| it.is_lost).flat_map(|it| &it.stacks);
-    let names: BTreeSet<&String> = catalog.stacks.iter().map(|stack| &stack.name).chain(lost).collect();
-    let mut checks: Vec<Check> = names.into_iter().map(|name| judge.check(Some(name))).collect();
+    let mut checks: Vec<Check> = catalog.stack_names().into_iter().map(|name| judge.check(Some(name))).collect();
     if checks.is_empty() {
         checks.push(judge.check(None));
+    }
+    for alarm in catalog.ledger.alarms(all) {
+        checks.push(Check::new("suspect data", alarm, "restore them, or name them in `accept` of compose-save.toml"));
+    }
+    if let Some(failure) = open_failure(&judge.markers) {
+        let found = format!("one failed {} ago, and none has passed since", time::age(now - failure.seconds));
+        checks.push(Check::missing("test restore", found, &format!("correct the cause, and then: {PROVE}")));
     }
     for essential in &ESSENTIALS {
         let stacks = catalog.stacks.iter().filter(|it| it.images.iter().any(|image| essential.is_in(&image.name)));
         let stacks = list(stacks.map(|stack| &stack.name));
-        checks.extend((!stacks.is_empty()).then(|| Check {
-            what: essential.what.to_owned(),
-            state: State::Doubtful,
-            found: format!("{stacks} runs on {}, so it's down when you need this recovery", backup.host),
-            advice: essential.advice.to_owned(),
-        }));
+        let found = format!("{stacks} runs on {}, so it's down when you need this recovery", backup.host);
+        checks.extend((!stacks.is_empty()).then(|| Check::new(essential.what, found, essential.advice)));
     }
     checks
 }
@@ -125,7 +100,7 @@ impl Judge<'_> {
         let lost = list(lost.map(|it| format!("{} ({})", it.what, it.why)));
         if !lost.is_empty() {
             let found = format!("the backup of {} lacks {lost}", self.backup.minute());
-            return Check { what, state: State::Missing, found, advice: SAVE.to_owned() };
+            return Check::missing(what, found, SAVE);
         }
         let mut findings = vec![self.age_of_backup(stack)];
         findings.extend(self.backup.has_tag(INCOMPLETE_TAG).then(|| ("that night failed in part".into(), Some(SAVE))));
@@ -134,39 +109,47 @@ impl Judge<'_> {
         let mut advice: Vec<&str> = findings.iter().filter_map(|(_, advice)| *advice).collect();
         advice.dedup();
         let found = Vec::from_iter(findings.iter().map(|(found, _)| found.as_str())).join("; ");
-        let state = if advice.is_empty() { State::Good } else { State::Doubtful };
-        Check { what, state, found, advice: advice.join("; ") }
+        let test_age = self.last_proof(stack).map(|marker| self.now.saturating_sub(marker.seconds));
+        let check = Check { test_age, ..Check::new(what, found, &advice.join("; ")) };
+        check.of_backup(&self.backup.host, self.now.saturating_sub(self.backup.seconds()))
     }
 
     fn age_of_backup(&self, stack: Option<&String>) -> Finding {
-        if let Some(time) = stack.and_then(|name| self.catalog.stack(name)?.as_of.as_ref()) {
+        if let Some(saved) = stack.and_then(|name| self.catalog.stack(name))
+            && let Some(time) = &saved.as_of
+        {
             let advice = "restore it, or add it to `except` of compose-save.toml";
-            return (format!("gone from the host, last backup {time}"), Some(advice));
+            return match saved.absence {
+                Some(Absence::Removed) => (format!("removed from the host, last backup {time}"), None),
+                _ => (format!("gone from the host, last backup {time}"), Some(advice)),
+            };
         }
         let age = self.now.saturating_sub(self.backup.seconds());
         if age < -CLOCK_SKEW {
-            let advice = "correct the clock, and remove that snapshot: it hides all later backups";
+            let advice = "correct the clock";
             return (format!("backup dated {}, in the future", self.backup.minute()), Some(advice));
         }
         let which = if self.is_newest { "last backup" } else { "chosen backup" };
-        let advice = if self.is_newest { SAVE } else { "leave `night` empty for the newest backup" };
-        (format!("{which} {} ago", time::age(age)), (age > OLDEST_BACKUP).then_some(advice))
+        (format!("{which} {} ago", time::age(age)), None)
+    }
+
+    fn last_proof(&self, stack: Option<&String>) -> Option<&Marker> {
+        self.markers.iter().rfind(|it| stack.map_or(it.proof.is_whole, |name| it.proof.covers(name)))
     }
 
     fn age_of_proof(&self, stack: Option<&String>) -> Finding {
-        let covering = self.markers.iter().filter(|it| stack.map_or(it.proof.is_whole, |name| it.proof.covers(name)));
-        let Some(Marker { seconds, proof, .. }) = covering.max_by_key(|marker| marker.seconds) else {
+        let Some(Marker { seconds, proof, .. }) = self.last_proof(stack) else {
             return ("no test restore yet".to_owned(), Some(PROVE));
         };
         let age = self.now.saturating_sub(*seconds);
         let limit = if stack.is_some_and(|name| proof.data_only.contains(name)) { ", of its data only" } else { "" };
-        (format!("test restore {} ago{limit}", time::age(age)), (age > OLDEST_PROOF).then_some(PROVE))
+        (format!("test restore {} ago{limit}", time::age(age)), None)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use runbook_restic::proof::TAG;
+    use runbook_backup_core::proof::TAG;
 
     use super::*;
     use crate::repository::TAGS;
@@ -180,7 +163,7 @@ mod tests {
             marker("attic.proof", &[TAG, "of=dd", "whole", "stack=c"]),
             backup.clone(),
         ]);
-        let now = backup.seconds() + 5 * 3600 + days * DAY;
+        let now = backup.seconds() + 5 * 3600 + days * 86_400;
         let checks = checks(&all, &backup, &serde_json::from_value(catalog).unwrap(), now);
         checks.iter().map(|it| format!("{} {:?}: {} | {}", it.what, it.state, it.found, it.advice)).collect()
     }
@@ -198,12 +181,10 @@ mod tests {
     }
 
     #[test]
-    fn old_and_incomplete_backups_and_old_proofs_are_doubtful() {
+    fn incomplete_and_misdated_backups_are_doubtful() {
         let line = |tags, days| lines(json!({ "stacks": [{ "name": "a" }] }), tags, days).remove(0);
         assert!(line(&[], 1).starts_with("stack a Good"));
-        assert!(line(&[], 2).ends_with(&format!("| {SAVE}")));
         assert!(line(&[INCOMPLETE_TAG], 0).ends_with(&format!("| {SAVE}")));
-        assert!(line(&[], 90).ends_with(&format!("| {SAVE}; {PROVE}")));
         assert!(line(&[], -1).contains("in the future"));
         assert!(lines(json!({}), &[], 0)[0].starts_with("volumes Doubtful"));
     }

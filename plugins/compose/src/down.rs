@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use runbook_sdk::prelude::*;
 
-use crate::jobs::{Job, Kit};
+use crate::jobs::{Job, kit};
 use crate::project::Project;
 use crate::stack::Stack;
 
@@ -55,7 +55,7 @@ fn stop(stack: &Stack<'_>, job: Job) -> Result<()> {
         false => stack.project.compose().args(["up", "--detach", "--no-recreate"]).args(running),
     };
     let change =
-        stack.site.long_change(format!("stop the services of {}", stack.project.folder), Kit::Docker, &[job])?;
+        stack.site.long_change(format!("stop the services of {}", stack.project.folder), kit::DOCKER, &[job])?;
     let change = change.undo(up, Job::new("look_other_services").arg(&stack.project.name))?;
     change.with(|change| change.alters([stack.facet()]).alters(["quorum:down"])).run_all().map(drop)
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use runbook_restic::time;
+use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 
 use crate::docker::Container;

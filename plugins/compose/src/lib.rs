@@ -4,8 +4,8 @@
 //! reports, `save` writes the snapshot, and `restore` brings back what a host lacks of it. `prove` runs that restore in
 //! a sandbox, `describe` judges a backup and writes its restore down for people, and `prune` removes old ones.
 //!
-//! All commands are functions of the shell libraries in `scripts/`, which `jobs` runs side by side. They keep whatever
-//! may be secret on the host, so that none of it reaches the plugin or the journal.
+//! All commands are functions of the shell libraries here and in the backup core, which runs them side by side.
+//! They keep whatever may be secret on the host, so none of it reaches the plugin or the journal.
 
 mod backups;
 mod catalog;
@@ -18,7 +18,6 @@ mod health;
 mod jobs;
 mod look;
 mod names;
-mod paths;
 mod project;
 mod prove;
 mod prune;
@@ -29,7 +28,8 @@ mod servers;
 mod stack;
 mod survey;
 mod up;
-mod words;
+
+use runbook_backup_core::{paths, words};
 
 runbook_sdk::plugin! {
     manifest: "plugin.toml",

@@ -7,7 +7,7 @@ use runbook_sdk::prelude::*;
 use crate::catalog::{Catalog, PlaceKind, Server, Stack};
 use crate::docker::Docker;
 use crate::files::{self, Mounts};
-use crate::jobs::Site;
+use crate::jobs::{Site, kit};
 use crate::paths::{Skip, is_in, is_system, outermost};
 use crate::project::Project;
 use crate::survey::{Picture, Wishes, survey};
@@ -66,7 +66,7 @@ struct Found {
 
 pub(crate) fn converge(wanted: Wanted) -> Result<Seen> {
     let machine = Machine::target("host")?;
-    let (host, _) = Site::even_in_a_plan(&machine)?;
+    let (host, _) = Site::even_in_a_plan(&machine, kit::DOCKER)?;
     let [a, b, c, d, e] = Docker::jobs();
     let [a, b, c, d, e, mounts] = host.look_at([a, b, c, d, e, Mounts::job()])?;
     let docker = match Docker::read([a, b, c, d, e]) {

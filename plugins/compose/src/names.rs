@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use runbook_sdk::prelude::*;
 
 use crate::docker::Container;
-use crate::jobs::{Job, Site};
+use crate::jobs::{Job, Site, kit};
 
 /// What stands under `with`.
 #[derive(Input)]
@@ -27,7 +27,7 @@ pub(crate) struct Named {
 pub(crate) fn converge(wanted: Wanted) -> Result<Named> {
     let machine = Machine::target("host")?;
     // A plan asks before the containers are there, and goes by how they will be called.
-    let site = Site { reads: vec!["package".to_owned()], ..Site::new(&machine) };
+    let site = Site { reads: vec!["package".to_owned()], ..Site::new(&machine, kit::DOCKER) };
     let [plugin, containers] = site.look_at([Job::new("look_has_compose_plugin"), Container::job()])?;
     let between = if plugin.failure().is_none() { "-" } else { "_" };
     let here: Vec<String> =

@@ -3,27 +3,30 @@
 //! The sandbox is a second Docker with files, a network and processes of its own. So the stacks keep their paths, names
 //! and ports, the restore is the one of a real recovery, and neither can reach the live stacks.
 
+mod rounds;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use runbook_restic::proof::Proof;
+use runbook_backup_core::proof::{Finding, Findings, Proof};
 use runbook_sdk::prelude::*;
 
-use crate::catalog::{Catalog, Server, Stack};
+use self::rounds::Rounds;
+use crate::catalog::{Catalog, Place, Server};
 use crate::describe::{self, Check};
 use crate::docker::Docker;
-use crate::jobs::{ENTER, Job, Kit, Site};
+use crate::jobs::{ENTER, Job, Site, kit};
 use crate::paths::{is_below, is_usable, join, outermost};
-use crate::repository::{Repository, seconds_now, wanted_with_key};
+use crate::repository::{Repository, Snapshot, restic_error, seconds_now, wanted_with_key};
 use crate::restore::{Choice, Restore, Trial, open};
 use crate::words::{count, list, size};
 
 wanted_with_key! {
     #[input(flatten)]
     choice: Choice,
-    /// Stacks that can't get healthy without the internet or a device. Only their files and databases are checked.
+    /// Stacks that can't get healthy, as without the internet or a device. Only their files and databases are checked.
     #[input(default)]
     data_only: Vec<String>,
-    /// A folder with room for the data and the images. The sandbox is a new folder in it, which is removed afterwards.
+    /// The sandbox is a new folder in this one, and is removed afterwards. With little room, the stacks take turns.
     #[input(default = "/var/lib/runbook-compose")]
     scratch: TargetPath,
 }
@@ -49,69 +52,140 @@ pub(crate) struct Proven {
 
 pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
     let machine = Machine::target("host")?;
-    let (host, _) = Site::even_in_a_plan(&machine)?;
+    let (host, _) = Site::even_in_a_plan(&machine, kit::DOCKER)?;
     let repository = Repository::new(&host, wanted.key());
-    let (all, backup, catalog) = open(&repository, &wanted.choice)?;
-    let proven = Proven { snapshot: backup.id.clone(), time: backup.time.clone(), ..Proven::default() };
+    let cold = if wanted.choice.describe { repository.clone() } else { repository.clone().without_cache() };
+    let (all, backup, catalog) = open(&cold, &wanted.choice)?;
+    let mut proven = Proven { snapshot: backup.id.clone(), time: backup.time.clone(), ..Proven::default() };
+    let mut proof = Proof { is_whole: wanted.choice.is_whole(), ..Proof::default() };
+    let catalog = match catalog {
+        Err(error) if !wanted.choice.describe => {
+            return repository.conclude_test(&all, &backup, proof, Err(error)).map(|()| proven);
+        }
+        catalog => wanted.choice.apply(catalog?, &backup, &all)?,
+    };
     if wanted.choice.describe {
         return Ok(Proven { checks: describe::checks(&all, &backup, &catalog, seconds_now()), ..proven });
     }
-    let data_only = without_start(&catalog, &wanted.data_only);
-    let proof = proof(&catalog, &backup.id, &data_only, wanted.choice.is_whole());
     let outer = Docker::read(host.look_at(Docker::jobs())?)?;
+    let free = host.lines(Job::new("look_free").arg(&*wanted.scratch))?.concat().parse::<u64>();
+    // The sandbox itself takes some room, and the live stacks go on writing.
+    let rounds = Rounds::plan(&catalog, free.ok().context("the free room can't be read")?.saturating_sub(64 << 20))?;
+    let cramped = rounds.too_large.iter().flat_map(|place| &place.stacks);
+    let data_only = without_start(&catalog, &Vec::from_iter(cramped.chain(&wanted.data_only).cloned()));
+    let findings = findings(&catalog, &data_only, &wanted.data_only);
+    for (name, finding) in findings.iter().filter(|(name, _)| catalog.stack(name).is_some()) {
+        match finding {
+            Finding::Verified => proof.stacks.push(name.clone()),
+            Finding::FilesOnly(_) => proof.data_only.push(name.clone()),
+            Finding::Skipped(_) => {}
+        }
+    }
 
     let folder = join(&wanted.scratch, "runbook-sandbox");
     let call = |function: &str| Job::new("use_enter_script").arg(ENTER).then(function).arg(&folder);
     let facet = [format!("path:{folder}")];
-    let remove = || host.change("remove the sandbox", Kit::Sandbox, &[call("remove_sandbox")]);
+    let remove = || host.change("remove the sandbox", kit::SANDBOX, &[call("remove_sandbox")]);
     remove()?.with(|change| change.repeats().alters(&facet).at_step_end()).run()?;
-    let summary = format!("start a sandbox in {folder} for {} of {}", catalog.summary(), backup.said());
-    let start = host.change(summary, Kit::Sandbox, &[call("start_sandbox").args(sandbox_options(&catalog))])?;
-    if !start.with(|change| change.repeats().alters(&facet)).run_all()? {
-        repository.record(&proof)?;
-        host.depends_on(facet)?;
-        return repository.receipt_to_come().map(|()| Proven::default());
+    let (mut faults, mut bytes, mut is_plan) = (Vec::new(), BTreeMap::new(), false);
+    for part in &rounds.parts {
+        let summary = format!("start a sandbox in {folder} for {} of {}", part.summary(), backup.said());
+        let start = host.change(summary, kit::SANDBOX, &[call("start_sandbox").args(sandbox_options(part))])?;
+        if !start.with(|change| change.repeats().alters(&facet)).run_all()? {
+            is_plan = true;
+            continue;
+        }
+        let trial = Trial { folder: &folder, outer: &outer, data_only: &data_only };
+        let mut restore = Restore::new(&host, &cold, &backup, part, &wanted.choice, Some(trial))?;
+        restore.run()?;
+        faults.extend(restore.conclude().err().map(|error| error.message().to_owned()));
+        proven.rows.append(&mut restore.rows);
+        bytes.append(&mut restore.bytes);
+        // `resume` repeats the looks after the last change, and by then the sandbox may be gone.
+        remove()?.with(|change| change.repeats().alters(&facet)).run_all()?;
+    }
+    for place in &rounds.too_large {
+        match read_through(&cold, &backup, &catalog, place) {
+            Ok(Some(read)) => drop(bytes.insert(place.path.clone(), read)),
+            Ok(None) => is_plan = true,
+            Err(error) if error.kind() == Kind::Failed => faults.push(error.message().to_owned()),
+            Err(error) => return Err(error),
+        }
+    }
+    if is_plan {
+        repository.plan_test(&all, &backup, proof)?;
+        return host.depends_on(facet).map(|()| Proven::default());
     }
 
-    let trial = Trial { folder: &folder, outer: &outer, data_only: &data_only };
-    let mut restore = Restore::new(&host, &repository, &backup, &catalog, &wanted.choice, Some(trial))?;
-    restore.run()?;
-    restore.conclude()?;
-    // `resume` repeats the looks after the last change, and by then the sandbox may be gone.
-    remove()?.with(|change| change.repeats().alters(&facet)).run_all()?;
-    repository.record(&proof)?;
+    (proven.stacks, proven.size) = (proof.stacks.clone(), bytes.into_values().fold(0, u64::saturating_add));
+    let findings = if faults.is_empty() { Ok(findings) } else { Err(Error::failed(faults.join("\n"))) };
+    repository.conclude_test(&all, &backup, proof, findings)?;
+    report(&proven, &catalog);
+    Ok(proven)
+}
 
-    let stacks = proof.stacks;
-    let bytes = catalog.places.iter().map(|place| place.stored.bytes).sum();
-    let rows = restore.rows.values().fold(0, |sum: u64, rows| sum.saturating_add(*rows));
-    let (healthy, databases) = (count(stacks.len(), "stack"), count(restore.rows.len(), "database"));
-    info!("{healthy} became healthy; {} of files and {rows} rows in {databases} are as they were saved", size(bytes));
-    if !data_only.is_empty() {
-        warn!("not started, so only their data are proven: {}", list(&data_only));
+fn report(proven: &Proven, catalog: &Catalog) {
+    let rows = proven.rows.values().fold(0, |sum: u64, rows| sum.saturating_add(*rows));
+    let (healthy, databases) = (count(proven.stacks.len(), "stack"), count(proven.rows.len(), "database"));
+    info!(
+        "{healthy} became healthy; {} of files and {rows} rows in {databases} are as they were saved",
+        size(proven.size)
+    );
+    let images = || catalog.stacks.iter().flat_map(|stack| &stack.images);
+    if images().next().is_some() {
+        info!("the backup has no images: they were borrowed from this host, or pulled");
     }
-    let lent: BTreeSet<&String> =
-        catalog.stacks.iter().flat_map(|it| &it.images).filter(|it| it.digest.is_none()).map(|it| &it.name).collect();
+    let lent = BTreeSet::from_iter(images().filter(|it| it.digest.is_none()).map(|it| &it.name));
     if !lent.is_empty() {
         warn!("no registry has the images {}, so this host's were used. A recovery has to build them", list(lent));
     }
-    // A receipt stands for the whole backup.
-    if wanted.choice.is_whole() {
-        repository.receipt(&backup.id, &backup.time, run::TEST_RESTORE)?;
-    } else {
-        warn!("no receipt is issued, since `only` leaves out a part of the backup");
-    }
-    Ok(Proven { stacks, size: bytes, rows: restore.rows, ..proven })
 }
 
-/// Returns what a successful test restore proves. A stack that was down or unwell isn't seen to work.
-fn proof(catalog: &Catalog, id: &str, data_only: &BTreeSet<String>, is_whole: bool) -> Proof {
-    let mut proof = Proof { of: id.to_owned(), is_whole, ..Proof::default() };
-    for Stack { name, containers, .. } in &catalog.stacks {
-        let was_well = containers.iter().any(|it| it.runs) && !containers.iter().any(|it| it.was_unwell);
-        let names = if was_well && !data_only.contains(name) { &mut proof.stacks } else { &mut proof.data_only };
-        names.push(name.clone());
+/// Checks all data of a place without keeping a copy. Returns its bytes, or `None` in a plan.
+fn read_through(
+    repository: &Repository<'_>,
+    backup: &Snapshot,
+    catalog: &Catalog,
+    place: &Place,
+) -> Result<Option<u64>> {
+    let (name, stored) = (catalog.describe(&place.path), &place.stored);
+    let job = Job::new("read_through").arg(&stored.snapshot).arg(&stored.path);
+    let summary = format!("read {name} of {}, without keeping a copy", backup.minute());
+    let batch = repository.site.change(summary, kit::DOCKER, &[job])?;
+    let results = batch.with(|change| change.repeats().alters([repository.facet()])).run()?;
+    let Some(ended) = results.and_then(|mut all| all.pop()) else { return Ok(None) };
+    ensure!(ended.code == 0, "{name} can't be read: {}", restic_error(&ended));
+    let inner = catalog.places.iter().map(|it| it.stored.path.as_str()).filter(|it| is_below(it, &stored.path));
+    let amount =
+        repository.amounts(&stored.snapshot, &Vec::from_iter([stored.path.as_str()].into_iter().chain(inner)))?[0];
+    if let Some(shortfall) = catalog.expected(place).and_then(|it| it.shortfall(amount)) {
+        fail!("of {name}, the backup has only {shortfall}");
     }
-    proof
+    Ok(Some(amount.bytes))
+}
+
+/// Returns what a test restore without a fault says about each stack, and about the data that belong to none.
+fn findings(catalog: &Catalog, data_only: &BTreeSet<String>, waived: &[String]) -> Findings {
+    let waived = without_start(catalog, waived);
+    let of_stacks = catalog.stacks.iter().map(|stack| {
+        let unwell = list(stack.containers.iter().filter(|it| it.was_unwell).map(|it| &it.name));
+        let finding = if waived.contains(&stack.name) {
+            Finding::FilesOnly("`data_only` says so".to_owned())
+        } else if !unwell.is_empty() {
+            Finding::Skipped(format!(
+                "{unwell} didn't work when it was saved. Repair it, or add the stack to `data_only`"
+            ))
+        } else if data_only.contains(&stack.name) {
+            Finding::FilesOnly("`scratch` lacks the room to start it".to_owned())
+        } else if stack.containers.iter().any(|it| it.runs) {
+            Finding::Verified
+        } else {
+            Finding::FilesOnly("it was down".to_owned())
+        };
+        (stack.name.clone(), finding)
+    });
+    let unused = catalog.places.iter().filter(|place| place.stacks.is_empty());
+    of_stacks.chain(unused.map(|place| (catalog.describe(&place.path), Finding::Verified))).collect()
 }
 
 /// Returns the named stacks, and those that can't start without them.

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use runbook_restic::retention::{Backup, CONSEQUENCE, Moment, Policy, spent_markers};
+use runbook_backup_core::retention::{Moment, Policy, spent_markers};
 use runbook_sdk::prelude::*;
 
 use crate::catalog::Catalog;
-use crate::jobs::{Job, Kit, Site};
+use crate::jobs::{Job, Site, kit};
 use crate::repository::{
-    INCOMPLETE_TAG, PART_TAG, Repository, Snapshot, Snapshots, restic_error, seconds_now, wanted_with_key,
+    CATALOG, PART_TAG, Repository, Snapshot, Snapshots, backups, choose, has_catalog, restic_error, seconds_now,
+    wanted_with_key,
 };
 use crate::words::{count, list};
 
@@ -32,42 +33,38 @@ pub(crate) struct Pruned {
 pub(crate) fn converge(wanted: Wanted) -> Result<Pruned> {
     let policy: Policy = wanted.keep.parse().map_err(|why| Error::invalid(format!("keep: {why}")))?;
     let machine = Machine::target("host")?;
-    let (host, is_outdated) = Site::even_in_a_plan(&machine)?;
+    let (host, is_outdated) = Site::even_in_a_plan(&machine, kit::RESTIC)?;
     let repository = Repository::new(&host, wanted.key());
     let name = &wanted.name;
-    let expects_backup = machine.cmd(["false"]).reads([repository.facet()]).observe().if_known()?.is_none();
-    let [listed] = repository.site.look_with(Kit::Restic, [Repository::snapshots_job()])?;
+    let expects_backup = repository.is_about_to_change()?;
+    let [listed] = repository.site.look_with(kit::RESTIC, [Repository::snapshots_job()])?;
     if expects_backup && repository.snapshots_if_any(&listed)?.is_none() {
         return Err(Error::unknown("the repository doesn't exist yet"));
     }
     let all = repository.snapshots(&listed)?;
     if !expects_backup {
         // A misspelt name must not look like a tidy repository.
-        all.choose(name, "")?;
+        choose(&all, name, "")?;
     }
 
-    let own: Vec<&Snapshot> = all.backups(name).filter(|it| it.has_catalog()).collect();
-    let backups: Vec<Backup<'_>> =
-        own.iter().map(|it| Backup { id: &it.id, time: &it.time, is_complete: !it.has_tag(INCOMPLETE_TAG) }).collect();
+    let own: Vec<&Snapshot> = backups(&all, name).filter(|it| has_catalog(it)).collect();
     let markers = all.markers(name);
-    let mut expired = policy.expired(&backups, &markers, Moment { now: seconds_now(), expects_backup });
-    if let Some(newest) = own.last().filter(|it| expired.removable.contains(it.id.as_str())) {
+    let mut expired = policy.removable(&own, &own, &markers, Moment { now: seconds_now(), expects_backup });
+    if let Some(newest) = own.last().filter(|it| expired.contains(it.id.as_str())) {
         // Only in a plan: the backup that is to come needs the same earlier nights as the one that it replaces.
         let needed = references(&repository, &[*newest])?.pop().and_then(Result::ok).unwrap_or_default();
-        expired.removable.retain(|id| *id == newest.id || !needed.iter().any(|it| id.starts_with(it)));
+        expired.retain(|id| *id == newest.id || !needed.iter().any(|it| all.find(it).is_some_and(|it| it.id == *id)));
     }
     let Removal { backups: old, parts } =
-        Removal::find(&all, name, &expired.removable, |backups| references(&repository, backups))?;
+        Removal::find(&all, name, &expired, |backups| references(&repository, backups))?;
     for backup in own.iter().filter(|it| !old.contains(it)) {
-        if expired.proven.contains(backup.id.as_str()) {
-            info!("the backup of {} stays: it has the last test restore of the host or of a stack", backup.minute());
-        } else if expired.removable.contains(backup.id.as_str()) {
+        if expired.contains(backup.id.as_str()) {
             info!("the backup of {} stays: a later one takes data from it", backup.minute());
         }
     }
 
     let removed: Vec<String> = old.iter().map(|it| it.minute()).collect();
-    let kept = all.backups(name).filter(|it| !old.contains(it)).map(Snapshot::minute).collect();
+    let kept = backups(&all, name).filter(|it| !old.contains(it)).map(Snapshot::minute).collect();
     if old.is_empty() {
         return match is_outdated {
             true => Err(Error::unknown("no backup has expired today, but earlier steps change the host")),
@@ -75,28 +72,17 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Pruned> {
         };
     }
     // Its backups may lack volumes that the earlier ones have.
-    if !runbook_restic::is_current(
+    if !runbook_backup_core::is_current(
         &machine.cmd(["restic", "version"]).privileged().reads(["elsewhere"]).observe()?.ok()?.text(),
     ) {
-        warn!("nothing is removed, since {}", runbook_restic::TOO_OLD);
-        return Ok(Pruned { removed: Vec::new(), kept: all.backups(name).map(Snapshot::minute).collect() });
+        warn!("nothing is removed, since {}", runbook_backup_core::TOO_OLD);
+        return Ok(Pruned { removed: Vec::new(), kept: backups(&all, name).map(Snapshot::minute).collect() });
     }
     let mut ids: Vec<&str> = old.iter().chain(&parts).map(|it| it.id.as_str()).collect();
     let remaining: Vec<&str> = all.0.iter().map(|it| it.id.as_str()).filter(|id| !ids.contains(id)).collect();
     ids.extend(spent_markers(&markers, &remaining));
-    forget(&repository, format!("remove {} of {name}: {}", count(old.len(), "backup"), list(&removed)), &ids)?;
+    repository.forget(format!("remove {} of {name}: {}", count(old.len(), "backup"), list(&removed)), &ids)?;
     Ok(Pruned { removed, kept })
-}
-
-fn forget(repository: &Repository<'_>, summary: String, ids: &[&str]) -> Result<()> {
-    let site = &repository.site;
-    let are_gone = site.look_command(Kit::Restic, &[Job::new("look_snapshots_are_gone").args(ids)])?;
-    let batch = site.long_change(summary, Kit::Restic, &[Job::new("forget_snapshots").args(ids)])?;
-    let batch = batch.with(|change| change.done_when(are_gone).irreversible(CONSEQUENCE).alters([repository.facet()]));
-    for ended in batch.run()?.unwrap_or_default() {
-        ensure!(ended.code == 0, "old backups can't be removed: {}", restic_error(&ended));
-    }
-    Ok(())
 }
 
 /// The ids of the snapshots that a catalog refers to. Older versions of restic have given short ones.
@@ -106,8 +92,8 @@ type References = BTreeSet<String>;
 fn references(repository: &Repository<'_>, backups: &[&Snapshot]) -> Result<Vec<Result<References>>> {
     let mut all = Vec::new();
     for some in backups.chunks(AT_A_TIME) {
-        let jobs: Vec<Job> = some.iter().map(|backup| repository.catalog_job(&backup.id)).collect();
-        for (backup, ended) in some.iter().zip(repository.site.look(Kit::Restic, &jobs)?) {
+        let jobs: Vec<Job> = some.iter().map(|backup| repository.file_job(&backup.id, CATALOG)).collect();
+        for (backup, ended) in some.iter().zip(repository.site.look(kit::RESTIC, &jobs)?) {
             let catalog = match ended.code {
                 0 => Catalog::parse(&ended.lines.join("\n"), &backup.id),
                 _ => Err(Error::failed(restic_error(&ended))),
@@ -133,8 +119,8 @@ impl<'s> Removal<'s> {
         expired: &BTreeSet<&str>,
         read: impl Fn(&[&Snapshot]) -> Result<Vec<Result<References>>>,
     ) -> Result<Self> {
-        let is_in = |snapshot: &Snapshot, ids: &References| ids.iter().any(|id| snapshot.id.starts_with(id));
-        let own = all.backups(name).filter(|it| it.has_catalog());
+        let is_in = |snapshot: &Snapshot, ids: &References| ids.iter().any(|id| snapshot.is(id));
+        let own = backups(all, name).filter(|it| has_catalog(it));
         let (mut old, mut unread): (Vec<_>, Vec<_>) = own.partition(|it| expired.contains(it.id.as_str()));
         let mut needed = References::new();
         while !old.is_empty() && !unread.is_empty() {

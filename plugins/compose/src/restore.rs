@@ -24,9 +24,12 @@ use crate::catalog::{self, Catalog, Stack};
 use crate::describe::{self, Check};
 use crate::docker::{self, Docker};
 use crate::files::Mounts;
-use crate::jobs::{Batch, Ended, Job, Kit, Site};
+use crate::jobs::{Batch, ENTER, Ended, Job, Site, kit};
 use crate::paths::rebase;
-use crate::repository::{INCOMPLETE_TAG, Repository, Snapshot, Snapshots, seconds_now, wanted_with_key};
+use crate::repository::{
+    CATALOG, INCOMPLETE_TAG, Repository, Snapshot, Snapshots, choose, has_catalog, read_catalog, seconds_now,
+    wanted_with_key,
+};
 use crate::survey::left_out_lines;
 use crate::words::list;
 
@@ -39,6 +42,9 @@ pub(crate) struct Choice {
     /// Names of stacks. By default, all of them, and also the volumes and networks that no stack uses.
     #[input(default)]
     only: Vec<String>,
+    /// Stacks, paths, volumes or databases that are taken as that night saved them, although they are suspect or lack files.
+    #[input(default)]
+    accept: Vec<String>,
     /// If a registry no longer has an image, takes what its tag stands for today.
     #[input(default = false)]
     newest_images: bool,
@@ -55,7 +61,24 @@ pub(crate) struct Choice {
 
 impl Choice {
     pub(crate) fn is_whole(&self) -> bool {
-        self.only.is_empty()
+        self.only.is_empty() && self.accept.is_empty()
+    }
+
+    /// Reduces a backup's catalog to what is chosen.
+    pub(crate) fn apply(&self, mut catalog: Catalog, backup: &Snapshot, all: &Snapshots) -> Result<Catalog> {
+        catalog.rename_snapshots(all, |snapshot| &snapshot.id);
+        catalog.accept(&self.accept)?;
+        catalog.keep_removed_stacks_down(&self.only);
+        let catalog = catalog.only(&self.only)?;
+        ensure!(
+            !catalog.is_empty(),
+            "the backup of {} has nothing in it. To take an earlier one, give its `night`",
+            backup.minute()
+        );
+        for alarm in catalog.ledger.alarms(all) {
+            warn!("on that night, {alarm}. The good copy is taken, unless `accept` names it");
+        }
+        Ok(catalog)
     }
 }
 
@@ -75,6 +98,8 @@ pub(crate) struct Restored {
     stacks: Vec<String>,
     /// Folders, files, volumes and databases that had data, and stayed as they were.
     kept: Vec<String>,
+    /// True if `only` has left something out. The run then measures no recovery time.
+    partial: bool,
     /// With `describe`: the age of each stack's backup and test restore, and services that would be lost with the host.
     checks: Vec<Check>,
     /// With `describe`: commands for a root shell that restore the backup without runbook.
@@ -83,9 +108,10 @@ pub(crate) struct Restored {
 
 pub(crate) fn converge(wanted: Wanted) -> Result<Restored> {
     let machine = Machine::target("host")?;
-    let (host, is_outdated) = Site::even_in_a_plan(&machine)?;
+    let (host, is_outdated) = Site::even_in_a_plan(&machine, kit::DOCKER)?;
     let repository = Repository::new(&host, wanted.key());
     let (all, backup, catalog) = open(&repository, &wanted.choice)?;
+    let catalog = wanted.choice.apply(catalog?, &backup, &all)?;
     let restored = Restored { snapshot: backup.id.clone(), time: backup.time.clone(), ..Restored::default() };
     if wanted.choice.describe {
         let checks = describe::checks(&all, &backup, &catalog, seconds_now());
@@ -99,27 +125,21 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Restored> {
     }
     restore.conclude()?;
     let stacks = catalog.stacks.iter().map(|stack| stack.name.clone()).collect();
-    Ok(Restored { stacks, kept: restore.kept, ..restored })
+    Ok(Restored { stacks, kept: restore.kept, partial: !wanted.choice.only.is_empty(), ..restored })
 }
 
-/// Returns all snapshots, the chosen backup, and the chosen part of its catalog.
-pub(crate) fn open(repository: &Repository<'_>, choice: &Choice) -> Result<(Snapshots, Snapshot, Catalog)> {
+/// Returns all snapshots, the chosen backup, and its catalog.
+pub(crate) fn open(repository: &Repository<'_>, choice: &Choice) -> Result<(Snapshots, Snapshot, Result<Catalog>)> {
     // Each start of restic takes most of a second, so with a snapshot's whole id, both run at once.
-    let early = (choice.night.len() == 64).then(|| repository.catalog_job(&choice.night));
+    let early = (choice.night.len() == 64).then(|| repository.file_job(&choice.night, CATALOG));
     let jobs: Vec<Job> = [Repository::snapshots_job()].into_iter().chain(early).collect();
-    let mut results = repository.site.look(Kit::Docker, &jobs)?.into_iter();
+    let mut results = repository.site.look(kit::DOCKER, &jobs)?.into_iter();
     let snapshots = repository.snapshots(&results.next().unwrap_or_default())?;
-    let backup = snapshots.choose(&repository.key.name, &choice.night)?;
-    let catalog = match results.next().filter(|ended| backup.has_catalog() && ended.code == 0) {
-        Some(ended) => Catalog::parse(&ended.lines.join("\n"), &backup.id)?,
-        None => repository.catalog(backup, &snapshots)?,
+    let backup = choose(&snapshots, &repository.key.name, &choice.night)?;
+    let catalog = match results.next().filter(|ended| has_catalog(backup) && ended.code == 0) {
+        Some(ended) => Catalog::parse(&ended.lines.join("\n"), &backup.id),
+        None => read_catalog(repository, backup, &snapshots),
     };
-    let catalog = catalog.only(&choice.only)?;
-    ensure!(
-        !catalog.is_empty(),
-        "the backup of {} has nothing in it. To take an earlier one, give its `night`",
-        backup.minute()
-    );
     let backup = backup.clone();
     Ok((snapshots, backup, catalog))
 }
@@ -181,6 +201,8 @@ pub(crate) struct Restore<'a> {
     kept: Vec<String>,
     /// In a sandbox, the number of rows in each database.
     pub(crate) rows: BTreeMap<String, u64>,
+    /// The bytes that have arrived for each place.
+    pub(crate) bytes: BTreeMap<String, u64>,
 }
 
 impl<'a> Restore<'a> {
@@ -192,7 +214,10 @@ impl<'a> Restore<'a> {
         choice: &'a Choice,
         trial: Option<Trial<'a>>,
     ) -> Result<Self> {
-        let site = Site { sandbox: trial.as_ref().map(|trial| trial.folder.to_owned()), ..host.clone() };
+        let site = Site {
+            sandbox: trial.as_ref().map(|trial| ["sh", "-c", ENTER, "enter", trial.folder].map(str::to_owned).into()),
+            ..host.clone()
+        };
         let [a, b, c, d, e] = Docker::jobs();
         let [a, b, c, d, e, mounts, notes] = site.look_at([a, b, c, d, e, Mounts::job(), Notes::job()])?;
         let docker = match a.code {
@@ -232,6 +257,7 @@ impl<'a> Restore<'a> {
             problems: Vec::new(),
             kept: Vec::new(),
             rows: BTreeMap::new(),
+            bytes: BTreeMap::new(),
         })
     }
 
@@ -241,6 +267,7 @@ impl<'a> Restore<'a> {
         let volumes = self.used_volumes();
         let mut loads = self.find_missing_databases()?;
         self.name_what_is_kept(&loads)?;
+        self.refuse_suspect_data(&loads);
         self.check_what_was_left_out()?;
         self.choose_methods();
         self.drop_removed_services()?;
@@ -248,6 +275,7 @@ impl<'a> Restore<'a> {
 
         self.discard_torn_images()?;
         self.fetch_with_images(fetches)?;
+        self.check_arrivals()?;
         self.stop_users(&loads)?;
         self.empty_torn_servers(&loads)?;
         self.create_volumes_and_networks()?;
@@ -274,7 +302,10 @@ impl<'a> Restore<'a> {
                 warn!("not checked, since they didn't work when they were saved: {unwell}");
             }
             for stack in &self.catalog.stacks {
-                stack.as_of.iter().for_each(|time| warn!("{} was gone by that night: it's from {time}", stack.name));
+                let Stack { name, as_of: Some(time), .. } = stack else { continue };
+                let is_down = stack.absence == Some(catalog::Absence::Removed) && stack.containers.is_empty();
+                let state = if is_down { ". It stays down, without its databases, unless `only` names it" } else { "" };
+                warn!("{name} was gone by that night: it's from {time}{state}");
             }
         }
         let mut problems = self.problems.clone();

@@ -2,20 +2,25 @@
 //!
 //! Only a stack with containers that have to be stopped gets a snapshot of its own, with just their folders.
 
+mod items;
 mod snapshots;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use runbook_backup_core::ledger::{Answers, Ledger};
+use runbook_backup_core::snapshots::NUMBER_TAG;
 use runbook_sdk::prelude::*;
 
+use self::items::Tonight;
+use crate::catalog::copies::Copies;
 use crate::catalog::earlier::{Earlier, Findings};
 use crate::catalog::{Catalog, LeftOut, Place, PlaceKind, Server, Stored, data_folder};
 use crate::databases::Engine;
 use crate::docker::Docker;
 use crate::files::Mounts;
-use crate::jobs::{Ended, Job, Kit, NOTES, Site};
+use crate::jobs::{Ended, Job, NOTES, Site, kit};
 use crate::paths::is_below;
-use crate::repository::{Repository, Snapshot, Snapshots, seconds_now, wanted_with_key};
+use crate::repository::{Repository, Snapshot, Snapshots, backups, read_catalog, seconds_now, wanted_with_key};
 use crate::restore::notes::Notes;
 use crate::survey::{Picture, Wishes, left_out_lines, survey};
 use crate::words::{list, size};
@@ -29,6 +34,8 @@ wanted_with_key! {
     /// What to leave out of the stacks: absolute paths such as "/mnt/media", names of volumes, or patterns such as "*.tmp".
     #[input(default)]
     exclude: Vec<String>,
+    #[input(flatten)]
+    answers: Answers,
 }
 
 /// What later steps can refer to. In a plan nobody sees it.
@@ -36,7 +43,7 @@ wanted_with_key! {
 pub(crate) struct Saved {
     /// ID of the snapshot.
     snapshot: String,
-    /// Names of the stacks in it.
+    /// Names of the stacks that were saved tonight.
     stacks: Vec<String>,
     /// Bytes that were new to the repository.
     added: u64,
@@ -46,7 +53,7 @@ pub(crate) struct Saved {
 
 pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
     let machine = Machine::target("host")?;
-    let (host, _) = Site::even_in_a_plan(&machine)?;
+    let (host, _) = Site::even_in_a_plan(&machine, kit::DOCKER)?;
     let repository = Repository::new(&host, wanted.key());
     let (name, began) = (&wanted.name, seconds_now());
 
@@ -61,30 +68,46 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
     }
     let is_new = snapshots.is_none();
     let snapshots = snapshots.unwrap_or_default();
-    let last = last_catalog(&repository, &snapshots, last_backup)?;
+    let (last, mut ledger) = last_night(&repository, &snapshots, last_backup)?;
+    ledger.items.retain(|_, it| it.groups.is_empty() || !it.groups.iter().all(|stack| wanted.except.contains(stack)));
 
     let folder = data_folder(name);
     let (except, exclude, earlier) = (&wanted.except, &wanted.exclude, last.as_ref().map(|(catalog, _)| catalog));
     let wishes = Wishes { only: None, except, exclude, repository: repository.folder(), data_folder: &folder, earlier };
     let mut picture = survey(&host, &docker, &mounts, &wishes)?;
+    (picture.catalog.ledger, picture.catalog.notes) = (ledger, notes.keys.len());
     let still_there = earlier.map(|it| still_there(&host, it, &picture)).transpose()?.unwrap_or_default();
-    let ids = snapshots.0.iter().map(|snapshot| snapshot.id.as_str()).collect();
-    let earlier = last.as_ref().map(|(catalog, time)| Earlier { catalog, time, snapshots: ids, still_there });
+    let ids = snapshots.0.iter().flat_map(|snapshot| [&snapshot.id, snapshot.lasting_id()]).collect();
+    let earlier =
+        last.as_ref().map(|(catalog, time)| Earlier { catalog, time, snapshots: ids, still_there, notes: &notes });
 
     if is_new {
-        let create = repository.site.change("create the repository", Kit::Docker, &[Job::new("create_repository")])?;
+        let create = repository.site.change("create the repository", kit::DOCKER, &[Job::new("create_repository")])?;
         create.with(|change| change.repeats().alters([repository.facet()])).run_all()?;
     }
-    dump(&host, &folder, &mut picture, &notes, earlier.as_ref())?;
+    let has_dumped = dump(&host, &folder, &mut picture, &notes, earlier.as_ref())?;
     let mut findings = Findings::default();
     if let Some(earlier) = &earlier {
-        earlier.add_lost_stacks(&mut picture.catalog, except, &mut findings);
-        earlier.add_unmounted_places(&mut picture.catalog, &mounts, &mut findings);
+        earlier.add_lost_stacks(&mut picture.catalog, &[&except[..], &wanted.answers.accept].concat(), &mut findings);
     }
-    picture.problems.append(&mut findings.problems);
-    let made = snapshots::make(&host, &repository, &snapshots, &mut picture)?;
+    let mut good = Copies::default();
+    if has_dumped {
+        let tonight = Tonight { picture: &picture, docker: &docker, mounts: &mounts, notes: &notes };
+        let missed = earlier.as_ref().map(|it| tonight.missed(&host, it.catalog)).transpose()?;
+        let mut items = [tonight.items(), missed.unwrap_or_default()].concat();
+        items.extend(tonight.still_suspect(&items));
+        let ledger = &mut picture.catalog.ledger;
+        ledger.add_night(&host, &items, &wanted.answers)?;
+        findings.alarms.extend(ledger.alarms(&snapshots));
+        good = good_copies(&repository, &snapshots, &mut picture)?;
+    }
+    let made = snapshots::make(&host, &repository, &snapshots, &mut picture, good)?;
 
-    let not_saved = left_out_lines(&picture.catalog.left_out);
+    let mut not_saved = left_out_lines(&picture.catalog.left_out);
+    not_saved.extend(picture.catalog.stacks.iter().filter_map(|stack| {
+        let (name, time) = (&stack.name, stack.as_of.as_ref()?);
+        Some(format!("the stack {name} (it or its data are gone; its last backup is from {time}; `accept` forgets it)"))
+    }));
     not_saved.iter().for_each(|line| warn!("not saved: {line}"));
     let warnings =
         picture.warnings.iter().cloned().chain(findings.warnings).chain(images_without_source(&picture.catalog));
@@ -93,18 +116,22 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
         picture.problems.iter().for_each(|problem| warn!("{problem}"));
         return repository.receipt_to_come().map(|()| Saved::default());
     };
-    ensure!(
-        picture.problems.is_empty(),
-        "the backup is incomplete; the rest is saved:\n{}",
-        picture.problems.join("\n")
-    );
+    let mut faults = Vec::new();
+    if !findings.alarms.is_empty() {
+        repository.report_suspect(&findings.alarms)?;
+        faults.push(picture.catalog.ledger.explain(&findings.alarms));
+    }
+    if !picture.problems.is_empty() {
+        faults.push(format!("the backup is incomplete; the rest is saved:\n{}", picture.problems.join("\n")));
+    }
+    ensure!(faults.is_empty(), "{}", faults.join("\n"));
     let Catalog { stacks, places, .. } = &picture.catalog;
     if stacks.iter().any(|stack| stack.as_of.is_none()) || places.iter().any(|place| place.stored.snapshot.is_empty()) {
-        repository.receipt(&made.id, &began.to_string(), "by the time of the snapshot")?;
+        repository.receipt(&made.id, &began.to_string())?;
     } else {
         warn!("not saved: anything, since root's Docker has no containers or volumes. Rootless Docker isn't supported");
     }
-    let stacks = picture.catalog.stacks.into_iter().map(|stack| stack.name).collect();
+    let stacks = picture.catalog.stacks.into_iter().filter(|it| it.as_of.is_none()).map(|stack| stack.name).collect();
     Ok(Saved { snapshot: made.id, stacks, added: made.added, not_saved })
 }
 
@@ -116,42 +143,71 @@ fn still_there(host: &Site<'_>, earlier: &Catalog, picture: &Picture) -> Result<
     };
     let paths: Vec<&String> = earlier.places.iter().map(|place| &place.path).filter(is_saved).collect();
     let jobs: Vec<Job> = paths.iter().map(|path| Job::new("look_has_files").arg(path)).collect();
-    let results = host.look(Kit::Docker, &jobs)?;
+    let results = host.look(kit::DOCKER, &jobs)?;
     Ok(paths.into_iter().zip(results).filter(|(_, ended)| !ended.lines.is_empty()).map(|(it, _)| it.clone()).collect())
 }
 
-/// Returns the catalog of the last backup, with its time. The host usually has a copy, which saves a start of restic.
-fn last_catalog(repository: &Repository<'_>, all: &Snapshots, copy: Ended) -> Result<Option<(Catalog, String)>> {
-    let Some(last): Option<&Snapshot> = all.backups(&repository.key.name).next_back() else { return Ok(None) };
-    let lines = copy.ok()?;
-    let copy = lines.split_first().filter(|(id, _)| !id.is_empty() && last.id.starts_with(*id));
-    let catalog = match copy.map(|(_, text)| Catalog::parse(&text.join("\n"), &last.id)) {
-        Some(Ok(catalog)) => Ok(catalog),
-        _ => repository.catalog(last, all),
+/// Returns the last catalog that can be read, with its time, and the ledger to continue. The host usually has a copy,
+/// which saves a start of restic.
+fn last_night(
+    repository: &Repository<'_>,
+    all: &Snapshots,
+    copy: Ended,
+) -> Result<(Option<(Catalog, String)>, Ledger)> {
+    let (nights, lines) = (Vec::from_iter(backups(all, &repository.key.name)), copy.ok()?);
+    let read = |night: &Snapshot| {
+        let copy = lines.split_first().filter(|(id, _)| !id.is_empty() && night.is(id));
+        let mut catalog = match copy.map(|(_, text)| Catalog::parse(&text.join("\n"), &night.id)) {
+            Some(Ok(catalog)) => catalog,
+            _ => read_catalog(repository, night, all)?,
+        };
+        catalog.rename_snapshots(all, Snapshot::lasting_id);
+        Ok(catalog)
     };
-    match catalog {
-        Ok(catalog) => Ok(Some((catalog, last.minute()))),
-        // A damaged backup is a reason to make a new one.
-        Err(error) if error.kind() == Kind::Failed => {
-            warn!("stacks that have vanished since the last backup aren't noticed: {}", error.message());
-            Ok(None)
+    let (last, mut kept) = Ledger::last_readable(&nights, read)?;
+    let Some((night, catalog)) = last else { return Ok((None, Ledger { kept, ..Ledger::default() })) };
+    let mut ledger = match night.number(NUMBER_TAG) {
+        // A job with an older runbook may have saved since the last night with a ledger.
+        0 => Some(Ledger::continued(&nights, all, |night| Ok(read(night)?.ledger))?)
+            .filter(|ledger| !ledger.items.is_empty())
+            .unwrap_or_else(|| items::derived_ledger(&catalog).inherited(night, all)),
+        _ => catalog.ledger.clone().inherited(night, all),
+    };
+    ledger.kept.append(&mut kept);
+    Ok((Some((catalog, night.minute())), ledger))
+}
+
+/// Returns the last good copies of the suspect items.
+fn good_copies(repository: &Repository<'_>, all: &Snapshots, picture: &mut Picture) -> Result<Copies> {
+    let (mut by_night, mut copies) = (BTreeMap::<&str, Vec<&String>>::new(), Copies::default());
+    picture.catalog.ledger.suspects().for_each(|(item, _, night)| by_night.entry(night).or_default().push(item));
+    for (night, items) in by_night {
+        match read_catalog(repository, all.find(night).context("a good copy is gone")?, all) {
+            Ok(mut good) => {
+                good.rename_snapshots(all, Snapshot::lasting_id);
+                items.into_iter().for_each(|item| copies.add(item, &good, &picture.catalog));
+            }
+            Err(error) if error.kind() == Kind::Failed => picture.problems.push(error.message().to_owned()),
+            Err(error) => return Err(error),
         }
-        Err(error) => Err(error),
     }
+    Ok(copies)
 }
 
 /// Writes the dumps into `folder`. What can't be dumped becomes a problem, and is saved in the next best way.
+/// Returns false in a plan.
 fn dump(
     host: &Site<'_>,
     folder: &str,
     picture: &mut Picture,
     notes: &Notes,
     earlier: Option<&Earlier<'_>>,
-) -> Result<()> {
+) -> Result<bool> {
     let prepare = Job::new("release_containers").then("remove_paths").arg(folder);
     let prepare = prepare.then("make_private_folder").arg(NOTES).then("make_private_folder").arg(folder);
     let prepare = prepare.then("save_settings").arg(format!("{folder}/settings"));
-    host.change("note the settings of the containers", Kit::Docker, &[prepare])?
+    let is_real = host
+        .change("note the settings of the containers", kit::DOCKER, &[prepare])?
         .with(|it| it.repeats().alters([format!("path:{folder}")]))
         .run_all()?;
 
@@ -162,9 +218,9 @@ fn dump(
     names.extend(files.clone().map(|file| catalog.describe(&file.path)));
     let sqlite = files.map(|file| Job::new("dump_sqlite").arg(&file.path).arg(&file.stored.path));
     let jobs: Vec<Job> = catalog.servers().map(dump_job).chain(sqlite).collect();
-    let change = host.change(format!("dump {}", list(&names)), Kit::Databases, &jobs)?;
+    let change = host.change(format!("dump {}", list(&names)), kit::DATABASES, &jobs)?;
     let Some(results) = change.with(|it| it.repeats().alters([format!("path:{folder}")])).run()? else {
-        return host.depends_on([format!("path:{folder}")]);
+        return host.depends_on([format!("path:{folder}")]).map(|()| false);
     };
 
     let mut results = results.into_iter();
@@ -198,7 +254,7 @@ fn dump(
             (file.kind, file.stored) = (PlaceKind::File, Stored::at(&file.path));
         }
     }
-    Ok(())
+    Ok(is_real)
 }
 
 /// Returns the job that dumps a server. It prints the size of each database's dump.

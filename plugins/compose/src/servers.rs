@@ -8,7 +8,7 @@ use crate::databases::{Answer, Engine};
 use crate::docker::{Container, Docker};
 use crate::files::{self, Contents};
 use crate::health::poll;
-use crate::jobs::{Job, Kit, NOTES, Site};
+use crate::jobs::{Job, NOTES, Site, kit};
 use crate::project::Project;
 use crate::repository::seconds_now;
 use crate::stack::{DataCheck, Stack, Start};
@@ -65,7 +65,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     };
     let notes: Vec<Job> =
         empty.iter().map(|service| Job::new("append_note").arg(note_name(&wanted, service)).arg("")).collect();
-    let note = site.change(format!("note that {} begins with nothing", list(&empty)), Kit::Docker, &notes)?;
+    let note = site.change(format!("note that {} begins with nothing", list(&empty)), kit::DOCKER, &notes)?;
     note.with(|change| change.alters(["compose:new"])).run_all()?;
 
     let places: Vec<String> = wanted.servers.values().cloned().collect();
@@ -144,7 +144,7 @@ fn clear(site: &Site<'_>, wanted: &Wanted, service: &str, container: Option<&Con
         // The container can be healthy while its image still sets the databases up.
         let mut answer = Err(Error::failed(""));
         poll(wanted.timeout, || {
-            answer = site.look(Kit::Databases, &[engine.ask(name)])?.pop().context("no answer").and_then(Answer::read);
+            answer = site.look(kit::DATABASES, &[engine.ask(name)])?.pop().context("no answer").and_then(Answer::read);
             Ok(answer.as_ref().err().map(|error| error.message().to_owned()))
         })?;
         let answer = answer.context(format!("waiting for the image of {service} to set its databases up"))?;
@@ -153,6 +153,6 @@ fn clear(site: &Site<'_>, wanted: &Wanted, service: &str, container: Option<&Con
     }
     let job = job.then("remove_paths").arg(format!("{NOTES}/{}", note_name(wanted, service)));
     let change =
-        site.change(format!("remove what the image of {service} made in its new databases"), Kit::Databases, &[job])?;
+        site.change(format!("remove what the image of {service} made in its new databases"), kit::DATABASES, &[job])?;
     change.with(|change| change.alters(["compose:new"])).run_all().map(drop)
 }

@@ -7,7 +7,7 @@ use runbook_sdk::prelude::*;
 use crate::docker::{Container, Docker};
 use crate::files;
 use crate::health::{self, Health, has_done_its_work, is_awaited, poll};
-use crate::jobs::{Job, Kit, Site};
+use crate::jobs::{Job, Site, kit};
 use crate::paths::is_system;
 use crate::project::{Config, Hashes, Project};
 use crate::words::list;
@@ -53,7 +53,7 @@ impl<'a> Stack<'a> {
             invalid!("services: {wrong:?} isn't the name of a service");
         }
         let reads = vec![format!("path:{}", project.folder), format!("compose:{}", project.folder)];
-        let site = Site { reads, env, ..Site::new(machine) };
+        let site = Site { reads, env, ..Site::new(machine, kit::DOCKER) };
         let (project, containers) = match project.clone().complete(&site).if_known()? {
             Some((project, all)) => {
                 (project.clone(), Some(all.into_iter().filter(|it| it.is_of(&project.name)).collect()))
@@ -181,7 +181,7 @@ impl<'a> Stack<'a> {
             ..self.site.clone()
         };
         let jobs: Vec<Job> = (!volumes.is_empty()).then(|| Job::new("look_volumes")).into_iter().collect();
-        let Some(ended) = site.look(Kit::Docker, &jobs).if_known()?.and_then(|mut all| all.pop()) else {
+        let Some(ended) = site.look(kit::DOCKER, &jobs).if_known()?.and_then(|mut all| all.pop()) else {
             return Ok(());
         };
         let docker = Docker { volumes: ended.json()?, ..Docker::default() };
@@ -196,7 +196,7 @@ impl<'a> Stack<'a> {
         for name in new.iter().filter(|volume| volume.is_external).map(|volume| &volume.name) {
             let create = self.site.change(
                 format!("make the volume {name}"),
-                Kit::Docker,
+                kit::DOCKER,
                 &[Job::new("create_volume").args(["--", name])],
             )?;
             create.with(|change| change.alters([format!("container:volume:{name}")])).run_all()?;
@@ -207,7 +207,7 @@ impl<'a> Stack<'a> {
     fn get_images(&self, start: &Start<'_>) -> Result<()> {
         let site = Site { reads: vec!["container:image".to_owned()], ..self.site.clone() };
         let jobs: Vec<Job> = (!start.images.is_empty()).then(|| Job::new("look_images")).into_iter().collect();
-        let images = site.look(Kit::Docker, &jobs).if_known()?.and_then(|mut all| all.pop());
+        let images = site.look(kit::DOCKER, &jobs).if_known()?.and_then(|mut all| all.pop());
         let docker =
             Docker { images: images.map(|it| it.json()).transpose()?.unwrap_or_default(), ..Docker::default() };
         let missing: Vec<_> = start.images.iter().filter(|(name, _)| docker.image(name).is_none()).collect();
@@ -215,7 +215,7 @@ impl<'a> Stack<'a> {
             Job::new("pull_image").arg(source).arg(if start.newest_images { name } else { "" }).arg(name)
         };
         let summary = format!("fetch {} as it was", list(missing.iter().map(|(name, _)| name)));
-        let fetch = self.site.long_change(summary, Kit::Docker, &missing.iter().map(pull).collect::<Vec<_>>())?;
+        let fetch = self.site.long_change(summary, kit::DOCKER, &missing.iter().map(pull).collect::<Vec<_>>())?;
         let hint = "if its registry no longer has it as it was, `newest_images = true` takes what the tag means today";
         fetch.with(|change| change.alters(["container:image"])).run_all().context(hint)?;
 
@@ -225,7 +225,7 @@ impl<'a> Stack<'a> {
             let summary = format!("{verb} the images of {}", self.project.folder);
             let change = self.site.long_change(
                 summary,
-                Kit::Docker,
+                kit::DOCKER,
                 &[self.project.compose_live().arg(command).args(self.services)],
             )?;
             change.with(|change| change.repeats().alters(["container:image"])).run_all()?;
@@ -249,7 +249,7 @@ impl<'a> Stack<'a> {
             None => Job::new("take_down").arg(name).args(self.project.options(true)),
             Some(_) => Job::new("keep_services").arg(name).args(&before),
         };
-        let change = self.site.long_change(format!("start {what} of {folder}"), Kit::Docker, &[up])?;
+        let change = self.site.long_change(format!("start {what} of {folder}"), kit::DOCKER, &[up])?;
         let change = change.undo(undo, Job::new("look_other_services").arg(name).args(&before))?.with(|change| {
             // Services that run may be replaced.
             let change =
@@ -285,7 +285,7 @@ impl<'a> Stack<'a> {
             .then(|| Job::new("append_note").arg(format!("{}.same", self.project.name)).args(lines))
             .into_iter()
             .collect();
-        let note = self.site.change("note that the containers are as their files say", Kit::Docker, &jobs)?;
+        let note = self.site.change("note that the containers are as their files say", kit::DOCKER, &jobs)?;
         note.with(|change| change.alters([self.facet(), "quorum:none".to_owned()])).run_all().map(drop)
     }
 

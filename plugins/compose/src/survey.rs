@@ -10,13 +10,14 @@ mod stacks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use runbook_backup_core::measure::find_pattern;
 use runbook_sdk::prelude::*;
 
-use crate::catalog::{Catalog, FORMAT, LeftOut};
+use crate::catalog::{Catalog, FORMAT, LeftOut, Place};
 use crate::docker::Docker;
 use crate::files::Mounts;
 use crate::jobs::Site;
-use crate::paths::Skip;
+use crate::paths::{Skip, is_below, is_in, literal};
 
 /// The user's choice of what is saved.
 #[derive(Default)]
@@ -59,6 +60,16 @@ pub(crate) struct Picture {
     pub(crate) warnings: Vec<String>,
     /// Faults that make the backup fail, after it has saved the rest.
     pub(crate) problems: Vec<String>,
+}
+
+impl Picture {
+    /// Returns the patterns of `find` for what is in a place, but doesn't belong to it.
+    pub(crate) fn not_of(&self, place: &Place) -> impl Iterator<Item = String> {
+        let nested =
+            self.catalog.places.iter().filter(|it| is_below(&it.path, &place.path)).map(|it| literal(&it.path));
+        let skips = self.skips.iter().filter(|skip| is_in(skip.path(), &place.path)).map(Skip::pattern);
+        nested.chain(skips).chain(self.patterns.iter().map(|pattern| find_pattern(pattern)))
+    }
 }
 
 /// The state of a survey that is under way.

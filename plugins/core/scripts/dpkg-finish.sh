@@ -11,12 +11,13 @@ now=$(date +%s)
 apt check > /dev/null 2>&1 || :
 [ -e /var/lib/dpkg/updates/0000 ] || [ $# != 0 ] || exit 0
 since=$((now - ${1:-0} - 2))
-# apt writes this file at the start of each change.
-[ $# != 0 ] || since=$(stat -c %Y /var/log/apt/eipp.log.xz 2> /dev/null || echo "$now")
+# apt writes the first file at the start of each change. Logs may be kept in memory.
+[ $# != 0 ] || since=$(stat -c %Y /var/log/apt/eipp.log.xz 2> /dev/null) ||
+  since=$(($(stat -c %Y /var/lib/dpkg/updates/0000) - 3600))
 
 # dpkg calls a package installed before what its script has written is on disk. So those scripts run again. They only
 # make files that are missing, so empty ones are moved out of their way.
-changed=$(find /var/lib/dpkg/info -name '*.list' -newermt "@$since" -printf '%f\n' | sed 's/\.list$//')
+changed=$(find /var/lib/dpkg/info -name '*.list' -newermt "@$since" -printf '%f\n')
 put_back() {
   find /etc -xdev -name '*.runbook-empty' -empty | while IFS= read -r aside; do
     file=${aside%.*}
@@ -27,8 +28,11 @@ trap put_back EXIT
 [ -z "$changed" ] || find /etc -xdev -type f -empty -newermt "@$since" ! -name '.*' ! -name '*.new' \
   ! -name '*.runbook-empty' -exec mv {} {}.runbook-empty \;
 finished=
-for package in $changed; do
-  case $(field db:Status-Status 2> /dev/null) in
+for list in $changed; do
+  package=${list%.list}
+  # The code is 1 for a package that dpkg doesn't know yet.
+  status=$(field db:Status-Status) || [ $? = 1 ]
+  case $status in
     installed | triggers-*) finished="$finished $package" ;;
   esac
 done

@@ -1,5 +1,5 @@
 # Loads dumps into SQLite files, and into PostgreSQL, MariaDB and MySQL in containers.
-# shellcheck disable=SC2154,SC2016 # run.sh sets $private and $notes. Shells in containers expand their own variables.
+# shellcheck disable=SC2154 # run.sh sets $private and $notes, and the core's engines set $container.
 
 # Prints a file without its compression.
 print_dump() {
@@ -84,48 +84,15 @@ check_sqlite() {
   check_inside "$1" "$2/x"
   [ "$(first_bytes "$1$2")" = 53514c6974652066 ] || return 0
   need sqlite3 sqlite3
-  verdict=$(sqlite3 "$1$2" 'pragma quick_check(3)' 2>&1) || :
-  case $verdict in
-    ok) echo "sqlite $2" ;;
-    *'no such collation'* | *'no such module'* | *'unknown function'*) echo "warning: only its application can check $2" ;;
-    *) fail "the database $2 is damaged: $verdict" ;;
-  esac
+  # This plays a journal back, which a reader couldn't.
+  sqlite3 "$1$2" 'pragma schema_version' > /dev/null 2>&1 || :
+  (cd "$1" && look_sqlite_is_whole ".$2")
+  echo "sqlite $2"
 }
 
-# as_admin PROGRAM ARG...: runs a client in $container, as the administrator that the container's variables name.
-as_admin() {
-  docker exec --interactive "$container" sh -c '
-    value() { eval "text=\${$1:-} file=\${$1_FILE:-}"; if [ -n "$file" ]; then cat "$file"; else printf %s "$text"; fi; }
-    PGUSER=$(value POSTGRES_USER) PGPASSWORD=$(value POSTGRES_PASSWORD)
-    MYSQL_PWD=$(value MARIADB_ROOT_PASSWORD); [ -n "$MYSQL_PWD" ] || MYSQL_PWD=$(value MYSQL_ROOT_PASSWORD)
-    export PGUSER="${PGUSER:-postgres}" PGPASSWORD MYSQL_PWD
-    program=$1
-    shift
-    case $program in
-      mysql) program=$(command -v mariadb || echo mysql) ;;
-      mysqldump | mysqladmin) program=$(command -v "mariadb-${program#mysql}" || echo "$program") ;;
-    esac
-    exec "$program" "$@"' sh "$@"
-}
+ask_postgres() { printf '%s\n' "$2" | postgres_sql "$1"; }
 
-ask_postgres() { as_admin psql -XAtq -v ON_ERROR_STOP=1 -d "$1" -c "$2" < /dev/null; }
-
-# While an image sets its database up, the server only listens on a socket.
-answers() {
-  case $kind in
-    mysql) as_admin mysqladmin --protocol=tcp -h 127.0.0.1 ping ;;
-    *) as_admin pg_isready -h 127.0.0.1 ;;
-  esac < /dev/null > /dev/null 2>&1
-}
-
-wait_for_server() {
-  for _ in $(seq 1200); do
-    ! answers || return 0
-    [ "$(docker inspect --format '{{.State.Running}}' "$container")" = true ] || break
-    sleep 0.5
-  done
-  fail "the database server doesn't answer: $(docker logs --tail 3 "$container" 2>&1)"
-}
+wait_for_server() { if [ "$kind" = mysql ]; then mysql_wait; else postgres_wait; fi; }
 
 # use_service PROJECT SERVICE: chooses the container, and waits for the server that $dump is for.
 use_service() {
@@ -140,26 +107,35 @@ keep_server() {
   mkdir -p "$notes/before"
   before=$notes/before/$1-$(date +%Y%m%d-%H%M%S).sql
   case $kind in
-    mysql) as_admin mysqldump --all-databases ;;
-    *) as_admin pg_dumpall ;;
+    mysql) mysql_dump --all-databases ;;
+    *) postgres_run template1 pg_dumpall ;;
   esac < /dev/null > "$before"
 }
 
 new_postgres_database() {
-  as_admin dropdb --if-exists --maintenance-db=template1 -- "$1" < /dev/null
-  as_admin createdb --maintenance-db=template1 -T template0 -- "$1" < /dev/null
+  postgres_run template1 dropdb --if-exists --maintenance-db=template1 -- "$1" < /dev/null
+  postgres_run template1 createdb --maintenance-db=template1 -T template0 -- "$1" < /dev/null
+}
+
+print_sql() {
+  if [ "$kind" = custom ]; then print_dump "$dump" | postgres_run template1 pg_restore -f -; else print_dump "$dump"; fi
 }
 
 # The dump of one database doesn't have the roles that own its tables. Each one that is missed is made.
 load_postgres_database() {
+  filter='cat' has_timescale=false
+  if print_sql 2> /dev/null | head -c 100000 | grep -aq '^CREATE EXTENSION .* timescaledb '; then has_timescale=true; fi
   for _ in $(seq 50); do
     new_postgres_database "$1"
-    case $kind in
-      custom) print_dump "$dump" | as_admin pg_restore --exit-on-error -d "$1" ;;
-      *) print_dump "$dump" | as_admin psql -Xq -v ON_ERROR_STOP=1 -d "$1" ;;
-    esac > /dev/null 2> "$private/said" && return
+    ! $has_timescale || name=$1 folder=$private postgres_begin_timescale > /dev/null
+    if { print_sql || printf '\\.\nselect the_dump_is_cut;\n'; } | "$filter" | postgres_sql "$1" > /dev/null 2> "$private/said"; then
+      ! $has_timescale || ask_postgres "$1" 'select public.timescaledb_post_restore()' > /dev/null
+      return
+    fi
     role=$(sed -n 's/.*ERROR:  role "\([^"]*\)" does not exist.*/\1/p' "$private/said" | head -n 1)
-    [ -n "$role" ] || break
+    [ -n "$role" ] || [ "$filter" = cat ] || break
+    # An index may need the search path, as Immich's does.
+    [ -n "$role" ] || { filter=postgres_keep_search_path; continue; }
     ask_postgres template1 "create role \"$role\" login"
     echo "warning: the dump lacks the role $role, so it was made without a password"
   done
@@ -170,10 +146,11 @@ load_postgres_database() {
 load_postgres_cluster() {
   print_dump "$dump" | sed -n 's/^CREATE DATABASE "\{0,1\}\([^" ]*\)"\{0,1\} WITH.*/\1/p' > "$private/databases"
   while read -r name <&3; do
-    case $name in template1 | postgres) ;; *) as_admin dropdb --if-exists --maintenance-db=template1 -- "$name" < /dev/null ;; esac
+    case $name in template1 | postgres) ;; *) postgres_run template1 dropdb --if-exists --maintenance-db=template1 -- "$name" < /dev/null ;; esac
   done 3< "$private/databases"
   ! grep -q 'cluster dump' "$private/top" || new_postgres_database postgres
-  print_dump "$dump" | as_admin psql -Xq -d postgres > /dev/null 2> "$private/said" || echo 'ERROR: psql failed' >> "$private/said"
+  print_dump "$dump" | postgres_keep_search_path | postgres_run postgres psql -Xq > /dev/null 2> "$private/said" ||
+    echo 'ERROR: psql failed' >> "$private/said"
   grep -aE 'ERROR|FATAL|error:' "$private/said" | grep -avE '(role|database) "[^"]*" (already exists|does not exist)' |
     grep -av -e 'current user cannot be dropped' -e 'required by the database system' | head -n 3 > "$private/errors"
   [ ! -s "$private/errors" ] || fail "the dump $dump can't be loaded: $(cat "$private/errors")"
@@ -183,9 +160,9 @@ load_postgres_cluster() {
 load_dump() {
   echo "loading ${dump##*/}"
   if [ "$kind" = mysql ]; then
-    grep -aqE '^(USE|CREATE DATABASE) ' "$private/top" || as_admin mysql -e "create database if not exists \`$1\`" < /dev/null
+    grep -aqE '^(USE|CREATE DATABASE) ' "$private/top" || mysql_sql -e "create database if not exists \`$1\`" < /dev/null
     if grep -aqE '^(USE|CREATE DATABASE) ' "$private/top"; then set --; else set -- "--database=$1"; fi
-    print_dump "$dump" | as_admin mysql --binary-mode "$@" > /dev/null || fail "the dump $dump can't be loaded"
+    print_dump "$dump" | mysql_sql "$@" > /dev/null || fail "the dump $dump can't be loaded"
   elif [ "$kind" = postgres ] && grep -aqE '^(-- PostgreSQL database cluster dump|CREATE DATABASE )' "$private/top"; then
     load_postgres_cluster
   else
@@ -198,7 +175,7 @@ count_tables() {
   own="'pg_catalog', 'information_schema', 'mysql', 'sys', 'performance_schema'"
   query="select count(*) from information_schema.tables where table_schema not in ($own)"
   if [ "$kind" = mysql ]; then
-    as_admin mysql -NBe "$query" < /dev/null
+    mysql_sql -e "$query" < /dev/null
   else
     ask_postgres template1 'select datname from pg_database where datallowconn' > "$private/databases"
     while IFS= read -r name; do ask_postgres "$name" "$query"; done < "$private/databases"
@@ -215,10 +192,7 @@ try_dump() {
   check_dump
   container=runbook-trial-$(printf '%s' "$2" | cksum | cut -d ' ' -f 1)
   echo "$container" > "$private/container"
-  docker rm --force --volumes "$container" > /dev/null 2>&1 || :
-  docker run --detach --name "$container" --network none --env POSTGRES_USER=postgres --env POSTGRES_PASSWORD=trial \
-    --env POSTGRES_DB=trial --env MYSQL_ROOT_PASSWORD=trial --env MYSQL_DATABASE=trial --env MYSQL_USER=trial \
-    --env MYSQL_PASSWORD=trial -- "$1" > /dev/null
+  start_trial_container "$container" "$1"
   wait_for_server
   load_dump trial > /dev/null
   count_tables

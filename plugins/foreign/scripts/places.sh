@@ -64,9 +64,7 @@ obstacle() {
       above=$1
       until exists "${above:-/}"; do above=${above%/*}; done
       [ -e "${above:-/}" ] || echo "the link $above leads nowhere. Is a disk missing?"
-      awk '!/^[ \t]*#/ && $2 ~ /^\/./ { print $2 }' /etc/fstab 2> /dev/null | while read -r disk; do
-        case $path/ in "${disk%/}"/*) mountpoint -q "$disk" || echo "$disk is in /etc/fstab, but isn't mounted" ;; esac
-      done ;;
+      look_unmounted "$path" ;;
     *)
       [ -z "$path" ] || [ "$(docker volume inspect --format '{{.Driver}} {{len .Options}}' "$1")" = 'local 0' ] ||
         echo "its data are elsewhere, such as on a share: restore them to that folder with \`into\`" ;;

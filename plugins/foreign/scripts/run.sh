@@ -21,8 +21,6 @@ fail() {
 # need PROGRAM PACKAGE
 need() { command -v "$1" > /dev/null || { echo "missing package: $2" >&2; exit 127; }; }
 
-exists() { [ -e "$1" ] || [ -L "$1" ]; }
-
 call() {
   case $mode:$1 in
     look:look_* | change:[a-z]*_*) "$@" ;;

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use runbook_restic::Trouble;
+use runbook_backup_core::Trouble;
 use runbook_sdk::prelude::*;
 
 use crate::catalog::{Catalog, Snapshot, Tool};
-use crate::dates;
 use crate::shell::{self, Calls, Shell};
 use crate::tree::Tree;
 
@@ -119,15 +118,14 @@ impl<'a> Backup<'a> {
         Ok(read_texts(&self.shell.look(Calls::of("look_host_texts", folders))?))
     }
 
-    /// Issues a receipt that holds as long as a snapshot is there.
-    pub(crate) fn receipt(&self, name: &str, snapshot: &Snapshot, known_by: &str) -> Result<()> {
+    /// Returns a look that succeeds as long as a snapshot is there.
+    pub(crate) fn evidence(&self, snapshot: &Snapshot) -> Cmd<'a> {
         let (tool, bare) = (self.catalog.tool, self.shell.without_keys());
         let calls = Calls::of("look_is_there", [tool.name(), &snapshot.handle]);
-        let look = match self.place.as_plain().is_some_and(|place| place.starts_with('/')) && tool != Tool::Borg {
+        match self.place.as_plain().is_some_and(|place| place.starts_with('/')) && tool != Tool::Borg {
             true => bare.look_command(calls).env("BACKUP_REPOSITORY", self.place.clone()),
             false => self.shell.look_command(calls),
-        };
-        look.prove("backup", name, &dates::write(snapshot.time), known_by)
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use runbook_restic::{proof, time};
+use runbook_backup_core::{proof, time};
 use runbook_sdk::prelude::*;
 
 use crate::dates::{self, DAY};

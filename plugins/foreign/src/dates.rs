@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::SystemTime;
 
-use runbook_restic::time;
+use runbook_backup_core::time;
 use runbook_sdk::run;
 
 pub(crate) const DAY: i64 = 86400;

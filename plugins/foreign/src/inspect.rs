@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use runbook_restic::time;
+use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 
 use crate::backup::{Access, Backup};

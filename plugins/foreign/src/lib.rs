@@ -8,6 +8,7 @@ mod backup;
 mod catalog;
 mod databases;
 mod dates;
+mod history;
 mod inspect;
 mod layout;
 mod load;

@@ -1,7 +1,7 @@
 //! `look`: checks that a backup opens, and that each series is new enough.
 
-use runbook_restic::retention::CLOCK_SKEW;
-use runbook_restic::time;
+use runbook_backup_core::retention::CLOCK_SKEW;
+use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 
 use crate::backup::{Access, Backup};
@@ -66,7 +66,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Seen> {
         );
     }
     let oldest = chosen.last().context("there is no snapshot")?;
-    backup.receipt(&wanted.name, oldest, "by the time of the snapshot")?;
+    backup.evidence(oldest).prove("backup", &wanted.name, &dates::write(oldest.time), "by the time of the snapshot")?;
     Ok(Seen {
         snapshot: oldest.handle.clone(),
         time: dates::write(oldest.time),

@@ -1,6 +1,8 @@
 //! Works with paths and places as text. A place is an absolute path, or a Docker volume's name, which a path in the
 //! volume may follow.
 
+pub(crate) use runbook_backup_core::paths::{file_name, join};
+
 /// The folder in which Docker usually has its volumes.
 const VOLUMES: &str = "/var/lib/docker/volumes";
 
@@ -27,10 +29,6 @@ pub(crate) fn parent(path: &str) -> &str {
     path.rsplit_once('/').map(|(parent, _)| parent).filter(|parent| !parent.is_empty()).unwrap_or("/")
 }
 
-pub(crate) fn file_name(path: &str) -> &str {
-    path.rsplit('/').next().unwrap_or(path)
-}
-
 /// Returns the rest of `path` behind `folder`, which is empty or begins with a slash.
 pub(crate) fn below<'a>(path: &'a str, folder: &str) -> Option<&'a str> {
     if path == folder {
@@ -50,20 +48,6 @@ pub(crate) fn overlap(one: &str, other: &str) -> bool {
 /// Appends a rest that [`below`] has returned.
 pub(crate) fn append(folder: &str, rest: &str) -> String {
     if rest.is_empty() { folder.to_owned() } else { format!("{}{rest}", folder.trim_end_matches('/')) }
-}
-
-/// Returns the absolute path that `path` means in `folder`, without `.` and `..`.
-pub(crate) fn join(folder: &str, path: &str) -> String {
-    let mut parts = Vec::new();
-    let start = if path.starts_with('/') { "" } else { folder };
-    for part in start.split('/').chain(path.split('/')) {
-        match part {
-            "" | "." => {}
-            ".." => drop(parts.pop()),
-            part => parts.push(part),
-        }
-    }
-    format!("/{}", parts.join("/"))
 }
 
 /// True if a path can be written into a runbook and passed to a script.

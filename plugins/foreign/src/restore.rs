@@ -54,6 +54,8 @@ pub(crate) struct Wanted {
     /// The IDs and sizes of the snapshots that `runbook inspect` has read. Others are listed first, and what the step misses of them is named.
     #[input(default)]
     inspected: BTreeMap<String, u64>,
+    #[input(flatten)]
+    expected: crate::history::Expected,
     /// Only opens the backup, and judges it in the output `checks`. `runbook ready` switches this on.
     #[input(default = false)]
     describe: bool,
@@ -88,6 +90,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Restored> {
     staging.spots.retain(|spot| spot.state != State::Done);
     if !staging.spots.is_empty() {
         restore.prepare(&mut staging)?;
+        restore.refuse_suspects(&staging)?;
         restore.run(&staging)?;
     } else if backup.shell.is_outdated {
         return Err(Error::unknown("nothing is missing today, but earlier steps change the host"));
@@ -155,6 +158,27 @@ impl<'a> Restore<'a> {
             }
         }
         staging.measure(&self.listed, &self.backup.shell.machine.name())
+    }
+
+    /// Fails if an earlier snapshot has data that the newest one lacks, unless the user has chosen.
+    fn refuse_suspects(&mut self, staging: &Staging<'a>) -> Result<()> {
+        let Wanted { expected, name, access, .. } = self.wanted;
+        let mut alarms = Vec::new();
+        for snapshot in staging.snapshots().into_iter().filter(|_| access.snapshot.is_empty()) {
+            if expected.earlier(self.backup, name, snapshot)?.is_empty() {
+                continue;
+            }
+            self.list(&staging.snapshots())?;
+            let items =
+                || staging.spots.iter().filter_map(|spot| spot.item.as_ref()).filter(|it| it.snapshot == snapshot);
+            let is_wanted = |path: &str| items().any(|item| crate::paths::overlap(path, &item.source));
+            for series in self.listed.iter().filter(|series| series.snapshot == snapshot) {
+                alarms.extend(expected.alarms(self.backup, name, series, &is_wanted)?);
+            }
+        }
+        let advice = "Nothing was changed. Name the good one, or else the newest, as `snapshot`";
+        ensure!(alarms.is_empty(), "the newest backup may lack data:\n{}\n{advice}", alarms.join("\n"));
+        Ok(())
     }
 
     fn run(&self, staging: &Staging<'_>) -> Result<()> {

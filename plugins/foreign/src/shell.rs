@@ -2,13 +2,20 @@
 
 use std::collections::BTreeMap;
 
+use runbook_backup_core::jobs::DATABASES;
 use runbook_sdk::prelude::*;
 
 /// The runner, and what it takes before the calls. The manifest has the same list.
 const RUNNER: &str = include_str!("../scripts/run.sh");
-const LIBRARIES: [&str; 5] = [
+const LIBRARIES: [&str; 10] = [
     include_str!("../scripts/summary.awk"),
     include_str!("../scripts/securetar.py"),
+    // All of the core's engines except Redis.
+    DATABASES[0],
+    DATABASES[1],
+    DATABASES[2],
+    DATABASES[3],
+    DATABASES[5],
     include_str!("../scripts/backup.sh"),
     include_str!("../scripts/places.sh"),
     include_str!("../scripts/databases.sh"),

@@ -1,15 +1,12 @@
 //! Words for people.
 
+pub(crate) use runbook_backup_core::words::count;
+
 /// Returns a size such as "1.4 GB".
 pub(crate) fn size(bytes: u64) -> String {
     let units = [(1e12, "TB"), (1e9, "GB"), (1e6, "MB"), (1e3, "kB")];
     let unit = units.into_iter().find(|(unit, _)| bytes as f64 >= *unit);
     unit.map_or_else(|| format!("{bytes} B"), |(unit, name)| format!("{:.1} {name}", bytes as f64 / unit))
-}
-
-/// Returns "1 file" or "2 files".
-pub(crate) fn count(number: u64, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 /// Joins names with commas. Of a long list, only the beginning is named.

@@ -25,7 +25,18 @@ pub const TEMPLATE: &str = "x-template";
 pub const REMOVED: &str = "x-removed";
 
 /// The output in which a describing action lists its findings: tables with `what`, `state`, `found` and `advice`.
+/// A finding may also have the `subject` of a backup, with `backup_age` and `test_age` in seconds. The host judges those.
 pub const CHECKS: &str = "checks";
+
+/// The output in which an action says that it has only restored a part. Such a run measures no recovery time.
+pub const PARTIAL: &str = "partial";
+
+/// The kind of the receipt which says that a backup can't be trusted, with the reason as `known_by`. It holds until the
+/// next receipt of a backup of its subject.
+pub const BACKUP_FAULT: &str = "backup-fault";
+
+/// The kind of the receipt for a test restore that hasn't passed. It holds until one passes.
+pub const TEST_FAULT: &str = "test-restore-fault";
 
 /// The output in which a describing action returns the lines for a root shell that do its work.
 pub const BY_HAND: &str = "by_hand";

@@ -11,6 +11,7 @@ pub mod files;
 pub mod programs;
 mod quantity;
 mod schema;
+pub mod scripts;
 pub mod size;
 pub mod template;
 
@@ -42,6 +43,9 @@ pub struct Manifest {
     /// The names that actions had in earlier versions. Runbooks can still use them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub former_names: BTreeMap<String, FormerName>,
+    /// Only in a component: the scripts for which asks have `${script:INDEX}`. Reading it fills them in.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub scripts: Vec<String>,
 }
 
 impl Manifest {

@@ -1,6 +1,6 @@
 //! The whole of a migration.
 
-use runbook_restic::claim::RESTORED;
+use runbook_backup_core::claim::RESTORED;
 use runbook_sdk::prelude::*;
 
 use crate::claim::Claim;

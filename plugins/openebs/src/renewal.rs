@@ -1,6 +1,6 @@
 //! Builds the PVC that takes the place of the old one: the same for whoever uses or applies it, on another class and volume.
 
-use runbook_restic::claim::ORIGIN;
+use runbook_backup_core::claim::ORIGIN;
 use serde_json::{Map, Value, json};
 
 use crate::claim::Claim;

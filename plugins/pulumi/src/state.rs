@@ -4,7 +4,7 @@
 
 use std::io::{BufReader, Read};
 
-use runbook_restic::claim::item_key;
+use runbook_backup_core::claim::item_key;
 use runbook_sdk::prelude::*;
 use runbook_sdk::{Change, FileKind};
 use serde::de::{DeserializeOwned, IgnoredAny};

@@ -35,6 +35,7 @@ pub(crate) fn expand(plugin: &Plugin) -> syn::Result<TokenStream> {
         Some(quote! { ::runbook_sdk::__private::refers(&#converge, #name, #spread, #message); })
     });
     let refers: Vec<TokenStream> = refers.collect();
+    manifest.share_scripts();
     let pieces = pieces(&mut manifest, plugin, &typed)?;
 
     let section = SECTION;

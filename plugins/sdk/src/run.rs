@@ -63,6 +63,12 @@ pub fn baseline<T: Serialize + DeserializeOwned>(key: &str, value: &T) -> Result
 /// The `known_by` of a receipt that a test restore has issued. `runbook ready` recognises a test restore by it.
 pub const TEST_RESTORE: &str = "restored on trial";
 
+/// The kind of a receipt which tells `runbook status` that a backup is suspect. Its `known_by` is the reason.
+pub const BACKUP_FAULT: &str = "backup-fault";
+
+/// The kind of such a receipt for a test restore that hasn't passed.
+pub const TEST_FAULT: &str = "test-restore-fault";
+
 /// Issues a receipt: proof that something of this `kind` ("backup"), of this `subject` ("pvc/home/chime"), lies at `place` since
 /// `made_at`. Steps that say `needs_receipt` are let through by it, after the host looked at its digest again.
 ///

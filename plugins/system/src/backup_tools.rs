@@ -36,7 +36,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let machine = Machine::target("host")?;
     let look = machine.cmd(["sh", "-c", LOOK, "backup-tools"]).privileged().reads(["package", "path:/usr"]);
     let found = look.observe()?.ok()?.lines();
-    let is_old = !found.first().is_some_and(|line| runbook_restic::is_current(line));
+    let is_old = !found.first().is_some_and(|line| runbook_backup_core::is_current(line));
     let repository = wanted.repository.as_ref().map(Text::to_string).unwrap_or_default();
     let is_https =
         repository.contains("https:") || ["s3:", "b2:", "gs:", "azure:"].iter().any(|it| repository.starts_with(it));

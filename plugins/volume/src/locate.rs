@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use runbook_restic::claim::{ORIGIN, RESTORED, RESTORING};
+use runbook_backup_core::claim::{ORIGIN, RESTORED, RESTORING};
 use runbook_sdk::placement::{self, NoNode};
 use runbook_sdk::prelude::*;
 use serde_json::Map;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use runbook_restic::claim::{ORIGIN_TAG, RESTORED_TAG, item_key};
+use runbook_backup_core::claim::{ORIGIN_TAG, RESTORED_TAG, item_key};
 use runbook_sdk::prelude::*;
 
 use crate::writers::Workload;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
-use runbook_restic::time;
+use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 use runbook_sdk::run::{Probe, wait_until};
 

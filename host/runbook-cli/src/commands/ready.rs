@@ -11,7 +11,8 @@ use crate::{args, frontend};
 
 /// Checks what a recovery needs, and says what to do first.
 pub(crate) async fn run(args: args::Ready) -> Result<u8, ControllerError> {
-    let checks = ready::check(&args.given.file, &args.given.vars, &frontend::plain()).await?;
+    let limits = runbook_controller::status::age_limits(&args.given.file);
+    let checks = ready::check(&args.given.file, &args.given.vars, &limits, &frontend::plain()).await?;
     let missing = checks.iter().filter(|check| check.state == Readiness::Missing).count();
     if args.json {
         for check in &checks {

@@ -73,6 +73,7 @@ impl FormerNames {
             summary: "Its actions have moved to other plugins.".to_owned(),
             actions: Vec::new(),
             former_names: BTreeMap::new(),
+            scripts: Vec::new(),
         };
         let extended = self.manifests.entry(old.0.clone());
         let extended = extended.or_insert_with(|| manifest.cloned().unwrap_or_else(without_actions));

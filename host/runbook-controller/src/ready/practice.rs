@@ -7,12 +7,10 @@ use runbook_language::plan::{Runbook, Uses};
 use runbook_model::event::{Event, Record, StepOutcome};
 use runbook_model::words::age;
 
-use super::{CLOCK_SKEW, Readiness, ReadyCheck};
+use super::{Readiness, ReadyCheck};
 use crate::error::ControllerError;
+use crate::freshness::CLOCK_SKEW;
 use crate::{clock, dirs, rehearse, run_folders};
-
-/// A quarter of a year in milliseconds. A step or restore that wasn't tried for so long may have stopped working.
-pub(super) const STALE_AFTER: u64 = 92 * 24 * 60 * 60 * 1000;
 
 const MINUTE: u64 = 60 * 1000;
 
@@ -53,7 +51,7 @@ pub(super) fn check(runbook: &Runbook, name: &str, file: &Path) -> Result<ReadyC
     }
     let oldest = worked.iter().min_by_key(|(_, at)| **at);
     Ok(match oldest {
-        Some((id, at)) if now.saturating_sub(*at) > STALE_AFTER => {
+        Some((id, at)) if now.saturating_sub(*at) > crate::freshness::QUARTER => {
             let found = format!("{id} last worked {} ago", age(now.saturating_sub(*at)));
             ReadyCheck::bad(Readiness::Doubtful, what, found, advice())
         }

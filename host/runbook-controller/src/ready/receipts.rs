@@ -12,10 +12,10 @@ use runbook_model::manifest::{Action, AskReceipt, condition};
 use runbook_model::words::age;
 use serde_json::Value;
 
-use super::practice::STALE_AFTER;
-use super::{CLOCK_SKEW, Readiness, ReadyCheck};
+use super::{Readiness, ReadyCheck};
 use crate::catalog::Catalog;
 use crate::error::ControllerError;
+use crate::freshness::{AgeLimits, Aging, CLOCK_SKEW};
 use crate::steps::walk;
 use crate::{clock, dirs};
 
@@ -138,6 +138,7 @@ fn wanted(runbook: &Runbook, catalog: &Catalog) -> Vec<(NeedsReceipt, bool)> {
 pub(super) fn check(
     runbook: &Runbook,
     catalog: &Catalog,
+    limits: &AgeLimits,
 ) -> Result<Vec<(ReadyCheck, Option<Receipt>)>, ControllerError> {
     let receipts = Receipts::at(dirs::receipts()?);
     let now = clock::now_ms();
@@ -171,12 +172,16 @@ pub(super) fn check(
         };
         let found = format!("the last backup is {} old{tried}", age(old));
 
+        let is_backup = needs.kind == BACKUP_KIND;
         let check = match needs.max_age_ms {
             Some(limit) if old > limit => {
                 let advice = format!("make a new one: the recovery accepts {}", age(limit));
                 ReadyCheck::bad(state, what, found, advice)
             }
-            _ if needs.kind == BACKUP_KIND && trial.is_none_or(|tried| tried > STALE_AFTER) => {
+            None if is_backup && !limits.is_fresh(Aging::Backup(&newest.subject), newest.made_at, now) => {
+                ReadyCheck::bad(Readiness::Doubtful, what, found, "make a new one")
+            }
+            _ if is_backup && !trial.is_some_and(|age| limits.is_fresh(Aging::TestRestore, now - age, now)) => {
                 ReadyCheck::bad(Readiness::Doubtful, what, found, "make a test restore: `runbook explain backup/prove`")
             }
             _ => ReadyCheck::good(what, found),

@@ -12,6 +12,7 @@ use serde::Deserialize;
 use super::{Readiness, ReadyCheck};
 use crate::describe;
 use crate::error::ControllerError;
+use crate::freshness::{AgeLimits, Aging};
 use crate::frontend::Frontend;
 use crate::session::Session;
 
@@ -23,16 +24,40 @@ struct Finding {
     found: String,
     #[serde(default)]
     advice: String,
+    /// The subject of the backup whose ages follow, in seconds.
+    subject: Option<String>,
+    backup_age: Option<i64>,
+    test_age: Option<i64>,
+}
+
+impl Finding {
+    /// Casts doubt on a finding whose backup or test restore is too old.
+    fn judged(mut self, limits: &AgeLimits) -> Self {
+        let now = crate::clock::now_ms();
+        let backup = Aging::Backup(self.subject.as_deref().unwrap_or_default());
+        let ages =
+            [(backup, self.backup_age, "make a new backup"), (Aging::TestRestore, self.test_age, "test it again")];
+        for (what, age, advice) in ages {
+            let at = age.map(|seconds| now.saturating_add_signed(seconds.saturating_mul(-1000)));
+            if self.state != Readiness::Missing && at.is_some_and(|at| !limits.is_fresh(what, at, now)) {
+                self.state = Readiness::Doubtful;
+                self.advice.extend([if self.advice.is_empty() { "" } else { "; " }, advice]);
+            }
+        }
+        self
+    }
 }
 
 /// Checks the steps. `is_missing` tells whether a check such as "host nas" has failed already.
 pub(super) async fn check(
     session: &Session,
     is_missing: &dyn Fn(&str) -> bool,
+    limits: &AgeLimits,
     frontend: &Frontend,
 ) -> Result<Vec<ReadyCheck>, ControllerError> {
     let records = describe::records(session.restricted_to(BTreeSet::new()), frontend).await?;
-    let mut judge = Judge { session, is_missing, checks: Vec::new(), checked: BTreeSet::new(), unchecked: Vec::new() };
+    let mut judge =
+        Judge { session, is_missing, limits, checks: Vec::new(), checked: BTreeSet::new(), unchecked: Vec::new() };
     judge.read(&records);
 
     let Judge { mut checks, checked, unchecked, .. } = judge;
@@ -50,6 +75,7 @@ pub(super) async fn check(
 struct Judge<'a> {
     session: &'a Session,
     is_missing: &'a dyn Fn(&str) -> bool,
+    limits: &'a AgeLimits,
     checks: Vec<ReadyCheck>,
     /// The paths of steps.
     checked: BTreeSet<&'a str>,
@@ -132,7 +158,8 @@ impl<'a> Judge<'a> {
         }
         let Ok(findings) = Vec::<Finding>::deserialize(findings) else { return self.miss(&instance.step) };
         let place = instance.host.as_ref().map(|host| format!(" on {host}")).unwrap_or_default();
-        self.checks.extend(findings.into_iter().map(|Finding { what, state, found, advice }| ReadyCheck {
+        let findings = findings.into_iter().map(|finding| finding.judged(self.limits));
+        self.checks.extend(findings.map(|Finding { what, state, found, advice, .. }| ReadyCheck {
             what: format!("{what}{place}"),
             state,
             found,

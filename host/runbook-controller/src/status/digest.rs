@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use runbook_model::call::Target;
 use runbook_model::event::{Event, Instance, Receipt, Record, StepOutcome};
 use runbook_model::journal;
+use runbook_model::manifest::description::{BACKUP_FAULT, PARTIAL, TEST_FAULT};
 use runbook_report::report::Report;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -53,6 +54,32 @@ pub(super) struct RunDigest {
     pub(super) took_ms: Option<u64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) backups: Vec<BackupDigest>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) faults: Vec<FaultDigest>,
+}
+
+/// The receipt for a backup that can't be trusted, or for a test restore that hasn't passed.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct FaultDigest {
+    pub(super) subject: String,
+    pub(super) is_test: bool,
+    pub(super) reason: String,
+}
+
+impl FaultDigest {
+    /// Returns `None` for a receipt of another kind.
+    fn of(receipt: &Receipt) -> Option<Self> {
+        [BACKUP_FAULT, TEST_FAULT].contains(&receipt.kind.as_str()).then(|| Self {
+            subject: receipt.subject.clone(),
+            is_test: receipt.kind == TEST_FAULT,
+            reason: receipt.known_by.clone().unwrap_or_default(),
+        })
+    }
+
+    pub(super) fn is_ended_by(&self, backup: &BackupDigest) -> bool {
+        backup.subject == self.subject && backup.is_test == self.is_test
+    }
 }
 
 /// The receipt of a backup or of a test restore.
@@ -124,7 +151,10 @@ impl RunDigest {
         let is_partial = selection.as_ref().is_some_and(|it| !it.only.is_empty() || it.from.is_some());
         digest.path = selection.map(|it| it.path.to_string_lossy().into_owned()).unwrap_or_default();
         let is_timed = matches!(records.first().map(|it| &it.event), Some(Event::RunStarted { rto_ms: Some(_), .. }));
-        if is_timed && has_changed && (is_rehearsal || !is_partial) {
+        let restores_a_part = records
+            .iter()
+            .any(|it| matches!(&it.event, Event::StepFinished { outputs, .. } if outputs[PARTIAL] == true));
+        if is_timed && has_changed && !restores_a_part && (is_rehearsal || !is_partial) {
             digest.took_ms = Report::of(records).map_err(|error| error.to_string())?.recovery.took_ms;
         }
         Ok(digest)
@@ -144,7 +174,9 @@ impl RunDigest {
                     reached.extend(target_name(&request.target));
                 }
                 Event::Receipt { instance, receipt } => {
+                    self.faults.extend(FaultDigest::of(receipt));
                     let Some(mut backup) = BackupDigest::of(receipt) else { continue };
+                    self.faults.retain(|fault| !fault.is_ended_by(&backup));
                     if let Some(cluster) = clusters.get(&instance.step) {
                         backup.on = format!("cluster {cluster}");
                     }

@@ -12,6 +12,7 @@ use super::receipts;
 use super::schedules::{self, ScheduledJob};
 use super::verdict::{Urgency, Verdict};
 use crate::error::ControllerError;
+use crate::freshness::AgeLimits;
 use crate::status_store::{self, StoredDrift, StoredReadiness};
 use crate::{dirs, run};
 
@@ -129,6 +130,16 @@ impl Evidence {
             }
         }
         Ok(())
+    }
+
+    /// Returns the limits that the jobs set for the subjects that they save.
+    pub(super) fn age_limits(&self) -> AgeLimits {
+        let mut limits = AgeLimits::default();
+        for (runbook, limit) in self.runbooks.iter().filter_map(|it| Some((it, it.age_limit(true)?))) {
+            let backups = runbook.all_runs().flat_map(|(run, _)| &run.backups).filter(|it| !it.is_test);
+            backups.for_each(|backup| limits.add(&backup.subject, limit));
+        }
+        limits
     }
 
     /// Returns the index of a run's runbook. Its name only counts if its file is gone, as after moving the folder.

@@ -54,8 +54,9 @@ pub fn leave_result(file: &Path, began: u64) {
     let Ok(mut results) = results(file, 1) else { return };
     results.runs.retain(|run| run.started >= began);
     let mut text = serde_json::to_vec(&results).unwrap_or_default();
-    // The backups that don't fit stay unknown.
-    while text.len() > MAX_MESSAGE && results.runs.first_mut().and_then(|run| run.backups.pop()).is_some() {
+    // What doesn't fit stays unknown. A run with a fault has failed, which is still known.
+    let drop_one = |run: &mut RunDigest| run.backups.pop().is_some() || run.faults.pop().is_some();
+    while text.len() > MAX_MESSAGE && results.runs.first_mut().is_some_and(drop_one) {
         results.runs.iter_mut().for_each(|run| run.is_bare = true);
         text = serde_json::to_vec(&results).unwrap_or_default();
     }

@@ -8,17 +8,12 @@ use runbook_report::status::{Fact, FactState, ItemKind, Night, StatusItem, one_l
 
 use super::digest::{BackupDigest, RunDigest};
 use super::evidence::{Evidence, RunbookEvidence};
-use super::jobs::with_origin;
+use super::jobs::{run_command, with_origin};
 use super::nights::{NIGHTS, NightSeries};
 use super::outline::NO_BACKUP;
 use super::schedules::ScheduledJob;
-use super::verdict::{DAY, Urgency, Verdict};
-
-/// The age above which a test restore or a measured recovery time is too old.
-const QUARTER: u64 = 92 * DAY;
-
-/// The age above which a backup or a check for drift is too old, unless a schedule says otherwise.
-const UNSCHEDULED_LIMIT: u64 = 8 * DAY;
+use super::verdict::{Urgency, Verdict};
+use crate::freshness::{AgeLimits, Aging};
 
 /// The most subjects that are shown, and the most stacks of each. Their names may come from other hosts.
 const MAX_ITEMS: usize = 1000;
@@ -67,6 +62,9 @@ fn subjects<'e>(evidence: &'e Evidence, verdict: &Verdict) -> BTreeMap<&'e str, 
     let mut subjects: BTreeMap<&str, SubjectHistory<'_>> = BTreeMap::new();
     for (index, runbook) in evidence.runbooks.iter().enumerate() {
         for (run, job) in runbook.all_runs() {
+            for fault in &run.faults {
+                subjects.entry(&fault.subject).or_default();
+            }
             for backup in &run.backups {
                 let history = subjects.entry(&backup.subject).or_default();
                 history.add(Sighting { backup, runbook: Some(runbook), job }, verdict);
@@ -100,7 +98,14 @@ pub(super) fn judge(
         of_target.insert(if is_whole { 0 } else { of_target.len() }, (*subject, history, is_whole));
     }
 
-    let mut judge = BackupJudge { evidence, nights, verdict, items: Vec::new(), unprotected: Vec::new() };
+    let mut judge = BackupJudge {
+        evidence,
+        limits: evidence.age_limits(),
+        nights,
+        verdict,
+        items: Vec::new(),
+        unprotected: Vec::new(),
+    };
     let mut targets = Vec::from_iter(by_target.iter().map(|it| (target::item(it.0, evidence, judge.verdict), it)));
     // Targets that are down come first.
     targets.sort_by_key(|(item, _)| item.reach.as_ref().is_none_or(|reach| reach.state != FactState::Bad));
@@ -131,6 +136,7 @@ pub(super) fn judge(
 
 struct BackupJudge<'a, 'e> {
     evidence: &'e Evidence,
+    limits: AgeLimits,
     nights: &'a [Vec<NightSeries<'e>>],
     verdict: &'a mut Verdict,
     items: Vec<StatusItem>,
@@ -178,22 +184,38 @@ impl<'e> BackupJudge<'_, 'e> {
         worst
     }
 
+    /// Reports the last fault of a subject's backup or test restore, unless a later run has ended it.
+    fn fault(&mut self, subject: &str, is_test: bool) -> Option<Fact> {
+        let runs = self.evidence.runbooks.iter().flat_map(RunbookEvidence::all_runs);
+        let results = runs.filter_map(|(run, job)| {
+            let fault = run.faults.iter().rfind(|it| it.subject == subject && it.is_test == is_test);
+            let has_passed = run.backups.iter().any(|it| it.subject == subject && it.is_test == is_test);
+            (fault.is_some() || has_passed).then_some((run, job, fault))
+        });
+        let (run, job, fault) = results.max_by_key(|(run, ..)| (!self.verdict.is_future(run.ended), run.ended))?;
+        let (what, outcome) = if is_test { ("The test restore", "didn't pass") } else { ("The backup", "was suspect") };
+        let outcome = format!("{outcome} {}", self.verdict.ago(run.ended));
+        let text = format!("{what} of {subject} {outcome}: {}.", fault?.reason.trim_end_matches('.'));
+        self.verdict.add(Urgency::BackupFault, text, Some(run_command("show", run, job)));
+        Some(with_origin(Fact::new(FactState::Bad, outcome, Some(run.ended)), job, self.verdict))
+    }
+
     fn add_subject(&mut self, subject: &str, history: &SubjectHistory<'e>, mut item: StatusItem) {
         let (verdict, name) = (&mut *self.verdict, &item.name);
         let savers = || history.savers.iter().map(|index| &self.evidence.runbooks[*index]);
-        let limit = savers().filter_map(|runbook| runbook.age_limit(true)).min().unwrap_or(UNSCHEDULED_LIMIT);
+        let (limits, now) = (&self.limits, verdict.now);
         let again = |it: Option<&RunbookEvidence>, verdict: &Verdict| {
             Some(it.map_or_else(|| "runbook new".to_owned(), |runbook| verdict.command("exec", &runbook.file)))
         };
-        let fact = |seen: Sighting<'_>, limit: u64, otherwise: FactState, verdict: &Verdict| {
+        let fact = |seen: Sighting<'_>, what: Aging<'_>, otherwise: FactState, verdict: &Verdict| {
             let at = seen.backup.at;
             let (state, note) =
-                if verdict.is_recent(at, limit) { (FactState::Good, "") } else { (otherwise, ", stale") };
+                if limits.is_fresh(what, at, now) { (FactState::Good, "") } else { (otherwise, ", stale") };
             with_origin(Fact::new(state, format!("{}{note}", verdict.ago(at)), Some(at)), seen.job, verdict)
         };
 
         if let Some(seen) = history.backup {
-            item.backup = fact(seen, limit, FactState::Bad, verdict);
+            item.backup = fact(seen, Aging::Backup(subject), FactState::Bad, verdict);
         }
         if item.backup.state == FactState::Bad {
             let found =
@@ -202,15 +224,18 @@ impl<'e> BackupJudge<'_, 'e> {
             verdict.add(Urgency::OldBackup, format!("The last backup of {name} {found}."), command);
         }
         if let Some(seen) = history.test {
-            item.restore = fact(seen, QUARTER, FactState::Unknown, verdict);
+            item.restore = fact(seen, Aging::TestRestore, FactState::Unknown, verdict);
         }
-        if !item.restore.at.is_some_and(|at| verdict.is_recent(at, QUARTER)) {
+        if !item.restore.at.is_some_and(|at| limits.is_fresh(Aging::TestRestore, at, now)) {
             let since = item.restore.at.map_or_else(|| "yet".to_owned(), |at| format!("since {}", verdict.ago(at)));
             let host = format!("host {}", item.on.as_ref().unwrap_or(name));
             let planned = || self.evidence.runbooks.iter().find(|it| it.outline.tested.contains(&host));
             let command = again(history.test.and_then(|seen| seen.runbook).or_else(planned), verdict);
             verdict.add(Urgency::Unproven, format!("The backup of {name} has had no test restore {since}."), command);
         }
+
+        item.backup = self.fault(subject, false).unwrap_or(item.backup);
+        item.restore = self.fault(subject, true).unwrap_or(item.restore);
 
         let nights = self.nights_of(subject, &history.savers);
         item.nights = nights.iter().map(|(night, _)| *night).collect();

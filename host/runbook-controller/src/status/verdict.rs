@@ -6,18 +6,18 @@ use runbook_model::words::age;
 use runbook_report::sheet::shell_quote;
 use runbook_report::status::{NextAction, one_line};
 
+pub(super) use crate::freshness::CLOCK_SKEW;
+
 pub(super) const MINUTE: u64 = 60 * 1000;
 pub(super) const HOUR: u64 = 60 * MINUTE;
 pub(super) const DAY: u64 = 24 * HOUR;
-
-/// The difference between two computers' clocks that is tolerated.
-pub(super) const CLOCK_SKEW: u64 = 5 * MINUTE;
 
 /// The reasons for attention, the most urgent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Urgency {
     BrokenOff,
     Down,
+    BackupFault,
     Unreadable,
     Unfetched,
     JobFailed,

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use runbook_restic::Trouble;
-use runbook_restic::claim::{ACCEPTED_TAG, BYTES_TAG, PASSWORDS_TAG, REWRITES_TAG, SUSPECT_TAG, UNDECIDED_TAG};
+use runbook_backup_core::Trouble;
+use runbook_backup_core::claim::{ACCEPTED_TAG, BYTES_TAG, PASSWORDS_TAG, REWRITES_TAG, SUSPECT_TAG, UNDECIDED_TAG};
 use runbook_sdk::prelude::*;
 use runbook_sdk::run::{Probe, wait_until};
 

@@ -1,6 +1,6 @@
 //! `confirm-claims`: ends a night by asking the repository whether each PVC has a backup that can be trusted.
 
-use runbook_restic::claim::{SUSPECT_TAG, UNDECIDED_TAG};
+use runbook_backup_core::claim::{SUSPECT_TAG, UNDECIDED_TAG};
 use runbook_sdk::prelude::*;
 
 use super::history;

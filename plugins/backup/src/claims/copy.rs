@@ -1,7 +1,7 @@
 //! `copy-claims`: copies stopped PVCs on their node if the repository depends on their apps, such as a DNS server, an
 //! ingress or a VPN. The copies are saved when the apps run again.
 
-use runbook_restic::Trouble;
+use runbook_backup_core::Trouble;
 use runbook_sdk::prelude::*;
 
 use super::record::text;

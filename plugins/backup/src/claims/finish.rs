@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use runbook_restic::claim::{ORIGIN, RESTORED, RESTORED_AT, RESTORING};
+use runbook_backup_core::claim::{ORIGIN, RESTORED, RESTORED_AT, RESTORING};
 use runbook_sdk::prelude::*;
 
 use super::nodes::Nodes;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use runbook_restic::claim::{ORIGIN, ORIGIN_TAG, RESTORED, RESTORED_TAG, SUSPECT_TAG};
-use runbook_restic::{STACK_LIST, time};
+use runbook_backup_core::claim::{ORIGIN, ORIGIN_TAG, RESTORED, RESTORED_TAG, SUSPECT_TAG};
+use runbook_backup_core::{STACK_LIST, time};
 use runbook_sdk::prelude::*;
 
 use super::record::{self, FORMAT, OBJECTS, Record, SecretRecord, annotation, objects_folder, split, text};
@@ -19,7 +19,7 @@ pub(super) type Histories<'a> = BTreeMap<String, Vec<&'a Snapshot>>;
 /// Makes the snapshots of PVCs that are dated in the future suspect. They would hide all nights until then.
 pub(super) fn distrust_future(all: &mut [Snapshot]) {
     for snapshot in all.iter_mut().filter(|it| origin(it).is_some() && is_of_the_future(it)) {
-        let (name, id) = (&snapshot.hostname, short_id(snapshot));
+        let (name, id) = (&snapshot.host, short_id(snapshot));
         warn!("a backup of {name} is dated {}. If your clock is right: restic forget {id}", snapshot.minute());
         snapshot.tags.push(SUSPECT_TAG.to_owned());
     }
@@ -32,11 +32,11 @@ pub(super) fn is_of_the_future(snapshot: &Snapshot) -> bool {
 
 pub(super) fn of(all: &[Snapshot]) -> Histories<'_> {
     let lists_stacks = |it: &&Snapshot| it.paths.iter().any(|path| path == STACK_LIST);
-    let docker_hosts: Vec<&str> = all.iter().filter(lists_stacks).map(|it| it.hostname.as_str()).collect();
+    let docker_hosts: Vec<&str> = all.iter().filter(lists_stacks).map(|it| it.host.as_str()).collect();
     let is_name = |name: &str| name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || ".-".contains(c));
     let mut histories = Histories::new();
-    for snapshot in all.iter().filter(|it| is_name(&it.hostname) && folder(it).is_some() && !it.has_tag("compose")) {
-        let Some((namespace, name)) = snapshot.hostname.split_once('.') else { continue };
+    for snapshot in all.iter().filter(|it| is_name(&it.host) && folder(it).is_some() && !it.has_tag("compose")) {
+        let Some((namespace, name)) = snapshot.host.split_once('.') else { continue };
         if origin(snapshot).is_some() || !docker_hosts.contains(&namespace) {
             histories.entry(format!("{namespace}/{name}")).or_default().push(snapshot);
         }
@@ -46,7 +46,7 @@ pub(super) fn of(all: &[Snapshot]) -> Histories<'_> {
 
 /// Returns the saved folder, if there is exactly one.
 pub(super) fn folder(snapshot: &Snapshot) -> Option<&str> {
-    let notes = data_folder(&snapshot.hostname);
+    let notes = data_folder(&snapshot.host);
     let mut folders = snapshot.paths.iter().filter(|path| **path != notes && !path.starts_with(OBJECTS));
     folders.next().filter(|_| folders.next().is_none()).map(String::as_str)
 }
@@ -165,7 +165,14 @@ mod tests {
         let snapshot = |night: &&str| {
             let words: Vec<String> = night.split(' ').map(str::to_owned).collect();
             let (time, paths) = (format!("2026-{}T03:00:00Z", words[0]), vec![words[1].clone(), data_folder("a.b")]);
-            Snapshot { id: words[0].clone(), time, hostname: "a.b".to_owned(), tags: words[2..].to_vec(), paths }
+            Snapshot {
+                id: words[0].clone(),
+                time,
+                host: "a.b".to_owned(),
+                tags: words[2..].to_vec(),
+                paths,
+                ..Snapshot::default()
+            }
         };
         let all: Vec<Snapshot> = nights.iter().map(snapshot).collect();
         let history = &of(&all)["a/b"];

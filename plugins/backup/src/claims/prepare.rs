@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use runbook_restic::claim::{RESTORING, item_key};
+use runbook_backup_core::claim::{RESTORING, item_key};
 use runbook_sdk::Condition;
 use runbook_sdk::prelude::*;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use runbook_restic::Trouble;
+use runbook_backup_core::Trouble;
 use runbook_sdk::Change;
 use runbook_sdk::prelude::*;
 

@@ -5,7 +5,8 @@ mod findings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use runbook_restic::claim::item_key;
+use runbook_backup_core::check::Check;
+use runbook_backup_core::claim::item_key;
 use runbook_sdk::prelude::*;
 
 use super::history::{self, Backup, Histories};
@@ -16,7 +17,6 @@ use super::storage::Classes;
 use super::usage::Usage;
 use super::work::Work;
 use super::workloads::{self, Workload};
-use crate::readiness::{Check, no_backup};
 use crate::store::{Login, Store};
 
 /// The inputs of `survey-claims`.
@@ -86,7 +86,7 @@ pub(crate) fn converge(input: SurveyInput) -> Result<Surveyed> {
     if saved.is_empty() {
         let (found, advice) = ("the repository has no backup of a PVC", "Is it the one that claims-save uses?");
         ensure!(input.describe && !input.prove, "{found}. {advice}");
-        return Ok(Surveyed { checks: vec![no_backup(found, advice)], ..Surveyed::default() });
+        return Ok(Surveyed { checks: vec![Check::missing("backup", found, advice)], ..Surveyed::default() });
     }
 
     let survey = Survey::read(&input, &cluster, &nodes, store, &saved)?;

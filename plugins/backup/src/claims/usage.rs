@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use runbook_restic::claim::RESTORED;
+use runbook_backup_core::claim::RESTORED;
 use runbook_sdk::prelude::*;
 
 use super::history::{Backup, Histories};

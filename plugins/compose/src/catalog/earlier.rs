@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::{Catalog, Place, PlaceKind, Server, Stack, Stored};
-use crate::files::{Contents, Mounts};
+use super::{Absence, Catalog, Place, PlaceKind, Server, Stack, Stored};
+use crate::files::Contents;
 use crate::paths::is_in;
+use crate::restore::notes::Notes;
 
 /// The last backup, from which a new catalog takes entries.
 pub(crate) struct Earlier<'a> {
@@ -15,13 +16,15 @@ pub(crate) struct Earlier<'a> {
     pub(crate) snapshots: Vec<&'a str>,
     /// The earlier places that still have data, inside a place of tonight. They needn't be taken over.
     pub(crate) still_there: BTreeSet<String>,
+    pub(crate) notes: &'a Notes,
 }
 
-/// The warnings and problems that come with the entries that were taken over.
+/// The messages that come with the entries that were taken over.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     pub(crate) warnings: Vec<String>,
-    pub(crate) problems: Vec<String>,
+    /// The stacks that have only come back in part.
+    pub(crate) alarms: Vec<String>,
 }
 
 impl Earlier<'_> {
@@ -49,10 +52,17 @@ impl Earlier<'_> {
                 findings.warnings.push(format!("{name} is gone from the host, and so is its last backup of {time}"));
                 continue;
             }
-            self.add_stack(Stack { as_of: Some(time.to_owned()), ..stack.clone() }, now);
-            findings.warnings.push(format!(
-                "{name} or its data are gone from the host. A recovery takes them from {time}; to forget them, add it to `except`"
-            ));
+            let is_present = now.stack(name).is_some();
+            let absence = match stack.absence {
+                _ if stack.servers.iter().any(|it| self.is_unfinished(it, now)) => Some(Absence::Lost),
+                Some(absence) => Some(absence),
+                None if self.is_of_another_machine(now) => Some(Absence::Lost),
+                None => (!is_present && !is_new_machine && stack.as_of.is_none()).then_some(Absence::Removed),
+            };
+            if is_present && absence == Some(Absence::Lost) {
+                findings.alarms.push(format!("{name} hasn't been restored whole (its last good copy is from {time})"));
+            }
+            self.add_stack(Stack { as_of: Some(time.to_owned()), absence, ..stack.clone() }, now);
         }
         if is_new_machine {
             self.add_places(now, |stacks| stacks.is_empty());
@@ -65,13 +75,45 @@ impl Earlier<'_> {
         let is_in_volume = |place: &&Place| self.catalog.volume_of(&place.path).is_some();
         let mut missing = self.places_of(stack).filter(is_named).filter(|place| self.now_at(place, now).is_none());
         match now.stack(&stack.name) {
-            Some(present) => present.containers.is_empty() && missing.any(|it| is_in_volume(&it)),
+            Some(_) if stack.servers.iter().any(|server| self.is_unfinished(server, now)) => true,
+            Some(present) => {
+                let is_not_back = stack.absence.is_some() || self.is_of_another_machine(now);
+                let was_emptied = |server: &Server| {
+                    let is_empty =
+                        |path: &String| self.mount_of(path, now).is_none_or(|it| it.contents < Contents::Files);
+                    server
+                        .folders
+                        .iter()
+                        .filter(|path| self.catalog.volume_of(path).is_none_or(|it| it.anonymous.is_none()))
+                        .any(is_empty)
+                };
+                let is_down = present.containers.is_empty();
+                is_down && (is_not_back && !stack.containers.is_empty() || missing.any(|it| is_in_volume(&it)))
+                    || !present.containers.iter().any(|it| it.runs) && stack.servers.iter().any(was_emptied)
+            }
             // People remove single containers all the time.
             None if stack.project.is_none() => {
                 is_new_machine || stack.as_of.is_some() || missing.any(|it| is_in_volume(&it))
             }
             None => true,
         }
+    }
+
+    fn is_of_another_machine(&self, now: &Catalog) -> bool {
+        !self.catalog.docker_id.is_empty() && now.docker_id != self.catalog.docker_id
+    }
+
+    /// True if a server doesn't run, and its files can't be trusted: a restore hasn't loaded it, or it was suspect.
+    fn is_unfinished(&self, server: &Server, now: &Catalog) -> bool {
+        let is_suspect =
+            now.ledger.suspects().any(|(name, ..)| server.databases.iter().any(|it| server.url(it) == *name));
+        (is_suspect || self.notes.is_loading(&server.container))
+            && !now.servers().any(|it| it.container == server.container)
+    }
+
+    /// Returns tonight's place for the earlier one that has a path.
+    fn mount_of<'n>(&self, path: &str, now: &'n Catalog) -> Option<&'n Place> {
+        self.now_at(self.catalog.places.iter().rfind(|it| is_in(path, &it.path))?, now)
     }
 
     /// Returns tonight's place for an earlier one. A volume is found by its name, since Docker's folder may have moved.
@@ -83,11 +125,8 @@ impl Earlier<'_> {
 
     fn add_stack(&self, mut stack: Stack, now: &mut Catalog) {
         // A server that is down and still has its files was saved with those.
-        let is_saved = |path: &String| {
-            let mount = self.catalog.places.iter().filter(|it| is_in(path, &it.path)).max_by_key(|it| it.path.len());
-            mount.and_then(|mount| self.now_at(mount, now)).is_some_and(|it| it.contents == Contents::Files)
-        };
-        stack.servers.retain(|server| !server.files().any(is_saved));
+        let is_saved = |path: &String| self.mount_of(path, now).is_some_and(|it| it.contents == Contents::Files);
+        stack.servers.retain(|server| self.is_unfinished(server, now) || !server.files().any(is_saved));
         let networks: BTreeSet<&String> =
             stack.containers.iter().flat_map(|it| &it.networks).map(|it| &it.network).collect();
         for network in self.catalog.networks.iter().filter(|network| networks.contains(&network.name)) {
@@ -135,34 +174,6 @@ impl Earlier<'_> {
         }
     }
 
-    /// Keeps the earlier copy of each place that has nothing tonight, while the disk that it was on isn't mounted.
-    pub(crate) fn add_unmounted_places(&self, now: &mut Catalog, mounts: &Mounts, findings: &mut Findings) {
-        let is_in_use =
-            |place: &Place| place.stacks.iter().any(|name| now.stack(name).is_some_and(|it| it.as_of.is_none()));
-        let has_nothing =
-            |place: &Place| now.place(&place.path).is_none_or(|it| it.contents < Contents::Files && !it.is_excluded);
-        let is_unmounted =
-            |place: &&Place| !place.disk.is_empty() && !mounts.has(&place.disk) && place.contents == Contents::Files;
-        let candidates = self.catalog.places.iter().filter(is_unmounted).filter(|it| self.has(&it.stored.snapshot));
-        // A place that is gone from the catalog may simply not be in use any more.
-        let is_still_named = |place: &Place| {
-            now.places.iter().any(|it| is_in(&place.path, &it.path) && is_in(&it.path, &place.disk))
-                || now.left_out.iter().any(|it| is_in(&place.path, &it.what))
-        };
-        let lost: Vec<&Place> =
-            candidates.filter(|it| is_in_use(it) && has_nothing(it) && is_still_named(it)).collect();
-        for path in crate::paths::outermost(lost.iter().map(|place| place.path.as_str())) {
-            let disk = lost.iter().find(|place| place.path == path).map_or("", |place| &place.disk);
-            findings.problems.push(format!(
-                "{path} has no data, and its disk at {disk} isn't mounted. A recovery takes the earlier copy. If that disk \
-                 is gone for good, add the path to `exclude` for one night"
-            ));
-        }
-        now.places.retain(|place| !lost.iter().any(|it| it.path == place.path));
-        now.places.extend(lost.into_iter().cloned());
-        now.places.sort_by(|a, b| a.path.cmp(&b.path));
-    }
-
     /// Returns the earlier dumps of a server that couldn't be dumped tonight.
     pub(crate) fn server(&self, container: &str) -> Option<&Server> {
         let server = self.catalog.servers().find(|server| server.container == container)?;
@@ -185,10 +196,10 @@ mod tests {
     fn catalog(containers: Value, places: Value, volumes: Value) -> Value {
         let project = json!({ "name": "photos", "folder": "/srv/photos", "files": [], "env_files": [] });
         let stacks = json!([{ "name": "photos", "project": project, "containers": containers }]);
-        json!({ "format": 1, "stacks": stacks, "places": places, "volumes": volumes })
+        json!({ "format": 1, "docker_id": "old", "stacks": stacks, "places": places, "volumes": volumes })
     }
 
-    fn tonight(now: Value, snapshots: &[&str], except: &[String], disk: &str) -> (Catalog, Findings) {
+    fn tonight(now: Value, snapshots: &[&str], except: &[String]) -> (Catalog, Findings) {
         let places = json!([place("/mnt/big/photos", "files"), place(VOLUME, "files")]);
         let volumes = json!([{ "name": "photos_db", "path": VOLUME, "stacks": ["photos"] }]);
         let catalog = Catalog::parse(&catalog(json!([{ "name": "db" }]), places, volumes).to_string(), "ab12").unwrap();
@@ -197,10 +208,10 @@ mod tests {
             time: "yesterday",
             snapshots: snapshots.to_vec(),
             still_there: BTreeSet::new(),
+            notes: &Notes::default(),
         };
         let (mut now, mut findings) = (serde_json::from_value(now).unwrap(), Findings::default());
         earlier.add_lost_stacks(&mut now, except, &mut findings);
-        earlier.add_unmounted_places(&mut now, &Mounts::of([("ext4", disk)]), &mut findings);
         (now, findings)
     }
 
@@ -210,27 +221,30 @@ mod tests {
 
     #[test]
     fn a_stack_that_has_vanished_stays_until_it_is_excepted_or_forgotten() {
-        let (now, findings) = tonight(json!({}), &["ab1234"], &[], "/");
+        let (now, findings) = tonight(json!({}), &["ab1234"], &[]);
         assert_eq!((snapshots(&now), now.stacks[0].as_of.as_deref()), (vec!["ab12"; 2], Some("yesterday")));
-        assert_eq!((findings.warnings.len(), findings.problems.len()), (1, 0));
-        assert!(tonight(json!({}), &["ab1234"], &["photos".into()], "/").0.stacks.is_empty());
-        let (now, findings) = tonight(json!({}), &[], &[], "/");
+        assert_eq!(findings.alarms.len(), 0);
+        assert!(tonight(json!({}), &["ab1234"], &["photos".into()]).0.stacks.is_empty());
+        let (now, findings) = tonight(json!({}), &[], &[]);
         assert!(now.stacks.is_empty() && findings.warnings[0].contains("so is its last backup"));
     }
 
     #[test]
     fn after_down_with_volumes_the_volume_is_that_of_the_night_before() {
         let down = catalog(json!([]), json!([place("/mnt/big/photos", "files")]), json!([]));
-        let (now, _) = tonight(down, &["ab1234"], &[], "/mnt/big");
+        let (now, _) = tonight(down, &["ab1234"], &[]);
         assert_eq!((snapshots(&now), now.stacks[0].containers.len(), now.volumes.len()), (vec!["", "ab12"], 1, 1));
     }
 
     #[test]
-    fn a_folder_is_only_empty_if_its_disk_is_there() {
-        let emptied = catalog(json!([{ "name": "db" }]), json!([place("/mnt/big/photos", "empty")]), json!([]));
-        let (now, findings) = tonight(emptied.clone(), &["ab1234"], &[], "/");
-        assert_eq!((snapshots(&now), findings.problems.len()), (vec!["ab12"], 1));
-        let (now, findings) = tonight(emptied, &["ab1234"], &[], "/mnt/big");
-        assert_eq!((snapshots(&now), findings.problems.len()), (vec![""], 0));
+    fn only_a_stack_that_a_working_host_has_lost_counts_as_removed() {
+        let absence = |now: Value| {
+            let (now, findings) = tonight(now, &["ab1234"], &[]);
+            (now.stack("photos").unwrap().absence, findings.alarms.len())
+        };
+        let other = json!([{ "name": "wiki", "containers": [{ "name": "wiki" }] }]);
+        assert_eq!(absence(json!({ "docker_id": "old", "stacks": other })), (Some(Absence::Removed), 0));
+        assert_eq!(absence(json!({ "docker_id": "new", "stacks": other })), (Some(Absence::Lost), 0));
+        assert_eq!(absence(json!({ "docker_id": "new", "stacks": [{ "name": "photos" }] })), (Some(Absence::Lost), 1));
     }
 }

@@ -10,7 +10,7 @@ use crate::paths::join;
 use crate::project::Project;
 
 /// The path of the list.
-pub(crate) const LIST: &str = runbook_restic::STACK_LIST;
+pub(crate) const LIST: &str = runbook_backup_core::STACK_LIST;
 
 /// A stack in the list.
 #[derive(Debug, Default, Deserialize)]

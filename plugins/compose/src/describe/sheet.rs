@@ -9,7 +9,7 @@ use super::script::{Helper, Script, quote, split_braces};
 use crate::catalog::{Catalog, Container, PlaceKind, SYSTEM, Stack, Stored, Volume, data_folder};
 use crate::paths::{literal, outermost};
 use crate::project::Project;
-use crate::repository::{PART_TAG, Snapshot, Snapshots, TAGS};
+use crate::repository::{PART_TAG, Snapshot, Snapshots, TAGS, backups, has_catalog};
 use crate::restore::containers::{changes_to_settings, further_networks, scaled_services};
 use crate::restore::objects::{members, network_arguments, volume_request};
 use crate::restore::order::{Unit, waves};
@@ -30,10 +30,10 @@ const SQLITE: &str = include_str!("../../scripts/by-hand/sqlite.sh");
 ///
 /// A backup of the first release has no catalog to look things up in, and gets none.
 pub(crate) fn by_hand(all: &Snapshots, backup: &Snapshot, catalog: &Catalog, is_whole: bool) -> String {
-    if !backup.has_catalog() {
+    if !has_catalog(backup) {
         return String::new();
     }
-    let is_latest = all.backups(&backup.host).next_back() == Some(backup);
+    let is_latest = backups(all, &backup.host).next_back() == Some(backup);
     let mut sheet = Sheet { backup, catalog, is_latest, earlier: BTreeSet::new(), script: Script::default() };
     sheet.introduce(is_whole);
     sheet.fetch(all);

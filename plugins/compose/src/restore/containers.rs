@@ -10,7 +10,7 @@ use super::objects::members;
 use super::order::{Unit, waves};
 use crate::catalog::{Container, Endpoint, Stack};
 use crate::health::{self, Health, is_awaited, poll};
-use crate::jobs::{Job, Kit};
+use crate::jobs::{Job, kit};
 use crate::paths::is_in;
 use crate::project::{Config, Project};
 use crate::words::list;
@@ -92,7 +92,7 @@ impl<'a> Restore<'a> {
         let due: Vec<_> =
             self.catalog.stacks.iter().filter(is_due).filter_map(|it| Some((it, it.project.as_ref()?))).collect();
         let jobs: Vec<Job> = due.iter().map(|(_, project)| project.config_job(true)).collect();
-        for ((stack, _), ended) in due.into_iter().zip(self.site.look(Kit::Docker, &jobs)?) {
+        for ((stack, _), ended) in due.into_iter().zip(self.site.look(kit::DOCKER, &jobs)?) {
             let Ok(config) = Config::read(ended) else { continue };
             for container in self.containers_to_create(stack).into_iter().filter(|it| !config.has(&it.service)) {
                 self.dropped.insert(&container.name);
@@ -135,7 +135,7 @@ impl<'a> Restore<'a> {
         let due: Vec<(&Stack, &Project)> =
             self.catalog.stacks.iter().filter(is_due).filter_map(|it| Some((it, it.project.as_ref()?))).collect();
         let jobs: Vec<Job> = due.iter().map(|(_, project)| project.config_job(true)).collect();
-        for ((stack, _), ended) in due.into_iter().zip(self.site.look(Kit::Docker, &jobs)?) {
+        for ((stack, _), ended) in due.into_iter().zip(self.site.look(kit::DOCKER, &jobs)?) {
             let config = Config::read(ended).and_then(|config| {
                 let unset = list(config.unset.iter().filter(|it| !stack.is_as_its_files || !stack.unset.contains(*it)));
                 ensure!(unset.is_empty(), "these variables have no value: {unset}");
@@ -244,7 +244,7 @@ impl<'a> Restore<'a> {
             let mut filters = Vec::new();
             wave.iter()
                 .for_each(|unit| filters.extend(self.filters(unit, |it| self.container_now(unit.stack, it).is_none())));
-            let batch = site.change(format!("create the containers of {}", list(stacks)), Kit::Docker, &jobs)?;
+            let batch = site.change(format!("create the containers of {}", list(stacks)), kit::DOCKER, &jobs)?;
             let batch =
                 batch.undo(Job::new("remove_containers").args(&filters), Job::new("look_existing").args(&filters))?;
             let facets = self.facets(wave.iter().map(|unit| unit.stack));
@@ -347,7 +347,7 @@ impl<'a> Restore<'a> {
                 filters.extend(own);
             }
             let undo = Job::new("stop_matching").args(&filters).then("remove_containers").args(created);
-            let batch = self.site.change(format!("start {}", list(wave.iter().map(name_of))), Kit::Docker, &jobs)?;
+            let batch = self.site.change(format!("start {}", list(wave.iter().map(name_of))), kit::DOCKER, &jobs)?;
             let batch = batch.undo(undo, Job::new("look_running").args(&filters))?;
             let facets = self.facets(wave.iter().map(|unit| unit.stack));
             for (unit, ended) in

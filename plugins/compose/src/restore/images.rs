@@ -9,7 +9,7 @@ use super::containers::Method;
 use super::notes::NEW;
 use crate::catalog::{Container, Image, Stack};
 use crate::docker::Docker;
-use crate::jobs::{ENTER, Ended, Job, Kit, Site};
+use crate::jobs::{ENTER, Ended, Job, Site, kit};
 
 /// A job that gets an image.
 pub(super) struct Pull<'a> {
@@ -61,7 +61,7 @@ impl<'a> Restore<'a> {
         }
         let jobs = Vec::from_iter(torn.keys().map(|source| Job::new("discard_image").arg(*source)));
         let batch =
-            self.site.in_order().long_change("discard the images whose pull was cut off", Kit::Docker, &jobs)?;
+            self.site.in_order().long_change("discard the images whose pull was cut off", kit::DOCKER, &jobs)?;
         for (image, ended) in torn.into_values().zip(self.make(batch.with(|it| it.alters(["container:image"])))?) {
             ended.failure().into_iter().for_each(|why| self.give_up(image, why.to_string()));
         }
@@ -175,8 +175,8 @@ impl<'a> Restore<'a> {
             job.args(image.has_tag().then_some(&image.name))
         };
         let jobs: Vec<Job> = images.values().map(job).collect();
-        let host = Site { width: 2, ..Site::new(self.site.machine) };
-        let batch = host.long_change("copy the images into the sandbox", Kit::Sandbox, &jobs)?.with(|it| it.repeats());
+        let host = Site { width: 2, ..Site::new(self.site.machine, kit::DOCKER) };
+        let batch = host.long_change("copy the images into the sandbox", kit::SANDBOX, &jobs)?.with(|it| it.repeats());
         for (image, ended) in images.into_values().zip(self.make(batch)?) {
             if let Some(why) = ended.failure() {
                 self.give_up(image, format!("the image {} can't be had: {why}", image.name));

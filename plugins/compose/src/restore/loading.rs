@@ -11,7 +11,7 @@ use crate::databases::{Answer, Engine};
 use crate::docker;
 use crate::files::Contents;
 use crate::health::poll;
-use crate::jobs::{Ended, Job, Kit, NOTES};
+use crate::jobs::{Ended, Job, NOTES, kit};
 use crate::words::list;
 
 /// A server, and the dumps to load into it.
@@ -65,7 +65,7 @@ impl<'a> Restore<'a> {
         let jobs: Vec<Job> =
             files.iter().map(|path| Job::new("look_contents").arg(path).args(patterns(path))).collect();
         let mut with_data = BTreeSet::new();
-        for (path, ended) in files.iter().zip(self.site.look(Kit::Docker, &jobs)?) {
+        for (path, ended) in files.iter().zip(self.site.look(kit::DOCKER, &jobs)?) {
             with_data.extend((Contents::read(ended)? == Contents::Files).then_some(path));
         }
 
@@ -129,7 +129,7 @@ impl<'a> Restore<'a> {
         let due: Vec<_> = due.filter_map(|load| Some((running(load)?, load))).collect();
         let jobs: Vec<Job> = due.iter().map(|(now, load)| load.server.engine.ask(&now.name)).collect();
         let mut silent = BTreeMap::new();
-        for ((now, load), ended) in due.into_iter().zip(self.site.look(Kit::Databases, &jobs)?) {
+        for ((now, load), ended) in due.into_iter().zip(self.site.look(kit::DATABASES, &jobs)?) {
             match Answer::read(ended) {
                 Ok(answer) if !load.is_new => load.databases = self.lacking(load.server, now, &answer),
                 Ok(_) => {}
@@ -168,7 +168,7 @@ impl<'a> Restore<'a> {
             self.found.extend(Vec::from_iter(server.folders.iter().filter_map(|it| self.destination(it))));
             let stop = self.server_now(stack, server).map(|now| Job::new("stop_containers").arg(&now.name));
             let (moves, _) = self.moving_aside(&Vec::from_iter(paths.iter().map(String::as_str)), Job::default());
-            let batch = self.site.change(summary, Kit::Docker, &[stop.unwrap_or_default().and(moves)])?;
+            let batch = self.site.change(summary, kit::DOCKER, &[stop.unwrap_or_default().and(moves)])?;
             let facets = self.facets([*stack]).into_iter().chain(paths.iter().map(|path| format!("path:{path}")));
             self.make(batch.with(|change| change.alters(facets)))?.into_iter().try_for_each(|it| it.ok().map(drop))?;
             self.refresh()?;
@@ -187,7 +187,7 @@ impl<'a> Restore<'a> {
         }
         let keys: Vec<String> = servers.iter().map(|server| server_key(&server.container)).collect();
         let summary = format!("note the servers without data: {}", list(servers.iter().map(|it| &it.container)));
-        let mut batch = self.site.change(summary, Kit::Docker, &[Self::note(NEW, &keys)])?;
+        let mut batch = self.site.change(summary, kit::DOCKER, &[Self::note(NEW, &keys)])?;
         let paths: Vec<String> =
             servers.iter().flat_map(|server| server.files()).filter_map(|it| self.destination(it)).collect();
         self.found.extend(
@@ -252,7 +252,7 @@ impl<'a> Restore<'a> {
         };
         let stop = self.site.change(
             format!("stop {} until its dumps are loaded", now.name),
-            Kit::Docker,
+            kit::DOCKER,
             &[Job::new("stop_containers").arg(&now.name)],
         )?;
         let facets = self.facets([load.stack]);
@@ -273,7 +273,7 @@ impl<'a> Restore<'a> {
         });
         let mut batch = self
             .site
-            .long_change(format!("load {what}"), Kit::Databases, &jobs)?
+            .long_change(format!("load {what}"), kit::DATABASES, &jobs)?
             .with(|it| it.alters(urls.map(|url| format!("database:{url}"))).alters(["compose:new"]));
         if are_existing {
             let by_hand = format!("drop what was loaded: {what}");
@@ -325,7 +325,7 @@ impl<'a> Restore<'a> {
             let dump = self.staging.get(&database.dump).unwrap_or_default();
             Job::new(load.server.engine.function("look_*_rows")).arg(&name).arg(dump).arg(&database.name)
         };
-        let results = self.site.in_order().look(Kit::Databases, &load.databases.iter().map(job).collect::<Vec<_>>())?;
+        let results = self.site.in_order().look(kit::DATABASES, &load.databases.iter().map(job).collect::<Vec<_>>())?;
         for (database, ended) in load.databases.iter().zip(results) {
             let url = load.server.engine.url(&load.server.container, &database.name);
             match same_rows(ended) {

@@ -6,10 +6,10 @@ use runbook_sdk::prelude::*;
 
 use super::Restore;
 use super::loading::Load;
-use super::notes::{MOVING, NEW, volume_key};
+use super::notes::{MOVING, NEW, database_key, volume_key};
 use crate::catalog::{Place, PlaceKind, Server};
 use crate::files::{self, Contents, File, FileKind};
-use crate::jobs::{Job, Kit};
+use crate::jobs::{Job, kit};
 use crate::paths::{is_below, literal, outermost};
 
 /// The decision about a place.
@@ -53,7 +53,7 @@ impl<'a> Restore<'a> {
         let folders: Vec<&String> = located.iter().filter_map(|(_, path)| path.as_ref()).filter(is_folder).collect();
         let foreign = self.not_own_data();
         let job = |folder: &&String| Job::new("look_contents").arg(folder).args(patterns_in(folder, &foreign));
-        let results = self.site.look(Kit::Docker, &folders.iter().map(job).collect::<Vec<_>>())?;
+        let results = self.site.look(kit::DOCKER, &folders.iter().map(job).collect::<Vec<_>>())?;
         let contents: Result<Vec<Contents>> = results.into_iter().map(Contents::read).collect();
         let contents: BTreeMap<&String, Contents> =
             folders.into_iter().zip(contents.context("looking into folders")?).collect();
@@ -170,6 +170,30 @@ impl<'a> Restore<'a> {
         Ok(())
     }
 
+    /// Sets aside the stacks that still have the very data which that night found suspect. They aren't recovered.
+    pub(super) fn refuse_suspect_data(&mut self, loads: &[Load<'a>]) {
+        let catalog = self.catalog;
+        for (item, record, _) in catalog.ledger.suspects() {
+            let place = catalog
+                .places
+                .iter()
+                .find(|it| self.present.contains(it.path.as_str()) && catalog.describe(&it.path) == *item);
+            let is_loaded =
+                |name: &String| loads.iter().any(|it| it.databases.iter().any(|db| it.server.url(db) == *name));
+            let database = catalog.databases().find(|(_, server, it)| server.url(it) == *item && !is_loaded(item));
+            let key = place.and_then(|it| self.destination(&it.path));
+            let key = key.or(database.map(|(_, server, it)| database_key(&server.container, &it.name)));
+            let lines = if self.docker.id == catalog.docker_id { catalog.notes } else { 0 };
+            if key.is_some_and(|key| !self.notes.has_since(lines, &key)) {
+                let problem = format!(
+                    "{item} has data, which were suspect on that night, and a restore overwrites nothing. To get the good copy, take its \
+                     stack down, and move them away. If they are right, name it in `accept`"
+                );
+                self.block(&record.groups, problem);
+            }
+        }
+    }
+
     /// Sets aside the stacks that would start without something that the backup lacks, such as a network share.
     pub(super) fn check_what_was_left_out(&mut self) -> Result<()> {
         let catalog = self.catalog;
@@ -183,14 +207,14 @@ impl<'a> Restore<'a> {
             let job = Job::new("make_missing_folders").args(paths);
             return self
                 .site
-                .change("make empty folders for what isn't in the backup", Kit::Docker, &[job])?
+                .change("make empty folders for what isn't in the backup", kit::DOCKER, &[job])?
                 .run()
                 .map(drop);
         }
         let needed: Vec<_> =
             due.into_iter().filter(|it| it.is_needed && self.mounts.share_of(&it.what).is_none()).collect();
         let jobs: Vec<Job> = needed.iter().map(|it| Job::new("look_contents").arg(&it.what)).collect();
-        for (left_out, ended) in needed.into_iter().zip(self.site.look(Kit::Docker, &jobs)?) {
+        for (left_out, ended) in needed.into_iter().zip(self.site.look(kit::DOCKER, &jobs)?) {
             if Contents::read(ended)? != Contents::Files {
                 let (what, why) = (&left_out.what, &left_out.why);
                 self.block(
@@ -208,6 +232,12 @@ impl<'a> Restore<'a> {
         let disks = self.missing.iter().filter(is_outside).map(|place| &place.disk);
         for disk in BTreeSet::from_iter(disks.filter(|disk| !disk.is_empty() && !self.mounts.has(disk))) {
             warn!("{disk} was a disk of its own, and here it's on the disk of {}", self.mounts.point_of(disk));
+        }
+        if !self.missing.is_empty() {
+            let paths = self.missing.iter().filter_map(|place| self.destination(&place.path));
+            let unmounted = self.site.lines(Job::new("look_unmounted").args(paths))?;
+            // An earlier step of a plan may mount it.
+            ensure!(unmounted.is_empty() || !self.site.reads.is_empty(), "{}: mount it first", unmounted.join("; "));
         }
         if self.missing.is_empty() || self.catalog.owners.is_empty() {
             return Ok(());

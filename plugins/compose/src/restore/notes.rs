@@ -24,7 +24,7 @@ pub(crate) struct Notes {
     /// The state and the stamp of each key.
     last: BTreeMap<String, (String, String)>,
     /// The key of each line.
-    pub(super) keys: Vec<String>,
+    pub(crate) keys: Vec<String>,
 }
 
 impl Notes {
@@ -62,6 +62,17 @@ impl Notes {
         self.last.get(key).is_some_and(|(state, noted)| state == DONE && noted == stamp)
     }
 
+    /// True if a restore has dealt with a key since the notes had this many lines.
+    pub(super) fn has_since(&self, lines: usize, key: &str) -> bool {
+        self.keys.iter().skip(if lines <= self.keys.len() { lines } else { 0 }).any(|it| it == key)
+    }
+
+    /// Returns a text that changes each time that a place or a server has been restored.
+    pub(crate) fn stamp(&self, key: &str) -> String {
+        let line = self.keys.iter().rposition(|it| it == key).unwrap_or_default();
+        self.last.get(key).filter(|(state, _)| state == DONE).map(|(_, it)| format!("{line}:{it}")).unwrap_or_default()
+    }
+
     /// True if a folder is exactly as a restore from this snapshot has left it.
     pub(super) fn is_untouched(&self, path: &str, snapshot: &str, file: &File) -> bool {
         self.is_done_with(path, &format!("{snapshot}:{}:{}", file.inode, file.modified))
@@ -80,7 +91,7 @@ impl Notes {
 }
 
 /// Returns the key of a server. It's the same for the names that Compose 1 and 2 give its container.
-pub(super) fn server_key(container: &str) -> String {
+pub(crate) fn server_key(container: &str) -> String {
     format!("server:{}", container.replace('_', "-"))
 }
 

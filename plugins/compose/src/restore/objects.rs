@@ -8,7 +8,7 @@ use runbook_sdk::prelude::*;
 use super::Restore;
 use crate::catalog::Volume;
 use crate::docker::{Network, PROJECT_LABEL};
-use crate::jobs::{Job, Kit};
+use crate::jobs::{Job, kit};
 use crate::words::named;
 
 impl<'a> Restore<'a> {
@@ -43,7 +43,7 @@ impl<'a> Restore<'a> {
             .iter()
             .map(|volume| format!("container:volume:{}", volume.name))
             .chain(["container:network".to_owned()]);
-        let batch = self.site.change(format!("create {}", parts.join(" and ")), Kit::Docker, &jobs)?;
+        let batch = self.site.change(format!("create {}", parts.join(" and ")), kit::DOCKER, &jobs)?;
         let mut results = self.make(batch.with(|change| change.alters(facets)))?.into_iter();
         for (volume, ended) in volumes.iter().zip(results.by_ref()) {
             if let Some(why) = ended.failure() {

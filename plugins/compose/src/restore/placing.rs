@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use runbook_backup_core::measure::read_tables;
 use runbook_sdk::prelude::*;
 
 use super::Restore;
@@ -11,7 +12,7 @@ use super::notes::{DONE, MOVING, volume_key};
 use crate::catalog::{Place, PlaceKind};
 use crate::docker::Volume;
 use crate::files;
-use crate::jobs::{Job, Kit, NOTES};
+use crate::jobs::{Job, NOTES, kit};
 use crate::paths::{is_below, is_in, join, outermost, rebase};
 use crate::words::list;
 
@@ -49,7 +50,7 @@ impl<'a> Restore<'a> {
         }
         let batch = self.site.change(
             format!("stop {} meanwhile", list(&names)),
-            Kit::Docker,
+            kit::DOCKER,
             &[Job::new("stop_containers").args(&names)],
         )?;
         let running = Job::new("look_running").args(names.iter().map(|name| format!("name={name}")));
@@ -160,7 +161,7 @@ impl<'a> Restore<'a> {
             .map(|it| self.catalog.describe(it));
         let summary = format!("restore {}", list(names));
         let destinations: Vec<&str> = places.iter().map(|(_, _, to)| to.as_str()).collect();
-        let mut batch = self.site.in_order().change(summary, Kit::Docker, &jobs)?;
+        let mut batch = self.site.in_order().change(summary, kit::DOCKER, &jobs)?;
         if !is_new_volume {
             let (undo, state) = self.moving_aside(&destinations, Job::default());
             batch = batch.undo(undo, state)?;
@@ -188,11 +189,14 @@ impl<'a> Restore<'a> {
         }
         let databases: Vec<_> =
             places.iter().filter(|(it, ..)| self.trial.is_some() && it.kind == PlaceKind::Sqlite).collect();
-        let jobs: Vec<Job> = databases.iter().map(|(_, _, path)| Job::new("look_sqlite_rows").arg(path)).collect();
-        for ((place, ..), ended) in databases.into_iter().zip(self.site.look(Kit::Databases, &jobs)?) {
+        let jobs: Vec<Job> = databases
+            .iter()
+            .map(|(_, _, path)| Job::new("look_sqlite_is_whole").arg(path).then("look_sqlite_tables").arg(path))
+            .collect();
+        for ((place, ..), ended) in databases.into_iter().zip(self.site.look(kit::DATABASES, &jobs)?) {
             let name = self.catalog.describe(&place.path);
-            match ended.ok().and_then(|lines| lines.concat().parse().ok().context("its rows can't be counted")) {
-                Ok(rows) => drop(self.rows.insert(name, rows)),
+            match ended.ok().and_then(|lines| read_tables(&lines)) {
+                Ok(tables) => drop(self.rows.insert(name, tables.into_values().fold(0, u64::saturating_add))),
                 Err(error) => self.block(&place.stacks, format!("{name}: {}", error.message())),
             }
         }

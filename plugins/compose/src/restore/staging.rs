@@ -5,18 +5,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use runbook_backup_core::measure::{Amount, is_transient};
+use runbook_backup_core::snapshots::NUMBER_TAG;
 use runbook_sdk::prelude::*;
 
 use super::Restore;
 use super::loading::Load;
 use crate::catalog::{PlaceKind, Server, Stored};
-use crate::jobs::{Ended, Job, Kit, NOTES};
+use crate::files::Contents;
+use crate::jobs::{Ended, Job, NOTES, kit};
 use crate::paths::{Skip, is_below, is_in, join, literal, outermost, rebase};
 use crate::repository::restic_error;
 use crate::words::{list, size};
-
-/// The room that a restore into a sandbox leaves to the live stacks.
-const RESERVE: u64 = 256 << 20;
 
 /// Something to fetch.
 #[derive(Debug, Clone)]
@@ -140,7 +140,8 @@ impl<'a> Restore<'a> {
         }
         // A loaded database takes about as much room as its dump.
         let dumps = items.iter().filter(|item| item.destination == NOTES).map(|item| item.stored.bytes);
-        *needed.entry(dockers_disk).or_default() += dumps.sum::<u64>() + self.room_for_sandbox();
+        *needed.entry(dockers_disk).or_default() +=
+            dumps.sum::<u64>() + self.trial.as_ref().map_or(0, |_| self.catalog.room_for_sandbox());
         self.check_room(&needed)?;
 
         let mut fetches = Vec::new();
@@ -162,22 +163,19 @@ impl<'a> Restore<'a> {
         volume.unwrap_or_else(|| if is_folder { stored.path.clone() } else { crate::paths::parent(&stored.path) })
     }
 
-    fn room_for_sandbox(&self) -> u64 {
-        let images: BTreeMap<&String, u64> =
-            self.catalog.stacks.iter().flat_map(|it| &it.images).map(|it| (&it.id, it.bytes)).collect();
-        if self.trial.is_some() { RESERVE + images.values().sum::<u64>() } else { 0 }
-    }
-
     fn check_room(&self, needed: &BTreeMap<String, u64>) -> Result<()> {
         let jobs: Vec<Job> = needed.keys().map(|disk| Job::new("look_room").arg(disk)).collect();
-        for ((disk, needed), ended) in needed.iter().zip(self.site.look(Kit::Docker, &jobs)?) {
+        for ((disk, needed), ended) in needed.iter().zip(self.site.look(kit::DOCKER, &jobs)?) {
             let lines = ended.ok().context(format!("looking for room on {disk}"))?;
             let free = lines.iter().filter_map(|line| line.parse::<u64>().ok()).fold(0, u64::saturating_add);
             let disk = self.trial.as_ref().map_or(disk.as_str(), |trial| trial.folder);
+            let advice = match self.trial {
+                Some(_) => "Make room, or name another folder as `scratch`",
+                None => "Mount the disk that the data belong on, make room, or choose some stacks with `only`",
+            };
             ensure!(
                 *needed <= free,
-                "the disk of {disk} has {} free, and {} are needed. Mount the disk that the data belong on, make room, or \
-                 choose some stacks with `only`",
+                "the disk of {disk} has {} free, and {} are needed. {advice}",
                 size(free),
                 size(*needed)
             );
@@ -204,6 +202,7 @@ impl<'a> Restore<'a> {
         let others = self.catalog.places.iter().filter(|it| !wanted.contains(it.stored.path.as_str()));
         let skips: Vec<Skip> = others
             .map(|it| Skip::Entry(it.path.clone()))
+            .chain(self.catalog.unfetched.iter().cloned().map(Skip::Entry))
             .chain(self.catalog.all_servers().flat_map(Server::skips))
             .collect();
         let skips = skips.iter().filter(|skip| wanted.iter().any(|path| is_in(skip.path(), path)));
@@ -232,7 +231,7 @@ impl<'a> Restore<'a> {
         let roots = self.staging.roots.iter().map(|root| format!("path:{root}")).collect::<Vec<_>>();
         if !fetches.is_empty() && self.trial.is_none() {
             let remove = Job::new("remove_paths").args(&self.staging.roots);
-            let remove = self.site.change("remove the folders that were fetched into", Kit::Docker, &[remove])?;
+            let remove = self.site.change("remove the folders that were fetched into", kit::DOCKER, &[remove])?;
             remove.with(|change| change.alters(&roots).at_step_end()).run()?;
         }
         let items = || fetches.iter().flat_map(|fetch| &fetch.items);
@@ -243,7 +242,7 @@ impl<'a> Restore<'a> {
         parts.extend((!others.is_empty()).then(|| crate::words::count(others.len(), "image")));
 
         let jobs: Vec<Job> = fetches.iter().map(|fetch| fetch.job.clone()).chain(others.iter().cloned()).collect();
-        let batch = self.repository.site.long_change(format!("fetch {}", parts.join(", and ")), Kit::Docker, &jobs)?;
+        let batch = self.repository.site.long_change(format!("fetch {}", parts.join(", and ")), kit::DOCKER, &jobs)?;
         let is_trial = self.trial.is_some();
         let batch = batch
             .with(|change| if is_trial { change.repeats() } else { change.alters(&roots).alters(["container:image"]) });
@@ -252,6 +251,39 @@ impl<'a> Restore<'a> {
             self.judge_fetch(fetch, &ended);
         }
         Ok(results.collect())
+    }
+
+    /// Counts what has arrived, and gives up the places that lack much. restic says nothing if a snapshot lacks a path.
+    pub(super) fn check_arrivals(&mut self) -> Result<()> {
+        let catalog = self.catalog;
+        let fetched =
+            self.missing.iter().filter_map(|place| Some((*place, self.staging.get(&place.stored)?.to_owned())));
+        let fetched = Vec::from_iter(fetched);
+        if self.is_plan || fetched.is_empty() {
+            return Ok(());
+        }
+        let paths = || fetched.iter().map(|(_, path)| path.as_str());
+        let lines = self.site.lines(Job::new("look_amounts").args(outermost(paths())).arg("--").args(paths()))?;
+        for ((place, _), amount) in fetched.iter().zip(Amount::parse_all(&lines, fetched.len())?) {
+            self.bytes.insert(place.path.clone(), amount.bytes);
+            let (name, expected) = (catalog.describe(&place.path), catalog.expected(place));
+            // An older backup only says how much room a folder took, with its SQLite files.
+            let has_inner = catalog.places.iter().any(|it| is_below(&it.path, &place.path));
+            let had_files =
+                place.kind == PlaceKind::Folder && place.contents == Contents::Files && place.stored.bytes > 0;
+            let is_unmeasured = self.backup.number(NUMBER_TAG) == 0 && had_files && !has_inner && !is_transient(&name);
+            if let Some(shortfall) = expected.and_then(|it| it.shortfall(amount)) {
+                let around = fetched.iter().filter(|(it, _)| is_in(&place.path, &it.path));
+                self.staging.failed.extend(around.map(|(it, _)| it.stored.clone()));
+                let advice = "Choose another `night`, or name it in `accept`";
+                self.block(&place.stacks, format!("of {name}, the backup has only {shortfall}. {advice}"));
+            } else if is_unmeasured && amount.files == 0 {
+                self.block(&place.stacks, format!("the backup lacks the files of {name}. Choose another `night`"));
+            } else if let Some(measure) = expected.filter(|it| amount.files < it.lasting.files) {
+                warn!("{name} has {amount} in the backup, and had {} just before", measure.all);
+            }
+        }
+        Ok(())
     }
 
     /// Gives up the items that restic complains about, or all if it has broken off.

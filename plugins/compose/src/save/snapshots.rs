@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use runbook_sdk::prelude::*;
 
+use crate::catalog::copies::Copies;
 use crate::catalog::{Catalog, PlaceKind, data_folder};
 use crate::files;
-use crate::jobs::{Ended, Job, Kit, Site};
+use crate::jobs::{Ended, Job, Site, kit};
 use crate::paths::{Skip, exclusions, is_in, literal, outermost};
 use crate::repository::{INCOMPLETE_TAG, PART_TAG, Repository, Snapshots, TAGS, restic_error};
 use crate::survey::{Hold, Picture};
@@ -19,14 +20,17 @@ pub(super) struct Made {
     pub(super) added: u64,
     /// The files that it lacks, because they couldn't be read.
     unread: Vec<String>,
+    /// The number of its files, without dumps and settings, if restic has said it.
+    files: Option<u64>,
 }
 
-/// Makes the snapshots. Returns the one with the catalog, or `None` in a plan.
+/// Makes the snapshots. Returns the one with the catalog, or `None` in a plan. `good` stands in for suspect items.
 pub(super) fn make(
     host: &Site<'_>,
     repository: &Repository<'_>,
     all: &Snapshots,
     picture: &mut Picture,
+    good: Copies,
 ) -> Result<Option<Made>> {
     let maker = Maker { host, repository, all };
     let folder = data_folder(&repository.key.name);
@@ -34,24 +38,29 @@ pub(super) fn make(
     let clean_up = Job::new("remove_paths").arg(&folder).then("release_containers");
     let summary =
         if picture.holds.is_empty() { "remove the dumps" } else { "remove the dumps, and start what is stopped" };
-    let clean_up = host.change(summary, Kit::Docker, &[clean_up])?;
+    let clean_up = host.change(summary, kit::DOCKER, &[clean_up])?;
     clean_up.with(|change| change.repeats().alters([format!("path:{folder}")]).at_step_end()).run()?;
 
     let mut made_parts = Vec::new();
     for stack in picture.holds.keys().cloned().collect::<Vec<_>>() {
         made_parts.extend(maker.make_part(&stack, picture)?);
     }
-    let Some(mut made) = maker.make_main(picture)? else { return Ok(None) };
+    let Some(mut made) = maker.make_main(picture, good)? else { return Ok(None) };
+    let mut lacks = maker.compare(&made, "", &picture.catalog)?;
     for mut part in made_parts {
+        lacks.extend(maker.compare(&part, &part.id, &picture.catalog)?);
         made.added += part.added;
         made.unread.append(&mut part.unread);
     }
     if !made.unread.is_empty() {
-        picture.problems.push(format!("these files can't be read: {}", list(made.unread.iter().take(20))));
+        lacks.push(format!("these files can't be read: {}", list(made.unread.iter().take(20))));
+    }
+    if !lacks.is_empty() {
+        picture.problems.append(&mut lacks);
         let tag = Job::new("tag_snapshot").arg(&made.id).arg(INCOMPLETE_TAG);
         repository
             .site
-            .change("mark the snapshot as incomplete", Kit::Docker, &[tag])?
+            .change("mark the snapshot as incomplete", kit::DOCKER, &[tag])?
             .with(|it| it.repeats())
             .run_all()?;
     }
@@ -88,7 +97,7 @@ impl Maker<'_> {
         let described = outermost(paths.iter().map(String::as_str)).into_iter().map(|it| picture.catalog.describe(it));
         let summary =
             format!("save {}; {} stopped meanwhile", list(described), list(held.iter().map(|(name, _)| name)));
-        let change = self.repository.site.long_change(summary, Kit::Docker, &[job])?;
+        let change = self.repository.site.long_change(summary, kit::DOCKER, &[job])?;
         let ended = change.with(|it| it.repeats().alters([self.repository.facet()])).run()?.and_then(|mut it| it.pop());
         // If a container doesn't start again, the job fails after it has made the snapshot.
         let made = match &ended {
@@ -104,19 +113,22 @@ impl Maker<'_> {
         Ok(made)
     }
 
-    fn make_main(&self, picture: &Picture) -> Result<Option<Made>> {
+    fn make_main(&self, picture: &Picture, good: Copies) -> Result<Option<Made>> {
         let (catalog, name) = (&picture.catalog, &self.repository.key.name);
         let folder = data_folder(name);
         let paths: Vec<&str> = unsaved(catalog).chain([folder.as_str()]).collect();
         let job = Job::new("copy_file").arg("{saved-catalog}").arg(format!("{folder}/catalog.json"));
         let job = job.then("copy_file").arg("{saved-manifest}").arg(format!("{folder}/manifest"));
         let job = job.and(self.back_up(name, &TAGS, &paths, picture)).then("remember_backup").arg("{saved-catalog}");
+        let job = job.then("look_file_count").arg(&folder);
+        let mut stored = catalog.clone();
+        stored.suspect = stored.exchange(good);
 
         let bytes = catalog.places.iter().filter(|it| it.stored.snapshot.is_empty()).map(|it| it.stored.bytes).sum();
         let stacks = catalog.stacks.iter().filter(|stack| stack.as_of.is_none()).map(|stack| &stack.name);
         let summary = format!("save {} with {} of files as {name}: {}", catalog.summary(), size(bytes), list(stacks));
-        let command = self.repository.site.change_command(Kit::Docker, &[job])?.follow();
-        let command = command.temporary_file("saved-catalog", serde_json::to_string(catalog)?);
+        let command = self.repository.site.change_command(kit::DOCKER, &[job])?.follow();
+        let command = command.temporary_file("saved-catalog", serde_json::to_string(&stored)?);
         let command = command.temporary_file("saved-manifest", manifest(catalog));
         let batch = self.host.batch(summary.trim_end_matches(": "), command, 1);
         let ended = batch.with(|change| change.repeats().alters([self.repository.facet()])).run()?;
@@ -141,20 +153,41 @@ impl Maker<'_> {
         let patterns = patterns.chain([".runbook-restore".to_owned(), own]);
         // restic would only take the last snapshot with the same paths, and otherwise read all files again.
         let parent = self.all.0.iter().rfind(|it| it.host == name && tags.iter().all(|tag| it.has_tag(tag)));
+        let own_tags = picture.catalog.ledger.tags().into_iter().chain([self.all.next_tag(name)]);
         Job::new("back_up")
             .arg(format!("--host={name}"))
             .args(tags.iter().map(|tag| format!("--tag={tag}")))
             .args((tags == TAGS && !picture.problems.is_empty()).then(|| format!("--tag={INCOMPLETE_TAG}")))
+            .args(own_tags.filter(|_| tags == TAGS).map(|tag| format!("--tag={tag}")))
             .args(parent.map(|parent| format!("--parent={}", parent.id)))
             .args(patterns.map(|pattern| format!("--exclude={pattern}")))
             .args(outermost(paths.iter().copied()))
     }
 
+    /// Says what a snapshot lacks of the places that refer to it as `id`. It's only listed if restic's count differs.
+    fn compare(&self, made: &Made, id: &str, catalog: &Catalog) -> Result<Vec<String>> {
+        let places = Vec::from_iter(catalog.places.iter().filter(|it| it.stored.snapshot == id));
+        let record = |path: &str| catalog.ledger.items.get(&catalog.describe(path)).filter(|it| it.good.is_none());
+        let files = places.iter().filter_map(|place| record(&place.path)).map(|it| it.measure.all.files);
+        if made.files == Some(files.fold(0, u64::saturating_add)) {
+            return Ok(Vec::new());
+        }
+        let amounts =
+            self.repository.amounts(&made.id, &Vec::from_iter(places.iter().map(|it| it.stored.path.as_str())))?;
+        let lacks = places.iter().zip(amounts).filter_map(|(place, amount)| {
+            let shortfall = record(&place.path)?.expected()?.shortfall(amount)?;
+            Some(format!("of {}, the snapshot has only {shortfall}", catalog.describe(&place.path)))
+        });
+        Ok(lacks.collect())
+    }
+
     /// Reads the result of `back_up`.
     fn read(&self, ended: &Ended) -> Result<Made> {
         ensure!(ended.code == 0, "nothing was saved: {}", restic_error(ended));
-        let (first, complaints) = ended.lines.split_first().context("restic says nothing of a snapshot")?;
-        let ["snapshot", id, code, added] = first.split(' ').collect::<Vec<_>>()[..] else {
+        let own = ended.lines.last().and_then(|line| line.strip_prefix("files ")?.parse::<u64>().ok());
+        let lines = &ended.lines[..ended.lines.len() - usize::from(own.is_some())];
+        let (first, complaints) = lines.split_first().context("restic says nothing of a snapshot")?;
+        let ["snapshot", id, code, added, files] = first.split(' ').collect::<Vec<_>>()[..] else {
             fail!("restic says {first:?}")
         };
         ensure!(id.len() >= 8, "restic says nothing of a snapshot");
@@ -170,11 +203,12 @@ impl Maker<'_> {
         );
         let dropped = complaints.iter().filter_map(|line| line.strip_prefix("dropped "));
         let dropped = list(BTreeSet::from_iter(dropped));
-        unread.extend((!dropped.is_empty()).then(|| format!("{dropped}, since {}", runbook_restic::TOO_OLD)));
+        unread.extend((!dropped.is_empty()).then(|| format!("{dropped}, since {}", runbook_backup_core::TOO_OLD)));
         if code != "0" && unread.is_empty() && (items.is_empty() || complaints.len() >= 1000) {
             unread.push(format!("those that restic complains about: {}", complaints.last().map_or("", String::as_str)));
         }
-        Ok(Made { id: id.to_owned(), added: added.parse().unwrap_or_default(), unread })
+        let files = files.parse::<u64>().ok().and_then(|files| files.checked_sub(own.unwrap_or_default()));
+        Ok(Made { id: id.to_owned(), added: added.parse().unwrap_or_default(), unread, files })
     }
 }
 

@@ -8,8 +8,8 @@ use super::Survey;
 use super::servers::folder_name;
 use crate::catalog::{Place, PlaceKind, Stored};
 use crate::files::Contents;
-use crate::jobs::{Job, Kit};
-use crate::paths::{self, Skip, is_below, is_in, is_usable, literal};
+use crate::jobs::{Job, kit};
+use crate::paths::{self, is_below, is_in, is_usable};
 
 impl Survey<'_> {
     /// Measures each folder, and adds the SQLite databases that running containers may be writing to.
@@ -28,14 +28,8 @@ impl Survey<'_> {
 
         let is_read = |place: &&Place| place.kind == PlaceKind::Folder && !place.is_excluded;
         let folders: Vec<Place> = picture.catalog.places.iter().filter(is_read).cloned().collect();
-        let job = |folder: &Place| {
-            let nested = saved.iter().filter(|path| is_below(path, &folder.path)).map(|path| literal(path));
-            let skips = picture.skips.iter().filter(|skip| is_in(skip.path(), &folder.path)).map(Skip::pattern);
-            let patterns =
-                picture.patterns.iter().map(|it| if it.starts_with('/') { it.clone() } else { format!("*/{it}") });
-            Job::new("look_inside").arg(&folder.path).args(nested).args(skips).args(patterns)
-        };
-        let results = self.site.look(Kit::Docker, &folders.iter().map(job).collect::<Vec<_>>())?;
+        let job = |folder: &Place| Job::new("look_inside").arg(&folder.path).args(picture.not_of(folder));
+        let results = self.site.look(kit::DOCKER, &folders.iter().map(job).collect::<Vec<_>>())?;
 
         let mut databases: Vec<(String, &Place)> = Vec::new();
         for (folder, ended) in folders.iter().zip(results) {
@@ -97,7 +91,7 @@ impl Survey<'_> {
         };
         let files: Vec<Place> = self.picture.catalog.places.iter().filter(is_candidate).cloned().collect();
         let jobs: Vec<Job> = files.iter().map(|file| Job::new("look_is_sqlite").arg(&file.path)).collect();
-        for (file, ended) in files.iter().zip(self.site.look(Kit::Docker, &jobs)?) {
+        for (file, ended) in files.iter().zip(self.site.look(kit::DOCKER, &jobs)?) {
             if ended.failure().is_none() {
                 self.add_sqlite(file.path.clone(), file);
             }

@@ -9,7 +9,7 @@ use runbook_sdk::prelude::*;
 use super::Survey;
 use crate::catalog::Stack;
 use crate::docker::Container;
-use crate::jobs::{Job, Kit};
+use crate::jobs::{Job, kit};
 use crate::paths::{self, is_in, is_own, join, parent};
 use crate::project::{Config, Defaults, Hashes, Project};
 use crate::words::list;
@@ -47,7 +47,7 @@ impl Survey<'_> {
         let searched: BTreeSet<String> = parents.chain(USUAL_FOLDERS.map(str::to_owned)).collect();
         let searched = searched.iter().filter(|folder| self.mounts.share_of(folder).is_none());
         jobs.extend(self.wishes.only.is_none().then(|| Job::new("look_for_compose_files").args(searched)));
-        let mut results = self.site.look(Kit::Docker, &jobs)?;
+        let mut results = self.site.look(kit::DOCKER, &jobs)?;
         let found = results.split_off(projects.len()).pop().map(|ended| ended.ok()).transpose()?.unwrap_or_default();
 
         let mut hashes: BTreeMap<&str, Hashes> = BTreeMap::new();
@@ -61,7 +61,7 @@ impl Survey<'_> {
             |project: &&Project| hashes.get(project.name.as_str()).is_some_and(|it| !self.all_match(&project.name, it));
         let doubtful: Vec<&Project> = projects.iter().filter(differs).collect();
         let jobs: Vec<Job> = doubtful.iter().map(|project| project.resolved_hashes_job()).collect();
-        for (project, ended) in doubtful.iter().zip(self.site.look(Kit::Docker, &jobs)?) {
+        for (project, ended) in doubtful.iter().zip(self.site.look(kit::DOCKER, &jobs)?) {
             hashes.entry(&project.name).or_default().add(&ended.ok().unwrap_or_default());
         }
 
@@ -114,7 +114,7 @@ impl Survey<'_> {
             known.iter().cloned().chain(unknown.map(|folder| Project { folder, ..Project::default() })).collect();
 
         let jobs: Vec<Job> = projects.iter().flat_map(|it| [Defaults::job(&it.folder), it.config_job(true)]).collect();
-        let mut results = self.site.look(Kit::Docker, &jobs)?.into_iter();
+        let mut results = self.site.look(kit::DOCKER, &jobs)?.into_iter();
         for mut project in projects {
             let (Some(defaults), Some(config)) = (results.next(), results.next()) else { break };
             let (Ok(defaults), config) = (Defaults::read(defaults), Config::read(config)) else { continue };

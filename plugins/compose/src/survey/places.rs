@@ -8,7 +8,7 @@ use super::Survey;
 use crate::catalog::{self, Place, PlaceKind, SYSTEM, Stored};
 use crate::docker::Volume;
 use crate::files::{self, Contents, File, FileKind};
-use crate::jobs::{Job, Kit, NOTES};
+use crate::jobs::{Job, NOTES, kit};
 use crate::paths::{self, Skip, is_below, is_in, is_system, is_usable};
 use crate::words::count;
 
@@ -45,7 +45,7 @@ impl Survey<'_> {
             match files.get(&path) {
                 Some(file) => self.add_place(path, stacks, file, &excluded),
                 None if mounted.contains(&path) && self.is_mounted_by_a_container(&stacks) => {
-                    self.leave_out(path, "it doesn't exist", &stacks);
+                    self.leave_out(path, catalog::MISSING, &stacks);
                 }
                 None => {}
             }
@@ -226,7 +226,7 @@ impl Survey<'_> {
         let linked: Vec<_> =
             all.filter(|(path, _)| real[*path] != **path && !is_system(&real[*path]) && !is_in_volume(path)).collect();
         let jobs: Vec<Job> = linked.iter().map(|(path, _)| Job::new("look_links").arg(path)).collect();
-        for ((path, stacks), ended) in linked.iter().zip(self.site.look(Kit::Docker, &jobs)?) {
+        for ((path, stacks), ended) in linked.iter().zip(self.site.look(kit::DOCKER, &jobs)?) {
             for link in
                 ended.ok().context(format!("following the links of {path}"))?.into_iter().filter(|it| is_usable(it))
             {

@@ -9,7 +9,7 @@ use crate::catalog::{Database, Server, Stored};
 use crate::databases::{Answer, Engine, SERVER_PROGRAMS, has_other_database};
 use crate::docker::Container;
 use crate::health::poll;
-use crate::jobs::{Job, Kit};
+use crate::jobs::{Job, kit};
 use crate::paths::{is_system, join};
 
 /// How long a server that is just starting may take to answer.
@@ -71,13 +71,13 @@ impl Survey<'_> {
         let mut silent = servers.to_vec();
         let asked = poll(PATIENCE, || {
             let jobs: Vec<Job> = silent.iter().map(|(container, engine)| engine.ask(&container.name)).collect();
-            for ((container, _), ended) in silent.iter().zip(self.site.look(Kit::Databases, &jobs)?) {
+            for ((container, _), ended) in silent.iter().zip(self.site.look(kit::DATABASES, &jobs)?) {
                 answers.insert(container.name.as_str(), Some(Answer::read(ended)));
             }
             silent.retain(|(container, _)| !matches!(answers.get(container.name.as_str()), Some(Some(Ok(_)))));
 
             let jobs: Vec<Job> = silent.iter().map(|(it, _)| Job::new("look_processes").arg(&it.name)).collect();
-            for ((container, engine), ended) in silent.iter().zip(self.site.look(Kit::Docker, &jobs)?) {
+            for ((container, engine), ended) in silent.iter().zip(self.site.look(kit::DOCKER, &jobs)?) {
                 let has_server = |lines: Vec<String>| {
                     lines.iter().flat_map(|it| it.split_whitespace()).any(|it| engine.is_server(it))
                 };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use runbook_restic::time;
+use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 
 use super::Survey;

@@ -84,7 +84,7 @@ impl Survey<'_> {
             return Err("it is among the server's own files");
         }
         // Somebody may have made a single dump long ago.
-        let made = |dump: &Dump| runbook_restic::time::parse(&dump.time).unwrap_or_default();
+        let made = |dump: &Dump| runbook_backup_core::time::parse(&dump.time).unwrap_or_default();
         let newest = dumps.iter().map(|(dump, _)| made(dump)).max().unwrap_or_default();
         if saved.is_some_and(|files| self.series[files.series].snapshot.time - newest > LONGEST_GAP) {
             return Err("it is days older than the server's files");

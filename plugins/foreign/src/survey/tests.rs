@@ -20,7 +20,7 @@ fn survey<'a>(snapshot: &'a Snapshot, members: &[&str], texts: &[(&str, &str)]) 
 }
 
 fn made(day: u32) -> Snapshot {
-    let time = runbook_restic::time::parse(&format!("2026-12-{day}T21:00:00Z")).unwrap();
+    let time = runbook_backup_core::time::parse(&format!("2026-12-{day}T21:00:00Z")).unwrap();
     Snapshot { series: "night".to_owned(), time, ..Snapshot::default() }
 }
 

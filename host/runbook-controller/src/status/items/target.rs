@@ -3,7 +3,7 @@
 use runbook_model::words::{count, elapsed};
 use runbook_report::status::{Fact, FactState, ItemKind, StatusItem, one_line};
 
-use super::{QUARTER, UNSCHEDULED_LIMIT};
+use crate::freshness::{QUARTER, UNSCHEDULED_LIMIT};
 use crate::status::evidence::{Evidence, RunbookEvidence};
 use crate::status::jobs::with_origin;
 use crate::status::verdict::{DAY, Urgency, Verdict};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use runbook_restic::claim::{RESTORED, RESTORING, REWRITES_TAG};
+use runbook_backup_core::claim::{RESTORED, RESTORING, REWRITES_TAG};
 use runbook_sdk::placement;
 use runbook_sdk::prelude::*;
 
@@ -71,7 +71,7 @@ impl Survey<'_> {
     fn claim(&self, backup: &Backup<'_>, target: &str, refusals: &mut Refusals) -> Result<Option<ClaimWork>> {
         let (snapshot, selection) = (backup.snapshot, &self.input.selection);
         let mut work = ClaimWork {
-            backup: snapshot.hostname.clone(),
+            backup: snapshot.host.clone(),
             snapshot: snapshot.id.clone(),
             made: snapshot.said(),
             origin: history::origin(snapshot).map(str::to_owned),

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use runbook_restic::time;
+use runbook_backup_core::check::Check;
+use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 
 use super::Survey;
@@ -11,15 +12,14 @@ use crate::claims::record::{self, items, split, text};
 use crate::claims::selection::SECRET;
 use crate::claims::work::Work;
 use crate::claims::workloads::{self, Workload};
-use crate::readiness::{Check, check};
 
-/// The seconds after which a nightly backup is overdue.
-const OVERDUE: i64 = 2 * 86_400;
+/// The seconds by which the backup of a PVC may be older than those of the others.
+const LEFT_BEHIND: i64 = 2 * 86_400;
 
 pub(super) fn no_repository() -> Check {
     let found = "`repository` isn't set, so no data are restored: on a new cluster, the applications will be empty";
     warn!("{found}");
-    check("backup".to_owned(), found, "save them every night with claims-save, and set `repository`")
+    Check::new("backup".to_owned(), found, "save them every night with claims-save, and set `repository`")
 }
 
 /// Names the new PVCs that may have taken the place of a restored one. Replicas of a StatefulSet keep their numbers.
@@ -70,7 +70,8 @@ impl Survey<'_> {
         );
         let latest =
             self.saved.values().filter_map(|history| history.last()).map(|it| it.seconds()).max().unwrap_or_default();
-        let stale = due.iter().filter(|(backup, _)| !backup.is_named && latest - backup.snapshot.seconds() > OVERDUE);
+        let stale =
+            due.iter().filter(|(backup, _)| !backup.is_named && latest - backup.snapshot.seconds() > LEFT_BEHIND);
         warn_of("the last nights didn't save these, so their data are older", stale.map(|it| &it.1));
 
         let newest =
@@ -84,18 +85,18 @@ impl Survey<'_> {
         let saved = self.backups.iter().map(|(backup, _)| {
             let advice = match &backup.record {
                 None => "it lacks the PVC's object and Secrets: run `runbook update` on claims-save",
-                Some(_) if backup.snapshot.age() > OVERDUE => "see why claims-save doesn't save it",
                 Some(_) => "",
             };
-            check(
+            Check::new(
                 format!("PVC {}", backup.key),
-                &format!("the backup is {} old", time::age(backup.snapshot.age())),
+                format!("the backup is {} old", time::age(backup.snapshot.age())),
                 advice,
             )
+            .of_backup(&backup.snapshot.host, backup.snapshot.age())
         });
         let unsaved = unsaved
             .iter()
-            .map(|key| check(format!("PVC {key}"), "no backup, so it will be empty", "save it with claims-save"));
+            .map(|key| Check::new(format!("PVC {key}"), "no backup, so it will be empty", "save it with claims-save"));
         saved.chain(unsaved).collect()
     }
 
@@ -113,7 +114,7 @@ impl Survey<'_> {
                     let found =
                         format!("{namespace}/{} uses it without a PVC, so claims-save doesn't save it", app.name());
                     warn!("the hostPath {path} isn't restored: {found}");
-                    checks.push(check(
+                    checks.push(Check::new(
                         format!("hostPath {path}"),
                         &found,
                         "give it a PVC, or save it with backup/save",
@@ -130,7 +131,11 @@ impl Survey<'_> {
                     .is_some_and(|it| is_by_hand(&it))
                 {
                     let found = "no backup, since its namespace has no saved PVC";
-                    checks.push(check(format!("Secret {namespace}/{name}"), found, "keep a copy with your manifests"));
+                    checks.push(Check::new(
+                        format!("Secret {namespace}/{name}"),
+                        found,
+                        "keep a copy with your manifests",
+                    ));
                 }
             }
         }

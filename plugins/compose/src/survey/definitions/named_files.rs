@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_sdk::prelude::*;
 
-use crate::jobs::{Job, Kit, Site};
+use crate::jobs::{Job, Site, kit};
 use crate::paths::{is_own, is_usable, join, parent};
 use crate::project::Project;
 
@@ -38,7 +38,7 @@ pub(super) fn find(site: &Site<'_>, projects: &[(&str, &Project)]) -> Result<BTr
     }
     for _ in 0..DEPTH {
         let jobs: Vec<Job> = sources.iter().map(|source| Job::new("look_named_files").arg(&source.file)).collect();
-        let results = site.look(Kit::Docker, &jobs)?;
+        let results = site.look(kit::DOCKER, &jobs)?;
         let mut named: Vec<_> =
             results.iter().map(|ended| ended.lines.iter().flat_map(|line| paths_in(line)).collect()).collect();
         interpolate(site, &sources, &mut named)?;
@@ -73,7 +73,7 @@ fn interpolate(site: &Site<'_>, sources: &[Source<'_>], named: &mut [Vec<(Role, 
         let file = json!({ "services": { "x": { "image": "x", "labels": labels } } });
         Job::new("look_interpolated").arg(file.to_string()).args(source.project.options(false))
     };
-    let results = site.look(Kit::Docker, &due.iter().map(job).collect::<Vec<_>>())?;
+    let results = site.look(kit::DOCKER, &due.iter().map(job).collect::<Vec<_>>())?;
     for ((_, named), ended) in due.into_iter().zip(results) {
         let config: Value = serde_yaml_ng::from_str(&ended.lines.join("\n")).unwrap_or_default();
         for (at, (_, path)) in named.iter_mut().enumerate() {

@@ -1,0 +1,285 @@
+# Looks at files, and moves restored ones into their places.
+# shellcheck disable=SC2154 # jobs.sh sets $notes and $scratch.
+
+exists() { [ -e "$1" ] || [ -L "$1" ]; }
+
+# Prints the type and the place of each mounted file system.
+look_mounts() { awk '{ for (i = 7; $i != "-"; i++); print $(i + 1), $5 }' /proc/self/mountinfo; }
+
+# Fails, with advice if the host has only BusyBox's versions of the basic programs.
+fail_without_coreutils() {
+  stat --printf '' / 2> /dev/null || fail "BusyBox isn't enough for this: install the packages coreutils and findutils"
+  exit 1
+}
+
+look_real_paths() { realpath -m -- "$@" || fail_without_coreutils; }
+
+# look_files PATH...: describes those that exist. Links aren't followed.
+look_files() {
+  for path; do
+    shift
+    if exists "$path"; then set -- "$@" "$path"; else check_missing "$path"; fi
+  done
+  [ $# = 0 ] || stat --printf '%F\t%s\t%Y\t%i\t%u\t%U\t%n\n' -- "$@" || fail_without_coreutils
+}
+
+# check_missing PATH: tests also fail for a path that is on a broken disk or share. The folder above then has its name.
+check_missing() {
+  while [ -n "${1%/*}" ] && [ "${1%/*}" != "$1" ] && ! exists "${1%/*}"; do set -- "${1%/*}"; done
+  [ -d "${1%/*}/" ] || return 0
+  [ -x "${1%/*}/" ] || fail "${1%/*} can't be read"
+  for entry in "$1"*; do [ "$entry" != "$1" ] || exists "$1" || fail "$1 can't be read"; done
+}
+
+# look_links PATH: the symbolic links on the way to it.
+look_links() (
+  path=$1
+  while [ -n "$path" ]; do
+    if [ -L "$path" ]; then
+      folder=$(realpath -e -- "${path%/*}/") target=$(readlink -- "$path")
+      printf '%s\n' "${folder%/}/${path##*/}"
+      case $target in /*) look_links "$target" ;; *) look_links "$folder/$target" ;; esac
+    fi
+    path=${path%/*}
+  done
+)
+
+# find_in FOLDER PATTERN... -- EXPRESSION...: runs `find` without the paths that match a pattern.
+find_in() {
+  folder=$1 is_pattern=yes
+  shift
+  for word; do
+    shift
+    if [ -z "$is_pattern" ]; then set -- "$@" "$word"
+    elif [ "$word" = -- ]; then is_pattern=
+    else set -- "$@" -path "$word" -prune -o; fi
+  done
+  find -H "$folder" -mindepth 1 \( -name lost+found -o -name '.runbook-*' \) -prune -o "$@"
+}
+
+# look_contents FOLDER PATTERN...: `files`, `folders` if there are only those, or `empty`.
+look_contents() {
+  [ -d "$1" ] || { if exists "$1"; then echo files; else echo empty; fi; return 0; }
+  file=$(find_in "$@" -- ! -type d -printf files -quit)
+  [ -n "$file" ] || file=$(find_in "$@" -- -printf folders -quit)
+  echo "${file:-empty}"
+}
+
+# look_has_files FOLDER PATTERN...: prints FOLDER if there are files in it.
+look_has_files() {
+  contents=$(look_contents "$@")
+  [ "$contents" != files ] || printf '%s\n' "$1"
+}
+
+# look_inside FOLDER PATTERN...: prints the numbers of files, folders and bytes, and then the SQLite databases. Those
+# are known by their names, or by their logs.
+look_inside() {
+  find_in "$@" -- -printf '%y %b %n\n' -type f \( -name '*.db' -o -name '*.db3' -o -name '*.sqlite*' -o -name '*-wal' \) \
+    -fprint0 "$scratch" 2> /dev/null | awk '
+      $1 == "d" { folders++; next }
+      { files++; bytes += 512 * $2 / $3 }
+      END { printf "%d %d %.0f\n", files, folders, bytes }'
+  # shellcheck disable=SC2016 # The inner shell expands them.
+  xargs -0r sh -c 'for file; do
+    file=${file%-wal}
+    [ ! -f "$file" ] || [ -L "$file" ] || [ "$(head -c 15 "$file")" != "SQLite format 3" ] || printf "%s\0" "$file"
+  done' sh < "$scratch" 2> /dev/null | tr '\n\0' '\t\n'
+}
+
+look_is_sqlite() { [ "$(head -c 15 "$1" | tr -d '\0')" = "SQLite format 3" ]; }
+
+look_bytes() { du -sk "$1" | awk '{ printf "%.0f\n", 1024 * $1 }'; }
+
+# look_nearest PATH...: for each, the nearest folder above it that exists, and the real path of that folder.
+look_nearest() {
+  for path; do
+    until [ -d "$path/" ]; do path=${path%/*}; done
+    printf '%s\t%s\n' "${path:-/}" "$(cd "$path/" && pwd -P)"
+  done
+}
+
+# look_free PATH: the free bytes on the disk that a path is on, or would be.
+look_free() {
+  until [ -d "$1/" ]; do set -- "${1%/*}"; done
+  stat -f -c '%a %S' "$1/" | awk '{ printf "%.0f\n", $1 * $2 }'
+}
+
+# look_room MOUNT_POINT: the free bytes, and those that an unfinished restore has fetched already.
+look_room() {
+  look_free "$1"
+  [ ! -d "$1/.runbook-restore" ] || look_bytes "$1/.runbook-restore"
+}
+
+# look_unmounted PATH...: prints a line for each disk of /etc/fstab that a path belongs on, and that isn't mounted.
+look_unmounted() {
+  [ -r /etc/fstab ] || return 0
+  # fstab writes a space as \040, and %b reads it as \0040.
+  printf '%b\n' "$(awk '!/^[ \t]*#/ && $2 ~ /^\/./ && $3 != "swap" { print $2 }' /etc/fstab | sed 's|\\|\\0|g')" |
+    while IFS= read -r disk; do
+      for path; do
+        case $path/ in "${disk%/}"/*) ;; *) continue ;; esac
+        [ -z "$disk" ] || mountpoint -q "$disk" || echo "$disk is in /etc/fstab, but isn't mounted"
+        break
+      done
+    done
+}
+
+look_file_count() { echo "files $(find "$1" -type f | wc -l)"; }
+
+look_users() { cut -d : -f 1,3 /etc/passwd; }
+
+# look_note NAME: prints a file of the plugin's notes, if it's there.
+look_note() { [ ! -e "$notes/$1" ] || cat "$notes/$1"; }
+
+make_private_folder() { mkdir -p "$1" && chmod 700 "$1"; }
+
+# append_note NAME LINE...
+append_note() {
+  make_private_folder "$notes"
+  name=$1
+  shift
+  printf '%s\n' "$@" >> "$notes/$name"
+  sync "$notes/$name"
+}
+
+# note_state STATE KEY...: notes the state of each key, with the time.
+note_state() {
+  stamped="$1 $(date +%s)"
+  shift
+  for key; do
+    shift
+    set -- "$@" "$stamped $key"
+  done
+  append_note restores "$@"
+}
+
+# note_restored SNAPSHOT PATH...: notes how these places are now, to tell later whether they have been emptied.
+note_restored() {
+  snapshot=$1
+  shift
+  if [ -d "$1" ]; then sync -f "$1"; else sync -f "${1%/*}/"; fi
+  for place; do
+    printf 'done %s:%s %s\n' "$snapshot" "$(stat -c %i:%Y -- "$place" 2> /dev/null)" "$place"
+  done >> "$notes/restores"
+  sync "$notes/restores"
+}
+
+remove_paths() { rm -rf -- "$@"; }
+
+make_missing_folders() {
+  for folder; do exists "$folder" || mkdir -p "$folder" || :; done
+}
+
+look_is_nothing() { :; }
+
+copy_file() { cp "$1" "$2"; }
+
+write_file() { printf '%s\n' "$2" > "$1"; }
+
+# make_parents FETCHED PLACE: gives the folders above PLACE, if they're missing or empty, the owners and modes of
+# those above FETCHED.
+make_parents() {
+  set -- "${1%/*}" "${2%/*}"
+  [ -n "$2" ] || return 0
+  if [ ! -d "$2" ]; then
+    make_parents "$1" "$2"
+    mkdir "$2"
+  elif [ "$(look_contents "$2")" != empty ]; then
+    return 0
+  fi
+  chown --reference="$1" "$2"
+  chmod --reference="$1" "$2"
+}
+
+# expect_damage FOLDER all|torn: has the files that differ from their backup moved to FOLDER. With `torn`, only those
+# that are empty or have the saved time, as a power cut leaves them.
+expect_damage() { damaged_folder=$1 damage=$2; }
+
+# is_damaged FETCHED FILE
+is_damaged() {
+  [ -n "${damage:-}" ] && [ -f "$1" ] && [ ! -L "$1" ] && ! cmp -s "$1" "$2" || return
+  [ "$damage" = all ] || [ ! -s "$2" ] || [ "$(stat -c %Y "$1")" = "$(stat -c %Y "$2")" ]
+}
+
+# merge_into FETCHED PLACE: moves what PLACE lacks, and overwrites nothing. A damaged file goes to $damaged_folder.
+merge_into() {
+  ! exists "${2%/*}/.runbook-moving" || rm -rf "${2%/*}/.runbook-moving"
+  [ -L "$2" ] || rmdir "$2" 2> /dev/null || :
+  if ! exists "$2"; then
+    # If mv has to copy, the place gets its name only when it's complete.
+    mv -T "$1" "${2%/*}/.runbook-moving"
+    mv -T "${2%/*}/.runbook-moving" "$2"
+  elif [ -d "$1" ] && [ ! -L "$1" ] && [ -d "$2" ]; then
+    for entry in "$1"/* "$1"/.[!.]* "$1"/..?*; do
+      if exists "$entry"; then merge_into "$entry" "$2/${entry##*/}"; fi
+    done
+    cp -a -T "$1" "$2/"
+    rmdir "$1"
+  elif is_damaged "$1" "$2"; then
+    move_aside "$2" "$damaged_folder"
+    ! exists "$2" || fail "$2 differs from its backup, and can't be moved aside"
+    echo "$damaged_folder"
+    merge_into "$1" "$2"
+  else
+    rm -rf "$1"
+  fi
+}
+
+# check_fetched FETCHED PLACE: if this runs again after a crash, it may have been moved already.
+check_fetched() {
+  exists "$1" || { exists "$2" && sed -n 's/^moving [0-9]* //p' "$notes/restores" | grep -qxF "$2"; } ||
+    fail "the backup lacks $2"
+}
+
+# put_in_place FETCHED PLACE
+put_in_place() {
+  exists "$1" || return 0
+  make_parents "$1" "$2"
+  merge_into "$1" "$2"
+}
+
+# put_sqlite DUMP FILE: a log that a lost database has left would be played over the new one.
+put_sqlite() {
+  exists "$1" || return 0
+  read -r owner mode < "${1%/*}/about"
+  chown "$owner" "$1"
+  chmod "$mode" "$1"
+  [ -s "$2" ] || [ -d "$2" ] || rm -f "$2"
+  [ -d "${2%/*}" ] || { mkdir -p "${2%/*}"; chown "$owner" "${2%/*}"; }
+  for log in "$2-wal" "$2-shm" "$2-journal"; do
+    if exists "$log"; then mv -T --backup=numbered "$log" "$log.before"; fi
+  done
+  merge_into "$1" "$2"
+}
+
+# replace_new_volume FETCHED FOLDER: drops what Docker has copied from the image into a volume that was never used.
+replace_new_volume() {
+  exists "$1" || return 0
+  find "$2" -mindepth 1 -delete
+  merge_into "$1" "$2"
+}
+
+# move_aside PATH ASIDE KEPT...: moves PATH below the folder ASIDE, except for the kept paths in it. With a slash at
+# the end of PATH, the folder itself stays.
+move_aside() (
+  path=${1%/} aside=$2 stays=
+  [ "$path" = "$1" ] || stays=yes
+  shift 2
+  for kept; do
+    case $kept in "$path") return 0 ;; "$path"/*) stays=yes ;; esac
+  done
+  case ${path##*/} in lost+found | .runbook-*) return 0 ;; esac
+  exists "$path" || return 0
+  if [ -n "$stays" ] || mountpoint -q "$path"; then
+    for entry in "$path"/* "$path"/.[!.]* "$path"/..?*; do move_aside "$entry" "$aside" "$@"; done
+  else
+    make_private_folder "$aside"
+    mkdir -p "$aside${path%/*}"
+    mv -T --backup=numbered "$path" "$aside$path"
+  fi
+)
+
+# say_moved_aside ASIDE: tells the person who undoes a restore where the data are.
+say_moved_aside() {
+  [ ! -d "$1" ] || echo "note: what was restored, and all that was written there since, is now in $1"
+}

@@ -1,0 +1,338 @@
+//! Remembers the last good copy of each item. Each night stores the whole ledger, and the next one continues it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use runbook_sdk::prelude::*;
+
+use crate::claim::SUSPECT_TAG;
+use crate::jobs::Site;
+use crate::loss::{self, Verdict};
+use crate::measure::{self, Amount, Measure, Origin, Seen, Source};
+use crate::snapshots::{KEEP_TAG, NUMBER_TAG, Snapshot, Snapshots};
+
+/// The user's answers about items. An answer names an item, or one of its groups.
+#[derive(Default, Input)]
+pub struct Answers {
+    /// Stacks, paths, volumes or databases that are right as they are tonight. Their earlier copies may then expire. Give this for one run only.
+    #[input(default = [])]
+    pub accept: Vec<String>,
+    /// Those whose contents come and go, such as a queue. The repository remembers this, until a name is given with `!` in front.
+    #[input(default = [])]
+    pub volatile: Vec<String>,
+}
+
+/// A folder, a volume or a database of tonight's backup.
+#[derive(Debug, Clone)]
+pub struct Item {
+    /// Its name for people, which stays the same on another machine.
+    pub name: String,
+    /// The stacks or applications that it belongs to.
+    pub groups: BTreeSet<String>,
+    /// The way to measure it.
+    pub source: Source,
+    /// True if its name or its kind says that its contents come and go.
+    pub is_transient: bool,
+    /// What only the plugin knows of its origin: `is_volume`, `restored`, and perhaps `machine`.
+    pub origin: Origin,
+}
+
+/// The memory of one item.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Record {
+    /// The groups of the item.
+    pub groups: BTreeSet<String>,
+    /// The measure of the last good copy.
+    pub measure: Measure,
+    /// The night with that copy, unless it's the ledger's own.
+    pub good: Option<String>,
+    /// The reason why the ledger's own night isn't trusted.
+    pub suspect: Option<String>,
+    /// True if the user has said that its contents come and go.
+    pub is_volatile: bool,
+    /// True if its name or its kind says so.
+    pub is_transient: bool,
+    /// The nights before a doubtful change, each with the item's weight then: the largest, and the latest.
+    pub kept: Vec<(String, u64)>,
+    /// True if the good copy came with a doubtful change.
+    pub is_doubtful: bool,
+    /// True if the good copy is older than the ledger.
+    pub is_unmeasured: bool,
+}
+
+impl Record {
+    /// Returns the record of a folder in an older backup, of which it's only known that it had files.
+    pub fn unmeasured(groups: BTreeSet<String>, origin: Origin) -> Self {
+        let measure = Measure { origin, all: Amount { files: 1, bytes: 0 }, ..Measure::default() };
+        Self { groups, measure, is_unmeasured: true, ..Self::default() }
+    }
+
+    /// True if one of the user's words means this item.
+    pub fn is_named(&self, name: &str, words: &[String]) -> bool {
+        let mut words = words.iter().map(|word| word.trim().trim_end_matches('/'));
+        words.any(|word| word == name || name.strip_prefix("the volume ") == Some(word) || self.groups.contains(word))
+    }
+
+    /// Returns the measure that a copy has to meet. There is none for files that come and go.
+    pub fn expected(&self) -> Option<&Measure> {
+        (!self.is_volatile && !self.is_transient).then_some(&self.measure)
+    }
+
+    fn verdict(&self, item: &Item, seen: &Seen) -> Verdict {
+        let contents = match &item.source {
+            Source::Gone(why) if self.measure.has_data() => Verdict::Suspect(why.clone()),
+            // Its only files may be those that don't count, such as a database.
+            _ if self.is_unmeasured
+                && (seen.measure.has_data() || seen.measure.without.iter().any(|it| it.starts_with('/'))) =>
+            {
+                Verdict::Ordinary
+            }
+            _ if self.is_unmeasured => Verdict::Suspect("is empty, and had files: is its disk mounted?".to_owned()),
+            _ => loss::of_contents(&self.measure, seen),
+        };
+        let worst = match (self.is_volatile, item.is_transient) {
+            (true, _) => Verdict::Ordinary,
+            (_, true) => Verdict::Doubtful,
+            _ => contents.clone(),
+        };
+        match loss::of_origin(&self.measure, seen) {
+            Verdict::Suspect(why) => Verdict::Suspect(why),
+            origin => origin.max(contents.min(worst)),
+        }
+    }
+
+    /// Keeps the good copy, which is about to be replaced. A second doubtful night doesn't push the first one's out.
+    fn keep_good_copy(&mut self) {
+        let Some(night) = self.good.clone().filter(|_| !self.is_doubtful) else { return };
+        let largest = self.kept.drain(..).max_by_key(|(_, weight)| *weight);
+        self.kept.extend(largest.filter(|(_, weight)| *weight >= self.measure.weight()));
+        self.kept.push((night, self.measure.weight()));
+    }
+}
+
+/// The memory of a backup. It's stored as JSON, so a field may be added, but never renamed.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Ledger {
+    /// The records, by the names of their items. One stays when its item is no longer saved.
+    pub items: BTreeMap<String, Record>,
+    /// Nights that are kept, because their successor couldn't be compared with them.
+    pub kept: BTreeSet<String>,
+}
+
+impl Ledger {
+    /// Prepares the ledger of `night` for a later one. It forgets the copies that somebody has removed.
+    pub fn inherited(mut self, night: &Snapshot, all: &Snapshots) -> Self {
+        self.items.retain(|_, record| {
+            record.kept.retain(|(id, _)| all.find(id).is_some());
+            all.find(record.good.get_or_insert_with(|| night.lasting_id().to_owned())).is_some()
+        });
+        self.kept.retain(|id| all.find(id).is_some());
+        self
+    }
+
+    /// Returns the ledger that tonight continues. `nights` has the oldest first.
+    pub fn continued(nights: &[&Snapshot], all: &Snapshots, read: impl Fn(&Snapshot) -> Result<Self>) -> Result<Self> {
+        let numbered = Vec::from_iter(nights.iter().copied().filter(|night| night.number(NUMBER_TAG) > 0));
+        let (last, mut kept) = Self::last_readable(&numbered, read)?;
+        let mut ledger = last.map(|(night, ledger)| ledger.inherited(night, all)).unwrap_or_default();
+        ledger.kept.append(&mut kept);
+        Ok(ledger)
+    }
+
+    /// Reads the last night. A damaged one is a reason to make a new one, so a few earlier ones are tried instead. It also
+    /// returns the nights that were passed over, and those that they keep.
+    #[expect(clippy::type_complexity, reason = "a name for the pair would say less")]
+    pub fn last_readable<'s, T>(
+        nights: &[&'s Snapshot],
+        read: impl Fn(&Snapshot) -> Result<T>,
+    ) -> Result<(Option<(&'s Snapshot, T)>, BTreeSet<String>)> {
+        let mut kept = BTreeSet::new();
+        for night in nights.iter().rev().take(3) {
+            match read(night) {
+                Ok(found) => return Ok((Some((night, found)), kept)),
+                Err(error) if error.kind() != Kind::Failed => return Err(error),
+                Err(error) => warn!("tonight isn't compared with {}, which stays: {}", night.minute(), error.message()),
+            }
+            kept.extend(night.values(KEEP_TAG).chain([night.lasting_id()]).map(str::to_owned));
+        }
+        Ok((None, kept))
+    }
+
+    /// Measures tonight's items, and compares each with its last good copy. The ledger must be [inherited](Self::inherited).
+    pub fn add_night(&mut self, site: &Site<'_>, items: &[Item], answers: &Answers) -> Result<()> {
+        let sample = |item: &Item| self.items.get(&item.name).map_or(&[][..], |it| &it.measure.sample);
+        let all = measure::measure(site, &Vec::from_iter(items.iter().map(|item| (&item.source, sample(item)))))?;
+        let mut measured = Vec::new();
+        for (item, seen) in items.iter().zip(all) {
+            match seen {
+                Ok(seen) => measured.push((item, Some(seen))),
+                Err(error) => {
+                    warn!("{} isn't compared, so its last good copy stays: {}", item.name, error.message());
+                    measured.push((item, None));
+                }
+            }
+        }
+        for word in self.judge(measured, answers) {
+            warn!("the answer about {word:?} has no effect: the backup has nothing of that name");
+        }
+        Ok(())
+    }
+
+    /// Returns the answers that name nothing.
+    fn judge(&mut self, mut measured: Vec<(&Item, Option<Seen>)>, answers: &Answers) -> Vec<String> {
+        let lasting = Vec::from_iter(answers.volatile.iter().filter_map(|it| it.strip_prefix('!')).map(str::to_owned));
+        let is_known = |name: &String| self.items.contains_key(name);
+        let new =
+            measured.iter().filter(|(item, _)| matches!(item.source, Source::Database(..)) && !is_known(&item.name));
+        let new = Vec::from_iter(new.filter_map(|(item, seen)| Some((*item, seen.clone()?))));
+
+        let (mut verdicts, mut alarmed) = (BTreeMap::new(), BTreeSet::new());
+        for (item, seen) in &mut measured {
+            let Some(seen) = seen else { continue };
+            let origin = &mut seen.measure.origin;
+            (origin.is_volume, origin.restored) =
+                (item.origin.is_volume && !item.is_transient, item.origin.restored.clone());
+            if !item.origin.machine.is_empty() {
+                origin.machine.clone_from(&item.origin.machine);
+            }
+            let record = self.items.entry(item.name.clone()).or_default();
+            (record.groups, record.is_transient) = (item.groups.clone(), item.is_transient);
+            record.is_volatile |= record.is_named(&item.name, &answers.volatile);
+            record.is_volatile &= !record.is_named(&item.name, &lasting);
+            // A database may go on under another name, or in another engine.
+            let takes_over = |(other, its): &(&Item, Seen)| {
+                let has_the_rows = !matches!(loss::of_contents(&record.measure, its), Verdict::Suspect(_));
+                has_the_rows && !record.measure.tables.is_empty() && !other.groups.is_disjoint(&item.groups)
+            };
+            let verdict = match item.source {
+                _ if record.is_named(&item.name, &answers.accept) => Verdict::Ordinary,
+                Source::Gone(_) if new.iter().any(takes_over) => Verdict::Doubtful,
+                _ => record.verdict(item, seen),
+            };
+            alarmed.extend(item.groups.iter().filter(|_| matches!(verdict, Verdict::Suspect(_))).cloned());
+            verdicts.insert(&item.name, verdict);
+        }
+
+        let present = BTreeSet::from_iter(measured.iter().map(|(item, _)| &item.name));
+        self.items.iter_mut().filter(|(name, _)| !present.contains(name)).for_each(|(_, record)| record.suspect = None);
+        for (item, seen) in &measured {
+            let (Some(seen), Some(record), Some(verdict)) =
+                (seen, self.items.get_mut(&item.name), verdicts.get(&item.name))
+            else {
+                continue;
+            };
+            record.suspect = match verdict {
+                Verdict::Suspect(why) => Some(why.clone()),
+                Verdict::Remade if !alarmed.is_disjoint(&item.groups) => {
+                    Some("has changed much at the same time".to_owned())
+                }
+                _ => None,
+            };
+            if record.suspect.is_none() && !matches!(item.source, Source::Gone(_)) {
+                if *verdict != Verdict::Ordinary {
+                    record.keep_good_copy();
+                }
+                record.is_unmeasured = false;
+                (record.measure, record.good, record.is_doubtful) =
+                    (seen.measure.clone(), None, *verdict != Verdict::Ordinary);
+            }
+        }
+
+        let words = answers.accept.iter().chain(&answers.volatile).map(|it| it.trim_start_matches('!').to_owned());
+        let is_unknown =
+            |word: &String| !self.items.iter().any(|(name, it)| it.is_named(name, std::slice::from_ref(word)));
+        let unknown = words.filter(is_unknown).collect();
+        self.release(&answers.accept);
+        self.items.retain(|_, it| it.good.is_none() || it.is_volatile || it.measure.has_data() || !it.kept.is_empty());
+        unknown
+    }
+
+    /// Lets the earlier copies of these items expire.
+    pub fn release(&mut self, words: &[String]) {
+        self.items.retain(|name, record| record.good.is_none() || !record.is_named(name, words));
+        self.items.iter_mut().filter(|(name, it)| it.is_named(name, words)).for_each(|(_, it)| it.kept.clear());
+    }
+
+    /// Returns the suspect items, each with the night of its good copy.
+    pub fn suspects(&self) -> impl Iterator<Item = (&String, &Record, &str)> {
+        let suspects = self.items.iter().filter(|(_, record)| record.suspect.is_some());
+        suspects.filter_map(|(name, record)| Some((name, record, record.good.as_deref()?)))
+    }
+
+    /// Returns a sentence about each suspect item.
+    pub fn alarms(&self, all: &Snapshots) -> Vec<String> {
+        let alarm = |(name, record, good): (&String, &Record, &str)| {
+            let night = all.find(good).map_or_else(|| "gone".to_owned(), |it| format!("from {}", it.minute()));
+            format!("{name} {} (its last good copy is {night})", record.suspect.as_deref().unwrap_or_default())
+        };
+        self.suspects().map(alarm).collect()
+    }
+
+    /// Returns the message with which a night with these alarms fails.
+    pub fn explain(&self, alarms: &[String]) -> String {
+        let names = Vec::from_iter(self.suspects().map(|(name, ..)| name.trim_start_matches("the volume ")));
+        let names = if names.is_empty() { json!(["STACK"]) } else { json!(names) };
+        format!(
+            "data may have been lost:\n{}\nAll is saved, but a restore takes the good copies, and retention keeps them. If \
+             the change is right, run once with the input accept={names}. For data that come and go, use `volatile`",
+            alarms.join("\n")
+        )
+    }
+
+    /// Returns the tags by which retention knows what to keep, without reading the ledger.
+    pub fn tags(&self) -> BTreeSet<String> {
+        let of_items = self.items.values().flat_map(|it| it.kept.iter().map(|(night, _)| night).chain(&it.good));
+        let kept = of_items.chain(&self.kept).map(|id| format!("{KEEP_TAG}{id:.8}"));
+        kept.chain(self.suspects().map(|_| SUSPECT_TAG.to_owned())).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::jobs::Job;
+
+    /// Plays nights of one database, written as "ROWS WORD...", and returns the tags of the last one.
+    fn tags_after(nights: &[&str]) -> String {
+        let (mut ledger, mut all) = (Ledger::default(), Snapshots::default());
+        for (number, night) in nights.iter().enumerate() {
+            if let Some(last) = all.0.last() {
+                ledger = serde_json::from_value::<Ledger>(json!(ledger)).unwrap().inherited(last, &all);
+            }
+            let origin = Origin { machine: night.contains("moved").to_string(), ..Origin::default() };
+            let (source, groups) = (Source::Database(Job::default(), None), ["wiki".to_owned()].into());
+            let item = Item { name: "db".to_owned(), groups, source, is_transient: false, origin };
+            let seen = night.split(' ').next().unwrap().parse().ok().map(|rows| Seen {
+                measure: Measure { tables: [("pages".to_owned(), rows)].into(), ..Measure::default() },
+                ..Seen::default()
+            });
+            let answer = |word| Vec::from_iter(night.contains(word).then(|| "wiki".to_owned()));
+            let measured = Vec::from_iter((!night.contains("absent")).then_some((&item, seen)));
+            ledger.judge(measured, &Answers { accept: answer("accept"), volatile: answer("volatile") });
+            all.0.push(Snapshot::of(&number.to_string(), "", "nas", &[]));
+        }
+        Vec::from_iter(ledger.tags()).join(" ")
+    }
+
+    #[test]
+    fn the_good_copy_stays_until_the_data_are_back_or_the_user_accepts() {
+        assert_eq!(tags_after(&["90", "99", "1", "2", "unreadable"]), "keep=1 runbook-suspect");
+        assert_eq!(tags_after(&["99", "absent", "absent", "1"]), "keep=0 runbook-suspect");
+        assert_eq!(tags_after(&["99", "absent"]), "keep=0");
+        for ending in ["99", "1 accept", "absent accept"] {
+            assert_eq!(tags_after(&["99", "1", ending]), "", "{ending}");
+        }
+    }
+
+    #[test]
+    fn a_slow_loss_keeps_the_largest_copy_without_an_alarm() {
+        assert_eq!(tags_after(&["99", "60", "40", "40", "25", "25", "15"]), "keep=0 keep=5");
+    }
+
+    #[test]
+    fn one_answer_makes_an_item_volatile_but_not_its_origin() {
+        assert_eq!(tags_after(&["99", "1", "1 volatile", "99", "0"]), "");
+        assert_eq!(tags_after(&["99 volatile", "1 moved"]), "keep=0 runbook-suspect");
+    }
+}

@@ -1,0 +1,26 @@
+//! The library behind the standard plugins `backup`, `compose` and `foreign`. Other plugins can use it, too.
+//!
+//! A plugin finds its data, holds them still, and starts them again. This library has the rest:
+//!
+//! - [`jobs`] runs the shell libraries in `scripts/` on a host, among them one for each database engine;
+//! - [`repository`] and [`snapshots`] open a restic repository, and put its nights in order;
+//! - [`measure`] describes an item, [`loss`] compares that with its last good copy, and the [`ledger`] remembers both;
+//! - [`proof`] grades a test restore, and issues its receipt;
+//! - [`retention`] decides which nights have expired.
+
+pub mod check;
+pub mod claim;
+pub mod jobs;
+pub mod ledger;
+pub mod loss;
+pub mod measure;
+pub mod paths;
+pub mod proof;
+pub mod repository;
+mod restic;
+pub mod retention;
+pub mod snapshots;
+pub mod time;
+pub mod words;
+
+pub use restic::{STACK_LIST, TOO_OLD, Trouble, is_current};

@@ -1,0 +1,195 @@
+//! A restic repository, as one host reaches it.
+
+use std::collections::BTreeMap;
+
+use runbook_sdk::prelude::*;
+
+use crate::jobs::{Ended, Job, Site};
+use crate::measure::Amount;
+use crate::proof::{self, Findings, Grade, Proof, Test};
+use crate::retention::CONSEQUENCE;
+use crate::snapshots::{Snapshot, Snapshots};
+use crate::{Trouble, time};
+
+/// Returns the folder with a backup's catalog and dumps, on the host and in the snapshot.
+pub fn data_folder(name: &str) -> String {
+    format!("/var/lib/runbook-backup/{name}/data")
+}
+
+/// The inputs that say which repository is meant, and which backups in it.
+#[derive(Clone)]
+pub struct Key {
+    /// Its address.
+    pub repository: Text,
+    /// Its password.
+    pub password: Text,
+    /// Further variables for restic.
+    pub env: BTreeMap<String, Text>,
+    /// The name of the backup, which is the host name of its snapshots.
+    pub name: String,
+}
+
+/// The backups of one name in a repository.
+#[derive(Clone)]
+pub struct Repository<'a> {
+    /// The host, with the key in its environment. Arguments are visible to all of its users.
+    pub site: Site<'a>,
+    /// The key.
+    pub key: Key,
+}
+
+impl<'a> Repository<'a> {
+    /// The kit of `host` must have `restic.sh`.
+    pub fn new(host: &Site<'a>, key: Key) -> Self {
+        let mut site = host.clone();
+        site.env.extend(key.env.clone());
+        site.env.insert("RESTIC_REPOSITORY".to_owned(), key.repository.clone());
+        site.env.insert("RESTIC_PASSWORD".to_owned(), key.password.clone());
+        Self { site, key }
+    }
+
+    /// Returns the repository as a new machine sees it: without the host's cache, which would hide damage.
+    pub fn without_cache(mut self) -> Self {
+        self.site.env.insert("RESTIC_CACHE_DIR".to_owned(), "/dev/null".into());
+        self
+    }
+
+    /// Returns the facet that changes with the repository.
+    pub fn facet(&self) -> String {
+        format!("backup:{}", self.key.name)
+    }
+
+    /// True in a plan in which an earlier step may make a backup of this name.
+    pub fn is_about_to_change(&self) -> Result<bool> {
+        Ok(self.site.machine.cmd(["false"]).reads([self.facet()]).observe().if_known()?.is_none())
+    }
+
+    /// Returns its folder, if it's on the host.
+    pub fn folder(&self) -> Option<&str> {
+        self.key.repository.as_plain().map(|it| it.trim_start_matches("local:")).filter(|it| it.starts_with('/'))
+    }
+
+    /// Returns the look that lists all snapshots, without their paths.
+    pub fn snapshots_job() -> Job {
+        Job::new("look_snapshots")
+    }
+
+    /// Reads the snapshots, or returns `None` if there is no repository.
+    pub fn snapshots_if_any(&self, ended: &Ended) -> Result<Option<Snapshots>> {
+        let host = self.site.machine.name();
+        match (ended.code, Trouble::of(Some(ended.code), &ended.errors())) {
+            (0, _) => Snapshots::parse(&ended.lines, time::now()).map(Some),
+            (127, _) if self.site.reads == ["elsewhere"] => Err(Error::unknown("restic isn't installed yet")),
+            (127, _) => fail!("restic is missing on {host}: install it, such as with core/package"),
+            (_, Trouble::Missing) => Ok(None),
+            (_, trouble) => fail!("{}", trouble.explain(&host, &restic_error(ended))),
+        }
+    }
+
+    /// Reads the snapshots of a repository that has to exist.
+    pub fn snapshots(&self, ended: &Ended) -> Result<Snapshots> {
+        self.snapshots_if_any(ended)?.context(Trouble::Missing.explain("", &restic_error(ended)))
+    }
+
+    /// Returns the look that prints a file of a snapshot's [`data_folder`].
+    pub fn file_job(&self, id: &str, file: &str) -> Job {
+        Job::new("look_in_snapshot").arg(id).arg(format!("{}/{file}", data_folder(&self.key.name)))
+    }
+
+    /// Counts the files of a snapshot. Each counts for the innermost of the paths.
+    pub fn amounts(&self, id: &str, paths: &[&str]) -> Result<Vec<Amount>> {
+        let lines = self.site.lines(Job::new("look_saved_amounts").arg(id).args(paths));
+        Amount::parse_all(&lines.context("listing the snapshot")?, paths.len())
+    }
+
+    /// Returns a look that succeeds as long as a snapshot is there.
+    fn evidence(&self, id: &str) -> Result<Cmd<'a>> {
+        let job = Job::new("look_snapshot_exists").arg(id).args(self.folder());
+        // Other runs may not have the key, and a folder can be asked without it.
+        let site =
+            if self.folder().is_some() { Site::new(self.site.machine, self.site.kit) } else { self.site.clone() };
+        site.look_command(site.kit, &[job])
+    }
+
+    /// Returns a look that always succeeds.
+    fn no_evidence(&self) -> Result<Cmd<'a>> {
+        Ok(Site::new(self.site.machine, self.site.kit).look_command(self.site.kit, &[])?.reads(["elsewhere"]))
+    }
+
+    /// Issues the receipt of a good night. `made` is its time.
+    pub fn receipt(&self, id: &str, made: &str) -> Result<()> {
+        self.evidence(id)?.prove("backup", &self.key.name, made, "by the time of the snapshot")
+    }
+
+    /// In a plan, tells later steps that there will be a receipt.
+    pub fn receipt_to_come(&self) -> Result<()> {
+        self.no_evidence()?.prove("backup", &self.key.name, &time::now().to_string(), "planned")
+    }
+
+    /// Tells `runbook status` why the last night is suspect.
+    pub fn report_suspect(&self, reasons: &[String]) -> Result<()> {
+        self.no_evidence()?.prove(run::BACKUP_FAULT, &self.key.name, &time::now().to_string(), &reasons.join("; "))
+    }
+
+    /// Ends the test restore of a night: records it in the repository, and issues its receipt. Fails unless it has passed.
+    pub fn conclude_test(
+        &self,
+        all: &Snapshots,
+        night: &Snapshot,
+        proof: Proof,
+        findings: Result<Findings>,
+    ) -> Result<()> {
+        let (evidence, no_evidence) = (self.evidence(&night.id)?, self.no_evidence()?);
+        let test = Test { subject: &self.key.name, made: &night.time, is_whole: proof.is_whole, evidence, no_evidence };
+        test.conclude(findings, |grade| match grade {
+            Grade::Failed => self.record(all, night, Proof { has_failed: true, ..Proof::default() }),
+            grade => self.record(all, night, Proof { is_whole: grade == Grade::Whole, ..proof }),
+        })
+    }
+
+    /// In a plan, takes the place of [`Self::conclude_test`].
+    pub fn plan_test(&self, all: &Snapshots, night: &Snapshot, proof: Proof) -> Result<()> {
+        let is_whole = proof.is_whole;
+        self.record(all, night, proof)?;
+        if is_whole { self.receipt_to_come() } else { Ok(()) }
+    }
+
+    /// Writes a marker, or warns that it can't.
+    fn record(&self, all: &Snapshots, night: &Snapshot, proof: Proof) -> Result<()> {
+        let options = Proof { of: night.lasting_id().to_owned(), ..proof }.options(&self.key.name);
+        let number = format!("--tag={}", all.next_tag(&proof::host(&self.key.name)));
+        let job = Job::new("record_proof").args(options).arg(number);
+        let batch = self.site.long_change("record the test restore in the repository", self.site.kit, &[job])?;
+        let results = batch.with(|change| change.repeats().alters([self.facet()])).run()?;
+        for ended in results.iter().flatten().filter(|ended| ended.code != 0) {
+            let why = restic_error(ended);
+            warn!(
+                "the test restore isn't recorded in the repository, so pruning and other computers don't know of it: {why}"
+            );
+        }
+        Ok(())
+    }
+
+    /// Removes snapshots for good.
+    pub fn forget(&self, summary: String, ids: &[&str]) -> Result<()> {
+        let site = &self.site;
+        let are_gone = site.look_command(site.kit, &[Job::new("look_snapshots_are_gone").args(ids)])?;
+        let batch = site.long_change(summary, site.kit, &[Job::new("forget_snapshots").args(ids)])?;
+        let batch = batch.with(|change| change.done_when(are_gone).irreversible(CONSEQUENCE).alters([self.facet()]));
+        for ended in batch.run()?.unwrap_or_default() {
+            ensure!(ended.code == 0, "old backups can't be removed: {}", restic_error(&ended));
+        }
+        Ok(())
+    }
+}
+
+/// Returns restic's complaint, which newer versions wrap in JSON.
+pub fn restic_error(ended: &Ended) -> String {
+    let message = |line: &str| {
+        let json: Value = serde_json::from_str(line).ok()?;
+        let text = json["message"].as_str().or(json["error"]["message"].as_str())?;
+        Some(json["item"].as_str().map_or(text.to_owned(), |item| format!("{item}: {text}")))
+    };
+    let said = ended.failure().unwrap_or_default();
+    said.lines().map(|line| message(line).unwrap_or_else(|| line.to_owned())).collect::<Vec<_>>().join("\n")
+}

@@ -1,0 +1,30 @@
+//! The shell libraries of this plugin, which the backup core's runner calls.
+
+use runbook_backup_core::jobs::{DATABASES, Job, Kit, RESTIC_SCRIPT};
+use runbook_sdk::prelude::*;
+
+const ITEMS: &str = include_str!("../scripts/items.sh");
+
+macro_rules! kit {
+    ($($script:literal),*) => {
+        &[
+            DATABASES[0], DATABASES[1], DATABASES[2], DATABASES[3], DATABASES[4], DATABASES[5],
+            RESTIC_SCRIPT, ITEMS, $(include_str!($script)),*
+        ]
+    };
+}
+
+/// Stops and starts the users of the data.
+pub(crate) const USERS: Kit = &[DATABASES[0], DATABASES[1], ITEMS];
+pub(crate) const SAVE: Kit = kit!("../scripts/save.sh");
+pub(crate) const PROVE: Kit = kit!("../scripts/prove.sh");
+pub(crate) const RESTORE: Kit = kit!("../scripts/restore.sh", "../scripts/replace.sh");
+
+/// Returns a job that calls a function for a backup.
+pub(crate) fn call(backup: &str, function: &str) -> Job {
+    Job::new("look_at_backup").arg(backup).then(function)
+}
+
+pub(crate) fn pass_on_warnings(lines: &[String]) {
+    lines.iter().filter_map(|line| line.strip_prefix("warning: ")).for_each(|warning| warn!("{warning}"));
+}
