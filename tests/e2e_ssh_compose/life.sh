@@ -20,7 +20,7 @@ start() {
   mkdir -p "/srv/$1"
   cd "/srv/$1" || exit
   source=$(folder_of "$1")
-  [ "$1" != wiki ] || source=data
+  if [ "$1" = wiki ]; then source=data; else mkdir -p "$source"; fi
   {
     echo 'services:'
     echo "  app: { image: '$REGISTRY/busy:1', network_mode: none, stop_signal: KILL, volumes: ['$source:/data'] }"

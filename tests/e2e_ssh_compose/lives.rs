@@ -86,8 +86,12 @@ impl<'a> Life<'a> {
         }
     }
 
-    fn recover(&self) {
+    /// Recovers the host, and compares its data. An application that was `stopped` comes back so, and is started.
+    fn recover(&self, stopped: Option<&str>) {
         let out = self.house.exec("compose-host", &[]).ok();
+        if let Some(app) = stopped {
+            self.sh(&format!("start {app}"));
+        }
         for (app, (_, digest)) in &self.good {
             assert_eq!(&self.sh(&format!("digest {app}")), digest, "{app}: {out}");
         }
@@ -114,10 +118,10 @@ impl<'a> Life<'a> {
                 }
                 self.house.exec("compose-host", &[]).code(1).stderr_has("were suspect");
                 self.sh(&format!("clear_away {app}"));
-                self.recover();
+                self.recover((verb != "ps").then_some(app));
             }
             Event::UnmountedDisk => {
-                self.sh("docker kill photos-app-1; umount /mnt/media; docker start photos-app-1; date > /mnt/media/photos/new");
+                self.sh("docker kill photos-app-1; umount /mnt/media; mkdir -p /mnt/media/photos; docker start photos-app-1; date > /mnt/media/photos/new");
                 (0..2).for_each(|_| self.night(&["photos"], "", &[]));
                 self.sh("mount_disk; docker restart photos-app-1");
             }
@@ -161,7 +165,7 @@ impl<'a> Life<'a> {
             }
             _ => {}
         }
-        self.recover();
+        self.recover(None);
     }
 }
 
@@ -183,7 +187,7 @@ fn live(seed: u64) {
     }
     assert!(house.snapshots(life.docker()).len() < life.nights, "retention removes nights");
     life.new_machine();
-    life.recover();
+    life.recover(None);
 }
 
 #[test]

@@ -54,7 +54,7 @@ pub fn gather(folder: &Path) -> Result<Status, ControllerError> {
     Ok(Status { sentence, at: now, as_of, attention, dates: calendar.dates, items, unprotected, jobs, runbooks, runs })
 }
 
-/// Returns the limits that the jobs beside a runbook set. Jobs that can't be read set none, and [`gather`] reports them.
+/// Returns the limits that the jobs beside a runbook set. One that can't be read sets none.
 pub fn age_limits(runbook: &Path) -> AgeLimits {
     let folder = runbook.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let mut verdict = Verdict::new(folder, clock::now_ms());

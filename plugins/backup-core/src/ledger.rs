@@ -244,12 +244,29 @@ impl Ledger {
             |word: &String| !self.items.iter().any(|(name, it)| it.is_named(name, std::slice::from_ref(word)));
         let unknown = words.filter(is_unknown).collect();
         self.release(&answers.accept);
+        self.thin_out(&present);
         self.items.retain(|_, it| it.good.is_none() || it.is_volatile || it.measure.has_data() || !it.kept.is_empty());
         unknown
     }
 
+    /// Forgets vanished items whose names only differ in a date, except for the largest and the last. Otherwise, a path
+    /// with a new name each night would keep all nights.
+    fn thin_out(&mut self, present: &BTreeSet<&String>) {
+        let mut series: BTreeMap<String, Vec<(u64, String)>> = BTreeMap::new();
+        for (name, record) in self.items.iter().filter(|(name, _)| !present.contains(name) && measure::is_dated(name)) {
+            let shape = name.replace(|c: char| c.is_ascii_digit(), "");
+            series.entry(shape).or_default().push((record.measure.weight(), name.clone()));
+        }
+        for mut items in series.into_values() {
+            items.pop();
+            items.sort();
+            items.pop();
+            items.iter().for_each(|(_, name)| drop(self.items.remove(name)));
+        }
+    }
+
     /// Lets the earlier copies of these items expire.
-    pub fn release(&mut self, words: &[String]) {
+    fn release(&mut self, words: &[String]) {
         self.items.retain(|name, record| record.good.is_none() || !record.is_named(name, words));
         self.items.iter_mut().filter(|(name, it)| it.is_named(name, words)).for_each(|(_, it)| it.kept.clear());
     }
@@ -302,7 +319,8 @@ mod tests {
             }
             let origin = Origin { machine: night.contains("moved").to_string(), ..Origin::default() };
             let (source, groups) = (Source::Database(Job::default(), None), ["wiki".to_owned()].into());
-            let item = Item { name: "db".to_owned(), groups, source, is_transient: false, origin };
+            let name = if night.contains("dated") { format!("db-2026-{number}") } else { "db".to_owned() };
+            let item = Item { name, groups, source, is_transient: false, origin };
             let seen = night.split(' ').next().unwrap().parse().ok().map(|rows| Seen {
                 measure: Measure { tables: [("pages".to_owned(), rows)].into(), ..Measure::default() },
                 ..Seen::default()
@@ -328,6 +346,11 @@ mod tests {
     #[test]
     fn a_slow_loss_keeps_the_largest_copy_without_an_alarm() {
         assert_eq!(tags_after(&["99", "60", "40", "40", "25", "25", "15"]), "keep=0 keep=5");
+    }
+
+    #[test]
+    fn a_new_name_each_night_keeps_only_two_of_them() {
+        assert_eq!(tags_after(&["5 dated", "9 dated", "5 dated", "5 dated", "5 dated", "5 dated"]), "keep=1 keep=4");
     }
 
     #[test]

@@ -18,6 +18,11 @@ pub fn is_transient(name: &str) -> bool {
     TRANSIENT.split('|').any(|it| it.eq_ignore_ascii_case(word))
 }
 
+/// True if a name has a year or a longer number in it.
+pub fn is_dated(name: &str) -> bool {
+    name.split(|c: char| !c.is_ascii_digit()).any(|digits| digits.len() >= 4)
+}
+
 /// A number of regular files, with their size.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Amount {

@@ -160,6 +160,7 @@ fn neither_a_lost_key_nor_a_night_from_the_future_passes() {
 
     night();
     house.restic("rewrite --new-time '2099-06-01 03:00:00' --forget latest");
-    night().stderr_has("is dated 2099-06-01");
     restore(&["--var", "claim=${NAMESPACE}/chime"]).code(1).stderr_has("of 2099-06-01 03:00, may lack your data");
+    night().stderr_has("is dated 2099-06-01");
+    restore(&["--var", "claim=${NAMESPACE}/chime"]).ok();
 }

@@ -1,7 +1,7 @@
 //! Lists the items of a Docker host, which the backup core compares with their last good copies.
 
 use runbook_backup_core::ledger::{Item, Ledger, Record};
-use runbook_backup_core::measure::{Origin, Source, is_transient};
+use runbook_backup_core::measure::{Origin, Source, is_dated, is_transient};
 use runbook_sdk::prelude::*;
 
 use crate::catalog::{Catalog, Database, MISSING, Place, PlaceKind, Server, Stack};
@@ -132,10 +132,8 @@ impl Tonight<'_> {
         let is_database = place.kind == PlaceKind::Sqlite;
         let folder = self.around(&place.path).filter(|_| is_database).unwrap_or(place);
         // Applications rotate dated copies of their databases.
-        let is_spare = |part: &str| {
-            let has_date = part.split(|c: char| !c.is_ascii_digit()).any(|digits| digits.len() >= 4);
-            is_transient(part) || has_date || matches!(part, "bak" | "backup" | "backups" | "old")
-        };
+        let is_spare =
+            |part: &str| is_transient(part) || is_dated(part) || matches!(part, "bak" | "backup" | "backups" | "old");
         let inner = if folder.path == place.path { file_name(&place.path) } else { &place.path[folder.path.len()..] };
         Item {
             name: catalog.describe(&place.path),
