@@ -106,6 +106,15 @@ impl Trial<'_> {
 
     /// Checks that a power cut now would lose nothing, apart from the end of the run's lock, and the logs of looks.
     fn assert_is_on_disk(&self) {
+        let mut lost = self.unflushed();
+        // An idle PostgreSQL may add to its log between the copy of the disk and the comparison.
+        if !lost.is_empty() && lost.iter().all(|line| line.contains("/pg_wal/")) {
+            lost = self.unflushed();
+        }
+        assert_eq!(lost, Vec::<String>::new(), "a power cut would lose this");
+    }
+
+    fn unflushed(&self) -> Vec<String> {
         let mut lost = self.host.machine().unflushed(&[
             "boot",
             "etc",
@@ -123,7 +132,7 @@ impl Trial<'_> {
                 .iter()
                 .any(|it| line.contains(it))
         });
-        assert_eq!(lost, Vec::<String>::new(), "a power cut would lose this");
+        lost
     }
 
     /// Brings the host into the starting state, writes the runbook, and returns what is observed.

@@ -109,7 +109,9 @@ fn volumes_come_back_by_their_names() {
 
     // A test restore takes the images of the servers, and doesn't need their containers.
     lab.publish("postgres", "postgres:18");
-    docker.ok(&format!("run -d --name db -e POSTGRES_USER=app -e POSTGRES_PASSWORD=a {LAB_REGISTRY}/postgres:18"));
+    docker.ok(&format!(
+        "run -d --name db -e POSTGRES_USER=app -e POSTGRES_DB=app -e POSTGRES_PASSWORD=a {LAB_REGISTRY}/postgres:18"
+    ));
     docker.0.wait_for("docker exec db pg_isready -h 127.0.0.1");
     docker.ok("exec db psql -U app -c 'create table t as select generate_series(1, 7)'");
     step("save", "", "databases = [\"redis://redis\", \"postgres://db/app\"]");

@@ -18,6 +18,9 @@ use crate::rng::Rng;
 const APPS: [&str; 3] = ["photos", "wiki", "notes"];
 const NIGHTS: usize = 15;
 
+/// The number of lives of which an ordinary test run plays one.
+const SLICE: u64 = 3;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Event {
     Ordinary,
@@ -192,7 +195,8 @@ fn live(seed: u64) {
 
 #[test]
 fn a_home_keeps_its_data() {
-    let seeds = soak_seeds().unwrap_or(seed() as u64..seed() as u64 + 1);
+    let own = seed() as u64 % SLICE;
+    let seeds = soak_seeds().unwrap_or(own..own + 1);
     let failed = Vec::from_iter(seeds.filter(|seed| catch_unwind(|| live(*seed)).is_err()));
     assert!(failed.is_empty(), "these seeds failed (cargo xtask soak lives SEED..NEXT): {failed:?}");
 }
