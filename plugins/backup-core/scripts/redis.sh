@@ -117,8 +117,11 @@ redis_passwords() (
   redis_option_values requirepass
   printf '%s\n' "$variables" | sed -nE 's/^(REDIS|VALKEY)[A-Z_]*PASS(WORD)?=//p'
   printf '%s\n' "$configuration" | grep '^ *user default ' | tr ' ' '\n' | sed -n 's/^>//p'
-  printf '%s\n' "$variables" | sed -nE 's/^(REDIS|VALKEY)[A-Z_]*PASS(WORD)?_FILE=//p' |
-    server_exec -i "$container" sh -c 'while read -r file; do cat "$file"; echo; done' 2> /dev/null || :
+  # `docker exec -i` can miss the end of an empty input, and then never returns.
+  printf '%s\n' "$variables" | sed -nE 's/^(REDIS|VALKEY)[A-Z_]*PASS(WORD)?_FILE=//p' | while IFS= read -r file; do
+    server_exec "$container" cat "$file" < /dev/null 2> /dev/null || :
+    echo
+  done
 )
 
 # Prints a setting of the running server, or what its files say if CONFIG is renamed or forbidden: NAME DEFAULT
