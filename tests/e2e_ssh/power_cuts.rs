@@ -92,6 +92,32 @@ fn a_package_that_was_being_unpacked_or_set_up_is_finished() {
 }
 
 #[test]
+fn the_configuration_files_of_packages_are_whole_and_the_users_own_stay() {
+    // At the cut, a is installed, b is being set up, and c is unpacked.
+    let mut home = Home::new(
+        r#"mkdir /opt/debs; cd /opt; seq 9999 > whole; needs=dpkg; : > /etc/a.mine
+        for p in a b c; do
+          mkdir -p $p/DEBIAN $p/etc; for f in conf mine; do cp whole $p/etc/$p.$f; echo /etc/$p.$f; done > $p/DEBIAN/conffiles
+          printf '%s\n' "Package: $p$p" 'Version: 1' 'Architecture: all' 'Maintainer: a' 'Description: a' > $p/DEBIAN/control
+          [ $p = a ] || echo "Depends: $needs" >> $p/DEBIAN/control; needs=$p$p
+          [ $p != b ] || printf '#!/bin/sh\n[ -e /opt/cut ] || { touch /opt/cut; sleep 600; }\n' | install /dev/stdin b/DEBIAN/postinst
+          SOURCE_DATE_EPOCH=1600000000 dpkg-deb -b $p debs/$p.deb >&2; cat $p/DEBIAN/control
+          printf 'Filename: ./%s.deb\nSize: %s\nSHA256: %.64s\n\n' $p $(wc -c < debs/$p.deb) "$(sha256sum debs/$p.deb)"
+        done > debs/Packages
+        echo 'deb [trusted=yes] file:/opt/debs ./' > /etc/apt/sources.list"#,
+    );
+    home.write_step("core/package", "names = [\"cc\"]");
+    home.cut_at("/opt/cut");
+    home.sh("cd /etc; set -- a.conf b.conf c.conf.dpkg-new; ls $@; truncate -s 0 $@; truncate -r /opt/whole b.conf\n\
+             touch -d @1600000000 $@");
+    home.env.run(&["resume"]).ok();
+    assert_eq!(
+        home.sh("cd /etc; for f in ?.conf [bc].mine; do cmp $f /opt/whole; done; cat a.mine; dpkg -V bb cc"),
+        ""
+    );
+}
+
+#[test]
 fn what_the_script_of_an_installed_package_has_written_is_made_again() {
     let mut home = Home::new(
         "mkdir -p /opt/p/DEBIAN; cd /opt\n\
@@ -102,10 +128,42 @@ fn what_the_script_of_an_installed_package_has_written_is_made_again() {
     );
     home.write_step("system/package-file", "path = \"/opt/keys.deb\"");
     home.cut_at("/opt/cut");
-    home.sh("test -e /etc/key; : > /etc/key; test ! -e /var/lib/dpkg/updates/0000");
+    home.sh("test -e /etc/key; : > /etc/key; touch -d 2020-01-01 /etc/key; test ! -e /var/lib/dpkg/updates/0000");
     assert_ne!(home.env.run(&["exec", "x.toml"]).stderr_has("unfinished run").code, Some(0));
     home.env.run(&["resume"]).ok().stderr_has("/etc/flag is empty");
     assert_eq!(home.sh("cat /etc/key /etc/flag; find /etc -name '*-empty'"), "key\n");
+}
+
+/// Each makes a repository with the package `slow`, which has the files in /opt/p, and runs /opt/stop after unpacking them.
+const RPM: &str = r#"mkdir -p /etc/yum.repos.d /etc/rpm; echo '%_dbpath /var/lib/rpm' > /etc/rpm/macros
+printf '%s\n' 'Name: slow' 'Version: 1' 'Release: 1' 'Summary: x' 'License: x' 'BuildArch: noarch' %description x %install \
+  'cp -r /opt/p/. %{buildroot}' '%posttrans -p <lua>' 'os.execute("sh /opt/stop")' %files /data '%config(noreplace) /etc/slow' > /opt/spec
+rpmbuild --quiet -bb --define '_rpmdir /opt/repo' --define '_topdir /opt/build' /opt/spec; createrepo_c --quiet /opt/repo
+printf '[own]\nname=own\nbaseurl=file:///opt/repo\ngpgcheck=0\n' > /etc/yum.repos.d/own.repo"#;
+const PACMAN: &str = r#"printf '%s\n' 'pkgname = slow' 'pkgver = 1-1' 'arch = any' 'backup = etc/slow' > .PKGINFO
+echo 'post_install() { sh /opt/stop; }' > .INSTALL; tar -cf ../repo/slow.pkg.tar .PKGINFO .INSTALL *; cd ../repo; mkdir slow-1-1
+printf '%%%s%%\n%s\n\n' FILENAME slow.pkg.tar NAME slow VERSION 1-1 ARCH any > slow-1-1/desc; tar -cf own.db slow-1-1
+printf '%s\n' [options] 'SigLevel = Never' [own] 'Server = file:///opt/repo' > /etc/pacman.conf
+mkdir -p /var/lib/pacman /var/cache/pacman/pkg; pacman -Sy"#;
+
+#[test]
+fn hollow_packages_of_other_managers_are_installed_again() {
+    // The second cut comes before rpm has noted the package.
+    let unnoted = "rpm --erase --justdb --noscripts slow || :";
+    for (manager, given, after) in [("dnf", RPM, ":"), ("dnf", RPM, unnoted), ("pacman", PACMAN, ":")] {
+        let mut home = Home::with_system(
+            System::Debian12,
+            &format!(
+                "mkdir -p /opt/p/etc /opt/repo; cd /opt/p; seq 999 | tee data > etc/slow\n\
+             echo '[ -e /opt/cut ] || {{ touch /opt/cut; sleep 600; }}' > /opt/stop\n{given}"
+            ),
+        );
+        home.write_step("core/package", &format!("names = [\"slow\"], manager = \"{manager}\""));
+        home.cut_at("/opt/cut");
+        home.sh(&format!(": > /data; : > /etc/slow; {after}"));
+        home.env.run(&["resume"]).ok().nowhere("/etc/slow is empty");
+        home.sh("cmp /data /opt/p/data; cmp /etc/slow /data");
+    }
 }
 
 #[test]

@@ -107,9 +107,12 @@ impl Trial<'_> {
     /// Checks that a power cut now would lose nothing, apart from the end of the run's lock, and the logs of looks.
     fn assert_is_on_disk(&self) {
         let mut lost = self.unflushed();
-        // An idle PostgreSQL may add to its log between the copy of the disk and the comparison.
-        if !lost.is_empty() && lost.iter().all(|line| line.contains("/pg_wal/")) {
-            lost = self.unflushed();
+        // An idle PostgreSQL adds to its log by itself, and on a busy computer, it flushes that only seconds later.
+        for _ in 0..5 {
+            if !lost.is_empty() && lost.iter().all(|line| line.contains("/pg_wal/")) {
+                std::thread::sleep(std::time::Duration::from_secs(1));
+                lost = self.unflushed();
+            }
         }
         assert_eq!(lost, Vec::<String>::new(), "a power cut would lose this");
     }

@@ -130,12 +130,17 @@ mod tests {
     use super::*;
     use crate::package::{SOME, converge};
 
+    fn node() -> fake::Machine {
+        let (hostname, os_id, os_version, arch, boot_id) = Default::default();
+        fake::Machine::new("node1").facts(runbook_sdk::Facts { hostname, os_id, os_version, arch, boot_id })
+    }
+
     #[test]
     fn packages_come_and_go() {
         for (manager, name) in [(&APK, "apk"), (&DNF, "dnf"), (&PACMAN, "pacman")] {
             let look = |which: &'static str| ["sh", "-c", manager.look, which, "nginx"];
             let (install, remove) = ([manager.install, &["nginx"]].concat(), [manager.remove, &["nginx"]].concat());
-            let node = fake::Machine::new("node1")
+            let node = node()
                 .fails(look("installed"), 1, "")
                 .answers(["sh", "-c", NEEDED, "needed", "nginx"], "")
                 .changes(install, move |node| node.answers(look("installed"), "nginx\n").fails(look("removed"), 1, ""))
@@ -151,7 +156,7 @@ mod tests {
     fn packages_go_that_are_there_in_part() {
         for (manager, name) in [(&APK, "apk"), (&DNF, "dnf"), (&PACMAN, "pacman")] {
             let look = |which: &'static str| ["sh", "-c", manager.look, which, "telnet", "rsh"];
-            let node = fake::Machine::new("node1")
+            let node = node()
                 .answers(look("installed"), "telnet\n")
                 .fails(look("removed"), 1, "")
                 .answers(["sh", "-c", NEEDED, "needed", "telnet", "rsh"], "")

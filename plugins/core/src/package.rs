@@ -2,7 +2,7 @@
 
 use runbook_sdk::prelude::*;
 
-use crate::{apt, dpkg, latest, others, snap};
+use crate::{apt, cut_off, latest, others, snap};
 
 /// What stands under `with`.
 #[derive(Input)]
@@ -81,10 +81,12 @@ pub(crate) fn converge(input: Input) -> Result<()> {
         invalid!("`purge` belongs to apt and `state = \"absent\"`");
     }
     let there = match manager {
-        Manager::Apt => dpkg::finish_interrupted(&machine).and_then(|()| apt::converge(&machine, &input)),
-        Manager::Dnf => others::DNF.converge(&machine, &input),
-        Manager::Apk => others::APK.converge(&machine, &input),
-        Manager::Pacman => others::PACMAN.converge(&machine, &input),
+        Manager::Apt => cut_off::repair_and_change(&machine, "apt", "", || apt::converge(&machine, &input)),
+        Manager::Dnf => cut_off::repair_and_change(&machine, "dnf", "", || others::DNF.converge(&machine, &input)),
+        Manager::Apk => cut_off::repair_and_change(&machine, "apk", "", || others::APK.converge(&machine, &input)),
+        Manager::Pacman => {
+            cut_off::repair_and_change(&machine, "pacman", "", || others::PACMAN.converge(&machine, &input))
+        }
         Manager::Snap => snap::converge(&machine, &input).map(|()| Vec::new()),
     }?;
     if input.state == State::Latest && (!there.is_empty() || manager != Manager::Snap && input.update) {

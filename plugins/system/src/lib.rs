@@ -9,10 +9,10 @@ mod backup_tools;
 mod capabilities;
 mod clean;
 mod cron_schedule;
+#[path = "../../core/src/cut_off.rs"]
+mod cut_off;
 mod database;
 mod disks;
-#[path = "../../core/src/dpkg.rs"]
-mod dpkg;
 mod filesystem;
 mod firewall;
 mod firewall_order;

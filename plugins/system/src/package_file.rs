@@ -21,7 +21,12 @@ const NEEDED_BY: &str = include_str!("../../core/scripts/packages-needed.sh");
 pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let machine = Machine::target("host")?;
     let path = &*wanted.path;
-    crate::dpkg::finish_interrupted(&machine)?;
+    crate::cut_off::repair_and_change(&machine, if path.ends_with(".rpm") { "dnf" } else { "apt" }, path, || {
+        install(&machine, path)
+    })
+}
+
+fn install(machine: &Machine, path: &str) -> Result<()> {
     let look = |what: &str| {
         let cmd = machine.cmd(["sh", "-c", FILE, what, path]).privileged();
         cmd.reads([format!("path:{path}"), "package".to_owned(), "path:/var/lib/dpkg".to_owned()])

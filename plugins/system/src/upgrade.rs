@@ -3,7 +3,7 @@
 use runbook_sdk::Cmd;
 use runbook_sdk::prelude::*;
 
-use crate::{clean, dpkg};
+use crate::{clean, cut_off};
 
 /// What stands under `with`.
 #[derive(Input)]
@@ -104,9 +104,15 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Upgraded> {
         _ if wanted.full => (APT, &["dist-upgrade"]),
         _ => (APT, &["upgrade"]),
     };
-    if !how.is_empty() && !wanted.list_only {
-        dpkg::finish_interrupted(&machine)?;
+    let upgrade = || upgrade(&machine, &manager, how, &wanted);
+    if wanted.list_only {
+        upgrade()
+    } else {
+        cut_off::repair_and_change(&machine, manager.upgrade[0].trim_end_matches("-get"), "", upgrade)
     }
+}
+
+fn upgrade(machine: &Machine, manager: &Manager, how: &[&str], wanted: &Wanted) -> Result<Upgraded> {
     let run = |argv: &[&str]| machine.cmd(argv.iter().copied()).privileged().follow();
     let lists = format!("path:{}", manager.lists);
     let update = run(&["sh", "-e", "-c", UPDATE, "update", manager.lists]).args(manager.update.iter().copied());
@@ -131,10 +137,10 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Upgraded> {
         change.undo_by_hand(undo).alters(["package", "service", "path:/"]).run()?;
     }
     if wanted.autoremove {
-        clean::surplus(&machine)?;
+        clean::surplus(machine)?;
     }
     if wanted.clean {
-        clean::cache(&machine)?;
+        clean::cache(machine)?;
     }
     Ok(Upgraded { packages })
 }
@@ -144,10 +150,11 @@ pub(crate) fn install(machine: &Machine, packages: &[&str]) -> Result<()> {
     if packages.is_empty() {
         return Ok(());
     }
-    dpkg::finish_interrupted(machine)?;
     let cmd = machine.cmd(["sh", "-e", "-c", include_str!("../scripts/install.sh"), "install"]);
     let cmd = cmd.args(packages.iter().copied()).privileged().follow();
-    cmd.change(format!("install {}", packages.join(", "))).harmless().run().map(drop)
+    cut_off::repair_and_change(machine, "apt", "", || {
+        cmd.change(format!("install {}", packages.join(", "))).harmless().run().map(drop)
+    })
 }
 
 /// Refuses a system whose packages don't come from apt. `instead` is what to do there.

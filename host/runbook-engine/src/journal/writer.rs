@@ -49,6 +49,8 @@ impl Writer {
         let mut legal = Ok(());
         for Append { event, at, written, .. } in appends {
             let mut record = None;
+            // The reader of a failed transfer may still report after the run's end.
+            let event = event.filter(|it| !matches!(it, Event::Progress { .. }) || self.state.finished().is_none());
             if let (Some(event), Ok(())) = (event, &legal) {
                 self.seq += 1;
                 legal = self.advance(&event);
