@@ -6,7 +6,9 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+from pathlib import Path
 
+import cpu
 import docker_host
 import measure
 import peers
@@ -94,20 +96,22 @@ class Tool:
 
 def run(runs: int, gigabytes: int, wanted: str | None) -> bool:
     """Measures and prints. False where a tool went wrong."""
-    if gigabytes < 1:
-        raise Wrong("--gigabytes takes 1 or more")
+    if gigabytes < 0:
+        raise Wrong("--gigabytes takes 0 or more")
     names = list(peers.pick(wanted, dict.fromkeys(["runbook", *SCRIPTS])))
     counts = [1] if SMOKE else [10, 2]
-    sizes = [1_000_000] if SMOKE else [n * 10**9 for n in sorted({1, gigabytes})]
+    sizes = [1_000_000] if SMOKE else [n * 10**9 for n in sorted({1, gigabytes}) if gigabytes]
     shutil.rmtree(FOLDER, ignore_errors=True)
     try:
-        prepare(max(sizes))
+        prepare(max(sizes, default=10**9))
         small = {str(n): small_stacks(n, runs, [Tool(t) for t in names if t != "restic"]) for n in counts}
         report(f"Stacks with 5 MB and an SQLite file each, nightly backup and recovery, {runs} runs", "stacks", small)
         # runbook does the same in both workloads, so a smoke run needs it only once.
         names = ["restic"] if SMOKE else [name for name in names if name != "script"]
+        many_files(100 if SMOKE else 200_000, runs, [Tool(name) for name in names])
         large = {f"{n / 1e9:g}": large_stack(n, runs, [Tool(name) for name in names]) for n in sizes}
-        report(f"One large stack, first backup and recovery, {runs} runs", "GB", large)
+        if large:
+            report(f"One large stack, first backup and recovery, {runs} runs", "GB", large)
     finally:
         shutil.rmtree(FOLDER, ignore_errors=True)
     return not any(tool.wrong for tools in [*small.values(), *large.values()] for tool in tools)
@@ -158,6 +162,33 @@ def small_stacks(count: int, runs: int, tools: list[Tool]) -> list[Tool]:
     for tool in tools:
         shutil.rmtree(BACKUP / tool.name)
     return tools
+
+
+def many_files(count: int, runs: int, tools: list[Tool]) -> None:
+    """Prints the CPU time of nights in which a stack with many small files has gained 1 MB."""
+    stacks = Stacks(1)
+    with docker_host.fresh() as host:
+        top = host.root / "srv"
+        stacks.create(top, 1 << 20)
+        for number in range(count):
+            (top / f"s1/data/{number // 100}").mkdir(exist_ok=True)
+            stacks.write(top, f"s1/data/{number // 100}/{number}.txt", str(number).encode())
+        host.run(START)
+        for process in Path(f"/proc/{host.pid}/task/{host.pid}/children").read_text().split():
+            cpu.adopt(int(process))
+        for tool in tools:
+            tool.empty_repository()
+            tool.run("backup", host)
+        for tool in turns(runs, tools):
+            stacks.add_files(top, 1 << 20)
+            tool.record("backup", host)
+    seconds = {tool.name: [it.client_cpu + it.host_cpu for it in tool.samples["backup"]] for tool in tools}
+    alone = statistics.median(seconds.get("restic", [float("nan")]))
+    rows = [[name, tables.spread(own), f"{statistics.median(own) / alone:.2f}"] for name, own in seconds.items()]
+    tables.title(f"One stack with {count:,} files, nightly backup, {runs} runs")
+    tables.table(["tool", "CPU seconds of both machines, median (range)", "ratio"], rows)
+    for tool in tools:
+        shutil.rmtree(BACKUP / tool.name)
 
 
 def large_stack(size: int, runs: int, tools: list[Tool]) -> list[Tool]:

@@ -1,6 +1,8 @@
 //! `runbooks/claims-save.toml` and `claims-restore.toml`: what an app wrote into its claim is saved from the node's disk, and comes back.
 
 mod losses;
+#[path = "../e2e_ssh_compose/situations/table.rs"]
+mod table;
 
 use runbook_tests::{
     LOGIN_FREE, MachineSpec, Outcome, SshLab, System, TestEnv, Tree, create_restic_repository, install_restic,
@@ -42,13 +44,14 @@ impl House {
         Self::around(Bench::with_chime())
     }
 
-    fn around(mut bench: Bench) -> Self {
+    fn around(bench: Bench) -> Self {
+        Self::with_system(bench, System::Debian13("restic"))
+    }
+
+    fn with_system(mut bench: Bench, system: System) -> Self {
         bench.env = TestEnv::new().var("RESTIC_PASSWORD", "correct-horse");
         let root = bench.cluster.root().to_owned();
-        let lab = SshLab::start_with(
-            1,
-            MachineSpec { binds: vec![(root.clone(), root)], ..System::Debian13("restic").into() },
-        );
+        let lab = SshLab::start_with(1, MachineSpec { binds: vec![(root.clone(), root)], ..system.into() });
         let node = bench.cluster.get(&format!("node/{}", bench.cluster.node())).expect("the cluster has a node");
         let id = node["status"]["nodeInfo"]["machineID"].as_str().unwrap_or_default().to_owned();
         lab.host("h1").machine().put("/etc/machine-id", id + "\n", 0o444);
@@ -470,17 +473,24 @@ fn a_linked_volume_is_saved_with_its_files_and_comes_back_onto_a_new_disk() {
 }
 
 #[test]
-fn a_volume_inside_another_comes_back() {
+fn volumes_that_share_a_folder_or_are_inside_another_come_back() {
     let house = House::new();
     let (cluster, outer) = (&house.bench.cluster, house.bench.volume("old"));
     let inner = SHARE.replace("nfs: {server: 192.0.2.10, path: /tank/films}", "hostPath: {path: '${ROOT}/old/www'}");
     cluster.apply_text(&inner.replace("films", "books"));
-    cluster.wait_for("pvc/books", "is bound", |claim| claim["status"]["phase"] == "Bound");
+    cluster.apply_text(&inner.replace("films", "twin").replace("-share", "-twin"));
+    for claim in ["pvc/books", "pvc/twin"] {
+        cluster.wait_for(claim, "is bound", |claim| claim["status"]["phase"] == "Bound");
+    }
     std::fs::write(outer.join("today"), "ding").expect("our own folder");
     let was = Tree::of(outer.join("www"));
     house.run(&["exec", "claims-save.toml"]).ok();
     std::fs::remove_dir_all(&outer).expect("our own folder");
-    house.run(&["exec", "claims-restore.toml", "--yes"]).ok().stderr_has("is inside another volume");
+    house
+        .run(&["exec", "claims-restore.toml", "--yes"])
+        .ok()
+        .stderr_has("is inside another volume")
+        .stderr_has("has the same folder as");
     house.serves("ding");
     assert_eq!(was.differences(&Tree::of(outer.join("www"))), Vec::<String>::new());
 }

@@ -227,7 +227,7 @@ fn keys_and_sqlite_come_back(home: &Home, server: &str) {
 }
 
 /// As Plex does: its index is sorted by a function that nobody else has.
-const OWN_ORDER: &str = r#"mkdir /srv/plex; python3 -c '
+pub(crate) const OWN_ORDER: &str = r#"mkdir /srv/plex; python3 -c '
 import sqlite3
 library = sqlite3.connect("/srv/plex/library.db")
 library.create_collation("icu_root", lambda a, b: (a > b) - (a < b))

@@ -63,6 +63,9 @@ fn only_a_whole_test_restore_counts_and_a_missing_disk_gets_no_data() {
     home.exec(&[]).ok().stderr_has("they were only read");
     home.env.run(&["status"]).nowhere("no test restore yet");
 
+    home.step("restore", "", "existing = \"keep\"\nto = \"/mnt/small/new/photos\"");
+    home.env.run(&["plan", "x.toml"]).code(1).stdout_has("/mnt/small has 1.0 MB free, and the restore needs 3.0 MB");
+
     home.sh("rm -r /srv/photos; echo 'LABEL=data /srv/photos ext4 nofail' >> /etc/fstab");
     home.step("restore", "", "existing = \"keep\"");
     home.exec(&[]).code(1).stderr_has("/srv/photos is in /etc/fstab, but isn't mounted");
@@ -220,4 +223,99 @@ fn a_restore_that_broke_off_is_finished() {
     assert_eq!(home.text("/srv/photos/2026/a b.jpg").as_deref(), Some("a"));
     assert_eq!(home.sh("cat /srv/photos.before-*/2026/a*"), "newer");
     home.exec(YES).ok().stdout_has(" 0 changed,");
+}
+
+#[test]
+fn what_arrives_is_counted_and_an_earlier_night_ends_no_failure() {
+    let home = with_photos(Home::new());
+    home.exec(&[]).ok();
+    let first = home.sh("ls /srv/repo/snapshots");
+    home.exec(&[]).ok();
+    let lossy = "#!/bin/sh\n/usr/bin/restic \"$@\" || exit\n\
+                 for a; do [ \"$last\" != --target ] || find \"$a\" -name '*.jpg' -delete; last=$a; done\n";
+    home.lab.host("h1").machine().put("/usr/local/sbin/restic", lossy, 0o755);
+    home.sh("rm -r /srv/photos");
+    for (action, with) in [("restore", "existing = \"keep\""), ("prove", "")] {
+        home.step(action, "", with);
+        home.exec(&[]).code(1).stderr_has("the snapshot has 2");
+    }
+    home.sh("test ! -e /srv/photos; rm /usr/local/sbin/restic");
+    for (with, has_failed) in [(format!("snapshot = {first:?}"), true), (String::new(), false)] {
+        home.step("prove", "", &with);
+        home.exec(&[]).ok();
+        assert_eq!(home.env.run(&["status"]).stdout.contains("didn't pass"), has_failed);
+    }
+}
+
+#[test]
+fn a_backup_without_a_ledger_is_measured_by_its_listing() {
+    for (change, code) in [("mkdir new; mv x* new", 0), ("for f in x*; do cp $f $f.locked; rm $f; done", 1)] {
+        let home = with_photos(Home::new());
+        home.sh(&format!(
+            "cd /srv/photos; seq 9999 | split -l 99; touch -d '2024-02-29 23:30' x*; mkdir -p /var/lib/runbook-backup/house/data\n\
+             RESTIC_PASSWORD='{PASSWORD}' restic -r /srv/repo backup --host house /srv/photos /var/lib/runbook-backup/house/data\n{change}"
+        ));
+        assert_eq!(home.exec(&[]).code(code).stderr.contains("has lost files"), code == 1);
+    }
+}
+
+#[test]
+fn many_files_are_neither_scanned_nor_listed() {
+    let home = with_photos(Home::new());
+    home.sh("cd /srv/photos; seq 10001 20000 | xargs touch");
+    home.exec(&[]).ok();
+    let noting = "#!/bin/sh\necho \"$*\" >> /srv/calls; PATH=/usr/local/bin:/usr/bin exec restic \"$@\"\n";
+    home.lab.host("h1").machine().put("/usr/local/sbin/restic", noting, 0o755);
+    home.exec(&[]).ok();
+    home.env.run(&["show", "--json"]).ok().stdout_has("\"files\":10002");
+    let calls = home.sh("cat /srv/calls");
+    assert!(calls.contains("--no-scan") && !calls.contains(" ls "), "{calls}");
+}
+
+#[test]
+fn a_link_is_no_backup_and_a_fault_outlives_its_run() {
+    let home = with_photos(Home::new());
+    home.exec(&[]).ok();
+    home.sh("ln -s photos /srv/link");
+    home.step("save", "", "paths = [\"/srv/link\"]");
+    home.exec(&[]).code(1).stderr_has("without the folder /srv/photos");
+    std::fs::remove_dir_all(home.env.last_run()).expect("our own folder");
+    home.env.run(&["status"]).code(10).stdout_has("was suspect");
+    home.step("save", "", "paths = [\"/srv/link\", \"/srv/photos\"]");
+    home.exec(&[]).ok();
+    home.env.run(&["status"]).nowhere("suspect");
+}
+
+#[test]
+fn a_folder_that_a_later_night_leaves_out_is_named_until_that_is_accepted() {
+    let home = with_photos(Home::new());
+    home.put("/srv/notes/a", "a");
+    home.step("save", "", "paths = [\"/srv/photos\", \"/srv/notes\"]");
+    home.exec(&[]).ok();
+    for (action, with) in [("save", "paths = [\"/srv/notes\"]"), ("prove", ""), ("restore", "existing = \"keep\"")] {
+        home.step(action, "", with);
+        home.exec(&[]).ok().stderr_has("/srv/photos is no longer saved. The snapshot ");
+    }
+    home.step("save", "", "paths = [\"/srv/notes\"]\naccept = [\"/srv/photos\"]");
+    home.exec(&[]).ok().nowhere("no longer saved");
+}
+
+#[test]
+fn a_path_may_end_with_a_slash() {
+    let home = with_photos(Home::new());
+    let save = "paths = [\"/srv/photos/\"]";
+    for (action, with) in [("save", save), ("prove", "")] {
+        home.step(action, "", with);
+        home.exec(&[]).ok();
+    }
+    home.sh("rm -r /srv/photos");
+    for (action, with) in [
+        ("restore", "existing = \"refuse\""),
+        ("save", save),
+        ("restore", "existing = \"refuse\"\nto = \"/srv/copy//\""),
+    ] {
+        home.step(action, "", with);
+        home.exec(&[]).ok();
+    }
+    assert_eq!(home.sh("diff -r /srv/photos /srv/copy; cat /srv/copy/2026/*"), "a");
 }

@@ -266,3 +266,83 @@ fn a_docker_that_does_not_answer_may_be_using_the_place() {
     exec(&home, "night-restore.toml").code(1).stderr_has("Docker doesn't say");
     assert_eq!(home.sh("ls -A /srv/app"), "");
 }
+
+#[test]
+fn on_a_full_disk_the_databases_are_restored_and_the_rest_is_read() {
+    let home = home();
+    home.sh(crate::databases::OWN_ORDER);
+    home.sh(&format!(
+        "RESTIC_PASSWORD='{PASSWORD}' restic -r /srv/repo backup --host house /srv/wiki /srv/plex\n\
+         mkdir /var/lib/runbook-foreign; mount -t tmpfs -o size=1M small /var/lib/runbook-foreign"
+    ));
+    inspect(&home, "/srv/repo", &["--password-file", "password"]).ok();
+    exec(&home, "house-prove.toml").ok().stderr_has("they were only read");
+    home.env.run(&["show", "--json"]).ok().stdout_has("\"sqlite\":1");
+    home.sh("printf xxxx | dd of=$(ls -S /srv/repo/data/*/* | head -n 1) bs=1 seek=200000 conv=notrunc");
+    exec(&home, "house-prove.toml").code(1);
+}
+
+#[test]
+fn an_archive_is_compared_with_a_larger_one_before_it() {
+    let home = home();
+    home.sh("cd /; seq 9999 > srv/wiki/wiki.db; tar -czf /mnt/b/night-2020-01-01.tar.gz srv/wiki\n\
+             : > srv/wiki/wiki.db; tar -czf /mnt/b/night-$(date +%F).tar.gz srv/wiki; rm -r srv/wiki");
+    inspect(&home, "/mnt/b", &[]).ok();
+    for file in ["night-prove.toml", "night-restore.toml"] {
+        exec(&home, file).code(1).stderr_has("wiki.db");
+    }
+}
+
+#[test]
+fn a_folder_that_is_gone_is_named_and_rings_if_it_was_most_of_the_backup() {
+    let home = home();
+    home.sh("cd /; mkdir srv/old; echo a > srv/old/a; tar -cf /mnt/b/night-2020-01-01.tar srv/app srv/old srv/wiki\n\
+             tar -cf /mnt/b/night-$(date +%F).tar srv/app srv/wiki");
+    inspect(&home, "/mnt/b", &[]).ok();
+    exec(&home, "night-prove.toml").ok().stderr_has("/srv/old is gone");
+    home.sh("cd /; tar -cf /mnt/b/night-$(date +%F).tar srv/old");
+    exec(&home, "night-prove.toml").code(1).stderr_has("/srv/wiki is gone");
+}
+
+#[test]
+fn an_incremental_archive_is_not_taken_for_a_whole_one() {
+    let home = home();
+    let night = |day: &str| format!("tar -g /root/state --exclude=cache -cf /mnt/b/night-{day}.tar srv/wiki");
+    home.sh(&format!("cd /; mkdir srv/wiki/cache; sleep 1; {}", night("$(date -d yesterday +%F)")));
+    inspect(&home, "/mnt/b", &[]).ok();
+    exec(&home, "night-prove.toml").ok();
+    home.sh(&format!("cd /; sleep 1; touch srv/wiki/large; {}; rm -r srv/wiki", night("$(date +%F)")));
+    for file in ["night-prove.toml", "night-restore.toml"] {
+        exec(&home, file).code(1).stderr_has("is incremental, and lacks files such as /srv/wiki/page");
+    }
+}
+
+#[test]
+fn newer_snapshots_under_another_host_name_are_named() {
+    let home = home();
+    let night = |host: &str, time: &str| {
+        home.sh(&format!("RESTIC_PASSWORD='{PASSWORD}' restic -r /srv/repo backup --host {host} --time \"$(date -d '{time}' '+%F %T')\" /srv/app"))
+    };
+    night("house", "3 hours ago");
+    inspect(&home, "/srv/repo", &["--password-file", "password"]).ok();
+    night("house.lan", "1 hour ago");
+    exec(&home, "house-restore.toml").ok().stderr_has("goes on under the host house.lan");
+}
+
+#[test]
+fn archives_that_are_named_for_their_weekdays_are_one_series() {
+    let home = home();
+    let night = |day: &str, hours: u8| {
+        let file = format!("/mnt/b/night-{day}.tar");
+        home.sh(&format!(
+            "cd /; echo {day} > srv/wiki/page; tar -cf {file} srv/wiki; touch -d '{hours} hours ago' {file}"
+        ))
+    };
+    night("Wed", 50);
+    night("Thu", 26);
+    inspect(&home, "/mnt/b", &[]).ok();
+    night("Fri", 2);
+    home.sh("rm -r /srv/wiki");
+    exec(&home, "night-restore.toml").ok();
+    assert_eq!(home.sh("cat /srv/wiki/page"), "Fri");
+}

@@ -40,6 +40,8 @@ struct Life<'a> {
     nights: usize,
     /// The number and the digest of each application's last good version.
     good: BTreeMap<&'static str, (usize, String)>,
+    /// The application that didn't run on its last night.
+    stopped: Option<&'static str>,
 }
 
 impl<'a> Life<'a> {
@@ -72,6 +74,7 @@ impl<'a> Life<'a> {
     /// Lets a day and a night pass, in which the `lost` applications lack their data.
     fn night(&mut self, lost: &[&str], clock: &str, inputs: &[&str]) {
         self.nights += 1;
+        self.stopped.take_if(|_| lost != APPS);
         for app in APPS.into_iter().filter(|app| !lost.contains(app)) {
             self.good.insert(app, (self.nights, self.sh(&format!("use {app} {}; digest {app}", self.nights))));
         }
@@ -89,10 +92,10 @@ impl<'a> Life<'a> {
         }
     }
 
-    /// Recovers the host, and compares its data. An application that was `stopped` comes back so, and is started.
-    fn recover(&self, stopped: Option<&str>) {
+    /// Recovers the host, and compares its data. An application that was stopped comes back so, and is started.
+    fn recover(&self) {
         let out = self.house.exec("compose-host", &[]).ok();
-        if let Some(app) = stopped {
+        if let Some(app) = self.stopped {
             self.sh(&format!("start {app}"));
         }
         for (app, (_, digest)) in &self.good {
@@ -121,7 +124,8 @@ impl<'a> Life<'a> {
                 }
                 self.house.exec("compose-host", &[]).code(1).stderr_has("were suspect");
                 self.sh(&format!("clear_away {app}"));
-                self.recover((verb != "ps").then_some(app));
+                self.stopped = (verb != "ps").then_some(app);
+                self.recover();
             }
             Event::UnmountedDisk => {
                 self.sh("docker kill photos-app-1; umount /mnt/media; mkdir -p /mnt/media/photos; docker start photos-app-1; date > /mnt/media/photos/new");
@@ -168,7 +172,7 @@ impl<'a> Life<'a> {
             }
             _ => {}
         }
-        self.recover(None);
+        self.recover();
     }
 }
 
@@ -176,8 +180,15 @@ impl<'a> Life<'a> {
 fn live(seed: u64) {
     let house = House::without_repository(3);
     create_restic_repository(&house.repository_folder(), PASSWORD);
-    let mut life =
-        Life { house: &house, docker: None, rng: Rng::new(seed), machines: 0, nights: 0, good: BTreeMap::new() };
+    let mut life = Life {
+        house: &house,
+        docker: None,
+        rng: Rng::new(seed),
+        machines: 0,
+        nights: 0,
+        good: BTreeMap::new(),
+        stopped: None,
+    };
     life.new_machine();
     life.sh("start photos; start wiki; start notes");
     life.play(Event::Ordinary);
@@ -190,7 +201,7 @@ fn live(seed: u64) {
     }
     assert!(house.snapshots(life.docker()).len() < life.nights, "retention removes nights");
     life.new_machine();
-    life.recover(None);
+    life.recover();
 }
 
 #[test]

@@ -112,7 +112,8 @@ fn the_runbooks_that_inspect_wrote_still_restore_and_prove() {
     let docker = start_nas(&house);
     INSPECTED.open_host(house.lab.host("h1"));
     for name in ["old-restore.toml", "old-prove.toml"] {
-        house.env.write(name, INSPECTED.read(name));
+        // The stored backup grows older.
+        house.env.write(name, INSPECTED.read(name).replace("\"2d\"", "\"36500d\""));
         on_laptop(&house, &["exec", name]).ok();
         assert_eq!(call(&docker, "belongings"), INSPECTED.read("belongings.txt"));
     }

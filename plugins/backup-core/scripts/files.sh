@@ -57,10 +57,11 @@ find_in() {
   find -H "$folder" -mindepth 1 \( -name lost+found -o -name '.runbook-*' \) -prune -o "$@"
 }
 
-# look_contents FOLDER PATTERN...: `files`, `folders` if there are only those, or `empty`.
+# look_contents FOLDER PATTERN...: `files`, `folders` if there are only those, or `empty`. The files that make git keep
+# an empty folder are no data.
 look_contents() {
   [ -d "$1" ] || { if exists "$1"; then echo files; else echo empty; fi; return 0; }
-  file=$(find_in "$@" -- ! -type d -printf files -quit)
+  file=$(find_in "$@" -- ! -type d ! -name .gitkeep ! -name .keep ! -name .gitignore -printf files -quit)
   [ -n "$file" ] || file=$(find_in "$@" -- -printf folders -quit)
   echo "${file:-empty}"
 }
@@ -73,9 +74,16 @@ look_has_files() {
 
 # look_inside FOLDER PATTERN...: prints the numbers of files, folders and bytes, and then the SQLite databases. Those
 # are known by their names, or by their logs.
-look_inside() {
-  find_in "$@" -- -printf '%y %b %n\n' -type f \( -name '*.db' -o -name '*.db3' -o -name '*.sqlite*' -o -name '*-wal' \) \
-    -fprint0 "$scratch" 2> /dev/null | awk '
+look_inside() { list_inside '%y %b %n\n' '' "$@"; }
+
+# The same, but only the bytes of the databases count. So it needn't read the other inodes.
+look_briefly_inside() { list_inside '%y 0 1\n' 'f %b %n\n' "$@"; }
+
+list_inside() {
+  of_all=$1 of_databases=$2
+  shift 2
+  find_in "$@" -- -printf "$of_all" -type f \( -name '*.db' -o -name '*.db3' -o -name '*.sqlite*' -o -name '*-wal' \) \
+    -printf "$of_databases" -fprint0 "$scratch" 2> /dev/null | awk '
       $1 == "d" { folders++; next }
       { files++; bytes += 512 * $2 / $3 }
       END { printf "%d %d %.0f\n", files, folders, bytes }'
@@ -104,17 +112,20 @@ look_free() {
   stat -f -c '%a %S' "$1/" | awk '{ printf "%.0f\n", $1 * $2 }'
 }
 
-# look_room MOUNT_POINT: the free bytes, and those that an unfinished restore has fetched already.
-look_room() {
-  look_free "$1"
-  [ ! -d "$1/.runbook-restore" ] || look_bytes "$1/.runbook-restore"
-}
+# look_room FOLDER STAGE...: the free bytes, with those that an unfinished restore holds in its stages.
+look_room() (
+  room=$(look_free "$1")
+  shift
+  for stage; do [ ! -d "$stage" ] || room=$((room + $(look_bytes "$stage"))); done
+  echo "$room"
+)
 
 # look_unmounted PATH...: prints a line for each disk of /etc/fstab that a path belongs on, and that isn't mounted.
 look_unmounted() {
-  [ -r /etc/fstab ] || return 0
+  exists /etc/fstab || return 0
+  disks=$(awk '!/^[ \t]*#/ && $2 ~ /^\/./ && $3 != "swap" { print $2 }' /etc/fstab) || echo "/etc/fstab can't be read"
   # fstab writes a space as \040, and %b reads it as \0040.
-  printf '%b\n' "$(awk '!/^[ \t]*#/ && $2 ~ /^\/./ && $3 != "swap" { print $2 }' /etc/fstab | sed 's|\\|\\0|g')" |
+  printf '%b\n' "$(printf '%s\n' "$disks" | sed 's|\\|\\0|g')" |
     while IFS= read -r disk; do
       for path; do
         case $path/ in "${disk%/}"/*) ;; *) continue ;; esac
@@ -124,7 +135,7 @@ look_unmounted() {
     done
 }
 
-look_file_count() { echo "files $(find "$1" -type f | wc -l)"; }
+look_file_count() { echo "files $(find "$@" -type f -print0 | tr -cd '\0' | wc -c)"; }
 
 look_users() { cut -d : -f 1,3 /etc/passwd; }
 
@@ -176,19 +187,60 @@ copy_file() { cp "$1" "$2"; }
 
 write_file() { printf '%s\n' "$2" > "$1"; }
 
-# make_parents FETCHED PLACE: gives the folders above PLACE, if they're missing or empty, the owners and modes of
-# those above FETCHED.
+# With fewer than five digits, chmod leaves a folder its setgid bit: FROM TO
+copy_owner_and_mode() { chown "$(stat -L -c %u:%g "$1")" "$2"; chmod "0000$(stat -L -c %a "$1")" "$2"; }
+
+# make_parents FETCHED PLACE [empty]: gives the folders above PLACE, if they're missing (or empty), the owners and modes
+# of those above FETCHED.
 make_parents() {
-  set -- "${1%/*}" "${2%/*}"
+  set -- "${1%/*}" "${2%/*}" "${3:-}"
   [ -n "$2" ] || return 0
   if [ ! -d "$2" ]; then
-    make_parents "$1" "$2"
+    make_parents "$@"
     mkdir "$2"
-  elif [ "$(look_contents "$2")" != empty ]; then
+  elif [ -z "$3" ] || [ "$(look_contents "$2")" != empty ]; then
     return 0
   fi
-  chown --reference="$1" "$2"
-  chmod --reference="$1" "$2"
+  copy_owner_and_mode "$1" "$2"
+}
+
+# True for a folder without data. A new file system has an empty lost+found.
+is_empty() {
+  [ -d "$1" ] && entries=$(ls -A "$1/") || return 1
+  [ -z "$entries" ] || { [ "$entries" = lost+found ] && is_empty "$1/lost+found"; }
+}
+
+is_disk() { [ ! -L "$1" ] && mountpoint -q "$1"; }
+
+# find_entries FOLDER EXPRESSION...: runs `find` on the entries of a folder that are data.
+find_entries() (
+  folder=$1
+  shift
+  find "$folder" -mindepth 1 -maxdepth 1 ! -name '.runbook[-.]*' ! -name lost+found "$@"
+)
+
+# look_outline PATH: prints what an undo has to bring back: the names in a folder, or the size of a file.
+look_outline() { if [ -d "$1" ]; then find_entries "$1/" | sort; elif [ -f "$1" ]; then wc -c < "$1"; fi; }
+
+# move_data FROM TO: renames. If one of them is a disk of its own, it moves the entries.
+move_data() {
+  if is_disk "$1" || is_disk "$2"; then
+    check_folder "$1" "$2"
+    mkdir -p "$2"
+    # shellcheck disable=SC2016 # The inner shell expands them.
+    find_entries "$1" -exec sh -c 'mv "$@" "$0"' "$2" {} +
+    copy_owner_and_mode "$1" "$2"
+  else
+    mkdir -p "${2%/*}/"
+    [ -L "$2" ] || ! is_empty "$2" || { rmdir "$2/lost+found" 2> /dev/null || :; rmdir "$2"; }
+    ! exists "$2" || fail "$2 is in the way: move it away, then go on"
+    mv "$1" "$2"
+  fi
+}
+
+# check_folder FETCHED PLACE: a volume or a disk can't be a file or a link.
+check_folder() {
+  if [ -L "$1" ] || [ ! -d "$1" ]; then fail "$2 can only be made of a folder"; fi
 }
 
 # expect_damage FOLDER all|torn: has the files that differ from their backup moved to FOLDER. With `torn`, only those
@@ -234,7 +286,7 @@ check_fetched() {
 # put_in_place FETCHED PLACE
 put_in_place() {
   exists "$1" || return 0
-  make_parents "$1" "$2"
+  make_parents "$1" "$2" empty
   merge_into "$1" "$2"
 }
 

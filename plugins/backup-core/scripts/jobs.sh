@@ -62,6 +62,8 @@ print_results() {
   }'
 }
 
+# For lists of files, mawk takes a sixth of the time of gawk.
+! command -v mawk > /dev/null || alias awk=mawk
 while [ "$1" != -- ]; do
   eval "$1"
   shift

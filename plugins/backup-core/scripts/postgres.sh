@@ -482,3 +482,6 @@ postgres_count_rows() (
   digest=$(printf '%s\n' "$counts" | sort | cksum)
   printf '%s\t%s\t%s\n' "$1" "$rows" "${digest%% *}"
 )
+
+# ask_postgres DATABASE SQL
+ask_postgres() { printf '%s\n' "$2" | postgres_sql "$1"; }

@@ -133,6 +133,7 @@ describe_status() {
       done = field("bytes_done") + field("bytes_restored") + field("bytes_skipped")
       total = field("total_bytes"); seconds = field("seconds_elapsed")
       if (!done || !seconds) exit
+      if (!total) { printf "%s, %s/s\n", size(done), size(done / seconds); exit }
       left = total > done ? (total - done) * seconds / done : 0
       left = left < 90 ? sprintf("%d s", left) : sprintf("%.0f min", left / 60)
       printf "%s of %s, %s/s, %s left\n", size(done), size(total), size(done / seconds), left
@@ -154,6 +155,8 @@ with_progress() {
 # back_up ARG...: prints the snapshot's id, restic's exit code, the bytes that were added and the number of files,
 # and then restic's lines about files that it couldn't read.
 back_up() {
+  # The scan only tells the time that is left. It's asked to be left out where it's a large part of the work.
+  [ "$1" != --no-scan ] || restic backup --help | grep -q -e --no-scan || shift
   with_progress restic backup --json "$@"
   if [ "$code" != 0 ] && grep -q 'already locked' "$scratch.said"; then
     wait_for_repository
@@ -207,8 +210,9 @@ fetch_files() {
   [ "$RESTIC_CACHE_DIR" != /dev/null ] || set -- "$@" "--cache-dir=$2.cache"
   case $(restic restore --help) in *--sparse*) set -- "$@" --sparse ;; esac
   case $* in *--sparse) ;; *--include=!*) ! ignores_exceptions || fail "this needs restic 0.14: see system/backup-tools" ;; esac
-  # shellcheck disable=SC2016 # The inner shell expands them.
-  with_progress unshare --mount sh -ec '
+  if [ "$3" = -- ]; then namespace=''; else namespace='unshare --mount'; fi
+  # shellcheck disable=SC2016,SC2086 # The inner shell expands them, and $namespace has two words.
+  with_progress $namespace sh -ec '
     snapshot=$1 target=$2
     shift 2
     mkdir -p "$target"
@@ -219,24 +223,16 @@ fetch_files() {
     done
     shift
     exec restic restore "$snapshot" --json --no-lock --target "$target" "$@"' sh "$@"
-  report_fetch
-}
-
-# fetch_path SNAPSHOT PATH TARGET OPTION...: restores one path below a new folder.
-fetch_path() {
-  rm -rf "$3" "$3.cache"
-  (umask 077 && mkdir "$3")
-  [ "$RESTIC_CACHE_DIR" != /dev/null ] || set -- "$@" "--cache-dir=$3.cache"
-  case $(restic restore --help) in *--sparse*) set -- "$@" --sparse ;; esac
-  [ "$2" = / ] || set -- "$@" "--include=$(printf %s "$2" | sed 's/[][*?\\]/\\&/g')"
-  set -- "$@" "--target=$3" "$1"
-  shift 3
-  with_progress restic restore --json --no-lock "$@"
-  report_fetch
-}
-
-report_fetch() {
   [ "$code" != 0 ] || return 0
   head -n 1000 "$scratch.said"
   fail "$(tail -n 3 "$scratch.said")"
+}
+
+# fetch_path SNAPSHOT PATH TARGET [OPTION]: restores one path below a new folder.
+fetch_path() {
+  rm -rf "$3" "$3.cache"
+  (umask 077 && mkdir "$3")
+  include=--include=$(printf %s "$2" | sed 's/[][*?\\]/\\&/g')
+  [ "$2" != / ] || include=
+  fetch_files "$1" "$3" -- ${4:+"$4"} ${include:+"$include"}
 }

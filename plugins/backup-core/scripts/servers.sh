@@ -29,8 +29,26 @@ server_exec() (
   "$@" < /dev/null > /dev/null 2>&1 3>&- 4>&- &
 )
 
-# Sets the user and the port for the following calls. Either may be empty: USER PORT
-look_as_user() { export RUNBOOK_DB_USER="$1" RUNBOOK_DB_PORT="$2"; }
+# look_server_tables ENGINE USER CONTAINER PORT DATABASE: all but the first may be empty.
+look_server_tables() {
+  export RUNBOOK_DB_USER="$2" RUNBOOK_DB_PORT="$4"
+  "look_$1_tables" "${3:-$no_container}" "$5"
+}
+
+# users_of PATH [around]: prints the running containers that have mounted a path, something in it, or a folder around it.
+users_of() (
+  command -v docker > /dev/null || command -v podman > /dev/null || exit 0
+  if ! running=$(containers ps --quiet 2> /dev/null); then
+    said=$(containers ps --quiet 2>&1) || :
+    case $said in *[Dd]aemon*running*) ;; *) fail "Docker doesn't say which containers run: $said" ;; esac
+  fi
+  [ -n "$running" ] || exit 0
+  # shellcheck disable=SC2016,SC2086 # A template, and a word for each container.
+  containers inspect -f '{{range .Mounts}}{{.Source}}{{"\t"}}{{$.Name}}{{"\n"}}{{end}}' $running |
+    PLACE=$1/ awk -F '\t' -v around="${2:-}" '$1 == "" || $2 ~ /runbook-hold/ { next }
+      index($1 "/", ENVIRON["PLACE"]) == 1 || around && index(ENVIRON["PLACE"], $1 "/") == 1 { print $2 }' |
+    sed 's|^/||' | sort -u | xargs
+)
 
 server_runs() {
   [ "$container" = "$no_container" ] || [ "$(containers inspect -f '{{.State.Running}}' "$container")" = true ]

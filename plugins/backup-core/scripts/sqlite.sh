@@ -94,6 +94,9 @@ look_sqlite_tables() (
   sqlite_run "$source" "select column1 from (values (null) $counts) where column1 is not null"
 )
 
+# The same for a file that may be of another kind, which has no tables.
+look_tables_if_sqlite() { [ "$(head -c 15 "$1" | tr -d '\0')" != 'SQLite format 3' ] || look_sqlite_tables "$1"; }
+
 # Fails if a database that isn't in use is damaged: FILE
 look_sqlite_is_whole() (
   sqlite_open "$1"

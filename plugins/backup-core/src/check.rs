@@ -2,6 +2,19 @@
 
 use runbook_sdk::prelude::*;
 
+use crate::retention::CLOCK_SKEW;
+use crate::time;
+
+/// Fails unless the newest backup of `name` is known to be within the `max_age` that a step sets. `age` is in seconds.
+pub fn require_age(name: &str, age: i64, max_age: Option<Period>) -> Result<()> {
+    let Some(most) = max_age.map(|it| i64::try_from(it.duration().as_secs()).unwrap_or(i64::MAX)) else {
+        return Ok(());
+    };
+    ensure!(age >= -CLOCK_SKEW, "the newest backup of {name} is from the future, so its age is unknown");
+    ensure!(age <= most, "the newest backup of {name} is {} old, and may be {} old", time::age(age), time::age(most));
+    Ok(())
+}
+
 /// The verdict of a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Output)]
 pub enum State {

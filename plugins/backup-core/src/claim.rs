@@ -16,15 +16,8 @@ pub const ORIGIN_TAG: &str = "origin:";
 pub const RESTORED_TAG: &str = "restored";
 /// The tag of a snapshot that may lack data. It doesn't take the place of the last good one.
 pub const SUSPECT_TAG: &str = "runbook-suspect";
-
-/// Marks a suspect snapshot whose files were made anew for the first time. The next night shows if that is a habit.
-pub const UNDECIDED_TAG: &str = "runbook-undecided";
 /// The tag of a snapshot that the user has declared right, even if its folder is empty.
 pub const ACCEPTED_TAG: &str = "runbook-accepted";
-/// The tag of the snapshots of a PVC whose app has made its files anew on two nights in a row.
-pub const REWRITES_TAG: &str = "rewrites";
-/// The start of the tag with the size of such a PVC.
-pub const BYTES_TAG: &str = "bytes:";
 /// The start of the tag that counts how often the Secrets of a PVC's app have changed.
 pub const PASSWORDS_TAG: &str = "passwords:";
 

@@ -6,6 +6,7 @@ use runbook_sdk::prelude::*;
 use runbook_sdk::{Change, Output as Process};
 
 const RUNNER: &str = include_str!("../scripts/jobs.sh");
+const SQLITE_SCRIPT: &str = include_str!("../scripts/sqlite.sh");
 
 /// The library that looks at files, and moves restored ones into their places.
 pub const FILES_SCRIPT: &str = include_str!("../scripts/files.sh");
@@ -21,7 +22,9 @@ pub type Kit = &'static [&'static str];
 /// The kit with only restic.
 pub const RESTIC: Kit = &[RESTIC_SCRIPT];
 /// The kit that measures files.
-pub const MEASURE: Kit = &[include_str!("../scripts/measure.sh")];
+pub const MEASURE: Kit = &[include_str!("../scripts/measure.sh"), SQLITE_SCRIPT];
+/// The kit that measures the files of a snapshot.
+pub const MEASURE_SAVED: Kit = &[RESTIC_SCRIPT, MEASURE[0]];
 /// The kit with the database engines.
 pub const DATABASES: Kit = &[
     FILES_SCRIPT,
@@ -29,7 +32,7 @@ pub const DATABASES: Kit = &[
     include_str!("../scripts/postgres.sh"),
     include_str!("../scripts/mysql.sh"),
     include_str!("../scripts/redis.sh"),
-    include_str!("../scripts/sqlite.sh"),
+    SQLITE_SCRIPT,
 ];
 
 /// Calls of shell functions that run one after the other, until one fails.
@@ -40,6 +43,16 @@ impl Job {
     /// Returns a job with one call.
     pub fn new(function: impl Into<String>) -> Self {
         Self::default().then(function)
+    }
+
+    /// Returns a job with one call and its arguments.
+    pub fn of(function: &str, args: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        Self::new(function).args(args)
+    }
+
+    /// Adds a call with its arguments, in place.
+    pub fn add(&mut self, function: &str, args: impl IntoIterator<Item = impl AsRef<str>>) {
+        self.0.extend(Self::of(function, args).0);
     }
 
     /// Adds another call.
@@ -117,6 +130,11 @@ impl Ended {
     /// Returns all of its error output.
     pub fn errors(&self) -> String {
         self.errors.join("\n")
+    }
+
+    /// Shows the lines of its output that are warnings.
+    pub fn pass_on_warnings(&self) {
+        self.lines.iter().filter_map(|line| line.strip_prefix("warning: ")).for_each(|warning| warn!("{warning}"));
     }
 
     /// Parses its output as a sequence of JSON values.

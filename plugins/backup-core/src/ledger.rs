@@ -36,6 +36,20 @@ pub struct Item {
     pub origin: Origin,
 }
 
+impl Item {
+    /// Adds what the plugin knows to a measured origin.
+    fn complete(&self, origin: &mut Origin) {
+        (origin.is_volume, origin.restored) =
+            (self.origin.is_volume && !self.is_transient, self.origin.restored.clone());
+        if !self.origin.machine.is_empty() {
+            origin.machine.clone_from(&self.origin.machine);
+        }
+    }
+}
+
+/// The number of rewrites from which they are an application's habit.
+const HABIT: u8 = 2;
+
 /// The memory of one item.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -54,10 +68,14 @@ pub struct Record {
     pub is_transient: bool,
     /// The nights before a doubtful change, each with the item's weight then: the largest, and the latest.
     pub kept: Vec<(String, u64)>,
+    /// The night with the most files or rows, and their number, while the item has fewer.
+    pub peak: Option<(String, u64)>,
     /// True if the good copy came with a doubtful change.
     pub is_doubtful: bool,
     /// True if the good copy is older than the ledger.
     pub is_unmeasured: bool,
+    /// The number of good nights on which most of its files were new.
+    pub rewrites: u8,
 }
 
 impl Record {
@@ -78,6 +96,19 @@ impl Record {
         (!self.is_volatile && !self.is_transient).then_some(&self.measure)
     }
 
+    /// True if its application often makes its files anew, as Redis does.
+    pub fn is_often_rewritten(&self) -> bool {
+        self.rewrites >= HABIT
+    }
+
+    /// Measures the item, and compares it with the good copy.
+    pub fn compare(&self, site: &Site<'_>, item: &Item) -> Result<(Verdict, Seen)> {
+        let seen = measure::measure(site, &[(&item.source, &self.measure.sample)])?.pop();
+        let mut seen = seen.context("an answer is missing")??;
+        item.complete(&mut seen.measure.origin);
+        Ok((self.verdict(item, &seen), seen))
+    }
+
     fn verdict(&self, item: &Item, seen: &Seen) -> Verdict {
         let contents = match &item.source {
             Source::Gone(why) if self.measure.has_data() => Verdict::Suspect(why.clone()),
@@ -88,7 +119,10 @@ impl Record {
                 Verdict::Ordinary
             }
             _ if self.is_unmeasured => Verdict::Suspect("is empty, and had files: is its disk mounted?".to_owned()),
-            _ => loss::of_contents(&self.measure, seen),
+            _ => match loss::of_contents(&self.measure, seen) {
+                Verdict::Remade => loss::of_remade(&self.measure, seen, self.is_often_rewritten()),
+                verdict => verdict,
+            },
         };
         let worst = match (self.is_volatile, item.is_transient) {
             (true, _) => Verdict::Ordinary,
@@ -101,9 +135,28 @@ impl Record {
         }
     }
 
+    /// Takes over the memory of a `later` night, for an item that has gone back to this copy.
+    pub fn go_back_from(&mut self, mut later: Self, night: &Snapshot) {
+        later.good = Some(night.lasting_id().to_owned());
+        later.is_doubtful = false;
+        later.keep_peak(&self.measure);
+        later.keep_good_copy(&self.measure);
+        (self.kept, self.peak, self.is_volatile) = (later.kept, later.peak, later.is_volatile);
+    }
+
+    /// Keeps the night before a decline, of which each step may be too small for a doubt.
+    fn keep_peak(&mut self, tonight: &Measure) {
+        let count = self.measure.count();
+        let has_declined = tonight.count() < count - count / 100 && self.expected().is_some();
+        let before = self.good.clone().filter(|_| has_declined).map(|night| (night, count));
+        self.peak = self.peak.take().filter(|(_, most)| tonight.count() < *most).or(before);
+    }
+
     /// Keeps the good copy, which is about to be replaced. A second doubtful night doesn't push the first one's out.
-    fn keep_good_copy(&mut self) {
-        let Some(night) = self.good.clone().filter(|_| !self.is_doubtful) else { return };
+    fn keep_good_copy(&mut self, tonight: &Measure) {
+        let mut others = self.kept.iter().map(|(_, weight)| *weight).chain([tonight.weight()]);
+        let is_peak = others.all(|weight| weight < self.measure.weight());
+        let Some(night) = self.good.clone().filter(|_| !self.is_doubtful || is_peak) else { return };
         let largest = self.kept.drain(..).max_by_key(|(_, weight)| *weight);
         self.kept.extend(largest.filter(|(_, weight)| *weight >= self.measure.weight()));
         self.kept.push((night, self.measure.weight()));
@@ -118,12 +171,16 @@ pub struct Ledger {
     pub items: BTreeMap<String, Record>,
     /// Nights that are kept, because their successor couldn't be compared with them.
     pub kept: BTreeSet<String>,
+    /// True if there are earlier nights, and none could be read tonight.
+    #[serde(skip)]
+    pub is_uncompared: bool,
 }
 
 impl Ledger {
     /// Prepares the ledger of `night` for a later one. It forgets the copies that somebody has removed.
     pub fn inherited(mut self, night: &Snapshot, all: &Snapshots) -> Self {
         self.items.retain(|_, record| {
+            record.peak.take_if(|(id, _)| all.find(id).is_none());
             record.kept.retain(|(id, _)| all.find(id).is_some());
             all.find(record.good.get_or_insert_with(|| night.lasting_id().to_owned())).is_some()
         });
@@ -135,9 +192,15 @@ impl Ledger {
     pub fn continued(nights: &[&Snapshot], all: &Snapshots, read: impl Fn(&Snapshot) -> Result<Self>) -> Result<Self> {
         let numbered = Vec::from_iter(nights.iter().copied().filter(|night| night.number(NUMBER_TAG) > 0));
         let (last, mut kept) = Self::last_readable(&numbered, read)?;
-        let mut ledger = last.map(|(night, ledger)| ledger.inherited(night, all)).unwrap_or_default();
+        let Some((night, ledger)) = last else { return Ok(Self::first(kept)) };
+        let mut ledger = ledger.inherited(night, all);
         ledger.kept.append(&mut kept);
         Ok(ledger)
+    }
+
+    /// Returns a ledger that continues none. It keeps the nights that can't be read.
+    pub fn first(unread: BTreeSet<String>) -> Self {
+        Self { is_uncompared: !unread.is_empty(), kept: unread, ..Self::default() }
     }
 
     /// Reads the last night. A damaged one is a reason to make a new one, so a few earlier ones are tried instead. It also
@@ -189,13 +252,13 @@ impl Ledger {
 
         let (mut verdicts, mut alarmed) = (BTreeMap::new(), BTreeSet::new());
         for (item, seen) in &mut measured {
-            let Some(seen) = seen else { continue };
-            let origin = &mut seen.measure.origin;
-            (origin.is_volume, origin.restored) =
-                (item.origin.is_volume && !item.is_transient, item.origin.restored.clone());
-            if !item.origin.machine.is_empty() {
-                origin.machine.clone_from(&item.origin.machine);
-            }
+            let Some(seen) = seen else {
+                if let Some(record) = self.items.get_mut(&item.name).filter(|it| it.expected().is_some()) {
+                    record.suspect.get_or_insert_with(|| "can't be measured any more".to_owned());
+                }
+                continue;
+            };
+            item.complete(&mut seen.measure.origin);
             let record = self.items.entry(item.name.clone()).or_default();
             (record.groups, record.is_transient) = (item.groups.clone(), item.is_transient);
             record.is_volatile |= record.is_named(&item.name, &answers.volatile);
@@ -231,11 +294,15 @@ impl Ledger {
             };
             if record.suspect.is_none() && !matches!(item.source, Source::Gone(_)) {
                 if *verdict != Verdict::Ordinary {
-                    record.keep_good_copy();
+                    record.keep_good_copy(&seen.measure);
                 }
-                record.is_unmeasured = false;
-                (record.measure, record.good, record.is_doubtful) =
-                    (seen.measure.clone(), None, *verdict != Verdict::Ordinary);
+                record.keep_peak(&seen.measure);
+                let is_rewrite = record.measure.origin.restored == seen.measure.origin.restored
+                    && loss::of_contents(&record.measure, seen) == Verdict::Remade;
+                (record.rewrites, record.is_unmeasured) = (record.rewrites.saturating_add(is_rewrite.into()), false);
+                let earlier = std::mem::replace(&mut record.measure, seen.measure.clone());
+                record.measure.origin.follow(&earlier.origin);
+                (record.good, record.is_doubtful) = (None, *verdict != Verdict::Ordinary);
             }
         }
 
@@ -268,7 +335,10 @@ impl Ledger {
     /// Lets the earlier copies of these items expire.
     fn release(&mut self, words: &[String]) {
         self.items.retain(|name, record| record.good.is_none() || !record.is_named(name, words));
-        self.items.iter_mut().filter(|(name, it)| it.is_named(name, words)).for_each(|(_, it)| it.kept.clear());
+        self.items
+            .iter_mut()
+            .filter(|(name, it)| it.is_named(name, words))
+            .for_each(|(_, it)| (it.kept, it.peak) = (Vec::new(), None));
     }
 
     /// Returns the suspect items, each with the night of its good copy.
@@ -277,17 +347,29 @@ impl Ledger {
         suspects.filter_map(|(name, record)| Some((name, record, record.good.as_deref()?)))
     }
 
+    /// Returns the items with data that its night doesn't have, although they aren't suspect, each with its last night.
+    pub fn dropped<'s>(&self, all: &'s Snapshots) -> impl Iterator<Item = (&String, &'s Snapshot)> {
+        let lasting = self.items.iter().filter(|(name, it)| it.expected().is_some() && !measure::is_dated(name));
+        let dropped = lasting.filter(|(_, it)| it.suspect.is_none() && it.measure.has_data());
+        dropped.filter_map(|(name, it)| Some((name, all.find(it.good.as_ref()?)?)))
+    }
+
     /// Returns a sentence about each suspect item.
     pub fn alarms(&self, all: &Snapshots) -> Vec<String> {
         let alarm = |(name, record, good): (&String, &Record, &str)| {
             let night = all.find(good).map_or_else(|| "gone".to_owned(), |it| format!("from {}", it.minute()));
             format!("{name} {} (its last good copy is {night})", record.suspect.as_deref().unwrap_or_default())
         };
-        self.suspects().map(alarm).collect()
+        let uncompared =
+            self.is_uncompared.then(|| "the last nights can't be read, so nothing was compared".to_owned());
+        self.suspects().map(alarm).chain(uncompared).collect()
     }
 
     /// Returns the message with which a night with these alarms fails.
     pub fn explain(&self, alarms: &[String]) -> String {
+        if self.is_uncompared {
+            return format!("{}. All is saved. Look at your data, and run `restic check`", alarms.join("\n"));
+        }
         let names = Vec::from_iter(self.suspects().map(|(name, ..)| name.trim_start_matches("the volume ")));
         let names = if names.is_empty() { json!(["STACK"]) } else { json!(names) };
         format!(
@@ -297,9 +379,16 @@ impl Ledger {
         )
     }
 
+    /// Returns the first option for `back_up` on a later night, if there are so many files that restic shouldn't scan them.
+    pub fn scan_option(&self) -> Option<&'static str> {
+        (self.items.values().map(|it| it.measure.all).sum::<Amount>().files > measure::MANY_FILES)
+            .then_some("--no-scan")
+    }
+
     /// Returns the tags by which retention knows what to keep, without reading the ledger.
     pub fn tags(&self) -> BTreeSet<String> {
-        let of_items = self.items.values().flat_map(|it| it.kept.iter().map(|(night, _)| night).chain(&it.good));
+        let of_items =
+            self.items.values().flat_map(|it| it.kept.iter().chain(&it.peak).map(|(night, _)| night).chain(&it.good));
         let kept = of_items.chain(&self.kept).map(|id| format!("{KEEP_TAG}{id:.8}"));
         kept.chain(self.suspects().map(|_| SUSPECT_TAG.to_owned())).collect()
     }
@@ -317,7 +406,8 @@ mod tests {
             if let Some(last) = all.0.last() {
                 ledger = serde_json::from_value::<Ledger>(json!(ledger)).unwrap().inherited(last, &all);
             }
-            let origin = Origin { machine: night.contains("moved").to_string(), ..Origin::default() };
+            let restored = night.split(' ').find(|it| it.starts_with("restore")).unwrap_or_default().to_owned();
+            let origin = Origin { machine: night.contains("moved").to_string(), restored, ..Origin::default() };
             let (source, groups) = (Source::Database(Job::default(), None), ["wiki".to_owned()].into());
             let name = if night.contains("dated") { format!("db-2026-{number}") } else { "db".to_owned() };
             let item = Item { name, groups, source, is_transient: false, origin };
@@ -338,14 +428,25 @@ mod tests {
         assert_eq!(tags_after(&["90", "99", "1", "2", "unreadable"]), "keep=1 runbook-suspect");
         assert_eq!(tags_after(&["99", "absent", "absent", "1"]), "keep=0 runbook-suspect");
         assert_eq!(tags_after(&["99", "absent"]), "keep=0");
-        for ending in ["99", "1 accept", "absent accept"] {
+        assert_eq!(tags_after(&["99", "unreadable"]), "keep=0 runbook-suspect");
+        for ending in ["unreadable accept", "99", "1 accept", "absent accept"] {
             assert_eq!(tags_after(&["99", "1", ending]), "", "{ending}");
         }
     }
 
     #[test]
+    fn a_restore_only_explains_another_machine_once() {
+        let nights = ["90", "90 moved restore1", "95 restore2", "99 restore2"];
+        assert_eq!(tags_after(&nights), "");
+        assert_eq!(tags_after(&[&nights[..], &["90 moved restore1"]].concat()), "keep=3 runbook-suspect");
+        assert_eq!(tags_after(&[&nights[..], &["90 moved restore1", "99 moved restore3"]].concat()), "");
+    }
+
+    #[test]
     fn a_slow_loss_keeps_the_largest_copy_without_an_alarm() {
         assert_eq!(tags_after(&["99", "60", "40", "40", "25", "25", "15"]), "keep=0 keep=5");
+        assert_eq!(tags_after(&["90", "99", "80", "65", "66", "55"]), "keep=1");
+        assert_eq!(tags_after(&["99", "90", "99"]), "");
     }
 
     #[test]

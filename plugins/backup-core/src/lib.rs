@@ -8,6 +8,7 @@
 //! - [`proof`] grades a test restore, and issues its receipt;
 //! - [`retention`] decides which nights have expired.
 
+pub mod address;
 pub mod check;
 pub mod claim;
 pub mod jobs;

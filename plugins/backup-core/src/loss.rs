@@ -2,16 +2,16 @@
 //!
 //! Keeping a copy is cheap, and a false alarm is not. So there are three verdicts, and only one of them rings.
 
-use crate::measure::{Amount, File, Measure, Origin, Seen, is_transient};
-use crate::paths::matches;
+use crate::measure::{Amount, File, Measure, Origin, Seen, is_spare, is_transient};
+use crate::paths::{file_name, matches};
 use crate::words::{count, size};
 
 /// The size below which a file may lose most of its bytes by an ordinary edit.
 const SMALL: u64 = 1000;
 
 /// Words in the names of tables whose rows come and go, or that a new installation has, too.
-const ROUTINE_TABLES: &str = "changelog databasechangelog event events job jobs lock locks migration migrations \
-    notifications session task tasks token tokens";
+const ROUTINE_TABLES: &str = "changelog databasechangelog job jobs lock locks migration migrations notifications \
+    session token tokens";
 
 /// The result of a comparison, from best to worst. The texts continue the item's name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,17 +42,32 @@ enum Fate {
 impl Fate {
     fn of(old: &File, new: Option<&File>) -> Self {
         let Some(new) = new else { return Self::Gone };
-        let had_data = !matches!(old.signature.as_str(), "empty" | "zeros");
+        let has_data = |file: &File| !matches!(file.signature.as_str(), "empty" | "zeros");
+        let is_of_another_kind = match old.signature.as_str() {
+            "" => old.bytes > 0 && !has_data(new) && new.time != old.time,
+            signature => has_data(old) && new.signature != signature,
+        };
         let has_its_name = new.name == old.name;
-        if had_data && new.signature != old.signature {
+        if is_of_another_kind {
             if has_its_name { Self::Damaged } else { Self::Gone }
         } else if (new.bytes, new.time) == (old.bytes, old.time) {
             Self::Same
-        } else if has_its_name && new.birth == old.birth && old.birth != 0 && new.bytes >= old.bytes / 2 {
+        } else if has_its_name && (1..=old.birth).contains(&new.birth) && new.bytes >= old.bytes / 2 {
             Self::Edited
         } else {
             Self::Remade
         }
+    }
+}
+
+impl File {
+    fn is_database(&self) -> bool {
+        [".db", ".db3", ".sqlite", ".sqlite3", ".kdbx"].iter().any(|it| self.name.ends_with(it))
+            && self.signature != "text"
+    }
+
+    fn is_dump(&self) -> bool {
+        file_name(&self.name).split('.').skip(1).any(|ending| matches!(ending, "sql" | "dump"))
     }
 }
 
@@ -89,6 +104,11 @@ impl Measure {
         self.tables.values().fold(self.all.bytes, |sum, rows| sum.saturating_add(*rows))
     }
 
+    /// Returns the number of its files or rows that are expected to stay.
+    pub(crate) fn count(&self) -> u64 {
+        self.lasting_tables().fold(self.lasting.files, |sum, (_, rows)| sum.saturating_add(rows))
+    }
+
     pub(crate) fn has_data(&self) -> bool {
         self.all.files > 0 || self.weight() > 0
     }
@@ -118,8 +138,11 @@ impl Origin {
             (!field(self).is_empty() && !field(earlier).is_empty()).then(|| field(self) == field(earlier))
         };
         let (same_birth, same_uuid) = (both(|it| &it.birth), both(|it| &it.uuid));
-        if !self.restored.is_empty() && self.restored != earlier.restored || same_birth == Some(true) {
+        let is_outdated = earlier.former_restores.contains(&self.restored);
+        if !self.restored.is_empty() && self.restored != earlier.restored && !is_outdated || same_birth == Some(true) {
             None
+        } else if is_outdated {
+            Some("is back on an earlier machine or disk, and wasn't restored there since".to_owned())
         } else if both(|it| &it.machine) == Some(false) && (same_birth, same_uuid) != (None, Some(true)) {
             Some("is on another machine, and wasn't restored there".to_owned())
         } else if both(|it| &it.disk) == Some(false) || same_uuid == Some(false) {
@@ -130,14 +153,38 @@ impl Origin {
     }
 }
 
+/// Says which folder of an item is no longer where the backup reads it.
+fn change_inside(good: &Measure, seen: &Seen) -> Option<String> {
+    let fates = fates(good, seen);
+    let is_own = |at: usize| good.sample.get(at).is_some_and(|file| fates.iter().any(|it| it.0 == file));
+    if let Some((_, path)) = seen.links.iter().find(|(at, _)| is_own(**at)) {
+        return Some(format!("has only a link where it had files, and {path:?} isn't saved"));
+    }
+    let is_missing = |disk: &&String| {
+        let mut own = fates.iter().filter(|(file, _)| file.name.starts_with(*disk)).peekable();
+        !seen.measure.disks.contains(disk) && own.peek().is_some() && own.all(|(_, fate)| *fate != Fate::Same)
+    };
+    // Snapshots and the volumes of pods are mounted for a while.
+    let disk = good.disks.iter().filter(|it| !it.contains("/.zfs/") && !it.contains("/pods/")).find(is_missing)?;
+    Some(format!("lacks the files in {:?}: is its disk mounted?", disk.trim_matches('/')))
+}
+
 /// Compares tonight's origin with that of the good copy. Data that somebody has moved whole are no reason to ring.
 pub fn of_origin(good: &Measure, seen: &Seen) -> Verdict {
     let now = &seen.measure;
+    if let Some(change) = change_inside(good, seen) {
+        return Verdict::Suspect(change);
+    }
     let Some(change) = now.origin.change_since(&good.origin).filter(|_| good.has_data()) else {
         return Verdict::Ordinary;
     };
     let fates = fates(good, seen);
-    let has_files = !fates.is_empty() && fates.iter().all(|(_, fate)| *fate == Fate::Same);
+    // A clone of a git repository has its texts with new times.
+    let is_cloned = |old: &File| {
+        old.signature == "text" && seen.matches.values().any(|it| (&it.name, it.bytes) == (&old.name, old.bytes))
+    };
+    let has_come_along = |(old, fate): &(&File, Fate)| *fate == Fate::Same || *fate != Fate::Damaged && is_cloned(old);
+    let has_files = !fates.is_empty() && fates.iter().all(has_come_along);
     let has_rows = good.lasting_tables().all(|(name, rows)| !has_lost(rows, now.rows_of(name), (1, 100)));
     let is_whole = if good.tables.is_empty() {
         has_files && now.lasting.files >= good.lasting.files && now.data().bytes >= good.data().bytes
@@ -149,7 +196,97 @@ pub fn of_origin(good: &Measure, seen: &Seen) -> Verdict {
 
 /// Compares tonight's files or rows with those of the good copy.
 pub fn of_contents(good: &Measure, seen: &Seen) -> Verdict {
-    if good.tables.is_empty() { of_files(good, seen) } else { of_rows(good, &seen.measure) }
+    if !good.tables.is_empty() {
+        return of_rows(good, &seen.measure);
+    }
+    match of_files(good, seen) {
+        Verdict::Suspect(why) => Verdict::Suspect(why),
+        verdict => verdict.max(of_databases(good, seen)).max(of_rows_in_files(good, seen)),
+    }
+}
+
+/// Compares the rows of the databases among the files that are still there.
+fn of_rows_in_files(good: &Measure, seen: &Seen) -> Verdict {
+    let rows =
+        |of: &Measure, name: &str| Some(Measure { tables: of.databases.get(name)?.clone(), ..Measure::default() });
+    let verdict = |file: &File| -> Option<Verdict> {
+        let (before, name) = (rows(good, &file.name)?, file.name.trim_start_matches('/'));
+        Some(match rows(&seen.measure, &file.name).map(|now| of_rows(&before, &now)) {
+            Some(Verdict::Suspect(why)) if !name.is_empty() => {
+                Verdict::Suspect(format!("has lost data: {name:?} {why}"))
+            }
+            Some(Verdict::Remade) | None => Verdict::Doubtful,
+            Some(verdict) => verdict,
+        })
+    };
+    seen.matches.values().filter_map(verdict).max().unwrap_or(Verdict::Ordinary)
+}
+
+/// Compares the databases and dumps among the files. Each matters by itself, however small it is beside the others.
+fn of_databases(good: &Measure, seen: &Seen) -> Verdict {
+    let shrinkage = good.data().bytes.saturating_sub(seen.measure.data().bytes);
+    let verdict = |(old, fate): (&File, Fate)| {
+        let new = seen.matches.values().find(|it| it.name == old.name);
+        let is_lost = match (fate, new) {
+            (Fate::Damaged, _) => true,
+            // A migration puts the rows into another file.
+            (Fate::Gone, _) => old.is_database() && !is_spare(&old.name) && exceeds(shrinkage, old.bytes, MOST),
+            (Fate::Remade, Some(new)) if old.is_database() && new.birth > old.birth => {
+                has_lost(old.bytes, new.bytes, SOME)
+            }
+            (Fate::Remade, Some(new)) => has_lost(old.bytes, new.bytes, MOST),
+            _ => return Verdict::Ordinary,
+        };
+        let name = old.name.trim_start_matches('/');
+        match new.map_or(0, |it| it.bytes) {
+            _ if is_lost => Verdict::Suspect(format!("has lost the data in {name:?}, which had {}", size(old.bytes))),
+            bytes if old.is_database() && bytes <= old.bytes => Verdict::Doubtful,
+            _ => Verdict::Ordinary,
+        }
+    };
+    let counts = |it: &File| (it.is_database() || it.is_dump()) && it.bytes >= SMALL && !is_spare(file_name(&it.name));
+    fates(good, seen).into_iter().filter(|(file, _)| counts(file)).map(verdict).max().unwrap_or(Verdict::Ordinary)
+}
+
+/// Tells a reset from a rewrite, for files that are [`Verdict::Remade`]: an application that begins anew has less.
+pub(crate) fn of_remade(good: &Measure, seen: &Seen, is_habit: bool) -> Verdict {
+    let (fates, before, now) = (fates(good, seen), good.data(), seen.measure.data());
+    let has_its_name = |file: &File| seen.matches.values().any(|it| it.name == file.name);
+    let remade = Vec::from_iter(fates.iter().filter(|(file, fate)| *fate == Fate::Remade && has_its_name(file)));
+    // Editors make files anew, too.
+    let may_be_edited = !seen.measure.origin.is_volume
+        && remade.len() < 8
+        && remade.iter().all(|(file, _)| matches!(file.signature.as_str(), "text" | "empty" | ""));
+    // A backup without signatures knows no habits.
+    let is_unusual = !is_habit && remade.iter().all(|(file, _)| !file.signature.is_empty());
+    let is_all_new = fates.len() >= 3 && !fates.iter().any(|(_, fate)| matches!(fate, Fate::Same | Fate::Edited));
+    let has_shrunk =
+        before.bytes >= SMALL && has_lost(before.bytes, now.bytes, (1, 20)) || is_all_new && now.bytes < before.bytes;
+    let is_reset = has_lost(before.bytes, now.bytes, MOST) || is_unusual && has_shrunk;
+    match is_reset && !remade.is_empty() && !may_be_edited && fates.len() == good.sample.len() {
+        true => Verdict::Suspect(format!("seems to have begun anew: it has {now}, and had {before}")),
+        false => Verdict::Remade,
+    }
+}
+
+/// True if the folder or database that has taken an item's place has begun without its data.
+pub fn was_left_behind(good: &Measure, successor: &Seen) -> bool {
+    has_lost(good.count(), successor.measure.count(), MOST)
+        || has_lost(good.weight(), successor.measure.weight(), MOST)
+            && of_contents(good, successor) >= Verdict::Remade
+            && good.weight() >= SMALL
+}
+
+/// Says what is missing of the good copy's files, however little that is.
+pub fn missing(good: &Measure, seen: &Seen) -> Option<String> {
+    let missing = fates(good, seen).into_iter().filter(|(_, fate)| !matches!(fate, Fate::Same | Fate::Edited));
+    match missing.max_by_key(|(file, _)| file.bytes) {
+        Some((file, _)) => {
+            Some(format!("files are gone or made anew, such as {:?}", file.name.trim_start_matches('/')))
+        }
+        None => (seen.measure.lasting.files < good.lasting.files)
+            .then(|| format!("it has {}, and had {}", seen.measure.lasting, good.lasting)),
+    }
 }
 
 fn new_patterns<'m>(good: &'m Measure, now: &'m Measure) -> impl Iterator<Item = &'m String> {
@@ -166,12 +303,20 @@ fn fates<'m>(good: &'m Measure, seen: &Seen) -> Vec<(&'m File, Fate)> {
 }
 
 fn of_files(good: &Measure, seen: &Seen) -> Verdict {
-    let (now, fates) = (&seen.measure, fates(good, seen));
+    let (now, mut fates) = (&seen.measure, fates(good, seen));
+    // The sums say nothing once some of the files are left out.
+    let are_sums_comparable = new_patterns(good, now).next().is_none() || fates.len() == good.sample.len();
+    // Databases are in a sample beyond their share.
+    if (fates.len() as u64) < good.lasting.files
+        && fates.iter().filter(|it| it.0.is_database() || it.0.is_dump()).count() < 15
+    {
+        fates.retain(|(file, _)| {
+            !file.is_database() && !file.is_dump() || exceeds(file.bytes, good.lasting.bytes, MOST)
+        });
+    }
     let with = |wanted: &'static [Fate]| fates.iter().filter(|(_, fate)| wanted.contains(fate)).map(|(file, _)| *file);
     let amount = |wanted| with(wanted).map(|file| Amount { files: 1, bytes: file.bytes }).sum::<Amount>();
     let (sampled, lost) = (fates.len() as u64, amount(&[Fate::Damaged, Fate::Gone]));
-    // The sums say nothing once some of the files are left out.
-    let are_sums_comparable = new_patterns(good, now).next().is_none() || fates.len() == good.sample.len();
     if are_sums_comparable && now.all.files == 0 && good.lasting.files > 0 {
         return Verdict::Suspect(format!("is empty, and had {}: is its disk mounted?", good.all));
     }
@@ -196,12 +341,15 @@ fn of_files(good: &Measure, seen: &Seen) -> Verdict {
         has_lost(of(good).files, of(now).files, SOME) || has_lost(of(good).bytes, of(now).bytes, SOME)
     };
     let is_doubtful = has_shrunk(Measure::data) || has_shrunk(|it| it.all) || exceeds(lost.files, sampled, SOME);
-    if is_doubtful { Verdict::Doubtful } else { Verdict::Ordinary }
+    let is_emptied = |(name, files): (&String, &u64)| {
+        *files >= 3 && has_lost(*files, now.parts.get(name).copied().unwrap_or_default(), MOST)
+    };
+    if is_doubtful || damaged > 0 || good.parts.iter().any(is_emptied) { Verdict::Doubtful } else { Verdict::Ordinary }
 }
 
-/// A migration renames, splits and merges tables, but keeps the rows.
-fn of_rows(good: &Measure, now: &Measure) -> Verdict {
-    let rows = |it: &Measure| it.lasting_tables().fold(0, |sum: u64, (_, rows)| sum.saturating_add(rows));
+/// Compares rows. A migration renames, splits and merges tables, but keeps the rows.
+pub fn of_rows(good: &Measure, now: &Measure) -> Verdict {
+    let rows = Measure::count;
     let tables = good.lasting_tables().count() as u64;
     let emptied = good.lasting_tables().filter(|(name, _)| now.tables.get(*name) == Some(&0)).count() as u64;
     let is_wiped = now.weight() == 0 && (now.tables.is_empty() || tables > 0) && good.weight() > 0;

@@ -40,7 +40,7 @@ const SYSTEM_FOLDERS: [&str; 9] =
 
 /// True if `path` is `folder`, or below it.
 pub fn is_in(path: &str, folder: &str) -> bool {
-    path.strip_prefix(folder).is_some_and(|rest| rest.is_empty() || rest.starts_with('/') || folder == "/")
+    path.strip_prefix(folder.trim_end_matches('/')).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// True if `path` is below `folder`.

@@ -40,6 +40,8 @@ pub struct Test<'a> {
     pub made: &'a str,
     /// False if the user has chosen a part of it.
     pub is_whole: bool,
+    /// True if the test of a later night has failed. This one then says nothing about what a recovery would get.
+    pub is_before_failure: bool,
     /// A look that succeeds as long as the backup is there.
     pub evidence: Cmd<'a>,
     /// A look that always succeeds.
@@ -63,7 +65,8 @@ impl Test<'_> {
                         Finding::Skipped(why) => skipped.push(format!("{name} was skipped: {why}")),
                     }
                 }
-                let grade = if self.is_whole && skipped.is_empty() { Grade::Whole } else { Grade::Part };
+                let counts = self.is_whole && !self.is_before_failure && skipped.is_empty();
+                let grade = if counts { Grade::Whole } else { Grade::Part };
                 (grade, (!skipped.is_empty()).then(|| skipped.join("\n")))
             }
         };
@@ -75,7 +78,8 @@ impl Test<'_> {
         if grade == Grade::Whole {
             return self.evidence.prove("backup", self.subject, self.made, run::TEST_RESTORE);
         }
-        warn!("no receipt is issued, since a part of the backup was left out");
+        let why = if self.is_whole { "a later night has failed its test" } else { "a part of the backup was left out" };
+        warn!("no receipt is issued, since {why}");
         Ok(())
     }
 }

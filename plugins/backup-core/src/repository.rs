@@ -140,7 +140,18 @@ impl<'a> Repository<'a> {
         findings: Result<Findings>,
     ) -> Result<()> {
         let (evidence, no_evidence) = (self.evidence(&night.id)?, self.no_evidence()?);
-        let test = Test { subject: &self.key.name, made: &night.time, is_whole: proof.is_whole, evidence, no_evidence };
+        let (markers, mut later) =
+            (all.markers(&self.key.name), all.0.iter().skip_while(|it| it.id != night.id).skip(1));
+        let is_before_failure =
+            proof::open_failure(&markers).is_some_and(|it| later.any(|night| night.is(&it.proof.of)));
+        let test = Test {
+            subject: &self.key.name,
+            made: &night.time,
+            is_whole: proof.is_whole,
+            is_before_failure,
+            evidence,
+            no_evidence,
+        };
         test.conclude(findings, |grade| match grade {
             Grade::Failed => self.record(all, night, Proof { has_failed: true, ..Proof::default() }),
             grade => self.record(all, night, Proof { is_whole: grade == Grade::Whole, ..proof }),

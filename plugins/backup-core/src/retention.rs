@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
-use crate::claim::SUSPECT_TAG;
 use crate::proof::{Marker, open_failure};
-use crate::snapshots::{INCOMPLETE_TAG, KEEP_TAG, NUMBER_TAG, Snapshot};
+use crate::snapshots::{KEEP_TAG, NUMBER_TAG, Snapshot};
 use crate::time;
 
 /// The seconds by which a host's clock may be ahead, before its backups count as dated in the future.
@@ -131,7 +130,7 @@ impl Policy {
         let backups = Vec::from_iter(nights.iter().map(|it| Backup {
             id: &it.id,
             time: &it.time,
-            is_complete: !it.has_tag(INCOMPLETE_TAG) && !it.has_tag(SUSPECT_TAG),
+            is_complete: !it.may_lack_data(),
         }));
         let Expired { mut removable, proven } = self.expired(&backups, markers, moment);
         // The nights of a job with an older runbook have no number and no ledger.

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_sdk::prelude::*;
 
+use crate::claim::SUSPECT_TAG;
 use crate::proof::{self, Marker};
 use crate::retention::CLOCK_SKEW;
 use crate::time;
@@ -48,11 +49,6 @@ impl Snapshot {
         Self { id: id.to_owned(), time: time.to_owned(), host: host.to_owned(), tags, ..Self::default() }
     }
 
-    /// Reads restic's own list, and puts the oldest first.
-    pub fn parse_all(output: &Output) -> Result<Vec<Self>> {
-        Ok(Snapshots::ordered(output.json::<Option<_>>()?.unwrap_or_default(), time::now()).0)
-    }
-
     /// Returns the id by which other nights refer to it.
     pub fn lasting_id(&self) -> &str {
         self.original.as_deref().unwrap_or(&self.id)
@@ -66,6 +62,11 @@ impl Snapshot {
     /// True if it has this tag.
     pub fn has_tag(&self, tag: &str) -> bool {
         self.tags.iter().any(|it| it == tag)
+    }
+
+    /// True if it's suspect or incomplete.
+    pub fn may_lack_data(&self) -> bool {
+        self.has_tag(SUSPECT_TAG) || self.has_tag(INCOMPLETE_TAG)
     }
 
     /// Returns the rest of each tag that starts with `prefix`.

@@ -15,11 +15,9 @@ pub fn named(noun: &str, names: &[&String]) -> Option<String> {
     (!names.is_empty()).then(|| format!("the {noun}{} {}", if names.len() == 1 { "" } else { "s" }, list(names)))
 }
 
-/// Formats a size: "12 kB", "340 MB", "1.2 GB".
+/// Formats a size: "12 B", "1.4 GB".
 pub fn size(bytes: u64) -> String {
-    match bytes {
-        ..1_000_000 => format!("{} kB", bytes.div_ceil(1000)),
-        1_000_000..1_000_000_000 => format!("{} MB", bytes / 1_000_000),
-        _ => format!("{}.{} GB", bytes / 1_000_000_000, bytes / 100_000_000 % 10),
-    }
+    let units = [(1e12, "TB"), (1e9, "GB"), (1e6, "MB"), (1e3, "kB")];
+    let unit = units.into_iter().find(|(unit, _)| bytes as f64 >= *unit);
+    unit.map_or_else(|| format!("{bytes} B"), |(unit, name)| format!("{:.1} {name}", bytes as f64 / unit))
 }

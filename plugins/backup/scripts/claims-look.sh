@@ -6,11 +6,6 @@ case $0 in
     # restic would go on trying an unreachable server for a quarter of an hour.
     timeout 40 restic --no-lock --no-cache cat config > /dev/null
     ;;
-  snapshots)
-    list=$(read_repository snapshots --json --tag runbook) || exit
-    printf '%s\n' "$list" | sed 's/"summary":{[^}]*},//g'
-    ;;
-  dump) read_repository dump "$1" "$2" ;;
   saved-entries)
     entries=$(read_repository ls "$1" "$2") || exit
     printf '%s\n' "$entries" | grep -c -F "${2%/}/" || true
@@ -34,6 +29,7 @@ case $0 in
     ;;
   machine-id) cat /etc/machine-id 2> /dev/null || cat /var/lib/dbus/machine-id ;;
   resolve) if [ -L "$1" ]; then readlink -f "$1"; else printf '%s\n' "$1"; fi ;;
+  exists) [ -d "$1" ] ;;
   now) date +%s ;;
   leftovers) [ -e "/var/lib/runbook-claims/$1" ] || [ -e "/run/runbook-claims/$1" ] ;;
   has-copies) [ -d "/var/lib/runbook-claims/$1" ] ;;

@@ -7,6 +7,11 @@ look_at_backup() {
   mysql_consistency=--single-transaction postgres_may_change_locale=yes
 }
 
+without_last_slash() {
+  while case $1 in ?*/) ;; *) false ;; esac; do set -- "${1%/}"; done
+  printf '%s\n' "$1"
+}
+
 # Prints a file name for a path or an address.
 plain_name() { printf %s "$1" | tr -c 'A-Za-z0-9.-' _; }
 

@@ -21,8 +21,6 @@ add_users() {
   "add_${engine}_users" "$container" "$1" 2> "$scratch.users" || echo "warning: $(tail -n 1 "$scratch.users")"
 }
 
-ask_postgres() { printf '%s\n' "$2" | postgres_sql "$1"; }
-
 count_postgres() {
   found=$(ask_postgres template1 "select 1 from pg_database where datname = '$database'") || return 1
   if [ -n "$found" ]; then postgres_count_tables "$database"; else echo none; fi

@@ -8,16 +8,12 @@
 
 # Chooses the item for the following calls: SNAPSHOT AGAIN path|volume|database SOURCE PLACE
 look_at_item() {
-  snapshot=$1 again=$2 kind=$3 saved=$4 place=$5 key=$(unique_name "$5") old=''
+  snapshot=$1 again=$2 kind=$3 saved=$(without_last_slash "$4") place=$5 old=''
+  [ "$kind" != path ] || place=$(without_last_slash "$5")
+  key=$(unique_name "$place")
   half=$own/half/$key finished=$own/done/$key
   time=$(grep . "$half" 2> /dev/null) || time=$(date +%Y%m%d-%H%M%S)
   [ "$kind" != database ] || use_database "$place"
-}
-
-# True for a folder without data. A new file system has an empty lost+found.
-is_empty() {
-  [ -d "$1" ] && entries=$(ls -A "$1/") || return 1
-  [ -z "$entries" ] || { [ "$entries" = lost+found ] && is_empty "$1/lost+found"; }
 }
 
 # Prints done, half, none, old, new (changed within these minutes) or silent: MINUTES
@@ -48,6 +44,15 @@ look_missing_disks() {
   look_unmounted "$path" "$(realpath -m -- "$path" 2> /dev/null)"
 }
 
+# Prints the room on the disk that the files are fetched to, and its mount point.
+look_fetch_room() {
+  if [ "$kind" = volume ]; then place=$(plain_volume_folder "$place") || place=$(look_docker_root)/volumes/new; fi
+  [ -n "$place" ] || return 0
+  ! mountpoint -q "$place" || place=$place/.runbook
+  look_room "${place%/*}" "$place.new"
+  look_nearest "${place%/*}" | cut -f 2 | { IFS= read -r folder; df -P "$folder"; } | sed -n '2s|^.*% /|/|p'
+}
+
 # Prints what an undo has to bring back: the names in a folder, the size of a file, or whether a database has data.
 look_entries() {
   [ ! -e "$half" ] || echo half
@@ -55,18 +60,17 @@ look_entries() {
     database) count=$("count_$engine"); case $count in none | 0) ;; *) echo data ;; esac; return ;;
     volume) place=$(plain_volume_folder "$place") || return 0 ;;
   esac
-  if [ -d "$place" ]; then find "$place/" -mindepth 1 -maxdepth 1 ! -name '.runbook*' ! -name lost+found | sort
-  elif [ -f "$place" ]; then wc -c < "$place"; fi
+  look_outline "$place"
 }
 
 look_docker_root() { docker info -f '{{.DockerRootDir}}' 2> /dev/null || :; }
 
 look_is_dockers() { command -v docker > /dev/null && [ -e "$1/metadata.db" ]; }
 
-# restore_item LEFT VOLUME_OPTION...: what was stopped stays so while LEFT items are still to come.
+# restore_item LEFT 'FILES BYTES' VOLUME_OPTION...: what was stopped stays so while LEFT items are still to come.
 restore_item() {
-  left=$1 filled=''
-  shift
+  left=$1 amount=$2 filled=''
+  shift 2
   begin_change
   # A plan can't know whether an earlier step mounts them.
   missing=$(look_missing_disks)
@@ -114,8 +118,8 @@ fetch_item() {
   rm -rf "$1"
   make_private_folder "$1"
   if [ "$saved" != / ]; then
-    (fetch_path "$snapshot" "$saved" "$1") && exists "$1$saved" && return
-  elif (fetch_path "$snapshot" / "$1/top"); then
+    (fetch_path "$snapshot" "$saved" "$1") && exists "$1$saved" && has_arrived "$1${saved%/}" && return
+  elif (fetch_path "$snapshot" / "$1/top") && has_arrived "$1/top"; then
     # Such a snapshot lacks the folder itself.
     chown "$(find "$1/top" -maxdepth 1 -exec stat -c %u:%g {} + | tail -n 1)" "$1/top"
     chmod 755 "$1/top"
@@ -125,23 +129,17 @@ fetch_item() {
   fail "$saved can't be fetched from the snapshot $snapshot"
 }
 
+has_arrived() {
+  arrived=$(look_amounts "$1" -- "$1") && [ "$arrived" = "$amount" ] && return
+  echo "${arrived% *} files with ${arrived#* } bytes have arrived, and the snapshot has ${amount% *} with ${amount#* }" >&2
+  return 1
+}
+
 # Fails if a running container has a path, since nobody may write there meanwhile: PATH
 check_unused() {
-  running=$(containers ps -q 2> /dev/null) && [ -n "$running" ] || return 0
-  # shellcheck disable=SC2086 # A word for each container.
-  users=$(containers inspect -f '{{range .Mounts}}{{.Source}}{{"\t"}}{{$.Name}}{{"\n"}}{{end}}' $running |
-    PLACE=$1/ awk -F '\t' '$1 == "" || $2 ~ /runbook-hold/ { next }
-      index(ENVIRON["PLACE"], $1 "/") == 1 || index($1 "/", ENVIRON["PLACE"]) == 1 { print $2 }' | sort -u | xargs)
-  [ -z "$users" ] || fail "$1 is in use by the container ${users#/}: add it to stop_containers"
+  users=$(users_of "$1" around)
+  [ -z "$users" ] || fail "$1 is in use by the container $users: add it to stop_containers"
 }
-
-# Moves the entries of a folder, since one that is a disk of its own can't be renamed: FROM TO
-move_entries() {
-  find "$1" -mindepth 1 -maxdepth 1 ! -name '.runbook*' ! -name lost+found -exec sh -c 'mv "$@" "$0"' "$2" {} +
-}
-
-# With fewer than five digits, chmod leaves a folder its setgid bit.
-copy_owner_and_mode() { chown "$(stat -c %u:%g "$1")" "$2"; chmod "0000$(stat -c %a "$1")" "$2"; }
 
 restore_volume() {
   is_new=false
@@ -160,6 +158,7 @@ replace_files() {
   check_unused "$1"
   beside=$1
   if mountpoint -q "$1"; then
+    set -- "$(readlink -f "$1")"
     beside=$1/.runbook
     inner=$(find "$1/" -mindepth 1 -maxdepth 1 -type d -exec mountpoint -q {} \; -print)
     [ -z "$inner" ] || fail "another file system is mounted at $inner, and can't be moved aside: unmount it first"
@@ -167,19 +166,22 @@ replace_files() {
   stage=$beside.new old=$beside.before-$time fetched=$beside.new$saved
   [ "$saved" != / ] || fetched=$stage/top
   [ "$saved" != "$1" ] || note_missing_parents "$1"
-  [ -e "$half.in" ] || { fetch_item "$stage"; note_half; note_reached "$stage" "$half.in"; }
+  if [ ! -e "$half.in" ]; then
+    fetch_item "$stage"
+    ! is_disk "$1" || (check_folder "$fetched" "$1") || { rm -rf "$stage"; exit 1; }
+    note_half
+    note_reached "$stage" "$half.in"
+  fi
   restore_parents
 
-  if [ "$beside" != "$1" ]; then
-    [ -e "$half.out" ] || { mkdir -p "$old"; move_entries "$1" "$old"; note_reached "$old" "$half.out"; }
-    if exists "$fetched"; then move_entries "$fetched" "$1"; copy_owner_and_mode "$fetched" "$1"; fi
-    rmdir "$old" 2> /dev/null || :
-  elif exists "$fetched"; then
-    rmdir "$1" 2> /dev/null || :
-    if exists "$1" && ! exists "$old"; then mv "$1" "$old"; fi
-    ! exists "$1" || fail "somebody made $1 again while it was restored: move it away, then go on"
-    mv "$fetched" "$1"
+  if exists "$fetched"; then
+    if [ ! -e "$half.out" ] && exists "$1" && { [ -L "$1" ] || ! is_empty "$1"; }; then
+      move_data "$1" "$old"
+      note_reached "$stage" "$half.out"
+    fi
+    move_data "$fetched" "$1"
   fi
+  rmdir "$old" 2> /dev/null || :
   rm -rf "$stage"
   sync -f "${stage%/*}/"
   exists "$old" || old=''
@@ -205,15 +207,14 @@ restore_parents() {
 # undo_files PATH
 undo_files() {
   check_unused "$1"
-  if mountpoint -q "$1"; then
-    aside=$1/.runbook.$time
-    mkdir -p "$aside"
-    move_entries "$1" "$aside"
-    [ -z "$old" ] || { move_entries "$old" "$1"; rmdir "$old"; }
-    return
-  fi
   aside=$1.$time
-  ! exists "$aside" || fail "$aside is in the way: move it away first"
-  mv "$1" "$aside"
-  if [ -n "$old" ]; then mv "$old" "$1"; elif [ "$kind" = volume ]; then mkdir "$1"; copy_owner_and_mode "$aside" "$1"; fi
+  if mountpoint -q "$1"; then set -- "$(readlink -f "$1")"; aside=$1/.runbook.$time; fi
+  move_data "$1" "$aside"
+  if [ -n "$old" ]; then
+    move_data "$old" "$1"
+    ! is_disk "$1" || rmdir "$old"
+  elif [ "$kind" = volume ]; then
+    mkdir -p "$1"
+    copy_owner_and_mode "$aside" "$1"
+  fi
 }

@@ -2,7 +2,10 @@
 # shellcheck disable=SC2154 # items.sh and the core's libraries set the variables.
 
 # Prints a text that changes with each restore of an item: NAME
-look_restore_stamp() { stat -c %i:%Y "$own/done/$(unique_name "$1")" 2> /dev/null || echo; }
+look_restore_stamp() {
+  case $1 in /*/) set -- "$(without_last_slash "$1")" ;; esac
+  stat -c %i:%Y "$own/done/$(unique_name "$1")" 2> /dev/null || echo
+}
 
 # Prints the folder of a volume, and `hidden` if it has to be mounted first: NAME
 look_volume() {
@@ -11,7 +14,8 @@ look_volume() {
 }
 
 # save_backup CREATE LEDGER OPTIONS -paths ... -exclude ... -volumes ... -databases ... -tags ... -attach ...
-# The file OPTIONS has further ones for restic. It prints `item NAME PATH` for each item, and then the lines of `back_up`.
+# The file OPTIONS has further ones for restic. It prints `item NAME PATH` for each item, `dump FILES BYTES` for each dump,
+# `files COUNT` for its own files and the attached ones, `link PATH FOLDER` for links, and then the first line of `back_up`.
 save_backup() {
   command -v restic > /dev/null || fail "restic is missing on this host: install it, such as with core/package"
   ! is_half_restored ||
@@ -34,9 +38,11 @@ save_backup() {
   wait_for_repository
   stop_users "$@"
   for_each_of -databases add_database "$@"
-  set -- "--host=$backup" "$own/data"
+  look_file_count "$own/data"
+  for_each_of -attach look_file_count "$@"
+  set --
   while IFS= read -r argument; do set -- "$@" "$argument"; done < "$scratch.arguments"
-  back_up "$@" > "$scratch.result"
+  back_up "$@" "--host=$backup" "$own/data" > "$scratch.result"
   [ "$code" = 0 ] || check_unread_files
   head -n 1 "$scratch.result"
   remember_repository
@@ -56,7 +62,7 @@ add_attachment() {
 
 add_path() {
   add_attachment "$1"
-  if [ -L "$1" ] && [ -d "$1" ]; then echo "warning: $1 is a link, and is saved without the folder $(readlink -f "$1")"; fi
+  if [ -L "${1%/}" ] && [ -d "$1" ]; then printf 'link\t%s\t%s\n' "$1" "$(readlink -f "$1")"; fi
   printf 'path\t%s\n' "$1" >> "$own/data/manifest"
   printf 'item\t%s\t%s\n' "$1" "$1"
 }
@@ -89,6 +95,7 @@ add_database() {
   fi
   printf 'database\t%s\t%s\n' "$1" "$dump" >> "$own/data/manifest"
   printf 'item\t%s\t%s\n' "$1" "$dump"
+  printf 'dump %s\n' "$(look_amounts "$dump" -- "$dump")"
 }
 
 # Files that were removed during the copy are no loss. If one is there and can't be read, the snapshot is removed.

@@ -6,7 +6,6 @@ use runbook_backup_core::Trouble;
 use runbook_backup_core::check::Check;
 use runbook_sdk::prelude::*;
 
-use crate::repository::Snapshot;
 use crate::store::{ACCESS, Login, Store};
 
 const LOOK: &str = include_str!("../scripts/access-look.sh");
@@ -51,14 +50,14 @@ pub(crate) fn converge(AccessInput { login, describe }: AccessInput) -> Result<O
         return Ok(Opened { names: Vec::new(), checks: vec![Check::missing("backup", &trouble, advice)] });
     }
     let snapshots = match (store.trouble()?, login.repository.as_plain().and_then(Server::parse)) {
-        (None, _) => Snapshot::parse_all(&store.read(&["snapshots"])?)?,
+        (None, _) => store.list()?,
         (Some((trouble, said)), Some(server)) if lacks_login(trouble, &said) => {
             introduce(&machine, &Machine::target("via")?, &server)?;
             store.snapshots()?
         }
         (Some(trouble), _) => return Err(store.error(&trouble)),
     };
-    let names: BTreeSet<String> = snapshots.into_iter().map(|snapshot| snapshot.host).collect();
+    let names: BTreeSet<String> = snapshots.0.into_iter().map(|snapshot| snapshot.host).collect();
     let is_empty = (describe && names.is_empty())
         .then(|| Check::missing("backup", "the repository has none", "make the first one"));
     Ok(Opened { names: names.into_iter().collect(), checks: Vec::from_iter(is_empty) })

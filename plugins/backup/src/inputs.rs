@@ -74,6 +74,8 @@ pub(crate) struct Save {
     /// systemd services to stop while the data are copied.
     #[input(default = [])]
     pub(crate) stop_services: Vec<String>,
+    /// From `backup/check-claims`, which has compared the only path already.
+    pub(crate) ledger: Option<String>,
     #[input(flatten)]
     pub(crate) answers: Answers,
 }

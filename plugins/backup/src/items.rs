@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use runbook_backup_core::address::Address;
 use runbook_backup_core::jobs::{Job, Site};
 use runbook_backup_core::ledger::{Item, Ledger, Record};
-use runbook_backup_core::measure::{Origin, Source, find_pattern, is_transient};
+use runbook_backup_core::measure::{self, Origin, Source, find_pattern, is_transient};
 use runbook_backup_core::paths::{is_below, join, literal, parent};
 use runbook_sdk::prelude::*;
 
@@ -22,7 +23,7 @@ pub(crate) struct Volumes<'a> {
 impl<'a> Volumes<'a> {
     pub(crate) fn look(host: &Site<'_>, input: &'a Save) -> Result<Self> {
         let of_databases =
-            input.databases.iter().filter_map(|url| Some(url.strip_prefix("sqlite://")?.split_once('/')?.0));
+            input.databases.iter().filter_map(|url| Some(Address::parse(url).filter(Address::is_file)?.container));
         let names = BTreeSet::from_iter(
             input.volumes.iter().map(String::as_str).chain(of_databases).filter(|it| !it.is_empty()),
         );
@@ -37,7 +38,7 @@ impl<'a> Volumes<'a> {
     }
 
     fn sqlite_file(&self, url: &str) -> Option<String> {
-        let (volume, file) = url.strip_prefix("sqlite://")?.split_once('/')?;
+        let Address { container: volume, database: file, .. } = Address::parse(url).filter(Address::is_file)?;
         Some(join(if volume.is_empty() { "/" } else { self.folders.get(volume)? }, file.trim_start_matches('/')))
     }
 }
@@ -72,35 +73,31 @@ pub(crate) fn list(host: &Site<'_>, input: &Save, volumes: &Volumes<'_>) -> Resu
     Ok(items.collect())
 }
 
-/// Returns what a snapshot without a ledger tells about tonight's folders: that they had files.
+/// Returns what a snapshot without a ledger tells about tonight's folders.
 pub(crate) fn derived(backups: &Backups<'_>, last: &Snapshot, items: &[Item]) -> Result<Ledger> {
     let folders = items.iter().filter_map(|item| match &item.source {
         Source::Files(path, _) if last.paths.contains(path) => Some((item, path.as_str())),
         _ => None,
     });
     let (items, paths): (Vec<&Item>, Vec<&str>) = folders.unzip();
-    let amounts = match backups.amounts(&last.id, &paths) {
+    let measures = match measure::of_snapshot(&backups.site, last, &paths) {
         // A damaged backup is a reason to make a new one.
-        Err(error) if error.kind() == Kind::Failed => Vec::new(),
-        amounts => amounts?,
+        Err(error) if error.kind() == Kind::Failed => return Ok(Ledger::first([last.lasting_id().to_owned()].into())),
+        measures => measures?,
     };
-    let filled = items.into_iter().zip(amounts).filter(|(_, amount)| amount.files > 0);
-    let records =
-        filled.map(|(item, _)| (item.name.clone(), Record::unmeasured(item.groups.clone(), Origin::default())));
+    let records = items
+        .into_iter()
+        .zip(measures)
+        .map(|(item, measure)| (item.name.clone(), Record { measure, ..Record::default() }));
     Ok(Ledger { items: records.collect(), ..Ledger::default() })
 }
 
 /// Returns the way to count the rows of ENGINE://USER@CONTAINER:PORT/NAME.
 fn database(url: &str, volumes: &Volumes<'_>) -> Option<Source> {
-    let (engine, rest) = url.split_once("://")?;
-    if engine == "sqlite" {
+    let address = Address::parse(url)?;
+    if address.is_file() {
         let file = volumes.sqlite_file(url)?;
         return Some(Source::Database(Job::new("look_sqlite_tables").arg(&file), Some(parent(&file))));
     }
-    let (server, name) = rest.split_once('/').unwrap_or((rest, ""));
-    let (user, server) = server.split_once('@').unwrap_or(("", server));
-    let (container, port) = server.split_once(':').unwrap_or((server, ""));
-    let count = format!("look_{}_tables", engine.replace("mariadb", "mysql"));
-    let container = if container.is_empty() { "this host" } else { container };
-    Some(Source::Database(Job::new("look_as_user").args([user, port]).then(count).args([container, name]), None))
+    Some(Source::Database(address.count_job(), None))
 }

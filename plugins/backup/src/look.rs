@@ -1,8 +1,6 @@
 //! `look`: whether a backup is there, opens, and is new enough.
 
-use runbook_backup_core::claim::SUSPECT_TAG;
-use runbook_backup_core::retention::CLOCK_SKEW;
-use runbook_backup_core::snapshots::INCOMPLETE_TAG;
+use runbook_backup_core::check::require_age;
 use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 
@@ -36,17 +34,8 @@ pub(crate) fn converge(input: Look) -> Result<Seen> {
     let found = repository.snapshot(&all, chosen, &[])?;
     let items = repository.items(&found)?;
     let (name, age) = (&input.name, found.age());
-    if let Some(most) = input.max_age {
-        let most = i64::try_from(most.duration().as_secs()).unwrap_or(i64::MAX);
-        ensure!(age >= -CLOCK_SKEW, "the newest backup of {name} is from the future, so its age is unknown");
-        ensure!(
-            age <= most,
-            "the newest backup of {name} is {} old, and may be {} old",
-            time::age(age),
-            time::age(most)
-        );
-    }
-    if found.has_tag(SUSPECT_TAG) || found.has_tag(INCOMPLETE_TAG) {
+    require_age(name, age, input.max_age)?;
+    if found.may_lack_data() {
         let mut alarms = repository.ledger(&found)?.alarms(&all);
         alarms.insert(0, format!("the snapshot of {} may lack data", found.minute()));
         repository.report_suspect(&alarms)?;

@@ -1,9 +1,11 @@
 //! `prove`: makes a test restore of a backup.
 
 use runbook_backup_core::jobs::{Ended, Job, Site};
-use runbook_backup_core::measure::{Amount, read_tables};
+use runbook_backup_core::loss::{self, Verdict};
+use runbook_backup_core::measure::{Amount, Measure, read_tables};
 use runbook_backup_core::proof::{Finding, Findings, Proof};
 use runbook_backup_core::repository::restic_error;
+use runbook_backup_core::snapshots::INCOMPLETE_TAG;
 use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 
@@ -40,6 +42,7 @@ pub(crate) fn converge(input: Prove) -> Result<Proven> {
     let mut proof = Proof::default();
     let mut parts = Vec::new();
     let findings = match cold.items(&snapshot) {
+        Ok(_) if snapshot.has_tag(INCOMPLETE_TAG) => Err(Error::failed("that night's backup failed in part")),
         Ok(everything) => {
             let mut items = select(everything.clone(), &input.paths, &input.volumes, &input.databases)?;
             proof.is_whole = everything.iter().all(|it| items.iter().any(|own| own.name == it.name));
@@ -62,8 +65,7 @@ fn try_all(backups: &Backups<'_>, input: &Prove, items: &[Item], parts: &mut Vec
     let (mut jobs, mut due) = (Vec::new(), Vec::new());
     for (item, saved) in items.iter().zip(backups.saved_amounts(items)?) {
         let is_loaded = item.kind == "database" && !input.data_only.contains(&item.name);
-        let room = saved.bytes.saturating_add(saved.files.saturating_mul(4096));
-        let fits = room.saturating_mul(if is_loaded { 3 } else { 1 }) <= free - free / 10;
+        let fits = saved.room().saturating_mul(if is_loaded { 3 } else { 1 }) <= free - free / 10;
         let job =
             if fits { call(&input.name, "try_files").arg(&*input.scratch) } else { call(&input.name, "read_through") };
         let load = if fits && is_loaded { Job::new("try_database").arg(&item.name) } else { Job::default() };
@@ -113,7 +115,11 @@ fn loaded(item: &Item, ended: &Ended) -> Result<(Finding, Option<String>)> {
         let why = format!("no server for a test starts here ({why}). Install one, or add it to `data_only`");
         return Ok((Finding::Skipped(why), None));
     }
-    let tables = read_tables(lines)?;
+    let found = Measure { tables: read_tables(lines)?, ..Measure::default() };
+    if let Some(Verdict::Suspect(why)) = item.expected.as_ref().map(|saved| loss::of_rows(saved, &found)) {
+        fail!("the copy of {} {why}", item.said());
+    }
+    let tables = found.tables;
     let rows = tables.values().fold(0, |sum: u64, rows| sum.saturating_add(*rows));
     let inside = match item.name.split(':').next() {
         Some("redis") => format!("{rows} keys read"),

@@ -3,21 +3,22 @@
 use std::collections::BTreeSet;
 use std::ops::Deref;
 
-use runbook_backup_core::claim::SUSPECT_TAG;
+use runbook_backup_core::address::Address;
+use runbook_backup_core::claim::{ORIGIN_TAG, SUSPECT_TAG};
 use runbook_backup_core::jobs::{Job, RESTIC, Site};
 use runbook_backup_core::ledger::Ledger;
 use runbook_backup_core::measure::{Amount, Measure};
-use runbook_backup_core::paths::join;
+use runbook_backup_core::paths::{is_in, join};
 pub(crate) use runbook_backup_core::repository::data_folder;
 use runbook_backup_core::repository::{Key, Repository};
 pub(crate) use runbook_backup_core::snapshots::Snapshot;
-use runbook_backup_core::snapshots::{NUMBER_TAG, Snapshots};
+use runbook_backup_core::snapshots::{INCOMPLETE_TAG, NUMBER_TAG, Snapshots};
 pub(crate) use runbook_backup_core::time::now as seconds_now;
 use runbook_backup_core::{STACK_LIST, Trouble, proof};
 use runbook_sdk::prelude::*;
 
 use crate::items::name_of;
-use crate::series::{self, History, is_within};
+use crate::series::{self, History};
 use crate::shell::{RESTORE, USERS, call};
 
 /// The folder in which Docker usually keeps its volumes, beside files of its own.
@@ -42,6 +43,11 @@ impl<'a> Deref for Backups<'a> {
 pub(crate) fn is_own(snapshot: &Snapshot, name: &str) -> bool {
     let is_of_compose = snapshot.has_tag("compose") || snapshot.paths.iter().any(|path| path == STACK_LIST);
     snapshot.host == name && snapshot.paths.contains(&data_folder(name)) && !is_of_compose
+}
+
+/// True for the snapshot of a PVC. Its data belong with its Secrets, so no other night's copy takes their place.
+fn is_of_a_claim(snapshot: &Snapshot) -> bool {
+    snapshot.values(ORIGIN_TAG).next().is_some()
 }
 
 /// Something that a snapshot holds.
@@ -244,12 +250,19 @@ impl<'a> Backups<'a> {
                 item.place = series::locate(snapshot, &item.place, &top).context(lacks)?;
             }
         }
+        if snapshot.has_tag(INCOMPLETE_TAG) {
+            warn!("that night's backup failed in part: what couldn't be saved is missing");
+        }
+        if is_of_a_claim(snapshot) && snapshot.may_lack_data() {
+            return Ok(());
+        }
         let ledger = self.ledger(snapshot)?;
+        name_dropped(&ledger, all, &snapshot.paths);
         for item in items {
             let name = name_of(&item.kind, &item.name);
             // A record with a good copy elsewhere, and no suspicion, is of an item that this night didn't measure.
             let mut records = ledger.items.iter().filter(|(_, it)| it.good.is_none() || it.suspect.is_some());
-            let record = records.rfind(|(its, _)| **its == name || item.kind == "path" && is_within(&name, its));
+            let record = records.rfind(|(its, _)| **its == name || item.kind == "path" && is_in(&name, its));
             let Some((its, record)) = record.filter(|(its, it)| !it.is_named(its, accept)) else { continue };
             item.expected = record.expected().filter(|_| *its == name).cloned();
             let Some((why, good)) = record.suspect.as_ref().zip(record.good.as_ref()) else { continue };
@@ -269,7 +282,10 @@ impl<'a> Backups<'a> {
     /// Fails if another action has found a snapshot suspect, so that no ledger names the good copies.
     pub(crate) fn refuse_if_suspect(&self, snapshot: &Snapshot) -> Result<()> {
         ensure!(
-            !snapshot.has_tag(SUSPECT_TAG) || self.ledger(snapshot)?.suspects().next().is_some(),
+            match is_of_a_claim(snapshot) {
+                true => !snapshot.may_lack_data(),
+                false => !snapshot.has_tag(SUSPECT_TAG) || self.ledger(snapshot)?.suspects().next().is_some(),
+            },
             "the newest snapshot of {}, {:.8}, may lack data. Name that or an earlier one as `snapshot`",
             self.key.name,
             snapshot.id
@@ -287,9 +303,8 @@ impl<'a> Backups<'a> {
             found.extend(paths.into_iter().zip(amounts).map(|(path, amount)| (id, path, amount)));
         }
         let of = |item: &Item| {
-            let own = found
-                .iter()
-                .filter(|(id, path, _)| **id == item.snapshot.id && is_within(path, &join("/", &item.place)));
+            let own =
+                found.iter().filter(|(id, path, _)| **id == item.snapshot.id && is_in(path, &join("/", &item.place)));
             let amount = own.map(|(.., amount)| *amount).sum();
             match item.expected.as_ref().and_then(|it| it.shortfall(amount)) {
                 Some(shortfall) => fail!("of {}, the backup has only {shortfall}", item.said()),
@@ -308,6 +323,14 @@ impl<'a> Backups<'a> {
     }
 }
 
+/// Warns of the items that earlier nights have, and that aren't in these paths of the ledger's own night.
+pub(crate) fn name_dropped(ledger: &Ledger, all: &Snapshots, paths: &[String]) {
+    for (name, night) in ledger.dropped(all).filter(|(name, _)| !paths.iter().any(|path| is_in(name, path))) {
+        let (id, time) = (&night.id, night.minute());
+        warn!("{name} is no longer saved. The snapshot {id:.8} of {time} has it, until a night's `accept` names it");
+    }
+}
+
 /// Only some of them: none named means all.
 pub(crate) fn select(all: Vec<Item>, paths: &[String], volumes: &[String], databases: &[String]) -> Result<Vec<Item>> {
     if paths.is_empty() && volumes.is_empty() && databases.is_empty() {
@@ -316,7 +339,7 @@ pub(crate) fn select(all: Vec<Item>, paths: &[String], volumes: &[String], datab
     let mut some = Vec::new();
     for path in paths {
         let path = path.trim_end_matches('/');
-        let holds = |item: &Item| item.kind == "path" && is_within(path, &item.name);
+        let holds = |item: &Item| item.kind == "path" && is_in(path, &item.name);
         ensure!(all.iter().any(holds), "{path} is not in the backup, which has {}", list(&all));
         some.push(Item::path(path));
     }
@@ -358,17 +381,17 @@ pub(crate) fn list(items: &[Item]) -> String {
 /// Names that scripts and databases take as they are.
 pub(crate) fn check_databases<'n>(names: impl IntoIterator<Item = &'n String>) -> Result<()> {
     for name in names {
-        let known = ["postgres://", "mariadb://", "mysql://", "redis://", "sqlite://"];
-        let Some(rest) = known.iter().find_map(|kind| name.strip_prefix(kind)) else {
-            invalid!("databases: {name:?} does not begin with one of {}", known.join(", "));
+        let Some(address) = Address::parse(name) else {
+            invalid!(
+                "databases: {name:?} does not begin with one of postgres://, mariadb://, mysql://, redis://, sqlite://"
+            );
         };
-        let has_name = rest.split_once('/').is_some_and(|(_, database)| !database.is_empty());
-        if !has_name && !name.starts_with("redis") {
+        if address.database.is_empty() && address.engine != "redis" {
             invalid!(
                 "databases: {name:?} names no database: \"postgres://CONTAINER/NAME\", or \"postgres:///NAME\" for one on the host"
             );
         }
-        if rest.contains(['"', '\'', '`', '\\', '\t', '\n', '$']) {
+        if name.contains(['"', '\'', '`', '\\', '\t', '\n', '$']) {
             invalid!("databases: {name:?} has a character that cannot be there");
         }
     }

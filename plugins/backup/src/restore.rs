@@ -1,14 +1,17 @@
 //! `restore`: folders, volumes and databases come back. What was there stays beside them.
 
+use std::collections::BTreeMap;
+
 use runbook_backup_core::jobs::{Job, Site};
+use runbook_backup_core::paths::is_in;
 use runbook_backup_core::repository::restic_error;
+use runbook_backup_core::words::size;
 use runbook_sdk::prelude::*;
 
 use crate::inputs::{Existing, Restore};
 use crate::repository::{Backups, Item, Snapshot, check_databases, said, select};
 use crate::save::check;
-use crate::series::is_within;
-use crate::shell::{RESTORE, USERS, call, pass_on_warnings};
+use crate::shell::{RESTORE, USERS, call};
 
 /// What later steps can refer to.
 #[derive(Output)]
@@ -72,6 +75,28 @@ impl<'a> Place<'a> {
         results.into_iter().map(|ended| state(ended.ok()?)).collect()
     }
 
+    /// Fails if a disk lacks the room that these items took when they were saved. Older backups don't say that.
+    fn check_room<'i>(&self, items: impl Iterator<Item = &'i Item>) -> Result<()> {
+        let room = |item: &Item| item.expected.as_ref().map_or(0, |it| it.room.min(it.all.room()));
+        let items = Vec::from_iter(items.filter(|it| room(it) > 0).cloned());
+        let jobs = Vec::from_iter(items.iter().map(|item| self.job(item, "look_fetch_room")));
+        let mut needed = BTreeMap::new();
+        for (item, ended) in items.iter().zip(self.reading(&items).look(RESTORE, &jobs).if_known()?.unwrap_or_default())
+        {
+            let [free, disk] = &ended.ok()?[..] else { continue };
+            let free: u64 = free.parse().ok().context("the free room can't be read")?;
+            let sum: &mut u64 = needed.entry(disk.clone()).or_default();
+            *sum = sum.saturating_add(room(item));
+            ensure!(
+                *sum <= free,
+                "{disk} has {} free, and the restore needs {}: nothing was changed",
+                size(free),
+                size(*sum)
+            );
+        }
+        Ok(())
+    }
+
     /// Adds the volumes in a saved folder of Docker's as items of their own. Even a fresh Docker has files there, so
     /// that folder is always kept.
     fn add_docker_volumes(
@@ -89,7 +114,7 @@ impl<'a> Place<'a> {
             return Ok(());
         }
         let folders = repository.folders_of_volumes(self.snapshot)?;
-        let holder = |folder: &str| kept.iter().copied().find(|index| is_within(folder, &items[*index].name));
+        let holder = |folder: &str| kept.iter().copied().find(|index| is_in(folder, &items[*index].name));
         let Some((index, folder)) = folders.iter().find_map(|folder| Some((holder(folder)?, folder))) else {
             return Ok(());
         };
@@ -145,8 +170,9 @@ pub(crate) fn converge(input: Restore) -> Result<Restored> {
             _ => due.push((item, state.as_str())),
         }
     }
-    let measured = Vec::from_iter(due.iter().filter(|(it, _)| it.expected.is_some()).map(|(it, _)| (*it).clone()));
-    repository.saved_amounts(&measured).context("choose another `snapshot`, or name it in `accept`")?;
+    let saved = repository.saved_amounts(&Vec::from_iter(due.iter().map(|(it, _)| (*it).clone())));
+    let saved = saved.context("choose another `snapshot`, or name it in `accept`")?;
+    place.check_room(due.iter().filter(|(_, state)| *state != "half").map(|(item, _)| *item))?;
     if due.iter().any(|(_, state)| *state == "half") {
         warn!("an earlier restore of {} broke off in the middle: this finishes it", input.name);
     }
@@ -175,13 +201,14 @@ pub(crate) fn converge(input: Restore) -> Result<Restored> {
             _ => place.host.look_command(RESTORE, &[place.job(item, "look_entries")])?,
         };
         let (is_done, undo) = (is_done()?, place.host.change_command(RESTORE, &[place.job(item, "undo_item")])?);
-        let job = place.job(item, "restore_item").arg((count - index - 1).to_string()).args(&item.options);
+        let job = place.job(item, "restore_item").arg((count - index - 1).to_string());
+        let job = job.arg(format!("{} {}", saved[index].files, saved[index].bytes)).args(&item.options);
         let batch = repository.site.long_change(summary, RESTORE, &[job])?;
         let batch =
             batch.with(|change| change.done_when(is_done).undo(undo).checked_by(earlier).alters(place.facets(item)));
         for ended in batch.run()?.unwrap_or_default() {
             ensure!(ended.code == 0, "restoring {}: {}", said(&item.kind, &target), restic_error(&ended));
-            pass_on_warnings(&ended.lines);
+            ended.pass_on_warnings();
         }
     }
     let restored = items.iter().map(|item| place.target(item)).filter(|target| !kept.contains(target)).collect();

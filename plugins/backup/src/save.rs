@@ -1,5 +1,6 @@
 //! `save`: folders, volumes and databases as one snapshot.
 
+use runbook_backup_core::claim::SUSPECT_TAG;
 use runbook_backup_core::jobs::Job;
 use runbook_backup_core::ledger::Ledger;
 use runbook_backup_core::measure::Amount;
@@ -10,8 +11,8 @@ use runbook_sdk::prelude::*;
 
 use crate::inputs::Save;
 use crate::items::{self, Volumes};
-use crate::repository::{Backups, check_databases, is_own, said, seconds_now};
-use crate::shell::{SAVE, USERS, call, pass_on_warnings};
+use crate::repository::{Backups, check_databases, is_own, name_dropped, said, seconds_now};
+use crate::shell::{SAVE, USERS, call};
 
 /// The start of the folders in which other actions stage data that they have judged themselves.
 const STAGED: &str = "/run/runbook-";
@@ -72,28 +73,47 @@ pub(crate) fn converge(input: Save) -> Result<Saved> {
         backups.release_at_end(&quiet)?;
     }
     let ledger = compare(&backups, &all, &input).if_known()?.unwrap_or_default();
-    let alarms = ledger.alarms(&all);
+    name_dropped(&ledger, &all, paths);
+    // The action that has found it suspect also ends the run.
+    let is_judged = tags.iter().any(|tag| tag == SUSPECT_TAG);
+    let mut alarms = ledger.alarms(&all);
+    alarms.extend((is_judged && alarms.is_empty()).then(|| "it may have lost data".to_owned()));
     let Some(lines) = save(&backups, &all, &input, &ledger, summary(name, paths, volumes, databases, &quiet))? else {
         alarms.iter().for_each(|alarm| warn!("{alarm}"));
         return backups.receipt_to_come().map(|()| Saved::default());
     };
-    pass_on_warnings(&lines);
     let made = lines.iter().find_map(|line| line.strip_prefix("snapshot ")).unwrap_or_default();
-    let [id, _, added, _] = Vec::from_iter(made.split(' '))[..] else { fail!("restic said nothing of a snapshot") };
+    let [id, _, added, files] = Vec::from_iter(made.split(' '))[..] else { fail!("restic said nothing of a snapshot") };
     ensure!(!id.is_empty(), "restic said nothing of a snapshot");
-    let parts = parts(&backups, id, &lines, &ledger)?;
+    let parts = parts(&backups, id, files, &lines, &ledger)?;
+    for (link, folder) in lines.iter().filter_map(|line| line.strip_prefix("link\t")?.split_once('\t')) {
+        if !paths.iter().chain(exclude).any(|path| is_in(folder, path)) {
+            let fault = format!("{link} is a link, and is saved without the folder {folder}");
+            mark_incomplete(&backups, id, &fault)?;
+            fail!("{fault}. Add that to `paths`, or else to `exclude`");
+        }
+    }
     if !alarms.is_empty() {
         backups.report_suspect(&alarms)?;
-        fail!("{}", ledger.explain(&alarms));
+        ensure!(is_judged, "{}", ledger.explain(&alarms));
     }
     let snapshot = backups.snapshot(&backups.all()?, Some(id), &[])?;
-    backups.receipt(&snapshot.id, &began.to_string())?;
+    if alarms.is_empty() {
+        backups.receipt(&snapshot.id, &began.to_string())?;
+    }
     let (size, added) = (parts.iter().map(|part| part.size).sum(), added.parse().unwrap_or_default());
     Ok(Saved { snapshot: snapshot.id, time: snapshot.time, size, added, parts })
 }
 
 /// Compares each item with its last good copy, and returns tonight's ledger.
 fn compare(backups: &Backups<'_>, all: &Snapshots, input: &Save) -> Result<Ledger> {
+    if let Some(text) = &input.ledger {
+        let (mut ledger, [path]) = (serde_json::from_str::<Ledger>(text)?, &input.paths[..]) else {
+            invalid!("`ledger` goes with one path");
+        };
+        ledger.items = ledger.items.into_values().map(|record| (join("/", path), record)).collect();
+        return Ok(ledger);
+    }
     if input.paths.iter().chain(&input.attach).any(|path| path.starts_with(STAGED)) {
         return Ok(Ledger::default());
     }
@@ -110,8 +130,8 @@ fn compare(backups: &Backups<'_>, all: &Snapshots, input: &Save) -> Result<Ledge
         mount.with(|change| change.repeats().alters([backups.facet()])).run_all()?;
     }
     let items = items::list(&host, input, &volumes)?;
-    if let Some(last) = nights.last().filter(|_| ledger.items.is_empty()) {
-        ledger.items = items::derived(backups, last, &items)?.inherited(last, all).items;
+    if let Some(last) = nights.last().filter(|_| ledger.items.is_empty() && ledger.kept.is_empty()) {
+        ledger = items::derived(backups, last, &items)?.inherited(last, all);
     }
     ledger.add_night(&host, &items, &input.answers)?;
     Ok(ledger)
@@ -139,38 +159,55 @@ fn save(
     for (word, list) in lists {
         job = job.arg(word).args(list);
     }
-    let tags = ledger.tags().into_iter().chain([all.next_tag(&input.name)]);
+    let tags = ledger.tags().into_iter().filter(|tag| !input.tags.contains(tag)).chain([all.next_tag(&input.name)]);
+    let scan = ledger.scan_option().filter(|_| !all.0.is_empty()).map(|option| format!("{option}\n"));
+    let options = scan.into_iter().chain(tags.map(|tag| format!("--tag={tag}\n")));
     let command =
         backups.site.change_command(SAVE, &[job])?.follow().temporary_file("ledger", serde_json::to_string(ledger)?);
-    let command = command.temporary_file("options", String::from_iter(tags.map(|tag| format!("--tag={tag}\n"))));
+    let command = command.temporary_file("options", String::from_iter(options));
     let results =
         backups.site.batch(summary, command, 1).with(|change| change.repeats().alters([backups.facet()])).run()?;
     let Some(ended) = results.and_then(|mut all| all.pop()) else { return Ok(None) };
     ensure!(ended.code == 0, "saving {}: {}", input.name, restic_error(&ended));
+    ended.pass_on_warnings();
     Ok(Some(ended.lines))
 }
 
 /// Counts what the snapshot has of each item. Fails if that is much less than was there.
-fn parts(backups: &Backups<'_>, id: &str, lines: &[String], ledger: &Ledger) -> Result<Vec<Part>> {
+fn parts(backups: &Backups<'_>, id: &str, files: &str, lines: &[String], ledger: &Ledger) -> Result<Vec<Part>> {
     let items = lines.iter().filter_map(|line| line.strip_prefix("item\t")?.split_once('\t'));
     let (names, paths): (Vec<&str>, Vec<String>) = items.map(|(name, path)| (name, join("/", path))).unzip();
-    let amounts = backups.amounts(id, &Vec::from_iter(paths.iter().map(String::as_str)))?;
+    let record_of = |name: &str| {
+        let kind = if name.starts_with('/') { "path" } else { "volume" };
+        ledger.items.get(&items::name_of(kind, name)).filter(|it| it.good.is_none())
+    };
+    let values =
+        |word: &str| Vec::from_iter(lines.iter().filter_map(|line| line.strip_prefix(word)).map(str::to_owned));
+    let mut amounts = Vec::from_iter(names.iter().filter_map(|name| Some(record_of(name)?.measure.all)));
+    let others = values("files ").into_iter().filter_map(|count| count.parse().ok());
+    let counted = amounts.iter().map(|it| it.files).chain(others).fold(0, u64::saturating_add);
+    amounts.extend(Amount::parse_all(&values("dump "), values("dump ").len())?);
+    // Listing many files costs half as much as saving them, so that is only done if restic's own count differs.
+    if amounts.len() != names.len() || files != counted.to_string() || ledger.scan_option().is_none() {
+        amounts = backups.amounts(id, &Vec::from_iter(paths.iter().map(String::as_str)))?;
+    }
     let mut parts = Vec::new();
     for (name, path) in names.into_iter().zip(&paths) {
         let amount: Amount = paths.iter().zip(&amounts).filter(|(it, _)| is_in(it, path)).map(|(_, it)| *it).sum();
-        let record = ledger.items.get(&items::name_of(if name.starts_with('/') { "path" } else { "volume" }, name));
-        if let Some(shortfall) = record.filter(|it| it.good.is_none()).and_then(|it| it.expected()?.shortfall(amount)) {
-            let tag = Job::new("tag_snapshot").arg(id).arg(INCOMPLETE_TAG);
-            backups
-                .site
-                .change("mark the snapshot as incomplete", backups.site.kit, &[tag])?
-                .with(|it| it.repeats())
-                .run()?;
-            fail!("the backup is incomplete: of {name}, the snapshot has only {shortfall}");
+        if let Some(shortfall) = record_of(name).and_then(|it| it.expected()?.shortfall(amount)) {
+            let fault = format!("of {name}, the snapshot has only {shortfall}");
+            mark_incomplete(backups, id, &fault)?;
+            fail!("the backup is incomplete: {fault}");
         }
         parts.push(Part { name: name.to_owned(), size: amount.bytes, files: amount.files, inside: None });
     }
     Ok(parts)
+}
+
+fn mark_incomplete(backups: &Backups<'_>, id: &str, fault: &str) -> Result<()> {
+    let (site, tag) = (&backups.site, Job::new("tag_snapshot").arg(id).arg(INCOMPLETE_TAG));
+    site.change("mark the snapshot as incomplete", site.kit, &[tag])?.with(|it| it.repeats()).run()?;
+    backups.report_suspect(&[fault.to_owned()])
 }
 
 /// Scripts read them line by line, between words that begin with a hyphen.

@@ -3,15 +3,12 @@
 
 use std::collections::BTreeSet;
 
+use runbook_backup_core::paths::is_in;
+
 use crate::repository::{Snapshot, data_folder};
 
 /// The folder under which autorestic saves each volume, so that only the tag tells them apart.
 const AUTORESTIC_VOLUME: &str = "/data";
-
-/// True if `path` is `folder`, or lies below it.
-pub(crate) fn is_within(path: &str, folder: &str) -> bool {
-    path.strip_prefix(folder.trim_end_matches('/')).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-}
 
 /// The mark that the snapshots of one series share.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -55,7 +52,7 @@ impl<'a> History<'a> {
     /// Returns the newest snapshots of the other series that have something which `chosen` lacks. With `wanted` paths,
     /// only those that may have other data for them.
     pub(crate) fn left_out(&self, chosen: &'a Snapshot, wanted: &[String]) -> Vec<&'a Snapshot> {
-        let is_wanted = |path: &str| wanted.is_empty() || wanted.iter().any(|it| is_within(it, path));
+        let is_wanted = |path: &str| wanted.is_empty() || wanted.iter().any(|it| is_in(it, path));
         let mut others = self.newest_of_each();
         others.retain(|other| {
             let is_volume =
@@ -81,15 +78,15 @@ impl<'a> History<'a> {
 }
 
 fn has(snapshot: &Snapshot, path: &str) -> bool {
-    snapshot.paths.iter().any(|saved| is_within(path, saved))
+    snapshot.paths.iter().any(|saved| is_in(path, saved))
 }
 
 /// Returns the place of a path in a snapshot. After `cd /data; restic backup .`, its `paths` say `/data`, but the files
 /// are at the top. `top` holds the entries there, such as `/srv`.
 pub(crate) fn locate(snapshot: &Snapshot, path: &str, top: &[String]) -> Option<String> {
-    let saved = snapshot.paths.iter().filter(|saved| is_within(path, saved)).min_by_key(|saved| saved.len())?;
+    let saved = snapshot.paths.iter().filter(|saved| is_in(path, saved)).min_by_key(|saved| saved.len())?;
     let mut ends = saved.match_indices('/').map(|(at, _)| at);
-    let start = ends.find(|at| top.iter().any(|entry| is_within(&saved[*at..], entry)));
+    let start = ends.find(|at| top.iter().any(|entry| is_in(&saved[*at..], entry)));
     // A folder may hold one with its own name, and then only its other entries give it away.
     match start.filter(|_| snapshot.paths.len() > 1 || top.len() == 1) {
         _ if saved == "/" => Some(path.to_owned()),

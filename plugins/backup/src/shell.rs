@@ -1,7 +1,6 @@
 //! The shell libraries of this plugin, which the backup core's runner calls.
 
 use runbook_backup_core::jobs::{DATABASES, Job, Kit, RESTIC_SCRIPT};
-use runbook_sdk::prelude::*;
 
 const ITEMS: &str = include_str!("../scripts/items.sh");
 
@@ -23,8 +22,4 @@ pub(crate) const RESTORE: Kit = kit!("../scripts/restore.sh", "../scripts/replac
 /// Returns a job that calls a function for a backup.
 pub(crate) fn call(backup: &str, function: &str) -> Job {
     Job::new("look_at_backup").arg(backup).then(function)
-}
-
-pub(crate) fn pass_on_warnings(lines: &[String]) {
-    lines.iter().filter_map(|line| line.strip_prefix("warning: ")).for_each(|warning| warn!("{warning}"));
 }

@@ -3,10 +3,13 @@
 use std::collections::BTreeMap;
 
 use runbook_backup_core::Trouble;
+use runbook_backup_core::jobs::Job;
+use runbook_backup_core::repository::Key;
+use runbook_backup_core::snapshots::Snapshots;
 use runbook_sdk::Output;
 use runbook_sdk::prelude::*;
 
-use crate::repository::{self, Snapshot};
+use crate::repository::{self, Backups};
 
 const LOOK: &str = include_str!("../scripts/claims-look.sh");
 
@@ -53,6 +56,26 @@ impl<'a> Store<'a> {
     pub(crate) fn with_key(self, cmd: Cmd<'a>) -> Cmd<'a> {
         let Login { repository, password, env } = self.login;
         cmd.env("RESTIC_REPOSITORY", repository).env("RESTIC_PASSWORD", password).envs(env.clone())
+    }
+
+    /// Returns the backups of a name, as they are today.
+    pub(crate) fn backups(self, name: &str) -> Backups<'a> {
+        let Login { repository, password, env } = self.login;
+        let key =
+            Key { repository: repository.clone(), password: password.clone(), env: env.clone(), name: name.to_owned() };
+        let mut backups = Backups::new(self.machine, key, &[]);
+        backups.repository = backups.repository.without_cache();
+        backups.repository.site.reads = vec!["elsewhere".to_owned()];
+        backups
+    }
+
+    /// Lists the snapshots that runbook has made, in a repository that opens.
+    pub(crate) fn list(self) -> Result<Snapshots> {
+        let backups = self.backups("");
+        let [listed] = backups.site.look_at([Job::new("look_snapshots_of")])?;
+        let mut all = backups.snapshots(&listed)?;
+        all.0.retain(|snapshot| snapshot.has_tag("runbook"));
+        Ok(all)
     }
 
     pub(crate) fn look(self, words: &[&str]) -> Cmd<'a> {
@@ -106,11 +129,11 @@ impl<'a> Store<'a> {
         })
     }
 
-    /// Lists the snapshots that runbook has made, the oldest first.
-    pub(crate) fn snapshots(self) -> Result<Vec<Snapshot>> {
+    /// Lists the snapshots that runbook has made, or says why the repository doesn't open.
+    pub(crate) fn snapshots(self) -> Result<Snapshots> {
         match self.trouble()? {
             Some(trouble) => Err(self.error(&trouble)),
-            None => Snapshot::parse_all(&self.read(&["snapshots"])?),
+            None => self.list(),
         }
     }
 }

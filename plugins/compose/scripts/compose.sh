@@ -1,10 +1,14 @@
 # Runs Docker Compose. Most functions take the project's folder, and then Compose's options for the project.
 # shellcheck disable=SC2154 # jobs.sh sets $scratch.
 
+# Sets `$compose_plugin` if it's in one of the usual folders, which are in Docker's order.
 look_has_compose_plugin() {
-  for plugins in /usr/libexec /usr/lib /usr/local/libexec /usr/local/lib; do
-    [ ! -x "$plugins/docker/cli-plugins/docker-compose" ] || return 0
+  for plugins in "${DOCKER_CONFIG:-$HOME/.docker}" /usr/local/lib/docker /usr/local/libexec/docker /usr/lib/docker \
+    /usr/libexec/docker; do
+    compose_plugin=$plugins/cli-plugins/docker-compose
+    [ ! -x "$compose_plugin" ] || return 0
   done
+  compose_plugin=
   docker compose version > /dev/null 2>&1
 }
 
@@ -15,7 +19,10 @@ look_compose_is_installed() {
 run_compose() (
   cd "$1" 2> /dev/null || fail "there is no folder $1"
   shift
-  if look_has_compose_plugin; then exec docker compose "$@"; fi
+  if look_has_compose_plugin; then
+    # Reading files needs no Docker, which would start the plugin twice.
+    case "$compose_plugin $* " in /*' config '*) exec "$compose_plugin" "$@" ;; *) exec docker compose "$@" ;; esac
+  fi
   command -v docker-compose > /dev/null || fail "Docker Compose is missing: install docker-compose-plugin"
   exec docker-compose "$@"
 )

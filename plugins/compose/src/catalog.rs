@@ -55,6 +55,8 @@ pub(crate) struct Catalog {
     pub(crate) notes: usize,
     /// This night's own copies of suspect items.
     pub(crate) suspect: Copies,
+    /// The suspect items that it has this night's copies of, since their good night couldn't be read.
+    pub(crate) without_good_copy: Vec<String>,
     /// The stored paths that a test restore has no room for.
     #[serde(skip)]
     pub(crate) unfetched: Vec<String>,
@@ -256,6 +258,8 @@ pub(crate) struct Place {
     pub(crate) disk: String,
     /// The stacks that use it. A volume may have none.
     pub(crate) stacks: BTreeSet<String>,
+    /// The mounts that it's the source of, each as "PATH in CONTAINER".
+    pub(crate) mounts: BTreeSet<String>,
     /// True if the user has excluded what is in it.
     pub(crate) is_excluded: bool,
 }
@@ -426,7 +430,10 @@ impl Catalog {
 
     /// Returns the measure that the copy of a place has to meet.
     pub(crate) fn expected(&self, place: &Place) -> Option<&Measure> {
-        self.ledger.items.get(&self.describe(&place.path)).filter(|_| !place.is_excluded)?.expected()
+        let measure = self.ledger.items.get(&self.describe(&place.path)).filter(|_| !place.is_excluded)?.expected()?;
+        // The files of a server that was down are measured, but not restored if an earlier dump stands in for them.
+        let mut skips = self.all_servers().flat_map(Server::skips).filter(|it| is_in(it.path(), &place.path));
+        skips.all(|skip| measure.without.iter().any(|it| skip.pattern().ends_with(it))).then_some(measure)
     }
 
     /// Returns its path for one of an earlier catalog. A volume is found by its name, since Docker's folder may have moved.

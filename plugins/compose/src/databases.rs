@@ -1,5 +1,6 @@
 //! Recognises database servers. Their files can't be copied while they run, so they are dumped or stopped.
 
+use runbook_backup_core::address::Address;
 use runbook_sdk::prelude::*;
 
 use crate::docker::{Image, repository_of};
@@ -87,12 +88,10 @@ impl Engine {
 
     /// Splits such a name into the engine, the container and the database.
     pub(crate) fn parse_url(url: &str) -> Option<(Self, &str, &str)> {
-        let (scheme, rest) = url.split_once("://")?;
-        let (server, database) = rest.split_once('/').unwrap_or((rest, ""));
-        let container = server.rsplit('@').next().unwrap_or(server);
-        match scheme {
+        let Address { engine, container, database, .. } = Address::parse(url)?;
+        match engine {
             "postgres" => Some((Self::Postgres, container, database)),
-            "mariadb" | "mysql" => Some((Self::Mysql, container, database)),
+            "mysql" => Some((Self::Mysql, container, database)),
             "redis" => Some((Self::Redis, container, ALL_OF_REDIS)),
             _ => None,
         }

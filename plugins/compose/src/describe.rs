@@ -8,7 +8,6 @@ pub(crate) use runbook_backup_core::check::Check;
 use runbook_backup_core::proof::{Marker, open_failure};
 use runbook_backup_core::retention::CLOCK_SKEW;
 use runbook_backup_core::time;
-use runbook_sdk::prelude::*;
 
 pub(crate) use self::sheet::by_hand;
 use crate::catalog::{Absence, Catalog};
@@ -150,6 +149,7 @@ impl Judge<'_> {
 #[cfg(test)]
 mod tests {
     use runbook_backup_core::proof::TAG;
+    use runbook_sdk::prelude::*;
 
     use super::*;
     use crate::repository::TAGS;

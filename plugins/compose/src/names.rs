@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use runbook_backup_core::address::Address;
 use runbook_sdk::prelude::*;
 
 use crate::docker::Container;
@@ -42,10 +43,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Named> {
 
 /// The container in KIND://USER@CONTAINER/NAME.
 fn server_of(url: &str) -> Option<&str> {
-    let (kind, rest) = url.split_once("://")?;
-    let server = rest.split('/').next().unwrap_or(rest);
-    let container = server.rsplit('@').next().unwrap_or(server);
-    (kind != "sqlite" && !container.is_empty()).then_some(container)
+    Address::parse(url).filter(|it| !it.is_file() && !it.container.is_empty()).map(|it| it.container)
 }
 
 fn renamed(container: &str, project: &str, between: &str, here: &[String]) -> Option<String> {

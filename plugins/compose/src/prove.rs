@@ -137,7 +137,8 @@ fn report(proven: &Proven, catalog: &Catalog) {
     }
     let lent = BTreeSet::from_iter(images().filter(|it| it.digest.is_none()).map(|it| &it.name));
     if !lent.is_empty() {
-        warn!("no registry has the images {}, so this host's were used. A recovery has to build them", list(lent));
+        let consequence = "Unless a Compose file builds them, a recovery needs your copy from `docker save`";
+        warn!("no registry has the images {}, so this host's were used. {consequence}", list(lent));
     }
 }
 

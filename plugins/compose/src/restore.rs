@@ -75,6 +75,11 @@ impl Choice {
             "the backup of {} has nothing in it. To take an earlier one, give its `night`",
             backup.minute()
         );
+        if let Some((item, ..)) = catalog.ledger.suspects().find(|it| catalog.without_good_copy.contains(it.0)) {
+            fail!(
+                "{item} was suspect, and its good copy couldn't be read. Choose another `night`, or name it in `accept`"
+            );
+        }
         for alarm in catalog.ledger.alarms(all) {
             warn!("on that night, {alarm}. The good copy is taken, unless `accept` names it");
         }
@@ -268,6 +273,7 @@ impl<'a> Restore<'a> {
         let mut loads = self.find_missing_databases()?;
         self.name_what_is_kept(&loads)?;
         self.refuse_suspect_data(&loads);
+        self.refuse_other_data()?;
         self.check_what_was_left_out()?;
         self.choose_methods();
         self.drop_removed_services()?;

@@ -2,6 +2,7 @@
 //!
 //! Only a stack with containers that have to be stopped gets a snapshot of its own, with just their folders.
 
+mod dumps;
 mod items;
 mod snapshots;
 
@@ -14,11 +15,10 @@ use runbook_sdk::prelude::*;
 use self::items::Tonight;
 use crate::catalog::copies::Copies;
 use crate::catalog::earlier::{Earlier, Findings};
-use crate::catalog::{Catalog, LeftOut, Place, PlaceKind, Server, Stored, data_folder};
-use crate::databases::Engine;
+use crate::catalog::{Catalog, data_folder};
 use crate::docker::Docker;
 use crate::files::Mounts;
-use crate::jobs::{Ended, Job, NOTES, Site, kit};
+use crate::jobs::{Ended, Job, Site, kit};
 use crate::paths::is_below;
 use crate::repository::{Repository, Snapshot, Snapshots, backups, read_catalog, seconds_now, wanted_with_key};
 use crate::restore::notes::Notes;
@@ -34,6 +34,9 @@ wanted_with_key! {
     /// What to leave out of the stacks: absolute paths such as "/mnt/media", names of volumes, or patterns such as "*.tmp".
     #[input(default)]
     exclude: Vec<String>,
+    /// A folder in which the dumps of databases wait to be saved, if the disk of /var/lib lacks the room.
+    #[input(default = "", pattern = "^(/.*)?$")]
+    scratch: String,
     #[input(flatten)]
     answers: Answers,
 }
@@ -85,7 +88,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
         let create = repository.site.change("create the repository", kit::DOCKER, &[Job::new("create_repository")])?;
         create.with(|change| change.repeats().alters([repository.facet()])).run_all()?;
     }
-    let has_dumped = dump(&host, &folder, &mut picture, &notes, earlier.as_ref())?;
+    picture.own_folders.push(folder);
+    dumps::move_to_scratch(&mut picture, &wanted.scratch, name);
+    let has_dumped = dumps::write(&host, &mut picture, &notes, earlier.as_ref())?;
     let mut findings = Findings::default();
     if let Some(earlier) = &earlier {
         earlier.add_lost_stacks(&mut picture.catalog, &[&except[..], &wanted.answers.accept].concat(), &mut findings);
@@ -93,12 +98,18 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
     let mut good = Copies::default();
     if has_dumped {
         let tonight = Tonight { picture: &picture, docker: &docker, mounts: &mounts, notes: &notes };
-        let missed = earlier.as_ref().map(|it| tonight.missed(&host, it.catalog)).transpose()?;
-        let mut items = [tonight.items(), missed.unwrap_or_default()].concat();
-        items.extend(tonight.still_suspect(&items));
+        let mut items = tonight.items();
+        if let Some(earlier) = &earlier {
+            let displaced = tonight.displaced(&host, earlier.catalog)?;
+            items.extend(tonight.missed(&host, earlier.catalog)?);
+            items.retain(|item| !displaced.iter().any(|it| it.name == item.name));
+            items.extend(displaced);
+            items.extend(tonight.still_suspect(&items, earlier.catalog));
+        }
         let ledger = &mut picture.catalog.ledger;
         ledger.add_night(&host, &items, &wanted.answers)?;
         findings.alarms.extend(ledger.alarms(&snapshots));
+        picture.correct_estimates();
         good = good_copies(&repository, &snapshots, &mut picture)?;
     }
     let made = snapshots::make(&host, &repository, &snapshots, &mut picture, good)?;
@@ -165,7 +176,7 @@ fn last_night(
         Ok(catalog)
     };
     let (last, mut kept) = Ledger::last_readable(&nights, read)?;
-    let Some((night, catalog)) = last else { return Ok((None, Ledger { kept, ..Ledger::default() })) };
+    let Some((night, catalog)) = last else { return Ok((None, Ledger::first(kept))) };
     let mut ledger = match night.number(NUMBER_TAG) {
         // A job with an older runbook may have saved since the last night with a ledger.
         0 => Some(Ledger::continued(&nights, all, |night| Ok(read(night)?.ledger))?)
@@ -187,86 +198,14 @@ fn good_copies(repository: &Repository<'_>, all: &Snapshots, picture: &mut Pictu
                 good.rename_snapshots(all, Snapshot::lasting_id);
                 items.into_iter().for_each(|item| copies.add(item, &good, &picture.catalog));
             }
-            Err(error) if error.kind() == Kind::Failed => picture.problems.push(error.message().to_owned()),
+            Err(error) if error.kind() == Kind::Failed => {
+                picture.problems.push(error.message().to_owned());
+                picture.catalog.without_good_copy.extend(items.into_iter().cloned());
+            }
             Err(error) => return Err(error),
         }
     }
     Ok(copies)
-}
-
-/// Writes the dumps into `folder`. What can't be dumped becomes a problem, and is saved in the next best way.
-/// Returns false in a plan.
-fn dump(
-    host: &Site<'_>,
-    folder: &str,
-    picture: &mut Picture,
-    notes: &Notes,
-    earlier: Option<&Earlier<'_>>,
-) -> Result<bool> {
-    let prepare = Job::new("release_containers").then("remove_paths").arg(folder);
-    let prepare = prepare.then("make_private_folder").arg(NOTES).then("make_private_folder").arg(folder);
-    let prepare = prepare.then("save_settings").arg(format!("{folder}/settings"));
-    let is_real = host
-        .change("note the settings of the containers", kit::DOCKER, &[prepare])?
-        .with(|it| it.repeats().alters([format!("path:{folder}")]))
-        .run_all()?;
-
-    let Picture { catalog, problems, .. } = picture;
-    let is_sqlite = |place: &Place| place.kind == PlaceKind::Sqlite;
-    let files = catalog.places.iter().filter(|place| is_sqlite(place));
-    let mut names: Vec<String> = catalog.servers().map(|server| server.container.clone()).collect();
-    names.extend(files.clone().map(|file| catalog.describe(&file.path)));
-    let sqlite = files.map(|file| Job::new("dump_sqlite").arg(&file.path).arg(&file.stored.path));
-    let jobs: Vec<Job> = catalog.servers().map(dump_job).chain(sqlite).collect();
-    let change = host.change(format!("dump {}", list(&names)), kit::DATABASES, &jobs)?;
-    let Some(results) = change.with(|it| it.repeats().alters([format!("path:{folder}")])).run()? else {
-        return host.depends_on([format!("path:{folder}")]).map(|()| false);
-    };
-
-    let mut results = results.into_iter();
-    for stack in &mut catalog.stacks {
-        for (mut server, ended) in std::mem::take(&mut stack.servers).into_iter().zip(results.by_ref()) {
-            let is_unfinished = notes.is_loading(&server.container) && server.engine != Engine::Redis;
-            let unfinished = is_unfinished.then(|| format!("a recovery hasn't finished loading it: {FINISH}"));
-            let Some(why) = unfinished.or(ended.failure()) else {
-                let sizes = ended.lines.iter().filter_map(|line| line.parse().ok());
-                server.databases.iter_mut().zip(sizes).for_each(|(database, bytes)| database.dump.bytes = bytes);
-                stack.servers.push(server);
-                continue;
-            };
-            let before = earlier.and_then(|earlier| earlier.server(&server.container));
-            let instead = if before.is_some() { "A recovery takes its last dump" } else { "There is no earlier dump" };
-            problems.push(format!("{} isn't saved: {why}. {instead}", server.container));
-            match before {
-                Some(before) => {
-                    stack.servers.push(Server { folders: server.folders, entries: server.entries, ..before.clone() })
-                }
-                None => {
-                    let what = format!("the databases of {}", server.container);
-                    catalog.left_out.push(LeftOut::lost(what, "they couldn't be dumped", &stack.name));
-                }
-            }
-        }
-    }
-    for (file, ended) in catalog.places.iter_mut().filter(|place| is_sqlite(place)).zip(results) {
-        if let Some(why) = ended.failure() {
-            problems.push(format!("{} is only copied as it is, while it may be in use: {why}", file.path));
-            (file.kind, file.stored) = (PlaceKind::File, Stored::at(&file.path));
-        }
-    }
-    Ok(is_real)
-}
-
-/// Returns the job that dumps a server. It prints the size of each database's dump.
-fn dump_job(server: &Server) -> Job {
-    let call = |function: &str, stored: &Stored| {
-        Job::new(server.engine.function(function)).arg(&server.container).arg(&stored.path)
-    };
-    let mut job = call("dump_*_server", &server.settings);
-    for database in &server.databases {
-        job = job.and(call("dump_*", &database.dump)).arg(&database.name).then("look_bytes").arg(&database.dump.path);
-    }
-    job
 }
 
 /// Returns a warning about the images of running containers that no registry has.

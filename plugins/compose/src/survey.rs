@@ -51,18 +51,38 @@ pub(crate) struct Picture {
     pub(crate) catalog: Catalog,
     /// The paths that stay out of all snapshots, besides the SQLite files.
     pub(crate) skips: Vec<Skip>,
+    /// The folders that only a night's own files are in: that of the catalog, and perhaps another one for the dumps.
+    pub(crate) own_folders: Vec<String>,
     /// The user's patterns for restic.
     pub(crate) patterns: Vec<String>,
     /// By stack.
     pub(crate) holds: BTreeMap<String, Hold>,
     /// The stacks whose files Compose can't read, with the reason.
     pub(crate) unreadable: BTreeMap<String, String>,
+    /// The folders with many files, each with its size of last night, which stands in until it's measured.
+    estimates: BTreeMap<String, u64>,
     pub(crate) warnings: Vec<String>,
     /// Faults that make the backup fail, after it has saved the rest.
     pub(crate) problems: Vec<String>,
 }
 
 impl Picture {
+    /// Returns the facets that change with the night's own files.
+    pub(crate) fn own_facets(&self) -> Vec<String> {
+        self.own_folders.iter().map(|folder| format!("path:{folder}")).collect()
+    }
+
+    /// Replaces the estimated sizes by those in tonight's ledger.
+    pub(crate) fn correct_estimates(&mut self) {
+        for (path, estimate) in std::mem::take(&mut self.estimates) {
+            let room =
+                self.catalog.ledger.items.get(&self.catalog.describe(&path)).map_or(estimate, |it| it.measure.room);
+            for place in self.catalog.places.iter_mut().filter(|it| it.path == path) {
+                place.stored.bytes = place.stored.bytes.saturating_sub(estimate).saturating_add(room);
+            }
+        }
+    }
+
     /// Returns the patterns of `find` for what is in a place, but doesn't belong to it.
     pub(crate) fn not_of(&self, place: &Place) -> impl Iterator<Item = String> {
         let nested =
@@ -92,6 +112,20 @@ struct Survey<'a> {
 }
 
 impl Survey<'_> {
+    /// Notes where each place is mounted, or was before its stack went down.
+    fn note_mounts(&mut self) {
+        let (docker, Catalog { places, stacks, .. }) = (self.docker, &mut self.picture.catalog);
+        for place in places {
+            let is_down = stacks.iter().any(|it| it.containers.is_empty() && place.stacks.contains(&it.name));
+            let earlier = self.wishes.earlier.filter(|_| is_down).and_then(|it| it.place(&place.path));
+            place.mounts = earlier.map(|it| it.mounts.clone()).unwrap_or_default();
+            for container in &docker.containers {
+                let own = container.mounts.iter().filter(|it| docker.source_of(it) == place.path);
+                place.mounts.extend(own.map(|it| format!("{} in {}", it.destination, container.name)));
+            }
+        }
+    }
+
     fn leave_out(
         &mut self,
         what: impl Into<String>,
@@ -119,6 +153,7 @@ pub(crate) fn survey(site: &Site<'_>, docker: &Docker, mounts: &Mounts, wishes: 
     survey.ask_servers()?;
     survey.find_places()?;
     survey.look_inside()?;
+    survey.note_mounts();
     Ok(survey.picture)
 }
 

@@ -1,5 +1,5 @@
 # Reads the backup at $BACKUP_REPOSITORY, with $BACKUP_PASSWORD and $BACKUP_KEY. Nothing here writes to it or locks it.
-# shellcheck disable=SC2154 # run.sh sets $private, $summary_awk and $securetar_py.
+# shellcheck disable=SC2154 # begin.sh sets $private, $summary_awk and $securetar_py.
 repository=${BACKUP_REPOSITORY:-}
 
 # Runs a command of a pipeline, and notes if it fails.
@@ -166,7 +166,7 @@ look_tree() {
   case $tool in
     restic) noted run_restic --no-cache ls --long "$snapshot" ;;
     borg) noted run_borg list --format '{mode} {size} {isomtime} {path}{NL}' "::$snapshot" ;;
-    tar) run_tar --list --full-time ;;
+    tar) run_tar --list --full-time --incremental --verbose ;;
   esac | awk -v tool="$tool" "$summary_awk"
   all_went_well
 }
@@ -197,6 +197,15 @@ unpack() {
     borg) (cd "$folder" && run_borg extract --numeric-ids "::$snapshot" "$@") ;;
     tar) unpack_archive "$@" ;;
   esac
+}
+
+# Has the tool decrypt and check all data of the snapshot, without keeping a copy.
+read_snapshot() {
+  case $tool in
+    restic) run_restic --no-cache dump "$snapshot" / ;;
+    borg) run_borg extract --dry-run "::$snapshot" ;;
+    tar) run_tar --list --no-seek; all_went_well || fail "the archive can't be read" ;;
+  esac > /dev/null
 }
 
 # tar doesn't notice an archive that ends between two members.

@@ -1,5 +1,5 @@
 # Loads dumps into SQLite files, and into PostgreSQL, MariaDB and MySQL in containers.
-# shellcheck disable=SC2154 # run.sh sets $private and $notes, and the core's engines set $container.
+# shellcheck disable=SC2154 # begin.sh sets $private and $notes, and the core's engines set $container.
 
 # Prints a file without its compression.
 print_dump() {
@@ -82,6 +82,7 @@ build_sqlite() {
 # check_sqlite ROOT FILE: prints `sqlite FILE` if it's an intact SQLite database, and fails if it's a damaged one.
 check_sqlite() {
   check_inside "$1" "$2/x"
+  [ "$(head -c 100 "$1$2" | tr -cd '\0' | wc -c)" != 100 ] || fail "the database $2 is damaged: it begins with zeros"
   [ "$(first_bytes "$1$2")" = 53514c6974652066 ] || return 0
   need sqlite3 sqlite3
   # This plays a journal back, which a reader couldn't.
@@ -89,8 +90,6 @@ check_sqlite() {
   (cd "$1" && look_sqlite_is_whole ".$2")
   echo "sqlite $2"
 }
-
-ask_postgres() { printf '%s\n' "$2" | postgres_sql "$1"; }
 
 wait_for_server() { if [ "$kind" = mysql ]; then mysql_wait; else postgres_wait; fi; }
 
@@ -158,7 +157,7 @@ load_postgres_cluster() {
 
 # load_dump DATABASE: loads $dump into $container. A dump that names its own databases goes there.
 load_dump() {
-  echo "loading ${dump##*/}"
+  progress "loading ${dump##*/}"
   if [ "$kind" = mysql ]; then
     grep -aqE '^(USE|CREATE DATABASE) ' "$private/top" || mysql_sql -e "create database if not exists \`$1\`" < /dev/null
     if grep -aqE '^(USE|CREATE DATABASE) ' "$private/top"; then set --; else set -- "--database=$1"; fi

@@ -1,7 +1,7 @@
 # Puts restored data into their places. A place is an absolute path, or the name of a Docker volume.
 #
 # Each place has a note: its state and snapshot, its real path, where its earlier data are, and what else an undo needs.
-# shellcheck disable=SC2154 # run.sh sets $private and $notes.
+# shellcheck disable=SC2154 # begin.sh sets $private and $notes.
 
 note_of() { printf '%s/notes/%s' "$notes" "$(printf '%s' "$1" | sha256sum | cut -c 1-32)"; }
 
@@ -22,7 +22,7 @@ read_note() {
   [ ! -e "$note" ] || { IFS= read -r state; IFS= read -r noted_path; IFS= read -r aside; read -r found; } < "$note" || :
 }
 
-look_note() { read_note "$1"; printf '%s\n' "$state"; }
+look_state() { read_note "$1"; printf '%s\n' "$state"; }
 
 docker_root() { docker info --format '{{.DockerRootDir}}'; }
 
@@ -37,24 +37,10 @@ find_path() {
   esac
 }
 
-entries_of() { find "$1" -mindepth 1 -maxdepth 1 ! -name '.runbook-*' ! -name lost+found "${2:--print}" ${3:+"$3"}; }
-
 has_data() {
   if [ ! -d "$1" ] || [ -L "$1" ]; then exists "$1"; return; fi
-  entry=$(entries_of "$1" -print -quit) || fail "$1 can't be listed"
+  entry=$(find_entries "$1" -print -quit) || fail "$1 can't be listed"
   [ -n "$entry" ]
-}
-
-# Prints the running containers that have mounted a path, or something in it.
-users_of() {
-  command -v docker > /dev/null || return 0
-  if ! running=$(docker ps --quiet 2> "$private/said"); then
-    grep -qi 'daemon.* running' "$private/said" || fail "Docker doesn't say which containers run: $(cat "$private/said")"
-  fi
-  [ -n "$running" ] || return 0
-  # shellcheck disable=SC2016,SC2086 # A template, and a word for each container.
-  docker inspect --format '{{range .Mounts}}{{$.Name}} {{.Source}}/{{println}}{{end}}' $running |
-    FOLDER=$1/ awk 'index($0, " " ENVIRON["FOLDER"]) == length($1) + 1 && !seen[$1]++ { printf "%s ", substr($1, 2) }'
 }
 
 # Prints why data can't go to the place $1, whose folder is $path.
@@ -98,23 +84,17 @@ look_place() {
   esac
   until [ -d "$beside/" ]; do beside=${beside%/*}; done
   users=$([ -z "$path" ] || users_of "$path") || exit
-  printf '%s\t%s\t%s\t%s\t%s\t%s\n' "$is" "$(stat -c '%d %m' "$beside/")" "$(look_room "$beside/")" "$beside" \
+  printf '%s\t%s\t%s\t%s\t%s\t%s\n' "$is" "$(stat -c '%d %m' "$beside/")" "$(look_stage_room "$beside/")" "$beside" \
     "$users" "$(obstacle "$1" | head -n 1)"
 }
 
-# look_room FOLDER: prints the free bytes, with those that an interrupted run still holds.
-look_room() {
-  above=$1
-  until [ -d "$above/" ]; do above=${above%/*}; done
-  { stat -f -c '%a %S' "$above/"; du -sk "$above"/.runbook-unpacking* 2> /dev/null | awk '{ print $1, 1024 }'; } |
-    awk '{ bytes += $1 * $2 } END { printf "%.0f\n", bytes }'
-}
+look_stage_room() { look_room "$1" "$1"/.runbook-unpacking*; }
 
-# look_contents PLACE...: prints what an undo has to bring back.
-look_contents() {
+# look_outlines PLACE...: prints what an undo has to bring back.
+look_outlines() {
   for place; do
     find_path "$place"
-    if [ -d "$path" ]; then entries_of "$path" | sort; elif [ -f "$path" ]; then wc -c < "$path"; fi
+    look_outline "$path"
   done
 }
 
@@ -139,7 +119,7 @@ show_progress() {
 # fetch_into FOLDER BYTES PATH...: restores paths of the chosen snapshot below a new folder in a stage.
 fetch_into() {
   mkdir "$1"
-  show_progress "$1" "$2" &
+  show_progress "$1" "$2" >&3 &
   echo $! > "$private/meter"
   # shellcheck disable=SC2034 # unpack uses it.
   root=$1 restic_cache=$1.cache
@@ -161,45 +141,10 @@ make_empty() {
   find "$1$2" -mindepth 1 -delete
 }
 
-# check_folder PATH PLACE: a volume can't be a file or a link.
-check_folder() {
-  if [ -L "$1" ] || [ ! -d "$1" ]; then fail "the volume $2 can only be made of a folder"; fi
-}
-
-# With fewer than five digits, chmod leaves a folder its setgid bit.
-copy_owner_and_mode() {
-  chown --reference="$1" "$2"
-  chmod "0000$(stat -c %a "$1")" "$2"
-}
-
-# make_parents ROOT PATH: makes the missing folders above PATH like those in the backup.
-make_parents() {
-  set -- "$1" "${2%/*}"
-  [ ! -d "$2/" ] || return 0
-  make_parents "$1" "$2"
-  mkdir "$2"
-  copy_owner_and_mode "$1$2" "$2"
-}
-
-# move_data FROM TO: renames, unless one of them is a disk of its own.
-move_data() {
-  if mountpoint -q "$1" && [ ! -L "$1" ] || mountpoint -q "$2"; then
-    mkdir -p "$2"
-    find "$1" -mindepth 1 -maxdepth 1 ! -name '.runbook-*' ! -name lost+found -exec mv -t "$2" {} +
-    copy_owner_and_mode "$1" "$2"
-  else
-    mkdir -p "${2%/*}/"
-    [ -L "$2" ] || [ ! -d "$2" ] || ! has_only_leftovers "$2" || rm -rf "$2"
-    mv -T "$1" "$2"
-  fi
-}
-
-has_only_leftovers() { entry=$(find "$1" -mindepth 1 ! -path "$1/lost+found" -print -quit) && [ -z "$entry" ]; }
-
 # aside_of PLACE WORD: prints a free name for the data at $path. `docker volume rm` must not take them along.
 aside_of() {
   case $1 in
-    /*) if mountpoint -q "$path" && [ ! -L "$path" ]; then name=$path/.runbook-$2; else name=$path.$2; fi ;;
+    /*) if is_disk "$path"; then name=$path/.runbook-$2; else name=$path.$2; fi ;;
     *) name=$(docker_root)/runbook-aside/$1.$2 ;;
   esac
   name=$name-$(date +%Y%m%d-%H%M%S)
@@ -238,7 +183,7 @@ put_place() {
     move_data "$path" "$away"
     echo "warning: what was in $3 is now in $away"
   fi
-  [ "$2" != "$path" ] || make_parents "$1" "$2"
+  [ "$2" != "$path" ] || make_parents "$1$2" "$2"
   move_data "$staged" "$path"
   sync -f "${path%/*}/"; [ ! -d "$path" ] || sync -f "$path"
   write_note "$3" "done $4" "$path" "$aside" "$found"
@@ -275,6 +220,3 @@ take_back() {
     rm "$(note_of "$place")"
   done
 }
-
-# look_count FOLDER: prints the number of files in it.
-look_count() { echo "files $(find "$1" -type f -printf x | wc -c)"; }

@@ -3,6 +3,7 @@
 #   KIND BYTES FILES TIME PATH     KIND: d folder, i folder without an entry of its own, f file, l anything else
 #   partial PATH                   a folder of which entries are left out
 #   escapes PATH                   a member with `..`
+#   omits PATH                     a file that an incremental archive names, and doesn't have; at most 1000
 #   end whole|cut
 #
 # It has the shallowest entries, and those with telling names at any depth. Folders have the sums of all below them.
@@ -39,6 +40,8 @@ function make_room(path) {
 }
 
 tool == "tar" && /^block [0-9]+: \*\* Block of NULs/ { has_end = 1 }
+tool == "tar" && /^N / && omitted++ < 1000 { print "omits", last_path "/" substr($0, 3) }
+tool == "tar" && /^[DNY] / { next }
 
 {
   mode = tool == "tar" ? $3 : $1
@@ -61,6 +64,7 @@ tool == "tar" && /^block [0-9]+: \*\* Block of NULs/ { has_end = 1 }
   }
   path = ""
   for (i = 1; i <= levels; i++) path = path "/" part[i]
+  last_path = path
   tells = levels > 0 && tellings < MOST_TELLING && is_telling(path, part[levels])
   tellings += tells
 

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use runbook_backup_core::Trouble;
+use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 
 use crate::catalog::{Catalog, Snapshot, Tool};
-use crate::shell::{self, Calls, Shell};
+use crate::shell::{Ended, Job, Shell};
 use crate::tree::Tree;
 
 /// `backup.sh` has the same words.
@@ -38,6 +39,8 @@ impl Access {
 pub(crate) struct Backup<'a> {
     pub(crate) shell: Shell<'a>,
     pub(crate) catalog: Catalog,
+    /// False for a test restore, which has the time to read earlier archives of any size.
+    pub(crate) is_urgent: bool,
     /// The address alone, which is all that a receipt for a file needs.
     place: Text,
 }
@@ -52,26 +55,66 @@ impl<'a> Backup<'a> {
         ];
         env.extend(own.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?.clone()))));
         let shell = Shell::new(machine, env)?;
-        let output = shell.try_look(Calls::bare("look_catalog"))?;
-        if !output.success() {
+        let output = shell.try_look(Job::new("look_catalog"))?;
+        if output.code != 0 {
             return Err(explain(&output, &machine.name(), access.password.is_some()));
         }
-        Ok(Self { shell, catalog: Catalog::parse(&shell::text(&output)?)?, place: repository.clone() })
+        Ok(Self {
+            shell,
+            catalog: Catalog::parse(&(output.lines.join("\n") + "\n"))?,
+            is_urgent: true,
+            place: repository.clone(),
+        })
+    }
+
+    /// Like [`Catalog::choose`], but fails if a wrong clock leaves open which snapshot is the newest.
+    pub(crate) fn newest<'s>(&'s self, name: &'s str, wanted: &str) -> Result<Vec<&'s Snapshot>> {
+        let (chosen, now) = (self.catalog.choose(name, wanted)?, time::now());
+        // The name of an archive may be in any time zone.
+        let is_ahead = |it: &Snapshot| it.time > now + 15 * 3600;
+        for ahead in chosen.iter().filter(|it| wanted.is_empty() && is_ahead(it)) {
+            if let Some(other) = self.catalog.of_host(name).rfind(|it| it.series == ahead.series && !is_ahead(it)) {
+                fail!(
+                    "the snapshot {} is from the future ({:.10}), and may really be older than {} ({}). Check this \
+                     computer's clock, or name one as `snapshot`",
+                    self.name_of(ahead),
+                    crate::dates::write(ahead.time),
+                    self.name_of(other),
+                    other.said(now)
+                );
+            }
+        }
+        for (last, next) in
+            chosen.iter().filter(|_| wanted.is_empty()).filter_map(|it| Some((it, self.catalog.successor(it)?)))
+        {
+            warn!(
+                "the series {} of {name} ends on {}, and then goes on under the host {}. If that is the same machine, give it \
+                 as `name`",
+                last.series,
+                last.said(now),
+                next.host
+            );
+        }
+        Ok(chosen)
+    }
+
+    /// Returns the name that its tool shows for a snapshot.
+    pub(crate) fn name_of(&self, snapshot: &Snapshot) -> String {
+        if self.catalog.tool == Tool::Restic { format!("{:.8}", snapshot.id) } else { snapshot.handle.clone() }
     }
 
     /// Returns the call that chooses a snapshot, which also tries the key of an archive.
-    pub(crate) fn choose(&self, snapshot: &Snapshot) -> Calls {
+    pub(crate) fn choose(&self, snapshot: &Snapshot) -> Job {
         let member = snapshot.member.clone().unwrap_or_default();
-        Calls::of(
+        Job::of(
             "look_use",
             [self.catalog.tool.name(), &snapshot.handle, &member.name, &member.is_protected.to_string()],
         )
     }
 
     /// Runs looks into a snapshot.
-    pub(crate) fn look_into(&self, snapshot: &Snapshot, looks: Calls) -> Result<String> {
-        let mut calls = self.choose(snapshot);
-        calls.append(looks);
+    pub(crate) fn look_into(&self, snapshot: &Snapshot, looks: Job) -> Result<String> {
+        let calls = self.choose(snapshot).and(looks);
         self.shell.look(calls).context(if snapshot.handle.is_empty() { "the archive" } else { &snapshot.handle })
     }
 
@@ -80,7 +123,7 @@ impl<'a> Backup<'a> {
         let format = match self.catalog.tool {
             Tool::Restic => return Ok(vec!["restic"]),
             Tool::Borg => return Ok(vec!["borgbackup"]),
-            Tool::Tar => self.look_into(snapshot, Calls::bare("look_format"))?,
+            Tool::Tar => self.look_into(snapshot, Job::new("look_format"))?,
         };
         let packages = |word| -> &[&str] {
             match word {
@@ -98,7 +141,7 @@ impl<'a> Backup<'a> {
 
     pub(crate) fn tree(&self, snapshot: &Snapshot) -> Result<Tree> {
         run::doing(&format!("listing {}", snapshot.series));
-        Tree::parse(&self.look_into(snapshot, Calls::bare("look_tree"))?).context(&snapshot.handle)
+        Tree::parse(&self.look_into(snapshot, Job::new("look_tree"))?).context(&snapshot.handle)
     }
 
     /// Reads small files of a snapshot. They may have secrets, so this is only for plans, which aren't stored.
@@ -107,7 +150,7 @@ impl<'a> Backup<'a> {
             return Ok(BTreeMap::new());
         }
         run::doing(&format!("reading the Compose files in {}", snapshot.series));
-        Ok(read_texts(&self.look_into(snapshot, Calls::of("look_texts", paths))?))
+        Ok(read_texts(&self.look_into(snapshot, Job::of("look_texts", paths))?))
     }
 
     /// Reads the Compose files and variables in folders of the host.
@@ -115,15 +158,15 @@ impl<'a> Backup<'a> {
         if folders.is_empty() {
             return Ok(BTreeMap::new());
         }
-        Ok(read_texts(&self.shell.look(Calls::of("look_host_texts", folders))?))
+        Ok(read_texts(&self.shell.look(Job::of("look_host_texts", folders))?))
     }
 
     /// Returns a look that succeeds as long as a snapshot is there.
-    pub(crate) fn evidence(&self, snapshot: &Snapshot) -> Cmd<'a> {
+    pub(crate) fn evidence(&self, snapshot: &Snapshot) -> Result<Cmd<'a>> {
         let (tool, bare) = (self.catalog.tool, self.shell.without_keys());
-        let calls = Calls::of("look_is_there", [tool.name(), &snapshot.handle]);
+        let calls = Job::of("look_is_there", [tool.name(), &snapshot.handle]);
         match self.place.as_plain().is_some_and(|place| place.starts_with('/')) && tool != Tool::Borg {
-            true => bare.look_command(calls).env("BACKUP_REPOSITORY", self.place.clone()),
+            true => Ok(bare.look_command(calls)?.env("BACKUP_REPOSITORY", self.place.clone())),
             false => self.shell.look_command(calls),
         }
     }
@@ -150,23 +193,23 @@ pub(crate) fn is_about_the_key(error: &Error) -> bool {
 }
 
 /// Says why a backup doesn't open.
-fn explain(output: &Output, host: &str, has_password: bool) -> Error {
-    let said = shell::text(output).err().map(|error| error.message().to_owned()).unwrap_or_default();
-    let says = |words: &str| output.stderr_text().contains(words);
+fn explain(output: &Ended, host: &str, has_password: bool) -> Error {
+    let said = output.failure().unwrap_or_default();
+    let says = |words: &str| output.errors().contains(words);
     let wrong = Error::failed(if has_password { WRONG_PASSWORD } else { NO_PASSWORD });
-    match output.stdout.split(|byte| *byte == b'\n').next() {
-        Some(b"restic") => match Trouble::of(output.code(), &output.stderr_text()) {
+    match output.lines.first().map(String::as_str) {
+        Some("restic") => match Trouble::of(Some(output.code), &output.errors()) {
             Trouble::Key => wrong,
             _ if says("empty password") => wrong,
             Trouble::Login => Error::failed(format!("root on {host} can't log in to the repository's server: {said}")),
             trouble => Error::failed(trouble.explain(host, &said)),
         },
-        Some(b"borg") if says("passphrase supplied") => wrong,
-        Some(b"borg") if says("No key file for repository") => Error::failed(
+        Some("borg") if says("passphrase supplied") => wrong,
+        Some("borg") if says("No key file for repository") => Error::failed(
             "the key of this repository isn't in it: it was in ~/.config/borg/keys on the saved host. Give a copy of that \
              file, or the output of `borg key export`, as the key",
         ),
-        Some(b"borg") => Error::failed(format!("borg on {host} can't open the repository: {said}")),
+        Some("borg") => Error::failed(format!("borg on {host} can't open the repository: {said}")),
         _ => Error::failed(format!("on {host}, {said}")),
     }
 }

@@ -57,6 +57,8 @@ pub(crate) struct Snapshot {
     pub(crate) time: i64,
     /// The size of its files, if the list of snapshots tells.
     pub(crate) bytes: Option<u64>,
+    /// The size of an archive itself.
+    pub(crate) packed: u64,
     /// The paths that were given to restic.
     pub(crate) paths: Vec<String>,
     /// True if autorestic has made it.
@@ -70,6 +72,11 @@ impl Snapshot {
     /// Returns "2026-12-18 03:44 UTC, 2 days old".
     pub(crate) fn said(&self, now: i64) -> String {
         format!("{} UTC, {} old", dates::write(self.time)[..16].replace('T', " "), time::age(now - self.time))
+    }
+
+    /// True if a runbook means its series. Older ones have a day in that name.
+    pub(crate) fn is_of(&self, series: &str) -> bool {
+        self.series == series || self.paths.is_empty() && self.series == series_name(&dates::series(series), "all")
     }
 
     pub(crate) fn is_add_on(&self) -> bool {
@@ -122,6 +129,7 @@ impl Catalog {
                 is_location: tag("ar:location:").is_some(),
                 is_ours: paths.iter().any(|path| path.starts_with("/var/lib/runbook-")) && tag("runbook").is_some(),
                 bytes: summary["total_bytes_processed"].as_u64(),
+                packed: 0,
                 handle: id,
                 paths,
                 member: None,
@@ -135,7 +143,7 @@ impl Catalog {
             Ok(Snapshot {
                 id: id.get(..12).context("borg names an archive without an ID")?.to_owned(),
                 host: hostname,
-                series: series_name(&dates::stem(&name), "all"),
+                series: series_name(&dates::series(&name), "all"),
                 time: parse_time(&start)?,
                 handle: name,
                 ..Snapshot::default()
@@ -213,6 +221,14 @@ impl Catalog {
         series
     }
 
+    /// Returns the first snapshot of a host that has only begun to save a series after `last`, as a renamed one does.
+    pub(crate) fn successor(&self, last: &Snapshot) -> Option<&Snapshot> {
+        let firsts = self.series().into_values().filter_map(|all| all.first().copied());
+        firsts
+            .filter(|it| it.series == last.series && it.host != last.host && it.time > last.time)
+            .max_by_key(|it| it.time)
+    }
+
     /// Returns the age in days from which a series is overdue: twice its last interval, and at least two days.
     pub(crate) fn patience(&self, snapshot: &Snapshot) -> i64 {
         let earlier = self.of_host(&snapshot.host).rfind(|it| it.series == snapshot.series && it.time < snapshot.time);
@@ -280,8 +296,9 @@ fn archive(name: &str, bytes: &str, changed: i64) -> Snapshot {
     Snapshot {
         id: format!("{name}:{bytes}"),
         handle: name.to_owned(),
-        series: series_name(&dates::stem(name), "all"),
+        series: series_name(&dates::series(name), "all"),
         time: named.unwrap_or(changed),
+        packed: bytes.parse().unwrap_or_default(),
         ..Snapshot::default()
     }
 }
@@ -302,7 +319,14 @@ fn inner_archives(outer: &Snapshot, about: &Value, members: &[(&str, u64)]) -> R
             bytes: *bytes,
         };
         let id = format!("{}:{series}", outer.id);
-        Some(Snapshot { id, series: series_name(&series, "all"), time, member: Some(member), ..outer.clone() })
+        Some(Snapshot {
+            id,
+            series: series_name(&series, "all"),
+            time,
+            packed: *bytes,
+            member: Some(member),
+            ..outer.clone()
+        })
     });
     Ok(inner.collect())
 }

@@ -6,7 +6,7 @@ use runbook_sdk::prelude::*;
 
 use crate::dates;
 use crate::layout::Series;
-use crate::paths::{below, file_name, is_within, join, parent};
+use crate::paths::{below, file_name, is_in, join, parent};
 use crate::stacks::{Service, Stack};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -193,7 +193,7 @@ impl<'a> Server<'a> {
             _ => &["/var/lib/mysql", "/bitnami/mariadb", "/bitnami/mysql", "/config"],
         };
         let holding = |folder: &str| {
-            self.service.mounts.iter().filter(|it| is_within(folder, &it.target)).max_by_key(|it| it.target.len())
+            self.service.mounts.iter().filter(|it| is_in(folder, &it.target)).max_by_key(|it| it.target.len())
         };
         own.into_iter().chain(usual.iter().copied()).find_map(holding).map(|mount| mount.place.as_str())
     }
@@ -234,7 +234,7 @@ impl<'a> Server<'a> {
 /// nothing links to any server, has none.
 pub(crate) fn server_of(servers: &[Server<'_>], dump: &Dump, place: &str, configured: &[Configured]) -> Option<usize> {
     let mounts = servers.iter().flat_map(|server| &server.service.mounts);
-    if mounts.into_iter().any(|it| it.target.contains("initdb") && is_within(place, &it.place)) {
+    if mounts.into_iter().any(|it| it.target.contains("initdb") && is_in(place, &it.place)) {
         return None;
     }
     let own = configured.iter().filter(|it| dump.server.is_some() && it.name == dump.name).flat_map(|it| &it.server);

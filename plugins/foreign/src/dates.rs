@@ -1,18 +1,10 @@
 //! Finds dates in the names of archives and dumps, and writes times.
 
 use std::ops::Range;
-use std::time::SystemTime;
 
 use runbook_backup_core::time;
-use runbook_sdk::run;
 
 pub(crate) const DAY: i64 = 86400;
-
-/// Returns the seconds since 1970.
-pub(crate) fn now() -> i64 {
-    let now = run::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(now.as_secs()).unwrap_or(i64::MAX)
-}
 
 /// Returns seconds since 1970 as "2026-12-18T03:44:04Z".
 pub(crate) fn write(seconds: i64) -> String {
@@ -78,9 +70,51 @@ pub(crate) fn stem(name: &str) -> String {
     replace(name, "").trim_matches(['-', '_', '.', ' ', '/']).to_owned()
 }
 
+/// Returns the name that the archives of one job share: the [`stem`], also without a weekday, or a date in another order.
+/// Those don't say for certain which day is meant, so they give no time.
+pub(crate) fn series(name: &str) -> String {
+    const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
+    let (stem, separators) = (stem(name), ['-', '_', '.', ' ', '/']);
+    let mut words = Vec::from_iter(stem.split_inclusive(separators));
+    let bare = |word: &str| word.trim_end_matches(separators).to_ascii_lowercase();
+    if let Some(at) = words.windows(3).position(|it| is_date(&bare(it[0]), &bare(it[1]), &bare(it[2]))) {
+        words.drain(at..at + 3);
+    }
+    words.retain(|word| {
+        let word = bare(word);
+        let is_cut_into_a_date = |at: usize| {
+            word.get(..2)
+                .zip(word.get(2..at))
+                .is_some_and(|(a, b)| is_date(a, b, &word[at..]) || is_date(&word[at..], b, a))
+        };
+        !WEEKDAYS.iter().any(|day| [*day, &day[..3]].contains(&word.as_str()))
+            && ![4, 5].into_iter().any(is_cut_into_a_date)
+    });
+    words.concat().trim_matches(separators).to_owned()
+}
+
+/// True for a day and a month in either order, and a year.
+fn is_date(first: &str, second: &str, year: &str) -> bool {
+    const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
+    let is_in = |word: &str, range: Range<u32>| word.parse().is_ok_and(|number| range.contains(&number));
+    let is_day = |day: &str, month: &str| is_in(day, 1..32) && (is_in(month, 1..13) || MONTHS.contains(&month));
+    let has_year = is_in(year, 2000..2100) || is_in(year, 20..50) && first.len() > 1 && second.len() > 1;
+    has_year && (is_day(first, second) || is_day(second, first))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_archives_of_a_job_are_one_series_however_they_name_their_day() {
+        for day in "Thu Friday 31-12-2026 1.2.2027 12-31-26 30Dec2026 261231 31122026 2026-12-31-Thu".split(' ') {
+            assert_eq!([series(&format!("www-{day}.tar.gz")), series(&format!("{day}_www.tar"))], ["www"; 2], "{day}");
+        }
+        for name in ["monitor", "app-1-2-24", "vm-100200", "vm-1001", "größe", "a1größe"] {
+            assert_eq!(series(&format!("{name}.tar")), name);
+        }
+    }
 
     #[test]
     fn dates_are_found_as_tools_write_them() {

@@ -3,19 +3,28 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_backup_core::loss::{self, Verdict};
-use runbook_backup_core::measure::{Amount, File, Measure, Seen, is_transient};
+use runbook_backup_core::measure::{Amount, File, Measure, Seen, is_dated, is_transient};
 use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 
 use crate::backup::Backup;
-use crate::catalog::{Snapshot, Tool};
-use crate::dates;
+use crate::catalog::Snapshot;
 use crate::layout::{Layout, Series};
-use crate::paths::{file_name, is_within, parent};
+use crate::paths::{file_name, is_in, parent};
 use crate::tree::Tree;
 
 /// The snapshots that are listed, counted back from the chosen one.
-const STEPS_BACK: [usize; 3] = [1, 7, 30];
+const STEPS_BACK: [usize; 4] = [1, 3, 7, 30];
+
+/// The size from which an archive takes too long to list without a reason, since all of it has to be read.
+const LARGE: u64 = 1 << 30;
+
+/// The number of omitted files that `summary.awk` names at most.
+const MOST_OMITTED: usize = 1000;
+
+/// The way to restore an incremental archive.
+pub(crate) const BY_HAND: &str =
+    "unpack the full archive and each later one by hand, with `tar --extract --incremental`";
 
 /// The inputs that say which changes are right.
 #[derive(Input)]
@@ -26,6 +35,12 @@ pub(crate) struct Expected {
     /// Paths of the backup whose contents come and go, such as a queue.
     #[input(default)]
     volatile: Vec<String>,
+}
+
+/// Returns the message with which a step fails for these alarms. `time` is that of the snapshot.
+pub(crate) fn explain(alarms: &[String], time: &str) -> String {
+    let advice = format!("Keep those snapshots. If the change is right, give the step accept = \"{time:.10}\"");
+    format!("data may have been lost:\n{}\n{advice}", alarms.join("\n"))
 }
 
 impl Expected {
@@ -42,9 +57,24 @@ impl Expected {
             backup.catalog.of_host(name).filter(|it| it.series == snapshot.series).take_while(|it| *it != snapshot);
         let before = Vec::from_iter(series.skip_while(|it| since.is_some_and(|since| since != *it)));
         let indexes = BTreeSet::from_iter(STEPS_BACK.map(|back| before.len().saturating_sub(back)));
-        // Listing an archive means reading all of it.
-        let is_worth_it = |it: &&Snapshot| backup.catalog.tool != Tool::Tar || it.bytes > snapshot.bytes;
+        let is_worth_it = |it: &&Snapshot| !backup.is_urgent || it.packed < LARGE || it.packed > snapshot.packed;
         Ok(indexes.into_iter().rev().filter_map(|at| before.get(at).copied()).filter(is_worth_it).collect())
+    }
+
+    /// Says so if an archive only has the changes since an earlier one. Files that were excluded look the same.
+    pub(crate) fn increment(&self, series: &Series<'_>) -> Option<String> {
+        let omitted = &series.tree.omitted;
+        let is_missed = |path: &&String| omitted.len() >= MOST_OMITTED || !self.comes_and_goes("/", path);
+        let (name, file) = (&series.snapshot.handle, omitted.iter().find(is_missed)?);
+        Some(format!("the archive {name} is incremental, and lacks files such as {file}: {BY_HAND}"))
+    }
+
+    /// True if a path in a part is volatile, or has the name of a cache or a log.
+    fn comes_and_goes(&self, part: &str, path: &str) -> bool {
+        let mut names =
+            path[part.len().min(path.len())..].split('/').chain([file_name(part.trim_end_matches("/_data"))]);
+        self.volatile.iter().any(|it| is_in(path, it.trim_end_matches('/')))
+            || names.any(|name| is_transient(name) || name.contains(".log.") || matches!(name, "objects" | "pg_wal"))
     }
 
     /// Returns a sentence about each part that has lost data, and that `is_wanted`.
@@ -55,31 +85,74 @@ impl Expected {
         series: &Series<'_>,
         is_wanted: &dyn Fn(&str) -> bool,
     ) -> Result<Vec<String>> {
-        let mut alarms = BTreeMap::new();
-        for snapshot in self.earlier(backup, name, series.snapshot)? {
-            let old = match backup.tree(snapshot) {
-                Err(error) if error.kind() == Kind::Failed => {
-                    warn!("an earlier snapshot can't be compared: {}", error.message());
-                    continue;
+        let (earlier, mut alarms, mut unread) =
+            (self.earlier(backup, name, series.snapshot)?, BTreeMap::new(), Vec::new());
+        let all = Vec::from_iter(backup.catalog.of_host(name).filter(|it| it.series == series.snapshot.series));
+        let position = |snapshot: &Snapshot| all.iter().position(|it| *it == snapshot).unwrap_or_default();
+        let mut gone = BTreeMap::new();
+        let mut losses_since = |at: usize| match self.losses(backup, name, all[at], series, is_wanted, &mut gone) {
+            Err(error) if error.kind() == Kind::Failed => {
+                unread.push(format!("an earlier snapshot can't be compared: {}", error.message()));
+                Ok(BTreeMap::new())
+            }
+            losses => losses,
+        };
+        if let Some(alarm) = self.increment(series) {
+            return Ok(vec![alarm]);
+        }
+        let mut later = position(series.snapshot);
+        for at in earlier.iter().map(|it| position(it)) {
+            let mut losses = losses_since(at)?;
+            // Each alarm names the last snapshot that has the data.
+            for between in (at + 1..later).rev() {
+                if losses.keys().all(|path| alarms.contains_key(path)) {
+                    break;
                 }
-                tree => [Series::new(backup.catalog.tool, name, snapshot, tree?)],
-            };
-            let parts = Layout::of(&old).parts.into_iter().map(|part| part.source);
-            // A part that is gone with its folder has been removed on purpose, or has a date in its name.
-            for path in parts.filter(|path| series.tree.has(path) && is_wanted(path)) {
-                if let Verdict::Suspect(why) = self.compare(&path, &old[0].tree, &series.tree) {
-                    let handle = if backup.catalog.tool == Tool::Restic {
-                        &format!("{:.8}", snapshot.id)
-                    } else {
-                        &snapshot.handle
-                    };
-                    let alarm =
-                        format!("{path} {why} (the snapshot {handle} has them: {})", snapshot.said(dates::now()));
-                    alarms.entry(path).or_insert(alarm);
+                alarms = losses_since(between)?.into_iter().chain(alarms).collect();
+            }
+            losses.append(&mut alarms);
+            (alarms, later) = (losses, at);
+        }
+        if alarms.is_empty() && unread.len() == earlier.len() && !backup.is_urgent {
+            return Ok(unread);
+        }
+        gone.retain(|path, _| !alarms.contains_key(path));
+        unread.iter().chain(gone.values()).for_each(|it| warn!("{it}"));
+        Ok(alarms.into_values().collect())
+    }
+
+    /// Returns the alarms that one earlier snapshot gives, by their paths. Adds the parts that have vanished to `gone`.
+    fn losses(
+        &self,
+        backup: &Backup<'_>,
+        name: &str,
+        earlier: &Snapshot,
+        now: &Series<'_>,
+        is_wanted: &dyn Fn(&str) -> bool,
+        gone: &mut BTreeMap<String, String>,
+    ) -> Result<BTreeMap<String, String>> {
+        let old = [Series::new(backup.catalog.tool, name, earlier, backup.tree(earlier)?)];
+        let (handle, time) = (backup.name_of(earlier), earlier.said(time::now()));
+        let say = |path: &str, why: &str| format!("{path} {why} (the snapshot {handle} has them: {time})");
+        let lasting = |tree: &Tree| self.measure("/", tree).lasting;
+        // A part may have been removed on purpose, or renamed. It only rings if it has taken most of the backup along.
+        let has_collapsed = loss::has_collapsed(lasting(&old[0].tree), lasting(&now.tree));
+        let mut alarms = BTreeMap::new();
+        for path in Layout::of(&old).parts.into_iter().map(|part| part.source) {
+            if now.tree.has(&path) {
+                if let (true, Verdict::Suspect(why)) = (is_wanted(&path), self.compare(&path, &old[0].tree, &now.tree))
+                {
+                    alarms.insert(path.clone(), say(&path, &why));
+                }
+            } else if now.tree.lacks(&path) && !is_dated(&path) {
+                let had = self.measure(&path, &old[0].tree).lasting;
+                let all = if has_collapsed && is_wanted(&path) { &mut alarms } else { &mut *gone };
+                if had.files > 0 {
+                    all.entry(path.clone()).or_insert_with(|| say(&path, &format!("is gone, and had {had}")));
                 }
             }
         }
-        Ok(alarms.into_values().collect())
+        Ok(alarms)
     }
 
     fn compare(&self, part: &str, old: &Tree, new: &Tree) -> Verdict {
@@ -95,20 +168,13 @@ impl Expected {
             Some((at, (*found?).clone()))
         };
         let matches = good.sample.iter().enumerate().filter_map(best).collect();
-        loss::of_contents(&good, &Seen { measure: now, matches })
+        loss::of_contents(&good, &Seen { measure: now, matches, ..Seen::default() })
     }
 
     /// Measures a part by its listing, which says nothing about the contents of files.
     fn measure(&self, part: &str, tree: &Tree) -> Measure {
-        let comes_and_goes = |path: &str| {
-            let mut names =
-                path[part.len().min(path.len())..].split('/').chain([file_name(part.trim_end_matches("/_data"))]);
-            self.volatile.iter().any(|it| is_within(path, it.trim_end_matches('/')))
-                || names
-                    .any(|name| is_transient(name) || name.contains(".log.") || matches!(name, "objects" | "pg_wal"))
-        };
-        let whole = tree.nearest(part);
-        let all = Amount { files: whole.files, bytes: whole.bytes };
+        let comes_and_goes = |path: &str| self.comes_and_goes(part, path);
+        let all = tree.nearest(part).amount();
         let mut measure =
             Measure { all, lasting: if comes_and_goes(part) { Amount::default() } else { all }, ..Measure::default() };
         for (path, entry) in tree.all_in(part).filter(|(path, _)| !comes_and_goes(parent(path))) {

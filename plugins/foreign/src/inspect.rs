@@ -8,7 +8,6 @@ use runbook_sdk::prelude::*;
 use crate::backup::{Access, Backup};
 use crate::catalog::{Catalog, Snapshot, Tool};
 use crate::databases::Engine;
-use crate::dates;
 use crate::outline::Outline;
 use crate::paths::{is_volume, parent, said};
 use crate::shell;
@@ -124,7 +123,7 @@ fn inspect(machine: &Machine, wanted: &Wanted) -> Result<Inspection> {
         ("", None) => name_of_archives(catalog),
         (name, _) => name.to_owned(),
     };
-    let chosen = catalog.choose(&name, &wanted.access.snapshot)?;
+    let chosen = backup.newest(&name, &wanted.access.snapshot)?;
     ensure!(
         !chosen.iter().all(|snapshot| snapshot.is_ours),
         "runbook has made this backup itself: restore it with `runbook new --from compose-host`, or with backup/restore"
@@ -182,7 +181,7 @@ fn series(backup: &Backup<'_>, listed: &[crate::layout::Series<'_>]) -> Result<V
             host: (*host).to_owned(),
             series: (*series).to_owned(),
             snapshots: snapshots.len() as u64,
-            age: time::age(dates::now() - last.time),
+            age: time::age(time::now() - last.time),
             size: bytes.map(size).unwrap_or_default(),
         })
     };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::catalog::{HOME_ASSISTANT, Snapshot, Tool};
-use crate::paths::{append, below, file_name, is_volume, is_volume_name, is_within, join, parent};
+use crate::paths::{append, below, file_name, is_in, is_volume, is_volume_name, join, parent};
 use crate::shell::NOTES;
 use crate::tree::Tree;
 use crate::words::plain;
@@ -73,8 +73,8 @@ impl<'a> Series<'a> {
     }
 
     pub(crate) fn set(&mut self, source: &str, place: &str) {
-        self.places.retain(|other, _| !self.guessed.contains(other) || !is_within(other, source));
-        self.guessed.retain(|other| !is_within(other, source));
+        self.places.retain(|other, _| !self.guessed.contains(other) || !is_in(other, source));
+        self.guessed.retain(|other| !is_in(other, source));
         self.places.insert(source.to_owned(), place.to_owned());
     }
 
@@ -158,7 +158,7 @@ impl<'a> Series<'a> {
     }
 
     fn is_on_the_way(&self, source: &str) -> bool {
-        let is_above_root = !self.roots.is_empty() && !self.roots.iter().any(|root| is_within(source, root));
+        let is_above_root = !self.roots.is_empty() && !self.roots.iter().any(|root| is_in(source, root));
         !self.places.contains_key(source) && (is_above_root || self.tree.nearest(source).is_implied)
     }
 
@@ -174,7 +174,7 @@ impl<'a> Series<'a> {
                     .is_some_and(|(path, _)| file_name(path) == "_data" && parent(parent(path)) == folder)
         };
         let (folder, name) = (parent(source), file_name(source));
-        let leads_to_a_place = self.places.keys().any(|path| is_within(path, source));
+        let leads_to_a_place = self.places.keys().any(|path| is_in(path, source));
         if holds_volumes(folder) && has(source, "opts.json") {
             Some("a volume whose data are on a share or another disk")
         } else if leads_to_a_place {
@@ -187,7 +187,7 @@ impl<'a> Series<'a> {
             Some("")
         } else if holds_volumes(&join(folder, "volumes")) && has(folder, "image") {
             Some("Docker's own files")
-        } else if SYSTEM.iter().any(|system| is_within(place, system))
+        } else if SYSTEM.iter().any(|system| is_in(place, system))
             || place == "/etc" && has(source, "passwd")
             || parent(place) == "/var/lib" && (has(folder, "dpkg") || has(folder, "rpm"))
         {
@@ -241,7 +241,7 @@ impl Layout {
             self.left_out.extend((!reason.is_empty() && !is_bootstrap).then_some((part, reason)));
             return;
         }
-        let holds_a_place = series.places.keys().any(|path| path != source && is_within(path, source));
+        let holds_a_place = series.places.keys().any(|path| path != source && is_in(path, source));
         let is_shared = SHARED.contains(&place.as_str()) || parent(&place) == "/home";
         let is_split = holds_a_place || is_shared || series.is_on_the_way(source);
         let is_too_full_to_split = entry.is_partial && !holds_a_place && place != "/";
@@ -259,7 +259,7 @@ impl Layout {
 
     /// Adds a part. If an earlier one holds its place, either that has the same data, or it's split to make room.
     fn insert(&mut self, all: &[Series<'_>], part: Part) {
-        while let Some(at) = self.parts.iter().position(|outer| is_within(&part.place, &outer.place)) {
+        while let Some(at) = self.parts.iter().position(|outer| is_in(&part.place, &outer.place)) {
             let outer = self.parts[at].clone();
             let (tree, rest) = (&all[outer.series].tree, below(&part.place, &outer.place).unwrap_or_default());
             let same = tree.get(&append(&outer.source, rest)).filter(|entry| entry.files > 0);

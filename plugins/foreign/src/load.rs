@@ -6,7 +6,7 @@ use runbook_sdk::prelude::*;
 
 use crate::paths::said;
 use crate::selection::check_place;
-use crate::shell::{self, Calls, Shell, check_word};
+use crate::shell::{Job, Shell, check_word};
 use crate::words::list;
 
 /// The inputs of `load`.
@@ -45,7 +45,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
             list(dumps.keys())
         )));
     }
-    match shell.look(Calls::of("look_load_state", [&data]))?.trim() {
+    match shell.look(Job::of("look_load_state", [&data]))?.trim() {
         "loaded" => return Ok(()),
         "awaited" => {}
         "other" => {
@@ -54,7 +54,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         }
         _ => fail!("the host doesn't say whether {} is new", said(&data)),
     }
-    let mut calls = Calls::default();
+    let mut calls = Job::default();
     dumps.values().for_each(|dump| calls.add("find_restored_dump", [dump]));
     calls.add("use_service", [project, service]);
     calls.add("keep_server", [format!("{project}-{service}")]);
@@ -62,14 +62,10 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         calls.add("find_restored_dump", [dump]);
         calls.add("load_dump", [name]);
     }
-    calls.append(Calls::bare("count_tables"));
+    calls = calls.and(Job::new("count_tables"));
     calls.add("note_loaded", [&data]);
-    let change =
-        shell.change_command(calls).follow().change(format!("load {} into {service} of {project}", list(dumps.keys())));
+    let summary = format!("load {} into {service} of {project}", list(dumps.keys()));
+    let is_loaded = shell.look_command(Job::of("look_is_loaded", [&data]))?;
     // The undo of the restore moves the server's data aside.
-    let change = change.harmless().done_when(shell.look_command(Calls::of("look_is_loaded", [&data])));
-    if let Outcome::Done(output) = change.run_unjudged()? {
-        shell::pass_on_warnings(&shell::text(&output)?);
-    }
-    Ok(())
+    shell.change(&summary, calls, |change| change.done_when(is_loaded))?.unwrap_or_default().ok().map(drop)
 }

@@ -1,12 +1,14 @@
 //! `look`: checks that a backup opens, and that each series is new enough.
 
-use runbook_backup_core::retention::CLOCK_SKEW;
+use runbook_backup_core::check::require_age;
 use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 
 use crate::backup::{Access, Backup};
 use crate::dates;
-use crate::shell::Calls;
+use crate::history::{self, Expected};
+use crate::layout::Series;
+use crate::shell::Job;
 use crate::words::list;
 
 /// The inputs of `look`.
@@ -21,8 +23,10 @@ pub(crate) struct Wanted {
     /// Only these series. By default, all of them.
     #[input(default)]
     series: Vec<String>,
-    /// Fails if the newest snapshot of a series is older, such as "2d".
+    /// Fails if the newest snapshot of a series is older, such as "2d", or if it has lost data.
     max_age: Option<Period>,
+    #[input(flatten)]
+    expected: Expected,
 }
 
 /// The outputs. With several series, the one with the oldest last snapshot counts.
@@ -45,34 +49,35 @@ pub(crate) struct Seen {
 pub(crate) fn converge(wanted: Wanted) -> Result<Seen> {
     let machine = Machine::target("host")?;
     let backup = Backup::open(&machine, &wanted.repository, &wanted.access)?;
-    let mut chosen = backup.catalog.choose(&wanted.name, &wanted.access.snapshot)?;
-    if let Some(unknown) = wanted.series.iter().find(|name| !chosen.iter().any(|it| it.series == **name)) {
+    let mut chosen = backup.newest(&wanted.name, &wanted.access.snapshot)?;
+    if let Some(unknown) = wanted.series.iter().find(|name| !chosen.iter().any(|it| it.is_of(name))) {
         fail!("the backup has no series {unknown}, only {}", list(chosen.iter().map(|it| &it.series)));
     }
-    chosen.retain(|snapshot| wanted.series.is_empty() || wanted.series.contains(&snapshot.series));
-    let now = dates::now();
+    chosen.retain(|snapshot| wanted.series.is_empty() || wanted.series.iter().any(|name| snapshot.is_of(name)));
+    let (now, name, mut alarms) = (time::now(), &wanted.name, Vec::new());
     for snapshot in &chosen {
         backup.try_key(snapshot)?;
-        let Some(most) = wanted.max_age.map(|most| i64::try_from(most.duration().as_secs()).unwrap_or(i64::MAX)) else {
-            continue;
-        };
-        let (series, age) = (&snapshot.series, now - snapshot.time);
-        ensure!(age >= -CLOCK_SKEW, "the newest backup of {series} is from the future, so its age is unknown");
-        ensure!(
-            age <= most,
-            "the newest backup of {series} is {} old, and may be {} old",
-            time::age(age),
-            time::age(most)
-        );
+        if !snapshot.is_add_on() && !wanted.expected.earlier(&backup, name, snapshot)?.is_empty() {
+            let series = Series::new(backup.catalog.tool, name, snapshot, backup.tree(snapshot)?);
+            alarms.extend(wanted.expected.alarms(&backup, name, &series, &|_| true)?);
+        }
+        require_age(&snapshot.series, now - snapshot.time, wanted.max_age)?;
     }
     let oldest = chosen.last().context("there is no snapshot")?;
-    backup.evidence(oldest).prove("backup", &wanted.name, &dates::write(oldest.time), "by the time of the snapshot")?;
+    let (evidence, time) = (backup.evidence(oldest)?, dates::write(oldest.time));
+    if alarms.is_empty() {
+        evidence.prove("backup", name, &time, "by the time of the snapshot")?;
+    } else {
+        evidence.prove(run::BACKUP_FAULT, name, &now.to_string(), &alarms.join("; "))?;
+        ensure!(wanted.max_age.is_none(), "{}", history::explain(&alarms, &time));
+        warn!("{}", alarms.join("; "));
+    }
     Ok(Seen {
         snapshot: oldest.handle.clone(),
-        time: dates::write(oldest.time),
+        time,
         age: time::age(now - oldest.time),
         hours: u64::try_from((now - oldest.time) / 3600).unwrap_or_default(),
         series: chosen.iter().map(|snapshot| snapshot.series.clone()).collect(),
-        has_docker: backup.shell.without_keys().look(Calls::bare("look_docker"))?.trim() == "yes",
+        has_docker: backup.shell.without_keys().look(Job::new("look_docker"))?.trim() == "yes",
     })
 }

@@ -10,8 +10,7 @@ use self::toml::{Steps, literal};
 use crate::catalog::{Catalog, Snapshot};
 use crate::databases::{Dump, Engine};
 use crate::layout::HOME_ASSISTANT_FOLDER;
-use crate::paths::{file_name, is_volume, is_within, parent, said, volume_folder};
-use crate::restore::room_for;
+use crate::paths::{file_name, is_in, is_volume, parent, said, volume_folder};
 use crate::selection::{self, Item};
 use crate::stacks::Stack;
 use crate::survey::{Load, Needs, Survey};
@@ -83,7 +82,7 @@ impl Outline<'_> {
         let Survey { series, layout, loads, sqlite, .. } = self.survey;
         let write = |item: &Item<'_>| selection::write(self.chosen, item.snapshot, &item.source);
         let mut items = selection::of_layout(series, layout);
-        items.retain(|item| !loads.iter().any(|load| is_within(&item.place, &load.data)));
+        items.retain(|item| !loads.iter().any(|load| is_in(&item.place, &load.data)));
 
         let (mut paths, mut volumes, mut into) = (Vec::new(), Vec::new(), serde_json::Map::new());
         for item in &items {
@@ -99,11 +98,9 @@ impl Outline<'_> {
             .map(|(part, _)| selection::write(self.chosen, series[part.series].snapshot, &part.source));
         let add_ons = self.chosen.iter().filter(|it| it.is_add_on()).map(|it| format!("{}:/", it.series));
         let unused =
-            selection::uncovered(series, &items, &|item| loads.iter().any(|load| is_within(&item.place, &load.data)));
+            selection::uncovered(series, &items, &|item| loads.iter().any(|load| is_in(&item.place, &load.data)));
         let left_out: BTreeSet<String> = skipped.chain(add_ons).chain(unused.iter().map(write)).collect();
-        let inspected = series.iter().map(|it| {
-            (it.snapshot.id.clone(), json!(room_for(it.tree.nearest("/").bytes, it.tree.nearest("/").files)))
-        });
+        let inspected = series.iter().map(|it| (it.snapshot.id.clone(), json!(it.tree.nearest("/").amount().room())));
         vec![
             ("existing", json!("keep")),
             ("paths", paths.into()),

@@ -1,7 +1,7 @@
 //! Works with paths and places as text. A place is an absolute path, or a Docker volume's name, which a path in the
 //! volume may follow.
 
-pub(crate) use runbook_backup_core::paths::{file_name, join};
+pub(crate) use runbook_backup_core::paths::{file_name, is_in, join};
 
 /// The folder in which Docker usually has its volumes.
 const VOLUMES: &str = "/var/lib/docker/volumes";
@@ -37,12 +37,8 @@ pub(crate) fn below<'a>(path: &'a str, folder: &str) -> Option<&'a str> {
     path.strip_prefix(folder.trim_end_matches('/')).filter(|rest| rest.starts_with('/'))
 }
 
-pub(crate) fn is_within(path: &str, folder: &str) -> bool {
-    below(path, folder).is_some()
-}
-
 pub(crate) fn overlap(one: &str, other: &str) -> bool {
-    is_within(one, other) || is_within(other, one)
+    is_in(one, other) || is_in(other, one)
 }
 
 /// Appends a rest that [`below`] has returned.
@@ -61,7 +57,7 @@ pub(crate) fn is_of_each_host(path: &str) -> bool {
     let files =
         ["localtime", "timezone", "hosts", "hostname", "resolv.conf", "passwd", "group", "os-release", "machine-id"];
     matches!(path, "/" | "/etc" | "/var/lib/docker" | VOLUMES | "/var/lib/docker/containers")
-        || folders.iter().any(|folder| is_within(path, folder)) && !is_within(path, "/usr/local")
+        || folders.iter().any(|folder| is_in(path, folder)) && !is_in(path, "/usr/local")
         || parent(path) == "/etc" && files.contains(&file_name(path))
 }
 

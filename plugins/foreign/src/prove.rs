@@ -1,7 +1,8 @@
 //! `prove`: restores a whole backup into a scratch folder, and tries its databases.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use runbook_backup_core::paths::{matches, outermost};
 use runbook_backup_core::proof::{Finding, Findings, Grade, Test};
 use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
@@ -9,12 +10,11 @@ use runbook_sdk::prelude::*;
 use crate::backup::{Access, Backup};
 use crate::databases::{self, Engine};
 use crate::dates;
-use crate::history::Expected;
+use crate::history::{self, Expected};
 use crate::layout::{Layout, Series};
-use crate::paths::{append, file_name, is_within, overlap};
-use crate::restore::room_for;
+use crate::paths::{append, file_name, is_in, overlap};
 use crate::selection;
-use crate::shell::{self, Calls, check_word};
+use crate::shell::{Ended, Job, check_word};
 use crate::survey::Contents;
 use crate::words::{list, plain, size};
 
@@ -38,7 +38,7 @@ pub(crate) struct Wanted {
     data_only: Vec<String>,
     #[input(flatten)]
     expected: Expected,
-    /// A folder with room for the largest series.
+    /// The folder that is restored into. Of a series that is too large for it, the databases are restored, and the rest is read.
     #[input(default = "/var/lib/runbook-foreign")]
     scratch: TargetPath,
 }
@@ -68,8 +68,9 @@ pub(crate) fn note(name: &str) -> String {
 
 pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
     let machine = Machine::target("host")?;
-    let backup = Backup::open(&machine, &wanted.repository, &wanted.access)?;
-    let mut chosen = backup.catalog.choose(&wanted.name, &wanted.access.snapshot)?;
+    let mut backup = Backup::open(&machine, &wanted.repository, &wanted.access)?;
+    backup.is_urgent = false;
+    let mut chosen = backup.newest(&wanted.name, &wanted.access.snapshot)?;
     let only = wanted.paths.iter().map(|path| selection::find(&chosen, path)).collect::<Result<Vec<_>>>()?;
     chosen.retain(|snapshot| only.is_empty() || only.iter().any(|(it, _)| it == snapshot));
     wanted.dumps.iter().flat_map(|(dump, image)| [dump, image]).try_for_each(|word| check_word("dumps", word))?;
@@ -80,84 +81,103 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
     let oldest = all.last().context(format!("the backup of {} has nothing to restore", wanted.name))?.snapshot;
 
     let stage = append(&wanted.scratch, &format!("/.runbook-unpacking-{}", plain(&wanted.name, "-")));
-    let (mut calls, mut expected, mut room) = (Calls::default(), 0, 0);
+    let bare = backup.shell.without_keys();
+    let free = bare.look(Job::of("look_stage_room", [&*wanted.scratch]))?.parse::<u64>();
+    let free = free.ok().context("the free room can't be read")?;
+    let (mut calls, mut expected) = (Job::default(), 0);
     let (mut findings, mut alarms) = (Findings::new(), Vec::new());
     for series in &all {
         let mut sources: Vec<&str> =
             only.iter().filter(|(it, _)| *it == series.snapshot).map(|(_, path)| path.as_str()).collect();
         sources.extend(sources.is_empty().then_some("/"));
-        let entries = sources.iter().map(|path| {
-            series.tree.get(path).context(format!("the backup has no {path}, or it's too deep to be counted"))
-        });
-        let entries = entries.collect::<Result<Vec<_>>>()?;
-        let bytes: u64 = entries.iter().map(|entry| room_for(entry.bytes, entry.files)).sum();
-        expected += entries.iter().map(|entry| entry.files).sum::<u64>();
-        room = room.max(bytes);
-
-        let root = format!("{stage}/0");
-        calls.add("make_stage", [&stage]);
-        calls.append(backup.choose(series.snapshot));
-        calls.add("fetch_into", [root.as_str(), &bytes.to_string()].into_iter().chain(sources.iter().copied()));
-        calls.add("look_count", [&root]);
-        calls.append(database_checks(series, &sources, &root, &wanted, &mut findings));
-        findings.push((series.snapshot.series.clone(), Finding::Verified));
         let is_wanted = |path: &str| sources.iter().any(|source| overlap(path, source));
         alarms.extend(wanted.expected.alarms(&backup, &wanted.name, series, &is_wanted)?);
-    }
-    let free: u64 = backup
-        .shell
-        .without_keys()
-        .look(Calls::of("look_room", [&*wanted.scratch]))?
-        .trim()
-        .parse()
-        .ok()
-        .context("the free room can't be read")?;
-    ensure!(
-        free > room,
-        "{} has {} free, and the test needs {}: choose another `scratch`",
-        &*wanted.scratch,
-        size(free),
-        size(room)
-    );
 
-    let summary = format!("make a test restore of {}, from {}", wanted.name, oldest.said(dates::now()));
-    let change = backup.shell.change_command(calls).follow().change(summary).harmless().repeats();
+        let (root, mut finding) = (format!("{stage}/0"), Finding::Verified);
+        calls = calls.then("make_stage").arg(&stage).and(backup.choose(series.snapshot));
+        let checks = database_checks(series, &sources, &root, &wanted, &mut findings);
+        if room_and_files(series, &sources)?.0 > free - free / 10 {
+            sources = database_files(series, &wanted).into_iter().filter(|path| is_wanted(path)).collect();
+            finding = Finding::FilesOnly("`scratch` lacks the room, so they were only read".to_owned());
+            calls = calls.then("read_snapshot");
+        }
+        findings.push((series.snapshot.series.clone(), finding));
+        let (room, files) = room_and_files(series, &sources)?;
+        ensure!(
+            room <= free,
+            "{} has {} free, and the test needs {}: choose another `scratch`",
+            &*wanted.scratch,
+            size(free),
+            size(room)
+        );
+        if !sources.is_empty() {
+            expected += files;
+            calls = calls.then("fetch_into").arg(&root).arg(room.to_string()).args(&sources);
+            calls = calls.then("look_file_count").arg(&root).and(checks);
+        }
+    }
+    let is_before_failure = !wanted.access.snapshot.is_empty()
+        && !backup.catalog.choose(&wanted.name, "")?.contains(&oldest)
+        && bare.look(Job::of("look_state", [note(&wanted.name)]))? == FAILED;
+
+    let facet = [format!("proof:{}", wanted.name)];
     let record = |grade| {
-        let result = if grade == Grade::Failed { FAILED.to_owned() } else { oldest.time.to_string() };
-        let calls = Calls::of("write_note", [note(&wanted.name), result]);
-        let change = backup.shell.without_keys().change_command(calls).change("note the test restore on the host");
-        let change = change.harmless().repeats().alters([format!("proof:{}", wanted.name)]);
-        (grade != Grade::Part).then(|| change.run()).transpose().map(drop)
+        let result = match grade {
+            Grade::Whole => oldest.time.to_string(),
+            Grade::Failed => FAILED.to_owned(),
+            Grade::Part => return Ok(()),
+        };
+        let job = Job::of("write_note", [note(&wanted.name), result]);
+        let ended = bare.change("note the test restore on the host", job, |change| change.repeats().alters(&facet))?;
+        ended.unwrap_or_default().ok().map(drop)
     };
-    let Outcome::Done(output) = change.alters([format!("proof:{}", wanted.name)]).run_unjudged()? else {
+    let summary = format!("make a test restore of {}, from {}", wanted.name, oldest.said(time::now()));
+    let Some(ended) = backup.shell.change(&summary, calls, |change| change.repeats().alters(&facet))? else {
         return record(if only.is_empty() { Grade::Whole } else { Grade::Part }).map(|()| Proven::default());
     };
-    let (time, age) = (dates::write(oldest.time), time::age(dates::now() - oldest.time));
+    let (time, age) = (dates::write(oldest.time), time::age(time::now() - oldest.time));
     let mut proven = Proven { time: time.clone(), age, ..Proven::default() };
-    let findings = judge(&output, &wanted, expected, &mut proven).and_then(|()| {
-        ensure!(
-            alarms.is_empty(),
-            "data may have been lost:\n{}\nKeep those snapshots. If the change is right, give the step accept = \"{time:.10}\"",
-            alarms.join("\n")
-        );
+    let findings = judge(ended, &wanted, expected, &mut proven).and_then(|()| {
+        let is_read = findings.iter().any(|(_, it)| matches!(it, Finding::FilesOnly(_)));
+        ensure!(expected > 0 || is_read, "the backup of {} has no files", wanted.name);
+        ensure!(alarms.is_empty(), "{}", history::explain(&alarms, &time));
         Ok(findings)
     });
-    let (evidence, no_evidence) = (backup.evidence(oldest), backup.shell.without_keys().look_command(Calls::default()));
-    Test { subject: &wanted.name, made: &time, is_whole: only.is_empty(), evidence, no_evidence }
+    let (evidence, no_evidence) = (backup.evidence(oldest)?, bare.look_command(Job::default())?);
+    Test { subject: &wanted.name, made: &time, is_whole: only.is_empty(), is_before_failure, evidence, no_evidence }
         .conclude(findings, record)?;
     Ok(proven)
 }
 
+/// Returns the room that paths of a snapshot take, and the number of their files.
+fn room_and_files(series: &Series<'_>, paths: &[&str]) -> Result<(u64, u64)> {
+    paths.iter().try_fold((0, 0), |(room, files), path| {
+        let entry =
+            series.tree.get(path).context(format!("the backup has no {path}, or it's too deep to be counted"))?;
+        Ok((room + entry.amount().room(), files + entry.files))
+    })
+}
+
+/// Returns the files that [`database_checks`] reads.
+fn database_files<'s>(series: &'s Series<'_>, wanted: &Wanted) -> Vec<&'s str> {
+    let dumps = databases::find_dumps(0, series).into_iter().map(|it| it.source);
+    let files =
+        databases::find_files(0, series).into_iter().filter(|it| it.engine == Engine::Sqlite).map(|it| it.source);
+    let known = BTreeSet::from_iter(dumps.chain(files));
+    outermost(series.tree.all_in("/").filter(|(_, entry)| entry.is_file).map(|(path, _)| path).filter(|path| {
+        known.contains(path.trim_end_matches("-wal").trim_end_matches("-journal"))
+            || wanted.dumps.keys().any(|pattern| matches(pattern, path))
+    }))
+}
+
 /// Fails unless all files have come back, and all dumps were tried. Fills in the counts.
-fn judge(output: &Output, wanted: &Wanted, expected: u64, proven: &mut Proven) -> Result<()> {
-    let said = shell::text(output).context(format!("test restore of {}", wanted.name))?;
-    shell::pass_on_warnings(&said);
+fn judge(ended: Ended, wanted: &Wanted, expected: u64, proven: &mut Proven) -> Result<()> {
+    let said = ended.ok().context(format!("test restore of {}", wanted.name))?;
     let values =
-        |word: &str| said.lines().filter_map(|line| line.strip_prefix(word)).map(str::to_owned).collect::<Vec<_>>();
+        |word: &str| said.iter().filter_map(|line| line.strip_prefix(word)).map(str::to_owned).collect::<Vec<_>>();
     let sum = |word: &str| values(word).iter().filter_map(|number| number.parse::<u64>().ok()).sum::<u64>();
     let files = sum("files ");
     ensure!(files == expected, "the backup lists {expected} files, but {files} came back");
-    ensure!(files > 0, "the backup of {} has no files", wanted.name);
     let tried = values("tried ");
     let missing: Vec<&String> = wanted.dumps.keys().filter(|pattern| !tried.contains(pattern)).collect();
     ensure!(missing.is_empty(), "the backup has no dump {}", list(missing));
@@ -166,17 +186,11 @@ fn judge(output: &Output, wanted: &Wanted, expected: u64, proven: &mut Proven) -
 }
 
 /// Returns the calls that try the databases of a snapshot, and adds those that can't be tried to the findings.
-fn database_checks(
-    series: &Series<'_>,
-    sources: &[&str],
-    root: &str,
-    wanted: &Wanted,
-    findings: &mut Findings,
-) -> Calls {
-    let is_restored = |path: &str| sources.iter().any(|source| is_within(path, source));
+fn database_checks(series: &Series<'_>, sources: &[&str], root: &str, wanted: &Wanted, findings: &mut Findings) -> Job {
+    let is_restored = |path: &str| sources.iter().any(|source| is_in(path, source));
     let dumps: Vec<_> = databases::find_dumps(0, series).into_iter().filter(|dump| is_restored(&dump.source)).collect();
     let sqlite_dumps: Vec<_> = dumps.iter().filter(|dump| dump.engine == Some(Engine::Sqlite)).collect();
-    let mut calls = Calls::default();
+    let mut calls = Job::default();
     for dump in &sqlite_dumps {
         calls.add("build_sqlite", [root, &dump.source, root, &dump.source]);
         calls.add("check_sqlite", [root, &dump.source]);
@@ -188,7 +202,7 @@ fn database_checks(
             Engine::Sqlite => calls.add("check_sqlite", [root, &files.source]),
             engine if files.is_hot && wanted.dumps.is_empty() => {
                 let why = format!("{} was running when it was copied", engine.name());
-                let finding = match wanted.data_only.iter().any(|it| is_within(&files.source, it)) {
+                let finding = match wanted.data_only.iter().any(|it| is_in(&files.source, it)) {
                     true => Finding::FilesOnly(why),
                     false => Finding::Skipped(format!("{why}. Save a dump, or add the folder to `data_only`")),
                 };

@@ -5,18 +5,17 @@ mod staging;
 
 use std::collections::BTreeMap;
 
+use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 
 use self::describe::Check;
-pub(crate) use self::staging::room_for;
 use self::staging::{Spot, Staging, State};
 use crate::backup::{Access, Backup};
 use crate::catalog::Snapshot;
-use crate::dates;
 use crate::layout::{Layout, Series};
-use crate::paths::{is_within, said};
+use crate::paths::{is_in, said};
 use crate::selection::{self, Item, Selection};
-use crate::shell::{self, Calls};
+use crate::shell::Job;
 use crate::survey::Contents;
 use crate::words::{list, size};
 
@@ -75,7 +74,7 @@ pub(crate) struct Restored {
 pub(crate) fn converge(wanted: Wanted) -> Result<Restored> {
     let machine = Machine::target("host")?;
     let backup = Backup::open(&machine, &wanted.repository, &wanted.access)?;
-    let chosen = backup.catalog.choose(&wanted.name, &wanted.access.snapshot)?;
+    let chosen = backup.newest(&wanted.name, &wanted.access.snapshot)?;
     if wanted.describe {
         return Ok(Restored { checks: describe::checks(&backup, &chosen, &wanted)?, ..Restored::default() });
     }
@@ -157,7 +156,7 @@ impl<'a> Restore<'a> {
                 );
             }
         }
-        staging.measure(&self.listed, &self.backup.shell.machine.name())
+        staging.measure(&self.listed, &self.backup.shell.site.machine.name())
     }
 
     /// Fails if an earlier snapshot has data that the newest one lacks, unless the user has chosen.
@@ -165,7 +164,7 @@ impl<'a> Restore<'a> {
         let Wanted { expected, name, access, .. } = self.wanted;
         let mut alarms = Vec::new();
         for snapshot in staging.snapshots().into_iter().filter(|_| access.snapshot.is_empty()) {
-            if expected.earlier(self.backup, name, snapshot)?.is_empty() {
+            if self.listed.is_empty() && expected.earlier(self.backup, name, snapshot)?.is_empty() {
                 continue;
             }
             self.list(&staging.snapshots())?;
@@ -178,6 +177,7 @@ impl<'a> Restore<'a> {
         }
         let advice = "Nothing was changed. Name the good one, or else the newest, as `snapshot`";
         ensure!(alarms.is_empty(), "the newest backup may lack data:\n{}\n{advice}", alarms.join("\n"));
+        self.listed.iter().filter_map(|series| expected.increment(series)).for_each(|it| warn!("{it}"));
         Ok(())
     }
 
@@ -186,16 +186,14 @@ impl<'a> Restore<'a> {
         let places: Vec<&str> = staging.spots.iter().map(|spot| spot.place.as_str()).collect();
         let pairs = staging.spots.iter().flat_map(|spot| [spot.place.as_str(), spot.id()]);
         let calls = staging.calls(self.backup, self.wanted)?;
-        let change = shell.change_command(calls).follow().change(summary(&staging.spots));
-        let change = change.done_when(bare.look_command(Calls::of("look_are_done", pairs)));
+        let is_done = bare.look_command(Job::of("look_are_done", pairs))?;
         // An undo brings back what was there before a restore that broke off, and nobody can read that any more.
         let whole = staging.spots.iter().filter(|spot| spot.state != State::Half).map(|spot| &spot.place);
-        let change = change.undo(bare.change_command(Calls::of("take_back", &places)));
-        let change = change.checked_by(bare.look_command(Calls::of("look_contents", whole)));
-        if let Outcome::Done(output) = change.run_unjudged()? {
-            shell::pass_on_warnings(&shell::text(&output).context("restoring")?);
-        }
-        Ok(())
+        let undo = bare.change_command(Job::of("take_back", &places))?;
+        let earlier = bare.look_command(Job::of("look_outlines", whole))?;
+        let ended =
+            shell.change(&summary(&staging.spots), calls, |it| it.done_when(is_done).undo(undo).checked_by(earlier))?;
+        ended.unwrap_or_default().ok().context("restoring").map(drop)
     }
 }
 
@@ -205,8 +203,8 @@ fn missed(listed: &[Series<'_>], chosen: &[&Snapshot], wanted: &Wanted) -> Resul
     selection::check_items(listed, &mut items)?;
     let left_out: Vec<_> = wanted.left_out.iter().filter_map(|path| selection::find(chosen, path).ok()).collect();
     let is_covered = |item: &Item<'_>| {
-        left_out.iter().any(|(snapshot, path)| *snapshot == item.snapshot && is_within(&item.source, path))
-            || wanted.empty.iter().any(|place| is_within(&item.place, place))
+        left_out.iter().any(|(snapshot, path)| *snapshot == item.snapshot && is_in(&item.source, path))
+            || wanted.empty.iter().any(|place| is_in(&item.place, place))
     };
     let missed = selection::uncovered(listed, &items, &is_covered);
     Ok(missed.iter().map(|item| selection::write(chosen, item.snapshot, &item.source)).collect())
@@ -217,7 +215,7 @@ fn summary(spots: &[Spot<'_>]) -> String {
     let oldest = spots.iter().filter_map(|spot| spot.item.as_ref()).map(|item| item.snapshot).min_by_key(|it| it.time);
     let bytes = size(spots.iter().map(|spot| spot.bytes).sum());
     let parts = [
-        oldest.map(|it| format!("restore {} ({bytes}) from {}", names(&|it| it.item.is_some()), it.said(dates::now()))),
+        oldest.map(|it| format!("restore {} ({bytes}) from {}", names(&|it| it.item.is_some()), it.said(time::now()))),
         Some(names(&|it| it.item.is_none())).filter(|it| !it.is_empty()).map(|it| format!("make an empty {it}")),
         Some(names(&|it| it.state == State::Data))
             .filter(|it| !it.is_empty())

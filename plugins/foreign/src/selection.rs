@@ -6,7 +6,7 @@ use runbook_sdk::prelude::*;
 
 use crate::catalog::Snapshot;
 use crate::layout::{Layout, Series};
-use crate::paths::{file_name, is_volume_name, is_within, join, overlap, volume_folder};
+use crate::paths::{file_name, is_in, is_volume_name, join, overlap, volume_folder};
 use crate::shell::check_word;
 use crate::words::list;
 
@@ -58,9 +58,9 @@ pub(crate) fn check_place(input: &str, place: &str) -> Result<String> {
 pub(crate) fn find<'a>(chosen: &[&'a Snapshot], text: &str) -> Result<(&'a Snapshot, String)> {
     let (series, source) = split(text)?;
     let found = match (series, chosen) {
-        (Some(series), _) => chosen.iter().find(|snapshot| snapshot.series == series),
+        (Some(series), _) => chosen.iter().find(|snapshot| snapshot.is_of(series)),
         (None, [only]) => Some(only),
-        (None, _) => chosen.iter().find(|snapshot| snapshot.paths.iter().any(|path| is_within(&source, path))),
+        (None, _) => chosen.iter().find(|snapshot| snapshot.paths.iter().any(|path| is_in(&source, path))),
     };
     let names = list(chosen.iter().map(|snapshot| &snapshot.series));
     match (found, series) {
@@ -147,13 +147,13 @@ pub(crate) fn uncovered<'a>(
     while let Some(part) = open.pop() {
         let own = || items.iter().filter(|item| item.snapshot == part.snapshot);
         if is_covered(&part)
-            || own().any(|it| is_within(&part.source, &it.source))
-            || items.iter().any(|it| is_within(&part.place, &it.place))
+            || own().any(|it| is_in(&part.source, &it.source))
+            || items.iter().any(|it| is_in(&part.place, &it.place))
         {
             continue;
         }
         let Some(series) = all.iter().find(|series| series.snapshot == part.snapshot) else { continue };
-        if own().any(|item| is_within(&item.source, &part.source)) {
+        if own().any(|item| is_in(&item.source, &part.source)) {
             let child = |source: &str| Item {
                 snapshot: part.snapshot,
                 source: source.to_owned(),

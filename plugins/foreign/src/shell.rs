@@ -1,13 +1,14 @@
-//! Builds the commands that call the functions in `scripts/`.
+//! The shell libraries of this plugin, which the backup core's runner calls.
 
 use std::collections::BTreeMap;
 
-use runbook_backup_core::jobs::DATABASES;
+use runbook_backup_core::jobs::{DATABASES, Kit, Site};
+pub(crate) use runbook_backup_core::jobs::{Ended, Job};
+use runbook_sdk::Change;
 use runbook_sdk::prelude::*;
 
-/// The runner, and what it takes before the calls. The manifest has the same list.
-const RUNNER: &str = include_str!("../scripts/run.sh");
-const LIBRARIES: [&str; 10] = [
+const KIT: Kit = &[
+    include_str!("../scripts/begin.sh"),
     include_str!("../scripts/summary.awk"),
     include_str!("../scripts/securetar.py"),
     // All of the core's engines except Redis.
@@ -24,89 +25,66 @@ const LIBRARIES: [&str; 10] = [
 /// The folder on the host with the plugin's notes.
 pub(crate) const NOTES: &str = "/var/lib/runbook-foreign";
 
-/// Calls of shell functions that run one after the other, until one fails.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Calls(Vec<String>);
+const NOT_INSTALLED: &str = " isn't installed on ";
 
-impl Calls {
-    pub(crate) fn of(function: &str, args: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
-        let mut calls = Self::default();
-        calls.add(function, args);
-        calls
-    }
-
-    pub(crate) fn bare(function: &str) -> Self {
-        Self(vec![function.to_owned()])
-    }
-
-    pub(crate) fn add(&mut self, function: &str, args: impl IntoIterator<Item = impl AsRef<str>>) {
-        self.append(Self::bare(function));
-        self.0.extend(args.into_iter().map(|arg| arg.as_ref().to_owned()));
-    }
-
-    pub(crate) fn append(&mut self, other: Self) {
-        self.0.extend((!self.0.is_empty() && !other.0.is_empty()).then(|| ";".to_owned()));
-        self.0.extend(other.0);
-    }
-}
-
-/// The host on which the calls run, as root.
+/// The host, on which one job runs at a time.
 pub(crate) struct Shell<'a> {
-    pub(crate) machine: &'a Machine,
-    env: BTreeMap<String, Text>,
+    pub(crate) site: Site<'a>,
     /// True in a plan in which earlier steps change the host. Looks then see it as it is today.
     pub(crate) is_outdated: bool,
 }
 
+fn prepared(job: Job) -> [Job; 1] {
+    [Job::new("look_begin").and(job)]
+}
+
 impl<'a> Shell<'a> {
     pub(crate) fn new(machine: &'a Machine, env: BTreeMap<String, Text>) -> Result<Self> {
-        let is_outdated = machine.cmd(["false"]).observe().if_known()?.is_none();
-        Ok(Self { machine, env, is_outdated })
+        let (site, is_outdated) = Site::even_in_a_plan(machine, KIT)?;
+        Ok(Self { site: Site { env, ..site }, is_outdated })
     }
 
     /// Returns the same shell without the keys, for commands that an undo or a later run repeats.
     pub(crate) fn without_keys(&self) -> Self {
-        Self { machine: self.machine, env: BTreeMap::new(), is_outdated: self.is_outdated }
+        Self { site: Site { env: BTreeMap::new(), ..self.site.clone() }, is_outdated: self.is_outdated }
     }
 
-    fn command(&self, mode: &str, calls: Calls) -> Cmd<'a> {
-        let cmd = self.machine.cmd(["sh", "-c", RUNNER, mode]).args(LIBRARIES).arg("--").args(calls.0);
-        cmd.envs(self.env.clone()).privileged().timeout(Period::minutes(24 * 60))
+    pub(crate) fn look_command(&self, job: Job) -> Result<Cmd<'a>> {
+        self.site.look_command(KIT, &prepared(job))
     }
 
-    pub(crate) fn look_command(&self, calls: Calls) -> Cmd<'a> {
-        self.command("look", calls).reads(self.is_outdated.then_some("elsewhere"))
+    pub(crate) fn change_command(&self, job: Job) -> Result<Cmd<'a>> {
+        self.site.change_command(KIT, &prepared(job))
     }
 
-    pub(crate) fn change_command(&self, calls: Calls) -> Cmd<'a> {
-        self.command("change", calls)
+    /// Makes a change, and shows its warnings. Returns `None` in a plan.
+    pub(crate) fn change(
+        &self,
+        summary: &str,
+        job: Job,
+        set: impl FnOnce(Change<'a>) -> Change<'a>,
+    ) -> Result<Option<Ended>> {
+        let results = self.site.long_change(summary, KIT, &prepared(job))?.with(set).run()?;
+        Ok(results.and_then(|mut all| all.pop()).inspect(Ended::pass_on_warnings))
     }
 
-    /// Runs calls that only look. A program that is missing today may be one that an earlier step installs.
-    pub(crate) fn try_look(&self, calls: Calls) -> Result<Output> {
-        let output = self.look_command(calls).observe()?;
-        ensure!(!output.is_cut(), "the answer of {} is too long", self.machine.name());
-        match missing_package(&output) {
+    /// Runs a look. A program that is missing today may be one that an earlier step installs.
+    pub(crate) fn try_look(&self, job: Job) -> Result<Ended> {
+        let [mut ended] = self.site.look_at(prepared(job))?;
+        ended.errors.retain(|line| !line.contains("/age/report"));
+        match ended.errors.iter().find_map(|line| line.strip_prefix("missing package: ")) {
             Some(package) if self.is_outdated => Err(Error::unknown(format!("{package} isn't installed yet"))),
             Some(package) => {
-                Err(Error::new(Kind::NotFound, format!("{package}{NOT_INSTALLED}{}", self.machine.name())))
+                Err(Error::new(Kind::NotFound, format!("{package}{NOT_INSTALLED}{}", self.site.machine.name())))
             }
-            None => Ok(output),
+            None => Ok(ended),
         }
     }
 
-    /// Runs calls that only look and have to succeed, and returns their output.
-    pub(crate) fn look(&self, calls: Calls) -> Result<String> {
-        text(&self.try_look(calls)?)
+    /// Runs a look that has to succeed, and returns its output.
+    pub(crate) fn look(&self, job: Job) -> Result<String> {
+        Ok(self.try_look(job)?.ok()?.join("\n"))
     }
-}
-
-const NOT_INSTALLED: &str = " isn't installed on ";
-
-fn missing_package(output: &Output) -> Option<String> {
-    let said = output.stderr_text();
-    let package = said.lines().find_map(|line| line.strip_prefix("missing package: "));
-    package.filter(|_| !output.success()).map(str::to_owned)
 }
 
 /// Returns the package whose absence has caused an error.
@@ -115,28 +93,9 @@ pub(crate) fn package_of(error: &Error) -> Option<&str> {
     package.rsplit(' ').next()
 }
 
-/// Returns the standard output, or fails with the end of the error output.
-pub(crate) fn text(output: &Output) -> Result<String> {
-    if output.success() {
-        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
-    }
-    let said = output.stderr_text();
-    let lines: Vec<&str> =
-        said.lines().filter(|line| !line.trim().is_empty() && !line.contains("/age/report")).collect();
-    ensure!(!lines.is_empty(), "the command ended with {}", output.exit);
-    fail!("{}", lines[lines.len().saturating_sub(5)..].join("\n"))
-}
-
-/// Passes on the warnings in the output of a change.
-pub(crate) fn pass_on_warnings(text: &str) {
-    for warning in text.lines().filter_map(|line| line.strip_prefix("warning: ")) {
-        warn!("{warning}");
-    }
-}
-
 /// Fails unless a value can be a word of a call.
 pub(crate) fn check_word(input: &str, word: &str) -> Result<()> {
-    if word.is_empty() || word == ";" || !crate::paths::can_be_named(word) {
+    if word.is_empty() || !crate::paths::can_be_named(word) {
         invalid!("{input}: {word:?} can't be used");
     }
     Ok(())

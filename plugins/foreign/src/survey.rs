@@ -13,8 +13,8 @@ use crate::backup::Backup;
 use crate::catalog::{HOME_ASSISTANT, Snapshot};
 use crate::databases::{self, Configured, Dump, Engine, Files};
 use crate::layout::{HOME_ASSISTANT_FOLDER, Layout, Series};
-use crate::paths::{file_name, is_of_each_host, is_volume, is_within, join, parent};
-use crate::shell::Calls;
+use crate::paths::{file_name, is_in, is_of_each_host, is_volume, join, parent};
+use crate::shell::Job;
 use crate::stacks::{Stack, StackFiles, is_stack_file};
 use crate::words::plain;
 
@@ -107,7 +107,7 @@ fn identify(backup: &Backup<'_>, snapshot: &Snapshot, found: Vec<Dump>) -> Resul
     if others.is_empty() {
         return Ok(dumps);
     }
-    let mut calls = Calls::default();
+    let mut calls = Job::default();
     others.iter().for_each(|dump| calls.add("look_dump_kind", [&dump.source]));
     let kinds = backup.look_into(snapshot, calls)?;
     ensure!(kinds.lines().count() == others.len(), "the dumps in {} can't be read", snapshot.handle);
@@ -192,9 +192,9 @@ impl<'a> Survey<'a> {
         let tools = stack.services.iter().filter(|service| service.makes_backups());
         for mount in tools.flat_map(|service| &service.mounts).filter(|it| it.target != it.place && !it.is_elsewhere) {
             // The stack's own folder can't tell where it was.
-            let is_own = mount.is_relative && is_within(&stack.folder, &mount.place);
+            let is_own = mount.is_relative && is_in(&stack.folder, &mount.place);
             for series in self.series.iter_mut().filter(|series| series.tree.has(&mount.target)) {
-                let holds_stack = is_within(&stack.folder, &series.place_of(&mount.target));
+                let holds_stack = is_in(&stack.folder, &series.place_of(&mount.target));
                 if !(series.snapshot.is_location || is_own && holds_stack) {
                     series.set(&mount.target, &mount.place);
                 }
@@ -213,9 +213,8 @@ impl<'a> Survey<'a> {
                 continue;
             }
             let holds = |stack: &&Stack| {
-                let mut own =
-                    stack.mounts().filter(|it| it.place != stack.folder && is_within(&it.place, &stack.folder));
-                own.any(|mount| is_within(&folder, &mount.place))
+                let mut own = stack.mounts().filter(|it| it.place != stack.folder && is_in(&it.place, &stack.folder));
+                own.any(|mount| is_in(&folder, &mount.place))
             };
             let stack = match files.read(&folder, None) {
                 _ if is_volume(&folder) => {
@@ -295,7 +294,7 @@ impl<'a> Survey<'a> {
     /// True unless it's certain that nothing comes back to a place.
     pub(crate) fn may_have(&self, place: &str) -> bool {
         let restored = self.layout.source_of(place).map(|(series, source)| !self.series[series].tree.lacks(&source));
-        restored.unwrap_or_else(|| self.layout.parts.iter().any(|part| is_within(&part.place, place)))
+        restored.unwrap_or_else(|| self.layout.parts.iter().any(|part| is_in(&part.place, place)))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use runbook_backup_core::measure::Amount;
 use runbook_sdk::prelude::*;
 
 use crate::paths::{below, can_be_named, file_name, parent};
@@ -21,12 +22,20 @@ pub(crate) struct Entry {
     pub(crate) time: String,
 }
 
+impl Entry {
+    pub(crate) fn amount(&self) -> Amount {
+        Amount { files: self.files, bytes: self.bytes }
+    }
+}
+
 /// The shallowest entries of a snapshot, and those with telling names, by their absolute paths.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Tree {
     entries: BTreeMap<String, Entry>,
     /// True if there were too many files with telling names to list them all.
     pub(crate) is_crowded: bool,
+    /// The first files that an archive of `tar --listed-incremental` lacks, since they were unchanged or excluded.
+    pub(crate) omitted: Vec<String>,
 }
 
 impl Tree {
@@ -38,6 +47,7 @@ impl Tree {
                 ("end", "cut") => fail!("the archive is cut short"),
                 ("end", _) => has_ended = true,
                 ("crowded", _) => tree.is_crowded = true,
+                ("omits", path) => tree.omitted.push(path.to_owned()),
                 ("partial", path) => partial.push(path),
                 (kind @ ("d" | "i" | "f" | "l"), rest) => {
                     let [bytes, files, time, path] = rest.splitn(4, ' ').collect::<Vec<_>>()[..] else { continue };

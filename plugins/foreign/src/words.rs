@@ -1,13 +1,6 @@
 //! Words for people.
 
-pub(crate) use runbook_backup_core::words::count;
-
-/// Returns a size such as "1.4 GB".
-pub(crate) fn size(bytes: u64) -> String {
-    let units = [(1e12, "TB"), (1e9, "GB"), (1e6, "MB"), (1e3, "kB")];
-    let unit = units.into_iter().find(|(unit, _)| bytes as f64 >= *unit);
-    unit.map_or_else(|| format!("{bytes} B"), |(unit, name)| format!("{:.1} {name}", bytes as f64 / unit))
-}
+pub(crate) use runbook_backup_core::words::{count, size};
 
 /// Joins names with commas. Of a long list, only the beginning is named.
 pub(crate) fn list(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {

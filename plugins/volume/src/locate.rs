@@ -84,6 +84,10 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Located> {
     let mut namespaces: BTreeMap<&str, Vec<&Value>> = BTreeMap::new();
     for claim in claims.iter().filter(|claim| !wanted.except.contains(&key(claim))) {
         match reason_to_leave_out(claim) {
+            Some(DELETED) if is_in_use(&cluster, claim)? => located.refused.push(format!(
+                "{} was deleted, and its data will go when its pod stops. Set its PV's reclaim policy to Retain",
+                key(claim)
+            )),
             Some(why) => located.left_out.push(format!("{} is left out: {why}", key(claim))),
             None => namespaces.entry(text(claim, "/metadata/namespace")).or_default().push(claim),
         }
@@ -119,12 +123,21 @@ fn key(claim: &Value) -> String {
     format!("{}/{}", text(claim, "/metadata/namespace"), text(claim, "/metadata/name"))
 }
 
+const DELETED: &str = "it is being deleted";
+
+fn is_in_use(cluster: &Cluster, claim: &Value) -> Result<bool> {
+    let pods: Vec<Value> = cluster.list(&Selector::new("Pod").namespace(text(claim, "/metadata/namespace")))?;
+    let runs = |pod: &&Value| pod["metadata"]["deletionTimestamp"].is_null() && pod["status"]["phase"] == "Running";
+    let mut volumes = pods.iter().filter(runs).flat_map(|pod| items(pod, "/spec/volumes"));
+    Ok(volumes.any(|it| it["persistentVolumeClaim"]["claimName"] == claim["metadata"]["name"]))
+}
+
 /// Returns why a PVC has no data that are meant to last, if that is so.
 fn reason_to_leave_out(claim: &Value) -> Option<&'static str> {
     if !matches!(text(claim, "/status/phase"), "Bound" | "Lost") {
         Some("it is Pending, and has no volume yet")
     } else if !claim["metadata"]["deletionTimestamp"].is_null() {
-        Some("it is being deleted")
+        Some(DELETED)
     } else if items(claim, "/metadata/ownerReferences").iter().any(|owner| owner["kind"] == "Pod") {
         Some("it is deleted with its pod")
     } else {

@@ -1,6 +1,9 @@
 //! Data and Secrets get lost between the nights, and nobody notices.
 
-use super::House;
+use runbook_tests::{System, create_restic_repository};
+
+use super::table::{PHOTOS, SITUATIONS, Sign, contents, happen, prepare};
+use super::{House, PINNED};
 use crate::bench::Bench;
 
 #[test]
@@ -102,13 +105,11 @@ fn nights_after_a_loss_neither_hide_nor_remove_the_last_good_backup() {
     make_anew(9);
     restore(&[]).code(1).stderr_has("was reset or rewritten");
     restore(&["--var", r#"except=["${NAMESPACE}/chime"]"#]).ok().stdout_has(" 0 changed,");
-    assert_eq!([night(&[], 0).len(), night(&[], 1).len()], [2, 2]);
+    assert_eq!(night(&[], 0).len(), 2, "a reset would look the same, so the night before stays");
     make_anew(8);
-    assert_eq!(night(&[], 0).len(), 1);
+    assert_eq!(night(&[], 0).len(), 2);
     make_anew(7);
     restore(&[]).ok().stdout_has(" 0 changed,");
-    // A reset would look the same, so the larger backup stays.
-    assert_eq!([night(&[], 0).len(), night(&[], 0).len()], [2, 2]);
 
     // The owner has tidied up.
     make_anew(3);
@@ -132,7 +133,7 @@ fn nights_after_a_loss_neither_hide_nor_remove_the_last_good_backup() {
 }
 
 #[test]
-fn neither_a_lost_key_nor_a_night_from_the_future_passes() {
+fn a_lost_key_is_noticed_and_a_night_from_the_future_hides_none() {
     let house = House::around(Bench::with_release(&[]));
     let cluster = &house.bench.cluster;
     let restore = |more: &[&str]| house.run(&[&["exec", "claims-restore.toml", "--abandon", "--yes"], more].concat());
@@ -160,7 +161,74 @@ fn neither_a_lost_key_nor_a_night_from_the_future_passes() {
 
     night();
     house.restic("rewrite --new-time '2099-06-01 03:00:00' --forget latest");
-    restore(&["--var", "claim=${NAMESPACE}/chime"]).code(1).stderr_has("of 2099-06-01 03:00, may lack your data");
-    night().stderr_has("is dated 2099-06-01");
+    cluster.kubectl(&["exec", "deploy/chime", "--", "sh", "-c", "echo later > /srv/today"]);
+    night();
     restore(&["--var", "claim=${NAMESPACE}/chime"]).ok();
+    house.serves("later\n");
+}
+
+#[test]
+fn the_table_of_situations_with_claims() {
+    let house = House::with_system(Bench::with_chime(), System::Debian12);
+    let (cluster, node) = (&house.bench.cluster, house.lab.host("h1"));
+    let sh = |script: &str| {
+        let output = node.run(&["sh", "-ec", script]);
+        assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    };
+    let run = |file, more: &[&str]| house.run(&[&["exec", file, "--yes", "--abandon"], more].concat());
+    let night = |more: &[&str]| run("claims-save.toml", &[&["--var", "keep=1 last"], more].concat());
+    cluster.kubectl(&["delete", "pvc/chime", "--wait=false"]);
+    night(&[]).code(1).stderr_has("its data will go when its pod stops");
+    cluster.kubectl(&["delete", "deployment/chime", "pvc/chime", "--ignore-not-found"]);
+    prepare(&sh);
+    let term = "{matchExpressions: [{key: kubernetes.io/os, operator: Exists}]}";
+    for (name, ..) in SITUATIONS {
+        cluster.apply_text(&PINNED.replace("${ROOT}", "/srv").replace("CLAIM", name).replace("TERM", term));
+    }
+    cluster.kubectl(&["wait", "pvc", "--all", "--for=jsonpath={.status.phase}=Bound", "--timeout=2m"]);
+    night(&[]).ok();
+    let wanted = happen(&sh, Sign::Rows);
+    for _ in 0..2 {
+        let out = night(&[]).code(1);
+        for (name, .., sign) in SITUATIONS {
+            assert_eq!(out.stderr.contains(&format!("/{name}\"]'")), sign <= Sign::Rows, "{name}: {out}");
+        }
+    }
+    house
+        .bench
+        .env
+        .run(&["status"])
+        .code(10)
+        .stdout_has("was suspect")
+        .nowhere("protects the cluster")
+        .nowhere("the host here");
+
+    create_restic_repository(&node.path("/opt/copy"), "correct-horse");
+    sh(
+        "export RESTIC_PASSWORD=correct-horse RESTIC_FROM_PASSWORD=correct-horse; restic -r /opt/copy copy --from-repo /srv/restic\n\
+        rm -r /srv/* /var/cache/restic /var/lib/runbook-backup; mv /opt/copy /srv/restic",
+    );
+    let refusal = run("claims-restore.toml", &[]).code(1);
+    let good = refusal
+        .stderr
+        .lines()
+        .find_map(|line| line.trim().strip_prefix("For the earlier data: --var "))
+        .expect("they are offered");
+    run("claims-restore.toml", &["--var", good]).ok();
+    assert_eq!(contents(&sh), wanted);
+
+    sh(&format!("rm /srv/wiped/*; cd /srv/locked; {PHOTOS}"));
+    night(&["--var", r#"accept=["${NAMESPACE}/wiped"]"#, "--var", r#"volatile=["${NAMESPACE}/locked"]"#]).ok();
+    let newest = |claim: &str| {
+        let list = house.restic(&format!("snapshots --compact --path /srv/{claim} --latest 1"));
+        list.lines().nth(2).expect("there is a snapshot")[..8].to_owned()
+    };
+    let older = format!("snapshot={}", newest("tidied"));
+    sh("rm /srv/locked/*; echo a > /srv/tidied/only-copy");
+    run("claims-save.toml", &[]).ok();
+    let replace = r#"replace=["${NAMESPACE}/tidied"]"#;
+    run("claims-restore.toml", &["--var", &older, "--var", replace, "--var", "claim=${NAMESPACE}/tidied"]).ok();
+    night(&[]).ok();
+    assert!(house.restic("find only-copy").contains("/srv/tidied/only-copy"));
 }

@@ -21,6 +21,10 @@ END
   printf 'services:\n  app:\n    image: 127.0.0.1:5000/busy:1\n    volumes: [data:/data]\nvolumes: { data: }\n' > /srv/notes/compose.yaml
   for stack in shop notes; do docker compose --project-directory "/srv/$stack" up --detach --wait; done
   sql "create table orders as select n, md5(n::text) || ' ünï' as what from generate_series(1, 2000) n"
+  # As in Immich's database, a function finds another one only by the search path.
+  sql "create function small(t text) returns text language sql immutable as 'select lower(t)';
+    create function plain(t text) returns text language sql immutable as 'select small(t)';
+    alter table orders add check (plain(what) <> '')"
 
   cd /srv/shop/uploads || exit
   head -c 300000 /dev/urandom > 'a [b] {{ c }}*.jpg'

@@ -69,7 +69,7 @@ pub(super) struct FaultDigest {
 
 impl FaultDigest {
     /// Returns `None` for a receipt of another kind.
-    fn of(receipt: &Receipt) -> Option<Self> {
+    pub(super) fn of(receipt: &Receipt) -> Option<Self> {
         [BACKUP_FAULT, TEST_FAULT].contains(&receipt.kind.as_str()).then(|| Self {
             subject: receipt.subject.clone(),
             is_test: receipt.kind == TEST_FAULT,

@@ -6,7 +6,7 @@ use std::path::Path;
 use runbook_report::sheet::shell_quote;
 use serde::de::DeserializeOwned;
 
-use super::digest::{self, BackupDigest, RunDigest};
+use super::digest::{self, RunDigest};
 use super::outline::{self, RunbookOutline};
 use super::receipts;
 use super::schedules::{self, ScheduledJob};
@@ -58,7 +58,7 @@ pub(super) struct Evidence {
     /// The targets of all inventories, as "host NAME" or "cluster NAME", each with true if it needs a backup.
     pub(super) inventory: BTreeMap<String, bool>,
     /// The newest receipts of this computer.
-    pub(super) receipts: Vec<BackupDigest>,
+    pub(super) receipts: receipts::ReceiptsCache,
     /// The unfinished runs of other runbooks that hold one of the targets, or whose file was in the folder.
     pub(super) other_open_runs: Vec<RunDigest>,
 }

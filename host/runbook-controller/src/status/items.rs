@@ -72,7 +72,7 @@ fn subjects<'e>(evidence: &'e Evidence, verdict: &Verdict) -> BTreeMap<&'e str, 
             }
         }
     }
-    for backup in &evidence.receipts {
+    for backup in &evidence.receipts.newest {
         if subjects.contains_key(backup.subject.as_str()) || evidence.inventory.contains_key(&backup.on) {
             subjects.entry(&backup.subject).or_default().add(Sighting { backup, runbook: None, job: None }, verdict);
         }
@@ -111,9 +111,13 @@ pub(super) fn judge(
     targets.sort_by_key(|(item, _)| item.reach.as_ref().is_none_or(|reach| reach.state != FactState::Bad));
     for (base, (target, subjects)) in targets {
         let needs_backup = evidence.inventory.get(target);
-        match subjects.first() {
+        // The volumes of a cluster are saved on its nodes.
+        let users =
+            evidence.runbooks.iter().filter(|it| base.kind == ItemKind::Cluster && it.outline.used.contains(target));
+        let has_volumes = users.flat_map(RunbookEvidence::all_runs).any(|(run, _)| !run.backups.is_empty());
+        match subjects.first().map(|(.., is_whole)| *is_whole).or(has_volumes.then_some(false)) {
             None => judge.add_unprotected(target, base.clone(), needs_backup == Some(&true)),
-            Some((_, _, false)) if needs_backup.is_some() => {
+            Some(false) if needs_backup.is_some() => {
                 let backup = Fact::new(FactState::Neutral, "only of its datasets", None);
                 judge.items.push(StatusItem { restore: backup.clone(), backup, ..base.clone() });
             }
@@ -192,12 +196,24 @@ impl<'e> BackupJudge<'_, 'e> {
             let has_passed = run.backups.iter().any(|it| it.subject == subject && it.is_test == is_test);
             (fault.is_some() || has_passed).then_some((run, job, fault))
         });
-        let (run, job, fault) = results.max_by_key(|(run, ..)| (!self.verdict.is_future(run.ended), run.ended))?;
+        let (fault, at, command, job) =
+            match results.max_by_key(|(run, ..)| (!self.verdict.is_future(run.ended), run.ended)) {
+                Some((run, job, Some(fault))) => (fault, run.ended, Some(run_command("show", run, job)), job),
+                // Its run may be deleted, or be that of a runbook in another folder. Receipts have whole seconds.
+                last => {
+                    let (fault, at) = self.evidence.receipts.faults.iter().find(|(it, at)| {
+                        it.subject == subject
+                            && it.is_test == is_test
+                            && last.is_none_or(|(run, ..)| run.ended / 1000 <= at / 1000)
+                    })?;
+                    (fault, *at, None, None)
+                }
+            };
         let (what, outcome) = if is_test { ("The test restore", "didn't pass") } else { ("The backup", "was suspect") };
-        let outcome = format!("{outcome} {}", self.verdict.ago(run.ended));
-        let text = format!("{what} of {subject} {outcome}: {}.", fault?.reason.trim_end_matches('.'));
-        self.verdict.add(Urgency::BackupFault, text, Some(run_command("show", run, job)));
-        Some(with_origin(Fact::new(FactState::Bad, outcome, Some(run.ended)), job, self.verdict))
+        let outcome = format!("{outcome} {}", self.verdict.ago(at));
+        let text = format!("{what} of {subject} {outcome}: {}.", fault.reason.trim_end_matches('.'));
+        self.verdict.add(Urgency::BackupFault, text, command);
+        Some(with_origin(Fact::new(FactState::Bad, outcome, Some(at)), job, self.verdict))
     }
 
     fn add_subject(&mut self, subject: &str, history: &SubjectHistory<'e>, mut item: StatusItem) {

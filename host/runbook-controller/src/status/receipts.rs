@@ -6,22 +6,24 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::digest::BackupDigest;
+use super::digest::{BackupDigest, FaultDigest};
 use super::verdict::CLOCK_SKEW;
 use crate::{clock, status_store};
 
 /// The part of the file that was read already. Receipts are only ever appended.
 #[derive(Default, Serialize, Deserialize)]
-struct ReceiptsCache {
+pub(super) struct ReceiptsCache {
     inode: u64,
     length: u64,
-    newest: Vec<BackupDigest>,
+    pub(super) newest: Vec<BackupDigest>,
+    /// The faults that no later receipt has ended, each with its time.
+    pub(super) faults: Vec<(FaultDigest, u64)>,
 }
 
 /// Returns the newest backup and the newest test restore of each subject.
-pub(super) fn newest(path: &Path) -> std::io::Result<Vec<BackupDigest>> {
+pub(super) fn newest(path: &Path) -> std::io::Result<ReceiptsCache> {
     let file = match std::fs::File::open(path) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(ReceiptsCache::default()),
         file => file?,
     };
     let (found, place) = (file.metadata()?, status_store::path("cache-receipts", path).map_err(std::io::Error::other)?);
@@ -33,9 +35,16 @@ pub(super) fn newest(path: &Path) -> std::io::Result<Vec<BackupDigest>> {
     while reader.read_until(b'\n', &mut line)? > 0 && line.ends_with(b"\n") {
         cache.length += line.len() as u64;
         // As in runs, a line that a crash has cut off is no receipt.
-        let backup = serde_json::from_slice(&line).ok().and_then(|receipt| BackupDigest::of(&receipt));
-        line.clear();
-        let Some(backup) = backup.filter(|backup| backup.at <= latest) else { continue };
+        let Ok(receipt) = serde_json::from_slice(&std::mem::take(&mut line)) else { continue };
+        if let Some(fault) = FaultDigest::of(&receipt) {
+            cache.faults.retain(|(it, _)| (&it.subject, it.is_test) != (&fault.subject, fault.is_test));
+            cache.faults.push((fault, receipt.made_at));
+        }
+        let Some(backup) = BackupDigest::of(&receipt) else { continue };
+        cache.faults.retain(|(fault, _)| !fault.is_ended_by(&backup));
+        if backup.at > latest {
+            continue;
+        }
         match cache.newest.iter_mut().find(|it| it.is_test == backup.is_test && it.subject == backup.subject) {
             Some(known) if known.at < backup.at => *known = backup,
             Some(_) => {}
@@ -46,5 +55,5 @@ pub(super) fn newest(path: &Path) -> std::io::Result<Vec<BackupDigest>> {
         cache.inode = found.ino();
         status_store::write(&place, &cache);
     }
-    Ok(cache.newest)
+    Ok(cache)
 }

@@ -30,16 +30,30 @@ fn verdict_after(number: usize, given: &str, change: &str, without: &[String]) -
         assert!(Command::new("sh").args(["-ec", script]).current_dir(path).status().unwrap().success(), "{script}");
         read_files(run_here("look", MEASURE, "", &[files_job(path, without, sample)]).remove(0), path, without).unwrap()
     };
-    let good = after(&format!("{given}; find . -exec touch -d 2020-01-01 {{}} +"), &[], &[]).measure;
+    let mut good = after(&format!("{given}; find . -exec touch -d 2020-01-01 {{}} +"), &[], &[]).measure;
+    // Births have whole seconds.
+    good.sample.iter_mut().filter(|_| change.starts_with("rm")).for_each(|file| file.birth -= 1);
     let seen = after(change, without, &good.sample);
     std::fs::remove_dir_all(path).unwrap();
-    of_contents(&good, &seen).max(of_origin(&good, &seen))
+    match of_contents(&good, &seen).max(of_origin(&good, &seen)) {
+        Verdict::Remade => of_remade(&good, &seen, false),
+        verdict => verdict,
+    }
 }
 
 /// The letters are the allowed verdicts: ordinary, the copy is kept, and alarm.
 #[test]
 fn losses_of_files_ring_and_ordinary_changes_do_not() {
+    let vault =
+        &format!("{PHOTOS}; mkdir app; cp a/10* app; seq 99999 > film; seq 999 | gzip | tee app/a.sql.gz > app/a.db");
     let cases = [
+        (&**vault, "rm app/a.db; seq 9 | gzip > app/a.db", "!"),
+        (vault, "gzip < /dev/null > app/a.sql.gz", "!"),
+        (vault, "rm app/*", "!"),
+        (vault, "rm app/*.jpg; cp -r a c", "k"),
+        (vault, "rm app/a.db; seq 1200 | gzip > app/new.db", "k"),
+        (vault, "seq 1200 | gzip | tee app/a.sql.gz > app/a.db", "o"),
+        (&format!("{PHOTOS}; mkdir a/bob; mv a/10* a/bob"), "rm -r a/bob; seq 20 | split -l 1 - a/", "k"),
         (APP, ":", "o"),
         (APP, "seq 9 >> 'my db'; seq 70 > settings", "ok"),
         (APP, "gzip app.log; : > app.log", "ok"),
@@ -48,7 +62,7 @@ fn losses_of_files_ring_and_ordinary_changes_do_not() {
         (APP, "shred --exact -n 0 -z 'my db'", "!"),
         (APP, &format!("find 'my db' {ENCRYPT}"), "!"),
         (PHOTOS, "rm a/11*; cp a/100.jpg new.jpg", "o"),
-        (PHOTOS, "mkdir 2020; mv a b 2020", "o"),
+        (PHOTOS, "mkdir 2020; mv a b 2020", "ok"),
         (PHOTOS, "rm a/1[0-7]*", "k"),
         (PHOTOS, "rm -r a b/10*", "!"),
         (PHOTOS, &format!("find . -type f {ENCRYPT}"), "!"),
@@ -60,6 +74,11 @@ fn losses_of_files_ring_and_ordinary_changes_do_not() {
         ),
         ("seq 999 > export-2020-01-01.sql", "rm *; seq 1000 > export-2020-01-02.sql", "k"),
         ("seq 999 | split -d -l 99 - job-", "rm *; seq 999 | split -d -l 99 - job-7", "k"),
+        (PHOTOS, &format!("rm -r a b; {PHOTOS}; rm a/100.jpg"), "!"),
+        (PHOTOS, &format!("rm -r a b; {PHOTOS}"), "k"),
+        ("seq 9999 | gzip > db", "rm db; seq 7777 | gzip > db", "!"),
+        ("seq 9999 | gzip > db", "rm db; seq 9900 | gzip > db", "k"),
+        ("seq 999 > compose.yaml", "rm *; seq 333 > compose.yaml", "k"),
         (GIT, "git gc -q", "ok"),
         ("echo a > CURRENT; seq 9999 | tee 1.sst 2.sst > 3.sst", "cat 1.sst 2.sst > new; rm *.sst; mv new 4.sst", "ok"),
         ("echo a > CURRENT; seq 9999 > 1.sst", "rm *.sst", "!"),

@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 
 use runbook_backup_core::Trouble;
-use runbook_backup_core::claim::{ACCEPTED_TAG, BYTES_TAG, PASSWORDS_TAG, REWRITES_TAG, SUSPECT_TAG, UNDECIDED_TAG};
+use runbook_backup_core::claim::{ACCEPTED_TAG, PASSWORDS_TAG, SUSPECT_TAG};
+use runbook_backup_core::ledger::{Answers, Ledger};
+use runbook_backup_core::snapshots::Snapshots;
 use runbook_sdk::prelude::*;
 use runbook_sdk::run::{Probe, wait_until};
 
 use super::history::{self, Backup, Histories};
-use super::loss::{Comparison, Verdict};
 use super::nodes::Folder;
 use super::record::{self, CLAIM, items, split, text};
 use super::stage::claims_on;
 use super::usage::Usage;
-use super::{secrets, workloads};
-use crate::repository::Snapshot;
+use super::{loss, secrets, workloads};
 use crate::store::{self, Login, Store};
 
 /// The inputs of `check-claims`.
@@ -30,6 +30,9 @@ pub(crate) struct CheckInput {
     /// PVCs that are right as they are, each as NAMESPACE/NAME. They aren't compared.
     #[input(default = [])]
     accept: Vec<String>,
+    /// PVCs whose files come and go. The repository remembers this, until a name is given with `!` in front.
+    #[input(default = [])]
+    volatile: Vec<String>,
     /// Does nothing unless `backup/copy-claims` has left copies of the namespace on the host.
     #[input(default = false)]
     copies: bool,
@@ -44,6 +47,8 @@ pub(crate) struct Checked {
     tags: BTreeMap<String, Vec<String>>,
     /// The folders to save, by the name of the PVC. Symbolic links are followed.
     paths: BTreeMap<String, String>,
+    /// The input `ledger` of `backup/save`, by the name of the PVC.
+    ledgers: BTreeMap<String, String>,
 }
 
 pub(crate) fn converge(input: CheckInput) -> Result<Checked> {
@@ -52,10 +57,9 @@ pub(crate) fn converge(input: CheckInput) -> Result<Checked> {
         return Ok(Checked::default());
     }
     let store = Store { machine: &machine, login: &input.login };
-    let mut snapshots = wait_for_snapshots(store).if_known()?.unwrap_or_default();
-    history::distrust_future(&mut snapshots);
+    let snapshots = wait_for_snapshots(store).if_known()?.unwrap_or_default();
     let all = cluster.list(&Selector::new(CLAIM).namespace(namespace))?;
-    let night = Night { cluster: &cluster, store, saved: history::of(&snapshots), all };
+    let night = Night { cluster: &cluster, store, snapshots: &snapshots, saved: history::of(&snapshots.0), all };
 
     let mut checked = Checked { has_copies: input.copies, ..Checked::default() };
     for located in claims_on(&machine, &input.claims) {
@@ -63,20 +67,24 @@ pub(crate) fn converge(input: CheckInput) -> Result<Checked> {
         let key = format!("{namespace}/{name}");
         let folder = Folder { machine: &machine, path: text(located, "/path").to_owned() }.resolved();
         let path = folder.context(format!("the PVC {key}"))?.path;
-        let judged =
-            if input.accept.contains(&key) { Ok(vec![ACCEPTED_TAG.to_owned()]) } else { night.judge(&key, &path) };
+        let own = |words: &[String]| words.iter().filter(|it| it.trim_start_matches('!') == key).cloned().collect();
+        let (answers, mut ledger) =
+            (Answers { accept: own(&input.accept), volatile: own(&input.volatile) }, Ledger::default());
+        let judged = night.judge(&key, &path, &answers, &mut ledger);
         checked.paths.insert(name.to_owned(), path);
         let more = match judged {
             Err(doubt) if matches!(doubt.kind(), Kind::Failed | Kind::TimedOut) => {
                 warn!(
                     "{key} {}. Its earlier backups stay. Restore it, or, if it's right, save with --var 'accept={}'",
-                    doubt.message(),
+                    doubt.message().trim_end_matches(": is its disk mounted?"),
                     json!([key])
                 );
+                ledger.items.values_mut().for_each(|it| it.suspect = Some(doubt.message().to_owned()));
                 vec![SUSPECT_TAG.to_owned()]
             }
             other => other?,
         };
+        checked.ledgers.insert(name.to_owned(), serde_json::to_string(&ledger)?);
         let tags = items(located, "/tags").iter().filter_map(Value::as_str);
         checked.tags.insert(name.to_owned(), tags.map(str::to_owned).chain(more).collect());
     }
@@ -84,10 +92,10 @@ pub(crate) fn converge(input: CheckInput) -> Result<Checked> {
 }
 
 /// Waits until the host reaches the place of the repository, which needn't exist yet.
-fn wait_for_snapshots(store: Store<'_>) -> Result<Vec<Snapshot>> {
+fn wait_for_snapshots(store: Store<'_>) -> Result<Snapshots> {
     wait_until("the repository", Period::minutes(3), Period::seconds(3), || match store.trouble()? {
-        None => Ok(Probe::Ready(Snapshot::parse_all(&store.read(&["snapshots"])?)?)),
-        Some((Trouble::Missing, _)) => Ok(Probe::Ready(Vec::new())),
+        None => Ok(Probe::Ready(store.list()?)),
+        Some((Trouble::Missing, _)) => Ok(Probe::Ready(Snapshots::default())),
         Some((Trouble::Other, said)) => Ok(Probe::NotYet(said)),
         Some(trouble) => Err(store.error(&trouble)),
     })
@@ -97,55 +105,57 @@ fn wait_for_snapshots(store: Store<'_>) -> Result<Vec<Snapshot>> {
 struct Night<'a> {
     cluster: &'a Cluster,
     store: Store<'a>,
+    snapshots: &'a Snapshots,
     saved: Histories<'a>,
     /// The PVCs of the namespace.
     all: Vec<Value>,
 }
 
 impl Night<'_> {
-    /// Returns further tags for a PVC that has its data. An error continues the name of a PVC that is suspect.
-    fn judge(&self, key: &str, folder: &str) -> Result<Vec<String>> {
+    /// Fills in the ledger, and returns further tags. An error continues the name of a PVC that is suspect.
+    fn judge(&self, key: &str, folder: &str, answers: &Answers, ledger: &mut Ledger) -> Result<Vec<String>> {
         let live = self.all.iter().find(|it| record::key(it) == key).context("is gone")?;
         let own = self.saved.get(key).into_iter().flatten().filter(|it| history::is_of(it, live, folder));
         let own = Vec::from_iter(own.copied());
         let restored = history::unconfirmed_restore(&self.saved, live);
-        if let Some((source, snapshot)) = restored {
-            self.ensure_is_recovered(&Backup::open(self.store, source, &self.saved[source], &[&snapshot.id])?, key)?;
-        }
-        let Some(good) = restored.map(|it| it.1).or_else(|| history::last_good(&own)) else {
-            if let Some(earlier) = self.saved.get(key).and_then(|all| history::predecessor(all, live)) {
-                fail!("was made anew after its backup of {}, and not restored", earlier.minute());
+        let (good, is_accepted) =
+            (restored.map(|it| it.1).or_else(|| history::last_good(&own)), !answers.accept.is_empty());
+        if let Some(good) = good {
+            match loss::record_of(self.store, good, live) {
+                Err(error) if is_accepted && error.kind() == Kind::Failed => {}
+                record => {
+                    drop(ledger.items.insert(key.to_owned(), record.context("can't be compared with its backup")?))
+                }
             }
-            return Ok(Vec::new());
-        };
-        let has_new_password =
-            restored.is_none() && self.has_new_password(&Backup::open(self.store, key, &own, &[&good.id])?)?;
-        let passwords = good.number(PASSWORDS_TAG).saturating_add(has_new_password.into());
+            let later = history::last_good(&own).filter(|it| it.id != good.id && !is_accepted);
+            if let Some((night, record)) = later.zip(ledger.items.get_mut(key)) {
+                // Its damage may be the reason for the restore.
+                let later = match loss::record_of(self.store, night, live) {
+                    Err(error) if error.kind() == Kind::Failed => record.clone(),
+                    later => later?,
+                };
+                record.go_back_from(later, night);
+            }
+            *ledger = std::mem::take(ledger).inherited(good, self.snapshots);
+        }
 
-        let comparison = Comparison::make(self.store, good, live, folder)?;
-        let is_rewritten_again = || match own.iter().rfind(|it| it.age() >= 0).filter(|it| it.id != good.id) {
-            // A restore since that night explains the new files, too.
-            Some(last) if Some(last.seconds()) > record::restored_at(live) => {
-                Comparison::make(self.store, last, live, folder).map(|it| it.verdict() == Verdict::Rewritten)
-            }
-            _ => Ok(false),
-        };
-        let rewrites = match comparison.verdict() {
-            Verdict::Kept => good.has_tag(REWRITES_TAG),
-            Verdict::Rewritten if good.has_tag(REWRITES_TAG) || !comparison.has_shrunk() && is_rewritten_again()? => {
-                true
-            }
-            Verdict::Rewritten if !comparison.has_shrunk() && own.last().is_some_and(|it| it.id == good.id) => {
-                warn!("{key}: {}. Its backup of {} stays", comparison.describe(), good.minute());
-                return Ok([SUSPECT_TAG, UNDECIDED_TAG].map(str::to_owned).into());
-            }
-            _ => fail!("may have lost data since {}: {}", good.minute(), comparison.describe()),
-        };
-        let mut tags = Vec::from_iter((passwords > 0).then(|| format!("{PASSWORDS_TAG}{passwords}")));
-        if rewrites {
-            tags.extend([REWRITES_TAG.to_owned(), format!("{BYTES_TAG}{}", comparison.live_bytes())]);
+        let mut passwords = good.map_or(0, |it| it.number(PASSWORDS_TAG));
+        if is_accepted {
+            passwords = 0;
+        } else if let Some((source, snapshot)) = restored {
+            self.ensure_is_recovered(&Backup::open(self.store, source, &self.saved[source], &[&snapshot.id])?, key)?;
+        } else if let Some(good) = good {
+            let is_new = self.has_new_password(&Backup::open(self.store, key, &own, &[&good.id])?)?;
+            passwords = passwords.saturating_add(is_new.into());
+        } else if let Some(earlier) = self.saved.get(key).and_then(|all| history::predecessor(all, live)) {
+            fail!("was made anew after its backup of {}, and not restored", earlier.minute());
         }
-        Ok(tags)
+        ledger.add_night(&self.store.backups("").site, &[loss::item(live, folder)], answers)?;
+        if let Some(why) = ledger.items.values().find_map(|record| record.suspect.as_ref()) {
+            fail!("{why}");
+        }
+        let passwords = (passwords > 0).then(|| format!("{PASSWORDS_TAG}{passwords}"));
+        Ok(passwords.into_iter().chain(is_accepted.then(|| ACCEPTED_TAG.to_owned())).collect())
     }
 
     /// True if a Secret of the PVC's app has other values than were saved. Fails if it has lost a key.

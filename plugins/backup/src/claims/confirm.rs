@@ -1,11 +1,10 @@
 //! `confirm-claims`: ends a night by asking the repository whether each PVC has a backup that can be trusted.
 
-use runbook_backup_core::claim::{SUSPECT_TAG, UNDECIDED_TAG};
 use runbook_sdk::prelude::*;
 
 use super::history;
 use super::record::text;
-use crate::repository::{self, Snapshot};
+use crate::repository::Snapshot;
 use crate::store::{Login, Store};
 
 /// The inputs of `confirm-claims`.
@@ -20,19 +19,20 @@ pub(crate) struct ConfirmInput {
 pub(crate) fn converge(input: ConfirmInput) -> Result<()> {
     let store = Store { machine: &Machine::target("host")?, login: &input.login };
     // A plan doesn't have tonight's backups.
-    let Some(listed) = store.look(&["snapshots"]).reads(["backup"]).observe().if_known()? else { return Ok(()) };
-    repository::check(&listed, "reading the repository")?;
+    if store.look(&["nothing"]).reads(["backup"]).observe().if_known()?.is_none() {
+        return Ok(());
+    }
     let keys = input.claims.iter().map(|it| format!("{}/{}", text(it, "/namespace"), text(it, "/name")));
-    judge(&Snapshot::parse_all(&listed)?, keys)
+    judge(&store.list()?.0, keys)
 }
 
 fn judge(snapshots: &[Snapshot], keys: impl Iterator<Item = String>) -> Result<()> {
     let saved = history::of(snapshots);
     let (mut faults, mut suspects) = (Vec::new(), Vec::new());
     for key in keys {
-        match saved.get(&key).and_then(|all| all.iter().rfind(|it| !history::is_of_the_future(it))) {
+        match saved.get(&key).and_then(|all| all.last()) {
             None => faults.push(format!("{key} has no backup")),
-            Some(last) if last.has_tag(SUSPECT_TAG) && !last.has_tag(UNDECIDED_TAG) => suspects.push(key),
+            Some(last) if last.may_lack_data() => suspects.push(key),
             Some(_) => {}
         }
     }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use runbook_backup_core::claim::{ORIGIN, ORIGIN_TAG, RESTORED, RESTORED_TAG, SUSPECT_TAG};
+use runbook_backup_core::claim::{ORIGIN, ORIGIN_TAG, RESTORED, RESTORED_TAG};
+use runbook_backup_core::jobs::Job;
+use runbook_backup_core::retention::CLOCK_SKEW;
 use runbook_backup_core::{STACK_LIST, time};
 use runbook_sdk::prelude::*;
 
@@ -15,20 +17,6 @@ const SETTLED_AFTER: i64 = 30 * 86_400;
 
 /// The snapshots of each PVC, the oldest first, by NAMESPACE/NAME.
 pub(super) type Histories<'a> = BTreeMap<String, Vec<&'a Snapshot>>;
-
-/// Makes the snapshots of PVCs that are dated in the future suspect. They would hide all nights until then.
-pub(super) fn distrust_future(all: &mut [Snapshot]) {
-    for snapshot in all.iter_mut().filter(|it| origin(it).is_some() && is_of_the_future(it)) {
-        let (name, id) = (&snapshot.host, short_id(snapshot));
-        warn!("a backup of {name} is dated {}. If your clock is right: restic forget {id}", snapshot.minute());
-        snapshot.tags.push(SUSPECT_TAG.to_owned());
-    }
-}
-
-pub(super) fn is_of_the_future(snapshot: &Snapshot) -> bool {
-    const CLOCK_SKEW: i64 = 3600;
-    snapshot.age() < -CLOCK_SKEW
-}
 
 pub(super) fn of(all: &[Snapshot]) -> Histories<'_> {
     let lists_stacks = |it: &&Snapshot| it.paths.iter().any(|path| path == STACK_LIST);
@@ -69,7 +57,7 @@ pub(super) fn is_of(snapshot: &Snapshot, live: &Value, path: &str) -> bool {
 }
 
 pub(super) fn last_good<'a>(history: &[&'a Snapshot]) -> Option<&'a Snapshot> {
-    history.iter().rfind(|it| !it.has_tag(SUSPECT_TAG)).copied()
+    history.iter().rfind(|it| !it.may_lack_data()).copied()
 }
 
 /// Returns the last good snapshot if it's of an earlier PVC of this name, whose data `live` wasn't given.
@@ -84,10 +72,10 @@ pub(super) fn predecessor<'a>(history: &[&'a Snapshot], live: &Value) -> Option<
 pub(super) fn unconfirmed_restore<'a>(saved: &'a Histories<'_>, live: &Value) -> Option<(&'a str, &'a Snapshot)> {
     let (id, restored_at) = (annotation(live, RESTORED)?, record::restored_at(live)?);
     let good = saved.get(&record::key(live)).and_then(|history| last_good(history));
-    if good.is_some_and(|good| good.id != id && good.seconds() >= restored_at) {
+    if good.is_some_and(|good| !good.is(id) && good.seconds() >= restored_at && good.age() >= -CLOCK_SKEW) {
         return None;
     }
-    saved.iter().find_map(|(key, history)| Some((key.as_str(), *history.iter().find(|it| it.id == id)?)))
+    saved.iter().find_map(|(key, history)| Some((key.as_str(), *history.iter().find(|it| it.is(id))?)))
 }
 
 /// The snapshot that a PVC is restored from.
@@ -109,8 +97,9 @@ impl<'a> Backup<'a> {
         ensure!(another.is_none(), "`snapshot` names several snapshots of {key}");
         let snapshot = *named.or(history.last()).context("there is no snapshot")?;
         let read = |_| -> Result<Record> {
-            let record: Value =
-                store.read(&["dump", &snapshot.id, &format!("{}/claim.json", objects_folder(key))])?.json()?;
+            let job = Job::new("look_in_snapshot").arg(&snapshot.id).arg(format!("{}/claim.json", objects_folder(key)));
+            let text = store.backups(&snapshot.host).site.lines(job).context("reading the repository")?.concat();
+            let record: Value = serde_json::from_str(&text)?;
             ensure!(record["format"] == FORMAT, "a newer runbook has made the backup of {key}: install that");
             Ok(serde_json::from_value(record)?)
         };

@@ -89,6 +89,10 @@ impl Folder<'_> {
         Ok(Self { path, ..self })
     }
 
+    pub(super) fn exists(&self) -> Result<bool> {
+        Ok(store::look(self.machine, &["exists", &self.path]).observe()?.ok_if(&[0, 1])?.success())
+    }
+
     pub(super) fn has_data(&self) -> Result<bool> {
         let entries = store::look(self.machine, &["entries", &self.path]).observe()?;
         repository::check(&entries, "can't be read")?;

@@ -53,6 +53,12 @@ pub(crate) fn converge(input: PrepareInput) -> Result<Prepared> {
     for (key, claim) in &work.claims {
         let is_bound = Condition::Equals("/status/phase".to_owned(), json!("Bound"));
         cluster.wait(&reference(CLAIM, key), &is_bound, BINDS)?;
+        let shares = |(_, other): &(&String, &ClaimWork)| other.folder.is_some() && other.folder == claim.folder;
+        let newest = work.claims.iter().filter(shares).max_by_key(|(_, other)| other.time);
+        if let Some((other, _)) = newest.filter(|(other, _)| *other != key) {
+            warn!("{key} has the same folder as {other}, and gets the newer backup, which is that one's");
+            continue;
+        }
         let (host, path) = claim.folder.clone().map_or_else(|| locate(&cluster, &nodes, key), Ok)?;
         // The backup of an outer volume has this folder, too, but maybe from a moment at which its app ran.
         let mut others = work.claims.values().filter_map(|other| other.folder.as_ref());

@@ -144,7 +144,7 @@ fn earlier_secrets(
         Some((Trouble::Missing, _)) => return Ok(Some(Vec::new())),
         Some(trouble) => return Err(store.error(&trouble)),
     }
-    let all = Snapshot::parse_all(&store.read(&["snapshots"])?)?;
+    let all = store.list()?.0;
     let histories = history::of(&all);
     // After a restore under another name, its first backup continues that of the old name.
     let is_own = |it: &&&Snapshot| history::origin(it) == Some(record::origin(live));

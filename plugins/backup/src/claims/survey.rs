@@ -80,8 +80,7 @@ pub(crate) fn converge(input: SurveyInput) -> Result<Surveyed> {
     let cluster = Cluster::target()?;
     let nodes = Nodes::read(&cluster)?;
     let store = Store { machine: nodes.reader(), login: &input.login };
-    let mut snapshots = store.snapshots()?;
-    history::distrust_future(&mut snapshots);
+    let snapshots = store.snapshots()?.0;
     let saved = history::of(&snapshots);
     if saved.is_empty() {
         let (found, advice) = ("the repository has no backup of a PVC", "Is it the one that claims-save uses?");

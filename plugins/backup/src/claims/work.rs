@@ -19,6 +19,9 @@ pub(super) struct ClaimWork {
     pub(super) snapshot: String,
     /// The snapshot's time and age, for people.
     pub(super) made: String,
+    /// Its time in seconds since 1970.
+    #[serde(default)]
+    pub(super) time: i64,
     pub(super) origin: Option<String>,
     /// The time of the PVC's last restore before this one.
     pub(super) last_restore: Option<i64>,

@@ -5,7 +5,8 @@
 
 use runbook_sdk::prelude::*;
 
-use super::{Catalog, Place, Server, Stored};
+use super::{Catalog, Place, Server, Stored, Volume};
+use crate::paths::is_below;
 
 /// Other copies of some of a catalog's places and servers.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -14,6 +15,9 @@ pub(crate) struct Copies {
     pub(crate) places: Vec<Place>,
     /// Each with the name of its stack.
     pub(crate) servers: Vec<(String, Server)>,
+    /// The volumes of those places, if the host no longer has them.
+    #[serde(skip)]
+    volumes: Vec<Volume>,
 }
 
 impl Copies {
@@ -26,7 +30,12 @@ impl Copies {
     pub(crate) fn add(&mut self, item: &str, good: &Catalog, tonight: &Catalog) {
         if let Some(old) = good.places.iter().find(|it| good.describe(&it.path) == item) {
             let path = tonight.path_for(&old.path, good).unwrap_or_else(|| old.path.clone());
-            let stacks = tonight.place(&path).unwrap_or(old).stacks.clone();
+            let stacks = tonight.place(&path).filter(|it| !it.stacks.is_empty()).unwrap_or(old).stacks.clone();
+            if tonight.place(&path).is_none() && !tonight.places.iter().any(|it| is_below(&path, &it.path)) {
+                let around = good.places.iter().rfind(|it| is_below(&old.path, &it.path) && !it.mounts.is_empty());
+                self.places.extend(around.cloned());
+                self.volumes.extend(good.volume_of(&old.path).filter(|it| it.anonymous.is_none()).cloned());
+            }
             self.places.push(Place { path, stacks, ..old.clone() });
         }
         for (stack, old) in good.stacks.iter().flat_map(|it| it.servers.iter().map(move |server| (&it.name, server))) {
@@ -51,6 +60,11 @@ impl Catalog {
     /// Puts these copies in, and returns those that they replace.
     pub(crate) fn exchange(&mut self, copies: Copies) -> Copies {
         let mut replaced = Copies::default();
+        for volume in copies.volumes {
+            if !self.volumes.iter().any(|it| it.name == volume.name) {
+                self.volumes.push(volume);
+            }
+        }
         for place in copies.places {
             replaced.places.extend(self.places.extract_if(.., |it| it.path == place.path));
             self.places.push(place);

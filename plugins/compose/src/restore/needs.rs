@@ -6,8 +6,8 @@ use runbook_sdk::prelude::*;
 
 use super::Restore;
 use super::loading::Load;
-use super::notes::{MOVING, NEW, database_key, volume_key};
-use crate::catalog::{Place, PlaceKind, Server};
+use super::notes::{DONE, MOVING, NEW, database_key, volume_key};
+use crate::catalog::{Place, PlaceKind, Server, Stored};
 use crate::files::{self, Contents, File, FileKind};
 use crate::jobs::{Job, kit};
 use crate::paths::{is_below, literal, outermost};
@@ -183,8 +183,7 @@ impl<'a> Restore<'a> {
             let database = catalog.databases().find(|(_, server, it)| server.url(it) == *item && !is_loaded(item));
             let key = place.and_then(|it| self.destination(&it.path));
             let key = key.or(database.map(|(_, server, it)| database_key(&server.container, &it.name)));
-            let lines = if self.docker.id == catalog.docker_id { catalog.notes } else { 0 };
-            if key.is_some_and(|key| !self.notes.has_since(lines, &key)) {
+            if key.is_some_and(|key| !self.notes.has_since(catalog, &self.docker, &key)) {
                 let problem = format!(
                     "{item} has data, which were suspect on that night, and a restore overwrites nothing. To get the good copy, take its \
                      stack down, and move them away. If they are right, name it in `accept`"
@@ -192,6 +191,32 @@ impl<'a> Restore<'a> {
                 self.block(&record.groups, problem);
             }
         }
+    }
+
+    /// On another machine, sets aside the stacks whose folders have some files, but lack most of the saved ones: those
+    /// of an application that was started too early, or a new home folder.
+    pub(super) fn refuse_other_data(&mut self) -> Result<()> {
+        let catalog = self.catalog;
+        let kept = catalog.places.iter().filter(|it| it.kind == PlaceKind::Folder && self.present.contains(&*it.path));
+        let kept = kept.filter_map(|it| Some((it, self.destination(&it.path)?, catalog.expected(it)?)));
+        let kept = Vec::from_iter(kept.filter(|(place, path, _)| {
+            !self.notes.is(path, DONE) && !place.stacks.iter().any(|stack| self.blocked.contains(stack))
+        }));
+        if self.docker.id == catalog.docker_id || kept.is_empty() {
+            return Ok(());
+        }
+        let amounts = self.count_files(&Vec::from_iter(kept.iter().map(|(_, path, _)| path.as_str())))?;
+        for ((place, _, expected), amount) in kept.into_iter().zip(amounts) {
+            let Some(part) = expected.shortfall(amount) else { continue };
+            let (name, Stored { snapshot, path, .. }) = (catalog.describe(&place.path), &place.stored);
+            let problem = format!(
+                "{name} has other data here, only {part}, and a restore overwrites nothing. Take its stack down, and move \
+                 them away. Or fetch the saved ones with `restic restore {snapshot:.8} --include '{path}' --target FOLDER`, \
+                 and copy them in. If they are right, name it in `accept`"
+            );
+            self.block(&place.stacks, problem);
+        }
+        Ok(())
     }
 
     /// Sets aside the stacks that would start without something that the backup lacks, such as a network share.

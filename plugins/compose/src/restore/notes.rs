@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 
 use runbook_sdk::prelude::*;
 
+use crate::catalog::Catalog;
+use crate::docker::Docker;
 use crate::files::File;
 use crate::jobs::{Ended, Job};
 use crate::repository::seconds_now;
@@ -17,7 +19,7 @@ pub(crate) const FILE: &str = "restores";
 pub(super) const MOVING: &str = "moving";
 /// A server, a database or an anonymous volume is ours, and hasn't got its data yet.
 pub(super) const NEW: &str = "new";
-pub(super) const DONE: &str = "done";
+pub(crate) const DONE: &str = "done";
 
 #[derive(Debug, Default)]
 pub(crate) struct Notes {
@@ -48,7 +50,7 @@ impl Notes {
         if lines.is_empty() { Job::default() } else { Job::new("append_note").arg(FILE).args(lines) }
     }
 
-    pub(super) fn is(&self, key: &str, state: &str) -> bool {
+    pub(crate) fn is(&self, key: &str, state: &str) -> bool {
         self.last.get(key).is_some_and(|(noted, _)| noted == state)
     }
 
@@ -62,8 +64,9 @@ impl Notes {
         self.last.get(key).is_some_and(|(state, noted)| state == DONE && noted == stamp)
     }
 
-    /// True if a restore has dealt with a key since the notes had this many lines.
-    pub(super) fn has_since(&self, lines: usize, key: &str) -> bool {
+    /// True if a restore has dealt with a key on this host since a night.
+    pub(crate) fn has_since(&self, night: &Catalog, host: &Docker, key: &str) -> bool {
+        let lines = if host.id == night.docker_id { night.notes } else { 0 };
         self.keys.iter().skip(if lines <= self.keys.len() { lines } else { 0 }).any(|it| it == key)
     }
 
@@ -95,7 +98,7 @@ pub(crate) fn server_key(container: &str) -> String {
     format!("server:{}", container.replace('_', "-"))
 }
 
-pub(super) fn database_key(container: &str, database: &str) -> String {
+pub(crate) fn database_key(container: &str, database: &str) -> String {
     format!("{}/{database}", server_key(container))
 }
 

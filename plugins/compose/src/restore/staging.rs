@@ -18,6 +18,9 @@ use crate::paths::{Skip, is_below, is_in, join, literal, outermost, rebase};
 use crate::repository::restic_error;
 use crate::words::{list, size};
 
+/// The name of the hidden folder at the top of each disk.
+const STAGE: &str = ".runbook-restore";
+
 /// Something to fetch.
 #[derive(Debug, Clone)]
 pub(super) struct Item<'a> {
@@ -133,7 +136,7 @@ impl<'a> Restore<'a> {
                     (true, false) => ("files", folder.to_owned()),
                     (false, _) => ("other", self.folder_around(item.stored)),
                 };
-            let root = join(disk, ".runbook-restore");
+            let root = join(disk, STAGE);
             let short = snapshot.get(..8).unwrap_or(snapshot);
             routes.entry(snapshot).or_default().add(path, &prefix, format!("{root}/{short}/{tree}"));
             self.staging.roots.insert(root);
@@ -164,10 +167,10 @@ impl<'a> Restore<'a> {
     }
 
     fn check_room(&self, needed: &BTreeMap<String, u64>) -> Result<()> {
-        let jobs: Vec<Job> = needed.keys().map(|disk| Job::new("look_room").arg(disk)).collect();
+        let jobs: Vec<Job> = needed.keys().map(|disk| Job::new("look_room").arg(disk).arg(join(disk, STAGE))).collect();
         for ((disk, needed), ended) in needed.iter().zip(self.site.look(kit::DOCKER, &jobs)?) {
             let lines = ended.ok().context(format!("looking for room on {disk}"))?;
-            let free = lines.iter().filter_map(|line| line.parse::<u64>().ok()).fold(0, u64::saturating_add);
+            let free: u64 = lines.concat().parse().unwrap_or_default();
             let disk = self.trial.as_ref().map_or(disk.as_str(), |trial| trial.folder);
             let advice = match self.trial {
                 Some(_) => "Make room, or name another folder as `scratch`",
@@ -253,6 +256,12 @@ impl<'a> Restore<'a> {
         Ok(results.collect())
     }
 
+    /// Counts the files in some folders of the host. Each counts for the innermost one.
+    pub(super) fn count_files(&self, paths: &[&str]) -> Result<Vec<Amount>> {
+        let job = Job::of("look_amounts", outermost(paths.iter().copied())).arg("--").args(paths);
+        Amount::parse_all(&self.site.lines(job)?, paths.len())
+    }
+
     /// Counts what has arrived, and gives up the places that lack much. restic says nothing if a snapshot lacks a path.
     pub(super) fn check_arrivals(&mut self) -> Result<()> {
         let catalog = self.catalog;
@@ -262,9 +271,8 @@ impl<'a> Restore<'a> {
         if self.is_plan || fetched.is_empty() {
             return Ok(());
         }
-        let paths = || fetched.iter().map(|(_, path)| path.as_str());
-        let lines = self.site.lines(Job::new("look_amounts").args(outermost(paths())).arg("--").args(paths()))?;
-        for ((place, _), amount) in fetched.iter().zip(Amount::parse_all(&lines, fetched.len())?) {
+        let amounts = self.count_files(&Vec::from_iter(fetched.iter().map(|(_, path)| path.as_str())))?;
+        for ((place, _), amount) in fetched.iter().zip(amounts) {
             self.bytes.insert(place.path.clone(), amount.bytes);
             let (name, expected) = (catalog.describe(&place.path), catalog.expected(place));
             // An older backup only says how much room a folder took, with its SQLite files.
@@ -272,14 +280,25 @@ impl<'a> Restore<'a> {
             let had_files =
                 place.kind == PlaceKind::Folder && place.contents == Contents::Files && place.stored.bytes > 0;
             let is_unmeasured = self.backup.number(NUMBER_TAG) == 0 && had_files && !has_inner && !is_transient(&name);
-            if let Some(shortfall) = expected.and_then(|it| it.shortfall(amount)) {
+            // An earlier night's database takes the place of a file.
+            let exchanged = catalog
+                .places
+                .iter()
+                .filter(|it| is_below(&it.path, &place.path) && it.stored.snapshot != place.stored.snapshot);
+            let fault = match expected.and_then(|it| it.shortfall(amount)) {
+                Some(part) => Some(format!(
+                    "of {name}, the backup has only {part}. Choose another `night`, or name it in `accept`"
+                )),
+                None => (is_unmeasured && amount.files == 0)
+                    .then(|| format!("the backup lacks the files of {name}. Choose another `night`")),
+            };
+            if let Some(fault) = fault {
                 let around = fetched.iter().filter(|(it, _)| is_in(&place.path, &it.path));
                 self.staging.failed.extend(around.map(|(it, _)| it.stored.clone()));
-                let advice = "Choose another `night`, or name it in `accept`";
-                self.block(&place.stacks, format!("of {name}, the backup has only {shortfall}. {advice}"));
-            } else if is_unmeasured && amount.files == 0 {
-                self.block(&place.stacks, format!("the backup lacks the files of {name}. Choose another `night`"));
-            } else if let Some(measure) = expected.filter(|it| amount.files < it.lasting.files) {
+                self.block(&place.stacks, fault);
+            } else if let Some(measure) =
+                expected.filter(|it| it.lasting.files > amount.files + exchanged.count() as u64)
+            {
                 warn!("{name} has {amount} in the backup, and had {} just before", measure.all);
             }
         }

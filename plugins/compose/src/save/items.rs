@@ -1,7 +1,8 @@
 //! Lists the items of a Docker host, which the backup core compares with their last good copies.
 
 use runbook_backup_core::ledger::{Item, Ledger, Record};
-use runbook_backup_core::measure::{Origin, Source, is_dated, is_transient};
+use runbook_backup_core::loss;
+use runbook_backup_core::measure::{Origin, Source, is_spare, is_transient, measure};
 use runbook_sdk::prelude::*;
 
 use crate::catalog::{Catalog, Database, MISSING, Place, PlaceKind, Server, Stack};
@@ -10,8 +11,9 @@ use crate::docker::Docker;
 use crate::files::{Contents, Mounts};
 use crate::jobs::{Job, Site, kit};
 use crate::paths::{self, file_name, is_below, is_in, literal};
-use crate::restore::notes::{Notes, server_key};
+use crate::restore::notes::{DONE, Notes, database_key, server_key};
 use crate::survey::Picture;
+use crate::words::list;
 
 /// The facts about tonight's host.
 pub(super) struct Tonight<'a> {
@@ -104,10 +106,47 @@ impl Tonight<'_> {
         Ok(items)
     }
 
-    /// Returns the suspects that tonight doesn't measure, as when somebody has stopped their stack. They stay suspect.
-    pub(super) fn still_suspect(&self, items: &[Item]) -> Vec<Item> {
-        let suspects =
-            self.picture.catalog.ledger.suspects().filter(|(name, ..)| !items.iter().any(|it| it.name == **name));
+    /// Returns the items whose mounts have got another source that lacks their data, as after a typing error.
+    pub(super) fn displaced(&self, host: &Site<'_>, earlier: &Catalog) -> Result<Vec<Item>> {
+        let (catalog, mut items) = (&self.picture.catalog, Vec::new());
+        for old in &earlier.places {
+            let takes_over = |it: &&Place| !it.mounts.is_disjoint(&old.mounts) && !it.is_excluded;
+            let Some(new) = catalog.places.iter().find(takes_over) else { continue };
+            let is_still_mounted = catalog.path_for(&old.path, earlier).is_some_and(|path| {
+                is_in(&path, &new.path) || catalog.place(&path).is_some_and(|it| !it.mounts.is_empty())
+            });
+            let is_own = |it: &&Place| it.path == old.path || is_below(&it.path, &old.path) && it.mounts.is_empty();
+            for place in earlier.places.iter().filter(|_| !is_still_mounted).filter(is_own) {
+                let record = catalog.ledger.items.get(&earlier.describe(&place.path));
+                let Some(good) = record.and_then(Record::expected) else { continue };
+                let path = paths::rebase(&place.path, &old.path, &new.path);
+                let source = match place.kind {
+                    PlaceKind::Sqlite => Source::Database(Job::new("look_sqlite_tables").arg(path), None),
+                    _ => Source::Files(path, Vec::new()),
+                };
+                let seen = measure(host, &[(&source, &good.sample)])?.pop().and_then(Result::ok).unwrap_or_default();
+                if loss::was_left_behind(good, &seen) {
+                    let (mounts, name) = (list(&old.mounts), catalog.describe(&new.path));
+                    let why = format!("was at {mounts}, where {name} is now, without those data");
+                    items.push(self.of_place(place, earlier, Source::Gone(why)));
+                }
+            }
+        }
+        Ok(items)
+    }
+
+    /// Returns the suspects that tonight doesn't measure, as when somebody has stopped their stack. They stay suspect,
+    /// unless they have been restored since the last night.
+    pub(super) fn still_suspect(&self, items: &[Item], earlier: &Catalog) -> Vec<Item> {
+        let catalog = &self.picture.catalog;
+        let places = earlier.places.iter().map(|it| (earlier.describe(&it.path), catalog.path_for(&it.path, earlier)));
+        let databases = earlier
+            .databases()
+            .map(|(_, server, it)| (server.url(it), Some(database_key(&server.container, &it.name))));
+        let is_restored = |key: &String| self.notes.is(key, DONE) && self.notes.has_since(earlier, self.docker, key);
+        let restored = places.chain(databases).filter(|(_, key)| key.as_ref().is_some_and(is_restored));
+        let settled = Vec::from_iter(restored.map(|(name, _)| name).chain(items.iter().map(|it| it.name.clone())));
+        let suspects = catalog.ledger.suspects().filter(|(name, ..)| !settled.contains(name));
         let item = |(name, record, _): (&String, &Record, _)| Item {
             name: name.clone(),
             groups: record.groups.clone(),
@@ -131,15 +170,12 @@ impl Tonight<'_> {
     fn of_place(&self, place: &Place, catalog: &Catalog, source: Source) -> Item {
         let is_database = place.kind == PlaceKind::Sqlite;
         let folder = self.around(&place.path).filter(|_| is_database).unwrap_or(place);
-        // Applications rotate dated copies of their databases.
-        let is_spare =
-            |part: &str| is_transient(part) || is_dated(part) || matches!(part, "bak" | "backup" | "backups" | "old");
         let inner = if folder.path == place.path { file_name(&place.path) } else { &place.path[folder.path.len()..] };
         Item {
             name: catalog.describe(&place.path),
             groups: place.stacks.clone(),
             source,
-            is_transient: self.is_transient(folder) || is_database && inner.split(['/', '.']).any(is_spare),
+            is_transient: self.is_transient(folder) || is_database && is_spare(inner),
             origin: self.origin(&folder.path, &folder.path),
         }
     }

@@ -33,13 +33,12 @@ pub(super) fn make(
     good: Copies,
 ) -> Result<Option<Made>> {
     let maker = Maker { host, repository, all };
-    let folder = data_folder(&repository.key.name);
     // The jobs clean up by themselves, unless they are killed. Dumps may have secrets.
-    let clean_up = Job::new("remove_paths").arg(&folder).then("release_containers");
+    let clean_up = Job::of("remove_paths", &picture.own_folders).then("release_containers");
     let summary =
         if picture.holds.is_empty() { "remove the dumps" } else { "remove the dumps, and start what is stopped" };
     let clean_up = host.change(summary, kit::DOCKER, &[clean_up])?;
-    clean_up.with(|change| change.repeats().alters([format!("path:{folder}")]).at_step_end()).run()?;
+    clean_up.with(|change| change.repeats().alters(picture.own_facets()).at_step_end()).run()?;
 
     let mut made_parts = Vec::new();
     for stack in picture.holds.keys().cloned().collect::<Vec<_>>() {
@@ -116,11 +115,11 @@ impl Maker<'_> {
     fn make_main(&self, picture: &Picture, good: Copies) -> Result<Option<Made>> {
         let (catalog, name) = (&picture.catalog, &self.repository.key.name);
         let folder = data_folder(name);
-        let paths: Vec<&str> = unsaved(catalog).chain([folder.as_str()]).collect();
+        let paths: Vec<&str> = unsaved(catalog).chain(picture.own_folders.iter().map(String::as_str)).collect();
         let job = Job::new("copy_file").arg("{saved-catalog}").arg(format!("{folder}/catalog.json"));
         let job = job.then("copy_file").arg("{saved-manifest}").arg(format!("{folder}/manifest"));
         let job = job.and(self.back_up(name, &TAGS, &paths, picture)).then("remember_backup").arg("{saved-catalog}");
-        let job = job.then("look_file_count").arg(&folder);
+        let job = job.then("look_file_count").args(&picture.own_folders);
         let mut stored = catalog.clone();
         stored.suspect = stored.exchange(good);
 
@@ -147,20 +146,25 @@ impl Maker<'_> {
                 skips.push(Skip::Contents(place.path.clone()));
             }
         }
-        let patterns = exclusions(&skips, paths).into_iter().chain(picture.patterns.iter().cloned());
-        // No pattern of the user's may hit the dumps and the catalog.
-        let own = format!("!{}", literal(&data_folder(&self.repository.key.name)));
-        let patterns = patterns.chain([".runbook-restore".to_owned(), own]);
+        // Any pattern makes restic a tenth slower. A killed restore leaves its folder at the top of a disk.
+        let has_disk = picture.catalog.places.iter().any(|it| paths.iter().any(|path| is_in(&it.disk, path)));
+        let mut patterns = [exclusions(&skips, paths), picture.patterns.clone()].concat();
+        if has_disk || !patterns.is_empty() {
+            // No pattern of the user's may hit the dumps and the catalog.
+            patterns.push(".runbook-restore".to_owned());
+            patterns.extend(picture.own_folders.iter().map(|folder| format!("!{}", literal(folder))));
+        }
         // restic would only take the last snapshot with the same paths, and otherwise read all files again.
         let parent = self.all.0.iter().rfind(|it| it.host == name && tags.iter().all(|tag| it.has_tag(tag)));
         let own_tags = picture.catalog.ledger.tags().into_iter().chain([self.all.next_tag(name)]);
         Job::new("back_up")
+            .args(parent.and(picture.catalog.ledger.scan_option()))
             .arg(format!("--host={name}"))
             .args(tags.iter().map(|tag| format!("--tag={tag}")))
             .args((tags == TAGS && !picture.problems.is_empty()).then(|| format!("--tag={INCOMPLETE_TAG}")))
             .args(own_tags.filter(|_| tags == TAGS).map(|tag| format!("--tag={tag}")))
             .args(parent.map(|parent| format!("--parent={}", parent.id)))
-            .args(patterns.map(|pattern| format!("--exclude={pattern}")))
+            .args(patterns.iter().map(|pattern| format!("--exclude={pattern}")))
             .args(outermost(paths.iter().copied()))
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use runbook_backup_core::measure::MANY_FILES;
 use runbook_sdk::prelude::*;
 
 use super::Survey;
@@ -28,7 +29,16 @@ impl Survey<'_> {
 
         let is_read = |place: &&Place| place.kind == PlaceKind::Folder && !place.is_excluded;
         let folders: Vec<Place> = picture.catalog.places.iter().filter(is_read).cloned().collect();
-        let job = |folder: &Place| Job::new("look_inside").arg(&folder.path).args(picture.not_of(folder));
+        let last_room = |folder: &Place| {
+            let last = &self.wishes.earlier?.ledger.items.get(&picture.catalog.describe(&folder.path))?.measure;
+            (last.all.files > MANY_FILES && last.room > 0).then(|| (folder.path.clone(), last.room))
+        };
+        picture.estimates = folders.iter().filter_map(last_room).collect();
+        let job = |folder: &Place| {
+            let function =
+                if picture.estimates.contains_key(&folder.path) { "look_briefly_inside" } else { "look_inside" };
+            Job::new(function).arg(&folder.path).args(picture.not_of(folder))
+        };
         let results = self.site.look(kit::DOCKER, &folders.iter().map(job).collect::<Vec<_>>())?;
 
         let mut databases: Vec<(String, &Place)> = Vec::new();
@@ -43,7 +53,8 @@ impl Survey<'_> {
                 lines.into_iter().skip(1).filter(|file| is_below(file, &folder.path) && self.is_in_use(file, folder));
             let found: BTreeSet<String> = found.collect();
             for place in self.picture.catalog.places.iter_mut().filter(|place| place.path == folder.path) {
-                place.stored.bytes = bytes;
+                place.stored.bytes =
+                    bytes.saturating_add(self.picture.estimates.get(&folder.path).copied().unwrap_or_default());
                 place.contents = match (files > 0, subfolders > 0) {
                     (true, _) => Contents::Files,
                     (false, true) => Contents::Folders,

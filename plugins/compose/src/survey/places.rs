@@ -281,7 +281,16 @@ impl Survey<'_> {
         let stored = Stored { bytes: file.bytes, ..Stored::at(&path) };
         let disk = self.mounts.point_of(&path).to_owned();
         let contents = if is_excluded { Contents::Empty } else { Contents::Files };
-        self.picture.catalog.places.push(Place { path, kind, stored, contents, disk, stacks, is_excluded });
+        self.picture.catalog.places.push(Place {
+            path,
+            kind,
+            stored,
+            contents,
+            disk,
+            stacks,
+            is_excluded,
+            ..Place::default()
+        });
     }
 
     /// Notes the versions of the files that define each stack.

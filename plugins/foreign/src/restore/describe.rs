@@ -8,13 +8,12 @@ use runbook_sdk::prelude::*;
 use super::Wanted;
 use crate::backup::Backup;
 use crate::catalog::Snapshot;
-use crate::dates;
-use crate::shell::Calls;
+use crate::shell::Job;
 use crate::survey::{Contents, Hints, Lack, Survey};
 use crate::words::list;
 
 pub(super) fn checks(backup: &Backup<'_>, chosen: &[&Snapshot], wanted: &Wanted) -> Result<Vec<Check>> {
-    let (now, mut checks) = (dates::now(), Vec::new());
+    let (now, mut checks) = (time::now(), Vec::new());
     let contents = Contents::list(backup, &wanted.name, chosen)?;
     let items = wanted.selection.items(chosen)?;
     for snapshot in chosen
@@ -32,7 +31,7 @@ pub(super) fn checks(backup: &Backup<'_>, chosen: &[&Snapshot], wanted: &Wanted)
         }
     }
 
-    let note = backup.shell.without_keys().look(Calls::of("look_note", [crate::prove::note(&wanted.name)]))?;
+    let note = backup.shell.without_keys().look(Job::of("look_state", [crate::prove::note(&wanted.name)]))?;
     let (what, advice) = ("test restore", "run the proof that `runbook inspect` has written");
     checks.push(match note.trim().parse::<i64>().map(|time| now - time) {
         Ok(age) => {

@@ -2,27 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use runbook_backup_core::measure::RESERVE;
 use runbook_sdk::prelude::*;
 
 use super::{Existing, Wanted};
 use crate::backup::Backup;
 use crate::catalog::Snapshot;
 use crate::layout::Series;
-use crate::paths::{append, below, is_volume, is_within, overlap, said};
+use crate::paths::{append, below, is_in, is_volume, overlap, said};
 use crate::selection::{Item, check_place};
-use crate::shell::{Calls, Shell, check_word};
+use crate::shell::{Job, Shell, check_word};
 use crate::words::size;
-
-/// The room that a file takes beyond its bytes, on average.
-const BYTES_PER_FILE: u64 = 2048;
-
-/// The room that has to stay free.
-const RESERVE: u64 = 10_000_000;
-
-/// Returns the room that files take on a disk.
-pub(crate) fn room_for(bytes: u64, files: u64) -> u64 {
-    bytes.saturating_add(files.saturating_mul(BYTES_PER_FILE))
-}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
@@ -71,12 +61,12 @@ impl<'a> Staging<'a> {
         for place in empty {
             let place = check_place("empty", place)?;
             match places.iter().find(|(other, _)| overlap(&place, other)) {
-                Some((other, _)) if is_within(&place, other) => {}
+                Some((other, _)) if is_in(&place, other) => {}
                 Some((other, _)) => invalid!("empty: {place} holds {other}"),
                 None => places.push((place, None)),
             }
         }
-        let mut calls = Calls::default();
+        let mut calls = Job::default();
         for (place, item) in &places {
             calls.add("look_place", [place.as_str(), item.as_ref().map_or("empty", |item| &item.snapshot.id)]);
         }
@@ -161,7 +151,7 @@ impl<'a> Staging<'a> {
         for spot in &mut self.spots {
             let Some(item) = &spot.item else { continue };
             let entry = listed.iter().find(|it| it.snapshot == item.snapshot).map(|it| it.tree.nearest(&item.source));
-            spot.bytes = entry.map_or(0, |entry| room_for(entry.bytes, entry.files));
+            spot.bytes = entry.map_or(0, |entry| entry.amount().room());
         }
         let Some((spot, needed)) = self.crowded() else { return Ok(()) };
         let (folder, free) = (spot.disk.split_once(' ').map_or("", |(_, folder)| folder), size(spot.free));
@@ -169,7 +159,7 @@ impl<'a> Staging<'a> {
     }
 
     /// Returns the calls that unpack everything, and then rename it.
-    pub(super) fn calls(&self, backup: &Backup<'_>, wanted: &Wanted) -> Result<Calls> {
+    pub(super) fn calls(&self, backup: &Backup<'_>, wanted: &Wanted) -> Result<Job> {
         // Each disk has a stage, with a folder for each snapshot and each empty place.
         let (mut stages, mut roots) = (BTreeMap::new(), Vec::new());
         let snapshots = self.snapshots();
@@ -178,7 +168,7 @@ impl<'a> Staging<'a> {
             let number = snapshots.iter().position(|it| spot.item.as_ref().is_some_and(|item| item.snapshot == *it));
             roots.push(number.map_or_else(|| format!("{stage}/empty-{index}"), |number| format!("{stage}/{number}")));
         }
-        let mut calls = Calls::default();
+        let mut calls = Job::default();
         stages.values().for_each(|stage| calls.add("make_stage", [stage]));
         let mut by_root: BTreeMap<&String, Vec<&Spot<'_>>> = BTreeMap::new();
         roots.iter().zip(&self.spots).for_each(|(root, spot)| by_root.entry(root).or_default().push(spot));
@@ -186,7 +176,7 @@ impl<'a> Staging<'a> {
             let items: Vec<&Item<'_>> = spots.iter().filter_map(|spot| spot.item.as_ref()).collect();
             let Some(first) = items.first() else { continue };
             let bytes = spots.iter().map(|spot| spot.bytes).sum::<u64>().to_string();
-            calls.append(backup.choose(first.snapshot));
+            calls = calls.and(backup.choose(first.snapshot));
             calls.add("fetch_into", [root, &bytes].into_iter().chain(items.iter().map(|item| &item.source)));
         }
 
@@ -219,7 +209,7 @@ impl<'a> Staging<'a> {
         for (root, spot) in all().filter(|(_, spot)| is_volume(&spot.place)) {
             calls.add("check_folder", [&append(root, source(spot).trim_end_matches('/')), &spot.place]);
         }
-        calls.append(Calls::bare("flush_stages"));
+        calls = calls.and(Job::new("flush_stages"));
         for (root, spot) in all() {
             let existing = if spot.state == State::Data { "move" } else { "keep" };
             calls.add("put_place", [root, &source(spot), &spot.place, spot.id(), existing]);

@@ -7,7 +7,7 @@ use runbook_sdk::prelude::*;
 
 use super::Survey;
 use crate::dates::DAY;
-use crate::paths::{is_of_each_host, is_volume, is_within, said};
+use crate::paths::{is_in, is_of_each_host, is_volume, said};
 use crate::stacks::Stack;
 use crate::words::list;
 
@@ -38,13 +38,13 @@ impl Survey<'_> {
     }
 
     pub(crate) fn needs(&self, stack: &Stack) -> Needs {
-        let is_on_host = |place: &str| self.on_host.contains(&stack.folder) && is_within(place, &stack.folder);
+        let is_on_host = |place: &str| self.on_host.contains(&stack.folder) && is_in(place, &stack.folder);
         let is_missing = |place: &str| !self.may_have(place) && !self.is_replaced(place) && !is_on_host(place);
         let mut needs = Needs::default();
         for service in stack.started() {
             let places = service.mounts.iter().filter(|mount| !mount.is_elsewhere).map(|mount| &mount.place);
             for place in places.filter(|place| is_missing(place)) {
-                if is_volume(place) || is_within(place, &stack.folder) {
+                if is_volume(place) || is_in(place, &stack.folder) {
                     needs.own.insert(place.clone());
                 } else if !is_of_each_host(place) {
                     needs.outside.insert(place.clone());
@@ -79,6 +79,9 @@ impl Survey<'_> {
             if newest - snapshot.time > 30 * DAY && self.layout.parts.iter().any(|part| part.series == index) {
                 let found = format!("it ended {} before the others", time::age(newest - snapshot.time));
                 self.lack(&what, found, "if it's no longer wanted, move its paths to `left_out`");
+            }
+            if let Some(file) = series.tree.omitted.first() {
+                self.lack(&what, format!("it's incremental, and lacks files such as {file}"), crate::history::BY_HAND);
             }
             if series.tree.is_crowded {
                 self.lack(&what, "it has too many databases and Compose files to recognise all", "check the runbook");

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::Survey;
 use crate::databases::{Configured, Dump, Engine, Server, server_of};
 use crate::dates;
-use crate::paths::{file_name, is_within, parent, said};
+use crate::paths::{file_name, is_in, parent, said};
 
 /// A server that starts empty, and gets dumps.
 #[derive(Debug, Clone)]
@@ -76,11 +76,11 @@ impl Survey<'_> {
         let data = server.data().ok_or("its service has no volume for its data")?;
         let place =
             |files: &&crate::databases::Files| self.layout.place_of(files.series, &files.source).unwrap_or_default();
-        let saved = self.databases.iter().find(|it| it.engine == server.engine && is_within(&place(it), data));
+        let saved = self.databases.iter().find(|it| it.engine == server.engine && is_in(&place(it), data));
         if saved.is_some_and(|files| !files.is_hot) {
             return Ok(None);
         }
-        if dumps.iter().any(|(_, place)| is_within(place, data)) {
+        if dumps.iter().any(|(_, place)| is_in(place, data)) {
             return Err("it is among the server's own files");
         }
         // Somebody may have made a single dump long ago.
@@ -108,6 +108,6 @@ impl Survey<'_> {
 
     /// True if a dump replaces the database files at a place.
     pub(crate) fn is_replaced(&self, place: &str) -> bool {
-        self.sqlite.contains_key(place) || self.loads.iter().any(|load| is_within(place, &load.data))
+        self.sqlite.contains_key(place) || self.loads.iter().any(|load| is_in(place, &load.data))
     }
 }

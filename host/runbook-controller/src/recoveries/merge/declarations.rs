@@ -19,7 +19,14 @@ impl Merger {
     /// in a way that doesn't fit into that layout.
     pub(super) fn declarations(&mut self, outlines: Three<&Outline>) -> Option<String> {
         let is_shipped = |piece: &&Piece| outlines.shipped.declaration(&piece.name).is_some();
-        let own = outlines.mine.declarations.iter().filter(|piece| !is_shipped(piece));
+        // A section that has become a dotted key is merged as that, unless the user's comments would be lost.
+        let has_moved = |piece: &Piece| {
+            let key = PieceName { section: String::new(), key: piece.name.section.clone() };
+            let base = outlines.base.declaration(&piece.name).cloned().unwrap_or_default();
+            outlines.shipped.declaration(&key).is_some()
+                && (piece.lead.trim(), &piece.comments) == (base.lead.trim(), &base.comments)
+        };
+        let own = outlines.mine.declarations.iter().filter(|piece| !is_shipped(piece) && !has_moved(piece));
         let (mut pieces, mut values) = (Vec::new(), Vec::new());
         for Piece { name, .. } in outlines.shipped.declarations.iter().chain(own) {
             let (piece, value) = self.declaration(name, outlines);

@@ -211,3 +211,11 @@ fn the_answers_in_every_earlier_version_reach_the_shipped_one() {
         }
     }
 }
+
+#[test]
+fn a_section_that_has_become_a_dotted_key_keeps_the_users_value() {
+    let (base, shipped) = ("a = 1\n[clusters.home]\nfile = 'x'\n", "a = 2\nclusters.home.file = 'x'\n");
+    let mut merger = Merger::new("x.toml", Side::Shipped);
+    let merged = merger.merge(Three { base, mine: &base.replace('x', "y"), shipped });
+    assert_eq!((merged.parse::<Table>(), merger.conflicts), (shipped.replace('x', "y").parse(), vec![]));
+}

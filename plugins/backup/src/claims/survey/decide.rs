@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use runbook_backup_core::claim::{RESTORED, RESTORING, REWRITES_TAG};
+use runbook_backup_core::claim::{RESTORED, RESTORING};
+use runbook_backup_core::loss::{Verdict, missing};
 use runbook_sdk::placement;
 use runbook_sdk::prelude::*;
 
 use super::Survey;
 use crate::claims::history::{self, Backup, short_id};
-use crate::claims::loss::{Comparison, Verdict};
+use crate::claims::loss;
 use crate::claims::nodes::Folder;
 use crate::claims::record::{self, LAST_APPLIED, annotation, name, reference, split, text};
 use crate::claims::secrets;
@@ -74,6 +75,7 @@ impl Survey<'_> {
             backup: snapshot.host.clone(),
             snapshot: snapshot.id.clone(),
             made: snapshot.said(),
+            time: snapshot.seconds(),
             origin: history::origin(snapshot).map(str::to_owned),
             last_restore: self.live.get(target).and_then(record::restored_at),
             objects: Vec::new(),
@@ -88,8 +90,7 @@ impl Survey<'_> {
         work.folder = folder.as_ref().map(|folder| (folder.machine.name(), folder.path.clone()));
 
         let live = self.live.get(target).filter(|live| annotation(live, RESTORING).is_none());
-        let restored_from =
-            live.and(self.restored_from(target)).filter(|id| backup.history.iter().any(|it| it.id == *id));
+        let restored_from = live.and(self.restored_from(target)).filter(|id| backup.history.iter().any(|it| it.is(id)));
         let is_source =
             live.zip(work.folder.as_ref()).is_some_and(|(live, (_, path))| history::is_of(snapshot, live, path));
         // The user's choice of an earlier snapshot stands, although the newest one is another.
@@ -105,7 +106,8 @@ impl Survey<'_> {
         let mut loss = is_unfinished.then(|| "has files from a restore that didn't finish".to_owned());
         if let Some((live, folder)) = live.zip(folder.as_ref()).filter(|_| is_in_place) {
             loss = if work.replaces { self.loss(backup, live, folder)? } else { None };
-            if loss.is_none() && (work.replaces || backup.before_loss().is_none() && self.is_empty(backup)?) {
+            let is_empty_as_saved = !work.replaces && backup.before_loss().is_none() && self.is_empty(backup)?;
+            if loss.is_none() && (work.replaces || is_empty_as_saved && folder.exists()?) {
                 return Ok(None);
             }
         }
@@ -140,22 +142,24 @@ impl Survey<'_> {
         let restored = history::unconfirmed_restore(self.saved, live).map(|it| it.1);
         let last_known = restored.or_else(|| history::last_good(backup.history));
         let good = last_known.filter(|_| !backup.is_named).unwrap_or(backup.snapshot);
-        let comparison = Comparison::make(Store { machine: folder.machine, ..self.store }, good, live, &folder.path)?;
-        if comparison.is_whole() {
-            return Ok(None);
-        }
+        let record = loss::record_of(self.store, good, live).context("can't be compared with its backup")?;
+        let node = Store { machine: folder.machine, ..self.store }.backups("");
+        let (verdict, seen) = record.compare(&node.site, &loss::item(live, &folder.path))?;
+        let since = format!("since its backup of {}", good.minute());
         // The proof follows the start of the apps, at which some write their restored files anew.
-        let is_just_filled = self.input.prove && restored.is_some() && !comparison.has_shrunk();
-        let finding = match comparison.verdict() {
-            _ if self.input.selection.replaces(backup.key) => "has changed",
-            Verdict::Lost => "seems to have lost its data",
-            Verdict::Rewritten if !is_just_filled && !good.has_tag(REWRITES_TAG) => "was reset or rewritten",
-            Verdict::Rewritten | Verdict::Kept => {
-                warn!("{}: {}. If you miss them, name it in `replace`", backup.key, comparison.describe());
-                return Ok(None);
+        let may_rewrite = self.input.prove && restored.is_some() || record.is_often_rewritten();
+        Ok(match (verdict, missing(&record.measure, &seen)) {
+            (Verdict::Suspect(why), _) => Some(format!("seems to have lost its data {since}: it {why}")),
+            (_, None) => None,
+            (_, Some(what)) if self.input.selection.replaces(backup.key) => {
+                Some(format!("has changed {since}: {what}"))
             }
-        };
-        Ok(Some(format!("{finding} since its backup of {}: {}", good.minute(), comparison.describe())))
+            (Verdict::Remade, Some(what)) if !may_rewrite => Some(format!("was reset or rewritten {since}: {what}")),
+            (_, Some(what)) => {
+                warn!("{}: {what}. If you miss them, name it in `replace`", backup.key);
+                None
+            }
+        })
     }
 
     fn is_empty(&self, backup: &Backup<'_>) -> Result<bool> {

@@ -1,0 +1,149 @@
+//! Dumps the databases of a Docker host. One that fails, or doesn't fit on the disk, keeps nothing else from being saved.
+
+use runbook_backup_core::measure::RESERVE;
+use runbook_sdk::prelude::*;
+
+use super::FINISH;
+use crate::catalog::earlier::Earlier;
+use crate::catalog::{LeftOut, Place, PlaceKind, Server, Stored};
+use crate::databases::Engine;
+use crate::jobs::{Job, NOTES, Site, kit};
+use crate::paths::{is_in, join, parent, rebase};
+use crate::restore::notes::Notes;
+use crate::survey::Picture;
+use crate::words::{list, size};
+
+const NO_ROOM: &str = "Make room, or name a folder on another disk as `scratch`";
+
+/// Has the dumps written below `scratch`, unless that is empty.
+pub(super) fn move_to_scratch(picture: &mut Picture, scratch: &str, name: &str) {
+    if scratch.is_empty() {
+        return;
+    }
+    let (from, to) = (picture.own_folders[0].clone(), join(scratch, &format!("runbook-dumps-{name}")));
+    // A recovery would leave the dumps among that stack's data.
+    if let Some(place) = picture.catalog.places.iter().find(|it| is_in(&to, &it.path)) {
+        picture.warnings.push(format!("`scratch` isn't used, since it's in {}, which a stack has", place.path));
+        return;
+    }
+    let settings = join(&from, "settings");
+    for stored in picture.catalog.stored_mut().filter(|it| is_in(&it.path, &from) && !is_in(&it.path, &settings)) {
+        stored.path = rebase(&stored.path, &from, &to);
+    }
+    picture.own_folders.push(to);
+}
+
+/// Writes the dumps. What can't be dumped becomes a problem, and is saved in the next best way. Returns false in a plan.
+pub(super) fn write(
+    host: &Site<'_>,
+    picture: &mut Picture,
+    notes: &Notes,
+    earlier: Option<&Earlier<'_>>,
+) -> Result<bool> {
+    let facets = picture.own_facets();
+    let Picture { catalog, problems, own_folders, .. } = picture;
+    let change = |summary: &str, kit, jobs: &[Job]| {
+        host.change(summary, kit, jobs)?.with(|it| it.repeats().alters(facets.clone())).run()
+    };
+    let mut prepare = Job::new("release_containers").then("remove_paths").args(&*own_folders);
+    prepare.add("make_private_folder", [NOTES]);
+    own_folders.iter().for_each(|folder| prepare.add("make_private_folder", [folder]));
+    prepare.add("save_settings", [join(&own_folders[0], "settings")]);
+    prepare.add("look_free", own_folders.last());
+    let prepared = change("note the settings of the containers", kit::DOCKER, &[prepare])?;
+    let is_plan = prepared.is_none();
+    let lines = prepared.into_iter().flatten().next().unwrap_or_default().ok()?;
+    let free = lines.last().and_then(|line| line.parse().ok()).unwrap_or(u64::MAX);
+
+    let before = |server: &Server| earlier.and_then(|earlier| earlier.server(&server.container));
+    let last_size = |server: &Server| before(server).map_or(0, |it| it.stored().map(|it| it.bytes).sum());
+    let too_large = too_large(catalog.servers().map(|it| (last_size(it), it.container.clone())).collect(), free);
+    let fits = |server: &&Server| !too_large.contains(&server.container);
+    let is_sqlite = |place: &Place| place.kind == PlaceKind::Sqlite;
+    let (servers, files) = (catalog.servers().filter(fits), catalog.places.iter().filter(|place| is_sqlite(place)));
+    let (names, jobs): (Vec<String>, Vec<Job>) = servers
+        .map(|it| (it.container.clone(), dump_job(it)))
+        .chain(files.map(|it| (catalog.describe(&it.path), Job::of("dump_sqlite", [&it.path, &it.stored.path]))))
+        .unzip();
+    let Some(results) = change(&format!("dump {}", list(&names)), kit::DATABASES, &jobs)? else {
+        return host.depends_on(facets).map(|()| false);
+    };
+
+    let (mut results, mut leftovers) = (results.into_iter(), Vec::new());
+    for stack in &mut catalog.stacks {
+        for mut server in std::mem::take(&mut stack.servers) {
+            let is_unfinished = notes.is_loading(&server.container) && server.engine != Engine::Redis;
+            let dumped = match fits(&&server) {
+                true => results.next().unwrap_or_default().ok().map_err(|error| error.message().to_owned()),
+                false => Err(format!(
+                    "its last dump had {}, too much for the {} that are free. {NO_ROOM}",
+                    size(last_size(&server)),
+                    size(free)
+                )),
+            };
+            let why = match dumped {
+                _ if is_unfinished => format!("a recovery hasn't finished loading it: {FINISH}"),
+                Err(why) => why,
+                Ok(lines) => {
+                    let sizes = lines.iter().filter_map(|line| line.parse().ok());
+                    server.databases.iter_mut().zip(sizes).for_each(|(database, bytes)| database.dump.bytes = bytes);
+                    stack.servers.push(server);
+                    continue;
+                }
+            };
+            leftovers.push(parent(&server.settings.path));
+            let before = before(&server);
+            let instead = if before.is_some() { "A recovery takes its last dump" } else { "There is no earlier dump" };
+            problems.push(format!("{} isn't saved: {why}. {instead}", server.container));
+            match before {
+                Some(before) => {
+                    stack.servers.push(Server { folders: server.folders, entries: server.entries, ..before.clone() })
+                }
+                None => {
+                    let what = format!("the databases of {}", server.container);
+                    catalog.left_out.push(LeftOut::lost(what, "they couldn't be dumped", &stack.name));
+                }
+            }
+        }
+    }
+    for (file, ended) in catalog.places.iter_mut().filter(|place| is_sqlite(place)).zip(results) {
+        if let Some(why) = ended.failure() {
+            problems.push(format!("{} is only copied as it is, while it may be in use: {why}", file.path));
+            leftovers.push(file.stored.path.clone());
+            (file.kind, file.stored) = (PlaceKind::File, Stored::at(&file.path));
+        }
+    }
+    if !leftovers.is_empty() {
+        let remove = Job::of("look_free", own_folders.last()).then("remove_paths").args(leftovers);
+        let removed = change("remove the dumps that have failed", kit::DOCKER, &[remove])?;
+        let lines = removed.into_iter().flatten().next().unwrap_or_default().ok()?;
+        if lines.concat().parse().is_ok_and(|free: u64| free < RESERVE) {
+            problems.push(format!("the disk for the dumps is full. {NO_ROOM}"));
+        }
+    }
+    Ok(!is_plan)
+}
+
+/// Returns the servers whose dumps won't fit, by their last sizes. The small ones come first. A full disk would also
+/// stop the live databases.
+fn too_large(mut servers: Vec<(u64, String)>, free: u64) -> Vec<String> {
+    let mut needed = RESERVE;
+    servers.sort();
+    servers.retain(|(bytes, _)| {
+        needed = needed.saturating_add(*bytes);
+        *bytes > 0 && needed > free
+    });
+    servers.into_iter().map(|(_, name)| name).collect()
+}
+
+/// Returns the job that dumps a server. It prints the size of each database's dump.
+fn dump_job(server: &Server) -> Job {
+    let call = |function: &str, stored: &Stored| {
+        Job::new(server.engine.function(function)).arg(&server.container).arg(&stored.path)
+    };
+    let mut job = call("dump_*_server", &server.settings);
+    for database in &server.databases {
+        job = job.and(call("dump_*", &database.dump)).arg(&database.name).then("look_bytes").arg(&database.dump.path);
+    }
+    job
+}
