@@ -112,6 +112,27 @@ fn all_is_well_only_after_a_backup_and_a_test_restore() {
 }
 
 #[test]
+fn a_retired_dataset_is_not_missed_until_it_is_saved_again() {
+    let env = house();
+    let save_as = |subject: &str, age: u64| {
+        let with = format!("kind = \"backup\", subject = {subject:?}, path = {:?}", env.write("backup", "data"));
+        write(&env, "save", "", &format!("uses = \"core/receipt\"\nwith = {{ {with} }}"));
+        save(&env, 0, age)
+    };
+    save_as("wiki.data", 20 * DAY);
+    assert_eq!(status(&env, 10)["attention"][0]["command"], "runbook exec save.toml");
+    save_as("nas", HOUR);
+    with_stacks(&save_as("nas", 0), true, &json!({}));
+    assert_eq!(status(&env, 10)["attention"][0]["command"], "runbook status --retire wiki.data");
+
+    env.run(&["status", "--retire", "wiki"]).code(2).stderr_has("no backup is named wiki");
+    env.run(&["status", "--retire", "wiki.data"]).ok().stdout_has("wiki.data: retired");
+    assert_eq!(status(&env, 0)["items"].as_array().map(Vec::len), Some(1));
+    save_as("wiki.data", 0);
+    assert_eq!(status(&env, 10)["sentence"], "The backup of wiki.data has had no test restore yet.");
+}
+
+#[test]
 fn the_runbooks_of_the_folder_are_suggested_before_their_first_run() {
     let env = house();
     env.write("hosts.toml", "[hosts.nas]\ntransport = \"local\"\nlabels = [\"docker\"]\n");

@@ -52,12 +52,10 @@ fn a_refused_login_is_only_repeated_by_a_retry() {
         ["a", "b", "c", "d"].map(|id| step(id, "core/directory", "path = \"/srv\"") + "on_failure = \"continue\"\n");
     let retry = "retry = { attempts = 2, backoff = \"10ms\" }\n";
     env.write("x.toml", runbook(&lab, "stranger", "", &(steps.concat() + retry)));
-    // A run may read ahead before its first step has begun. That login doesn't count as the step's.
-    for (verb, logins, code) in [("plan", 1..=1, 1), ("ready", 1..=1, 10), ("exec", 2..=3, 1)] {
+    for (verb, logins, code) in [("plan", 1, 1), ("ready", 1, 10), ("exec", 2, 1)] {
         let before = lab.host("h1").connections();
         env.run(&[verb, "x.toml"]).code(code);
-        let tried = lab.host("h1").connections() - before;
-        assert!(logins.contains(&tried), "{verb}: {tried}");
+        assert_eq!(lab.host("h1").connections() - before, logins, "{verb}");
     }
 
     // Each connection would try the password for sudo.

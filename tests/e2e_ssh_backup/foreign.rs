@@ -305,6 +305,27 @@ fn a_folder_that_is_gone_is_named_and_rings_if_it_was_most_of_the_backup() {
 }
 
 #[test]
+fn the_proof_fails_once_the_written_recovery_no_longer_fits() {
+    let home = home();
+    let night = |folders: &str| home.sh(&format!("cd /; tar -cf /mnt/b/night-$(date +%F).tar {folders}"));
+    night("srv/app srv/wiki");
+    inspect(&home, "/mnt/b", &[]).ok();
+    exec(&home, "night-prove.toml").ok();
+    home.sh("mkdir /srv/new; echo a > /srv/new/a");
+    night("srv/app srv/wiki srv/new");
+    exec(&home, "night-prove.toml").code(1).stderr_has("it doesn't restore /srv/new");
+    home.env.run(&["status"]).code(10).stdout_has("/srv/new");
+
+    inspect(&home, "/mnt/b", &[]).ok();
+    exec(&home, "night-prove.toml").ok();
+    night("srv/app srv/wiki");
+    exec(&home, "night-prove.toml").code(1).stderr_has("has no /srv/new");
+    exec(&home, "night-restore.toml").ok();
+    home.sh("rm -r /srv/new");
+    exec(&home, "night-restore.toml").code(1).stderr_has("has no /srv/new");
+}
+
+#[test]
 fn an_incremental_archive_is_not_taken_for_a_whole_one() {
     let home = home();
     let night = |day: &str| format!("tar -g /root/state --exclude=cache -cf /mnt/b/night-{day}.tar srv/wiki");

@@ -21,9 +21,9 @@ use std::path::Path;
 use jiff::Timestamp;
 use runbook_report::status::{Fact, FactState, ItemKind, Status, StatusItem};
 
-use crate::clock;
 use crate::error::ControllerError;
 use crate::freshness::AgeLimits;
+use crate::{clock, status_store};
 use evidence::Evidence;
 use nights::Calendar;
 use verdict::{Urgency, Verdict};
@@ -52,6 +52,24 @@ pub fn gather(folder: &Path) -> Result<Status, ControllerError> {
     let sentence = attention.first().map_or_else(|| all_is_well(&items, &unprotected), |first| first.text.clone());
     let as_of = Timestamp::now().to_zoned(zone).strftime("%Y-%m-%d %H:%M %Z").to_string();
     Ok(Status { sentence, at: now, as_of, attention, dates: calendar.dates, items, unprotected, jobs, runbooks, runs })
+}
+
+/// Stops expecting backups of these subjects, until they're saved again.
+pub fn retire(folder: &Path, subjects: &[String]) -> Result<(), ControllerError> {
+    let now = clock::now_ms();
+    let verdict = &mut Verdict::new(folder, now);
+    let evidence = Evidence::collect(folder, verdict)?;
+    let (known, mut retired) = (items::subject_names(&evidence, verdict), evidence.retired.clone());
+    for subject in subjects {
+        if !known.contains(subject.as_str()) && !retired.contains_key(subject) {
+            let text = format!("no backup is named {subject}: `runbook status` lists them");
+            return Err(ControllerError::usage(text));
+        }
+        retired.insert(subject.clone(), now);
+    }
+    let path = status_store::path(evidence::RETIRED, &outline::canonical(folder)?)?;
+    status_store::try_write(&path, &retired)
+        .map_err(|it| ControllerError::internal(format!("{}: {it}", path.display())))
 }
 
 /// Returns the limits that the jobs beside a runbook set. One that can't be read sets none.

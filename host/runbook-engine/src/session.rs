@@ -110,10 +110,11 @@ impl SessionContext {
         self.refusals.clear();
     }
 
-    /// Makes the rounds odd, while prefetches keep even ones. So a refused prefetch doesn't count at the step's turn,
-    /// by when an earlier step may have installed the key.
-    pub(crate) fn expect_changes(&self) {
+    /// Allows one more login, since a change may install the key. It makes the rounds odd, while prefetches keep even
+    /// ones, so that they don't use up that login.
+    pub(crate) fn note_change(&self) {
         self.login_round.fetch_or(1, Ordering::Relaxed);
+        self.refusals.clear();
     }
 
     /// The number of this session within its run, from 1.

@@ -238,6 +238,24 @@ move_data() {
   fi
 }
 
+flush_disk_of() { if is_disk "$1"; then sync -f "$1"; else sync -f "${1%/*}/"; fi; }
+
+# replace_data NEW PATH ASIDE [MARKER]: moves what PATH has to ASIDE, and NEW into its place. The file MARKER is made in
+# between, so that a repetition doesn't take a part of the new data for the old ones.
+replace_data() {
+  if [ ! -e "${4:-}" ] && exists "$2" && { [ -L "$2" ] || ! is_empty "$2"; }; then
+    move_data "$2" "$3"
+    rmdir "$3" 2> /dev/null || :
+    [ -z "${4:-}" ] || note_reached "$2" "$4"
+  fi
+  move_data "$1" "$2"
+  rmdir "$1" 2> /dev/null || :
+  flush_disk_of "$2"
+}
+
+# note_reached PATH MARKER: flushes the disk of a path, and then makes the marker.
+note_reached() { flush_disk_of "$1"; : > "$2"; sync "$2" "${2%/*}"; }
+
 # check_folder FETCHED PLACE: a volume or a disk can't be a file or a link.
 check_folder() {
   if [ -L "$1" ] || [ ! -d "$1" ]; then fail "$2 can only be made of a folder"; fi

@@ -23,6 +23,8 @@ pub enum Trouble {
     Old,
     /// The SFTP server refuses the login, or its host key isn't known.
     Login,
+    /// No SFTP session began. That may be a refused login, too: restic can end before it has passed on all that ssh said.
+    NoSession,
     /// Anything else, such as a server that doesn't answer.
     Other,
 }
@@ -43,6 +45,7 @@ impl Trouble {
             {
                 Self::Login
             }
+            _ if says(&["unable to start the sftp session"]) => Self::NoSession,
             Some(12) => Self::Key,
             Some(10) => Self::Missing,
             _ if says(&["wrong password", "no key found"]) => Self::Key,
@@ -67,13 +70,10 @@ impl Trouble {
                 "restic on {host} can't log in to the repository's server. It runs as root, so root on {host} needs an \
                  SSH key for that server, and has to know its host key. `runbook init --access` sets that up. {said}"
             ),
-            // restic sometimes ends before it has passed on the message of ssh.
-            Self::Other if said.contains("unable to start the sftp session") && !said.contains("subprocess") => {
-                format!(
-                    "restic on {host} gets no SFTP session. Either the server is down, or root on {host} can't log in to \
-                     the repository's server: `runbook init --access` sets that up. {said}"
-                )
-            }
+            Self::NoSession => format!(
+                "restic on {host} gets no SFTP session. Either the server is down, or root on {host} can't log in to the \
+                 repository's server: `runbook init --access` sets that up. {said}"
+            ),
             Self::Other => format!("the repository does not open on {host}: {said}"),
         }
     }
@@ -101,8 +101,13 @@ mod tests {
             let said = format!("subprocess ssh: {ssh}\nFatal: unable to start the sftp session, error: unexpected EOF");
             assert!(Trouble::of(Some(1), &said).explain("pi", &said).contains("root on pi needs an SSH key"));
         }
-        let bare = "Fatal: unable to start the sftp session, error: unexpected EOF";
-        assert!(Trouble::of(Some(1), bare).explain("pi", bare).contains("init --access"));
+        for cut_off in ["", "subprocess ssh: Warning: Permanently added 'nas' (ED25519) to the list of known hosts.\n"]
+        {
+            let said = format!("{cut_off}Fatal: unable to start the sftp session, error: unexpected EOF");
+            assert!(
+                Trouble::of(Some(1), &said).explain("pi", &said).contains("can't log in to the repository's server")
+            );
+        }
         assert_eq!(Trouble::of(Some(1), "Fatal: open /r/config: permission denied"), Trouble::Other);
         let refused = "Fatal: unable to open config file: dial tcp 192.0.2.1:8000: connection refused\nIs there a repository at the following location?\nrest:http://nas:8000/";
         assert!(

@@ -110,9 +110,6 @@ begin_change() {
 # From here on, the place is neither the old nor the new one. Whoever comes next finishes it.
 note_half() { echo "$time" > "$half"; sync "$half" "$own/half"; }
 
-# Flushes the disk of a folder, and then makes a marker: FOLDER MARKER
-note_reached() { sync -f "$1"; : > "$2"; sync "$2" "$own/half"; }
-
 # Fetches the item below a new folder: FOLDER
 fetch_item() {
   rm -rf "$1"
@@ -173,17 +170,9 @@ replace_files() {
     note_reached "$stage" "$half.in"
   fi
   restore_parents
-
-  if exists "$fetched"; then
-    if [ ! -e "$half.out" ] && exists "$1" && { [ -L "$1" ] || ! is_empty "$1"; }; then
-      move_data "$1" "$old"
-      note_reached "$stage" "$half.out"
-    fi
-    move_data "$fetched" "$1"
-  fi
-  rmdir "$old" 2> /dev/null || :
+  if exists "$fetched"; then replace_data "$fetched" "$1" "$old" "$half.out"; else flush_disk_of "$1"; fi
   rm -rf "$stage"
-  sync -f "${stage%/*}/"
+  sync "${stage%/*}/"
   exists "$old" || old=''
 }
 
@@ -209,12 +198,12 @@ undo_files() {
   check_unused "$1"
   aside=$1.$time
   if mountpoint -q "$1"; then set -- "$(readlink -f "$1")"; aside=$1/.runbook.$time; fi
-  move_data "$1" "$aside"
   if [ -n "$old" ]; then
-    move_data "$old" "$1"
-    ! is_disk "$1" || rmdir "$old"
-  elif [ "$kind" = volume ]; then
-    mkdir -p "$1"
-    copy_owner_and_mode "$aside" "$1"
+    exists "$old" || fail "the earlier data of $1 are no longer in $old"
+    replace_data "$old" "$1" "$aside"
+    exists "$aside" || aside=''
+  else
+    move_data "$1" "$aside"
+    [ "$kind" != volume ] || { mkdir -p "$1"; copy_owner_and_mode "$aside" "$1"; }
   fi
 }

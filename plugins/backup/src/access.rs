@@ -63,10 +63,10 @@ pub(crate) fn converge(AccessInput { login, describe }: AccessInput) -> Result<O
     Ok(Opened { names: names.into_iter().collect(), checks: Vec::from_iter(is_empty) })
 }
 
-/// True if the user's settings may help. The server's name may be an alias, and restic may end without ssh's message.
+/// True if the user's settings may help. The server's name may be an alias.
 fn lacks_login(trouble: Trouble, said: &str) -> bool {
-    let is_wordless = said.contains("unable to start the sftp session") && !said.contains("subprocess");
-    trouble == Trouble::Login || is_wordless || said.contains("Could not resolve hostname")
+    let is_down = ["connect to host", "Connection timed out"].iter().any(|words| said.contains(words));
+    trouble == Trouble::Login || trouble == Trouble::NoSession && !is_down
 }
 
 fn introduce(machine: &Machine, via: &Machine, server: &Server<'_>) -> Result<()> {

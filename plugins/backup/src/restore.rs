@@ -83,7 +83,12 @@ impl<'a> Place<'a> {
         let mut needed = BTreeMap::new();
         for (item, ended) in items.iter().zip(self.reading(&items).look(RESTORE, &jobs).if_known()?.unwrap_or_default())
         {
-            let [free, disk] = &ended.ok()?[..] else { continue };
+            let (free, disk) = match &ended.ok()?[..] {
+                // Only a container sees the disk of such a volume.
+                [] if item.kind != "path" => continue,
+                [free, disk] => (free.clone(), disk.clone()),
+                _ => fail!("the free room for {} can't be read", self.target(item)),
+            };
             let free: u64 = free.parse().ok().context("the free room can't be read")?;
             let sum: &mut u64 = needed.entry(disk.clone()).or_default();
             *sum = sum.saturating_add(room(item));

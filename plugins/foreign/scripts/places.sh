@@ -171,21 +171,16 @@ put_place() {
   [ -n "$path" ] || { docker volume create -- "$3" > /dev/null; find_path "$3"; }
   check_unused "$3"
 
-  away=
-  if has_data "$path"; then
-    [ "$5" = move ] || [ -n "$state" ] || fail "somebody has put data into $3 meanwhile, so it wasn't restored"
-    away=$(aside_of "$3" before)
+  away=$(aside_of "$3" before)
+  if [ -z "$state" ] && has_data "$path"; then
+    [ "$5" = move ] || fail "somebody has put data into $3 meanwhile, so it wasn't restored"
+    aside=$away
   fi
-  [ -n "$state" ] || aside=$away
   exists "$aside" || [ -z "$aside" ] || away=$aside
   write_note "$3" "moving $4" "$path" "$aside" "$found"
-  if has_data "$path"; then
-    move_data "$path" "$away"
-    echo "warning: what was in $3 is now in $away"
-  fi
   [ "$2" != "$path" ] || make_parents "$1$2" "$2"
-  move_data "$staged" "$path"
-  sync -f "${path%/*}/"; [ ! -d "$path" ] || sync -f "$path"
+  replace_data "$staged" "$path" "$away"
+  ! exists "$away" || echo "warning: what was in $3 is now in $away"
   write_note "$3" "done $4" "$path" "$aside" "$found"
 }
 
@@ -203,20 +198,18 @@ take_back() {
     read_note "$place"
     path=$noted_path
     [ -n "$state" ] || continue
-    if { [ -z "$aside" ] || exists "$aside"; } && has_data "$path"; then
-      away=$(aside_of "$place" restored)
-      move_data "$path" "$away"
-      echo "note: what was restored to $place, and all that was written there since, is now in $away"
-    fi
+    away=$(aside_of "$place" restored)
     if [ -n "$aside" ]; then
-      ! exists "$aside" || move_data "$aside" "$path"
+      ! exists "$aside" || replace_data "$aside" "$path" "$away"
     else
+      ! has_data "$path" || move_data "$path" "$away"
       case $found:$place in
         absent*:/*) rmdir "$path" 2> /dev/null || : ;;
         absent*) mkdir -p "$path"; docker volume rm -- "$place" > /dev/null 2>&1 || : ;;
         *) mkdir -p "$path" ;;
       esac
     fi
+    ! exists "$away" || echo "note: what was restored to $place, and all that was written there since, is now in $away"
     rm "$(note_of "$place")"
   done
 }

@@ -53,6 +53,8 @@ pub(crate) struct Snapshot {
     pub(crate) host: String,
     /// The name that the snapshots of the same job share.
     pub(crate) series: String,
+    /// True if that name has lost a weekday, or a date in another order.
+    pub(crate) is_rotated: bool,
     /// Seconds since 1970.
     pub(crate) time: i64,
     /// The size of its files, if the list of snapshots tells.
@@ -76,7 +78,7 @@ impl Snapshot {
 
     /// True if a runbook means its series. Older ones have a day in that name.
     pub(crate) fn is_of(&self, series: &str) -> bool {
-        self.series == series || self.paths.is_empty() && self.series == series_name(&dates::series(series), "all")
+        self.series == series || self.is_rotated && self.series == series_name(&dates::series(series), "all")
     }
 
     pub(crate) fn is_add_on(&self) -> bool {
@@ -104,8 +106,36 @@ impl Catalog {
             "tar" => Self::of_archives(rest)?,
             _ => fail!("the host doesn't say what kind of backup this is"),
         };
+        if catalog.tool != Tool::Restic {
+            catalog.join_rotations();
+        }
         catalog.snapshots.sort_by_key(|snapshot| snapshot.time);
         Ok(catalog)
+    }
+
+    /// Makes one series of archives whose names only differ in a weekday, or in a date in another order. "mon" or six
+    /// digits may also name a job, so such archives have to take turns from night to night.
+    fn join_rotations(&mut self) {
+        let mut groups: BTreeMap<_, Vec<&mut Snapshot>> = BTreeMap::new();
+        for snapshot in self.snapshots.iter_mut().filter(|it| it.member.is_none()) {
+            let series = series_name(&dates::series(&snapshot.handle), "all");
+            if series != snapshot.series {
+                groups.entry((snapshot.host.clone(), series)).or_default().push(snapshot);
+            }
+        }
+        for ((_, series), mut group) in groups {
+            group.sort_by_key(|it| it.time);
+            let days = dates::days(group.iter().map(|it| it.handle.as_str()));
+            let turns = group.windows(2).filter(|it| it[0].series != it[1].series && it[1].time - it[0].time > DAY / 4);
+            if days.is_none() && 2 * turns.count() < group.len() {
+                continue;
+            }
+            for (at, snapshot) in group.into_iter().enumerate() {
+                let named = days.as_ref().filter(|_| self.tool == Tool::Tar).map(|days| days[at]);
+                (snapshot.series, snapshot.is_rotated) = (series.clone(), true);
+                snapshot.time = time_of_archive(named, snapshot.time);
+            }
+        }
     }
 
     fn of_restic(all: Option<Vec<ResticSnapshot>>) -> Result<Self> {
@@ -133,6 +163,7 @@ impl Catalog {
                 handle: id,
                 paths,
                 member: None,
+                is_rotated: false,
             });
         }
         Ok(Self { tool: Tool::Restic, snapshots, has_key_file: false })
@@ -143,7 +174,7 @@ impl Catalog {
             Ok(Snapshot {
                 id: id.get(..12).context("borg names an archive without an ID")?.to_owned(),
                 host: hostname,
-                series: series_name(&dates::series(&name), "all"),
+                series: series_name(&dates::stem(&name), "all"),
                 time: parse_time(&start)?,
                 handle: name,
                 ..Snapshot::default()
@@ -290,14 +321,17 @@ fn is_archive(name: &str) -> bool {
             && endings.iter().any(|ending| lower.rsplit('.').next() == Some(ending))
 }
 
+/// The time in a name has no zone, so the file's own is more exact, unless the file was copied later.
+fn time_of_archive(named: Option<i64>, changed: i64) -> i64 {
+    named.filter(|named| (changed - named).abs() > DAY * 3 / 2).unwrap_or(changed)
+}
+
 fn archive(name: &str, bytes: &str, changed: i64) -> Snapshot {
-    // The time in a name has no zone, so the file's own is more exact, unless the file was copied later.
-    let named = dates::find(name).map(|(_, time)| time).filter(|named| (changed - named).abs() > DAY * 3 / 2);
     Snapshot {
         id: format!("{name}:{bytes}"),
         handle: name.to_owned(),
-        series: series_name(&dates::series(name), "all"),
-        time: named.unwrap_or(changed),
+        series: series_name(&dates::stem(name), "all"),
+        time: time_of_archive(dates::find(name).map(|(_, time)| time), changed),
         packed: bytes.parse().unwrap_or_default(),
         ..Snapshot::default()
     }
@@ -364,6 +398,29 @@ mod tests {
         let why = |name, wanted| catalog.choose(name, wanted).unwrap_err().message().to_owned();
         assert_eq!(why("nuc", ""), "the backup has no host nuc, only nas, pi");
         assert!(why("nas", "2026-12-01").contains("or before") && why("nas", "0").contains("no snapshot 0"));
+    }
+
+    #[test]
+    fn only_archives_that_take_turns_are_one_series() {
+        // Each archive has the hour at which its file was written.
+        for (archives, newest) in [
+            ("www-Wed=0 www-Thu=24 www-Fri=48", "www-Fri"),
+            ("www-261230=0 www-261231=24", "www-261231"),
+            ("www-02-01-2026=999 www-30-12-2025=999 www-31-12-2025=1000", "www-02-01-2026"),
+            ("www-01-02-2026=999 www-01-03-2026=998 www-02-01-2026=997", "www-02-01-2026"),
+            ("ceph=24 ceph-mon=0", "ceph ceph-mon"),
+            ("host-sun=1 host-mon=0", "host-sun host-mon"),
+            ("vm-100221=1 vm-100222=0", "vm-100221 vm-100222"),
+            ("sun-2026-12-01=0 mon-2026-12-01=1 sun-2026-12-02=24 mon-2026-12-02=25", "mon-2026-12-02 sun-2026-12-02"),
+        ] {
+            let line = |(name, hour): (&str, &str)| {
+                format!("archive 9 {} {name}.tar\n", 1_796_083_200 + 3600 * hour.parse::<i64>().unwrap())
+            };
+            let lines = String::from_iter(archives.split(' ').filter_map(|it| it.split_once('=')).map(line));
+            let catalog = Catalog::parse(&format!("tar\n{lines}")).unwrap();
+            let chosen = catalog.choose("", "").unwrap().into_iter().map(|it| it.handle.trim_end_matches(".tar"));
+            assert_eq!(Vec::from_iter(chosen).join(" "), newest);
+        }
     }
 
     #[test]

@@ -70,36 +70,57 @@ pub(crate) fn stem(name: &str) -> String {
     replace(name, "").trim_matches(['-', '_', '.', ' ', '/']).to_owned()
 }
 
-/// Returns the name that the archives of one job share: the [`stem`], also without a weekday, or a date in another order.
-/// Those don't say for certain which day is meant, so they give no time.
+/// Returns the name that the archives of one job may share: the [`stem`], also without a weekday, or a date in another order.
 pub(crate) fn series(name: &str) -> String {
+    split_day(name).0
+}
+
+/// Returns the [`series`], and the three parts of a date that is more than a number of six digits.
+fn split_day(name: &str) -> (String, Option<[String; 3]>) {
     const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
     let (stem, separators) = (stem(name), ['-', '_', '.', ' ', '/']);
     let mut words = Vec::from_iter(stem.split_inclusive(separators));
     let bare = |word: &str| word.trim_end_matches(separators).to_ascii_lowercase();
-    if let Some(at) = words.windows(3).position(|it| is_date(&bare(it[0]), &bare(it[1]), &bare(it[2]))) {
+    let triples = words.windows(3).map(|it| [0, 1, 2].map(|at| bare(it[at])));
+    let found = triples.enumerate().find(|(_, parts)| ORDERS[..2].iter().any(|order| day(parts, *order).is_some()));
+    let mut date = found.map(|(at, parts)| {
         words.drain(at..at + 3);
-    }
+        parts
+    });
     words.retain(|word| {
         let word = bare(word);
-        let is_cut_into_a_date = |at: usize| {
-            word.get(..2)
-                .zip(word.get(2..at))
-                .is_some_and(|(a, b)| is_date(a, b, &word[at..]) || is_date(&word[at..], b, a))
-        };
-        !WEEKDAYS.iter().any(|day| [*day, &day[..3]].contains(&word.as_str()))
-            && ![4, 5].into_iter().any(is_cut_into_a_date)
+        let cut = |at: usize| Some([word.get(..2)?, word.get(2..at)?, &word[at..]].map(str::to_owned));
+        let parts = [4, 5].into_iter().filter_map(cut).find(|it| ORDERS.iter().any(|order| day(it, *order).is_some()));
+        if word.len() > 6 && parts.is_some() {
+            date.clone_from(&parts);
+        }
+        parts.is_none() && !WEEKDAYS.iter().any(|day| [*day, &day[..3]].contains(&word.as_str()))
     });
-    words.concat().trim_matches(separators).to_owned()
+    (words.concat().trim_matches(separators).to_owned(), date)
 }
 
-/// True for a day and a month in either order, and a year.
-fn is_date(first: &str, second: &str, year: &str) -> bool {
+/// The places of the day, the month and the year in a date.
+const ORDERS: [[usize; 3]; 3] = [[0, 1, 2], [1, 0, 2], [2, 1, 0]];
+
+fn day(parts: &[String; 3], order: [usize; 3]) -> Option<i64> {
     const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
-    let is_in = |word: &str, range: Range<u32>| word.parse().is_ok_and(|number| range.contains(&number));
-    let is_day = |day: &str, month: &str| is_in(day, 1..32) && (is_in(month, 1..13) || MONTHS.contains(&month));
-    let has_year = is_in(year, 2000..2100) || is_in(year, 20..50) && first.len() > 1 && second.len() > 1;
-    has_year && (is_day(first, second) || is_day(second, first))
+    let [day, month, year] = order.map(|at| parts[at].as_str());
+    let within = |word: &str, range: Range<usize>| word.parse().ok().filter(|number| range.contains(number));
+    let short_year = within(year, 20..50).filter(|_| day.len() > 1 && month.len() > 1).map(|year| 2000 + year);
+    let month = within(month, 1..13).or(MONTHS.iter().position(|it| *it == month).map(|at| at + 1))?;
+    time::parse(&format!(
+        "{}-{month:02}-{:02}T00:00:00Z",
+        within(year, 2000..2100).or(short_year)?,
+        within(day, 1..32)?
+    ))
+}
+
+/// Returns the days in names whose dates don't begin with the year. Of the orders that fit all of them, it takes the
+/// one that puts them closest together.
+pub(crate) fn days<'a>(names: impl Iterator<Item = &'a str>) -> Option<Vec<i64>> {
+    let dates: Vec<_> = names.map(|name| split_day(name).1).collect::<Option<_>>()?;
+    let readings = ORDERS.iter().filter_map(|order| dates.iter().map(|it| day(it, *order)).collect::<Option<Vec<_>>>());
+    readings.min_by_key(|days| days.iter().max().zip(days.iter().min()).map(|(last, first)| last - first))
 }
 
 #[cfg(test)]

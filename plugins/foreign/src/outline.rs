@@ -176,7 +176,12 @@ impl Outline<'_> {
                 dumps.insert(fixed.map_or_else(|| pattern.clone(), |rest| format!("*{rest}")), literal(&load.image));
             }
         }
-        steps.add("proven", "foreign/prove", &[("timeout", json!("24h"))], &[("dumps", dumps.into())]);
+        let is_shared = |(name, value): &(&str, Value)| {
+            ["paths", "volumes", "into", "empty", "left_out"].contains(name) && !toml::is_empty(value)
+        };
+        let recovery = self.restore_inputs().into_iter().filter(is_shared).filter(|_| self.snapshot.is_empty());
+        let with = [("dumps", dumps.into()), ("recovery", recovery.collect())];
+        steps.add("proven", "foreign/prove", &[("timeout", json!("24h"))], &with);
         steps.into_text()
     }
 }

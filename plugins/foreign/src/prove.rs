@@ -8,12 +8,13 @@ use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 
 use crate::backup::{Access, Backup};
+use crate::catalog::Snapshot;
 use crate::databases::{self, Engine};
 use crate::dates;
 use crate::history::{self, Expected};
 use crate::layout::{Layout, Series};
 use crate::paths::{append, file_name, is_in, overlap};
-use crate::selection;
+use crate::selection::{self, Selection};
 use crate::shell::{Ended, Job, check_word};
 use crate::survey::Contents;
 use crate::words::{list, plain, size};
@@ -36,6 +37,8 @@ pub(crate) struct Wanted {
     /// Folders of databases that were running when they were copied, and of which only the files are checked.
     #[input(default)]
     data_only: Vec<String>,
+    /// These inputs of the written recovery: `paths`, `volumes`, `into`, `empty` and `left_out`. The test fails if they no longer fit the backup.
+    recovery: Option<Selection>,
     #[input(flatten)]
     expected: Expected,
     /// The folder that is restored into. Of a series that is too large for it, the databases are restored, and the rest is read.
@@ -75,6 +78,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
     chosen.retain(|snapshot| only.is_empty() || only.iter().any(|(it, _)| it == snapshot));
     wanted.dumps.iter().flat_map(|(dump, image)| [dump, image]).try_for_each(|word| check_word("dumps", word))?;
     let mut all = Contents::list(&backup, &wanted.name, &chosen)?.series;
+    let recovery = wanted.recovery.as_ref().filter(|_| only.is_empty() && wanted.access.snapshot.is_empty());
+    let fits = recovery.map_or(Ok(()), |recovery| check_recovery(recovery, &all, &chosen));
     // A series that newer ones have replaced plays no part in a recovery.
     let used: Vec<&str> = Layout::of(&all).parts.iter().map(|part| all[part.series].snapshot.id.as_str()).collect();
     all.retain(|series| !only.is_empty() || used.contains(&series.snapshot.id.as_str()));
@@ -141,12 +146,22 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
         let is_read = findings.iter().any(|(_, it)| matches!(it, Finding::FilesOnly(_)));
         ensure!(expected > 0 || is_read, "the backup of {} has no files", wanted.name);
         ensure!(alarms.is_empty(), "{}", history::explain(&alarms, &time));
-        Ok(findings)
+        fits.map(|()| findings)
     });
     let (evidence, no_evidence) = (backup.evidence(oldest)?, bare.look_command(Job::default())?);
     Test { subject: &wanted.name, made: &time, is_whole: only.is_empty(), is_before_failure, evidence, no_evidence }
         .conclude(findings, record)?;
     Ok(proven)
+}
+
+/// Fails unless the written recovery would bring back all of these snapshots.
+fn check_recovery(recovery: &Selection, all: &[Series<'_>], chosen: &[&Snapshot]) -> Result<()> {
+    let why = match recovery.missed(all, chosen) {
+        Ok(new) if new.is_empty() || recovery.is_empty() => return Ok(()),
+        Ok(new) => format!("it doesn't restore {}", list(new)),
+        Err(error) => error.message().split(": ").next().unwrap_or_default().to_owned(),
+    };
+    fail!("the written recovery no longer fits the backup: {why}. `runbook inspect` writes both runbooks again")
 }
 
 /// Returns the room that paths of a snapshot take, and the number of their files.

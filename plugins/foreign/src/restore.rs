@@ -13,7 +13,7 @@ use self::staging::{Spot, Staging, State};
 use crate::backup::{Access, Backup};
 use crate::catalog::Snapshot;
 use crate::layout::{Layout, Series};
-use crate::paths::{is_in, said};
+use crate::paths::said;
 use crate::selection::{self, Item, Selection};
 use crate::shell::Job;
 use crate::survey::Contents;
@@ -41,15 +41,9 @@ pub(crate) struct Wanted {
     selection: Selection,
     /// What to do with existing data. By default, they're moved aside, and the step needs a `confirm` with `type`.
     existing: Option<Existing>,
-    /// Volumes and folders that come back empty, for the servers that `foreign/load` fills.
-    #[input(default)]
-    empty: Vec<String>,
     /// SQLite files that are made from dumps: { "app_data/app.db" = "/srv/dumps/app" }. Both are in restored folders or volumes.
     #[input(default)]
     sqlite: BTreeMap<String, String>,
-    /// Paths of the backup that aren't wanted. They're named at the end of the run.
-    #[input(default)]
-    left_out: Vec<String>,
     /// The IDs and sizes of the snapshots that `runbook inspect` has read. Others are listed first, and what the step misses of them is named.
     #[input(default)]
     inspected: BTreeMap<String, u64>,
@@ -83,7 +77,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Restored> {
     if wanted.selection.is_empty() {
         items = restore.everything()?;
     }
-    let mut staging = Staging::look(&backup.shell, items, &wanted.empty)?;
+    let mut staging = Staging::look(&backup.shell, items, &wanted.selection.empty)?;
     let kept = staging.set_aside(wanted.existing, &machine.name())?;
     let restored = staging.spots.iter().map(|spot| spot.place.clone()).collect();
     staging.spots.retain(|spot| spot.state != State::Done);
@@ -94,8 +88,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Restored> {
     } else if backup.shell.is_outdated {
         return Err(Error::unknown("nothing is missing today, but earlier steps change the host"));
     }
-    if !wanted.left_out.is_empty() {
-        warn!("not restored: {}", list(&wanted.left_out));
+    if !wanted.selection.left_out.is_empty() {
+        warn!("not restored: {}", list(&wanted.selection.left_out));
     }
     Ok(Restored { restored, kept, checks: Vec::new() })
 }
@@ -148,7 +142,7 @@ impl<'a> Restore<'a> {
             selection::check_items(&self.listed, std::slice::from_mut(item))?;
         }
         if !wanted.inspected.is_empty() {
-            let new = missed(&self.listed, self.chosen, wanted)?;
+            let new = wanted.selection.missed(&self.listed, self.chosen)?;
             if !new.is_empty() {
                 warn!(
                     "not restored, since the runbook is older than them: {}. `runbook inspect` writes a new one",
@@ -195,19 +189,6 @@ impl<'a> Restore<'a> {
             shell.change(&summary(&staging.spots), calls, |it| it.done_when(is_done).undo(undo).checked_by(earlier))?;
         ended.unwrap_or_default().ok().context("restoring").map(drop)
     }
-}
-
-/// Returns the paths of a backup that a step neither restores nor names in `left_out`.
-fn missed(listed: &[Series<'_>], chosen: &[&Snapshot], wanted: &Wanted) -> Result<Vec<String>> {
-    let mut items = wanted.selection.items(chosen)?;
-    selection::check_items(listed, &mut items)?;
-    let left_out: Vec<_> = wanted.left_out.iter().filter_map(|path| selection::find(chosen, path).ok()).collect();
-    let is_covered = |item: &Item<'_>| {
-        left_out.iter().any(|(snapshot, path)| *snapshot == item.snapshot && is_in(&item.source, path))
-            || wanted.empty.iter().any(|place| is_in(&item.place, place))
-    };
-    let missed = selection::uncovered(listed, &items, &is_covered);
-    Ok(missed.iter().map(|item| selection::write(chosen, item.snapshot, &item.source)).collect())
 }
 
 fn summary(spots: &[Spot<'_>]) -> String {

@@ -23,6 +23,12 @@ pub(crate) struct Selection {
     /// Paths that go elsewhere, to a path or a volume: { "/backup/db" = "app_db", "photos:/userdata" = "/srv/photos" }.
     #[input(default)]
     pub(crate) into: BTreeMap<String, String>,
+    /// Volumes and folders that come back empty, for the servers that `foreign/load` fills.
+    #[input(default)]
+    pub(crate) empty: Vec<String>,
+    /// Paths of the backup that aren't wanted. They're named at the end of the run.
+    #[input(default)]
+    pub(crate) left_out: Vec<String>,
 }
 
 /// A path of a snapshot, and where it goes.
@@ -81,6 +87,19 @@ pub(crate) fn write(chosen: &[&Snapshot], snapshot: &Snapshot, source: &str) -> 
 impl Selection {
     pub(crate) fn is_empty(&self) -> bool {
         self.paths.is_empty() && self.volumes.is_empty() && self.into.is_empty()
+    }
+
+    /// Returns the paths of a backup that are neither restored nor named in `left_out`. Fails if it lacks a wanted one.
+    pub(crate) fn missed(&self, listed: &[Series<'_>], chosen: &[&Snapshot]) -> Result<Vec<String>> {
+        let mut items = self.items(chosen)?;
+        check_items(listed, &mut items)?;
+        let left_out: Vec<_> = self.left_out.iter().filter_map(|path| find(chosen, path).ok()).collect();
+        let is_covered = |item: &Item<'_>| {
+            left_out.iter().any(|(snapshot, path)| *snapshot == item.snapshot && is_in(&item.source, path))
+                || self.empty.iter().any(|place| is_in(&item.place, place))
+        };
+        let missed = uncovered(listed, &items, &is_covered);
+        Ok(missed.iter().map(|item| write(chosen, item.snapshot, &item.source)).collect())
     }
 
     /// Finds the snapshot of each path.

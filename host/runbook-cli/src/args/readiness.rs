@@ -35,6 +35,9 @@ pub(crate) struct Status {
     /// First fetch the results of jobs that run on other hosts or in clusters
     #[arg(long)]
     pub(crate) refresh: bool,
+    /// Stop expecting backups of this dataset or PVC, until it's saved again. Nothing is deleted
+    #[arg(long, value_name = "NAME")]
+    pub(crate) retire: Vec<String>,
     /// Print the status as one JSON object
     #[arg(long)]
     pub(crate) json: bool,

@@ -16,6 +16,9 @@ pub(crate) async fn run(args: &args::Status) -> Result<u8, ControllerError> {
     if args.refresh {
         status::refresh(&args.folder, &frontend::plain()).await?;
     }
+    if !args.retire.is_empty() {
+        status::retire(&args.folder, &args.retire)?;
+    }
     let status = status::gather(&args.folder)?;
     if let Some(file) = &args.html {
         documents::save(file, &runbook_report::status::html(&status).map_err(ControllerError::internal)?)?;

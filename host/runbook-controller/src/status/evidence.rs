@@ -16,6 +16,9 @@ use crate::freshness::AgeLimits;
 use crate::status_store::{self, StoredDrift, StoredReadiness};
 use crate::{dirs, run};
 
+/// The kind of the stored file with a folder's retired subjects.
+pub(super) const RETIRED: &str = "retired";
+
 /// The stored results of one runbook.
 #[derive(Default)]
 pub(super) struct RunbookEvidence {
@@ -59,6 +62,8 @@ pub(super) struct Evidence {
     pub(super) inventory: BTreeMap<String, bool>,
     /// The newest receipts of this computer.
     pub(super) receipts: receipts::ReceiptsCache,
+    /// The subjects of which no more backups are expected, each with the time at which the user said so.
+    pub(super) retired: BTreeMap<String, u64>,
     /// The unfinished runs of other runbooks that hold one of the targets, or whose file was in the folder.
     pub(super) other_open_runs: Vec<RunDigest>,
 }
@@ -95,7 +100,8 @@ impl Evidence {
         }
         let path = dirs::receipts()?;
         let receipts = receipts::newest(&path).inspect_err(|error| verdict.unreadable(&path, &error.to_string()));
-        let mut all = Self { runbooks, inventory, receipts: receipts.unwrap_or_default(), other_open_runs: Vec::new() };
+        let (receipts, retired) = (receipts.unwrap_or_default(), stored(RETIRED, &root, verdict).unwrap_or_default());
+        let mut all = Self { runbooks, inventory, receipts, retired, other_open_runs: Vec::new() };
         all.add_runs(&root, &dirs::runs()?, false, verdict)?;
         all.add_runs(&root, &dirs::rehearsal_runs()?, true, verdict)?;
         Ok(all)

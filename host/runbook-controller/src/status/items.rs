@@ -4,6 +4,7 @@ mod target;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use runbook_report::sheet::shell_quote;
 use runbook_report::status::{Fact, FactState, ItemKind, Night, StatusItem, one_line};
 
 use super::digest::{BackupDigest, RunDigest};
@@ -60,24 +61,29 @@ impl<'e> SubjectHistory<'e> {
 
 fn subjects<'e>(evidence: &'e Evidence, verdict: &Verdict) -> BTreeMap<&'e str, SubjectHistory<'e>> {
     let mut subjects: BTreeMap<&str, SubjectHistory<'_>> = BTreeMap::new();
+    let counts = |subject: &str, at: u64| evidence.retired.get(subject).is_none_or(|since| at > *since);
     for (index, runbook) in evidence.runbooks.iter().enumerate() {
         for (run, job) in runbook.all_runs() {
-            for fault in &run.faults {
+            for fault in run.faults.iter().filter(|it| counts(&it.subject, run.ended)) {
                 subjects.entry(&fault.subject).or_default();
             }
-            for backup in &run.backups {
+            for backup in run.backups.iter().filter(|it| counts(&it.subject, run.ended)) {
                 let history = subjects.entry(&backup.subject).or_default();
                 history.add(Sighting { backup, runbook: Some(runbook), job }, verdict);
                 history.savers.extend((!backup.is_test).then_some(index));
             }
         }
     }
-    for backup in &evidence.receipts.newest {
+    for backup in evidence.receipts.newest.iter().filter(|it| counts(&it.subject, it.at)) {
         if subjects.contains_key(backup.subject.as_str()) || evidence.inventory.contains_key(&backup.on) {
             subjects.entry(&backup.subject).or_default().add(Sighting { backup, runbook: None, job: None }, verdict);
         }
     }
     subjects
+}
+
+pub(super) fn subject_names<'e>(evidence: &'e Evidence, verdict: &Verdict) -> BTreeSet<&'e str> {
+    subjects(evidence, verdict).into_keys().collect()
 }
 
 /// Returns the items, and the things that no backup has.
@@ -131,6 +137,10 @@ pub(super) fn judge(
             }
             judge.add_subject(subject, history, item);
         }
+    }
+    for (subject, since) in evidence.retired.iter().filter(|(subject, _)| !subjects.contains_key(subject.as_str())) {
+        let text = format!("{}: retired {}", one_line(subject), judge.verdict.ago(*since));
+        judge.unprotected.push(Fact::new(FactState::Neutral, text, Some(*since)));
     }
     if by_target.is_empty() && !evidence.runbooks.is_empty() {
         judge.verdict.add(Urgency::Unprotected, "The runbooks name no host or cluster.", None);
@@ -236,8 +246,18 @@ impl<'e> BackupJudge<'_, 'e> {
         if item.backup.state == FactState::Bad {
             let found =
                 item.backup.at.map_or_else(|| "isn't known".to_owned(), |at| format!("was {}", verdict.ago(at)));
-            let command = again(savers().next(), verdict);
-            verdict.add(Urgency::OldBackup, format!("The last backup of {name} {found}."), command);
+            let saves_others = |run: &RunDigest| {
+                run.succeeded && !run.backups.is_empty() && run.backups.iter().all(|it| it.subject != subject)
+            };
+            let last_run = savers().flat_map(RunbookEvidence::all_runs).max_by_key(|(run, _)| run.ended);
+            if item.kind == ItemKind::Dataset && last_run.is_some_and(|(run, _)| saves_others(run)) {
+                let advice = "Later runs didn't have it: bring it back, or retire it if it's gone on purpose.";
+                let command = verdict.status_command(&format!("--retire {}", shell_quote(subject)));
+                verdict.add(Urgency::OldBackup, format!("The last backup of {name} {found}. {advice}"), Some(command));
+            } else {
+                let command = again(savers().next(), verdict);
+                verdict.add(Urgency::OldBackup, format!("The last backup of {name} {found}."), command);
+            }
         }
         if let Some(seen) = history.test {
             item.restore = fact(seen, Aging::TestRestore, FactState::Unknown, verdict);

@@ -61,7 +61,7 @@ pub(super) fn judge(evidence: &Evidence, nights: &[Vec<NightSeries<'_>>], verdic
 }
 
 fn judge_fetch(job: &ScheduledJob, fetched: &FetchedJob, verdict: &mut Verdict) -> Fact {
-    let (name, refresh) = (format!("{} {}", job.stored.name, job.place()), Some(verdict.refresh_command()));
+    let (name, refresh) = (format!("{} {}", job.stored.name, job.place()), Some(verdict.status_command("--refresh")));
     let age = fetched.at.map_or_else(|| "never fetched".to_owned(), |at| format!("fetched {}", verdict.ago(at)));
     if fetched.results.damaged > 0 {
         let text = format!("The job {name} has {} that can't be read.", count(fetched.results.damaged, "journal"));

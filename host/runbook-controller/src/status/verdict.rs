@@ -58,10 +58,10 @@ impl Verdict {
         format!("runbook {verb} {}", shell_quote(&self.folder.join(file).to_string_lossy()))
     }
 
-    pub(super) fn refresh_command(&self) -> String {
+    pub(super) fn status_command(&self, options: &str) -> String {
         let folder = self.folder.to_string_lossy();
         let folder = if folder.is_empty() { String::new() } else { format!(" {}", shell_quote(&folder)) };
-        format!("runbook status{folder} --refresh")
+        format!("runbook status{folder} {options}")
     }
 
     /// Formats the age of a time.

@@ -22,7 +22,6 @@ const MAX_BACKOFF: Duration = Duration::from_secs(60 * 60);
 impl Task<'_> {
     /// Runs the step, with as many attempts as it needs and allows.
     pub(crate) async fn apply(&self, turn: Arc<Turn>) -> InstanceResult {
-        self.session.expect_changes();
         let wait_until = clock::now() + self.timeout();
         match self.start_or_resume(turn).await {
             Ok(mut state) => {

@@ -189,7 +189,7 @@ impl StepBroker {
         {
             return self.fail_unsent(&request, error, started).await;
         }
-        self.caller.session().refusals().clear();
+        self.caller.session().note_change();
         self.record_state_before(&request).await?;
         let intent = Event::Intended {
             instance: self.instance().clone(),

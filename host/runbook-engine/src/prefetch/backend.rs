@@ -206,7 +206,7 @@ impl StepBackend {
         if !is_read || !early.answers.are_valid() || (state.running > 0 && !after_changes) {
             return Err(too_early());
         }
-        // See `SessionContext::expect_changes`.
+        // See `SessionContext::note_change`.
         let login_round = ctx.login_round & !1;
         Ok(CallContext { progress: Arc::new(NoProgress), after_changes, login_round, ..ctx.clone() })
     }

@@ -53,7 +53,12 @@ pub(super) fn write(
     let prepared = change("note the settings of the containers", kit::DOCKER, &[prepare])?;
     let is_plan = prepared.is_none();
     let lines = prepared.into_iter().flatten().next().unwrap_or_default().ok()?;
-    let free = lines.last().and_then(|line| line.parse().ok()).unwrap_or(u64::MAX);
+    let free = lines.last().and_then(|line| line.parse().ok()).unwrap_or_else(|| {
+        if !is_plan {
+            warn!("the free room for the dumps can't be read, so they may fill the disk");
+        }
+        u64::MAX
+    });
 
     let before = |server: &Server| earlier.and_then(|earlier| earlier.server(&server.container));
     let last_size = |server: &Server| before(server).map_or(0, |it| it.stored().map(|it| it.bytes).sum());

@@ -33,23 +33,23 @@ impl Steps {
 
     /// Adds keys to the last table, unless their values are empty.
     pub(super) fn keys(&mut self, keys: &[(&str, Value)]) {
-        for (name, value) in keys.iter().filter(|(_, value)| !is_empty(value)) {
-            let line = format!("{name} = {}\n", inline(value));
-            match value {
-                Value::Array(all) if line.len() > WIDTH => {
-                    let lines = all.iter().map(|value| format!("  {},\n", inline(value)));
-                    let _ = writeln!(self.text, "{name} = [\n{}]", lines.collect::<Vec<_>>().concat());
-                }
-                Value::Object(all) if line.len() > WIDTH => {
-                    for (inner, value) in all {
-                        let _ = writeln!(self.text, "{name}.{} = {}", key(inner), inline(value));
-                    }
-                }
-                Value::String(text) if text.ends_with('\n') && !text.contains("''") => {
-                    let _ = writeln!(self.text, "{name} = '''\n{text}'''");
-                }
-                _ => self.text += &line,
+        keys.iter().filter(|(_, value)| !is_empty(value)).for_each(|(name, value)| self.assign(name, value));
+    }
+
+    fn assign(&mut self, name: &str, value: &Value) {
+        let line = format!("{name} = {}\n", inline(value));
+        match value {
+            Value::Array(all) if line.len() > WIDTH => {
+                let lines = all.iter().map(|value| format!("  {},\n", inline(value)));
+                let _ = writeln!(self.text, "{name} = [\n{}]", lines.collect::<Vec<_>>().concat());
             }
+            Value::Object(all) if line.len() > WIDTH => {
+                all.iter().for_each(|(inner, value)| self.assign(&format!("{name}.{}", key(inner)), value));
+            }
+            Value::String(text) if text.ends_with('\n') && !text.contains("''") => {
+                let _ = writeln!(self.text, "{name} = '''\n{text}'''");
+            }
+            _ => self.text += &line,
         }
     }
 
@@ -72,7 +72,7 @@ impl Steps {
     }
 }
 
-fn is_empty(value: &Value) -> bool {
+pub(super) fn is_empty(value: &Value) -> bool {
     [json!(""), json!([]), json!({})].contains(value)
 }
 

@@ -42,7 +42,7 @@ pub(super) fn checks(backup: &Backup<'_>, chosen: &[&Snapshot], wanted: &Wanted)
     });
 
     let again = "write the runbook again, with `runbook inspect`";
-    match super::missed(&contents.series, chosen, wanted) {
+    match wanted.selection.missed(&contents.series, chosen) {
         Err(error) => checks.push(Check::missing("runbook", error.message(), again)),
         Ok(new) if new.is_empty() || wanted.selection.is_empty() => {}
         Ok(new) => checks.push(Check::new("runbook", format!("it doesn't restore {}", list(new)), again)),

@@ -186,7 +186,7 @@ impl<'a> Staging<'a> {
             let mut all = roots.iter().zip(&self.spots);
             all.find_map(|(root, spot)| Some((root.clone(), append(&source(spot), below(place, &spot.place)?), spot)))
         };
-        for place in &wanted.empty {
+        for place in &wanted.selection.empty {
             let place = check_place("empty", place)?;
             let Some((root, path, spot)) = staged(&place) else { continue };
             calls.add("make_empty", [root, path]);

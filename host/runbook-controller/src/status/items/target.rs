@@ -44,7 +44,8 @@ fn reach(target: &str, evidence: &Evidence, verdict: &mut Verdict) -> Option<Fac
         }
         for fetched in runbook.jobs.iter().filter_map(|job| job.fetched.as_ref()) {
             let of_target = fetched.contact.iter().filter(|it| it.target == target);
-            contacts.extend(of_target.map(|it| (fetched.tried_at, it.error.as_ref(), verdict.refresh_command())));
+            contacts
+                .extend(of_target.map(|it| (fetched.tried_at, it.error.as_ref(), verdict.status_command("--refresh"))));
         }
         if runbook.outline.used.contains(target) {
             let mut runs = runbook.runs.iter().rev().filter(|run| run.succeeded && !verdict.is_future(run.ended));
