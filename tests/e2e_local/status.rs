@@ -126,7 +126,7 @@ fn a_retired_dataset_is_not_missed_until_it_is_saved_again() {
     assert_eq!(status(&env, 10)["attention"][0]["command"], "runbook status --retire wiki.data");
 
     env.run(&["status", "--retire", "wiki"]).code(2).stderr_has("no backup is named wiki");
-    env.run(&["status", "--retire", "wiki.data"]).ok().stdout_has("wiki.data: retired");
+    env.run(&["status", "--retire", "wiki/data"]).ok().stdout_has("wiki.data: retired");
     assert_eq!(status(&env, 0)["items"].as_array().map(Vec::len), Some(1));
     save_as("wiki.data", 0);
     assert_eq!(status(&env, 10)["sentence"], "The backup of wiki.data has had no test restore yet.");

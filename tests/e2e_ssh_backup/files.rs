@@ -301,6 +301,17 @@ fn a_folder_that_a_later_night_leaves_out_is_named_until_that_is_accepted() {
 }
 
 #[test]
+fn a_restore_names_a_much_fuller_night() {
+    let home = with_photos(Home::new());
+    home.sh("cd /srv/photos; for n in $(seq 70); do echo $n > $n.jpg; done");
+    home.exec(&[]).ok();
+    home.sh("rm /srv/photos/[123]?.jpg");
+    home.exec(&[]).ok();
+    home.step("restore", "", "existing = \"keep\"");
+    home.exec(&[]).ok().stderr_has("files or rows. The snapshot ");
+}
+
+#[test]
 fn a_path_may_end_with_a_slash() {
     let home = with_photos(Home::new());
     let save = "paths = [\"/srv/photos/\"]";

@@ -326,6 +326,21 @@ fn the_proof_fails_once_the_written_recovery_no_longer_fits() {
 }
 
 #[test]
+fn a_recovery_that_is_fixed_to_a_day_names_newer_archives_and_fails_the_proof() {
+    let home = home();
+    home.sh("cd /; tar -cf /mnt/b/night-2020-01-01.tar srv/app");
+    inspect(&home, "/mnt/b", &["--snapshot", "2020-01-01"]).ok();
+    exec(&home, "night-restore.toml").ok().nowhere("passes over");
+    home.sh("cd /; tar -cf /mnt/b/night-$(date +%F).tar srv/app; rm -r srv/app");
+    let says = "is fixed to 2020-01-01, and passes over night-";
+    exec(&home, "night-prove.toml").code(1).stderr_has(says);
+    home.env.run(&["ready", "night-restore.toml"]).stdout_has("fixed to 2020-01-01");
+    exec(&home, "night-restore.toml").ok().stderr_has(says);
+    inspect(&home, "/mnt/b", &[]).ok();
+    exec(&home, "night-prove.toml").ok();
+}
+
+#[test]
 fn an_incremental_archive_is_not_taken_for_a_whole_one() {
     let home = home();
     let night = |day: &str| format!("tar -g /root/state --exclude=cache -cf /mnt/b/night-{day}.tar srv/wiki");

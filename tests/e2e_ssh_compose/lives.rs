@@ -199,9 +199,10 @@ fn live(seed: u64) {
         eprintln!("seed {seed}, after night {}: {event:?}", life.nights);
         life.play(event);
     }
-    assert!(house.snapshots(life.docker()).len() < life.nights, "retention removes nights");
     life.new_machine();
     life.recover();
+    let nights = house.restic(life.docker(), "snapshots --json --tag compose");
+    assert!(nights.matches("\"short_id\"").count() < life.nights, "retention removes nights");
 }
 
 #[test]

@@ -52,6 +52,9 @@ fn play(house: &House, docker: &DockerHost<'_>, plugin: &str, save: &str, restor
     run("restore", restore).ok().stderr_has("/srv/wiped");
     assert_eq!(contents(&|it| docker.sudo(it)), wanted);
     run("save", save).ok();
+    // Only the suspect night has what was added after the good one.
+    run("prune", "keep = \"1 last\"").ok();
+    assert!(house.snapshots(docker).contains(&left[1]));
 
     docker.sudo("rm /srv/wiped/* /srv/locked/*");
     run("save", &format!("{save}\naccept = [\"/srv/wiped\"]\nvolatile = [\"/srv/locked/\"]")).ok();

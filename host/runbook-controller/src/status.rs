@@ -59,13 +59,13 @@ pub fn retire(folder: &Path, subjects: &[String]) -> Result<(), ControllerError>
     let now = clock::now_ms();
     let verdict = &mut Verdict::new(folder, now);
     let evidence = Evidence::collect(folder, verdict)?;
-    let (known, mut retired) = (items::subject_names(&evidence, verdict), evidence.retired.clone());
+    let (mut known, mut retired) = (items::subject_names(&evidence, verdict), evidence.retired.clone());
+    known.extend(evidence.retired.keys().map(String::as_str));
     for subject in subjects {
-        if !known.contains(subject.as_str()) && !retired.contains_key(subject) {
-            let text = format!("no backup is named {subject}: `runbook status` lists them");
-            return Err(ControllerError::usage(text));
-        }
-        retired.insert(subject.clone(), now);
+        // A backup's name has a dot where people write a slash, as in NAMESPACE/NAME.
+        let found = known.get(subject.as_str()).or_else(|| known.get(subject.replace('/', ".").as_str()));
+        let unknown = || ControllerError::usage(format!("no backup is named {subject}: `runbook status` lists them"));
+        retired.insert((*found.ok_or_else(unknown)?).to_owned(), now);
     }
     let path = status_store::path(evidence::RETIRED, &outline::canonical(folder)?)?;
     status_store::try_write(&path, &retired)

@@ -11,7 +11,12 @@ pub fn require_age(name: &str, age: i64, max_age: Option<Period>) -> Result<()> 
         return Ok(());
     };
     ensure!(age >= -CLOCK_SKEW, "the newest backup of {name} is from the future, so its age is unknown");
-    ensure!(age <= most, "the newest backup of {name} is {} old, and may be {} old", time::age(age), time::age(most));
+    ensure!(
+        age <= most,
+        "the newest backup of {name} is {} old, which is more than the limit of {}",
+        time::age(age),
+        time::age(most)
+    );
     Ok(())
 }
 

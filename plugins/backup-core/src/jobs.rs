@@ -157,7 +157,11 @@ fn read_results(output: &Process, count: usize) -> Result<Vec<Ended>> {
         }
     }
     if results.len() != count || output.is_cut() {
-        fail!("the commands on the host broke off ({}): {}", output.exit, output.stderr_text());
+        let advice = "`runbook resume` runs them again";
+        fail!(
+            "{}",
+            format!("the commands on the host broke off ({}). {advice}\n{}", output.exit, output.stderr_text()).trim()
+        );
     }
     Ok(results)
 }

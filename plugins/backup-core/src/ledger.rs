@@ -50,6 +50,9 @@ impl Item {
 /// The number of rewrites from which they are an application's habit.
 const HABIT: u8 = 2;
 
+/// The number of suspect copies of an item that are kept after it has become good again.
+const MOST_PASSED_OVER: usize = 4;
+
 /// The memory of one item.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -62,6 +65,12 @@ pub struct Record {
     pub good: Option<String>,
     /// The reason why the ledger's own night isn't trusted.
     pub suspect: Option<String>,
+    /// The weight of that night's suspect copy.
+    pub suspect_weight: u64,
+    /// The fullest and the latest suspect copy since the good one, each with its night and weight.
+    pub suspect_copies: Vec<(String, u64)>,
+    /// The nights with earlier suspect copies. They may have data that were added after the good one.
+    pub passed_over: Vec<String>,
     /// True if the user has said that its contents come and go.
     pub is_volatile: bool,
     /// True if its name or its kind says so.
@@ -142,6 +151,30 @@ impl Record {
         later.keep_peak(&self.measure);
         later.keep_good_copy(&self.measure);
         (self.kept, self.peak, self.is_volatile) = (later.kept, later.peak, later.is_volatile);
+        self.passed_over = later.passed_over;
+    }
+
+    /// Keeps these suspect copies of an item that is good again.
+    pub fn pass_over(&mut self, nights: Vec<String>) {
+        self.passed_over.retain(|night| !nights.contains(night));
+        self.passed_over.extend(nights);
+        let most = if self.is_volatile { 0 } else { MOST_PASSED_OVER };
+        self.passed_over.drain(..self.passed_over.len().saturating_sub(most));
+    }
+
+    /// Notes tonight's suspect copy. Of the earlier ones, only a fuller one stays.
+    fn note_suspect(&mut self, tonight: &Measure) {
+        if tonight.has_data() {
+            self.suspect_weight = tonight.weight().max(1);
+            let fullest = self.suspect_copies.drain(..).max_by_key(|(_, weight)| *weight);
+            self.suspect_copies.extend(fullest.filter(|(_, weight)| *weight > self.suspect_weight));
+        }
+    }
+
+    /// Returns the nights that retention has to keep for it.
+    fn nights(&self) -> impl Iterator<Item = &String> {
+        let weighed = self.kept.iter().chain(&self.peak).chain(&self.suspect_copies);
+        weighed.map(|(night, _)| night).chain(&self.passed_over).chain(&self.good)
     }
 
     /// Keeps the night before a decline, of which each step may be too small for a doubt.
@@ -180,6 +213,10 @@ impl Ledger {
     /// Prepares the ledger of `night` for a later one. It forgets the copies that somebody has removed.
     pub fn inherited(mut self, night: &Snapshot, all: &Snapshots) -> Self {
         self.items.retain(|_, record| {
+            let weight = std::mem::take(&mut record.suspect_weight);
+            record.suspect_copies.extend((weight > 0).then(|| (night.lasting_id().to_owned(), weight)));
+            record.suspect_copies.retain(|(id, _)| all.find(id).is_some());
+            record.passed_over.retain(|id| all.find(id).is_some());
             record.peak.take_if(|(id, _)| all.find(id).is_none());
             record.kept.retain(|(id, _)| all.find(id).is_some());
             all.find(record.good.get_or_insert_with(|| night.lasting_id().to_owned())).is_some()
@@ -292,7 +329,11 @@ impl Ledger {
                 }
                 _ => None,
             };
-            if record.suspect.is_none() && !matches!(item.source, Source::Gone(_)) {
+            if record.suspect.is_some() {
+                record.note_suspect(&seen.measure);
+            } else if !matches!(item.source, Source::Gone(_)) {
+                let suspect_nights = record.suspect_copies.drain(..).map(|(night, _)| night).collect();
+                record.pass_over(suspect_nights);
                 if *verdict != Verdict::Ordinary {
                     record.keep_good_copy(&seen.measure);
                 }
@@ -338,7 +379,7 @@ impl Ledger {
         self.items
             .iter_mut()
             .filter(|(name, it)| it.is_named(name, words))
-            .for_each(|(_, it)| (it.kept, it.peak) = (Vec::new(), None));
+            .for_each(|(_, it)| (it.kept, it.peak, it.passed_over) = (Vec::new(), None, Vec::new()));
     }
 
     /// Returns the suspect items, each with the night of its good copy.
@@ -352,6 +393,20 @@ impl Ledger {
         let lasting = self.items.iter().filter(|(name, it)| it.expected().is_some() && !measure::is_dated(name));
         let dropped = lasting.filter(|(_, it)| it.suspect.is_none() && it.measure.has_data());
         dropped.filter_map(|(name, it)| Some((name, all.find(it.good.as_ref()?)?)))
+    }
+
+    /// Returns a sentence about each item that has shrunk by a quarter without an alarm, and whose fullest night is kept.
+    pub fn shrunk(&self, all: &Snapshots) -> Vec<String> {
+        let sentence = |(name, record): (&String, &Record)| {
+            let (night, most) = record.peak.as_ref().filter(|(_, most)| record.measure.count() < most - most / 4)?;
+            let (night, now) = (all.find(night)?, record.measure.count());
+            Some(format!(
+                "{name} has {now} files or rows. The snapshot {:.8} of {} has {most}",
+                night.id,
+                night.minute()
+            ))
+        };
+        self.items.iter().filter(|(_, it)| it.expected().is_some()).filter_map(sentence).collect()
     }
 
     /// Returns a sentence about each suspect item.
@@ -387,8 +442,7 @@ impl Ledger {
 
     /// Returns the tags by which retention knows what to keep, without reading the ledger.
     pub fn tags(&self) -> BTreeSet<String> {
-        let of_items =
-            self.items.values().flat_map(|it| it.kept.iter().chain(&it.peak).map(|(night, _)| night).chain(&it.good));
+        let of_items = self.items.values().flat_map(Record::nights);
         let kept = of_items.chain(&self.kept).map(|id| format!("{KEEP_TAG}{id:.8}"));
         kept.chain(self.suspects().map(|_| SUSPECT_TAG.to_owned())).collect()
     }
@@ -425,13 +479,21 @@ mod tests {
 
     #[test]
     fn the_good_copy_stays_until_the_data_are_back_or_the_user_accepts() {
-        assert_eq!(tags_after(&["90", "99", "1", "2", "unreadable"]), "keep=1 runbook-suspect");
+        assert_eq!(tags_after(&["90", "99", "1", "2", "unreadable"]), "keep=1 keep=3 runbook-suspect");
         assert_eq!(tags_after(&["99", "absent", "absent", "1"]), "keep=0 runbook-suspect");
         assert_eq!(tags_after(&["99", "absent"]), "keep=0");
         assert_eq!(tags_after(&["99", "unreadable"]), "keep=0 runbook-suspect");
-        for ending in ["unreadable accept", "99", "1 accept", "absent accept"] {
+        for ending in ["unreadable accept", "99 accept", "1 accept", "absent accept"] {
             assert_eq!(tags_after(&["99", "1", ending]), "", "{ending}");
         }
+    }
+
+    #[test]
+    fn the_fullest_and_the_last_suspect_copy_stay_after_the_data_are_back() {
+        let nights = ["99", "5", "9", "2", "1", "0", "99", "99"];
+        assert_eq!(tags_after(&nights), "keep=2 keep=4");
+        assert_eq!(tags_after(&[&nights[..], &["10", "99"]].concat()), "keep=2 keep=4 keep=8");
+        assert_eq!(tags_after(&[&nights[..], &["99 accept"]].concat()), "");
     }
 
     #[test]
@@ -439,7 +501,7 @@ mod tests {
         let nights = ["90", "90 moved restore1", "95 restore2", "99 restore2"];
         assert_eq!(tags_after(&nights), "");
         assert_eq!(tags_after(&[&nights[..], &["90 moved restore1"]].concat()), "keep=3 runbook-suspect");
-        assert_eq!(tags_after(&[&nights[..], &["90 moved restore1", "99 moved restore3"]].concat()), "");
+        assert_eq!(tags_after(&[&nights[..], &["90 moved restore1", "99 moved restore3"]].concat()), "keep=4");
     }
 
     #[test]

@@ -139,7 +139,11 @@ impl Policy {
             let has_ledger = last.is_some_and(|last| last.id == night.id && !moment.expects_backup);
             let is_kept = has_ledger || last.is_some_and(|last| last.values(KEEP_TAG).any(|id| night.is(id)));
             if is_kept && removable.remove(night.id.as_str()) {
-                runbook_sdk::info!("the backup of {} stays: it has data that later ones lack", night.minute());
+                runbook_sdk::info!(
+                    "the backup of {} stays: it has data that later ones lack ({:.8})",
+                    night.minute(),
+                    night.id
+                );
             } else if proven.contains(night.id.as_str()) {
                 runbook_sdk::info!("the backup of {} stays: it has the last test restore", night.minute());
             }

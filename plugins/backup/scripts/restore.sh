@@ -87,7 +87,7 @@ restore_item() {
 }
 
 undo_item() {
-  [ ! -e "$half" ] || fail "the restore of $place broke off in the middle: run it again first, then undo it"
+  [ ! -e "$half" ] || fail "the restore of $place broke off in the middle: finish it with runbook resume or a new run, then undo it"
   [ -e "$finished" ] || return 0
   begin_change
   old=$(sed -n 2p "$finished") time=restored-$time

@@ -258,6 +258,7 @@ impl<'a> Backups<'a> {
         }
         let ledger = self.ledger(snapshot)?;
         name_dropped(&ledger, all, &snapshot.paths);
+        ledger.shrunk(all).iter().for_each(|sentence| warn!("{sentence}"));
         for item in items {
             let name = name_of(&item.kind, &item.name);
             // A record with a good copy elsewhere, and no suspicion, is of an item that this night didn't measure.
@@ -269,7 +270,7 @@ impl<'a> Backups<'a> {
             let gone = format!("{its} {why}, and its last good copy is gone. `accept` takes the suspect one");
             item.snapshot = all.find(good).context(gone)?.clone();
             warn!(
-                "on that night, {its} {why}. The copy of {} is taken, unless `accept` names it",
+                "on that night, {its} {why}. The copy of {} is taken, unless `accept` names it. What was added since then is only in the suspect copy",
                 item.snapshot.minute()
             );
             if let Some(old) = self.items(&item.snapshot)?.into_iter().find(|it| it.name == item.name) {

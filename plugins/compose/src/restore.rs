@@ -81,7 +81,9 @@ impl Choice {
             );
         }
         for alarm in catalog.ledger.alarms(all) {
-            warn!("on that night, {alarm}. The good copy is taken, unless `accept` names it");
+            warn!(
+                "on that night, {alarm}. The good copy is taken, unless `accept` names it. What was added since then is only in the suspect copy"
+            );
         }
         Ok(catalog)
     }
@@ -129,6 +131,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Restored> {
         return Err(Error::unknown("nothing is missing today, but earlier steps change the host"));
     }
     restore.conclude()?;
+    catalog.ledger.shrunk(&all).iter().for_each(|sentence| warn!("{sentence}"));
     let stacks = catalog.stacks.iter().map(|stack| stack.name.clone()).collect();
     Ok(Restored { stacks, kept: restore.kept, partial: !wanted.choice.only.is_empty(), ..restored })
 }

@@ -67,6 +67,15 @@ impl<'a> Backup<'a> {
         })
     }
 
+    /// If a `snapshot` passes over a newer one, returns the end of a sentence that says so.
+    pub(crate) fn passed_over(&self, name: &str, snapshot: &str) -> Result<Option<String>> {
+        let chosen = self.catalog.choose(name, snapshot)?;
+        let newer = self.catalog.choose(name, "")?.into_iter().find(|it| !chosen.contains(it));
+        Ok(newer.map(|it| {
+            format!("is fixed to {snapshot}, and passes over {} ({})", self.name_of(it), it.said(time::now()))
+        }))
+    }
+
     /// Like [`Catalog::choose`], but fails if a wrong clock leaves open which snapshot is the newest.
     pub(crate) fn newest<'s>(&'s self, name: &'s str, wanted: &str) -> Result<Vec<&'s Snapshot>> {
         let (chosen, now) = (self.catalog.choose(name, wanted)?, time::now());

@@ -179,8 +179,9 @@ impl Outline<'_> {
         let is_shared = |(name, value): &(&str, Value)| {
             ["paths", "volumes", "into", "empty", "left_out"].contains(name) && !toml::is_empty(value)
         };
-        let recovery = self.restore_inputs().into_iter().filter(is_shared).filter(|_| self.snapshot.is_empty());
-        let with = [("dumps", dumps.into()), ("recovery", recovery.collect())];
+        let recovery = self.restore_inputs().into_iter().filter(is_shared);
+        let with =
+            [("dumps", dumps.into()), ("recovery", recovery.collect()), ("recovery_snapshot", literal(self.snapshot))];
         steps.add("proven", "foreign/prove", &[("timeout", json!("24h"))], &with);
         steps.into_text()
     }

@@ -39,6 +39,9 @@ pub(crate) struct Wanted {
     data_only: Vec<String>,
     /// These inputs of the written recovery: `paths`, `volumes`, `into`, `empty` and `left_out`. The test fails if they no longer fit the backup.
     recovery: Option<Selection>,
+    /// The `snapshot` of that recovery. The test fails once there is a newer one.
+    #[input(default = "")]
+    recovery_snapshot: String,
     #[input(flatten)]
     expected: Expected,
     /// The folder that is restored into. Of a series that is too large for it, the databases are restored, and the rest is read.
@@ -78,8 +81,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
     chosen.retain(|snapshot| only.is_empty() || only.iter().any(|(it, _)| it == snapshot));
     wanted.dumps.iter().flat_map(|(dump, image)| [dump, image]).try_for_each(|word| check_word("dumps", word))?;
     let mut all = Contents::list(&backup, &wanted.name, &chosen)?.series;
-    let recovery = wanted.recovery.as_ref().filter(|_| only.is_empty() && wanted.access.snapshot.is_empty());
-    let fits = recovery.map_or(Ok(()), |recovery| check_recovery(recovery, &all, &chosen));
+    let is_of_newest = only.is_empty() && wanted.access.snapshot.is_empty();
+    let misfit = if is_of_newest { misfit(&backup, &wanted, &all, &chosen) } else { Ok(None) };
     // A series that newer ones have replaced plays no part in a recovery.
     let used: Vec<&str> = Layout::of(&all).parts.iter().map(|part| all[part.series].snapshot.id.as_str()).collect();
     all.retain(|series| !only.is_empty() || used.contains(&series.snapshot.id.as_str()));
@@ -146,7 +149,12 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
         let is_read = findings.iter().any(|(_, it)| matches!(it, Finding::FilesOnly(_)));
         ensure!(expected > 0 || is_read, "the backup of {} has no files", wanted.name);
         ensure!(alarms.is_empty(), "{}", history::explain(&alarms, &time));
-        fits.map(|()| findings)
+        if let Some(why) = misfit.unwrap_or_else(|error| error.message().split(": ").next().map(str::to_owned)) {
+            fail!(
+                "the written recovery no longer fits the backup: {why}. `runbook inspect` writes both runbooks again"
+            );
+        }
+        Ok(findings)
     });
     let (evidence, no_evidence) = (backup.evidence(oldest)?, bare.look_command(Job::default())?);
     Test { subject: &wanted.name, made: &time, is_whole: only.is_empty(), is_before_failure, evidence, no_evidence }
@@ -154,14 +162,14 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
     Ok(proven)
 }
 
-/// Fails unless the written recovery would bring back all of these snapshots.
-fn check_recovery(recovery: &Selection, all: &[Series<'_>], chosen: &[&Snapshot]) -> Result<()> {
-    let why = match recovery.missed(all, chosen) {
-        Ok(new) if new.is_empty() || recovery.is_empty() => return Ok(()),
-        Ok(new) => format!("it doesn't restore {}", list(new)),
-        Err(error) => error.message().split(": ").next().unwrap_or_default().to_owned(),
-    };
-    fail!("the written recovery no longer fits the backup: {why}. `runbook inspect` writes both runbooks again")
+/// Says what the written recovery would miss of the newest snapshots. Fails if the recovery would.
+fn misfit(backup: &Backup<'_>, wanted: &Wanted, all: &[Series<'_>], chosen: &[&Snapshot]) -> Result<Option<String>> {
+    if let Some(newer) = backup.passed_over(&wanted.name, &wanted.recovery_snapshot)? {
+        return Ok(Some(format!("it {newer}")));
+    }
+    let Some(recovery) = wanted.recovery.as_ref().filter(|it| !it.is_empty()) else { return Ok(None) };
+    let new = recovery.missed(all, chosen)?;
+    Ok((!new.is_empty()).then(|| format!("it doesn't restore {}", list(new))))
 }
 
 /// Returns the room that paths of a snapshot take, and the number of their files.

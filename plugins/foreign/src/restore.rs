@@ -88,6 +88,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Restored> {
     } else if backup.shell.is_outdated {
         return Err(Error::unknown("nothing is missing today, but earlier steps change the host"));
     }
+    if let Some(newer) = backup.passed_over(&wanted.name, &wanted.access.snapshot)? {
+        warn!("the step {newer}");
+    }
     if !wanted.selection.left_out.is_empty() {
         warn!("not restored: {}", list(&wanted.selection.left_out));
     }
@@ -169,7 +172,7 @@ impl<'a> Restore<'a> {
                 alarms.extend(expected.alarms(self.backup, name, series, &is_wanted)?);
             }
         }
-        let advice = "Nothing was changed. Name the good one, or else the newest, as `snapshot`";
+        let advice = "Nothing was changed. Name the good one, or else the newest, with `runbook inspect --snapshot` or as the step's `snapshot`";
         ensure!(alarms.is_empty(), "the newest backup may lack data:\n{}\n{advice}", alarms.join("\n"));
         self.listed.iter().filter_map(|series| expected.increment(series)).for_each(|it| warn!("{it}"));
         Ok(())

@@ -227,6 +227,7 @@ impl<'e> BackupJudge<'_, 'e> {
     }
 
     fn add_subject(&mut self, subject: &str, history: &SubjectHistory<'e>, mut item: StatusItem) {
+        let (backup_fault, test_fault) = (self.fault(subject, false), self.fault(subject, true));
         let (verdict, name) = (&mut *self.verdict, &item.name);
         let savers = || history.savers.iter().map(|index| &self.evidence.runbooks[*index]);
         let (limits, now) = (&self.limits, verdict.now);
@@ -243,7 +244,7 @@ impl<'e> BackupJudge<'_, 'e> {
         if let Some(seen) = history.backup {
             item.backup = fact(seen, Aging::Backup(subject), FactState::Bad, verdict);
         }
-        if item.backup.state == FactState::Bad {
+        if item.backup.state == FactState::Bad && (history.backup.is_some() || backup_fault.is_none()) {
             let found =
                 item.backup.at.map_or_else(|| "isn't known".to_owned(), |at| format!("was {}", verdict.ago(at)));
             let saves_others = |run: &RunDigest| {
@@ -270,8 +271,10 @@ impl<'e> BackupJudge<'_, 'e> {
             verdict.add(Urgency::Unproven, format!("The backup of {name} has had no test restore {since}."), command);
         }
 
-        item.backup = self.fault(subject, false).unwrap_or(item.backup);
-        item.restore = self.fault(subject, true).unwrap_or(item.restore);
+        // A fault is that of the whole night. Its reason names the stacks.
+        let of_stacks = backup_fault.clone().map(|it| Fact { text: format!("its host's {}", it.text), ..it });
+        item.backup = backup_fault.unwrap_or(item.backup);
+        item.restore = test_fault.unwrap_or(item.restore);
 
         let nights = self.nights_of(subject, &history.savers);
         item.nights = nights.iter().map(|(night, _)| *night).collect();
@@ -298,6 +301,7 @@ impl<'e> BackupJudge<'_, 'e> {
                 name,
                 on,
                 reach: None,
+                backup: of_stacks.clone().unwrap_or_else(|| item.backup.clone()),
                 restore,
                 nights,
                 ..item.clone()

@@ -154,6 +154,9 @@ impl Night<'_> {
         if let Some(why) = ledger.items.values().find_map(|record| record.suspect.as_ref()) {
             fail!("{why}");
         }
+        let since_good = self.saved.get(key).into_iter().flatten().rev().take_while(|it| it.may_lack_data());
+        let suspect_nights = since_good.take(2).filter(|_| !is_accepted).map(|it| it.lasting_id().to_owned());
+        ledger.items.values_mut().for_each(|record| record.pass_over(suspect_nights.clone().collect()));
         let passwords = (passwords > 0).then(|| format!("{PASSWORDS_TAG}{passwords}"));
         Ok(passwords.into_iter().chain(is_accepted.then(|| ACCEPTED_TAG.to_owned())).collect())
     }

@@ -42,6 +42,8 @@ pub(super) fn checks(backup: &Backup<'_>, chosen: &[&Snapshot], wanted: &Wanted)
     });
 
     let again = "write the runbook again, with `runbook inspect`";
+    let newer = backup.passed_over(&wanted.name, &wanted.access.snapshot)?;
+    checks.extend(newer.map(|newer| Check::new("runbook", format!("it {newer}"), again)));
     match wanted.selection.missed(&contents.series, chosen) {
         Err(error) => checks.push(Check::missing("runbook", error.message(), again)),
         Ok(new) if new.is_empty() || wanted.selection.is_empty() => {}
