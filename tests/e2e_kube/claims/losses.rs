@@ -71,7 +71,7 @@ fn a_night_without_the_app_keeps_its_secret_and_a_lost_folder_is_noticed() {
     for _ in 0..2 {
         house.run(&["exec", "claims-save.toml", "--var", "keep=1 last", "--yes"]).ok().nowhere("c2F2ZWQ");
     }
-    assert_eq!(house.restic("list snapshots").lines().count(), 1);
+    assert_eq!(house.restic("list snapshots").lines().count(), 2, "the last night and the suspect one");
     cluster.kubectl(&["delete", "pvc/chime"]);
     restore(&["--var", "class=openebs-hostpath"]).ok();
     assert_eq!(cluster.kubectl(&["get", "secret/renamed", "-o", "jsonpath={.data.PW}"]), "c2F2ZWQ=");
@@ -152,7 +152,8 @@ fn a_lost_key_is_noticed_and_a_night_from_the_future_hides_none() {
 
     // A chart has generated the password anew, and the database still has the old one.
     night();
-    let earlier = format!("snapshot={:.8}", house.restic("list snapshots"));
+    let last = house.restic("snapshots --compact --latest 1");
+    let earlier = format!("snapshot={:.8}", last.lines().nth(2).expect("there is a snapshot"));
     cluster.kubectl(&["patch", "secret/login", r#"--patch={"stringData": {"PW": "generated"}}"#]);
     night().stderr_has("login has changed");
     night();
