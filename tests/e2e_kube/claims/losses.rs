@@ -129,8 +129,7 @@ fn nights_after_a_loss_neither_hide_nor_remove_the_last_good_backup() {
     house.bench.release(&[]);
     house.serves("1\n2\n3\n");
     restore(&[]).ok().stdout_has(" 0 changed,");
-    assert_eq!(night(&[], 0).len(), 3, "the suspect nights may have newer files, and stay");
-    assert_eq!(night(&[], 0).len(), 3);
+    assert_eq!(night(&[], 0).len(), 2, "the last suspect night may have newer files, and stays");
 }
 
 #[test]
