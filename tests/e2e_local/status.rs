@@ -130,6 +130,15 @@ fn a_retired_dataset_is_not_missed_until_it_is_saved_again() {
     assert_eq!(status(&env, 0)["items"].as_array().map(Vec::len), Some(1));
     save_as("wiki.data", 0);
     assert_eq!(status(&env, 10)["sentence"], "The backup of wiki.data has had no test restore yet.");
+
+    edit_journal(&save_as("wiki.data", 0), |record| {
+        if let Event::Receipt { receipt, .. } = &mut record.event {
+            receipt.kind = "backup-fault".to_owned();
+        }
+    });
+    env.run(&["status", "--retire", "wiki/data"]).code(2).stderr_has("still had wiki/data, and it was suspect");
+    save_as("nas", 0);
+    env.run(&["status", "--retire", "wiki/data"]).stdout_has("wiki.data: retired");
 }
 
 #[test]

@@ -312,6 +312,16 @@ fn a_restore_names_a_much_fuller_night() {
 }
 
 #[test]
+fn a_disk_that_states_no_size_takes_a_restore() {
+    let home = with_photos(Home::new());
+    home.exec(&[]).ok();
+    home.sh("rm -r /srv/photos/*; mount -t ramfs none /srv/photos");
+    home.step("restore", "", "existing = \"refuse\"");
+    home.exec(&[]).ok();
+    assert_eq!(home.sh("cat '/srv/photos/now/a b.jpg'"), "a");
+}
+
+#[test]
 fn a_path_may_end_with_a_slash() {
     let home = with_photos(Home::new());
     let save = "paths = [\"/srv/photos/\"]";

@@ -278,13 +278,15 @@ fn a_stack_that_was_cloned_before_the_recovery_gets_its_data_and_raises_no_alarm
 }
 
 #[test]
-fn a_folder_with_a_few_other_files_on_a_new_machine_is_not_recovered() {
+fn a_folder_with_a_few_other_files_is_not_recovered() {
     let house = House::new();
     let docker = house.start_nas("h1");
     docker.sudo(&format!(
         "mkdir /srv/a; cd /srv/a; {PHOTOS}; docker run -d --name app --network none -v /srv/a:/data {LAB_REGISTRY}/busy:1"
     ));
     step(&house, "compose/save", "").ok();
+    docker.sudo("rm -r /srv/a/*; echo a > /srv/a/.profile");
+    step(&house, "compose/restore", "steady = \"0s\"").code(1).stderr_has("/srv/a has other data here, only 1 file");
     let docker = house.start_nas("h2");
     docker.sudo("mkdir /srv/a; echo a > /srv/a/.profile");
     step(&house, "compose/restore", "steady = \"0s\"").code(1).stderr_has("/srv/a has other data here, only 1 file");

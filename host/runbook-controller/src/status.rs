@@ -65,7 +65,15 @@ pub fn retire(folder: &Path, subjects: &[String]) -> Result<(), ControllerError>
         // A backup's name has a dot where people write a slash, as in NAMESPACE/NAME.
         let found = known.get(subject.as_str()).or_else(|| known.get(subject.replace('/', ".").as_str()));
         let unknown = || ControllerError::usage(format!("no backup is named {subject}: `runbook status` lists them"));
-        retired.insert((*found.ok_or_else(unknown)?).to_owned(), now);
+        let found = *found.ok_or_else(unknown)?;
+        if items::has_open_fault(&evidence, found) {
+            let advice =
+                "Restore it, or accept the change. If you have removed it since, retire it after the next backup";
+            return Err(ControllerError::usage(format!(
+                "the last backup still had {subject}, and it was suspect. {advice}"
+            )));
+        }
+        retired.insert(found.to_owned(), now);
     }
     let path = status_store::path(evidence::RETIRED, &outline::canonical(folder)?)?;
     status_store::try_write(&path, &retired)

@@ -106,10 +106,10 @@ look_nearest() {
   done
 }
 
-# look_free PATH: the free bytes on the disk that a path is on, or would be.
+# look_free PATH: the free bytes on the disk that a path is on, or would be. One without a size, such as ramfs, sets no limit.
 look_free() {
   until [ -d "$1/" ]; do set -- "${1%/*}"; done
-  stat -f -c '%a %S' "$1/" | awk '{ printf "%.0f\n", $1 * $2 }'
+  stat -f -c '%a %S %b' "$1/" | awk '{ printf "%.0f\n", $3 == 0 ? 2 ^ 52 : $1 * $2 }'
 }
 
 # look_room FOLDER STAGE...: the free bytes, with those that an unfinished restore holds in its stages.

@@ -50,9 +50,6 @@ impl Item {
 /// The number of rewrites from which they are an application's habit.
 const HABIT: u8 = 2;
 
-/// The number of suspect copies of an item that are kept after it has become good again.
-const MOST_PASSED_OVER: usize = 4;
-
 /// The memory of one item.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -158,8 +155,7 @@ impl Record {
     pub fn pass_over(&mut self, nights: Vec<String>) {
         self.passed_over.retain(|night| !nights.contains(night));
         self.passed_over.extend(nights);
-        let most = if self.is_volatile { 0 } else { MOST_PASSED_OVER };
-        self.passed_over.drain(..self.passed_over.len().saturating_sub(most));
+        self.passed_over.retain(|_| !self.is_volatile);
     }
 
     /// Notes tonight's suspect copy. Of the earlier ones, only a fuller one stays.
@@ -494,6 +490,7 @@ mod tests {
         assert_eq!(tags_after(&nights), "keep=2 keep=4");
         assert_eq!(tags_after(&[&nights[..], &["10", "99"]].concat()), "keep=2 keep=4 keep=8");
         assert_eq!(tags_after(&[&nights[..], &["99 accept"]].concat()), "");
+        assert_eq!(tags_after(&[&["99"][..], &["1", "99"].repeat(5)].concat()), "keep=1 keep=3 keep=5 keep=7 keep=9");
     }
 
     #[test]

@@ -50,7 +50,7 @@ look_fetch_room() {
   [ -n "$place" ] || return 0
   ! mountpoint -q "$place" || place=$place/.runbook
   look_room "${place%/*}" "$place.new"
-  look_nearest "${place%/*}" | cut -f 2 | { IFS= read -r folder; df -P "$folder"; } | sed -n '2s|^.*% /|/|p'
+  look_nearest "${place%/*}" | cut -f 2 | { IFS= read -r folder; df -P "$folder"; } | sed -n '2s|^.*[%-] /|/|p'
 }
 
 # Prints what an undo has to bring back: the names in a folder, the size of a file, or whether a database has data.

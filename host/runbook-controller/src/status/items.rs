@@ -86,6 +86,15 @@ pub(super) fn subject_names<'e>(evidence: &'e Evidence, verdict: &Verdict) -> BT
     subjects(evidence, verdict).into_keys().collect()
 }
 
+/// True if the last run of a runbook still had the subject, and found a fault in it.
+pub(super) fn has_open_fault(evidence: &Evidence, subject: &str) -> bool {
+    let last_runs = evidence.runbooks.iter().filter_map(|runbook| {
+        let runs = runbook.all_runs().map(|(run, _)| run);
+        runs.filter(|run| !run.backups.is_empty() || !run.faults.is_empty()).max_by_key(|run| run.ended)
+    });
+    last_runs.flat_map(|run| &run.faults).any(|fault| fault.subject == subject && !fault.is_test)
+}
+
 /// Returns the items, and the things that no backup has.
 pub(super) fn judge(
     evidence: &Evidence,
@@ -272,7 +281,7 @@ impl<'e> BackupJudge<'_, 'e> {
         }
 
         // A fault is that of the whole night. Its reason names the stacks.
-        let of_stacks = backup_fault.clone().map(|it| Fact { text: format!("its host's {}", it.text), ..it });
+        let of_stacks = backup_fault.clone().map(|it| Fact { text: format!("its host {}", it.text), ..it });
         item.backup = backup_fault.unwrap_or(item.backup);
         item.restore = test_fault.unwrap_or(item.restore);
 

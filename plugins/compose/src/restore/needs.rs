@@ -193,8 +193,8 @@ impl<'a> Restore<'a> {
         }
     }
 
-    /// On another machine, sets aside the stacks whose folders have some files, but lack most of the saved ones: those
-    /// of an application that was started too early, or a new home folder.
+    /// Sets aside the stacks whose folders have some files, but lack most of the saved ones: those of an application
+    /// that was wiped or started too early, or a new home folder.
     pub(super) fn refuse_other_data(&mut self) -> Result<()> {
         let catalog = self.catalog;
         let kept = catalog.places.iter().filter(|it| it.kind == PlaceKind::Folder && self.present.contains(&*it.path));
@@ -202,7 +202,7 @@ impl<'a> Restore<'a> {
         let kept = Vec::from_iter(kept.filter(|(place, path, _)| {
             !self.notes.is(path, DONE) && !place.stacks.iter().any(|stack| self.blocked.contains(stack))
         }));
-        if self.docker.id == catalog.docker_id || kept.is_empty() {
+        if kept.is_empty() {
             return Ok(());
         }
         let amounts = self.count_files(&Vec::from_iter(kept.iter().map(|(_, path, _)| path.as_str())))?;
