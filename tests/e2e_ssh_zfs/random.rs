@@ -60,7 +60,9 @@ fn play(seed: u64, story: &mut Vec<String>) {
         let failback = Event::Failback(dice.pick(&REPAIRS));
         events.push(match (is_home, is_known) {
             (true, false) => dice.pick(&[Event::Refresh, Event::Refresh, Event::Move]),
-            (true, true) => dice.pick(&[Event::Refresh, Event::Move, Event::Disaster, Event::Disaster]),
+            (true, true) => {
+                dice.pick(&[Event::Refresh, Event::Move, Event::Disaster, Event::Disaster, Event::PoolDies])
+            }
             (false, _) if dice.below(5) > 0 => failback,
             (false, _) => dice.pick(&[Event::Refresh, Event::Move, Event::Disaster]),
         });

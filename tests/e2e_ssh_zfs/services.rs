@@ -56,6 +56,8 @@ pub(crate) enum Event {
     Refresh,
     Move,
     Disaster,
+    /// Production loses its pool, and gets a new one with an empty dataset. The machine stays on.
+    PoolDies,
     Failback(Repair),
     /// The service doesn't start in production, so the failback is undone.
     FailedFailback,
@@ -76,6 +78,8 @@ pub(crate) struct Service {
     folders: Vec<(String, Option<String>)>,
     known_folders: Vec<(String, Option<String>)>,
     pub(crate) has_diverged: bool,
+    /// True while production has none of its data.
+    has_lost_pool: bool,
 }
 
 pub(crate) struct Services {
@@ -135,6 +139,7 @@ impl Services {
                 folders,
                 known_folders,
                 has_diverged: false,
+                has_lost_pool: false,
             });
         }
         it
@@ -305,10 +310,16 @@ impl Services {
                 self.all[at].has_diverged = true;
             }
             Event::Kill(record) => self.kill_after = Some(record),
-            Event::Refresh | Event::Move | Event::Disaster | Event::Failback(_) | Event::FailedFailback => {
+            Event::Refresh
+            | Event::Move
+            | Event::Disaster
+            | Event::PoolDies
+            | Event::Failback(_)
+            | Event::FailedFailback => {
                 self.write(at);
                 match event {
                     Event::Refresh => self.refresh(at),
+                    Event::PoolDies => self.lose_pool(at),
                     Event::FailedFailback => self.fail_to_fail_back(at),
                     Event::Failback(repair) => self.fail_back(at, repair),
                     _ => self.activate(at, event == Event::Move),
@@ -368,6 +379,23 @@ impl Services {
         self.check_start(at);
     }
 
+    fn lose_pool(&mut self, at: usize) {
+        let name = self.all[at].name;
+        self.pools.sh(PRODUCTION, &patiently(&format!("zpool destroy -f {name}")));
+        self.pools.sh(PRODUCTION, &format!("rm -rf /srv/{name}.pool /srv/{name}"));
+        let plan = self.pools.env.run(&["plan", &format!("{name}/dr-site-activate.toml")]).ok().to_string();
+        assert!(plan.contains(&format!("production has no pool {name}")), "{plan}");
+        self.new_pool(name);
+        self.pools.sh(PRODUCTION, &format!("zfs create -o mountpoint=/srv/{name} {name}/data"));
+        self.exec(at, "failback", &[]).code(1).stderr_has("so the service isn't started there");
+        self.recover(at, "activate", &[]);
+        let service = &mut self.all[at];
+        service.files = service.known.clone().expect("it follows a refresh").0;
+        service.folders.clone_from(&service.known_folders);
+        (service.site, service.has_lost_pool) = (STANDBY, true);
+        self.check_start(at);
+    }
+
     fn fail_to_fail_back(&mut self, at: usize) {
         let name = self.all[at].name;
         self.exec(at, "failback", &["--drill-fail", "started"]).code(1);
@@ -379,6 +407,7 @@ impl Services {
     fn fail_back(&mut self, at: usize, repair: Repair) {
         let name = self.all[at].name;
         match repair {
+            _ if std::mem::take(&mut self.all[at].has_lost_pool) => {}
             Repair::Untouched => {}
             Repair::Restarted => {
                 let content = self.content();

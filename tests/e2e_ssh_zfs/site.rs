@@ -1,7 +1,7 @@
 //! `runbooks/dr-site-*.toml`: a web server whose data are on ZFS moves to the standby site on a bad day, and back.
 
-use crate::services::{Event, PRODUCTION, STANDBY, Services, Shape};
-use crate::sites::{Claims, Sites};
+use crate::services::{Event, PRODUCTION, Repair, STANDBY, Services, Shape};
+use crate::sites::{Claims, Sites, public};
 
 #[test]
 fn a_service_moves_to_the_standby_and_back_with_its_data() {
@@ -20,7 +20,7 @@ fn a_service_moves_to_the_standby_and_back_with_its_data() {
     assert!(format!("{plan}").contains("min old (snapshot dr-"), "{plan}");
     assert_ne!(sites.exec("activate", &["--approve", "dead=yes"]).code, Some(0), "the word has to be typed");
     sites.exec("activate", &["--abandon", "--approve", "dead=it is off"]).ok();
-    assert_eq!(sites.page(2), ("one".to_owned(), sites.at(2)));
+    assert_eq!(sites.page(2), ("one".to_owned(), public(2)));
     sites.exec("activate", &["--approve", "dead=it is off"]).ok().stdout_has(" 0 changed,");
 
     // Production is back, with a page of its own, and has missed another one.
@@ -34,9 +34,9 @@ fn a_service_moves_to_the_standby_and_back_with_its_data() {
     // The question is asked even if the service doesn't run in production.
     sites.run(1, "kill $(cat /run/blog); rm /run/blog");
     assert_ne!(sites.exec("failback", &["--abandon", "--approve", "silent=no"]).code, Some(0));
-    assert_eq!(sites.page(2), ("three".to_owned(), sites.at(2)));
+    assert_eq!(sites.page(2), ("three".to_owned(), public(2)));
     sites.exec("failback", &["--abandon", "--approve", "silent=bring it home"]).ok();
-    assert_eq!(sites.page(1), ("three".to_owned(), sites.at(1)));
+    assert_eq!(sites.page(1), ("three".to_owned(), public(1)));
     let aside = sites.run(1, "zfs list -H -o name -t filesystem -r tank | grep before");
     sites.run(1, &format!("zfs set mountpoint=/srv/aside {aside}; zfs mount {aside}"));
     assert_eq!(sites.run(1, "cat /srv/aside/page"), "two");
@@ -63,7 +63,7 @@ fn a_planned_move_loses_nothing() {
     let alive = sites.exec("activate", &["--approve", "dead=it is off"]);
     assert!(alive.code != Some(0) && alive.stderr.contains("production is alive"), "{alive}");
     sites.exec("activate", &["--abandon", "--var", "planned=true"]).code(2).stderr_has("moved");
-    assert_eq!(sites.page(1), ("two".to_owned(), sites.at(1)), "nothing stops without an answer");
+    assert_eq!(sites.page(1), ("two".to_owned(), public(1)), "nothing stops without an answer");
 
     // A program that `stop` doesn't know of keeps writing, so the service stays where it is.
     let writer = "while :; do date +%N >> /srv/blog/log; sleep 0.05; done";
@@ -73,7 +73,7 @@ fn a_planned_move_loses_nothing() {
     sites.run(1, &format!("kill {writer}; test -e /run/blog"));
 
     sites.exec("activate", &planned).ok();
-    assert_eq!(sites.page(2), ("two".to_owned(), sites.at(2)));
+    assert_eq!(sites.page(2), ("two".to_owned(), public(2)));
     assert_eq!(sites.run(1, "ls /run/blog 2> /dev/null || echo stopped"), "stopped");
     sites.exec("activate", &planned).ok().stdout_has(" 0 changed,");
 
@@ -149,4 +149,26 @@ fn no_doubt_about_production_is_taken_for_an_answer() {
             it.exec(0, "failback", &[]).ok();
         }
     }
+}
+
+#[test]
+fn no_site_starts_without_its_data() {
+    let mut it = Services::new(&[("blog", Shape::Single)]);
+    it.happen(0, Event::Refresh);
+    it.pools.sh(PRODUCTION, "until zfs unmount blog/data; do sleep 0.2; done");
+    it.exec(0, "refresh", &[]).code(1).stderr_has("blog/data on production isn't mounted");
+    it.pools.sh(PRODUCTION, "zfs mount blog/data");
+    it.happen(0, Event::PoolDies);
+    it.happen(0, Event::Failback(Repair::NewPoolWithEmptyDataset));
+
+    // The service loses its data, and a refresh brings that to the standby.
+    it.pools.sh(PRODUCTION, "head -c 3M /dev/urandom > /srv/blog/video");
+    it.exec(0, "refresh", &[]).ok();
+    let full = format!("snapshot=dr-{}", it.pools.env.last_run().file_name().expect("a name").display());
+    it.pools.sh(PRODUCTION, "rm /srv/blog/video");
+    it.exec(0, "refresh", &[]).ok();
+    it.pools.lab.lan().cable(0, false);
+    it.exec(0, "activate", &[]).code(1).stderr_has(&format!("To start with those data, add `--var {full}`"));
+    it.exec(0, "activate", &["--var", &full]).ok();
+    assert_eq!(it.pools.sh(STANDBY, "wc -c < /srv/blog/video"), (3 << 20).to_string());
 }

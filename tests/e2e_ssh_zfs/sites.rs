@@ -43,9 +43,8 @@ impl Sites {
             "zfs create tank/copies; zfs create tank/live; zfs create -o mountpoint=/srv/blog tank/live/blog",
         );
         let zone = format!(
-            "@ 60 IN SOA ns root 1 60 60 60 60\n@ 60 IN NS ns\nns 60 IN A {0}\nwww 60 IN A {1}\n",
-            it.at(2),
-            it.at(1)
+            "@ 60 IN SOA ns root 1 60 60 60 60\n@ 60 IN NS ns\nns 60 IN A {0}\nwww 60 IN A 198.51.100.1\nwww 60 IN AAAA 2001:db8::1\n",
+            it.at(2)
         );
         let dns = pools.lab.host("h2").machine();
         dns.put("/srv/dns/named.conf", DNS, 0o644);
@@ -79,10 +78,11 @@ impl Sites {
             let lab = &self.0.lab;
             format!(
                 "[hosts.{name}]\naddress = \"{}\"\nuser = \"{LOGIN_FREE}\"\nbecome = \"sudo\"\nidentity_file = {:?}\nhost_key = \"{}\"\n\
-                 labels = [\"{label}\"]\n[hosts.{name}.vars]{SERVICE}\n",
+                 labels = [\"{label}\"]\n[hosts.{name}.vars]{SERVICE}public = {:?}\n",
                 self.at(host),
                 lab.identity(),
-                lab.host(&format!("h{host}")).fingerprint()
+                lab.host(&format!("h{host}")).fingerprint(),
+                public(host),
             )
         };
         let (production, standby) = (host("production", 1, "first-site"), host("standby", 2, "second-site"));
@@ -106,12 +106,19 @@ impl Sites {
         self.0.env.run(&[&["exec", &file], more].concat())
     }
 
-    /// Returns the page of a site, and the address that the name leads to.
-    pub(crate) fn page(&self, site: u8) -> (String, String) {
+    /// Returns the page of a site, and the addresses that the name leads to.
+    pub(crate) fn page(&self, site: u8) -> (String, Vec<String>) {
         let look = |argv: &[&str]| self.0.env.other(argv).ok().stdout.trim().to_owned();
         let url = format!("http://{}:8080/page", self.at(site));
-        (look(&["curl", "-sS", &url]), look(&["dig", "+short", &format!("@{}", self.at(2)), "www.blog.test", "A"]))
+        let records =
+            look(&["dig", "+short", &format!("@{}", self.at(2)), "www.blog.test", "A", "www.blog.test", "AAAA"]);
+        (look(&["curl", "-sS", &url]), records.lines().map(str::to_owned).collect())
     }
+}
+
+/// Returns the addresses that are published for a site. Nothing is sent to them. Only production has one of IPv6.
+pub(crate) fn public(site: u8) -> Vec<String> {
+    [format!("198.51.100.{site}")].into_iter().chain((site == 1).then(|| "2001:db8::1".to_owned())).collect()
 }
 
 const SERVICE_START: &str =

@@ -6,6 +6,7 @@ use super::basis::Basis;
 use super::copy::require_unchanged;
 use super::home::{self, Return};
 use super::layout::{Entry, Layout, Member, Side, sort};
+use super::loss;
 use super::mirror::Route;
 use super::pools::Pools;
 use super::renew::{self, read_standby};
@@ -21,6 +22,8 @@ pub(crate) enum Task {
     Refresh,
     /// The standby takes over from a production that is lost.
     Takeover,
+    /// The standby takes over from a production that answers, if that has lost the data.
+    Rescue,
     /// The standby takes over from a production that still works.
     Move,
     /// Production takes the service back.
@@ -51,6 +54,8 @@ pub(crate) struct Wanted {
 pub(crate) struct Checked {
     /// True if the standby has taken over.
     active: bool,
+    /// For a rescue: true if production has lost the data.
+    is_lost: bool,
     /// Says what will be done, and what will be lost or moved aside.
     summary: String,
 }
@@ -60,10 +65,28 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Checked> {
     let mut pools = read_standby(&standby, layout)?;
     let state = State::read(&standby, layout, &pools)?;
     let mut active = state.serving == Serving::Standby;
+    let mut is_lost = false;
     let lines = match wanted.before {
         Task::Refresh => {
             state.require_idle(layout)?;
-            read_production(&production()?, layout)?.unmounted(&layout.roots(Side::Source))
+            let unmounted = read_production(&production()?, layout)?.unmounted(&layout.roots(Side::Source));
+            if !unmounted.is_empty() {
+                conflict!(
+                    "{} Move such files away, and run `sudo zfs mount -a` there. If it's unmounted on purpose, set its \
+                     canmount=noauto",
+                    unmounted.join(" ")
+                );
+            }
+            Vec::new()
+        }
+        Task::Rescue => {
+            let production = production()?;
+            let lost = match loss::of_pool(&production, layout)? {
+                None => loss::of_datasets(&production, &standby, layout, &state)?,
+                lost => lost,
+            };
+            is_lost = lost.is_some();
+            Vec::from_iter(lost.map(|lost| format!("{lost}.")))
         }
         Task::Takeover | Task::Move if active => {
             vec!["The standby has taken over already, and keeps its data.".to_owned()]
@@ -77,7 +100,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Checked> {
         }
     };
     lines.iter().for_each(|line| warn!("{line}"));
-    Ok(Checked { active, summary: lines.join("\n") })
+    Ok(Checked { active, is_lost, summary: lines.join("\n") })
 }
 
 fn production() -> Result<Machine> {
@@ -104,6 +127,9 @@ fn takeover(
         return Ok([kept].into_iter().chain(state.doubt(layout)).collect());
     }
     let basis = Basis::find(standby, layout, pools, state, chosen)?;
+    if chosen.is_empty() {
+        loss::refuse_emptied_copy(standby, layout, &basis)?;
+    }
     let stored = |member: &Member<'_>, pools: &Pools| Profile::stored(pools.get(&member.at(Side::Copy)));
     let clones = describe_clones(standby, layout, pools, state, &basis.members, stored)?;
     Ok([basis.ages, basis.omissions, clones].concat())
@@ -170,6 +196,12 @@ fn failback(
     let production = production()?;
     if state.serving == Serving::Production {
         layout.names(Side::Live).into_iter().try_for_each(|name| pools.existing(name).map(drop))?;
+        if let Some(lost) = loss::of_datasets(&production, standby, layout, state)? {
+            conflict!(
+                "{lost}, so the service isn't started there. To bring the standby's copy home, run dr-site-activate.toml, \
+                 and then this again"
+            );
+        }
         read_production(&production, layout)?;
         return Ok(vec!["The standby hasn't taken over, so production keeps its data.".to_owned()]);
     }

@@ -16,6 +16,7 @@ pub(crate) mod check;
 pub(crate) mod copy;
 pub(crate) mod home;
 mod layout;
+mod loss;
 mod mirror;
 pub(crate) mod mount;
 mod pools;

@@ -1,0 +1,92 @@
+//! Notices that a site no longer has the data of a service.
+
+use std::collections::BTreeMap;
+
+use runbook_sdk::prelude::*;
+
+use super::ALL;
+use super::basis::Basis;
+use super::layout::{Layout, Side};
+use super::state::State;
+use crate::dataset::{existing, find};
+use crate::time;
+
+/// The states in which a pool gives no data.
+const DEAD: [&str; 3] = ["FAULTED", "SUSPENDED", "UNAVAIL"];
+
+/// The size in bytes below which a dataset is mostly ZFS' own records.
+const SMALL: u64 = 1 << 20;
+
+/// Says which of production's pools is gone. It only asks `zpool`, since `zfs` can hang on a suspended pool.
+pub(super) fn of_pool(production: &Machine, layout: Layout<'_>) -> Result<Option<String>> {
+    let list = production.cmd(["zpool", "list", "-H", "-o", "name,health"]).privileged().reads(ALL);
+    let (list, host) = (list.timeout(Period::minutes(1)).observe()?.ok()?.text(), production.name());
+    let health = BTreeMap::from_iter(list.lines().filter_map(|line| line.split_once('\t')));
+    let mut pools = layout.names(Side::Source).into_iter().filter_map(|name| name.split('/').next());
+    Ok(pools.find_map(|pool| match health.get(pool) {
+        None => Some(format!("{host} has no pool {pool}. If `sudo zpool import` lists it there, import it instead")),
+        Some(state) => DEAD.contains(state).then(|| format!("The pool {pool} on {host} is {state}")),
+    }))
+}
+
+/// Says which of production's datasets is missing, or isn't the one that the standby has copied.
+pub(super) fn of_datasets(
+    production: &Machine,
+    standby: &Machine,
+    layout: Layout<'_>,
+    state: &State,
+) -> Result<Option<String>> {
+    for entry in layout.0 {
+        let Some(copy) = find(standby, &entry.copy)?.filter(|copy| !copy.snapshots.is_empty()) else { continue };
+        let (name, host) = (&entry.source, production.name());
+        let Some(source) = find(production, name)? else { return Ok(Some(format!("{host} has no dataset {name}"))) };
+        let mut known = copy.snapshots.iter().chain(state.live(&entry.live).into_iter().flat_map(|it| &it.snapshots));
+        if !known.any(|snapshot| source.by_guid(&snapshot.guid).is_some()) {
+            return Ok(Some(format!(
+                "{name} on {host} has no snapshot in common with its copy, as if it was made anew"
+            )));
+        }
+    }
+    Ok(None)
+}
+
+/// Refuses a refresh that has brought less than a tenth of what an earlier one did.
+pub(super) fn refuse_emptied_copy(standby: &Machine, layout: Layout<'_>, basis: &Basis<'_>) -> Result<()> {
+    for entry in layout.0 {
+        let Some((Side::Copy, taken)) = basis.snapshot_for(&entry.live) else { continue };
+        let get = standby.cmd(["zfs", "get", "-Hp", "-r", "-o", "name,value", "referenced", &entry.copy]);
+        let listed = get.privileged().reads(ALL).observe()?.ok()?.text();
+        let members = basis.members.iter().filter(|member| member.entry.live == entry.live);
+        let sizes = sizes(&listed, &Vec::from_iter(members.map(|member| member.at(Side::Copy))));
+        let now = *sizes.get(taken).context(format!("zfs gives no size of {}@{taken}", entry.copy))?;
+        let copy = existing(standby, &entry.copy)?;
+        let earlier = copy.snapshots.iter().take_while(|snapshot| snapshot.name != taken);
+        let mut earlier = earlier.filter_map(|it| Some((it, *sizes.get(it.name.as_str())?))).collect::<Vec<_>>();
+        earlier.retain(|(_, size)| *size >= SMALL && size / 10 > now);
+        if let Some((full, size)) = earlier.last() {
+            conflict!(
+                "the last refresh has brought only {} of {}, and that of {} had {}. To start with those data, add \
+                 `--var snapshot={}`. If the last one is right, add `--var snapshot={taken}`",
+                time::size(now),
+                entry.source,
+                time::utc(full.created),
+                time::size(*size),
+                full.name
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Adds up the bytes that these datasets have in each snapshot.
+fn sizes<'t>(listed: &'t str, datasets: &[String]) -> BTreeMap<&'t str, u64> {
+    let mut sizes = BTreeMap::new();
+    for (name, bytes) in listed.lines().filter_map(|line| line.split_once('\t')) {
+        let snapshot = name.split_once('@').filter(|(dataset, _)| datasets.iter().any(|it| it == dataset));
+        if let Some(((_, snapshot), bytes)) = snapshot.zip(bytes.parse().ok()) {
+            let sum: &mut u64 = sizes.entry(snapshot).or_default();
+            *sum = sum.saturating_add(bytes);
+        }
+    }
+    sizes
+}
