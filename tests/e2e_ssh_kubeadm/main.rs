@@ -3,4 +3,5 @@
 mod ha;
 mod house;
 mod real;
+mod restore;
 mod third;

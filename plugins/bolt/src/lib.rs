@@ -1,6 +1,6 @@
-//! Reads just enough of a bbolt file, etcd's database, to tell whether it's complete and which alarms it has.
+//! Reads just enough of a bbolt file, etcd's database, to tell whether it's complete, and which alarms and members it has.
 //!
-//! etcd's tools show neither without a running server. All numbers in the file are little-endian.
+//! etcd's tools show none of that without a running server. All numbers in the file are little-endian.
 
 mod tree;
 
@@ -19,11 +19,14 @@ const HEADER: usize = 16;
 const META_SIZE: u64 = 80;
 const BRANCH: u64 = 1;
 const LEAF: u64 = 2;
-const MAX_DEPTH: usize = 8;
+const MAX_PAGES: usize = 64;
 const MAX_OVERFLOW: u64 = 64;
 
 /// Reads at most so many bytes, from an offset.
 pub type Reader<'a> = &'a dyn Fn(u64, u64) -> Result<Vec<u8>>;
+
+/// A key and its value.
+pub type Pair = (Vec<u8>, Vec<u8>);
 
 /// A fact about a file, or what is wrong with the file: "is cut off".
 pub type Judgement<T> = std::result::Result<T, String>;
@@ -98,36 +101,53 @@ impl Meta {
 
     /// Returns the kinds of the active alarms, or none if the file has no readable list of them.
     pub fn alarms(&self, read: Reader<'_>) -> Result<Option<BTreeSet<&'static str>>> {
-        // Of etcd's buckets, `alarm` comes first.
-        let Some(buckets) = self.first_leaf(read, self.root)? else { return Ok(None) };
-        let bucket = entries(&buckets).and_then(|all| all.into_iter().find(|(name, _)| *name == b"alarm"));
-        let Some((_, bucket)) = bucket else { return Ok(None) };
-        let page = match number(bucket, 0, 8) {
-            Some(0) => bucket.get(HEADER..).map(<[u8]>::to_vec),
-            Some(root) => self.first_leaf(read, root)?,
-            None => None,
-        };
-        Ok(page.and_then(|page| Some(entries(&page)?.into_iter().map(|(key, _)| kind(key)).collect())))
+        Ok(self.bucket(read, b"alarm")?.map(|alarms| alarms.iter().map(|(key, _)| kind(key)).collect()))
     }
 
-    fn first_leaf(&self, read: Reader<'_>, mut id: u64) -> Result<Option<Vec<u8>>> {
-        for _ in 0..MAX_DEPTH {
+    /// Returns the keys and values of a small bucket, or none if it's missing or can't be read.
+    pub fn bucket(&self, read: Reader<'_>, name: &[u8]) -> Result<Option<Vec<Pair>>> {
+        let buckets = self.pairs(read, self.root)?.unwrap_or_default();
+        let Some((_, bucket)) = buckets.iter().find(|(key, _)| key == name) else { return Ok(None) };
+        match number(bucket, 0, 8) {
+            Some(0) => Ok(bucket.get(HEADER..).and_then(copied_entries)),
+            Some(root) => self.pairs(read, root),
+            None => Ok(None),
+        }
+    }
+
+    /// Returns the keys and values of all leaves below a page.
+    fn pairs(&self, read: Reader<'_>, root: u64) -> Result<Option<Vec<Pair>>> {
+        let (mut due, mut pairs) = (vec![root], Vec::new());
+        for _ in 0..MAX_PAGES {
+            let Some(id) = due.pop() else { return Ok(Some(pairs)) };
             if id >= self.pages {
                 break;
             }
             let offset = id.saturating_mul(self.page_size);
-            let page = read(offset, self.page_size)?;
-            match (number(&page, 8, 2), number(&page, 12, 4), number(&page, HEADER + 8, 8)) {
-                (Some(LEAF), Some(0), _) => return Ok(Some(page)),
-                (Some(LEAF), Some(more @ ..=MAX_OVERFLOW), _) => {
-                    return read(offset, (more + 1) * self.page_size).map(Some);
-                }
-                (Some(BRANCH), _, Some(child)) => id = child,
-                _ => break,
+            let mut page = read(offset, self.page_size)?;
+            if let Some(more @ 1..=MAX_OVERFLOW) = number(&page, 12, 4) {
+                page = read(offset, (more + 1) * self.page_size)?;
+            }
+            let is_whole = match number(&page, 8, 2) {
+                Some(LEAF) => copied_entries(&page).map(|found| pairs.extend(found)),
+                Some(BRANCH) => children(&page).map(|found| due.extend(found)),
+                _ => None,
+            };
+            if is_whole.is_none() {
+                break;
             }
         }
         Ok(None)
     }
+}
+
+/// Returns the pages that a branch page leads to.
+fn children(page: &[u8]) -> Option<Vec<u64>> {
+    (1..=usize::try_from(number(page, 10, 2)?).ok()?).map(|index| number(page, HEADER * index + 8, 8)).collect()
+}
+
+fn copied_entries(page: &[u8]) -> Option<Vec<Pair>> {
+    Some(entries(page)?.into_iter().map(|(key, value)| (key.to_vec(), value.to_vec())).collect())
 }
 
 /// Returns the keys and values of a leaf page.

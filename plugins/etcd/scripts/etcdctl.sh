@@ -63,8 +63,28 @@ test_writes() {
   done
 }
 
+# Prints the name of the hidden file in which a snapshot's revision and number of keys are noted.
+note_of() { echo "${1%/*}/.${1##*/}.keys"; }
+
+# Prints what is known of the snapshot at a path, if there is one.
+describe() {
+  [ -s "$1" ] || return 0
+  echo "exists yes"
+  { ${container:+crictl exec "$container"} etcdutl snapshot status "$1" -w json || ctl snapshot status "$1" -w json; } 2> /dev/null |
+    sed 's/^/status /'
+  [ ! -e "$(note_of "$1")" ] || sed 's/^/noted /' "$(note_of "$1")"
+}
+
+# Saves a snapshot, and its note: PATH NOTE. Without a limit, etcdctl waits for ever on an endpoint that is dead.
+save() {
+  ctl --command-timeout=10m snapshot save "$1" && echo "$2" > "$(note_of "$1")" && sync "$(note_of "$1")" "${1%/*}/"
+}
+
 case $0 in
   run) ctl "$@" ;;
+  count) ctl get "$1" --prefix --keys-only --limit=1 --consistency="$2" -w json ;;
+  describe) describe "$1" ;;
+  save) save "$1" "$2" ;;
   listed) find_member "$1" ;;
   voter) find_member "$1" && [ "${member##*, }" = false ] ;;
   gone) ! find_member "$1" ;;

@@ -32,6 +32,7 @@ setting() {
 # Prints the user and the folders of etcd's unit.
 unit_folders() {
   [ "$(unit LoadState)" = loaded ] || return 0
+  echo "unit yes"
   settings=$(unit_settings)
   config=$(setting ETCD_CONFIG_FILE config-file | tail -n 1)
   [ ! -f "$config" ] || settings=$(sed -nE 's/^((data|wal)-dir): */--\1=/p' "$config")
@@ -42,6 +43,9 @@ unit_folders() {
 
 # Prints the data folders that kubeadm and k3s use, and those in the usual places that have a member.
 other_folders() {
+  for manifest in /etc/kubernetes/manifests/etcd.yaml /etc/kubernetes/runbook-stopped/etcd.yaml; do
+    [ ! -e $manifest ] || echo "pod yes"
+  done
   # To stop etcd, people move its manifest to a folder nearby.
   cat /etc/kubernetes/etcd.yaml /etc/kubernetes/*/etcd.yaml 2> /dev/null | grep -B 3 'name: etcd-data' |
     sed -n 's/^ *path: */kubeadm /p'
@@ -83,7 +87,8 @@ checksums() {
 }
 
 case $0 in
-  host) tool; unit_folders; other_folders ;;
+  host) tool; unit_folders; other_folders; ip -o address 2> /dev/null | awk '{ sub("/.*", "", $4); print "address", $4 }' ;;
+  resolve) getent ahosts "$1" | awk '{ print "address", $1 }' ;;
   folder) folder "$1" ;;
   digest) digest "$1" ;;
   checksums) checksums "$1" "$2" ;;

@@ -62,6 +62,12 @@ impl<'a> Etcd<'a> {
         Ok(Cluster { members: list.members.into_iter().map(member).collect(), asked, servers, known_alarms })
     }
 
+    /// Counts the keys with a prefix, or says why it can't. The consistency "s" asks only this member, and "l" the quorum.
+    pub(crate) fn range(&self, prefix: &str, consistency: &str) -> Result<std::result::Result<Range, String>> {
+        let output = self.ctl("count", &[prefix, consistency]).observe()?;
+        if output.success() { output.json().map(Ok) } else { Ok(Err(last_line(&output.stderr_text()))) }
+    }
+
     /// Returns the active alarms. Fails without a quorum.
     pub(crate) fn alarms(&self) -> Result<Vec<String>> {
         Ok(self.ctl("run", &["alarm", "list"]).observe()?.ok()?.lines())
@@ -111,11 +117,21 @@ struct Status {
 
 /// Who answered.
 #[derive(Default, Deserialize)]
-struct Header {
+pub(crate) struct Header {
     #[serde(default)]
-    member_id: u64,
+    pub(crate) cluster_id: u64,
     #[serde(default)]
-    revision: u64,
+    pub(crate) member_id: u64,
+    #[serde(default)]
+    pub(crate) revision: u64,
+}
+
+/// The answer to a question for keys.
+#[derive(Deserialize)]
+pub(crate) struct Range {
+    pub(crate) header: Header,
+    #[serde(default)]
+    pub(crate) count: u64,
 }
 
 /// A member.

@@ -61,10 +61,11 @@ pub(crate) fn is_below(path: &str, folder: &str) -> bool {
     path.strip_prefix(folder).is_some_and(|rest| rest.starts_with('/'))
 }
 
-/// True for the folders that a restore or an undo leaves beside the data.
+/// True for what a restore, an undo or a snapshot leaves beside the data.
 fn is_set_aside(path: &str) -> bool {
     let suffix = path.rsplit('/').next().and_then(|name| name.rsplit_once('.')).map_or("", |(_, suffix)| suffix);
-    ["before", "undone-"].iter().any(|word| suffix.starts_with(word)) || matches!(suffix, "new" | "runbook-new")
+    ["before", "undone-"].iter().any(|word| suffix.starts_with(word))
+        || matches!(suffix, "new" | "runbook-new" | "suspect")
 }
 
 /// A member's data folder.

@@ -6,8 +6,11 @@ mod cluster;
 mod facts;
 mod folder;
 mod member;
+mod members;
+mod prove;
 mod replace;
 mod restore;
+mod service;
 mod snapshot;
 mod snapshot_file;
 mod space;
@@ -22,6 +25,8 @@ runbook_sdk::plugin! {
         "check-restore" => restore::check;
         "restore-cluster" => restore::cluster;
         "restore" => restore::one_member;
+        "service" => service::converge;
+        "prove" => prove::converge;
         "free-space" => space::converge;
     }
 }

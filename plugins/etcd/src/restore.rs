@@ -6,7 +6,10 @@ use std::time::UNIX_EPOCH;
 use runbook_sdk::prelude::*;
 
 use crate::folder::{is_below, normalized};
+use crate::members::{Roster, warn_of_left_out};
 use crate::replace::{Place, Recipe};
+use crate::service;
+use crate::snapshot_file::Content;
 use crate::survey::{Chosen, Host, choose, names, sources, survey};
 
 /// The inputs of `check-restore`.
@@ -17,7 +20,11 @@ pub(crate) struct CheckInput {
     /// The host whose file is used, if the members have different ones.
     source: Option<String>,
     /// etcd's data folder, which has `member` in it. By default, it's found on each host.
-    data: Option<TargetPath>,
+    #[input(pattern = "^(/.*)?$")]
+    data: Option<String>,
+    /// Also compares the hosts with the snapshot's members, and checks that `etcd/service` can stop them. It has the
+    /// addresses that have changed, such as { n1 = "https://192.168.1.21:2380" }, or is empty.
+    members: Option<BTreeMap<String, String>>,
 }
 
 /// The outputs of `check-restore`.
@@ -31,6 +38,12 @@ pub(crate) struct Checked {
     alarms: Vec<String>,
     /// The data folder of each host.
     folders: BTreeMap<String, String>,
+    /// With the input `members`: that input for `etcd/restore-cluster`.
+    members: BTreeMap<String, String>,
+    /// With the input `members`: the addresses for clients that the snapshot has for the hosts.
+    endpoints: BTreeMap<String, String>,
+    /// With the input `members`: the addresses of the snapshot's other members, none of which answers.
+    left_out: Vec<String>,
 }
 
 /// The inputs of `restore-cluster`.
@@ -46,7 +59,8 @@ pub(crate) struct ClusterInput {
     #[input(pattern = "^[A-Za-z0-9][A-Za-z0-9._-]*$")]
     token: String,
     /// etcd's data folder, which has `member` in it. By default, it's found on each host.
-    data: Option<TargetPath>,
+    #[input(pattern = "^(/.*)?$")]
+    data: Option<String>,
     /// Is added to the revision, so that clients such as Kubernetes drop what they have cached. 0 turns that off.
     #[input(default = 1000000000, maximum = 1000000000000000)]
     bump_revision: u64,
@@ -87,7 +101,14 @@ pub(crate) fn check(input: CheckInput) -> Result<Checked> {
         minutes => format!("{} days", minutes / 1440),
     };
     let folders = hosts.iter().map(|host| (host.name.clone(), host.folder.path.clone())).collect();
-    Ok(Checked { revision: chosen.content.revision, age, alarms: chosen.content.alarms, folders })
+    let roster = input.members.map(|given| {
+        hosts.iter().try_for_each(service::require_known)?;
+        Roster::find(&hosts, &chosen.content.members, &given)
+    });
+    let Roster { peers: members, endpoints, left_out } = roster.transpose()?.unwrap_or_default();
+    initial_cluster(&members)?;
+    let Content { revision, alarms, .. } = chosen.content;
+    Ok(Checked { revision, age, alarms, folders, members, endpoints, left_out })
 }
 
 pub(crate) fn cluster(input: ClusterInput) -> Result<()> {
@@ -108,7 +129,7 @@ pub(crate) fn one_member(input: MemberInput) -> Result<()> {
     if !members.contains_key(&name) {
         invalid!("`members` has no {name}");
     }
-    let input = ClusterInput { path, source: None, members, token, data, bump_revision };
+    let input = ClusterInput { path, source: None, members, token, data: data.map(|it| it.to_string()), bump_revision };
     restore(&[Machine::target("host")?], &[name], &input, endpoint.as_deref())
 }
 
@@ -132,6 +153,7 @@ fn restore(machines: &[Machine], members: &[String], input: &ClusterInput, endpo
     hosts.iter().try_for_each(|host| host.check_can_restore(chosen.file))?;
 
     warn_about(&chosen, path);
+    warn_of_left_out(&chosen.content.members, &input.members);
     if hosts.len() < input.members.len() {
         warn!(
             "this step can't compare the members. They only form a cluster if they had the same snapshot, and all or \

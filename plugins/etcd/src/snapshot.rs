@@ -4,11 +4,13 @@ use runbook_sdk::prelude::*;
 use runbook_sdk::run;
 
 use crate::cluster::Etcd;
+use crate::facts::Facts;
 
 /// What stands under `with`.
 #[derive(Input)]
 pub(crate) struct Wanted {
-    /// File for the snapshot. An existing one is replaced. If etcdctl is only in etcd's container, choose a path that exists both there and on
+    /// File for the snapshot. An existing one is replaced, unless the member has gone back behind it, or has lost most of its
+    /// keys. Then the new one is saved as PATH.suspect, and the step fails. If etcdctl is only in etcd's container, choose a path that exists both there and on
     /// the host, such as "/var/lib/etcd/snapshot.db".
     path: TargetPath,
     /// Subject of the receipt, whose kind is "backup". By default, "HOST:/var/lib/etcd".
@@ -16,6 +18,9 @@ pub(crate) struct Wanted {
     /// Address of etcd. By default, port 2379 on the host itself.
     #[input(pattern = "^https?://[^\\s]+$")]
     endpoint: Option<String>,
+    /// Replaces the file even if the member has less than it. Give this for one run only.
+    #[input(default = false)]
+    accept: bool,
 }
 
 /// What later steps can refer to.
@@ -30,14 +35,68 @@ pub(crate) struct Saved {
 /// A snapshot ends with the digest of all before. `etcdctl snapshot status` does not look at it.
 pub(crate) const WHOLE: &str = include_str!("../scripts/snapshot-whole.sh");
 
+/// Kubernetes' events, which come and go.
+const EVENTS: &str = "/registry/events/";
+
+/// How much a member or a snapshot has.
+#[derive(Debug, Clone, Copy, Default)]
+struct Extent {
+    revision: u64,
+    /// The number of keys without events. It's 0 for a snapshot that has no note.
+    keys: u64,
+}
+
+impl Extent {
+    fn of_member(etcd: &Etcd<'_>) -> Result<std::result::Result<Self, String>> {
+        let (all, events) = (etcd.range("", "s")?, etcd.range(EVENTS, "s")?);
+        Ok(all
+            .and_then(|all| Ok(Self { revision: all.header.revision, keys: all.count.saturating_sub(events?.count) })))
+    }
+
+    /// Reads the answer of the verb `describe`. Returns none if there is no file.
+    fn of_file(facts: &Facts) -> Option<Self> {
+        let revision =
+            facts.all("status").find_map(|line| serde_json::from_str::<Value>(line).ok()?["revision"].as_u64());
+        let mut noted = facts.get("noted").unwrap_or_default().split(' ').map(|word| word.parse().unwrap_or_default());
+        let (noted, keys) = (noted.next().unwrap_or_default(), noted.next().unwrap_or_default());
+        facts.has("exists").then(|| Self { revision: revision.unwrap_or(noted), keys })
+    }
+
+    fn falls_short_of(self, saved: Self) -> Option<String> {
+        if self.revision < saved.revision {
+            let (now, then) = (self.revision, saved.revision);
+            return Some(format!(
+                "is at revision {now}, and the last snapshot at {then}: it was emptied, or is outdated"
+            ));
+        }
+        let (now, then) = (self.keys, saved.keys);
+        (now.saturating_mul(2) < then).then(|| format!("has {now} keys, and the last snapshot {then}"))
+    }
+}
+
 pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
     let machine = Machine::target("host")?;
     let etcd = Etcd { machine: &machine, endpoint: wanted.endpoint.as_deref() };
     let path = &*wanted.path;
-    // Without a limit it waits for ever on an endpoint that is dead.
-    let save = etcd.ctl("run", &["--command-timeout=10m", "snapshot", "save", path]).follow();
-    let save = save.change(format!("save a snapshot to {path}")).harmless().repeats();
-    save.alters([format!("path:{path}"), "quorum:none".to_owned()]).run()?;
+    let now = Extent::of_member(&etcd).if_known()?;
+    let saved = etcd.ctl("describe", &[path]).reads([format!("path:{path}")]).observe().if_known()?;
+    let saved = saved.map(|output| output.ok().map(|it| Extent::of_file(&Facts(it.text())))).transpose()?.flatten();
+    let fault = now.as_ref().zip(saved).filter(|_| !wanted.accept).and_then(|(now, saved)| match now {
+        Ok(now) => now.falls_short_of(saved),
+        Err(why) => Some(format!("doesn't say how many keys it has ({why})")),
+    });
+    let target = if fault.is_some() { format!("{path}.suspect") } else { path.to_owned() };
+    let note = now.and_then(std::result::Result::ok).unwrap_or_default();
+    let save = etcd.ctl("save", &[&target, &format!("{} {}", note.revision, note.keys)]).follow();
+    let save = save.change(format!("save a snapshot to {target}")).harmless().repeats();
+    save.alters([format!("path:{target}"), "quorum:none".to_owned()]).run()?;
+    if let Some(fault) = fault {
+        fail!(
+            "etcd on {} {fault}. So {path} stays, and the new snapshot is {target}. If the member is right, run once with \
+             `accept = true`",
+            machine.name()
+        );
+    }
     let whole = machine.cmd(["sh", "-c", WHOLE, "whole", path]).privileged().reads([format!("path:{path}")]);
     ensure!(whole.observe()?.success(), "{path} on {} is damaged: its digest is another one", machine.name());
     let file = machine.files().source(path)?;

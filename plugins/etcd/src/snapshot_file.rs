@@ -5,6 +5,7 @@ use runbook_sdk::prelude::*;
 
 use crate::cluster::last_line;
 use crate::facts::{Facts, inspect};
+use crate::members::SavedMember;
 
 /// The file that a host has under the snapshot's path.
 #[derive(Debug, Clone)]
@@ -21,6 +22,8 @@ pub(crate) struct SnapshotFile {
 pub(crate) struct Content {
     pub(crate) revision: u64,
     pub(crate) alarms: Vec<String>,
+    /// The members that the cluster had.
+    pub(crate) members: Vec<SavedMember>,
     /// False for a copy of `member/snap/db`.
     pub(crate) has_checksum: bool,
 }
@@ -83,6 +86,8 @@ impl SnapshotFile {
             .ok()
             .context(format!("{tool} on {} gave no status of {path}", machine.name()))?;
         let alarms = alarms.into_iter().map(str::to_owned).collect();
-        Ok(Ok(Content { revision: status.revision, alarms, has_checksum }))
+        let members = meta.bucket(&read, b"members")?.unwrap_or_default();
+        let members = members.iter().filter_map(|(_, member)| serde_json::from_slice(member).ok()).collect();
+        Ok(Ok(Content { revision: status.revision, alarms, members, has_checksum }))
     }
 }

@@ -21,6 +21,8 @@ pub(crate) struct Host<'a> {
     pub(crate) snapshot: Option<SnapshotFile>,
     /// True if its tool has `--bump-revision`.
     pub(crate) bumps: bool,
+    /// The answers of `inspect.sh` about the whole host.
+    pub(crate) facts: Facts,
     tool: Option<&'static str>,
 }
 
@@ -33,7 +35,7 @@ pub(crate) struct Chosen<'a> {
 
 /// Finds the data folder, the tool and the snapshot of each host.
 pub(crate) fn survey<'a>(machines: &'a [Machine], snapshot: &str, data: Option<&str>) -> Result<Vec<Host<'a>>> {
-    let given = data.map(normalized);
+    let given = data.filter(|data| !data.is_empty()).map(normalized);
     if given.as_ref().is_some_and(|data| data.is_empty() || data.contains('\n')) {
         invalid!("`data` must be etcd's data folder, such as {USUAL}");
     }
@@ -61,7 +63,7 @@ pub(crate) fn survey<'a>(machines: &'a [Machine], snapshot: &str, data: Option<&
         }
         let tool = ["etcdutl", "etcdctl"].into_iter().find(|tool| facts.get("tool") == Some(*tool));
         let snapshot = SnapshotFile::find(machine, snapshot)?;
-        hosts.push(Host { machine, name, folder, snapshot, bumps: facts.has("bumps"), tool });
+        hosts.push(Host { machine, name, folder, snapshot, bumps: facts.has("bumps"), facts, tool });
     }
     Ok(hosts)
 }
@@ -98,6 +100,7 @@ impl Host<'_> {
 
 /// Returns the hosts whose snapshot may be used: `source`, or else all.
 pub(crate) fn sources<'a>(hosts: &'a [Host<'a>], source: Option<&str>) -> Result<Vec<&'a Host<'a>>> {
+    let source = source.filter(|name| !name.is_empty());
     let sources: Vec<_> = hosts.iter().filter(|host| source.is_none_or(|name| name == host.name)).collect();
     if sources.is_empty() {
         invalid!("`source` must be one of the step's hosts: {}", names(hosts));

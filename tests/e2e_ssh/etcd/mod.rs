@@ -2,6 +2,7 @@
 
 mod cluster;
 mod random;
+mod recovery;
 
 use runbook_tests::{LOGIN_FREE, Renderer, SshLab, System, TestEnv};
 
