@@ -49,7 +49,10 @@ impl House {
         for file in ["microk8s-ha.toml", "rolling-upgrade.toml", "rolling-upgrade/node.toml"] {
             env.write(
                 file,
-                std::fs::read_to_string(tests_dir().join("../runbooks").join(file)).expect("it is shipped"),
+                // The upgrades begin with an earlier version.
+                std::fs::read_to_string(tests_dir().join("../runbooks").join(file))
+                    .expect("it is shipped")
+                    .replace("1.35/stable", "1.32/stable"),
             );
         }
         Self { lab, env, shared }

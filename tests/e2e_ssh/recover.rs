@@ -115,3 +115,25 @@ fn a_copy_of_the_released_recovery_still_works() {
     house.env.run(&RUN[..5]).ok();
     assert_eq!(NODES.map(|node| house.rows(node)), [ROWS; 3]);
 }
+
+#[test]
+fn an_unrelated_history_has_to_be_chosen_and_a_single_node_is_repaired() {
+    let house = House::grown_to(MOMENTS[0]);
+    house.reset([MOMENTS[0]; 3]);
+    house.found_anew(&house.ip("h1"), 100);
+    house.env.run(&RUN).code(1).stderr_has("the nodes have different histories");
+    let chosen = [&RUN[..], &["--var", "source=h2"]].concat();
+    house.sh("h3", &format!("mount --bind -o ro {DATA} {DATA}"));
+    house.env.run(&chosen).code(1).stderr_has("h3 can't write to its datastore");
+    house.sh("h3", &format!("umount {DATA}"));
+    assert_eq!(house.rows("h1"), 100, "nothing was stopped");
+    house.env.run(&chosen).ok();
+    assert_eq!(NODES.map(|node| house.rows(node)), [MOMENTS[0]; 3]);
+
+    house.reset([MOMENTS[0]; 3]);
+    house.keep_only(&["h1"]);
+    house.found_anew("127.0.0.1", 70);
+    house.sh("h1", &format!("/snap/bin/microk8s power-cut; cd {DATA}; : > info.yaml; rm cluster.crt"));
+    house.env.run(&RUN).ok().stderr_has("all get a new one");
+    assert_eq!(house.rows("h1"), 70);
+}

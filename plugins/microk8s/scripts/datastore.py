@@ -1,6 +1,7 @@
 # Prints the facts about the datastore in a folder, as JSON. It changes and judges nothing: src/datastore/facts.rs reads them.
 #   FOLDER
 import ctypes
+import errno
 import hashlib
 import json
 import os
@@ -177,11 +178,20 @@ def describe_folder(folder: str) -> dict[str, object]:
     }
 
 
+def is_read_only(folder: str) -> bool:
+    """Tries to make a file without a name. After an error, ext4 may refuse writes without saying so in its options."""
+    try:
+        os.close(os.open(folder, os.O_TMPFILE | os.O_WRONLY, 0o600))
+    except OSError as error:
+        return error.errno in (errno.EROFS, errno.EIO, errno.EPERM, errno.EACCES)
+    return False
+
+
 def describe_disk(path: str) -> dict[str, int]:
     while not os.path.exists(path):
         path = os.path.dirname(path)
     disk = os.statvfs(path)
-    return {"device": os.stat(path).st_dev, "free": disk.f_bavail * disk.f_frsize}
+    return {"device": os.stat(path).st_dev, "free": disk.f_bavail * disk.f_frsize, "is_read_only": is_read_only(path)}
 
 
 def addresses() -> list[str]:
@@ -189,11 +199,24 @@ def addresses() -> list[str]:
     return re.findall(r" inet6? ([0-9a-f.:]+)", listed.stdout)
 
 
+def version() -> str:
+    about = "/snap/microk8s/current/meta/snap.yaml"
+    return "".join(re.findall(r"^version: v?(\S+)", read(about).decode() if os.path.exists(about) else "", re.MULTILINE))
+
+
+def sudo() -> str:
+    asked = subprocess.run(["sudo", "--version"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
+    return asked.stdout.decode(errors="replace").partition("\n")[0]
+
+
 def main(folder: str) -> None:
     facts = {
         "is_worker": os.path.exists("/var/snap/microk8s/current/var/lock/clustered.lock"),
         "is_in_use": is_in_use(folder),
         "has_shell": shutil.which("dqlite") is not None,
+        "has_openssl": shutil.which("openssl") is not None,
+        "version": version(),
+        "sudo": sudo() if version() and shutil.which("sudo") else "",
         "addresses": addresses() if shutil.which("ip") else None,
         "disk": describe_disk(folder),
         "disk_of_copies": describe_disk("/var/tmp"),

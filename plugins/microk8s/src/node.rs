@@ -99,13 +99,21 @@ const HELD: Script = ("held", include_str!("../scripts/held.sh"));
 /// Succeeds unless somebody has stopped MicroK8s.
 pub(crate) const STARTED: Script = ("started", include_str!("../scripts/started.sh"));
 
-/// Refuses a version that couldn't start or join again: before 1.35, MicroK8s calls `sudo -E`, which sudo-rs ignores.
+/// The first version that does without `sudo -E`, which sudo-rs ignores.
+const WORKS_WITH_SUDO_RS: (u32, u32) = (1, 35);
+
+/// True if a version, such as "1.32.7", can't start or join with the sudo that describes itself so.
+pub(crate) fn fails_with_sudo(version: &str, sudo: &str) -> bool {
+    let mut numbers = version.split(['.', '/']).map_while(|number| number.parse().ok());
+    sudo.starts_with("sudo-rs") && numbers.next().zip(numbers.next()).is_some_and(|it| it < WORKS_WITH_SUDO_RS)
+}
+
+/// Refuses a version that couldn't start or join again.
 fn require_working_sudo(machine: &Machine, channel: &str) -> Result<()> {
-    if minor(channel).is_some_and(|version| version < (1, 35)) {
+    if minor(channel).is_some_and(|version| version < WORKS_WITH_SUDO_RS) {
         let sudo = machine.cmd(["sudo", "--version"]).reads(["elsewhere"]).observe()?;
-        let is_rust = (sudo.text() + &sudo.stderr_text()).starts_with("sudo-rs");
         ensure!(
-            !is_rust,
+            !fails_with_sudo(channel, &(sudo.text() + &sudo.stderr_text())),
             "MicroK8s {channel} doesn't work with the sudo-rs of {}: take 1.35/stable or newer",
             machine.name()
         );

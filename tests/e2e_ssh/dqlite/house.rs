@@ -75,6 +75,19 @@ impl House {
         self.keep_only(&NODES);
     }
 
+    /// Lets the first node begin a cluster of its own at an address, and write rows there. It keeps running.
+    pub(crate) fn found_anew(&self, address: &str, rows: u32) {
+        let files = "rm -rf ./*; echo certificate > cluster.crt; echo key > cluster.key";
+        self.sh(
+            "h1",
+            &format!("/snap/bin/microk8s power-cut; cd {DATA}; {files}; echo address={address} > /etc/dqlite-member"),
+        );
+        self.sh("h1", "/snap/bin/microk8s start");
+        self.wait_for("h1", "/snap/bin/microk8s status");
+        self.sh("h1", &format!("echo address={} > /etc/dqlite-member", self.ip("h1")));
+        self.write("h1", 0..rows);
+    }
+
     /// Pulls the cables of all other nodes, and leaves them out of hosts.toml.
     pub(crate) fn keep_only(&self, nodes: &[&str]) {
         for (number, node) in NODES.iter().enumerate() {
@@ -118,8 +131,9 @@ impl House {
     /// Adds rows, each in a transaction of its own.
     pub(crate) fn write(&self, node: &str, rows: Range<u32>) {
         let value = format!("row {} {}", rows.end - 1, "x".repeat(200));
+        let address = self.sh(node, &format!("sed -n 's/^Address: //; s/:19001$//p' {DATA}/info.yaml"));
         let put = |rows: Range<u32>, value: &str| {
-            let url = format!("http://{}:19002/[{}-{}]", self.ip(node), rows.start, rows.end - 1);
+            let url = format!("http://{address}:19002/[{}-{}]", rows.start, rows.end - 1);
             // A write fails while a leader is elected. Repeating it adds no row.
             self.wait_for(
                 node,

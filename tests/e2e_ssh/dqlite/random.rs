@@ -15,6 +15,9 @@ use rng::Rng;
 /// The seeds of an ordinary test run.
 const SLICE: [u64; 2] = [0, 1];
 
+/// The number of rows in a cluster that the first node has begun anew.
+const OTHER_ROWS: u32 = 350;
+
 /// A cluster, and what has happened to it.
 struct Disaster<'a> {
     house: &'a House,
@@ -24,6 +27,8 @@ struct Disaster<'a> {
     stale: Option<&'static str>,
     /// The nodes that can be switched on.
     present: Vec<&'static str>,
+    /// True if the first node has the rows of another cluster.
+    has_diverged: bool,
     story: Vec<String>,
 }
 
@@ -38,7 +43,12 @@ impl<'a> Disaster<'a> {
         }
         house.reset(moments);
         let (stale, story) = (stale.map(|stale| NODES[stale]), vec![format!("rows {moments:?}")]);
-        let mut it = Self { house, rng, confirmed: MOMENTS[age], stale, present: NODES.to_vec(), story };
+        let mut it =
+            Self { house, rng, confirmed: MOMENTS[age], stale, present: NODES.to_vec(), has_diverged: false, story };
+        if seed % 6 == 5 {
+            it.stand_alone();
+            return it;
+        }
         if it.rng.percent(50) {
             it.compact();
         }
@@ -56,10 +66,29 @@ impl<'a> Disaster<'a> {
         if has_tried {
             it.repair_by_hand();
         }
-        if it.rng.percent(if has_tried { 60 } else { 30 }) {
+        if seed % 6 == 4 && it.present.len() > 1 && it.present.contains(&"h1") {
+            house.found_anew(&house.ip("h1"), OTHER_ROWS);
+            it.has_diverged = true;
+            it.story.push("h1 has begun anew".to_owned());
+            if it.rng.percent(50) {
+                house.each("power-cut");
+            }
+        } else if it.rng.percent(if has_tried { 60 } else { 30 }) {
             it.reboot();
         }
         it
+    }
+
+    /// Makes it a single node on 127.0.0.1, as MicroK8s installs it, and damages that.
+    fn stand_alone(&mut self) {
+        (self.confirmed, self.present) = (self.rng.pick(&MOMENTS[..3]), vec!["h1"]);
+        self.story = vec![format!("a single node with {} rows", self.confirmed)];
+        self.house.keep_only(&self.present);
+        self.house.found_anew("127.0.0.1", self.confirmed);
+        self.house.each("power-cut");
+        for _ in 0..self.rng.within(1..=3) {
+            self.damage("h1");
+        }
     }
 
     /// Returns the files of a node whose names pass a test, in the order of their numbers.
@@ -171,11 +200,11 @@ impl<'a> Disaster<'a> {
         }
     }
 
-    /// Runs the recovery, and follows its advice if it names a source.
-    fn recover(&self) -> Outcome {
+    /// Runs the recovery, and follows its advice if it names a source. If it asks for one, that is `best`.
+    fn recover(&self, best: &str) -> Outcome {
         let out = self.house.env.run(&RUN);
         let advice = out.stderr.split_once("Or choose ").and_then(|(_, rest)| rest.split(' ').next());
-        match advice {
+        match advice.or(out.stderr.contains("different histories").then_some(best)) {
             Some(source) => self.house.env.run(&[&RUN[..], &["--var", &format!("source={source}")]].concat()),
             None => out,
         }
@@ -184,19 +213,14 @@ impl<'a> Disaster<'a> {
     /// Returns what came of the recovery, or what was wrong with it.
     fn judge(&self) -> Result<String, String> {
         let alone = |node: &&str| self.house.sh(node, "dqlite-alone").parse::<u32>().expect("it prints a number");
-        let best = self.present.iter().map(alone).max().unwrap_or_default();
-        let has = |file: &str, text: &str| {
-            let has = |node: &&str| self.house.sh(node, &format!("cat {DATA}/{file} || true")) == text;
-            self.present.iter().any(has)
-        };
-        let can_start = has("cluster.crt", "certificate") && has("cluster.key", "key");
+        let real = self.present.iter().filter(|node| !(self.has_diverged && **node == "h1"));
+        let (best, best_node) = real.map(|node| (alone(node), *node)).max().unwrap_or_default();
         let files = |node: &&str| format!("{node}: {}\n", self.house.sh(node, &format!("ls -v {DATA} | xargs")));
         let files: String = self.present.iter().map(files).collect();
-        let out = self.recover();
+        let out = self.recover(best_node);
         let said = out.to_string();
         if out.code != Some(0) {
-            let is_hopeless =
-                best == 0 && said.contains("no node has data") || !can_start && said.contains("no node has a whole");
+            let is_hopeless = best == 0 && (said.contains("no node has data") || said.contains("has no data"));
             return if is_hopeless {
                 Ok("rightly refused".to_owned())
             } else {
@@ -207,7 +231,12 @@ impl<'a> Disaster<'a> {
         let claim = said.contains("nothing is lost");
         let result = format!("rows {rows:?}, best alone {best}{}", if claim { ", nothing is lost" } else { "" });
         let is_right = rows.iter().all(|one| *one == rows[0]) && rows[0] >= if claim { self.confirmed } else { best };
-        if is_right { Ok(result) } else { Err(format!("{result}\n{files}{said}")) }
+        let is_other = self.has_diverged && rows[0] == OTHER_ROWS;
+        if is_other && best == 0 || is_right && !is_other {
+            Ok(result)
+        } else {
+            Err(format!("{result}\n{files}{said}"))
+        }
     }
 }
 

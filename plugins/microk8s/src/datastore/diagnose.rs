@@ -9,6 +9,7 @@ use super::history::{History, Reach};
 use super::integrity::Integrity;
 use super::loss::Loss;
 use super::survey::{LOCALHOST, Node, Survey, read_all};
+use crate::node::fails_with_sudo;
 use crate::nodes::{Status, status};
 
 const MIB: u64 = 1 << 20;
@@ -21,7 +22,7 @@ pub(crate) struct Wanted {
     /// Folder of the datastore.
     #[input(default = "/var/snap/microk8s/current/var/kubernetes/backend")]
     path: TargetPath,
-    /// The node whose data all others get. By default, the one with the newest data.
+    /// The node whose data all others get. By default, the one with the newest data. It's needed if their histories differ.
     #[input(default)]
     source: String,
     /// The IP addresses of the nodes. If a node no longer has the address that dqlite knows, it gets the one in this list that it has.
@@ -110,6 +111,10 @@ pub(super) fn diagnose(
         None => invalid!("source: {source} isn't one of the control-plane nodes: {}", names(&survey.nodes)),
     };
     let serving = Serving::find(&survey, &having(Status::Running));
+    if let Some(serving) = serving.as_ref().filter(|_| chosen.is_none()) {
+        let others = survey.nodes.iter().filter(|node| !serving.has(node));
+        survey.refuse_diverged(serving.lead, &serving.lead.loadable, others)?;
+    }
     let diagnosis = match &serving {
         Some(serving) if serving.keeps_its_quorum(&survey) && serving.keeps_its_data(&survey, chosen) => {
             match check(serving.lead.name())? {
@@ -126,6 +131,7 @@ pub(super) fn diagnose(
         }
         _ => rebuild(&survey, chosen, serving.as_ref(), addresses)?,
     };
+    require_restartable(&survey, &diagnosis.plan)?;
     require_room(&survey, &diagnosis.plan)?;
     Ok(diagnosis)
 }
@@ -252,26 +258,27 @@ fn rebuild<'a>(
     serving: Option<&Serving<'_, 'a>>,
     addresses: &[String],
 ) -> Result<Diagnosis> {
-    let newest = survey.newest()?;
-    let source = chosen.unwrap_or(newest);
+    let source = chosen.map_or_else(|| survey.newest(), Ok)?;
     let loss = Loss::of(source, survey);
     let present = present_members(survey, &loss.members, addresses)?;
     let logged = survey.with_hosts(source.members_in(&source.data));
     let is_logged = |one: &Member| logged.iter().any(|other| (&other.id, &other.address) == (&one.id, &one.address));
     let absent: Vec<&Member> = loss.members.iter().filter(|member| member.host.is_empty()).collect();
     // A member that comes back with newer data than the cluster's would damage it.
-    let reconfigure = !present.iter().all(is_logged) || !(absent.is_empty() || loss.is_agreed);
+    let has_certificate = survey.nodes.iter().any(|node| node.facts.has_certificate());
+    let reconfigure = !present.iter().all(is_logged) || !(absent.is_empty() || loss.is_agreed && has_certificate);
     ensure!(
         !reconfigure || source.facts.has_shell,
         "the members have to change, but {} has no /snap/microk8s/current/bin/dqlite",
         source.name()
     );
     ensure!(
-        survey.nodes.iter().any(|node| node.facts.folder.certificate.is_some() && node.facts.folder.has_key),
-        "no node has a whole cluster.crt and cluster.key: copy them from a backup to one of the nodes"
+        has_certificate || source.facts.has_openssl,
+        "no node has a whole cluster.crt and cluster.key: install openssl on {}, so that it can make new ones",
+        source.name()
     );
 
-    let mut lines = survey.describe(Some(&newest.data));
+    let mut lines = survey.describe(Some(&source.data));
     lines.extend(Loss::describe_absent(&loss.members));
     let claim = if chosen.is_some() { "is the source that you chose" } else { "has the newest data" };
     let verdict = match serving {
@@ -290,6 +297,8 @@ fn rebuild<'a>(
     }
     let (all, name) = (names(&survey.nodes), source.name());
     lines.push(format!("MicroK8s stops on {all}, which kills all pods there, and gets the data of {name}"));
+    lines
+        .extend((!has_certificate).then(|| "No node has the datastore's certificate, so all get a new one".to_owned()));
     let mut fence = Vec::new();
     if reconfigure {
         let list: Vec<String> = present.iter().map(|one| format!("{} at {}", one.host, one.address)).collect();
@@ -342,6 +351,28 @@ fn present_members(survey: &Survey<'_>, known: &[Member], addresses: &[String]) 
         present.push(Member { id, address, role, host: name.to_owned() });
     }
     Ok(present)
+}
+
+/// Refuses to stop a node that couldn't get its new data, or wouldn't start again.
+fn require_restartable(survey: &Survey<'_>, plan: &Plan) -> Result<()> {
+    let is_used = |node: &&Node<'_>| plan.stop.iter().any(|it| it == node.name()) || node.name() == plan.source;
+    for Node { facts, .. } in survey.nodes.iter().filter(is_used).filter(|_| !plan.stop.is_empty()) {
+        let (name, is_stopped) = (&facts.node, plan.stop.contains(&facts.node));
+        for (place, disk) in [("its datastore", facts.disk), ("/var/tmp", facts.disk_of_copies)] {
+            ensure!(
+                !disk.is_read_only,
+                "{name} can't write to {place}, as happens when a disk is dying. Repair that, or switch it off and leave it \
+                 out. Nothing was stopped"
+            );
+        }
+        ensure!(
+            !(is_stopped && fails_with_sudo(&facts.version, &facts.sudo)),
+            "MicroK8s {} can't start with the sudo-rs of {name}. Install the package `sudo` there, and choose it with \
+             `update-alternatives --config sudo`. Nothing was stopped",
+            facts.version
+        );
+    }
+    Ok(())
 }
 
 /// Refuses if a node has no room for the copy of its old data, or for the new ones.

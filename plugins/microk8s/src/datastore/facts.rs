@@ -24,6 +24,14 @@ pub(super) struct Facts {
     pub(super) is_in_use: bool,
     /// True if dqlite's shell is installed.
     pub(super) has_shell: bool,
+    #[serde(default)]
+    pub(super) has_openssl: bool,
+    /// The version of MicroK8s, such as "1.32.7", or empty.
+    #[serde(default)]
+    pub(super) version: String,
+    /// The output of `sudo --version`.
+    #[serde(default)]
+    pub(super) sudo: String,
     /// The IP addresses of the machine, if it can list them.
     pub(super) addresses: Option<Vec<String>>,
     pub(super) disk: Disk,
@@ -37,6 +45,11 @@ fn or_empty<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Folder, D::Erro
 }
 
 impl Facts {
+    /// True if the node has the datastore's certificate and its key.
+    pub(super) fn has_certificate(&self) -> bool {
+        !self.is_worker && self.folder.certificate.is_some() && self.folder.has_key
+    }
+
     pub(super) fn read(machine: &Machine, path: &str) -> Result<Self> {
         let inspect = python(machine, "inspect", INSPECT).arg(path).reads([format!("path:{path}")]);
         let facts = Self { node: machine.name(), ..inspect.observe()?.ok()?.json()? };
@@ -56,6 +69,8 @@ pub(super) struct Disk {
     pub(super) device: u64,
     /// In bytes.
     pub(super) free: u64,
+    #[serde(default)]
+    pub(super) is_read_only: bool,
 }
 
 /// The files of a datastore.

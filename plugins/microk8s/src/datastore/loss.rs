@@ -22,7 +22,7 @@ pub(super) struct Loss {
 }
 
 impl Loss {
-    pub(super) fn of(source: &Node<'_>, survey: &Survey<'_>) -> Self {
+    pub(super) fn of<'a>(source: &Node<'a>, survey: &Survey<'a>) -> Self {
         let data = &source.data;
         let count = count_lost(data, survey);
         let members = survey.with_hosts(&source.known_members());
@@ -73,13 +73,9 @@ impl Loss {
 }
 
 /// Names the nodes that the source has gone on without, for so long that their logs have no entry to compare.
-fn describe_separated(source: &Node<'_>, survey: &Survey<'_>) -> Option<String> {
-    let members = survey.with_hosts(source.members_in(&source.data));
-    let is_separated = |node: &&Node<'_>| {
-        let is_member = node.name() == source.name() || members.iter().any(|member| member.host == node.name());
-        !is_member && (1..source.data.first()).contains(&node.data.end())
-    };
-    let names: Vec<&str> = survey.nodes.iter().filter(is_separated).map(Node::name).collect();
+fn describe_separated<'a>(source: &Node<'a>, survey: &Survey<'a>) -> Option<String> {
+    let names: Vec<&str> =
+        survey.nodes.iter().filter(|it| survey.has_run_without(source, it)).map(Node::name).collect();
     (!names.is_empty()).then(|| {
         let (source, names) = (source.name(), names.join(", "));
         format!(

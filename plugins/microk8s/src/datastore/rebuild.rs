@@ -12,6 +12,7 @@ use super::service::{folder, has_archive};
 use super::survey::{Survey, read_all};
 
 const STAGE: &str = include_str!("../../scripts/stage.py");
+const CERTIFICATE: &str = include_str!("../../scripts/certificate.sh");
 const CHECKSUMS: &str = include_str!("../../scripts/checksums.sh");
 
 /// The `with` of the step.
@@ -72,8 +73,14 @@ pub(crate) fn converge(Wanted { path, copy, plan }: Wanted) -> Result<()> {
             None => stage(&machines, &recipe(&facts, &plan)?, &path, &archive)?,
         };
         holder = Some(source);
-        for (machine, _) in &waiting {
-            restore_certificate(machine, &machines, &facts, &path)?;
+        let certified = Vec::from_iter(facts.iter().filter(|it| it.has_certificate()).map(|it| it.node.as_str()));
+        let donor = match certified.first() {
+            Some(name) => named(&machines, name)?,
+            None => make_certificate(named(&machines, &plan.source)?, &path)?,
+        };
+        let lacks_it = |machine: &Machine| machine.name() != donor.name() && !certified.contains(&&*machine.name());
+        for (machine, _) in waiting.iter().filter(|(machine, _)| lacks_it(machine)) {
+            copy_certificate(donor, machine, &path)?;
         }
         let content = source.files().source(&archive).if_known()?;
         for (machine, member) in waiting {
@@ -152,13 +159,17 @@ fn stage<'m>(machines: &'m [Machine], recipe: &Recipe, path: &str, archive: &str
     Ok(source)
 }
 
-/// Gives a node the cluster's certificate and key, if its own are missing or damaged.
-fn restore_certificate(machine: &Machine, machines: &[Machine], facts: &[Facts], path: &str) -> Result<()> {
-    let mut whole = facts.iter().filter(|one| !one.is_worker && one.folder.certificate.is_some() && one.folder.has_key);
-    if whole.clone().any(|one| one.node == machine.name()) {
-        return Ok(());
-    }
-    let donor = named(machines, &whole.next().context("no node has a whole cluster.crt and cluster.key")?.node)?;
+/// Makes a new certificate on a node, and returns that node. The members only use it among themselves.
+fn make_certificate<'m>(machine: &'m Machine, path: &str) -> Result<&'m Machine> {
+    let script = |verb: &str| machine.cmd(["sh", "-c", CERTIFICATE, verb, path]).privileged();
+    let files = ["cluster.crt", "cluster.key"].map(|name| format!("path:{path}/{name}"));
+    let make = script("make").change(format!("make a new certificate in {path}"));
+    make.done_when(script("is-whole").reads(&files)).harmless().alters(&files).run()?;
+    Ok(machine)
+}
+
+/// Gives a node the cluster's certificate and key.
+fn copy_certificate(donor: &Machine, machine: &Machine, path: &str) -> Result<()> {
     machine.files().directory(path).ensure()?;
     for file in ["cluster.crt", "cluster.key"].map(|name| format!("{path}/{name}")) {
         let content = donor.files().source(&file)?;

@@ -155,8 +155,54 @@ impl<'a> Survey<'a> {
         self.nodes.iter().find(|node| node.name() == name)
     }
 
-    /// Returns the node with the most writes. Terms only break ties, because a stale node gets a higher one by starting alone.
+    /// Returns the node whose history goes on from those of all others. Refuses if there is none.
     pub(super) fn newest(&self) -> Result<&Node<'a>> {
+        let longest = self.longest()?;
+        self.refuse_diverged(longest, &longest.data, &self.nodes)?;
+        Ok(longest)
+    }
+
+    /// Refuses if another node has gone a different way than this history of `node`. Only a person can choose between them.
+    pub(super) fn refuse_diverged<'n>(
+        &self,
+        node: &Node<'a>,
+        history: &History<'a>,
+        others: impl IntoIterator<Item = &'n Node<'a>>,
+    ) -> Result<()>
+    where
+        'a: 'n,
+    {
+        let name = node.name();
+        let difference = |other: &Node<'a>| {
+            let (its_name, own, its) =
+                (other.name(), history.writes_beyond(&other.data), other.data.writes_beyond(history));
+            if self.has_run_without(node, other) {
+                return Some(format!("{name} has run without {its_name}, whose data can't be compared with its own"));
+            }
+            (own > 0 && its > 0)
+                .then(|| format!("{its_name} has {its} writes that {name} lacks, and lacks {own} of its"))
+        };
+        let differences = Vec::from_iter(others.into_iter().filter_map(difference));
+        if !differences.is_empty() {
+            conflict!(
+                "the nodes have different histories, and the longest needn't be the right one:\n{}\n{}\nChoose the node \
+                 whose data all get, with `--var source=NODE`. Nothing was stopped",
+                differences.join("\n"),
+                self.describe(None).join("\n")
+            );
+        }
+        Ok(())
+    }
+
+    /// True if a node has gone on without another one, for so long that their logs have no entry to compare.
+    pub(super) fn has_run_without(&self, node: &Node<'a>, other: &Node<'a>) -> bool {
+        let members = self.with_hosts(node.members_in(&node.data));
+        let is_member = other.name() == node.name() || members.iter().any(|member| member.host == other.name());
+        !is_member && (1..node.data.first()).contains(&other.data.end())
+    }
+
+    /// Returns the node with the most writes. Terms only break ties, because a stale node gets a higher one by starting alone.
+    pub(super) fn longest(&self) -> Result<&Node<'a>> {
         let rank = |node: &Node<'a>, other: &Node<'a>| {
             (node.data.writes_beyond(&other.data), node.data.term, Reverse(node.problems.len()), node.facts.is_in_use)
         };
@@ -170,12 +216,15 @@ impl<'a> Survey<'a> {
     }
 
     /// Returns the members with the names of their hosts, which are found by their addresses, or else by their numbers.
+    /// A single node is its only member.
     pub(super) fn with_hosts(&self, members: &[Member]) -> Vec<Member> {
         let mut members = members.to_vec();
         let by_address = |node: &Node<'a>, member: &Member| node.has_ip(member.ip());
         let by_number =
             |node: &Node<'a>, member: &Member| node.facts.folder.identity().is_some_and(|(id, _)| id == member.id);
-        for is_same in [&by_address as &dyn Fn(&Node<'a>, &Member) -> bool, &by_number] {
+        let is_alone = self.nodes.len() == 1 && members.len() == 1;
+        let as_only_one = |_: &Node<'a>, _: &Member| is_alone;
+        for is_same in [&by_address as &dyn Fn(&Node<'a>, &Member) -> bool, &by_number, &as_only_one] {
             for node in &self.nodes {
                 let is_found = members.iter().any(|member| member.host == node.name());
                 let free = members.iter_mut().find(|member| member.host.is_empty() && is_same(node, member));
@@ -192,14 +241,15 @@ impl<'a> Survey<'a> {
         let mut lines = Vec::new();
         for node in &self.nodes {
             let (name, data) = (node.name(), &node.data);
-            let is_older = newest.is_some_and(|newest| newest.writes_beyond(data) > data.writes_beyond(newest));
+            let rank = match newest.map(|newest| (newest.writes_beyond(data), data.writes_beyond(newest))) {
+                Some((1.., 0)) => ", which is older",
+                Some((1.., _)) => ", with a different history",
+                _ => "",
+            };
             let written = data.written_at().map(|time| format!(", written {time}")).unwrap_or_default();
             lines.push(match data.end() {
                 0 => format!("{name}: no data that dqlite could load"),
-                end => format!(
-                    "{name}: whole up to entry {end}{written}{}",
-                    if is_older { ", which is older" } else { "" }
-                ),
+                end => format!("{name}: whole up to entry {end}{written}{rank}"),
             });
             let shown = node.problems.iter().take(6).map(|problem| format!("  {problem}"));
             lines.extend(

@@ -54,7 +54,7 @@ fn snapshot(index: u64) -> Snapshot {
 }
 
 fn node(n: u8, snapshots: Vec<Snapshot>, segments: Vec<Segment>) -> Facts {
-    let disk = Disk { device: 1, free: 1 << 30 };
+    let disk = Disk { device: 1, free: 1 << 30, is_read_only: false };
     let addresses = Some(vec![format!("10.0.0.{n}")]);
     let mut facts =
         Facts { node: format!("n{n}"), has_shell: true, addresses, disk, disk_of_copies: disk, ..Facts::default() };
@@ -108,13 +108,30 @@ fn check(facts: &[Facts], source: &str, last: u64, words: &str) -> Diagnosis {
 }
 
 #[test]
-fn the_most_writes_win_whatever_the_term() {
+fn the_most_writes_of_one_history_win_whatever_the_term() {
     check(&[stale(1), fresh(2), fresh(3)], "n2", 226, "nothing is lost");
     check(&[reconfigured(fresh(1), 1, 227), stale(3)], "n1", 226, "Newer data may be on 10.0.0.2");
     let restarted = with(reconfigured(stale(1), 1, 108), |folder| {
         folder.segments.push(segment("open-1", vec![writes(9, 109..=110)]))
     });
-    check(&[restarted, fresh(2), fresh(3)], "n2", 226, "at least 2 entries are lost");
+    let facts = [restarted, fresh(2), fresh(3)];
+    assert!(try_with(&facts, &[], "").unwrap_err().contains("n1 has 2 writes that n2 lacks, and lacks 119 of its"));
+    assert!(try_with(&facts, &[], "n2").unwrap().summary.contains("at least 2 entries are lost"));
+}
+
+#[test]
+fn a_history_that_has_diverged_never_wins_by_its_length() {
+    let own = with(node(1, vec![snapshot(64)], vec![segment("open-1", vec![writes(9, 65..=400)])]), |folder| {
+        folder.snapshots[0].members = Some(members(&[1]));
+    });
+    let facts = [own, fresh(2), fresh(3)];
+    for running in [&[][..], &["n1"], &["n2", "n3"], &["n1", "n2", "n3"]] {
+        assert!(try_with(&facts, running, "").unwrap_err().contains("different histories"), "{running:?}");
+        let chosen = try_with(&facts, running, "n2").unwrap();
+        assert!(chosen.plan.stop.contains(&"n1".to_owned()) && chosen.plan.last_index == 226, "{}", chosen.summary);
+        assert!(chosen.summary.contains("with a different history"), "{}", chosen.summary);
+    }
+    assert!(compare::judge(&facts).is_err());
 }
 
 #[test]
@@ -241,14 +258,21 @@ fn no_repair_stops_the_voters_that_a_serving_node_depends_on() {
 #[test]
 fn a_node_that_has_run_alone_for_long_may_lack_the_writes_of_the_others() {
     let alone = Snapshot { members: Some(members(&[3])), ..snapshot(512) };
-    check(&[fresh(1), fresh(2), node(3, vec![alone], vec![open(513..=520)])], "n3", 520, "n3 has run without n1, n2");
+    let facts = [fresh(1), fresh(2), node(3, vec![alone], vec![open(513..=520)])];
+    assert!(try_with(&facts, &[], "").unwrap_err().contains("n3 has run without n1, whose"));
+    assert!(try_with(&facts, &[], "n3").unwrap().summary.contains("n3 has run without n1, n2"));
 }
 
 #[test]
 fn obstacles_are_refused() {
     let refusal = |second: Facts| try_with(&[fresh(1), second], &[], "").unwrap_err();
-    let full = Facts { disk_of_copies: Disk { device: 2, free: 0 }, ..fresh(2) };
+    let full = Facts { disk_of_copies: Disk { device: 2, ..Disk::default() }, ..fresh(2) };
     assert!(refusal(full).contains("n2 needs 2 MiB on the disk of /var/tmp"));
+    let dying = Facts { disk: Disk { is_read_only: true, ..fresh(2).disk }, ..fresh(2) };
+    assert!(refusal(dying).contains("n2 can't write to its datastore"));
+    let with_sudo_rs = |version: &str| Facts { version: version.into(), sudo: "sudo-rs 0.2.15".into(), ..fresh(2) };
+    assert!(refusal(with_sudo_rs("1.34.1")).contains("can't start with the sudo-rs of n2"));
+    assert!(try_with(&[fresh(1), with_sudo_rs("1.35.0")], &[], "").is_ok());
     assert!(refusal(with(fresh(2), |folder| folder.certificate = Some("other".to_owned()))).contains("n1 against n2"));
     assert!(try_with(&[node(1, vec![], vec![])], &[], "").unwrap_err().contains("restore a backup"));
     let by_hand =
