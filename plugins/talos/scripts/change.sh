@@ -4,8 +4,8 @@ program=$1 config=$2 node=$3
 shift 3
 [ -z "$config" ] || export TALOSCONFIG="$config"
 umask 077
-seconds=900
-talos() { timeout "$seconds" "$program" --nodes "$node" --endpoints "$node" "$@"; }
+seconds=900 endpoint=$node
+talos() { timeout "$seconds" "$program" --nodes "$node" --endpoints "$endpoint" "$@"; }
 
 # Saves etcd's data under a path, which never has a part of them. With "any", etcd's own file will do.
 save() {
@@ -44,6 +44,7 @@ case $0 in
   remove) talos etcd remove-member "$1" || talos etcd remove-member "$2" ;;
   upgrade)
     seconds=2400
+    case $1 in --through=*) endpoint=${1#*=}; shift ;; esac
     talos upgrade "$@"
     ;;
   upgrade-kubernetes)

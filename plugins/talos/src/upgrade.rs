@@ -10,6 +10,9 @@ use crate::versions::{Version, said, version};
 /// The first Talos that keeps a node's data without being asked to.
 const PRESERVES: Version = (1, 8, 0);
 
+/// The first Talos whose talosctl drains a node itself. For that, it asks its endpoint for a kubeconfig.
+const DRAINS: Version = (1, 13, 0);
+
 /// The `with` of `upgrade`.
 #[derive(Input)]
 pub(crate) struct TalosUpgrade {
@@ -22,6 +25,9 @@ pub(crate) struct TalosUpgrade {
     /// The installer of that version.
     #[input(min_length = 1)]
     image: String,
+    /// Address of a control-plane node, through which a worker is reached. Since Talos 1.13, a worker needs one.
+    #[input(pattern = "^[^\\s,]+$")]
+    through: Option<String>,
     /// The program to use. It should have the node's present version.
     #[input(default = "talosctl")]
     talosctl: String,
@@ -41,7 +47,8 @@ pub(crate) fn talos(upgrade: TalosUpgrade) -> Result<()> {
         return Ok(());
     }
     let (old, new) = (said(present), said(wanted));
-    let mut args = vec!["--image", &upgrade.image];
+    let through = upgrade.through.filter(|_| present >= DRAINS).map(|address| format!("--through={address}"));
+    let mut args = Vec::from_iter(through.as_deref().into_iter().chain(["--image", &upgrade.image]));
     if present < PRESERVES {
         args.push("--preserve");
     }
