@@ -87,6 +87,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Choice> {
         options: Vec::new(),
         storages: BTreeMap::new(),
         host_mounts: host_mounts(&machine, &volumes)?,
+        ejected: None,
         lacking: lacking.keys(),
         onboot: saved.is_on("onboot"),
         is_template: saved.is_on("template"),
@@ -103,6 +104,17 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Choice> {
     plan.options = options(&placed, guest.kind, &wanted.storage)?;
     plan.storages = placed.iter().map(|(volume, storage)| (volume.key.clone(), (*storage).to_owned())).collect();
     warnings.extend(room::check(&machine, &node, guest.kind, &placed, backup.least_bytes())?);
+    for (drive, image) in saved.images() {
+        if !has_image(&machine, &node, image)? {
+            warn!("{} doesn't have {image}, so the drive {drive} is emptied", node.name);
+            plan.ejected.get_or_insert_default().push(drive.to_owned());
+        }
+    }
+    for bridge in saved.bridges() {
+        if !exists(&machine, &format!("/sys/class/net/{bridge}"))? {
+            warnings.push(format!("{} has no bridge {bridge}, so the guest won't start: create it first", node.name));
+        }
+    }
     if saved.tags().any(|tag| tag == REPLACED) {
         warnings.push(format!("The backup is of {number} after it was replaced, so it may be of the broken guest"));
     }
@@ -120,6 +132,18 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Choice> {
     let asks = listed.is_some() || !warnings.is_empty();
     lines.extend(warnings);
     Ok(Choice { restores: true, asks, summary: lines.join(".\n") + ".", plan: Some(plan) })
+}
+
+fn exists(machine: &Machine, path: &str) -> Result<bool> {
+    Ok(machine.cmd(["test", "-e", path]).privileged().reads([HOST]).observe()?.success())
+}
+
+/// True if the machine has an ISO image. A backup only has its name, and a guest doesn't start without it.
+fn has_image(machine: &Machine, node: &Node, image: &str) -> Result<bool> {
+    let storage = image.split_once(':').and_then(|(storage, _)| node.storage(storage));
+    let Some(storage) = storage.filter(|it| it.active && it.holds("iso")) else { return Ok(false) };
+    let path = format!("/nodes/localhost/storage/{}/content", storage.name);
+    Ok(get::<Vec<Value>>(machine, &path, &["--content", "iso"])?.iter().any(|it| it["volid"] == image))
 }
 
 fn restore_tag(number: u32, backup: &Backup) -> String {
@@ -253,9 +277,8 @@ fn host_mounts(machine: &Machine, volumes: &[Volume]) -> Result<BTreeMap<String,
     let mut mounts = BTreeMap::new();
     for volume in volumes.iter().filter(|volume| volume.is_mount_point() && volume.storage().is_none()) {
         ensure!(volume.source.starts_with('/'), "{} in the backup is neither a volume nor a path", volume.key);
-        let exists = machine.cmd(["test", "-e", &volume.source]).privileged().reads([HOST]).observe()?.success();
         ensure!(
-            exists,
+            exists(machine, &volume.source)?,
             "{} is in no backup, and {} doesn't have it: bring it back first",
             volume.label(),
             machine.name()

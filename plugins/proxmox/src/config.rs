@@ -1,6 +1,6 @@
 //! A guest's configuration, and the volumes in it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_sdk::prelude::*;
 use serde_json::Map;
@@ -45,6 +45,21 @@ impl Config {
             Some(name) => format!("{name} ({number})"),
             None => number.to_string(),
         }
+    }
+
+    /// Returns the drives that have an ISO image in them, each with that image as `STORAGE:iso/NAME`.
+    pub(crate) fn images(&self) -> impl Iterator<Item = (&str, &str)> {
+        let drives = self.0.iter().filter(|(key, _)| DISK_KEYS.contains(&key.trim_end_matches(char::is_numeric)));
+        drives.filter_map(|(key, value)| {
+            let image = value.split(',').map(|part| part.trim_start_matches("file=")).find(|it| it.contains(":iso/"));
+            Some((key.as_str(), image?))
+        })
+    }
+
+    /// Returns the bridges that its network cards are plugged into.
+    pub(crate) fn bridges(&self) -> BTreeSet<&str> {
+        let cards = self.0.iter().filter(|(key, _)| key.trim_end_matches(char::is_numeric) == "net");
+        cards.flat_map(|(_, value)| value.split(',')).filter_map(|part| part.strip_prefix("bridge=")).collect()
     }
 
     /// Returns the disks and mount points, without CD-ROMs.

@@ -28,6 +28,8 @@ pub(crate) struct Plan {
     pub(crate) storages: BTreeMap<String, String>,
     /// The mount points that are folders or devices of the host, with their settings.
     pub(crate) host_mounts: BTreeMap<String, String>,
+    /// The drives whose ISO image this machine lacks.
+    pub(crate) ejected: Option<Vec<String>>,
     /// The volumes whose data the earlier guest has, and the backup doesn't.
     pub(crate) lacking: Vec<String>,
     /// True if it starts with its machine.

@@ -18,6 +18,10 @@ pub(crate) fn converge(WithPlan { plan }: WithPlan) -> Result<()> {
     let change = restore.change(format!("restore {} as {}, with {}", plan.backup, guest.number, plan.places()));
     change.done_when(guest.has_setting(&machine, "tags", &plan.tag)).harmless().alters([guest.whole()]).run()?;
 
+    for drive in plan.ejected.iter().flatten() {
+        let change = guest.set(&machine, drive, Some("none,media=cdrom")).change(format!("empty the drive {drive}"));
+        change.done_when(guest.has_setting(&machine, drive, "none")).harmless().alters(guest.facet(drive)).run()?;
+    }
     // These come afterwards, since `pct restore` would mount them and unpack into the host's folders.
     for (key, setting) in &plan.host_mounts {
         let source = setting.split(',').next().unwrap_or_default();

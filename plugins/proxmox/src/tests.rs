@@ -71,6 +71,7 @@ impl Pve {
             .answers(["date", "+%s"], "1000000\n")
             .answers(["test", "-e", "/srv/films"], "")
             .fails(["test", "-e", "/srv/lost"], 1, "")
+            .fails(["test", "-e", "/sys/class/net/vmbr7"], 1, "")
             .fails(["sh", "-c", "**"], 1, "")
             .changes(["pct", "snapshot", "**"], |machine| machine)
             .changes(["pct", "delsnapshot", "**"], |machine| machine);
@@ -112,6 +113,16 @@ fn each_volume_of_a_container_returns_to_its_storage() {
     assert_eq!((&choice["asks"], &choice["plan"]["guest"]["number"]), (&json!(false), &json!(101)));
     let moved = Pve::new().choose(json!({ "storage": "tank" })).unwrap();
     assert_eq!(moved["plan"]["storages"], json!({ "mp0": "tank", "rootfs": "tank" }));
+}
+
+#[test]
+fn a_missing_installer_is_ejected_and_a_missing_bridge_is_named() {
+    let config = "scsi0: thin:vm-101-disk-0,size=1G\nide2: local:iso/a.iso,media=cdrom\nsata0: local:iso/b.iso,media=cdrom\n\
+                  ide3: gone:iso/a.iso,media=cdrom\nnet0: virtio=BC:24:11:00:00:01,bridge=vmbr7";
+    let mut pve = Pve::new().vm(config).storage(1, "storage", json!("local")).storage(1, "content", json!("iso"));
+    pve = pve.with("/nodes/localhost/storage/local/content", json!([{ "volid": "local:iso/a.iso" }]));
+    assert_eq!(pve.choose(json!({})).unwrap()["plan"]["ejected"], json!(["ide3", "sata0"]));
+    has(&pve.summary(json!({})), "pve1 has no bridge vmbr7");
 }
 
 #[test]
