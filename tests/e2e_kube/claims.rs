@@ -57,7 +57,7 @@ impl House {
         lab.host("h1").machine().put("/etc/machine-id", id + "\n", 0o444);
         install_restic(lab.host("h1"));
         create_restic_repository(&lab.host("h1").path("/srv/restic"), "correct-horse");
-        for file in ["claims-save.toml", "claims-restore.toml", "dr/fill.toml"] {
+        for file in ["claims-save.toml", "claims-prove.toml", "claims-restore.toml", "dr/fill.toml"] {
             bench.env.write(file, std::fs::read(tests_dir().join("../runbooks").join(file)).expect("it is shipped"));
         }
         let house = Self { bench, lab };
@@ -110,6 +110,32 @@ impl House {
         self.bench.settle();
         assert_eq!(self.bench.cluster.kubectl(&["exec", "deploy/chime", "--", "cat", "/srv/today"]), said);
     }
+}
+
+#[test]
+fn a_test_restore_stops_no_app_and_finds_a_damaged_pack() {
+    let house = House::new();
+    let prove = || house.run(&["exec", "--abandon", "claims-prove.toml"]);
+    let restore_state = || {
+        let status: serde_json::Value =
+            serde_json::from_str(&house.bench.env.run(&["status", "--json"]).stdout).expect("JSON");
+        let is_claim = |it: &&serde_json::Value| it["name"].as_str().is_some_and(|name| name.ends_with(".chime"));
+        status["items"].as_array().and_then(|all| all.iter().find(is_claim)).expect("it is listed")["restore"]["state"]
+            .clone()
+    };
+    prove().code(1).stderr_has("there is no snapshot of");
+    house.run(&["exec", "claims-save.toml"]).ok();
+    let generation = house.generation();
+    prove().ok();
+    assert_eq!((house.generation(), restore_state()), (generation, "good".into()));
+    // Its marker in the repository disturbs neither a night nor a restore.
+    house.run(&["exec", "claims-save.toml", "--yes", "--var", "keep=7 daily"]).ok();
+    house.run(&["exec", "claims-restore.toml"]).ok().stdout_has(" 0 changed,");
+
+    let spoil = "cd /srv/restic/data; for pack in */*; do printf spoiled | dd of=$pack bs=1 seek=20 conv=notrunc; done";
+    assert!(house.lab.host("h1").run(&["sh", "-c", spoil]).status.success());
+    prove().code(1);
+    assert_eq!(restore_state(), "bad");
 }
 
 #[test]
