@@ -153,7 +153,7 @@ spec:
         for (shipped, here) in [
             ("https://charts.rook.io/release", format!("http://127.0.0.1:{}", charts.1)),
             ("to_class = ", format!("image = \"{BUSYBOX}\"\nto_class = ")),
-            ("quay.io/ceph/ceph:v19.2.3", BUSYBOX.to_owned()),
+            ("quay.io/ceph/ceph:v19.2.6", BUSYBOX.to_owned()),
             ("timeout = \"30m\"", "timeout = \"3m\"".to_owned()),
         ] {
             assert!(text.contains(shipped), "{shipped}");
@@ -355,7 +355,7 @@ fn storage_comes_although_the_laptop_dies(cut: &str) {
     let house = House::new();
     let cluster = &house.bench.cluster;
     let was = Tree::of(house.bench.volume("old"));
-    house.run(&["plan"], &SHARE).ok().stdout_has("rook-ceph v1.18.8").stdout_has(DISKS[1]);
+    house.run(&["plan"], &SHARE).ok().stdout_has("rook-ceph v1.19.10").stdout_has(DISKS[1]);
     assert!(cluster.get("namespace/rook-ceph").is_none());
 
     let args = house.args(&["exec", "--yes"], &SHARE);

@@ -374,3 +374,27 @@ fn an_expression_counts_wherever_it_is() {
     let raw = format!("{{% raw %}}{{{{ {} }}}}{{% endraw %}}", "x".repeat(101));
     assert_eq!(exceeded("[[step]]\nwith.template = 'other'", &raw), []);
 }
+
+#[test]
+fn one_table_has_the_pinned_versions() {
+    let folder = tests_dir().join("../docs/reference");
+    let (table, link) = (read(&folder.join("versions.md")), regex(r"\]\(([^)]+)\)"));
+    let mut listed = BTreeSet::new();
+    for row in table.lines().filter(|line| line.contains("| `")) {
+        let cells = Vec::from_iter(row.split('|').map(|cell| cell.trim().trim_matches('`')));
+        for file in link.captures_iter(cells[3]) {
+            assert!(read(&folder.join(&file[1])).contains(cells[2]), "{} has no {}", &file[1], cells[2]);
+            listed.insert((file[1].to_owned(), cells[2].to_owned()));
+        }
+    }
+    let pinned = regex(r#"= "(?:[\w./-]+:)?(v?\d+\.\d+(?:\.\d+|/stable)?)""#);
+    for part in ["../../runbooks", "../../runbooks/dr"] {
+        for entry in std::fs::read_dir(folder.join(part)).expect("it exists").flatten().filter(|it| it.path().is_file())
+        {
+            for version in pinned.captures_iter(&read(&entry.path())) {
+                let found = (format!("{part}/{}", entry.file_name().display()), version[1].to_owned());
+                assert!(listed.contains(&found), "versions.md lacks {found:?}");
+            }
+        }
+    }
+}

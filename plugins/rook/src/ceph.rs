@@ -72,6 +72,8 @@ pub(crate) struct Ceph {
     pub(crate) osds: Vec<Osd>,
     /// True if this version of Rook knows `spec.cephConfig`.
     pub(crate) has_config: bool,
+    /// True if it can choose the type of the keys with which nodes mount volumes.
+    pub(crate) has_key_type: bool,
 }
 
 impl Ceph {
@@ -79,8 +81,12 @@ impl Ceph {
     pub(crate) fn read(cluster: &Cluster) -> Result<Self> {
         let osds = Osd::list(cluster)?;
         let Some(kind) = cluster.get::<Value>(&definition_ref())? else { return Ok(Self { osds, ..Self::default() }) };
-        let field = "/schema/openAPIV3Schema/properties/spec/properties/cephConfig";
-        let has_config = items(&kind["spec"]["versions"]).any(|version| version.pointer(field).is_some());
+        let knows = |field: &str| {
+            let field =
+                format!("/schema/openAPIV3Schema/properties/spec/properties/{}", field.replace('.', "/properties/"));
+            items(&kind["spec"]["versions"]).any(|version| version.pointer(&field).is_some())
+        };
+        let (has_config, has_key_type) = (knows("cephConfig"), knows("security.cephx.csi.keyType"));
 
         let all: Vec<Value> = cluster.list(&Selector::new(CLUSTER_KIND))?;
         let ours = all.iter().find(|one| name_of(one) == ROOK && one["metadata"]["namespace"] == ROOK);
@@ -94,7 +100,7 @@ impl Ceph {
             ),
             (None, None) => {}
         }
-        Ok(Self { cluster: ours.cloned(), pool: cluster.get(&pool_ref())?, osds, has_config })
+        Ok(Self { cluster: ours.cloned(), pool: cluster.get(&pool_ref())?, osds, has_config, has_key_type })
     }
 
     /// Returns the number of copies, which is never less than the pool has.

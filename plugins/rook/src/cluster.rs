@@ -33,6 +33,11 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let ceph = Ceph::read(&cluster)?;
     let copies = ceph.copies(wanted.copies);
     require_machines(copies, machines.len())?;
+    ensure!(
+        ceph.cluster.is_some() || ceph.has_key_type || !has_new_keys(&wanted.image),
+        "{} has a new type of keys, which this Rook doesn't know. Upgrade Rook to 1.19.10 or 1.20.6 first",
+        wanted.image
+    );
     let disks = survey(&machines, &wanted.disks, &ceph, None)?;
     let monitors = Nodes::read(&cluster)?.monitors(ceph.cluster.as_ref());
 
@@ -56,6 +61,13 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     wait_until("Ceph to run all disks", wanted.timeout, Period::seconds(3), || probe(&cluster, &disks))
 }
 
+/// True if the tag of an image names a Ceph with keys of the type AES256K.
+pub(crate) fn has_new_keys(image: &str) -> bool {
+    let tag = image.rsplit_once(":v").map_or("", |(_, tag)| tag);
+    let version = Vec::from_iter(tag.split(['.', '-', '@']).map_while(|number| number.parse::<u32>().ok()));
+    matches!(version[..], [19, 2, (6..), ..] | [20, 2, (4..), ..] | [(21..), ..])
+}
+
 /// Returns the fields of `spec` that depend on the disks and nodes, as far as they have to change.
 fn changes(ceph: &Ceph, disks: &[ChosenDisk<'_>], copies: u64, monitors: u64) -> Value {
     let now = ceph.cluster.as_ref().map_or(&Value::Null, |cluster| &cluster["spec"]);
@@ -68,6 +80,10 @@ fn changes(ceph: &Ceph, disks: &[ChosenDisk<'_>], copies: u64, monitors: u64) ->
     }
     if now.is_null() || (now["mon"]["count"] == 1 && monitors > 1) {
         spec["mon"] = json!({ "count": monitors });
+    }
+    // Kernels before 7.0 can't mount volumes with the newer type.
+    if now.is_null() && ceph.has_key_type {
+        spec["security"] = json!({ "cephx": { "csi": { "keyType": "aes" } } });
     }
     // Ceph's own pools have 3 copies otherwise, so on two machines it would never be healthy.
     let size: u64 = text(&now["cephConfig"]["global"]["osd_pool_default_size"]).parse().unwrap_or(3);

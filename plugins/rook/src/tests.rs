@@ -272,6 +272,15 @@ fn copies_are_raised_but_never_reduced() {
 }
 
 #[test]
+fn the_versions_of_ceph_with_new_keys_are_known() {
+    let has = |tag: &str| crate::cluster::has_new_keys(&format!("quay.io/ceph/ceph:{tag}"));
+    assert_eq!(
+        ["v19.2.3", "v19.2.6-20260818", "v20.2.3", "v20.2.4", "latest"].map(has),
+        [false, true, false, true, false]
+    );
+}
+
+#[test]
 fn only_a_recent_and_harmless_report_is_healthy() {
     let judge = |health: &str, code: &str, time: &str, after_change: bool| {
         let details = if code.is_empty() { json!({}) } else { json!({ code: { "message": "so" } }) };

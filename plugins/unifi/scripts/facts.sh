@@ -3,6 +3,7 @@ data=/var/lib/unifi
 echo "active $(systemctl is-active unifi)"
 echo "enabled $(systemctl is-enabled unifi 2> /dev/null)"
 echo "architecture $(dpkg --print-architecture)"
+echo "kernel $(uname -r)"
 echo "free $(df -Pk /var/lib | awk 'NR == 2 { print $4 }')"
 # shellcheck disable=SC2016 # The variables are those of dpkg-query.
 dpkg-query -W -f 'package ${Package} ${db:Status-Status} ${Version}\n' unifi 'mongod*' 2> /dev/null

@@ -16,6 +16,8 @@ const MONGODB: [&str; 6] =
 pub(crate) struct Site {
     pub(crate) name: String,
     pub(crate) architecture: String,
+    /// The first three numbers of its kernel's version.
+    pub(crate) kernel: Vec<u32>,
     /// True if the processor has the instructions that MongoDB 5 and newer need.
     pub(crate) has_modern_processor: bool,
     pub(crate) unifi: Option<Version>,
@@ -52,6 +54,12 @@ impl Site {
         Ok(Self {
             name: name.to_owned(),
             architecture: value("architecture").unwrap_or_default().to_owned(),
+            kernel: value("kernel")
+                .unwrap_or_default()
+                .split(['.', '-', '+'])
+                .take(3)
+                .map_while(|it| it.parse().ok())
+                .collect(),
             has_modern_processor: has("modern-processor"),
             unifi: unifi.map(|(_, text)| version(text)).transpose()?,
             is_half_installed: unifi.is_some_and(|(status, _)| status != "installed"),

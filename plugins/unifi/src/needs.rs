@@ -100,6 +100,9 @@ pub(crate) fn choose_mongodb(
 ) -> Result<(Series, Option<Repository>)> {
     let name = &site.name;
     let from_makers = |series| Some((series, Some(offers.repository(series, &site.architecture)?)));
+    // MongoDB's SERVER-121912.
+    let crashes = |series: Series| series >= Series(8, 0) && (vec![6, 19]..vec![7, 0, 14]).contains(&site.kernel);
+    let preferred = preferred.filter(|series| !crashes(*series));
     let known = site.mongodb.or(offers.mongodb).map(|series| (series, None));
     let Some((series, repository)) = known.or_else(|| from_makers(preferred?)).or_else(|| from_makers(Series(7, 0)))
     else {
@@ -110,6 +113,10 @@ pub(crate) fn choose_mongodb(
             site.architecture
         );
     };
+    ensure!(
+        !crashes(series),
+        "MongoDB {series} crashes on the kernel of {name}, as on all from 6.19 to 7.0.13. Take another kernel, or MongoDB 7.0"
+    );
     if let Some(newest) = newest_mongodb(version).filter(|newest| series > *newest) {
         fail!(
             "UniFi {version} works with MongoDB up to {newest}, but on {name} it would get {series}. Choose a newer version of \

@@ -97,6 +97,9 @@ fn software_that_does_not_fit_is_refused() {
     let plan = on(pi.clone(), ["debian", "12", "mongodb 4.4.18"], "8.0.28").unwrap().plan;
     assert!(plan.mongodb && plan.repository.is_none());
     assert!(!on(Site { mongodb: Some(Series(4, 4)), ..pi }, debian, "9.0.114").unwrap().plan.mongodb);
+    let with_kernel = |kernel: &[u32]| Site { kernel: kernel.to_vec(), mongodb: Some(Series(8, 0)), ..fresh("b") };
+    assert_refused(on(with_kernel(&[7, 0, 0]), debian, "9.0.114"), "MongoDB 8.0 crashes on the kernel of b");
+    assert!([[6, 18, 9], [7, 0, 14]].iter().all(|kernel| on(with_kernel(kernel), debian, "9.0.114").is_ok()));
     assert_refused(on(Site { free_kib: 2048, ..fresh("b") }, debian, "9.0.114"), "only 2 MiB are free");
 }
 

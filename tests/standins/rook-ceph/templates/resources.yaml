@@ -1,4 +1,4 @@
-# The fields of Rook's kinds that the recovery and the operator set, as in deploy/examples/crds.yaml of Rook 1.18.8. The API server
+# The fields of Rook's kinds that the recovery and the operator set, as in deploy/examples/crds.yaml of Rook 1.18.8, with `security` of 1.19.10. The API server
 # refuses to apply any other one.
 {{- $text := dict "type" "string" }}
 {{- $any := dict "type" "object" "x-kubernetes-preserve-unknown-fields" true }}
@@ -9,7 +9,9 @@
 {{- $devices := dict "type" "array" "items" $device }}
 {{- $node := dict "type" "object" "properties" (dict "name" $text "devices" $devices "resources" $any) }}
 {{- $storage := dict "useAllNodes" $bool "useAllDevices" $bool "nodes" (dict "type" "array" "items" $node) }}
+{{- $csi := dict "type" "object" "properties" (dict "keyType" $text) }}
 {{- $cluster := dict
+  "security" (dict "type" "object" "properties" (dict "cephx" (dict "type" "object" "properties" (dict "csi" $csi))))
   "cephVersion" (dict "type" "object" "properties" (dict "image" $text))
   "external" $any
   "dataDirHostPath" (dict "type" "string" "pattern" "^/(\\S+)")
