@@ -201,7 +201,8 @@ def addresses() -> list[str]:
 
 def version() -> str:
     about = "/snap/microk8s/current/meta/snap.yaml"
-    return "".join(re.findall(r"^version: v?(\S+)", read(about).decode() if os.path.exists(about) else "", re.MULTILINE))
+    text = read(about).decode() if os.path.exists(about) else ""
+    return "".join(re.findall(r"^version: v?(\S+)", text, re.MULTILINE))
 
 
 def sudo() -> str:
