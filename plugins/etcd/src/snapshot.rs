@@ -41,6 +41,7 @@ const EVENTS: &str = "/registry/events/";
 /// How much a member or a snapshot has.
 #[derive(Debug, Clone, Copy, Default)]
 struct Extent {
+    /// It's 0 if nothing tells it.
     revision: u64,
     /// The number of keys without events. It's 0 for a snapshot that has no note.
     keys: u64,
@@ -59,10 +60,13 @@ impl Extent {
             facts.all("status").find_map(|line| serde_json::from_str::<Value>(line).ok()?["revision"].as_u64());
         let mut noted = facts.get("noted").unwrap_or_default().split(' ').map(|word| word.parse().unwrap_or_default());
         let (noted, keys) = (noted.next().unwrap_or_default(), noted.next().unwrap_or_default());
-        facts.has("exists").then(|| Self { revision: revision.unwrap_or(noted), keys })
+        facts.has("exists").then(|| Self { revision: revision.filter(|it| *it > 0).unwrap_or(noted), keys })
     }
 
     fn falls_short_of(self, saved: Self) -> Option<String> {
+        if saved.revision == 0 {
+            return Some("can't be compared with the last snapshot, which is damaged or needs etcdutl".to_owned());
+        }
         if self.revision < saved.revision {
             let (now, then) = (self.revision, saved.revision);
             return Some(format!(

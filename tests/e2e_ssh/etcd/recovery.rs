@@ -83,6 +83,11 @@ fn an_emptied_member_replaces_no_snapshot_and_the_cluster_comes_back_from_it() {
     it.sh("h1", "rm /var/backups/.etcd.db.keys");
     it.found(&["h1"]);
     night("").code(1).stderr_has("it was emptied, or is outdated");
+    // The etcdctl of 3.6 can't read a snapshot.
+    let without_status = "#!/bin/sh\ncase $* in *'snapshot status'*) exit 1 ;; esac\nexec /usr/bin/etcdctl \"$@\"\n";
+    it.lab.host("h1").machine().put("/usr/local/bin/etcdctl", without_status, 0o755);
+    night("").code(1).stderr_has("can't be compared with the last snapshot");
+    it.sh("h1", "rm /usr/local/bin/etcdctl");
 
     // Nothing is stopped while a member that is left out runs, or for addresses at which none would answer.
     it.has(&["h1", "h2"]);

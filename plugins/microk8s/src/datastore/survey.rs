@@ -179,8 +179,7 @@ impl<'a> Survey<'a> {
             if self.has_run_without(node, other) {
                 return Some(format!("{name} has run without {its_name}, whose data can't be compared with its own"));
             }
-            (own > 0 && its > 0)
-                .then(|| format!("{its_name} has {its} writes that {name} lacks, and lacks {own} of its"))
+            (own > 0 && its > 0).then(|| format!("{its} writes are only on {its_name}, and {own} only on {name}"))
         };
         let differences = Vec::from_iter(others.into_iter().filter_map(difference));
         if !differences.is_empty() {

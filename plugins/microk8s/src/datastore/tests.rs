@@ -115,7 +115,7 @@ fn the_most_writes_of_one_history_win_whatever_the_term() {
         folder.segments.push(segment("open-1", vec![writes(9, 109..=110)]))
     });
     let facts = [restarted, fresh(2), fresh(3)];
-    assert!(try_with(&facts, &[], "").unwrap_err().contains("n1 has 2 writes that n2 lacks, and lacks 119 of its"));
+    assert!(try_with(&facts, &[], "").unwrap_err().contains("2 writes are only on n1, and 119 only on n2"));
     assert!(try_with(&facts, &[], "n2").unwrap().summary.contains("at least 2 entries are lost"));
 }
 
