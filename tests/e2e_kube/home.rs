@@ -175,7 +175,7 @@ impl Home {
             lab.identity(),
             lab.known_hosts()
         );
-        self.sh(&format!("cp -r {:?} .", tests_dir().join("../runbooks/dr")));
+        self.sh(&format!("cp -r {0:?}/dr {0:?}/parts .", tests_dir().join("../runbooks")));
         for file in ["dr.toml", "claims-save.toml"] {
             let text = fs::read_to_string(tests_dir().join("../runbooks").join(file)).expect("it is shipped");
             let answers = [

@@ -282,7 +282,12 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     // The runbooks that `init` and `schedule --on` write to set hosts up, and the labels that `init` gives.
     ("runbook-controller/src/access.rs", &["system/key-pair", "system/ssh-key"]),
     ("runbook-controller/src/init/backups.rs", &["core/directory", "core/file", "core/block", "backup"]),
-    ("runbook-controller/src/init/inspect.rs", &["microk8s", "nodes", "k3s", "proxmox", "zfs"]),
+    (
+        "runbook-controller/src/init/inspect.rs",
+        &["microk8s", "nodes", "k3s", "proxmox", "zfs", "datastore", "etcd", "kubeadm", "talos", "unifi"],
+    ),
+    ("runbook-controller/src/init/scheme.rs", &["microk8s", "nodes", "datastore", "etcd", "talos", "backup"]),
+    ("runbook-controller/src/init.rs", &["datastore"]),
     ("runbook-controller/src/schedule/install.rs", &["core/directory", "core/file", "core/command", "core/service"]),
     // Advice, and the kind of receipt that has the same name as a plugin.
     ("runbook-controller/src/ready/receipts.rs", &["backup/prove", "backup"]),

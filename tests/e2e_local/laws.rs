@@ -219,6 +219,11 @@ fn container_keeps_the_laws() {
 }
 
 #[test]
+fn datastore_keeps_the_laws() {
+    keeps_the_laws("datastore");
+}
+
+#[test]
 fn microk8s_keeps_the_laws() {
     keeps_the_laws("microk8s");
 }
@@ -322,6 +327,7 @@ fn each_shipped_plugin_is_tried() {
             "compose",
             "container",
             "core",
+            "datastore",
             "etcd",
             "foreign",
             "gitops",

@@ -65,7 +65,7 @@ fn a_person_is_asked_for_machines_and_inputs() {
     assert!(hosts.contains("[hosts.node2]\naddress = \"192.168.1.6\"\nuser = \"ann\""), "{hosts}");
     std::fs::remove_file(env.work().join("hosts.toml")).expect("it was written");
     // Each label has its machines; the same one may have both.
-    let inputs = ["[/srv/backup/k3s]: ", "[false]: ", "[false]: ", "[https://get.k3s.io]: "].map(|asked| (asked, ""));
+    let inputs = ["[/srv/backup/k3s]: ", "[]: ", "[false]: ", "[https://get.k3s.io]: "].map(|asked| (asked, ""));
     let backup = ("the backup machines, with blanks between them: ", "192.168.1.7 192.168.1.8");
     let server = ("the server machines, with blanks between them: ", "192.168.1.7");
     let _ = ask("k3s-restore", &[&inputs[..], &[backup, server, ("[ubuntu]: ", "")]].concat());

@@ -11,8 +11,8 @@ use runbook_tests::{TestEnv, tests_dir};
 use toml::{Table, Value};
 
 const MAX_LINES: usize = 200;
-/// The folder with the parts that several recoveries include. Each part is measured by itself.
-const SHARED_PARTS: &str = "dr";
+/// The folders with the parts that recoveries include. Each part is measured by itself.
+const SHARED_PARTS: [&str; 2] = ["dr", "parts"];
 const MAX_PART_LINES: usize = 120;
 const MAX_COLUMNS: usize = 120;
 const MAX_SCRIPT_LINES: usize = 5;
@@ -118,8 +118,12 @@ impl Review {
         if !self.files.insert(file.canonicalize().expect("it was just read")) {
             return;
         }
+        // An included recovery is measured by itself.
+        if self.files.len() > 1 && text.contains("\ninventory = ") {
+            return;
+        }
         let lines = lines_without_comments(&text);
-        if file.parent().is_some_and(|folder| folder.ends_with(SHARED_PARTS)) {
+        if file.parent().is_some_and(|folder| SHARED_PARTS.iter().any(|it| folder.ends_with(it))) {
             self.measure(Limit::PartLines, lines.len(), &text);
         } else {
             self.lines += lines.len();
@@ -388,7 +392,7 @@ fn one_table_has_the_pinned_versions() {
         }
     }
     let pinned = regex(r#"= "(?:[\w./-]+:)?(v?\d+\.\d+(?:\.\d+|/stable)?)""#);
-    for part in ["../../runbooks", "../../runbooks/dr"] {
+    for part in ["../../runbooks", "../../runbooks/dr", "../../runbooks/parts"] {
         for entry in std::fs::read_dir(folder.join(part)).expect("it exists").flatten().filter(|it| it.path().is_file())
         {
             for version in pinned.captures_iter(&read(&entry.path())) {

@@ -269,3 +269,32 @@ fn a_dead_machines_controller_comes_back_from_its_newest_backup() {
     house.autobackup("h2", 0);
     house.back_up().ok().stderr_has("h2 runs the controller and keeps its backups");
 }
+
+#[test]
+fn init_finds_the_controller_and_copies_its_backup() {
+    let house = House::new();
+    let (env, lab) = (TestEnv::new(), &house.lab);
+    let ssh = env.home().join(".ssh");
+    std::fs::create_dir_all(&ssh).expect("a home of our own");
+    let hosts = ["h1", "h3"].map(|name| format!("Host {name}\n  HostName {}\n", lab.host(name).address())).concat();
+    let config = format!("{hosts}Host *\n  User {LOGIN_FREE}\n  IdentityFile {}\n", lab.identity().display());
+    std::fs::write(ssh.join("config"), config).expect("a home of our own");
+    std::fs::write(ssh.join("known_hosts"), ["h1", "h3"].map(|name| lab.host(name).known_hosts_line()).concat())
+        .expect("ours");
+
+    // The lab's system also has Docker.
+    let answers = [
+        ("h3]: ", ""),
+        ("h3 now? [y/n] ", "n"),
+        ("unifi on h1 now? [y/n] ", "y"),
+        ("between them: ", "h3"),
+        ("none? [h1] ", "none"),
+    ];
+    env.at_a_terminal(&["init"], &answers).ok().stdout_has("UniFi").stdout_has("this backup has no test restore");
+    let newest = "cat \"$(ls *.unf | tail -n 1)\"";
+    assert_eq!(
+        house.sh("h3", &format!("cd /srv/backup/unifi; {newest}")),
+        house.sh("h1", &format!("cd /var/lib/unifi/backup/autobackup; {newest}"))
+    );
+    env.run(&["plan", "network-controller.toml"]).ok();
+}

@@ -2,5 +2,7 @@
 
 mod disks;
 mod k3s;
+mod stories;
+mod story;
 mod support;
 mod talos;

@@ -5,6 +5,9 @@ use runbook_tests::{LOGIN_FREE, SshLab, TestEnv, tests_dir};
 /// Writes a shipped runbook, or a file of one, into the working directory.
 pub(crate) fn ship(env: &TestEnv, name: &str) {
     let text = std::fs::read_to_string(tests_dir().join("../runbooks").join(name)).expect("it is shipped");
+    for part in text.split("include = \"").skip(1).filter_map(|rest| rest.split('"').next()) {
+        ship(env, part);
+    }
     env.write(name, text);
 }
 

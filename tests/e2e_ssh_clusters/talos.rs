@@ -1,8 +1,13 @@
 //! `talos-recover.toml` and `talos-ladder.toml` with the real talosctl, on mock nodes that lose their etcd as real ones do.
 
-use runbook_tests::{LOGIN_FREE, MachineSpec, Outcome, Renderer, SshLab, System, TestEnv, programs, tests_dir};
+use std::path::PathBuf;
+
+use runbook_tests::{
+    LOGIN_FREE, MachineSpec, Outcome, Renderer, SshLab, System, TestEnv, apiserver_binds, programs, tests_dir,
+};
 use serde_json::{Value, json};
 
+use crate::story::{Story, on};
 use crate::support::{on_lan, sh, ship};
 
 /// The machine with `talosctl`. The nodes are addresses of its own network namespace, and their state is a file.
@@ -17,10 +22,13 @@ fn control(version: &str) -> Value {
     json!({ "version": version, "kubelet": kubelet, "role": "controlplane", "etcd": "new", "index": 123_456 })
 }
 
+fn binds() -> Vec<(PathBuf, PathBuf)> {
+    vec![(programs("talos"), "/opt/talos".into()), (tests_dir().join("standins/talos"), "/opt/nodes".into())]
+}
+
 impl House {
     fn new(runbook: &str, nodes: &[(&str, Value)]) -> Self {
-        let binds =
-            vec![(programs("talos"), "/opt/talos".into()), (tests_dir().join("standins/talos"), "/opt/nodes".into())];
+        let binds = binds();
         let lab = SshLab::start_on_lan_as(1, Renderer::Ifupdown, &MachineSpec { binds, ..System::Debian12.into() });
         let it = Self { lab, env: TestEnv::new() };
         sh(&it.lab, "h1", &format!("/opt/nodes/start {LOGIN_FREE}"));
@@ -31,9 +39,6 @@ impl House {
             nodes.iter().map(|(address, node)| ((*address).to_owned(), node.clone())).collect();
         it.put(&json!({ "nodes": nodes, "members": members }));
         ship(&it.env, runbook);
-        if runbook == "talos-ladder.toml" {
-            ship(&it.env, "talos-ladder/rung.toml");
-        }
         let text = std::fs::read_to_string(it.env.work().join(runbook)).expect("it was written");
         let here = on_lan(&it.lab, "here", "");
         let text = text.replace("[hosts.here]\ntransport = \"local\"\n", &here);
@@ -339,4 +344,43 @@ fn a_node_whose_vote_is_needed_is_not_reset() {
 
     let worker = ["--var", "control=10.0.0.12 10.0.0.13", "--var", "retire=10.0.0.21", "--approve", "left=retire"];
     ladder(&house, "exec", &vars, &worker).code(1).stderr_has("doesn't seem to be a control-plane node");
+}
+
+#[test]
+fn after_init_a_cluster_comes_back_without_a_leader_and_on_new_machines() {
+    let spec = MachineSpec { binds: [apiserver_binds(), binds()].concat(), ..System::Debian12.into() };
+    let house = House { lab: SshLab::start_on_lan_as(2, Renderer::Ifupdown, &spec), env: Story::laptop() };
+    let (story, desk) = (Story { lab: &house.lab, env: &house.env, nas: "h2" }, house.lab.host("h1"));
+    on(desk, &format!("/opt/nodes/start {LOGIN_FREE}"));
+    desk.machine().put("/srv/talos/kubeconfig", story.start_api(), 0o644);
+    on(desk, &format!("sed -i 's/home: {{/& endpoints: [10.0.0.11],/' ~{LOGIN_FREE}/.talos/config"));
+    let worker = json!({ "version": "v1.12.6", "kubelet": "1.33.1", "role": "worker", "etcd": null, "index": 0 });
+    let nodes = json!({ "10.0.0.11": control("v1.12.6"), "10.0.0.12": control("v1.12.6"), "10.0.0.21": worker });
+    house.put(
+        &json!({ "nodes": nodes, "members": { "1111111111111111": "10.0.0.11", "2222222222222222": "10.0.0.12" } }),
+    );
+    story.knows(&[("desk", "h1")]);
+    let addresses = [("between them: ", "10.0.0.11, 10.0.0.12"), ("workers [none]: ", "10.0.0.21")];
+    story.first_evening(&addresses).stdout_has("desk  runs talosctl");
+    story.night().ok();
+
+    // The old node is reset although its vote is needed, and the other one has damaged data.
+    assert!(!house.talosctl("10.0.0.11", "reset"));
+    house.talosctl("10.0.0.11", "version");
+    house.edit(|state| state["nodes"]["10.0.0.12"]["etcd"] = json!("damaged"));
+    let night = house.env.run(&["exec", "cluster-save.toml", "--yes", "--only", "datastore"]);
+    night.code(1).stderr_has("etcd has a leader on none of");
+    recover(&house, &["--yes"]).ok();
+    assert_eq!(house.data(), json!(["new", "new"]));
+
+    house.edit(|state| {
+        state["members"] = json!({});
+        for node in state["nodes"].as_object_mut().expect("a table").values_mut() {
+            (node["fresh"], node["etcd"]) = (json!(true), Value::Null);
+        }
+    });
+    on(desk, &format!("rm -r ~{LOGIN_FREE}/.talos /root/.ssh /var/lib/runbook-* /var/tmp/talos"));
+    recover(&house, &["--approve", "configured"]).ok();
+    assert_eq!((house.data(), &house.state()["nodes"]["10.0.0.21"]["fresh"]), (json!(["new", "new"]), &json!(false)));
+    story.assert_stays_secret(&on(desk, "awk '$1 == \"token:\" { print $2; exit }' /srv/talos/controlplane.yaml"));
 }

@@ -4,7 +4,11 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use runbook_tests::{LOGIN_FREE, MachineSpec, Renderer, SshLab, System, TestEnv, tests_dir, wait_until};
+use runbook_tests::{
+    LOGIN_FREE, MachineSpec, Renderer, SshLab, System, TestEnv, apiserver_binds, tests_dir, wait_until,
+};
+
+use crate::story::Story;
 
 /// Generous: what it bounds is something that never comes.
 pub(crate) const SOON: Duration = Duration::from_secs(240);
@@ -22,12 +26,12 @@ impl House {
 
     /// Fresh machines. `packages` is a script below `tests` that writes their repository into a folder.
     pub(crate) fn of(machines: usize, packages: &str, containers: bool) -> Self {
-        let env = TestEnv::new();
+        let env = Story::laptop();
         let repository = env.dir().join("repository");
         let made = Command::new(tests_dir().join(packages)).arg(&repository).output();
         let made = made.expect("it is part of the project");
         assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
-        let binds = vec![(repository, "/srv/packages".into())];
+        let binds = [apiserver_binds(), vec![(repository, "/srv/packages".into())]].concat();
         let spec = MachineSpec { systemd: true, containers, binds, ..System::Debian12.into() };
         let it = Self { lab: SshLab::start_on_lan_as(machines, Renderer::Netplan, &spec), env };
         let names: Vec<&str> = it.lab.hosts().iter().map(runbook_tests::SshHost::name).collect();

@@ -4,4 +4,6 @@ mod ha;
 mod house;
 mod real;
 mod restore;
+#[path = "../e2e_ssh_clusters/story.rs"]
+mod story;
 mod third;

@@ -59,10 +59,15 @@ fn play(seed: u64, story: &mut Vec<String>) {
             chances.into_iter().filter(|(_, one_in, fits)| dice.below(*one_in) == 0 && *fits).map(|it| it.0).collect();
         let failback = Event::Failback(dice.pick(&REPAIRS));
         events.push(match (is_home, is_known) {
-            (true, false) => dice.pick(&[Event::Refresh, Event::Refresh, Event::Move]),
-            (true, true) => {
-                dice.pick(&[Event::Refresh, Event::Move, Event::Disaster, Event::Disaster, Event::PoolDies])
-            }
+            (true, false) => dice.pick(&[Event::Refresh, Event::Refresh, Event::Move, Event::Emptied]),
+            (true, true) => dice.pick(&[
+                Event::Refresh,
+                Event::Move,
+                Event::Disaster,
+                Event::Disaster,
+                Event::PoolDies,
+                Event::Emptied,
+            ]),
             (false, _) if dice.below(5) > 0 => failback,
             (false, _) => dice.pick(&[Event::Refresh, Event::Move, Event::Disaster]),
         });

@@ -58,6 +58,8 @@ pub(crate) enum Event {
     Disaster,
     /// Production loses its pool, and gets a new one with an empty dataset. The machine stays on.
     PoolDies,
+    /// After a refresh, production's files are deleted. Its snapshots stay.
+    Emptied,
     Failback(Repair),
     /// The service doesn't start in production, so the failback is undone.
     FailedFailback,
@@ -123,9 +125,8 @@ impl Services {
         let url = web_server();
         for &(name, shape) in services {
             it.write_inventory(name, shape, &url);
-            for recovery in ["refresh", "activate", "failback"] {
-                let file = format!("dr-site-{recovery}.toml");
-                let text = std::fs::read(tests_dir().join("../runbooks").join(&file)).expect("it is shipped");
+            for file in crate::sites::FILES {
+                let text = std::fs::read(tests_dir().join("../runbooks").join(file)).expect("it is shipped");
                 it.pools.env.write(&format!("{name}/{file}"), text);
             }
             let (files, stranded, folders) = (Files::new(), BTreeSet::new(), vec![(format!("/srv/{name}"), None)]);
@@ -314,11 +315,13 @@ impl Services {
             | Event::Move
             | Event::Disaster
             | Event::PoolDies
+            | Event::Emptied
             | Event::Failback(_)
             | Event::FailedFailback => {
                 self.write(at);
                 match event {
                     Event::Refresh => self.refresh(at),
+                    Event::Emptied => self.lose_files(at),
                     Event::PoolDies => self.lose_pool(at),
                     Event::FailedFailback => self.fail_to_fail_back(at),
                     Event::Failback(repair) => self.fail_back(at, repair),
@@ -393,6 +396,22 @@ impl Services {
         service.files = service.known.clone().expect("it follows a refresh").0;
         service.folders.clone_from(&service.known_folders);
         (service.site, service.has_lost_pool) = (STANDBY, true);
+        self.check_start(at);
+    }
+
+    fn lose_files(&mut self, at: usize) {
+        let name = self.all[at].name;
+        // This gives the dataset a size that counts. The oracle's grep prints nothing of a binary file.
+        self.pools.sh(PRODUCTION, &format!("head -c 2000000 /dev/urandom > /srv/{name}/ballast"));
+        self.refresh(at);
+        // zfs-fuse only counts the freed room when it writes a snapshot.
+        let count = format!("zfs snapshot -r {name}/data@{}", self.content());
+        self.pools.sh(PRODUCTION, &format!(": > /srv/{name}/ballast; find /srv/{name} -type f -delete; {count}"));
+        for (recovery, more) in [("refresh", &[][..]), ("failback", &[]), ("activate", &["--var", "planned=true"])] {
+            self.exec(at, recovery, more).code(1).stderr_has("when it was copied");
+        }
+        self.recover(at, "activate", &[]);
+        (self.all[at].site, self.all[at].has_lost_pool) = (STANDBY, true);
         self.check_start(at);
     }
 

@@ -1,5 +1,7 @@
 //! `runbooks/dr-site-*.toml`: a web server whose data are on ZFS moves to the standby site on a bad day, and back.
 
+use runbook_tests::Outcome;
+
 use crate::services::{Event, PRODUCTION, Repair, STANDBY, Services, Shape};
 use crate::sites::{Claims, Sites, public};
 
@@ -171,4 +173,52 @@ fn no_site_starts_without_its_data() {
     it.exec(0, "activate", &[]).code(1).stderr_has(&format!("To start with those data, add `--var {full}`"));
     it.exec(0, "activate", &["--var", &full]).ok();
     assert_eq!(it.pools.sh(STANDBY, "wc -c < /srv/blog/video"), (3 << 20).to_string());
+}
+
+#[test]
+fn a_standby_that_is_an_agent_becomes_the_server_before_it_takes_over() {
+    let sites = Sites::new(Claims::none());
+    let (lab, env) = (&sites.0.lab, &sites.0.env);
+    for (site, role) in [(1, "server"), (2, "agent")] {
+        let stand_in = "for at in /usr/local/bin/systemctl /usr/local/sbin/systemctl /srv/k3s-install; do cp /opt/house/k3s $at; done";
+        sites.run(site, &format!("hostname h{site}; echo 127.0.1.1 h{site} >> /etc/hosts; {stand_in}"));
+        sites.run(site, &format!("INSTALL_K3S_VERSION=v1.31.4+k3s1 /srv/k3s-install {role}"));
+    }
+    sites.run(
+        2,
+        &format!("echo 'exec /srv/k3s-install \"$@\"' > /srv/install; echo {} > /etc/k3s-apiserver", sites.at(2)),
+    );
+    let objects =
+        "('/registry/namespaces/blog', 'v1.31.4+k3s1'), ('/registry/minions/h1', ''), ('/registry/minions/h2', '')";
+    sites.run(
+        1,
+        &format!("sqlite3 /var/lib/rancher/k3s/server/db/state.db \"insert into kine (name, value) values {objects}\""),
+    );
+    let with =
+        "with = { repository = \"/srv/cluster\", password = \"{{ inputs.password }}\", name = \"datastore_h1\" }";
+    let head = "schema = 1\nname = \"night\"\ninventory = \"dr-site.toml\"\ninputs.password = { type = \"secret\", from.env = \"RESTIC_PASSWORD\" }";
+    env.write(
+        "night.toml",
+        format!("{head}\n[[step]]\nid = \"a\"\nuses = \"datastore/save\"\non = \"production\"\n{with}\n"),
+    );
+    let run = |args: &[&str]| Outcome::of(env.command(args).env("RESTIC_PASSWORD", "battery-staple"));
+    run(&["exec", "night.toml"]).ok();
+    sites.exec("refresh", &["--yes"]).ok();
+
+    lab.lan().cable(0, false);
+    sites.inventory(2);
+    let k3s = "k3s = { server = \"h1\", repository = \"/srv/cluster\", taint = \"dedicated\", installer = \"file:///srv/install\" }";
+    let inventory = std::fs::read_to_string(env.work().join("dr-site.toml")).expect("it was written");
+    env.write("dr-site.toml", inventory.replace("data = [", &format!("{k3s}\ndata = [")));
+    let take_over = || run(&["exec", "--abandon", "dr-site-activate.toml", "--approve", "dead=it is off"]);
+    take_over().code(1).stderr_has("there is no repository").stdout_has(" 0 changed,");
+    let [saved, here] = ["h1", "h2"].map(|host| lab.host(host).path("/srv/cluster").display().to_string());
+    env.other(&["cp", "-a", &saved, &here]).ok();
+    take_over().ok();
+    assert_eq!(sites.page(2).0, "one");
+    assert_eq!(
+        sites.run(2, "k3s kubectl get namespace/blog node/h2 -o name; k3s kubectl get nodes -o name"),
+        "namespace/blog\nnode/h2\nnode/h2"
+    );
+    take_over().ok().stdout_has(" 0 changed,");
 }

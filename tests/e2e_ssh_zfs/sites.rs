@@ -1,8 +1,17 @@
 //! Two sites for `runbooks/dr-site-*.toml`: a web server whose data are on ZFS, and a standby. The name server is bind9.
 
-use runbook_tests::{LOGIN_FREE, Outcome, Renderer, SshLab, System, tests_dir};
+use runbook_tests::{LOGIN_FREE, MachineSpec, Outcome, Renderer, SshLab, System, apiserver_binds, tests_dir};
 
 use crate::pools::Pools;
+
+/// The recoveries, with their parts.
+pub(crate) const FILES: [&str; 5] = [
+    "dr-site-refresh.toml",
+    "dr-site-activate.toml",
+    "dr-site-failback.toml",
+    "parts/standby.toml",
+    "parts/site-proof.toml",
+];
 
 const SERVICE: &str = r#"
 start = "setsid python3 -m http.server 8080 -d /srv/blog > /dev/null 2>&1 < /dev/null & echo $! > /run/blog"
@@ -35,7 +44,8 @@ pub(crate) struct Sites(pub(crate) Pools, pub(crate) Claims);
 impl Sites {
     /// Production serves a page; at the standby there is an empty dataset for the service.
     pub(crate) fn new(claims: Claims) -> Self {
-        let it = Self(Pools::on(SshLab::start_on_lan_as(2, Renderer::Netplan, &System::Debian12.into())), claims);
+        let spec = MachineSpec { binds: apiserver_binds(), ..System::Debian12.into() };
+        let it = Self(Pools::on(SshLab::start_on_lan_as(2, Renderer::Netplan, &spec)), claims);
         let pools = &it.0;
         pools.sh("h1", "zfs create -o mountpoint=/srv/blog tank/blog; echo one > /srv/blog/page");
         pools.sh(
@@ -54,10 +64,9 @@ impl Sites {
             "tsig-keygen runbook > /srv/dns/key; named -u root -c /srv/dns/named.conf > /srv/dns/log 2>&1 < /dev/null",
         );
         pools.env.write("key", pools.sh("h2", "cat /srv/dns/key"));
-        for name in ["refresh", "activate", "failback"] {
-            let file = format!("dr-site-{name}.toml");
-            let text = std::fs::read_to_string(tests_dir().join("../runbooks").join(&file)).expect("it is shipped");
-            pools.env.write(&file, text);
+        for file in FILES {
+            let text = std::fs::read_to_string(tests_dir().join("../runbooks").join(file)).expect("it is shipped");
+            pools.env.write(file, text);
         }
         it.inventory(1);
         it.run(1, SERVICE_START);

@@ -6,7 +6,7 @@ use crate::env::TestEnv;
 use crate::outcome::Outcome;
 
 /// `QUESTION ANSWER ... -- PROGRAM ARGUMENT...`: types the answer whenever the terminal's text ends with the question.
-const PERSON: &str = r#"import os, pty, sys, termios, time
+const PERSON: &str = r#"import os, pty, select, sys, termios, time
 words = sys.argv[1:]
 end = words.index("--")
 answers = dict(zip(words[:end:2], words[1:end:2]))
@@ -15,6 +15,9 @@ if pid == 0:
     os.execvp(words[end + 1], words[end + 1:])
 seen = b""
 while True:
+    # A question that has no answer would wait for ever.
+    if seen.endswith((b"] ", b": ")) and not select.select([terminal], [], [], 30)[0]:
+        os.kill(pid, 9)
     try:
         seen += os.read(terminal, 4096)
     except OSError:

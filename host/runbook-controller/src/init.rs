@@ -6,6 +6,7 @@ pub mod backups;
 mod discover;
 mod inspect;
 mod render;
+mod scheme;
 mod vault;
 
 use std::path::{Path, PathBuf};
@@ -16,6 +17,7 @@ use crate::frontend::Frontend;
 use discover::{ComposeProject, DiscoveredCluster, DiscoveredHost, Discovery};
 
 pub use inspect::{HostReport, Software};
+pub use scheme::Scheme;
 
 /// The name of the inventory that is written.
 pub const INVENTORY_FILE: &str = "hosts.toml";
@@ -68,6 +70,10 @@ pub async fn write_files(
         let answer = frontend.ask("Your machines, as you type them after ssh, with blanks between them: ")?;
         found.hosts = answer.split([' ', ',']).filter(|word| !word.is_empty()).map(DiscoveredHost::typed).collect();
     }
+    // The nodes of Talos have no SSH.
+    if Path::new(&crate::dirs::home()).join(".talos/config").exists() && !found.hosts.iter().any(|host| host.is_local) {
+        found.hosts.push(DiscoveredHost { is_local: true, ..DiscoveredHost::typed("laptop") });
+    }
     found.clusters =
         pick(picker, "Clusters of your kubeconfig", discover::clusters(), |cluster: &DiscoveredCluster| {
             &cluster.context
@@ -76,6 +82,10 @@ pub async fn write_files(
     found.assign_ids();
     let reports = inspect::label_hosts(&mut found.hosts, frontend).await?;
     found.rename_clashing_hosts();
+    // The backup of a cluster gets the kubeconfig from its nodes, so a second name for it would count as unprotected.
+    if found.clusters.len() == 1 && found.hosts.iter().flat_map(|host| &host.labels).any(|label| label == "datastore") {
+        found.clusters.clear();
+    }
 
     files::write_new(INVENTORY_FILE, &render::inventory(&found))?;
     files::write_new(RUNBOOK_FILE, &render::runbook(&found))?;

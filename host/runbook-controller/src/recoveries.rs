@@ -118,18 +118,31 @@ impl Recovery {
         let text = answers::fill_in(self.text, &shared, &earlier, &ask)?;
 
         if needs_hosts {
-            provide_hosts(&labels(&document), frontend, report)?;
+            let mut labels = labels(&document);
+            labels.extend(self.included().next().map(|_| DEFAULT_LABEL));
+            provide_hosts(&labels, frontend, report)?;
         }
         self.write(&text, report)
     }
 
-    /// Copies the recovery without questions, with another default for some inputs. An existing copy is kept.
-    pub(crate) fn copy_with(&self, defaults: &Table, report: &dyn Fn(CopyEvent<'_>)) -> Result<(), ControllerError> {
+    /// Copies the recovery without questions, with another default for some inputs, and with the edits of `adapt`. An
+    /// existing copy is kept.
+    pub(crate) fn copy_with(
+        &self,
+        defaults: &Table,
+        adapt: &dyn Fn(String) -> String,
+        report: &dyn Fn(CopyEvent<'_>),
+    ) -> Result<(), ControllerError> {
         if Path::new(&self.file()).exists() {
             report(CopyEvent::Kept(&self.file()));
             return Ok(());
         }
-        self.write(&answers::fill_in(self.text, &Table::new(), defaults, &|_| Ok(String::new()))?, report)
+        self.write(&adapt(answers::fill_in(self.text, &Table::new(), defaults, &|_| Ok(String::new()))?), report)
+    }
+
+    /// Returns the other recoveries that it runs as steps.
+    fn included(&self) -> impl Iterator<Item = &'static Self> {
+        RECOVERIES.iter().filter(|other| self.text.contains(&format!("include = \"{}\"", other.file())))
     }
 
     fn document(&self) -> Table {
@@ -165,6 +178,10 @@ impl Recovery {
             }
             files::write_new(path, text)?;
             report(CopyEvent::Wrote(path));
+        }
+        for included in self.included().filter(|it| !Path::new(&it.file()).exists()) {
+            included.write(included.text, &|_| {})?;
+            report(CopyEvent::Wrote(&included.file()));
         }
         files::write_new(&file, &text)?;
         report(CopyEvent::WroteRunbook(&file));

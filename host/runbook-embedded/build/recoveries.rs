@@ -7,8 +7,9 @@ use std::{fs, io};
 
 /// The pages in `docs/guides/` that describe several recoveries, each after the start of their names. Any other
 /// recovery has the page of its own name.
-const SHARED_PAGES: [(&str, &str); 5] = [
+const SHARED_PAGES: [(&str, &str); 6] = [
     ("claims-", "claims"),
+    ("cluster-", "cluster"),
     ("compose-", "compose-host"),
     ("dr-site-", "dr-site"),
     ("network-controller", "network-controller"),

@@ -1,5 +1,8 @@
 //! The marks by which a PVC and its snapshots are recognised.
 
+/// The folder of a host in which NAMESPACE/NAME has the copy of a PVC for a while.
+pub const COPIES: &str = "/var/lib/runbook-claims";
+
 /// The annotation that names the history which a PVC continues, after a restore or a migration. Without it, the origin
 /// is the PVC's own UID.
 pub const ORIGIN: &str = "runbook/origin";

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use runbook_sdk::prelude::*;
 
 use crate::claim::SUSPECT_TAG;
-use crate::jobs::Site;
+use crate::jobs::{Job, Site};
 use crate::loss::{self, Verdict};
 use crate::measure::{self, Amount, Measure, Origin, Seen, Source};
 use crate::snapshots::{KEEP_TAG, NUMBER_TAG, Snapshot, Snapshots};
@@ -275,6 +275,14 @@ impl Ledger {
         Ok(())
     }
 
+    /// Like [`Self::add_night`], for a backup of one database whose rows the plugin has counted.
+    pub fn add_rows(&mut self, name: &str, measure: Measure, is_accepted: bool) {
+        let (source, origin) = (Source::Database(Job::default(), None), Origin::default());
+        let item = Item { name: name.to_owned(), groups: [].into(), source, is_transient: false, origin };
+        let answers = Answers { accept: Vec::from_iter(is_accepted.then(|| name.to_owned())), volatile: Vec::new() };
+        self.judge(vec![(&item, Some(Seen { measure, ..Seen::default() }))], &answers);
+    }
+
     /// Returns the answers that name nothing.
     fn judge(&mut self, mut measured: Vec<(&Item, Option<Seen>)>, answers: &Answers) -> Vec<String> {
         let lasting = Vec::from_iter(answers.volatile.iter().filter_map(|it| it.strip_prefix('!')).map(str::to_owned));
@@ -447,7 +455,6 @@ impl Ledger {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::jobs::Job;
 
     /// Plays nights of one database, written as "ROWS WORD...", and returns the tags of the last one.
     fn tags_after(nights: &[&str]) -> String {

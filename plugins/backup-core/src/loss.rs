@@ -172,6 +172,9 @@ fn change_inside(good: &Measure, seen: &Seen) -> Option<String> {
 /// Compares tonight's origin with that of the good copy. Data that somebody has moved whole are no reason to ring.
 pub fn of_origin(good: &Measure, seen: &Seen) -> Verdict {
     let now = &seen.measure;
+    if !good.origin.cluster.is_empty() && !now.origin.cluster.is_empty() && good.origin.cluster != now.origin.cluster {
+        return Verdict::Suspect("is of another cluster: it was made anew, and not restored".to_owned());
+    }
     if let Some(change) = change_inside(good, seen) {
         return Verdict::Suspect(change);
     }

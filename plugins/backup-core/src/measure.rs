@@ -98,6 +98,9 @@ pub struct Origin {
     pub restored: String,
     /// The last few such texts of earlier nights. One that comes back is that of a machine with outdated data.
     pub former_restores: Vec<String>,
+    /// For a datastore, the identity of its cluster, which a restore keeps.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub cluster: String,
 }
 
 impl Origin {

@@ -33,6 +33,8 @@ runbook_sdk::plugin! {
         "confirm-claims" => claims::confirm::converge;
         "survey-claims" => claims::survey::converge;
         "prepare-claims" => claims::prepare::converge;
+        "fill-claims" => claims::pod::fill;
+        "lost-folders" => claims::folders::converge;
         "finish-claims" => claims::finish::converge;
     }
 }

@@ -75,7 +75,16 @@ describe() {
   [ ! -e "$(note_of "$1")" ] || sed 's/^/noted /' "$(note_of "$1")"
 }
 
-# Saves a snapshot, and its note: PATH NOTE. Without a limit, etcdctl waits for ever on an endpoint that is dead.
+# Saves a snapshot, unless the member is cut off from its cluster. Without a limit, etcdctl waits for ever on a dead one.
+save_current() {
+  if ! ctl --command-timeout=20s get runbook-write-test --consistency=l > /dev/null; then
+    echo "etcd doesn't serve here, so nothing says that this member has the newest keys" >&2
+    exit 1
+  fi
+  ctl --command-timeout=10m snapshot save "$1"
+}
+
+# Saves a snapshot, and its note: PATH NOTE. It also works without a quorum.
 save() {
   ctl --command-timeout=10m snapshot save "$1" && echo "$2" > "$(note_of "$1")" && sync "$(note_of "$1")" "${1%/*}/"
 }
@@ -84,6 +93,7 @@ case $0 in
   run) ctl "$@" ;;
   count) ctl get "$1" --prefix --keys-only --limit=1 --consistency="$2" -w json ;;
   describe) describe "$1" ;;
+  save-current) save_current "$1" ;;
   save) save "$1" "$2" ;;
   listed) find_member "$1" ;;
   voter) find_member "$1" && [ "${member##*, }" = false ] ;;

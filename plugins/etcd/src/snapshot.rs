@@ -101,6 +101,12 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
             machine.name()
         );
     }
+    if let Err(why) = etcd.range("", "l")? {
+        warn!(
+            "etcd on {} has no quorum, so other members may have newer keys than this snapshot: {why}",
+            machine.name()
+        );
+    }
     let whole = machine.cmd(["sh", "-c", WHOLE, "whole", path]).privileged().reads([format!("path:{path}")]);
     ensure!(whole.observe()?.success(), "{path} on {} is damaged: its digest is another one", machine.name());
     let file = machine.files().source(path)?;

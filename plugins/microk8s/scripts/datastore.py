@@ -1,6 +1,5 @@
 # Prints the facts about the datastore in a folder, as JSON. It changes and judges nothing: src/datastore/facts.rs reads them.
 #   FOLDER
-import ctypes
 import errno
 import hashlib
 import json
@@ -14,18 +13,11 @@ import time
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from dqlite_files import SEGMENT, SNAPSHOT, Entry, crc, is_in_use, read, runs_of
-
-LZ4_MAGIC = b"\x04\x22\x4d\x18"
+    from dqlite_files import SEGMENT, SNAPSHOT, Entry, after_name, crc, is_in_use, pages_of, read, read_snapshot, runs_of
 
 
 def time_of(name: str) -> str:
     return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(os.stat(name).st_mtime))
-
-
-def after_name(data: bytes, start: int) -> int:
-    """Returns the offset after a string that is padded to eight bytes."""
-    return (data.index(b"\0", start) + 8) & ~7
 
 
 def members_in(configuration: bytes) -> list[dict[str, object]]:
@@ -40,26 +32,6 @@ def members_in(configuration: bytes) -> list[dict[str, object]]:
         members.append({"id": str(number), "address": address, "role": role, "host": ""})
         at = end + 2
     return members
-
-
-def decompress(packed: bytes) -> bytes:
-    """Returns the content of an LZ4 frame, or nothing if the frame is damaged."""
-    lz4 = ctypes.CDLL("liblz4.so.1")
-    size, context = ctypes.c_size_t, ctypes.c_void_p()
-    lz4.LZ4F_decompress.restype = size
-    lz4.LZ4F_createDecompressionContext(ctypes.byref(context), 100)
-    source, chunk = ctypes.create_string_buffer(packed, len(packed)), ctypes.create_string_buffer(1 << 20)
-    chunks, at = [], 0
-    while True:
-        took, gave = size(len(packed) - at), size(len(chunk))
-        rest = ctypes.byref(source, at)
-        left = lz4.LZ4F_decompress(context, chunk, ctypes.byref(gave), rest, ctypes.byref(took), None)
-        if lz4.LZ4F_isError(size(left)) or took.value + gave.value == 0:
-            return b""
-        chunks.append(ctypes.string_at(chunk, gave.value))
-        at += took.value
-        if left == 0:
-            return b"".join(chunks) if at == len(packed) else b""
 
 
 def pages_in(snapshot: bytes) -> set[int] | None:
@@ -81,18 +53,6 @@ def pages_in(snapshot: bytes) -> set[int] | None:
     except (struct.error, ValueError):
         return None
     return pages if version == 1 and at == len(snapshot) else None
-
-
-def pages_of(entry: Entry) -> dict[int, bytes]:
-    """Returns the pages that an entry writes to the database, by their numbers."""
-    if entry.header[8] != 1 or entry.data[1:2] != b"\2":
-        return {}
-    start = after_name(entry.data, 8) + 24
-    count, size = struct.unpack_from("<IH", entry.data, start - 8)
-    size = size if size > 1 else 65536
-    numbers = struct.unpack_from(f"<{count}Q", entry.data, start)
-    starts = range(start + 8 * count, len(entry.data), size)
-    return {numbers[position]: entry.data[at : at + size] for position, at in enumerate(starts[:count])}
 
 
 def growth(pages: dict[int, bytes]) -> tuple[int, int]:
@@ -129,15 +89,14 @@ def describe_segment(name: str, writes: dict[str, int], members: dict[str, objec
 
 
 def describe_snapshot(name: str, writes: dict[str, int]) -> dict[str, object]:
-    content = read(name)
-    pages = pages_in(decompress(content) if content.startswith(LZ4_MAGIC) else content)
+    pages = pages_in(read_snapshot(name))
     meta = (read(name + ".meta") if os.path.exists(name + ".meta") else b"").ljust(32)
     version, checksum, _, length = struct.unpack_from("<4Q", meta)
     is_meta_whole = version == 1 and length > 0 and crc(meta[16 : 32 + length]) == checksum
     return {
         "name": name,
         "modified": time_of(name),
-        "size": len(content),
+        "size": os.path.getsize(name),
         "holds": None if pages is None else [mark for mark, page in writes.items() if page in pages],
         "members": members_in(meta[32:]) if is_meta_whole else None,
     }

@@ -1,7 +1,8 @@
-"""Reads the files of dqlite, in format 1. python.sh puts this code before datastore.py and stage.py."""
+"""Reads the files of dqlite, in format 1. python.sh puts this code before the scripts that use it."""
 
 from __future__ import annotations
 
+import ctypes
 import glob
 import hashlib
 import os
@@ -15,6 +16,7 @@ SEGMENT = re.compile(r"(corrupt-\d+-)?(\d{16}-\d{16}|open-\d+)")
 SNAPSHOT = re.compile(r"snapshot-\d+-\d+-\d+")
 # The number of entries in a batch, and the term and type of the first one.
 BATCH_START = re.compile(rb"(?=[^\0].\0{6}.{4}\0{4}[\1-\3])", re.DOTALL)
+LZ4_MAGIC = b"\x04\x22\x4d\x18"
 REVERSED_BITS = bytes(int(format(byte, "08b")[::-1], 2) for byte in range(256))
 
 
@@ -75,6 +77,48 @@ def runs_of(segment: bytes) -> tuple[list[list[Entry]], bool]:
             return runs, True
         runs.append([])
     return runs, False
+
+
+def after_name(data: bytes, start: int) -> int:
+    """Returns the offset after a string that is padded to eight bytes."""
+    return (data.index(b"\0", start) + 8) & ~7
+
+
+def decompress(packed: bytes) -> bytes:
+    """Returns the content of an LZ4 frame, or nothing if the frame is damaged."""
+    lz4 = ctypes.CDLL("liblz4.so.1")
+    size, context = ctypes.c_size_t, ctypes.c_void_p()
+    lz4.LZ4F_decompress.restype = size
+    lz4.LZ4F_createDecompressionContext(ctypes.byref(context), 100)
+    source, chunk = ctypes.create_string_buffer(packed, len(packed)), ctypes.create_string_buffer(1 << 20)
+    chunks, at = [], 0
+    while True:
+        took, gave = size(len(packed) - at), size(len(chunk))
+        rest = ctypes.byref(source, at)
+        left = lz4.LZ4F_decompress(context, chunk, ctypes.byref(gave), rest, ctypes.byref(took), None)
+        if lz4.LZ4F_isError(size(left)) or took.value + gave.value == 0:
+            return b""
+        chunks.append(ctypes.string_at(chunk, gave.value))
+        at += took.value
+        if left == 0:
+            return b"".join(chunks) if at == len(packed) else b""
+
+
+def read_snapshot(name: str) -> bytes:
+    content = read(name)
+    return decompress(content) if content.startswith(LZ4_MAGIC) else content
+
+
+def pages_of(entry: Entry) -> dict[int, bytes]:
+    """Returns the pages that an entry writes to the database, by their numbers."""
+    if entry.header[8] != 1 or entry.data[1:2] != b"\2":
+        return {}
+    start = after_name(entry.data, 8) + 24
+    count, size = struct.unpack_from("<IH", entry.data, start - 8)
+    size = size if size > 1 else 65536
+    numbers = struct.unpack_from(f"<{count}Q", entry.data, start)
+    starts = range(start + 8 * count, len(entry.data), size)
+    return {numbers[position]: entry.data[at : at + size] for position, at in enumerate(starts[:count])}
 
 
 def is_in_use(folder: str) -> bool:

@@ -72,6 +72,11 @@ pub fn name(node: &Value) -> &str {
     node["metadata"]["name"].as_str().unwrap_or_default()
 }
 
+/// True for a node of Talos, on which nobody can log in.
+pub fn is_talos(node: &Value) -> bool {
+    node["status"]["nodeInfo"]["osImage"].as_str().is_some_and(|system| system.starts_with("Talos"))
+}
+
 /// Returns a node's label `kubernetes.io/hostname`, which may differ from its name.
 pub fn hostname(node: &Value) -> &str {
     node["metadata"]["labels"]["kubernetes.io/hostname"].as_str().unwrap_or_else(|| name(node))

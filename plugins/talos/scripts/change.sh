@@ -35,6 +35,7 @@ case $0 in
   save) save "$1" "$2" ;;
   wipe) reset --reboot --system-labels-to-wipe="$1" ;;
   erase) reset --reboot=false --system-labels-to-wipe="$1" ;;
+  configure) talos apply-config --insecure --file "$1" ;;
   bootstrap) talos bootstrap "$@" ;;
   leave)
     talos etcd forfeit-leadership

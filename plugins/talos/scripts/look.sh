@@ -25,6 +25,9 @@ outline() {
       }'
 }
 
+# Only a machine without a configuration answers a caller who has no certificate.
+is_fresh() { talos get machinestatus --insecure --output json | grep -q '"stage": "maintenance"'; }
+
 case $0 in
   version) talos version ;;
   service) talos service "$1" ;;
@@ -49,7 +52,9 @@ case $0 in
     trap 'rm -rf "$folder"' EXIT
     talos etcd snapshot "$folder/db"
     ;;
+  is-fresh) is_fresh ;;
   # These tell whether a change has been made.
+  is-configured) ! is_fresh ;;
   etcd-is) talos service etcd | grep -q "^STATE  *$1" ;;
   is-off) ! talos version > /dev/null ;;
   has-version) talos version | sed -n '/^Server/,$p' | grep -qx ".*Tag: *$1" ;;

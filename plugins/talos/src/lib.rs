@@ -4,6 +4,7 @@
 
 mod backup;
 mod config;
+mod configure;
 mod etcd;
 mod installer;
 mod keep;
@@ -23,6 +24,7 @@ runbook_sdk::plugin! {
         "etcd" => etcd::converge;
         "keep" => keep::converge;
         "wipe" => restore::wipe;
+        "configure" => configure::converge;
         "bootstrap" => restore::bootstrap;
         "prove" => prove::converge;
         "ladder" => ladder::converge;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use runbook_backup_core::claim::{ORIGIN, RESTORED, RESTORING};
+use runbook_backup_core::claim::{COPIES, ORIGIN, RESTORED, RESTORING};
 use runbook_sdk::placement::{self, NoNode};
 use runbook_sdk::prelude::*;
 use serde_json::Map;
@@ -35,23 +35,51 @@ pub(crate) struct Wanted {
     except: Vec<String>,
     /// Names of the nodes that the runbook can log in to. A PVC on any other node is refused. By default, all nodes.
     nodes: Option<Vec<String>>,
-    /// Instead of `nodes`: these hosts, as `hosts("LABEL")` gives them. Only their names are used.
+    /// Instead of `nodes`: these hosts, as `hosts("LABEL")` gives them. A node is found by the name, the address or the var `node` of its host.
     #[input(secret)] // The vars of a host may hold secrets.
     hosts: Option<Vec<Map<String, Value>>>,
+    /// The host that copies a volume through a pod, if it's in no folder of a node, or on a node of Talos. If this is empty, such PVCs are refused.
+    #[input(default = "")]
+    mover: String,
+}
+
+/// A machine that the runbook can log in to.
+struct KnownHost {
+    name: String,
+    address: String,
+    /// The name of its node, as its var `node` gives it.
+    node: Option<String>,
+}
+
+impl KnownHost {
+    /// True if a node has its address, or its name as `runbook init` spells that. `check-node` makes sure.
+    fn may_be(&self, node: &Value) -> bool {
+        let name = placement::name(node);
+        self.node.as_deref() == Some(name)
+            || self.name == name.replace(['-', '.'], "_")
+            || self.address == name
+            || items(node, "/status/addresses").iter().any(|it| it["address"] == self.address)
+    }
 }
 
 impl Wanted {
-    /// Returns the names of the nodes that the runbook can log in to, or `None` for all.
-    fn known_nodes(&self) -> Result<Option<Vec<String>>> {
-        let Some(hosts) = &self.hosts else { return Ok(self.nodes.clone()) };
+    /// Returns the nodes that the runbook can log in to, or `None` for all.
+    fn known_nodes(&self) -> Result<Option<Vec<KnownHost>>> {
+        let Some(hosts) = &self.hosts else {
+            let known = |name: &String| KnownHost { name: name.clone(), address: name.clone(), node: None };
+            return Ok(self.nodes.as_ref().map(|names| names.iter().map(known).collect()));
+        };
         if self.nodes.is_some() {
             invalid!("give `nodes` or `hosts`, not both");
         }
-        let names = hosts.iter().map(|host| match host.get("name").and_then(Value::as_str) {
-            Some(name) => Ok(name.to_owned()),
-            None => invalid!("hosts: one of them has no `name`"),
+        let known = hosts.iter().map(|host| match ["name", "address"].map(|key| host.get(key)?.as_str()) {
+            [Some(name), address] => {
+                let node = host.get("vars").and_then(|vars| vars["node"].as_str()).map(str::to_owned);
+                Ok(KnownHost { name: name.to_owned(), address: address.unwrap_or(name).to_owned(), node })
+            }
+            [None, _] => invalid!("hosts: one of them has no `name`"),
         });
-        names.collect::<Result<_>>().map(Some)
+        known.collect::<Result<_>>().map(Some)
     }
 }
 
@@ -61,11 +89,17 @@ struct Surroundings<'a> {
     nodes: &'a [Value],
     /// The pods of the PVC's namespace that use a PVC.
     writers: &'a [Writer],
-    known_nodes: Option<&'a [String]>,
+    known_nodes: Option<&'a [KnownHost]>,
+    mover: &'a str,
 }
 
 pub(crate) fn converge(wanted: Wanted) -> Result<Located> {
     let known_nodes = wanted.known_nodes()?;
+    if !wanted.mover.is_empty()
+        && known_nodes.as_ref().is_some_and(|known| known.iter().all(|it| it.name != wanted.mover))
+    {
+        invalid!("`mover` is {}, which hosts.toml doesn't have with the label `nodes`", wanted.mover);
+    }
     let cluster = Cluster::target()?;
     let claims: Vec<Value> = match wanted.claim.as_deref().and_then(|claim| claim.split_once('/')) {
         Some((namespace, name)) => {
@@ -105,8 +139,13 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Located> {
             }
             Err(error) => return Err(error),
         };
-        let around =
-            Surroundings { volumes: &volumes, nodes: &nodes, writers: &writers, known_nodes: known_nodes.as_deref() };
+        let around = Surroundings {
+            volumes: &volumes,
+            nodes: &nodes,
+            writers: &writers,
+            known_nodes: known_nodes.as_deref(),
+            mover: &wanted.mover,
+        };
         let mut found = Vec::new();
         for claim in claims {
             match around.locate(claim) {
@@ -155,28 +194,22 @@ impl Surroundings<'_> {
         let Some(volume) = volume.filter(|_| claim["status"]["phase"] == "Bound") else {
             return Err(format!("has lost its volume {}", text(claim, "/spec/volumeName")));
         };
-        let Some(path) = placement::folder(volume) else {
-            return Err(format!("is on {}, not in a folder of a node", source(volume)));
-        };
         if volume["spec"]["volumeMode"] == "Block" {
             return Err("is a disk without files".to_owned());
         }
         let own: Vec<&Writer> =
             self.writers.iter().filter(|writer| writer.claim == text(claim, "/metadata/name")).collect();
-        let running: Vec<String> = own.iter().map(|writer| writer.node.clone()).collect();
-        // The scheduler's note on the PVC is no evidence here: a backup of an outdated folder would look fine.
-        let node = placement::find(volume, self.nodes, &[&running]).map_err(|why| match why {
-            NoNode::NoneFits => format!("is in {path} of a node that the cluster no longer has"),
-            NoNode::NoHint => format!("is in {path}, and nothing says on which node"),
-            NoNode::Several(nodes) => format!("is in {path}, which its pods see on {}", nodes.join(" and on ")),
-        })?;
-        let name = placement::name(node);
-        if self.known_nodes.is_some_and(|known| !known.iter().any(|known| known == name)) {
-            return Err(format!("is on {name}, which hosts.toml doesn't have with the label `nodes`"));
-        }
-        if self.is_silent(name) {
-            return Err(format!("is on {name}, which doesn't answer the cluster"));
-        }
+        let folder = placement::folder(volume).filter(|_| !self.nodes.iter().any(placement::is_talos));
+        let (node, machine_id, path) = match folder {
+            Some(path) => {
+                let (host, node) = self.node_with(volume, path, &own)?;
+                (host, text(node, "/status/nodeInfo/machineID"), path.to_owned())
+            }
+            None if self.mover.is_empty() => {
+                return Err(format!("is on {}, not in a folder of a node: set `mover`", source(volume)));
+            }
+            None => (self.mover, "", format!("{COPIES}/{}", key(claim))),
+        };
         Ok(Found {
             name: text(claim, "/metadata/name").to_owned(),
             created: text(claim, "/metadata/creationTimestamp").to_owned(),
@@ -185,11 +218,37 @@ impl Surroundings<'_> {
                 .unwrap_or(text(claim, "/metadata/uid"))
                 .to_owned(),
             is_restored: claim["metadata"]["annotations"][RESTORED].is_string(),
-            node: name.to_owned(),
-            machine_id: text(node, "/status/nodeInfo/machineID").to_owned(),
-            path: path.to_owned(),
+            node: node.to_owned(),
+            machine_id: machine_id.to_owned(),
+            path,
+            through_pod: folder.is_none(),
             workloads: self.workloads(&own)?,
         })
+    }
+
+    /// Returns the host and the node that have the folder of a volume, if that node answers.
+    fn node_with(&self, volume: &Value, path: &str, writers: &[&Writer]) -> Result<(&str, &Value), String> {
+        let running: Vec<String> = writers.iter().map(|writer| writer.node.clone()).collect();
+        // The scheduler's note on the PVC is no evidence here: a backup of an outdated folder would look fine.
+        let node = placement::find(volume, self.nodes, &[&running]).map_err(|why| match why {
+            NoNode::NoneFits => format!("is in {path} of a node that the cluster no longer has"),
+            NoNode::NoHint => format!("is in {path}, and nothing says on which node"),
+            NoNode::Several(nodes) => format!("is in {path}, which its pods see on {}", nodes.join(" and on ")),
+        })?;
+        let name = placement::name(node);
+        let host = self.known_nodes.map_or(Some(name), |known| {
+            let found = known.iter().find(|it| it.name == name).or_else(|| known.iter().find(|it| it.may_be(node)));
+            found.map(|it| it.name.as_str())
+        });
+        let host = host.ok_or_else(|| {
+            format!(
+                "is on {name}, which hosts.toml doesn't have with the label `nodes`, by that name or as `vars.node`"
+            )
+        })?;
+        if self.is_silent(name) {
+            return Err(format!("is on {name}, which doesn't answer the cluster"));
+        }
+        Ok((host, node))
     }
 
     /// Returns the workloads of these pods, if scaling them to 0 would end all their pods.

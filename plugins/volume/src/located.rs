@@ -16,6 +16,7 @@ pub(crate) struct Found {
     pub(crate) node: String,
     pub(crate) machine_id: String,
     pub(crate) path: String,
+    pub(crate) through_pod: bool,
     pub(crate) workloads: BTreeSet<Workload>,
 }
 
@@ -60,6 +61,8 @@ struct Claim {
     machine_id: String,
     /// Its folder.
     path: String,
+    /// True if `node` is the `mover`, and `path` the place of a copy that is made through a pod. It then has no `machine_id`.
+    through_pod: bool,
     /// The workloads that write to it, each as KIND/NAMESPACE/NAME.
     workloads: Vec<String>,
 }
@@ -101,8 +104,11 @@ impl Located {
             return;
         }
         let workloads: BTreeSet<Workload> = found.iter().flat_map(|claim| claim.workloads.clone()).collect();
-        let machine_ids: BTreeMap<String, String> =
-            found.iter().map(|claim| (claim.node.clone(), claim.machine_id.clone())).collect();
+        let mut machine_ids = BTreeMap::<String, String>::new();
+        for claim in found {
+            let id = machine_ids.entry(claim.node.clone()).or_default();
+            *id = claim.machine_id.clone().max(std::mem::take(id));
+        }
         let namespace = Namespace {
             name: name.to_owned(),
             claims: found.iter().map(|claim| Claim::new(name, claim)).collect(),
@@ -131,6 +137,7 @@ impl Claim {
             node: found.node.clone(),
             machine_id: found.machine_id.clone(),
             path: found.path.clone(),
+            through_pod: found.through_pod,
             workloads: references(&found.workloads),
         }
     }

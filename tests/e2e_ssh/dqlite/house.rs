@@ -60,7 +60,8 @@ impl House {
             }
         }
         it.each("power-cut");
-        let text = std::fs::read_to_string(tests_dir().join("../runbooks/microk8s-recover.toml"));
+        it.env.run(&["new", "--from", "microk8s-recover"]).ok();
+        let text = std::fs::read_to_string(it.env.work().join("microk8s-recover.toml"));
         it.env.write("microk8s-recover.toml", text.expect("it is shipped").replace("\"20m\"", "\"90s\""));
         it
     }

@@ -1,6 +1,7 @@
 //! The plugin `etcd` with real clusters: a member is replaced, and all data come back from a snapshot.
 
 mod cluster;
+mod histories;
 mod random;
 mod recovery;
 

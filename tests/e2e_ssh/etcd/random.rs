@@ -348,6 +348,13 @@ impl Trial<'_> {
 fn after_random_disasters_each_member_has_the_keys_of_the_snapshot() {
     let seeds = soak_seeds().map_or(SLICE.to_vec(), Iterator::collect);
     let fails = |seed: &u64| {
+        // Every third seed is about the nights before the restore.
+        if seed % 3 == 2 {
+            let mut story = String::new();
+            let failed = catch_unwind(AssertUnwindSafe(|| super::histories::play(seed / 3, &mut story))).is_err();
+            eprintln!("seed {seed} {}: {story}", if failed { "FAILED" } else { "passed" });
+            return failed;
+        }
         let disaster = Disaster::new(*seed);
         let (data, prepare) = disaster.layout;
         let trial = || {

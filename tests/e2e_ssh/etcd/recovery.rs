@@ -2,17 +2,36 @@
 
 use std::time::Duration;
 
-use runbook_tests::{LOGIN_FREE, Renderer, SshLab, System, TestEnv, wait_until};
+use runbook_tests::{LOGIN_FREE, Outcome, Renderer, SshLab, System, TestEnv, wait_until};
 
-const RUN: [&str; 5] = ["exec", "--abandon", "etcd-restore.toml", "--approve", "stopped=restore"];
+pub(super) const RUN: [&str; 5] = ["exec", "--abandon", "etcd-restore.toml", "--approve", "stopped=restore"];
 
-struct House {
+pub(super) struct House {
     lab: SshLab,
-    env: TestEnv,
+    pub(super) env: TestEnv,
 }
 
 impl House {
-    fn sh(&self, host: &str, line: &str) -> String {
+    /// Starts an empty cluster of these hosts, and writes the recovery.
+    pub(super) fn new(hosts: &[&str]) -> Self {
+        let lab = SshLab::start_on_lan_with_systemd(hosts.len(), Renderer::Netplan, System::Debian12);
+        let it = Self { lab, env: TestEnv::new() };
+        it.env.run(&["new", "--from", "etcd-restore"]).ok();
+        it.has(hosts);
+        it.found(hosts);
+        it
+    }
+
+    /// Takes a snapshot on a host. `more` has further keys of the step.
+    pub(super) fn night(&self, host: &str, more: &str) -> Outcome {
+        self.sh(host, "mkdir -p /var/backups");
+        let step = format!("uses = \"etcd/snapshot\"\non = \"{host}\"\nwith.path = \"/var/backups/etcd.db\"\n{more}");
+        let head = "schema = 1\nname = \"night\"\ninventory = \"hosts.toml\"\n[[step]]\nid = \"saved\"";
+        self.env.write("night.toml", format!("{head}\n{step}"));
+        self.env.run(&["exec", "--abandon", "night.toml"])
+    }
+
+    pub(super) fn sh(&self, host: &str, line: &str) -> String {
         let output = self.lab.host(host).run(&["sh", "-e", "-c", line]);
         assert!(output.status.success(), "{host}: {line}: {output:?}");
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
@@ -23,7 +42,7 @@ impl House {
     }
 
     /// Starts an empty cluster of these hosts. Each has a network of its own, so clients keep Debian's address.
-    fn found(&self, hosts: &[&str]) {
+    pub(super) fn found(&self, hosts: &[&str]) {
         let all = Vec::from_iter(hosts.iter().map(|host| format!("{host}={}", self.peer(host)))).join(",");
         for host in hosts {
             let peer = self.peer(host);
@@ -54,27 +73,16 @@ impl House {
         self.env.write("hosts.toml", hosts.iter().map(table).collect::<String>());
     }
 
-    fn keys(&self, host: &str) -> String {
+    pub(super) fn keys(&self, host: &str) -> String {
         self.sh(host, "etcdctl get --prefix '' --keys-only | xargs")
     }
 }
 
 #[test]
 fn an_emptied_member_replaces_no_snapshot_and_the_cluster_comes_back_from_it() {
-    let it =
-        House { lab: SshLab::start_on_lan_with_systemd(3, Renderer::Netplan, System::Debian12), env: TestEnv::new() };
-    it.env.run(&["new", "--from", "etcd-restore"]).ok();
-    it.has(&["h1", "h2", "h3"]);
-    it.found(&["h1", "h2", "h3"]);
-    it.sh("h1", "mkdir -p /var/backups; for key in a b c d; do etcdctl put $key precious; done");
-    let night = |more: &str| {
-        let step = format!(
-            "id = \"saved\"\nuses = \"etcd/snapshot\"\non = \"h1\"\nwith.path = \"/var/backups/etcd.db\"\n{more}"
-        );
-        it.env
-            .write("night.toml", format!("schema = 1\nname = \"night\"\ninventory = \"hosts.toml\"\n[[step]]\n{step}"));
-        it.env.run(&["exec", "--abandon", "night.toml"])
-    };
+    let it = House::new(&["h1", "h2", "h3"]);
+    it.sh("h1", "for key in a b c d; do etcdctl put $key precious; done");
+    let night = |more: &str| it.night("h1", more);
     night("").ok();
     night("").ok();
     it.sh("h1", "etcdctl del a d");

@@ -79,6 +79,7 @@ def etcd_manifest(members: str, state: str) -> str:
         "    - etcd\n"
         + "".join(f"    - {flag}\n" for flag in flags)
         + "    image: registry.k8s.io/etcd:3.6.5-0\n    name: etcd\n  hostNetwork: true\n"
+        + f"  volumes:\n  - hostPath:\n      path: {DATA}\n      type: DirectoryOrCreate\n    name: etcd-data\n"
     )
 
 

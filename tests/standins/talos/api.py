@@ -24,12 +24,12 @@ from cluster import FOLDER, Cluster, Refused, minor, opened
 from wire import Field, decode, encode
 
 METHODS = {
-    "machine.MachineService": "Bootstrap Copy EtcdForfeitLeadership EtcdLeaveCluster EtcdMemberList EtcdRecover "
-    "EtcdRemoveMemberByID EtcdSnapshot EtcdStatus Events List Read Reset ServiceList Upgrade Version",
+    "machine.MachineService": "ApplyConfiguration Bootstrap Copy EtcdForfeitLeadership EtcdLeaveCluster EtcdMemberList EtcdRecover "
+    "EtcdRemoveMemberByID EtcdSnapshot EtcdStatus Events Kubeconfig List Read Reset ServiceList Upgrade Version",
     "cluster.ClusterService": "HealthCheck",
     "cosi.resource.State": "Get List",
 }
-STREAMS = ("Copy", "EtcdSnapshot", "List", "Read")
+STREAMS = ("Copy", "EtcdSnapshot", "Kubeconfig", "List", "Read")
 DATABASE = "/var/lib/etcd/member/snap/db"
 # By the word that users type: the first Talos that has it, its type, its namespace, and its columns with their fields.
 RESOURCES: dict[str, tuple[str, str, str, dict[str, str]]] = {
@@ -93,6 +93,8 @@ def specs(cluster: Cluster, address: str, kind: str) -> dict[str, str]:
             return {"kubelet": f"image: ghcr.io/siderolabs/kubelet:v{node['kubelet']}\n"}
         case "SecurityStates":
             return {"securitystate": "secureBoot: false\n"}
+        case "MachineStatuses" if node.get("fresh"):
+            return {"machine": "stage: maintenance\nstatus:\n    ready: true\n"}
         case "MachineStatuses":
             return {"machine": f"stage: running\nstatus:\n    ready: {json.dumps(not node.pop('late', 0))}\n"}
         case "VolumeStatuses":
@@ -176,6 +178,14 @@ def services(cluster: Cluster, address: str) -> Iterator[Field]:
         yield service_info("etcd", "Preparing", False, "Running pre state")
 
 
+def archive(name: str, data: bytes) -> bytes:
+    packed, entry = io.BytesIO(), tarfile.TarInfo(name)
+    entry.size = len(data)
+    with tarfile.open(fileobj=packed, mode="w:gz") as tar:
+        tar.addfile(entry, io.BytesIO(data))
+    return packed.getvalue()
+
+
 def machine(cluster: Cluster, address: str, method: str, request: bytes) -> list[Field]:
     """Gives the fields of a node's answer, except for its metadata."""
     node, asked = cluster.nodes[address], decode(request)
@@ -193,11 +203,12 @@ def machine(cluster: Cluster, address: str, method: str, request: bytes) -> list
         case "List":
             return [(2, DATABASE), (9, "db")]
         case "Copy":
-            packed, data, entry = io.BytesIO(), cluster.file(address), tarfile.TarInfo("db")
-            entry.size = len(data)
-            with tarfile.open(fileobj=packed, mode="w:gz") as tar:
-                tar.addfile(entry, io.BytesIO(data))
-            return [(2, packed.getvalue())]
+            return [(2, archive("db", cluster.file(address)))]
+        case "Kubeconfig":
+            return [(2, archive("kubeconfig", (FOLDER / "kubeconfig").read_bytes()))]
+        case "ApplyConfiguration":
+            cluster.configure(address, asked[1][0].decode())
+            return []
         case "Reset":
             labels = [decode(partition)[1][0].decode() for partition in asked[3]]
             if error := cluster.reset(address, bool(asked[1]), bool(asked[2]), labels):
@@ -242,9 +253,9 @@ def health(cluster: Cluster, address: str, context: Any) -> Iterator[bytes]:
     yield encode((1, node), (2, "waiting for all k8s nodes to report schedulable: OK"))
 
 
-def call(service: str, method: str, requests: Iterator[bytes], context: Any) -> Iterator[bytes]:
+def call(endpoint: str, service: str, method: str, requests: Iterator[bytes], context: Any) -> Iterator[bytes]:
     headers, request = dict(context.invocation_metadata()), b"".join(requests)
-    address = headers.get("node") or headers["nodes"]
+    address = headers.get("node") or headers.get("nodes") or endpoint
     if method == "Events":
         return watch(address, context)
     with opened() as cluster:
@@ -255,6 +266,9 @@ def call(service: str, method: str, requests: Iterator[bytes], context: Any) -> 
             node["down"] -= 1
         if is_down or node.get("off"):
             context.abort(grpc.StatusCode.UNAVAILABLE, f"dial tcp {address}:50000: connect: connection refused")
+        # A machine in maintenance mode has a certificate of its own, and is the only one that asks its caller for none.
+        if bool(node.get("fresh")) == bool(headers.get("node") or headers.get("nodes")):
+            context.abort(grpc.StatusCode.UNAVAILABLE, "connection error: authentication handshake failed")
         if service == "cosi.resource.State":
             return iter(resources(cluster, address, request))
         if method == "HealthCheck":
@@ -271,20 +285,24 @@ def call(service: str, method: str, requests: Iterator[bytes], context: Any) -> 
         return iter([answer if method in STREAMS else encode((1, answer))])
 
 
-def main() -> None:
-    server = grpc.server(ThreadPoolExecutor(16))
+def serve(address: str) -> Any:
+    server = grpc.server(ThreadPoolExecutor(8))
     for service, methods in METHODS.items():
         handlers = {
-            name: grpc.stream_stream_rpc_method_handler(partial(call, service, name)) for name in methods.split()
+            name: grpc.stream_stream_rpc_method_handler(partial(call, address, service, name))
+            for name in methods.split()
         }
         server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(service, handlers)])
-    key, certificate, authority = ((FOLDER / name).read_bytes() for name in ("node.key", "node.crt", "ca.crt"))
-    credentials = grpc.ssl_server_credentials([(key, certificate)], authority, require_client_auth=True)
-    for last in range(11, 30):
-        server.add_secure_port(f"10.0.0.{last}:50000", credentials)
+    key, certificate = ((FOLDER / name).read_bytes() for name in ("node.key", "node.crt"))
+    server.add_secure_port(f"{address}:50000", grpc.ssl_server_credentials([(key, certificate)]))
     server.start()
+    return server
+
+
+def main() -> None:
+    servers = [serve(f"10.0.0.{last}") for last in range(11, 30)]
     print("listens", flush=True)
-    server.wait_for_termination()
+    servers[0].wait_for_termination()
 
 
 main()

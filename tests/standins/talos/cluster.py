@@ -10,7 +10,7 @@ needed does what write-ups tell of: the command fails, and the node is wiped all
                etcd (a file of /srv/talos/data; null: no data),
                index (how far they go), off, down (calls to come), disk (of a volume that only etcd has), alone (cut off from the others),
                late (calls to come until it is ready), installed_from (the installer of its last upgrade), extensions (versions, by name),
-               waits (the latest event of an etcd that doesn't run)
+               waits (the latest event of an etcd that doesn't run), fresh (in maintenance mode)
   members      addresses of etcd's members, by id
   done         the upgrades so far
   no_snapshot  without a leader, etcd gives no snapshot
@@ -96,6 +96,12 @@ class Cluster:
         text = re.sub(r"(?m)^    type: \w+", f"    type: {node.get('type', node['role'])}", text)
         text = re.sub(r"/kubelet:v[0-9.]+", f"/kubelet:v{node['kubelet']}", text)
         return re.sub(r"\S+/installer:\S+", f"{node.get('image', 'ghcr.io/siderolabs/installer')}:v1.0.0", text)
+
+    def configure(self, address: str, text: str) -> None:
+        """Installs Talos, if the text is the configuration that the node of this address had."""
+        if text.strip() != self.machine_config(address).strip():
+            raise Refused("failed to parse config", "INVALID_ARGUMENT")
+        self.nodes[address] |= {"fresh": False, "down": 2}
 
     def leave(self, address: str) -> None:
         self.require_leader(address)

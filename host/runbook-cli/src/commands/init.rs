@@ -1,8 +1,10 @@
 //! `runbook init`.
 
+use std::path::Path;
+
 use runbook_controller::error::ControllerError;
 use runbook_controller::init::backups::{self, Nights};
-use runbook_controller::init::{self, HostReport};
+use runbook_controller::init::{self, HostReport, Scheme};
 use runbook_controller::recoveries::{CopyEvent, Recovery};
 use runbook_controller::session::{self, SessionRequest};
 use runbook_controller::setup::Setup;
@@ -22,11 +24,10 @@ pub(crate) async fn run(args: args::Init) -> Result<u8, ControllerError> {
 
     let (frontend, verbose) = (frontend::plain(), args.detail.verbose);
     if args.access {
-        let setup = backups::access(&frontend).await?;
-        return run_part(setup.ok_or_else(|| ControllerError::usage("there is no access to set up"))?, verbose).await;
+        return set_up_access(verbose).await;
     }
     if args.backups {
-        return set_up_backups(verbose).await;
+        return set_up_all(backups::schemes(&frontend)?, verbose).await;
     }
 
     let asks = !args.yes && prompts::can_ask();
@@ -35,12 +36,16 @@ pub(crate) async fn run(args: args::Init) -> Result<u8, ControllerError> {
     print(&format!("wrote {INVENTORY_FILE}: your machines\nwrote {RUNBOOK_FILE}: a runbook that looks at them\n"));
     show_recoveries(&hosts);
 
-    let docker: Vec<&str> = hosts.iter().filter(|host| host.runs_docker()).map(|host| host.name.as_str()).collect();
-    if !docker.is_empty() {
-        if asks && frontend.agrees(&format!("Set up a nightly backup of {} now?", docker.join(", ")), true)? {
-            return set_up_backups(verbose).await.map_err(|error| error.hint(AGAIN));
+    let mut agreed = Vec::new();
+    for scheme in Scheme::of_inventory()? {
+        if asks && frontend.agrees(&format!("Set up a nightly backup of {} now?", scheme.subject()), true)? {
+            agreed.push(scheme);
+        } else {
+            print(&format!("`runbook init --backups` sets up a nightly backup of {}\n", scheme.subject()));
         }
-        print("`runbook init --backups` sets up a nightly backup of the Docker hosts\n");
+    }
+    if !agreed.is_empty() {
+        return set_up_all(agreed, verbose).await.map_err(|error| error.hint(AGAIN));
     }
     let inputs = args::Inputs::of(RUNBOOK_FILE);
     super::plan::run(args::Plan { inputs, detailed_exitcode: false, show_private: false, detail: args.detail }).await
@@ -81,8 +86,40 @@ async fn run_file(file: &str, verbose: bool) -> Result<u8, ControllerError> {
         .await
 }
 
+/// Lets the saved hosts log in to the servers of their repositories.
+async fn set_up_access(verbose: bool) -> Result<u8, ControllerError> {
+    let mut schemes = Scheme::of_inventory()?;
+    schemes.retain(|scheme| Path::new(&scheme.restore()).exists() || Path::new(scheme.save()).exists());
+    let mut worst = None;
+    for scheme in if schemes.is_empty() { vec![Scheme::Docker] } else { schemes } {
+        if let Some(setup) = backups::access(scheme, &frontend::plain()).await? {
+            worst = worst.max(Some(run_part(setup, verbose).await?));
+        }
+    }
+    worst.ok_or_else(|| ControllerError::usage("there is no access to set up"))
+}
+
+/// Sets up one backup after the other. A failure doesn't keep the others from theirs.
+async fn set_up_all(schemes: Vec<Scheme>, verbose: bool) -> Result<u8, ControllerError> {
+    let mut unfinished = Vec::new();
+    for scheme in &schemes {
+        if schemes.len() > 1 {
+            heading(&format!("The backup of {}", scheme.subject()));
+        }
+        match set_up_backup(*scheme, verbose).await? {
+            exit_code::SUCCESS => {}
+            exit_code::CANCELLED => return Ok(exit_code::CANCELLED),
+            code => unfinished.push((code, scheme.subject())),
+        }
+    }
+    for (_, subject) in unfinished.iter().filter(|_| schemes.len() > 1) {
+        print(&format!("the backup of {subject} isn't complete"));
+    }
+    Ok(unfinished.first().map_or(exit_code::SUCCESS, |(code, _)| *code))
+}
+
 /// Goes from an inventory to a backup that is proven and scheduled.
-async fn set_up_backups(verbose: bool) -> Result<u8, ControllerError> {
+async fn set_up_backup(scheme: Scheme, verbose: bool) -> Result<u8, ControllerError> {
     let frontend = frontend::plain();
     let stop = |code: u8, state: &str| {
         hint(AGAIN);
@@ -94,9 +131,9 @@ async fn set_up_backups(verbose: bool) -> Result<u8, ControllerError> {
         CopyEvent::Kept(file) => print(&format!("kept {file}, which is there already")),
         _ => {}
     };
-    backups::ask_and_write(&frontend, &report).await?;
+    backups::ask_and_write(scheme, &frontend, &report).await?;
 
-    if let Some(setup) = backups::access(&frontend).await? {
+    if let Some(setup) = backups::access(scheme, &frontend).await? {
         heading("Access to the repository");
         match run_part(setup, verbose).await? {
             exit_code::SUCCESS => {}
@@ -104,19 +141,22 @@ async fn set_up_backups(verbose: bool) -> Result<u8, ControllerError> {
         }
     }
     heading("The first backup");
-    match run_file(backups::SAVE, verbose).await? {
+    match run_file(scheme.save(), verbose).await? {
         exit_code::SUCCESS => {}
         code => return stop(code, "there is no complete backup yet"),
     }
-    heading("A test restore, in a sandbox");
-    let proof = run_file(backups::PROVE, verbose).await?;
+    let mut proof = exit_code::SUCCESS;
+    if let Some(file) = scheme.prove() {
+        heading("A test restore, in a sandbox");
+        proof = run_file(file, verbose).await?;
+    }
     if proof == exit_code::CANCELLED {
         return stop(proof, "saved once, but neither proven nor scheduled");
     }
 
     // A backup that isn't proven is still better than none.
     heading("Every night");
-    let (is_proven, nights) = (proof == exit_code::SUCCESS, backups::ask_for_nights(&frontend).await?);
+    let (is_proven, nights) = (proof == exit_code::SUCCESS, backups::ask_for_nights(scheme, &frontend).await?);
     let scheduled = match nights {
         Some(nights) => Some(schedule_jobs(nights, is_proven).await?),
         None => None,
@@ -127,16 +167,21 @@ async fn set_up_backups(verbose: bool) -> Result<u8, ControllerError> {
         (false, Some(_)) => return stop(proof, "saved and scheduled, but the test restore failed"),
         (true, _) => {}
     }
-    let file = backups::RESTORE;
+    let file = scheme.restore();
     heading("For the day when this computer is gone, too");
     print(&format!("  runbook print {file} --html dr.html\n  runbook bundle {file} /media/stick/dr --secrets\n"));
-    print(if scheduled.is_some() { "saved, proven and scheduled" } else { "saved and proven, but not scheduled" });
+    print(match (scheme.prove().is_some(), scheduled.is_some()) {
+        (true, true) => "saved, proven and scheduled",
+        (true, false) => "saved and proven, but not scheduled",
+        (false, true) => "saved and scheduled; this backup has no test restore",
+        (false, false) => "saved, but not scheduled; this backup has no test restore",
+    });
     Ok(exit_code::SUCCESS)
 }
 
 async fn schedule_jobs(Nights { host, save, prove }: Nights, is_proven: bool) -> Result<u8, ControllerError> {
     let mut has_agreed = false;
-    for mut job in [save].into_iter().chain(is_proven.then_some(prove)) {
+    for mut job in [save].into_iter().chain(prove.filter(|_| is_proven)) {
         // Both jobs need the same secrets, so the user is asked once.
         job.store_secrets = has_agreed;
         let (code, has_stored) = match &host {

@@ -1,14 +1,12 @@
-//! Sets up the nightly backup of the Docker hosts in the current folder's inventory.
+//! Sets up the nightly backups of the current folder's inventory.
 //!
-//! The caller runs the parts in this order: [`ask_and_write`], [`access`], [`SAVE`], [`PROVE`], and then the schedules
-//! that [`ask_for_nights`] returns. Each part can be repeated.
+//! For each of the [`schemes`], the caller runs the parts in this order: [`ask_and_write`], [`access`], the scheme's
+//! backup and test restore, and then the schedules that [`ask_for_nights`] returns. Each part can be repeated.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-use toml::Table;
-
-use super::inspect::DOCKER;
+use super::Scheme;
 use crate::access::{self, Hop};
 use crate::backup_place::{Place, SftpFolder};
 use crate::error::ControllerError;
@@ -16,33 +14,17 @@ use crate::frontend::Frontend;
 use crate::inventory::Inventory;
 use crate::monitoring::Monitoring;
 use crate::reader::TargetReader;
-use crate::recoveries::{CopyEvent, INVENTORY_FILE, Recovery, hosts_file};
+use crate::recoveries::{CopyEvent, INVENTORY_FILE, hosts_file};
 use crate::schedule::{ScheduleOptions, ScheduleTime};
 use crate::session::{self, Session};
 use crate::setup::{Setup, SetupBuilder, table};
 use crate::survey::Survey;
 use crate::{notify, ssh_config, transport};
 
-/// The runbook that makes the backup.
-pub const SAVE: &str = "compose-save.toml";
-
-/// The runbook that proves it.
-pub const PROVE: &str = "compose-prove.toml";
-
-/// The runbook that restores it.
-pub const RESTORE: &str = "compose-host.toml";
-
-/// The label of the hosts that these runbooks work on.
-const LABEL: &str = "docker";
-
-/// The input of the repository, and the variable of its password.
-const REPOSITORY: &str = "repository";
-const PASSWORD: &str = "RESTIC_PASSWORD";
-
 /// The retention that is offered.
 const KEEP: &str = "7 daily, 4 weekly, 12 monthly";
 
-/// The key with which root on a Docker host logs in to the repository's server, and that server's host keys.
+/// The key with which root on a saved host logs in to the repository's server, and that server's host keys.
 const KEY: &str = "/root/.ssh/runbook-backup";
 const KNOWN_HOSTS: &str = "/root/.ssh/runbook-backup.known_hosts";
 
@@ -52,8 +34,8 @@ const WITH_CREDENTIALS: [&str; 7] = ["rest:", "s3:", "b2:", "azure:", "gs:", "sw
 /// The answer that stands for this computer.
 const HERE: &str = "here";
 
-/// Asks for the repository, its password and the retention, and writes the three runbooks.
-pub async fn ask_and_write(frontend: &Frontend, report: &dyn Fn(CopyEvent<'_>)) -> Result<(), ControllerError> {
+/// Returns the backups that the inventory calls for. If its labels name none, the user is asked for the Docker hosts.
+pub fn schemes(frontend: &Frontend) -> Result<Vec<Scheme>, ControllerError> {
     if !Path::new(INVENTORY_FILE).exists() {
         return Err(
             ControllerError::usage(format!("there is no {INVENTORY_FILE} here")).hint("`runbook init` writes it")
@@ -63,32 +45,47 @@ pub async fn ask_and_write(frontend: &Frontend, report: &dyn Fn(CopyEvent<'_>)) 
         return Err(ControllerError::usage("the backup needs answers, and there is no terminal")
             .hint("in a script, use `runbook new --from compose-save`, `exec` and `schedule --store-secrets`"));
     }
-    if !hosts_file::missing(&[LABEL]).is_empty() && !hosts_file::ask_for_label(LABEL, frontend)? {
-        return Err(ControllerError::usage(format!("no host in {INVENTORY_FILE} has the label \"{LABEL}\"")));
+    if Scheme::of_inventory()?.is_empty() && !hosts_file::ask_for_label(Scheme::Docker.label(), frontend)? {
+        return Err(ControllerError::usage(format!("no host in {INVENTORY_FILE} has the label \"docker\""))
+            .hint("the nodes of a cluster need the labels that docs/guides/cluster.md lists"));
     }
-    let [save, prove, restore] = [0, 1, 2].map(|at| Recovery::find(DOCKER.recoveries[at]));
-    restore?.copy_with(&Table::new(), report)?;
-    prove?.copy_with(&Table::new(), report)?;
+    Scheme::of_inventory()
+}
 
-    let inventory = session::prepare_without_secrets(Path::new(RESTORE), &[], frontend).await?.inventory;
-    hosts_file::set_answer(REPOSITORY, &ask_for_repository(&inventory, frontend)?.into())?;
-    ask_for_password(frontend)?;
+/// Asks for the repository, its password and the retention, and writes the runbooks.
+pub async fn ask_and_write(
+    scheme: Scheme,
+    frontend: &Frontend,
+    report: &dyn Fn(CopyEvent<'_>),
+) -> Result<(), ControllerError> {
+    scheme.write(frontend, report).await?;
+    let Some(input) = scheme.repository_input() else {
+        if !hosts_file::missing(&["backup"]).is_empty() && !hosts_file::ask_for_label("backup", frontend)? {
+            return Err(ControllerError::usage("no machine has the label \"backup\", so none keeps the copies"));
+        }
+        return scheme.write_save("", report);
+    };
+    let inventory = session::prepare_without_secrets(Path::new(&scheme.restore()), &[], frontend).await?.inventory;
+    scheme.set_repository(input, &ask_for_repository(scheme, input, &inventory, frontend)?)?;
+    ask_for_password(scheme, frontend)?;
     let question = format!("Remove old backups, and keep {KEEP} ones?");
-    let prunes = !Path::new(SAVE).exists() && frontend.agrees(&question, true)?;
-    save?.copy_with(&table([("keep", if prunes { KEEP } else { "" }.into())]), report)
+    let prunes = !Path::new(scheme.save()).exists() && frontend.agrees(&question, true)?;
+    scheme.write_save(if prunes { KEEP } else { "" }, report)
 }
 
-fn docker_hosts(inventory: &Inventory) -> impl Iterator<Item = &String> {
-    let hosts =
-        inventory.hosts.iter().filter(|(name, host)| *name == LABEL || host.labels.iter().any(|it| it == LABEL));
-    hosts.map(|(name, _)| name)
-}
-
-fn ask_for_repository(inventory: &Inventory, frontend: &Frontend) -> Result<String, ControllerError> {
-    let others = inventory.hosts.values().filter(|it| transport::uses_ssh(it));
-    let mut others = others.filter(|other| docker_hosts(inventory).all(|name| *name != other.name));
-    let known = hosts_file::answers().get(REPOSITORY).and_then(|it| it.as_str().map(str::to_owned));
-    let offer = known.or_else(|| others.next().map(|host| format!("{}:restic", host.name))).unwrap_or_default();
+fn ask_for_repository(
+    scheme: Scheme,
+    input: &str,
+    inventory: &Inventory,
+    frontend: &Frontend,
+) -> Result<String, ControllerError> {
+    let (saved, answers) = (scheme.hosts(), hosts_file::answers());
+    let mut others = inventory.hosts.values().filter(|it| transport::uses_ssh(it) && !saved.contains(&it.name));
+    let known = |input: &str| answers.get(input).and_then(|it| it.as_str().map(str::to_owned));
+    let folder = if scheme == Scheme::Docker { "restic" } else { "restic-cluster" };
+    let offer =
+        known(input).or_else(|| others.next().map(|host| format!("{}:{folder}", host.name))).unwrap_or_default();
+    let of_docker = known("repository").filter(|_| scheme != Scheme::Docker && !Scheme::Docker.hosts().is_empty());
     let question = format!(
         "The backup goes into a restic repository, best on another machine: HOST:FOLDER.\nWhere is it, or where should it \
          be? [{offer}] "
@@ -96,8 +93,11 @@ fn ask_for_repository(inventory: &Inventory, frontend: &Frontend) -> Result<Stri
     loop {
         let answer = frontend.ask(&question)?;
         match real_repository(if answer.is_empty() { &offer } else { &answer }, inventory) {
+            Ok(repository) if Some(&repository) == of_docker.as_ref() => {
+                frontend.hint("the Docker hosts can read that one, and this backup has the cluster's keys");
+            }
             Ok(repository) if repository.starts_with('/') => {
-                frontend.hint("a folder on the Docker host is lost with it, unless it's on a share or another disk");
+                frontend.hint("a folder on the saved host is lost with it, unless it's on a share or another disk");
                 return Ok(repository);
             }
             Ok(repository) => return Ok(repository),
@@ -106,7 +106,7 @@ fn ask_for_repository(inventory: &Inventory, frontend: &Frontend) -> Result<Stri
     }
 }
 
-/// Returns a repository with the real user and address of its server, since the Docker hosts know no aliases.
+/// Returns a repository with the real user and address of its server, since the saved hosts know no aliases.
 fn real_repository(typed: &str, inventory: &Inventory) -> Result<String, String> {
     let host_named =
         |name: &String| inventory.hosts.values().find(|it| it.name == *name || it.addresses.contains(name));
@@ -136,17 +136,21 @@ fn real_repository(typed: &str, inventory: &Inventory) -> Result<String, String>
     }
 }
 
-fn ask_for_password(frontend: &Frontend) -> Result<(), ControllerError> {
+fn ask_for_password(scheme: Scheme, frontend: &Frontend) -> Result<(), ControllerError> {
+    let (variable, usual) = (scheme.password_variable(), Scheme::Docker.password_variable());
+    let of_docker = frontend.credentials.variable(usual).filter(|_| variable != usual);
     let ask = |question: &str| {
         frontend.prompts.ask(question, false).ok_or_else(|| ControllerError::usage("stopped: there is no answer"))
     };
-    while frontend.credentials.variable(PASSWORD).is_none() {
+    while frontend.credentials.variable(variable).is_none() {
         let advice = "Without its password, nobody can read the backup, so write it down, too.";
         let typed = ask(&format!("{advice}\nPassword of the repository: "))?;
         if typed.chars().count() < runbook_model::redact::MIN_SECRET_CHARS {
             frontend.hint("that is too short");
+        } else if of_docker.as_ref() == Some(&typed) {
+            frontend.hint("the Docker hosts get that one, and this backup has the cluster's keys: choose another");
         } else if ask("The same password again: ")? == typed {
-            frontend.credentials.set_variable(PASSWORD, typed);
+            frontend.credentials.set_variable(variable, typed);
         } else {
             frontend.hint("these were two different ones");
         }
@@ -155,20 +159,22 @@ fn ask_for_password(frontend: &Frontend) -> Result<(), ControllerError> {
 }
 
 /// Prepares a session for its logins. The password of the repository isn't needed for that.
-async fn prepare_logins(frontend: &Frontend) -> Result<Session, ControllerError> {
-    let file = [SAVE, RESTORE].into_iter().map(Path::new).find(|file| file.exists()).ok_or_else(|| {
-        ControllerError::usage(format!("there is no {RESTORE} here"))
-            .hint("`runbook new --from compose-host` writes it")
+async fn prepare_logins(scheme: Scheme, frontend: &Frontend) -> Result<Session, ControllerError> {
+    let restore = scheme.restore();
+    let file = [scheme.save(), &restore].into_iter().map(Path::new).find(|file| file.exists()).ok_or_else(|| {
+        ControllerError::usage(format!("there is no {restore} here"))
+            .hint(format!("`runbook new --from {}` writes it", restore.trim_end_matches(".toml")))
     })?;
     session::prepare_for_logins(file, frontend).await
 }
 
-/// Prepares the run that lets root on each Docker host log in to the repository's server, for SFTP alone. Returns
+/// Prepares the run that lets root on each saved host log in to the repository's server, for SFTP alone. Returns
 /// `None` if the repository needs no such login, or if the user has to set it up.
-pub async fn access(frontend: &Frontend) -> Result<Option<Setup>, ControllerError> {
-    let session = prepare_logins(frontend).await?;
+pub async fn access(scheme: Scheme, frontend: &Frontend) -> Result<Option<Setup>, ControllerError> {
+    let Some(input) = scheme.repository_input() else { return Ok(None) };
+    let session = prepare_logins(scheme, frontend).await?;
     let inventory = &session.inventory;
-    let repository = session.inputs.values.get(REPOSITORY).and_then(|it| it.as_str()).unwrap_or_default();
+    let repository = session.inputs.values.get(input).and_then(|it| it.as_str()).unwrap_or_default();
     let Some(Place::Sftp(folder)) = Place::parse(repository) else { return Ok(None) };
     let is_server = |login: &ssh_config::Login| {
         login.address == folder.host
@@ -180,20 +186,20 @@ pub async fn access(frontend: &Frontend) -> Result<Option<Setup>, ControllerErro
     else {
         frontend.hint(&format!(
             "no host in {INVENTORY_FILE} has the user and address of {repository}, so runbook can't set up access to it. \
-             Root on each Docker host needs a key that is accepted there"
+             Root on each saved host needs a key that is accepted there"
         ));
         return Ok(None);
     };
 
     let (reader, mut builder) = (TargetReader::of(&session, frontend), SetupBuilder::new(&session));
     let mut routes = Vec::new();
-    for client in docker_hosts(inventory) {
-        routes.push(access::route(client, server, inventory, &reader).await.map(|route| (client, route)));
+    for client in &scheme.hosts() {
+        routes.push(access::route(client, server, inventory, &reader).await.map(|route| (client.clone(), route)));
     }
     reader.close().await;
     for route in routes {
         let (client, route) = route?;
-        add_access(&mut builder, client, &route);
+        add_access(&mut builder, &client, &route);
     }
     builder.finish("backup-access", frontend).await.map(Some)
 }
@@ -248,18 +254,19 @@ pub struct Nights {
     /// The job that saves.
     pub save: ScheduleOptions,
     /// The job that proves.
-    pub prove: ScheduleOptions,
+    pub prove: Option<ScheduleOptions>,
 }
 
 /// Asks where and when the jobs run, and who hears of them. Returns `None` if the user wants none.
-pub async fn ask_for_nights(frontend: &Frontend) -> Result<Option<Nights>, ControllerError> {
-    let session = prepare_logins(frontend).await?;
+pub async fn ask_for_nights(scheme: Scheme, frontend: &Frontend) -> Result<Option<Nights>, ControllerError> {
+    let session = prepare_logins(scheme, frontend).await?;
     let inventory = &session.inventory;
     let reader = TargetReader::of(&session, frontend);
-    let mut hosts: Vec<&String> = docker_hosts(inventory).collect();
+    let saved = scheme.hosts();
+    let mut hosts = Vec::from_iter(&saved);
     // A host elsewhere can't run steps that are meant for this computer.
     let is_any_local = hosts.iter().any(|name| transport::is_local(&inventory.hosts[*name]));
-    hosts.extend(inventory.hosts.keys().filter(|name| docker_hosts(inventory).all(|docker| docker != *name)));
+    hosts.extend(inventory.hosts.keys().filter(|name| !saved.contains(name)));
     hosts.retain(|name| !is_any_local && transport::uses_ssh(&inventory.hosts[*name]));
     let surveys = futures::future::join_all(hosts.iter().map(|host| Survey::of(&reader, host))).await;
     reader.close().await;
@@ -280,8 +287,9 @@ pub async fn ask_for_nights(frontend: &Frontend) -> Result<Option<Nights>, Contr
         let parse = |answer: &str| ScheduleTime::parse(if answer.is_empty() { default } else { answer });
         ask_until(frontend, &format!("{question} [{default}] "), parse)
     };
-    let (save_at, prove_at) =
-        (time("When should it save?", "03:00")?, time("When should it prove the backup?", "sun 06:00")?);
+    let save_at = time("When should it save?", "03:00")?;
+    let prove = scheme.prove().map(|file| time("When should it prove the backup?", "sun 06:00").map(|at| (file, at)));
+    let prove = prove.transpose()?;
     let address = |question: &str| {
         ask_until(frontend, &format!("{question} [none] "), |answer| match answer {
             "" | "none" => Ok(None),
@@ -300,13 +308,17 @@ pub async fn ask_for_nights(frontend: &Frontend) -> Result<Option<Nights>, Contr
         vars: Vec::new(),
         exec: true,
         // The user has chosen the retention, which is the only question.
-        yes: file == SAVE,
+        yes: file == scheme.save(),
         when,
         monitoring: Monitoring { ping, notify: notify.clone(), metrics: None },
         store_secrets: false,
     };
     let host = (host != HERE).then(|| host.to_owned());
-    Ok(Some(Nights { host, save: job(SAVE, save_at, ping), prove: job(PROVE, prove_at, None) }))
+    Ok(Some(Nights {
+        host,
+        save: job(scheme.save(), save_at, ping),
+        prove: prove.map(|(file, at)| job(file, at, None)),
+    }))
 }
 
 /// Asks a question until `parse` accepts the answer.

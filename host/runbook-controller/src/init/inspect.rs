@@ -27,24 +27,46 @@ pub struct Software {
     pub recoveries: &'static [&'static str],
 }
 
-/// The software that the nightly backup of [`super::backups`] is for.
-pub(super) const DOCKER: Software = Software {
-    name: "Docker",
-    word: "docker",
-    labels: &["docker"],
-    recoveries: &["compose-save", "compose-prove", "compose-host"],
-};
-
-const SOFTWARE: [Software; 6] = [
-    DOCKER,
+const SOFTWARE: [Software; 11] = [
+    Software {
+        name: "Docker",
+        word: "docker",
+        labels: &["docker"],
+        recoveries: &["compose-save", "compose-prove", "compose-host"],
+    },
     Software {
         name: "MicroK8s",
         word: "microk8s",
-        labels: &["microk8s", "nodes"],
-        recoveries: &["microk8s-recover", "claims-save", "rolling-upgrade"],
+        labels: &["microk8s", "nodes", "datastore"],
+        recoveries: &["cluster-save", "microk8s-recover", "dr", "new-pc", "rolling-upgrade"],
     },
-    Software { name: "k3s", word: "k3s", labels: &["server", "nodes"], recoveries: &["k3s-restore", "claims-save"] },
-    Software { name: "k3s agent", word: "k3s-agent", labels: &["nodes"], recoveries: &["k3s-promote"] },
+    Software { name: "a worker of MicroK8s", word: "microk8s-worker", labels: &["microk8s", "nodes"], recoveries: &[] },
+    Software {
+        name: "k3s",
+        word: "k3s",
+        labels: &["server", "nodes", "datastore"],
+        recoveries: &["cluster-save", "k3s-restore"],
+    },
+    Software { name: "k3s agent", word: "k3s-agent", labels: &["agent", "nodes"], recoveries: &["k3s-promote"] },
+    Software {
+        name: "kubeadm",
+        word: "kubeadm",
+        labels: &["etcd", "nodes", "datastore"],
+        recoveries: &["cluster-save", "etcd-restore"],
+    },
+    Software { name: "a worker of kubeadm", word: "kubeadm-worker", labels: &["nodes"], recoveries: &[] },
+    Software {
+        name: "talosctl",
+        word: "talos",
+        labels: &["talos", "nodes", "datastore"],
+        recoveries: &["cluster-save", "talos-recover", "talos-ladder"],
+    },
+    Software {
+        name: "UniFi",
+        word: "unifi",
+        labels: &["controller"],
+        recoveries: &["network-controller-backup", "network-controller"],
+    },
     Software {
         name: "Proxmox",
         word: "proxmox",
@@ -60,13 +82,6 @@ pub struct HostReport {
     pub name: String,
     /// The software that runs there, or the reason why the login failed.
     pub software: Result<Vec<&'static Software>, String>,
-}
-
-impl HostReport {
-    /// True if `init` can set up a nightly backup of the host.
-    pub fn runs_docker(&self) -> bool {
-        self.software.as_ref().is_ok_and(|all| all.contains(&&DOCKER))
-    }
 }
 
 /// Logs in to all hosts at once, and adds their labels. A host that doesn't answer stays as it is.
@@ -97,7 +112,12 @@ pub(super) async fn label_hosts(
         name: host.name.clone(),
         software: survey.map(|survey| label(host, &survey)).map_err(|error| format!("{error}")),
     };
-    Ok(hosts.iter_mut().zip(surveys).map(report).collect())
+    let reports = hosts.iter_mut().zip(surveys).map(report).collect();
+    // One talosctl is enough for a cluster.
+    for host in hosts.iter_mut().filter(|host| host.labels.iter().any(|label| label == "talos")).skip(1) {
+        host.labels.retain(|label| !["talos", "nodes", "datastore"].contains(&label.as_str()));
+    }
+    Ok(reports)
 }
 
 fn label(host: &mut DiscoveredHost, survey: &Survey) -> Vec<&'static Software> {
@@ -111,6 +131,11 @@ fn label(host: &mut DiscoveredHost, survey: &Survey) -> Vec<&'static Software> {
             host.labels.push((*label).to_owned());
         }
     }
+    // A cluster knows a node by its host name.
+    let node = survey.all("name").next().map(str::to_lowercase).filter(|name| *name != host.id);
+    if let Some(node) = node.filter(|_| found.iter().any(|it| it.labels.contains(&"nodes") && it.word != "talos")) {
+        host.vars.entry("node").or_insert(node.into());
+    }
     found
 }
 
@@ -123,7 +148,7 @@ mod tests {
     fn a_host_gets_the_labels_of_what_runs_there() {
         let mut host = DiscoveredHost::typed("root@pve");
         label(&mut host, &Survey::parse("uid=0\nbecome=su\nruns=proxmox\nruns=k3s\nruns=microk8s\n"));
-        assert_eq!((host.becomes, host.labels.join(" ")), (None, "microk8s nodes server proxmox".to_owned()));
+        assert_eq!((host.becomes, host.labels.join(" ")), (None, "microk8s nodes datastore server proxmox".to_owned()));
         let mut host = DiscoveredHost::typed("alpine");
         assert!(label(&mut host, &Survey::parse("uid=1000\nbecome=doas\nbecome=su\n")).is_empty());
         assert_eq!(host.becomes.as_deref(), Some("doas"));

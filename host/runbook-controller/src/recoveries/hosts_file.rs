@@ -54,11 +54,15 @@ fn with_answer(text: &str, name: &str, value: &Value) -> Option<String> {
     (section(&edited, "answers").get(name) == Some(value)).then_some(edited)
 }
 
+/// Returns the hosts that have a label, or that name.
+pub(crate) fn labelled(label: &str) -> Vec<String> {
+    let hosts = section(&read(), "hosts").into_iter();
+    hosts.filter(|(name, host)| name == label || has_label(host, label)).map(|(name, _)| name).collect()
+}
+
 /// Returns the labels that are neither on a host of the inventory nor the name of one.
 pub(crate) fn missing<'a>(labels: &[&'a str]) -> Vec<&'a str> {
-    let hosts = section(&read(), "hosts");
-    let is_known = |label: &str| hosts.iter().any(|(name, host)| name == label || has_label(host, label));
-    labels.iter().copied().filter(|label| !is_known(label)).collect()
+    labels.iter().copied().filter(|label| labelled(label).is_empty()).collect()
 }
 
 /// Asks which hosts get a label, and gives it to them. Returns false if none got it.

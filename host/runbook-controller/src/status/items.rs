@@ -174,19 +174,32 @@ impl<'e> BackupJudge<'_, 'e> {
             return self.items.push(item);
         }
         let saver = self.evidence.runbooks.iter().position(|it| it.outline.saved.contains(target));
+        // A node without a volume is among the hosts of a runbook that saves those of others.
+        let is_passed_over =
+            self.evidence.runbooks.iter().filter(|it| it.outline.saved.contains(target)).any(|runbook| {
+                let last = runbook.all_runs().map(|(run, _)| run).max_by_key(|run| run.ended);
+                let has_saved = |run: &RunDigest| run.succeeded && !run.backups.is_empty();
+                runbook.outline.used.iter().any(|it| it.starts_with("cluster ")) && last.is_some_and(has_saved)
+            });
         let (text, command) = match saver {
+            Some(_) if is_passed_over => {
+                let text = format!(
+                    "The backups have nothing of the {target}. If it needs none, give it the label {NO_BACKUP}."
+                );
+                (text, None)
+            }
             Some(index) => {
                 item.nights = self.nights_of("", &[index].into()).into_iter().map(|(night, _)| night).collect();
                 let command = self.verdict.command("exec", &self.evidence.runbooks[index].file);
-                (format!("The {target} has no backup yet."), command)
+                (format!("The {target} has no backup yet."), Some(command))
             }
             None => {
                 let label = format!(", or give it the label {NO_BACKUP}");
                 let label = if item.kind == ItemKind::Host { label.as_str() } else { "" };
-                (format!("Nothing protects the {target}: set up a backup{label}."), "runbook new".to_owned())
+                (format!("Nothing protects the {target}: set up a backup{label}."), Some("runbook new".to_owned()))
             }
         };
-        self.verdict.add(Urgency::Unprotected, text, Some(command));
+        self.verdict.add(Urgency::Unprotected, text, command);
         self.unprotected.push(Fact::new(FactState::Bad, format!("{target}: no backup is known"), None));
         self.items.push(item);
     }
@@ -240,9 +253,8 @@ impl<'e> BackupJudge<'_, 'e> {
         let (verdict, name) = (&mut *self.verdict, &item.name);
         let savers = || history.savers.iter().map(|index| &self.evidence.runbooks[*index]);
         let (limits, now) = (&self.limits, verdict.now);
-        let again = |it: Option<&RunbookEvidence>, verdict: &Verdict| {
-            Some(it.map_or_else(|| "runbook new".to_owned(), |runbook| verdict.command("exec", &runbook.file)))
-        };
+        let again =
+            |it: Option<&RunbookEvidence>, verdict: &Verdict| it.map(|runbook| verdict.command("exec", &runbook.file));
         let fact = |seen: Sighting<'_>, what: Aging<'_>, otherwise: FactState, verdict: &Verdict| {
             let at = seen.backup.at;
             let (state, note) =
@@ -275,7 +287,12 @@ impl<'e> BackupJudge<'_, 'e> {
         if !item.restore.at.is_some_and(|at| limits.is_fresh(Aging::TestRestore, at, now)) {
             let since = item.restore.at.map_or_else(|| "yet".to_owned(), |at| format!("since {}", verdict.ago(at)));
             let host = format!("host {}", item.on.as_ref().unwrap_or(name));
-            let planned = || self.evidence.runbooks.iter().find(|it| it.outline.tested.contains(&host));
+            // A host may have several backups, and the test of each is named like the runbook that makes it.
+            let likeness = |it: &&RunbookEvidence| {
+                savers().map(|saver| saver.file.chars().zip(it.file.chars()).take_while(|(a, b)| a == b).count()).max()
+            };
+            let testers = self.evidence.runbooks.iter().filter(|it| it.outline.tested.contains(&host));
+            let planned = || testers.rev().max_by_key(likeness);
             let command = again(history.test.and_then(|seen| seen.runbook).or_else(planned), verdict);
             verdict.add(Urgency::Unproven, format!("The backup of {name} has had no test restore {since}."), command);
         }

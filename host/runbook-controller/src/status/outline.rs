@@ -95,7 +95,10 @@ impl RunbookOutline {
             outline.used.extend(step.cluster.iter().map(|name| format!("cluster {name}")));
             let Some(action) = catalog.action_of(&step.uses) else { return };
             let issues_backup = action.issues_receipts.iter().flatten().any(|receipt| receipt.kind == BACKUP_KIND);
-            if issues_backup && action.describes.is_some() && action.protects.is_none() {
+            // One that wants the receipt only looks for the backup.
+            let opens_backup = action.backup_at.is_some() && action.wants_receipts.is_empty();
+            let is_test = action.protects.is_none() && (action.describes.is_some() || opens_backup);
+            if issues_backup && is_test {
                 outline.tested.extend(step.hosts().iter().map(host));
             }
             let Some(on) = action.protects.as_deref().and_then(|role| step.role(role)) else { return };

@@ -231,11 +231,14 @@ impl<'a> Loader<'a> {
         let mut inputs: Vec<InputDef> = file.inputs.iter().map(|input| input.value.clone()).collect();
         let mut shared_secrets = Vec::new();
         if let Some(outer) = outer {
-            warn_of_unused_sources(r, &file.inputs);
+            // One with an inventory of its own is also meant to run by itself.
+            if shared.is_none() {
+                warn_of_unused_sources(r, &file.inputs);
+            }
             shared.iter().for_each(|shared| shared_secrets::warn_unless_inherited(shared, outer.names));
         } else if let Some(shared) = &shared {
             shared_secrets = shared_secrets::declare(shared, &mut inputs);
-            super::answers::apply(shared, &mut inputs);
+            super::answers::apply(shared, file.name.as_deref().unwrap_or_default(), &mut inputs);
         }
 
         let (secrets, used) = (RefCell::default(), RefCell::default());

@@ -198,6 +198,9 @@ impl RoleResolver<'_> {
 
         self.expressions.push(OnExpression { text: text.to_owned(), span: node.span.clone() });
         let Some(among) = self.step.among.clone().or_else(|| (self.implied_among)(text)) else {
+            if !self.outer.is_empty() {
+                return Some(On::Expression { expr: text.to_owned(), among: self.outer.to_vec() });
+            }
             let diagnostic = Diagnostic::error("missing-key", "an expression in `on` needs `among`").help(
                 "say among which hosts it chooses: `among = \"LABEL\"`, or `trusted = { among = \"LABEL\" }` on the \
                  step whose output it uses; access is settled for all of them before the start",

@@ -62,7 +62,7 @@ pub(crate) fn converge(input: CheckInput) -> Result<Checked> {
     let night = Night { cluster: &cluster, store, snapshots: &snapshots, saved: history::of(&snapshots.0), all };
 
     let mut checked = Checked { has_copies: input.copies, ..Checked::default() };
-    for located in claims_on(&machine, &input.claims) {
+    for located in claims_on(&machine, &input.claims).filter(|it| input.copies || it["through_pod"] != true) {
         let name = text(located, "/name");
         let key = format!("{namespace}/{name}");
         let folder = Folder { machine: &machine, path: text(located, "/path").to_owned() }.resolved();

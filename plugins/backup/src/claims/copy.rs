@@ -1,9 +1,10 @@
 //! `copy-claims`: copies stopped PVCs on their node if the repository depends on their apps, such as a DNS server, an
-//! ingress or a VPN. The copies are saved when the apps run again.
+//! ingress or a VPN, and those that only a pod reaches. The copies are saved when the apps run again.
 
 use runbook_backup_core::Trouble;
 use runbook_sdk::prelude::*;
 
+use super::pod::Window;
 use super::record::text;
 use super::stage::{claims_on, script, temporary};
 use super::workloads::{self, Workload};
@@ -20,6 +21,9 @@ pub(crate) struct CopyInput {
     namespace: String,
     /// Its PVCs, from `volume/locate`. Those of other nodes are passed over.
     claims: Vec<Value>,
+    /// The image of the pod through which a volume is copied. It needs `sh` and `tar`.
+    #[input(default = "docker.io/library/debian:12-slim")]
+    image: String,
 }
 
 /// The outputs of `copy-claims`.
@@ -35,14 +39,21 @@ pub(crate) fn converge(input: CopyInput) -> Result<Copied> {
     let is_stopped = |it: &&Workload| input.claims.iter().any(|claim| it.mounts(text(claim, "/name")));
     let is_remote = !input.login.repository.as_plain().is_some_and(|place| place.starts_with('/'));
     // A name may still be cached when the repository is tried, and expire during the copy.
-    let must_copy = is_remote
-        && (workloads::list(&Cluster::target()?, namespace)?.iter().filter(is_stopped).any(Workload::serves_dns)
-            || store.trouble().if_known()?.flatten().is_some_and(|(trouble, _)| trouble != Trouble::Missing));
+    let must_copy = claims_on(&machine, &input.claims).any(|claim| claim["through_pod"] == true)
+        || is_remote
+            && (workloads::list(&Cluster::target()?, namespace)?.iter().filter(is_stopped).any(Workload::serves_dns)
+                || store.trouble().if_known()?.flatten().is_some_and(|(trouble, _)| trouble != Trouble::Missing));
 
     for claim in claims_on(&machine, &input.claims).filter(|_| must_copy) {
         let name = text(claim, "/name");
-        let copy = script(&machine, &["copy", namespace, name, text(claim, "/path")]);
-        let summary = format!("copy {namespace}/{name} on the node, since the repository may depend on its app");
+        let (key, path) = (format!("{namespace}/{name}"), text(claim, "/path"));
+        let (copy, summary) = if claim["through_pod"] == true {
+            let window = Window::open(&Cluster::target()?, &key, &input.image, true)?;
+            (window.script(&machine, "out", path), format!("copy {key} through a pod"))
+        } else {
+            let summary = format!("copy {key} on the node, to save it when its app runs again");
+            (script(&machine, &["copy", namespace, name, path]), summary)
+        };
         // `save` then fails for the missing copy, and saves the others.
         if let Outcome::Done(output) = temporary(copy, summary).run_unjudged()?
             && let Err(error) = repository::check(&output, &format!("copying {namespace}/{name}"))

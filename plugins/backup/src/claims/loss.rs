@@ -1,7 +1,9 @@
 //! Describes a PVC to the backup core, which compares it with its last good copy.
 
+use runbook_backup_core::claim::COPIES;
 use runbook_backup_core::ledger::{Item, Record};
 use runbook_backup_core::measure::{self, Origin, Source, is_transient};
+use runbook_backup_core::paths::is_below;
 use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 
@@ -9,6 +11,11 @@ use super::history;
 use super::record::{self, text};
 use crate::repository::Snapshot;
 use crate::store::Store;
+
+/// True for the copy of a PVC, whose files are made anew each night.
+fn is_copy(folder: &str) -> bool {
+    is_below(folder, COPIES)
+}
 
 /// Returns the item for a PVC whose data are in `folder`.
 pub(super) fn item(live: &Value, folder: &str) -> Item {
@@ -18,7 +25,7 @@ pub(super) fn item(live: &Value, folder: &str) -> Item {
         groups: [].into(),
         source: Source::Files(folder.to_owned(), Vec::new()),
         is_transient: is_transient(record::name(live).trim_end_matches("-pvc")),
-        origin: Origin { is_volume: true, restored, ..Origin::default() },
+        origin: Origin { is_volume: !is_copy(folder), restored, ..Origin::default() },
     }
 }
 

@@ -53,18 +53,27 @@ impl Nodes {
         let is_usable = |node: &&Value| {
             items(node, "/status/conditions").iter().any(is_ready)
                 && node["spec"]["unschedulable"] != true
-                && self.host_of(node).is_some()
+                && (self.host_of(node).is_some() || placement::is_talos(node))
         };
         let usable: Vec<&Value> = self.all.iter().filter(is_usable).collect();
         ensure!(!usable.is_empty(), "has no place: none of the hosts has the machine ID of a node that is ready");
         Ok(usable.iter().find(|node| placement::name(node) == former).map_or_else(|| usable.clone(), |node| vec![node]))
     }
 
+    /// True for a volume with files that are in no folder of a host.
+    pub(super) fn needs_pod(&self, volume: &Value) -> bool {
+        let is_elsewhere = placement::folder(volume).is_none() || self.all.iter().any(placement::is_talos);
+        is_elsewhere && volume["spec"]["volumeMode"] != "Block"
+    }
+
     /// Returns the folder of a volume. `running` are the nodes of its pods. An error continues the PVC's name.
     pub(super) fn folder(&self, volume: &Value, running: &[String]) -> Result<Folder<'_>> {
         let Some(path) = placement::folder(volume).filter(|_| volume["spec"]["volumeMode"] != "Block") else {
             let kind = if volume["spec"]["nfs"].is_object() { "nfs" } else { "other storage" };
-            fail!("is on {}, not in a folder of a node", volume["spec"]["csi"]["driver"].as_str().unwrap_or(kind));
+            fail!(
+                "is on {}, not in a folder of a node: set `mover`",
+                volume["spec"]["csi"]["driver"].as_str().unwrap_or(kind)
+            );
         };
         let node = match placement::find(volume, &self.all, &[running]) {
             Ok(node) => node,

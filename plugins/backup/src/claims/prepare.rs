@@ -29,6 +29,8 @@ pub(crate) struct Prepared {
     empty: Vec<Value>,
     /// The folders whose data are to be replaced, in the same form.
     full: Vec<Value>,
+    /// The PVCs whose folder among `empty` is only a stage for `backup/fill-claims`.
+    through_pods: Vec<String>,
 }
 
 pub(crate) fn converge(input: PrepareInput) -> Result<Prepared> {
@@ -59,14 +61,21 @@ pub(crate) fn converge(input: PrepareInput) -> Result<Prepared> {
             warn!("{key} has the same folder as {other}, and gets the newer backup, which is that one's");
             continue;
         }
-        let (host, path) = claim.folder.clone().map_or_else(|| locate(&cluster, &nodes, key), Ok)?;
+        let located = claim
+            .folder
+            .clone()
+            .map_or_else(|| locate(&cluster, &nodes, key, work.mover.is_some()), |it| Ok(Some(it)))?;
+        let is_moved = located.is_none();
+        let staged = || work.mover.as_ref().map(|mover| (mover.host.clone(), mover.folder(key)));
+        let (host, path) = located.or_else(staged).context("it has no folder")?;
+        prepared.through_pods.extend(is_moved.then(|| key.clone()));
         // The backup of an outer volume has this folder, too, but maybe from a moment at which its app ran.
         let mut others = work.claims.values().filter_map(|other| other.folder.as_ref());
         let is_nested = others.any(|(its_host, outer)| *its_host == host && path.starts_with(&format!("{outer}/")));
         if is_nested {
             warn!("{key} is inside another volume, whose copy of it is kept as {path}.before-...");
         }
-        let folders = if claim.replaces || is_nested { &mut prepared.full } else { &mut prepared.empty };
+        let folders = if claim.replaces && !is_moved || is_nested { &mut prepared.full } else { &mut prepared.empty };
         let key = item_key(&key.replace('/', "."));
         folders
             .push(json!({ "key": key, "host": host, "path": path, "name": claim.backup, "snapshot": claim.snapshot }));
@@ -102,13 +111,17 @@ fn create(cluster: &Cluster, key: &str, claim: &ClaimWork) -> Result<bool> {
     Ok(false)
 }
 
-/// Returns the host and path of a PVC that has just been bound.
-fn locate(cluster: &Cluster, nodes: &Nodes, key: &str) -> Result<(String, String)> {
+/// Returns the host and path of a PVC that has just been bound, unless it's filled through a pod.
+fn locate(cluster: &Cluster, nodes: &Nodes, key: &str, has_mover: bool) -> Result<Option<(String, String)>> {
     let claim: Value = cluster.get(&reference(CLAIM, key))?.context(format!("the PVC {key} is gone"))?;
     let volume = cluster.get(&ObjectRef::new("PersistentVolume", text(&claim, "/spec/volumeName")))?;
-    let folder = nodes.folder(&volume.context(format!("the volume of {key} is gone"))?, &[]);
+    let volume: Value = volume.context(format!("the volume of {key} is gone"))?;
+    if has_mover && nodes.needs_pod(&volume) {
+        return Ok(None);
+    }
+    let folder = nodes.folder(&volume, &[]);
     let folder = folder.map_err(|error| Error::failed(format!("{key} {}", error.message())))?;
-    Ok((folder.machine.name(), folder.path))
+    Ok(Some((folder.machine.name(), folder.path)))
 }
 
 /// Returns a pod that makes the scheduler choose a node for these PVCs. It never starts, so it needs no image.

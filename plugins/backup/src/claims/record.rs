@@ -36,6 +36,9 @@ pub(super) struct Record {
     pub(super) volume: Option<Value>,
     pub(super) created: String,
     pub(super) node: String,
+    /// Its folder on that node. It's empty if it was copied through a pod, and in older backups.
+    #[serde(default)]
+    pub(super) path: String,
     /// True if a workload mounted the PVC.
     pub(super) is_used: bool,
     /// The folders of the PVC that were mounted. The whole volume is the empty path.

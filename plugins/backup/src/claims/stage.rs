@@ -69,6 +69,9 @@ pub(crate) fn converge(input: StageInput) -> Result<()> {
         let key = format!("{namespace}/{name}");
         let live = all.iter().find(|it| record::key(it) == key).context(format!("the PVC {key} is gone"))?;
         let mut record = describe(&cluster, live, &all, machine.name())?;
+        if located["through_pod"] != true {
+            text(located, "/path").clone_into(&mut record.path);
+        }
         let users: Vec<&Workload> = workloads.iter().filter(|it| it.mounts(name)).collect();
         let mut own: BTreeSet<String> = users.iter().flat_map(|it| it.secrets()).map(str::to_owned).collect();
         let mut secrets = secrets.clone();
@@ -181,6 +184,7 @@ fn describe(cluster: &Cluster, live: &Value, all: &[Value], node: String) -> Res
         volume: is_static.then(|| record::manifest("PersistentVolume", &volume, &["spec"])),
         created: text(live, "/metadata/creationTimestamp").to_owned(),
         node,
+        path: String::new(),
         is_used: false,
         sub_paths: BTreeSet::new(),
         mount_paths: BTreeSet::new(),

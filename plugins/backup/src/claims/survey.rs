@@ -28,6 +28,12 @@ pub(crate) struct SurveyInput {
     selection: Selection,
     #[input(flatten)]
     classes: Classes,
+    /// The host that fills volumes through a pod, if they are in no folder of a node. If this is empty, those are refused.
+    #[input(default = "")]
+    mover: String,
+    /// The image of that pod. It needs `sh` and `tar`.
+    #[input(default = "docker.io/library/debian:12-slim")]
+    image: String,
     /// For the end of a recovery: fails if anything is left to restore. An empty `repository` is then only a warning.
     #[input(default = false)]
     prove: bool,

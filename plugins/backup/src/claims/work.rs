@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use runbook_backup_core::claim::COPIES;
 use runbook_sdk::prelude::*;
 
 #[derive(Default, Serialize, Deserialize)]
@@ -10,6 +11,25 @@ pub(super) struct Work {
     pub(super) claims: BTreeMap<String, ClaimWork>,
     /// The Secrets to restore, by NAMESPACE/NAME.
     pub(super) secrets: BTreeMap<String, SecretWork>,
+    #[serde(default)]
+    pub(super) mover: Option<Mover>,
+}
+
+/// The host that fills the volumes which only a pod reaches.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Mover {
+    pub(super) host: String,
+    /// The image of that pod.
+    pub(super) image: String,
+    /// The time of the survey, which keeps this restore's folders apart from those of others.
+    pub(super) stamp: i64,
+}
+
+impl Mover {
+    /// Returns the folder in which the data of a PVC wait.
+    pub(super) fn folder(&self, key: &str) -> String {
+        format!("{COPIES}/_staged/{}.{}", self.stamp, key.replace('/', "."))
+    }
 }
 
 #[derive(Serialize, Deserialize)]

@@ -33,7 +33,7 @@ pub(crate) struct Judged {
 }
 
 pub(crate) fn converge(wanted: Wanted) -> Result<Judged> {
-    let judged = judge(&read_all(&Machine::targets("nodes"), &wanted.path)?)?;
+    let judged = judge(&read_all(&Machine::targets("nodes"), &wanted.path, "")?)?;
     let level = if judged.well { run::Level::Info } else { run::Level::Warn };
     judged.summary.lines().for_each(|line| run::log(level, line));
     Ok(judged)

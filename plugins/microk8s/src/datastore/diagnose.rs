@@ -28,6 +28,9 @@ pub(crate) struct Wanted {
     /// The IP addresses of the nodes. If a node no longer has the address that dqlite knows, it gets the one in this list that it has.
     #[input(default)]
     addresses: Vec<String>,
+    /// The folder that `datastore/fetch` has filled. Unless it's empty, all nodes get those data.
+    #[input(default = "", pattern = "^(/.*)?$")]
+    backup: String,
 }
 
 /// The outputs of the step.
@@ -78,12 +81,15 @@ impl Plan {
 pub(crate) fn converge(wanted: Wanted) -> Result<Diagnosis> {
     let machines = Machine::targets("nodes");
     let states = machines.iter().map(status).collect::<Result<Vec<Status>>>()?;
-    let facts = read_all(&machines, &wanted.path)?;
+    let facts = read_all(&machines, &wanted.path, &wanted.backup)?;
     let check = |name: &str| {
         let machine = machines.iter().find(|machine| machine.name() == name).context("the node is no host")?;
         Integrity::read(machine, &wanted.path)
     };
-    let diagnosis = diagnose(&facts, &states, &wanted.source, &wanted.addresses, check)?;
+    let diagnosis = match wanted.backup.is_empty() {
+        true => diagnose(&facts, &states, &wanted.source, &wanted.addresses, check)?,
+        false => from_backup(&facts, &wanted.addresses)?,
+    };
     diagnosis.summary.lines().for_each(|line| warn!("{line}"));
     Ok(diagnosis)
 }
@@ -123,7 +129,7 @@ pub(super) fn diagnose(
                 Integrity::Damaged(_) if chosen.is_some() => rebuild(&survey, chosen, Some(serving), addresses)?,
                 Integrity::Damaged(said) => conflict!(
                     "the cluster serves on {}, but its database is damaged: {said}. Name a node whose data may be \
-                     whole as `source`, which stops all nodes, or restore a backup. Nothing was stopped\n{}",
+                     whole as `source`, which stops all nodes, or restore a backup with `source=backup`. Nothing was stopped\n{}",
                     names(serving.nodes.iter().copied()),
                     survey.describe(None).join("\n")
                 ),
@@ -134,6 +140,32 @@ pub(super) fn diagnose(
     require_restartable(&survey, &diagnosis.plan)?;
     require_room(&survey, &diagnosis.plan)?;
     Ok(diagnosis)
+}
+
+/// Plans to give all nodes the data of a backup, which the facts have in place of their own.
+fn from_backup(facts: &[Facts], addresses: &[String]) -> Result<Diagnosis> {
+    let survey = Survey::new(facts, Reach::Everything)?;
+    let source = survey.longest()?;
+    let known = survey.with_hosts(source.members_in(&source.data));
+    let members = present_members(&survey, &known, addresses)?;
+    let absent = known.iter().filter(|member| member.host.is_empty() && member.ip() != LOCALHOST);
+    let list = Vec::from_iter(members.iter().map(|one| format!("{} at {}", one.host, one.address))).join(", ");
+    let plan = Plan {
+        stop: survey.nodes.iter().map(|node| node.name().to_owned()).collect(),
+        is_chosen: true,
+        reconfigure: members != known,
+        members,
+        ..Plan::from(source, &source.data)
+    };
+    let name = source.name();
+    ensure!(!plan.reconfigure || source.facts.has_shell, "the members have to change, but {name} has no dqlite shell");
+    require_restartable(&survey, &plan)?;
+    require_room(&survey, &plan)?;
+    let summary = format!(
+        "MicroK8s stops on {}, which kills all pods there, and gets the backup\nThe members will be {list}",
+        names(&survey.nodes)
+    );
+    Ok(Diagnosis { summary, fence: absent.map(|member| member.ip().to_owned()).collect(), plan })
 }
 
 fn names<'n, 'a: 'n>(nodes: impl IntoIterator<Item = &'n Node<'a>>) -> String {

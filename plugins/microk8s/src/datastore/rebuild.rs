@@ -26,6 +26,9 @@ pub(crate) struct Wanted {
     copy: TargetPath,
     /// The output `plan` of `microk8s/diagnose`.
     plan: Plan,
+    /// The input `backup` of `microk8s/diagnose`.
+    #[input(default = "", pattern = "^(/.*)?$")]
+    backup: String,
 }
 
 /// The parts of a new datastore, for `scripts/stage.py`.
@@ -46,7 +49,7 @@ pub(super) struct Recipe {
     reconfigure: bool,
 }
 
-pub(crate) fn converge(Wanted { path, copy, plan }: Wanted) -> Result<()> {
+pub(crate) fn converge(Wanted { path, copy, plan, backup }: Wanted) -> Result<()> {
     let machines = Machine::targets("nodes");
     let archive = format!("{}.new", &*copy);
     let mut waiting = Vec::new();
@@ -66,11 +69,13 @@ pub(crate) fn converge(Wanted { path, copy, plan }: Wanted) -> Result<()> {
         }
     }
     if !waiting.is_empty() {
-        let facts = read_all(&machines, &path)?;
+        let facts = read_all(&machines, &path, &backup)?;
         // After an interruption, the folders may be half replaced, so only the archive counts.
         let source = match holder {
             Some(machine) => machine,
-            None => stage(&machines, &recipe(&facts, &plan)?, &path, &archive)?,
+            None => {
+                stage(&machines, &recipe(&facts, &plan)?, if backup.is_empty() { &path } else { &backup }, &archive)?
+            }
         };
         holder = Some(source);
         let certified = Vec::from_iter(facts.iter().filter(|it| it.has_certificate()).map(|it| it.node.as_str()));
@@ -90,8 +95,9 @@ pub(crate) fn converge(Wanted { path, copy, plan }: Wanted) -> Result<()> {
                 None => replace,
             };
             let checksums = machine.cmd(["sh", "-c", CHECKSUMS, "checksums", &path]).privileged();
+            let origin = if backup.is_empty() { source.name() } else { "the backup".to_owned() };
             replace
-                .change(format!("replace the datastore of {} with the data of {}", member.host, source.name()))
+                .change(format!("replace the datastore of {} with the data of {origin}", member.host))
                 .done_when(is_replaced(machine, &path, &copy))
                 .undo(folder(machine, "restore", &path, &copy))
                 .checked_by(checksums)

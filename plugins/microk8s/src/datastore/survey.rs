@@ -5,15 +5,22 @@ use std::collections::BTreeMap;
 
 use runbook_sdk::prelude::*;
 
-use super::facts::{Facts, Member};
+use super::facts::{Facts, Folder, Member};
 use super::history::{History, Positions, Reach, Run, runs};
 
 /// The address of a node that has never been in a cluster with others.
 pub(super) const LOCALHOST: &str = "127.0.0.1";
 
-/// Reads the facts of the step's hosts.
-pub(super) fn read_all(machines: &[Machine], path: &str) -> Result<Vec<Facts>> {
-    machines.iter().map(|machine| Facts::read(machine, path)).collect()
+/// Reads the facts of the step's hosts. Unless `backup` is empty, that folder takes the place of their data.
+pub(super) fn read_all(machines: &[Machine], path: &str, backup: &str) -> Result<Vec<Facts>> {
+    let read = |machine| {
+        let mut facts = Facts::read(machine, path)?;
+        if !backup.is_empty() && !facts.is_worker {
+            facts.folder = Folder { yaml: facts.folder.yaml, ..Facts::read(machine, backup)?.folder };
+        }
+        Ok(facts)
+    };
+    machines.iter().map(read).collect()
 }
 
 /// A control-plane node, with what its files give.
@@ -209,7 +216,10 @@ impl<'a> Survey<'a> {
         match with_data.reduce(|best, node| if rank(node, best) > rank(best, node) { node } else { best }) {
             Some(newest) => Ok(newest),
             None => {
-                fail!("no node has data that dqlite could load: restore a backup\n{}", self.describe(None).join("\n"))
+                fail!(
+                    "no node has data that dqlite could load: restore a backup, with `cluster_repository`\n{}",
+                    self.describe(None).join("\n")
+                )
             }
         }
     }

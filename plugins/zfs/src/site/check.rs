@@ -41,6 +41,9 @@ pub(crate) struct Wanted {
     /// For a take-over: name of the snapshot to use, or "newest". By default, that of the last whole refresh.
     #[input(default)]
     snapshot: String,
+    /// For a refresh: production's data are right, although nearly all are gone.
+    #[input(default = false)]
+    accept: bool,
     /// For a failback: how many MiB are sent at once.
     #[input(default = 1024, minimum = 1)]
     part: u64,
@@ -76,6 +79,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Checked> {
                      canmount=noauto",
                     unmounted.join(" ")
                 );
+            }
+            if !wanted.accept {
+                loss::refuse_emptied_source(&production()?, &standby, layout)?;
             }
             Vec::new()
         }
@@ -141,6 +147,7 @@ fn planned_move(standby: &Machine, layout: Layout<'_>, pools: &mut Pools, state:
     }
     let production = production()?;
     let sources = read_production(&production, layout)?;
+    loss::refuse_emptied_source(&production, standby, layout)?;
     let mut members = Vec::new();
     for route in Route::all(layout, (&production, &sources, Side::Source), (standby, pools, Side::Copy))? {
         require_unchanged(&route, &sources.host, &pools.host)?;

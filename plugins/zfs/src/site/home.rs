@@ -58,7 +58,9 @@ pub(super) fn is_needed(production: &Machine, layout: Layout<'_>, state: &State)
     for entry in layout.0 {
         let origin = state.live(&entry.live).and_then(|live| Some(live.origin.as_deref()?.split_once('@')?.1));
         let source = crate::dataset::find(production, &entry.source)?;
-        if origin.zip(source).is_none_or(|(origin, source)| source.snapshot(Some(origin), "").is_err()) {
+        let kept = origin.zip(source).filter(|(origin, source)| source.snapshot(Some(origin), "").is_ok());
+        let Some((origin, _)) = kept else { return Ok(true) };
+        if super::loss::of_files(production, &entry.source, origin)?.is_some() {
             return Ok(true);
         }
     }

@@ -40,29 +40,74 @@ pub(super) fn of_datasets(
         let Some(copy) = find(standby, &entry.copy)?.filter(|copy| !copy.snapshots.is_empty()) else { continue };
         let (name, host) = (&entry.source, production.name());
         let Some(source) = find(production, name)? else { return Ok(Some(format!("{host} has no dataset {name}"))) };
-        let mut known = copy.snapshots.iter().chain(state.live(&entry.live).into_iter().flat_map(|it| &it.snapshots));
-        if !known.any(|snapshot| source.by_guid(&snapshot.guid).is_some()) {
+        let known = copy.snapshots.iter().chain(state.live(&entry.live).into_iter().flat_map(|it| &it.snapshots));
+        let Some(common) = known.filter_map(|snapshot| source.by_guid(&snapshot.guid)).max_by_key(|it| it.created)
+        else {
             return Ok(Some(format!(
                 "{name} on {host} has no snapshot in common with its copy, as if it was made anew"
             )));
+        };
+        if let Some(loss) = of_files(production, name, &common.name)? {
+            return Ok(Some(loss));
         }
     }
     Ok(None)
+}
+
+/// Refuses to copy a dataset that has lost nearly all of its data since it was last copied.
+pub(super) fn refuse_emptied_source(production: &Machine, standby: &Machine, layout: Layout<'_>) -> Result<()> {
+    for entry in layout.0 {
+        let Some((source, copy)) = find(production, &entry.source)?.zip(find(standby, &entry.copy)?) else { continue };
+        let Some(common) = copy.snapshots.iter().rev().find_map(|it| source.by_guid(&it.guid)) else { continue };
+        if let Some(loss) = of_files(production, &entry.source, &common.name)? {
+            conflict!(
+                "{loss}, so the standby keeps its copy. To serve that, run dr-site-activate.toml without `planned`. If the \
+                 change is right, run dr-site-refresh.toml once with `--var accept=true`, after `runbook update`"
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Says so if a dataset and its children have less than a tenth of what they had in a snapshot.
+pub(super) fn of_files(machine: &Machine, dataset: &str, snapshot: &str) -> Result<Option<String>> {
+    let listed = list_sizes(machine, dataset)?;
+    let rows = || listed.lines().filter_map(|line| line.split_once('\t'));
+    let all = Vec::from_iter(rows().filter(|(name, _)| !name.contains('@')).map(|(name, _)| name.to_owned()));
+    let bytes = rows().filter(|(name, _)| !name.contains('@')).filter_map(|(_, bytes)| bytes.parse().ok());
+    let now = bytes.fold(0, u64::saturating_add);
+    let then = *sizes(&listed, &all).get(snapshot).context(format!("zfs gives no size of {dataset}@{snapshot}"))?;
+    Ok(has_collapsed(then, now).then(|| {
+        format!(
+            "{dataset} on {} has only {}, and had {} when it was copied",
+            machine.name(),
+            time::size(now),
+            time::size(then)
+        )
+    }))
+}
+
+fn has_collapsed(then: u64, now: u64) -> bool {
+    then >= SMALL && then / 10 > now
+}
+
+fn list_sizes(machine: &Machine, dataset: &str) -> Result<String> {
+    let get = machine.cmd(["zfs", "get", "-Hp", "-r", "-o", "name,value", "referenced", dataset]);
+    Ok(get.privileged().reads(ALL).observe()?.ok()?.text())
 }
 
 /// Refuses a refresh that has brought less than a tenth of what an earlier one did.
 pub(super) fn refuse_emptied_copy(standby: &Machine, layout: Layout<'_>, basis: &Basis<'_>) -> Result<()> {
     for entry in layout.0 {
         let Some((Side::Copy, taken)) = basis.snapshot_for(&entry.live) else { continue };
-        let get = standby.cmd(["zfs", "get", "-Hp", "-r", "-o", "name,value", "referenced", &entry.copy]);
-        let listed = get.privileged().reads(ALL).observe()?.ok()?.text();
+        let listed = list_sizes(standby, &entry.copy)?;
         let members = basis.members.iter().filter(|member| member.entry.live == entry.live);
         let sizes = sizes(&listed, &Vec::from_iter(members.map(|member| member.at(Side::Copy))));
         let now = *sizes.get(taken).context(format!("zfs gives no size of {}@{taken}", entry.copy))?;
         let copy = existing(standby, &entry.copy)?;
         let earlier = copy.snapshots.iter().take_while(|snapshot| snapshot.name != taken);
         let mut earlier = earlier.filter_map(|it| Some((it, *sizes.get(it.name.as_str())?))).collect::<Vec<_>>();
-        earlier.retain(|(_, size)| *size >= SMALL && size / 10 > now);
+        earlier.retain(|(_, size)| has_collapsed(*size, now));
         if let Some((full, size)) = earlier.last() {
             conflict!(
                 "the last refresh has brought only {} of {}, and that of {} had {}. To start with those data, add \

@@ -14,7 +14,7 @@ use crate::claims::nodes::Folder;
 use crate::claims::record::{self, LAST_APPLIED, annotation, name, reference, split, text};
 use crate::claims::secrets;
 use crate::claims::selection::SECRET;
-use crate::claims::work::{ClaimWork, SecretWork, Work};
+use crate::claims::work::{ClaimWork, Mover, SecretWork, Work};
 use crate::holds;
 use crate::repository::seconds_now;
 use crate::store::Store;
@@ -49,7 +49,9 @@ impl Refusals {
 
 impl Survey<'_> {
     pub(super) fn decide(&self) -> Result<Work> {
-        let (mut work, mut refusals) = (Work::default(), Refusals::default());
+        let (host, image) = (self.input.mover.clone(), self.input.image.clone());
+        let mover = (!host.is_empty()).then(|| Mover { host, image, stamp: seconds_now() });
+        let (mut work, mut refusals) = (Work { mover, ..Work::default() }, Refusals::default());
         for (backup, target) in &self.backups {
             match self.claim(backup, target, &mut refusals) {
                 Ok(due) => work.claims.extend(due.map(|due| (target.clone(), due))),
@@ -86,10 +88,14 @@ impl Survey<'_> {
             replaces: false,
         };
         let folder = self.place(backup, target, &mut work)?.map(Folder::resolved).transpose()?;
-        work.replaces = folder.as_ref().map(Folder::has_data).transpose()? == Some(true);
-        work.folder = folder.as_ref().map(|folder| (folder.machine.name(), folder.path.clone()));
-
         let live = self.live.get(target).filter(|live| annotation(live, RESTORING).is_none());
+        // Only a pod could look into it, so it may have data.
+        let is_unseen = folder.is_none() && self.live.get(target).is_some_and(|it| it["status"]["phase"] == "Bound");
+        work.replaces = match &folder {
+            Some(folder) => folder.has_data()?,
+            None => is_unseen && (live.is_some() || selection.replaces(backup.key)),
+        };
+        work.folder = folder.as_ref().map(|folder| (folder.machine.name(), folder.path.clone()));
         let restored_from = live.and(self.restored_from(target)).filter(|id| backup.history.iter().any(|it| it.is(id)));
         let is_source =
             live.zip(work.folder.as_ref()).is_some_and(|(live, (_, path))| history::is_of(snapshot, live, path));
@@ -104,6 +110,12 @@ impl Survey<'_> {
             && !(selection.replaces(backup.key) && self.usage(backup, target).changed_password()?.is_some());
         let is_unfinished = live.is_none() && self.live.contains_key(target);
         let mut loss = is_unfinished.then(|| "has files from a restore that didn't finish".to_owned());
+        if is_unseen && live.is_some() {
+            if is_in_place && restored_from == Some(&snapshot.id) || self.input.describe {
+                return Ok(None);
+            }
+            loss = Some("is only reached through a pod, so nothing says whether it still has its data".to_owned());
+        }
         if let Some((live, folder)) = live.zip(folder.as_ref()).filter(|_| is_in_place) {
             loss = if work.replaces { self.loss(backup, live, folder)? } else { None };
             let is_empty_as_saved = !work.replaces && backup.before_loss().is_none() && self.is_empty(backup)?;
@@ -171,6 +183,12 @@ impl Survey<'_> {
         self.volumes.iter().find(|volume| name(volume) == wanted)
     }
 
+    /// Returns the folder of a volume, unless the mover reaches it through a pod.
+    fn folder(&self, volume: &Value, running: &[String]) -> Result<Option<Folder<'_>>> {
+        let is_moved = !self.input.mover.is_empty() && self.nodes.needs_pod(volume);
+        (!is_moved).then(|| self.nodes.folder(volume, running)).transpose()
+    }
+
     /// Notes the objects and nodes that a PVC needs. Returns its folder, unless a provisioner has yet to make that.
     fn place(&self, backup: &Backup<'_>, target: &str, work: &mut ClaimWork) -> Result<Option<Folder<'_>>> {
         let live = self.live.get(target);
@@ -183,7 +201,7 @@ impl Survey<'_> {
                 fail!("has lost its volume: delete the PVC, and it's made anew");
             };
             let pods = self.users(target).into_iter().filter_map(|it| it.object["spec"]["nodeName"].as_str());
-            return self.nodes.folder(volume, &Vec::from_iter(pods.map(str::to_owned))).map(Some);
+            return self.folder(volume, &Vec::from_iter(pods.map(str::to_owned)));
         }
 
         let nodes = self.nodes.for_volume(&work.former_node)?;
@@ -219,7 +237,7 @@ impl Survey<'_> {
                 text(taken, "/status/phase")
             );
         }
-        let folder = existing.or(volume.as_ref()).map(|volume| self.nodes.folder(volume, &work.nodes)).transpose()?;
+        let folder = existing.or(volume.as_ref()).map(|volume| self.folder(volume, &work.nodes)).transpose()?.flatten();
         work.objects = [Some(namespace), volume, Some(claim)].into_iter().flatten().collect();
         Ok(folder)
     }

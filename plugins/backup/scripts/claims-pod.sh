@@ -1,0 +1,89 @@
+# Copies the files of a volume out of a pod, or into it: VERB NAMESPACE POD UID FOLDER [ASIDE]
+# The pod has the volume at /volume. The files only pass through this host's kubectl.
+set -eu
+PATH=$PATH:/usr/local/bin:/snap/bin
+namespace=$1 pod=$2 uid=$3 folder=$4 aside=${5:-}
+new=/volume/.runbook-new
+
+fail() {
+  printf '%s\n' "$*" >&2
+  exit 1
+}
+
+# Sets $kubectl to the first of the usual ways that leads to this very pod.
+find_kubectl() {
+  own=$(getent passwd "${SUDO_USER:-${DOAS_USER:-root}}" | cut -d : -f 6)/.kube/config
+  for kubectl in 'microk8s kubectl' 'k3s kubectl' 'kubectl --kubeconfig=/etc/kubernetes/admin.conf' "kubectl --kubeconfig=$own"; do
+    found=$($kubectl --request-timeout=30s -n "$namespace" get pod "$pod" -o 'jsonpath={.metadata.uid}' 2> /dev/null) || continue
+    [ "$found" != "$uid" ] || return 0
+  done
+  fail "no kubectl on this host reaches the cluster: install one, with a kubeconfig in $own"
+}
+
+in_pod() { $kubectl -n "$namespace" exec -i "$pod" -- "$@"; }
+
+# Prints the number of files in the folder $0, and their bytes.
+# shellcheck disable=SC2016 # Another shell runs it.
+amount='cd "$0" && find . -type f -exec stat -c %s {} + | awk "{ sum += \$1 } END { printf \"%d %.0f\\n\", NR, sum }"'
+
+# A stream of kubectl can end early without an error.
+compare() {
+  there=$(in_pod sh -c "$amount" "$1" < /dev/null)
+  here=$(sh -c "$amount" "$2")
+  [ "$there" = "$here" ] || fail "the pod has $there files and bytes, and this host $here: the copy isn't whole"
+}
+
+copy_out() {
+  part=${folder%/*}/.part
+  (umask 077 && mkdir -p "${folder%/*}")
+  rm -rf "$folder" "$part" "$part.failed"
+  needed=$(in_pod du -sk /volume < /dev/null | cut -f 1)
+  free=$(df -Pk "${folder%/*}" | awk 'NR == 2 { print $4 }')
+  [ "$((${needed:?} * 2))" -le "$free" ] || fail "its copy takes $((needed / 1024)) MiB, more than half of the free room in ${folder%/*}"
+  mkdir "$part"
+  trap 'rm -rf "$part" "$part.failed"' EXIT
+  { in_pod tar -C /volume --numeric-owner -cf - . < /dev/null || : > "$part.failed"; } | tar -C "$part" --numeric-owner -xpf -
+  [ ! -e "$part.failed" ] || exit 1
+  compare /volume "$part"
+  sync -f "$part"
+  mv "$part" "$folder"
+}
+
+# Runs in the pod. $new.whole says that the old files are out of the way, so that this can be repeated.
+# shellcheck disable=SC2016 # Another shell runs it.
+exchange='set -e; cd /volume; new=$0 aside=$1
+  if [ ! -e $new.whole ]; then
+    [ -z "$aside" ] || { mkdir -p "$aside"; find . -mindepth 1 -maxdepth 1 ! -name ".runbook-*" ! -name lost+found -exec mv {} "$aside" ";"; }
+    sync; : > $new.whole
+  fi
+  [ ! -d lost+found ] || rm -rf $new/lost+found
+  chown "$(stat -c %u:%g $new)" . && chmod "$(stat -c %a $new)" . || echo "the volume keeps its owner and mode" >&2
+  find $new -mindepth 1 -maxdepth 1 | while IFS= read -r entry; do [ -e "${entry##*/}" ] || mv "$entry" .; done
+  sync'
+
+fill() {
+  entries=$(in_pod ls -A /volume < /dev/null)
+  if ! printf '%s\n' "$entries" | grep -qxF "${new##*/}.whole"; then
+    [ -n "$aside" ] || ! printf '%s\n' "$entries" | grep -qvxE '|lost\+found|\.runbook-.*' || exit 3
+    in_pod sh -c "rm -rf $new && mkdir $new" < /dev/null
+    tar -C "$folder" --numeric-owner -cf - . | in_pod tar -C $new --numeric-owner -xpf -
+    compare $new "$folder"
+  fi
+  in_pod sh -c "$exchange" $new "$aside" < /dev/null
+  : > "$folder.copied"
+  sync "$folder.copied"
+}
+
+copy_in() {
+  [ -e "$folder.copied" ] || fill
+  in_pod rm -rf $new.whole $new < /dev/null
+  rm -rf "$folder"
+}
+
+case $folder in *..* | *[!A-Za-z0-9_./-]*) exit 2 ;; /var/lib/runbook-claims/?*/?*) ;; *) exit 2 ;; esac
+case $0 in
+  out) find_kubectl; copy_out ;;
+  in) find_kubectl; copy_in ;;
+  is-in) [ -e "$folder.copied" ] && [ ! -e "$folder" ] ;;
+  *) exit 2 ;;
+esac
