@@ -1,4 +1,4 @@
-//! The recovery that the project is for: a night of `claims-save.toml`, a dead disk, and `dr.toml` on an empty cluster.
+//! The recovery that the project is for: `init` with its first backup, a dead disk, and `dr.toml` on an empty cluster.
 
 use runbook_tests::{LOGIN_PLAIN, cuts, every_cut};
 
@@ -56,7 +56,8 @@ fn lost_home() -> (Home, [String; 4]) {
     ));
 
     home.run(&["ready", "dr.toml"]).code(10).stdout_has("no backup of a PVC");
-    home.run(&["exec", "claims-save.toml"]).ok().stderr_has("copy dns/data-dns-0 on the node").nowhere("hush-");
+    let evening = home.first_evening().ok().stdout_has("has all 1101 objects").stdout_has("saved and proven");
+    evening.stdout_has("copy dns/data-dns-0 on the node").nowhere("hush-");
     assert_eq!(
         on(home.host(), "find /run/runbook-claims /run/runbook-pulumi /var/lib/runbook-claims -type f || true"),
         ""

@@ -26,6 +26,18 @@ printf 'Filename: ./restic.deb\nSize: %s\nSHA256: %.64s\n' $(stat -c %s restic.d
 echo 'deb [trusted=yes] file:/srv/apt ./' > /etc/apt/sources.list
 "#;
 
+/// Starts dqlite with the files and the table of MicroK8s' datastore.
+const START_DATASTORE: &str = r#"
+cd /var/snap/microk8s/current; mkdir -p certs var/kubernetes/backend /run/dqlite; ln -s /snap/bin/microk8s /usr/local/bin/ || :
+for key in certs/ca.key certs/serviceaccount.key var/kubernetes/backend/cluster.key; do echo key > $key; done
+ln -s $PWD/var/kubernetes/backend /run/dqlite/127.0.0.1:19001
+setsid dqlite-demo --dir /run/dqlite --db 127.0.0.1:19001 --api 127.0.0.1:19002 < /dev/null > /var/log/dqlite 2>&1 &
+ask() { timeout 60 dqlite -s 127.0.0.1:19001 demo "$1"; }
+ask 'CREATE TABLE kine (id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT, deleted INTEGER DEFAULT 0, value BLOB)'
+for n in $(seq 1100); do echo "INSERT INTO kine (name) VALUES ('/registry/configmaps/a/$n')"; done | dqlite -s 127.0.0.1:19001 demo > /dev/null
+ask "INSERT INTO kine (name, value) VALUES ('/registry/namespaces/kube-system', '$(cat /proc/sys/kernel/random/uuid)')"
+"#;
+
 /// A fresh cluster, with the machine that stands for its node. Everything of it goes when this is dropped.
 struct Node {
     state: PathBuf,
@@ -163,6 +175,29 @@ impl Home {
         let record = format!("{} nas.home\n", self.nas.host("h1").address());
         fs::write(self.folder("dns", "data-dns-0").join("hosts"), record).expect("the volume is there");
         on(self.host(), "timeout 120 sh -c 'until getent hosts nas.home; do sleep 1; done'");
+    }
+
+    /// Gives the node a datastore, and runs `runbook init`. That is a real dqlite, but the API server doesn't use it.
+    pub(crate) fn first_evening(&self) -> Outcome {
+        let (lab, host) = (self.lab(), self.host());
+        let shell = fs::read(tests_dir().join("standins/dqlite/dqlite")).expect("it is there");
+        host.machine().put("/snap/microk8s/current/bin/dqlite", shell, 0o755);
+        on(host, START_DATASTORE);
+        let login = format!(
+            "HostName {}\nPort {}\nUser {LOGIN_FREE}\nIdentityFile {:?}",
+            host.address(),
+            host.port(),
+            lab.identity()
+        );
+        self.sh(&format!(
+            "rm hosts.toml claims-save.toml; mkdir -p ~/.ssh; echo 'Host node1\n{login}' > ~/.ssh/config; cp {:?} ~/.ssh/known_hosts",
+            lab.known_hosts()
+        ));
+        let repository = self.repository();
+        let answers =
+            [("[node1]: ", ""), ("[house]: ", ""), ("[y/n] ", "y"), ("be? [] ", &repository), ("[here] ", "none")];
+        let init = behind(&["nsenter", &format!("--net=/run/netns/{}", netns())], &self.env.command(&["init"]));
+        self.env.command_at_a_terminal(&init, &answers).nowhere("correct-horse").nowhere(RESTIC_PASSWORD)
     }
 
     /// Copies the shipped recoveries, and enters the answers and the login of today's node.

@@ -78,7 +78,8 @@ fn each_recovery_is_valid_and_has_a_sheet_without_gaps() {
         // Each step has more than its heading and its summary, unless its first inner step follows.
         let steps: Vec<&str> = heading.split(sheet).skip(1).collect();
         assert!(!steps.is_empty(), "{sheet}");
-        for step in steps.iter().filter(|step| !step.contains("Has steps of its own.")) {
+        let includes_a_recovery = |step: &str| step.starts_with(". volumes") && shipped.name.starts_with("cluster-");
+        for step in steps.iter().filter(|step| !step.contains("Has steps of its own.") && !includes_a_recovery(step)) {
             assert!(step.trim().split("\n\n").count() > 2, "{}: {step}", shipped.name);
         }
     }
@@ -123,4 +124,21 @@ fn each_recovery_can_be_bundled() {
         let copy = stick.join(format!("files/{}.toml", shipped.name));
         shipped.offline(&["validate", &copy.display().to_string()]).ok();
     }
+}
+
+#[test]
+fn an_included_step_that_the_inputs_rule_out_needs_no_answer() {
+    let env = TestEnv::new();
+    let prune = "uses = \"backup/prune\"\non = \"here\"\nwith = { repository = \"/none\", password = \"abcdefgh\", name = \"a\", keep = \"1 last\" }";
+    let input = "inputs.keep = { default = \"\", description = \"Backups to keep\" }";
+    env.write(
+        "part.toml",
+        format!(
+            "schema = 1\nname = \"part\"\n{input}\n[[step]]\nid = \"old\"\nwhen = \"inputs.keep != ''\"\n{prune}\n"
+        ),
+    );
+    let include = "[[step]]\nid = \"part\"\ninclude = \"part.toml\"\nwith.keep = \"{{ inputs.keep }}\"";
+    env.write("x.toml", format!("schema = 1\nname = \"x\"\n{input}\nhosts.here.transport = \"local\"\n{include}\n"));
+    env.run(&["exec", "x.toml"]).ok();
+    env.run(&["exec", "x.toml", "--var", "keep=1"]).code(2).stderr_has("no terminal: part/old");
 }

@@ -58,8 +58,15 @@ fn after_init_a_control_plane_comes_back_without_its_data_and_on_new_machines() 
     };
     let saved = (nodes.map(state), Story::photos(house.lab.host("h1")));
     let restore = || {
-        let words =
-            ["--approve", "stopped=restore", "--abandon", "--skip-tags", "kernel", "--var", "packages=http://127.0.0.1:8000"];
+        let words = [
+            "--approve",
+            "stopped=restore",
+            "--abandon",
+            "--skip-tags",
+            "kernel",
+            "--var",
+            "packages=http://127.0.0.1:8000",
+        ];
         house.run("exec", "etcd-restore.toml", &words).ok();
         assert_eq!((nodes.map(state), Story::photos(house.lab.host("h1"))), saved);
     };

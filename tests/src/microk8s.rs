@@ -62,8 +62,11 @@ impl Microk8s {
         // One directory for all of them, in which each machine has its own (see below): containerd's own layers may not lie on an
         // overlay.
         let common = (commons.path().to_owned(), commons.path().to_owned());
-        let mut spec =
-            MachineSpec { binds: vec![common], netns, ..System::Debian13("containerd runc python3 restic").into() };
+        let mut spec = MachineSpec {
+            binds: vec![common],
+            netns,
+            ..System::Debian13("containerd runc python3 restic go-dqlite").into()
+        };
         spec.binds.extend(binds.iter().map(|(from, to)| ((*from).to_owned(), PathBuf::from(to))));
         let lab = SshLab::start_with(n, spec);
         let nodes = Self { lab, commons };

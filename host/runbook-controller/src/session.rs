@@ -2,6 +2,7 @@
 //!
 //! Nothing here connects to a target.
 
+mod foresight;
 mod selection;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +11,7 @@ use std::sync::Arc;
 
 use runbook_engine::run::SessionHeader;
 use runbook_engine::scope::Inputs;
-use runbook_language::expr::{self, ExprError, Scope};
+use runbook_language::expr::{ExprError, Scope};
 use runbook_language::plan::{InputType, Runbook, Step, Uses};
 use runbook_model::event::PluginPin;
 use runbook_model::redact::MIN_SECRET_CHARS;
@@ -277,58 +278,4 @@ impl Session {
         let first = self.from.as_ref().and_then(|from| steps.iter().position(|step| step.id == *from)).unwrap_or(0);
         steps.iter().enumerate().skip(first).filter(|(_, step)| self.only.is_empty() || self.only.contains(&step.id))
     }
-
-    /// Returns the selected steps, except those whose `when` or `unless` the inputs already rule out.
-    pub(crate) fn steps_that_may_run(&self) -> Vec<&Step> {
-        self.steps_not_ruled_out(&self.scope())
-    }
-
-    /// Returns the clusters that a run may need with these inputs and hosts.
-    pub(crate) fn needed_clusters(&self) -> BTreeSet<String> {
-        let early_value = |template: &Value, scope: &Scope| {
-            let references = expr::syntax::references_of_text(template.as_str()?);
-            let is_early = references.iter().all(|reference| is_known_early(&reference.root));
-            Some(expr::render(template, scope).ok().filter(|it| is_early && it.unknown.is_empty())?.value)
-        };
-        let mut scope = self.scope();
-        for (name, template) in self.runbook.steps.iter().flat_map(|step| &step.lets) {
-            if let Some(value) = early_value(template, &scope) {
-                scope.unknown.remove(&format!("vars.{name}"));
-                scope.vars.insert(name.clone(), value);
-            }
-        }
-
-        let mut clusters = BTreeSet::new();
-        for step in self.steps_not_ruled_out(&scope) {
-            let items = step.for_each.as_ref().and_then(|items| early_value(items, &scope));
-            if items == Some(Value::Array(Vec::new())) {
-                continue;
-            }
-            clusters.extend(step.cluster.clone());
-            if let Uses::Include { runbook, .. } = &step.uses {
-                walk(runbook, &mut |inner| clusters.extend(inner.cluster.clone()));
-            }
-        }
-        clusters
-    }
-
-    fn steps_not_ruled_out(&self, scope: &Scope) -> Vec<&Step> {
-        let is = |source: &Option<String>, value: bool| {
-            let source = source.as_deref().filter(|source| expr::uses_only(source, is_known_early));
-            source.is_some_and(|source| matches!(expr::condition(source, scope), Ok(Some(found)) if found == value))
-        };
-        let is_off = |when: &Option<String>, unless: &Option<String>| is(when, false) || is(unless, true);
-
-        let mut is_off_by_block = vec![false; self.runbook.steps.len()];
-        for block in self.runbook.blocks.iter().filter(|block| is_off(&block.when, &block.unless)) {
-            is_off_by_block[block.first..block.end].fill(true);
-        }
-        let steps = self.selected_steps().filter(|(index, _)| !is_off_by_block[*index]).map(|(_, step)| step);
-        steps.filter(|step| !is_off(&step.when, &step.unless)).collect()
-    }
-}
-
-/// True for the names in expressions that don't depend on a run.
-fn is_known_early(name: &str) -> bool {
-    matches!(name, "inputs" | "vars" | "hosts")
 }

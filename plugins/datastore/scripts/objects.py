@@ -161,7 +161,8 @@ def main(folder: str) -> None:
         "revision": revision,
         "cluster": (uid[0].decode() if uid else "") if IDENTITY in names else None,
         "fits_token": fits_token(names) if os.path.exists("token") else None,
-        "leader": int(read("../leader")) if os.path.exists("../leader") else 0,
+        # A newer shell of dqlite prints a heading first.
+        "leader": int(read("../leader").split()[-1]) if os.path.exists("../leader") else 0,
         "is_spare": is_spare(),
         "files": key_files(),
     }

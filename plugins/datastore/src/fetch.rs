@@ -112,7 +112,13 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Fetched> {
             ensure!(ended.code == 0, "{} can't fetch the backup: {}", machine.name(), restic_error(&ended));
         }
     }
-    Ok(Fetched { folder: format!("{FETCHED}/datastore"), time: chosen.seconds(), minor: saved_minor, fresh, summary: lines.join("\n") })
+    Ok(Fetched {
+        folder: format!("{FETCHED}/datastore"),
+        time: chosen.seconds(),
+        minor: saved_minor,
+        fresh,
+        summary: lines.join("\n"),
+    })
 }
 
 /// Says what each host has in place of the saved cluster. Returns `None` if one may still have that.

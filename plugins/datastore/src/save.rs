@@ -101,7 +101,8 @@ fn copy(machine: &Machine, wanted: &Wanted, folder: &str) -> Result<(Distributio
         temporary(snapshot.privileged(), "take a snapshot of etcd")?;
     }
     let tag = |(start, fact)| Some(format!("{start}{}", node.value(fact).filter(|it| !it.contains([',', ' ']))?));
-    let tags = [(VERSION_TAG, "version"), (AUTHORITY_TAG, "authority")].into_iter().filter(|_| !is_talos).filter_map(tag);
+    let tags =
+        [(VERSION_TAG, "version"), (AUTHORITY_TAG, "authority")].into_iter().filter(|_| !is_talos).filter_map(tag);
     Ok((distribution, tags.chain([format!("{KIND_TAG}{}", distribution.word())]).collect()))
 }
 

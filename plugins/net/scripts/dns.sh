@@ -4,10 +4,17 @@ set -eu
 server=$1 zone=$2 name=$3 key=$4
 shift 4
 
+# Prints the records of a type. An empty answer only counts if the server says that there are none.
+records() {
+  answer=$(dig +noall +comments +answer "@$server" "$name" "$1") || return
+  printf '%s\n' "$answer" | grep -qE 'status: (NOERROR|NXDOMAIN),' || return
+  printf '%s\n' "$answer" | awk '/^[^;]/ { print $5 }'
+}
+
 look() {
   # dig also ends with 0 if the server refuses the key, but then it prints no record.
   dig -k "$key" "@$server" "$zone" SOA +short | grep -q '^[^;]'
-  addresses=$(dig +short "@$server" "$name" A && dig +short "@$server" "$name" AAAA)
+  addresses=$(records A && records AAAA)
   printf '%s\n' "$addresses" | sort
 }
 

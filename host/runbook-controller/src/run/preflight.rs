@@ -79,35 +79,32 @@ struct OpenQuestions {
 
 impl OpenQuestions {
     fn of(session: &Session, past: &History) -> Self {
-        let (settled, may_run) = (settled_steps(past), session.steps_that_may_run());
-        let ahead: HashSet<&str> =
-            may_run.iter().map(|step| step.id.as_str()).filter(|id| !settled.contains(id)).collect();
-        let steps = session.runbook.steps.iter().filter(|step| ahead.contains(step.id.as_str()));
-        let mut open = Self::default();
-        steps.for_each(|step| open.add(step, "", session.catalog.as_ref()));
+        let (settled, mut open) = (settled_steps(past), Self::default());
+        for (path, step) in session.all_steps_that_may_run() {
+            if !settled.contains(path.split('/').next().unwrap_or_default()) {
+                open.add(step, &path, session.catalog.as_ref());
+            }
+        }
         open
     }
 
-    fn add(&mut self, step: &Step, prefix: &str, actions: &dyn Actions) {
-        let path = format!("{prefix}{}", step.id);
+    fn add(&mut self, step: &Step, path: &str, actions: &dyn Actions) {
         match &step.uses {
-            Uses::Include { runbook, .. } => {
-                runbook.steps.iter().for_each(|inner| self.add(inner, &format!("{path}/"), actions));
-            }
-            Uses::None => {}
+            Uses::Include { .. } | Uses::None => {}
             Uses::Action { plugin, action } => {
                 match &step.confirm {
-                    Some(Confirm { choose: Some(_), .. }) => self.choices.push(path.clone()),
-                    Some(Confirm { choose: None, .. }) => self.questions.push(path.clone()),
+                    Some(Confirm { choose: Some(_), .. }) => self.choices.push(path.to_owned()),
+                    Some(Confirm { choose: None, .. }) => self.questions.push(path.to_owned()),
                     None => {}
                 }
                 let asks = actions.action(plugin, action).map(|(action, _)| action.asks.as_slice()).unwrap_or_default();
                 let mut consequences: Vec<&String> = asks.iter().filter_map(|ask| ask.irreversible.as_ref()).collect();
                 consequences.dedup();
                 self.irreversible.extend(
-                    consequences
-                        .into_iter()
-                        .map(|consequence| IrreversibleChange { step: path.clone(), consequence: consequence.clone() }),
+                    consequences.into_iter().map(|consequence| IrreversibleChange {
+                        step: path.to_owned(),
+                        consequence: consequence.clone(),
+                    }),
                 );
             }
         }

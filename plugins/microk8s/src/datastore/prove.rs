@@ -87,7 +87,9 @@ mod tests {
     #[test]
     fn only_ok_is_a_whole_database() {
         assert!(require_whole(Integrity::parse(true, "ok")).is_ok());
+        assert!(require_whole(Integrity::parse(true, "quick_check\t\nok\t\t")).is_ok());
         for (has_answered, said, words) in [
+            (true, "quick_check\t\n", "couldn't be made"),
             (true, "*** in database main ***\nPage 7 is never used", "is damaged"),
             (false, "Error: database disk image is malformed", "is damaged"),
             (true, "", "couldn't be made: no answer"),
