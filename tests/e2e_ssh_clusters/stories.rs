@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use runbook_tests::{MachineSpec, Renderer, SshHost, SshLab, System, apiserver_binds, tests_dir, wait_until};
+use runbook_tests::{MachineSpec, Outcome, Renderer, SshHost, SshLab, System, apiserver_binds, tests_dir, wait_until};
 
-use crate::story::{Story, on};
+use crate::story::{PASSWORD, Story, on};
 use crate::support::standin;
 
 const BACKEND: &str = "/var/snap/microk8s/current/var/kubernetes/backend";
@@ -141,10 +141,14 @@ fn a_server_of_k3s_comes_back_on_its_agent_and_on_a_new_machine() {
     agent.machine().put("/etc/k3s-apiserver", agent.address().to_string(), 0o644);
     server.machine().put("/etc/rancher/k3s/k3s.yaml", story.start_api(), 0o600);
     server.machine().put("/etc/rancher/k3s/config.yaml", "disable:\n  - servicelb\ncluster-dns: 10.1.0.10\n", 0o600);
-    server.machine().put("/etc/rancher/k3s/config.yaml.d/a.yaml", "---\ncluster-dns: 10.53.0.10\n", 0o600);
+    server.machine().put("/etc/rancher/k3s/config.yaml.d/a.yaml", "---\ncluster-dns: 10.53.0.10\nkube-apiserver-arg:\n  - encryption-provider-config=/etc/k8s/keys\n  - audit-log-path=/etc/k8s/log\n", 0o600);
     let start =
         "ExecStart=/usr/local/bin/k3s \\\n    server \\\n\t'--disable' \\\n\t'traefik' \\\n\t'--disable=a' \\\n\n";
     server.machine().put("/etc/systemd/system/k3s.service", format!("[Service]\n{start}"), 0o644);
+    on(
+        server,
+        "mkdir /etc/k8s /var/lib/rancher/k3s/server/manifests; echo a | tee /etc/k8s/keys /etc/k8s/log /var/lib/rancher/k3s/server/manifests/mine",
+    );
     story.add_volume(server);
     let objects =
         "('/registry/namespaces/shop', 'v1.31.4+k3s1'), ('/registry/minions/h1', ''), ('/registry/minions/h2', '')";
@@ -156,7 +160,7 @@ fn a_server_of_k3s_comes_back_on_its_agent_and_on_a_new_machine() {
     story.first_evening(&[]).stdout_has("remote  runs k3s agent").stdout_has("wrote k3s-promote.toml");
     sqlite(server, &secrets(10, 12));
     story.night().ok();
-    let token = "cat /var/lib/rancher/k3s/server/token";
+    let token = "cd /var/lib/rancher/k3s/server; cat token manifests/mine /etc/k8s/keys";
     let saved = (sqlite(server, ROWS), on(server, token));
     let photos = Story::photos(server);
     env.run(&["status"]).code(10).stdout_has("The backups have nothing of the host remote").nowhere("runbook exec");
@@ -184,8 +188,48 @@ fn a_server_of_k3s_comes_back_on_its_agent_and_on_a_new_machine() {
     assert_eq!(((sqlite(new, ROWS), on(new, token)), Story::photos(new)), (saved, photos));
     assert_eq!(
         on(new, "cat /etc/rancher/k3s/config.yaml").replace("\n\n", "\n"),
-        "cluster-dns: 10.53.0.10\ndisable: [\"traefik\", \"a\"]"
+        "cluster-dns: 10.53.0.10\nkube-apiserver-arg:\n  - encryption-provider-config=/etc/k8s/keys\n  - audit-log-path=/etc/k8s/log\ndisable: [\"traefik\", \"a\"]"
     );
+    assert_eq!(on(new, "ls /etc/k8s"), "keys");
     env.run(&["exec", "cluster-save.toml", "--yes", "--abandon", "--only", "datastore"]).ok();
     story.assert_stays_secret("hush-");
+}
+
+#[test]
+fn a_docker_host_gets_neither_the_password_of_a_cluster_nor_a_key_for_its_nodes() {
+    let (lab, env) = (lab(3), Story::laptop());
+    let (story, server) = (Story { lab: &lab, env: &env, nas: "h3" }, lab.host("h1"));
+    install_k3s(server, "server");
+    server.machine().put("/etc/rancher/k3s/k3s.yaml", story.start_api(), 0o600);
+    story.knows(&[("hassio", "h1"), ("media", "h2")]);
+    lab.host("h2").machine().put("/usr/local/bin/dockerd", "", 0o755);
+    env.run(&["init", "--yes"]).ok();
+
+    // The person gives up when the node is refused.
+    let refused = env.at_a_terminal(&["init", "--backups"], &[("[nas:restic] ", "hassio:restic\n\x04")]);
+    assert!(refused.stdout.contains("could then read the cluster's keys"), "{refused}");
+    // This Docker doesn't run, so its backup fails. That of the cluster goes on.
+    let answers = [
+        ("[nas:restic] ", ""),
+        ("[y/n] ", "y"),
+        (":restic-cluster] ", "nas:own"),
+        ("password of the repository: ", "only-the-cluster"),
+        ("password again: ", "only-the-cluster"),
+        ("none? [here] ", "none"),
+    ];
+    env.at_a_terminal(&["init", "--backups"], &answers)
+        .code(1)
+        .stdout_has("saved and proven")
+        .stdout_has("media isn't complete");
+    let opens = |password: &str| {
+        let script = format!("RESTIC_PASSWORD={password} restic --no-lock --no-cache -r /home/*/own snapshots");
+        lab.host("h3").run(&["sh", "-c", &script]).status.success()
+    };
+    assert!(opens("only-the-cluster") && !opens(PASSWORD));
+    assert_eq!(
+        on(server, "cat /root/.ssh/authorized_keys /home/*/.ssh/authorized_keys 2> /dev/null | grep -c sftp || :"),
+        "0"
+    );
+    let plan = Outcome::of(env.command(&["plan", "claims-restore.toml"]).env("CLUSTER_PASSWORD", "only-the-cluster"));
+    plan.stdout_has("the repository has no backup of a PVC");
 }

@@ -163,12 +163,13 @@ fn no_site_starts_without_its_data() {
     it.happen(0, Event::PoolDies);
     it.happen(0, Event::Failback(Repair::NewPoolWithEmptyDataset));
 
-    // The service loses its data, and a refresh brings that to the standby.
+    // The service loses its data, and somebody lets a refresh bring that to the standby.
     it.pools.sh(PRODUCTION, "head -c 3M /dev/urandom > /srv/blog/video");
     it.exec(0, "refresh", &[]).ok();
     let full = format!("snapshot=dr-{}", it.pools.env.last_run().file_name().expect("a name").display());
     it.pools.sh(PRODUCTION, "rm /srv/blog/video");
-    it.exec(0, "refresh", &[]).ok();
+    it.exec(0, "refresh", &[]).code(1).stderr_has("so the standby keeps its copy");
+    it.exec(0, "refresh", &["--var", "accept=true"]).ok();
     it.pools.lab.lan().cable(0, false);
     it.exec(0, "activate", &[]).code(1).stderr_has(&format!("To start with those data, add `--var {full}`"));
     it.exec(0, "activate", &["--var", &full]).ok();

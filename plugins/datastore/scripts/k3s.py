@@ -1,4 +1,5 @@
-# Copies the SQLite database of a running k3s, and writes all of its settings into one config.yaml.
+# Copies the SQLite database of a running k3s, writes all of its settings into one config.yaml, and adds the files that
+# they name to keys.tar.
 #   FOLDER STORE
 from __future__ import annotations
 
@@ -9,6 +10,7 @@ import re
 import shlex
 import sqlite3
 import sys
+import tarfile
 
 # The options of `k3s server` that have a short name, and the variables that stand for settings.
 NAMES = {"d": "data-dir", "t": "token", "s": "server", "i": "node-ip", "o": "write-kubeconfig", "c": "config"}
@@ -31,8 +33,9 @@ def options() -> dict[str, list[str]]:
         if variable in VARIABLES:
             found[variable[4:].lower().replace("_", "-").replace("kubeconfig", "write-kubeconfig")] = [value]
     words = shlex.split(" ".join(re.findall(r"^ExecStart=(.*)", unit, re.MULTILINE)))
-    for word, after in zip(words, [*words[1:], "-"]):
+    for at, word in enumerate(words):
         if word.startswith("-"):
+            after = [*words, "-"][at + 1]
             name, sign, value = word.lstrip("-").partition("=")
             value = value if sign else "true" if after.startswith("-") else after
             found.setdefault(NAMES.get(name, name), []).append(value)
@@ -46,11 +49,20 @@ def settings() -> str:
     blocks: list[tuple[str, str]] = []
     texts = [read(name) for name in [*glob.glob(path), *sorted(glob.glob(f"{path}.d/*.y*ml"))]]
     texts += [f"{name}: {json.dumps(values if values[1:] else values[0])}" for name, values in given.items()]
-    for block in re.findall(r"^[^\s#-].*\n(?:[ \t#-].*\n|\n)*", "\n".join(texts).replace("---\n", "") + "\n", re.M):
+    for block in re.findall(
+        r"^[^\s#-].*\n(?:[ \t#-].*\n|\n)*", "\n".join(texts).replace("---\n", "") + "\n", re.MULTILINE
+    ):
         name = block.partition(":")[0].strip("\"' ")
         blocks = [(other, text) for other, text in blocks if name.endswith("+") or other.rstrip("+") != name]
         blocks.append((name, block))
     return "".join(text for _, text in blocks)
+
+
+def named_files(text: str) -> list[str]:
+    """Returns the files in settings, such as `encryption-provider-config=/etc/keys.yaml`, except those that k3s writes."""
+    found = re.findall(r"""(?:([\w-]+)["']?(?:=|: *\[?["']?)|[\s"'])(/[^\s"',\]]+)""", re.sub(r"(?m)^\s*#.*", "", text))
+    read_only = {path for name, path in found if not re.search(r"^write-|(^|-)log(-path|-file)?$", name)}
+    return sorted(filter(os.path.isfile, read_only))
 
 
 def main(folder: str, store: str) -> None:
@@ -58,6 +70,9 @@ def main(folder: str, store: str) -> None:
     if text := settings():
         with open(f"{folder}/config.yaml", "w", encoding="utf-8") as file:
             file.write(text)
+    with tarfile.open(f"{folder}/../keys.tar", "a", dereference=True) as keys:
+        for name in named_files(text + "".join(map(read, glob.glob(f"{folder}/registries.yaml")))):
+            keys.add(name)
     if store == "sqlite":
         live = sqlite3.connect("file:/var/lib/rancher/k3s/server/db/state.db?mode=ro", timeout=60, uri=True)
         copy = sqlite3.connect(f"{folder}/state.db")

@@ -46,7 +46,7 @@ facts() {
 key_paths() {
   case $1 in
     microk8s) printf '%s\n' $microk8s/certs $microk8s/credentials $microk8s/args $backend/cluster.crt $backend/cluster.key ;;
-    k3s) printf '%s\n' /etc/rancher $k3s/manifests /etc/systemd/system/k3s.service /etc/systemd/system/k3s.service.env ;;
+    k3s) printf '%s\n' $k3s/manifests /var/lib/rancher/k3s/agent/etc/containerd/config*.tmpl ;; # k3s.py adds more
     kubeadm)
       printf '%s\n' /etc/kubernetes /etc/default/kubelet /etc/keepalived/keepalived.conf
       printf '/var/lib/kubelet/%s\n' config.yaml instance-config.yaml kubeadm-flags.env pki ;;

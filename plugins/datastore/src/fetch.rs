@@ -93,6 +93,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Fetched> {
             );
             job = job.and(fetch_job(FETCHED, night, "keys.tar"));
         }
+        if wanted.kind == Distribution::K3s {
+            job = job.and(fetch_job(FETCHED, chosen, "keys.tar"));
+        }
         let authorities = node.value("authority").zip(chosen.values(AUTHORITY_TAG).next());
         ensure!(
             authorities.is_none_or(|(own, saved)| own == saved),

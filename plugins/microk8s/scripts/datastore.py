@@ -13,7 +13,18 @@ import time
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from dqlite_files import SEGMENT, SNAPSHOT, Entry, after_name, crc, is_in_use, pages_of, read, read_snapshot, runs_of
+    from dqlite_files import (
+        SEGMENT,
+        SNAPSHOT,
+        Entry,
+        after_name,
+        crc,
+        is_in_use,
+        pages_of,
+        read,
+        read_snapshot,
+        runs_of,
+    )
 
 
 def time_of(name: str) -> str:

@@ -80,7 +80,10 @@ fn ask_for_repository(
     frontend: &Frontend,
 ) -> Result<String, ControllerError> {
     let (saved, answers) = (scheme.hosts(), hosts_file::answers());
-    let mut others = inventory.hosts.values().filter(|it| transport::uses_ssh(it) && !saved.contains(&it.name));
+    let is_node =
+        |name: &String| scheme == Scheme::Docker && Scheme::cluster_hosts().contains(name) && Scheme::has_outsiders();
+    let others = inventory.hosts.values().filter(|it| transport::uses_ssh(it) && !saved.contains(&it.name));
+    let mut others = others.filter(|it| !is_node(&it.name));
     let known = |input: &str| answers.get(input).and_then(|it| it.as_str().map(str::to_owned));
     let folder = if scheme == Scheme::Docker { "restic" } else { "restic-cluster" };
     let offer =
@@ -96,6 +99,13 @@ fn ask_for_repository(
             Ok(repository) if Some(&repository) == of_docker.as_ref() => {
                 frontend.hint("the Docker hosts can read that one, and this backup has the cluster's keys");
             }
+            Ok(repository)
+                if known(input).as_ref() != Some(&repository)
+                    && server_of(&repository, inventory).is_some_and(is_node) =>
+            {
+                frontend
+                    .hint("the Docker hosts could then read the cluster's keys on that node: choose another machine");
+            }
             Ok(repository) if repository.starts_with('/') => {
                 frontend.hint("a folder on the saved host is lost with it, unless it's on a share or another disk");
                 return Ok(repository);
@@ -104,6 +114,14 @@ fn ask_for_repository(
             Err(why) => frontend.hint(&why),
         }
     }
+}
+
+/// Returns the host of the inventory that serves an SFTP repository.
+fn server_of<'i>(repository: &str, inventory: &'i Inventory) -> Option<&'i String> {
+    let Some(Place::Sftp(folder)) = Place::parse(repository) else { return None };
+    let is_server = |login: ssh_config::Login| login.address == folder.host && login.port == folder.port.unwrap_or(22);
+    let mut hosts = inventory.hosts.values().filter(|host| transport::uses_ssh(host));
+    hosts.find(|host| ssh_config::login(host, inventory).is_ok_and(is_server)).map(|host| &host.name)
 }
 
 /// Returns a repository with the real user and address of its server, since the saved hosts know no aliases.
@@ -268,6 +286,15 @@ pub async fn ask_for_nights(scheme: Scheme, frontend: &Frontend) -> Result<Optio
     let is_any_local = hosts.iter().any(|name| transport::is_local(&inventory.hosts[*name]));
     hosts.extend(inventory.hosts.keys().filter(|name| !saved.contains(name)));
     hosts.retain(|name| !is_any_local && transport::uses_ssh(&inventory.hosts[*name]));
+    // The jobs of a cluster store its password, so they stay away from the Docker hosts, and from what those can read.
+    if matches!(scheme, Scheme::Cluster(_)) && Scheme::has_outsiders() {
+        let answers = hosts_file::answers();
+        let server = answers.get("repository").and_then(|it| server_of(it.as_str()?, inventory));
+        if let Some(node) = server.filter(|server| saved.contains(server)) {
+            frontend.hint(&format!("the Docker hosts can read files on {node}, which has their repository: move that"));
+        }
+        hosts.retain(|name| Some(*name) != server && (saved.contains(name) || !Scheme::Docker.hosts().contains(name)));
+    }
     let surveys = futures::future::join_all(hosts.iter().map(|host| Survey::of(&reader, host))).await;
     reader.close().await;
     let can_run = |it: &Survey| it.has("systemd", "yes") && it.has("arch", std::env::consts::ARCH);

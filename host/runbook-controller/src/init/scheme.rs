@@ -89,6 +89,16 @@ impl Scheme {
         hosts
     }
 
+    /// Returns the hosts of the inventory's cluster, if it has one.
+    pub(super) fn cluster_hosts() -> Vec<String> {
+        Self::Cluster(&DISTRIBUTIONS[0]).hosts()
+    }
+
+    /// True if a Docker host is no node of the cluster.
+    pub(super) fn has_outsiders() -> bool {
+        Self::Docker.hosts().iter().any(|host| !Self::cluster_hosts().contains(host))
+    }
+
     /// The runbook that makes the backup.
     pub fn save(self) -> &'static str {
         match self {
@@ -128,7 +138,7 @@ impl Scheme {
 
     /// Returns the variable with the repository's password. Other saved hosts must not get that of a cluster.
     pub(super) fn password_variable(self) -> &'static str {
-        let is_shared = matches!(self, Self::Cluster(_)) && !Self::Docker.hosts().is_empty();
+        let is_shared = matches!(self, Self::Cluster(_)) && Self::has_outsiders();
         if is_shared { CLUSTER_PASSWORD } else { PASSWORD }
     }
 

@@ -132,7 +132,11 @@ impl<'a> Backup<'a> {
             (None, _, Some(record)) => is_after(other, &record.created),
             _ => folder(other) == folder(self.snapshot),
         };
-        let earlier = self.history.iter().rposition(|it| !is_same(it))?;
+        // A restored datastore brings a PVC back, after a suspect night of one that had taken its place.
+        let came_later = |other: &Snapshot| {
+            other.may_lack_data() && self.record.as_ref().is_some_and(|record| is_after(other, &record.created))
+        };
+        let earlier = self.history.iter().rposition(|it| !is_same(it) && !came_later(it))?;
         let first = self.history.get(earlier + 1)?;
         // Retention removes a PVC's first snapshots, so its age also comes from the object.
         let created = self.record.as_ref().and_then(|it| time::parse(&it.created)).unwrap_or(i64::MAX);
@@ -178,5 +182,33 @@ mod tests {
         assert_eq!(hidden(&[old, "01-02 /moved origin:1"]), None);
         assert_eq!(hidden(&[old, "01-02 /b origin:2", "01-03 /b origin:1 restored"]), None);
         assert_eq!(hidden(&[old, "01-02 /b origin:2", "03-01 /b origin:2"]), None);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use runbook_backup_core::claim::SUSPECT_TAG;
+
+    use super::*;
+
+    #[test]
+    fn a_pvc_that_has_come_back_hides_nothing() {
+        let hidden = |nights: &[&[&str]], created: &str| {
+            let night = |(at, tags): (usize, &&[&str])| {
+                Snapshot::of(&at.to_string(), &format!("2026-01-0{}T03:00:00Z", at + 2), "a.b", tags)
+            };
+            let all = Vec::from_iter(nights.iter().enumerate().map(night));
+            let history = Vec::from_iter(&all);
+            let record = json!({ "format": 1, "claim": null, "namespace": null, "created": created, "node": "", "is_used": true, "secrets": [], "all_claims": [] });
+            let record = Some(serde_json::from_value(record).unwrap());
+            let backup =
+                Backup { key: "a/b", snapshot: &all[all.len() - 1], history: &history, record, is_named: false };
+            backup.hidden().map(|it| it.id.clone())
+        };
+        let (first, second): (&[&str], &[&str]) = (&["origin:1"], &["origin:2"]);
+        let (before, between) = ("2026-01-01T00:00:00Z", "2026-01-02T12:00:00Z");
+        assert_eq!(hidden(&[first, &["origin:2", SUSPECT_TAG], first], before), None);
+        assert_eq!(hidden(&[first, second, first], before).as_deref(), Some("1"));
+        assert_eq!(hidden(&[first, &["origin:2", SUSPECT_TAG], second], between).as_deref(), Some("0"));
     }
 }
