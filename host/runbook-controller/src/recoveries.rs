@@ -34,7 +34,7 @@ pub struct Recovery {
     pub name: &'static str,
     /// The real programs and the stand-ins that its tests use, as its page says.
     pub tested_against: &'static str,
-    text: &'static str,
+    pub(crate) text: &'static str,
     /// The other files that it needs, as paths and contents.
     extra_files: &'static [(&'static str, &'static str)],
 }

@@ -98,7 +98,7 @@ impl<'a> Nights<'a> {
         let candidates = Vec::from_iter(last_good.values().copied().filter(|it| !has_own || is_own(it)));
         let cluster = cluster_of(candidates.first().context("the repository has no backup of such a cluster")?);
         if candidates.iter().any(|it| cluster_of(it) != cluster) {
-            let lines = candidates.iter().map(|it| format!("\n{:.8}: {}", it.id, describe(it)));
+            let lines = candidates.iter().map(|it| format!("\n{:.8}: {} of {}", it.id, it.host, it.minute()));
             conflict!("these backups are of different clusters. Choose one by its ID{}", String::from_iter(lines));
         }
         let same = last_good.into_values().filter(|it| cluster_of(it) == cluster);
@@ -136,7 +136,7 @@ mod tests {
             ("a1", 1, "a", &["cluster=old"]),
             ("b2", 2, "b", &["cluster=old"]),
             ("s2", 2, "spare", &[]),
-            ("a3", 3, "a", &["cluster=new", "suspect"]),
+            ("a3", 3, "a", &["cluster=new", runbook_backup_core::claim::SUSPECT_TAG]),
             ("c3", 3, "c", &["cluster=new"]),
             ("c4", 4, "c", &["cluster=new"]),
         ];

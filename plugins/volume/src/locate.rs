@@ -376,10 +376,10 @@ mod tests {
             .plan(converge, json!({ "except": ["x/except"], "nodes": ["node1", "node3"] }));
         let outputs = run.outputs.unwrap();
         let refused = json!([
-            "x/ceph is on rbd.csi.ceph.com, not in a folder of a node",
+            "x/ceph is on rbd.csi.ceph.com, not in a folder of a node: set `mover`",
             "x/raw is a disk without files",
             "x/loose is in /srv/loose, and nothing says on which node",
-            "x/far is on node2, which hosts.toml doesn't have with the label `nodes`",
+            "x/far is on node2, which hosts.toml doesn't have with the label `nodes`, by that name or as `vars.node`",
             "x/orphan is in /srv/orphan of a node that the cluster no longer has",
             "x/lost has lost its volume none",
             "x/logs is used by the pod logs-1, which can't be stopped for a while by scaling",
@@ -448,8 +448,14 @@ mod tests {
         assert_eq!(outputs["namespaces"][0]["nodes"], json!(["node1"]));
         assert_eq!(
             outputs["refused"],
-            json!(["x/b is on node2, which hosts.toml doesn't have with the label `nodes`"])
+            json!([
+                "x/b is on node2, which hosts.toml doesn't have with the label `nodes`, by that name or as `vars.node`"
+            ])
         );
+
+        let aliases = json!([{ "name": "a", "address": "node1" }, { "name": "b", "vars": { "node": "node2" } }]);
+        let outputs = two_nodes().plan(converge, json!({ "hosts": aliases })).outputs.unwrap();
+        assert_eq!(outputs["namespaces"][0]["nodes"], json!(["a", "b"]));
 
         for wrong in [json!({ "hosts": hosts, "nodes": ["node1"] }), json!({ "hosts": [{}] })] {
             assert_eq!(two_nodes().plan(converge, wrong).outputs.unwrap_err().kind(), Kind::Invalid);

@@ -270,10 +270,10 @@ mod tests {
             (2, "claims-prove", "inputs.kubeconfig", "admin.conf"),
             (3, "claims-restore", "inputs.kubeconfig", "\"--nodes\", \"10.0.0.11\"], privileged = false"),
         ] {
-            let recovery = Recovery::find(name).unwrap();
+            let recovery = Recovery::find(name).expect("it is shipped");
             let text = DISTRIBUTIONS[at].adapt(&recovery.file(), recovery.text, "n1", "10.0.0.11 10.0.0.12");
             assert!(recovery.text.contains(gone) && !text.contains(gone) && text.contains(added), "{name}: {text}");
-            text.parse::<Table>().unwrap();
+            assert!(text.parse::<Table>().is_ok(), "{text}");
         }
     }
 }

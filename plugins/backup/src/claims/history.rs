@@ -183,13 +183,6 @@ mod tests {
         assert_eq!(hidden(&[old, "01-02 /b origin:2", "01-03 /b origin:1 restored"]), None);
         assert_eq!(hidden(&[old, "01-02 /b origin:2", "03-01 /b origin:2"]), None);
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use runbook_backup_core::claim::SUSPECT_TAG;
-
-    use super::*;
 
     #[test]
     fn a_pvc_that_has_come_back_hides_nothing() {
@@ -207,8 +200,11 @@ mod tests {
         };
         let (first, second): (&[&str], &[&str]) = (&["origin:1"], &["origin:2"]);
         let (before, between) = ("2026-01-01T00:00:00Z", "2026-01-02T12:00:00Z");
-        assert_eq!(hidden(&[first, &["origin:2", SUSPECT_TAG], first], before), None);
+        assert_eq!(hidden(&[first, &["origin:2", runbook_backup_core::claim::SUSPECT_TAG], first], before), None);
         assert_eq!(hidden(&[first, second, first], before).as_deref(), Some("1"));
-        assert_eq!(hidden(&[first, &["origin:2", SUSPECT_TAG], second], between).as_deref(), Some("0"));
+        assert_eq!(
+            hidden(&[first, &["origin:2", runbook_backup_core::claim::SUSPECT_TAG], second], between).as_deref(),
+            Some("0")
+        );
     }
 }
