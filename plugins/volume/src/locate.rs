@@ -390,7 +390,7 @@ mod tests {
         assert_eq!(outputs["refused"], refused);
         let web = json!({
             "namespace": "x", "name": "web", "created": "", "node": "node1", "machine_id": "id-of-node1", "path": "/srv/loose",
-            "workloads": ["Deployment/x/web"], "key": "web",
+            "workloads": ["Deployment/x/web"], "key": "web", "through_pod": false,
             "series": ["runbook", "origin:uid-of-web"], "tags": ["runbook", "origin:uid-of-web"],
         });
         assert_eq!(outputs["claims"], json!([web]));
