@@ -121,11 +121,13 @@ fn all_shipped_recoveries_can_be_shared() {
     let pair = Pair::new();
     let Pair { author, friend } = &pair;
     let listed = author.run(&["new"]).ok().stdout;
-    let names: Vec<&str> = listed.lines().filter_map(|line| line.split_whitespace().next()).collect();
+    let mut names: Vec<&str> = listed.lines().filter_map(|line| line.split_whitespace().next()).collect();
     for name in &names {
         author.run(&["new", "--from", name]).ok();
     }
     pair.share("1.0.0", "");
+    // In a pack, a runbook that another one includes is copied with that one.
+    names.retain(|name| !["claims-save", "claims-prove"].contains(name));
     assert_eq!(friend.run(&["new"]).ok().stdout.matches("bob/wiki/").count(), names.len());
     friend.run(&["new", "--from", "bob/wiki"]).code(2).stderr_has("several recoveries");
 
