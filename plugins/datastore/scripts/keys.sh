@@ -22,6 +22,8 @@ pack() {
 
 place() {
   if [ ! -e "$kept" ]; then
+    # The pipe below would take a damaged archive for an empty one, and nothing would be kept.
+    tar -tf "$saved" > /dev/null
     rm -f "$kept.names"
     names=$(saved_files)
     printf '%s\n' "$names" > "$kept.names"

@@ -25,3 +25,26 @@ pub(crate) fn converge(Wanted { copy }: Wanted) -> Result<()> {
         .run()?;
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::KEYS;
+
+    #[test]
+    fn an_undo_brings_back_the_own_keys_although_the_first_try_had_no_archive() {
+        let scenario = r#"
+            folder=$(mktemp -d); trap 'rm -r "$folder"' EXIT
+            keys() { sh -c "$0" "$1" "$folder/saved.tar" "$folder/kept.tar" > /dev/null; }
+            echo saved > "$folder/key"
+            tar -C / -cf "$folder/late.tar" "${folder#/}/key"
+            echo own > "$folder/key"
+            keys place || echo refused
+            mv "$folder/late.tar" "$folder/saved.tar"
+            keys place; cat "$folder/key"
+            keys put-back; cat "$folder/key""#;
+        let output = Command::new("sh").args(["-ec", scenario, KEYS]).output().unwrap();
+        assert_eq!(String::from_utf8_lossy(&output.stdout), "refused\nsaved\nown\n");
+    }
+}
