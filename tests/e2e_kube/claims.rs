@@ -1,6 +1,7 @@
 //! `runbooks/claims-save.toml` and `claims-restore.toml`: what an app wrote into its claim is saved from the node's disk, and comes back.
 
 mod losses;
+mod pods;
 #[path = "../e2e_ssh_compose/situations/table.rs"]
 mod table;
 
@@ -57,11 +58,8 @@ impl House {
         lab.host("h1").machine().put("/etc/machine-id", id + "\n", 0o444);
         install_restic(lab.host("h1"));
         create_restic_repository(&lab.host("h1").path("/srv/restic"), "correct-horse");
-        for file in
-            ["claims-save.toml", "claims-prove.toml", "claims-restore.toml", "dr/fill.toml", "parts/save-state.toml"]
-        {
-            bench.env.write(file, std::fs::read(tests_dir().join("../runbooks").join(file)).expect("it is shipped"));
-        }
+        let shipped = tests_dir().join("../runbooks");
+        bench.env.other(&["sh", "-c", &format!("cp -r {shipped:?}/claims-* {shipped:?}/dr {shipped:?}/parts .")]).ok();
         let house = Self { bench, lab };
         house.hosts(&house.bench.cluster.node());
         house
@@ -543,75 +541,4 @@ fn store() {
     house.copy_released_recoveries();
     house.run(&["exec", "old-claims-save.toml"]).ok();
     tar(&house, "-czf");
-}
-
-/// An app that keeps its files on the share.
-const PLAYER: &str = r#"
-apiVersion: apps/v1
-kind: Deployment
-metadata: {name: player, namespace: "${NAMESPACE}"}
-spec:
-  selector: {matchLabels: {app: player}}
-  template:
-    metadata: {labels: {app: player}}
-    spec:
-      terminationGracePeriodSeconds: 0
-      containers: [{name: a, image: "docker.io/library/busybox:1.35", command: [sleep, "9999"], volumeMounts: [{name: d, mountPath: /d}]}]
-      volumes: [{name: d, persistentVolumeClaim: {claimName: films}}]
-"#;
-
-#[test]
-fn a_share_is_saved_and_restored_through_a_pod() {
-    let house = House::around(Bench::new());
-    let (cluster, mover) = (&house.bench.cluster, house.lab.host("h1"));
-    let share = cluster.certs_d().with_file_name("shares").join(cluster.namespace());
-    let on_share = |script: &str| {
-        house.bench.env.other(&["sh", "-ec", &format!("mkdir -p {share:?}; cd {share:?}; {script}")]).ok().stdout
-    };
-    let files =
-        || on_share("find . -path './.runbook-before-*' -prune -o -printf '%p %y %U %m %l\\n' | sort; sha256sum a/*");
-    on_share("mkdir a; seq 9999 > a/film; echo x > 'a/with blank'; chown -R 33 .; ln -s a/film link; chmod 750 .");
-    cluster.apply_text(&SHARE.replace("/tank/films", "\"/${NAMESPACE}\""));
-    cluster.apply_text(PLAYER);
-    let runs = || cluster.kubectl(&["rollout", "status", "deployment/player", "--timeout=3m"]);
-    runs();
-    runbook_tests::install_programs(mover, "kubectl", &["kubectl"]);
-    let (mover_is, image) = (format!("mover={}", cluster.node()), "copy_image=docker.io/library/busybox:1.35");
-    let run = |file: &str, more: &[&str]| {
-        house.run(&[&["exec", "--abandon", "--yes", file, "--var", &mover_is, "--var", image], more].concat())
-    };
-    run("claims-save.toml", &[]).code(1).stderr_has("no kubectl on this host reaches the cluster");
-    let kubeconfig = cluster.kubectl(&["config", "view", "--flatten"]);
-    mover.machine().put(format!("/home/{LOGIN_FREE}/.kube/config"), kubeconfig, 0o600);
-    run("claims-save.toml", &[]).ok();
-    on_share("echo y >> 'a/with blank'");
-    run("claims-save.toml", &[]).ok();
-    house.run(&["exec", "claims-prove.toml", "--var", &mover_is]).ok();
-    assert_eq!(mover.run(&["find", "/var/lib/runbook-claims", "-type", "f"]).stdout, b"");
-    let saved = files();
-
-    // The share loses its files. Nothing can look into it, so the user has to say that.
-    on_share("rm -r a link; echo factory > settings");
-    run("claims-save.toml", &[]).code(1).stderr_has("may have lost data");
-    let good = house.restic("snapshots --json --tag night=2");
-    let good = format!("snapshot={}", &good.rsplit("\"short_id\":\"").next().expect("an ID")[..8]);
-    run("claims-restore.toml", &["--var", &good]).code(1).stderr_has("is only reached through a pod");
-    run("claims-restore.toml", &["--var", &good, "--var", "replace=[\"${NAMESPACE}/films\"]"]).ok();
-    assert_eq!((files(), on_share("cat .runbook-before-*/settings")), (saved.clone(), "factory\n".to_owned()));
-    runs();
-    run("claims-save.toml", &[]).ok();
-
-    // The cluster is rebuilt. Files that are still on the share are never overwritten unasked.
-    let rebuild = || {
-        cluster.kubectl(&["delete", "deployment/player", "pvc/films", "--ignore-not-found"]);
-        cluster.kubectl(&["delete", &format!("pv/{}-share", cluster.namespace())]);
-    };
-    rebuild();
-    run("claims-restore.toml", &[]).stderr_has("has files already");
-    rebuild();
-    on_share("find . -mindepth 1 -delete; chown 0 .");
-    run("claims-restore.toml", &[]).ok();
-    assert_eq!(files(), saved);
-    run("claims-restore.toml", &[]).ok().stdout_has(" 0 changed,");
-    rebuild();
 }

@@ -57,7 +57,9 @@ fn lost_home() -> (Home, [String; 4]) {
 
     home.run(&["ready", "dr.toml"]).code(10).stdout_has("no backup of a PVC");
     let evening = home.first_evening().ok().stdout_has("has all 1101 objects").stdout_has("saved and proven");
-    evening.stdout_has("copy dns/data-dns-0 on the node").nowhere("hush-");
+    let evening = evening.stdout_has("copy dns/data-dns-0 on the node").nowhere("hush-");
+    evening.stdout_has("copy homeslice/data-db-0 from its running PostgreSQL");
+    assert_eq!(home.sh("kubectl -n homeslice get sts db -o jsonpath={.metadata.generation}"), "1");
     assert_eq!(
         on(home.host(), "find /run/runbook-claims /run/runbook-pulumi /var/lib/runbook-claims -type f || true"),
         ""

@@ -87,7 +87,16 @@ fn three_nodes_of_microk8s_come_back_from_a_power_cut_and_on_new_machines() {
     on(first, &format!("truncate -s 100 {BACKEND}/0* {BACKEND}/snapshot-*[0-9]"));
     on(second, &format!("rm {BACKEND}/0* {BACKEND}/open-* {BACKEND}/snapshot-*"));
     story.night().code(1).stderr_has("the cluster doesn't serve");
-    let recover = ["exec", "microk8s-recover.toml", "--approve", "chosen=recover", "--approve", "fence=they are off"];
+    let recover = [
+        "exec",
+        "microk8s-recover.toml",
+        "--approve",
+        "chosen=recover",
+        "--approve",
+        "fence=they are off",
+        "--approve",
+        "claims/agreed=volumes",
+    ];
     env.run(&recover).ok();
     assert_eq!(dqlite(second, ROWS), newest);
 
@@ -139,7 +148,8 @@ fn a_server_of_k3s_comes_back_on_its_agent_and_on_a_new_machine() {
     }
     on(agent, "mkdir -p /etc/rancher/node; echo x > /etc/rancher/node/password");
     agent.machine().put("/etc/k3s-apiserver", agent.address().to_string(), 0o644);
-    server.machine().put("/etc/rancher/k3s/k3s.yaml", story.start_api(), 0o600);
+    let kubeconfig = story.start_api();
+    server.machine().put("/etc/rancher/k3s/k3s.yaml", &kubeconfig, 0o600);
     server.machine().put("/etc/rancher/k3s/config.yaml", "disable:\n  - servicelb\ncluster-dns: 10.1.0.10\n", 0o600);
     server.machine().put("/etc/rancher/k3s/config.yaml.d/a.yaml", "---\ncluster-dns: 10.53.0.10\nkube-apiserver-arg:\n  - encryption-provider-config=/etc/k8s/keys\n  - audit-log-path=/etc/k8s/log\n", 0o600);
     let start =
@@ -175,11 +185,17 @@ fn a_server_of_k3s_comes_back_on_its_agent_and_on_a_new_machine() {
     env.run(&["status"]).code(10).stdout_has("was suspect");
 
     lab.lan().cable(0, false);
-    let installer = ["--var", "installer=file:///srv/k3s-install.sh"];
-    env.run(&[&["exec", "k3s-promote.toml", "--approve", "fenced=it is off"], &installer[..]].concat())
-        .ok()
+    // k3s would write this file, and the take-over removes the node only from the stand-in's datastore.
+    agent.machine().put("/etc/rancher/k3s/k3s.yaml", kubeconfig, 0o600);
+    story.kubectl("delete node h1");
+    let installer = ["--var", "installer=file:///srv/k3s-install.sh", "--approve", "claims/agreed=volumes"];
+    let promote =
+        [&["exec", "k3s-promote.toml", "--abandon", "--approve", "fenced=it is off"], &installer[..]].concat();
+    env.run(&promote)
+        .code(1)
         .stderr_has("is passed over")
-        .stderr_has("doesn't restore default/photos");
+        .stderr_has("photos is on a node that the cluster no longer has");
+    env.run(&[&promote[..], &["--var", "except=[\"default/photos\"]"]].concat()).ok();
     assert_eq!((sqlite(agent, ROWS), on(agent, token)), saved);
 
     on(agent, "systemctl stop k3s");

@@ -60,7 +60,7 @@ impl Story<'_> {
         self.kubectl("config view --flatten")
     }
 
-    fn kubectl(&self, words: &str) -> String {
+    pub(crate) fn kubectl(&self, words: &str) -> String {
         on(self.lab.host(self.nas), &format!("/opt/kubectl/bin/kubectl --kubeconfig /run/api/kubeconfig {words}"))
     }
 

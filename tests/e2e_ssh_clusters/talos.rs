@@ -380,7 +380,9 @@ fn after_init_a_cluster_comes_back_without_a_leader_and_on_new_machines() {
         }
     });
     on(desk, &format!("rm -r ~{LOGIN_FREE}/.talos /root/.ssh /var/lib/runbook-* /var/tmp/talos"));
-    recover(&house, &["--approve", "configured"]).ok();
+    recover(&house, &["--approve", "configured", "--approve", "claims/agreed=volumes"]).ok();
     assert_eq!((house.data(), &house.state()["nodes"]["10.0.0.21"]["fresh"]), (json!(["new", "new"]), &json!(false)));
+    house.edit(|state| ["10.0.0.11", "10.0.0.12"].iter().for_each(|node| state["nodes"][node]["etcd"] = json!("old")));
+    recover(&house, &["--yes"]).code(1).stderr_has("etcd has another cluster than the backup");
     story.assert_stays_secret(&on(desk, "awk '$1 == \"token:\" { print $2; exit }' /srv/talos/controlplane.yaml"));
 }

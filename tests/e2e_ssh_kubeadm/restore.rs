@@ -61,6 +61,7 @@ fn after_init_a_control_plane_comes_back_without_its_data_and_on_new_machines() 
         let words = [
             "--approve",
             "stopped=restore",
+            "--approve=claims/agreed=volumes",
             "--abandon",
             "--skip-tags",
             "kernel",
@@ -78,7 +79,7 @@ fn after_init_a_control_plane_comes_back_without_its_data_and_on_new_machines() 
     restore();
 
     house.sh("h2", "cd /etc/kubernetes/pki; cp etcd/ca.crt ca.crt");
-    house.run("exec", "etcd-restore.toml", &["--approve", "stopped=restore"]).code(1).stderr_has("of another cluster");
+    house.run("exec", "etcd-restore.toml", &["--yes"]).code(1).stderr_has("of another cluster");
     house.on_all(&nodes, |_| {
         "systemctl disable --now kubelet keepalived 2>&1; dpkg --purge kubeadm kubectl kubelet; cd /var/lib; \
          rm -rf etcd* kubelet volumes runbook* /etc/kubernetes /etc/keepalived/*.conf /root/.ssh /var/cache/restic"

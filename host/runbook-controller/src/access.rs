@@ -13,7 +13,8 @@ use crate::transport;
 
 /// Prints this machine's public host keys. The server on the port `$1` may have its keys in another place.
 const HOST_KEYS: &str = "cat /etc/ssh/ssh_host_*_key.pub 2> /dev/null
-ssh-keyscan -T 5 -p \"$1\" 127.0.0.1 2> /dev/null | cut -d ' ' -f 2-";
+own=${SSH_CONNECTION#* * }
+ssh-keyscan -T 5 -p \"$1\" 127.0.0.1 ${own% *} 2> /dev/null | cut -d ' ' -f 2-";
 
 /// A host on the way from one host to another, including the last one.
 pub(crate) struct Hop {

@@ -30,8 +30,10 @@ pub(crate) fn list(files: &[(String, PathBuf)], docs: &Path) -> io::Result<Strin
             let own = other.split_once('/').is_some_and(|(folder, _)| folder == name);
             let is_named = |file: &str| text.contains(&format!("\"{file}\""));
             let is_included = other.rsplit_once('/').is_some_and(|(folder, file)| {
-                let mut beside = texts.iter().filter(|(it, ..)| is_named(it) && it.starts_with(&format!("{folder}/")));
-                beside.any(|(.., text)| text.contains(&format!("include = \"{file}\"")))
+                texts.iter().filter(|(it, ..)| is_named(it)).any(|(it, _, text)| {
+                    let path = if it.starts_with(&format!("{folder}/")) { file } else { &format!("../{other}") };
+                    text.contains(&format!("include = \"{path}\""))
+                })
             });
             if own || is_included || is_named(other) && !is_recovery(other, other_text) {
                 let _ = write!(extra_files, "({other:?}, include_str!({path:?})), ");

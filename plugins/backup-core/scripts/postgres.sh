@@ -127,6 +127,22 @@ postgres_data_folder() {
   echo 'show data_directory' | postgres_sql template1
 }
 
+# Prints the data folder, if `copy_postgres` can copy all data of the server `$container`.
+look_postgres_copy() (
+  postgres_run template1 pg_basebackup --version > /dev/null < /dev/null
+  postgres_run template1 psql -XAtqw -d replication=true -c IDENTIFY_SYSTEM > /dev/null < /dev/null
+  data=$(postgres_sql template1 <<'SQL'
+select current_setting('data_directory') where current_setting('server_version_num')::int >= 130000
+  and not pg_is_in_recovery() and not exists (select from pg_tablespace where oid >= 16384);
+SQL
+  )
+  [ -n "$data" ] || fail "PostgreSQL is older than 13, is a standby, or has tablespaces"
+  server_exec "$container" readlink -f "$data"
+)
+
+# Prints an archive of the data folder at one moment. A server that starts on it finishes the copy by itself.
+copy_postgres() { postgres_run template1 pg_basebackup -w -Ft -X fetch -c fast -D - < /dev/null; }
+
 # Saves roles, tablespaces and settings: CONTAINER FOLDER
 dump_postgres_server() (
   container=$1 folder=$2

@@ -35,6 +35,9 @@ pub const DATABASES: Kit = &[
     SQLITE_SCRIPT,
 ];
 
+/// The script that copies a PostgreSQL from within its pod, and its libraries.
+pub const POSTGRES_IN_POD: [&str; 3] = [include_str!("../scripts/pod-postgres.sh"), DATABASES[1], DATABASES[2]];
+
 /// Calls of shell functions that run one after the other, until one fails.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Job(Vec<Vec<String>>);

@@ -32,7 +32,8 @@ case $0 in
   exists) [ -d "$1" ] ;;
   now) date +%s ;;
   leftovers) [ -e "/var/lib/runbook-claims/$1" ] || [ -e "/run/runbook-claims/$1" ] ;;
-  has-copies) [ -d "/var/lib/runbook-claims/$1" ] ;;
+  has-folder) [ -d "/var/lib/runbook-claims/$1" ] ;;
+  has-copies) [ -e "/var/lib/runbook-claims/$1/.folders" ] ;;
   nothing) ;;
   *) exit 2 ;;
 esac

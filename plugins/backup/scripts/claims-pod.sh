@@ -1,8 +1,11 @@
-# Copies the files of a volume out of a pod, or into it: VERB NAMESPACE POD UID FOLDER [ASIDE]
-# The pod has the volume at /volume. The files only pass through this host's kubectl.
+# Copies the files of a volume out of a pod, or into it. They only pass through this host's kubectl.
+#
+#   out|in|is-in NAMESPACE POD UID FOLDER [ASIDE]                  the pod has the volume at /volume
+#   run NAMESPACE POD UID COMMAND...
+#   database NAMESPACE POD UID FOLDER CONTAINER MOUNT SCRIPT...    the scripts are pod-postgres.sh and its libraries
 set -eu
 PATH=$PATH:/usr/local/bin:/snap/bin
-namespace=$1 pod=$2 uid=$3 folder=$4 aside=${5:-}
+namespace=$1 pod=$2 uid=$3 folder=$4 aside=${5:-} container=
 new=/volume/.runbook-new
 
 fail() {
@@ -13,14 +16,15 @@ fail() {
 # Sets $kubectl to the first of the usual ways that leads to this very pod.
 find_kubectl() {
   own=$(getent passwd "${SUDO_USER:-${DOAS_USER:-root}}" | cut -d : -f 6)/.kube/config
-  for kubectl in 'microk8s kubectl' 'k3s kubectl' 'kubectl --kubeconfig=/etc/kubernetes/admin.conf' "kubectl --kubeconfig=$own"; do
+  for kubectl in 'microk8s kubectl' 'k3s kubectl' 'kubectl --kubeconfig=/etc/kubernetes/admin.conf' "kubectl --kubeconfig=$own" \
+    'kubectl --kubeconfig=/var/lib/runbook-datastore/kubeconfig'; do
     found=$($kubectl --request-timeout=30s -n "$namespace" get pod "$pod" -o 'jsonpath={.metadata.uid}' 2> /dev/null) || continue
     [ "$found" != "$uid" ] || return 0
   done
   fail "no kubectl on this host reaches the cluster: install one, with a kubeconfig in $own"
 }
 
-in_pod() { $kubectl -n "$namespace" exec -i "$pod" -- "$@"; }
+in_pod() { $kubectl -n "$namespace" exec -i "$pod" ${container:+"--container=$container"} -- "$@"; }
 
 # Prints the number of files in the folder $0, and their bytes.
 # shellcheck disable=SC2016 # Another shell runs it.
@@ -33,20 +37,49 @@ compare() {
   [ "$there" = "$here" ] || fail "the pod has $there files and bytes, and this host $here: the copy isn't whole"
 }
 
-copy_out() {
+# Makes the folder $part for a copy of a path in the pod.
+begin_copy() {
   part=${folder%/*}/.part
-  (umask 077 && mkdir -p "${folder%/*}")
   rm -rf "$folder" "$part" "$part.failed"
-  needed=$(in_pod du -sk /volume < /dev/null | cut -f 1)
+  needed=$(in_pod du -sk "$1" < /dev/null 2> /dev/null | cut -f 1)
   free=$(df -Pk "${folder%/*}" | awk 'NR == 2 { print $4 }')
   [ "$((${needed:?} * 2))" -le "$free" ] || fail "its copy takes $((needed / 1024)) MiB, more than half of the free room in ${folder%/*}"
   mkdir "$part"
   trap 'rm -rf "$part" "$part.failed"' EXIT
-  { in_pod tar -C /volume --numeric-owner -cf - . < /dev/null || : > "$part.failed"; } | tar -C "$part" --numeric-owner -xpf -
+}
+
+# Unpacks the archive that a command in the pod prints: FOLDER COMMAND...
+receive() {
+  target=$1
+  shift
+  { in_pod "$@" < /dev/null || : > "$part.failed"; } | tar -C "$target" --numeric-owner -xipf -
   [ ! -e "$part.failed" ] || exit 1
-  compare /volume "$part"
+}
+
+end_copy() {
   sync -f "$part"
   mv "$part" "$folder"
+}
+
+copy_out() {
+  begin_copy /volume
+  receive "$part" tar -C /volume --numeric-owner -cf - .
+  compare /volume "$part"
+  end_copy
+}
+
+copy_database() {
+  container=$5 mount=$6 script=$7
+  shift 7
+  data=$(in_pod sh -c "$script" place "$mount" "$@" < /dev/null)
+  case $data/ in *..*) exit 2 ;; ./*) ;; *) exit 2 ;; esac
+  begin_copy "$mount"
+  receive "$part" sh -c "$script" frame "$mount" "$@"
+  [ -z "$(find "$part" -type l)" ] || fail "the volume has links"
+  receive "$part/$data" sh -c "$script" files "$mount" "$@"
+  # The list of the files comes last.
+  tail -n 1 "$part/$data/backup_manifest" | grep -q Manifest-Checksum || fail "the copy of PostgreSQL isn't whole"
+  end_copy
 }
 
 # Runs in the pod. $new.whole says that the old files are out of the way, so that this can be repeated.
@@ -80,9 +113,16 @@ copy_in() {
   rm -rf "$folder"
 }
 
+if [ "$0" = run ]; then
+  shift 3
+  find_kubectl
+  in_pod "$@" < /dev/null
+  exit
+fi
 case $folder in *..* | *[!A-Za-z0-9_./-]*) exit 2 ;; /var/lib/runbook-claims/?*/?*) ;; *) exit 2 ;; esac
 case $0 in
-  out) find_kubectl; copy_out ;;
+  out) (umask 077 && mkdir -p "${folder%/*}"); find_kubectl; copy_out ;;
+  database) (umask 077 && mkdir -p "${folder%/*}"); find_kubectl; copy_database "$@" ;;
   in) find_kubectl; copy_in ;;
   is-in) [ -e "$folder.copied" ] && [ ! -e "$folder" ] ;;
   *) exit 2 ;;

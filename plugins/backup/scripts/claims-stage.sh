@@ -20,6 +20,7 @@ case $0 in
     ;;
   copy)
     mkdir -p "$copies"
+    : > "$copies/.folders"
     rm -rf "${copies:?}/$2"
     needed=$(du -sk "$3/" | cut -f 1)
     free=$(df -Pk "$copies" | awk 'NR == 2 { print $4 }')

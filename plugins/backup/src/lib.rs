@@ -34,7 +34,8 @@ runbook_sdk::plugin! {
         "survey-claims" => claims::survey::converge;
         "prepare-claims" => claims::prepare::converge;
         "fill-claims" => claims::pod::fill;
-        "lost-folders" => claims::folders::converge;
+        "lost-folders" => claims::lost::folders;
+        "lost-claims" => claims::lost::claims;
         "finish-claims" => claims::finish::converge;
     }
 }

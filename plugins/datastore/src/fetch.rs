@@ -35,6 +35,8 @@ pub(crate) struct Fetched {
     folder: String,
     /// When it was saved, in seconds since 1970.
     time: i64,
+    /// The UID of the saved namespace kube-system. It's empty if that is unknown.
+    cluster: String,
     /// The version of Kubernetes that was saved, such as "1.35". It's empty if that is unknown.
     minor: String,
     /// The hosts that aren't nodes of such a cluster yet.
@@ -118,6 +120,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Fetched> {
     Ok(Fetched {
         folder: format!("{FETCHED}/datastore"),
         time: chosen.seconds(),
+        cluster: cluster_of(chosen).unwrap_or_default().to_owned(),
         minor: saved_minor,
         fresh,
         summary: lines.join("\n"),

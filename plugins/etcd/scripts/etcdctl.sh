@@ -63,8 +63,17 @@ test_writes() {
   done
 }
 
-# Prints the name of the hidden file in which a snapshot's revision and number of keys are noted.
+# Prints the name of the hidden file in which a snapshot's revision, number of keys and marks are noted.
 note_of() { echo "${1%/*}/.${1##*/}.keys"; }
+
+# Prints words that tell one cluster from another: the UID of Kubernetes' own namespace, or checksums of the oldest keys.
+marks() {
+  namespace=$(ctl get /registry/namespaces/kube-system --consistency=s --print-value-only | tr -d '\0')
+  printf '%s\n' "$namespace" | grep -aoE '[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}' | head -n 1 | grep . && return
+  oldest=$(ctl get '' --prefix --keys-only --sort-by=CREATE --limit=16 --consistency=s -w json) || exit
+  printf '%s\n' "$oldest" | grep -oE '"key":"[^"]*","create_revision":[0-9]+' |
+    while read -r key; do echo "$key" | cksum | cut -d ' ' -f 1; done
+}
 
 # Prints what is known of the snapshot at a path, if there is one.
 describe() {
@@ -92,6 +101,7 @@ save() {
 case $0 in
   run) ctl "$@" ;;
   count) ctl get "$1" --prefix --keys-only --limit=1 --consistency="$2" -w json ;;
+  marks) marks ;;
   describe) describe "$1" ;;
   save-current) save_current "$1" ;;
   save) save "$1" "$2" ;;

@@ -9,7 +9,7 @@ use crate::facts::Facts;
 /// What stands under `with`.
 #[derive(Input)]
 pub(crate) struct Wanted {
-    /// File for the snapshot. An existing one is replaced, unless the member has gone back behind it, or has lost most of its
+    /// File for the snapshot. An existing one is replaced, unless the member has gone back behind it, was founded anew, or has lost most of its
     /// keys. Then the new one is saved as PATH.suspect, and the step fails. If etcdctl is only in etcd's container, choose a path that exists both there and on
     /// the host, such as "/var/lib/etcd/snapshot.db".
     path: TargetPath,
@@ -39,31 +39,38 @@ pub(crate) const WHOLE: &str = include_str!("../scripts/snapshot-whole.sh");
 const EVENTS: &str = "/registry/events/";
 
 /// How much a member or a snapshot has.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Default)]
 struct Extent {
     /// It's 0 if nothing tells it.
     revision: u64,
     /// The number of keys without events. It's 0 for a snapshot that has no note.
     keys: u64,
+    /// The answer of the verb `marks`: a UID, or checksums of the oldest keys.
+    marks: Vec<String>,
 }
 
 impl Extent {
     fn of_member(etcd: &Etcd<'_>) -> Result<std::result::Result<Self, String>> {
         let (all, events) = (etcd.range("", "s")?, etcd.range(EVENTS, "s")?);
-        Ok(all
-            .and_then(|all| Ok(Self { revision: all.header.revision, keys: all.count.saturating_sub(events?.count) })))
+        let (all, events) = match all.and_then(|all| Ok((all, events?))) {
+            Ok(both) => both,
+            Err(why) => return Ok(Err(why)),
+        };
+        let marks = etcd.ctl("marks", &[]).observe()?.ok()?.lines();
+        Ok(Ok(Self { revision: all.header.revision, keys: all.count.saturating_sub(events.count), marks }))
     }
 
     /// Reads the answer of the verb `describe`. Returns none if there is no file.
     fn of_file(facts: &Facts) -> Option<Self> {
         let revision =
             facts.all("status").find_map(|line| serde_json::from_str::<Value>(line).ok()?["revision"].as_u64());
-        let mut noted = facts.get("noted").unwrap_or_default().split(' ').map(|word| word.parse().unwrap_or_default());
-        let (noted, keys) = (noted.next().unwrap_or_default(), noted.next().unwrap_or_default());
-        facts.has("exists").then(|| Self { revision: revision.filter(|it| *it > 0).unwrap_or(noted), keys })
+        let mut words = facts.get("noted").unwrap_or_default().split_whitespace();
+        let [noted, keys] = [(); 2].map(|()| words.next().and_then(|word| word.parse().ok()).unwrap_or_default());
+        let marks = words.map(str::to_owned).collect();
+        facts.has("exists").then(|| Self { revision: revision.filter(|it| *it > 0).unwrap_or(noted), keys, marks })
     }
 
-    fn falls_short_of(self, saved: Self) -> Option<String> {
+    fn falls_short_of(&self, saved: &Self) -> Option<String> {
         if saved.revision == 0 {
             return Some("can't be compared with the last snapshot, which is damaged or needs etcdutl".to_owned());
         }
@@ -72,6 +79,11 @@ impl Extent {
             return Some(format!(
                 "is at revision {now}, and the last snapshot at {then}: it was emptied, or is outdated"
             ));
+        }
+        // One or two keys may all be made anew in ordinary use.
+        let is_known = saved.marks.len() > 2 || saved.marks.iter().any(|mark| mark.contains('-'));
+        if is_known && !saved.marks.iter().any(|mark| self.marks.contains(mark)) {
+            return Some("has another cluster than the last snapshot: it was founded anew".to_owned());
         }
         let (now, then) = (self.keys, saved.keys);
         (now.saturating_mul(2) < then).then(|| format!("has {now} keys, and the last snapshot {then}"))
@@ -86,12 +98,13 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
     let saved = etcd.ctl("describe", &[path]).reads([format!("path:{path}")]).observe().if_known()?;
     let saved = saved.map(|output| output.ok().map(|it| Extent::of_file(&Facts(it.text())))).transpose()?.flatten();
     let fault = now.as_ref().zip(saved).filter(|_| !wanted.accept).and_then(|(now, saved)| match now {
-        Ok(now) => now.falls_short_of(saved),
+        Ok(now) => now.falls_short_of(&saved),
         Err(why) => Some(format!("doesn't say how many keys it has ({why})")),
     });
     let target = if fault.is_some() { format!("{path}.suspect") } else { path.to_owned() };
     let note = now.and_then(std::result::Result::ok).unwrap_or_default();
-    let save = etcd.ctl("save", &[&target, &format!("{} {}", note.revision, note.keys)]).follow();
+    let note = format!("{} {} {}", note.revision, note.keys, note.marks.join(" "));
+    let save = etcd.ctl("save", &[&target, note.trim_end()]).follow();
     let save = save.change(format!("save a snapshot to {target}")).harmless().repeats();
     save.alters([format!("path:{target}"), "quorum:none".to_owned()]).run()?;
     if let Some(fault) = fault {

@@ -51,6 +51,7 @@ case $0 in
     folder=$(mktemp -d)
     trap 'rm -rf "$folder"' EXIT
     talos etcd snapshot "$folder/db"
+    [ -z "${1:-}" ] || ! grep -qaF "$1" "$folder/db" || echo "has $1"
     ;;
   is-fresh) is_fresh ;;
   # These tell whether a change has been made.

@@ -18,6 +18,9 @@ pub(crate) struct Wanted {
     /// The revision that etcd must have reached, such as `plan.revision` of `talos/keep`. With 0, it isn't checked.
     #[input(default = 0)]
     revision: u64,
+    /// The UID that the namespace kube-system must have, such as `cluster` of `datastore/fetch`. If empty, it isn't checked.
+    #[input(default = "", pattern = "^[0-9a-f-]*$")]
+    cluster: String,
     /// Settings file for talosctl. By default, its usual one.
     #[input(pattern = "^(/.*)?$")]
     talosconfig: Option<String>,
@@ -26,15 +29,23 @@ pub(crate) struct Wanted {
     timeout: Period,
 }
 
-pub(crate) fn converge(Wanted { node, revision, talosconfig, timeout }: Wanted) -> Result<()> {
+pub(crate) fn converge(Wanted { node, revision, cluster, talosconfig, timeout }: Wanted) -> Result<()> {
     let talosctl = Talosctl::new(talosconfig)?;
     let seconds = timeout.duration().as_secs().max(1).to_string();
     let health = talosctl.question("health", &node, &[&seconds]).follow().observe()?;
     if !has_passed(&health) {
         fail!("{}", describe_failure(&talosctl, &health)?);
     }
-    if revision > 0 {
-        require_revision(&talosctl.ask("revision", &node, &[])?.ok()?.text(), revision)?;
+    if revision > 0 || !cluster.is_empty() {
+        let uid = Vec::from_iter([cluster.as_str()].into_iter().filter(|it| !it.is_empty()));
+        let answer = talosctl.ask("revision", &node, &uid)?.ok()?;
+        require_revision(&answer.text(), revision)?;
+        ensure!(
+            cluster.is_empty() || answer.lines().contains(&format!("has {cluster}")),
+            "etcd has another cluster than the backup: it was bootstrapped anew. To give that up, run `talosctl reset \
+             --graceful=false --reboot --system-labels-to-wipe EPHEMERAL` for each control-plane node, and start this \
+             anew. To keep it, save it with --var 'accept=[\"datastore\"]'"
+        );
     }
     Ok(())
 }

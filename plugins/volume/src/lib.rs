@@ -6,6 +6,7 @@
 //! - `seed`: what is to be done, and doing it;
 //! - `verify`: whether it worked;
 //! - `locate`, `writers`: where the data of PVCs are, and who writes to them;
+//! - `servers`: the databases among them that needn't be stopped;
 //! - `located`: the outputs of `locate`, arranged for the loops of a runbook;
 //! - `prove`: checks that the workloads of a cluster run;
 //! - `check_source`: whether the files of a seed are there;
@@ -20,6 +21,7 @@ mod look;
 mod pod;
 mod prove;
 mod seed;
+mod servers;
 mod users;
 mod verify;
 mod wanted;

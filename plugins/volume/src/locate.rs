@@ -8,6 +8,7 @@ use runbook_sdk::prelude::*;
 use serde_json::Map;
 
 use crate::located::{Found, Located};
+use crate::servers;
 use crate::users::{items, text};
 use crate::writers::{Workload, Writer, writers};
 
@@ -41,6 +42,9 @@ pub(crate) struct Wanted {
     /// The host that copies a volume through a pod, if it's in no folder of a node, or on a node of Talos. If this is empty, such PVCs are refused.
     #[input(default = "")]
     mover: String,
+    /// Lets the `mover` copy a PostgreSQL while it runs, if it has a PVC to itself.
+    #[input(default = false)]
+    live_databases: bool,
 }
 
 /// A machine that the runbook can log in to.
@@ -153,6 +157,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Located> {
                 Err(why) => located.refused.push(format!("{} {why}", key(claim))),
             }
         }
+        if wanted.live_databases && !wanted.mover.is_empty() {
+            servers::spare(&cluster, namespace, &wanted.mover, &mut found)?;
+        }
         located.add_namespace(namespace, &found);
     }
     Ok(located)
@@ -222,6 +229,7 @@ impl Surroundings<'_> {
             machine_id: machine_id.to_owned(),
             path,
             through_pod: folder.is_none(),
+            server: None,
             workloads: self.workloads(&own)?,
         })
     }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use runbook_backup_core::claim::{ORIGIN_TAG, RESTORED_TAG, item_key};
 use runbook_sdk::prelude::*;
 
+use crate::servers::Server;
 use crate::writers::Workload;
 
 /// A PVC whose folder was found.
@@ -17,6 +18,7 @@ pub(crate) struct Found {
     pub(crate) machine_id: String,
     pub(crate) path: String,
     pub(crate) through_pod: bool,
+    pub(crate) server: Option<Server>,
     pub(crate) workloads: BTreeSet<Workload>,
 }
 
@@ -63,6 +65,8 @@ struct Claim {
     path: String,
     /// True if `node` is the `mover`, and `path` the place of a copy that is made through a pod. It then has no `machine_id`.
     through_pod: bool,
+    /// The database server that makes that copy while it runs.
+    server: Option<Server>,
     /// The workloads that write to it, each as KIND/NAMESPACE/NAME.
     workloads: Vec<String>,
 }
@@ -138,6 +142,7 @@ impl Claim {
             machine_id: found.machine_id.clone(),
             path: found.path.clone(),
             through_pod: found.through_pod,
+            server: found.server.clone(),
             workloads: references(&found.workloads),
         }
     }

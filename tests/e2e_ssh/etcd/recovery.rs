@@ -87,6 +87,9 @@ fn an_emptied_member_replaces_no_snapshot_and_the_cluster_comes_back_from_it() {
     night("").ok();
     it.sh("h1", "etcdctl del a d");
     night("").code(1).stderr_has("has 1 keys, and the last snapshot 4");
+    it.found(&["h1"]);
+    it.sh("h1", "for key in $(seq 30); do etcdctl put new-$key 1; done");
+    night("").code(1).stderr_has("it was founded anew");
     // Snapshots of earlier releases have no note.
     it.sh("h1", "rm /var/backups/.etcd.db.keys");
     it.found(&["h1"]);

@@ -226,7 +226,14 @@ impl Distribution {
     /// Makes the edits that a user of this cluster would make. `host` is the first one with the label `datastore`.
     fn adapt(&self, file: &str, text: &str, host: &str, control: &str) -> String {
         let on = |from: &str, to: &str| {
-            let forms = ["on = \"{}\"", "backup = \"{}\"", "hosts('{}')", "hosts = [\"{}\"]"];
+            let forms = [
+                "on = \"{}\"",
+                "backup = \"{}\"",
+                "hosts('{}')",
+                "hosts = [\"{}\"]",
+                "host = \"{}\"",
+                "mover = \"{}\"",
+            ];
             forms
                 .iter()
                 .fold(text.to_owned(), |text, form| text.replace(&form.replace("{}", from), &form.replace("{}", to)))

@@ -14,10 +14,9 @@ use crate::syntax::node::{Node, table_to_json, unspanned, unspanned_option};
 use crate::syntax::{Spanned, Step as RawStep, Uses as RawUses};
 
 /// The keys that aren't allowed on a step with `include`. They belong on the steps of the included runbook.
-const NOT_FOR_INCLUDES: [&str; 12] = [
+const NOT_FOR_INCLUDES: [&str; 11] = [
     "as_user",
     "among",
-    "cluster",
     "serial",
     "retry",
     "timeout",
@@ -123,6 +122,8 @@ impl StepChecker<'_> {
             }
         }
 
+        self.check_cluster_exists(step);
+
         let prefix = self.outer.map_or("", |o| o.path.as_str());
         let on = match &step.on {
             Some(node) => on::resolve_for_include(self.r, step, node, self.hosts),
@@ -134,6 +135,7 @@ impl StepChecker<'_> {
             quorums: self.quorums,
             names: Outer { declared: self.declared, lets },
             on,
+            cluster: unspanned_option(&step.cluster).or_else(|| self.outer?.cluster.clone()),
             path: join_path(prefix, &file.value),
         };
         match self.loader.include(self.r, file, &outer, above) {

@@ -51,6 +51,12 @@ pub(super) fn assemble(
         hosts: builder.hosts.into_iter().map(|(h, _)| h).collect(),
         clusters: builder.clusters.into_iter().map(|(c, _)| c).collect(),
     };
+    for cluster in &mut inventory.clusters {
+        if let Kubeconfig::Host { hosts, .. } = &mut cluster.kubeconfig {
+            let all = Vec::from_iter(inventory.hosts.iter().chain(outer.iter().flat_map(|it| it.hosts)));
+            *hosts = hosts.iter().flat_map(|name| named(all.iter().copied(), name)).map(|it| it.name.clone()).collect();
+        }
+    }
     if let Some(outer) = outer {
         let new_host = |h: &&Host| !inventory.hosts.iter().any(|own| own.name == h.name);
         let inherited: Vec<Host> = outer.hosts.iter().filter(new_host).cloned().collect();
@@ -278,11 +284,18 @@ fn cycle_of(start: &Host, all: &[Host]) -> Option<String> {
     None
 }
 
+/// Returns the host of a name, or else the hosts with that label.
+fn named<'h>(all: impl Iterator<Item = &'h Host> + Clone, name: &str) -> Vec<&'h Host> {
+    let own = all.clone().find(|host| host.name == name);
+    own.map_or_else(|| all.filter(|host| host.labels.iter().any(|label| label == name)).collect(), |host| vec![host])
+}
+
 fn check_clusters(r: &Reporter<'_>, entries: &[Entry<syntax::Cluster>], all: &[Host], declared: &Declarations<'_>) {
     for Entry { value: cluster, .. } in entries {
         let hosts = cluster.kubeconfig_hosts().iter().map(|h| ("host", h));
         for (key, reference) in hosts.chain(cluster.via.iter().map(|v| ("via", v))) {
-            match all.iter().find(|h| h.name == reference.value) {
+            let found = named(all.iter(), &reference.value);
+            match found.into_iter().find(|host| key == "host" || host.name == reference.value) {
                 None => report_undefined(r, key, reference, all),
                 Some(host) if host.transport == Transport::None => {
                     let message = format!("`{key}` cannot be the host `{}`: it runs no commands", host.name);

@@ -170,6 +170,8 @@ pub(super) struct IncludeContext<'o> {
     pub(super) names: Outer<'o>,
     /// The default hosts for steps without `on`.
     pub(super) on: Vec<String>,
+    /// The default for steps that need a cluster.
+    pub(super) cluster: Option<String>,
     /// The path of the included file, relative to the folder of the outermost runbook.
     pub(super) path: String,
 }

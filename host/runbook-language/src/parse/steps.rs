@@ -93,6 +93,10 @@ impl StepChecker<'_> {
         for (step, block) in steps.iter_mut().zip(blocks) {
             let action = self.action_of(step);
             NearestFirst::new(block, self.defaults).apply(step, action);
+            if step.cluster.is_none() && action.is_some_and(|it| it.cluster == Need::Required) {
+                let inherited = self.outer.and_then(|outer| outer.cluster.clone());
+                step.cluster = inherited.map(|value| Spanned { value, span: step.spans.table.clone() });
+            }
             if let (Some(with), Some(action)) = (&mut step.with, action) {
                 reads_files |= scripts::read_inputs(self.r, self.loader.files, with, action);
             }
@@ -275,22 +279,16 @@ impl StepChecker<'_> {
             self.r.report(&step.spans.table, Diagnostic::error("needs-word", message).help(help));
         }
 
-        let known = || self.clusters.iter().map(|c| c.name.as_str());
         match (&step.cluster, action.cluster) {
             (Some(_), Need::None) => {
                 let span = step.spans.key_or_table("cluster");
                 self.r
                     .report(span, Diagnostic::error("role", format!("`{uses}` needs no cluster: leave `cluster` out")));
             }
-            (Some(cluster), _) if !known().any(|c| c == cluster.value) => {
-                let diagnostic =
-                    Diagnostic::error("undefined-cluster", format!("there is no cluster `{}`", cluster.value))
-                        .maybe_help(name_help(&cluster.value, "clusters", known()));
-                self.r.report(&cluster.span, diagnostic);
-            }
+            (Some(_), _) => self.check_cluster_exists(step),
             (None, Need::Required) => {
-                let help = match known().next() {
-                    Some(first) => format!("add `cluster = \"{first}\"`"),
+                let help = match self.clusters.first() {
+                    Some(first) => format!("add `cluster = \"{}\"`", first.name),
                     None => "declare one with `[clusters.NAME]` and add `cluster = \"NAME\"`".to_owned(),
                 };
                 self.r.report(
@@ -307,6 +305,14 @@ impl StepChecker<'_> {
             let span = step.spans.key_or_table("serial");
             let message = format!("`serial` has no meaning: `{uses}` does not run once for each host");
             self.r.report(span, Diagnostic::error("conflict", message));
+        }
+    }
+
+    pub(super) fn check_cluster_exists(&self, step: &RawStep) {
+        let known = || self.clusters.iter().map(|c| c.name.as_str());
+        if let Some(cluster) = step.cluster.as_ref().filter(|cluster| !known().any(|c| c == cluster.value)) {
+            let diagnostic = Diagnostic::error("undefined-cluster", format!("there is no cluster `{}`", cluster.value));
+            self.r.report(&cluster.span, diagnostic.maybe_help(name_help(&cluster.value, "clusters", known())));
         }
     }
 }

@@ -28,7 +28,7 @@ table! {
 table! {
     /// The table form of `kubeconfig`.
     struct KubeconfigCommand("`kubeconfig`") {
-        /// The host that runs the command, or several hosts that are tried in this order.
+        /// The host that runs the command, or a label or list of hosts, which are tried in their order.
         hosts as "host": Vec<Spanned<String>> =
             StrOrList("a string or a list of strings").required("the host that runs the command"),
         /// The program that prints the kubeconfig, and its arguments.

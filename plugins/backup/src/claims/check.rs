@@ -33,7 +33,7 @@ pub(crate) struct CheckInput {
     /// PVCs whose files come and go. The repository remembers this, until a name is given with `!` in front.
     #[input(default = [])]
     volatile: Vec<String>,
-    /// Does nothing unless `backup/copy-claims` has left copies of the namespace on the host.
+    /// Only compares the PVCs of which `backup/copy-claims` has left copies on the host.
     #[input(default = false)]
     copies: bool,
 }
@@ -41,7 +41,7 @@ pub(crate) struct CheckInput {
 /// The outputs of `check-claims`.
 #[derive(Default, Output)]
 pub(crate) struct Checked {
-    /// True if the host has copies to save.
+    /// True if the host has copies to save. `paths` says of which PVCs.
     has_copies: bool,
     /// The tags for `backup/save`, by the name of the PVC.
     tags: BTreeMap<String, Vec<String>>,
@@ -53,7 +53,11 @@ pub(crate) struct Checked {
 
 pub(crate) fn converge(input: CheckInput) -> Result<Checked> {
     let (machine, cluster, namespace) = (Machine::target("host")?, Cluster::target()?, &input.namespace);
-    if input.copies && !store::look(&machine, &["has-copies", namespace]).observe()?.ok_if(&[0, 1])?.success() {
+    let has_copies =
+        input.copies && store::look(&machine, &["has-copies", namespace]).observe()?.ok_if(&[0, 1])?.success();
+    let is_due = |claim: &&Value| if claim["through_pod"] == true { input.copies } else { has_copies || !input.copies };
+    let due = Vec::from_iter(claims_on(&machine, &input.claims).filter(is_due));
+    if input.copies && due.is_empty() {
         return Ok(Checked::default());
     }
     let store = Store { machine: &machine, login: &input.login };
@@ -62,15 +66,17 @@ pub(crate) fn converge(input: CheckInput) -> Result<Checked> {
     let night = Night { cluster: &cluster, store, snapshots: &snapshots, saved: history::of(&snapshots.0), all };
 
     let mut checked = Checked { has_copies: input.copies, ..Checked::default() };
-    for located in claims_on(&machine, &input.claims).filter(|it| input.copies || it["through_pod"] != true) {
+    for located in due {
         let name = text(located, "/name");
         let key = format!("{namespace}/{name}");
         let folder = Folder { machine: &machine, path: text(located, "/path").to_owned() }.resolved();
-        let path = folder.context(format!("the PVC {key}"))?.path;
+        let folder = folder.context(format!("the PVC {key}"))?;
+        // `save` fails for a copy that wasn't made, and that says nothing about the PVC's data.
+        let (is_missing, path) = (input.copies && !folder.exists()?, folder.path);
         let own = |words: &[String]| words.iter().filter(|it| it.trim_start_matches('!') == key).cloned().collect();
         let (answers, mut ledger) =
             (Answers { accept: own(&input.accept), volatile: own(&input.volatile) }, Ledger::default());
-        let judged = night.judge(&key, &path, &answers, &mut ledger);
+        let judged = if is_missing { Ok(Vec::new()) } else { night.judge(&key, &path, &answers, &mut ledger) };
         checked.paths.insert(name.to_owned(), path);
         let more = match judged {
             Err(doubt) if matches!(doubt.kind(), Kind::Failed | Kind::TimedOut) => {
@@ -136,6 +142,7 @@ impl Night<'_> {
                 };
                 record.go_back_from(later, night);
             }
+            ledger.items.values_mut().filter(|_| loss::is_copy(folder)).for_each(loss::forget_place);
             *ledger = std::mem::take(ledger).inherited(good, self.snapshots);
         }
 

@@ -13,7 +13,7 @@ use crate::repository::Snapshot;
 use crate::store::Store;
 
 /// True for the copy of a PVC, whose files are made anew each night.
-fn is_copy(folder: &str) -> bool {
+pub(super) fn is_copy(folder: &str) -> bool {
     is_below(folder, COPIES)
 }
 
@@ -29,6 +29,12 @@ pub(super) fn item(live: &Value, folder: &str) -> Item {
     }
 }
 
+/// Makes a comparison ignore the machine and the disk, which say nothing about a copy or a recovered node.
+pub(super) fn forget_place(record: &mut Record) {
+    let Origin { is_volume, restored, former_restores, .. } = std::mem::take(&mut record.measure.origin);
+    record.measure.origin = Origin { is_volume, restored, former_restores, ..Origin::default() };
+}
+
 /// Returns the record of a snapshot's own files, for a comparison with the PVC `live`.
 pub(super) fn record_of(store: Store<'_>, snapshot: &Snapshot, live: &Value) -> Result<Record> {
     let (backups, folder) = (store.backups(&snapshot.host), history::folder(snapshot).context("it has no folder")?);
@@ -39,6 +45,9 @@ pub(super) fn record_of(store: Store<'_>, snapshot: &Snapshot, live: &Value) -> 
             Record { measure, good: None, suspect: None, ..other.unwrap_or_default() }
         }
     };
+    if !record.measure.origin.is_volume {
+        forget_place(&mut record);
+    }
     // A restore and a migration make all files anew, and so do some apps when they are stopped for the copy.
     let filled = time::parse(text(live, "/metadata/creationTimestamp")).max(record::restored_at(live));
     let born_by = filled.max((snapshot.age() >= 0).then(|| snapshot.seconds())).unwrap_or_default();

@@ -47,11 +47,16 @@ impl Nodes {
         named.or(same.first().filter(|_| is_unique && same.len() == 1)).copied()
     }
 
+    pub(super) fn is_ready(&self, name: &str) -> bool {
+        let conditions =
+            self.all.iter().filter(|it| placement::name(it) == name).flat_map(|it| items(it, "/status/conditions"));
+        conditions.into_iter().any(|it| it["type"] == "Ready" && it["status"] == "True")
+    }
+
     /// Returns the nodes that can take a volume: the one that had it, or else all that are ready and among the hosts.
     pub(super) fn for_volume(&self, former: &str) -> Result<Vec<&Value>> {
-        let is_ready = |it: &Value| it["type"] == "Ready" && it["status"] == "True";
         let is_usable = |node: &&Value| {
-            items(node, "/status/conditions").iter().any(is_ready)
+            self.is_ready(placement::name(node))
                 && node["spec"]["unschedulable"] != true
                 && (self.host_of(node).is_some() || placement::is_talos(node))
         };
@@ -62,7 +67,10 @@ impl Nodes {
 
     /// True for a volume with files that are in no folder of a host.
     pub(super) fn needs_pod(&self, volume: &Value) -> bool {
-        let is_elsewhere = placement::folder(volume).is_none() || self.all.iter().any(placement::is_talos);
+        let is_without_host = |node| self.is_ready(placement::name(node)) && self.host_of(node).is_none();
+        let is_elsewhere = placement::folder(volume).is_none()
+            || self.all.iter().any(placement::is_talos)
+            || placement::find(volume, &self.all, &[]).is_ok_and(is_without_host);
         is_elsewhere && volume["spec"]["volumeMode"] != "Block"
     }
 

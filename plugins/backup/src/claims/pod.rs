@@ -1,6 +1,7 @@
 //! Reaches a volume through a pod, if it's in no folder of a host: on NFS or Ceph, or on a node of Talos.
 
 use runbook_backup_core::claim::{COPIES, item_key};
+use runbook_backup_core::jobs::{MEASURE, POSTGRES_IN_POD, Site};
 use runbook_sdk::Condition;
 use runbook_sdk::prelude::*;
 
@@ -21,16 +22,24 @@ pub(super) struct Window {
 }
 
 impl Window {
-    pub(super) fn open(cluster: &Cluster, key: &str, image: &str, is_read_only: bool) -> Result<Self> {
-        let pod = manifest(key, image, is_read_only);
+    pub(super) fn open(
+        cluster: &Cluster,
+        key: &str,
+        image: &str,
+        is_read_only: bool,
+        node: Option<&str>,
+    ) -> Result<Self> {
+        let mut pod = manifest(key, image, is_read_only);
+        if let Some(node) = node {
+            pod["spec"]["nodeName"] = json!(node);
+        }
         let object = ObjectRef::of(&pod)?;
         let remove = || cluster.delete(&object).grace(2).repeats();
         remove().run()?;
         cluster.wait(&object, &Condition::Absent, Period::minutes(2)).if_known()?;
         remove().at_step_end().run()?;
         cluster.apply(&pod)?.summary(format!("mount {key} in {object}")).repeats().run()?;
-        let runs = Condition::Equals("/status/phase".to_owned(), json!("Running"));
-        let uid = cluster.wait(&object, &runs, Period::minutes(10)).and_then(|()| cluster.get::<Value>(&object));
+        let uid = cluster.wait(&object, &runs(), Period::minutes(10)).and_then(|()| cluster.get::<Value>(&object));
         let uid = uid.context(format!("no pod with the image {image} gets {key}")).if_known()?.flatten();
         Ok(Self { uid: uid.map(|pod| text(&pod, "/metadata/uid").to_owned()).unwrap_or_default(), object })
     }
@@ -40,6 +49,25 @@ impl Window {
         let namespace = self.object.namespace.as_deref().unwrap_or_default();
         machine.cmd(["sh", "-c", SCRIPT, verb, namespace, &self.object.name, &self.uid, folder]).privileged()
     }
+
+    /// Returns the place at which the core's looks run in the pod. A plan ends here, since it has no pod.
+    pub(super) fn site<'a>(&self, cluster: &Cluster, machine: &'a Machine) -> Result<Site<'a>> {
+        cluster.wait(&self.object, &runs(), Period::minutes(1))?;
+        let namespace = self.object.namespace.as_deref().unwrap_or_default();
+        let enter = ["sh", "-c", SCRIPT, "run", namespace, &self.object.name, &self.uid];
+        Ok(Site { sandbox: Some(enter.map(str::to_owned).into()), ..Site::new(machine, MEASURE) })
+    }
+}
+
+fn runs() -> Condition {
+    Condition::Equals("/status/phase".to_owned(), json!("Running"))
+}
+
+/// Returns the command that copies a running database into a folder. `server` comes from `volume/locate`.
+pub(super) fn copy_database<'a>(machine: &'a Machine, namespace: &str, server: &Value, folder: &str) -> Cmd<'a> {
+    let [pod, uid, container, mount] = ["/pod", "/uid", "/container", "/mount"].map(|field| text(server, field));
+    let words = ["sh", "-c", SCRIPT, "database", namespace, pod, uid, folder, container, mount];
+    machine.cmd(words.into_iter().chain(POSTGRES_IN_POD)).privileged()
 }
 
 fn manifest(key: &str, image: &str, is_read_only: bool) -> Value {
@@ -91,7 +119,7 @@ pub(crate) fn fill(input: FillInput) -> Result<()> {
             continue;
         }
         let aside = if claim.replaces { format!(".runbook-before-{}", mover.stamp) } else { String::new() };
-        let copy = Window::open(&cluster, key, &mover.image, false)?.script(&machine, "in", &folder).arg(&aside);
+        let copy = Window::open(&cluster, key, &mover.image, false, None)?.script(&machine, "in", &folder).arg(&aside);
         let change = copy.change(format!("copy the backup into {key}")).done_when(is_in());
         let change = match claim.replaces {
             true => change.undo_by_hand(format!("the earlier files of {key} are in its folder {aside}")),

@@ -68,10 +68,9 @@ pub(crate) fn converge(input: StageInput) -> Result<()> {
         let name = text(located, "/name");
         let key = format!("{namespace}/{name}");
         let live = all.iter().find(|it| record::key(it) == key).context(format!("the PVC {key} is gone"))?;
-        let mut record = describe(&cluster, live, &all, machine.name())?;
-        if located["through_pod"] != true {
-            text(located, "/path").clone_into(&mut record.path);
-        }
+        let home = if located["through_pod"] == true { &located["server"] } else { located };
+        let mut record = describe(&cluster, live, &all, home["node"].as_str().map_or(machine.name(), str::to_owned))?;
+        text(home, "/path").clone_into(&mut record.path);
         let users: Vec<&Workload> = workloads.iter().filter(|it| it.mounts(name)).collect();
         let mut own: BTreeSet<String> = users.iter().flat_map(|it| it.secrets()).map(str::to_owned).collect();
         let mut secrets = secrets.clone();
