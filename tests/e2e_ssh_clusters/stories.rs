@@ -100,6 +100,10 @@ fn three_nodes_of_microk8s_come_back_from_a_power_cut_and_on_new_machines() {
     env.run(&recover).ok();
     assert_eq!(dqlite(second, ROWS), newest);
 
+    // Somebody deletes most objects. That is no reason to repair the datastore, and no recovery either.
+    dqlite(second, "INSERT INTO kine (name, deleted) SELECT name, 1 FROM kine WHERE name LIKE '%/secrets/%'");
+    env.run(&[&recover[..], &["--abandon"]].concat()).code(1).stderr_has("--var source=backup");
+
     // Then the house burns. Of the two new machines, one has MicroK8s already, and is saved once.
     (0..3).for_each(|at| lab.lan().cable(at, false));
     [new, other].iter().for_each(|host| add_snapd(host, "127.0.0.1"));
@@ -115,12 +119,47 @@ fn three_nodes_of_microk8s_come_back_from_a_power_cut_and_on_new_machines() {
             .replace("\"node-2\"", &format!("\"{}\"", other.address())),
     );
     env.run(&["plan", "microk8s-recover.toml"]).ok();
-    env.run(&recover).ok().stderr_has("node_2 has another cluster");
+    env.run(&[&recover[..], &["--abandon"]].concat()).ok().stderr_has("node_2 has another cluster");
     assert_eq!((dqlite(other, ROWS), Story::photos(new), [new, other].map(keys_of_microk8s)), saved);
     assert_eq!(on(new, "ls /var/lib | grep runbook-datastore || :"), "");
     env.run(&recover).ok().stdout_has(" 0 changed,");
     env.run(&["exec", "cluster-save.toml", "--yes", "--only", "datastore"]).ok();
     story.assert_stays_secret("hush-");
+}
+
+#[test]
+fn a_node_of_microk8s_that_is_behind_its_backup_is_neither_saved_nor_recovered_unasked() {
+    let (lab, env) = (lab(3), Story::laptop());
+    let (story, node) = (Story { lab: &lab, env: &env, nas: "h3" }, lab.host("h1"));
+    add_snapd(node, "127.0.0.1");
+    install_microk8s(node);
+    node.machine().put("/var/snap/microk8s/current/credentials/client.config", story.start_api(), 0o600);
+    dqlite(node, &secrets(1, 40));
+    story.knows(&[("node-1", "h1")]);
+    story.first_evening(&[]);
+    on(node, &format!("/snap/bin/microk8s stop; cp -a {BACKEND} /srv/old; /snap/bin/microk8s start"));
+    (41..60).for_each(|number| drop(dqlite(node, &secrets(number, number))));
+    story.night().ok();
+    let saved = dqlite(node, ROWS);
+
+    // The machine goes back to an old snapshot of its disk.
+    on(node, &format!("/snap/bin/microk8s stop; rm -r {BACKEND}; cp -a /srv/old {BACKEND}; /snap/bin/microk8s start"));
+    dqlite(node, ROWS);
+    story.night().code(1).stderr_has("has gone back behind its backup");
+    let recover = ["exec", "microk8s-recover.toml", "--yes", "--abandon"];
+    env.run(&recover).code(1).stderr_has("the backup is newer than the nodes");
+    env.run(&[&recover[..], &["--var", "source=backup"]].concat()).ok();
+    assert_eq!(dqlite(node, ROWS), saved);
+    env.run(&recover).ok().stdout_has(" 0 changed,");
+
+    let hosts = std::fs::read_to_string(env.work().join("hosts.toml")).expect("init has written it");
+    env.write(
+        "hosts.toml",
+        format!("[hosts.blank]\naddress = \"blank\"\nbecome = \"sudo\"\nlabels = [\"microk8s\"]\n{hosts}"),
+    );
+    story.knows(&[("node-1", "h1"), ("blank", "h2")]);
+    env.run(&recover).code(1).stderr_has("blank has no MicroK8s");
+    assert_eq!(dqlite(node, ROWS), saved);
 }
 
 fn install_k3s(host: &SshHost, role: &str) {

@@ -12,16 +12,23 @@ import sys
 import tarfile
 import tempfile
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
     from dqlite_files import SEGMENT, SNAPSHOT, after_name, pages_of, read, read_snapshot, runs_of
 
 # The UID of this namespace tells one cluster from another.
 IDENTITY = "/registry/namespaces/kube-system"
-# Each function that opens a datastore returns the names of its objects, its revision, and the value of IDENTITY.
-if TYPE_CHECKING:
-    Content = tuple[set[str], int, bytes]
+
+
+class Content(NamedTuple):
+    """What a datastore has."""
+
+    names: "set[str]"
+    revision: int
+    identity: bytes  # The value of IDENTITY.
+    entry: int = 0  # The index of the last write in dqlite's log.
+    has_alarm: bool = False
 
 
 def leaves(file: mmap.mmap, size: int, start: int) -> Iterator[tuple[bytes, bytes]]:
@@ -54,7 +61,8 @@ def open_etcd(name: str) -> Content:
         raise ValueError("it doesn't match its checksum")
     (size,) = struct.unpack_from("<I", file, 24)
     meta = max(0, size, key=lambda start: struct.unpack_from("<Q", file, start + 64))
-    bucket = dict(leaves(file, size, size * struct.unpack_from("<Q", file, meta + 32)[0]))[b"key"]
+    buckets = dict(leaves(file, size, size * struct.unpack_from("<Q", file, meta + 32)[0]))
+    bucket, alarms = buckets[b"key"], buckets.get(b"alarm", b"")
     (root,) = struct.unpack_from("<Q", bucket)
     if root == 0:  # A small bucket has its only page after its own header.
         file = mmap.mmap(-1, len(bucket))
@@ -66,7 +74,7 @@ def open_etcd(name: str) -> Content:
         if key[17:] == b"t":
             names.remove(own)
         identity = message if own == IDENTITY else identity
-    return names, revision, identity
+    return Content(names, revision, identity, has_alarm=len(alarms) > 32)
 
 
 def open_sqlite(name: str) -> Content:
@@ -77,7 +85,7 @@ def open_sqlite(name: str) -> Content:
     newest = "FROM kine WHERE id IN (SELECT max(id) FROM kine GROUP BY name) AND NOT deleted"
     names = {name for (name,) in base.execute(f"SELECT name {newest}")}
     identity = base.execute(f"SELECT CAST(value AS BLOB) {newest} AND name = ?", [IDENTITY]).fetchone()
-    return names, base.execute("SELECT max(id) FROM kine").fetchone()[0] or 0, identity[0] if identity else b""
+    return Content(names, base.execute("SELECT max(id) FROM kine").fetchone()[0] or 0, identity[0] if identity else b"")
 
 
 def saved_pages(name: str) -> Iterator[tuple[int, bytes]]:
@@ -92,13 +100,13 @@ def saved_pages(name: str) -> Iterator[tuple[int, bytes]]:
         yield struct.unpack_from(">I", snapshot, at)[0], snapshot[at + 24 : at + 24 + size]
 
 
-def logged_pages() -> Iterator[tuple[int, bytes]]:
-    """Yields all writes since the newest snapshot. Repeating earlier ones does no harm, since they are whole pages."""
+def logged_pages() -> Iterator[tuple[int, int, bytes]]:
+    """Yields the index, number and content of each page since the newest snapshot. Earlier ones do no harm."""
     names = sorted(os.listdir())
     snapshots = {int(name.split("-")[2]): name for name in names if SNAPSHOT.fullmatch(name)}
     last = max(snapshots, default=0)
     if snapshots:
-        yield from saved_pages(snapshots[last])
+        yield from ((last, *page) for page in saved_pages(snapshots[last]))
     segments = [name for name in names if SEGMENT.fullmatch(name) and name[0].isdigit() and int(name[17:]) > last]
     segments += sorted((name for name in names if name.startswith("open-")), key=lambda name: int(name[5:]))
     for name in segments:
@@ -106,18 +114,21 @@ def logged_pages() -> Iterator[tuple[int, bytes]]:
         if name[0].isdigit():
             if int(name[:16]) > last + 1 or len(entries) != int(name[17:]) - int(name[:16]) + 1:
                 raise ValueError(f"entries are missing in or before {name}")
-            last = int(name[17:])
-        for entry in entries:
-            yield from pages_of(entry).items()
+            last = int(name[:16]) - 1
+        for index, entry in enumerate(entries, last + 1):
+            yield from ((index, *page) for page in pages_of(entry).items())
+        last += len(entries)
 
 
 def open_dqlite() -> Content:
     with tempfile.NamedTemporaryFile(dir="/var/tmp") as base:
-        for number, page in logged_pages():
+        last = 0
+        for index, number, page in logged_pages():
+            last = index
             base.seek((number - 1) * len(page))
             base.write(page)
         base.flush()
-        return open_sqlite(base.name) if base.tell() else (set(), 0, b"")
+        return open_sqlite(base.name)._replace(entry=last) if base.tell() else Content(set(), 0, b"")
 
 
 def kind_of(name: str) -> str:
@@ -152,13 +163,16 @@ def key_files() -> list[str]:
 def main(folder: str) -> None:
     os.chdir(folder)
     if os.path.exists("etcd.db"):
-        names, revision, identity = open_etcd("etcd.db")
+        content = open_etcd("etcd.db")
     else:
-        names, revision, identity = open_sqlite("state.db") if os.path.exists("state.db") else open_dqlite()
+        content = open_sqlite("state.db") if os.path.exists("state.db") else open_dqlite()
+    names, revision, identity, entry, has_alarm = content
     uid = re.search(rb"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", identity)
     facts = {
         "kinds": collections.Counter(kind_of(name) for name in names if name.startswith("/")),
         "revision": revision,
+        "entry": entry,
+        "has_alarm": has_alarm,
         "cluster": (uid[0].decode() if uid else "") if IDENTITY in names else None,
         "fits_token": fits_token(names) if os.path.exists("token") else None,
         # A newer shell of dqlite prints a heading first.

@@ -5,13 +5,18 @@ use runbook_backup_core::repository::restic_error;
 use runbook_backup_core::snapshots::Snapshot;
 use runbook_sdk::prelude::*;
 
-use crate::nights::{AUTHORITY_TAG, FOLDER, Login, Nights, VERSION_TAG, cluster_of, describe, fetch_job};
+use crate::nights::{
+    AUTHORITY_TAG, ENTRY_TAG, FOLDER, Login, Nights, OBJECTS_TAG, VERSION_TAG, cluster_of, describe, fetch_job,
+};
 use crate::node::{Distribution, Node};
 use crate::objects::Objects;
 
 /// The folder that gets `datastore` and `keys.tar`.
 pub(crate) const FETCHED: &str = "/var/lib/runbook-datastore";
 const DQLITE: &str = "/var/snap/microk8s/current/var/kubernetes/backend";
+
+const CHOICE: &str =
+    "To take it, add `--var source=backup`. To go on with a node's data, `--var source=NODE`. Nothing was stopped";
 
 /// The `with` of the step.
 #[derive(Input)]
@@ -37,6 +42,10 @@ pub(crate) struct Fetched {
     time: i64,
     /// The UID of the saved namespace kube-system. It's empty if that is unknown.
     cluster: String,
+    /// For MicroK8s: the index of the backup's last write, also if nothing was fetched.
+    entry: u64,
+    /// True if a later night was passed over, since the cluster had lost objects.
+    was_suspect: bool,
     /// The version of Kubernetes that was saved, such as "1.35". It's empty if that is unknown.
     minor: String,
     /// The hosts that aren't nodes of such a cluster yet.
@@ -59,7 +68,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Fetched> {
     }
     let chosen = nights.choose(&Vec::from_iter(hosts.iter().map(|(it, _)| it.name())), &wanted.snapshot)?;
     let mut lines = vec![format!("The backup has {}. Anything newer isn't in it.", describe(chosen))];
-    if let Some(later) = nights.suspect_after(chosen).filter(|_| wanted.snapshot.is_empty()) {
+    let (entry, later) =
+        (chosen.number(ENTRY_TAG), nights.suspect_after(chosen).filter(|_| wanted.snapshot.is_empty()));
+    if let Some(later) = later {
         lines.push(format!(
             "A later one, {:.8}, is passed over, since it may lack data: {}.",
             later.id,
@@ -67,7 +78,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Fetched> {
         ));
     }
     if wanted.only_if_lost && wanted.snapshot.is_empty() {
-        let Some(losses) = losses(&hosts, chosen)? else { return Ok(Fetched::default()) };
+        let Some(losses) = losses(&hosts, chosen)? else {
+            return Ok(Fetched { entry, summary: lines.join("\n"), ..Fetched::default() });
+        };
         lines.extend(losses);
     }
 
@@ -121,6 +134,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Fetched> {
         folder: format!("{FETCHED}/datastore"),
         time: chosen.seconds(),
         cluster: cluster_of(chosen).unwrap_or_default().to_owned(),
+        entry,
+        was_suspect: later.is_some(),
         minor: saved_minor,
         fresh,
         summary: lines.join("\n"),
@@ -129,7 +144,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Fetched> {
 
 /// Says what each host has in place of the saved cluster. Returns `None` if one may still have that.
 fn losses(hosts: &[(&Machine, Node)], chosen: &Snapshot) -> Result<Option<Vec<String>>> {
-    let mut lines = Vec::new();
+    let (mut lines, mut has_remains) = (Vec::new(), false);
     for (machine, node) in hosts {
         let name = machine.name();
         if !node.has("has-log yes") {
@@ -141,10 +156,17 @@ fn losses(hosts: &[(&Machine, Node)], chosen: &Snapshot) -> Result<Option<Vec<St
             Ok(own) if own.cluster.as_deref() != cluster_of(chosen) => {
                 lines.push(format!("{name} has another cluster, with {} objects.", own.count()));
             }
+            Ok(own) if own.count().saturating_mul(2) < chosen.number(OBJECTS_TAG) => {
+                lines.push(format!("{name} has only {} objects that dqlite can load.", own.count()));
+                has_remains = true;
+            }
             // A damaged log may have newer objects than the backup.
             Err(error) if error.kind() != Kind::Failed => return Err(error),
             _ => return Ok(None),
         }
+    }
+    if has_remains {
+        conflict!("{}\nThe backup has {}.\n{CHOICE}", lines.join("\n"), describe(chosen));
     }
     Ok(Some(lines))
 }

@@ -21,6 +21,8 @@ pub(crate) const ITEM: &str = "datastore";
 pub(crate) const KIND_TAG: &str = "datastore=";
 pub(crate) const CLUSTER_TAG: &str = "cluster=";
 pub(crate) const OBJECTS_TAG: &str = "objects=";
+pub(crate) const REVISION_TAG: &str = "revision=";
+pub(crate) const ENTRY_TAG: &str = "entry=";
 pub(crate) const AUTHORITY_TAG: &str = "authority=";
 pub(crate) const VERSION_TAG: &str = "version=";
 
@@ -98,7 +100,7 @@ impl<'a> Nights<'a> {
         let candidates = Vec::from_iter(last_good.values().copied().filter(|it| !has_own || is_own(it)));
         let cluster = cluster_of(candidates.first().context("the repository has no backup of such a cluster")?);
         if candidates.iter().any(|it| cluster_of(it) != cluster) {
-            let lines = candidates.iter().map(|it| format!("\n{:.8}: {} of {}", it.id, it.host, it.minute()));
+            let lines = candidates.iter().map(|it| format!("\n{:.8}: {}", it.id, describe(it)));
             conflict!("these backups are of different clusters. Choose one by its ID{}", String::from_iter(lines));
         }
         let same = last_good.into_values().filter(|it| cluster_of(it) == cluster);
@@ -110,6 +112,12 @@ impl<'a> Nights<'a> {
         let own = self.0.iter().copied().filter(|it| it.host == name_for(host));
         let fitting = own.filter(|it| cluster_of(it).is_none_or(|cluster| Some(cluster) == cluster_of(chosen)));
         fitting.min_by_key(|it| (it.id != chosen.id, it.seconds().abs_diff(chosen.seconds())))
+    }
+
+    /// Returns the newest good night of a cluster, on any of its nodes, if that is ahead of this revision.
+    pub(crate) fn ahead_of(&self, cluster: &str, revision: u64) -> Option<&'a Snapshot> {
+        let good = self.0.iter().copied().filter(|it| cluster_of(it) == Some(cluster) && !it.may_lack_data());
+        good.max_by_key(|it| it.seconds()).filter(|it| it.number(REVISION_TAG) > revision)
     }
 
     /// Returns the newest night that was passed over for the chosen one.

@@ -18,7 +18,10 @@ const PASSING: [&str; 4] = ["events", "leases", "masterleases", "pods"];
 #[derive(Debug, Default, Deserialize)]
 pub(crate) struct Objects {
     kinds: BTreeMap<String, u64>,
-    revision: u64,
+    pub(crate) revision: u64,
+    /// The index of the last write in dqlite's log, or 0.
+    pub(crate) entry: u64,
+    pub(crate) has_alarm: bool,
     /// The UID of the namespace kube-system. It's empty if that is encrypted, and `None` if there is no such namespace.
     pub(crate) cluster: Option<String>,
     fits_token: Option<bool>,

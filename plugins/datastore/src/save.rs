@@ -7,7 +7,10 @@ use runbook_backup_core::snapshots::Snapshots;
 use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 
-use crate::nights::{self, AUTHORITY_TAG, CLUSTER_TAG, FOLDER, ITEM, KIND_TAG, Login, OBJECTS_TAG, VERSION_TAG};
+use crate::nights::{
+    self, AUTHORITY_TAG, CLUSTER_TAG, ENTRY_TAG, FOLDER, ITEM, KIND_TAG, Login, Nights, OBJECTS_TAG, REVISION_TAG,
+    VERSION_TAG, describe,
+};
 use crate::node::{Distribution, Node, script};
 use crate::objects::Objects;
 
@@ -40,17 +43,34 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let machine = Machine::target("host")?;
     let (repository, folder, began) =
         (wanted.login.open(&machine, &wanted.name)?, data_folder(&wanted.name), time::now());
-    let listed = repository.site.look_at([Job::new("look_snapshots_of").arg(&wanted.name)]).if_known()?;
+    let listed = repository.site.look_at([Job::new("look_snapshots")]).if_known()?;
     let all = listed.map(|[listed]| repository.snapshots_if_any(&listed)).transpose()?.flatten().unwrap_or_default();
-    let mut ledger = Ledger::continued(&Vec::from_iter(&all.0), &all, |night| nights::ledger(&repository, night))?;
+    let own = Vec::from_iter(all.0.iter().filter(|it| it.host == wanted.name));
+    let mut ledger = Ledger::continued(&own, &all, |night| nights::ledger(&repository, night))?;
 
     let (distribution, mut tags) = copy(&machine, &wanted, &folder)?;
     let objects = Objects::read(&machine, &format!("{folder}/datastore")).if_known()?;
     if let Some(objects) = &objects {
         if objects.check(distribution).context("nothing was saved")? {
-            ledger.add_rows(ITEM, objects.measure(), wanted.accept.iter().any(|word| word == ITEM));
+            let is_accepted = wanted.accept.iter().any(|word| word == ITEM);
+            let cluster = objects.cluster.as_deref().unwrap_or_default();
+            if let Some(night) =
+                Nights::of(&all, distribution).ahead_of(cluster, objects.revision).filter(|_| !is_accepted)
+            {
+                fail!(
+                    "nothing was saved: the cluster has gone back behind its backup, which has {}.\n{}",
+                    describe(night),
+                    advice(distribution)
+                );
+            }
+            if objects.has_alarm {
+                warn!("etcd has an alarm, so it refuses all writes: see `etcdctl alarm list`");
+            }
+            ledger.add_rows(ITEM, objects.measure(), is_accepted);
             tags.extend(objects.cluster.iter().map(|uid| format!("{CLUSTER_TAG}{uid}")));
-            tags.push(format!("{OBJECTS_TAG}{}", objects.count()));
+            let numbers =
+                [(OBJECTS_TAG, objects.count()), (REVISION_TAG, objects.revision), (ENTRY_TAG, objects.entry)];
+            tags.extend(numbers.map(|(tag, number)| format!("{tag}{number}")));
         } else {
             info!("{} is a spare member of dqlite, so only its keys count", machine.name());
         }
@@ -60,7 +80,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     };
 
     let mut faults = ledger.alarms(&all);
-    let explanation = (!faults.is_empty()).then(|| ledger.explain(&faults));
+    let explanation = (!faults.is_empty()).then(|| {
+        format!("data may have been lost:\n{}\nThe last good backup stays. {}", faults.join("\n"), advice(distribution))
+    });
     let nodes = wanted.control.iter().chain(&wanted.workers);
     let silent = nodes.filter(|node| !objects.has_file(&format!("{node}.yaml")));
     faults.extend(silent.map(|node| format!("{node} gave no machine configuration, so tonight's backup lacks it")));
@@ -69,6 +91,16 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     }
     repository.report_suspect(&faults)?;
     fail!("{}", explanation.unwrap_or_else(|| faults.join("\n")))
+}
+
+fn advice(distribution: Distribution) -> String {
+    let restore = match distribution {
+        Distribution::Microk8s => "microk8s-recover.toml with --var source=backup",
+        Distribution::K3s => "k3s-restore.toml with --var replace=true",
+        Distribution::Kubeadm => "etcd-restore.toml",
+        Distribution::Talos => "talos-recover.toml",
+    };
+    format!("To restore it, run {restore}. If the cluster is right, save it once with --var 'accept=[\"{ITEM}\"]'")
 }
 
 /// Fills the folder, which goes at the end of the step. Returns the kind of cluster, and the tags that describe it.

@@ -44,6 +44,13 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
         ensure!(count > 0 && header.revision >= wanted.revision, "etcd on {name} lacks the keys of the snapshot");
         ensure!(members.insert(header.member_id), "another member has answered for {name}");
         clusters.insert(header.cluster_id);
+        if let Some(alarm) = etcd.alarms()?.first() {
+            fail!(
+                "etcd has the snapshot's keys, but refuses all writes: {alarm}. For NOSPACE, run `etcdctl compact {}`, \
+                 `etcdctl defrag --cluster` and `etcdctl alarm disarm` on a member. Then resume",
+                header.revision
+            );
+        }
     }
     ensure!(clusters.len() == 1, "the members have formed different clusters");
     Ok(())

@@ -44,12 +44,16 @@ pub(crate) fn status(machine: &Machine) -> Result<Status> {
     let said = if output.text().is_empty() { output.stderr_text() } else { output.text() };
     let said = said.lines().next().unwrap_or_default().to_owned();
     Ok(match said.as_str() {
+        _ if output.code() == Some(127) => Status::Down(NOT_INSTALLED.to_owned()),
         "microk8s is running" => Status::Running,
         _ if said.contains("acting as a node in a cluster") => Status::Worker,
         _ if said.contains("try microk8s start") => Status::Stopped,
         _ => Status::Down(said),
     })
 }
+
+/// The reason why a machine without the snap is down.
+pub(crate) const NOT_INSTALLED: &str = "MicroK8s isn't installed";
 
 /// A node, as the API server knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -120,3 +120,14 @@ fn an_emptied_member_replaces_no_snapshot_and_the_cluster_comes_back_from_it() {
     night("with.accept = true").ok();
     night("").ok();
 }
+
+#[test]
+fn a_restored_cluster_that_refuses_writes_is_not_recovered() {
+    let it = House::new(&["h1"]);
+    let alarm = r#"{"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": "1"}"#;
+    it.sh("h1", &format!("etcdctl put a 1; curl -fs -d '{alarm}' http://127.0.0.1:2379/v3/maintenance/alarm"));
+    it.night("h1", "").ok();
+    it.env.run(&RUN).code(5).stderr_has("refuses all writes");
+    it.sh("h1", "etcdctl alarm disarm");
+    it.env.run(&["resume"]).ok();
+}

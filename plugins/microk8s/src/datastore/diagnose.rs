@@ -8,9 +8,9 @@ use super::facts::{Facts, Member, Role, ip_of};
 use super::history::{History, Reach};
 use super::integrity::Integrity;
 use super::loss::Loss;
-use super::survey::{LOCALHOST, Node, Survey, read_all};
+use super::survey::{LET_IT_JOIN, LOCALHOST, Node, Survey, read_all};
 use crate::node::fails_with_sudo;
-use crate::nodes::{Status, status};
+use crate::nodes::{NOT_INSTALLED, Status, status};
 
 const MIB: u64 = 1 << 20;
 /// dqlite reserves three open segments when it starts to write.
@@ -31,6 +31,9 @@ pub(crate) struct Wanted {
     /// The folder that `datastore/fetch` has filled. Unless it's empty, all nodes get those data.
     #[input(default = "", pattern = "^(/.*)?$")]
     backup: String,
+    /// The output `entry` of `datastore/fetch`. The step refuses data that end before it.
+    #[input(default = 0)]
+    saved_entry: u64,
 }
 
 /// The outputs of the step.
@@ -81,6 +84,9 @@ impl Plan {
 pub(crate) fn converge(wanted: Wanted) -> Result<Diagnosis> {
     let machines = Machine::targets("nodes");
     let states = machines.iter().map(status).collect::<Result<Vec<Status>>>()?;
+    if let Some(at) = states.iter().position(|state| *state == Status::Down(NOT_INSTALLED.to_owned())) {
+        conflict!("{} has no MicroK8s. {LET_IT_JOIN}", machines[at].name());
+    }
     let facts = read_all(&machines, &wanted.path, &wanted.backup)?;
     let check = |name: &str| {
         let machine = machines.iter().find(|machine| machine.name() == name).context("the node is no host")?;
@@ -90,6 +96,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Diagnosis> {
         true => diagnose(&facts, &states, &wanted.source, &wanted.addresses, check)?,
         false => from_backup(&facts, &wanted.addresses)?,
     };
+    if wanted.backup.is_empty() && wanted.saved_entry > 0 {
+        refuse_behind_backup(&Survey::new(&facts, Reach::Everything)?, &diagnosis.plan, wanted.saved_entry)?;
+    }
     diagnosis.summary.lines().for_each(|line| warn!("{line}"));
     Ok(diagnosis)
 }
@@ -140,6 +149,17 @@ pub(super) fn diagnose(
     require_restartable(&survey, &diagnosis.plan)?;
     require_room(&survey, &diagnosis.plan)?;
     Ok(diagnosis)
+}
+
+fn refuse_behind_backup(survey: &Survey<'_>, plan: &Plan, saved: u64) -> Result<()> {
+    let (name, end) = (&plan.source, survey.node(&plan.source).map_or(0, |node| node.data.end()));
+    if end < saved {
+        conflict!(
+            "the backup is newer than the nodes: it goes up to entry {saved}, and {name} only to {end}.\nTo take it, add \
+             `--var source=backup`. To go on with less, `--var source={name}`. Nothing was stopped"
+        );
+    }
+    Ok(())
 }
 
 /// Plans to give all nodes the data of a backup, which the facts have in place of their own.

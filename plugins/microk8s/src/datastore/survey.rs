@@ -11,6 +11,10 @@ use super::history::{History, Positions, Reach, Run, runs};
 /// The address of a node that has never been in a cluster with others.
 pub(super) const LOCALHOST: &str = "127.0.0.1";
 
+/// The advice for a machine that was set up anew, beside nodes that still have the cluster.
+pub(super) const LET_IT_JOIN: &str = "Take a new machine's label `microk8s` away, recover the others, and let it join with \
+    microk8s-ha.toml. Or give all of them the backup, with `--var source=backup`. Nothing was stopped";
+
 /// Reads the facts of the step's hosts. Unless `backup` is empty, that folder takes the place of their data.
 pub(super) fn read_all(machines: &[Machine], path: &str, backup: &str) -> Result<Vec<Facts>> {
     let read = |machine| {
@@ -281,7 +285,7 @@ fn require_one_cluster(nodes: &[&Facts]) -> Result<()> {
     groups.sort();
     ensure!(
         groups.len() <= 1,
-        "these nodes are of different clusters, since their cluster.crt differs: {}. Name only the nodes of one cluster",
+        "these nodes are of different clusters, since their cluster.crt differs: {}. Name only the nodes of one cluster.\n{LET_IT_JOIN}",
         groups.join(" against ")
     );
     Ok(())
