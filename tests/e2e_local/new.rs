@@ -60,12 +60,13 @@ fn a_person_is_asked_for_machines_and_inputs() {
     let ask = |name: &str, answers: &[(&str, &str)]| env.at_a_terminal(&["new", "--from", name], answers).ok();
     let written = |name: &str| std::fs::read_to_string(env.work().join(name)).expect("it was written");
     let machines = ("between them: ", "192.168.1.5 192.168.1.6");
-    let _ = ask("microk8s-recover", &[("[]: ", ""), machines, ("[ubuntu]: ", "ann")]);
+    let _ = ask("microk8s-recover", &[("[]: ", ""), ("12-slim]: ", ""), machines, ("[ubuntu]: ", "ann")]);
     let hosts = written("hosts.toml");
     assert!(hosts.contains("[hosts.node2]\naddress = \"192.168.1.6\"\nuser = \"ann\""), "{hosts}");
     std::fs::remove_file(env.work().join("hosts.toml")).expect("it was written");
     // Each label has its machines; the same one may have both.
-    let inputs = ["[/srv/backup/k3s]: ", "[]: ", "[false]: ", "[https://get.k3s.io]: "].map(|asked| (asked, ""));
+    let inputs =
+        ["[/srv/backup/k3s]: ", "[]: ", "[false]: ", "12-slim]: ", "[https://get.k3s.io]: "].map(|asked| (asked, ""));
     let backup = ("the backup machines, with blanks between them: ", "192.168.1.7 192.168.1.8");
     let server = ("the server machines, with blanks between them: ", "192.168.1.7");
     let _ = ask("k3s-restore", &[&inputs[..], &[backup, server, ("[ubuntu]: ", "")]].concat());

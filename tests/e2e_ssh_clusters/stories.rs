@@ -123,7 +123,9 @@ fn three_nodes_of_microk8s_come_back_from_a_power_cut_and_on_new_machines() {
     assert_eq!((dqlite(other, ROWS), Story::photos(new), [new, other].map(keys_of_microk8s)), saved);
     assert_eq!(on(new, "ls /var/lib | grep runbook-datastore || :"), "");
     env.run(&recover).ok().stdout_has(" 0 changed,");
-    env.run(&["exec", "cluster-save.toml", "--yes", "--only", "datastore"]).ok();
+    story.kubectl("delete node h1");
+    story.add_node(new, "h1");
+    story.night().ok();
     story.assert_stays_secret("hush-");
 }
 
@@ -225,7 +227,7 @@ fn a_server_of_k3s_comes_back_on_its_agent_and_on_a_new_machine() {
 
     lab.lan().cable(0, false);
     // k3s would write this file, and the take-over removes the node only from the stand-in's datastore.
-    agent.machine().put("/etc/rancher/k3s/k3s.yaml", kubeconfig, 0o600);
+    agent.machine().put("/etc/rancher/k3s/k3s.yaml", &kubeconfig, 0o600);
     story.kubectl("delete node h1");
     let installer = ["--var", "installer=file:///srv/k3s-install.sh", "--approve", "claims/agreed=volumes"];
     let promote =
@@ -238,6 +240,7 @@ fn a_server_of_k3s_comes_back_on_its_agent_and_on_a_new_machine() {
     assert_eq!((sqlite(agent, ROWS), on(agent, token)), saved);
 
     on(agent, "systemctl stop k3s");
+    new.machine().put("/etc/rancher/k3s/k3s.yaml", kubeconfig, 0o600);
     story.knows(&[("hassio", "h3"), ("remote", "h2")]);
     env.run(&[&["exec", "k3s-restore.toml", "--approve", "stopped=restore"], &installer[..]].concat()).ok();
     assert_eq!(((sqlite(new, ROWS), on(new, token)), Story::photos(new)), (saved, photos));
@@ -246,7 +249,10 @@ fn a_server_of_k3s_comes_back_on_its_agent_and_on_a_new_machine() {
         "cluster-dns: 10.53.0.10\nkube-apiserver-arg:\n  - encryption-provider-config=/etc/k8s/keys\n  - audit-log-path=/etc/k8s/log\ndisable: [\"traefik\", \"a\"]"
     );
     assert_eq!(on(new, "ls /etc/k8s"), "keys");
-    env.run(&["exec", "cluster-save.toml", "--yes", "--abandon", "--only", "datastore"]).ok();
+    // Its app edits a file, and the next night knows that the folder was restored.
+    on(new, "echo more >> /var/lib/volumes/photos/2026/a");
+    story.add_node(new, "h1");
+    story.night().ok().nowhere("prune_pvc[photos] on hassio  the backup of");
     story.assert_stays_secret("hush-");
 }
 

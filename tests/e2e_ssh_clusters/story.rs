@@ -64,27 +64,35 @@ impl Story<'_> {
         on(self.lab.host(self.nas), &format!("/opt/kubectl/bin/kubectl --kubeconfig /run/api/kubeconfig {words}"))
     }
 
+    /// Registers a host as a node, as its kubelet would.
+    pub(crate) fn add_node(&self, node: &SshHost, name: &str) {
+        let id = on(node, "tr -d - < /proc/sys/kernel/random/uuid | tee /etc/machine-id");
+        self.kubectl(&format!(
+            "create -f - << END\n\
+             {{apiVersion: v1, kind: Node, metadata: {{name: {name}, labels: {{kubernetes.io/hostname: {name}}}}},\n \
+              status: {{nodeInfo: {{machineID: '{id}'}}, addresses: [{{type: InternalIP, address: {}}}],\n \
+              conditions: [{{type: Ready, status: 'True'}}]}}}}\nEND",
+            node.address()
+        ));
+    }
+
     /// Makes a host the node of a PVC with photos.
     pub(crate) fn add_volume(&self, node: &SshHost) {
-        let id = on(node, "tr -d - < /proc/sys/kernel/random/uuid | tee /etc/machine-id");
         on(
             node,
             &format!("mkdir -p {PHOTOS}/2026; head -c 99999 /dev/urandom > {PHOTOS}/2026/a; chown -R 33 {PHOTOS}"),
         );
         let name = node.name();
+        self.add_node(node, name);
         let on_node =
             format!("{{matchExpressions: [{{key: kubernetes.io/hostname, operator: In, values: [{name}]}}]}}");
         let size = "accessModes: [ReadWriteOnce], storageClassName: local";
         self.kubectl(&format!(
             "create -f - << END\n\
-             {{apiVersion: v1, kind: Node, metadata: {{name: {name}, labels: {{kubernetes.io/hostname: {name}}}}},\n \
-              status: {{nodeInfo: {{machineID: '{id}'}}, addresses: [{{type: InternalIP, address: {}}}],\n \
-              conditions: [{{type: Ready, status: 'True'}}]}}}}\n---\n\
              {{apiVersion: v1, kind: PersistentVolume, metadata: {{name: photos}}, spec: {{{size}, capacity: {{storage: 1Gi}},\n \
               local: {{path: {PHOTOS}}}, nodeAffinity: {{required: {{nodeSelectorTerms: [{on_node}]}}}}}}}}\n---\n\
              {{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {{name: photos, namespace: default}},\n \
-              spec: {{{size}, volumeName: photos, resources: {{requests: {{storage: 1Gi}}}}}}}}\nEND",
-            node.address()
+              spec: {{{size}, volumeName: photos, resources: {{requests: {{storage: 1Gi}}}}}}}}\nEND"
         ));
         self.kubectl("patch pvc photos --subresource status --type merge -p '{\"status\": {\"phase\": \"Bound\"}}'");
     }

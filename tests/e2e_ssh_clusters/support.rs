@@ -6,8 +6,7 @@ use runbook_tests::{LOGIN_FREE, SshLab, TestEnv, tests_dir};
 pub(crate) fn ship(env: &TestEnv, name: &str) {
     let text = std::fs::read_to_string(tests_dir().join("../runbooks").join(name)).expect("it is shipped");
     for part in text.split("include = \"").skip(1).filter_map(|rest| rest.split('"').next()) {
-        let beside = name.rsplit_once('/').map_or(part.to_owned(), |(folder, _)| format!("{folder}/{part}"));
-        ship(env, part.strip_prefix("../").unwrap_or(&beside));
+        ship(env, &name.rsplit_once('/').map_or(part.to_owned(), |(folder, _)| format!("{folder}/{part}")));
     }
     env.write(name, text);
 }

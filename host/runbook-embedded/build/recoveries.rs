@@ -27,13 +27,12 @@ pub(crate) fn list(files: &[(String, PathBuf)], docs: &Path) -> io::Result<Strin
         let Some(name) = file.strip_suffix(".toml").filter(|_| is_recovery(file, text)) else { continue };
         let mut extra_files = String::new();
         for (other, path, other_text) in &texts {
-            let own = other.split_once('/').is_some_and(|(folder, _)| folder == name);
+            // Other recoveries have parts in `dr/`, too.
+            let own = other.split_once('/').is_some_and(|(folder, _)| folder == name && name != "dr");
             let is_named = |file: &str| text.contains(&format!("\"{file}\""));
             let is_included = other.rsplit_once('/').is_some_and(|(folder, file)| {
-                texts.iter().filter(|(it, ..)| is_named(it)).any(|(it, _, text)| {
-                    let path = if it.starts_with(&format!("{folder}/")) { file } else { &format!("../{other}") };
-                    text.contains(&format!("include = \"{path}\""))
-                })
+                let mut beside = texts.iter().filter(|(it, ..)| is_named(it) && it.starts_with(&format!("{folder}/")));
+                beside.any(|(.., text)| text.contains(&format!("include = \"{file}\"")))
             });
             if own || is_included || is_named(other) && !is_recovery(other, other_text) {
                 let _ = write!(extra_files, "({other:?}, include_str!({path:?})), ");

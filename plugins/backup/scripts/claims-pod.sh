@@ -65,6 +65,7 @@ copy_out() {
   begin_copy /volume
   receive "$part" tar -C /volume --numeric-owner -cf - .
   compare /volume "$part"
+  rm -rf "$part"/.runbook-before-*
   end_copy
 }
 

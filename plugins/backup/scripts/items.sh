@@ -125,3 +125,9 @@ release_all() {
   [ -z "$stuck" ] || fail "these were stopped for the backup $backup and do not start again:$stuck"
   rm -f "$own/stopped"
 }
+
+# Prints a text that changes with each restore of an item: NAME
+look_restore_stamp() {
+  case $1 in /*/) set -- "$(without_last_slash "$1")" ;; esac
+  stat -c %i:%Y "$own/done/$(unique_name "$1")" 2> /dev/null || echo
+}

@@ -1,12 +1,6 @@
 # Saves folders, volumes and databases as one snapshot. It's one job, which ends well also if the connection breaks.
 # shellcheck disable=SC2154 # items.sh and the core's libraries set the variables.
 
-# Prints a text that changes with each restore of an item: NAME
-look_restore_stamp() {
-  case $1 in /*/) set -- "$(without_last_slash "$1")" ;; esac
-  stat -c %i:%Y "$own/done/$(unique_name "$1")" 2> /dev/null || echo
-}
-
 # Prints the folder of a volume, and `hidden` if it has to be mounted first: NAME
 look_volume() {
   containers volume inspect -f '{{.Mountpoint}}' "$1" 2> /dev/null || return 0

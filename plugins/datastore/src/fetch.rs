@@ -3,6 +3,7 @@
 use runbook_backup_core::jobs::Job;
 use runbook_backup_core::repository::restic_error;
 use runbook_backup_core::snapshots::Snapshot;
+use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 
 use crate::nights::{
@@ -40,6 +41,8 @@ pub(crate) struct Fetched {
     folder: String,
     /// When it was saved, in seconds since 1970.
     time: i64,
+    /// When this step ran, in the same form.
+    began: i64,
     /// The UID of the saved namespace kube-system. It's empty if that is unknown.
     cluster: String,
     /// For MicroK8s: the index of the backup's last write, also if nothing was fetched.
@@ -79,7 +82,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Fetched> {
     }
     if wanted.only_if_lost && wanted.snapshot.is_empty() {
         let Some(losses) = losses(&hosts, chosen)? else {
-            return Ok(Fetched { entry, summary: lines.join("\n"), ..Fetched::default() });
+            return Ok(Fetched { entry, began: time::now(), ..Fetched::default() });
         };
         lines.extend(losses);
     }
@@ -133,6 +136,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Fetched> {
     Ok(Fetched {
         folder: format!("{FETCHED}/datastore"),
         time: chosen.seconds(),
+        began: time::now(),
         cluster: cluster_of(chosen).unwrap_or_default().to_owned(),
         entry,
         was_suspect: later.is_some(),

@@ -20,14 +20,15 @@ kubeconfig.type = "string"
 mover.type = "string"
 copy_image.type = "string"
 except.default = []
+began.default = 0
 password = { type = "secret", from.env = "RESTIC_PASSWORD" }
 
 [[step]]
 id = "claims"
-include = "parts/claims.toml"
+include = "dr/claims.toml"
 on = "nodes"
 cluster = "restored"
-with = { repository = "{{ inputs.repository }}", mover = "{{ inputs.mover }}", time = 0 }
+with = { repository = "{{ inputs.repository }}", mover = "{{ inputs.mover }}", time = 0, began = "{{ inputs.began }}" }
 "#;
 
 impl House {
@@ -69,7 +70,9 @@ fn a_share_is_saved_and_restored_through_a_pod() {
     };
     let files =
         || on_share("find . -path './.runbook-before-*' -prune -o -printf '%p %y %U %m %l\\n' | sort; sha256sum a/*");
-    on_share("mkdir a; seq 9999 > a/film; echo x > 'a/with blank'; chown -R 33 .; ln -s a/film link; chmod 750 .");
+    on_share(
+        "mkdir a; seq 9999 > a/film; echo x | tee a/more > 'a/with blank'; chown -R 33 .; ln -s a/film link; chmod 750 .",
+    );
     cluster.apply_text(&SHARE.replace("/tank/films", "\"/${NAMESPACE}\""));
     cluster.apply_text(PLAYER);
     let runs = || cluster.kubectl(&["rollout", "status", "deployment/player", "--timeout=3m"]);
@@ -89,15 +92,31 @@ fn a_share_is_saved_and_restored_through_a_pod() {
     // The recovery of a cluster leaves a whole share alone, stops at a part of one, and fills a lost one.
     on_share("echo newer > new");
     run("recovery.toml", &[]).ok().nowhere("copy the backup");
-    on_share("rm new a/film");
+    // Nor is an app recovered that doesn't start.
+    house.bench.env.other(&["sed", "-i", "s/10m/20s/", "dr/claims.toml"]).ok();
+    cluster.kubectl(&["set", "image", "deployment/player", "a=runbook.invalid/none:1"]);
+    run("recovery.toml", &[]).code(1).stderr_has("ImagePullBackOff");
+    cluster.kubectl(&["rollout", "undo", "deployment/player"]);
+    house.bench.env.other(&["sed", "-i", "s/20s/10m/", "dr/claims.toml"]).ok();
+    on_share("rm new a/more");
+    run("recovery.toml", &[]).code(1).stderr_has("has 2 files");
+    on_share("rm a/film");
     run("recovery.toml", &[]).code(1).stderr_has("not all of its data are back").stderr_has("--var claim=");
     run("recovery.toml", &["--var", "except=[\"${NAMESPACE}/films\"]"]).ok();
-    on_share("rm -r a link; echo factory > settings");
-    run("recovery.toml", &[]).ok();
+    // Its app has begun anew, with as many files as it had.
+    let began = format!("began={}", on_share("date +%s").trim());
+    on_share("rm -r a link; echo factory > settings; seq 2000 | tee b c > d");
+    run("recovery.toml", &[]).code(1).stderr_has("not all of its data are back");
+    run("recovery.toml", &["--var", &began]).ok();
     assert_eq!((files(), on_share("cat .runbook-before-*/settings")), (saved.clone(), "factory\n".to_owned()));
     runs();
-    // The PVC has the mark of that restore, so only the last look notices that it isn't filled again.
+    house.bench.env.run(&["undo", "--yes"]).code(5).stderr_has("stay stopped until").nowhere("another one");
+    cluster.kubectl(&["scale", "deployment/player", "--replicas=1"]);
+    run("recovery.toml", &[]).ok();
     on_share("rm -r a link .runbook-before-*");
+    run("recovery.toml", &[]).ok();
+    // The PVC has the mark of that restore, so only the last look notices that it isn't filled again.
+    on_share("rm -rf a link .runbook-before-*");
     run("recovery.toml", &[]).code(1).stderr_has("still lacks its data");
 
     on_share("echo factory > settings");

@@ -124,6 +124,7 @@ impl Night<'_> {
         let own = self.saved.get(key).into_iter().flatten().filter(|it| history::is_of(it, live, folder));
         let own = Vec::from_iter(own.copied());
         let restored = history::unconfirmed_restore(&self.saved, live);
+        let live = &loss::with_last_restore(self.store.machine, live, folder)?;
         let (good, is_accepted) =
             (restored.map(|it| it.1).or_else(|| history::last_good(&own)), !answers.accept.is_empty());
         if let Some(good) = good {

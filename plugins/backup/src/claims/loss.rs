@@ -1,6 +1,7 @@
 //! Describes a PVC to the backup core, which compares it with its last good copy.
 
-use runbook_backup_core::claim::COPIES;
+use runbook_backup_core::claim::{COPIES, RESTORED_AT};
+use runbook_backup_core::jobs::Site;
 use runbook_backup_core::ledger::{Item, Record};
 use runbook_backup_core::measure::{self, Origin, Source, is_transient};
 use runbook_backup_core::paths::is_below;
@@ -10,11 +11,25 @@ use runbook_sdk::prelude::*;
 use super::history;
 use super::record::{self, text};
 use crate::repository::Snapshot;
+use crate::shell::{USERS, call};
 use crate::store::Store;
 
 /// True for the copy of a PVC, whose files are made anew each night.
 pub(super) fn is_copy(folder: &str) -> bool {
     is_below(folder, COPIES)
+}
+
+/// Returns the PVC with the time at which its folder was last restored. A cluster's recovery does that before it could
+/// mark the PVC.
+pub(super) fn with_last_restore(machine: &Machine, live: &Value, folder: &str) -> Result<Value> {
+    let stamp = call(&record::key(live).replace('/', "."), "look_restore_stamp").arg(folder);
+    let stamp = Site { reads: vec!["backup".to_owned()], ..Site::new(machine, USERS) }.lines(stamp).if_known()?;
+    let time = stamp.unwrap_or_default().concat().rsplit(':').next().and_then(|time| time.parse::<i64>().ok());
+    let mut live = live.clone();
+    if let Some(time) = time.max(record::restored_at(&live)) {
+        live["metadata"]["annotations"][RESTORED_AT] = json!(time.to_string());
+    }
+    Ok(live)
 }
 
 /// Returns the item for a PVC whose data are in `folder`.

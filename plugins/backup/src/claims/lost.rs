@@ -1,5 +1,7 @@
 //! `lost-folders` and `lost-claims`: the PVCs that lack their data, before and after a restored datastore starts their apps.
 
+use std::collections::BTreeSet;
+
 use runbook_backup_core::claim::item_key;
 use runbook_backup_core::jobs::{MEASURE, Site};
 use runbook_backup_core::loss::{Verdict, has_collapsed, missing};
@@ -99,6 +101,9 @@ pub(crate) struct ClaimsInput {
     /// The image of that pod. It needs `sh`, `find` and `awk`.
     #[input(default = "docker.io/library/debian:12-slim")]
     image: String,
+    /// The output `began` of `datastore/fetch`. A volume counts as lost if all of its files were written since then.
+    #[input(default = 0)]
+    began: i64,
     /// For the end of a recovery: looks only at these PVCs, and fails if one has lost its data.
     restored: Option<Vec<String>>,
 }
@@ -110,6 +115,10 @@ pub(crate) struct LostClaims {
     claims: Vec<String>,
     /// The IDs of their last good backups, as `backup/survey-claims` takes them.
     snapshots: String,
+    /// The PVCs that have lost a part, or can't be read. If there are no `claims`, the step fails for them.
+    doubts: Vec<String>,
+    /// The apps that use a saved PVC, each as KIND/NAMESPACE/NAME.
+    workloads: Vec<String>,
 }
 
 /// What has become of a PVC's data. The texts continue its name.
@@ -117,8 +126,8 @@ enum State {
     Whole,
     /// Some of its files have changed, as they also do in ordinary use.
     Changed(String),
-    /// It has lost data, but has others that may matter.
-    Damaged(String),
+    /// It has lost data, but has others. If no file is as in the backup, it comes with the time of the oldest one.
+    Damaged(String, Option<i64>),
     Lost,
 }
 
@@ -131,20 +140,29 @@ pub(crate) fn claims(input: ClaimsInput) -> Result<LostClaims> {
     let (mut backups, unsaved) = input.expected.backups(store, &saved)?;
     match &input.restored {
         Some(keys) => backups.retain(|it| keys.iter().any(|key| key == it.key)),
-        None if !unsaved.is_empty() => warn!("these have no backup, so nothing checks their data: {}", list(unsaved)),
-        None => {}
+        None => {
+            let unchecked = [("have no backup", &unsaved), ("are in `except`", &input.expected.except)];
+            for (why, keys) in unchecked.iter().filter(|(_, keys)| !keys.is_empty()) {
+                warn!("these {why}, so their data are neither checked nor restored: {}", list(*keys));
+            }
+        }
     }
 
-    let (mut lost, mut ids, mut faults) = (LostClaims::default(), Vec::new(), Vec::new());
+    let mut lost = LostClaims { workloads: apps_of(&backups)?, ..LostClaims::default() };
+    let (mut ids, mut faults) = (Vec::new(), Vec::new());
     for backup in &backups {
         let key = backup.key;
         run::doing(&format!("comparing {key} with its backup"));
-        // The cluster is only asked about a PVC that isn't where it was.
         let in_folder = former_folder(backup, hosts.iter()).map(|it| in_folder(store, backup, it));
         let state = match in_folder {
             Some(Ok(state @ (State::Whole | State::Changed(_)))) => Ok(state),
             _ => in_cluster(store, backup, &input.image),
         };
+        let is_new = |oldest: Option<i64>| oldest.is_some_and(|time| (1..=time).contains(&input.began));
+        let state = state.map(|state| match state {
+            State::Damaged(_, oldest) if is_new(oldest) => State::Lost,
+            state => state,
+        });
         match state {
             Ok(State::Whole) => {}
             Ok(State::Changed(what)) => warn!("{key} has changed since {}: {what}", backup.snapshot.minute()),
@@ -152,24 +170,46 @@ pub(crate) fn claims(input: ClaimsInput) -> Result<LostClaims> {
                 lost.claims.push(key.to_owned());
                 ids.push(backup.snapshot.id.as_str());
             }
-            Ok(State::Lost) => faults.push((key, "still lacks its data".to_owned())),
-            Ok(State::Damaged(why)) => faults.push((key, why)),
+            Ok(State::Lost) => faults.push((backup, "still lacks its data".to_owned())),
+            Ok(State::Damaged(why, _)) => faults.push((backup, why)),
             Err(error) if error.kind() == Kind::Failed => {
-                faults.push((key, error.message().to_owned()));
+                faults.push((backup, error.message().to_owned()));
             }
             Err(error) => return Err(error),
         }
     }
-    if let Some((first, _)) = faults.first() {
+    lost.doubts = faults.iter().map(|(backup, _)| backup.key.to_owned()).collect();
+    if lost.claims.is_empty() && !faults.is_empty() {
+        let describe = |(backup, why): &(&Backup<'_>, String)| {
+            let (key, id) = (backup.key, history::short_id(backup.snapshot));
+            format!("{key} {why}.\n  runbook exec claims-restore.toml --var claim={key} --var snapshot={id}\n")
+        };
         fail!(
-            "the cluster runs, but not all of its data are back:\n{}\n\
-             To take a backup, and keep a copy of what is there: runbook exec claims-restore.toml --var claim={first}\n\
-             Then run this recovery again. To go on with what is there, give it --var 'except={}'",
-            Vec::from_iter(faults.iter().map(|(key, why)| format!("{key} {why}."))).join("\n"),
-            json!(Vec::from_iter(input.expected.except.iter().map(String::as_str).chain(faults.iter().map(|it| it.0))))
+            "the cluster runs, but not all of its data are back. These commands restore them, and keep a copy of what is \
+             there:\n{}Then run this recovery again. To go on with what is there, give it --var 'except={}'",
+            String::from_iter(faults.iter().map(describe)),
+            json!([input.expected.except.as_slice(), &lost.doubts].concat())
         );
     }
     Ok(LostClaims { snapshots: ids.join(","), ..lost })
+}
+
+/// Waits for Kubernetes, and returns the workloads that use these PVCs.
+fn apps_of(backups: &[Backup<'_>]) -> Result<Vec<String>> {
+    let (cluster, mut apps) = (Cluster::target()?, Vec::new());
+    for namespace in BTreeSet::from_iter(backups.iter().map(|it| split(it.key).0)) {
+        let read = || match workloads::list(&cluster, namespace) {
+            Err(error) if error.kind() == Kind::Unreachable => Ok(Probe::NotYet(error.message().to_owned())),
+            listed => listed.map(Probe::Ready),
+        };
+        let claims = || backups.iter().map(|it| split(it.key)).filter(|it| it.0 == namespace);
+        for app in wait_until("Kubernetes", Period::minutes(5), Period::seconds(5), read)? {
+            if app.has_replicas() && claims().any(|(_, name)| app.mounts(name)) {
+                apps.push(format!("{}/{namespace}/{}", app.kind, app.name()));
+            }
+        }
+    }
+    Ok(apps)
 }
 
 fn in_folder(store: Store<'_>, backup: &Backup<'_>, folder: Folder<'_>) -> Result<State> {
@@ -179,11 +219,7 @@ fn in_folder(store: Store<'_>, backup: &Backup<'_>, folder: Folder<'_>) -> Resul
 
 fn in_cluster(store: Store<'_>, backup: &Backup<'_>, image: &str) -> Result<State> {
     let (cluster, (namespace, name)) = (Cluster::target()?, split(backup.key));
-    let read = || match cluster.get::<Value>(&reference(CLAIM, backup.key)) {
-        Err(error) if error.kind() == Kind::Unreachable => Ok(Probe::NotYet(error.message().to_owned())),
-        claim => claim.map(Probe::Ready),
-    };
-    let claim = wait_until("Kubernetes", Period::minutes(5), Period::seconds(5), read)?;
+    let claim: Option<Value> = cluster.get(&reference(CLAIM, backup.key))?;
     let Some(claim) = claim.filter(|it| it["status"]["phase"] != "Pending") else { return Ok(State::Lost) };
     let volume = cluster.get::<Value>(&ObjectRef::new("PersistentVolume", text(&claim, "/spec/volumeName")))?;
     let volume = volume.context("has lost its volume: delete the PVC, and it's made anew")?;
@@ -208,15 +244,21 @@ fn compare(store: Store<'_>, backup: &Backup<'_>, site: &Site<'_>, path: &str) -
     let mut good = loss::record_of(store, backup.snapshot, &claim).context("can't be compared with its backup")?;
     loss::forget_place(&mut good);
     let (verdict, seen) = good.compare(site, &loss::item(&claim, path))?;
-    let (before, now) = (good.measure.all, seen.measure.all);
+    let (before, now, had, has) = (good.measure.all, seen.measure.all, good.measure.lasting, seen.measure.lasting);
     let is_kept = |(at, new): (&usize, &File)| {
         good.measure.sample.get(*at).is_some_and(|old| (old.bytes, old.time) == (new.bytes, new.time))
     };
+    let is_all_new = !seen.matches.iter().any(is_kept);
+    let oldest =
+        seen.measure.sample.iter().map(|it| it.time).min().filter(|_| is_all_new && good.measure.sample.len() > 2);
     Ok(match verdict {
         _ if now.files == 0 && before.files > 0 => State::Lost,
-        Verdict::Suspect(_) if has_collapsed(before, now) && !seen.matches.iter().any(is_kept) => State::Lost,
-        Verdict::Suspect(why) => State::Damaged(why),
-        Verdict::Remade if !good.is_often_rewritten() => {
+        Verdict::Suspect(_) if has_collapsed(before, now) && is_all_new => State::Lost,
+        Verdict::Suspect(why) => State::Damaged(why, oldest),
+        _ if good.expected().is_none() => State::Whole,
+        // A night would only keep its last copy, but after a disaster, this is no ordinary deletion.
+        _ if has.files < had.files - had.files / 4 => State::Damaged(format!("has {has}, and had {had}"), oldest),
+        _ if has.files < had.files || verdict == Verdict::Remade && !good.is_often_rewritten() => {
             missing(&good.measure, &seen).map_or(State::Whole, State::Changed)
         }
         _ => State::Whole,

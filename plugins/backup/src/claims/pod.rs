@@ -35,10 +35,15 @@ impl Window {
         }
         let object = ObjectRef::of(&pod)?;
         let remove = || cluster.delete(&object).grace(2).repeats();
-        remove().run()?;
+        // An undo would bring back a pod that was deleted here, so that of the last step is left to end by itself.
+        let left = cluster.get::<Value>(&object).if_known()?.flatten();
+        if left.is_some_and(|pod| pod["metadata"]["deletionTimestamp"].is_null()) {
+            remove().run()?;
+        }
         cluster.wait(&object, &Condition::Absent, Period::minutes(2)).if_known()?;
         remove().at_step_end().run()?;
         cluster.apply(&pod)?.summary(format!("mount {key} in {object}")).repeats().run()?;
+        run::doing(&format!("waiting for a pod to mount {key}"));
         let uid = cluster.wait(&object, &runs(), Period::minutes(10)).and_then(|()| cluster.get::<Value>(&object));
         let uid = uid.context(format!("no pod with the image {image} gets {key}")).if_known()?.flatten();
         Ok(Self { uid: uid.map(|pod| text(&pod, "/metadata/uid").to_owned()).unwrap_or_default(), object })
@@ -122,7 +127,9 @@ pub(crate) fn fill(input: FillInput) -> Result<()> {
         let copy = Window::open(&cluster, key, &mover.image, false, None)?.script(&machine, "in", &folder).arg(&aside);
         let change = copy.change(format!("copy the backup into {key}")).done_when(is_in());
         let change = match claim.replaces {
-            true => change.undo_by_hand(format!("the earlier files of {key} are in its folder {aside}")),
+            true => change.undo_by_hand(format!(
+                "the earlier files of {key} are in its folder {aside}. Its apps stay stopped until the undo goes on"
+            )),
             false => change.harmless(),
         };
         if let Outcome::Done(output) = change.alters([format!("path:{COPIES}")]).run_unjudged()? {

@@ -154,6 +154,7 @@ impl Survey<'_> {
         let restored = history::unconfirmed_restore(self.saved, live).map(|it| it.1);
         let last_known = restored.or_else(|| history::last_good(backup.history));
         let good = last_known.filter(|_| !backup.is_named).unwrap_or(backup.snapshot);
+        let live = &loss::with_last_restore(folder.machine, live, &folder.path)?;
         let record = loss::record_of(self.store, good, live).context("can't be compared with its backup")?;
         let node = Store { machine: folder.machine, ..self.store }.backups("");
         let (verdict, seen) = record.compare(&node.site, &loss::item(live, &folder.path))?;
