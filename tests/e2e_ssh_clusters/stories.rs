@@ -108,7 +108,13 @@ fn three_nodes_of_microk8s_come_back_from_a_power_cut_and_on_new_machines() {
     (0..3).for_each(|at| lab.lan().cable(at, false));
     [new, other].iter().for_each(|host| add_snapd(host, "127.0.0.1"));
     install_microk8s(other);
-    story.knows(&[("node-1", "h4"), ("node-2", "h5")]);
+    let machines = [("node-1", "h4"), ("node-2", "h5")];
+    story.recover_anew("microk8s-recover", &machines, &["microk8s"], &[]).stderr_has("node_2 has another cluster");
+    assert_eq!((dqlite(other, ROWS), Story::photos(new), [new, other].map(keys_of_microk8s)), saved);
+    assert_eq!(on(new, "ls /var/lib | grep runbook-datastore || :"), "");
+
+    // The first laptop turns up again, and goes on with the nights.
+    story.knows(&machines);
     let hosts = std::fs::read_to_string(env.work().join("hosts.toml")).expect("init has written it");
     let tables = hosts.split("\n\n").filter(|table| !table.contains("[hosts.node_3]"));
     let hosts = Vec::from_iter(tables).join("\n\n");
@@ -119,10 +125,7 @@ fn three_nodes_of_microk8s_come_back_from_a_power_cut_and_on_new_machines() {
             .replace("\"node-2\"", &format!("\"{}\"", other.address())),
     );
     env.run(&["plan", "microk8s-recover.toml"]).ok();
-    env.run(&[&recover[..], &["--abandon"]].concat()).ok().stderr_has("node_2 has another cluster");
-    assert_eq!((dqlite(other, ROWS), Story::photos(new), [new, other].map(keys_of_microk8s)), saved);
-    assert_eq!(on(new, "ls /var/lib | grep runbook-datastore || :"), "");
-    env.run(&recover).ok().stdout_has(" 0 changed,");
+    env.run(&[&recover[..], &["--abandon"]].concat()).ok().stderr_has("so nothing is changed");
     story.kubectl("delete node h1");
     story.add_node(new, "h1");
     story.night().ok();
@@ -241,14 +244,15 @@ fn a_server_of_k3s_comes_back_on_its_agent_and_on_a_new_machine() {
 
     on(agent, "systemctl stop k3s");
     new.machine().put("/etc/rancher/k3s/k3s.yaml", kubeconfig, 0o600);
-    story.knows(&[("hassio", "h3"), ("remote", "h2")]);
-    env.run(&[&["exec", "k3s-restore.toml", "--approve", "stopped=restore"], &installer[..]].concat()).ok();
+    story.recover_anew("k3s-restore", &[("hassio", "h3")], &["server", "backup"], &installer[..2]);
     assert_eq!(((sqlite(new, ROWS), on(new, token)), Story::photos(new)), (saved, photos));
     assert_eq!(
         on(new, "cat /etc/rancher/k3s/config.yaml").replace("\n\n", "\n"),
         "cluster-dns: 10.53.0.10\nkube-apiserver-arg:\n  - encryption-provider-config=/etc/k8s/keys\n  - audit-log-path=/etc/k8s/log\ndisable: [\"traefik\", \"a\"]"
     );
     assert_eq!(on(new, "ls /etc/k8s"), "keys");
+    story.knows(&[("hassio", "h3"), ("remote", "h2")]);
+    env.at_a_terminal(&["init", "--access"], &[("[y/n] ", "y")]).ok();
     // Its app edits a file, and the next night knows that the folder was restored.
     on(new, "echo more >> /var/lib/volumes/photos/2026/a");
     story.add_node(new, "h1");

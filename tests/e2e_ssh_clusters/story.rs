@@ -52,6 +52,29 @@ impl Story<'_> {
         std::fs::write(folder.join("known_hosts"), keys).expect("a home of our own");
     }
 
+    /// Runs a recovery from another laptop, which only has the password, the logins, and a hosts.toml of a few lines.
+    pub(crate) fn recover_anew(
+        &self,
+        recovery: &str,
+        machines: &[(&str, &str)],
+        labels: &[&str],
+        more: &[&str],
+    ) -> Outcome {
+        let (env, file) = (Self::laptop(), format!("{recovery}.toml"));
+        Story { env: &env, ..*self }.knows(machines);
+        let table = |name: &str, own: &str| {
+            let (id, address) = (name.replace('-', "_"), self.lab.host(own).address());
+            format!("[hosts.{id}]\naddress = \"{address}\"\nbecome = \"sudo\"\nlabels = {labels:?}\n")
+        };
+        let hosts = String::from_iter(machines.iter().map(|(name, own)| table(name, own)));
+        env.write("hosts.toml", &hosts);
+        env.run(&["new", "--from", recovery]).ok();
+        let text = std::fs::read_to_string(env.work().join(&file)).expect("it was written");
+        env.write(&file, text.replace("[hosts.here]\ntransport = \"local\"\n", &hosts));
+        let words = ["exec", &file, "--yes", "--var", "cluster_repository=sftp:nas:/srv/cluster"];
+        env.run(&[&words, more].concat()).ok()
+    }
+
     /// Starts the API server, and returns its kubeconfig.
     pub(crate) fn start_api(&self) -> String {
         let nas = self.lab.host(self.nas);

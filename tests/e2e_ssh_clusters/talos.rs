@@ -380,7 +380,8 @@ fn after_init_a_cluster_comes_back_without_a_leader_and_on_new_machines() {
         }
     });
     on(desk, &format!("rm -r ~{LOGIN_FREE}/.talos /root/.ssh /var/lib/runbook-* /var/tmp/talos"));
-    recover(&house, &["--approve", "configured", "--approve", "claims/agreed=volumes"]).ok();
+    let nodes = ["--var", "control=10.0.0.11 10.0.0.12", "--var", "workers=10.0.0.21"];
+    story.recover_anew("talos-recover", &[("here", "h1")], &[], &nodes);
     assert_eq!((house.data(), &house.state()["nodes"]["10.0.0.21"]["fresh"]), (json!(["new", "new"]), &json!(false)));
     house.edit(|state| ["10.0.0.11", "10.0.0.12"].iter().for_each(|node| state["nodes"][node]["etcd"] = json!("old")));
     recover(&house, &["--yes"]).code(1).stderr_has("etcd has another cluster than the backup");

@@ -85,7 +85,15 @@ fn after_init_a_control_plane_comes_back_without_its_data_and_on_new_machines() 
          rm -rf etcd* kubelet volumes runbook* /etc/kubernetes /etc/keepalived/*.conf /root/.ssh /var/cache/restic"
             .to_owned()
     });
-    restore();
+    let machines = [("odroid-1", "h1"), ("odroid-2", "h2")];
+    story.recover_anew(
+        "etcd-restore",
+        &machines,
+        &["etcd"],
+        &["--skip-tags", "kernel", "--var", "packages=http://127.0.0.1:8000"],
+    );
+    assert_eq!((nodes.map(state), Story::photos(house.lab.host("h1"))), saved);
+    house.env.at_a_terminal(&["init", "--access"], &[("[y/n] ", "y")]).ok();
     runbook_tests::wait_until("the shared address answers", crate::house::SOON, || House::answers(&house.address()));
     story.night().ok();
     story.assert_stays_secret("hush-");

@@ -110,7 +110,7 @@ fn a_share_is_saved_and_restored_through_a_pod() {
     run("recovery.toml", &["--var", &began]).ok();
     assert_eq!((files(), on_share("cat .runbook-before-*/settings")), (saved.clone(), "factory\n".to_owned()));
     runs();
-    house.bench.env.run(&["undo", "--yes"]).code(5).stderr_has("stay stopped until").nowhere("another one");
+    house.bench.env.run(&["undo"]).code(5).stderr_has("stay stopped until").nowhere("another one");
     cluster.kubectl(&["scale", "deployment/player", "--replicas=1"]);
     run("recovery.toml", &[]).ok();
     on_share("rm -r a link .runbook-before-*");
