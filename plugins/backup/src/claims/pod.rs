@@ -88,6 +88,8 @@ fn manifest(key: &str, image: &str, is_read_only: bool) -> Value {
         },
         "spec": {
             "restartPolicy": "Never",
+            // An undo goes back through the pods of all steps, which have the same name.
+            "terminationGracePeriodSeconds": 0,
             "automountServiceAccountToken": false,
             "enableServiceLinks": false,
             "tolerations": [{ "operator": "Exists", "effect": "NoSchedule" }],
