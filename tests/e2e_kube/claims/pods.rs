@@ -95,7 +95,7 @@ fn a_share_is_saved_and_restored_through_a_pod() {
     // Nor is an app recovered that doesn't start.
     house.bench.env.other(&["sed", "-i", "s/10m/20s/", "dr/claims.toml"]).ok();
     cluster.kubectl(&["set", "image", "deployment/player", "a=runbook.invalid/none:1"]);
-    run("recovery.toml", &[]).code(1).stderr_has("ImagePullBackOff");
+    run("recovery.toml", &[]).code(1).stderr_has("image runbook.invalid/none");
     cluster.kubectl(&["rollout", "undo", "deployment/player"]);
     house.bench.env.other(&["sed", "-i", "s/20s/10m/", "dr/claims.toml"]).ok();
     on_share("rm new a/more");
