@@ -161,7 +161,14 @@ mod tests {
         assert_eq!(choose(&["a", "spare"], ""), Ok("b2"));
         assert_eq!((choose(&["c"], ""), choose(&["a"], "a3")), (Ok("c4"), Ok("a3")));
         for hosts in [&["a", "c"][..], &["stranger"]] {
-            assert!(choose(hosts, "").unwrap_err().message().contains("different clusters"));
+            // The list has their ages, so it needs a clock.
+            let mut said = String::new();
+            let refuse = |_: Value| {
+                said = choose(hosts, "").unwrap_err().message().to_owned();
+                Ok(())
+            };
+            drop(runbook_sdk::fake::World::new().plan(refuse, json!({})));
+            assert!(said.contains("different clusters"), "{said}");
         }
         assert!(choose(&["a"], "s2").is_err() && Nights::of(&all, Distribution::Talos).choose(&[], "").is_err());
     }
