@@ -27,12 +27,14 @@ pub(crate) fn list(files: &[(String, PathBuf)], docs: &Path) -> io::Result<Strin
         let Some(name) = file.strip_suffix(".toml").filter(|_| is_recovery(file, text)) else { continue };
         let mut extra_files = String::new();
         for (other, path, other_text) in &texts {
-            // Other recoveries have parts in `dr/`, too.
-            let own = other.split_once('/').is_some_and(|(folder, _)| folder == name && name != "dr");
+            let own = other.split_once('/').is_some_and(|(folder, _)| folder == name);
             let is_named = |file: &str| text.contains(&format!("\"{file}\""));
             let is_included = other.rsplit_once('/').is_some_and(|(folder, file)| {
-                let mut beside = texts.iter().filter(|(it, ..)| is_named(it) && it.starts_with(&format!("{folder}/")));
-                beside.any(|(.., text)| text.contains(&format!("include = \"{file}\"")))
+                texts.iter().filter(|(part, ..)| is_named(part) && part.contains('/')).any(|(part, _, text)| {
+                    let is_beside = part.starts_with(&format!("{folder}/"));
+                    let path = if is_beside { file.to_owned() } else { format!("../{other}") };
+                    text.contains(&format!("include = \"{path}\""))
+                })
             });
             if own || is_included || is_named(other) && !is_recovery(other, other_text) {
                 let _ = write!(extra_files, "({other:?}, include_str!({path:?})), ");

@@ -28,6 +28,9 @@ pub(crate) struct Expected {
     /// How long to wait.
     #[input(default = "15m")]
     timeout: Period,
+    /// How long to wait before the first look. For about a minute, a restored datastore has the status of the backup's pods.
+    #[input(default = "0s")]
+    watch: Period,
 }
 
 /// The workloads and pods that count, each with its kind.
@@ -36,6 +39,10 @@ type Objects = Vec<(&'static str, Value)>;
 pub(crate) fn converge(expected: Expected) -> Result<()> {
     let (cluster, namespace) = (Cluster::target()?, expected.namespace.as_str());
     let mut first_seen = BTreeMap::new();
+    if !expected.watch.duration().is_zero() {
+        run::doing("waiting for the nodes to report their pods");
+        run::pause(expected.watch)?;
+    }
     let all = wait_until("the applications", expected.timeout, Period::seconds(5), || {
         let all = read(&cluster, &expected)?;
         let mut faults = Vec::new();

@@ -25,7 +25,7 @@ password = { type = "secret", from.env = "RESTIC_PASSWORD" }
 
 [[step]]
 id = "claims"
-include = "dr/claims.toml"
+include = "parts/claims.toml"
 on = "nodes"
 cluster = "restored"
 with = { repository = "{{ inputs.repository }}", mover = "{{ inputs.mover }}", time = 0, began = "{{ inputs.began }}" }
@@ -82,6 +82,11 @@ fn a_share_is_saved_and_restored_through_a_pod() {
     run("claims-save.toml", &[]).code(1).stderr_has("no kubectl on this host reaches the cluster");
     house.give_kubeconfig();
     run("claims-save.toml", &[]).ok();
+    let later = "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: later, namespace: \"${NAMESPACE}\"},
+        spec: {storageClassName: none, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}}";
+    cluster.apply_text(later);
+    run("recovery.toml", &[]).ok().stdout_has("these have no backup").stdout_has("/later");
+    cluster.kubectl(&["delete", "pvc/later"]);
     on_share("echo y >> 'a/with blank'");
     run("claims-save.toml", &[]).ok();
     house.run(&["exec", "claims-prove.toml", "--var", &mover_is]).ok();
@@ -93,11 +98,11 @@ fn a_share_is_saved_and_restored_through_a_pod() {
     on_share("echo newer > new");
     run("recovery.toml", &[]).ok().nowhere("copy the backup");
     // Nor is an app recovered that doesn't start.
-    house.bench.env.other(&["sed", "-i", "s/10m/20s/", "dr/claims.toml"]).ok();
+    house.bench.env.other(&["sed", "-i", "s/10m/20s/", "parts/claims.toml"]).ok();
     cluster.kubectl(&["set", "image", "deployment/player", "a=runbook.invalid/none:1"]);
     run("recovery.toml", &[]).code(1).stderr_has("image runbook.invalid/none");
     cluster.kubectl(&["rollout", "undo", "deployment/player"]);
-    house.bench.env.other(&["sed", "-i", "s/20s/10m/", "dr/claims.toml"]).ok();
+    house.bench.env.other(&["sed", "-i", "s/20s/10m/", "parts/claims.toml"]).ok();
     on_share("rm new a/more");
     run("recovery.toml", &[]).code(1).stderr_has("has 2 files");
     on_share("rm a/film");

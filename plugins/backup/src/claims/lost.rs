@@ -1,6 +1,6 @@
 //! `lost-folders` and `lost-claims`: the PVCs that lack their data, before and after a restored datastore starts their apps.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_backup_core::claim::item_key;
 use runbook_backup_core::jobs::{MEASURE, Site};
@@ -13,7 +13,7 @@ use runbook_sdk::run::{Probe, wait_until};
 use super::history::{self, Backup, Histories};
 use super::nodes::{Folder, Nodes};
 use super::pod::Window;
-use super::record::{CLAIM, reference, split, text};
+use super::record::{self, CLAIM, reference, split, text};
 use super::{loss, workloads};
 use crate::repository::seconds_now;
 use crate::store::{Login, Store};
@@ -137,7 +137,11 @@ pub(crate) fn claims(input: ClaimsInput) -> Result<LostClaims> {
     let store = Store { machine: mover, login: &input.login };
     let snapshots = store.snapshots()?.0;
     let saved = history::of(&snapshots);
-    let (mut backups, unsaved) = input.expected.backups(store, &saved)?;
+    let (mut backups, mut unsaved) = input.expected.backups(store, &saved)?;
+    let live = live_claims()?;
+    let is_known = |key: &&String| backups.iter().any(|it| it.key == *key) || input.expected.except.contains(key);
+    unsaved.extend(live.keys().filter(|key| !is_known(key)).cloned());
+    let unsaved = Vec::from_iter(BTreeSet::from_iter(unsaved));
     match &input.restored {
         Some(keys) => backups.retain(|it| keys.iter().any(|key| key == it.key)),
         None => {
@@ -153,8 +157,11 @@ pub(crate) fn claims(input: ClaimsInput) -> Result<LostClaims> {
     for backup in &backups {
         let key = backup.key;
         run::doing(&format!("comparing {key} with its backup"));
-        let in_folder = former_folder(backup, hosts.iter()).map(|it| in_folder(store, backup, it));
-        let state = match in_folder {
+        // A PVC that was deleted or made anew no longer has its former folder.
+        let is_the_same = live.get(key).zip(history::origin(backup.snapshot)).is_some_and(|(it, saved)| it == saved);
+        let folder = former_folder(backup, hosts.iter()).filter(|_| is_the_same);
+        let state = match folder.map(|it| in_folder(store, backup, it)) {
+            _ if backup.snapshot.may_lack_data() => Err(Error::failed("has no backup that is known to be good")),
             Some(Ok(state @ (State::Whole | State::Changed(_)))) => Ok(state),
             _ => in_cluster(store, backup, &input.image),
         };
@@ -194,16 +201,23 @@ pub(crate) fn claims(input: ClaimsInput) -> Result<LostClaims> {
     Ok(LostClaims { snapshots: ids.join(","), ..lost })
 }
 
-/// Waits for Kubernetes, and returns the workloads that use these PVCs.
+/// Waits for Kubernetes, and returns the origin of each of its PVCs.
+fn live_claims() -> Result<BTreeMap<String, String>> {
+    let cluster = Cluster::target()?;
+    let read = || match cluster.list::<Value>(&Selector::new(CLAIM)) {
+        Err(error) if error.kind() == Kind::Unreachable => Ok(Probe::NotYet(error.message().to_owned())),
+        listed => listed.map(Probe::Ready),
+    };
+    let claims = wait_until("Kubernetes", Period::minutes(5), Period::seconds(5), read)?;
+    Ok(claims.iter().map(|it| (record::key(it), record::origin(it).to_owned())).collect())
+}
+
+/// Returns the workloads that use these PVCs.
 fn apps_of(backups: &[Backup<'_>]) -> Result<Vec<String>> {
     let (cluster, mut apps) = (Cluster::target()?, Vec::new());
     for namespace in BTreeSet::from_iter(backups.iter().map(|it| split(it.key).0)) {
-        let read = || match workloads::list(&cluster, namespace) {
-            Err(error) if error.kind() == Kind::Unreachable => Ok(Probe::NotYet(error.message().to_owned())),
-            listed => listed.map(Probe::Ready),
-        };
         let claims = || backups.iter().map(|it| split(it.key)).filter(|it| it.0 == namespace);
-        for app in wait_until("Kubernetes", Period::minutes(5), Period::seconds(5), read)? {
+        for app in workloads::list(&cluster, namespace)? {
             if app.has_replicas() && claims().any(|(_, name)| app.mounts(name)) {
                 apps.push(format!("{}/{namespace}/{}", app.kind, app.name()));
             }
@@ -258,6 +272,10 @@ fn compare(store: Store<'_>, backup: &Backup<'_>, site: &Site<'_>, path: &str) -
         _ if good.expected().is_none() => State::Whole,
         // A night would only keep its last copy, but after a disaster, this is no ordinary deletion.
         _ if has.files < had.files - had.files / 4 => State::Damaged(format!("has {has}, and had {had}"), oldest),
+        // With so few files, nothing tells an app that has begun anew from one that has only rewritten them.
+        Verdict::Remade if is_all_new && oldest.is_none() && !good.is_often_rewritten() => {
+            State::Damaged("has none of its files as they were saved".to_owned(), None)
+        }
         _ if has.files < had.files || verdict == Verdict::Remade && !good.is_often_rewritten() => {
             missing(&good.measure, &seen).map_or(State::Whole, State::Changed)
         }
