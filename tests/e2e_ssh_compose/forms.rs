@@ -8,8 +8,12 @@ use crate::oracle::Oracle;
 const RANDOM: [&str; 3] =
     [include_str!("forms/mounts.sh"), include_str!("forms/containers.sh"), include_str!("forms/databases.sh")];
 
-const OTHERS: [&str; 3] =
-    [include_str!("forms/helpers.sh"), include_str!("forms/applications.sh"), include_str!("forms/plain.sh")];
+const OTHERS: [&str; 4] = [
+    include_str!("forms/helpers.sh"),
+    include_str!("forms/real.sh"),
+    include_str!("forms/applications.sh"),
+    include_str!("forms/plain.sh"),
+];
 
 /// Lists the names of the forms for random hosts.
 pub(crate) fn random_forms() -> Vec<&'static str> {
@@ -53,7 +57,7 @@ pub(crate) fn set_up(docker: &DockerHost<'_>, kinds: &[&'static str]) -> Oracle 
 
 /// Puts the functions of the forms on a host, outside of anything that is saved.
 pub(crate) fn install_functions(host: &runbook_tests::SshHost) {
-    host.machine().put("/usr/local/lib/forms.sh", [OTHERS, RANDOM].concat().concat(), 0o644);
+    host.machine().put("/usr/local/lib/forms.sh", OTHERS.concat() + &RANDOM.concat(), 0o644);
 }
 
 /// Runs a script of the login user that may call the functions of the forms.

@@ -56,11 +56,15 @@ impl House {
 
     /// Starts machines that share a disk without a repository.
     pub(crate) fn with_system(machines: usize, system: impl Into<MachineSpec>) -> Self {
+        Self::with_systems(&vec![system.into(); machines])
+    }
+
+    pub(crate) fn with_systems(systems: &[MachineSpec]) -> Self {
         let env = TestEnv::new().var("RESTIC_PASSWORD", PASSWORD);
         let disk = env.dir().join("disk");
         std::fs::create_dir(&disk).expect("a folder of our own");
-        let spec = MachineSpec { binds: vec![(disk, "/mnt/backup".into())], ..system.into() };
-        let house = Self::of(DockerLab::start(machines, &spec), env);
+        let spec = |it: &MachineSpec| MachineSpec { binds: vec![(disk.clone(), "/mnt/backup".into())], ..it.clone() };
+        let house = Self::of(DockerLab::start_each(&Vec::from_iter(systems.iter().map(spec))), env);
         for recovery in ["compose-save", "compose-host", "compose-prove"] {
             house.copy_recovery(&tests_dir().join("../runbooks"), recovery);
         }

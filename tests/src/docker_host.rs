@@ -126,6 +126,11 @@ impl DockerLab {
         crate::images::publish(self.registry.path(), image, reference);
     }
 
+    /// Removes all images from the registry.
+    pub fn empty_registry(&self) {
+        must(&["rm", "-rf", text(&self.registry.path().join("docker"))]);
+    }
+
     /// A table of an inventory, in which `host` is called `name` and has the label `docker`.
     pub fn inventory(&self, host: &str, name: &str) -> String {
         let host = self.host(host);

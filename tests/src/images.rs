@@ -11,7 +11,12 @@ use crate::tools::{must, put, read, tests_dir, text};
 
 /// Builds the image unless it's in the cache, and returns its folder.
 fn build(image: &str) -> PathBuf {
-    let (recipes, prefix) = (tests_dir().join("images"), programs("databases"));
+    let set = match image {
+        "mosquitto" => image,
+        "gitea" | "mongodb" | "node-red" | "prometheus" | "syncthing" => "applications",
+        _ => "databases",
+    };
+    let (recipes, prefix) = (tests_dir().join("images"), programs(set));
     let mut inputs: Vec<PathBuf> =
         recipes.read_dir().expect("it is part of the project").flatten().map(|entry| entry.path()).collect();
     inputs.sort();

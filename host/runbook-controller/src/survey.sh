@@ -11,6 +11,7 @@ for program in sudo doas su; do ! has "$program" || echo "become=$program"; done
 
 ! has dockerd || echo "runs=docker"
 [ ! -x /snap/bin/docker ] || echo "runs=docker"
+cat /proc/[0-9]*/comm 2> /dev/null | grep -xE 'conmon|rootlesskit' | sort -u | sed 's/^/runs=/'
 if ! has microk8s; then :
 elif systemctl is-active --quiet snap.microk8s.daemon-apiserver-proxy 2> /dev/null; then echo "runs=microk8s-worker"
 else echo "runs=microk8s"; fi

@@ -53,6 +53,25 @@ sqlite_judge() {
   fail "the database $1 is damaged: $(printf '%s\n' "$2" | grep -vxE 'checking|[0-9]+' | head -n 3 | tr '\n' ' ')"
 }
 
+# Succeeds if it has copied a database as it is, while nobody was changing it: FILE
+sqlite_copy_idle() {
+  [ ! -e "$1-wal" ] && [ ! -e "$1-journal" ] || return 1
+  version=$(stat -L -c '%i %s %z' "$1")
+  cat "$1" > dump && cmp -s "$1" dump && [ ! -e "$1-wal" ] && [ ! -e "$1-journal" ] &&
+    [ "$(stat -L -c '%i %s %z' "$1")" = "$version" ] && return
+  rm -f dump
+  return 1
+}
+
+# Lets SQLite settle the log of a copy that was taken in the middle of a transaction: FILE
+sqlite_recover() {
+  if command -v sqlite3 > /dev/null; then
+    sqlite3 -batch -init /dev/null "$1" 'select count(*) from sqlite_master'
+  else
+    python3 -c 'import sqlite3, sys; sqlite3.connect(sys.argv[1]).execute("select count(*) from sqlite_master")' "$1"
+  fi > /dev/null
+}
+
 # Copies a database that may be in use, and checks the copy: FILE FOLDER
 dump_sqlite() (
   file=$1 folder=$2
@@ -66,7 +85,11 @@ dump_sqlite() (
   # writes. Without one, a transaction would keep the writers waiting.
   set --
   [ ! -e "$file-wal" ] || set -- begin 'select count(*) from sqlite_master'
-  output=$(sqlite_run "$file" "$@" '.backup dump' '.open dump' "select 'checking'" 'pragma integrity_check' 2>&1) || :
+  if sqlite_copy_idle "$file"; then
+    output=$(sqlite_run 'file:dump?immutable=1' "select 'checking'" 'pragma integrity_check' 2>&1) || :
+  else
+    output=$(sqlite_run "$file" "$@" '.backup dump' '.open dump' "select 'checking'" 'pragma integrity_check' 2>&1) || :
+  fi
   sqlite_judge "$file" "$output"
   [ ! -e dump-wal ] || rm -f dump-wal dump-shm
   stat -L -c '%u:%g %a' "$file" > about

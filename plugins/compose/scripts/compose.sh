@@ -24,6 +24,11 @@ run_compose() (
     case "$compose_plugin $* " in /*' config '*) exec "$compose_plugin" "$@" ;; *) exec docker compose "$@" ;; esac
   fi
   command -v docker-compose > /dev/null || fail "Docker Compose is missing: install docker-compose-plugin"
+  # Compose 1 has no such option, and only pulls what is missing.
+  for word; do
+    shift
+    case $word in --pull=*) ;; *) set -- "$@" "$word" ;; esac
+  done
   exec docker-compose "$@"
 )
 

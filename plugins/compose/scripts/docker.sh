@@ -15,7 +15,10 @@ inspect_all() {
   cat "$scratch"
 }
 
-look_docker() { docker info --format '{"id":{{json .ID}},"root":{{json .DockerRootDir}}}'; }
+look_docker() {
+  docker info --format '{"id":{{json .ID}},"root":{{json .DockerRootDir}},"machine":{{json .Architecture}},
+    "store":{{json .DriverStatus}}}'
+}
 
 look_containers() {
   labels=
@@ -28,16 +31,20 @@ look_containers() {
       {{- else if index .Config.Labels "io.kubernetes.pod.name"}}Kubernetes{{end}}",
     "image":{{json .Config.Image}},"image_id":{{json .Image}},"hostname":{{json .Config.Hostname}},
     "status":{{json .State.Status}},"exit_code":{{.State.ExitCode}},"started":{{json .State.StartedAt}},
+    "restarts":{{.RestartCount}},"exposed":{{json .Config.ExposedPorts}},
     "health":"{{if .State.Health}}{{.State.Health.Status}}{{end}}",
     "mounts":{{json .Mounts}},"networks":{{json .NetworkSettings.Networks}},
     {{with .HostConfig}}"restart":{{json .RestartPolicy.Name}},"auto_remove":{{.AutoRemove}},
     "ports":{{len .PortBindings}},"devices":{{json .Devices}},"volumes_from":{{json .VolumesFrom}},
+    "bindings":{{json .PortBindings}},"requests":{{json .DeviceRequests}},"runtime":{{json .Runtime}},
     "sources":[{{range .Mounts}}{{json .Source}},{{end}}{{range .Binds}}{{json .}},{{end}}""],
     "network_mode":{{json .NetworkMode}},"pid_mode":{{json .PidMode}},"ipc_mode":{{json .IpcMode}}{{end}}}' --all
 }
 
 look_images() {
   inspect_all image '{"id":{{json .ID}},"tags":{{json .RepoTags}},"digests":{{json .RepoDigests}},"bytes":{{.Size}},
+    "architecture":{{json .Architecture}},
+    "built_for":"{{with .Config}}{{with .Labels}}{{index . "com.docker.compose.project"}}{{end}}{{end}}",
     "variables":[{{with .Config}}{{range .Env}}{{json (index (split . "=") 0)}},{{end}}{{end}}""]}' --all --no-trunc
 }
 
@@ -61,7 +68,17 @@ look_processes() { docker top "$1" -o pid,comm; }
 
 # look_containers_running PATTERN: the ids of the containers in which a program with such a name runs.
 look_containers_running() {
-  grep -lxE "$1" /proc/[0-9]*/comm 2> /dev/null | sed 's/comm$/cgroup/' | xargs -r grep -ohE '[0-9a-f]{64}' | sort -u
+  processes_named "$1" | sed 's|$|/cgroup|' | xargs -r grep -sohE '[0-9a-f]{64}' | sort -u
+}
+
+# look_containers_of PATTERN: the same for those in which it's the first process, or the child of Docker's init.
+look_containers_of() {
+  for process in $(processes_named "$1"); do
+    parent=/proc/$(awk '/^PPid/ { print $2 }' "$process/status")
+    if grep -qE '^NSpid:.*[[:space:]]1$' "$process/status" || grep -qxE 'docker-init|tini|dumb-init' "$parent/comm"; then
+      grep -ohE '[0-9a-f]{64}' "$process/cgroup" || :
+    fi
+  done 2> /dev/null | sort -u
 }
 
 # list_containers OPTION FILTER...: the names of the containers that match any of the filters. A filter is `name=X`,
@@ -88,6 +105,7 @@ save_settings() {
   inspect_all volume '{{if .Options}}/{{.Name}}.volume {{json .Options}}{{end}}' >> "$1/all"
   FOLDER=$1 awk '/^\// { file = ENVIRON["FOLDER"] $1; print substr($0, length($1) + 2) >> file; close(file) }' "$1/all"
   rm "$1/all"
+  [ ! -f /etc/docker/daemon.json ] || cp /etc/docker/daemon.json "$1/"
 }
 
 # pull_image SOURCE FALLBACK TAG: FALLBACK is pulled if SOURCE can't be. It and TAG may be empty.
@@ -100,10 +118,7 @@ pull_image() {
   else
     [ -n "$2" ] && docker pull --quiet "$2" || code=$?
   fi
-  # Docker lists an image before its layers are on disk.
-  for folder in "$(docker info --format '{{.DockerRootDir}}')" /var/lib/containerd; do
-    [ ! -d "$folder" ] || sync -f "$folder"
-  done
+  flush_images
   note_state 'done' "image:$1"
   return $code
 }
@@ -150,15 +165,18 @@ create_container() {
   post_to_docker "/containers/create?name=$1" "$scratch.request"
 }
 
-# post_to_docker PATH FILE: sends a request to Docker's API, which cancels it if our side is closed before the answer.
+# ask_docker FILE: sends a request to Docker's API, which cancels it if our side is closed before the answer.
 # shellcheck disable=SC2094 # The first half only waits for the answer.
-post_to_docker() {
+ask_docker() {
   : > "$scratch.answer"
-  {
-    printf 'POST %s HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n' "$1" "$(wc -c < "$2")"
-    cat "$2"
-    until [ -s "$scratch.answer" ]; do sleep 0.05; done
-  } | { docker system dial-stdio || :; echo; } > "$scratch.answer"
+  { cat "$1"; until [ -s "$scratch.answer" ]; do sleep 0.05; done; } | { docker system dial-stdio || :; echo; } > "$scratch.answer"
+}
+
+# post_to_docker PATH FILE
+post_to_docker() {
+  printf 'POST %s HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n' "$1" "$(wc -c < "$2")" |
+    cat - "$2" > "$scratch.post"
+  ask_docker "$scratch.post"
   grep -q '^HTTP/1.. 201' "$scratch.answer" || fail "Docker refuses: $(grep -e '^HTTP' -e '^{' "$scratch.answer")"
 }
 
@@ -201,4 +219,113 @@ release_containers() {
   done < "$notes/held"
   rm "$notes/held"
   [ -z "$stuck" ] || fail "these containers were stopped for the backup, and don't start again:$stuck"
+}
+
+# Makes each Mosquitto in a container write down the messages that it has in memory.
+flush_brokers() {
+  for process in $(processes_named mosquitto); do
+    docker ps --quiet --no-trunc | grep -qFf - "$process/cgroup" || continue
+    kill -USR1 "${process##*/}" || :
+    sleep 1
+  done
+}
+
+processes_named() { grep -lxE "$1" /proc/[0-9]*/comm 2> /dev/null | sed 's|/comm$||'; }
+
+# Prints `ID PORT/PROTOCOL` for each socket on which a container's process listens.
+look_listeners() {
+  grep -oHE '[0-9a-f]{64}' /proc/[0-9]*/cgroup 2> /dev/null | sort -u | sed 's/cgroup:/ /' > "$scratch"
+  # shellcheck disable=SC2046 # Each path is a word.
+  { cat "$scratch"; [ ! -s "$scratch" ] || ls -l /dev/null $(sed 's/ .*/fd/' "$scratch") 2> /dev/null || :; } | awk '
+    function number(hex,   sum, i) {
+      for (i = 1; i <= 4; i++) sum = sum * 16 + index("0123456789ABCDEF", substr(hex, i, 1)) - 1
+      return sum
+    }
+    NF == 2 && $1 ~ /^\/proc/ { ids[$1] = $2; if (!($2 in process)) process[$2] = $1 }
+    /^\/proc.*fd:$/ { id = ids[substr($0, 1, length($0) - 3)] }
+    /socket:\[/ { gsub(/[^0-9]/, "", $NF); owned[id, $NF] }
+    END {
+      split("tcp tcp6 udp udp6", tables, " ")
+      for (id in process) for (i = 1; i <= 4; i++) {
+        while ((getline < (process[id] "net/" tables[i])) > 0)
+          if ($4 == (i < 3 ? "0A" : "07") && (id, $10) in owned) print id, number(substr($2, length($2) - 3)) "/" substr(tables[i], 1, 3)
+        close(process[id] "net/" tables[i])
+      }
+    }'
+}
+
+# Prints what containers may need of this host, as `KIND VALUE`. It also checks whether these devices exist: DEVICE...
+look_host() {
+  for device; do [ ! -e "$device" ] || printf 'device %s\n' "$device"; done
+  for link in /sys/class/net/*; do echo "link ${link##*/}"; done
+  sed -n 's/^ *\([^ :]*\):.*/link \1/p' /proc/net/dev
+  awk '/32 host/ { print "address", last } { last = $2 }' /proc/net/fib_trie 2> /dev/null || :
+  for table in tcp tcp6 udp udp6; do
+    awk -v kind=${table%6} '$4 == (kind == "tcp" ? "0A" : "07") { print "socket", kind, $2 }' /proc/net/$table 2> /dev/null || :
+  done
+  awk '$1 ~ /:|^\/\// { sub(/\/\/[^\/]*@/, "//", $1); print "share", $2, $3, $1 }' /proc/self/mounts
+  ! command -v nvidia-container-runtime-hook > /dev/null || echo 'gpu nvidia'
+  grep -soE '"[a-z0-9-]+" *:' /etc/docker/daemon.json | sed 's/^"/setting /; s/".*//'
+  for config in /root/.docker/config.json /home/*/.docker/config.json; do
+    grep -soE '"[^"]*[.:][^"]*" *: *\{' "$config" | sed "s|^\"|login $config |; s/\".*//"
+  done
+  # Those of guests have another host name.
+  for process in $(processes_named 'conmon|rootlesskit'); do
+    [ "$(readlink "$process/ns/uts")" != "$(readlink /proc/self/ns/uts)" ] || echo "program $(cat "$process/comm")"
+  done
+}
+
+# Succeeds if a registry has this image. Docker itself knows which ones are insecure, and its client has the logins.
+look_registry_has() {
+  printf 'GET /distribution/%s/json HTTP/1.0\r\n\r\n' "$1" > "$scratch.request"
+  ask_docker "$scratch.request"
+  grep -q '^HTTP/1.. 200' "$scratch.answer" || timeout 60 docker manifest inspect "$1" > /dev/null
+}
+
+# look_has_match FOLDER PATTERN: prints a path that matches.
+look_has_match() { [ ! -d "$1" ] || find -H "$1" -path "$2" -printf 'match\n' -quit; }
+
+# save_image ID OPTION...: makes a snapshot of an image.
+save_image() {
+  id=$1
+  shift
+  { docker save "$id" && : > "$scratch.whole"; } | restic backup --json --quiet --stdin --stdin-filename image.tar "$@" > "$scratch"
+  snapshot=$(sed -n 's/.*"snapshot_id":"\([0-9a-f]*\)".*/\1/p' "$scratch")
+  [ -e "$scratch.whole" ] || { restic forget "$snapshot" > /dev/null 2>&1 || :; exit 1; }
+  echo "$snapshot"
+}
+
+# Lets the following calls of the job work with the Docker of a sandbox: ENTER_SCRIPT FOLDER
+use_sandbox() { enter_script=$1 sandbox=$2; }
+
+in_target() { if [ -n "${sandbox:-}" ]; then sh -c "$enter_script" enter "$sandbox" "$@"; else "$@"; fi; }
+
+# load_image SNAPSHOT ID ALIAS TAG...: loads a saved image. In another image store it has another id, and gets ALIAS.
+load_image() {
+  snapshot=$1 id=$2 alias=$3
+  shift 3
+  [ -n "${sandbox:-}" ] || note_state new "image:$id"
+  { read_repository dump "$snapshot" /image.tar && : > "$scratch.whole"; } | in_target docker load --quiet > "$scratch"
+  loaded=$(sed -n 's/^Loaded image\( ID\)\{0,1\}: //p' "$scratch" | head -n 1)
+  if [ -z "$loaded" ] || [ ! -e "$scratch.whole" ]; then fail "Docker has loaded no image"; fi
+  [ "$loaded" = "$id" ] || set -- "$alias" "$@"
+  for tag; do in_target docker tag "$loaded" "$tag"; done
+  [ -n "${sandbox:-}" ] || { flush_images; note_state 'done' "image:$id"; }
+}
+
+# name_by_digest REFERENCE: only its registry can give a loaded image its digest, by which Compose would find it.
+name_by_digest() { timeout 20 docker pull --quiet "$1" > /dev/null 2>&1 || :; }
+
+# discard_loaded_image SNAPSHOT: the same as discard_image, for one from the backup.
+discard_loaded_image() {
+  loaded=$(read_repository dump "$1" /image.tar | docker load --quiet | sed -n 's/^Loaded image\( ID\)\{0,1\}: //p')
+  users=$(docker ps --all --quiet --filter "ancestor=${loaded:?}")
+  [ -n "$users" ] || docker image rm --force "$loaded"
+}
+
+# Docker lists an image before its layers are on disk.
+flush_images() {
+  for folder in "$(docker info --format '{{.DockerRootDir}}')" /var/lib/containerd; do
+    [ ! -d "$folder" ] || sync -f "$folder"
+  done
 }

@@ -18,6 +18,7 @@ use self::copies::Copies;
 use crate::databases::Engine;
 use crate::docker::{Network, PROJECT_LABEL};
 use crate::files::Contents;
+use crate::host::Host;
 use crate::paths::{Skip, is_in};
 use crate::project::Project;
 use crate::repository::{Snapshot, Snapshots};
@@ -57,12 +58,39 @@ pub(crate) struct Catalog {
     pub(crate) suspect: Copies,
     /// The suspect items that it has this night's copies of, since their good night couldn't be read.
     pub(crate) without_good_copy: Vec<String>,
+    pub(crate) host: Host,
+    /// The user's lasting answers, or `None` before there is one: whether containers are paused, and which images are saved.
+    pub(crate) pauses: Option<bool>,
+    pub(crate) saved_images: Option<SavedImages>,
     /// The stored paths that a test restore has no room for.
     #[serde(skip)]
     pub(crate) unfetched: Vec<String>,
     /// The servers of the stacks that [`Catalog::only`] has taken out.
     #[serde(skip)]
     pub(crate) other_servers: Vec<Server>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum SavedImages {
+    All,
+    /// Those that no registry has.
+    Local,
+    None,
+}
+
+/// Data that a stack could write to, and that the user has excluded.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Hole {
+    pub(crate) path: String,
+    /// If there is one, only the files below `path` that match it.
+    pub(crate) pattern: Option<String>,
+}
+
+impl Hole {
+    pub(crate) fn name(&self, catalog: &Catalog) -> String {
+        self.pattern.clone().unwrap_or_else(|| catalog.describe(&self.path))
+    }
 }
 
 /// A file or folder in a snapshot.
@@ -104,6 +132,7 @@ pub(crate) struct Stack {
     pub(crate) as_of: Option<String>,
     /// The reason for that. `None` if only its data have vanished, or if the backup doesn't say.
     pub(crate) absence: Option<Absence>,
+    pub(crate) holes: BTreeSet<Hole>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,6 +145,11 @@ pub(crate) enum Absence {
 }
 
 impl Stack {
+    /// True if a running container has this image.
+    pub(crate) fn runs(&self, image: &Image) -> bool {
+        self.containers.iter().any(|it| it.runs && it.image_id == image.id)
+    }
+
     /// True if the path is its folder, or one of the files that define it.
     pub(crate) fn is_defined_by(&self, path: &str) -> bool {
         self.definition.contains_key(path) || self.project.as_ref().is_some_and(|project| project.folder == path)
@@ -149,6 +183,11 @@ pub(crate) struct Container {
     /// The one that it was created in comes first.
     pub(crate) networks: Vec<Endpoint>,
     pub(crate) devices: Vec<String>,
+    pub(crate) needs_gpu: bool,
+    /// The ports on which it listened, such as "80/tcp". It only works if it does that again.
+    pub(crate) ports: Vec<String>,
+    /// The address and the port on the host, for each one that it publishes.
+    pub(crate) published: Vec<(String, String)>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -159,6 +198,7 @@ pub(crate) struct Endpoint {
     /// Its fixed addresses, or empty.
     pub(crate) ipv4: String,
     pub(crate) ipv6: String,
+    pub(crate) mac: String,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -171,6 +211,12 @@ pub(crate) struct Image {
     pub(crate) bytes: u64,
     /// True if `name` stood for another image by then.
     pub(crate) is_superseded: bool,
+    /// True if Compose has built it on the host.
+    pub(crate) is_built: bool,
+    /// Such as "amd64". Empty if it's unknown, or if the host ran it with an emulator.
+    pub(crate) architecture: String,
+    /// Its copy in the repository.
+    pub(crate) stored: Option<Stored>,
 }
 
 impl Image {
@@ -317,6 +363,11 @@ impl Catalog {
         );
         let mut catalog: Self = serde_json::from_value(value).map_err(unreadable)?;
         catalog.stored_mut().filter(|it| it.snapshot.is_empty()).for_each(|it| snapshot.clone_into(&mut it.snapshot));
+        for Stack { name, images, containers, .. } in &mut catalog.stacks {
+            // The containerd image store makes up a digest for what Compose has built, and older backups have that.
+            let is_built = |it: &&mut Image| containers.iter().any(|own| it.name == format!("{name}-{}", own.service));
+            images.iter_mut().filter(is_built).for_each(|it| (it.is_built, it.digest) = (true, None));
+        }
         catalog.check()?;
         Ok(catalog)
     }
@@ -335,8 +386,9 @@ impl Catalog {
 
     /// Returns all references to snapshots.
     pub(crate) fn stored_mut(&mut self) -> impl Iterator<Item = &mut Stored> {
-        let of_stacks = self.stacks.iter_mut().flat_map(|Stack { containers, servers, .. }| {
-            let dumps = servers.iter_mut().flat_map(Server::stored_mut);
+        let of_stacks = self.stacks.iter_mut().flat_map(|Stack { containers, servers, images, .. }| {
+            let images = images.iter_mut().filter_map(|image| image.stored.as_mut());
+            let dumps = servers.iter_mut().flat_map(Server::stored_mut).chain(images);
             containers.iter_mut().filter_map(|container| container.settings.as_mut()).chain(dumps)
         });
         let of_volumes = self.volumes.iter_mut().filter_map(|volume| volume.options.as_mut());

@@ -20,6 +20,10 @@ pub(crate) struct Docker {
     pub(crate) id: String,
     /// The folder with Docker's data.
     pub(crate) root: String,
+    /// The kind of its processor, as images name it. Empty if it's unknown.
+    pub(crate) architecture: &'static str,
+    /// True for the containerd image store, in which an image's id is its digest, and sizes are compressed.
+    pub(crate) has_containerd_store: bool,
     pub(crate) containers: Vec<Container>,
     pub(crate) images: Vec<Image>,
     pub(crate) volumes: Vec<Volume>,
@@ -37,11 +41,26 @@ impl Docker {
         struct Info {
             id: String,
             root: String,
+            #[serde(default)]
+            machine: String,
+            #[serde(default)]
+            store: Value,
         }
         let containers = Container::read(containers)?;
-        let Info { id, root } = info.json()?.pop().context("Docker doesn't describe itself")?;
+        let Info { id, root, machine, store } = info.json()?.pop().context("Docker doesn't describe itself")?;
         ensure!(root.starts_with('/'), "Docker doesn't say where its data are");
-        Ok(Self { id, root, containers, images: images.json()?, volumes: volumes.json()?, networks: networks.json()? })
+        let has_containerd_store = store.to_string().contains("io.containerd.snapshotter");
+        let architecture = architecture_of(&machine);
+        Ok(Self {
+            id,
+            root,
+            architecture,
+            has_containerd_store,
+            containers,
+            images: images.json()?,
+            volumes: volumes.json()?,
+            networks: networks.json()?,
+        })
     }
 
     /// Looks at its objects again.
@@ -85,6 +104,16 @@ impl Docker {
         let mounts = container.mounts.iter().filter(|mount| is_in(inside, &mount.destination));
         let mount = mounts.max_by_key(|mount| mount.destination.len()).filter(|mount| mount.has_data())?;
         Some(rebase(inside, &mount.destination, self.source_of(mount)))
+    }
+}
+
+/// Returns the word that images have for a machine of `uname -m`.
+pub(crate) fn architecture_of(machine: &str) -> &'static str {
+    match machine {
+        "x86_64" | "amd64" => "amd64",
+        "aarch64" | "arm64" => "arm64",
+        "armv6l" | "armv7l" => "arm",
+        _ => "",
     }
 }
 
@@ -143,6 +172,15 @@ pub(crate) struct Container {
     pub(crate) auto_remove: bool,
     /// The number of its published ports.
     pub(crate) ports: u32,
+    /// The ports that it or its image declares, such as "53/udp".
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) exposed: BTreeMap<String, Value>,
+    #[serde(deserialize_with = "or_default")]
+    bindings: BTreeMap<String, Option<Vec<Value>>>,
+    requests: Value,
+    runtime: String,
+    /// How often Docker has started it again by itself.
+    pub(crate) restarts: u32,
 
     #[serde(deserialize_with = "or_default")]
     pub(crate) mounts: Vec<Mount>,
@@ -175,6 +213,20 @@ impl Container {
     /// True if it has processes, or is about to have them again.
     pub(crate) fn is_running(&self) -> bool {
         matches!(self.status.as_str(), "running" | "restarting" | "paused")
+    }
+
+    /// Returns the host's address, which may be empty, and its port, for each port that it publishes.
+    pub(crate) fn published(&self) -> Vec<(String, String)> {
+        let all = self.bindings.iter().flat_map(|(port, bindings)| bindings.iter().flatten().map(move |it| (port, it)));
+        let on_host = |(port, binding): (&String, &Value)| {
+            let number = binding["HostPort"].as_str()?.parse::<u16>().ok()?;
+            Some((binding["HostIp"].as_str()?.to_owned(), format!("{number}/{}", port.split_once('/')?.1)))
+        };
+        all.filter_map(on_host).collect()
+    }
+
+    pub(crate) fn needs_gpu(&self) -> bool {
+        self.runtime == "nvidia" || self.requests.to_string().contains("\"gpu\"")
     }
 
     /// True if `docker compose run` has made it.
@@ -229,6 +281,10 @@ pub(crate) struct Endpoint {
     pub(crate) fixed: FixedAddresses,
     #[serde(rename = "Aliases", deserialize_with = "or_default")]
     pub(crate) aliases: Vec<String>,
+    #[serde(rename = "MacAddress")]
+    pub(crate) mac: String,
+    #[serde(rename = "IPAddress")]
+    pub(crate) address: String,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -255,6 +311,9 @@ pub(crate) struct Image {
     #[serde(deserialize_with = "or_default")]
     pub(crate) digests: Vec<String>,
     pub(crate) bytes: u64,
+    pub(crate) architecture: String,
+    /// The Compose project that has built it.
+    pub(crate) built_for: String,
     /// The names of the variables that it sets.
     pub(crate) variables: Vec<String>,
 }

@@ -8,6 +8,9 @@ use runbook_sdk::prelude::*;
 use crate::docker::Container;
 use crate::jobs::{Job, Site};
 
+/// How many times longer a container has to run, once it has crashed.
+const AFTER_A_CRASH: f64 = 10.0;
+
 /// The state of a container that should run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Health {
@@ -36,7 +39,8 @@ impl Health {
         let health = Self::of(container);
         let fraction = container.started.get(19..).map(|rest| rest.trim_end_matches('Z')).unwrap_or_default();
         let started = time::parse(&container.started).map(|whole| whole as f64 + fraction.parse().unwrap_or(0.0));
-        let is_new = started.is_some_and(|started| (0.0..steady.duration().as_secs_f64()).contains(&(now - started)));
+        let steady = steady.duration().as_secs_f64() * if container.restarts > 0 { AFTER_A_CRASH } else { 1.0 };
+        let is_new = started.is_some_and(|started| (0.0..steady).contains(&(now - started)));
         if health == Self::Well && is_new {
             Self::Waiting(format!("{} has just started", container.name))
         } else {

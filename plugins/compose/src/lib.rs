@@ -15,6 +15,7 @@ mod docker;
 mod down;
 mod files;
 mod health;
+mod host;
 mod jobs;
 mod look;
 mod names;

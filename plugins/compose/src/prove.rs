@@ -11,12 +11,13 @@ use runbook_backup_core::proof::{Finding, Findings, Proof};
 use runbook_sdk::prelude::*;
 
 use self::rounds::Rounds;
-use crate::catalog::{Catalog, Place, Server};
+use crate::catalog::{Catalog, Image, Place, Server};
 use crate::describe::{self, Check};
 use crate::docker::Docker;
 use crate::jobs::{ENTER, Job, Site, kit};
 use crate::paths::{is_below, is_usable, join, outermost};
 use crate::repository::{Repository, Snapshot, restic_error, seconds_now, wanted_with_key};
+use crate::restore::images::without_registry;
 use crate::restore::{Choice, Restore, Trial, open};
 use crate::words::{count, list, size};
 
@@ -73,7 +74,10 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
     let rounds = Rounds::plan(&catalog, free.ok().context("the free room can't be read")?.saturating_sub(64 << 20))?;
     let cramped = rounds.too_large.iter().flat_map(|place| &place.stacks);
     let data_only = without_start(&catalog, &Vec::from_iter(cramped.chain(&wanted.data_only).cloned()));
-    let findings = findings(&catalog, &data_only, &wanted.data_only);
+    let unsaved = catalog.stacks.iter().flat_map(|it| it.images.iter().filter(|image| it.runs(image)));
+    let unsaved = unsaved.filter(|it| it.stored.is_none() && !it.is_built && !it.id.is_empty());
+    let lost = without_registry(&host, unsaved.collect())?;
+    let findings = findings(&catalog, &data_only, &wanted.data_only, &lost);
     for (name, finding) in findings.iter().filter(|(name, _)| catalog.stack(name).is_some()) {
         match finding {
             Finding::Verified => proof.stacks.push(name.clone()),
@@ -96,7 +100,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
             continue;
         }
         let trial = Trial { folder: &folder, outer: &outer, data_only: &data_only };
-        let mut restore = Restore::new(&host, &cold, &backup, part, &wanted.choice, Some(trial))?;
+        let mut restore = Restore::new(&host, &cold, (&all, &backup), part, &wanted.choice, Some(trial))?;
         restore.run()?;
         faults.extend(restore.conclude().err().map(|error| error.message().to_owned()));
         proven.rows.append(&mut restore.rows);
@@ -126,19 +130,12 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
 
 fn report(proven: &Proven, catalog: &Catalog) {
     let rows = proven.rows.values().fold(0, |sum: u64, rows| sum.saturating_add(*rows));
-    let (healthy, databases) = (count(proven.stacks.len(), "stack"), count(proven.rows.len(), "database"));
-    info!(
-        "{healthy} became healthy; {} of files and {rows} rows in {databases} are as they were saved",
-        size(proven.size)
-    );
-    let images = || catalog.stacks.iter().flat_map(|stack| &stack.images);
-    if images().next().is_some() {
-        info!("the backup has no images: they were borrowed from this host, or pulled");
-    }
-    let lent = BTreeSet::from_iter(images().filter(|it| it.digest.is_none()).map(|it| &it.name));
-    if !lent.is_empty() {
-        let consequence = "Unless a Compose file builds them, a recovery needs your copy from `docker save`";
-        warn!("no registry has the images {}, so this host's were used. {consequence}", list(lent));
+    let (started, databases) = (count(proven.stacks.len(), "stack"), count(proven.rows.len(), "database"));
+    info!("{started} started; {} of files and {rows} rows in {databases} are as they were saved", size(proven.size));
+    let borrowed = catalog.stacks.iter().flat_map(|stack| &stack.images).filter(|it| it.stored.is_none());
+    let borrowed = list(BTreeSet::from_iter(borrowed.map(|it| &it.name)));
+    if !borrowed.is_empty() {
+        info!("these images aren't in the backup, so they were borrowed from this host, or pulled: {borrowed}");
     }
 }
 
@@ -166,15 +163,20 @@ fn read_through(
 }
 
 /// Returns what a test restore without a fault says about each stack, and about the data that belong to none.
-fn findings(catalog: &Catalog, data_only: &BTreeSet<String>, waived: &[String]) -> Findings {
+fn findings(catalog: &Catalog, data_only: &BTreeSet<String>, waived: &[String], lost: &[&Image]) -> Findings {
     let waived = without_start(catalog, waived);
     let of_stacks = catalog.stacks.iter().map(|stack| {
         let unwell = list(stack.containers.iter().filter(|it| it.was_unwell).map(|it| &it.name));
+        let lost = list(stack.images.iter().filter(|it| lost.contains(it)).map(|it| &it.name));
         let finding = if waived.contains(&stack.name) {
             Finding::FilesOnly("`data_only` says so".to_owned())
         } else if !unwell.is_empty() {
             Finding::Skipped(format!(
                 "{unwell} didn't work when it was saved. Repair it, or add the stack to `data_only`"
+            ))
+        } else if !lost.is_empty() {
+            Finding::Skipped(format!(
+                "neither the backup nor a registry has the image {lost}. Run compose-save.toml with `--var images=local`"
             ))
         } else if data_only.contains(&stack.name) {
             Finding::FilesOnly("`scratch` lacks the room to start it".to_owned())

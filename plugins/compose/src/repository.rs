@@ -18,8 +18,11 @@ pub(crate) const TAGS: [&str; 2] = ["runbook", "compose"];
 /// The name of the catalog's file.
 pub(crate) const CATALOG: &str = "catalog.json";
 
-/// The tag of a snapshot with the data of a stack that was stopped for it.
+/// The tag of a snapshot that belongs to a night: with the data of a stopped stack, an image, or late changes.
 pub(crate) const PART_TAG: &str = "compose-part";
+
+/// The start of the tag of a snapshot with the changes during another one, whose id follows.
+pub(crate) const MOMENT_TAG: &str = "changes-during=";
 
 /// Declares an action's `Wanted`, with the inputs of a [`Key`] before its own.
 macro_rules! wanted_with_key {

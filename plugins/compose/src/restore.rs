@@ -4,13 +4,16 @@
 //! databases, and the other containers. A stack in trouble is set aside, and the others go on.
 
 pub(crate) mod containers;
-mod images;
+mod differences;
+pub(crate) mod images;
 mod loading;
+mod moment;
 mod needs;
 pub(crate) mod notes;
 pub(crate) mod objects;
 pub(crate) mod order;
 mod placing;
+mod rounds;
 mod staging;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,8 +21,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use runbook_sdk::prelude::*;
 
 use self::containers::Method;
+use self::loading::Load;
 use self::notes::Notes;
-use self::staging::Staging;
+use self::staging::{Fetch, Staging};
 use crate::catalog::{self, Catalog, Stack};
 use crate::describe::{self, Check};
 use crate::docker::{self, Docker};
@@ -43,6 +47,7 @@ pub(crate) struct Choice {
     #[input(default)]
     only: Vec<String>,
     /// Stacks, paths, volumes or databases that are taken as that night saved them, although they are suspect or lack files.
+    /// Also excluded data, without which a stack may start.
     #[input(default)]
     accept: Vec<String>,
     /// If a registry no longer has an image, takes what its tag stands for today.
@@ -125,7 +130,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Restored> {
         let by_hand = describe::by_hand(&all, &backup, &catalog, wanted.choice.is_whole());
         return Ok(Restored { checks, by_hand, ..restored });
     }
-    let mut restore = Restore::new(&host, &repository, &backup, &catalog, &wanted.choice, None)?;
+    let mut restore = Restore::new(&host, &repository, (&all, &backup), &catalog, &wanted.choice, None)?;
     restore.run()?;
     if is_outdated && !restore.is_plan {
         return Err(Error::unknown("nothing is missing today, but earlier steps change the host"));
@@ -166,6 +171,7 @@ pub(crate) struct Restore<'a> {
     /// The host, or the sandbox on it.
     site: Site<'a>,
     repository: &'a Repository<'a>,
+    all: &'a Snapshots,
     backup: &'a Snapshot,
     catalog: &'a Catalog,
     choice: &'a Choice,
@@ -205,6 +211,10 @@ pub(crate) struct Restore<'a> {
     has_rebooted: bool,
     /// The stacks that can't go on.
     blocked: BTreeSet<String>,
+    /// The large stacks, while the small ones are restored.
+    later: BTreeSet<&'a str>,
+    /// The networks whose network cards are missing.
+    impossible_networks: BTreeSet<&'a str>,
     problems: Vec<String>,
     kept: Vec<String>,
     /// In a sandbox, the number of rows in each database.
@@ -217,7 +227,7 @@ impl<'a> Restore<'a> {
     pub(crate) fn new(
         host: &Site<'a>,
         repository: &'a Repository<'a>,
-        backup: &'a Snapshot,
+        (all, backup): (&'a Snapshots, &'a Snapshot),
         catalog: &'a Catalog,
         choice: &'a Choice,
         trial: Option<Trial<'a>>,
@@ -229,7 +239,10 @@ impl<'a> Restore<'a> {
         let [a, b, c, d, e] = Docker::jobs();
         let [a, b, c, d, e, mounts, notes] = site.look_at([a, b, c, d, e, Mounts::job(), Notes::job()])?;
         let docker = match a.code {
-            127 if !site.reads.is_empty() => Docker::fresh(),
+            127 if !site.reads.is_empty() => {
+                let facts = site.machine.facts().if_known()?;
+                Docker { architecture: facts.map_or("", |it| docker::architecture_of(&it.arch)), ..Docker::fresh() }
+            }
             127 => fail!("Docker is missing on {}: install it first", site.machine.name()),
             _ => Docker::read([a, b, c, d, e])?,
         };
@@ -238,6 +251,7 @@ impl<'a> Restore<'a> {
         Ok(Self {
             site,
             repository,
+            all,
             backup,
             catalog,
             choice,
@@ -262,6 +276,8 @@ impl<'a> Restore<'a> {
             has_changed: false,
             has_rebooted: false,
             blocked: BTreeSet::new(),
+            later: BTreeSet::new(),
+            impossible_networks: BTreeSet::new(),
             problems: Vec::new(),
             kept: Vec::new(),
             rows: BTreeMap::new(),
@@ -280,21 +296,45 @@ impl<'a> Restore<'a> {
         self.check_what_was_left_out()?;
         self.choose_methods();
         self.drop_removed_services()?;
-        let fetches = self.plan_fetch(self.items_to_fetch(&loads))?;
-
+        self.check_holes()?;
+        self.check_machine()?;
+        let mut fetches = self.plan_fetch(self.items_to_fetch(&loads))?;
         self.discard_torn_images()?;
+
+        self.later = self.large_stacks();
+        if !self.later.is_empty() {
+            let is_later = |place: &&catalog::Place| place.stacks.iter().any(|it| self.later.contains(it.as_str()));
+            let (large, small) = self.missing.iter().copied().partition(is_later);
+            let mut first = Vec::from_iter(loads.extract_if(.., |it| !self.later.contains(it.stack.name.as_str())));
+            self.missing = small;
+            fetches = self.plan_fetch(self.items_to_fetch(&first))?;
+            self.bring_back(fetches, &mut first, &volumes)?;
+            (self.missing, self.later) = (large, BTreeSet::new());
+            fetches = self.plan_fetch(self.items_to_fetch(&loads))?;
+        }
+        self.bring_back(fetches, &mut loads, &volumes)
+    }
+
+    fn bring_back(
+        &mut self,
+        fetches: Vec<Fetch<'a>>,
+        loads: &mut Vec<Load<'a>>,
+        volumes: &BTreeSet<String>,
+    ) -> Result<()> {
         self.fetch_with_images(fetches)?;
         self.check_arrivals()?;
-        self.stop_users(&loads)?;
-        self.empty_torn_servers(&loads)?;
+        self.apply_changes()?;
+        self.stop_users(loads)?;
+        self.empty_torn_servers(loads)?;
         self.create_volumes_and_networks()?;
+        self.avoid_registries();
         self.put_places()?;
         self.check_compose_files()?;
 
-        self.claim_new_servers(&loads)?;
+        self.claim_new_servers(loads)?;
         self.create_containers()?;
-        self.fill_anonymous_volumes(&volumes)?;
-        self.load_databases(&mut loads)?;
+        self.fill_anonymous_volumes(volumes)?;
+        self.load_databases(loads)?;
         self.start_stacks()
     }
 
@@ -309,6 +349,14 @@ impl<'a> Restore<'a> {
             let unwell = list(self.catalog.containers().filter(|(_, it)| it.was_unwell).map(|(_, it)| &it.name));
             if !unwell.is_empty() {
                 warn!("not checked, since they didn't work when they were saved: {unwell}");
+            }
+            let is_unchecked = |(stack, it): &(&Stack, &catalog::Container)| {
+                let has_check = self.container_now(stack, it).is_none_or(|now| !now.health.is_empty());
+                it.runs && !it.was_unwell && it.ports.is_empty() && !has_check && !self.blocked.contains(&stack.name)
+            };
+            let started = list(self.catalog.containers().filter(is_unchecked).map(|(_, it)| &it.name));
+            if !started.is_empty() {
+                info!("only started, since no port or health check shows that they work: {started}");
             }
             for stack in &self.catalog.stacks {
                 let Stack { name, as_of: Some(time), .. } = stack else { continue };
@@ -360,15 +408,16 @@ impl<'a> Restore<'a> {
     }
 
     fn goes_on(&self, stack: &Stack) -> bool {
-        !self.blocked.contains(&stack.name)
+        !self.blocked.contains(&stack.name) && !self.later.contains(stack.name.as_str())
     }
 
     /// Returns the host's container for a saved one. Compose 1 names containers differently.
     fn container_now(&self, stack: &Stack, saved: &catalog::Container) -> Option<&docker::Container> {
         let project = stack.project.as_ref().map_or("", |project| &project.name);
-        let is_its = |it: &&docker::Container| match project {
-            "" => it.name == saved.name,
-            _ => it.is_of(project) && it.service == saved.service && it.number == saved.number,
+        let is_its = |it: &&docker::Container| match project.is_empty() || saved.service.is_empty() {
+            // Some applications start containers of their own, and label them with their project.
+            true => it.name == saved.name,
+            false => it.is_of(project) && it.service == saved.service && it.number == saved.number,
         };
         self.docker.containers.iter().find(is_its)
     }

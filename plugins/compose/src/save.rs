@@ -3,7 +3,9 @@
 //! Only a stack with containers that have to be stopped gets a snapshot of its own, with just their folders.
 
 mod dumps;
+mod images;
 mod items;
+mod moment;
 mod snapshots;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,15 +17,15 @@ use runbook_sdk::prelude::*;
 use self::items::Tonight;
 use crate::catalog::copies::Copies;
 use crate::catalog::earlier::{Earlier, Findings};
-use crate::catalog::{Catalog, data_folder};
+use crate::catalog::{Catalog, SavedImages, data_folder};
 use crate::docker::Docker;
 use crate::files::Mounts;
 use crate::jobs::{Ended, Job, Site, kit};
 use crate::paths::is_below;
 use crate::repository::{Repository, Snapshot, Snapshots, backups, read_catalog, seconds_now, wanted_with_key};
 use crate::restore::notes::Notes;
-use crate::survey::{Picture, Wishes, left_out_lines, survey};
-use crate::words::{list, size};
+use crate::survey::{Picture, Way, Wishes, left_out_lines, survey};
+use crate::words::list;
 
 const FINISH: &str = "resume it or run it again. To give it up, remove /var/lib/runbook-compose/restores";
 
@@ -37,6 +39,20 @@ wanted_with_key! {
     /// A folder in which the dumps of databases wait to be saved, if the disk of /var/lib lacks the room.
     #[input(default = "", pattern = "^(/.*)?$")]
     scratch: String,
+    /// "yes" pauses a container for a moment if it has written during the copy, so that its files fit together. "no"
+    /// doesn't. The repository remembers the answer. An empty one means "yes" for a host's first backup.
+    #[input(pattern = "^(yes|no|true|false)?$")]
+    pause: Option<String>,
+    /// The longest pause. After it, the containers go on, and their files are reported as inconsistent.
+    #[input(default = "30s")]
+    pause_limit: Period,
+    /// Another way for some stacks, such as { frigate = "live", wiki = "stop" }.
+    #[input(default)]
+    hold: BTreeMap<String, Way>,
+    /// The images to save: "all", "local" for those that no registry has, or "none". The repository remembers the
+    /// answer. An empty one means "all" for a host's first backup.
+    #[input(pattern = "^(all|local|none)?$")]
+    images: Option<String>,
     #[input(flatten)]
     answers: Answers,
 }
@@ -76,8 +92,21 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
 
     let folder = data_folder(name);
     let (except, exclude, earlier) = (&wanted.except, &wanted.exclude, last.as_ref().map(|(catalog, _)| catalog));
-    let wishes = Wishes { only: None, except, exclude, repository: repository.folder(), data_folder: &folder, earlier };
+    let (pauses, saved_images) = lasting_answers(&wanted, earlier, backups(&snapshots, name).next().is_none());
+    let wishes = Wishes {
+        only: None,
+        except,
+        exclude,
+        repository: repository.folder(),
+        data_folder: &folder,
+        earlier,
+        ways: Some(&wanted.hold),
+        pauses: pauses == Some(true),
+    };
     let mut picture = survey(&host, &docker, &mounts, &wishes)?;
+    (picture.catalog.pauses, picture.catalog.saved_images) = (pauses, saved_images);
+    picture.pause_limit = wanted.pause_limit.duration().as_secs().max(1);
+    warn_of_choices(&wanted, &mut picture);
     (picture.catalog.ledger, picture.catalog.notes) = (ledger, notes.keys.len());
     let still_there = earlier.map(|it| still_there(&host, it, &picture)).transpose()?.unwrap_or_default();
     let ids = snapshots.0.iter().flat_map(|snapshot| [&snapshot.id, snapshot.lasting_id()]).collect();
@@ -90,6 +119,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
     }
     picture.own_folders.push(folder);
     dumps::move_to_scratch(&mut picture, &wanted.scratch, name);
+    images::save(&repository, &snapshots, earlier.as_ref().map(|it| it.catalog), &mut picture)?;
+    moment::watch(&host, &picture)?;
     let has_dumped = dumps::write(&host, &mut picture, &notes, earlier.as_ref())?;
     let mut findings = Findings::default();
     if let Some(earlier) = &earlier {
@@ -120,16 +151,20 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
         Some(format!("the stack {name} (it or its data are gone; its last backup is from {time}; `accept` forgets it)"))
     }));
     not_saved.iter().for_each(|line| warn!("not saved: {line}"));
-    let warnings =
-        picture.warnings.iter().cloned().chain(findings.warnings).chain(images_without_source(&picture.catalog));
-    warnings.for_each(|warning| warn!("{warning}"));
+    picture.warnings.iter().chain(&findings.warnings).for_each(|warning| warn!("{warning}"));
+    let others = picture.catalog.host.other_engines().filter(|(word, _)| !except.iter().any(|it| it == word));
+    let unprotected = others.map(|(word, engine)| {
+        format!("the containers of {engine} are unprotected: only root's Docker is saved. To go without, add {word:?} to `except`")
+    });
+    let mut faults = Vec::from_iter(unprotected);
     let Some(made) = made else {
-        picture.problems.iter().for_each(|problem| warn!("{problem}"));
+        picture.problems.iter().chain(&faults).for_each(|problem| warn!("{problem}"));
         return repository.receipt_to_come().map(|()| Saved::default());
     };
-    let mut faults = Vec::new();
+    if !findings.alarms.is_empty() || !faults.is_empty() {
+        repository.report_suspect(&[&findings.alarms[..], &faults].concat())?;
+    }
     if !findings.alarms.is_empty() {
-        repository.report_suspect(&findings.alarms)?;
         faults.push(picture.catalog.ledger.explain(&findings.alarms));
     }
     if !picture.problems.is_empty() {
@@ -140,7 +175,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
     if stacks.iter().any(|stack| stack.as_of.is_none()) || places.iter().any(|place| place.stored.snapshot.is_empty()) {
         repository.receipt(&made.id, &began.to_string())?;
     } else {
-        warn!("not saved: anything, since root's Docker has no containers or volumes. Rootless Docker isn't supported");
+        warn!("not saved: anything, since root's Docker has no containers or volumes");
     }
     let stacks = picture.catalog.stacks.into_iter().filter(|it| it.as_of.is_none()).map(|stack| stack.name).collect();
     Ok(Saved { snapshot: made.id, stacks, added: made.added, not_saved })
@@ -208,15 +243,36 @@ fn good_copies(repository: &Repository<'_>, all: &Snapshots, picture: &mut Pictu
     Ok(copies)
 }
 
-/// Returns a warning about the images of running containers that no registry has.
-fn images_without_source(catalog: &Catalog) -> Option<String> {
-    let mut images: Vec<String> = Vec::new();
-    for (stack, container) in catalog.containers().filter(|(stack, it)| it.runs && stack.as_of.is_none()) {
-        let image = stack.images.iter().find(|image| image.id == container.image_id && image.digest.is_none());
-        images.extend(
-            image.map(|image| format!("{} ({})", image.name, size(image.bytes))).filter(|it| !images.contains(it)),
-        );
+/// Returns whether containers are paused, and which images are saved. An update never turns either on.
+fn lasting_answers(wanted: &Wanted, earlier: Option<&Catalog>, is_first: bool) -> (Option<bool>, Option<SavedImages>) {
+    let pauses = match wanted.pause.as_deref() {
+        Some("yes" | "true") => Some(true),
+        Some("no" | "false") => Some(false),
+        Some(_) if is_first => Some(true),
+        _ => earlier.and_then(|it| it.pauses),
+    };
+    let images = match wanted.images.as_deref() {
+        Some("all") => Some(SavedImages::All),
+        Some("local") => Some(SavedImages::Local),
+        Some("none") => Some(SavedImages::None),
+        Some(_) if is_first => Some(SavedImages::All),
+        _ => earlier.and_then(|it| it.saved_images),
+    };
+    (pauses, images)
+}
+
+fn warn_of_choices(wanted: &Wanted, picture: &mut Picture) {
+    let unknown = list(wanted.hold.keys().filter(|name| picture.catalog.stack(name).is_none()));
+    picture
+        .warnings
+        .extend((!unknown.is_empty()).then(|| format!("`hold` names {unknown}, and no stack has that name")));
+    let live = picture.writers.values().map(|it| &it.stack).filter(|stack| !wanted.hold.contains_key(*stack));
+    let live = list(BTreeSet::from_iter(live));
+    if picture.catalog.pauses.is_none() && !live.is_empty() {
+        let update = if wanted.pause.is_none() { "After `runbook update`, choose" } else { "Choose" };
+        picture.warnings.push(format!(
+            "the files of {live} are copied while they may change, which can tear them. {update} once: `--var pause=yes` \
+             allows pauses of about a second, `no` ends this warning"
+        ));
     }
-    let what = "no registry has them. Unless a Compose file builds them, keep them with `docker save`";
-    (!images.is_empty()).then(|| format!("not saved: the images {}: {what}", list(images)))
 }

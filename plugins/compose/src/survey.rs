@@ -7,17 +7,31 @@ mod definitions;
 mod places;
 mod servers;
 mod stacks;
+mod writers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_backup_core::measure::find_pattern;
 use runbook_sdk::prelude::*;
 
-use crate::catalog::{Catalog, FORMAT, LeftOut, Place};
+pub(crate) use self::servers::folder_name;
+use self::writers::Writer;
+use crate::catalog::{Catalog, FORMAT, LeftOut, Place, PlaceKind};
 use crate::docker::Docker;
 use crate::files::Mounts;
 use crate::jobs::Site;
 use crate::paths::{Skip, is_below, is_in, literal};
+
+/// The way in which a stack's files are kept still.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Input)]
+pub(crate) enum Way {
+    /// They aren't.
+    Live,
+    /// Its containers are paused while the last changes are copied.
+    Pause,
+    /// Its containers are stopped while all files are read.
+    Stop,
+}
 
 /// The user's choice of what is saved.
 #[derive(Default)]
@@ -34,6 +48,16 @@ pub(crate) struct Wishes<'a> {
     pub(crate) data_folder: &'a str,
     /// The catalog of the last backup, which knows the folders of stacks that are down by now.
     pub(crate) earlier: Option<&'a Catalog>,
+    /// The ways that the user has chosen, by stack.
+    pub(crate) ways: Option<&'a BTreeMap<String, Way>>,
+    /// True if the other stacks may be paused.
+    pub(crate) pauses: bool,
+}
+
+impl Wishes<'_> {
+    fn way_of(&self, stack: &str) -> Option<Way> {
+        self.ways?.get(stack).copied()
+    }
 }
 
 /// The containers of a stack that have to stand still while their files are read.
@@ -57,6 +81,10 @@ pub(crate) struct Picture {
     pub(crate) patterns: Vec<String>,
     /// By stack.
     pub(crate) holds: BTreeMap<String, Hold>,
+    /// By container.
+    pub(crate) writers: BTreeMap<String, Writer>,
+    /// The longest pause, in seconds.
+    pub(crate) pause_limit: u64,
     /// The stacks whose files Compose can't read, with the reason.
     pub(crate) unreadable: BTreeMap<String, String>,
     /// The folders with many files, each with its size of last night, which stands in until it's measured.
@@ -90,6 +118,13 @@ impl Picture {
         let skips = self.skips.iter().filter(|skip| is_in(skip.path(), &place.path)).map(Skip::pattern);
         nested.chain(skips).chain(self.patterns.iter().map(|pattern| find_pattern(pattern)))
     }
+
+    /// Returns those patterns, and the ones for the logs of the place's SQLite databases.
+    pub(crate) fn not_of_files(&self, place: &Place) -> Vec<String> {
+        let databases = self.catalog.places.iter().filter(|it| it.kind == PlaceKind::Sqlite);
+        let logs = databases.filter(|it| is_below(&it.path, &place.path)).map(|it| literal(&it.path) + "-*");
+        self.not_of(place).chain(logs).collect()
+    }
 }
 
 /// The state of a survey that is under way.
@@ -108,6 +143,8 @@ struct Survey<'a> {
     excepted: BTreeSet<String>,
     /// The volumes of stacks that are down, with those stacks.
     down_volumes: BTreeMap<String, BTreeSet<String>>,
+    /// The folders that the running containers of each stack can write to.
+    written: BTreeMap<String, BTreeSet<String>>,
     picture: Picture,
 }
 
@@ -145,9 +182,9 @@ impl Survey<'_> {
 pub(crate) fn survey(site: &Site<'_>, docker: &Docker, mounts: &Mounts, wishes: &Wishes<'_>) -> Result<Picture> {
     let catalog = Catalog { format: FORMAT, docker_id: docker.id.clone(), ..Catalog::default() };
     let picture = Picture { catalog, ..Picture::default() };
-    let (stack_of, wanted, defining, excepted, down_volumes) = Default::default();
+    let (stack_of, wanted, defining, excepted, down_volumes, written) = Default::default();
     let mut survey =
-        Survey { site, docker, mounts, wishes, stack_of, wanted, defining, excepted, down_volumes, picture };
+        Survey { site, docker, mounts, wishes, stack_of, wanted, defining, excepted, down_volumes, written, picture };
     survey.list_stacks();
     survey.read_definitions()?;
     survey.ask_servers()?;

@@ -186,13 +186,14 @@ form_excluded() {
   folder "/mnt/$NAME.library"
   stack << F
 services:
-  app: { $APP, volumes: ["./config:/config", "/mnt/$NAME.library:/library", "cache:/cache"] }
+  app: { $APP, volumes: ["./config:/config", "/mnt/$NAME.library:/library:ro", "cache:/cache"] }
 volumes:
   cache:
 F
   up
   mark "$NAME-app-1" /config
-  write_marker "$NAME-app-1" /library
+  marker=$(unique)
+  echo "$marker" > "/mnt/$NAME.library/$marker"
   note excluded "/mnt/$NAME.library" "$marker"
   write_marker "$NAME-app-1" /cache
   note excluded "${NAME}_cache" "$marker"

@@ -27,13 +27,15 @@ pub struct Software {
     pub recoveries: &'static [&'static str],
 }
 
-const SOFTWARE: [Software; 11] = [
+const SOFTWARE: [Software; 13] = [
     Software {
         name: "Docker",
         word: "docker",
         labels: &["docker"],
         recoveries: &["compose-save", "compose-prove", "compose-host"],
     },
+    Software { name: "Podman (unprotected)", word: "conmon", labels: &[], recoveries: &[] },
+    Software { name: "rootless Docker (unprotected)", word: "rootlesskit", labels: &[], recoveries: &[] },
     Software {
         name: "MicroK8s",
         word: "microk8s",

@@ -19,6 +19,7 @@ use crate::words::{list, size};
 const CREATE: Helper = include_str!("../../scripts/by-hand/create.sh");
 const FILL: Helper = include_str!("../../scripts/by-hand/fill.sh");
 const LATER: &str = include_str!("../../scripts/by-hand/later.sh");
+const LOAD: Helper = include_str!("../../scripts/by-hand/load.sh");
 const LOOKUP: Helper = include_str!("../../scripts/by-hand/lookup.sh");
 const MOUNTED: Helper = include_str!("../../scripts/by-hand/mounted.sh");
 const POST: Helper = include_str!("../../scripts/by-hand/post.sh");
@@ -92,6 +93,7 @@ impl<'a> Sheet<'a> {
 
     fn fetch(&mut self, all: &Snapshots) {
         let mut catalog = self.catalog.clone();
+        catalog.stacks.iter_mut().for_each(|stack| stack.images.clear());
         let mut paths: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for stored in catalog.stored_mut() {
             let stored: &Stored = stored;
@@ -267,6 +269,13 @@ impl<'a> Sheet<'a> {
         let mut seen = BTreeSet::new();
         for container in unit.containers.iter().filter(|it| seen.insert((&it.image, &it.image_id))) {
             let image = unit.stack.images.iter().find(|it| it.id == container.image_id && it.name == container.image);
+            if image.is_some_and(|it| it.stored.is_some() && (it.has_tag() || it.digest.is_some())) {
+                self.script.define(PULL);
+                self.script.define(LOAD);
+                let name = quote(&container.name);
+                self.script.command("load", [name.clone(), "|| pull".to_owned(), name]);
+                continue;
+            }
             let Some(image) = image.filter(|image| image.digest.is_some()) else {
                 let remedy = "Unless Compose builds it, build or load it now.";
                 self.script.comment(&format!("No registry has the image {}. {remedy}", container.image));
@@ -354,6 +363,9 @@ impl<'a> Sheet<'a> {
         script.text("docker ps -a");
         for line in left_out_lines(catalog.left_out.iter().filter(|it| it.why != SYSTEM)) {
             script.comment(&format!("Not in the backup: {line}"));
+        }
+        if catalog.pauses == Some(true) {
+            script.comment("Not covered: what was written while the backup ran. Only runbook adds that, so check busy applications.");
         }
         if self.is_latest {
             script.comment(

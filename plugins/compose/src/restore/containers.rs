@@ -297,7 +297,34 @@ impl<'a> Restore<'a> {
     }
 
     fn compose_up(&self, project: &Project, unit: &Unit<'a>, how: &str) -> Job {
-        project.compose().args(["up", how, "--no-recreate"]).args(scaled_services(unit))
+        let is_edited = self.edited.contains(unit.stack.name.as_str());
+        let present = Vec::from_iter(unit.containers.iter().filter_map(|it| self.container_now(unit.stack, it)));
+        // Containers that have never run are made anew, if their files have been corrected since.
+        let is_corrected = is_edited && !present.is_empty() && present.iter().all(|it| it.status == "created");
+        let is_unknown = unit.containers.iter().any(|it| it.image.is_empty());
+        let pull = if is_edited || is_unknown || self.choice.newest_images { "--pull=missing" } else { "--pull=never" };
+        let job = project.compose().args(["up", how, pull]);
+        job.args((!is_corrected).then_some("--no-recreate")).args(scaled_services(unit))
+    }
+
+    /// Returns the lines of `look_listeners`, if any of these containers has to listen.
+    pub(super) fn listeners(&self, mut saved: impl Iterator<Item = &'a Container>) -> Result<Vec<String>> {
+        if saved.any(|it| !it.ports.is_empty()) { self.site.lines(Job::new("look_listeners")) } else { Ok(Vec::new()) }
+    }
+
+    /// Returns a port on which a container listened when it was saved, and doesn't now. Edited files may choose others.
+    pub(super) fn closed_port<'c>(
+        &self,
+        stack: &Stack,
+        saved: &'c Container,
+        now: &crate::docker::Container,
+        listeners: &[String],
+    ) -> Option<&'c String> {
+        let has_moved = self.edited.contains(stack.name.as_str()) || self.with_own_data.contains(stack.name.as_str());
+        let is_open = |port: &String| {
+            listeners.iter().filter_map(|it| it.strip_prefix(&now.id)).any(|it| has_moved || it.trim() == port)
+        };
+        saved.ports.iter().find(|port| !is_open(port))
     }
 
     fn create_from_settings(&self, stack: &Stack, container: &Container) -> Job {
@@ -376,7 +403,9 @@ impl<'a> Restore<'a> {
             it.runs && !data_only.contains(&stack.name) && !self.dropped.contains(it.name.as_str())
         };
         let all = self.units(|stack| stack.containers.iter().filter(|it| is_wanted(stack, it)).collect());
-        self.wait_for(&all, self.choice.steady)
+        self.wait_for(&all, self.choice.steady)?;
+        self.compare_images();
+        Ok(())
     }
 
     /// Waits until the containers are well, and sets aside the stacks of those that don't become so.
@@ -393,11 +422,20 @@ impl<'a> Restore<'a> {
         poll(self.choice.wait, || {
             let now;
             (self.docker.containers, now) = health::look(&self.site)?;
+            let listeners = self.listeners(all.iter().map(|(_, saved)| *saved))?;
             let health = |(stack, saved): &(&'a Stack, &'a Container)| match self.container_now(stack, saved) {
                 Some(container) if container.status == "paused" || self.has_finished(container) => {
                     (*stack, Health::Well)
                 }
-                Some(container) => (*stack, Health::after(container, steady, now)),
+                Some(container) => {
+                    match (Health::after(container, steady, now), self.closed_port(stack, saved, container, &listeners))
+                    {
+                        (Health::Well, Some(port)) => {
+                            (*stack, Health::Waiting(format!("{} doesn't listen on {port}", container.name)))
+                        }
+                        (health, _) => (*stack, health),
+                    }
+                }
                 None => (*stack, Health::Dead(format!("{} is gone", saved.name))),
             };
             unwell = all.iter().map(health).filter(|(_, health)| *health != Health::Well).collect();
@@ -448,7 +486,10 @@ pub(crate) fn changes_to_settings(container: &Container) -> [Value; 2] {
     if let Some(first) = container.networks.first().filter(is_custom) {
         let addresses = json!({ "IPv4Address": first.ipv4, "IPv6Address": first.ipv6 });
         let has_addresses = !first.ipv4.is_empty() || !first.ipv6.is_empty();
-        let endpoint = json!({ "Aliases": first.aliases, "IPAMConfig": has_addresses.then_some(addresses) });
+        let mut endpoint = json!({ "Aliases": first.aliases, "IPAMConfig": has_addresses.then_some(addresses) });
+        if !first.mac.is_empty() {
+            endpoint["MacAddress"] = json!(first.mac);
+        }
         changes["NetworkingConfig"] = json!({ "EndpointsConfig": { &first.network: endpoint } });
     }
     let mut host_changes = json!(container.references);

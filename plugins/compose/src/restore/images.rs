@@ -6,21 +6,38 @@ use runbook_sdk::prelude::*;
 
 use super::Restore;
 use super::containers::Method;
-use super::notes::NEW;
+use super::notes::{DONE, NEW};
 use crate::catalog::{Container, Image, Stack};
 use crate::docker::Docker;
 use crate::jobs::{ENTER, Ended, Job, Site, kit};
+use crate::repository::restic_error;
 
 /// A job that gets an image.
 pub(super) struct Pull<'a> {
     pub(super) job: Job,
     image: &'a Image,
+    pub(super) needs_registry: bool,
+    /// The job that tries its registry, if the backup's copy is damaged.
+    fallback: Option<Job>,
 }
 
 /// Returns the id under which a Docker has exactly this image.
 fn exact<'d>(docker: &'d Docker, image: &Image) -> Option<&'d str> {
     let by_id = Some(&image.id).filter(|id| !id.is_empty()).and_then(|id| docker.image(id));
-    by_id.or_else(|| docker.image(image.digest.as_ref()?)).map(|image| image.id.as_str())
+    let by_digest = || docker.image(image.digest.as_ref()?);
+    by_id.or_else(by_digest).or_else(|| docker.image(&alias(image))).map(|image| image.id.as_str())
+}
+
+/// Returns the name by which a saved image is known in the other image store, where it has another id.
+fn alias(image: &Image) -> String {
+    format!("runbook-saved:{}", image.id.rsplit(':').next().unwrap_or_default())
+}
+
+/// Returns those of the images that no registry gives to root on this host.
+pub(crate) fn without_registry<'i>(site: &Site<'_>, images: Vec<&'i Image>) -> Result<Vec<&'i Image>> {
+    let jobs = Vec::from_iter(images.iter().filter_map(|it| Some(Job::of("look_registry_has", [it.digest.as_ref()?]))));
+    let mut results = site.look(kit::DOCKER, &jobs)?.into_iter();
+    Ok(images.into_iter().filter(|it| it.digest.is_none() || results.next().is_none_or(|it| it.code != 0)).collect())
 }
 
 fn uses(container: &Container, image: &Image) -> bool {
@@ -36,32 +53,86 @@ impl<'a> Restore<'a> {
             let images = stack.images.iter().filter(move |image| containers.iter().any(|it| uses(it, image)));
             images.map(move |image| (stack, image))
         };
-        let mut all: Vec<_> = self.catalog.stacks.iter().flat_map(of).collect();
+        let mut all: Vec<_> =
+            self.catalog.stacks.iter().filter(|it| !self.later.contains(it.name.as_str())).flat_map(of).collect();
         // A tag goes to the image that had it.
         all.sort_by_key(|(_, image)| image.is_superseded);
         all
+    }
+
+    /// False if this machine can't run an image.
+    pub(super) fn fits(&self, image: &Image) -> bool {
+        image.architecture.is_empty() || ["", image.architecture.as_str()].contains(&self.docker.architecture)
+    }
+
+    /// Returns the snapshot with an image, if it's of use here.
+    fn snapshot_of(&self, image: &'a Image) -> Option<&'a str> {
+        let stored = image.stored.as_ref().filter(|it| self.fits(image) && self.all.find(&it.snapshot).is_some());
+        stored.map(|it| it.snapshot.as_str())
+    }
+
+    fn image_job(snapshot: &str, image: &Image) -> Job {
+        Job::of("load_image", [snapshot, &image.id, &alias(image)])
+    }
+
+    /// Has the stacks made from their settings whose images Compose would pull, although they are here: a loaded image
+    /// has no digest.
+    pub(super) fn avoid_registries(&mut self) {
+        for (stack, image) in self.needed_images() {
+            let is_nameless =
+                !image.has_tag() && self.docker.image(&image.name).is_none() || image.id.contains(&image.name);
+            let is_open = self.trial.is_none() && !self.edited.contains(stack.name.as_str());
+            if is_open && is_nameless && exact(&self.docker, image).is_some() {
+                self.methods.insert(&stack.name, Method::Settings);
+            }
+        }
+    }
+
+    /// Names the new containers that run another image than they did.
+    pub(super) fn compare_images(&self) {
+        let is_new = |stack: &Stack| self.trial.is_none() && self.has_changed && !self.is_plan && self.goes_on(stack);
+        for (stack, saved) in self.catalog.containers().filter(|(stack, it)| is_new(stack) && !it.image_id.is_empty()) {
+            let image = stack.images.iter().find(|image| uses(saved, image));
+            if let Some((image, now)) = image.zip(self.container_now(stack, saved))
+                && exact(&self.docker, image) != Some(&now.image_id)
+            {
+                warn!("{} runs another image of {} than when it was saved", now.name, image.name);
+            }
+        }
     }
 
     /// True if a container can't be made, because its image is nowhere.
     pub(super) fn lacks_image(&self, stack: &Stack, container: &Container) -> bool {
         let docker = self.trial.as_ref().map_or(&self.docker, |trial| trial.outer);
         let is_nowhere = |image: &Image| {
-            image.digest.is_none() && exact(docker, image).is_none() && docker.image(&image.name).is_none()
+            (image.stored.is_none() || !self.fits(image))
+                && image.digest.is_none()
+                && exact(docker, image).is_none()
+                && docker.image(&image.name).is_none()
         };
         !container.image.is_empty() && stack.images.iter().any(|image| uses(container, image) && is_nowhere(image))
     }
 
     /// Removes the images whose pull was cut off. After a power cut, Docker may list them with empty files.
     pub(super) fn discard_torn_images(&mut self) -> Result<()> {
-        let source = |image: &'a Image| image.digest.as_ref().unwrap_or(&image.name);
-        let images = self.needed_images().into_iter().map(|(_, image)| (source(image), image));
+        let sources =
+            |image: &'a Image| [&image.id, image.digest.as_ref().unwrap_or(&image.name)].map(|it| (it, image));
+        let images = self.needed_images().into_iter().flat_map(|(_, image)| sources(image));
         let torn = BTreeMap::from_iter(images.filter(|(source, _)| self.notes.is(&format!("image:{source}"), NEW)));
         if torn.is_empty() {
             return Ok(());
         }
-        let jobs = Vec::from_iter(torn.keys().map(|source| Job::new("discard_image").arg(*source)));
-        let batch =
-            self.site.in_order().long_change("discard the images whose pull was cut off", kit::DOCKER, &jobs)?;
+        let job =
+            |(source, image): (&&String, &&'a Image)| match self.snapshot_of(image).filter(|_| **source == image.id) {
+                Some(snapshot) => Job::of("discard_loaded_image", [snapshot]),
+                None => Job::of("discard_image", [source]),
+            };
+        let jobs = Vec::from_iter(torn.iter().map(job));
+        let batch = self.repository.site.in_order().long_change(
+            "discard the images whose pull was cut off",
+            kit::DOCKER,
+            &jobs,
+        )?;
         for (image, ended) in torn.into_values().zip(self.make(batch.with(|it| it.alters(["container:image"])))?) {
             ended.failure().into_iter().for_each(|why| self.give_up(image, why.to_string()));
         }
@@ -87,19 +158,39 @@ impl<'a> Restore<'a> {
             }
             let tag = if image.has_tag() && !has_name && tagged.insert(&image.name) { image.name.as_str() } else { "" };
             let newest = if self.choice.newest_images && image.has_tag() { image.name.as_str() } else { "" };
-            let job = match (exact(&self.docker, image), &image.digest) {
+            let pull = image.digest.as_ref().map(|digest| Job::of("pull_image", [digest, newest, tag]));
+            let found = exact(&self.docker, image);
+            if let Some(snapshot) = self.snapshot_of(image).filter(|_| found.is_none()) {
+                let mut job = Self::image_job(snapshot, image).args((!tag.is_empty()).then_some(tag));
+                if image.name.contains('@') {
+                    job.add("name_by_digest", [&image.name]);
+                }
+                pulls.push(Pull { job, image, needs_registry: false, fallback: pull });
+                continue;
+            }
+            let job = match (found, pull) {
                 (Some(id), _) if !tag.is_empty() => Job::new("tag_image").arg(id).arg(tag),
-                (Some(_), _) if has_name || image.has_tag() || image.digest.is_none() => continue,
-                (_, Some(digest)) => Job::new("pull_image").arg(digest).arg(newest).arg(tag),
+                (Some(_), _) if has_name || image.has_tag() || image.digest.is_none() || image.stored.is_some() => {
+                    continue;
+                }
+                (_, Some(pull)) => pull,
                 _ if has_name || self.methods.get(name) == Some(&Method::Files) || newest.is_empty() => continue,
                 _ => Job::new("pull_image").arg(newest).args(["", ""]),
             };
-            pulls.push(Pull { job, image });
+            pulls.push(Pull { job, image, needs_registry: found.is_none(), fallback: None });
         }
         pulls
     }
 
-    pub(super) fn judge_pulls(&mut self, pulls: &[Pull<'a>], results: Vec<Ended>) {
+    pub(super) fn judge_pulls(&mut self, pulls: Vec<Pull<'a>>, mut results: Vec<Ended>) -> Result<()> {
+        for (pull, ended) in pulls.iter().zip(&mut results).filter(|(_, ended)| ended.code != 0) {
+            let Some(job) = pull.fallback.clone() else { continue };
+            let name = &pull.image.name;
+            warn!("the backup's copy of the image {name} can't be loaded: {}", restic_error(ended));
+            let job = Self::note(DONE, [format!("image:{}", pull.image.id)]).and(job);
+            let batch = self.site.long_change(format!("pull {name}"), kit::DOCKER, &[job])?;
+            *ended = self.make(batch.with(|it| it.alters(["container:image"])))?.pop().unwrap_or_default();
+        }
         for (pull, ended) in pulls.iter().zip(results) {
             let hint = "`newest_images = true` takes what its tag stands for today";
             let hint = if self.choice.newest_images {
@@ -111,6 +202,7 @@ impl<'a> Restore<'a> {
                 self.give_up(pull.image, format!("the image {} can't be pulled: {why}{hint}", pull.image.name));
             }
         }
+        Ok(())
     }
 
     /// Drops the containers with this image. Their stacks go on if they weren't running.
@@ -162,6 +254,19 @@ impl<'a> Restore<'a> {
         let Some(trial) = &self.trial else { return Ok(()) };
         let images: BTreeMap<(&String, &String), &'a Image> =
             self.needed_images().into_iter().map(|(_, it)| ((&it.name, &it.id), it)).collect();
+        let (saved, images): (Vec<&'a Image>, Vec<&'a Image>) =
+            images.into_values().partition(|it| it.stored.is_some());
+        let load = |image: &&Image| {
+            let snapshot = image.stored.as_ref().map_or("", |it| &it.snapshot);
+            let job = Job::of("use_sandbox", [ENTER, trial.folder]).and(Self::image_job(snapshot, image));
+            job.arg(sandbox_tag(image)).args(image.has_tag().then_some(&image.name))
+        };
+        let site = Site { width: 2, ..self.repository.site.clone() };
+        let loads = site.long_change(
+            "load the saved images into the sandbox",
+            kit::DOCKER,
+            &Vec::from_iter(saved.iter().map(load)),
+        )?;
         let job = |image: &&Image| {
             let present = exact(trial.outer, image);
             let is_by_tag = self.choice.newest_images && image.has_tag();
@@ -174,10 +279,11 @@ impl<'a> Restore<'a> {
             let job = job.then("copy_image").arg(trial.folder).arg(source).arg(sandbox_tag(image));
             job.args(image.has_tag().then_some(&image.name))
         };
-        let jobs: Vec<Job> = images.values().map(job).collect();
+        let jobs: Vec<Job> = images.iter().map(job).collect();
         let host = Site { width: 2, ..Site::new(self.site.machine, kit::DOCKER) };
         let batch = host.long_change("copy the images into the sandbox", kit::SANDBOX, &jobs)?.with(|it| it.repeats());
-        for (image, ended) in images.into_values().zip(self.make(batch)?) {
+        let results = [self.make(loads.with(|it| it.repeats()))?, self.make(batch)?].concat();
+        for (image, ended) in saved.into_iter().chain(images).zip(results) {
             if let Some(why) = ended.failure() {
                 self.give_up(image, format!("the image {} can't be had: {why}", image.name));
             }

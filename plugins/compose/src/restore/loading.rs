@@ -230,7 +230,15 @@ impl<'a> Restore<'a> {
         let mut silent = BTreeMap::new();
         poll(self.choice.wait, || {
             self.docker.containers = crate::health::look(&self.site)?.0;
-            silent = self.ask(loads, |_| true)?;
+            // While an image sets its server up, that may listen on another port.
+            let saved = |load: &Load<'a>| load.stack.containers.iter().find(|it| it.name == load.server.container);
+            let listeners = self.listeners(loads.iter().filter_map(saved))?;
+            let listens = |load: &Load<'a>| {
+                saved(load)
+                    .zip(self.server_now(load.stack, load.server))
+                    .is_none_or(|(saved, now)| self.closed_port(load.stack, saved, now, &listeners).is_none())
+            };
+            silent = self.ask(loads, listens)?;
             let is_starting = |it: &&Load<'a>| {
                 !it.has_answered && self.server_now(it.stack, it.server).is_some_and(docker::Container::is_running)
             };
@@ -238,7 +246,8 @@ impl<'a> Restore<'a> {
         })?;
         for load in loads.iter().filter(|load| !load.has_answered) {
             let name = load.server.container.as_str();
-            let why = silent.get(name).map_or("it doesn't run. `docker logs` says why", String::as_str);
+            let why =
+                silent.get(name).map_or("it doesn't run, or listen as before. `docker logs` says why", String::as_str);
             self.give_up_server(load, format!("{name} doesn't answer: {why}"))?;
         }
         Ok(())

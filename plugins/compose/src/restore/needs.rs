@@ -242,9 +242,12 @@ impl<'a> Restore<'a> {
         for (left_out, ended) in needed.into_iter().zip(self.site.look(kit::DOCKER, &jobs)?) {
             if Contents::read(ended)? != Contents::Files {
                 let (what, why) = (&left_out.what, &left_out.why);
+                let share = catalog.host.shares.iter().rfind(|(point, _)| crate::paths::is_in(what, point));
+                let was = share.map(|(point, (kind, source))| format!(". It was `mount -t {kind} {source} {point}`"));
+                let was = was.unwrap_or_default();
                 self.block(
                     &left_out.stacks,
-                    format!("{what} isn't in the backup ({why}): mount it or put it there first"),
+                    format!("{what} isn't in the backup ({why}): mount it or put it there first{was}"),
                 );
             }
         }

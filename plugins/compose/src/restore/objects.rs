@@ -20,13 +20,19 @@ impl<'a> Restore<'a> {
 
     /// Returns the missing networks. All are made before the first stack starts, with their old subnets: otherwise,
     /// Docker might give away a subnet that a later stack asks for.
-    fn networks_to_create(&self) -> Vec<&'a Network> {
+    pub(super) fn networks_to_create(&self) -> Vec<&'a Network> {
         let is_left_to_compose = |network: &Network| {
             let owner = network.labels.get(PROJECT_LABEL).and_then(|project| self.catalog.stack(project));
             owner.is_some_and(|stack| self.edited.contains(stack.name.as_str()))
         };
         let is_missing = |network: &Network| !self.docker.networks.iter().any(|it| it.name == network.name);
-        self.catalog.networks.iter().filter(|it| is_missing(it) && !is_left_to_compose(it)).collect()
+        self.catalog
+            .networks
+            .iter()
+            .filter(|it| {
+                is_missing(it) && !is_left_to_compose(it) && !self.impossible_networks.contains(it.name.as_str())
+            })
+            .collect()
     }
 
     pub(super) fn create_volumes_and_networks(&mut self) -> Result<()> {

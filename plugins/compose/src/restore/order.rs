@@ -1,6 +1,6 @@
 //! Sorts containers into waves. All of one wave can be created or started side by side.
 
-use crate::catalog::{Container, Stack};
+use crate::catalog::{Container, Endpoint, Stack};
 
 /// Containers that one job creates or starts: those that Compose handles in a stack, or else a single one.
 #[derive(Debug, Clone)]
@@ -16,6 +16,14 @@ impl Unit<'_> {
         names.any(|name| other.containers.iter().any(|container| container.name == *name))
     }
 
+    /// True if Docker might give it an address that the other one asks for.
+    pub(super) fn may_take_address(&self, other: &Unit<'_>) -> bool {
+        let is_fixed = |it: &&Endpoint| !it.ipv4.is_empty() || !it.ipv6.is_empty();
+        let mut theirs = other.containers.iter().flat_map(|it| &it.networks).filter(is_fixed);
+        let ours = || self.containers.iter().flat_map(|it| &it.networks).filter(|it| !is_fixed(it));
+        theirs.any(|fixed| ours().any(|it| it.network == fixed.network))
+    }
+
     /// True if it can reach a database of another stack, which it may need.
     pub(super) fn may_use(&self, other: &Unit<'_>) -> bool {
         let theirs = other.containers.iter().filter(|it| it.has_database).flat_map(|it| &it.networks);
@@ -26,7 +34,8 @@ impl Unit<'_> {
     }
 }
 
-/// Puts each unit after those that it needs, and if that makes no circle, after those that it may use.
+/// Puts each unit after those that it needs, and if that makes no circle, after those whose address it may take,
+/// or that it may use.
 pub(crate) fn waves(mut units: Vec<Unit<'_>>) -> Vec<Vec<Unit<'_>>> {
     let mut waves = Vec::new();
     while !units.is_empty() {
@@ -35,7 +44,12 @@ pub(crate) fn waves(mut units: Vec<Unit<'_>>) -> Vec<Vec<Unit<'_>>> {
                 |at: usize| units.iter().enumerate().any(|(other, it)| other != at && waits_for(&units[at], it));
             (0..units.len()).map(|at| !waits(at)).collect()
         };
-        let choices = [ready(&|a, b| a.needs(b) || a.may_use(b)), ready(&|a, b| a.needs(b)), vec![true; units.len()]];
+        let choices = [
+            ready(&|a, b| a.needs(b) || a.may_take_address(b) || a.may_use(b)),
+            ready(&|a, b| a.needs(b) || a.may_take_address(b)),
+            ready(&|a, b| a.needs(b)),
+            vec![true; units.len()],
+        ];
         let mut is_ready = choices.into_iter().find(|choice| choice.contains(&true)).unwrap_or_default().into_iter();
         let (wave, rest) = units.into_iter().partition(|_| is_ready.next().unwrap_or(true));
         waves.push(wave);
@@ -66,6 +80,12 @@ mod tests {
             { "name": "mongo", "networks": shared, "has_database": true }, { "name": "vpn" },
         ]);
         assert_eq!(order(&containers), ["blog, mongo, vpn", "app, arr"]);
+    }
+
+    #[test]
+    fn a_fixed_address_is_taken_first() {
+        let proxy = json!({ "name": "proxy", "networks": [{ "network": "web", "ipv4": "172.30.0.2" }] });
+        assert_eq!(order(&json!([{ "name": "app", "networks": [{ "network": "web" }] }, proxy])), ["proxy", "app"]);
     }
 
     #[test]

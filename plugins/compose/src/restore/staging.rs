@@ -53,6 +53,15 @@ impl Staging {
         self.places.get(stored).filter(|_| !self.failed.contains(stored)).map(String::as_str)
     }
 
+    pub(super) fn fail(&mut self, stored: &Stored) {
+        self.failed.insert(stored.clone());
+    }
+
+    /// Returns a folder that is removed with the fetched data.
+    pub(super) fn spare_folder(&self) -> Option<String> {
+        self.roots.last().map(|root| join(root, "changes"))
+    }
+
     pub(super) fn has_failed(&self, stored: &Stored) -> bool {
         self.failed.contains(stored)
     }
@@ -186,9 +195,13 @@ impl<'a> Restore<'a> {
         Ok(())
     }
 
+    /// Returns the path under which restic sees one of the sandbox.
+    pub(super) fn outside(&self, path: &str) -> String {
+        self.trial.as_ref().map_or(path.to_owned(), |it| format!("{}/root{path}", it.folder))
+    }
+
     fn fetch_job(&self, snapshot: &str, routes: &Routes, items: &[Item<'a>]) -> Job {
-        let outside =
-            |path: &str| self.trial.as_ref().map_or(path.to_owned(), |it| format!("{}/root{path}", it.folder));
+        let outside = |path: &str| self.outside(path);
         let mut job = Job::default();
         for root in &self.staging.roots {
             job = job.then("make_private_folder").arg(outside(root));
@@ -225,8 +238,7 @@ impl<'a> Restore<'a> {
             return self.lend_images();
         }
         let results = self.fetch(fetches, &jobs)?;
-        self.judge_pulls(&pulls, results);
-        Ok(())
+        self.judge_pulls(pulls, results)
     }
 
     /// Runs the fetches and some other jobs side by side, and returns the results of the others.

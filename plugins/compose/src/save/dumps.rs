@@ -41,7 +41,7 @@ pub(super) fn write(
     earlier: Option<&Earlier<'_>>,
 ) -> Result<bool> {
     let facets = picture.own_facets();
-    let Picture { catalog, problems, own_folders, .. } = picture;
+    let Picture { catalog, problems, warnings, own_folders, writers, .. } = picture;
     let change = |summary: &str, kit, jobs: &[Job]| {
         host.change(summary, kit, jobs)?.with(|it| it.repeats().alters(facets.clone())).run()
     };
@@ -49,6 +49,7 @@ pub(super) fn write(
     prepare.add("make_private_folder", [NOTES]);
     own_folders.iter().for_each(|folder| prepare.add("make_private_folder", [folder]));
     prepare.add("save_settings", [join(&own_folders[0], "settings")]);
+    prepare.add("flush_brokers", [""; 0]);
     prepare.add("look_free", own_folders.last());
     let prepared = change("note the settings of the containers", kit::DOCKER, &[prepare])?;
     let is_plan = prepared.is_none();
@@ -111,13 +112,27 @@ pub(super) fn write(
             }
         }
     }
+    let mut plain = Vec::new();
     for (file, ended) in catalog.places.iter_mut().filter(|place| is_sqlite(place)).zip(results) {
-        if let Some(why) = ended.failure() {
+        let Some(why) = ended.failure() else { continue };
+        let is_locked = why.contains("database is locked");
+        let was_whole = earlier.and_then(|it| it.catalog.place(&file.path)).is_some_and(is_sqlite);
+        let mut own = writers.values().filter(|it| it.folders.iter().any(|folder| is_in(&file.path, folder)));
+        if !is_locked && was_whole {
             problems.push(format!("{} is only copied as it is, while it may be in use: {why}", file.path));
-            leftovers.push(file.stored.path.clone());
-            (file.kind, file.stored) = (PlaceKind::File, Stored::at(&file.path));
+        } else {
+            plain.push(file.path.clone());
+            if !is_locked || !own.all(|it| it.is_paused) {
+                warnings.push(format!("{} is copied as a plain file: {why}", file.path));
+            }
         }
+        leftovers.push(file.stored.path.clone());
+        (file.kind, file.stored) = (PlaceKind::File, Stored::at(&file.path));
     }
+    // As parts of their folders, they stay with their logs.
+    let folders =
+        Vec::from_iter(catalog.places.iter().filter(|it| it.kind == PlaceKind::Folder).map(|it| it.path.clone()));
+    catalog.places.retain(|it| !plain.contains(&it.path) || !folders.iter().any(|folder| is_in(&it.path, folder)));
     if !leftovers.is_empty() {
         let remove = Job::of("look_free", own_folders.last()).then("remove_paths").args(leftovers);
         let removed = change("remove the dumps that have failed", kit::DOCKER, &[remove])?;

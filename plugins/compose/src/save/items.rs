@@ -10,7 +10,7 @@ use crate::databases::Engine;
 use crate::docker::Docker;
 use crate::files::{Contents, Mounts};
 use crate::jobs::{Job, Site, kit};
-use crate::paths::{self, file_name, is_below, is_in, literal};
+use crate::paths::{self, file_name, is_below, is_in};
 use crate::restore::notes::{DONE, Notes, database_key, server_key};
 use crate::survey::Picture;
 use crate::words::list;
@@ -37,12 +37,7 @@ impl Tonight<'_> {
                 }
                 // Its record is about rows.
                 PlaceKind::File if self.was_database(place) => continue,
-                _ => {
-                    let databases = catalog.places.iter().filter(|it| it.kind == PlaceKind::Sqlite);
-                    let logs =
-                        databases.filter(|it| is_below(&it.path, &place.path)).map(|it| literal(&it.path) + "-*");
-                    Source::Files(place.path.clone(), self.picture.not_of(place).chain(logs).collect())
-                }
+                _ => Source::Files(place.path.clone(), self.picture.not_of_files(place)),
             };
             items.push(self.of_place(place, catalog, source));
         }

@@ -45,7 +45,8 @@ pub(super) fn make(
         made_parts.extend(maker.make_part(&stack, picture)?);
     }
     let Some(mut made) = maker.make_main(picture, good)? else { return Ok(None) };
-    let mut lacks = maker.compare(&made, "", &picture.catalog)?;
+    let mut lacks = super::moment::catch_up(host, repository, picture, &made.id)?;
+    lacks.extend(maker.compare(&made, "", &picture.catalog)?);
     for mut part in made_parts {
         lacks.extend(maker.compare(&part, &part.id, &picture.catalog)?);
         made.added += part.added;

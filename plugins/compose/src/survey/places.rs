@@ -51,7 +51,7 @@ impl Survey<'_> {
             }
         }
         self.note_versions(&real, &files);
-        Ok(())
+        self.find_holes(&excluded)
     }
 
     fn is_mounted_by_a_container(&self, stacks: &Stacks) -> bool {
@@ -153,7 +153,7 @@ impl Survey<'_> {
 
     /// Returns the real path of each path in question, and puts the real ones into the catalog.
     fn resolve_all(&mut self) -> Result<BTreeMap<String, String>> {
-        let Survey { wanted, defining, excepted, wishes, picture, docker, mounts, .. } = self;
+        let Survey { wanted, defining, excepted, written, wishes, picture, docker, mounts, .. } = self;
         let excluded = wishes.exclude.iter().filter_map(|entry| excluded_path(entry));
         let own = wishes.repository.into_iter().chain([docker.root.as_str()]);
         let mut all: BTreeSet<String> = excluded.chain(own).map(str::to_owned).collect();
@@ -164,15 +164,16 @@ impl Survey<'_> {
         named.extend(picture.catalog.volumes.iter_mut().map(|volume| &mut volume.path).filter(|path| !path.is_empty()));
         all.extend(excepted.iter().cloned());
         all.extend(named.iter().map(|path| (**path).clone()));
-        all.extend(picture.holds.values().flat_map(|hold| &hold.folders).cloned());
+        all.extend(written.values().flatten().cloned());
 
         let (asked, others): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|it| is_usable(it) && mounts.share_of(it).is_none());
         let mut real = files::resolve(self.site, &asked)?;
         real.extend(others.into_iter().map(|path| (path.clone(), path)));
         named.into_iter().for_each(|path| *path = real[path.as_str()].clone());
-        for hold in picture.holds.values_mut() {
-            hold.folders = hold.folders.iter().map(|folder| real[folder].clone()).collect();
+        let held = picture.holds.values_mut().map(|it| &mut it.folders);
+        for folders in held.chain(picture.writers.values_mut().map(|it| &mut it.folders)).chain(written.values_mut()) {
+            *folders = folders.iter().map(|folder| real[folder].clone()).collect();
         }
         Ok(real)
     }

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_sdk::prelude::*;
 
-use super::Survey;
+use super::{Survey, Way};
 use crate::catalog::{Database, Server, Stored};
 use crate::databases::{Answer, Engine, SERVER_PROGRAMS, has_other_database};
 use crate::docker::Container;
 use crate::health::poll;
-use crate::jobs::{Job, kit};
+use crate::host::Host;
+use crate::jobs::{Ended, Job, kit};
 use crate::paths::{is_system, join};
 
 /// How long a server that is just starting may take to answer.
@@ -19,13 +20,25 @@ impl Survey<'_> {
     pub(super) fn ask_servers(&mut self) -> Result<()> {
         let docker = self.docker;
         let running: Vec<&Container> = docker.containers.iter().filter(|container| container.is_running()).collect();
-        let engine_of = |container: &Container| Engine::of(docker.image(&container.image_id)?);
+        let caches = Job::of("look_containers_of", ["redis-server|valkey-server"]);
+        let looks = [
+            Job::of("look_containers_running", [SERVER_PROGRAMS]),
+            caches,
+            Job::new("look_listeners"),
+            Host::job([""; 0]),
+        ];
+        let [with_programs, caches, listeners, host] = self.site.look_at(looks)?.map(Ended::ok);
+        let (with_programs, caches) = (with_programs?, caches?);
+        self.note_ports(&listeners?);
+        self.picture.catalog.host = Host::read(host?);
+        let engine_of = |container: &Container| {
+            Engine::of(docker.image(&container.image_id)?).or(caches.contains(&container.id).then_some(Engine::Redis))
+        };
         let is_asked =
             |it: &&&Container| self.stack_of.contains_key(&it.name) && !it.is_one_off() && it.status == "running";
         let servers: Vec<(&Container, Engine)> =
             running.iter().filter(is_asked).filter_map(|it| Some((*it, engine_of(it)?))).collect();
         let mut answers = self.ask(&servers)?;
-        let with_programs = self.site.lines(Job::new("look_containers_running").arg(SERVER_PROGRAMS))?;
 
         for container in running {
             let (name, engine) = (&container.name, engine_of(container));
@@ -39,25 +52,35 @@ impl Survey<'_> {
                 }
                 continue;
             };
+            let folders = self.written_by(container);
+            self.written.entry(stack.clone()).or_default().extend(folders);
+            let (way, stands_still) = (self.wishes.way_of(&stack), container.status == "paused");
             match (answers.remove(name.as_str()), engine) {
                 (Some(Some(Ok(answer))), Some(engine)) => self.add_server(&stack, container, engine, answer),
-                (Some(None), _) => continue,
+                (Some(None), _) => {
+                    self.add_writer(&stack, container);
+                    continue;
+                }
                 // Stopping it might lose what it only has in memory, and it replaces its files as a whole.
                 (Some(Some(Err(why))), Some(Engine::Redis)) => {
                     let what = format!("the keys that {name} hasn't written to its files");
                     self.leave_out(what, format!("it can't be asked: {}", why.message()), &[stack.clone()].into());
                 }
-                (Some(Some(Err(why))), _) => {
+                (Some(Some(Err(why))), _) if way.is_none_or(|way| way == Way::Stop) => {
                     let warning =
                         format!("{name} can't be dumped, so it's stopped while its files are read: {}", why.message());
                     self.picture.warnings.push(warning);
                     self.hold(&stack, container);
                 }
                 // A paused one stands still already, and one that `compose run` has made is a client.
-                _ if has_database && container.status != "paused" && !container.is_one_off() => {
+                _ if stands_still => continue,
+                _ if way.map_or(has_database, |way| way == Way::Stop) && !container.is_one_off() => {
                     self.hold(&stack, container)
                 }
-                _ => continue,
+                _ => self.add_writer(&stack, container),
+            }
+            if !has_database || container.is_one_off() {
+                continue;
             }
             let saved = self.picture.catalog.stacks.iter_mut().flat_map(|stack| &mut stack.containers);
             saved.filter(|it| it.name == *name).for_each(|it| it.has_database = true);
@@ -125,7 +148,7 @@ impl Survey<'_> {
     }
 
     /// Returns the sources of the mounts that a container can write to.
-    fn written_by(&self, container: &Container) -> BTreeSet<String> {
+    pub(super) fn written_by(&self, container: &Container) -> BTreeSet<String> {
         let mounts = container.mounts.iter().filter(|mount| mount.has_data() && mount.is_writable);
         mounts.map(|mount| self.docker.source_of(mount).to_owned()).filter(|path| !is_system(path)).collect()
     }
@@ -145,7 +168,7 @@ impl Survey<'_> {
 }
 
 /// Returns a folder name that no other name gives. It stays the same each night, so restic finds the last dump.
-pub(super) fn folder_name(name: &str) -> String {
+pub(crate) fn folder_name(name: &str) -> String {
     // FNV-1a.
     let hash = name
         .bytes()

@@ -6,9 +6,12 @@ use runbook_sdk::prelude::*;
 
 use super::Survey;
 use crate::catalog::{self, Endpoint, Stack, Stored};
-use crate::docker::{Container, Docker, PROJECT_LABEL};
+use crate::docker::{Container, Docker, PROJECT_LABEL, repository_of};
 use crate::health::Health;
 use crate::project::Project;
+
+/// About how much larger an image is unpacked.
+const COMPRESSION: u64 = 3;
 
 impl Survey<'_> {
     /// Adds the stacks that have containers, and the networks.
@@ -97,7 +100,10 @@ impl Survey<'_> {
             references,
             needs: container.namespace_owners().chain(lenders.map(|(lender, _)| lender)).map(name_of).collect(),
             after: siblings.iter().filter(is_dependency).map(|other| other.name.clone()).collect(),
-            networks: endpoints(container),
+            networks: endpoints(self.docker, container),
+            needs_gpu: container.needs_gpu(),
+            ports: Vec::new(),
+            published: container.published(),
             devices: container.devices.iter().map(|device| device.path.clone()).collect(),
         }
     }
@@ -105,18 +111,45 @@ impl Survey<'_> {
 
 fn image_of(docker: &Docker, container: &Container) -> catalog::Image {
     let image = docker.image(&container.image_id);
-    let is_pinned = container.image.contains('@');
+    let is_built = image.is_some_and(|it| !it.built_for.is_empty() && it.built_for == container.project);
+    // In the containerd store, an image that has lost its tag has no digest, but its id is one.
+    let by_id =
+        || docker.has_containerd_store.then(|| format!("{}@{}", repository_of(&container.image), container.image_id));
+    let digest = match container.image.contains('@') {
+        true => Some(container.image.clone()),
+        false if is_built && docker.has_containerd_store || container.image_id.contains(&container.image) => {
+            image.filter(|_| !is_built).and_then(|it| it.digests.first().cloned())
+        }
+        false => image.and_then(|it| it.digest(&container.image).cloned()).or_else(by_id),
+    };
     catalog::Image {
         name: container.image.clone(),
         id: container.image_id.clone(),
-        digest: if is_pinned { Some(&container.image) } else { image.and_then(|it| it.digest(&container.image)) }
-            .cloned(),
-        bytes: image.map_or(0, |image| image.bytes),
+        digest,
+        bytes: image.map_or(0, |image| image.bytes).saturating_mul(if docker.has_containerd_store {
+            COMPRESSION
+        } else {
+            1
+        }),
+        is_built,
+        architecture: image
+            .filter(|it| it.architecture == docker.architecture)
+            .map(|it| it.architecture.clone())
+            .unwrap_or_default(),
+        stored: None,
         is_superseded: docker.image(&container.image).is_some_and(|today| today.id != container.image_id),
     }
 }
 
-fn endpoints(container: &Container) -> Vec<Endpoint> {
+/// Returns a MAC address that is worth keeping. Up to version 27, Docker derives one from the IP address.
+fn own_mac(docker: &Docker, network: &str, endpoint: &crate::docker::Endpoint) -> String {
+    let bytes = endpoint.address.split('.').filter_map(|it| it.parse::<u8>().ok());
+    let derived = bytes.fold("02:42".to_owned(), |mac, byte| format!("{mac}:{byte:02x}"));
+    let can_have_one = docker.networks.iter().any(|it| it.name == network && it.driver != "ipvlan");
+    if can_have_one && endpoint.mac != derived { endpoint.mac.clone() } else { String::new() }
+}
+
+fn endpoints(docker: &Docker, container: &Container) -> Vec<Endpoint> {
     let endpoint = |(network, endpoint): (&String, &crate::docker::Endpoint)| Endpoint {
         network: network.clone(),
         aliases: endpoint
@@ -127,6 +160,7 @@ fn endpoints(container: &Container) -> Vec<Endpoint> {
             .collect(),
         ipv4: endpoint.fixed.ipv4.clone(),
         ipv6: endpoint.fixed.ipv6.clone(),
+        mac: own_mac(docker, network, endpoint),
     };
     let first = if container.network_mode == "default" { "bridge" } else { &container.network_mode };
     let mut all: Vec<Endpoint> = container.networks.iter().map(endpoint).collect();

@@ -1,0 +1,171 @@
+# Catches up on what applications write while restic reads their files, so that a backup has one moment's state.
+#
+# An item is a `folder`, a `file` or an SQLite `database`. $work/lists/KEY has its arguments and its listings.
+# $work/moment/KEY gets its changes, which become a snapshot of their own:
+#
+#   early/, paused/   for a folder: files.tar, the `names` of all its entries, and the `others` that aren't its own
+#   file              the copy of a file
+#   dump, about       the dump of a database
+# shellcheck disable=SC2154 # jobs.sh sets $scratch.
+export LC_ALL=C
+
+use_folder() { work=$1; }
+
+begin_watching() { rm -rf "$work"; make_private_folder "$work"; }
+
+# watch_item KEY KIND PATH PATTERN...
+watch_item() {
+  list=$work/lists/$1
+  shift
+  mkdir -p "$list"
+  printf '%s\n' "$@" > "$list/arguments"
+  [ -e "$list/before" ] || list_item "$list" > "$list/before"
+}
+
+# Prints `VERSION TYPE//NAME` and a null byte for each entry: LIST
+list_item() (
+  arguments=$1/arguments
+  set --
+  { read -r kind; IFS= read -r path; while IFS= read -r pattern; do set -- "$@" -o -path "$pattern"; done; } < "$arguments"
+  entry='%i:%C@:%s %y//%P\0'
+  # The end of an ordinary log doesn't matter. Those with numbers belong to databases.
+  case $kind in
+    folder) find "$path" \( -name lost+found -o -name '.runbook-*' "$@" \) -prune -printf '- o//%P\0' -o -type s \
+      -o -type f -name '[!0-9]*.log' -printf '- f//%P\0' -o -printf "$entry" ;;
+    file) find "$path" -maxdepth 0 -printf "$entry" ;;
+    database) [ -z "$(find "$path" -size -257M)" ] || find "$path" "$path-wal" "$path-journal" -printf "$entry" ;;
+  esac 2> /dev/null || :
+)
+
+# Lists an item anew, and succeeds if it has changed: LIST
+has_changed() {
+  list_item "$1" > "$1/now"
+  ! cmp -s "$1/before" "$1/now" || return 1
+  sort -z "$1/before" > "$1/sorted"
+  sort -z "$1/now" | comm -z -13 "$1/sorted" - > "$1/changed"
+  [ -s "$1/changed" ]
+}
+
+changed_bytes() { cut -z -d ' ' -f 1 "$1/changed" | tr '\0' '\n' | awk -F : '{ sum += $3 } END { printf "%.0f", sum }'; }
+
+# copy_changes KEY ROUND TAR_OPTION...
+copy_changes() {
+  list=$work/lists/$1 copy=$work/moment/$1 round=$work/moment/$1/$2
+  shift 2
+  has_changed "$list" || [ -e "$copy" ] || return 0
+  { read -r kind; IFS= read -r path; } < "$list/arguments"
+  mkdir -p "$copy"
+  case $kind in
+    folder)
+      mkdir "$round"
+      ! cmp -s "$list/before" "$list/now" || : > "$list/changed"
+      sed -zn 's|^[^ ]* [^o]//|./|p' "$list/changed" | sort -z > "$list/paths"
+      tar -C "$path" -cf "$round/files.tar" --format=posix --numeric-owner --xattrs --sparse --no-recursion "$@" \
+        --null -T "$list/paths" || [ $# != 0 ]
+      mv "$list/now" "$list/before"
+      cp "$list/before" "$round/names"
+      ;;
+    file) cp -aT --reflink=auto "$path" "$copy/file" ;;
+    database) for end in '' -wal -journal; do [ ! -e "$path$end" ] || cp -a --reflink=auto "$path$end" "$copy/live$end"; done ;;
+  esac
+}
+
+# Brings the copies into their stored form, after the pause: KEY
+finish_copy() {
+  copy=$work/moment/$1
+  for names in "$copy"/*/names; do
+    [ -e "$names" ] || continue
+    sed -zn 's|^- o\(.*\)|\1/|p' "$names" | tr '\0' '\n' > "${names%/*}/others"
+    sed -z 's/^[^ ]* //; /^o/d' "$names" | sort -z > "$scratch"
+    mv "$scratch" "$names"
+  done
+  [ -e "$copy/live" ] || return 0
+  sqlite_recover "$copy/live"
+  dump_sqlite "$copy/live" "$copy"
+  rm -f "$copy"/live*
+}
+
+end_pause() {
+  # shellcheck disable=SC2086 # Each name is a word.
+  docker unpause $paused > /dev/null 2>&1 || :
+  kill -- "-$watchdog" 2> /dev/null || kill "$watchdog" 2> /dev/null || :
+}
+
+# Pauses those of the containers that run, for some seconds at most, whatever happens to this shell: SECONDS NAME...
+begin_pause() {
+  limit=$1
+  shift
+  docker ps --filter status=running --format '{{.Names}}' > "$scratch"
+  paused=$(grep -xF "$(printf '%s\n' "$@")" "$scratch") || return 0
+  rm -f "$work/late"
+  # shellcheck disable=SC2016,SC2086 # The inner shell expands them, and each name is a word.
+  setsid sh -c 'sleep "$1"; touch "$2"; shift 2; docker unpause "$@"' sh "$limit" "$work/late" $paused > /dev/null 2>&1 3>&- &
+  watchdog=$!
+  trap end_pause EXIT
+  trap 'exit 143' HUP INT TERM
+  began=$(date +%s%N)
+  # shellcheck disable=SC2086 # Each name is a word.
+  docker pause $paused > /dev/null
+}
+
+# catch_up SECONDS CONTAINERS KEY...: prints the milliseconds of the pause, if it needs one.
+catch_up() {
+  limit=$1 containers=$2 bytes=0 count=0
+  shift 2
+  for key; do
+    has_changed "$work/lists/$key" || continue
+    bytes=$((bytes + $(changed_bytes "$work/lists/$key")))
+    read -r kind < "$work/lists/$key/arguments"
+    # A dump fits files that haven't changed since before it.
+    [ "$kind" = database ] || count=$((count + 1))
+  done
+  [ $count != 0 ] || return 0
+  [ $((2 * bytes + 100000000)) -lt "$(look_free "$work")" ] || fail "$work lacks the room for $((bytes / 1000000)) MB of changes"
+  for key; do
+    read -r kind < "$work/lists/$key/arguments"
+    [ $bytes -lt 50000000 ] || [ "$kind" != folder ] || copy_changes "$key" early --ignore-failed-read 2> /dev/null
+  done
+
+  # shellcheck disable=SC2086 # Each name is a word.
+  begin_pause "$limit" $containers
+  for key; do
+    [ -e "$work/late" ] || copy_changes "$key" paused
+  done
+  if [ -n "$paused" ]; then
+    [ ! -e "$work/late" ] || fail "its changes weren't copied within $limit seconds"
+    trap - EXIT
+    end_pause
+    echo "paused $((($(date +%s%N) - began) / 1000000))"
+  fi
+  for key; do finish_copy "$key"; done
+  [ -n "$paused" ] || echo copied
+}
+
+# store_changes OPTION...
+store_changes() {
+  cd "$work" || exit 1
+  restic backup --quiet "$@" moment > /dev/null
+}
+
+# Prints the entries of a folder as a file `names` has them: FOLDER OTHERS
+list_names() { find "$1" -printf '%y//%P/\0' | grep -zvF -f "$2" | sed -z 's|/$||' | sort -z; }
+
+# fetch_changes SNAPSHOT: into $work.
+fetch_changes() {
+  begin_watching
+  read_repository restore "$1" --target "$work" > /dev/null
+}
+
+# apply_changes KEY PATH: brings a fetched item to its moment. It prints what is still missing then.
+apply_changes() {
+  copy=$work/moment/$1
+  [ ! -e "$copy/file" ] || mv -T "$copy/file" "$2"
+  [ ! -e "$copy/dump" ] || mv "$copy/dump" "$copy/about" "$2/"
+  for round in "$copy/early" "$copy/paused"; do
+    [ -d "$round" ] || continue
+    # Only entries that `find` has seen are removed, so no link leads out of the folder.
+    list_names "$2" "$round/others" | comm -z -23 - "$round/names" | sed -z 's|^.//|./|' | (cd "$2" && xargs -0r rm -rf --)
+    tar -C "$2" -xpf "$round/files.tar" --numeric-owner --xattrs --xattrs-include='*' 2> "$scratch" || fail "$(cat "$scratch")"
+  done
+  [ ! -d "$copy/paused" ] || list_names "$2" /dev/null | comm -z -13 - "$copy/paused/names" | head -z -n 5 | cut -z -c 4- | tr '\0' '\n'
+}

@@ -1,0 +1,149 @@
+//! Names what keeps a stack from starting on this machine, before anything is fetched. Its files are still restored.
+
+use std::collections::BTreeSet;
+
+use runbook_sdk::prelude::*;
+
+use super::Restore;
+use super::objects::network_arguments;
+use crate::catalog::{Container, Stack, data_folder};
+use crate::docker::Network;
+use crate::host::Host;
+use crate::jobs::kit;
+use crate::paths::is_usable;
+use crate::words::list;
+
+impl<'a> Restore<'a> {
+    /// Holds up the stacks that lack excluded data. An application may take those for deleted, and pass that on.
+    pub(super) fn check_holes(&mut self) -> Result<()> {
+        let is_due = |stack: &&'a Stack| {
+            let is_restored = self.missing.iter().any(|place| place.stacks.contains(&stack.name));
+            self.trial.is_none() && (is_restored || !self.containers_to_start(stack).is_empty())
+        };
+        let stacks = self.catalog.stacks.iter().filter(is_due).filter(|it| it.containers.iter().any(|it| it.runs));
+        let holes = stacks.flat_map(|stack| stack.holes.iter().map(move |hole| (stack, hole)));
+        let holes = Vec::from_iter(holes.filter(|(_, hole)| !self.choice.accept.contains(&hole.name(self.catalog))));
+        let place = |path: &str| self.destination(path).unwrap_or_else(|| path.to_owned());
+        let jobs = Vec::from_iter(holes.iter().map(|(_, hole)| hole.job(&place(&hole.path))));
+        for ((stack, hole), ended) in holes.into_iter().zip(self.site.look(kit::DOCKER, &jobs)?) {
+            if ended.ok()?.is_empty() {
+                let (stack, name) = (&stack.name, hole.name(self.catalog));
+                let accept = json!([self.choice.accept.clone(), vec![name.clone()]].concat());
+                self.hold_up(
+                    stack,
+                    format!(
+                        "{stack} wrote to {name}, which was excluded from the backup. It may take those files for deleted, \
+                         and delete them on other devices, too. Put them there, and resume. To start it without them, run \
+                         this again with --var 'accept={accept}'"
+                    ),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Compares this machine with what the containers had on the saved one.
+    pub(super) fn check_machine(&mut self) -> Result<()> {
+        // Edited files may ask for anything.
+        let stacks = self.catalog.stacks.iter().filter(|it| self.trial.is_none() && !self.edited.contains(&*it.name));
+        let due =
+            Vec::from_iter(stacks.flat_map(|it| self.containers_to_start(it).into_iter().map(move |own| (it, own))));
+        if due.is_empty() {
+            return Ok(());
+        }
+        let devices = due.iter().flat_map(|(_, it)| &it.devices).filter(|it| is_usable(it));
+        let host = Host::read(self.site.lines(Host::job(devices))?);
+        for (stack, container) in &due {
+            for difference in self.differences(&host, stack, container) {
+                self.hold_up(&stack.name, format!("{} {difference}, and resume", container.name));
+            }
+        }
+        for network in self.networks_to_create() {
+            let Some(problem) = lacks_card(&host, network) else { continue };
+            let users = due.iter().filter(|(_, it)| it.networks.iter().any(|it| it.network == network.name));
+            self.impossible_networks.insert(&network.name);
+            match BTreeSet::from_iter(users.map(|(stack, _)| &stack.name)) {
+                stacks if stacks.is_empty() => warn!("{problem}"),
+                stacks => stacks.into_iter().for_each(|stack| self.hold_up(stack, problem.clone())),
+            }
+        }
+
+        let settings = list(self.catalog.host.settings.difference(&host.settings));
+        if !settings.is_empty() {
+            let file = format!("{}/settings/daemon.json", data_folder(&self.backup.host));
+            warn!(
+                "/etc/docker/daemon.json had {settings}, and lacks that here. `restic dump {:.8} {file}` prints the old one",
+                self.backup.id
+            );
+        }
+        let logins = list(self.catalog.host.logins.difference(&host.root_logins));
+        if !logins.is_empty() && self.plan_images().iter().any(|pull| pull.needs_registry) {
+            warn!(
+                "the saved host was logged in to {logins}. For private images, run `sudo docker login REGISTRY` here"
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns what a container lacks here, each with its remedy. The texts continue its name.
+    fn differences(&self, host: &Host, stack: &Stack, container: &Container) -> Vec<String> {
+        let edit = match stack.project.as_ref().and_then(|it| it.files.first()) {
+            Some(file) => format!("change {file} once it's restored"),
+            None => "create the container by hand".to_owned(),
+        };
+        let mut all = Vec::new();
+        for device in container.devices.iter().filter(|it| is_usable(it) && !host.has("device", it)) {
+            all.push(format!("needs the device {device}. Plug it in, or {edit}"));
+        }
+        if container.needs_gpu && !host.has("gpu", "nvidia") {
+            all.push(format!("needs an NVIDIA card. Install its driver and nvidia-container-toolkit, or {edit}"));
+        }
+        for (address, port) in &container.published {
+            let is_foreign =
+                address.parse::<std::net::Ipv4Addr>().is_ok_and(|it| !it.is_unspecified() && !it.is_loopback());
+            if is_foreign && host.all("address").next().is_some() && !host.has("address", address) {
+                all.push(format!("listens at {address}. Give this machine that address, or {edit}"));
+            } else if host.is_taken(address, port) {
+                let remedy = match port.split('/').next().unwrap_or_default() {
+                    "53" => {
+                        "On Ubuntu, set DNSStubListener=no in /etc/systemd/resolved.conf, and restart systemd-resolved"
+                            .to_owned()
+                    }
+                    number => format!("Stop the program that `ss -lntup sport = :{number}` shows"),
+                };
+                all.push(format!("needs the port {port}, which is in use. {remedy}, or {edit}"));
+            }
+        }
+        let image = stack.images.iter().find(|it| it.id == container.image_id && !self.fits(it) && it.digest.is_none());
+        if let Some(image) = image.filter(|it| self.docker.image(&it.name).is_none() && !it.is_built) {
+            all.push(format!(
+                "has an image for {}, and no registry has it. Build {} here",
+                image.architecture, image.name
+            ));
+        }
+        all.dedup();
+        all
+    }
+
+    fn hold_up(&mut self, stack: &str, problem: String) {
+        warn!("{problem}");
+        self.block([stack], problem);
+    }
+}
+
+/// Says how to create a network whose network card this machine lacks.
+fn lacks_card(host: &Host, network: &Network) -> Option<String> {
+    let parent = network.options.get("parent")?;
+    // Docker makes a VLAN such as eth0.10 by itself.
+    if host.has("link", parent) || host.has("link", parent.split('.').next()?) || parent.starts_with("dm-") {
+        return None;
+    }
+    let is_card = |name: &&str| !["lo", "docker", "br-", "veth"].iter().any(|it| name.starts_with(it));
+    let arguments = network_arguments(network, true).join(" ").replace(&format!("parent={parent}"), "parent=CARD");
+    Some(format!(
+        "the network {name} was on the card {parent}, and this machine has {}. Run this, and resume: \
+         docker network create {arguments} {name}",
+        list(host.all("link").filter(is_card)),
+        name = network.name
+    ))
+}

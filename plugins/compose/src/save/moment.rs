@@ -1,0 +1,124 @@
+//! Gives a backup one moment's state of each application.
+//!
+//! restic reads the files while the containers run. If some have changed meanwhile, their containers are paused while
+//! the changes are copied to a local folder. That becomes a second snapshot, which a restore lays over the first.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use runbook_backup_core::measure::is_transient;
+use runbook_sdk::prelude::*;
+
+use crate::catalog::{Place, PlaceKind};
+use crate::jobs::{Job, Site, kit};
+use crate::paths::is_in;
+use crate::repository::{MOMENT_TAG, PART_TAG, Repository, restic_error};
+use crate::survey::{Picture, folder_name};
+use crate::words::list;
+
+/// Containers that are paused together, since they write to the same places.
+#[derive(Default)]
+struct Group<'a> {
+    containers: BTreeSet<&'a str>,
+    places: Vec<&'a Place>,
+}
+
+fn groups(picture: &Picture) -> Vec<Group<'_>> {
+    let (catalog, mut groups) = (&picture.catalog, Vec::<Group<'_>>::new());
+    let is_held = |place: &Place| picture.holds.values().flat_map(|it| &it.folders).any(|it| is_in(&place.path, it));
+    for place in catalog.places.iter().filter(|it| it.stored.snapshot.is_empty() && !it.is_excluded && !is_held(it)) {
+        let writes = |folders: &BTreeSet<String>| folders.iter().any(|it| is_in(&place.path, it));
+        let writers: BTreeMap<_, _> = picture.writers.iter().filter(|(_, it)| writes(&it.folders)).collect();
+        let is_spared = place.kind == PlaceKind::Link || is_transient(&catalog.describe(&place.path));
+        if is_spared || writers.is_empty() || writers.values().any(|it| !it.is_paused) {
+            continue;
+        }
+        // The containers of one stack belong to one application.
+        let stacks = BTreeSet::from_iter(writers.values().map(|it| &it.stack));
+        let together = picture.writers.iter().filter(|(_, it)| stacks.contains(&it.stack));
+        let mut group = Group { containers: together.map(|(name, _)| name.as_str()).collect(), places: vec![place] };
+        for other in Vec::from_iter(groups.extract_if(.., |it| !it.containers.is_disjoint(&group.containers))) {
+            group.containers.extend(other.containers);
+            group.places.extend(other.places);
+        }
+        groups.push(group);
+    }
+    groups
+}
+
+fn work_folder(picture: &Picture) -> String {
+    format!("{}.moment", picture.own_folders.last().map_or("", String::as_str))
+}
+
+fn watch_job(picture: &Picture, place: &Place) -> Job {
+    let kind = match place.kind {
+        PlaceKind::Sqlite => "database",
+        PlaceKind::File => "file",
+        _ => "folder",
+    };
+    Job::of("watch_item", [&folder_name(&place.stored.path), kind, &place.path]).args(picture.not_of_files(place))
+}
+
+/// Notes the state of the files before anything is copied.
+pub(super) fn watch(host: &Site<'_>, picture: &Picture) -> Result<()> {
+    let (groups, folder) = (groups(picture), work_folder(picture));
+    if groups.is_empty() {
+        return Ok(());
+    }
+    let facet = [format!("path:{folder}")];
+    let remove = host.change("remove the lists of files", kit::DOCKER, &[Job::of("remove_paths", [&folder])])?;
+    remove.with(|change| change.repeats().alters(&facet).at_step_end()).run()?;
+    let begin = Job::of("use_folder", [&folder]).then("begin_watching");
+    let job = groups.iter().flat_map(|it| &it.places).fold(begin, |job, place| job.and(watch_job(picture, place)));
+    let summary = format!(
+        "list the files of {}, to catch up on their changes in a pause",
+        list(groups.iter().flat_map(|it| &it.containers))
+    );
+    host.change(summary, kit::MOMENT, &[job])?.with(|change| change.repeats().alters(&facet)).run_all().map(drop)
+}
+
+/// Stores what has changed since [`watch`], for the snapshot `night`. Returns the places that it has failed for.
+pub(super) fn catch_up(
+    host: &Site<'_>,
+    repository: &Repository<'_>,
+    picture: &Picture,
+    night: &str,
+) -> Result<Vec<String>> {
+    let (groups, folder) = (groups(picture), work_folder(picture));
+    if groups.is_empty() {
+        return Ok(Vec::new());
+    }
+    let keys = |group: &Group<'_>| Vec::from_iter(group.places.iter().map(|it| folder_name(&it.stored.path)));
+    let job = |group: &Group<'_>| {
+        let job = group.places.iter().fold(Job::of("use_folder", [&folder]), |job, it| job.and(watch_job(picture, it)));
+        let containers = Vec::from_iter(group.containers.iter().copied()).join(" ");
+        job.then("catch_up").arg(picture.pause_limit.to_string()).arg(containers).args(keys(group))
+    };
+    let jobs = Vec::from_iter(groups.iter().map(job));
+    let batch = host.in_order().change("catch up on the files that have changed meanwhile", kit::MOMENT, &jobs)?;
+    let results = batch.with(|change| change.repeats().alters([format!("path:{folder}")])).run()?.unwrap_or_default();
+
+    let (mut faults, mut spoilt, mut has_changes) = (Vec::new(), Vec::new(), false);
+    for (group, ended) in groups.iter().zip(results) {
+        let names = list(&group.containers);
+        if let Some(why) = ended.failure() {
+            spoilt.extend(keys(group).iter().map(|key| format!("{folder}/moment/{key}")));
+            faults.push(format!(
+                "the files of {names} are inconsistent, since they were written to during the copy: {why}. With `hold`, \
+                 choose \"stop\" or \"live\" for their stack"
+            ));
+        } else if let Some(line) = ended.lines.last() {
+            has_changes = true;
+            line.strip_prefix("paused ").inspect(|time| info!("{names} stood still for {time} ms"));
+        }
+    }
+    if has_changes {
+        let tags = [format!("--tag={PART_TAG}"), format!("--tag={MOMENT_TAG}{night}")];
+        let job = Job::of("use_folder", [&folder]).then("remove_paths").args(spoilt).then("store_changes").args(tags);
+        let job = job.arg(format!("--host={}._moment", repository.key.name));
+        let batch = repository.site.change("save these changes", kit::MOMENT, &[job])?;
+        let results = batch.with(|change| change.repeats().alters([repository.facet()])).run()?.unwrap_or_default();
+        let failed = results.iter().filter(|ended| ended.code != 0);
+        faults.extend(failed.map(|it| format!("the changes during the copy aren't saved: {}", restic_error(it))));
+    }
+    Ok(faults)
+}

@@ -1,0 +1,108 @@
+//! Finds out what the running containers write to and listen on, and what an exclusion takes from them.
+
+use std::collections::BTreeSet;
+
+use runbook_backup_core::measure::{find_pattern, is_transient};
+use runbook_sdk::prelude::*;
+
+use super::{Survey, Way};
+use crate::catalog::{Hole, PlaceKind};
+use crate::docker::Container;
+use crate::jobs::{Job, kit};
+use crate::paths::is_in;
+
+/// Ports from here on are chosen by chance.
+const FIRST_RANDOM_PORT: u16 = 32768;
+
+/// A running container that isn't stopped or dumped for the backup.
+#[derive(Debug)]
+pub(crate) struct Writer {
+    pub(crate) stack: String,
+    /// The real paths of its writable mounts.
+    pub(crate) folders: BTreeSet<String>,
+    /// True if it may be paused.
+    pub(crate) is_paused: bool,
+}
+
+impl Survey<'_> {
+    /// Notes the ports that show that each container works. `listeners` has lines `ID PORT/PROTOCOL`.
+    pub(super) fn note_ports(&mut self, listeners: &[String]) {
+        for saved in self.picture.catalog.stacks.iter_mut().flat_map(|stack| &mut stack.containers) {
+            let Some(container) = self.docker.container(&saved.name) else { continue };
+            let open = listeners.iter().filter_map(|line| line.strip_prefix(&container.id)?.strip_prefix(' '));
+            saved.ports = telling_ports(container, open.collect());
+        }
+    }
+
+    /// Adds the holes to each stack: what is excluded, but lies where its containers write.
+    pub(super) fn find_holes(&mut self, excluded: &[String]) -> Result<()> {
+        let (catalog, mut holes) = (&self.picture.catalog, Vec::new());
+        let is_data = |name: &str| !is_transient(name) && !name.ends_with(".tmp");
+        for (stack, folders) in &self.written {
+            for folder in folders.iter().filter(|it| catalog.place(it).is_some_and(|it| it.kind == PlaceKind::Folder)) {
+                let inner = excluded.iter().filter(|path| is_in(path, folder));
+                let paths = inner.chain(excluded.iter().any(|path| is_in(folder, path)).then_some(folder));
+                let paths = paths.filter(|path| is_data(&catalog.describe(path)) && !self.is_transient_mount(path));
+                holes.extend(paths.map(|path| (stack, Hole { path: path.clone(), pattern: None })));
+                let patterns = self.picture.patterns.iter().filter(|it| is_data(it.trim_end_matches(['*', '/'])));
+                holes.extend(patterns.map(|it| (stack, Hole { path: folder.clone(), pattern: Some(it.clone()) })));
+            }
+        }
+        let jobs = Vec::from_iter(holes.iter().map(|(_, hole)| hole.job(&hole.path)));
+        for ((name, hole), ended) in holes.into_iter().zip(self.site.look(kit::DOCKER, &jobs)?) {
+            let stacks = self.picture.catalog.stacks.iter_mut().filter(|it| it.name == *name);
+            // One that can't be looked into may have data.
+            stacks
+                .filter(|_| ended.code != 0 || !ended.lines.is_empty())
+                .for_each(|it| it.holes.extend([hole.clone()]));
+        }
+        Ok(())
+    }
+
+    fn is_transient_mount(&self, path: &str) -> bool {
+        let mut mounts = self.docker.containers.iter().flat_map(|container| &container.mounts);
+        mounts.any(|it| self.docker.source_of(it) == path && is_transient(&it.destination))
+    }
+
+    pub(super) fn add_writer(&mut self, stack: &str, container: &Container) {
+        let is_paused = self.wishes.way_of(stack).map_or(self.wishes.pauses, |way| way == Way::Pause);
+        let writer = Writer { stack: stack.to_owned(), folders: self.written_by(container), is_paused };
+        self.picture.writers.extend((!writer.folders.is_empty()).then(|| (container.name.clone(), writer)));
+    }
+}
+
+impl Hole {
+    /// Returns the look that prints something if it has data, with its folder at `path`.
+    pub(crate) fn job(&self, path: &str) -> Job {
+        match &self.pattern {
+            Some(pattern) => Job::of("look_has_match", [path, &find_pattern(pattern)]),
+            None => Job::of("look_has_files", [path]),
+        }
+    }
+}
+
+/// Returns the open ports that the container declares. If there are none, the lowest one of TCP: others may come and go.
+fn telling_ports(container: &Container, open: BTreeSet<&str>) -> Vec<String> {
+    let declared =
+        Vec::from_iter(open.iter().filter(|it| container.exposed.contains_key(**it)).map(|it| (*it).to_owned()));
+    let lowest = open.iter().filter_map(|it| it.strip_suffix("/tcp")?.parse::<u16>().ok()).min();
+    match lowest.filter(|port| declared.is_empty() && *port < FIRST_RANDOM_PORT) {
+        Some(port) => vec![format!("{port}/tcp")],
+        None => declared,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_ports_that_last_are_required() {
+        let container: Container =
+            serde_json::from_value(json!({ "exposed": { "53/udp": {}, "67/udp": {} } })).unwrap();
+        let ports = |open: &[&str]| telling_ports(&container, open.iter().copied().collect());
+        assert_eq!(ports(&["53/udp", "4711/tcp"]), ["53/udp"]);
+        assert_eq!(ports(&["8123/tcp", "21064/tcp", "1900/udp"]), ["8123/tcp"]);
+        assert!(ports(&["40000/tcp"]).is_empty());
+    }
+}

@@ -1,0 +1,125 @@
+//! A new machine that differs from the old one, and stacks that only seem to work.
+
+use runbook_tests::{DockerHost, LAB_REGISTRY};
+
+use crate::house::{House, words};
+use crate::oracle::running;
+
+/// Starts a stack with one container of busybox, which has /srv/NAME/data with a file.
+fn start(docker: &DockerHost<'_>, name: &str, settings: &str, rest: &str) {
+    docker.sudo(&format!(
+        "mkdir -p /srv/{name}/data; cd /srv/{name}; echo {name} > data/file; cat > compose.yaml << 'END'
+services:
+  app:
+    image: {LAB_REGISTRY}/busy:1
+    container_name: {name}
+    volumes: [./data:/data]
+    {settings}
+{rest}
+END
+docker compose up -d"
+    ));
+}
+
+#[test]
+fn the_plan_names_each_difference_and_only_its_stack_waits() {
+    let house = House::new();
+    let old = house.start_nas("h1");
+    old.sudo(
+        "mknod /opt/stick c 1 3; ip link add card0 type bridge; ip link set card0 up; ip addr add 192.0.2.7/32 dev lo
+         docker network create -d macvlan -o parent=card0 --subnet 198.51.100.0/24 house",
+    );
+    start(&old, "radio", "devices: [/opt/stick:/dev/stick]", "");
+    start(&old, "bound", "ports: ['192.0.2.7:8080:80']", "");
+    start(&old, "dns", "ports: ['5300:53']", "");
+    start(&old, "player", "networks: [house]", "networks: {house: {external: true}}");
+    start(&old, "sync", "network_mode: none", "");
+    start(&old, "plain", "pull_policy: always", "");
+    old.sudo(&format!(
+        "mkdir /srv/sync/data/films; echo x > /srv/sync/data/films/a; cd /srv/plain; echo KEY > data/key
+         docker network create lan; docker run -d --name fixed --network lan --mac-address 02:00:00:00:00:07 {LAB_REGISTRY}/busy:1
+         docker run -d --name sibling --network none -l com.docker.compose.project=plain {LAB_REGISTRY}/busy:1"
+    ));
+    house.exec("compose-save", &[r#"exclude=["/srv/sync/data/films"]"#]).ok();
+    let before = running(&old);
+    drop(old);
+
+    house.lab.publish("declaring", "busy:1");
+    let new = house.start_nas("h2");
+    new.sudo(&format!("docker run -d --name rival -p 5300:53 {LAB_REGISTRY}/twin:2"));
+    let plan = house.env.run(&words(&house.arguments("plan", "compose-host", &[])));
+    for difference in ["/opt/stick", "192.0.2.7", "5300/tcp", "parent=CARD", "/srv/sync/data/films"] {
+        assert!(plan.to_string().contains(difference), "{difference}: {plan}");
+    }
+    house.exec("compose-host", &[]).code(1);
+    assert_eq!(Vec::from_iter(running(&new)), ["fixed", "plain", "rival", "sibling"]);
+    assert_eq!(new.sh("cat /srv/*/data/file | xargs"), "bound dns plain player radio sync");
+    assert_eq!(new.sh("docker exec fixed cat /sys/class/net/eth0/address"), "02:00:00:00:00:07");
+
+    new.sudo(
+        "sed -i /devices/d /srv/radio/compose.yaml; sed -i s/192.0.2.7/192.0.2.8/ /srv/bound/compose.yaml; docker rm -f rival
+         ip link add card1 type bridge; ip link set card1 up
+         docker network create -d macvlan -o parent=card1 --subnet 198.51.100.0/24 house",
+    );
+    house.env.run(&["resume", "--yes"]).code(1).stderr_has("accept=").stderr_has("bound doesn't start");
+    new.sudo("sed -i s/192.0.2.8:// /srv/bound/compose.yaml");
+    house.exec("compose-host", &[r#"accept=["/srv/sync/data/films"]"#]).ok();
+    assert_eq!(running(&new), before);
+    assert_eq!(new.sh("docker ps -q | xargs docker inspect -f '{{.Image}}' | sort -u | wc -l"), "1");
+    new.sh("! docker exec dns cat /etc/edition");
+}
+
+#[test]
+fn a_container_that_runs_but_does_not_listen_has_not_come_back() {
+    let house = House::new();
+    let docker = house.start_nas("h1");
+    start(&docker, "wiki", "command: [sh, -c, 'until [ -e /key ]; do sleep 0.2; done; exec httpd -f']", "");
+    docker.sh("docker exec wiki touch /key");
+    docker.wait_for("docker exec wiki netstat -ltn | grep :80");
+    house.exec("compose-save", &[]).ok();
+    docker.sh("docker rm -f wiki");
+    house.exec("compose-host", &["wait=6s"]).code(1).stderr_has("wiki doesn't listen on 80/tcp");
+    docker.sh("docker exec wiki touch /key");
+    house.exec("compose-host", &[]).ok();
+}
+
+#[test]
+fn small_stacks_start_before_a_large_one_is_fetched() {
+    let house = House::new();
+    let docker = house.start_nas("h1");
+    start(&docker, "large", "network_mode: none", "");
+    start(&docker, "small", "network_mode: none", "");
+    docker.sudo("head -c 1100M /dev/zero > /srv/large/data/film");
+    house.exec("compose-save", &[]).ok();
+    crate::house::wipe(&docker);
+    house.exec("compose-host", &[]).ok().nowhere("kept");
+    let started = "date -d \"$(docker inspect -f '{{.State.StartedAt}}' small)\" +%s";
+    docker.sudo(&format!(
+        "test $({started}) -lt $(stat -c %Z /srv/large/data/film); docker exec large test -s /data/film"
+    ));
+}
+
+#[test]
+fn odd_files_and_other_engines_are_named() {
+    let house = House::new();
+    let docker = house.start_nas("h1");
+    start(&docker, "papers", "network_mode: none", "");
+    docker.sudo(
+        "cd /srv/papers/data; sqlite3 sound.db 'pragma journal_mode = wal; create table t (n)'
+         sqlite3 damaged.db 'create table t as select zeroblob(99999)'; truncate -s 5000 damaged.db",
+    );
+    let files = || docker.sudo("sha256sum /srv/papers/data/*");
+    let before = files();
+    house.exec("compose-save", &[]).ok().stderr_has("damaged.db is copied as a plain file");
+    assert_eq!(files(), before);
+    crate::house::wipe(&docker);
+    house.exec("compose-host", &[]).ok();
+    assert_eq!(files(), before);
+
+    docker.sudo("printf '#!/bin/sh\\nwhile [ -e /opt/conmon ]; do sleep 1; done\\n' > /opt/conmon; chmod +x /opt/conmon; setsid -f /opt/conmon > /dev/null 2>&1");
+    house.exec("compose-save", &[]).code(1).stderr_has("Podman are unprotected");
+    let status = house.env.run(&["status"]);
+    assert!(status.stdout.contains("Podman"), "{status}");
+    house.exec("compose-save", &[r#"except=["podman"]"#]).ok();
+    docker.sudo("rm /opt/conmon");
+}

@@ -1,0 +1,114 @@
+//! Files that change while restic reads them.
+
+use runbook_tests::{DockerHost, LAB_REGISTRY, programs};
+
+use crate::house::{House, wipe, words};
+
+/// The state of each kind of file, as one line for each.
+const STATE: &str =
+    "cd /srv/app; find data single -printf '%p %y %U %m %l\\n' | sort; cat data/kept data/moved/* single
+    sqlite3 data/app.db 'select * from t'";
+
+/// The application's work between restic's walk and the end of its snapshot.
+const CHANGES: &str =
+    "cd /srv/app/data; echo new > kept; rm gone; mv folder moved; rm -r became-link; ln -s /etc became-link
+    echo odd > 'with
+break'; chown 33 kept; echo new > ../single; sqlite3 app.db 'insert into t values (2)'";
+
+fn start_app(house: &House) -> DockerHost<'_> {
+    let docker = house.start_nas("h1");
+    docker.sudo(&format!(
+        "mkdir -p /srv/app/data/folder /srv/app/data/became-link; cd /srv/app
+         echo old | tee data/kept data/gone data/folder/inner data/became-link/passwd > single
+         sqlite3 data/app.db 'create table t (n); insert into t values (1)'
+         echo 'services: {{app: {{image: {LAB_REGISTRY}/busy:1, network_mode: none, volumes: [./data:/data, ./single:/single]}}}}' > compose.yaml
+         docker compose up -d; rm /usr/bin/restic"
+    ));
+    let wrapper = format!(
+        "#!/bin/sh\n{:?} \"$@\" || exit\ncase $* in *--tag=compose\\ *) [ ! -e /meanwhile ] || sh -e /meanwhile >&2 ;; esac\n",
+        programs("restic").join("bin/restic")
+    );
+    house.lab.host("h1").machine().put("/usr/bin/restic", wrapper, 0o755);
+    docker
+}
+
+fn meanwhile(house: &House, script: &str) {
+    house.lab.host("h1").machine().put("/meanwhile", script, 0o644);
+}
+
+fn pauses(docker: &DockerHost<'_>) -> usize {
+    docker.sh("docker events --since 1 --until $(($(date +%s) + 1)) --filter event=pause").lines().count()
+}
+
+#[test]
+fn what_changes_during_the_copy_is_caught_up_in_a_pause() {
+    let house = House::new();
+    let docker = start_app(&house);
+    meanwhile(&house, CHANGES);
+    house.exec("compose-save", &[]).ok();
+    let saved = docker.sudo(STATE);
+    assert_eq!(pauses(&docker), 1);
+    wipe(&docker);
+    house.exec("compose-host", &[]).ok().nowhere("backup lacks");
+    assert_eq!(docker.sudo(STATE), saved);
+    assert_eq!(docker.sh("test -s /etc/passwd && echo whole"), "whole");
+
+    // A quiet night needs no pause, and retention removes the changes with their night, but not the image.
+    docker.sudo("rm /meanwhile");
+    let mut night = house.arguments("exec", "compose-save", &["keep=1 last", r#"accept=["app"]"#]);
+    night.push("--yes".to_owned());
+    house.env.run(&words(&night)).ok();
+    assert_eq!((pauses(&docker), house.snapshots(&docker).len()), (1, 2));
+}
+
+#[test]
+fn many_changes_are_copied_before_the_pause_and_a_test_restore_has_them() {
+    let house = House::new();
+    let docker = start_app(&house);
+    meanwhile(&house, &format!("head -c 60M /dev/zero > /srv/app/data/large; {CHANGES}"));
+    house.exec("compose-save", &[]).ok();
+    let saved = docker.sudo(STATE);
+    house.lab.empty_registry();
+    house.exec("compose-prove", &[]).ok().nowhere("backup lacks").nowhere("borrowed");
+    wipe(&docker);
+    house.exec("compose-host", &[]).ok();
+    assert_eq!(docker.sudo(STATE), saved);
+}
+
+#[test]
+fn a_pause_ends_at_its_limit_even_if_its_job_is_killed() {
+    let house = House::new();
+    let docker = start_app(&house);
+    let file = std::fs::read_to_string(house.env.work().join("compose-save.toml")).expect("it was copied");
+    house.env.write("compose-save.toml", file.replace("\npause = ", "\npause_limit = \"2s\"\npause = "));
+    meanwhile(&house, "date +%N > /srv/app/data/kept");
+    for tar in ["sleep 4", "kill -9 $PPID"] {
+        house.lab.host("h1").machine().put("/usr/local/bin/tar", format!("#!/bin/sh\n{tar}\n"), 0o755);
+        house.exec("compose-save", &[]).code(1).stderr_has("inconsistent");
+        docker.wait_for("docker ps -q -f status=running | grep .");
+    }
+    assert_eq!(pauses(&docker), 2);
+    assert_eq!(house.restic(&docker, "snapshots --json --tag incomplete").matches("short_id").count(), 2);
+}
+
+#[test]
+fn an_update_neither_pauses_nor_saves_images_until_the_owner_agrees() {
+    let house = House::new();
+    let docker = start_app(&house);
+    meanwhile(&house, "date +%N > /srv/app/data/kept");
+    let (history, current) = ("../host/runbook-controller/history/compose-save/2", "../runbooks");
+    for from in [history, current] {
+        house.copy_recovery(&runbook_tests::tests_dir().join(from), "compose-save");
+        house.exec("compose-save", &[]).ok().stderr_has("pause=yes").stderr_has("images=all");
+    }
+    assert_eq!((pauses(&docker), house.snapshots(&docker).len()), (0, 2));
+    house.lab.empty_registry();
+    house.exec("compose-prove", &[]).code(1).stderr_has("nor a registry has the image");
+
+    house.exec("compose-save", &["pause=yes", "images=local"]).ok();
+    house.exec("compose-save", &[]).ok().nowhere("pause=yes");
+    house.exec("compose-save", &[r#"hold={"app": "live"}"#]).ok();
+    assert_eq!(pauses(&docker), 2);
+    assert_eq!(house.restic(&docker, "snapshots --json --host nas._images").matches("short_id").count(), 1);
+    house.exec("compose-prove", &[]).ok();
+}
