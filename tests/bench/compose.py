@@ -3,6 +3,7 @@
 import shutil
 import statistics
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
@@ -16,7 +17,7 @@ import tables
 from docker_host import BACKUP, FOLDER, PASSWORD, DockerHost
 from measure import Sample
 from places import SMOKE, Argv, Wrong, ours, program, settle
-from stacks import START, Stacks
+from stacks import AWAIT, START, Stacks
 
 BOOKS = FOLDER / "runbooks"
 PHASES = ("backup", "recovery")
@@ -33,6 +34,10 @@ SCRIPTS = {
             {START}""",
     },
     "restic": {"backup": "restic backup /srv", "recovery": "restic restore latest --target /"},
+}
+# As runbook does, it flushes the data, and waits until the applications listen.
+SCRIPTS["careful"] = SCRIPTS["script"] | {
+    "recovery": SCRIPTS["script"]["recovery"].replace(START, f"sync -f /srv; {START}{AWAIT}")
 }
 
 
@@ -106,8 +111,10 @@ def run(runs: int, gigabytes: int, wanted: str | None) -> bool:
         prepare(max(sizes, default=10**9))
         small = {str(n): small_stacks(n, runs, [Tool(t) for t in names if t != "restic"]) for n in counts}
         report(f"Stacks with 5 MB and an SQLite file each, nightly backup and recovery, {runs} runs", "stacks", small)
+        if sizes and {"runbook", "careful"} <= set(names):
+            mixed_stacks(2 if SMOKE else 10, max(sizes), runs)
         # runbook does the same in both workloads, so a smoke run needs it only once.
-        names = ["restic"] if SMOKE else [name for name in names if name != "script"]
+        names = ["restic"] if SMOKE else [name for name in names if name in ("runbook", "restic")]
         many_files(100 if SMOKE else 200_000, runs, [Tool(name) for name in names])
         large = {f"{n / 1e9:g}": large_stack(n, runs, [Tool(name) for name in names]) for n in sizes}
         if large:
@@ -162,6 +169,38 @@ def small_stacks(count: int, runs: int, tools: list[Tool]) -> list[Tool]:
     for tool in tools:
         shutil.rmtree(BACKUP / tool.name)
     return tools
+
+
+def mixed_stacks(count: int, size: int, runs: int) -> None:
+    """Prints how soon small stacks run again if the last stack is large, and how long a script needs for all."""
+    tools = [Tool("runbook"), Tool("careful")]
+    seconds: dict[str, list[float]] = {tool.name: [] for tool in tools}
+    for tool in tools:
+        stacks = Stacks(count)
+        with docker_host.fresh() as host:
+            stacks.create(host.root / "srv", 5 << 20)
+            stacks.add_row(host.root / "srv")
+            stacks.add_files(host.root / "srv", size, first=-1)
+            host.run(START)
+            tool.empty_repository()
+            tool.warm_up(host)
+        for _ in range(runs):
+            with docker_host.fresh() as host:
+                settle()
+                began = time.time()
+                wall = tool.run("recovery", host).wall
+                stacks.check_data(host.root / "srv")
+                stacks.check_running(host)
+                small = " ".join(f"{name}-app-1" for name in stacks.names[:-1])
+                starts = host.run(f"docker inspect -f '{{{{.State.StartedAt}}}}' {small} | date -f - +%s.%N")
+                seconds[tool.name].append(max(map(float, starts.split())) - began if tool.name == "runbook" else wall)
+        shutil.rmtree(BACKUP / tool.name)
+    ratio = statistics.median(seconds["runbook"]) / statistics.median(seconds["careful"])
+    tables.title(f"{count - 1} small stacks and one of {size / 1e9:g} GB, recovery, {runs} runs")
+    tables.table(
+        ["seconds until runbook has started the small ones", "seconds until the careful script is done", "ratio"],
+        [[*map(tables.spread, seconds.values()), f"{ratio:.2f}"]],
+    )
 
 
 def many_files(count: int, runs: int, tools: list[Tool]) -> None:

@@ -15,10 +15,15 @@ services:
   app:
     image: {IMAGE}
     network_mode: none
+    command: [sh, -c, "trap exit TERM; httpd -f -h /data & wait"]
     volumes: [./data:/data]
 """
 
 START = 'for stack in /srv/*; do cd "$stack"; docker compose up -d; done'
+AWAIT = """
+    for stack in /srv/*; do
+      until docker exec "${stack##*/}-app-1" nc 127.0.0.1 80 -e true; do sleep 0.1; done
+    done"""
 FILE_SIZE = 100_000_000
 
 
@@ -41,9 +46,9 @@ class Stacks:
             self.write(top, f"{name}/compose.yaml", COMPOSE_FILE.encode())
         self.add_files(top, size)
 
-    def add_files(self, top: Path, size: int) -> None:
-        """Adds `size` bytes that can't be compressed to each stack."""
-        for name in self.names:
+    def add_files(self, top: Path, size: int, first: int = 0) -> None:
+        """Adds `size` bytes that can't be compressed to each stack, from the index `first` on."""
+        for name in self.names[first:]:
             for start in range(0, size, FILE_SIZE):
                 self.write(top, f"{name}/data/{len(self.digests)}.bin", os.urandom(min(FILE_SIZE, size - start)))
 
