@@ -112,3 +112,15 @@ fn an_update_neither_pauses_nor_saves_images_until_the_owner_agrees() {
     assert_eq!(house.restic(&docker, "snapshots --json --host nas._images").matches("short_id").count(), 1);
     house.exec("compose-prove", &[]).ok();
 }
+
+#[test]
+fn a_server_that_has_never_been_dumped_is_saved_as_files() {
+    let house = House::new();
+    let docker = house.start_nas("h1");
+    let oracle = crate::forms::set_up(&docker, &["fragile"]);
+    docker.sh("docker exec fragile-db-1 rm /usr/local/bin/pg_dump");
+    house.exec("compose-save", &[]).ok().stderr_has("stopped while its files are read");
+    wipe(&docker);
+    house.exec("compose-host", &[]).ok();
+    oracle.assert_recovered(&house, &docker);
+}

@@ -19,7 +19,7 @@ watch_item() {
   shift
   mkdir -p "$list"
   printf '%s\n' "$@" > "$list/arguments"
-  [ -e "$list/before" ] || list_item "$list" > "$list/before"
+  [ -e "$list/before" ] || list_item "$list" > "$list/before" 2> /dev/null || :
 }
 
 # Prints `VERSION TYPE//NAME` and a null byte for each entry: LIST
@@ -30,38 +30,41 @@ list_item() (
   entry='%i:%C@:%s %y//%P\0'
   # The end of an ordinary log doesn't matter. Those with numbers belong to databases.
   case $kind in
-    folder) find "$path" \( -name lost+found -o -name '.runbook-*' "$@" \) -prune -printf '- o//%P\0' -o -type s \
+    folder) find "$path" -ignore_readdir_race \( -name lost+found -o -name '.runbook-*' "$@" \) -prune -printf '- o//%P\0' -o -type s \
       -o -type f -name '[!0-9]*.log' -printf '- f//%P\0' -o -printf "$entry" ;;
-    file) find "$path" -maxdepth 0 -printf "$entry" ;;
-    database) [ -z "$(find "$path" -size -257M)" ] || find "$path" "$path-wal" "$path-journal" -printf "$entry" ;;
-  esac 2> /dev/null || :
+    file) [ ! -e "$path" ] || find "$path" -maxdepth 0 -printf "$entry" ;;
+    database) [ -z "$(find "$path" -size -257M)" ] || find "$path" "$path-wal" "$path-journal" -printf "$entry" 2> /dev/null || : ;;
+  esac
 )
 
-# Lists an item anew, and succeeds if it has changed: LIST
+# Lists an item anew, and succeeds if it has changed: LIST [whole]
+# While applications run, folders may vanish under `find`. A restore removes what the last listing lacks.
 has_changed() {
-  list_item "$1" > "$1/now"
+  list_item "$1" > "$1/now" 2> "$scratch" || [ $# = 1 ] || fail "$(cat "$scratch")"
+  : > "$1/changed"
   ! cmp -s "$1/before" "$1/now" || return 1
-  sort -z "$1/before" > "$1/sorted"
-  sort -z "$1/now" | comm -z -13 "$1/sorted" - > "$1/changed"
+  if ! { sort -z "$1/before" > "$1/old" && sort -z "$1/now" > "$1/new" && comm -z -13 "$1/old" "$1/new" > "$1/changed"; }; then
+    fail "the lists in $work can't be compared"
+  fi
   [ -s "$1/changed" ]
 }
 
 changed_bytes() { cut -z -d ' ' -f 1 "$1/changed" | tr '\0' '\n' | awk -F : '{ sum += $3 } END { printf "%.0f", sum }'; }
 
-# copy_changes KEY ROUND TAR_OPTION...
+# copy_changes KEY early|paused
 copy_changes() {
   list=$work/lists/$1 copy=$work/moment/$1 round=$work/moment/$1/$2
-  shift 2
-  has_changed "$list" || [ -e "$copy" ] || return 0
+  if [ "$2" = early ]; then whole='' lenient=--ignore-failed-read; else whole=whole lenient=''; fi
+  has_changed "$list" $whole || [ -e "$copy" ] || return 0
   { read -r kind; IFS= read -r path; } < "$list/arguments"
   mkdir -p "$copy"
   case $kind in
     folder)
       mkdir "$round"
-      ! cmp -s "$list/before" "$list/now" || : > "$list/changed"
-      sed -zn 's|^[^ ]* [^o]//|./|p' "$list/changed" | sort -z > "$list/paths"
-      tar -C "$path" -cf "$round/files.tar" --format=posix --numeric-owner --xattrs --sparse --no-recursion "$@" \
-        --null -T "$list/paths" || [ $# != 0 ]
+      sed -zn 's|^[^ ]* [^o]//|./|p' "$list/changed" > "$list/paths"
+      sort -z -o "$list/paths" "$list/paths"
+      tar -C "$path" -cf "$round/files.tar" --format=posix --numeric-owner --xattrs --sparse --no-recursion $lenient \
+        --null -T "$list/paths" || [ "$?$2" = 1early ]
       mv "$list/now" "$list/before"
       cp "$list/before" "$round/names"
       ;;
@@ -76,8 +79,8 @@ finish_copy() {
   for names in "$copy"/*/names; do
     [ -e "$names" ] || continue
     sed -zn 's|^- o\(.*\)|\1/|p' "$names" | tr '\0' '\n' > "${names%/*}/others"
-    sed -z 's/^[^ ]* //; /^o/d' "$names" | sort -z > "$scratch"
-    mv "$scratch" "$names"
+    sed -zi 's/^[^ ]* //; /^o/d' "$names"
+    sort -z -o "$names" "$names"
   done
   [ -e "$copy/live" ] || return 0
   sqlite_recover "$copy/live"
@@ -123,7 +126,7 @@ catch_up() {
   [ $((2 * bytes + 100000000)) -lt "$(look_free "$work")" ] || fail "$work lacks the room for $((bytes / 1000000)) MB of changes"
   for key; do
     read -r kind < "$work/lists/$key/arguments"
-    [ $bytes -lt 50000000 ] || [ "$kind" != folder ] || copy_changes "$key" early --ignore-failed-read 2> /dev/null
+    [ $bytes -lt 50000000 ] || [ "$kind" != folder ] || copy_changes "$key" early 2> /dev/null
   done
 
   # shellcheck disable=SC2086 # Each name is a word.

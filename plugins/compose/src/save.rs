@@ -121,7 +121,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
     dumps::move_to_scratch(&mut picture, &wanted.scratch, name);
     images::save(&repository, &snapshots, earlier.as_ref().map(|it| it.catalog), &mut picture)?;
     moment::watch(&host, &picture)?;
-    let has_dumped = dumps::write(&host, &mut picture, &notes, earlier.as_ref())?;
+    let has_dumped = dumps::write(&host, &docker, &mut picture, &notes, earlier.as_ref())?;
     let mut findings = Findings::default();
     if let Some(earlier) = &earlier {
         earlier.add_lost_stacks(&mut picture.catalog, &[&except[..], &wanted.answers.accept].concat(), &mut findings);

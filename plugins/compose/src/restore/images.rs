@@ -80,7 +80,7 @@ impl<'a> Restore<'a> {
     pub(super) fn avoid_registries(&mut self) {
         for (stack, image) in self.needed_images() {
             let is_nameless =
-                !image.has_tag() && self.docker.image(&image.name).is_none() || image.id.contains(&image.name);
+                !image.has_tag() && (!image.name.contains('@') || self.docker.image(&image.name).is_none());
             let is_open = self.trial.is_none() && !self.edited.contains(stack.name.as_str());
             if is_open && is_nameless && exact(&self.docker, image).is_some() {
                 self.methods.insert(&stack.name, Method::Settings);

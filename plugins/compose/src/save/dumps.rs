@@ -1,5 +1,7 @@
 //! Dumps the databases of a Docker host. One that fails, or doesn't fit on the disk, keeps nothing else from being saved.
 
+use std::collections::BTreeSet;
+
 use runbook_backup_core::measure::RESERVE;
 use runbook_sdk::prelude::*;
 
@@ -7,6 +9,8 @@ use super::FINISH;
 use crate::catalog::earlier::Earlier;
 use crate::catalog::{LeftOut, Place, PlaceKind, Server, Stored};
 use crate::databases::Engine;
+use crate::docker::Docker;
+use crate::files::Contents;
 use crate::jobs::{Job, NOTES, Site, kit};
 use crate::paths::{is_in, join, parent, rebase};
 use crate::restore::notes::Notes;
@@ -36,6 +40,7 @@ pub(super) fn move_to_scratch(picture: &mut Picture, scratch: &str, name: &str) 
 /// Writes the dumps. What can't be dumped becomes a problem, and is saved in the next best way. Returns false in a plan.
 pub(super) fn write(
     host: &Site<'_>,
+    docker: &Docker,
     picture: &mut Picture,
     notes: &Notes,
     earlier: Option<&Earlier<'_>>,
@@ -76,6 +81,7 @@ pub(super) fn write(
     };
 
     let (mut results, mut leftovers) = (results.into_iter(), Vec::new());
+    let mut as_files = Vec::new();
     for stack in &mut catalog.stacks {
         for mut server in std::mem::take(&mut stack.servers) {
             let is_unfinished = notes.is_loading(&server.container) && server.engine != Engine::Redis;
@@ -99,7 +105,19 @@ pub(super) fn write(
             };
             leftovers.push(parent(&server.settings.path));
             let before = before(&server);
-            let instead = if before.is_some() { "A recovery takes its last dump" } else { "There is no earlier dump" };
+            if before.is_none() && !is_unfinished && catalog.pauses == Some(true) && server.files().next().is_some() {
+                warnings.push(format!(
+                    "{} can't be dumped, so it's stopped while its files are read: {why}",
+                    server.container
+                ));
+                as_files.push((stack.name.clone(), server));
+                continue;
+            }
+            let instead = if before.is_some() {
+                "A recovery takes its last dump. `hold` can stop its stack, and save its files"
+            } else {
+                "There is no earlier dump"
+            };
             problems.push(format!("{} isn't saved: {why}. {instead}", server.container));
             match before {
                 Some(before) => {
@@ -141,7 +159,22 @@ pub(super) fn write(
             problems.push(format!("the disk for the dumps is full. {NO_ROOM}"));
         }
     }
+    as_files.into_iter().for_each(|(stack, server)| save_as_files(picture, docker, &stack, &server));
     Ok(!is_plan)
+}
+
+/// Has a server's own files saved, while it stands still.
+fn save_as_files(picture: &mut Picture, docker: &Docker, stack: &str, server: &Server) {
+    let Some(container) = docker.container(&server.container) else { return };
+    picture.skips.retain(|skip| !server.skips().any(|own| own == *skip));
+    let mut folders = BTreeSet::new();
+    for path in server.files() {
+        if let Some(place) = picture.catalog.places.iter_mut().rfind(|it| is_in(path, &it.path)) {
+            place.contents = Contents::Files;
+            folders.insert(place.path.clone());
+        }
+    }
+    picture.hold(docker, stack, container, folders);
 }
 
 /// Returns the servers whose dumps won't fit, by their last sizes. The small ones come first. A full disk would also

@@ -26,6 +26,10 @@ pub(super) fn save(
 ) -> Result<()> {
     let (wish, facet) = (picture.catalog.saved_images, repository.facet());
     let before = earlier.iter().flat_map(|it| &it.stacks).flat_map(|stack| &stack.images);
+    // An image that a recovery has loaded has no digest.
+    for image in picture.catalog.stacks.iter_mut().flat_map(|it| &mut it.images).filter(|it| it.digest.is_none()) {
+        image.digest = before.clone().find(|it| it.id == image.id).and_then(|it| it.digest.clone());
+    }
     let before =
         before.filter_map(|it| Some((it.id.clone(), it.stored.clone().filter(|it| all.find(&it.snapshot).is_some())?)));
     refer(&mut picture.catalog, &before.filter(|_| wish != Some(SavedImages::None)).collect());

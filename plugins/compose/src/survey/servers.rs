@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_sdk::prelude::*;
 
-use super::{Survey, Way};
+use super::{Picture, Survey, Way};
 use crate::catalog::{Database, Server, Stored};
 use crate::databases::{Answer, Engine, SERVER_PROGRAMS, has_other_database};
-use crate::docker::Container;
+use crate::docker::{Container, Docker};
 use crate::health::poll;
 use crate::host::Host;
 use crate::jobs::{Ended, Job, kit};
@@ -34,8 +34,10 @@ impl Survey<'_> {
         let engine_of = |container: &Container| {
             Engine::of(docker.image(&container.image_id)?).or(caches.contains(&container.id).then_some(Engine::Redis))
         };
-        let is_asked =
-            |it: &&&Container| self.stack_of.contains_key(&it.name) && !it.is_one_off() && it.status == "running";
+        let is_asked = |it: &&&Container| {
+            let is_dumped = self.stack_of.get(&it.name).is_some_and(|it| self.wishes.way_of(it) != Some(Way::Stop));
+            is_dumped && !it.is_one_off() && it.status == "running"
+        };
         let servers: Vec<(&Container, Engine)> =
             running.iter().filter(is_asked).filter_map(|it| Some((*it, engine_of(it)?))).collect();
         let mut answers = self.ask(&servers)?;
@@ -66,7 +68,7 @@ impl Survey<'_> {
                     let what = format!("the keys that {name} hasn't written to its files");
                     self.leave_out(what, format!("it can't be asked: {}", why.message()), &[stack.clone()].into());
                 }
-                (Some(Some(Err(why))), _) if way.is_none_or(|way| way == Way::Stop) => {
+                (Some(Some(Err(why))), _) if way.is_none() => {
                     let warning =
                         format!("{name} can't be dumped, so it's stopped while its files are read: {}", why.message());
                     self.picture.warnings.push(warning);
@@ -154,14 +156,21 @@ impl Survey<'_> {
     }
 
     fn hold(&mut self, stack: &str, container: &Container) {
+        let folders = self.written_by(container);
+        self.picture.hold(self.docker, stack, container, folders);
+    }
+}
+
+impl Picture {
+    /// Has a container stand still while some folders are read.
+    pub(crate) fn hold(&mut self, docker: &Docker, stack: &str, container: &Container, folders: BTreeSet<String>) {
         // Stopping would remove it, or cut others off from its network.
         let is_shared = |other: &Container| {
-            other.namespace_owners().any(|it| self.docker.container(it).is_some_and(|it| it.id == container.id))
+            other.namespace_owners().any(|it| docker.container(it).is_some_and(|it| it.id == container.id))
         };
         let is_paused =
-            container.auto_remove || !container.orchestrator.is_empty() || self.docker.containers.iter().any(is_shared);
-        let folders = self.written_by(container);
-        let hold = self.picture.holds.entry(stack.to_owned()).or_default();
+            container.auto_remove || !container.orchestrator.is_empty() || docker.containers.iter().any(is_shared);
+        let hold = self.holds.entry(stack.to_owned()).or_default();
         hold.containers.insert(container.name.clone(), is_paused);
         hold.folders.extend(folders);
     }
