@@ -63,9 +63,18 @@ fn a_recovery_is_whole_after_a_power_cut() {
     }
 }
 
-/// Docker's disk loses nothing in the lab, so the test empties the files that a real cut leaves empty.
 #[test]
 fn a_half_pulled_image_and_a_half_made_database_are_made_anew() {
+    cut_image_and_database("images=none", "[ $1 = pull ]");
+}
+
+#[test]
+fn a_half_loaded_image_is_loaded_anew() {
+    cut_image_and_database("images=all", "[ $1 = load ]");
+}
+
+/// Docker's disk loses nothing in the lab, so the test empties the files that a real cut leaves empty.
+fn cut_image_and_database(images: &str, arrival: &str) {
     let mut house = House::with_system(1, MachineSpec { disk: true, ..System::DOCKER.into() });
     create_restic_repository(&house.repository_folder(), PASSWORD);
     let mut docker = house.start_nas("h1");
@@ -76,15 +85,14 @@ fn a_half_pulled_image_and_a_half_made_database_are_made_anew() {
            environment: [POSTGRES_USER=a, POSTGRES_DB=a, POSTGRES_PASSWORD=hush]}}}}' > compose.yaml; docker compose up -d"
     ));
     docker.wait_for(&format!("{sql} 'create table orders as select 42'"));
-    house.exec("compose-save", &[]).ok();
+    house.exec("compose-save", &[images]).ok();
     wipe(&docker);
     docker.sudo("docker image prune -af");
 
     let mut arguments = house.arguments("exec", "compose-host", &[]);
-    for (moment, files) in [
-        ("[ $1 = pull ]", "/var/lib/docker -name initdb"),
-        ("find /srv -name pg_control | grep -q .", "/srv -name pg_control"),
-    ] {
+    for (moment, files) in
+        [(arrival, "/var/lib/docker -name initdb"), ("find /srv -name pg_control | grep -q .", "/srv -name pg_control")]
+    {
         let stop = format!("[ -e /opt/cut ] || ! {moment} || {{ touch /opt/cut; sleep 600; }}");
         let program = format!("#!/bin/sh\n/usr/bin/docker \"$@\" || exit\n{stop}\n");
         house.lab.host("h1").machine().put("/usr/local/bin/docker", &program, 0o755);

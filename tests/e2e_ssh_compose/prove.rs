@@ -60,6 +60,8 @@ fn a_backup_is_proven_next_to_the_live_stacks() {
     let docker = house.start_nas("h1");
     // Vaultwarden publishes a port, which its copy must not ask for.
     let mut oracle = set_up(&docker, &["photos", "vaultwarden"]);
+    // Without saved images, the sandbox borrows the host's.
+    house.exec("compose-save", &["images=none"]).ok();
     docker.sh("head -c 3000000 /dev/urandom > /srv/vaultwarden/vw-data/attachment");
     oracle.save(&house, &docker);
     // The live stack has moved on, and must stay so.

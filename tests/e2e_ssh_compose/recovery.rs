@@ -89,7 +89,10 @@ fn a_recovery_is_undone_to_restore_an_earlier_night() {
         || docker.sh("docker exec small-app-1 cat /files/day /data/day; docker exec small-cache-1 redis-cli get day");
     write("monday");
     house.exec("compose-save", &[]).ok();
-    let monday = format!("night={}", &house.snapshots(&docker)[0][..8]);
+    let monday = format!(
+        "night={}",
+        &house.restic(&docker, "snapshots --json --tag night=1").rsplit("\"short_id\":\"").next().expect("an ID")[..8]
+    );
     write("tuesday");
     house.exec("compose-save", &[]).ok();
     wipe(&docker);
