@@ -301,8 +301,9 @@ impl<'a> Restore<'a> {
         let present = Vec::from_iter(unit.containers.iter().filter_map(|it| self.container_now(unit.stack, it)));
         // Containers that have never run are made anew, if their files have been corrected since.
         let is_corrected = is_edited && !present.is_empty() && present.iter().all(|it| it.status == "created");
-        let is_unknown = unit.containers.iter().any(|it| it.image.is_empty());
-        let pull = if is_edited || is_unknown || self.choice.newest_images { "--pull=missing" } else { "--pull=never" };
+        // An image that no registry had may be built. One of the same name in a registry is another.
+        let is_lost = !is_edited && unit.containers.iter().any(|it| self.lacks_image(unit.stack, it));
+        let pull = if is_lost && !self.choice.newest_images { "--pull=never" } else { "--pull=missing" };
         let job = project.compose().args(["up", how, pull]);
         job.args((!is_corrected).then_some("--no-recreate")).args(scaled_services(unit))
     }

@@ -114,6 +114,11 @@ impl<'a> Restore<'a> {
                 all.push(format!("needs the port {port}, which is in use. {remedy}, or {edit}"));
             }
         }
+        // Only a program that listens at all addresses is sure to be in the way.
+        let own = container.ports.iter().filter(|_| container.networks.iter().any(|it| it.network == "host"));
+        for port in own.filter(|port| port.ends_with("/tcp") && host.is_taken("::1", port)) {
+            all.push(format!("needs the port {port}, which is in use. Stop the program that `ss -lntp` shows"));
+        }
         let image = stack.images.iter().find(|it| it.id == container.image_id && !self.fits(it) && it.digest.is_none());
         if let Some(image) = image.filter(|it| self.docker.image(&it.name).is_none() && !it.is_built) {
             all.push(format!(

@@ -66,7 +66,7 @@ impl<'a> Restore<'a> {
     }
 
     /// Returns the snapshot with an image, if it's of use here.
-    fn snapshot_of(&self, image: &'a Image) -> Option<&'a str> {
+    fn snapshot_of<'i>(&self, image: &'i Image) -> Option<&'i str> {
         let stored = image.stored.as_ref().filter(|it| self.fits(image) && self.all.find(&it.snapshot).is_some());
         stored.map(|it| it.snapshot.as_str())
     }
@@ -105,7 +105,7 @@ impl<'a> Restore<'a> {
     pub(super) fn lacks_image(&self, stack: &Stack, container: &Container) -> bool {
         let docker = self.trial.as_ref().map_or(&self.docker, |trial| trial.outer);
         let is_nowhere = |image: &Image| {
-            (image.stored.is_none() || !self.fits(image))
+            self.snapshot_of(image).is_none()
                 && image.digest.is_none()
                 && exact(docker, image).is_none()
                 && docker.image(&image.name).is_none()

@@ -7,6 +7,7 @@ use runbook_sdk::prelude::*;
 use crate::catalog::{Catalog, Image, SavedImages, Stored};
 use crate::jobs::{Job, Site, kit};
 use crate::repository::{PART_TAG, Repository, Snapshots, restic_error};
+use crate::restore::images::without_registry;
 use crate::survey::Picture;
 use crate::words::{count, list, size};
 
@@ -37,7 +38,7 @@ pub(super) fn save(
     let mut due = Vec::from_iter(unsaved(&picture.catalog).into_values());
     match wish {
         Some(SavedImages::All) => {}
-        Some(SavedImages::Local) => due = crate::restore::images::without_registry(&repository.site, due)?,
+        Some(SavedImages::Local) => due = without_registry(&repository.site, due)?,
         Some(SavedImages::None) | None => {
             let warning = advice(&due, wish.is_none());
             picture.warnings.extend(warning);
@@ -52,18 +53,25 @@ pub(super) fn save(
     // Images share layers, and restic only finds those that an earlier one has stored.
     let site = Site { width: 1, ..repository.site.clone() };
     let batch = site.long_change(summary, kit::DOCKER, &Vec::from_iter(due.iter().map(job)))?;
-    let (mut made, mut problems) = (BTreeMap::new(), Vec::new());
-    for (image, ended) in due.iter().zip(batch.with(|it| it.repeats().alters([facet])).run()?.unwrap_or_default()) {
+    let (mut made, mut failed) = (BTreeMap::new(), Vec::new());
+    for (image, ended) in due.into_iter().zip(batch.with(|it| it.repeats().alters([facet])).run()?.unwrap_or_default())
+    {
         match ended.lines.last().filter(|id| ended.code == 0 && id.len() >= 8) {
             Some(id) => drop(made.insert(image.id.clone(), Stored { snapshot: id.clone(), ..Stored::at(FILE) })),
-            None => problems.push(format!(
-                "the image {} isn't saved: {}. `images = \"local\"` only saves those that no registry has",
-                image.name,
-                restic_error(&ended)
-            )),
+            None => failed.push((image, restic_error(&ended))),
         }
     }
-    picture.problems.append(&mut problems);
+    let needed =
+        failed.iter().map(|(image, _)| *image).filter(|it| picture.catalog.stacks.iter().any(|own| own.runs(it)));
+    let lost = without_registry(&repository.site, needed.collect())?;
+    for (image, why) in failed {
+        match lost.contains(&image) {
+            true => {
+                picture.problems.push(format!("the image {} isn't saved, and no registry has it: {why}", image.name))
+            }
+            false => picture.warnings.push(format!("not saved: the image {} ({why})", image.name)),
+        }
+    }
     refer(&mut picture.catalog, &made);
     Ok(())
 }
