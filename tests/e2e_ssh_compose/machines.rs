@@ -33,6 +33,8 @@ fn the_plan_names_each_difference_and_only_its_stack_waits() {
     start(&old, "bound", "ports: ['192.0.2.7:8080:80']", "");
     start(&old, "dns", "ports: ['5300:53']", "");
     start(&old, "player", "networks: [house]", "networks: {house: {external: true}}");
+    let subnet = "networks: {default: {ipam: {config: [{subnet: 203.0.113.0/24}]}}}";
+    start(&old, "proxy", "networks: {default: {ipv4_address: 203.0.113.2}}", subnet);
     start(&old, "sync", "network_mode: none", "");
     start(&old, "plain", "pull_policy: always", "");
     old.sudo(&format!(
@@ -47,18 +49,21 @@ fn the_plan_names_each_difference_and_only_its_stack_waits() {
     house.lab.publish("declaring", "busy:1");
     let new = house.start_nas("h2");
     new.sudo(&format!("docker run -d --name rival -p 5300:53 {LAB_REGISTRY}/twin:2"));
+    new.sh("docker network create --subnet 203.0.113.0/24 other");
     let plan = house.env.run(&words(&house.arguments("plan", "compose-host", &[])));
-    for difference in ["/opt/stick", "192.0.2.7", "5300/tcp", "parent=CARD", "/srv/sync/data/films"] {
+    for difference in
+        ["/opt/stick", "192.0.2.7", "5300/tcp", "parent=CARD", "has fixed addresses", "/srv/sync/data/films"]
+    {
         assert!(plan.to_string().contains(difference), "{difference}: {plan}");
     }
     house.exec("compose-host", &[]).code(1);
     assert_eq!(Vec::from_iter(running(&new)), ["fixed", "plain", "rival", "sibling"]);
-    assert_eq!(new.sh("cat /srv/*/data/file | xargs"), "bound dns plain player radio sync");
+    assert_eq!(new.sh("cat /srv/*/data/file | xargs"), "bound dns plain player proxy radio sync");
     assert_eq!(new.sh("docker exec fixed cat /sys/class/net/eth0/address"), "02:00:00:00:00:07");
 
     new.sudo(
         "sed -i /devices/d /srv/radio/compose.yaml; sed -i s/192.0.2.7/192.0.2.8/ /srv/bound/compose.yaml; docker rm -f rival
-         ip link add card1 type bridge; ip link set card1 up
+         docker network rm other; ip link add card1 type bridge; ip link set card1 up
          docker network create -d macvlan -o parent=card1 --subnet 198.51.100.0/24 house",
     );
     house.env.run(&["resume", "--yes"]).code(1).stderr_has("accept=").stderr_has("bound doesn't start");

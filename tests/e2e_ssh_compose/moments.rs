@@ -58,7 +58,7 @@ fn what_changes_during_the_copy_is_caught_up_in_a_pause() {
     let mut night = house.arguments("exec", "compose-save", &["keep=1 last", r#"accept=["app"]"#]);
     night.push("--yes".to_owned());
     house.env.run(&words(&night)).ok();
-    assert_eq!((pauses(&docker), house.snapshots(&docker).len()), (1, 2));
+    assert_eq!((pauses(&docker), house.snapshots(&docker).len()), (1, 3));
 }
 
 #[test]
@@ -89,6 +89,55 @@ fn a_pause_ends_at_its_limit_even_if_its_job_is_killed() {
     }
     assert_eq!(pauses(&docker), 2);
     assert_eq!(house.restic(&docker, "snapshots --json --tag incomplete").matches("short_id").count(), 2);
+    docker.sudo("rm /usr/local/bin/tar");
+    wipe(&docker);
+    house.exec("compose-host", &[]).ok().stderr_has("app-app-1 may be torn");
+}
+
+#[test]
+fn a_night_that_was_cut_off_before_it_had_caught_up_is_passed_over() {
+    let house = House::new();
+    let docker = start_app(&house);
+    house.exec("compose-save", &[]).ok();
+    let whole = docker.sudo(STATE);
+    docker.sudo("echo torn > /srv/app/data/added");
+    meanwhile(&house, "touch /cut; sleep 600");
+    let run = house.env.start(&words(&house.arguments("exec", "compose-save", &[])));
+    docker.wait_for("test -e /cut");
+    run.signal(rustix::process::Signal::KILL);
+    drop(run.wait());
+    drop(docker);
+
+    let new = house.start_nas("h2");
+    house.exec("compose-host", &[]).ok().stderr_has("was cut off");
+    assert_eq!(new.sudo(STATE), whole);
+}
+
+#[test]
+fn a_stack_that_syncs_gets_all_of_its_data_from_one_moment() {
+    let house = House::new();
+    house.lab.publish("busybox", "syncthing:1");
+    let docker = start_app(&house);
+    docker.sudo(
+        "cd /srv/app; mkdir /srv/Downloads; echo a > /srv/Downloads/a
+         sed -i 's|busy:1|syncthing:1|; s|./single:|/srv/Downloads:/downloads, &|' compose.yaml; docker compose up -d",
+    );
+    meanwhile(&house, "echo b > /srv/Downloads/b");
+    house.exec("compose-save", &[]).ok();
+    docker.sudo("rm /srv/Downloads/*");
+    house.exec("compose-host", &[]).code(1).stderr_has("may delete newer files");
+    assert_eq!(docker.sh("ls /srv/Downloads"), "");
+    wipe(&docker);
+    house.exec("compose-host", &[]).ok();
+    assert_eq!(docker.sh("ls /srv/Downloads"), "a\nb");
+
+    docker.sudo("rm /meanwhile; for n in $(seq 30); do seq 9999 > /srv/app/data/file$n; done");
+    house.exec("compose-save", &[]).ok();
+    docker.sudo("rm -r /srv/app/data/*");
+    house.exec("compose-save", &[]).code(1);
+    wipe(&docker);
+    house.exec("compose-host", &[]).code(1).stderr_has("from an earlier night than its other data");
+    assert_eq!(docker.sh("docker ps -q"), "");
 }
 
 #[test]

@@ -21,6 +21,12 @@ pub const KEEP_TAG: &str = "keep=";
 /// The tag of a backup in which files are missing.
 pub const INCOMPLETE_TAG: &str = "incomplete";
 
+/// The tag of a backup that is only finished once another snapshot has the changes that were made during its copy.
+pub const CATCHES_UP_TAG: &str = "catches-up";
+
+/// The start of the tag of that snapshot. The backup's id follows.
+pub const CHANGES_TAG: &str = "changes-during=";
+
 /// A snapshot, as `restic snapshots --json` lists it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
@@ -119,7 +125,23 @@ impl Snapshots {
                 members.clear();
             }
         }
-        Ok(Self::ordered(all, now))
+        let mut all = Self::ordered(all, now);
+        for at in 0..all.0.len() {
+            if all.was_cut_off(&all.0[at]) {
+                all.0[at].tags.push(INCOMPLETE_TAG.to_owned());
+            }
+        }
+        Ok(all)
+    }
+
+    /// Returns the snapshot with the changes that were made during a backup.
+    pub fn changes_during(&self, night: &Snapshot) -> Option<&Snapshot> {
+        self.0.iter().rfind(|it| it.values(CHANGES_TAG).any(|id| night.is(id)))
+    }
+
+    /// True if a backup has ended before it had caught up on them.
+    pub fn was_cut_off(&self, night: &Snapshot) -> bool {
+        night.has_tag(CATCHES_UP_TAG) && self.changes_during(night).is_none()
     }
 
     /// Orders the snapshots of each name by their numbers. One without a number follows the night before its time.

@@ -147,7 +147,9 @@ catch_up() {
 # store_changes OPTION...
 store_changes() {
   cd "$work" || exit 1
-  restic backup --quiet "$@" moment > /dev/null
+  mkdir -p moment
+  date > moment/time
+  when_unlocked restic backup --quiet "$@" moment
 }
 
 # Prints the entries of a folder as a file `names` has them: FOLDER OTHERS

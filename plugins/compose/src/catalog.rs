@@ -145,6 +145,12 @@ pub(crate) enum Absence {
 }
 
 impl Stack {
+    /// True if it keeps files the same on other devices, and takes one that its index has and its folder lacks for deleted.
+    pub(crate) fn syncs(&self) -> bool {
+        let words = ["syncthing", "resilio", "rslsync", "btsync", "seafile-client", "dropbox", "onedrive", "unison"];
+        self.images.iter().any(|image| words.iter().any(|word| image.name.contains(word)))
+    }
+
     /// True if a running container has this image.
     pub(crate) fn runs(&self, image: &Image) -> bool {
         self.containers.iter().any(|it| it.runs && it.image_id == image.id)

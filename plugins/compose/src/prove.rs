@@ -132,6 +132,16 @@ fn report(proven: &Proven, catalog: &Catalog) {
     let rows = proven.rows.values().fold(0, |sum: u64, rows| sum.saturating_add(*rows));
     let (started, databases) = (count(proven.stacks.len(), "stack"), count(proven.rows.len(), "database"));
     info!("{started} started; {} of files and {rows} rows in {databases} are as they were saved", size(proven.size));
+    let is_private = |path: &&String| {
+        let is_usual = path.ends_with(".sock") || ["/dbus", "/udev", "/systemd"].iter().any(|it| path.contains(it));
+        !is_usual && ["/run/", "/var/run/", "/tmp/", "/dev/shm/"].iter().any(|it| path.starts_with(it))
+    };
+    let feigned = list(catalog.left_out.iter().map(|it| &it.what).filter(is_private));
+    if !feigned.is_empty() {
+        warn!(
+            "not tested: empty folders stood in for {feigned}. No backup has those, and a recovery needs them from you"
+        );
+    }
     let borrowed = catalog.stacks.iter().flat_map(|stack| &stack.images).filter(|it| it.stored.is_none());
     let borrowed = list(BTreeSet::from_iter(borrowed.map(|it| &it.name)));
     if !borrowed.is_empty() {

@@ -8,7 +8,7 @@ use runbook_sdk::prelude::*;
 use crate::catalog::Catalog;
 use crate::jobs::{Job, Site, kit};
 use crate::repository::{
-    CATALOG, MOMENT_TAG, PART_TAG, Repository, Snapshot, Snapshots, backups, choose, has_catalog, restic_error,
+    CATALOG, CHANGES_TAG, PART_TAG, Repository, Snapshot, Snapshots, backups, choose, has_catalog, restic_error,
     seconds_now, wanted_with_key,
 };
 use crate::words::{count, list};
@@ -142,7 +142,7 @@ impl<'s> Removal<'s> {
         }
         let prefix = format!("{name}.");
         let parts = all.0.iter().filter(|it| it.has_tag(PART_TAG) && it.host.starts_with(&prefix));
-        let is_spent = |part: &&Snapshot| match part.values(MOMENT_TAG).next() {
+        let is_spent = |part: &&Snapshot| match part.values(CHANGES_TAG).next() {
             Some(night) => old.iter().any(|it| it.is(night)),
             None => is_in(part, &released) && !is_in(part, &needed),
         };

@@ -293,6 +293,7 @@ impl<'a> Restore<'a> {
         self.name_what_is_kept(&loads)?;
         self.refuse_suspect_data(&loads);
         self.refuse_other_data()?;
+        self.refuse_mixed_nights();
         self.check_what_was_left_out()?;
         self.choose_methods();
         self.drop_removed_services()?;

@@ -66,7 +66,7 @@ form_node_red() {
 }
 
 # syncthing_says PATH PATTERN: prints the matching line of an answer.
-syncthing_says() { fetch syncthing "http://127.0.0.1:8384/rest/$1" --header 'X-API-Key: key' | grep -m 1 "$2"; }
+syncthing_says() { fetch syncthing "http://127.0.0.1:8384/rest/$1" --header 'X-API-Key: key' | grep -o -m 1 "$2.*"; }
 
 form_syncthing() {
   application syncthing

@@ -6,8 +6,9 @@ use runbook_sdk::prelude::*;
 
 use super::Restore;
 use super::objects::network_arguments;
-use crate::catalog::{Container, Stack, data_folder};
+use crate::catalog::{Container, Place, SYSTEM, Stack, data_folder};
 use crate::docker::Network;
+use crate::files::Contents;
 use crate::host::Host;
 use crate::jobs::kit;
 use crate::paths::is_usable;
@@ -42,6 +43,42 @@ impl<'a> Restore<'a> {
         Ok(())
     }
 
+    /// Leaves the stacks alone that sync files, and would get the backup's folders beside a newer index.
+    pub(super) fn refuse_mixed_nights(&mut self) {
+        let is_real = self.trial.is_none();
+        for (item, record, night) in self.catalog.ledger.suspects().filter(|_| is_real) {
+            let stacks = record.groups.iter().filter_map(|name| self.catalog.stack(name));
+            for stack in Vec::from_iter(stacks.filter(|it| it.syncs() && !self.containers_to_start(it).is_empty())) {
+                self.missing.retain(|place| !place.stacks.contains(&stack.name));
+                let problem = format!(
+                    "{0} would get {item} from an earlier night than its other data, and may delete newer files on other \
+                     devices. Restore all of it from then: --var night={night:.8} --var 'only=[\"{0}\"]'",
+                    stack.name
+                );
+                self.block([&stack.name], problem);
+            }
+        }
+        let is_mixed = |it: &&Stack| it.syncs() && self.with_own_data.contains(&*it.name);
+        for stack in Vec::from_iter(self.catalog.stacks.iter().filter(is_mixed)) {
+            let is_its = |it: &&Place| {
+                it.stacks.contains(&stack.name) && !stack.is_defined_by(&it.path) && it.contents == Contents::Files
+            };
+            let places = self.missing.iter().copied().filter(is_its).map(|it| self.catalog.describe(&it.path));
+            let names = Vec::from_iter(places.filter(|name| !self.choice.accept.contains(name)));
+            if !names.is_empty() && !self.choice.accept.contains(&stack.name) {
+                self.missing.retain(|place| !place.stacks.contains(&stack.name));
+                let problem = format!(
+                    "{0} lacks {1}, but has other data here. With those of the backup beside them, it may delete newer \
+                     files on other devices. Take it down, and move all of its data away, so that all come from one night. \
+                     Or name {0} in `accept`",
+                    stack.name,
+                    list(&names)
+                );
+                self.block([&stack.name], problem);
+            }
+        }
+    }
+
     /// Compares this machine with what the containers had on the saved one.
     pub(super) fn check_machine(&mut self) -> Result<()> {
         // Edited files may ask for anything.
@@ -52,15 +89,29 @@ impl<'a> Restore<'a> {
             return Ok(());
         }
         let devices = due.iter().flat_map(|(_, it)| &it.devices).filter(|it| is_usable(it));
-        let host = Host::read(self.site.lines(Host::job(devices))?);
+        let is_due = |name: &String| due.iter().any(|(stack, _)| stack.name == *name);
+        let system = self.catalog.left_out.iter().filter(|it| it.why == SYSTEM && it.stacks.iter().any(is_due));
+        let system = system.map(|it| &it.what).filter(|it| is_usable(it));
+        let host = Host::read(self.site.lines(Host::job(devices.chain(system.clone())))?);
+        let lacking = list(system.filter(|path| !host.has("device", path)));
+        if !lacking.is_empty() {
+            warn!(
+                "containers mount {lacking} of the old host's system. Unless you put them here, Docker makes empty folders"
+            );
+        }
         for (stack, container) in &due {
             for difference in self.differences(&host, stack, container) {
                 self.hold_up(&stack.name, format!("{} {difference}, and resume", container.name));
             }
         }
         for network in self.networks_to_create() {
-            let Some(problem) = lacks_card(&host, network) else { continue };
             let users = due.iter().filter(|(_, it)| it.networks.iter().any(|it| it.network == network.name));
+            let mut endpoints = users.clone().flat_map(|(_, it)| &it.networks).filter(|it| it.network == network.name);
+            let is_fixed = endpoints.any(|it| !it.ipv4.is_empty() || !it.ipv6.is_empty());
+            let is_taken = self.rival_of(network).filter(|_| is_fixed).map(|(rival, subnet)| {
+                format!("the network {} has fixed addresses, and {rival} has {subnet} here. Remove that network, and resume", network.name)
+            });
+            let Some(problem) = lacks_card(&host, network).or(is_taken) else { continue };
             self.impossible_networks.insert(&network.name);
             match BTreeSet::from_iter(users.map(|(stack, _)| &stack.name)) {
                 stacks if stacks.is_empty() => warn!("{problem}"),
@@ -131,7 +182,7 @@ impl<'a> Restore<'a> {
     }
 
     fn hold_up(&mut self, stack: &str, problem: String) {
-        warn!("{problem}");
+        info!("{problem}");
         self.block([stack], problem);
     }
 }

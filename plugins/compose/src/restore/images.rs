@@ -83,7 +83,13 @@ impl<'a> Restore<'a> {
                 !image.has_tag() && (!image.name.contains('@') || self.docker.image(&image.name).is_none());
             let is_open = self.trial.is_none() && !self.edited.contains(stack.name.as_str());
             if is_open && is_nameless && exact(&self.docker, image).is_some() {
-                self.methods.insert(&stack.name, Method::Settings);
+                let was = self.methods.insert(&stack.name, Method::Settings);
+                if was == Some(Method::Files) && image.name.contains('@') {
+                    warn!(
+                        "{} is made without Compose, which will need the registry of {} for its next `up`",
+                        stack.name, image.name
+                    );
+                }
             }
         }
     }

@@ -7,15 +7,24 @@ use runbook_sdk::prelude::*;
 use super::Restore;
 use crate::catalog::Place;
 use crate::jobs::{Job, kit};
-use crate::repository::{MOMENT_TAG, restic_error};
+use crate::repository::{QUIET_TAG, TORN_TAG, restic_error};
 use crate::survey::folder_name;
 use crate::words::list;
 
 impl<'a> Restore<'a> {
     pub(super) fn apply_changes(&mut self) -> Result<()> {
         for id in BTreeSet::from_iter(self.missing.iter().map(|place| place.stored.snapshot.as_str())) {
-            let is_its = |of: &str| self.all.find(id).is_some_and(|night| night.is(of));
-            let Some(changes) = self.all.0.iter().rfind(|it| it.values(MOMENT_TAG).any(is_its)) else { continue };
+            let Some(night) = self.all.find(id) else { continue };
+            let changes = self.all.changes_during(night);
+            let torn = list(changes.iter().flat_map(|it| it.values(TORN_TAG)));
+            if self.all.was_cut_off(night) || !torn.is_empty() {
+                let whose = if torn.is_empty() { "busy containers" } else { &torn };
+                warn!(
+                    "the files of {whose} may be torn in the backup of {}. Check them, or choose another `night`",
+                    night.minute()
+                );
+            }
+            let Some(changes) = changes.filter(|it| !it.has_tag(QUIET_TAG)) else { continue };
             let fetched = |place: &&'a Place| Some((*place, self.outside(self.staging.get(&place.stored)?)));
             let places = Vec::from_iter(self.missing.iter().filter(|it| it.stored.snapshot == id).filter_map(fetched));
             let Some(folder) = self.staging.spare_folder().filter(|_| !places.is_empty()) else { continue };

@@ -38,7 +38,11 @@ impl<'a> Restore<'a> {
     pub(super) fn create_volumes_and_networks(&mut self) -> Result<()> {
         let is_fetched = |volume: &&Volume| !volume.options.as_ref().is_some_and(|it| self.staging.has_failed(it));
         let volumes: Vec<&Volume> = self.volumes_to_create().into_iter().filter(is_fetched).collect();
-        let networks = self.networks_to_create();
+        let mut networks = self.networks_to_create();
+        // One that gets other addresses comes last, or it might get those of another.
+        networks.sort_by_key(|network| self.rival_of(network).is_some());
+        let has_rival = networks.last().is_some_and(|it| self.rival_of(it).is_some());
+        let site = if has_rival { self.site.in_order() } else { self.site.clone() };
         let mut jobs: Vec<Job> = volumes.iter().map(|volume| self.volume_job(volume)).collect();
         jobs.extend(networks.iter().map(|network| self.network_job(network)));
 
@@ -49,7 +53,7 @@ impl<'a> Restore<'a> {
             .iter()
             .map(|volume| format!("container:volume:{}", volume.name))
             .chain(["container:network".to_owned()]);
-        let batch = self.site.change(format!("create {}", parts.join(" and ")), kit::DOCKER, &jobs)?;
+        let batch = site.change(format!("create {}", parts.join(" and ")), kit::DOCKER, &jobs)?;
         let mut results = self.make(batch.with(|change| change.alters(facets)))?.into_iter();
         for (volume, ended) in volumes.iter().zip(results.by_ref()) {
             if let Some(why) = ended.failure() {
@@ -80,12 +84,16 @@ impl<'a> Restore<'a> {
         Job::new("create_volume_with_options").arg(options).arg(members(&volume_request(volume)))
     }
 
+    /// Returns the name and the subnet of a network that has some of the same addresses here.
+    pub(super) fn rival_of(&self, network: &Network) -> Option<(&String, &String)> {
+        let mut taken = self.docker.networks.iter().flat_map(|it| it.subnets.iter().map(|own| (&it.name, &own.subnet)));
+        taken.find(|(_, taken)| network.subnets.iter().any(|it| overlap(&it.subnet, taken)))
+    }
+
     fn network_job(&self, network: &Network) -> Job {
-        let mut taken =
-            self.docker.networks.iter().flat_map(|it| it.subnets.iter().map(move |subnet| (it, &subnet.subnet)));
-        let rival = taken.find(|(_, taken)| network.subnets.iter().any(|it| overlap(&it.subnet, taken)));
+        let rival = self.rival_of(network);
         if let Some((rival, subnet)) = rival {
-            warn!("the network {} gets other addresses, since {} has {subnet} here", network.name, rival.name);
+            warn!("the network {} gets other addresses, since {rival} has {subnet} here", network.name);
         }
         Job::new("create_network").arg(&network.name).args(network_arguments(network, rival.is_none()))
     }

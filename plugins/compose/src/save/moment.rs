@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use runbook_backup_core::measure::is_transient;
 use runbook_sdk::prelude::*;
 
-use crate::catalog::{Place, PlaceKind};
+use crate::catalog::{Place, PlaceKind, Stack};
 use crate::jobs::{Job, Site, kit};
 use crate::paths::is_in;
-use crate::repository::{MOMENT_TAG, PART_TAG, Repository, restic_error};
+use crate::repository::{CHANGES_TAG, PART_TAG, QUIET_TAG, Repository, TORN_TAG, restic_error};
 use crate::survey::{Picture, folder_name};
 use crate::words::list;
 
@@ -28,7 +28,8 @@ fn groups(picture: &Picture) -> Vec<Group<'_>> {
     for place in catalog.places.iter().filter(|it| it.stored.snapshot.is_empty() && !it.is_excluded && !is_held(it)) {
         let writes = |folders: &BTreeSet<String>| folders.iter().any(|it| is_in(&place.path, it));
         let writers: BTreeMap<_, _> = picture.writers.iter().filter(|(_, it)| writes(&it.folders)).collect();
-        let is_spared = place.kind == PlaceKind::Link || is_transient(&catalog.describe(&place.path));
+        let is_synced = place.stacks.iter().any(|name| catalog.stack(name).is_some_and(Stack::syncs));
+        let is_spared = place.kind == PlaceKind::Link || is_transient(&catalog.describe(&place.path)) && !is_synced;
         if is_spared || writers.is_empty() || writers.values().any(|it| !it.is_paused) {
             continue;
         }
@@ -43,6 +44,11 @@ fn groups(picture: &Picture) -> Vec<Group<'_>> {
         groups.push(group);
     }
     groups
+}
+
+/// True if the night has to [`catch_up`].
+pub(super) fn is_due(picture: &Picture) -> bool {
+    !groups(picture).is_empty()
 }
 
 fn work_folder(picture: &Picture) -> String {
@@ -76,7 +82,7 @@ pub(super) fn watch(host: &Site<'_>, picture: &Picture) -> Result<()> {
     host.change(summary, kit::MOMENT, &[job])?.with(|change| change.repeats().alters(&facet)).run_all().map(drop)
 }
 
-/// Stores what has changed since [`watch`], for the snapshot `night`. Returns the places that it has failed for.
+/// Stores what has changed since [`watch`], for the snapshot `night`. Returns its faults.
 pub(super) fn catch_up(
     host: &Site<'_>,
     repository: &Repository<'_>,
@@ -97,28 +103,29 @@ pub(super) fn catch_up(
     let batch = host.in_order().change("catch up on the files that have changed meanwhile", kit::MOMENT, &jobs)?;
     let results = batch.with(|change| change.repeats().alters([format!("path:{folder}")])).run()?.unwrap_or_default();
 
-    let (mut faults, mut spoilt, mut has_changes) = (Vec::new(), Vec::new(), false);
+    let is_quiet = results.iter().all(|ended| ended.lines.is_empty());
+    let (mut faults, mut spoilt) = (Vec::new(), Vec::new());
+    let mut tags = vec![format!("--tag={PART_TAG}"), format!("--tag={CHANGES_TAG}{night}")];
     for (group, ended) in groups.iter().zip(results) {
         let names = list(&group.containers);
         if let Some(why) = ended.failure() {
             spoilt.extend(keys(group).iter().map(|key| format!("{folder}/moment/{key}")));
+            tags.extend(group.containers.iter().map(|name| format!("--tag={TORN_TAG}{name}")));
             faults.push(format!(
                 "the files of {names} are inconsistent, since they were written to during the copy: {why}. With `hold`, \
                  choose \"stop\" or \"live\" for their stack"
             ));
-        } else if let Some(line) = ended.lines.last() {
-            has_changes = true;
-            line.strip_prefix("paused ").inspect(|time| info!("{names} stood still for {time} ms"));
+        } else if let Some(time) = ended.lines.last().and_then(|line| line.strip_prefix("paused ")) {
+            info!("{names} stood still for {time} ms");
         }
     }
-    if has_changes {
-        let tags = [format!("--tag={PART_TAG}"), format!("--tag={MOMENT_TAG}{night}")];
-        let job = Job::of("use_folder", [&folder]).then("remove_paths").args(spoilt).then("store_changes").args(tags);
-        let job = job.arg(format!("--host={}._moment", repository.key.name));
-        let batch = repository.site.change("save these changes", kit::MOMENT, &[job])?;
-        let results = batch.with(|change| change.repeats().alters([repository.facet()])).run()?.unwrap_or_default();
-        let failed = results.iter().filter(|ended| ended.code != 0);
-        faults.extend(failed.map(|it| format!("the changes during the copy aren't saved: {}", restic_error(it))));
-    }
+    tags.extend(is_quiet.then(|| format!("--tag={QUIET_TAG}")));
+    // Even without changes, only this snapshot tells that the night wasn't cut off.
+    let job = Job::of("use_folder", [&folder]).then("remove_paths").args(spoilt).then("store_changes").args(tags);
+    let job = job.arg(format!("--host={}._moment", repository.key.name));
+    let batch = repository.site.change("save these changes", kit::MOMENT, &[job])?;
+    let results = batch.with(|change| change.repeats().alters([repository.facet()])).run()?.unwrap_or_default();
+    let failed = results.iter().filter(|ended| ended.code != 0);
+    faults.extend(failed.map(|it| format!("the changes during the copy aren't saved: {}", restic_error(it))));
     Ok(faults)
 }

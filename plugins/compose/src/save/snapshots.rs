@@ -9,7 +9,7 @@ use crate::catalog::{Catalog, PlaceKind, data_folder};
 use crate::files;
 use crate::jobs::{Ended, Job, Site, kit};
 use crate::paths::{Skip, exclusions, is_in, literal, outermost};
-use crate::repository::{INCOMPLETE_TAG, PART_TAG, Repository, Snapshots, TAGS, restic_error};
+use crate::repository::{CATCHES_UP_TAG, INCOMPLETE_TAG, PART_TAG, Repository, Snapshots, TAGS, restic_error};
 use crate::survey::{Hold, Picture};
 use crate::words::{list, size};
 
@@ -163,6 +163,7 @@ impl Maker<'_> {
             .arg(format!("--host={name}"))
             .args(tags.iter().map(|tag| format!("--tag={tag}")))
             .args((tags == TAGS && !picture.problems.is_empty()).then(|| format!("--tag={INCOMPLETE_TAG}")))
+            .args((tags == TAGS && super::moment::is_due(picture)).then(|| format!("--tag={CATCHES_UP_TAG}")))
             .args(own_tags.filter(|_| tags == TAGS).map(|tag| format!("--tag={tag}")))
             .args(parent.map(|parent| format!("--parent={}", parent.id)))
             .args(patterns.iter().map(|pattern| format!("--exclude={pattern}")))

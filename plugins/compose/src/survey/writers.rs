@@ -6,7 +6,7 @@ use runbook_backup_core::measure::{find_pattern, is_transient};
 use runbook_sdk::prelude::*;
 
 use super::{Survey, Way};
-use crate::catalog::{Hole, PlaceKind};
+use crate::catalog::{Hole, PlaceKind, Stack};
 use crate::docker::Container;
 use crate::jobs::{Job, kit};
 use crate::paths::is_in;
@@ -37,12 +37,14 @@ impl Survey<'_> {
     /// Adds the holes to each stack: what is excluded, but lies where its containers write.
     pub(super) fn find_holes(&mut self, excluded: &[String]) -> Result<()> {
         let (catalog, mut holes) = (&self.picture.catalog, Vec::new());
-        let is_data = |name: &str| !is_transient(name) && !name.ends_with(".tmp");
         for (stack, folders) in &self.written {
+            let syncs = catalog.stack(stack).is_some_and(Stack::syncs);
+            let is_data = |name: &str| syncs || !is_transient(name) && !name.ends_with(".tmp");
             for folder in folders.iter().filter(|it| catalog.place(it).is_some_and(|it| it.kind == PlaceKind::Folder)) {
                 let inner = excluded.iter().filter(|path| is_in(path, folder));
                 let paths = inner.chain(excluded.iter().any(|path| is_in(folder, path)).then_some(folder));
-                let paths = paths.filter(|path| is_data(&catalog.describe(path)) && !self.is_transient_mount(path));
+                let paths =
+                    paths.filter(|path| is_data(&catalog.describe(path)) && (syncs || !self.is_transient_mount(path)));
                 holes.extend(paths.map(|path| (stack, Hole { path: path.clone(), pattern: None })));
                 let patterns = self.picture.patterns.iter().filter(|it| is_data(it.trim_end_matches(['*', '/'])));
                 holes.extend(patterns.map(|it| (stack, Hole { path: folder.clone(), pattern: Some(it.clone()) })));
