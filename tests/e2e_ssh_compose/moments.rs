@@ -6,7 +6,7 @@ use crate::house::{House, wipe, words};
 
 /// The state of each kind of file, as one line for each.
 const STATE: &str =
-    "cd /srv/app; find data single -printf '%p %y %U %m %l\\n' | sort; cat data/kept data/moved/* single
+    "cd /srv/app; find data single -printf '%p %y %U %m %l\\n' | sort; cat data/kept data/*/inner single
     sqlite3 data/app.db 'select * from t'";
 
 /// The application's work between restic's walk and the end of its snapshot.
@@ -82,7 +82,8 @@ fn a_pause_ends_at_its_limit_even_if_its_job_is_killed() {
     let file = std::fs::read_to_string(house.env.work().join("compose-save.toml")).expect("it was copied");
     house.env.write("compose-save.toml", file.replace("\npause = ", "\npause_limit = \"2s\"\npause = "));
     meanwhile(&house, "date +%N > /srv/app/data/kept");
-    for tar in ["sleep 4", "kill -9 $PPID"] {
+    // The first one only goes on once the watchdog has ended the pause.
+    for tar in ["while docker ps -q -f status=paused | grep -q .; do sleep 0.2; done", "kill -9 $PPID"] {
         house.lab.host("h1").machine().put("/usr/local/bin/tar", format!("#!/bin/sh\n{tar}\n"), 0o755);
         house.exec("compose-save", &[]).code(1).stderr_has("inconsistent");
         docker.wait_for("docker ps -q -f status=running | grep .");

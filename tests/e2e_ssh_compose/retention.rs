@@ -53,7 +53,16 @@ fn old_backups_go_and_all_that_the_others_need_stays() {
     };
     run("plan", &[]).ok().stdout_has("remove 2 backups of nas: 2020-01-01 03:00, 2020-01-03 03:00");
     run("exec", &["--approve", "prune"]).ok();
-    let left = ["01 nas", "01 nas._images", "02 nas", "02 nas.must_be_stopped", "now nas", "now nas.must_be_stopped"];
+    let left = [
+        "01 nas",
+        "01 nas._images",
+        "02 nas",
+        "02 nas._moment",
+        "02 nas.must_be_stopped",
+        "now nas",
+        "now nas._moment",
+        "now nas.must_be_stopped",
+    ];
     assert_eq!(snapshots(&house, &docker), left);
     house.restic(&docker, "check --read-data");
 

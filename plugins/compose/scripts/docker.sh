@@ -211,6 +211,9 @@ hold_container() {
 }
 
 release_containers() {
+  for token in "$notes"/paused-*; do
+    [ ! -e "$token" ] || { xargs docker unpause < "$token" > /dev/null 2>&1 || :; rm -f "$token"; }
+  done
   [ -e "$notes/held" ] || return 0
   stuck=
   while read -r how name; do

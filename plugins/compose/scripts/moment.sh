@@ -6,7 +6,7 @@
 #   early/, paused/   for a folder: files.tar, the `names` of all its entries, and the `others` that aren't its own
 #   file              the copy of a file
 #   dump, about       the dump of a database
-# shellcheck disable=SC2154 # jobs.sh sets $scratch.
+# shellcheck disable=SC2154 # jobs.sh sets $notes and $scratch.
 export LC_ALL=C
 
 use_folder() { work=$1; }
@@ -19,8 +19,11 @@ watch_item() {
   shift
   mkdir -p "$list"
   printf '%s\n' "$@" > "$list/arguments"
-  [ -e "$list/before" ] || list_item "$list" > "$list/before" 2> /dev/null || :
+  # Of an item that comes later, everything counts as changed.
+  if [ -e "$work/watched" ]; then : >> "$list/before"; else list_item "$list" > "$list/before" 2> /dev/null || :; fi
 }
+
+end_watching() { : > "$work/watched"; }
 
 # Prints `VERSION TYPE//NAME` and a null byte for each entry: LIST
 list_item() (
@@ -88,22 +91,21 @@ finish_copy() {
   rm -f "$copy"/live*
 }
 
-end_pause() {
-  # shellcheck disable=SC2086 # Each name is a word.
-  docker unpause $paused > /dev/null 2>&1 || :
-  kill -- "-$watchdog" 2> /dev/null || kill "$watchdog" 2> /dev/null || :
-}
+# Ends the pause that a note names, unless its job does so in time: SECONDS NOTE
+# shellcheck disable=SC2016 # Its own shell expands them.
+watchdog='for _ in $(seq "$1"); do sleep 1; [ -e "$2" ] || exit 0; done; names=$(cat "$2"); rm "$2" && docker unpause $names'
 
 # Pauses those of the containers that run, for some seconds at most, whatever happens to this shell: SECONDS NAME...
 begin_pause() {
-  limit=$1
+  limit=$1 token=$notes/paused-$(date +%s%N)
   shift
   docker ps --filter status=running --format '{{.Names}}' > "$scratch"
   paused=$(grep -xF "$(printf '%s\n' "$@")" "$scratch") || return 0
-  rm -f "$work/late"
-  # shellcheck disable=SC2016,SC2086 # The inner shell expands them, and each name is a word.
-  setsid sh -c 'sleep "$1"; touch "$2"; shift 2; docker unpause "$@"' sh "$limit" "$work/late" $paused > /dev/null 2>&1 3>&- &
-  watchdog=$!
+  printf '%s\n' "$paused" > "$token"
+  printf '%s\n' "$watchdog" > "$work/watchdog"
+  # As a unit, it outlives the end of a login's session, or of a job on this host.
+  set -- /bin/sh "$work/watchdog" "$limit" "$token"
+  systemd-run --quiet --collect "--setenv=PATH=$PATH" "$@" 2> /dev/null || (setsid "$@" > /dev/null 2>&1 3>&- &)
   trap end_pause EXIT
   trap 'exit 143' HUP INT TERM
   began=$(date +%s%N)
@@ -111,10 +113,19 @@ begin_pause() {
   docker pause $paused > /dev/null
 }
 
+end_pause() {
+  # shellcheck disable=SC2086 # Each name is a word.
+  docker unpause $paused > /dev/null 2>&1 || :
+  rm -f "$token"
+}
+
+is_late() { [ -n "$paused" ] && [ ! -e "$token" ]; }
+
 # catch_up SECONDS CONTAINERS KEY...: prints the milliseconds of the pause, if it needs one.
 catch_up() {
   limit=$1 containers=$2 bytes=0 count=0
   shift 2
+  [ -e "$work/watched" ] || fail "the lists from before the copy are gone"
   for key; do
     has_changed "$work/lists/$key" || continue
     bytes=$((bytes + $(changed_bytes "$work/lists/$key")))
@@ -132,10 +143,10 @@ catch_up() {
   # shellcheck disable=SC2086 # Each name is a word.
   begin_pause "$limit" $containers
   for key; do
-    [ -e "$work/late" ] || copy_changes "$key" paused
+    is_late || copy_changes "$key" paused
   done
   if [ -n "$paused" ]; then
-    [ ! -e "$work/late" ] || fail "its changes weren't copied within $limit seconds"
+    ! is_late || fail "its changes weren't copied within $limit seconds"
     trap - EXIT
     end_pause
     echo "paused $((($(date +%s%N) - began) / 1000000))"

@@ -79,7 +79,10 @@ pub(super) fn watch(host: &Site<'_>, picture: &Picture) -> Result<()> {
         "list the files of {}, to catch up on their changes in a pause",
         list(groups.iter().flat_map(|it| &it.containers))
     );
-    host.change(summary, kit::MOMENT, &[job])?.with(|change| change.repeats().alters(&facet)).run_all().map(drop)
+    host.change(summary, kit::MOMENT, &[job.then("end_watching")])?
+        .with(|change| change.repeats().alters(&facet))
+        .run_all()
+        .map(drop)
 }
 
 /// Stores what has changed since [`watch`], for the snapshot `night`. Returns its faults.
