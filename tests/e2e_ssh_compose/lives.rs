@@ -163,9 +163,9 @@ impl<'a> Life<'a> {
                 self.night(&APPS, "", &[]);
                 self.sh(&format!("clear_away {app}; rm -r /srv/{app}"));
             }
-            // The registry can't be reached, so only the files come back.
+            // No image arrives, so only the files come back.
             1 => {
-                self.sh("printf '#!/bin/sh\\n[ $1 != pull ] && exec /usr/bin/docker \"$@\"\\n' | install /dev/stdin /usr/local/bin/docker");
+                self.sh("printf '#!/bin/sh\\n[ $1 != pull ] && [ $1 != load ] && exec /usr/bin/docker \"$@\"\\n' | install /dev/stdin /usr/local/bin/docker");
                 self.house.exec("compose-host", &[]).code(1);
                 self.sh("rm /usr/local/bin/docker");
                 self.night(&APPS, "", &[]);

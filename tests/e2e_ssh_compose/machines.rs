@@ -128,3 +128,18 @@ fn odd_files_and_other_engines_are_named() {
     house.exec("compose-save", &[r#"except=["podman"]"#]).ok();
     docker.sudo("rm /opt/conmon");
 }
+
+#[test]
+fn a_stack_that_comes_late_gets_its_fixed_address_and_is_not_forgotten() {
+    let house = House::new();
+    let docker = house.start_nas("h1");
+    docker.sh("docker network create --subnet 203.0.113.0/24 web");
+    let shared = "networks: {web: {external: true}}";
+    start(&docker, "proxy", "networks: {web: {ipv4_address: 203.0.113.2}}", shared);
+    start(&docker, "blog", "networks: [web]", shared);
+    house.exec("compose-save", &[]).ok();
+    docker.sh("docker rm -f proxy blog; cd /srv/blog; docker compose up -d; cd ../proxy; ! docker compose up -d");
+    house.exec("compose-save", &[]).ok().stderr_has("proxy ran before");
+    house.exec("compose-host", &[]).ok();
+    docker.sh("docker exec proxy ip addr | grep 203.0.113.2/; docker exec proxy ping -c 1 blog");
+}

@@ -174,3 +174,18 @@ fn a_server_that_has_never_been_dumped_is_saved_as_files() {
     house.exec("compose-host", &[]).ok();
     oracle.assert_recovered(&house, &docker);
 }
+
+#[test]
+fn a_container_that_did_not_start_after_its_stop_is_started_the_next_night() {
+    let house = House::new();
+    let docker = start_app(&house);
+    let broken = "#!/bin/sh\n[ $1 != start ] && exec /usr/bin/docker \"$@\"\n";
+    house.lab.host("h1").machine().put("/usr/local/bin/docker", broken, 0o755);
+    house.exec("compose-save", &[r#"hold={"app": "stop"}"#]).code(1);
+    house.exec("compose-save", &[]).code(1).stderr_has("don't start again");
+    docker.sudo("rm /usr/local/bin/docker");
+    house.exec("compose-save", &[]).ok();
+    wipe(&docker);
+    house.exec("compose-host", &[]).ok();
+    assert_eq!(docker.sh("docker ps --format '{{.Names}}'"), "app-app-1");
+}

@@ -183,6 +183,14 @@ post_to_docker() {
 # connect_network NETWORK CONTAINER OPTION...
 connect_network() { docker network connect "$@" 2> "$scratch" || grep -q already "$scratch" || fail "$(cat "$scratch")"; }
 
+# make_way NETWORK CONTAINER OPTION...: takes a container off a network until the job ends. It then gets another address.
+make_way() {
+  echo "$*" >> "$scratch.away"
+  trap 'xargs -L 1 docker network connect < "$scratch.away"' EXIT
+  trap 'exit 143' HUP INT TERM
+  docker network disconnect "$1" "$2"
+}
+
 start_containers() { docker start "$@" > /dev/null; }
 
 stop_containers() { docker stop "$@" > /dev/null; }
@@ -210,6 +218,11 @@ hold_container() {
   docker "$1" "$2" > /dev/null
 }
 
+is_removed() { names=$(docker ps --all --format '{{.Names}}') && ! printf '%s\n' "$names" | grep -qxF "$1"; }
+
+# Prints something if an earlier night has left containers stopped or paused.
+look_held() { cat "$notes/held" "$notes"/paused-* 2> /dev/null || :; }
+
 release_containers() {
   for token in "$notes"/paused-*; do
     [ ! -e "$token" ] || { xargs docker unpause < "$token" > /dev/null 2>&1 || :; rm -f "$token"; }
@@ -218,9 +231,11 @@ release_containers() {
   stuck=
   while read -r how name; do
     [ "$how" != pause ] || docker unpause "$name" > /dev/null 2>&1 || :
-    docker start "$name" > /dev/null || stuck="$stuck $name"
+    docker start "$name" > /dev/null || is_removed "$name" || stuck="$stuck $name"
   done < "$notes/held"
-  rm "$notes/held"
+  # The next night tries them again.
+  # shellcheck disable=SC2086 # Each name is a word.
+  if [ -z "$stuck" ]; then rm "$notes/held"; else printf 'stop %s\n' $stuck | sort -u > "$notes/held"; fi
   [ -z "$stuck" ] || fail "these containers were stopped for the backup, and don't start again:$stuck"
 }
 

@@ -131,7 +131,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Restored> {
         return Ok(Restored { checks, by_hand, ..restored });
     }
     let mut restore = Restore::new(&host, &repository, (&all, &backup), &catalog, &wanted.choice, None)?;
-    restore.run()?;
+    // A plan may end early, since the rest depends on what it hasn't done.
+    restore.run().inspect_err(|_| restore.problems.iter().for_each(|problem| warn!("{problem}")))?;
     if is_outdated && !restore.is_plan {
         return Err(Error::unknown("nothing is missing today, but earlier steps change the host"));
     }

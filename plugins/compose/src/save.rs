@@ -20,7 +20,7 @@ use crate::catalog::earlier::{Earlier, Findings};
 use crate::catalog::{Catalog, SavedImages, data_folder};
 use crate::docker::Docker;
 use crate::files::Mounts;
-use crate::jobs::{Ended, Job, Site, kit};
+use crate::jobs::{Ended, Job, NOTES, Site, kit};
 use crate::paths::is_below;
 use crate::repository::{Repository, Snapshot, Snapshots, backups, read_catalog, seconds_now, wanted_with_key};
 use crate::restore::notes::Notes;
@@ -78,13 +78,15 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
 
     let [a, b, c, d, e] = Docker::jobs();
     let last_backup = Job::new("look_note").arg("last-backup");
-    let looks = [Repository::snapshots_job(), a, b, c, d, e, Mounts::job(), Notes::job(), last_backup];
-    let [snapshots, a, b, c, d, e, mounts, notes, last_backup] = repository.site.look_at(looks)?;
+    let looks =
+        [Repository::snapshots_job(), a, b, c, d, e, Mounts::job(), Notes::job(), last_backup, Job::new("look_held")];
+    let [snapshots, a, b, c, d, e, mounts, notes, last_backup, held] = repository.site.look_at(looks)?;
     let snapshots = repository.snapshots_if_any(&snapshots)?;
-    let (docker, mounts, notes) = (Docker::read([a, b, c, d, e])?, Mounts::read(mounts)?, Notes::read(notes)?);
+    let (mut docker, mounts, notes) = (Docker::read([a, b, c, d, e])?, Mounts::read(mounts)?, Notes::read(notes)?);
     if let Some(path) = notes.unfinished_move() {
         fail!("a recovery broke off while it restored {path}: {FINISH}");
     }
+    let stuck = if held.lines.is_empty() { None } else { release(&host, &mut docker)? };
     let is_new = snapshots.is_none();
     let snapshots = snapshots.unwrap_or_default();
     let (last, mut ledger) = last_night(&repository, &snapshots, last_backup)?;
@@ -106,6 +108,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
     let mut picture = survey(&host, &docker, &mounts, &wishes)?;
     (picture.catalog.pauses, picture.catalog.saved_images) = (pauses, saved_images);
     picture.pause_limit = wanted.pause_limit.duration().as_secs().max(1);
+    picture.problems.extend(stuck);
     warn_of_choices(&wanted, &mut picture);
     (picture.catalog.ledger, picture.catalog.notes) = (ledger, notes.keys.len());
     let still_there = earlier.map(|it| still_there(&host, it, &picture)).transpose()?.unwrap_or_default();
@@ -179,6 +182,17 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
     }
     let stacks = picture.catalog.stacks.into_iter().filter(|it| it.as_of.is_none()).map(|stack| stack.name).collect();
     Ok(Saved { snapshot: made.id, stacks, added: made.added, not_saved })
+}
+
+/// Starts the containers that an earlier night has left standing. Returns the complaint if some don't start.
+fn release(host: &Site<'_>, docker: &mut Docker) -> Result<Option<String>> {
+    let batch =
+        host.change("start what the last backup has left stopped", kit::DOCKER, &[Job::new("release_containers")])?;
+    let Some(results) = batch.with(|change| change.repeats().alters([format!("path:{NOTES}")])).run()? else {
+        return Ok(None);
+    };
+    docker.refresh(host)?;
+    Ok(results.iter().find_map(Ended::failure))
 }
 
 /// Returns the earlier places that no stack names any more, but that have data inside a place of tonight.

@@ -191,6 +191,7 @@ pub(crate) fn survey(site: &Site<'_>, docker: &Docker, mounts: &Mounts, wishes: 
     survey.find_places()?;
     survey.look_inside()?;
     survey.note_mounts();
+    survey.remember_unstarted();
     Ok(survey.picture)
 }
 

@@ -364,7 +364,7 @@ impl<'a> Restore<'a> {
                         .map(|it| self.container_now(unit.stack, it).map_or(&it.name, |now| &now.name)),
                 ),
             };
-            let jobs: Vec<Job> = wave.iter().map(job).collect();
+            let jobs: Vec<Job> = wave.iter().map(|unit| self.free_addresses(unit).and(job(unit))).collect();
             let (mut filters, mut created) = (Vec::new(), Vec::new());
             for unit in &wave {
                 let own =

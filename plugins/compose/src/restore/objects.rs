@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use runbook_sdk::prelude::*;
 
 use super::Restore;
+use super::order::Unit;
 use crate::catalog::Volume;
 use crate::docker::{Network, PROJECT_LABEL};
 use crate::jobs::{Job, kit};
@@ -82,6 +83,23 @@ impl<'a> Restore<'a> {
         };
         // Options may have a password, so they don't go on a command line.
         Job::new("create_volume_with_options").arg(options).arg(members(&volume_request(volume)))
+    }
+
+    /// Returns the calls that take a unit's fixed addresses from restored containers that have got them by chance.
+    pub(super) fn free_addresses(&self, unit: &Unit<'a>) -> Job {
+        let mut job = Job::default();
+        for fixed in unit.containers.iter().flat_map(|it| &it.networks).filter(|it| !it.ipv4.is_empty()) {
+            for now in self.catalog.containers().filter_map(|(stack, saved)| self.container_now(stack, saved)) {
+                let own =
+                    now.networks.get(&fixed.network).filter(|it| it.address == fixed.ipv4 && it.fixed.ipv4.is_empty());
+                let Some(own) = own else { continue };
+                job = job
+                    .then("make_way")
+                    .args([&fixed.network, &now.name])
+                    .args(own.aliases.iter().map(|it| format!("--alias={it}")));
+            }
+        }
+        job
     }
 
     /// Returns the name and the subnet of a network that has some of the same addresses here.

@@ -22,7 +22,6 @@ impl<'a> Restore<'a> {
             let (own_unit, other_unit) = (unit(own), unit(other));
             own_unit.needs(&other_unit)
                 || own_unit.may_use(&other_unit)
-                || own_unit.may_take_address(&other_unit)
                 || places(own).any(|a| places(other).any(|b| overlap(a, b)))
         };
         while let Some(at) = small.iter().position(|own| large.iter().any(|other| waits_for(own, other))) {

@@ -257,7 +257,17 @@ impl<'a> Restore<'a> {
         parts.extend((!others.is_empty()).then(|| crate::words::count(others.len(), "image")));
 
         let jobs: Vec<Job> = fetches.iter().map(|fetch| fetch.job.clone()).chain(others.iter().cloned()).collect();
-        let batch = self.repository.site.long_change(format!("fetch {}", parts.join(", and ")), kit::DOCKER, &jobs)?;
+        let mut summary = format!("fetch {}", parts.join(", and "));
+        if !self.later.is_empty() {
+            let large =
+                self.catalog.places.iter().filter(|it| it.stacks.iter().any(|it| self.later.contains(it.as_str())));
+            summary = format!(
+                "{summary}; {} of {} come afterwards",
+                size(large.map(|it| it.stored.bytes).sum()),
+                list(&self.later)
+            );
+        }
+        let batch = self.repository.site.long_change(summary, kit::DOCKER, &jobs)?;
         let is_trial = self.trial.is_some();
         let batch = batch
             .with(|change| if is_trial { change.repeats() } else { change.alters(&roots).alters(["container:image"]) });

@@ -50,7 +50,7 @@ pub(super) fn write(
     let change = |summary: &str, kit, jobs: &[Job]| {
         host.change(summary, kit, jobs)?.with(|it| it.repeats().alters(facets.clone())).run()
     };
-    let mut prepare = Job::new("release_containers").then("remove_paths").args(&*own_folders);
+    let mut prepare = Job::new("remove_paths").args(&*own_folders);
     prepare.add("make_private_folder", [NOTES]);
     own_folders.iter().for_each(|folder| prepare.add("make_private_folder", [folder]));
     prepare.add("save_settings", [join(&own_folders[0], "settings")]);

@@ -75,10 +75,7 @@ impl Survey<'_> {
                     self.hold(&stack, container);
                 }
                 // A paused one stands still already, and one that `compose run` has made is a client.
-                _ if stands_still => {
-                    self.add_writer(&stack, container);
-                    continue;
-                }
+                _ if stands_still => continue,
                 _ if way.map_or(has_database, |way| way == Way::Stop) && !container.is_one_off() => {
                     self.hold(&stack, container)
                 }

@@ -34,6 +34,24 @@ impl Survey<'_> {
         }
     }
 
+    /// Keeps what the last night knew of containers that ran then, and have been made anew without ever starting.
+    pub(super) fn remember_unstarted(&mut self) {
+        for stack in &mut self.picture.catalog.stacks {
+            let Some(before) = self.wishes.earlier.and_then(|it| it.stack(&stack.name)) else { continue };
+            for saved in &mut stack.containers {
+                let is_new = self.docker.container(&saved.name).is_some_and(|it| it.status == "created");
+                let Some(old) = before.containers.iter().find(|it| is_new && it.runs && it.name == saved.name) else {
+                    continue;
+                };
+                (saved.runs, saved.ports) = (true, old.ports.clone());
+                stack.holes.extend(before.holes.iter().cloned());
+                self.picture
+                    .warnings
+                    .push(format!("{} ran before, and hasn't started since it was made anew", saved.name));
+            }
+        }
+    }
+
     /// Adds the holes to each stack: what is excluded, but lies where its containers write.
     pub(super) fn find_holes(&mut self, excluded: &[String]) -> Result<()> {
         let (catalog, mut holes) = (&self.picture.catalog, Vec::new());
