@@ -111,8 +111,6 @@ def run(runs: int, gigabytes: int, wanted: str | None) -> bool:
         prepare(max(sizes, default=10**9))
         small = {str(n): small_stacks(n, runs, [Tool(t) for t in names if t != "restic"]) for n in counts}
         report(f"Stacks with 5 MB and an SQLite file each, nightly backup and recovery, {runs} runs", "stacks", small)
-        if sizes and {"runbook", "careful"} <= set(names):
-            mixed_stacks(2 if SMOKE else 10, max(sizes), runs)
         # runbook does the same in both workloads, so a smoke run needs it only once.
         names = ["restic"] if SMOKE else [name for name in names if name in ("runbook", "restic")]
         many_files(100 if SMOKE else 200_000, runs, [Tool(name) for name in names])
@@ -122,6 +120,18 @@ def run(runs: int, gigabytes: int, wanted: str | None) -> bool:
     finally:
         shutil.rmtree(FOLDER, ignore_errors=True)
     return not any(tool.wrong for tools in [*small.values(), *large.values()] for tool in tools)
+
+
+def run_mixed(runs: int, gigabytes: int) -> bool:
+    """Measures and prints the recovery of small stacks beside a large one."""
+    size = 1_000_000 if SMOKE else gigabytes * 10**9
+    shutil.rmtree(FOLDER, ignore_errors=True)
+    try:
+        prepare(size)
+        mixed_stacks(2 if SMOKE else 10, size, runs)
+    finally:
+        shutil.rmtree(FOLDER, ignore_errors=True)
+    return True
 
 
 def prepare(size: int) -> None:

@@ -189,3 +189,25 @@ fn a_container_that_did_not_start_after_its_stop_is_started_the_next_night() {
     house.exec("compose-host", &[]).ok();
     assert_eq!(docker.sh("docker ps --format '{{.Names}}'"), "app-app-1");
 }
+
+#[test]
+fn a_renamed_folder_is_caught_up_and_a_synced_hole_needs_all_of_its_files() {
+    let house = House::new();
+    house.lab.publish("busybox", "syncthing:1");
+    let docker = start_app(&house);
+    docker.sudo(
+        r#"cd /srv/app; sed -i s/busy:1/syncthing:1/ compose.yaml; docker compose up -d; touch data/a.mkv data/b.mkv
+         for n in $(seq 99); do seq 999 > data/folder/$n; done
+         sed -i '1a case $* in *--tag=compose\\ *) mv /srv/app/data/folder /srv/away ;; esac' /usr/bin/restic"#,
+    );
+    meanwhile(&house, "mv /srv/away /srv/app/data/moved");
+    house.exec("compose-save", &[r#"exclude=["*.mkv"]"#]).ok();
+    let saved = docker.sudo(STATE);
+    wipe(&docker);
+    house.exec("compose-host", &[]).code(1).stderr_has("*.mkv");
+    docker.sudo("touch /srv/app/data/a.mkv");
+    house.env.run(&["resume"]).code(1).stderr_has("Only 1 of its 2 files");
+    docker.sudo("touch /srv/app/data/b.mkv");
+    house.env.run(&["resume"]).ok();
+    assert_eq!(docker.sudo(STATE), saved);
+}

@@ -300,8 +300,10 @@ look_registry_has() {
   grep -q '^HTTP/1.. 200' "$scratch.answer" || timeout 60 docker manifest inspect "$1" > /dev/null
 }
 
-# look_has_match FOLDER PATTERN: prints a path that matches.
-look_has_match() { [ ! -d "$1" ] || find -H "$1" -path "$2" -printf 'match\n' -quit; }
+# look_matches FOLDER PATTERN MOST: counts the files that match, or are in a folder that does.
+look_matches() {
+  { [ ! -d "$1" ] || find -H "$1" ! -type d \( -path "$2" -o -path "$2/*" \) -printf x; } | head -c "$3" | wc -c
+}
 
 # save_image ID OPTION...: makes a snapshot of an image.
 save_image() {

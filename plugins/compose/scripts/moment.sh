@@ -52,7 +52,8 @@ has_changed() {
   [ -s "$1/changed" ]
 }
 
-changed_bytes() { cut -z -d ' ' -f 1 "$1/changed" | tr '\0' '\n' | awk -F : '{ sum += $3 } END { printf "%.0f", sum }'; }
+# Prints the number and the bytes of the changed files: LIST
+sum_changes() { sed -zn 's|^[^ ]*:\([0-9]*\) f//.*|\1|p' "$1/changed" | tr '\0' '\n' | awk '{ sum += $1 } END { printf "%d %.0f", NR, sum }'; }
 
 # copy_changes KEY early|paused
 copy_changes() {
@@ -121,17 +122,18 @@ end_pause() {
 
 is_late() { [ -n "$paused" ] && [ ! -e "$token" ]; }
 
-# catch_up SECONDS CONTAINERS KEY...: prints the milliseconds of the pause, if it needs one.
+# catch_up SECONDS CONTAINERS KEY...: prints `KEY FILES BYTES` for each changed item, and then the milliseconds of the pause.
 catch_up() {
   limit=$1 containers=$2 bytes=0 count=0
   shift 2
   [ -e "$work/watched" ] || fail "the lists from before the copy are gone"
   for key; do
     has_changed "$work/lists/$key" || continue
-    bytes=$((bytes + $(changed_bytes "$work/lists/$key")))
+    amount=$(sum_changes "$work/lists/$key")
+    bytes=$((bytes + ${amount#* }))
     read -r kind < "$work/lists/$key/arguments"
     # A dump fits files that haven't changed since before it.
-    [ "$kind" = database ] || count=$((count + 1))
+    [ "$kind" = database ] || { count=$((count + 1)); echo "$key $amount"; }
   done
   [ $count != 0 ] || return 0
   [ $((2 * bytes + 100000000)) -lt "$(look_free "$work")" ] || fail "$work lacks the room for $((bytes / 1000000)) MB of changes"
@@ -152,7 +154,6 @@ catch_up() {
     echo "paused $((($(date +%s%N) - began) / 1000000))"
   fi
   for key; do finish_copy "$key"; done
-  [ -n "$paused" ] || echo copied
 }
 
 # store_changes OPTION...

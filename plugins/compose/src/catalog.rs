@@ -85,6 +85,8 @@ pub(crate) struct Hole {
     pub(crate) path: String,
     /// If there is one, only the files below `path` that match it.
     pub(crate) pattern: Option<String>,
+    /// The number of files that fill it. They're only counted for a stack that syncs; for others, one is enough.
+    pub(crate) files: u64,
 }
 
 impl Hole {

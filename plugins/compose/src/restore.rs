@@ -324,8 +324,8 @@ impl<'a> Restore<'a> {
         volumes: &BTreeSet<String>,
     ) -> Result<()> {
         self.fetch_with_images(fetches)?;
-        self.check_arrivals()?;
         self.apply_changes()?;
+        self.check_arrivals()?;
         self.stop_users(loads)?;
         self.empty_torn_servers(loads)?;
         self.create_volumes_and_networks()?;

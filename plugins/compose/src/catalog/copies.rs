@@ -82,7 +82,9 @@ impl Catalog {
     /// Takes the night's own copies of the items that these words name, whatever they lack.
     pub(crate) fn accept(&mut self, words: &[String]) -> Result<()> {
         let is_hole = |word: &String| self.stacks.iter().flat_map(|it| &it.holes).any(|it| it.name(self) == *word);
-        let words = &Vec::from_iter(words.iter().filter(|word| !is_hole(word)).cloned());
+        let is_left_out =
+            |word: &String| is_hole(word) || self.left_out.iter().any(|it| it.what == *word && it.stacks.is_empty());
+        let words = &Vec::from_iter(words.iter().filter(|word| !is_left_out(word)).cloned());
         let names = |word: &&String| self.ledger.items.iter().any(|(name, it)| it.is_named(name, &[(*word).clone()]));
         if let Some(wrong) = words.iter().find(|word| !names(word)) {
             fail!("`accept` names {wrong}, which isn't in the backup");

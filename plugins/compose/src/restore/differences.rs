@@ -6,7 +6,7 @@ use runbook_sdk::prelude::*;
 
 use super::Restore;
 use super::objects::network_arguments;
-use crate::catalog::{Container, Place, SYSTEM, Stack, data_folder};
+use crate::catalog::{Container, Hole, Place, SYSTEM, Stack, data_folder};
 use crate::docker::Network;
 use crate::files::Contents;
 use crate::host::Host;
@@ -27,13 +27,19 @@ impl<'a> Restore<'a> {
         let place = |path: &str| self.destination(path).unwrap_or_else(|| path.to_owned());
         let jobs = Vec::from_iter(holes.iter().map(|(_, hole)| hole.job(&place(&hole.path))));
         for ((stack, hole), ended) in holes.into_iter().zip(self.site.look(kit::DOCKER, &jobs)?) {
-            if ended.ok()?.is_empty() {
+            let found = Hole::count(ended)?;
+            if found < hole.files {
+                let part = if found > 0 {
+                    format!(" Only {found} of its {} files are here.", hole.files)
+                } else {
+                    String::new()
+                };
                 let (stack, name) = (&stack.name, hole.name(self.catalog));
                 let accept = json!([self.choice.accept.clone(), vec![name.clone()]].concat());
                 self.hold_up(
                     stack,
                     format!(
-                        "{stack} wrote to {name}, which was excluded from the backup. It may take those files for deleted, \
+                        "{stack} wrote to {name}, which was excluded from the backup.{part} It may take those files for deleted, \
                          and delete them on other devices, too. Put them there, and resume. To start it without them, run \
                          this again with --var 'accept={accept}'"
                     ),

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use runbook_backup_core::measure::is_transient;
+use runbook_backup_core::measure::{Amount, is_transient};
 use runbook_sdk::prelude::*;
 
 use crate::catalog::{Place, PlaceKind, Stack};
@@ -85,16 +85,17 @@ pub(super) fn watch(host: &Site<'_>, picture: &Picture) -> Result<()> {
         .map(drop)
 }
 
-/// Stores what has changed since [`watch`], for the snapshot `night`. Returns its faults.
+/// Stores what has changed since [`watch`], for the snapshot `night`. Returns its faults, and the amounts that have
+/// changed, by their items' keys.
 pub(super) fn catch_up(
     host: &Site<'_>,
     repository: &Repository<'_>,
     picture: &Picture,
     night: &str,
-) -> Result<Vec<String>> {
+) -> Result<(Vec<String>, BTreeMap<String, Amount>)> {
     let (groups, folder) = (groups(picture), work_folder(picture));
     if groups.is_empty() {
-        return Ok(Vec::new());
+        return Ok(Default::default());
     }
     let keys = |group: &Group<'_>| Vec::from_iter(group.places.iter().map(|it| folder_name(&it.stored.path)));
     let job = |group: &Group<'_>| {
@@ -106,6 +107,13 @@ pub(super) fn catch_up(
     let batch = host.in_order().change("catch up on the files that have changed meanwhile", kit::MOMENT, &jobs)?;
     let results = batch.with(|change| change.repeats().alters([format!("path:{folder}")])).run()?.unwrap_or_default();
 
+    let amount = |line: &String| match line.split(' ').collect::<Vec<_>>()[..] {
+        [key, files, bytes] => {
+            Some((key.to_owned(), Amount { files: files.parse().ok()?, bytes: bytes.parse().ok()? }))
+        }
+        _ => None,
+    };
+    let changed = results.iter().filter(|it| it.code == 0).flat_map(|it| &it.lines).filter_map(amount).collect();
     let is_quiet = results.iter().all(|ended| ended.lines.is_empty());
     let (mut faults, mut spoilt) = (Vec::new(), Vec::new());
     let mut tags = vec![format!("--tag={PART_TAG}"), format!("--tag={CHANGES_TAG}{night}")];
@@ -130,5 +138,5 @@ pub(super) fn catch_up(
     let results = batch.with(|change| change.repeats().alters([repository.facet()])).run()?.unwrap_or_default();
     let failed = results.iter().filter(|ended| ended.code != 0);
     faults.extend(failed.map(|it| format!("the changes during the copy aren't saved: {}", restic_error(it))));
-    Ok(faults)
+    Ok((faults, changed))
 }

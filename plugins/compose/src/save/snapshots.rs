@@ -1,7 +1,8 @@
 //! Makes the snapshots of a backup: one for each stack that has to be stopped, and then the one with the catalog.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use runbook_backup_core::measure::Amount;
 use runbook_sdk::prelude::*;
 
 use crate::catalog::copies::Copies;
@@ -10,7 +11,7 @@ use crate::files;
 use crate::jobs::{Ended, Job, Site, kit};
 use crate::paths::{Skip, exclusions, is_in, literal, outermost};
 use crate::repository::{CATCHES_UP_TAG, INCOMPLETE_TAG, PART_TAG, Repository, Snapshots, TAGS, restic_error};
-use crate::survey::{Hold, Picture};
+use crate::survey::{Hold, Picture, folder_name};
 use crate::words::{list, size};
 
 /// A snapshot that has been made.
@@ -45,10 +46,10 @@ pub(super) fn make(
         made_parts.extend(maker.make_part(&stack, picture)?);
     }
     let Some(mut made) = maker.make_main(picture, good)? else { return Ok(None) };
-    let mut lacks = super::moment::catch_up(host, repository, picture, &made.id)?;
-    lacks.extend(maker.compare(&made, "", &picture.catalog)?);
+    let (mut lacks, changed) = super::moment::catch_up(host, repository, picture, &made.id)?;
+    lacks.extend(maker.compare(&made, "", &picture.catalog, &changed)?);
     for mut part in made_parts {
-        lacks.extend(maker.compare(&part, &part.id, &picture.catalog)?);
+        lacks.extend(maker.compare(&part, &part.id, &picture.catalog, &changed)?);
         made.added += part.added;
         made.unread.append(&mut part.unread);
     }
@@ -171,7 +172,13 @@ impl Maker<'_> {
     }
 
     /// Says what a snapshot lacks of the places that refer to it as `id`. It's only listed if restic's count differs.
-    fn compare(&self, made: &Made, id: &str, catalog: &Catalog) -> Result<Vec<String>> {
+    fn compare(
+        &self,
+        made: &Made,
+        id: &str,
+        catalog: &Catalog,
+        changed: &BTreeMap<String, Amount>,
+    ) -> Result<Vec<String>> {
         let places = Vec::from_iter(catalog.places.iter().filter(|it| it.stored.snapshot == id));
         let record = |path: &str| catalog.ledger.items.get(&catalog.describe(path)).filter(|it| it.good.is_none());
         let files = places.iter().filter_map(|place| record(&place.path)).map(|it| it.measure.all.files);
@@ -181,6 +188,12 @@ impl Maker<'_> {
         let amounts =
             self.repository.amounts(&made.id, &Vec::from_iter(places.iter().map(|it| it.stored.path.as_str())))?;
         let lacks = places.iter().zip(amounts).filter_map(|(place, amount)| {
+            // restic misses a folder that is renamed meanwhile, and the night's changes have it.
+            let late = changed.get(&folder_name(&place.stored.path)).copied().unwrap_or_default();
+            let amount = Amount {
+                files: amount.files.saturating_add(late.files),
+                bytes: amount.bytes.saturating_add(late.bytes),
+            };
             let shortfall = record(&place.path)?.expected()?.shortfall(amount)?;
             Some(format!("of {}, the snapshot has only {shortfall}", catalog.describe(&place.path)))
         });

@@ -8,7 +8,7 @@ use runbook_sdk::prelude::*;
 use super::{Survey, Way};
 use crate::catalog::{Hole, PlaceKind, Stack};
 use crate::docker::Container;
-use crate::jobs::{Job, kit};
+use crate::jobs::{Ended, Job, kit};
 use crate::paths::is_in;
 
 /// Ports from here on are chosen by chance.
@@ -57,24 +57,25 @@ impl Survey<'_> {
         let (catalog, mut holes) = (&self.picture.catalog, Vec::new());
         for (stack, folders) in &self.written {
             let syncs = catalog.stack(stack).is_some_and(Stack::syncs);
+            let files = if syncs { u32::MAX.into() } else { 1 };
             let is_data = |name: &str| syncs || !is_transient(name) && !name.ends_with(".tmp");
             for folder in folders.iter().filter(|it| catalog.place(it).is_some_and(|it| it.kind == PlaceKind::Folder)) {
                 let inner = excluded.iter().filter(|path| is_in(path, folder));
                 let paths = inner.chain(excluded.iter().any(|path| is_in(folder, path)).then_some(folder));
                 let paths =
                     paths.filter(|path| is_data(&catalog.describe(path)) && (syncs || !self.is_transient_mount(path)));
-                holes.extend(paths.map(|path| (stack, Hole { path: path.clone(), pattern: None })));
+                holes.extend(paths.map(|path| (stack, Hole { path: path.clone(), pattern: None, files })));
                 let patterns = self.picture.patterns.iter().filter(|it| is_data(it.trim_end_matches(['*', '/'])));
-                holes.extend(patterns.map(|it| (stack, Hole { path: folder.clone(), pattern: Some(it.clone()) })));
+                holes.extend(
+                    patterns.map(|it| (stack, Hole { path: folder.clone(), pattern: Some(it.clone()), files })),
+                );
             }
         }
         let jobs = Vec::from_iter(holes.iter().map(|(_, hole)| hole.job(&hole.path)));
         for ((name, hole), ended) in holes.into_iter().zip(self.site.look(kit::DOCKER, &jobs)?) {
-            let stacks = self.picture.catalog.stacks.iter_mut().filter(|it| it.name == *name);
-            // One that can't be looked into may have data.
-            stacks
-                .filter(|_| ended.code != 0 || !ended.lines.is_empty())
-                .for_each(|it| it.holes.extend([hole.clone()]));
+            let hole = Hole { files: Hole::count(ended)?, ..hole };
+            let stacks = self.picture.catalog.stacks.iter_mut().filter(|it| it.name == *name && hole.files > 0);
+            stacks.for_each(|it| it.holes.extend([hole.clone()]));
         }
         Ok(())
     }
@@ -92,12 +93,14 @@ impl Survey<'_> {
 }
 
 impl Hole {
-    /// Returns the look that prints something if it has data, with its folder at `path`.
+    /// Returns the look that counts its files, up to `files`, with its folder at `path`.
     pub(crate) fn job(&self, path: &str) -> Job {
-        match &self.pattern {
-            Some(pattern) => Job::of("look_has_match", [path, &find_pattern(pattern)]),
-            None => Job::of("look_has_files", [path]),
-        }
+        let pattern = self.pattern.as_deref().map_or("*".to_owned(), find_pattern);
+        Job::of("look_matches", [path, &pattern, &self.files.to_string()])
+    }
+
+    pub(crate) fn count(ended: Ended) -> Result<u64> {
+        ended.ok()?.concat().trim().parse().ok().context("excluded files can't be counted")
     }
 }
 
