@@ -64,6 +64,8 @@ impl Survey<'_> {
                 let paths = inner.chain(excluded.iter().any(|path| is_in(folder, path)).then_some(folder));
                 let paths =
                     paths.filter(|path| is_data(&catalog.describe(path)) && (syncs || !self.is_transient_mount(path)));
+                // A look at a share may hang, and no stack starts without it anyway.
+                let paths = paths.filter(|path| self.mounts.share_of(path).is_none());
                 holes.extend(paths.map(|path| (stack, Hole { path: path.clone(), pattern: None, files })));
                 let patterns = self.picture.patterns.iter().filter(|it| is_data(it.trim_end_matches(['*', '/'])));
                 holes.extend(
