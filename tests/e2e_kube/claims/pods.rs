@@ -85,7 +85,7 @@ fn a_share_is_saved_and_restored_through_a_pod() {
     let later = "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: later, namespace: \"${NAMESPACE}\"},
         spec: {storageClassName: none, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}}";
     cluster.apply_text(later);
-    run("recovery.toml", &[]).ok().stdout_has("these have no backup").stdout_has("/later");
+    run("recovery.toml", &[]).ok().stderr_has("these have no backup").stderr_has("/later");
     cluster.kubectl(&["delete", "pvc/later"]);
     on_share("echo y >> 'a/with blank'");
     run("claims-save.toml", &[]).ok();
