@@ -20,6 +20,12 @@ struct UpdatedFiles<'a>(BTreeMap<String, Option<&'a str>>);
 
 impl parse::Files for UpdatedFiles<'_> {
     fn read(&self, path: &str) -> io::Result<String> {
+        // An include may lead out of a folder that only the update creates.
+        let direct = path.rsplit_once("/../").and_then(|(folder, rest)| {
+            let is_updated = self.0.keys().any(|file| Path::new(file).parent() == Some(Path::new(folder)));
+            is_updated.then(|| join_path(folder, rest))
+        });
+        let path = direct.as_deref().unwrap_or(path);
         match self.0.get(path) {
             Some(text) => text.map(str::to_owned).ok_or_else(|| io::ErrorKind::NotFound.into()),
             None => files::read_text(Path::new(path)).map_err(io::Error::other),
