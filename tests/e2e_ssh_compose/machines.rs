@@ -82,6 +82,9 @@ fn a_container_that_runs_but_does_not_listen_has_not_come_back() {
     docker.sh("docker exec wiki touch /key");
     docker.wait_for("docker exec wiki netstat -ltn | grep :80");
     house.exec("compose-save", &[]).ok();
+    // A night in which it's already broken doesn't make that normal.
+    docker.sh("docker exec wiki rm /key; docker restart -t 0 wiki");
+    house.exec("compose-save", &[]).ok().stderr_has("wiki no longer listens on 80/tcp");
     docker.sh("docker rm -f wiki");
     house.exec("compose-host", &["wait=6s"]).code(1).stderr_has("wiki doesn't listen on 80/tcp");
     docker.sh("docker exec wiki touch /key");
@@ -142,4 +145,36 @@ fn a_stack_that_comes_late_gets_its_fixed_address_and_is_not_forgotten() {
     house.exec("compose-save", &[]).ok().stderr_has("proxy ran before");
     house.exec("compose-host", &[]).ok();
     docker.sh("docker exec proxy ip addr | grep 203.0.113.2/; docker exec proxy ping -c 1 blog");
+}
+
+#[test]
+fn a_secret_in_memory_is_missed_by_the_test_restore_and_the_recovery() {
+    let house = House::new();
+    let old = house.start_nas("h1");
+    let decrypt = "mkdir -p /run/keys; echo hush-key > /run/keys/vault";
+    old.sudo(decrypt);
+    start(&old, "vault", "secrets: [key]", "secrets: {key: {file: /run/keys/vault}}");
+    house.exec("compose-save", &[]).ok().stderr_has("only in memory");
+    house.exec("compose-prove", &[]).code(1).stderr_has("it needs /run/keys/vault");
+    house.exec("compose-prove", &[r#"data_only=["vault"]"#]).ok();
+    drop(old);
+
+    let new = house.start_nas("h2");
+    house.exec("compose-host", &[]).code(1).stderr_has("/run/keys/vault isn't in the backup");
+    new.sudo(decrypt);
+    house.env.run(&["resume"]).ok();
+    assert_eq!(new.sh("docker exec vault cat /run/secrets/key /data/file"), "hush-key\nvault");
+}
+
+#[test]
+fn a_broker_that_writes_nothing_and_a_folder_that_is_never_still_are_named() {
+    let house = House::new();
+    house.lab.publish("mosquitto", "mosquitto:1");
+    let docker = house.start_nas("h1");
+    start(&docker, "wiki", "network_mode: none", "");
+    docker.sh(&format!(
+        "docker run -d --name broker --network none -v /srv/wiki/data:/shared --entrypoint mosquitto {LAB_REGISTRY}/mosquitto:1"
+    ));
+    let night = house.exec("compose-save", &[r#"hold={"broker": "live"}"#]).ok();
+    night.stderr_has("the messages that broker has in memory").stderr_has("broker writes there too");
 }

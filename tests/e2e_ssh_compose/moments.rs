@@ -48,6 +48,7 @@ fn what_changes_during_the_copy_is_caught_up_in_a_pause() {
     house.exec("compose-save", &[]).ok();
     let saved = docker.sudo(STATE);
     assert_eq!(pauses(&docker), 1);
+    assert!(house.restic(&docker, "ls latest").contains("/srv/app/compose.yaml"), "restic alone finds the night");
     wipe(&docker);
     house.exec("compose-host", &[]).ok().nowhere("backup lacks");
     assert_eq!(docker.sudo(STATE), saved);
@@ -92,7 +93,10 @@ fn a_pause_ends_at_its_limit_even_if_its_job_is_killed() {
     assert_eq!(house.restic(&docker, "snapshots --json --tag incomplete").matches("short_id").count(), 2);
     docker.sudo("rm /usr/local/bin/tar");
     wipe(&docker);
-    house.exec("compose-host", &[]).ok().stderr_has("app-app-1 may be torn");
+    house.exec("compose-host", &[]).code(1).stderr_has("may be torn");
+    house.env.run(&["resume", "--yes"]).code(1).stderr_has("may be torn");
+    assert_eq!(docker.sh("docker ps -aq"), "");
+    house.exec("compose-host", &[r#"accept=["app"]"#]).ok().stderr_has("may be torn");
 }
 
 #[test]
@@ -210,4 +214,18 @@ fn a_renamed_folder_is_caught_up_and_a_synced_hole_needs_all_of_its_files() {
     docker.sudo("touch /srv/app/data/b.mkv");
     house.env.run(&["resume"]).ok();
     assert_eq!(docker.sudo(STATE), saved);
+}
+
+#[test]
+fn files_that_restic_has_missed_hold_up_the_recovery() {
+    let house = House::new();
+    let docker = start_app(&house);
+    docker
+        .sudo(r"sed -i '1a case $* in *--tag=compose\\ *) mv /srv/app/data/folder /srv/away ;; esac' /usr/bin/restic");
+    meanwhile(&house, "mv /srv/away /srv/app/data/folder");
+    house.exec("compose-save", &[]).ok();
+    wipe(&docker);
+    house.exec("compose-host", &[]).code(1).stderr_has("folder/inner");
+    house.env.run(&["resume", "--yes"]).code(1).stderr_has("folder/inner");
+    house.exec("compose-host", &[r#"accept=["app"]"#]).ok().stderr_has("folder/inner");
 }

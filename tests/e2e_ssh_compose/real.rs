@@ -16,7 +16,7 @@ fn come_back(applications: &[&'static str], from: System, to: System) {
     let old = house.start_nas("h1");
     let oracle = set_up(&old, applications);
     house.lab.empty_registry();
-    house.exec("compose-save", &[]).ok();
+    house.exec("compose-save", &[]).ok().nowhere("has in memory");
     drop(old);
 
     let new = house.start_nas("h2");

@@ -82,6 +82,7 @@ look_briefly_inside() { list_inside '%y 0 1\n' 'f %b %n\n' "$@"; }
 list_inside() {
   of_all=$1 of_databases=$2
   shift 2
+  export LC_ALL=C
   find_in "$@" -- -printf "$of_all" -type f \( -name '*.db' -o -name '*.db3' -o -name '*.sqlite*' -o -name '*-wal' \) \
     -printf "$of_databases" -fprint0 "$scratch" 2> /dev/null | awk '
       $1 == "d" { folders++; next }
@@ -308,14 +309,19 @@ put_in_place() {
   merge_into "$1" "$2"
 }
 
-# put_sqlite DUMP FILE: a log that a lost database has left would be played over the new one.
-put_sqlite() {
-  exists "$1" || return 0
+# prepare_sqlite DUMP FILE: gives a dump its owner and mode, and makes the folder in which that owner writes the log.
+prepare_sqlite() {
   read -r owner mode < "${1%/*}/about"
   chown "$owner" "$1"
   chmod "$mode" "$1"
+  [ -d "${2%/*}/" ] || { mkdir -p "${2%/*}"; chown "$owner" "${2%/*}"; }
+}
+
+# put_sqlite DUMP FILE: a log that a lost database has left would be played over the new one.
+put_sqlite() {
+  exists "$1" || return 0
+  prepare_sqlite "$1" "$2"
   [ -s "$2" ] || [ -d "$2" ] || rm -f "$2"
-  [ -d "${2%/*}" ] || { mkdir -p "${2%/*}"; chown "$owner" "${2%/*}"; }
   for log in "$2-wal" "$2-shm" "$2-journal"; do
     if exists "$log"; then mv -T --backup=numbered "$log" "$log.before"; fi
   done

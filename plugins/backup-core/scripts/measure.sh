@@ -24,7 +24,8 @@ look_origin() (
 #   link NUMBER PATH                          the real path of an earlier file that is only reached through a link
 #   SIGNATURE ROLE BYTES TIME BIRTH NAME      ROLE: sample, or the number of a line of EARLIER
 look_measure() {
-  export LC_ALL=C ROOT="$1" TRANSIENT="$2" EARLIER="$3" MOUNTS=/proc/self/mounts
+  # Without TZ, `find` reads the time zone's file again for each time that it prints.
+  export LC_ALL=C TZ=UTC0 ROOT="$1" TRANSIENT="$2" EARLIER="$3" MOUNTS=/proc/self/mounts
   shift 3
   for pattern; do
     shift

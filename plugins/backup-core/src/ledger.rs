@@ -151,8 +151,17 @@ impl Record {
         self.passed_over = later.passed_over;
     }
 
-    /// Keeps these suspect copies of an item that is good again.
-    pub fn pass_over(&mut self, nights: Vec<String>) {
+    /// Takes over the suspect copies of a `later` night, for a record that was read from the good one.
+    pub fn continue_from(&mut self, later: Option<Self>, night: &Snapshot) {
+        let Self { suspect_copies, suspect_weight, .. } = later.unwrap_or_default();
+        // A night without a weight was empty, or wasn't measured. Only the last of those stays.
+        self.suspect_copies = suspect_copies.into_iter().filter(|(_, weight)| *weight > 0).collect();
+        self.suspect_copies.push((night.lasting_id().to_owned(), suspect_weight));
+    }
+
+    /// Keeps the suspect copies of an item that is good again.
+    fn pass_over(&mut self) {
+        let nights = Vec::from_iter(self.suspect_copies.drain(..).map(|(night, _)| night));
         self.passed_over.retain(|night| !nights.contains(night));
         self.passed_over.extend(nights);
         self.passed_over.retain(|_| !self.is_volatile);
@@ -275,6 +284,15 @@ impl Ledger {
         Ok(())
     }
 
+    /// Like [`Self::add_night`], for an item that the plugin distrusts for a reason of its own.
+    pub fn add_suspect(&mut self, site: &Site<'_>, item: &Item, why: &str) -> Result<()> {
+        let seen = measure::measure(site, &[(&item.source, &[])])?.pop().and_then(Result::ok).unwrap_or_default();
+        let record = self.items.entry(item.name.clone()).or_default();
+        record.suspect = Some(why.to_owned());
+        record.note_suspect(&seen.measure);
+        Ok(())
+    }
+
     /// Like [`Self::add_night`], for a backup of one database whose rows the plugin has counted.
     pub fn add_rows(&mut self, name: &str, measure: Measure, is_accepted: bool) {
         let (source, origin) = (Source::Database(Job::default(), None), Origin::default());
@@ -336,8 +354,7 @@ impl Ledger {
             if record.suspect.is_some() {
                 record.note_suspect(&seen.measure);
             } else if !matches!(item.source, Source::Gone(_)) {
-                let suspect_nights = record.suspect_copies.drain(..).map(|(night, _)| night).collect();
-                record.pass_over(suspect_nights);
+                record.pass_over();
                 if *verdict != Verdict::Ordinary {
                     record.keep_good_copy(&seen.measure);
                 }

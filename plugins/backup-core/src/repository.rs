@@ -8,7 +8,7 @@ use crate::jobs::{Ended, Job, Site};
 use crate::measure::Amount;
 use crate::proof::{self, Findings, Grade, Proof, Test};
 use crate::retention::CONSEQUENCE;
-use crate::snapshots::{Snapshot, Snapshots};
+use crate::snapshots::{INCOMPLETE_TAG, Snapshot, Snapshots};
 use crate::{Trouble, time};
 
 /// Returns the folder with a backup's catalog and dumps, on the host and in the snapshot.
@@ -27,6 +27,35 @@ pub struct Key {
     pub env: BTreeMap<String, Text>,
     /// The name of the backup, which is the host name of its snapshots.
     pub name: String,
+}
+
+/// restic's summary of a snapshot that it has just made.
+#[derive(Debug)]
+pub struct BackupSummary {
+    /// The snapshot's id, which is a short one before restic 0.15.
+    pub id: String,
+    /// False if restic has left out files that it couldn't read.
+    pub has_read_all: bool,
+    /// The bytes that were new to the repository.
+    pub added: u64,
+    /// The number of files, if restic has said it.
+    pub files: Option<u64>,
+}
+
+impl BackupSummary {
+    /// Finds the line of `back_up` in a job's output.
+    pub fn read(lines: &[String]) -> Result<Self> {
+        let line = lines.iter().find_map(|line| line.strip_prefix("snapshot ")).unwrap_or_default();
+        match Vec::from_iter(line.split(' '))[..] {
+            [id, code, added, files] if id.len() >= 8 => Ok(Self {
+                id: id.to_owned(),
+                has_read_all: code == "0",
+                added: added.parse().unwrap_or_default(),
+                files: files.parse().ok(),
+            }),
+            _ => fail!("restic said nothing of a snapshot"),
+        }
+    }
 }
 
 /// The backups of one name in a repository.
@@ -100,6 +129,22 @@ impl<'a> Repository<'a> {
     pub fn amounts(&self, id: &str, paths: &[&str]) -> Result<Vec<Amount>> {
         let lines = self.site.lines(Job::new("look_saved_amounts").arg(id).args(paths));
         Amount::parse_all(&lines.context("listing the snapshot")?, paths.len())
+    }
+
+    /// Lists the entries of some folders of a snapshot, and those folders themselves.
+    pub fn entries(&self, id: &str, folders: &[impl AsRef<str>]) -> Result<Vec<String>> {
+        let lines = self.site.lines(Job::new("look_listing").arg(id).args(folders))?;
+        Ok(lines.into_iter().filter(|line| line.starts_with('/')).collect())
+    }
+
+    /// Tags a snapshot that lacks something, so that it never takes the place of a whole one.
+    pub fn mark_incomplete(&self, id: &str) -> Result<()> {
+        let tag = Job::of("tag_snapshot", [id, INCOMPLETE_TAG]);
+        let batch = self.site.change("mark the snapshot as incomplete", self.site.kit, &[tag])?;
+        for ended in batch.with(|change| change.repeats()).run()?.iter().flatten().filter(|it| it.code != 0) {
+            warn!("the snapshot {id:.8} is incomplete, and can't be marked so: {}", restic_error(ended));
+        }
+        Ok(())
     }
 
     /// Returns a look that succeeds as long as a snapshot is there.

@@ -27,6 +27,14 @@ pub const CATCHES_UP_TAG: &str = "catches-up";
 /// The start of the tag of that snapshot. The backup's id follows.
 pub const CHANGES_TAG: &str = "changes-during=";
 
+/// The tag of that snapshot if there were no changes.
+pub const QUIET_TAG: &str = "quiet";
+
+/// Returns the host name of those snapshots, for the backups of `name`.
+pub fn changes_host(name: &str) -> String {
+    format!("{name}._moment")
+}
+
 /// A snapshot, as `restic snapshots --json` lists it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]

@@ -14,7 +14,21 @@ pub fn parse(text: &str) -> Option<i64> {
     let number = |range: std::ops::Range<usize>| text.get(range)?.parse::<i64>().ok();
     let (year, month, day) = (number(0..4)?, number(5..7)?, number(8..10)?);
     let (hour, minute, second) = (number(11..13)?, number(14..16)?, number(17..19)?);
-    Some(days(year, month, day) * 86400 + hour * 3600 + minute * 60 + second - offset(text)?)
+    Some(midnight(year, month, day) + hour * 3600 + minute * 60 + second - offset(text)?)
+}
+
+/// Writes seconds since 1970 as "2026-12-18T03:44:04Z".
+pub fn format(seconds: i64) -> String {
+    let seconds = seconds.clamp(0, midnight(9999, 1, 1));
+    let (months, rest) = (month(seconds / 86400), seconds % 86400);
+    let (year, month) = (months / 12, months % 12 + 1);
+    let day = seconds / 86400 - days(year, month, 1) + 1;
+    format!("{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}Z", rest / 3600, rest / 60 % 60, rest % 60)
+}
+
+/// Returns the beginning of a day in UTC, in seconds since 1970.
+pub fn midnight(year: i64, month: i64, day: i64) -> i64 {
+    days(year, month, day) * 86400
 }
 
 /// Returns the seconds by which the zone of such a time is ahead of UTC.

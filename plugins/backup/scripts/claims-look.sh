@@ -1,18 +1,8 @@
 # Gathers facts for the backup and restore of PVCs: VERB ARGUMENT...
-read_repository() { restic --no-lock --no-cache "$@"; }
-
 case $0 in
   opens)
     # restic would go on trying an unreachable server for a quarter of an hour.
     timeout 40 restic --no-lock --no-cache cat config > /dev/null
-    ;;
-  saved-entries)
-    entries=$(read_repository ls "$1" "$2") || exit
-    printf '%s\n' "$entries" | grep -c -F "${2%/}/" || true
-    ;;
-  saved-link)
-    entries=$(read_repository ls --long "$1" "$2") || exit
-    printf '%s\n' "$entries" | sed -n 's/^[Ll].* -> //p'
     ;;
   entries)
     entries=
@@ -22,7 +12,7 @@ case $0 in
     ;;
   compare)
     # Says for each line of the input whether a saved file contains it. Neither is printed, since both are secret.
-    saved=$(read_repository dump "$1" "$2") || exit
+    saved=$(restic --no-lock --no-cache dump "$1" "$2") || exit
     while IFS= read -r line; do
       case $saved in *"$line"*) echo same ;; *) echo differs ;; esac
     done

@@ -119,12 +119,8 @@ replace_sqlite() {
   find_sqlite_file
   check_unused "$file"
   old=$file.before-$time
-  read -r owner mode < "$1/about"
-  # Its owner has to write the log beside it.
-  [ -d "${file%/*}/" ] || { mkdir -p "${file%/*}"; chown "$owner" "${file%/*}"; }
-  cp "$1/dump" "$file.new"
-  chown "$owner" "$file.new"
-  chmod "$mode" "$file.new"
+  prepare_sqlite "$1/dump" "$file"
+  cp -p "$1/dump" "$file.new"
   sync "$file.new"
   note_half
   exists "$old" || move_sqlite "$file" "$old"

@@ -12,7 +12,7 @@ use runbook_backup_core::paths::{is_in, join};
 pub(crate) use runbook_backup_core::repository::data_folder;
 use runbook_backup_core::repository::{Key, Repository};
 pub(crate) use runbook_backup_core::snapshots::Snapshot;
-use runbook_backup_core::snapshots::{INCOMPLETE_TAG, NUMBER_TAG, Snapshots};
+use runbook_backup_core::snapshots::{INCOMPLETE_TAG, NUMBER_TAG, QUIET_TAG, Snapshots, changes_host};
 pub(crate) use runbook_backup_core::time::now as seconds_now;
 use runbook_backup_core::{STACK_LIST, Trouble, proof};
 use runbook_sdk::prelude::*;
@@ -99,9 +99,11 @@ impl<'a> Backups<'a> {
         self.tags.iter().flat_map(|tags| tags.split(',')).all(|tag| snapshot.has_tag(tag))
     }
 
-    /// Returns the look that lists the snapshots of the name, and its markers.
+    /// Returns the look that lists the snapshots of the name, with its markers and the changes during its nights.
     pub(crate) fn list_job(&self) -> Job {
-        Job::new("look_snapshots_of").arg(&self.key.name).arg(proof::host(&self.key.name))
+        Job::new("look_snapshots_of")
+            .arg(&self.key.name)
+            .args([proof::host, changes_host].map(|host| host(&self.key.name)))
     }
 
     /// Lists the snapshots. In a plan, earlier steps may make that unknown, but they don't excuse a wrong password.
@@ -201,8 +203,8 @@ impl<'a> Backups<'a> {
         if is_dockers.code != 0 {
             return Ok(None);
         }
-        let entries = self.entries(snapshot, &[folder.to_owned()])?;
-        let lines = if entries.is_empty() { entries } else { self.entries(snapshot, &entries)? };
+        let entries = self.entries(&snapshot.id, &[folder])?;
+        let lines = if entries.is_empty() { entries } else { self.entries(&snapshot.id, &entries)? };
         let named = |end: &'static str| {
             lines.iter().filter_map(move |line| line.strip_prefix(folder)?.strip_prefix('/')?.strip_suffix(end))
         };
@@ -224,11 +226,6 @@ impl<'a> Backups<'a> {
         Ok(named("/_data").next().map(|_| volumes))
     }
 
-    fn entries(&self, snapshot: &Snapshot, folders: &[String]) -> Result<Vec<String>> {
-        let lines = self.site.lines(Job::new("look_listing").arg(&snapshot.id).args(folders))?;
-        Ok(lines.into_iter().filter(|line| line.starts_with('/')).collect())
-    }
-
     /// Says where the selected items of a snapshot are. A suspect one is in its last good night, unless it's accepted.
     pub(crate) fn locate(
         &self,
@@ -239,7 +236,7 @@ impl<'a> Backups<'a> {
     ) -> Result<()> {
         items.iter_mut().for_each(|item| item.snapshot = snapshot.clone());
         if !snapshot.paths.contains(&data_folder(&self.key.name)) {
-            let top = self.entries(snapshot, &["/".to_owned()])?;
+            let top = self.entries(&snapshot.id, &["/"])?;
             for item in &mut *items {
                 let lacks = format!(
                     "the snapshot {:.8} doesn't have {} where it says. {}",
@@ -252,6 +249,9 @@ impl<'a> Backups<'a> {
         }
         if snapshot.has_tag(INCOMPLETE_TAG) {
             warn!("that night's backup failed in part: what couldn't be saved is missing");
+        }
+        if all.changes_during(snapshot).is_some_and(|it| !it.has_tag(QUIET_TAG)) {
+            warn!("these are the files as they were read. Only compose-host adds what was written during that backup");
         }
         if is_of_a_claim(snapshot) && snapshot.may_lack_data() {
             return Ok(());

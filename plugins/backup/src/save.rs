@@ -1,12 +1,11 @@
 //! `save`: folders, volumes and databases as one snapshot.
 
 use runbook_backup_core::claim::SUSPECT_TAG;
-use runbook_backup_core::jobs::Job;
 use runbook_backup_core::ledger::Ledger;
 use runbook_backup_core::measure::Amount;
 use runbook_backup_core::paths::{is_in, join};
-use runbook_backup_core::repository::restic_error;
-use runbook_backup_core::snapshots::{INCOMPLETE_TAG, Snapshots};
+use runbook_backup_core::repository::{BackupSummary, restic_error};
+use runbook_backup_core::snapshots::Snapshots;
 use runbook_sdk::prelude::*;
 
 use crate::inputs::Save;
@@ -82,14 +81,12 @@ pub(crate) fn converge(input: Save) -> Result<Saved> {
         alarms.iter().for_each(|alarm| warn!("{alarm}"));
         return backups.receipt_to_come().map(|()| Saved::default());
     };
-    let made = lines.iter().find_map(|line| line.strip_prefix("snapshot ")).unwrap_or_default();
-    let [id, _, added, files] = Vec::from_iter(made.split(' '))[..] else { fail!("restic said nothing of a snapshot") };
-    ensure!(!id.is_empty(), "restic said nothing of a snapshot");
-    let parts = parts(&backups, id, files, &lines, &ledger)?;
+    let BackupSummary { id, added, files, .. } = &BackupSummary::read(&lines)?;
+    let parts = parts(&backups, id, *files, &lines, &ledger)?;
     for (link, folder) in lines.iter().filter_map(|line| line.strip_prefix("link\t")?.split_once('\t')) {
         if !paths.iter().chain(exclude).any(|path| is_in(folder, path)) {
             let fault = format!("{link} is a link, and is saved without the folder {folder}");
-            mark_incomplete(&backups, id, &fault)?;
+            report_incomplete(&backups, id, &fault)?;
             fail!("{fault}. Add that to `paths`, or else to `exclude`");
         }
     }
@@ -101,8 +98,8 @@ pub(crate) fn converge(input: Save) -> Result<Saved> {
     if alarms.is_empty() {
         backups.receipt(&snapshot.id, &began.to_string())?;
     }
-    let (size, added) = (parts.iter().map(|part| part.size).sum(), added.parse().unwrap_or_default());
-    Ok(Saved { snapshot: snapshot.id, time: snapshot.time, size, added, parts })
+    let size = parts.iter().map(|part| part.size).sum();
+    Ok(Saved { snapshot: snapshot.id, time: snapshot.time, size, added: *added, parts })
 }
 
 /// Compares each item with its last good copy, and returns tonight's ledger.
@@ -174,7 +171,7 @@ fn save(
 }
 
 /// Counts what the snapshot has of each item. Fails if that is much less than was there.
-fn parts(backups: &Backups<'_>, id: &str, files: &str, lines: &[String], ledger: &Ledger) -> Result<Vec<Part>> {
+fn parts(backups: &Backups<'_>, id: &str, files: Option<u64>, lines: &[String], ledger: &Ledger) -> Result<Vec<Part>> {
     let items = lines.iter().filter_map(|line| line.strip_prefix("item\t")?.split_once('\t'));
     let (names, paths): (Vec<&str>, Vec<String>) = items.map(|(name, path)| (name, join("/", path))).unzip();
     let record_of = |name: &str| {
@@ -188,7 +185,7 @@ fn parts(backups: &Backups<'_>, id: &str, files: &str, lines: &[String], ledger:
     let counted = amounts.iter().map(|it| it.files).chain(others).fold(0, u64::saturating_add);
     amounts.extend(Amount::parse_all(&values("dump "), values("dump ").len())?);
     // Listing many files costs half as much as saving them, so that is only done if restic's own count differs.
-    if amounts.len() != names.len() || files != counted.to_string() || ledger.scan_option().is_none() {
+    if amounts.len() != names.len() || files != Some(counted) || ledger.scan_option().is_none() {
         amounts = backups.amounts(id, &Vec::from_iter(paths.iter().map(String::as_str)))?;
     }
     let mut parts = Vec::new();
@@ -196,7 +193,7 @@ fn parts(backups: &Backups<'_>, id: &str, files: &str, lines: &[String], ledger:
         let amount: Amount = paths.iter().zip(&amounts).filter(|(it, _)| is_in(it, path)).map(|(_, it)| *it).sum();
         if let Some(shortfall) = record_of(name).and_then(|it| it.expected()?.shortfall(amount)) {
             let fault = format!("of {name}, the snapshot has only {shortfall}");
-            mark_incomplete(backups, id, &fault)?;
+            report_incomplete(backups, id, &fault)?;
             fail!("the backup is incomplete: {fault}");
         }
         parts.push(Part { name: name.to_owned(), size: amount.bytes, files: amount.files, inside: None });
@@ -204,9 +201,8 @@ fn parts(backups: &Backups<'_>, id: &str, files: &str, lines: &[String], ledger:
     Ok(parts)
 }
 
-fn mark_incomplete(backups: &Backups<'_>, id: &str, fault: &str) -> Result<()> {
-    let (site, tag) = (&backups.site, Job::new("tag_snapshot").arg(id).arg(INCOMPLETE_TAG));
-    site.change("mark the snapshot as incomplete", site.kit, &[tag])?.with(|it| it.repeats()).run()?;
+fn report_incomplete(backups: &Backups<'_>, id: &str, fault: &str) -> Result<()> {
+    backups.mark_incomplete(id)?;
     backups.report_suspect(&[fault.to_owned()])
 }
 

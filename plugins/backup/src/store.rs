@@ -9,7 +9,7 @@ use runbook_backup_core::snapshots::Snapshots;
 use runbook_sdk::Output;
 use runbook_sdk::prelude::*;
 
-use crate::repository::{self, Backups};
+use crate::repository::Backups;
 
 const LOOK: &str = include_str!("../scripts/claims-look.sh");
 
@@ -80,12 +80,6 @@ impl<'a> Store<'a> {
 
     pub(crate) fn look(self, words: &[&str]) -> Cmd<'a> {
         self.with_key(look(self.machine, words)).timeout(Period::minutes(10))
-    }
-
-    pub(crate) fn read(self, words: &[&str]) -> Result<Output> {
-        let output = self.look(words).observe()?;
-        repository::check(&output, "reading the repository")?;
-        Ok(output)
     }
 
     /// Returns the reason why the repository doesn't open, with restic's message. In a plan, that is unknown if an

@@ -27,7 +27,8 @@ run_compose() (
   # Compose 1 has no such option, and only pulls what is missing.
   for word; do
     shift
-    case $word in --pull=*) ;; *) set -- "$@" "$word" ;; esac
+    case $word in --pull=*) docker-compose up --help | grep -qe '--pull ' || continue ;; esac
+    set -- "$@" "$word"
   done
   exec docker-compose "$@"
 )

@@ -239,18 +239,32 @@ release_containers() {
   [ -z "$stuck" ] || fail "these containers were stopped for the backup, and don't start again:$stuck"
 }
 
-# Makes each Mosquitto in a container write down the messages that it has in memory.
+# Makes each Mosquitto in a container write down the messages that it has in memory. Prints `unflushed ID` if one doesn't.
 flush_brokers() {
   for process in $(processes_named mosquitto); do
-    docker ps --quiet --no-trunc | grep -qFf - "$process/cgroup" || continue
+    id=$(docker ps --quiet --no-trunc | grep -m 1 -oFf - "$process/cgroup") || continue
+    docker inspect --format '{{range .Mounts}}{{if .RW}}{{println .Source}}{{end}}{{end}}' "$id" > "$scratch.mounts" || continue
+    before=$(broker_files '*.db')
     kill -USR1 "${process##*/}" || :
-    sleep 1
+    # It writes NAME.new, and renames that.
+    for tick in $(seq 600); do
+      sleep 0.1
+      [ "$(broker_files '*.db')" = "$before" ] || continue 2
+      [ "$tick" -lt 50 ] || [ -n "$(broker_files '*.db.new')" ] || break
+    done
+    echo "unflushed $id"
   done
+}
+
+broker_files() {
+  while IFS= read -r mount; do
+    find -H "$mount" -maxdepth 3 -type f -name "$1" -printf '%i %C@\n' 2> /dev/null || :
+  done < "$scratch.mounts"
 }
 
 processes_named() { grep -lxE "$1" /proc/[0-9]*/comm 2> /dev/null | sed 's|/comm$||'; }
 
-# Prints `ID PORT/PROTOCOL` for each socket on which a container's process listens.
+# Prints `ID PORT/PROTOCOL` for each socket on which a container's process listens, and `ID` if its processes are visible.
 look_listeners() {
   grep -oHE '[0-9a-f]{64}' /proc/[0-9]*/cgroup 2> /dev/null | sort -u | sed 's/cgroup:/ /' > "$scratch"
   # shellcheck disable=SC2046 # Each path is a word.
@@ -264,6 +278,7 @@ look_listeners() {
     /socket:\[/ { gsub(/[^0-9]/, "", $NF); owned[id, $NF] }
     END {
       split("tcp tcp6 udp udp6", tables, " ")
+      for (id in process) print id
       for (id in process) for (i = 1; i <= 4; i++) {
         while ((getline < (process[id] "net/" tables[i])) > 0)
           if ($4 == (i < 3 ? "0A" : "07") && (id, $10) in owned) print id, number(substr($2, length($2) - 3)) "/" substr(tables[i], 1, 3)
@@ -300,10 +315,18 @@ look_registry_has() {
   grep -q '^HTTP/1.. 200' "$scratch.answer" || timeout 60 docker manifest inspect "$1" > /dev/null
 }
 
-# look_matches FOLDER PATTERN MOST: counts the files that match, or are in a folder that does.
+# look_matches FOLDER PATTERN MOST: counts the files that match, or are in a folder that does. Fails if there may be more.
 look_matches() {
-  { [ ! -d "$1" ] || find -H "$1" ! -type d \( -path "$2" -o -path "$2/*" \) -printf x; } | head -c "$3" | wc -c
+  code=0 quit=
+  [ "$3" != 1 ] || quit=-quit
+  exists "$1" || check_missing "$1"
+  { [ ! -d "$1" ] || find -H "$1" ! -type d \( -path "$2" -o -path "$2/*" \) -printf x $quit; } > "$scratch" || code=$?
+  head -c "$3" "$scratch" | wc -c
+  return $code
 }
+
+# look_has_lasting_file PATH DEPTH: succeeds if it finds a file with data, other than a lock.
+look_has_lasting_file() { [ -n "$(find -L "$1" -maxdepth "$2" -type f ! -empty ! -name '*pid' ! -name '*lock' -print -quit)" ]; }
 
 # save_image ID OPTION...: makes a snapshot of an image.
 save_image() {

@@ -161,11 +161,18 @@ store_changes() {
   cd "$work" || exit 1
   mkdir -p moment
   date > moment/time
-  when_unlocked restic backup --quiet "$@" moment
+  # It's dated before its night, so that `restic restore latest` still finds the night.
+  export TZ=UTC0
+  when_unlocked restic backup --quiet "--time=$(date -r watched '+%F %T')" "$@" moment
 }
 
-# Prints the entries of a folder as a file `names` has them: FOLDER OTHERS
-list_names() { find "$1" -printf '%y//%P/\0' | grep -zvF -f "$2" | sed -z 's|/$||' | sort -z; }
+# Writes the entries of a folder to $work/names, as a file `names` has them: FOLDER OTHERS
+list_names() {
+  find "$1" -printf '%y//%P/\0' > "$work/found"
+  grep -azvF -f "$2" "$work/found" > "$work/names"
+  sed -zi 's|/$||' "$work/names"
+  sort -z -o "$work/names" "$work/names"
+}
 
 # fetch_changes SNAPSHOT: into $work.
 fetch_changes() {
@@ -181,8 +188,14 @@ apply_changes() {
   for round in "$copy/early" "$copy/paused"; do
     [ -d "$round" ] || continue
     # Only entries that `find` has seen are removed, so no link leads out of the folder.
-    list_names "$2" "$round/others" | comm -z -23 - "$round/names" | sed -z 's|^.//|./|' | (cd "$2" && xargs -0r rm -rf --)
+    list_names "$2" "$round/others"
+    comm -z -23 "$work/names" "$round/names" > "$work/deleted"
+    sed -zi 's|^.//|./|' "$work/deleted"
+    (cd "$2" && xargs -0r rm -rf --) < "$work/deleted"
     tar -C "$2" -xpf "$round/files.tar" --numeric-owner --xattrs --xattrs-include='*' 2> "$scratch" || fail "$(cat "$scratch")"
   done
-  [ ! -d "$copy/paused" ] || list_names "$2" /dev/null | comm -z -13 - "$copy/paused/names" | head -z -n 5 | cut -z -c 4- | tr '\0' '\n'
+  [ -d "$copy/paused" ] || return 0
+  list_names "$2" /dev/null
+  comm -z -13 "$work/names" "$copy/paused/names" > "$work/missing"
+  head -z -n 1000 "$work/missing" | cut -z -c 4- | tr '\0\n' '\n?'
 }

@@ -30,6 +30,9 @@ pub(crate) const FORMAT: u32 = 1;
 /// The reason for leaving out a mount that every host has by itself.
 pub(crate) const SYSTEM: &str = "part of the host's system";
 
+/// The reason for leaving out a file below /run, which its owner has chosen to keep off all disks.
+pub(crate) const IN_MEMORY: &str = "it's only in memory";
+
 /// The reason for leaving out a mount whose source is gone.
 pub(crate) const MISSING: &str = "it doesn't exist";
 
@@ -168,6 +171,8 @@ impl Stack {
 #[serde(default)]
 pub(crate) struct Container {
     pub(crate) name: String,
+    /// Its id on the saved host.
+    pub(crate) id: String,
     pub(crate) service: String,
     pub(crate) number: String,
     /// The name and the id of its image.

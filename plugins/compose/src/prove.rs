@@ -11,7 +11,7 @@ use runbook_backup_core::proof::{Finding, Findings, Proof};
 use runbook_sdk::prelude::*;
 
 use self::rounds::Rounds;
-use crate::catalog::{Catalog, Image, Place, Server};
+use crate::catalog::{Catalog, IN_MEMORY, Image, LeftOut, Place, Server};
 use crate::describe::{self, Check};
 use crate::docker::Docker;
 use crate::jobs::{ENTER, Job, Site, kit};
@@ -39,7 +39,7 @@ pub(crate) struct Proven {
     snapshot: String,
     /// When it was made.
     time: String,
-    /// Names of the stacks that became healthy.
+    /// Names of the stacks that started, and passed the checks that they have: ports and health checks.
     stacks: Vec<String>,
     /// Size of the files that were restored and compared, in bytes.
     size: u64,
@@ -73,7 +73,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
     // The sandbox itself takes some room, and the live stacks go on writing.
     let rounds = Rounds::plan(&catalog, free.ok().context("the free room can't be read")?.saturating_sub(64 << 20))?;
     let cramped = rounds.too_large.iter().flat_map(|place| &place.stacks);
-    let data_only = without_start(&catalog, &Vec::from_iter(cramped.chain(&wanted.data_only).cloned()));
+    let unable = cramped.chain(in_memory(&catalog).flat_map(|it| &it.stacks));
+    let data_only = without_start(&catalog, &Vec::from_iter(unable.chain(&wanted.data_only).cloned()));
     let unsaved = catalog.stacks.iter().flat_map(|it| it.images.iter().filter(|image| it.runs(image)));
     let unsaved = unsaved.filter(|it| it.stored.is_none() && !it.is_built && !it.id.is_empty());
     let lost = without_registry(&host, unsaved.collect())?;
@@ -132,16 +133,6 @@ fn report(proven: &Proven, catalog: &Catalog) {
     let rows = proven.rows.values().fold(0, |sum: u64, rows| sum.saturating_add(*rows));
     let (started, databases) = (count(proven.stacks.len(), "stack"), count(proven.rows.len(), "database"));
     info!("{started} started; {} of files and {rows} rows in {databases} are as they were saved", size(proven.size));
-    let is_private = |path: &&String| {
-        let is_usual = path.ends_with(".sock") || ["/dbus", "/udev", "/systemd"].iter().any(|it| path.contains(it));
-        !is_usual && ["/run/", "/var/run/", "/tmp/", "/dev/shm/"].iter().any(|it| path.starts_with(it))
-    };
-    let feigned = list(catalog.left_out.iter().map(|it| &it.what).filter(is_private));
-    if !feigned.is_empty() {
-        warn!(
-            "not tested: empty folders stood in for {feigned}. No backup has those, and a recovery needs them from you"
-        );
-    }
     let borrowed = catalog.stacks.iter().flat_map(|stack| &stack.images).filter(|it| it.stored.is_none());
     let borrowed = list(BTreeSet::from_iter(borrowed.map(|it| &it.name)));
     if !borrowed.is_empty() {
@@ -178,6 +169,7 @@ fn findings(catalog: &Catalog, data_only: &BTreeSet<String>, waived: &[String], 
     let of_stacks = catalog.stacks.iter().map(|stack| {
         let unwell = list(stack.containers.iter().filter(|it| it.was_unwell).map(|it| &it.name));
         let lost = list(stack.images.iter().filter(|it| lost.contains(it)).map(|it| &it.name));
+        let in_memory = list(in_memory(catalog).filter(|it| it.stacks.contains(&stack.name)).map(|it| &it.what));
         let finding = if waived.contains(&stack.name) {
             Finding::FilesOnly("`data_only` says so".to_owned())
         } else if !unwell.is_empty() {
@@ -188,8 +180,13 @@ fn findings(catalog: &Catalog, data_only: &BTreeSet<String>, waived: &[String], 
             Finding::Skipped(format!(
                 "neither the backup nor a registry has the image {lost}. Run compose-save.toml with `--var images=local`"
             ))
+        } else if !in_memory.is_empty() {
+            Finding::Skipped(format!(
+                "it needs {in_memory}, which no backup has. Move that to a disk. If you can make it again on a new \
+                 machine, add the stack to `data_only`"
+            ))
         } else if data_only.contains(&stack.name) {
-            Finding::FilesOnly("`scratch` lacks the room to start it".to_owned())
+            Finding::FilesOnly("`scratch` lacks the room to start it, or a stack that it needs isn't started".to_owned())
         } else if stack.containers.iter().any(|it| it.runs) {
             Finding::Verified
         } else {
@@ -199,6 +196,11 @@ fn findings(catalog: &Catalog, data_only: &BTreeSet<String>, waived: &[String], 
     });
     let unused = catalog.places.iter().filter(|place| place.stacks.is_empty());
     of_stacks.chain(unused.map(|place| (catalog.describe(&place.path), Finding::Verified))).collect()
+}
+
+/// Returns the mounts that die with the host, and that only their owner can make again.
+fn in_memory(catalog: &Catalog) -> impl Iterator<Item = &LeftOut> {
+    catalog.left_out.iter().filter(|it| it.why == IN_MEMORY)
 }
 
 /// Returns the named stacks, and those that can't start without them.

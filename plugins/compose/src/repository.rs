@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 pub(crate) use runbook_backup_core::repository::{Key, Repository, restic_error};
-pub(crate) use runbook_backup_core::snapshots::{CATCHES_UP_TAG, CHANGES_TAG, INCOMPLETE_TAG, Snapshot, Snapshots};
+pub(crate) use runbook_backup_core::snapshots::{
+    CATCHES_UP_TAG, CHANGES_TAG, INCOMPLETE_TAG, QUIET_TAG, Snapshot, Snapshots, changes_host,
+};
 pub(crate) use runbook_backup_core::time::now as seconds_now;
 use runbook_backup_core::{STACK_LIST, proof};
 use runbook_sdk::prelude::*;
@@ -23,9 +25,6 @@ pub(crate) const PART_TAG: &str = "compose-part";
 
 /// The start of a tag of a night's changes, which names a container whose files couldn't be caught up on.
 pub(crate) const TORN_TAG: &str = "torn=";
-
-/// The tag of a night's changes if there were none.
-pub(crate) const QUIET_TAG: &str = "quiet";
 
 /// Declares an action's `Wanted`, with the inputs of a [`Key`] before its own.
 macro_rules! wanted_with_key {
@@ -79,10 +78,8 @@ pub(crate) fn choose<'s>(all: &'s Snapshots, name: &'s str, night: &str) -> Resu
         true => it.time.starts_with(&time),
         false => it.is(&night),
     };
-    if let [last, before] = Vec::from_iter(backups(all, name).rev().take(2))[..]
-        && night.is_empty()
-        && all.was_cut_off(last)
-        && !all.was_cut_off(before)
+    if let Some(last) = backups(all, name).next_back().filter(|it| night.is_empty() && all.was_cut_off(it))
+        && let Some(before) = backups(all, name).rfind(|it| !all.was_cut_off(it))
     {
         warn!(
             "the backup of {} was cut off, so its files may be torn. It's only taken if `night` names it",

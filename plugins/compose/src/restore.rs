@@ -46,7 +46,7 @@ pub(crate) struct Choice {
     /// Names of stacks. By default, all of them, and also the volumes and networks that no stack uses.
     #[input(default)]
     only: Vec<String>,
-    /// Stacks, paths, volumes or databases that are taken as that night saved them, although they are suspect or lack files.
+    /// Stacks, paths, volumes or databases that are taken as that night saved them, although they are suspect, torn, or lack files.
     /// Also excluded data, without which a stack may start.
     #[input(default)]
     accept: Vec<String>,
@@ -179,6 +179,8 @@ pub(crate) struct Restore<'a> {
     trial: Option<Trial<'a>>,
 
     docker: Docker,
+    /// The ids of the containers that were there before.
+    earlier_containers: BTreeSet<String>,
     mounts: Mounts,
     notes: Notes,
     staging: Staging,
@@ -257,6 +259,7 @@ impl<'a> Restore<'a> {
             catalog,
             choice,
             trial,
+            earlier_containers: docker.containers.iter().map(|it| it.id.clone()).collect(),
             docker,
             mounts,
             notes: Notes::read(notes)?,
@@ -295,6 +298,7 @@ impl<'a> Restore<'a> {
         self.refuse_suspect_data(&loads);
         self.refuse_other_data()?;
         self.refuse_mixed_nights();
+        self.refuse_torn_files();
         self.check_what_was_left_out()?;
         self.choose_methods();
         self.drop_removed_services()?;
@@ -407,6 +411,12 @@ impl<'a> Restore<'a> {
     fn block(&mut self, stacks: impl IntoIterator<Item = impl AsRef<str>>, problem: impl Into<String>) {
         self.blocked.extend(stacks.into_iter().map(|stack| stack.as_ref().to_owned()));
         self.problems.push(problem.into());
+    }
+
+    /// Restores no files of a stack. Those that share them can't go on either.
+    fn leave_alone(&mut self, stack: &Stack, problem: String) {
+        let places = Vec::from_iter(self.missing.extract_if(.., |place| place.stacks.contains(&stack.name)));
+        self.block(places.iter().flat_map(|place| &place.stacks).chain([&stack.name]), problem);
     }
 
     fn goes_on(&self, stack: &Stack) -> bool {

@@ -21,7 +21,7 @@ use crate::catalog::{Catalog, SavedImages, data_folder};
 use crate::docker::Docker;
 use crate::files::Mounts;
 use crate::jobs::{Ended, Job, NOTES, Site, kit};
-use crate::paths::is_below;
+use crate::paths::{is_below, is_in};
 use crate::repository::{Repository, Snapshot, Snapshots, backups, read_catalog, seconds_now, wanted_with_key};
 use crate::restore::notes::Notes;
 use crate::survey::{Picture, Way, Wishes, left_out_lines, survey};
@@ -280,6 +280,16 @@ fn warn_of_choices(wanted: &Wanted, picture: &mut Picture) {
     picture
         .warnings
         .extend((!unknown.is_empty()).then(|| format!("`hold` names {unknown}, and no stack has that name")));
+    let (paused, running): (Vec<_>, Vec<_>) = picture.writers.values().partition(|it| it.is_paused);
+    let mut shared = BTreeSet::new();
+    for (writer, other) in paused.iter().flat_map(|writer| running.iter().map(move |other| (writer, other))) {
+        let overlaps = |own: &&String| other.folders.iter().any(|it| is_in(it, own) || is_in(own, it));
+        shared.extend(writer.folders.iter().filter(overlaps).map(|folder| {
+            let (name, stack, other) = (picture.catalog.describe(folder), &writer.stack, &other.stack);
+            format!("the files of {stack} in {name} may be torn, since {other} writes there too, and isn't paused")
+        }));
+    }
+    picture.warnings.extend(shared);
     let live = picture.writers.values().map(|it| &it.stack).filter(|stack| !wanted.hold.contains_key(*stack));
     let live = list(BTreeSet::from_iter(live));
     if picture.catalog.pauses.is_none() && !live.is_empty() {

@@ -2,7 +2,7 @@
 
 use runbook_backup_core::jobs::Job;
 use runbook_backup_core::ledger::Ledger;
-use runbook_backup_core::repository::{Repository, data_folder, restic_error};
+use runbook_backup_core::repository::{BackupSummary, Repository, data_folder, restic_error};
 use runbook_backup_core::snapshots::Snapshots;
 use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
@@ -149,6 +149,5 @@ fn store(repository: &Repository<'_>, all: &Snapshots, ledger: &Ledger, tags: Ve
     let results = batch.with(|change| change.repeats().alters([repository.facet()])).run()?;
     let Some(ended) = results.and_then(|mut all| all.pop()) else { return Ok(None) };
     ensure!(ended.code == 0, "saving {name}: {}", restic_error(&ended));
-    let id = ended.lines.iter().find_map(|line| line.strip_prefix("snapshot ")?.split(' ').next());
-    id.filter(|id| !id.is_empty()).map(|id| Some(id.to_owned())).context("restic said nothing of a snapshot")
+    Ok(Some(BackupSummary::read(&ended.lines)?.id))
 }

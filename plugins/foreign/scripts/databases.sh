@@ -83,10 +83,9 @@ build_sqlite() {
 check_sqlite() {
   check_inside "$1" "$2/x"
   [ "$(head -c 100 "$1$2" | tr -cd '\0' | wc -c)" != 100 ] || fail "the database $2 is damaged: it begins with zeros"
-  [ "$(first_bytes "$1$2")" = 53514c6974652066 ] || return 0
+  look_is_sqlite "$1$2" || return 0
   need sqlite3 sqlite3
-  # This plays a journal back, which a reader couldn't.
-  sqlite3 "$1$2" 'pragma schema_version' > /dev/null 2>&1 || :
+  sqlite_recover "$1$2" 2> /dev/null || :
   (cd "$1" && look_sqlite_is_whole ".$2")
   echo "sqlite $2"
 }

@@ -87,7 +87,7 @@ impl<'a> Backup<'a> {
                     "the snapshot {} is from the future ({:.10}), and may really be older than {} ({}). Check this \
                      computer's clock, or name one as `snapshot`",
                     self.name_of(ahead),
-                    crate::dates::write(ahead.time),
+                    time::format(ahead.time),
                     self.name_of(other),
                     other.said(now)
                 );

@@ -73,7 +73,7 @@ pub(crate) struct Snapshot {
 impl Snapshot {
     /// Returns "2026-12-18 03:44 UTC, 2 days old".
     pub(crate) fn said(&self, now: i64) -> String {
-        format!("{} UTC, {} old", dates::write(self.time)[..16].replace('T', " "), time::age(now - self.time))
+        format!("{} UTC, {} old", time::format(self.time)[..16].replace('T', " "), time::age(now - self.time))
     }
 
     /// True if a runbook means its series. Older ones have a day in that name.
@@ -429,7 +429,7 @@ mod tests {
             "tar\narchive 9 1798404665 a-2026-12-01.tar.gz\narchive 9 1798000000 a-2026-12-23.tar.gz.age\n\
              archive 1 1798404665 a-2026-12-27.tar.gz.sha256\narchive 1 1798404665 a-2026-12-27.tar.gz.part\n",
         );
-        let times: Vec<String> = catalog.unwrap().snapshots.iter().map(|it| dates::write(it.time)).collect();
+        let times: Vec<String> = catalog.unwrap().snapshots.iter().map(|it| time::format(it.time)).collect();
         assert_eq!(times, ["2026-12-01T00:00:00Z", "2026-12-23T04:26:40Z"]);
     }
 }

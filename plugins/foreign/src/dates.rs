@@ -1,20 +1,10 @@
-//! Finds dates in the names of archives and dumps, and writes times.
+//! Finds dates in the names of archives and dumps.
 
 use std::ops::Range;
 
 use runbook_backup_core::time;
 
 pub(crate) const DAY: i64 = 86400;
-
-/// Returns seconds since 1970 as "2026-12-18T03:44:04Z".
-pub(crate) fn write(seconds: i64) -> String {
-    let start = |year: i64, month: i64| time::parse(&format!("{year:04}-{month:02}-01T00:00:00Z")).unwrap_or_default();
-    let seconds = seconds.clamp(0, start(9999, 1));
-    let year = (1970..=1970 + seconds / (365 * DAY)).rfind(|year| start(*year, 1) <= seconds).unwrap_or(1970);
-    let month = (1..=12).rfind(|month| start(year, *month) <= seconds).unwrap_or(1);
-    let (day, rest) = ((seconds - start(year, month)) / DAY + 1, seconds % DAY);
-    format!("{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}Z", rest / 3600, rest / 60 % 60, rest % 60)
-}
 
 /// Finds a date, with its time if one follows, and returns its place in the name and its seconds since 1970.
 pub(crate) fn find(name: &str) -> Option<(Range<usize>, i64)> {
@@ -31,7 +21,7 @@ pub(crate) fn find(name: &str) -> Option<(Range<usize>, i64)> {
         {
             let from = end + usize::from(index > 0 && bytes.get(end).is_some_and(|byte| b"-_.:T ".contains(byte)));
             let text = name.get(from..from + width).filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
-            let Some(number) = text.and_then(|text| text.parse::<i32>().ok()).filter(|it| range.contains(it)) else {
+            let Some(number) = text.and_then(|text| text.parse::<i64>().ok()).filter(|it| range.contains(it)) else {
                 break;
             };
             numbers.push(number);
@@ -44,8 +34,7 @@ pub(crate) fn find(name: &str) -> Option<(Range<usize>, i64)> {
         numbers.get(2)?;
         numbers.resize(6, 0);
         let [year, month, day, hour, minute, second] = numbers[..] else { return None };
-        let text = format!("{year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z");
-        Some((start..end, time::parse(&text)?))
+        Some((start..end, time::midnight(year, month, day) + hour * 3600 + minute * 60 + second))
     })
 }
 
@@ -105,14 +94,10 @@ const ORDERS: [[usize; 3]; 3] = [[0, 1, 2], [1, 0, 2], [2, 1, 0]];
 fn day(parts: &[String; 3], order: [usize; 3]) -> Option<i64> {
     const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
     let [day, month, year] = order.map(|at| parts[at].as_str());
-    let within = |word: &str, range: Range<usize>| word.parse().ok().filter(|number| range.contains(number));
+    let within = |word: &str, range: Range<i64>| word.parse().ok().filter(|number| range.contains(number));
     let short_year = within(year, 20..50).filter(|_| day.len() > 1 && month.len() > 1).map(|year| 2000 + year);
-    let month = within(month, 1..13).or(MONTHS.iter().position(|it| *it == month).map(|at| at + 1))?;
-    time::parse(&format!(
-        "{}-{month:02}-{:02}T00:00:00Z",
-        within(year, 2000..2100).or(short_year)?,
-        within(day, 1..32)?
-    ))
+    let month = within(month, 1..13).or((1..).zip(MONTHS).find_map(|(number, it)| (it == month).then_some(number)))?;
+    Some(time::midnight(within(year, 2000..2100).or(short_year)?, month, within(day, 1..32)?))
 }
 
 /// Returns the days in names whose dates don't begin with the year. Of the orders that fit all of them, it takes the
@@ -147,7 +132,7 @@ mod tests {
             ("immich-1798081445.sql", "2026-12-24T03:04:05Z", "immich"),
             ("größe-2026-12-31.tar", "2026-12-31T00:00:00Z", "größe"),
         ] {
-            assert_eq!((write(find(name).unwrap().1).as_str(), stem(name).as_str()), (time, rest));
+            assert_eq!((time::format(find(name).unwrap().1).as_str(), stem(name).as_str()), (time, rest));
         }
         assert!(["app1.tar", "v2026.tar", "2026-13-01.tar", "120261224.tar"].iter().all(|name| find(name).is_none()));
     }

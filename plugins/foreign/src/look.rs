@@ -5,7 +5,6 @@ use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 
 use crate::backup::{Access, Backup};
-use crate::dates;
 use crate::history::{self, Expected};
 use crate::layout::Series;
 use crate::shell::Job;
@@ -64,7 +63,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Seen> {
         require_age(&snapshot.series, now - snapshot.time, wanted.max_age)?;
     }
     let oldest = chosen.last().context("there is no snapshot")?;
-    let (evidence, time) = (backup.evidence(oldest)?, dates::write(oldest.time));
+    let (evidence, time) = (backup.evidence(oldest)?, time::format(oldest.time));
     if alarms.is_empty() {
         evidence.prove("backup", name, &time, "by the time of the snapshot")?;
     } else {

@@ -143,7 +143,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
     let Some(ended) = backup.shell.change(&summary, calls, |change| change.repeats().alters(&facet))? else {
         return record(if only.is_empty() { Grade::Whole } else { Grade::Part }).map(|()| Proven::default());
     };
-    let (time, age) = (dates::write(oldest.time), time::age(time::now() - oldest.time));
+    let (time, age) = (time::format(oldest.time), time::age(time::now() - oldest.time));
     let mut proven = Proven { time: time.clone(), age, ..Proven::default() };
     let findings = judge(ended, &wanted, expected, &mut proven).and_then(|()| {
         let is_read = findings.iter().any(|(_, it)| matches!(it, Finding::FilesOnly(_)));

@@ -117,10 +117,15 @@ fn nights_after_a_loss_neither_hide_nor_remove_the_last_good_backup() {
     let [good] = &night(&["--var", r#"accept=["${NAMESPACE}/chime"]"#], 0)[..] else { panic!("only one is kept") };
 
     // Nobody notices this loss before the disaster.
-    for _ in 0..2 {
-        make_anew(1);
-        assert!(night(&[], 1).contains(good));
+    make_anew(1);
+    let mut kept = night(&[], 1);
+    assert!(kept.contains(good));
+    for _ in 0..3 {
+        cluster.kubectl(&["exec", "deploy/chime", "--", "sh", "-ec", "rm /srv/today; echo > /srv/today"]);
+        let left = night(&[], 1);
+        assert!(kept.iter().all(|id| left.contains(id)) && left.len() == 3, "{kept:?} {left:?}");
     }
+    kept.retain(|id| id != good);
     let good = format!("snapshot={good}");
     restore(&[]).code(1).stderr_has(&format!("For the earlier data: --var {good}"));
     cluster.kubectl(&["delete", "deployment/chime", "pvc/chime", "--cascade=foreground"]);
@@ -129,7 +134,8 @@ fn nights_after_a_loss_neither_hide_nor_remove_the_last_good_backup() {
     house.bench.release(&[]);
     house.serves("1\n2\n3\n");
     restore(&[]).ok().stdout_has(" 0 changed,");
-    assert_eq!(night(&[], 0).len(), 2, "the last suspect night may have newer files, and stays");
+    let left = night(&[], 0);
+    assert!(left.len() == 3 && left.contains(&kept[0]), "the fullest and the last suspect night stay: {left:?}");
 }
 
 #[test]

@@ -146,25 +146,38 @@ impl Night<'_> {
             ledger.items.values_mut().filter(|_| loss::is_copy(folder)).for_each(loss::forget_place);
             *ledger = std::mem::take(ledger).inherited(good, self.snapshots);
         }
-
-        let mut passwords = good.map_or(0, |it| it.number(PASSWORDS_TAG));
-        if is_accepted {
-            passwords = 0;
-        } else if let Some((source, snapshot)) = restored {
-            self.ensure_is_recovered(&Backup::open(self.store, source, &self.saved[source], &[&snapshot.id])?, key)?;
-        } else if let Some(good) = good {
-            let is_new = self.has_new_password(&Backup::open(self.store, key, &own, &[&good.id])?)?;
-            passwords = passwords.saturating_add(is_new.into());
-        } else if let Some(earlier) = self.saved.get(key).and_then(|all| history::predecessor(all, live)) {
-            fail!("was made anew after its backup of {}, and not restored", earlier.minute());
+        let last = self.saved.get(key).and_then(|all| all.last()).filter(|it| it.may_lack_data() && !is_accepted);
+        if let Some(night) = last {
+            let later = match self.store.backups(&night.host).ledger(night) {
+                Err(error) if error.kind() == Kind::Failed => None,
+                later => later?.items.into_values().next(),
+            };
+            ledger.items.entry(key.to_owned()).or_default().continue_from(later, night);
         }
-        ledger.add_night(&self.store.backups("").site, &[loss::item(live, folder)], answers)?;
+
+        let before = good.map_or(0, |it| it.number(PASSWORDS_TAG));
+        let passwords = if is_accepted {
+            Ok(0)
+        } else if let Some((source, snapshot)) = restored {
+            let backup = Backup::open(self.store, source, &self.saved[source], &[&snapshot.id])?;
+            self.ensure_is_recovered(&backup, key).map(|()| before)
+        } else if let Some(good) = good {
+            let backup = Backup::open(self.store, key, &own, &[&good.id])?;
+            self.has_new_password(&backup).map(|is_new| before.saturating_add(is_new.into()))
+        } else if let Some(earlier) = self.saved.get(key).and_then(|all| history::predecessor(all, live)) {
+            Err(Error::failed(format!("was made anew after its backup of {}, and not restored", earlier.minute())))
+        } else {
+            Ok(0)
+        };
+        let (site, item) = (self.store.backups("").repository.site, loss::item(live, folder));
+        match &passwords {
+            Ok(_) => ledger.add_night(&site, &[item], answers)?,
+            Err(doubt) => ledger.add_suspect(&site, &item, doubt.message())?,
+        }
+        let passwords = passwords?;
         if let Some(why) = ledger.items.values().find_map(|record| record.suspect.as_ref()) {
             fail!("{why}");
         }
-        let since_good = self.saved.get(key).into_iter().flatten().rev().take_while(|it| it.may_lack_data());
-        let suspect_nights = since_good.take(2).filter(|_| !is_accepted).map(|it| it.lasting_id().to_owned());
-        ledger.items.values_mut().for_each(|record| record.pass_over(suspect_nights.clone().collect()));
         let passwords = (passwords > 0).then(|| format!("{PASSWORDS_TAG}{passwords}"));
         Ok(passwords.into_iter().chain(is_accepted.then(|| ACCEPTED_TAG.to_owned())).collect())
     }

@@ -9,7 +9,7 @@ use super::script::{Helper, Script, quote, split_braces};
 use crate::catalog::{Catalog, Container, PlaceKind, SYSTEM, Stack, Stored, Volume, data_folder};
 use crate::paths::{literal, outermost};
 use crate::project::Project;
-use crate::repository::{PART_TAG, Snapshot, Snapshots, TAGS, backups, has_catalog};
+use crate::repository::{CATCHES_UP_TAG, PART_TAG, Snapshot, Snapshots, TAGS, backups, has_catalog};
 use crate::restore::containers::{changes_to_settings, further_networks, scaled_services};
 use crate::restore::objects::{members, network_arguments, volume_request};
 use crate::restore::order::{Unit, waves};
@@ -105,6 +105,12 @@ impl<'a> Sheet<'a> {
         self.script.section("Fetch the backup. Choose another folder if /var/tmp lacks the room for a second copy.");
         self.script.text("back=$(mktemp -d -p /var/tmp)");
         self.fetch_night(self.backup, &TAGS.join(","));
+        if self.backup.has_tag(CATCHES_UP_TAG) {
+            self.script.comment(
+                "These are the files as they were read, without what was written meanwhile. Check busy applications, \
+                 and keep those that sync files away from their peers until you have.",
+            );
+        }
         for (id, paths) in paths {
             if let Some(part) = self.current_part(all, &ids, id) {
                 self.fetch_night(part, PART_TAG);

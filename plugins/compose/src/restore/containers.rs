@@ -323,7 +323,10 @@ impl<'a> Restore<'a> {
     ) -> Option<&'c String> {
         let has_moved = self.edited.contains(stack.name.as_str()) || self.with_own_data.contains(stack.name.as_str());
         let is_open = |port: &String| {
-            listeners.iter().filter_map(|it| it.strip_prefix(&now.id)).any(|it| has_moved || it.trim() == port)
+            listeners
+                .iter()
+                .filter_map(|it| it.strip_prefix(&now.id)?.strip_prefix(' '))
+                .any(|it| has_moved || it == port)
         };
         saved.ports.iter().find(|port| !is_open(port))
     }

@@ -27,7 +27,7 @@ impl<'a> Restore<'a> {
         let place = |path: &str| self.destination(path).unwrap_or_else(|| path.to_owned());
         let jobs = Vec::from_iter(holes.iter().map(|(_, hole)| hole.job(&place(&hole.path))));
         for ((stack, hole), ended) in holes.into_iter().zip(self.site.look(kit::DOCKER, &jobs)?) {
-            let found = Hole::count(ended)?;
+            let found = Hole::count(&ended);
             if found < hole.files {
                 let part = if found > 0 {
                     format!(" Only {found} of its {} files are here.", hole.files)
@@ -55,13 +55,12 @@ impl<'a> Restore<'a> {
         for (item, record, night) in self.catalog.ledger.suspects().filter(|_| is_real) {
             let stacks = record.groups.iter().filter_map(|name| self.catalog.stack(name));
             for stack in Vec::from_iter(stacks.filter(|it| it.syncs() && !self.containers_to_start(it).is_empty())) {
-                self.missing.retain(|place| !place.stacks.contains(&stack.name));
                 let problem = format!(
                     "{0} would get {item} from an earlier night than its other data, and may delete newer files on other \
                      devices. Restore all of it from then: --var night={night:.8} --var 'only=[\"{0}\"]'",
                     stack.name
                 );
-                self.block([&stack.name], problem);
+                self.leave_alone(stack, problem);
             }
         }
         let is_mixed = |it: &&Stack| it.syncs() && self.with_own_data.contains(&*it.name);
@@ -72,7 +71,6 @@ impl<'a> Restore<'a> {
             let places = self.missing.iter().copied().filter(is_its).map(|it| self.catalog.describe(&it.path));
             let names = Vec::from_iter(places.filter(|name| !self.choice.accept.contains(name)));
             if !names.is_empty() && !self.choice.accept.contains(&stack.name) {
-                self.missing.retain(|place| !place.stacks.contains(&stack.name));
                 let problem = format!(
                     "{0} lacks {1}, but has other data here. With those of the backup beside them, it may delete newer \
                      files on other devices. Take it down, and move all of its data away, so that all come from one night. \
@@ -80,15 +78,16 @@ impl<'a> Restore<'a> {
                     stack.name,
                     list(&names)
                 );
-                self.block([&stack.name], problem);
+                self.leave_alone(stack, problem);
             }
         }
     }
 
     /// Compares this machine with what the containers had on the saved one.
     pub(super) fn check_machine(&mut self) -> Result<()> {
-        // Edited files may ask for anything.
-        let stacks = self.catalog.stacks.iter().filter(|it| self.trial.is_none() && !self.edited.contains(&*it.name));
+        let is_new = |stack: &Stack| self.missing.iter().any(|place| place.stacks.contains(&stack.name));
+        let is_due = |it: &&Stack| self.trial.is_none() && (is_new(it) || !self.edited.contains(&*it.name));
+        let stacks = self.catalog.stacks.iter().filter(is_due);
         let due =
             Vec::from_iter(stacks.flat_map(|it| self.containers_to_start(it).into_iter().map(move |own| (it, own))));
         if due.is_empty() {
@@ -107,7 +106,7 @@ impl<'a> Restore<'a> {
         }
         for (stack, container) in &due {
             for difference in self.differences(&host, stack, container) {
-                self.hold_up(&stack.name, format!("{} {difference}, and resume", container.name));
+                self.note_difference(&stack.name, format!("{} {difference}, and resume", container.name));
             }
         }
         for network in self.networks_to_create() {
@@ -121,7 +120,7 @@ impl<'a> Restore<'a> {
             self.impossible_networks.insert(&network.name);
             match BTreeSet::from_iter(users.map(|(stack, _)| &stack.name)) {
                 stacks if stacks.is_empty() => warn!("{problem}"),
-                stacks => stacks.into_iter().for_each(|stack| self.hold_up(stack, problem.clone())),
+                stacks => stacks.into_iter().for_each(|stack| self.note_difference(stack, problem.clone())),
             }
         }
 
@@ -185,6 +184,14 @@ impl<'a> Restore<'a> {
         }
         all.dedup();
         all
+    }
+
+    /// Holds a stack up, unless its files have been edited: they may no longer ask for what is missing.
+    fn note_difference(&mut self, stack: &str, problem: String) {
+        match self.edited.contains(stack) {
+            true => warn!("the files of {stack} differ from the saved ones. With those, {problem}"),
+            false => self.hold_up(stack, problem),
+        }
     }
 
     fn hold_up(&mut self, stack: &str, problem: String) {

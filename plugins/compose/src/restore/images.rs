@@ -94,15 +94,27 @@ impl<'a> Restore<'a> {
         }
     }
 
-    /// Names the new containers that run another image than they did.
-    pub(super) fn compare_images(&self) {
+    /// Names the containers that run another image than they did. That is a fault if nobody has asked for it.
+    pub(super) fn compare_images(&mut self) {
         let is_new = |stack: &Stack| self.trial.is_none() && self.has_changed && !self.is_plan && self.goes_on(stack);
-        for (stack, saved) in self.catalog.containers().filter(|(stack, it)| is_new(stack) && !it.image_id.is_empty()) {
+        let containers = self.catalog.containers().filter(|(stack, it)| is_new(stack) && !it.image_id.is_empty());
+        for (stack, saved) in Vec::from_iter(containers) {
             let image = stack.images.iter().find(|image| uses(saved, image));
-            if let Some((image, now)) = image.zip(self.container_now(stack, saved))
-                && exact(&self.docker, image) != Some(&now.image_id)
-            {
-                warn!("{} runs another image of {} than when it was saved", now.name, image.name);
+            let Some((image, now)) = image.zip(self.container_now(stack, saved)) else { continue };
+            let right = exact(&self.docker, image);
+            if right == Some(&now.image_id) {
+                continue;
+            }
+            let is_wanted = self.choice.newest_images
+                || self.earlier_containers.contains(&now.id)
+                || self.edited.contains(&*stack.name)
+                || self.with_own_data.contains(&*stack.name);
+            let what = format!("{} runs another image of {} than when it was saved", now.name, image.name);
+            match right.filter(|_| !is_wanted) {
+                Some(id) => {
+                    self.block([&stack.name], format!("{what}. `runbook undo` removes it. The saved one is {id}"))
+                }
+                None => warn!("{what}"),
             }
         }
     }

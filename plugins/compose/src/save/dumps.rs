@@ -65,6 +65,15 @@ pub(super) fn write(
         }
         u64::MAX
     });
+    for broker in lines.iter().filter_map(|line| docker.container(line.strip_prefix("unflushed ")?)) {
+        let Some((stack, _)) = catalog.containers().find(|(_, it)| it.name == broker.name) else { continue };
+        catalog.left_out.push(LeftOut {
+            what: format!("the messages that {} has in memory", broker.name),
+            why: "Mosquitto doesn't write them to a mount: see `persistence` in its settings".to_owned(),
+            stacks: [stack.name.clone()].into(),
+            ..LeftOut::default()
+        });
+    }
 
     let before = |server: &Server| earlier.and_then(|earlier| earlier.server(&server.container));
     let last_size = |server: &Server| before(server).map_or(0, |it| it.stored().map(|it| it.bytes).sum());

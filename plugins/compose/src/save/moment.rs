@@ -11,7 +11,7 @@ use runbook_sdk::prelude::*;
 use crate::catalog::{Place, PlaceKind, Stack};
 use crate::jobs::{Job, Site, kit};
 use crate::paths::is_in;
-use crate::repository::{CHANGES_TAG, PART_TAG, QUIET_TAG, Repository, TORN_TAG, restic_error};
+use crate::repository::{CHANGES_TAG, PART_TAG, QUIET_TAG, Repository, TORN_TAG, changes_host, restic_error};
 use crate::survey::{Picture, folder_name};
 use crate::words::list;
 
@@ -133,7 +133,7 @@ pub(super) fn catch_up(
     tags.extend(is_quiet.then(|| format!("--tag={QUIET_TAG}")));
     // Even without changes, only this snapshot tells that the night wasn't cut off.
     let job = Job::of("use_folder", [&folder]).then("remove_paths").args(spoilt).then("store_changes").args(tags);
-    let job = job.arg(format!("--host={}._moment", repository.key.name));
+    let job = job.arg(format!("--host={}", changes_host(&repository.key.name)));
     let batch = repository.site.change("save these changes", kit::MOMENT, &[job])?;
     let results = batch.with(|change| change.repeats().alters([repository.facet()])).run()?.unwrap_or_default();
     let failed = results.iter().filter(|ended| ended.code != 0);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_backup_core::measure::Amount;
+use runbook_backup_core::repository::BackupSummary;
 use runbook_sdk::prelude::*;
 
 use crate::catalog::copies::Copies;
@@ -58,12 +59,7 @@ pub(super) fn make(
     }
     if !lacks.is_empty() {
         picture.problems.append(&mut lacks);
-        let tag = Job::new("tag_snapshot").arg(&made.id).arg(INCOMPLETE_TAG);
-        repository
-            .site
-            .change("mark the snapshot as incomplete", kit::DOCKER, &[tag])?
-            .with(|it| it.repeats())
-            .run_all()?;
+        repository.mark_incomplete(&made.id)?;
     }
     Ok(Some(made))
 }
@@ -205,11 +201,8 @@ impl Maker<'_> {
         ensure!(ended.code == 0, "nothing was saved: {}", restic_error(ended));
         let own = ended.lines.last().and_then(|line| line.strip_prefix("files ")?.parse::<u64>().ok());
         let lines = &ended.lines[..ended.lines.len() - usize::from(own.is_some())];
-        let (first, complaints) = lines.split_first().context("restic says nothing of a snapshot")?;
-        let ["snapshot", id, code, added, files] = first.split(' ').collect::<Vec<_>>()[..] else {
-            fail!("restic says {first:?}")
-        };
-        ensure!(id.len() >= 8, "restic says nothing of a snapshot");
+        let BackupSummary { id, has_read_all, added, files } = BackupSummary::read(lines)?;
+        let complaints = &lines[1..];
 
         // A file that was removed during the copy is no loss. One that is there and can't be read is.
         let item = |line: &String| Some(serde_json::from_str::<Value>(line).ok()?["item"].as_str()?.to_owned());
@@ -223,11 +216,11 @@ impl Maker<'_> {
         let dropped = complaints.iter().filter_map(|line| line.strip_prefix("dropped "));
         let dropped = list(BTreeSet::from_iter(dropped));
         unread.extend((!dropped.is_empty()).then(|| format!("{dropped}, since {}", runbook_backup_core::TOO_OLD)));
-        if code != "0" && unread.is_empty() && (items.is_empty() || complaints.len() >= 1000) {
+        if !has_read_all && unread.is_empty() && (items.is_empty() || complaints.len() >= 1000) {
             unread.push(format!("those that restic complains about: {}", complaints.last().map_or("", String::as_str)));
         }
-        let files = files.parse::<u64>().ok().and_then(|files| files.checked_sub(own.unwrap_or_default()));
-        Ok(Made { id: id.to_owned(), added: added.parse().unwrap_or_default(), unread, files })
+        let files = files.and_then(|files| files.checked_sub(own.unwrap_or_default()));
+        Ok(Made { id, added, unread, files })
     }
 }
 

@@ -51,6 +51,7 @@ impl Survey<'_> {
             }
         }
         self.note_versions(&real, &files);
+        self.find_files_in_memory()?;
         self.find_holes(&excluded)
     }
 

@@ -86,6 +86,7 @@ impl Survey<'_> {
 
         catalog::Container {
             name: container.name.clone(),
+            id: container.id.clone(),
             service: container.service.clone(),
             number: container.number.clone(),
             image: container.image.clone(),

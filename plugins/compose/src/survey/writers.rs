@@ -6,13 +6,18 @@ use runbook_backup_core::measure::{find_pattern, is_transient};
 use runbook_sdk::prelude::*;
 
 use super::{Survey, Way};
-use crate::catalog::{Hole, PlaceKind, Stack};
+use crate::catalog::{Hole, IN_MEMORY, PlaceKind, SYSTEM, Stack};
 use crate::docker::Container;
 use crate::jobs::{Ended, Job, kit};
-use crate::paths::is_in;
+use crate::paths::{is_below, is_in};
+use crate::words::list;
 
 /// Ports from here on are chosen by chance.
 const FIRST_RANDOM_PORT: u16 = 32768;
+
+/// The system's own entries in /run.
+const SYSTEM_IN_MEMORY: &str =
+    "NetworkManager containerd dbus docker libvirt lock log lvm mount netns nvidia resolvconf systemd udev user utmp";
 
 /// A running container that isn't stopped or dumped for the backup.
 #[derive(Debug)]
@@ -31,6 +36,23 @@ impl Survey<'_> {
             let Some(container) = self.docker.container(&saved.name) else { continue };
             let open = listeners.iter().filter_map(|line| line.strip_prefix(&container.id)?.strip_prefix(' '));
             saved.ports = telling_ports(container, open.collect());
+            if !saved.ports.is_empty() || container.status != "running" {
+                continue;
+            }
+            let mut earlier = self.wishes.earlier.iter().flat_map(|catalog| catalog.containers());
+            let before = earlier.find(|(_, it)| it.name == saved.name && !it.ports.is_empty()).map(|(_, it)| it);
+            if let Some(before) = before.filter(|it| it.id == saved.id) {
+                saved.ports.clone_from(&before.ports);
+                self.picture.warnings.push(format!(
+                    "{} no longer listens on {}. A restore still requires that, until you make the container anew",
+                    saved.name,
+                    list(&saved.ports)
+                ));
+            } else if !listeners.contains(&container.id) {
+                self.picture
+                    .warnings
+                    .push(format!("the ports of {} can't be seen, so no restore checks them", saved.name));
+            }
         }
     }
 
@@ -75,9 +97,29 @@ impl Survey<'_> {
         }
         let jobs = Vec::from_iter(holes.iter().map(|(_, hole)| hole.job(&hole.path)));
         for ((name, hole), ended) in holes.into_iter().zip(self.site.look(kit::DOCKER, &jobs)?) {
-            let hole = Hole { files: Hole::count(ended)?, ..hole };
+            // A folder that can't be read may have files.
+            let hole =
+                Hole { files: Hole::count(&ended).saturating_add((ended.code != 0).into()).min(hole.files), ..hole };
             let stacks = self.picture.catalog.stacks.iter_mut().filter(|it| it.name == *name && hole.files > 0);
             stacks.for_each(|it| it.holes.extend([hole.clone()]));
+        }
+        Ok(())
+    }
+
+    /// Finds the files that somebody has put into memory for a container, as is done with decrypted secrets.
+    pub(super) fn find_files_in_memory(&mut self) -> Result<()> {
+        // A container fills a folder that it can write to by itself.
+        let mounts =
+            Vec::from_iter(self.docker.containers.iter().flat_map(|it| &it.mounts).filter(|it| it.is_writable));
+        let job = |path: &str| {
+            let is_filled = !path.contains("secret") && mounts.iter().any(|it| it.source == path);
+            Job::of("look_has_lasting_file", [path, if is_filled { "0" } else { "3" }])
+        };
+        let left_out = self.picture.catalog.left_out.iter_mut();
+        let due = Vec::from_iter(left_out.filter(|it| it.why == SYSTEM && is_in_memory(&it.what)));
+        let results = self.site.look(kit::DOCKER, &Vec::from_iter(due.iter().map(|it| job(&it.what))))?;
+        for (left_out, _) in due.into_iter().zip(results).filter(|(_, ended)| ended.code == 0) {
+            (left_out.why, left_out.is_needed) = (IN_MEMORY.to_owned(), true);
         }
         Ok(())
     }
@@ -101,9 +143,16 @@ impl Hole {
         Job::of("look_matches", [path, &pattern, &self.files.to_string()])
     }
 
-    pub(crate) fn count(ended: Ended) -> Result<u64> {
-        ended.ok()?.concat().trim().parse().ok().context("excluded files can't be counted")
+    /// Returns the number of files that this look has seen.
+    pub(crate) fn count(ended: &Ended) -> u64 {
+        ended.lines.concat().trim().parse().unwrap_or_default()
     }
+}
+
+/// True if a path is in memory, and no part of the system makes it at each boot.
+fn is_in_memory(path: &str) -> bool {
+    let is_usual = |path: &str| SYSTEM_IN_MEMORY.split(' ').any(|name| path.split('/').any(|it| it == name));
+    ["/run", "/var/run", "/dev/shm"].iter().any(|it| is_below(path, it)) && !is_usual(path)
 }
 
 /// Returns the open ports that the container declares. If there are none, the lowest one of TCP: others may come and go.

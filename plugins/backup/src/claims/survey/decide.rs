@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use runbook_backup_core::claim::{RESTORED, RESTORING};
+use runbook_backup_core::jobs::Job;
 use runbook_backup_core::loss::{Verdict, missing};
+use runbook_backup_core::paths::is_below;
 use runbook_sdk::placement;
 use runbook_sdk::prelude::*;
 
@@ -138,8 +140,11 @@ impl Survey<'_> {
         // 0.3.0 saved a volume whose path is a link as that link alone.
         if backup.record.is_none() && self.is_empty(backup)? {
             let folder = history::folder(snapshot).unwrap_or_default();
-            let target = self.store.read(&["saved-link", &snapshot.id, folder])?.text();
-            ensure!(target.is_empty(), "was saved without its data, as a link to {target}: put it into `except`");
+            let listing =
+                self.store.backups("").site.lines(Job::of("look_listing", ["--long", &snapshot.id, folder]))?;
+            if let Some((_, target)) = listing.iter().find_map(|it| it.strip_prefix(['L', 'l'])?.split_once(" -> ")) {
+                fail!("was saved without its data, as a link to {target}: put it into `except`");
+            }
             warn!("the backup of {} has no files", backup.key);
         }
         for (held, reason) in holds::of(backup.history).into_iter().rev().take(2).filter(|_| !backup.is_named) {
@@ -177,7 +182,7 @@ impl Survey<'_> {
 
     fn is_empty(&self, backup: &Backup<'_>) -> Result<bool> {
         let folder = history::folder(backup.snapshot).unwrap_or_default();
-        Ok(self.store.read(&["saved-entries", &backup.snapshot.id, folder])?.json::<u64>()? == 0)
+        Ok(!self.store.backups("").entries(&backup.snapshot.id, &[folder])?.iter().any(|it| is_below(it, folder)))
     }
 
     fn volume(&self, wanted: &str) -> Option<&Value> {
