@@ -29,6 +29,7 @@ pub(crate) struct Expected {
     #[input(default = "15m")]
     timeout: Period,
     /// How long to wait before the first look. For about a minute, a restored datastore has the status of the backup's pods.
+    /// Their nodes then also have to report.
     #[input(default = "0s")]
     watch: Period,
 }
@@ -39,13 +40,21 @@ type Objects = Vec<(&'static str, Value)>;
 pub(crate) fn converge(expected: Expected) -> Result<()> {
     let (cluster, namespace) = (Cluster::target()?, expected.namespace.as_str());
     let mut first_seen = BTreeMap::new();
+    let mut old_heartbeats = None;
     if !expected.watch.duration().is_zero() {
         run::doing("waiting for the nodes to report their pods");
+        old_heartbeats = Some(heartbeats(&cluster)?);
         run::pause(expected.watch)?;
     }
     let all = wait_until("the applications", expected.timeout, Period::seconds(5), || {
         let all = read(&cluster, &expected)?;
         let mut faults = Vec::new();
+        if let Some(old) = &old_heartbeats {
+            let silent = silent_nodes(&all, old, &heartbeats(&cluster)?);
+            faults.extend(
+                silent.iter().map(|node| format!("the node {node} doesn't report, so the status of its pods is old")),
+            );
+        }
         for (kind, object) in &all {
             let fault = fault(kind, object)
                 .or_else(|| is_new(object, &mut first_seen).then(|| "has only just started".to_owned()));
@@ -84,6 +93,26 @@ pub(crate) fn converge(expected: Expected) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// The time at which each node has last renewed its Lease, by its own clock.
+type Heartbeats = BTreeMap<String, String>;
+
+fn heartbeats(cluster: &Cluster) -> Result<Heartbeats> {
+    let leases: Vec<Value> = cluster.list(&Selector::new("Lease.coordination.k8s.io").namespace("kube-node-lease"))?;
+    Ok(leases
+        .iter()
+        .map(|it| (text(it, "/metadata/name").to_owned(), text(it, "/spec/renewTime").to_owned()))
+        .collect())
+}
+
+/// Returns the nodes that are said to run a pod, and haven't renewed their Leases.
+fn silent_nodes<'a>(all: &'a Objects, old: &Heartbeats, now: &Heartbeats) -> BTreeSet<&'a str> {
+    let running = all.iter().filter(|(kind, it)| *kind == "Pod" && it["status"]["phase"] == "Running");
+    running
+        .map(|(_, pod)| text(pod, "/spec/nodeName"))
+        .filter(|node| now.get(*node).is_none_or(|it| old.get(*node) == Some(it)))
+        .collect()
 }
 
 /// Returns a sentence for each Secret that an object needs, and the cluster lacks.
@@ -211,6 +240,17 @@ fn is_new(pod: &Value, first_seen: &mut BTreeMap<String, u64>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pod_only_runs_if_its_node_reports() {
+        let pod = |node, phase| ("Pod", json!({ "spec": { "nodeName": node }, "status": { "phase": phase } }));
+        let all = ["alive", "dead", "gone", "new"].map(|node| pod(node, "Running"));
+        let all = [&all[..], &[pod("retired", "Succeeded")]].concat();
+        let times = |all: &[(&str, &str)]| Heartbeats::from_iter(all.iter().map(|it| (it.0.into(), it.1.into())));
+        let old = times(&[("alive", "1"), ("dead", "1"), ("gone", "1")]);
+        let now = times(&[("alive", "2"), ("dead", "1"), ("new", "2")]);
+        assert_eq!(Vec::from_iter(silent_nodes(&all, &old, &now)), ["dead", "gone"]);
+    }
 
     #[test]
     fn each_kind_of_workload_can_fail_and_pass() {
