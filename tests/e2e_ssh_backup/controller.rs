@@ -39,7 +39,7 @@ impl House {
         it.env.write("hosts.toml", [host(1, "controller"), host(2, "controller"), host(3, "backup")].concat());
 
         for host in ["h1", "h2"] {
-            for name in ["unifi", "unifi-packages"] {
+            for name in ["unifi", "unifi-backup", "unifi-packages"] {
                 let text = std::fs::read(tests_dir().join("standins/house").join(name)).expect("it is there");
                 it.lab.host(host).machine().put(format!("/srv/packages/{name}"), text, 0o755);
             }
@@ -71,7 +71,7 @@ impl House {
     /// The controller there makes its backup, so many days ago, and lists it.
     fn autobackup(&self, host: &str, days: u32) {
         let script = "cd /var/lib/unifi; mkdir -p backup/autobackup; name=$(date -d \"-$0 day\" +autobackup_9.0.114_%Y%m%d_0300_%s042.unf)\n\
-                      cp db.json backup/autobackup/$name; cd backup/autobackup\n\
+                      /srv/packages/unifi-backup write < db.json > backup/autobackup/$name; cd backup/autobackup\n\
                       for f in *.unf; do printf '\"%s\":{\"version\":\"9.0.114\",\"format\":\"bson\",\"days\":-1,\"size\":%s}\\n' $f $(stat -c %s $f); done |\n\
                       paste -sd , | sed 's/.*/{&}/' > autobackup_meta.json";
         let output = self.lab.host(host).run(&["sh", "-ec", script, &days.to_string()]);
@@ -252,7 +252,8 @@ fn a_dead_machines_controller_comes_back_from_its_newest_backup() {
     let killed = house.exec(&["--var", "restore=true", "--drill-kill", "started"]);
     assert_eq!(killed.signal, Some(9), "{killed}");
     house.sh("h2", "systemctl start unifi");
-    house.lab.host("h2").machine().put("/var/lib/unifi/db.json", house.sh("h3", "cat /srv/backup/unifi/*.unf"), 0o600);
+    let saved = house.sh("h3", "base64 -w 0 /srv/backup/unifi/*.unf");
+    house.sh("h2", &format!("echo {saved} | base64 -d | /srv/packages/unifi-backup read > /var/lib/unifi/db.json"));
     house.env.run(&["resume"]).code(1).stderr_has("don't report to the controller: living room, left");
     assert!(house.sh("h2", "cat /var/lib/unifi.before-*/db.json").contains("spoilt"));
     house.env.run(&["undo"]).ok();
@@ -268,6 +269,37 @@ fn a_dead_machines_controller_comes_back_from_its_newest_backup() {
         .write("network-controller-backup.toml", backup.expect("it was written").replace("= \"backup\"", "= \"h2\""));
     house.autobackup("h2", 0);
     house.back_up().ok().stderr_has("h2 runs the controller and keeps its backups");
+}
+
+#[test]
+fn a_damaged_or_emptied_backup_replaces_no_good_one() {
+    let house = House::new();
+    let night = |more: &[&str]| {
+        house.env.run(&[&["exec", "--abandon", "network-controller-backup.toml", "--var", "keep=1"], more].concat())
+    };
+    let copies = || house.sh("h3", "sha256sum /srv/backup/unifi/autobackup*.unf");
+    let status = || house.env.run(&["status"]);
+    night(&[]).ok();
+    status().nowhere("no test restore");
+    let good = copies();
+
+    house.autobackup("h1", 0);
+    let folder = "/var/lib/unifi/backup/autobackup";
+    house
+        .sh("h1", &format!("printf damage | dd bs=1 seek=300 conv=notrunc of={folder}/{}", house.newest("h1", folder)));
+    night(&[]).code(1).stderr_has("doesn't open");
+    house.data(&json!({}));
+    house.autobackup("h1", 0);
+    for _ in 0..2 {
+        night(&[]).code(1).stderr_has("has 0 devices");
+    }
+    status().stdout_has("suspect");
+    assert_eq!(copies(), good);
+
+    night(&["--var", "accept=true"]).ok();
+    night(&[]).ok();
+    status().nowhere("suspect");
+    assert_ne!(copies(), good);
 }
 
 #[test]
@@ -290,8 +322,8 @@ fn init_finds_the_controller_and_copies_its_backup() {
         ("between them: ", "h3"),
         ("none? [h1] ", "none"),
     ];
-    env.at_a_terminal(&["init"], &answers).ok().stdout_has("UniFi").stdout_has("this backup has no test restore");
-    let newest = "cat \"$(ls *.unf | tail -n 1)\"";
+    env.at_a_terminal(&["init"], &answers).ok().stdout_has("UniFi").stdout_has("the backup opens, and has 1 device");
+    let newest = "sha256sum \"$(ls *.unf | tail -n 1)\"";
     assert_eq!(
         house.sh("h3", &format!("cd /srv/backup/unifi; {newest}")),
         house.sh("h1", &format!("cd /var/lib/unifi/backup/autobackup; {newest}"))

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 
 use crate::version::Version;
@@ -34,7 +35,7 @@ impl Backup {
             // A date with dots has a year at one of its ends.
             version: versions.find(|version| version.0 < 1000 && version.2 < 1000),
             day: format!("{year}-{month:02}-{day:02}"),
-            made: millis.map_or_else(|| days_since_1970(year, month, day) * DAY, |millis| millis / 1000),
+            made: millis.map_or_else(|| time::midnight(year, month, day).unsigned_abs(), |millis| millis / 1000),
         })
     }
 
@@ -62,7 +63,7 @@ impl Backup {
 }
 
 /// Parses a date at the start of some runs of digits: YYYYMMDD, YYYY MM DD or DD MM YYYY.
-fn date(runs: &[&str]) -> Option<(u64, u64, u64)> {
+fn date(runs: &[&str]) -> Option<(i64, i64, i64)> {
     let parts = match *runs {
         [run, ..] if [8, 12, 14].contains(&run.len()) => [&run[..4], &run[4..6], &run[6..8]],
         [year, month, day, ..] if year.len() == 4 => [year, month, day],
@@ -71,11 +72,4 @@ fn date(runs: &[&str]) -> Option<(u64, u64, u64)> {
     };
     let [year, month, day] = parts.map(|part| part.parse().unwrap_or(0));
     ((2000..2100).contains(&year) && (1..=12).contains(&month) && (1..=31).contains(&day)).then_some((year, month, day))
-}
-
-/// Counts the days up to a date before the year 2100.
-fn days_since_1970(year: u64, month: u64, day: u64) -> u64 {
-    let lengths = [31, if year.is_multiple_of(4) { 29 } else { 28 }, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
-    let months: u64 = (1..month).zip(lengths).map(|(_, length)| length).sum();
-    (year - 1970) * 365 + (year - 1969) / 4 + months + day - 1
 }

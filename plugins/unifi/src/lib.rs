@@ -2,6 +2,7 @@
 //!
 //! `plugin.toml` says what each action may touch.
 
+mod archive;
 mod backup;
 mod controller;
 mod devices;

@@ -173,8 +173,8 @@ async fn set_up_backup(scheme: Scheme, verbose: bool) -> Result<u8, ControllerEr
     print(match (scheme.prove().is_some(), scheduled.is_some()) {
         (true, true) => "saved, proven and scheduled",
         (true, false) => "saved and proven, but not scheduled",
-        (false, true) => "saved and scheduled; this backup has no test restore",
-        (false, false) => "saved, but not scheduled; this backup has no test restore",
+        (false, true) => "saved and scheduled",
+        (false, false) => "saved, but not scheduled",
     });
     Ok(exit_code::SUCCESS)
 }

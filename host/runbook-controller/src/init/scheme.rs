@@ -108,7 +108,7 @@ impl Scheme {
         }
     }
 
-    /// The runbook that makes a test restore. Only UniFi itself can open its backups.
+    /// The runbook that makes a test restore. UniFi's backup is tested when it's copied.
     pub fn prove(self) -> Option<&'static str> {
         match self {
             Self::Docker => Some("compose-prove.toml"),
