@@ -83,7 +83,7 @@ fn a_container_that_runs_but_does_not_listen_has_not_come_back() {
     docker.wait_for("docker exec wiki netstat -ltn | grep :80");
     house.exec("compose-save", &[]).ok();
     // A night in which it's already broken doesn't make that normal.
-    docker.sh("docker exec wiki rm /key; docker restart -t 0 wiki");
+    docker.sh("cd /srv/wiki; docker compose up -d --force-recreate -t 0");
     house.exec("compose-save", &[]).ok().stderr_has("wiki no longer listens on 80/tcp");
     docker.sh("docker rm -f wiki");
     house.exec("compose-host", &["wait=6s"]).code(1).stderr_has("wiki doesn't listen on 80/tcp");
@@ -177,4 +177,71 @@ fn a_broker_that_writes_nothing_and_a_folder_that_is_never_still_are_named() {
     ));
     let night = house.exec("compose-save", &[r#"hold={"broker": "live"}"#]).ok();
     night.stderr_has("the messages that broker has in memory").stderr_has("broker writes there too");
+}
+
+#[test]
+fn each_remedy_works_as_it_is_advised_without_a_registry() {
+    let house = House::new();
+    let old = house.start_nas("h1");
+    old.sudo("mknod /opt/stick c 1 3; ip addr add 192.0.2.7/32 dev lo");
+    start(
+        &old,
+        "bound",
+        "network_mode: host\n    command: [sh, -c, 'httpd -p 192.0.2.7:8099; sleep 9999']\n    stop_signal: KILL",
+        "",
+    );
+    let prepare = format!("  prepare: {{image: {LAB_REGISTRY}/twin:2, command: ['true']}}");
+    start(&old, "pruned", "depends_on: {prepare: {condition: service_completed_successfully}}", &prepare);
+    start(&old, "pinned", "devices: [/opt/stick:/dev/stick]", "");
+    start(&old, "films", "network_mode: none", "");
+    old.sudo(&format!(
+        "docker container prune -f; docker run -d --name alone -p 192.0.2.7:8053:53 {LAB_REGISTRY}/busy:1
+         touch /srv/films/data/a.mkv /srv/films/data/b.mkv; cd /srv/pinned
+         sed -i \"s|image: .*|image: $(docker inspect -f '{{{{index .RepoDigests 0}}}}' {LAB_REGISTRY}/busy:1)|\" compose.yaml
+         docker compose up -d"
+    ));
+    house.exec("compose-save", &[r#"exclude=["*.mkv"]"#]).ok();
+    let before = running(&old);
+    drop(old);
+
+    house.lab.empty_registry();
+    let new = house.start_nas("h2");
+    house.exec("compose-host", &["wait=15s"]).code(1).stderr_has("bound doesn't listen").stderr_has("by hand");
+    new.sudo(&format!(
+        "sed -i s/192.0.2.7/127.0.0.1/ /srv/bound/compose.yaml; sed -i /devices/d /srv/pinned/compose.yaml
+         touch /srv/films/data/a.mkv; docker create --name alone {LAB_REGISTRY}/busy:1"
+    ));
+    let out = house.env.run(&["resume", "--yes"]).code(1).stderr_has("only at localhost").stderr_has("Only 1 of its 2");
+    let image = out.stderr.split('`').find(|it| it.starts_with("image: ")).unwrap_or_else(|| panic!("{out}"));
+    new.sudo(&format!(
+        "sed -i s/127.0.0.1:8099/8099/ /srv/bound/compose.yaml; sed -i 's|image: .*|{image}|' /srv/pinned/compose.yaml
+         touch /srv/films/data/b.mkv"
+    ));
+    house.env.run(&["resume", "--yes"]).ok();
+    assert_eq!(running(&new), before);
+}
+
+#[test]
+fn a_corrected_device_changes_no_image() {
+    let house = House::new();
+    let old = house.start_nas("h1");
+    old.sudo("mknod /opt/stick c 1 3");
+    for name in ["ahead", "behind"] {
+        start(&old, name, "devices: [/opt/stick:/dev/stick]", "");
+    }
+    house.lab.publish("declaring", "busy:1");
+    start(&old, "updated", "pull_policy: always", "");
+    old.sudo("sed -i s/busy:1/twin:2/ /srv/ahead/compose.yaml");
+    let images = "docker inspect -f '{{.Image}} {{.State.Status}}' ahead behind updated";
+    let before = old.sh(images);
+    house.exec("compose-save", &[]).ok();
+    drop(old);
+
+    let new = house.start_nas("h2");
+    house.exec("compose-host", &[]).code(1);
+    new.sudo("sed -i /devices/d /srv/ahead/compose.yaml /srv/behind/compose.yaml");
+    house.env.run(&["resume", "--yes"]).code(1).stderr_has("Name the old image there");
+    new.sudo("sed -i s/twin:2/busy:1/ /srv/ahead/compose.yaml");
+    house.exec("compose-host", &[]).ok();
+    assert_eq!(new.sh(images), before);
 }

@@ -229,3 +229,57 @@ fn files_that_restic_has_missed_hold_up_the_recovery() {
     house.env.run(&["resume", "--yes"]).code(1).stderr_has("folder/inner");
     house.exec("compose-host", &[r#"accept=["app"]"#]).ok().stderr_has("folder/inner");
 }
+
+#[test]
+fn a_night_that_was_killed_in_its_pause_is_whole_after_resume() {
+    let house = House::new();
+    let docker = start_app(&house);
+    meanwhile(&house, CHANGES);
+    let tar = "#!/bin/sh\n/usr/bin/tar \"$@\"; rm $0; touch /cut; until [ -e /killed ]; do sleep 0.1; done\n";
+    house.lab.host("h1").machine().put("/usr/local/bin/tar", tar, 0o755);
+    let run = house.env.start(&words(&house.arguments("exec", "compose-save", &[])));
+    docker.wait_for("test -e /cut");
+    run.signal(rustix::process::Signal::KILL);
+    drop(run.wait());
+    docker.sudo("touch /killed");
+    house.env.run(&["resume"]).ok();
+    let saved = docker.sudo(STATE);
+    drop(docker);
+
+    let new = house.start_nas("h2");
+    house.exec("compose-host", &[]).ok();
+    assert_eq!(new.sudo(STATE), saved);
+}
+
+#[test]
+fn the_rows_of_a_server_are_from_the_same_moment_as_the_files() {
+    let house = House::new();
+    let old = start_app(&house);
+    let ask = |sql: &str| {
+        format!(
+            "docker exec app-pg-1 psql -U app -qAtc \"{sql}\"
+             docker exec -e MYSQL_PWD=hush-db app-my-1 mysql -h 127.0.0.1 -N app -e \"{sql}\""
+        )
+    };
+    old.sudo(&format!(
+        "cd /srv/app; cat > compose.override.yaml << END
+services:
+  pg: {{image: '{LAB_REGISTRY}/postgres:18', environment: [POSTGRES_USER=app, POSTGRES_DB=app, POSTGRES_PASSWORD=hush-db]}}
+  my: {{image: '{LAB_REGISTRY}/mysql:9', environment: [MYSQL_DATABASE=app, MYSQL_ROOT_PASSWORD=hush-db]}}
+END
+docker compose up -d"
+    ));
+    old.wait_for("docker exec app-pg-1 pg_isready -h 127.0.0.1");
+    old.wait_for(&ask("select 1"));
+    old.sh(&ask("create table files (name text); insert into files values ('gone')"));
+    meanwhile(&house, &format!("cd /srv/app/data; mv gone renamed; {}", ask("update files set name = 'renamed'")));
+    house.exec("compose-save", &[]).ok();
+    drop(old);
+
+    let new = house.start_nas("h2");
+    house.exec("compose-host", &[]).ok();
+    assert_eq!(
+        new.sh(&format!("cat /srv/app/data/renamed; {}", ask("select name from files"))),
+        "old\nrenamed\nrenamed"
+    );
+}

@@ -98,7 +98,7 @@ look_config() {
       if (key == "driver_opts:") print "    driver_opts: true"
       else if (section != "services:") { if (key ~ /^(name|external|file):$/) print }
       else if (key ~ /^(volumes|deploy|depends_on):$/) print "    " key
-      else if (key == "scale:") print
+      else if (key ~ /^(scale|image):$/) print
       next
     }
     key ~ /^(volumes|external|depends_on):$/ { print }

@@ -137,11 +137,17 @@ discard_image() {
 
 tag_image() { docker tag "$1" "$2"; }
 
+# Undoes pin_image and make_way when the job ends.
+put_back_at_exit() {
+  touch "$scratch.pins" "$scratch.away"
+  trap 'xargs -rL 1 docker tag < "$scratch.pins"; xargs -rL 1 docker network connect < "$scratch.away"' EXIT
+  trap 'exit 143' HUP INT TERM
+}
+
 # pin_image SOURCE TAG: lets TAG stand for SOURCE until the job ends.
 pin_image() {
   printf '%s %s\n' "$(docker image inspect --format '{{.ID}}' "$2")" "$2" >> "$scratch.pins"
-  trap 'xargs -L 1 docker tag < "$scratch.pins"' EXIT
-  trap 'exit 143' HUP INT TERM
+  put_back_at_exit
   docker tag "$1" "$2"
 }
 
@@ -186,8 +192,7 @@ connect_network() { docker network connect "$@" 2> "$scratch" || grep -q already
 # make_way NETWORK CONTAINER OPTION...: takes a container off a network until the job ends. It then gets another address.
 make_way() {
   echo "$*" >> "$scratch.away"
-  trap 'xargs -L 1 docker network connect < "$scratch.away"' EXIT
-  trap 'exit 143' HUP INT TERM
+  put_back_at_exit
   docker network disconnect "$1" "$2"
 }
 
@@ -264,7 +269,7 @@ broker_files() {
 
 processes_named() { grep -lxE "$1" /proc/[0-9]*/comm 2> /dev/null | sed 's|/comm$||'; }
 
-# Prints `ID PORT/PROTOCOL` for each socket on which a container's process listens, and `ID` if its processes are visible.
+# Prints `ID PORT/PROTOCOL ADDRESS` for each socket on which a container's process listens, and `ID` if its processes are visible.
 look_listeners() {
   grep -oHE '[0-9a-f]{64}' /proc/[0-9]*/cgroup 2> /dev/null | sort -u | sed 's/cgroup:/ /' > "$scratch"
   # shellcheck disable=SC2046 # Each path is a word.
@@ -281,7 +286,8 @@ look_listeners() {
       for (id in process) print id
       for (id in process) for (i = 1; i <= 4; i++) {
         while ((getline < (process[id] "net/" tables[i])) > 0)
-          if ($4 == (i < 3 ? "0A" : "07") && (id, $10) in owned) print id, number(substr($2, length($2) - 3)) "/" substr(tables[i], 1, 3)
+          if ($4 == (i < 3 ? "0A" : "07") && (id, $10) in owned && split($2, own, ":"))
+            print id, number(own[2]) "/" substr(tables[i], 1, 3), own[1]
         close(process[id] "net/" tables[i])
       }
     }'

@@ -5,7 +5,7 @@
 #
 #   early/, paused/   for a folder: files.tar, the `names` of all its entries, and the `others` that aren't its own
 #   file              the copy of a file
-#   dump, about       the dump of a database
+#   dump, about       the dump of a database, also of one in a server
 # shellcheck disable=SC2154 # jobs.sh sets $notes and $scratch.
 export LC_ALL=C
 
@@ -69,6 +69,7 @@ copy_changes() {
       sort -z -o "$list/paths" "$list/paths"
       tar -C "$path" -cf "$round/files.tar" --format=posix --numeric-owner --xattrs --sparse --no-recursion $lenient \
         --null -T "$list/paths" || [ "$?$2" = 1early ]
+      [ -e "$list/first" ] || mv "$list/before" "$list/first"
       mv "$list/now" "$list/before"
       cp "$list/before" "$round/names"
       ;;
@@ -120,6 +121,27 @@ end_pause() {
   rm -f "$token"
 }
 
+# watch_dump KEY FIRST_DUMP FUNCTION CONTAINER DATABASE: has a server's database dumped again, if files have changed.
+watch_dump() { printf '%s\n' "$@" >> "$scratch.dumps"; }
+
+# Starts those dumps, and waits until each has its view of the data. They go on after the pause.
+begin_dumps() {
+  dumps=
+  [ -e "$scratch.dumps" ] || return 0
+  while read -r key && IFS= read -r first && read -r function && read -r server && IFS= read -r database; do
+    # The night's snapshot has the first dump, and the disk may not have room for both.
+    rm -rf "$first" "$work/moment/$key"
+    (trap ': > "$scratch.$key"' EXIT; "$function" "$server" "$work/moment/$key" "$database") < /dev/null &
+    dumps="$dumps $!:$key"
+  done < "$scratch.dumps"
+  for dump in $dumps; do
+    # Only a short header is written before the transaction begins.
+    until is_late || [ -e "$scratch.${dump#*:}" ] || [ -n "$(find "$work/moment/${dump#*:}/dump" -size +3k 2> /dev/null)" ]; do
+      sleep 0.05
+    done
+  done
+}
+
 is_late() { [ -n "$paused" ] && [ ! -e "$token" ]; }
 
 # catch_up SECONDS CONTAINERS KEY...: prints `KEY FILES BYTES` for each changed item, and then the milliseconds of the pause.
@@ -128,6 +150,9 @@ catch_up() {
   shift 2
   [ -e "$work/watched" ] || fail "the lists from before the copy are gone"
   for key; do
+    # An attempt that was cut off may have left a part of its work.
+    [ ! -e "$work/moment/$key" ] || rm -rf "$work/moment/$key"
+    [ ! -e "$work/lists/$key/first" ] || mv "$work/lists/$key/first" "$work/lists/$key/before"
     has_changed "$work/lists/$key" || continue
     amount=$(sum_changes "$work/lists/$key")
     bytes=$((bytes + ${amount#* }))
@@ -138,7 +163,9 @@ catch_up() {
   [ $count != 0 ] || return 0
   [ $((2 * bytes + 100000000)) -lt "$(look_free "$work")" ] || fail "$work lacks the room for $((bytes / 1000000)) MB of changes"
   for key; do
-    read -r kind < "$work/lists/$key/arguments"
+    { read -r kind; IFS= read -r path; } < "$work/lists/$key/arguments"
+    [ "$kind" != database ] || [ -s "$work/lists/$key/now" ] || [ ! -e "$path" ] ||
+      echo "warning: $path is too large for a pause, and older than the files beside it. \`hold\` can stop its stack"
     [ $bytes -lt 50000000 ] || [ "$kind" != folder ] || copy_changes "$key" early 2> /dev/null
   done
 
@@ -147,6 +174,7 @@ catch_up() {
   for key; do
     is_late || copy_changes "$key" paused
   done
+  begin_dumps
   if [ -n "$paused" ]; then
     ! is_late || fail "its changes weren't copied within $limit seconds"
     trap - EXIT
@@ -154,6 +182,7 @@ catch_up() {
     echo "paused $((($(date +%s%N) - began) / 1000000))"
   fi
   for key; do finish_copy "$key"; done
+  for dump in $dumps; do wait "${dump%:*}"; done
 }
 
 # store_changes OPTION...
@@ -174,17 +203,17 @@ list_names() {
   sort -z -o "$work/names" "$work/names"
 }
 
-# fetch_changes SNAPSHOT: into $work.
+# fetch_changes SNAPSHOT OPTION...: into $work.
 fetch_changes() {
   begin_watching
-  read_repository restore "$1" --target "$work" > /dev/null
+  read_repository restore "$@" --target "$work" > /dev/null
 }
 
 # apply_changes KEY PATH: brings a fetched item to its moment. It prints what is still missing then.
 apply_changes() {
   copy=$work/moment/$1
   [ ! -e "$copy/file" ] || mv -T "$copy/file" "$2"
-  [ ! -e "$copy/dump" ] || mv "$copy/dump" "$copy/about" "$2/"
+  [ ! -e "$copy/dump" ] || mv "$copy"/* "$2/"
   for round in "$copy/early" "$copy/paused"; do
     [ -d "$round" ] || continue
     # Only entries that `find` has seen are removed, so no link leads out of the folder.

@@ -88,7 +88,7 @@ pub(crate) struct Hole {
     pub(crate) path: String,
     /// If there is one, only the files below `path` that match it.
     pub(crate) pattern: Option<String>,
-    /// The number of files that fill it. They're only counted for a stack that syncs; for others, one is enough.
+    /// The number of files that fill it. They're counted for a pattern, and for a stack that syncs. Otherwise, one is enough.
     pub(crate) files: u64,
 }
 
@@ -171,8 +171,6 @@ impl Stack {
 #[serde(default)]
 pub(crate) struct Container {
     pub(crate) name: String,
-    /// Its id on the saved host.
-    pub(crate) id: String,
     pub(crate) service: String,
     pub(crate) number: String,
     /// The name and the id of its image.
@@ -193,14 +191,25 @@ pub(crate) struct Container {
     pub(crate) needs: Vec<String>,
     /// The containers of its stack that start before it.
     pub(crate) after: Vec<String>,
+    /// True if a service that it depends on had no container, as after `docker container prune`.
+    pub(crate) lacks_dependency: bool,
     /// The one that it was created in comes first.
     pub(crate) networks: Vec<Endpoint>,
     pub(crate) devices: Vec<String>,
     pub(crate) needs_gpu: bool,
     /// The ports on which it listened, such as "80/tcp". It only works if it does that again.
     pub(crate) ports: Vec<String>,
+    /// Those of them that weren't bound to a loopback address.
+    pub(crate) reachable_ports: Vec<String>,
     /// The address and the port on the host, for each one that it publishes.
     pub(crate) published: Vec<(String, String)>,
+}
+
+impl Container {
+    /// Returns the command that prints its saved settings, for a message.
+    pub(crate) fn settings_command(&self) -> Option<String> {
+        self.settings.as_ref().map(|it| format!("`restic dump {:.8} {}`", it.snapshot, it.path))
+    }
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

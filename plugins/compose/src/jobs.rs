@@ -16,7 +16,15 @@ pub(crate) mod kit {
     const COMPOSE: &str = include_str!("../scripts/compose.sh");
 
     pub(crate) const DOCKER: Kit = &[FILES_SCRIPT, include_str!("../scripts/docker.sh"), COMPOSE, RESTIC_SCRIPT];
-    pub(crate) const MOMENT: Kit = &[FILES_SCRIPT, RESTIC_SCRIPT, DATABASES[5], include_str!("../scripts/moment.sh")];
+    pub(crate) const MOMENT: Kit = &[
+        FILES_SCRIPT,
+        RESTIC_SCRIPT,
+        DATABASES[1],
+        DATABASES[2],
+        DATABASES[3],
+        DATABASES[5],
+        include_str!("../scripts/moment.sh"),
+    ];
     pub(crate) const BACKUPS: Kit = &[COMPOSE, RESTIC_SCRIPT];
     pub(crate) const SANDBOX: Kit = &[include_str!("../scripts/sandbox.sh")];
 }

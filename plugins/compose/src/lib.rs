@@ -19,6 +19,7 @@ mod host;
 mod jobs;
 mod look;
 mod names;
+mod ports;
 mod project;
 mod prove;
 mod prune;

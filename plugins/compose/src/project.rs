@@ -231,6 +231,7 @@ pub(crate) struct Config {
 
 #[derive(Debug, Deserialize)]
 struct Service {
+    image: Option<String>,
     volumes: Option<Vec<Mounted>>,
     /// A table, or in old versions a list.
     depends_on: Option<Value>,
@@ -275,6 +276,10 @@ impl Config {
 
     pub(crate) fn has(&self, service: &str) -> bool {
         self.services.contains_key(service)
+    }
+
+    pub(crate) fn image_of(&self, service: &str) -> Option<&str> {
+        self.services.get(service)?.as_ref()?.image.as_deref()
     }
 
     /// Returns the services that Compose starts for these names, or for none.

@@ -179,8 +179,10 @@ pub(crate) struct Restore<'a> {
     trial: Option<Trial<'a>>,
 
     docker: Docker,
-    /// The ids of the containers that were there before.
+    /// The ids of the containers that were there before the first attempt of this step.
     earlier_containers: BTreeSet<String>,
+    /// The ids of the running containers that Compose makes anew, since their files have been corrected.
+    corrected: BTreeSet<String>,
     mounts: Mounts,
     notes: Notes,
     staging: Staging,
@@ -259,7 +261,11 @@ impl<'a> Restore<'a> {
             catalog,
             choice,
             trial,
-            earlier_containers: docker.containers.iter().map(|it| it.id.clone()).collect(),
+            earlier_containers: run::baseline(
+                "containers",
+                &docker.containers.iter().map(|it| it.id.clone()).collect(),
+            )?,
+            corrected: BTreeSet::new(),
             docker,
             mounts,
             notes: Notes::read(notes)?,
@@ -328,7 +334,6 @@ impl<'a> Restore<'a> {
         volumes: &BTreeSet<String>,
     ) -> Result<()> {
         self.fetch_with_images(fetches)?;
-        self.apply_changes()?;
         self.check_arrivals()?;
         self.stop_users(loads)?;
         self.empty_torn_servers(loads)?;

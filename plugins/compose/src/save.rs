@@ -99,6 +99,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
         only: None,
         except,
         exclude,
+        accept: &wanted.answers.accept,
         repository: repository.folder(),
         data_folder: &folder,
         earlier,
@@ -151,7 +152,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
     let mut not_saved = left_out_lines(&picture.catalog.left_out);
     not_saved.extend(picture.catalog.stacks.iter().filter_map(|stack| {
         let (name, time) = (&stack.name, stack.as_of.as_ref()?);
-        Some(format!("the stack {name} (it or its data are gone; its last backup is from {time}; `accept` forgets it)"))
+        Some(format!("the stack {name} (it or its data are gone; its last backup is from {time}; compose-host.toml restores it, and `accept` forgets it)"))
     }));
     not_saved.iter().for_each(|line| warn!("not saved: {line}"));
     picture.warnings.iter().chain(&findings.warnings).for_each(|warning| warn!("{warning}"));

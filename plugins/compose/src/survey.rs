@@ -42,6 +42,8 @@ pub(crate) struct Wishes<'a> {
     pub(crate) except: &'a [String],
     /// Paths, volumes and patterns to leave out.
     pub(crate) exclude: &'a [String],
+    /// The stacks and items that are right as they are tonight.
+    pub(crate) accept: &'a [String],
     /// The repository's folder, if it's on the host.
     pub(crate) repository: Option<&'a str>,
     /// The folder for dumps and settings.

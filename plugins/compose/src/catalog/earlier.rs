@@ -60,7 +60,7 @@ impl Earlier<'_> {
                 None => (!is_present && !is_new_machine && stack.as_of.is_none()).then_some(Absence::Removed),
             };
             if is_present && absence == Some(Absence::Lost) {
-                findings.alarms.push(format!("{name} hasn't been restored whole (its last good copy is from {time})"));
+                findings.alarms.push(format!("{name} hasn't been restored whole (its last good copy is from {time}). Finish its recovery, or run compose-host.toml again"));
             }
             self.add_stack(Stack { as_of: Some(time.to_owned()), absence, ..stack.clone() }, now);
         }

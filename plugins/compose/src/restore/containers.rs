@@ -12,6 +12,7 @@ use crate::catalog::{Container, Endpoint, Stack};
 use crate::health::{self, Health, is_awaited, poll};
 use crate::jobs::{Job, kit};
 use crate::paths::is_in;
+use crate::ports::Listeners;
 use crate::project::{Config, Project};
 use crate::words::list;
 
@@ -70,6 +71,7 @@ impl<'a> Restore<'a> {
     pub(super) fn containers_to_start(&self, stack: &'a Stack) -> Vec<&'a Container> {
         let is_due = |saved: &&Container| match self.container_now(stack, saved) {
             _ if self.stopped.contains(saved.name.as_str()) && self.is_plan => true,
+            Some(now) if self.corrected.contains(&now.id) => true,
             Some(now) if now.is_running() || self.has_finished(now) => false,
             _ => {
                 (saved.runs || self.stopped.contains(saved.name.as_str()))
@@ -138,7 +140,14 @@ impl<'a> Restore<'a> {
         for ((stack, _), ended) in due.into_iter().zip(self.site.look(kit::DOCKER, &jobs)?) {
             let config = Config::read(ended).and_then(|config| {
                 let unset = list(config.unset.iter().filter(|it| !stack.is_as_its_files || !stack.unset.contains(*it)));
-                ensure!(unset.is_empty(), "these variables have no value: {unset}");
+                let settings = list(stack.containers.iter().filter_map(Container::settings_command));
+                let advice = if settings.is_empty() {
+                    settings
+                } else {
+                    format!(". Put them into its .env. For the old ones: {settings}")
+                };
+                ensure!(unset.is_empty(), "these variables have no value: {unset}{advice}");
+                self.check_images_in_files(stack, &config)?;
                 Ok(config)
             });
             let (name, missing) = (&stack.name, self.containers_to_create(stack));
@@ -254,7 +263,10 @@ impl<'a> Restore<'a> {
                 let Some(why) = ended.failure() else { continue };
                 self.dropped.extend(unit.containers.iter().map(|container| container.name.as_str()));
                 let stack = unit.containers.iter().any(|container| container.runs).then_some(&unit.stack.name);
-                self.block(stack, format!("{} can't be created: {why}", name_of(unit)));
+                self.block(
+                    stack,
+                    format!("{} can't be created: {why}{}", name_of(unit), self.advice_on_digests(unit.stack)),
+                );
             }
         }
         self.refresh()
@@ -299,8 +311,10 @@ impl<'a> Restore<'a> {
     fn compose_up(&self, project: &Project, unit: &Unit<'a>, how: &str) -> Job {
         let is_edited = self.edited.contains(unit.stack.name.as_str());
         let present = Vec::from_iter(unit.containers.iter().filter_map(|it| self.container_now(unit.stack, it)));
-        // Containers that have never run are made anew, if their files have been corrected since.
-        let is_corrected = is_edited && !present.is_empty() && present.iter().all(|it| it.status == "created");
+        // Containers that have never run, or that this recovery has made, are made anew if their files have been corrected.
+        let is_new =
+            |it: &&crate::docker::Container| it.status == "created" || !self.earlier_containers.contains(&it.id);
+        let is_corrected = is_edited && !present.is_empty() && present.iter().all(is_new);
         // An image that no registry had may be built. One of the same name in a registry is another.
         let is_lost = !is_edited && unit.containers.iter().any(|it| self.lacks_image(unit.stack, it));
         let pull = if is_lost && !self.choice.newest_images { "--pull=never" } else { "--pull=missing" };
@@ -308,27 +322,30 @@ impl<'a> Restore<'a> {
         job.args((!is_corrected).then_some("--no-recreate")).args(scaled_services(unit))
     }
 
-    /// Returns the lines of `look_listeners`, if any of these containers has to listen.
-    pub(super) fn listeners(&self, mut saved: impl Iterator<Item = &'a Container>) -> Result<Vec<String>> {
-        if saved.any(|it| !it.ports.is_empty()) { self.site.lines(Job::new("look_listeners")) } else { Ok(Vec::new()) }
-    }
-
-    /// Returns a port on which a container listened when it was saved, and doesn't now. Edited files may choose others.
-    pub(super) fn closed_port<'c>(
+    /// Says on which port a container listened when it was saved, and doesn't now. Edited files may choose others.
+    pub(super) fn closed_port(
         &self,
         stack: &Stack,
-        saved: &'c Container,
+        saved: &Container,
         now: &crate::docker::Container,
-        listeners: &[String],
-    ) -> Option<&'c String> {
-        let has_moved = self.edited.contains(stack.name.as_str()) || self.with_own_data.contains(stack.name.as_str());
-        let is_open = |port: &String| {
-            listeners
-                .iter()
-                .filter_map(|it| it.strip_prefix(&now.id)?.strip_prefix(' '))
-                .any(|it| has_moved || it == port)
-        };
-        saved.ports.iter().find(|port| !is_open(port))
+        listeners: &Listeners,
+    ) -> Option<String> {
+        listeners.complaint(saved, now, self.has_other_data(stack) || self.edited.contains(&*stack.name))
+    }
+
+    /// Finds the containers that this recovery has made, that don't work, and whose files have been edited since.
+    fn find_corrected(&mut self) -> Result<()> {
+        let edited = self.catalog.containers().filter(|(stack, _)| !self.is_plan && self.edited.contains(&*stack.name));
+        let own = edited.filter_map(|(stack, saved)| Some((stack, saved, self.container_now(stack, saved)?)));
+        let own = Vec::from_iter(own.filter(|(_, saved, now)| {
+            !saved.was_unwell && now.is_running() && !self.earlier_containers.contains(&now.id)
+        }));
+        let listeners = Listeners::look(&self.site, own.iter().map(|(_, saved, _)| *saved))?;
+        let broken = own.into_iter().filter(|(stack, saved, now)| {
+            Health::of(now) != Health::Well || self.closed_port(stack, saved, now, &listeners).is_some()
+        });
+        self.corrected = broken.map(|(.., now)| now.id.clone()).collect();
+        Ok(())
     }
 
     fn create_from_settings(&self, stack: &Stack, container: &Container) -> Job {
@@ -367,7 +384,14 @@ impl<'a> Restore<'a> {
                         .map(|it| self.container_now(unit.stack, it).map_or(&it.name, |now| &now.name)),
                 ),
             };
-            let jobs: Vec<Job> = wave.iter().map(|unit| self.free_addresses(unit).and(job(unit))).collect();
+            // Compose makes the containers of edited files anew if their tags stand for other images.
+            let pins = |unit: &Unit<'a>| match self.edited.contains(&*unit.stack.name) {
+                true => self.pins(unit.stack, &Vec::from_iter(&unit.stack.containers)),
+                false => Job::default(),
+            };
+            let site = if wave.iter().all(|it| pins(it).is_empty()) { self.site.clone() } else { self.site.in_order() };
+            let jobs: Vec<Job> =
+                wave.iter().map(|unit| pins(unit).and(self.free_addresses(unit)).and(job(unit))).collect();
             let (mut filters, mut created) = (Vec::new(), Vec::new());
             for unit in &wave {
                 let own =
@@ -378,14 +402,17 @@ impl<'a> Restore<'a> {
                 filters.extend(own);
             }
             let undo = Job::new("stop_matching").args(&filters).then("remove_containers").args(created);
-            let batch = self.site.change(format!("start {}", list(wave.iter().map(name_of))), kit::DOCKER, &jobs)?;
+            let batch = site.change(format!("start {}", list(wave.iter().map(name_of))), kit::DOCKER, &jobs)?;
             let batch = batch.undo(undo, Job::new("look_running").args(&filters))?;
             let facets = self.facets(wave.iter().map(|unit| unit.stack));
             for (unit, ended) in
                 wave.iter().zip(self.make(batch.with(|change| change.alters(facets).alters(["quorum:up"])))?)
             {
                 if let Some(why) = ended.failure() {
-                    self.block([&unit.stack.name], format!("{} doesn't start: {why}", name_of(unit)));
+                    self.block(
+                        [&unit.stack.name],
+                        format!("{} doesn't start: {why}{}", name_of(unit), self.advice_on_digests(unit.stack)),
+                    );
                 }
             }
             if self.is_plan {
@@ -402,6 +429,7 @@ impl<'a> Restore<'a> {
     pub(super) fn start_stacks(&mut self) -> Result<()> {
         let data_only: BTreeSet<&String> =
             self.catalog.stacks.iter().filter(|it| self.is_data_only(it)).map(|it| &it.name).collect();
+        self.find_corrected()?;
         self.start(|stack, _| !data_only.contains(&stack.name))?;
         let is_wanted = |stack: &Stack, it: &Container| {
             it.runs && !data_only.contains(&stack.name) && !self.dropped.contains(it.name.as_str())
@@ -426,7 +454,7 @@ impl<'a> Restore<'a> {
         poll(self.choice.wait, || {
             let now;
             (self.docker.containers, now) = health::look(&self.site)?;
-            let listeners = self.listeners(all.iter().map(|(_, saved)| *saved))?;
+            let listeners = Listeners::look(&self.site, all.iter().map(|(_, saved)| *saved))?;
             let health = |(stack, saved): &(&'a Stack, &'a Container)| match self.container_now(stack, saved) {
                 Some(container) if container.status == "paused" || self.has_finished(container) => {
                     (*stack, Health::Well)
@@ -434,9 +462,7 @@ impl<'a> Restore<'a> {
                 Some(container) => {
                     match (Health::after(container, steady, now), self.closed_port(stack, saved, container, &listeners))
                     {
-                        (Health::Well, Some(port)) => {
-                            (*stack, Health::Waiting(format!("{} doesn't listen on {port}", container.name)))
-                        }
+                        (Health::Well, Some(complaint)) => (*stack, Health::Waiting(complaint)),
                         (health, _) => (*stack, health),
                     }
                 }
@@ -457,6 +483,8 @@ impl<'a> Restore<'a> {
             };
             let hint = if self.trial.is_some() {
                 "If it needs the internet or a device, add its stack to `data_only`"
+            } else if self.edited.contains(&*stack.name) {
+                "`docker logs` says why, and `docker compose up -d` applies corrected files"
             } else {
                 "`docker logs` says why"
             };
@@ -473,7 +501,9 @@ pub(crate) fn scaled_services(unit: &Unit<'_>) -> Vec<String> {
     let services: BTreeSet<&String> = unit.containers.iter().map(|container| &container.service).collect();
     let scaled = replicas.iter().filter(|(service, count)| **count > 1 && services.contains(*service));
     let scaled = scaled.map(|(service, count)| format!("--scale={service}={count}"));
-    scaled.chain(services.iter().map(|service| (*service).clone())).collect()
+    // Compose would make the missing container, from an image that no backup has.
+    let alone = unit.stack.containers.iter().any(|it| it.lacks_dependency).then(|| "--no-deps".to_owned());
+    scaled.chain(alone).chain(services.iter().map(|service| (*service).clone())).collect()
 }
 
 /// Returns the members that replace those of a container's saved `Config` and `HostConfig`.

@@ -85,7 +85,9 @@ impl<'a> Restore<'a> {
 
     /// Compares this machine with what the containers had on the saved one.
     pub(super) fn check_machine(&mut self) -> Result<()> {
-        let is_new = |stack: &Stack| self.missing.iter().any(|place| place.stacks.contains(&stack.name));
+        let is_new = |stack: &Stack| {
+            self.missing.iter().any(|it| it.stacks.contains(&stack.name) && !self.in_new_volumes.contains(&*it.path))
+        };
         let is_due = |it: &&Stack| self.trial.is_none() && (is_new(it) || !self.edited.contains(&*it.name));
         let stacks = self.catalog.stacks.iter().filter(is_due);
         let due =
@@ -145,8 +147,24 @@ impl<'a> Restore<'a> {
     fn differences(&self, host: &Host, stack: &Stack, container: &Container) -> Vec<String> {
         let edit = match stack.project.as_ref().and_then(|it| it.files.first()) {
             Some(file) => format!("change {file} once it's restored"),
-            None => "create the container by hand".to_owned(),
+            None => {
+                let settings = container.settings_command().map(|command| format!(" ({command} prints its settings)"));
+                format!("create the container by hand{}", String::from_iter(settings))
+            }
         };
+        // One that somebody has created by hand has settings of its own.
+        let by_hand = self.container_now(stack, container).map(|now| Container {
+            devices: container
+                .devices
+                .iter()
+                .filter(|path| now.devices.iter().any(|it| it.path == **path))
+                .cloned()
+                .collect(),
+            needs_gpu: now.needs_gpu(),
+            published: now.published(),
+            ..container.clone()
+        });
+        let container = by_hand.as_ref().unwrap_or(container);
         let mut all = Vec::new();
         for device in container.devices.iter().filter(|it| is_usable(it) && !host.has("device", it)) {
             all.push(format!("needs the device {device}. Plug it in, or {edit}"));

@@ -10,6 +10,7 @@ use super::notes::{DONE, NEW};
 use crate::catalog::{Container, Image, Stack};
 use crate::docker::Docker;
 use crate::jobs::{ENTER, Ended, Job, Site, kit};
+use crate::project::Config;
 use crate::repository::restic_error;
 
 /// A job that gets an image.
@@ -94,6 +95,34 @@ impl<'a> Restore<'a> {
         }
     }
 
+    /// Fails if a stack's files name other images than it ran, and did so before anybody corrected them.
+    pub(super) fn check_images_in_files(&self, stack: &Stack, config: &Config) -> Result<()> {
+        let is_checked = !stack.is_as_its_files && !self.choice.newest_images && !self.has_other_data(stack);
+        for saved in stack.containers.iter().filter(|it| is_checked && it.runs && !it.image.is_empty()) {
+            let Some(named) = config.image_of(&saved.service).filter(|it| *it != saved.image) else { continue };
+            ensure!(
+                stack.images.iter().any(|it| uses(saved, it) && exact(&self.docker, it) == Some(named)),
+                "{} ran {}, and they name {named}. Name the old image there, or take the new one with `newest_images`",
+                saved.name,
+                saved.image
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns a sentence for each loaded image that a stack's edited files can't find by its digest.
+    pub(super) fn advice_on_digests(&self, stack: &Stack) -> String {
+        let pinned = stack.images.iter().filter(|it| it.name.contains('@') && self.docker.image(&it.name).is_none());
+        let advice = pinned.filter(|_| self.edited.contains(&*stack.name)).filter_map(|image| {
+            let id = exact(&self.docker, image)?;
+            Some(format!(
+                "\nOnly a registry knows {}. To take its saved copy, write `image: {id}`, and resume",
+                image.name
+            ))
+        });
+        advice.collect()
+    }
+
     /// Names the containers that run another image than they did. That is a fault if nobody has asked for it.
     pub(super) fn compare_images(&mut self) {
         let is_new = |stack: &Stack| self.trial.is_none() && self.has_changed && !self.is_plan && self.goes_on(stack);
@@ -107,8 +136,8 @@ impl<'a> Restore<'a> {
             }
             let is_wanted = self.choice.newest_images
                 || self.earlier_containers.contains(&now.id)
-                || self.edited.contains(&*stack.name)
-                || self.with_own_data.contains(&*stack.name);
+                || self.edited.contains(&*stack.name) && now.image != saved.image
+                || self.has_other_data(stack);
             let what = format!("{} runs another image of {} than when it was saved", now.name, image.name);
             match right.filter(|_| !is_wanted) {
                 Some(id) => {
@@ -167,7 +196,7 @@ impl<'a> Restore<'a> {
             let name = stack.name.as_str();
             let has_name = self.docker.image(&image.name).is_some();
             // Data that stay may be newer than the saved image can read.
-            let is_todays = self.with_own_data.contains(name) && (has_name || self.edited.contains(name));
+            let is_todays = self.has_other_data(stack) && (has_name || self.edited.contains(name));
             if is_todays
                 || has_name && image.id.is_empty()
                 || pulls.iter().any(|it| (&it.image.name, &it.image.id) == (&image.name, &image.id))
@@ -248,7 +277,7 @@ impl<'a> Restore<'a> {
             let Some(id) = exact(&self.docker, image) else { continue };
             match self.docker.image(&image.name) {
                 None => job = job.then("tag_image").arg(id).arg(&image.name),
-                Some(today) if today.id == id || self.with_own_data.contains(stack.name.as_str()) => {}
+                Some(today) if today.id == id || self.has_other_data(stack) => {}
                 Some(_) => job = job.then("pin_image").arg(id).arg(&image.name),
             }
         }

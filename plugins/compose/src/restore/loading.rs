@@ -12,6 +12,7 @@ use crate::docker;
 use crate::files::Contents;
 use crate::health::poll;
 use crate::jobs::{Ended, Job, NOTES, kit};
+use crate::ports::Listeners;
 use crate::words::list;
 
 /// A server, and the dumps to load into it.
@@ -232,7 +233,7 @@ impl<'a> Restore<'a> {
             self.docker.containers = crate::health::look(&self.site)?.0;
             // While an image sets its server up, that may listen on another port.
             let saved = |load: &Load<'a>| load.stack.containers.iter().find(|it| it.name == load.server.container);
-            let listeners = self.listeners(loads.iter().filter_map(saved))?;
+            let listeners = Listeners::look(&self.site, loads.iter().filter_map(saved))?;
             let listens = |load: &Load<'a>| {
                 saved(load)
                     .zip(self.server_now(load.stack, load.server))

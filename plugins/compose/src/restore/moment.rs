@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use runbook_sdk::prelude::*;
 
 use super::Restore;
-use crate::catalog::{Place, Server};
-use crate::jobs::{Job, kit};
+use crate::catalog::{Place, Server, Stored};
+use crate::jobs::{Ended, Job, kit};
 use crate::paths::{is_below, is_in, join};
 use crate::repository::{QUIET_TAG, Snapshot, TORN_TAG, backups, restic_error};
 use crate::survey::folder_name;
@@ -53,47 +53,52 @@ impl<'a> Restore<'a> {
         others.any(|other| is_below(other, &place.path) && is_in(path, other))
     }
 
-    pub(super) fn apply_changes(&mut self) -> Result<()> {
-        for id in BTreeSet::from_iter(self.missing.iter().map(|place| place.stored.snapshot.as_str())) {
-            let Some(night) = self.all.find(id) else { continue };
-            let Some(changes) = self.all.changes_during(night).filter(|it| !it.has_tag(QUIET_TAG)) else { continue };
-            let fetched = |place: &&'a Place| Some((*place, self.outside(self.staging.get(&place.stored)?)));
-            let places = Vec::from_iter(self.missing.iter().filter(|it| it.stored.snapshot == id).filter_map(fetched));
-            let Some(folder) = self.staging.spare_folder().filter(|_| !places.is_empty()) else { continue };
-            let begin = || Job::of("use_folder", [self.outside(&folder)]);
-            let apply = |(place, path): &(&Place, String)| {
-                begin().then("apply_changes").arg(folder_name(&place.stored.path)).arg(path)
-            };
-            let jobs = [begin().then("fetch_changes").arg(&changes.id)].into_iter().chain(places.iter().map(apply));
+    /// Brings fetched folders, files and dumps to their night's moment.
+    pub(super) fn apply_changes(&mut self, fetched: &[&'a Stored]) -> Result<()> {
+        for id in BTreeSet::from_iter(fetched.iter().map(|stored| &stored.snapshot)) {
+            let changes = self.all.find(id).and_then(|night| self.all.changes_during(night));
+            let Some(changes) = changes.filter(|it| !it.has_tag(QUIET_TAG)) else { continue };
+            let own = fetched.iter().filter(|stored| stored.snapshot == *id);
+            let own = Vec::from_iter(
+                own.filter_map(|it| Some((*it, folder_name(&it.path), self.outside(self.staging.get(it)?)))),
+            );
+            let Some(folder) = self.staging.spare_folder().filter(|_| !own.is_empty()) else { continue };
+            let call = |function| Job::of("use_folder", [self.outside(&folder)]).then(function);
+            let includes = own.iter().map(|(_, key, _)| format!("--include=/moment/{key}"));
+            let mut jobs = vec![call("fetch_changes").arg(&changes.id).args(includes)];
+            jobs.extend(own.iter().map(|(_, key, path)| call("apply_changes").args([key, path])));
             let summary = "add what was written during the backup";
-            let batch = self.repository.site.in_order().change(summary, kit::MOMENT, &Vec::from_iter(jobs))?;
-            let batch = batch.with(|change| change.repeats().alters([format!("path:{folder}")]));
-            let results = self.make(batch)?;
-            for ((place, _), ended) in places.iter().zip(results.iter().skip(1)) {
-                let name = self.catalog.describe(&place.path);
-                let lacking =
-                    list(ended.lines.iter().filter(|it| !self.is_apart(place, &join(&place.path, it))).take(5));
-                let problem = match [&results[0], ended].into_iter().find(|it| it.code != 0) {
-                    Some(failed) => {
-                        format!(
-                            "the last changes of {name} can't be restored: {}. Choose another `night`",
-                            restic_error(failed)
-                        )
-                    }
-                    None if lacking.is_empty() => continue,
-                    None if self.catalog.expected(place).is_none() => {
-                        warn!("{name} had files that the backup lacks, such as {lacking}");
-                        continue;
-                    }
-                    None => format!(
-                        "{name} had files that the backup lacks, such as {lacking}. Choose another `night`, or name it in `accept`"
-                    ),
-                };
-                let around = places.iter().filter(|(it, _)| is_in(&place.path, &it.path));
-                around.for_each(|(it, _)| self.staging.fail(&it.stored));
-                self.block(&place.stacks, problem);
+            let batch = self.repository.site.in_order().change(summary, kit::MOMENT, &jobs)?;
+            let results = self.make(batch.with(|change| change.repeats().alters([format!("path:{folder}")])))?;
+            for ((stored, ..), ended) in own.iter().zip(results.iter().skip(1)) {
+                self.judge_changes(stored, if results[0].code == 0 { ended } else { &results[0] });
             }
         }
         Ok(())
+    }
+
+    /// Gives up what hasn't got its changes, or still lacks files that it had in the pause.
+    fn judge_changes(&mut self, stored: &Stored, ended: &Ended) {
+        let catalog = self.catalog;
+        let failure = |name: &str| {
+            format!("the last changes of {name} can't be restored: {}. Choose another `night`", restic_error(ended))
+        };
+        for (stack, server, database) in catalog.databases().filter(|(.., it)| ended.code != 0 && it.dump == *stored) {
+            self.staging.fail(stored);
+            self.block([&stack.name], failure(&server.url(database)));
+        }
+        let Some(place) = catalog.places.iter().find(|it| it.stored == *stored) else { return };
+        let name = catalog.describe(&place.path);
+        let lacking = list(ended.lines.iter().filter(|it| !self.is_apart(place, &join(&place.path, it))).take(5));
+        let lack = format!("{name} had files that the backup lacks, such as {lacking}");
+        let problem = match ended.code {
+            0 if lacking.is_empty() => return,
+            0 if catalog.expected(place).is_none() => return warn!("{lack}"),
+            0 => format!("{lack}. Choose another `night`, or name it in `accept`"),
+            _ => failure(&name),
+        };
+        let around = self.missing.iter().filter(|it| is_in(&place.path, &it.path));
+        around.for_each(|it| self.staging.fail(&it.stored));
+        self.block(&place.stacks, problem);
     }
 }

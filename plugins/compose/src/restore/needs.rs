@@ -7,7 +7,7 @@ use runbook_sdk::prelude::*;
 use super::Restore;
 use super::loading::Load;
 use super::notes::{DONE, MOVING, NEW, database_key, volume_key};
-use crate::catalog::{Place, PlaceKind, Server, Stored};
+use crate::catalog::{Place, PlaceKind, Server, Stack, Stored};
 use crate::files::{self, Contents, File, FileKind};
 use crate::jobs::{Job, kit};
 use crate::paths::{is_below, literal, outermost};
@@ -168,6 +168,17 @@ impl<'a> Restore<'a> {
         self.kept = outermost(paths).into_iter().map(|path| catalog.describe(path)).collect();
         self.kept.extend(servers.into_iter().map(|server| format!("the databases of {server}")));
         Ok(())
+    }
+
+    /// True if a stack has data here that no recovery has taken from this night.
+    pub(super) fn has_other_data(&self, stack: &Stack) -> bool {
+        let is_restored = |place: &Place| {
+            self.destination(&place.path).is_some_and(|path| self.notes.is_from(&path, &place.stored.snapshot))
+        };
+        let kept =
+            self.catalog.places.iter().filter(|it| it.stacks.contains(&stack.name) && self.present.contains(&*it.path));
+        let mut kept = kept.filter(|it| !stack.is_defined_by(&it.path)).peekable();
+        self.with_own_data.contains(&*stack.name) && !(kept.peek().is_some() && kept.all(is_restored))
     }
 
     /// Sets aside the stacks that still have the very data which that night found suspect. They aren't recovered.

@@ -76,6 +76,11 @@ impl Notes {
         self.last.get(key).filter(|(state, _)| state == DONE).map(|(_, it)| format!("{line}:{it}")).unwrap_or_default()
     }
 
+    /// True if a place was last restored from this snapshot.
+    pub(super) fn is_from(&self, path: &str, snapshot: &str) -> bool {
+        self.last.get(path).is_some_and(|(state, stamp)| state == DONE && stamp.starts_with(snapshot))
+    }
+
     /// True if a folder is exactly as a restore from this snapshot has left it.
     pub(super) fn is_untouched(&self, path: &str, snapshot: &str, file: &File) -> bool {
         self.is_done_with(path, &format!("{snapshot}:{}:{}", file.inode, file.modified))

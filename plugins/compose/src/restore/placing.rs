@@ -122,7 +122,13 @@ impl<'a> Restore<'a> {
             let destination = self.destination(&place.path).or(self.is_plan.then(|| place.path.clone()))?;
             Some((*place, self.staging.get(&place.stored)?.to_owned(), destination))
         };
-        let places: Vec<(&Place, String, String)> = places.iter().filter_map(fetched).collect();
+        // With only its database in it, a folder that has failed would count as restored from then on.
+        let is_orphan = |place: &Place| {
+            let folder = self.catalog.places.iter().rfind(|it| is_below(&place.path, &it.path));
+            place.kind == PlaceKind::Sqlite && folder.is_some_and(|it| self.staging.has_failed(&it.stored))
+        };
+        let places: Vec<(&Place, String, String)> =
+            places.iter().filter(|it| !is_orphan(it)).filter_map(fetched).collect();
         if places.is_empty() {
             return Ok(());
         }

@@ -275,6 +275,11 @@ impl<'a> Restore<'a> {
         for (fetch, ended) in fetches.iter().zip(results.by_ref()) {
             self.judge_fetch(fetch, &ended);
         }
+        let is_data = |it: &&Stored| {
+            self.missing.iter().any(|place| place.stored == **it)
+                || self.catalog.databases().any(|(.., own)| own.dump == **it)
+        };
+        self.apply_changes(&Vec::from_iter(items().map(|item| item.stored).filter(is_data)))?;
         Ok(results.collect())
     }
 

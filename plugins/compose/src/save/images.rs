@@ -45,6 +45,13 @@ pub(super) fn save(
             return Ok(());
         }
     }
+    let was_down = |name: &str| earlier.and_then(|it| it.stack(name)).is_some_and(|it| it.containers.is_empty());
+    let down = list(
+        picture.catalog.stacks.iter().filter(|it| it.containers.is_empty() && !was_down(&it.name)).map(|it| &it.name),
+    );
+    picture
+        .warnings
+        .extend((!down.is_empty()).then(|| format!("stacks that are down are saved without their images: {down}")));
     let job = |image: &&Image| {
         let host = format!("--host={}._images", repository.key.name);
         Job::of("save_image", [&image.id, &host, &format!("--tag={PART_TAG}"), &format!("--tag=image={}", image.id)])

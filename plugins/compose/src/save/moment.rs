@@ -1,25 +1,48 @@
 //! Gives a backup one moment's state of each application.
 //!
 //! restic reads the files while the containers run. If some have changed meanwhile, their containers are paused while
-//! the changes are copied to a local folder. That becomes a second snapshot, which a restore lays over the first.
+//! the changes are copied to a local folder, and new dumps of their databases begin.
+//! That becomes a second snapshot, which a restore lays over the first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_backup_core::measure::{Amount, is_transient};
 use runbook_sdk::prelude::*;
 
-use crate::catalog::{Place, PlaceKind, Stack};
+use crate::catalog::{Catalog, Database, Place, PlaceKind, Server, Stack};
+use crate::databases::Engine;
 use crate::jobs::{Job, Site, kit};
 use crate::paths::is_in;
 use crate::repository::{CHANGES_TAG, PART_TAG, QUIET_TAG, Repository, TORN_TAG, changes_host, restic_error};
 use crate::survey::{Picture, folder_name};
 use crate::words::list;
 
-/// Containers that are paused together, since they write to the same places.
+/// Containers that are paused together, since they write to the same places or database servers.
 #[derive(Default)]
 struct Group<'a> {
     containers: BTreeSet<&'a str>,
     places: Vec<&'a Place>,
+    /// The database servers whose rows may name those files.
+    servers: BTreeSet<&'a str>,
+}
+
+impl Group<'_> {
+    fn databases<'p>(&self, picture: &'p Picture) -> impl Iterator<Item = (&'p Server, &'p Database)> {
+        let own = picture.catalog.databases().filter(|(_, server, _)| self.servers.contains(&*server.container));
+        own.filter(|(.., it)| it.count > 0 && it.dump.snapshot.is_empty()).map(|(_, server, it)| (server, it))
+    }
+}
+
+/// Returns the SQL servers of some stacks, and those with which they share a network of their own.
+fn servers_of<'c>(catalog: &'c Catalog, stacks: &BTreeSet<&String>) -> BTreeSet<&'c str> {
+    let own = catalog.containers().filter(|(stack, _)| stacks.contains(&stack.name)).flat_map(|(_, it)| &it.networks);
+    let networks =
+        BTreeSet::from_iter(own.map(|it| &*it.network).filter(|it| !matches!(*it, "none" | "bridge" | "host")));
+    let near = catalog.containers().filter(|(stack, it)| {
+        stacks.contains(&stack.name) || it.networks.iter().any(|it| networks.contains(&*it.network))
+    });
+    let servers = near.filter_map(|(stack, container)| stack.servers.iter().find(|it| it.runs_in(container)));
+    servers.filter(|it| it.engine != Engine::Redis).map(|it| &*it.container).collect()
 }
 
 fn groups(picture: &Picture) -> Vec<Group<'_>> {
@@ -36,10 +59,18 @@ fn groups(picture: &Picture) -> Vec<Group<'_>> {
         // The containers of one stack belong to one application.
         let stacks = BTreeSet::from_iter(writers.values().map(|it| &it.stack));
         let together = picture.writers.iter().filter(|(_, it)| stacks.contains(&it.stack));
-        let mut group = Group { containers: together.map(|(name, _)| name.as_str()).collect(), places: vec![place] };
-        for other in Vec::from_iter(groups.extract_if(.., |it| !it.containers.is_disjoint(&group.containers))) {
+        let mut group = Group {
+            containers: together.map(|(name, _)| name.as_str()).collect(),
+            places: vec![place],
+            servers: servers_of(catalog, &stacks),
+        };
+        let is_linked = |it: &mut Group<'_>| {
+            !it.containers.is_disjoint(&group.containers) || !it.servers.is_disjoint(&group.servers)
+        };
+        for other in Vec::from_iter(groups.extract_if(.., is_linked)) {
             group.containers.extend(other.containers);
             group.places.extend(other.places);
+            group.servers.extend(other.servers);
         }
         groups.push(group);
     }
@@ -99,7 +130,14 @@ pub(super) fn catch_up(
     }
     let keys = |group: &Group<'_>| Vec::from_iter(group.places.iter().map(|it| folder_name(&it.stored.path)));
     let job = |group: &Group<'_>| {
-        let job = group.places.iter().fold(Job::of("use_folder", [&folder]), |job, it| job.and(watch_job(picture, it)));
+        let mut job =
+            group.places.iter().fold(Job::of("use_folder", [&folder]), |job, it| job.and(watch_job(picture, it)));
+        for (server, Database { name, dump, .. }) in group.databases(picture) {
+            job.add(
+                "watch_dump",
+                [&folder_name(&dump.path), &dump.path, &server.engine.function("dump_*"), &server.container, name],
+            );
+        }
         let containers = Vec::from_iter(group.containers.iter().copied()).join(" ");
         job.then("catch_up").arg(picture.pause_limit.to_string()).arg(containers).args(keys(group))
     };
@@ -119,8 +157,10 @@ pub(super) fn catch_up(
     let mut tags = vec![format!("--tag={PART_TAG}"), format!("--tag={CHANGES_TAG}{night}")];
     for (group, ended) in groups.iter().zip(results) {
         let names = list(&group.containers);
+        ended.pass_on_warnings();
         if let Some(why) = ended.failure() {
-            spoilt.extend(keys(group).iter().map(|key| format!("{folder}/moment/{key}")));
+            let dumps = group.databases(picture).map(|(_, it)| folder_name(&it.dump.path));
+            spoilt.extend(dumps.chain(keys(group)).map(|key| format!("{folder}/moment/{key}")));
             tags.extend(group.containers.iter().map(|name| format!("--tag={TORN_TAG}{name}")));
             faults.push(format!(
                 "the files of {names} are inconsistent, since they were written to during the copy: {why}. With `hold`, \

@@ -12,6 +12,7 @@ use crate::health::poll;
 use crate::host::Host;
 use crate::jobs::{Ended, Job, kit};
 use crate::paths::{is_system, join};
+use crate::ports::Listeners;
 
 /// How long a server that is just starting may take to answer.
 const PATIENCE: Period = Period::seconds(20);
@@ -21,15 +22,11 @@ impl Survey<'_> {
         let docker = self.docker;
         let running: Vec<&Container> = docker.containers.iter().filter(|container| container.is_running()).collect();
         let caches = Job::of("look_containers_of", ["redis-server|valkey-server"]);
-        let looks = [
-            Job::of("look_containers_running", [SERVER_PROGRAMS]),
-            caches,
-            Job::new("look_listeners"),
-            Host::job([""; 0]),
-        ];
+        let looks =
+            [Job::of("look_containers_running", [SERVER_PROGRAMS]), caches, Listeners::job(), Host::job([""; 0])];
         let [with_programs, caches, listeners, host] = self.site.look_at(looks)?.map(Ended::ok);
         let (with_programs, caches) = (with_programs?, caches?);
-        self.note_ports(&listeners?);
+        self.note_ports(&Listeners(listeners?));
         self.picture.catalog.host = Host::read(host?);
         let engine_of = |container: &Container| {
             Engine::of(docker.image(&container.image_id)?).or(caches.contains(&container.id).then_some(Engine::Redis))
@@ -170,6 +167,10 @@ impl Picture {
         };
         let is_paused =
             container.auto_remove || !container.orchestrator.is_empty() || docker.containers.iter().any(is_shared);
+        if is_paused && !folders.is_empty() {
+            let why = "a stop would remove it, or cut others off its network";
+            self.warnings.push(format!("{} is paused instead of stopped, since {why}", container.name));
+        }
         let hold = self.holds.entry(stack.to_owned()).or_default();
         hold.containers.insert(container.name.clone(), is_paused);
         hold.folders.extend(folders);

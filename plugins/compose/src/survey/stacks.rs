@@ -86,7 +86,6 @@ impl Survey<'_> {
 
         catalog::Container {
             name: container.name.clone(),
-            id: container.id.clone(),
             service: container.service.clone(),
             number: container.number.clone(),
             image: container.image.clone(),
@@ -101,9 +100,13 @@ impl Survey<'_> {
             references,
             needs: container.namespace_owners().chain(lenders.map(|(lender, _)| lender)).map(name_of).collect(),
             after: siblings.iter().filter(is_dependency).map(|other| other.name.clone()).collect(),
+            lacks_dependency: container
+                .dependencies()
+                .any(|(service, _)| siblings.iter().all(|it| it.service != service)),
             networks: endpoints(self.docker, container),
             needs_gpu: container.needs_gpu(),
             ports: Vec::new(),
+            reachable_ports: Vec::new(),
             published: container.published(),
             devices: container.devices.iter().map(|device| device.path.clone()).collect(),
         }

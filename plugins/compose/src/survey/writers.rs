@@ -6,14 +6,12 @@ use runbook_backup_core::measure::{find_pattern, is_transient};
 use runbook_sdk::prelude::*;
 
 use super::{Survey, Way};
-use crate::catalog::{Hole, IN_MEMORY, PlaceKind, SYSTEM, Stack};
+use crate::catalog::{self, Hole, IN_MEMORY, PlaceKind, SYSTEM, Stack};
 use crate::docker::Container;
 use crate::jobs::{Ended, Job, kit};
 use crate::paths::{is_below, is_in};
+use crate::ports::Listeners;
 use crate::words::list;
-
-/// Ports from here on are chosen by chance.
-const FIRST_RANDOM_PORT: u16 = 32768;
 
 /// The system's own entries in /run.
 const SYSTEM_IN_MEMORY: &str =
@@ -30,28 +28,31 @@ pub(crate) struct Writer {
 }
 
 impl Survey<'_> {
-    /// Notes the ports that show that each container works. `listeners` has lines `ID PORT/PROTOCOL`.
-    pub(super) fn note_ports(&mut self, listeners: &[String]) {
-        for saved in self.picture.catalog.stacks.iter_mut().flat_map(|stack| &mut stack.containers) {
-            let Some(container) = self.docker.container(&saved.name) else { continue };
-            let open = listeners.iter().filter_map(|line| line.strip_prefix(&container.id)?.strip_prefix(' '));
-            saved.ports = telling_ports(container, open.collect());
-            if !saved.ports.is_empty() || container.status != "running" {
-                continue;
-            }
-            let mut earlier = self.wishes.earlier.iter().flat_map(|catalog| catalog.containers());
-            let before = earlier.find(|(_, it)| it.name == saved.name && !it.ports.is_empty()).map(|(_, it)| it);
-            if let Some(before) = before.filter(|it| it.id == saved.id) {
-                saved.ports.clone_from(&before.ports);
-                self.picture.warnings.push(format!(
-                    "{} no longer listens on {}. A restore still requires that, until you make the container anew",
-                    saved.name,
-                    list(&saved.ports)
-                ));
-            } else if !listeners.contains(&container.id) {
-                self.picture
-                    .warnings
-                    .push(format!("the ports of {} can't be seen, so no restore checks them", saved.name));
+    /// Notes the ports that show that each container works. A night on which one is broken doesn't make that normal.
+    pub(super) fn note_ports(&mut self, listeners: &Listeners) {
+        for stack in &mut self.picture.catalog.stacks {
+            let earlier = self.wishes.earlier.filter(|_| !self.wishes.accept.contains(&stack.name));
+            for saved in &mut stack.containers {
+                let Some(container) = self.docker.container(&saved.name).filter(|it| it.is_running()) else { continue };
+                listeners.record(container, saved);
+                let has_closed = |before: &&catalog::Container| {
+                    saved.ports.is_empty() && !before.ports.is_empty()
+                        || saved.reachable_ports.is_empty() && !before.reachable_ports.is_empty()
+                };
+                let before = earlier.and_then(|it| it.containers().map(|(_, it)| it).find(|it| it.name == saved.name));
+                if let Some(before) = before.filter(has_closed) {
+                    (saved.ports, saved.reachable_ports) = (before.ports.clone(), before.reachable_ports.clone());
+                    self.picture.warnings.push(format!(
+                        "{} no longer listens on {}. A restore still requires that, until a night's `accept` names {}",
+                        saved.name,
+                        list(&saved.ports),
+                        stack.name
+                    ));
+                } else if container.status == "running" && !listeners.has_seen(container) {
+                    self.picture
+                        .warnings
+                        .push(format!("the ports of {} can't be seen, so no restore checks them", saved.name));
+                }
             }
         }
     }
@@ -65,7 +66,8 @@ impl Survey<'_> {
                 let Some(old) = before.containers.iter().find(|it| is_new && it.runs && it.name == saved.name) else {
                     continue;
                 };
-                (saved.runs, saved.ports) = (true, old.ports.clone());
+                (saved.runs, saved.ports, saved.reachable_ports) =
+                    (true, old.ports.clone(), old.reachable_ports.clone());
                 stack.holes.extend(before.holes.iter().cloned());
                 self.picture
                     .warnings
@@ -90,6 +92,8 @@ impl Survey<'_> {
                 let paths = paths.filter(|path| self.mounts.share_of(path).is_none());
                 holes.extend(paths.map(|path| (stack, Hole { path: path.clone(), pattern: None, files })));
                 let patterns = self.picture.patterns.iter().filter(|it| is_data(it.trim_end_matches(['*', '/'])));
+                // A pattern may match in many folders, so one file says nothing about the others.
+                let files = u32::MAX.into();
                 holes.extend(
                     patterns.map(|it| (stack, Hole { path: folder.clone(), pattern: Some(it.clone()), files })),
                 );
@@ -153,30 +157,4 @@ impl Hole {
 fn is_in_memory(path: &str) -> bool {
     let is_usual = |path: &str| SYSTEM_IN_MEMORY.split(' ').any(|name| path.split('/').any(|it| it == name));
     ["/run", "/var/run", "/dev/shm"].iter().any(|it| is_below(path, it)) && !is_usual(path)
-}
-
-/// Returns the open ports that the container declares. If there are none, the lowest one of TCP: others may come and go.
-fn telling_ports(container: &Container, open: BTreeSet<&str>) -> Vec<String> {
-    let declared =
-        Vec::from_iter(open.iter().filter(|it| container.exposed.contains_key(**it)).map(|it| (*it).to_owned()));
-    let lowest = open.iter().filter_map(|it| it.strip_suffix("/tcp")?.parse::<u16>().ok()).min();
-    match lowest.filter(|port| declared.is_empty() && *port < FIRST_RANDOM_PORT) {
-        Some(port) => vec![format!("{port}/tcp")],
-        None => declared,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_ports_that_last_are_required() {
-        let container: Container =
-            serde_json::from_value(json!({ "exposed": { "53/udp": {}, "67/udp": {} } })).unwrap();
-        let ports = |open: &[&str]| telling_ports(&container, open.iter().copied().collect());
-        assert_eq!(ports(&["53/udp", "4711/tcp"]), ["53/udp"]);
-        assert_eq!(ports(&["8123/tcp", "21064/tcp", "1900/udp"]), ["8123/tcp"]);
-        assert!(ports(&["40000/tcp"]).is_empty());
-    }
 }
