@@ -265,7 +265,7 @@ fn the_rows_of_a_server_are_from_the_same_moment_as_the_files() {
         "cd /srv/app; cat > compose.override.yaml << END
 services:
   pg: {{image: '{LAB_REGISTRY}/postgres:18', environment: [POSTGRES_USER=app, POSTGRES_DB=app, POSTGRES_PASSWORD=hush-db]}}
-  my: {{image: '{LAB_REGISTRY}/mysql:9', environment: [MYSQL_DATABASE=app, MYSQL_ROOT_PASSWORD=hush-db]}}
+  my: {{image: '{LAB_REGISTRY}/mysql:9', environment: [MYSQL_DATABASE=app, MYSQL_USER=app, MYSQL_PASSWORD=hush-db, MYSQL_ROOT_PASSWORD=hush-db]}}
 END
 docker compose up -d"
     ));
