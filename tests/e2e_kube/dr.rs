@@ -159,7 +159,8 @@ fn it_comes_back_although_the_laptop_dies_on_the_way() {
     }
     home.sh("truncate -s 330 ~/.pulumi/stacks/homeslice/prod.json");
     home.run(&["exec", "claims-save.toml", "--only", "locate", "--only", "pulumi"]).code(1).stderr_has("is damaged");
-    let states = format!("RESTIC_PASSWORD={RESTIC_PASSWORD} restic -r {} snapshots --json", home.repository());
+    let states =
+        format!("RESTIC_PASSWORD={RESTIC_PASSWORD} restic -r {} snapshots --json --tag runbook", home.repository());
     assert_eq!(on(home.host(), &states).matches(r#""hostname":"pulumi_"#).count(), 2);
     let chosen = if every_cut() { &all[..] } else { std::slice::from_ref(&all[runbook_tests::seed() % all.len()]) };
     for cut in chosen {
