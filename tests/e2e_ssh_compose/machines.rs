@@ -245,3 +245,20 @@ fn a_corrected_device_changes_no_image() {
     house.exec("compose-host", &[]).ok();
     assert_eq!(new.sh(images), before);
 }
+
+#[test]
+fn a_stack_that_was_upgraded_after_its_recovery_does_not_get_the_old_image_again() {
+    let house = House::new();
+    let docker = house.start_nas("h1");
+    start(&docker, "wiki", "network_mode: none", "");
+    house.exec("compose-save", &[]).ok();
+    crate::house::wipe(&docker);
+    house.exec("compose-host", &[]).ok();
+    house.lab.publish("declaring", "busy:1");
+    docker.sh("cd /srv/wiki; docker compose up -d --pull always -t 0; docker compose down -t 0");
+    house.exec("compose-host", &[]).ok().stderr_has("another image");
+    docker.sh("docker exec wiki cat /etc/edition");
+    crate::house::wipe(&docker);
+    house.exec("compose-host", &[]).ok();
+    docker.sh("! docker exec wiki cat /etc/edition");
+}

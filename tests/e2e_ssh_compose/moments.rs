@@ -71,6 +71,7 @@ fn many_changes_are_copied_before_the_pause_and_a_test_restore_has_them() {
     let saved = docker.sudo(STATE);
     house.lab.empty_registry();
     house.exec("compose-prove", &[]).ok().nowhere("backup lacks").nowhere("borrowed");
+    house.env.run(&["status", "--json"]).stdout_has("only started");
     wipe(&docker);
     house.exec("compose-host", &[]).ok();
     assert_eq!(docker.sudo(STATE), saved);
@@ -217,12 +218,45 @@ fn a_renamed_folder_is_caught_up_and_a_synced_hole_needs_all_of_its_files() {
 }
 
 #[test]
-fn files_that_restic_has_missed_hold_up_the_recovery() {
+fn a_folder_that_was_moved_away_and_back_is_caught_up() {
     let house = House::new();
     let docker = start_app(&house);
     docker
         .sudo(r"sed -i '1a case $* in *--tag=compose\\ *) mv /srv/app/data/folder /srv/away ;; esac' /usr/bin/restic");
-    meanwhile(&house, "mv /srv/away /srv/app/data/folder");
+    meanwhile(&house, "mv /srv/away /srv/app/data/folder; touch /srv/app/data/folder/added");
+    // The first pause fails, too.
+    let busy = "#!/bin/sh\n{ [ $1 != pause ] || ! mkdir /tried; } && exec /usr/bin/docker \"$@\"\n";
+    house.lab.host("h1").machine().put("/usr/local/bin/docker", busy, 0o755);
+    house.exec("compose-save", &[]).ok();
+    let saved = docker.sudo(STATE);
+    wipe(&docker);
+    house.exec("compose-host", &[]).ok();
+    assert_eq!((docker.sudo(STATE), pauses(&docker)), (saved, 1));
+}
+
+#[test]
+fn a_file_that_cannot_be_read_fails_the_night_unless_it_has_vanished() {
+    let house = House::new();
+    let docker = start_app(&house);
+    docker.sudo(r"cd /srv/app/data; echo x > 'Q&A'; chmod 0 'Q&A'");
+    let restic = programs("restic").join("bin/restic");
+    let wrapper = format!(
+        "#!/bin/sh\nsetpriv --bounding-set -dac_override,-dac_read_search {restic:?} \"$@\"; code=$?
+         [ $code != 3 ] || sh /meanwhile; exit $code"
+    );
+    house.lab.host("h1").machine().put("/usr/bin/restic", wrapper, 0o755);
+    meanwhile(&house, "true");
+    house.exec("compose-save", &[]).code(1).stderr_has("can't be read: /srv/app/data/Q&A");
+    meanwhile(&house, "rm /srv/app/data/Q*");
+    house.exec("compose-save", &[]).ok();
+}
+
+#[test]
+fn files_that_restic_has_missed_hold_up_the_recovery() {
+    let house = House::new();
+    let docker = start_app(&house);
+    docker.sudo(r#"sed -i '1a case $* in *--tag=compose\\ *) set -- "$@" --exclude=inner ;; esac' /usr/bin/restic"#);
+    meanwhile(&house, "echo new > /srv/app/data/kept");
     house.exec("compose-save", &[]).ok();
     wipe(&docker);
     house.exec("compose-host", &[]).code(1).stderr_has("folder/inner");
@@ -282,4 +316,26 @@ docker compose up -d"
         new.sh(&format!("cat /srv/app/data/renamed; {}", ask("select name from files"))),
         "old\nrenamed\nrenamed"
     );
+}
+
+#[test]
+fn a_server_that_is_reached_through_a_port_of_the_host_is_dumped_again_too() {
+    let house = House::new();
+    let old = start_app(&house);
+    let ask = |sql: &str| format!("docker exec shared psql -U app -qAtc \"{sql}\"");
+    old.sudo(&format!(
+        "cd /srv/app; sed -i s/none/host/ compose.yaml; docker compose up -d -t 0; docker network create apart
+         docker run -d --name shared --network apart -p 15432:5432 -e POSTGRES_USER=app -e POSTGRES_DB=app \
+           -e POSTGRES_PASSWORD=hush-db {LAB_REGISTRY}/postgres:18"
+    ));
+    old.wait_for("docker exec shared pg_isready -h 127.0.0.1");
+    old.sh(&ask("create table files (name text); insert into files values ('gone')"));
+    old.sh("docker exec -d app-app-1 sh -c 'while :; do sleep 50 | nc 127.0.0.1 15432; done'");
+    meanwhile(&house, &format!("cd /srv/app/data; mv gone renamed; {}", ask("update files set name = 'renamed'")));
+    house.exec("compose-save", &[]).ok();
+    drop(old);
+
+    let new = house.start_nas("h2");
+    house.exec("compose-host", &[]).ok();
+    assert_eq!(new.sh(&format!("cat /srv/app/data/renamed; {}", ask("select name from files"))), "old\nrenamed");
 }

@@ -152,8 +152,8 @@ with_progress() {
   read -r code < "$scratch.code"
 }
 
-# back_up ARG...: prints the snapshot's id, restic's exit code, the bytes that were added and the number of files,
-# and then restic's lines about files that it couldn't read.
+# back_up ARG...: prints the snapshot's id, the bytes that were added and the number of files,
+# and then `unread WHAT` for what it couldn't read. That needs files.sh.
 back_up() {
   # The scan only tells the time that is left. It's asked to be left out where it's a large part of the work.
   [ "$1" != --no-scan ] || restic backup --help | grep -q -e --no-scan || shift
@@ -164,10 +164,21 @@ back_up() {
   fi
   case $code in 0 | 3) ;; *) fail "$(tail -n 5 "$scratch.said")" ;; esac
   snapshot=$(sed -n 's/.*"snapshot_id":"\([0-9a-f]*\)".*/\1/p' "$scratch")
-  echo "snapshot $snapshot $code $(summary_number data_added) $(summary_number total_files_processed)"
-  head -n 1000 "$scratch.said"
+  echo "snapshot $snapshot $(summary_number data_added) $(summary_number total_files_processed)"
+  list_unread | head -n 20 | sed 's/^/unread /'
   # Since 0.15, restic gives the whole id.
   [ ${#snapshot} != 8 ] || ! ignores_exceptions || list_dropped "$@"
+}
+
+# A file that was removed during the copy is no loss. One that is there and can't be read is.
+list_unread() {
+  sed -n 's/ does not exist, skipping$//p' "$scratch.said"
+  sed -nE 's/\\u0026/\&/g; s/\\u003c/</g; s/\\u003e/>/g; s/.*"item":"([^"]+)".*/\1/p' "$scratch.said" > "$scratch.unread"
+  [ "$code" = 0 ] || [ -s "$scratch.unread" ] || printf 'what restic complains about: %s\n' "$(tail -n 1 "$scratch.said")"
+  while IFS= read -r unread; do
+    case $unread in *\\*) ;; *) exists "$unread" || ! (check_missing "$unread") 2> /dev/null || continue ;; esac
+    printf '%s\n' "$unread"
+  done < "$scratch.unread"
 }
 
 summary_number() { sed -n "s/.*\"$1\":\([0-9]*\).*/\1/p" "$scratch"; }

@@ -34,8 +34,6 @@ pub struct Key {
 pub struct BackupSummary {
     /// The snapshot's id, which is a short one before restic 0.15.
     pub id: String,
-    /// False if restic has left out files that it couldn't read.
-    pub has_read_all: bool,
     /// The bytes that were new to the repository.
     pub added: u64,
     /// The number of files, if restic has said it.
@@ -47,12 +45,9 @@ impl BackupSummary {
     pub fn read(lines: &[String]) -> Result<Self> {
         let line = lines.iter().find_map(|line| line.strip_prefix("snapshot ")).unwrap_or_default();
         match Vec::from_iter(line.split(' '))[..] {
-            [id, code, added, files] if id.len() >= 8 => Ok(Self {
-                id: id.to_owned(),
-                has_read_all: code == "0",
-                added: added.parse().unwrap_or_default(),
-                files: files.parse().ok(),
-            }),
+            [id, added, files] if id.len() >= 8 => {
+                Ok(Self { id: id.to_owned(), added: added.parse().unwrap_or_default(), files: files.parse().ok() })
+            }
             _ => fail!("restic said nothing of a snapshot"),
         }
     }

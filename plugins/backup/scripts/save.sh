@@ -37,7 +37,10 @@ save_backup() {
   set --
   while IFS= read -r argument; do set -- "$@" "$argument"; done < "$scratch.arguments"
   back_up "$@" "--host=$backup" "$own/data" > "$scratch.result"
-  [ "$code" = 0 ] || check_unread_files
+  if unread=$(grep -m 1 '^unread ' "$scratch.result"); then
+    restic forget "$snapshot" > /dev/null 2>&1 || echo "remove the snapshot $snapshot: it is not whole" >&2
+    fail "${unread#unread } cannot be read: nothing was saved"
+  fi
   head -n 1 "$scratch.result"
   remember_repository
 }
@@ -90,20 +93,4 @@ add_database() {
   printf 'database\t%s\t%s\n' "$1" "$dump" >> "$own/data/manifest"
   printf 'item\t%s\t%s\n' "$1" "$dump"
   printf 'dump %s\n' "$(look_amounts "$dump" -- "$dump")"
-}
-
-# Files that were removed during the copy are no loss. If one is there and can't be read, the snapshot is removed.
-check_unread_files() {
-  sed -n 's/.*"item":"\([^"][^"]*\)".*/\1/p' "$scratch.said" > "$scratch.unread"
-  problem=$(
-    [ -s "$scratch.unread" ] || { tail -n 3 "$scratch.said"; echo 'restic has left files out'; }
-    while IFS= read -r unread; do
-      case $unread in *\\*) ;; *) [ -e "$unread" ] || continue ;; esac
-      printf '%s cannot be read\n' "$unread"
-      break
-    done < "$scratch.unread"
-  )
-  [ -n "$problem" ] || return 0
-  restic forget "$snapshot" > /dev/null 2>&1 || echo "remove the snapshot $snapshot: it is not whole" >&2
-  fail "$problem: nothing was saved"
 }

@@ -270,6 +270,7 @@ broker_files() {
 processes_named() { grep -lxE "$1" /proc/[0-9]*/comm 2> /dev/null | sed 's|/comm$||'; }
 
 # Prints `ID PORT/PROTOCOL ADDRESS` for each socket on which a container's process listens, and `ID` if its processes are visible.
+# `call ID PORT/tcp` is the other end of a connection.
 look_listeners() {
   grep -oHE '[0-9a-f]{64}' /proc/[0-9]*/cgroup 2> /dev/null | sort -u | sed 's/cgroup:/ /' > "$scratch"
   # shellcheck disable=SC2046 # Each path is a word.
@@ -288,6 +289,8 @@ look_listeners() {
         while ((getline < (process[id] "net/" tables[i])) > 0)
           if ($4 == (i < 3 ? "0A" : "07") && (id, $10) in owned && split($2, own, ":"))
             print id, number(own[2]) "/" substr(tables[i], 1, 3), own[1]
+          else if (i < 3 && $4 != "0A" && split($3, other, ":") == 2 && !called[id, other[2]]++)
+            print "call", id, number(other[2]) "/tcp"
         close(process[id] "net/" tables[i])
       }
     }'

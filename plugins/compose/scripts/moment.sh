@@ -52,6 +52,19 @@ has_changed() {
   [ -s "$1/changed" ]
 }
 
+# Lets the entries count as changed that a snapshot lacks, such as those of a folder that was moved away and back: LIST SNAPSHOT
+add_missed() {
+  grep -azq '^[^ ]* d//' "$1/changed" || return 0
+  { read -r kind; IFS= read -r path; } < "$1/arguments"
+  [ -e "$work/saved-$2" ] || { look_listing "$2" > "$work/saved"; mv "$work/saved" "$work/saved-$2"; }
+  comm -z -12 "$1/old" "$1/new" | sed -zn '/\n/d; s|^[^ ]* [^o]\(//.\)|\1|p' | tr '\0' '\n' | sort > "$1/unchanged"
+  TOP=$path/ awk 'index($0, ENVIRON["TOP"]) == 1 { print "/" substr($0, length(ENVIRON["TOP"])) }' "$work/saved-$2" |
+    sort | comm -13 - "$1/unchanged" > "$1/missed"
+  [ -s "$1/missed" ] || return 0
+  grep -azvF -f "$1/missed" "$1/old" > "$1/before"
+  has_changed "$1"
+}
+
 # Prints the number and the bytes of the changed files: LIST
 sum_changes() { sed -zn 's|^[^ ]*:\([0-9]*\) f//.*|\1|p' "$1/changed" | tr '\0' '\n' | awk '{ sum += $1 } END { printf "%d %.0f", NR, sum }'; }
 
@@ -111,8 +124,13 @@ begin_pause() {
   trap end_pause EXIT
   trap 'exit 143' HUP INT TERM
   began=$(date +%s%N)
+  # On a busy host, runc may give up before all processes have frozen.
   # shellcheck disable=SC2086 # Each name is a word.
-  docker pause $paused > /dev/null
+  for attempt in first second last; do
+    if docker pause $paused > /dev/null; then break; fi
+    docker unpause $paused > /dev/null 2>&1 || :
+    if [ $attempt = last ] || is_late; then exit 1; fi
+  done
 }
 
 end_pause() {
@@ -144,16 +162,17 @@ begin_dumps() {
 
 is_late() { [ -n "$paused" ] && [ ! -e "$token" ]; }
 
-# catch_up SECONDS CONTAINERS KEY...: prints `KEY FILES BYTES` for each changed item, and then the milliseconds of the pause.
+# catch_up SNAPSHOT SECONDS CONTAINERS KEY...: prints `KEY FILES BYTES` for each changed item, and then the milliseconds of the pause.
 catch_up() {
-  limit=$1 containers=$2 bytes=0 count=0
-  shift 2
+  night=$1 limit=$2 containers=$3 bytes=0 count=0
+  shift 3
   [ -e "$work/watched" ] || fail "the lists from before the copy are gone"
   for key; do
     # An attempt that was cut off may have left a part of its work.
     [ ! -e "$work/moment/$key" ] || rm -rf "$work/moment/$key"
     [ ! -e "$work/lists/$key/first" ] || mv "$work/lists/$key/first" "$work/lists/$key/before"
     has_changed "$work/lists/$key" || continue
+    add_missed "$work/lists/$key" "$night"
     amount=$(sum_changes "$work/lists/$key")
     bytes=$((bytes + ${amount#* }))
     read -r kind < "$work/lists/$key/arguments"

@@ -203,9 +203,18 @@ pub(crate) struct Container {
     pub(crate) reachable_ports: Vec<String>,
     /// The address and the port on the host, for each one that it publishes.
     pub(crate) published: Vec<(String, String)>,
+    /// The ports of other containers to which any night has seen it connect.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) called_ports: BTreeSet<String>,
 }
 
 impl Container {
+    /// Returns the ports at which containers outside of its own networks can reach it.
+    pub(crate) fn ports_for_others(&self) -> impl Iterator<Item = &String> {
+        let is_open = self.networks.iter().all(|it| matches!(&*it.network, "host" | "bridge"));
+        self.published.iter().map(|(_, port)| port).chain(self.ports.iter().filter(move |_| is_open))
+    }
+
     /// Returns the command that prints its saved settings, for a message.
     pub(crate) fn settings_command(&self) -> Option<String> {
         self.settings.as_ref().map(|it| format!("`restic dump {:.8} {}`", it.snapshot, it.path))

@@ -28,6 +28,11 @@ impl Listeners {
         self.0.contains(&container.id)
     }
 
+    /// True if the container's network has a connection to such a port, or had one a moment ago.
+    pub(crate) fn has_call(&self, container: &Container, port: &str) -> bool {
+        self.0.contains(&format!("call {} {port}", container.id))
+    }
+
     /// Returns a container's ports, each with true if it isn't bound to a loopback address.
     fn of(&self, container: &Container) -> impl Iterator<Item = (&str, bool)> {
         let own = self.0.iter().filter_map(|line| line.strip_prefix(&container.id)?.strip_prefix(' ')?.split_once(' '));

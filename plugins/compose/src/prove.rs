@@ -41,6 +41,8 @@ pub(crate) struct Proven {
     time: String,
     /// Names of the stacks that started, and passed the checks that they have: ports and health checks.
     stacks: Vec<String>,
+    /// Those of them that have no such check.
+    only_started: Vec<String>,
     /// Size of the files that were restored and compared, in bytes.
     size: u64,
     /// The number of rows or keys in each database.
@@ -104,6 +106,13 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
         let mut restore = Restore::new(&host, &cold, (&all, &backup), part, &wanted.choice, Some(trial))?;
         restore.run()?;
         faults.extend(restore.conclude().err().map(|error| error.message().to_owned()));
+        for stack in part.stacks.iter().filter(|it| proof.stacks.contains(&it.name)) {
+            let unchecked = restore.unchecked().filter(|(its, _)| its.name == stack.name).count();
+            let is_new = !proven.only_started.contains(&stack.name);
+            if is_new && unchecked == stack.containers.iter().filter(|it| it.runs).count() {
+                proven.only_started.push(stack.name.clone());
+            }
+        }
         proven.rows.append(&mut restore.rows);
         bytes.append(&mut restore.bytes);
         // `resume` repeats the looks after the last change, and by then the sandbox may be gone.

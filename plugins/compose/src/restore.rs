@@ -349,6 +349,14 @@ impl<'a> Restore<'a> {
         self.start_stacks()
     }
 
+    /// Returns the started containers that have neither a port nor a health check.
+    pub(crate) fn unchecked(&self) -> impl Iterator<Item = (&Stack, &catalog::Container)> {
+        self.catalog.containers().filter(|(stack, it)| {
+            let has_check = self.container_now(stack, it).is_none_or(|now| !now.health.is_empty());
+            it.runs && !it.was_unwell && it.ports.is_empty() && !has_check && !self.blocked.contains(&stack.name)
+        })
+    }
+
     /// Says what the person has to know, and fails if something hasn't come back.
     pub(crate) fn conclude(&self) -> Result<()> {
         if !self.kept.is_empty() {
@@ -361,11 +369,7 @@ impl<'a> Restore<'a> {
             if !unwell.is_empty() {
                 warn!("not checked, since they didn't work when they were saved: {unwell}");
             }
-            let is_unchecked = |(stack, it): &(&Stack, &catalog::Container)| {
-                let has_check = self.container_now(stack, it).is_none_or(|now| !now.health.is_empty());
-                it.runs && !it.was_unwell && it.ports.is_empty() && !has_check && !self.blocked.contains(&stack.name)
-            };
-            let started = list(self.catalog.containers().filter(is_unchecked).map(|(_, it)| &it.name));
+            let started = list(self.unchecked().map(|(_, it)| &it.name));
             if !started.is_empty() {
                 info!("only started, since no port or health check shows that they work: {started}");
             }

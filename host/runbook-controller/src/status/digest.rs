@@ -20,6 +20,9 @@ use crate::status_store;
 /// The output in which a step that issues a backup's receipt lists the stacks that it has saved or restored.
 const STACKS: &str = "stacks";
 
+/// The output with those of the restored stacks of which nothing could be checked.
+const ONLY_STARTED: &str = "only_started";
+
 /// The output in which such a step lists what it has left out.
 const NOT_SAVED: &str = "not_saved";
 
@@ -97,6 +100,8 @@ pub(super) struct BackupDigest {
     pub(super) stacks: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) not_saved: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(super) only_started: String,
 }
 
 impl BackupDigest {
@@ -193,6 +198,7 @@ impl RunDigest {
                     };
                     for (_, backup) in backups.iter_mut().filter(|(issuer, _)| *issuer == instance) {
                         (backup.stacks, backup.not_saved) = (lines(STACKS), lines(NOT_SAVED));
+                        backup.only_started = lines(ONLY_STARTED);
                     }
                 }
                 _ => {}

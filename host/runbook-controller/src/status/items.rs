@@ -319,6 +319,9 @@ impl<'e> BackupJudge<'_, 'e> {
                 Some(seen) if !seen.backup.has_stack(stack) => {
                     Fact::new(FactState::Unknown, "not seen to work in the last one", item.restore.at)
                 }
+                Some(seen) if seen.backup.only_started.lines().any(|name| name == stack) => {
+                    Fact { text: format!("{}, only started", item.restore.text), ..item.restore.clone() }
+                }
                 _ => item.restore.clone(),
             };
             let (name, on, nights) = (one_line(stack), Some(item.name.clone()), nights.collect());

@@ -390,8 +390,10 @@ impl<'a> Restore<'a> {
                 false => Job::default(),
             };
             let site = if wave.iter().all(|it| pins(it).is_empty()) { self.site.clone() } else { self.site.in_order() };
-            let jobs: Vec<Job> =
-                wave.iter().map(|unit| pins(unit).and(self.free_addresses(unit)).and(job(unit))).collect();
+            let jobs: Vec<Job> = wave
+                .iter()
+                .map(|unit| pins(unit).and(self.free_addresses(unit)).and(job(unit)).and(self.note_tags(unit.stack)))
+                .collect();
             let (mut filters, mut created) = (Vec::new(), Vec::new());
             for unit in &wave {
                 let own =

@@ -6,7 +6,7 @@ use runbook_sdk::prelude::*;
 
 use super::Restore;
 use super::containers::Method;
-use super::notes::{DONE, NEW};
+use super::notes::{DONE, NEW, Notes, tags_key};
 use crate::catalog::{Container, Image, Stack};
 use crate::docker::Docker;
 use crate::jobs::{ENTER, Ended, Job, Site, kit};
@@ -267,6 +267,20 @@ impl<'a> Restore<'a> {
             }
         }
         self.block(blocked, problem);
+    }
+
+    /// Returns the ids that a stack's tags stand for, where those aren't its saved images.
+    pub(super) fn other_images(&self, stack: &Stack) -> impl Iterator<Item = &str> {
+        stack.images.iter().filter_map(|image| {
+            Some(&*self.docker.image(&image.name)?.id).filter(|id| exact(&self.docker, image) != Some(id))
+        })
+    }
+
+    /// Returns the call that notes them, so that a later restore can tell whether the stack has been upgraded.
+    pub(super) fn note_tags(&self, stack: &Stack) -> Job {
+        let is_due = self.trial.is_none() && !self.has_other_data(stack);
+        let stamp = format!("images={}", Vec::from_iter(self.other_images(stack)).join(","));
+        Notes::set(DONE, &stamp, is_due.then(|| tags_key(&stack.name)))
     }
 
     /// Returns the calls that let a stack's tags stand for its saved images, until the job ends.

@@ -6,7 +6,7 @@ use runbook_sdk::prelude::*;
 
 use super::Restore;
 use super::loading::Load;
-use super::notes::{DONE, MOVING, NEW, database_key, volume_key};
+use super::notes::{DONE, MOVING, NEW, database_key, tags_key, volume_key};
 use crate::catalog::{Place, PlaceKind, Server, Stack, Stored};
 use crate::files::{self, Contents, File, FileKind};
 use crate::jobs::{Job, kit};
@@ -170,10 +170,16 @@ impl<'a> Restore<'a> {
         Ok(())
     }
 
-    /// True if a stack has data here that no recovery has taken from this night.
+    /// True if a stack has data here that no recovery has taken from this night, or that another image may have migrated since.
     pub(super) fn has_other_data(&self, stack: &Stack) -> bool {
         let is_restored = |place: &Place| {
-            self.destination(&place.path).is_some_and(|path| self.notes.is_from(&path, &place.stored.snapshot))
+            self.destination(&place.path).is_some_and(|path| {
+                self.notes.is_from(&path, &place.stored.snapshot)
+                    && self
+                        .notes
+                        .stamp_after(&tags_key(&stack.name), &path)
+                        .is_none_or(|then| self.other_images(stack).all(|id| then.contains(id)))
+            })
         };
         let kept =
             self.catalog.places.iter().filter(|it| it.stacks.contains(&stack.name) && self.present.contains(&*it.path));

@@ -81,6 +81,12 @@ impl Notes {
         self.last.get(path).is_some_and(|(state, stamp)| state == DONE && stamp.starts_with(snapshot))
     }
 
+    /// Returns the stamp of a key, if its last line comes after that of another key.
+    pub(super) fn stamp_after(&self, key: &str, other: &str) -> Option<&str> {
+        let last = self.keys.iter().rfind(|it| *it == key || *it == other).filter(|it| *it == key)?;
+        self.last.get(last).map(|(_, stamp)| stamp.as_str())
+    }
+
     /// True if a folder is exactly as a restore from this snapshot has left it.
     pub(super) fn is_untouched(&self, path: &str, snapshot: &str, file: &File) -> bool {
         self.is_done_with(path, &format!("{snapshot}:{}:{}", file.inode, file.modified))
@@ -109,4 +115,9 @@ pub(crate) fn database_key(container: &str, database: &str) -> String {
 
 pub(super) fn volume_key(name: &str) -> String {
     format!("volume:{name}")
+}
+
+/// Returns the key that says which images a stack's tags stood for when a restore started it.
+pub(super) fn tags_key(stack: &str) -> String {
+    format!("tags:{stack}")
 }

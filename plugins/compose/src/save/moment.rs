@@ -33,16 +33,21 @@ impl Group<'_> {
     }
 }
 
-/// Returns the SQL servers of some stacks, and those with which they share a network of their own.
+/// Returns the SQL servers that some stacks may use: their own, those in their networks, and those whose ports they have called.
 fn servers_of<'c>(catalog: &'c Catalog, stacks: &BTreeSet<&String>) -> BTreeSet<&'c str> {
-    let own = catalog.containers().filter(|(stack, _)| stacks.contains(&stack.name)).flat_map(|(_, it)| &it.networks);
-    let networks =
-        BTreeSet::from_iter(own.map(|it| &*it.network).filter(|it| !matches!(*it, "none" | "bridge" | "host")));
-    let near = catalog.containers().filter(|(stack, it)| {
+    let own = Vec::from_iter(catalog.containers().filter(|(stack, _)| stacks.contains(&stack.name)).map(|(_, it)| it));
+    let networks = own.iter().flat_map(|it| &it.networks).map(|it| &*it.network);
+    let networks = BTreeSet::from_iter(networks.filter(|it| !matches!(*it, "none" | "bridge" | "host")));
+    let servers = catalog.containers().filter_map(|(stack, container)| {
+        Some((stack, container, stack.servers.iter().find(|it| it.runs_in(container) && it.engine != Engine::Redis)?))
+    });
+    let (near, mut far): (Vec<_>, Vec<_>) = servers.partition(|(stack, it, _)| {
         stacks.contains(&stack.name) || it.networks.iter().any(|it| networks.contains(&*it.network))
     });
-    let servers = near.filter_map(|(stack, container)| stack.servers.iter().find(|it| it.runs_in(container)));
-    servers.filter(|it| it.engine != Engine::Redis).map(|it| &*it.container).collect()
+    let called = own.iter().flat_map(|it| &it.called_ports);
+    let called = BTreeSet::from_iter(called.filter(|port| !near.iter().any(|(_, it, _)| it.ports.contains(port))));
+    far.retain(|(_, it, _)| it.ports_for_others().any(|port| called.contains(port)));
+    near.into_iter().chain(far).map(|(.., it)| &*it.container).collect()
 }
 
 fn groups(picture: &Picture) -> Vec<Group<'_>> {
@@ -119,7 +124,6 @@ pub(super) fn watch(host: &Site<'_>, picture: &Picture) -> Result<()> {
 /// Stores what has changed since [`watch`], for the snapshot `night`. Returns its faults, and the amounts that have
 /// changed, by their items' keys.
 pub(super) fn catch_up(
-    host: &Site<'_>,
     repository: &Repository<'_>,
     picture: &Picture,
     night: &str,
@@ -139,10 +143,11 @@ pub(super) fn catch_up(
             );
         }
         let containers = Vec::from_iter(group.containers.iter().copied()).join(" ");
-        job.then("catch_up").arg(picture.pause_limit.to_string()).arg(containers).args(keys(group))
+        job.then("catch_up").arg(night).arg(picture.pause_limit.to_string()).arg(containers).args(keys(group))
     };
     let jobs = Vec::from_iter(groups.iter().map(job));
-    let batch = host.in_order().change("catch up on the files that have changed meanwhile", kit::MOMENT, &jobs)?;
+    let batch =
+        repository.site.in_order().change("catch up on the files that have changed meanwhile", kit::MOMENT, &jobs)?;
     let results = batch.with(|change| change.repeats().alters([format!("path:{folder}")])).run()?.unwrap_or_default();
 
     let amount = |line: &String| match line.split(' ').collect::<Vec<_>>()[..] {

@@ -8,7 +8,6 @@ use runbook_sdk::prelude::*;
 
 use crate::catalog::copies::Copies;
 use crate::catalog::{Catalog, PlaceKind, data_folder};
-use crate::files;
 use crate::jobs::{Ended, Job, Site, kit};
 use crate::paths::{Skip, exclusions, is_in, literal, outermost};
 use crate::repository::{CATCHES_UP_TAG, INCOMPLETE_TAG, PART_TAG, Repository, Snapshots, TAGS, restic_error};
@@ -47,7 +46,7 @@ pub(super) fn make(
         made_parts.extend(maker.make_part(&stack, picture)?);
     }
     let Some(mut made) = maker.make_main(picture, good)? else { return Ok(None) };
-    let (mut lacks, changed) = super::moment::catch_up(host, repository, picture, &made.id)?;
+    let (mut lacks, changed) = super::moment::catch_up(repository, picture, &made.id)?;
     lacks.extend(maker.compare(&made, "", &picture.catalog, &changed)?);
     for mut part in made_parts {
         lacks.extend(maker.compare(&part, &part.id, &picture.catalog, &changed)?);
@@ -100,9 +99,9 @@ impl Maker<'_> {
         let made = match &ended {
             Some(ended) if ended.code != 0 && !ended.lines.is_empty() => {
                 picture.problems.push(restic_error(ended));
-                Some(self.read(&Ended { code: 0, ..ended.clone() })?)
+                Some(Self::read(&Ended { code: 0, ..ended.clone() })?)
             }
-            ended => ended.as_ref().map(|ended| self.read(ended)).transpose()?,
+            ended => ended.as_ref().map(Self::read).transpose()?,
         };
         let id = made.as_ref().map_or("planned", |made| &made.id);
         let places = picture.catalog.places.iter_mut().filter(|place| paths.contains(&place.path));
@@ -129,7 +128,7 @@ impl Maker<'_> {
         let command = command.temporary_file("saved-manifest", manifest(catalog));
         let batch = self.host.batch(summary.trim_end_matches(": "), command, 1);
         let ended = batch.with(|change| change.repeats().alters([self.repository.facet()])).run()?;
-        ended.and_then(|mut ended| ended.pop()).map(|ended| self.read(&ended)).transpose()
+        ended.and_then(|mut ended| ended.pop()).map(|ended| Self::read(&ended)).transpose()
     }
 
     /// Returns the call of restic for some of the places.
@@ -197,28 +196,14 @@ impl Maker<'_> {
     }
 
     /// Reads the result of `back_up`.
-    fn read(&self, ended: &Ended) -> Result<Made> {
+    fn read(ended: &Ended) -> Result<Made> {
         ensure!(ended.code == 0, "nothing was saved: {}", restic_error(ended));
         let own = ended.lines.last().and_then(|line| line.strip_prefix("files ")?.parse::<u64>().ok());
-        let lines = &ended.lines[..ended.lines.len() - usize::from(own.is_some())];
-        let BackupSummary { id, has_read_all, added, files } = BackupSummary::read(lines)?;
-        let complaints = &lines[1..];
-
-        // A file that was removed during the copy is no loss. One that is there and can't be read is.
-        let item = |line: &String| Some(serde_json::from_str::<Value>(line).ok()?["item"].as_str()?.to_owned());
-        let items: Vec<String> = complaints.iter().filter_map(item).collect();
-        let (known, mut unread): (Vec<String>, Vec<String>) =
-            items.iter().cloned().partition(|it| crate::paths::is_usable(it));
-        unread.extend(files::describe(self.host, &known)?.into_keys());
-        unread.extend(
-            complaints.iter().filter_map(|line| line.strip_suffix(" does not exist, skipping")).map(str::to_owned),
-        );
-        let dropped = complaints.iter().filter_map(|line| line.strip_prefix("dropped "));
-        let dropped = list(BTreeSet::from_iter(dropped));
+        let BackupSummary { id, added, files } = BackupSummary::read(&ended.lines)?;
+        let after = |word: &'static str| ended.lines.iter().filter_map(move |line| line.strip_prefix(word));
+        let mut unread = Vec::from_iter(after("unread ").map(str::to_owned));
+        let dropped = list(BTreeSet::from_iter(after("dropped ")));
         unread.extend((!dropped.is_empty()).then(|| format!("{dropped}, since {}", runbook_backup_core::TOO_OLD)));
-        if !has_read_all && unread.is_empty() && (items.is_empty() || complaints.len() >= 1000) {
-            unread.push(format!("those that restic complains about: {}", complaints.last().map_or("", String::as_str)));
-        }
         let files = files.and_then(|files| files.checked_sub(own.unwrap_or_default()));
         Ok(Made { id, added, unread, files })
     }

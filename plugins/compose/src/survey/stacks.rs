@@ -108,6 +108,7 @@ impl Survey<'_> {
             ports: Vec::new(),
             reachable_ports: Vec::new(),
             published: container.published(),
+            called_ports: Default::default(),
             devices: container.devices.iter().map(|device| device.path.clone()).collect(),
         }
     }

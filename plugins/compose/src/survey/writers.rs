@@ -55,6 +55,22 @@ impl Survey<'_> {
                 }
             }
         }
+        self.note_calls(listeners);
+    }
+
+    /// Notes the ports of others that each container uses. An idle one may have no connection, so earlier nights count too.
+    fn note_calls(&mut self, listeners: &Listeners) {
+        let catalog = &mut self.picture.catalog;
+        let offered = BTreeSet::from_iter(catalog.containers().flat_map(|(_, it)| it.ports_for_others()).cloned());
+        for saved in catalog.stacks.iter_mut().flat_map(|stack| &mut stack.containers) {
+            let before = self.wishes.earlier.and_then(|it| it.containers().find(|(_, it)| it.name == saved.name));
+            let now = self.docker.container(&saved.name);
+            let is_called = |port: &&String| {
+                before.is_some_and(|(_, it)| it.called_ports.contains(*port))
+                    || now.is_some_and(|it| listeners.has_call(it, port))
+            };
+            saved.called_ports = offered.iter().filter(is_called).cloned().collect();
+        }
     }
 
     /// Keeps what the last night knew of containers that ran then, and have been made anew without ever starting.
