@@ -177,6 +177,16 @@ fn no_site_starts_without_its_data() {
 }
 
 #[test]
+fn a_small_dataset_that_has_lost_its_files_replaces_no_copy() {
+    let mut it = Services::new(&[("blog", Shape::Single)]);
+    it.happen(0, Event::Refresh);
+    it.pools.sh(PRODUCTION, "find /srv/blog -type f -delete");
+    it.exec(0, "refresh", &[]).code(1).stderr_has("has lost all of its files");
+    it.exec(0, "refresh", &["--var", "accept=true"]).ok();
+    it.exec(0, "refresh", &[]).ok();
+}
+
+#[test]
 fn a_standby_that_is_an_agent_becomes_the_server_before_it_takes_over() {
     let sites = Sites::new(Claims::none());
     let (lab, env) = (&sites.0.lab, &sites.0.env);

@@ -11,6 +11,8 @@ use super::state::State;
 use crate::dataset::{existing, find};
 use crate::time;
 
+const ANY_FILE: &str = include_str!("../../scripts/any-file.sh");
+
 /// The states in which a pool gives no data.
 const DEAD: [&str; 3] = ["FAULTED", "SUSPENDED", "UNAVAIL"];
 
@@ -69,7 +71,7 @@ pub(super) fn refuse_emptied_source(production: &Machine, standby: &Machine, lay
     Ok(())
 }
 
-/// Says so if a dataset and its children have less than a tenth of what they had in a snapshot.
+/// Says so if a dataset and its children have less than a tenth of what they had in a snapshot, or no file any more.
 pub(super) fn of_files(machine: &Machine, dataset: &str, snapshot: &str) -> Result<Option<String>> {
     let listed = list_sizes(machine, dataset)?;
     let rows = || listed.lines().filter_map(|line| line.split_once('\t'));
@@ -77,6 +79,9 @@ pub(super) fn of_files(machine: &Machine, dataset: &str, snapshot: &str) -> Resu
     let bytes = rows().filter(|(name, _)| !name.contains('@')).filter_map(|(_, bytes)| bytes.parse().ok());
     let now = bytes.fold(0, u64::saturating_add);
     let then = *sizes(&listed, &all).get(snapshot).context(format!("zfs gives no size of {dataset}@{snapshot}"))?;
+    if then < SMALL && now < then && are_empty(machine, &all)? {
+        return Ok(Some(format!("{dataset} on {} has lost all of its files since it was copied", machine.name())));
+    }
     Ok(has_collapsed(then, now).then(|| {
         format!(
             "{dataset} on {} has only {}, and had {} when it was copied",
@@ -85,6 +90,18 @@ pub(super) fn of_files(machine: &Machine, dataset: &str, snapshot: &str) -> Resu
             time::size(then)
         )
     }))
+}
+
+/// True if all of these datasets are mounted, and have only folders.
+fn are_empty(machine: &Machine, datasets: &[String]) -> Result<bool> {
+    for name in datasets {
+        let dataset = existing(machine, name)?;
+        let look = machine.cmd(["sh", "-c", ANY_FILE, "any-file", &dataset.mountpoint]).privileged().reads(ALL);
+        if !dataset.mounted || !dataset.mountpoint.starts_with('/') || !look.observe()?.ok()?.text().is_empty() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 fn has_collapsed(then: u64, now: u64) -> bool {
